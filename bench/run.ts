@@ -9,8 +9,7 @@ import { parseArgs } from "node:util";
 import { tuneGarbageCollector } from "../cluster/runtime/gc-tuning.ts";
 import { BENCHES } from "./benches.ts";
 import type { Bench, Measurement } from "./support/bench.ts";
-import { thisMachine } from "./support/machine.ts";
-import { combine, formatBenchList, machineLine, table } from "./support/report.ts";
+import { combine, formatBenchList, machineLine, table, thisMachine } from "./support/report.ts";
 
 const USAGE = "usage: npm run bench -- [name ...] [--json FILE] [--repeat N] [--list]";
 const MAX_REPEAT_COUNT = 100;

@@ -1,10 +1,10 @@
 /** The summary line of .ci/run. */
 
 import { spawnSync } from "node:child_process";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { expect, onTestFinished, test } from "vitest";
+import { expect, test } from "vitest";
+import { temporaryDirectory } from "./support/temporary-directory.ts";
 
 const file = (status: string, ...tests: string[]) => ({
   status,
@@ -15,8 +15,7 @@ const PASSED = file("passed", "passed");
 
 /** Runs .ci/count.mjs. An undefined report is a missing file. */
 function summarize(status: number, reports: readonly (string | undefined)[]) {
-  const directory = mkdtempSync(join(tmpdir(), "kelp-ci-"));
-  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const directory = temporaryDirectory();
   const paths = reports.map((text, index) => {
     const path = join(directory, `${index}.json`);
     if (text !== undefined) writeFileSync(path, text);

@@ -28,15 +28,15 @@ const UNKNOWN = ["unknownCommand", "unknownOption", "excessArguments"];
 /** Parses a command without running it, and returns the usage error, if any. */
 async function findUsageError({
   words,
-  isComplete: isWhole,
+  isComplete,
 }: DocumentedCommand): Promise<string | undefined> {
   const silent = { writeOut: () => {}, writeErr: () => {} };
-  const program = (await createProgram("1.2.3", silent)).hook("preAction", () => {
+  const program = (await createProgram("1.2.3", silent, words[0])).hook("preAction", () => {
     throw new Error("parsed successfully");
   });
   const error = await program.parseAsync(words, { from: "user" }).catch((thrown) => thrown);
   if (!(error instanceof CommanderError) || error.exitCode === 0) return undefined;
-  const isWrong = isWhole || UNKNOWN.includes(error.code.replace("commander.", ""));
+  const isWrong = isComplete || UNKNOWN.includes(error.code.replace("commander.", ""));
   return isWrong ? `kelp ${words.join(" ")}: ${error.message}` : undefined;
 }
 
@@ -98,14 +98,16 @@ describe("s3-compatibility.md", () => {
   });
 
   test("lists the response to every unimplemented operation", () => {
-    const answers = new Map<string, string[]>();
+    const byResponse = new Map<string, string[]>();
     const tables = Object.values(OPERATIONS).flatMap((table) => Object.values(table));
     for (const operation of tables.flatMap((methods = {}) => Object.values(methods))) {
       if (operation === undefined || operation in HANDLERS) continue;
-      const answer = describeResponse(operation);
-      answers.set(answer, [...(answers.get(answer) ?? []), `\`${operation}\``]);
+      const response = describeResponse(operation);
+      byResponse.set(response, [...(byResponse.get(response) ?? []), `\`${operation}\``]);
     }
-    const rows = [...answers].sort().map(([answer, names]) => `| ${answer} | ${names.join(" ")} |`);
+    const rows = [...byResponse]
+      .sort()
+      .map(([response, names]) => `| ${response} | ${names.join(" ")} |`);
     expect(parseTableRows(fails)).toEqual(rows);
   });
 
@@ -143,3 +145,25 @@ function describeResponse(operation: Operation): string {
 function parseTableRows(section: string): string[] {
   return (section.match(/^\|.*\|$/gm) ?? []).slice(2);
 }
+
+test.each([
+  ["```sh\nkelp osd out 3   # and wait\n```", ["osd", "out", "3"]],
+  ["```\n$ kelp status | head\n```", ["status"]],
+  [
+    "```sh\nuntil kelp osd safe-to-destroy 3; do sleep 10; done\n```",
+    ["osd", "safe-to-destroy", "3"],
+  ],
+  ["```sh\nkelp controller 2> log &\n```", ["controller"]],
+  [
+    '```sh\nkelp user create alice \\\n  --name "Alice B."\n```',
+    ["user", "create", "alice", "--name", "Alice B."],
+  ],
+])("extracts a complete command from %j", (markdown, words) => {
+  expect(extractCommands(markdown)).toEqual([{ words, isComplete: true }]);
+});
+
+test("marks a command in inline code as possibly incomplete", () => {
+  expect(extractCommands("Write `kelp osd out`.\n")).toEqual([
+    { words: ["osd", "out"], isComplete: false },
+  ]);
+});

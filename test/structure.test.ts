@@ -44,7 +44,7 @@ const PRODUCT_ENTRY_POINTS = [
 
 /** Files that are started by npm scripts, by vitest or as child processes of tests. */
 const OTHER_ENTRY_POINTS = [
-  "bench/load/floor-store.ts",
+  "bench/load/baseline-store.ts",
   "bench/load/main.ts",
   "bench/run.ts",
   "test/chaos/main.ts",

@@ -1,38 +1,27 @@
 /**
  * Throughput of three OSDs with three replicas, measured through the cluster client. Rounds
- * alternate with the performance baseline of three bare LevelDB stores (load/floor.ts). Data goes
- * to KELP_BENCH_DIR.
+ * alternate with the performance baseline of three bare LevelDB stores (load/baseline.ts). Data
+ * goes to KELP_BENCH_DIR.
  */
 
-import { performance } from "node:perf_hooks";
-import { median, spread } from "../../cli/placement-bench/statistics.ts";
-import type { PoolId } from "../../cluster/base/ids.ts";
 import { createPrng, randomBytes } from "../../cluster/base/prng.ts";
-import type { ClusterClient } from "../../cluster/client/cluster-client.ts";
 import { TestCluster } from "../../test/support/cluster/test-cluster.ts";
-import { PerformanceBaseline } from "../load/floor.ts";
-import { Latencies, type LatencySummary } from "../load/latencies.ts";
-import type { Bench, Measurement, Scale } from "../support/bench.ts";
+import { PerformanceBaseline } from "../load/baseline.ts";
+import { type Rate, runLoad } from "../load/latencies.ts";
+import { PoolClient } from "../load/recovery-objects.ts";
+import { type Bench, type Measurement, type Progress, summarize } from "../support/bench.ts";
 
 const SMALL = 4 << 10;
 const MEDIUM = 64 << 10;
 const LARGE = 4 << 20;
 
-interface Sizes {
-  readonly roundCount: number;
-  readonly measuredMs: number;
-  readonly warmUpMs: number;
-  /** Initial load that lets V8 optimise the OSDs' code. */
-  readonly compileMs: number;
-  readonly pgNum: number;
-  readonly smallReadCount: number;
-}
-const SIZES: Readonly<Record<Scale, Sizes>> = {
+const SIZES = {
   full: {
     roundCount: 3,
     measuredMs: 4_000,
     warmUpMs: 1_000,
-    compileMs: 10_000,
+    // Initial load that lets V8 optimise the OSDs' code.
+    jitWarmUpMs: 10_000,
     pgNum: 32,
     smallReadCount: 1_000,
   },
@@ -40,30 +29,37 @@ const SIZES: Readonly<Record<Scale, Sizes>> = {
     roundCount: 1,
     measuredMs: 50,
     warmUpMs: 0,
-    compileMs: 0,
+    jitWarmUpMs: 0,
     pgNum: 2,
     smallReadCount: 32,
   },
 };
+type Sizes = typeof SIZES.full;
 
-interface WriteCase {
+interface Workload {
   readonly what: string;
   readonly size: number;
   readonly inFlight: number;
-  readonly ratioMin: number;
 }
+
+interface WriteCase extends Workload {
+  readonly minRatio: number;
+}
+interface Run {
+  readonly objects: PoolClient;
+  readonly sizes: Sizes;
+  readonly progress: Progress;
+}
+
 const WRITES: readonly WriteCase[] = [
-  { what: "4 KiB writes, 16 in flight", size: SMALL, inFlight: 16, ratioMin: 0.5 },
-  { what: "4 KiB writes, 32 in flight", size: SMALL, inFlight: 32, ratioMin: 0.5 },
-  { what: "64 KiB writes, 16 in flight", size: MEDIUM, inFlight: 16, ratioMin: 0.7 },
-  { what: "4 MiB writes, 4 in flight", size: LARGE, inFlight: 4, ratioMin: 0.7 },
+  { what: "4 KiB writes, 16 in flight", size: SMALL, inFlight: 16, minRatio: 0.5 },
+  { what: "4 KiB writes, 32 in flight", size: SMALL, inFlight: 32, minRatio: 0.5 },
+  { what: "64 KiB writes, 16 in flight", size: MEDIUM, inFlight: 16, minRatio: 0.7 },
+  { what: "4 MiB writes, 4 in flight", size: LARGE, inFlight: 4, minRatio: 0.7 },
 ];
 const MAX_SMALL_P99_MS = 40;
 
-interface ReadCase {
-  readonly what: string;
-  readonly size: number;
-  readonly inFlight: number;
+interface ReadCase extends Workload {
   readonly unit: "/s" | "MB/s";
   readonly atLeast: number;
 }
@@ -74,19 +70,9 @@ const READS: readonly ReadCase[] = [
 const LARGE_READ_COUNT = 16;
 const WARM_UP_IN_FLIGHT = 32;
 
-interface Rate extends LatencySummary {
-  readonly perSecond: number;
-}
-
-interface Round {
-  /** The performance baseline. */
-  readonly floor: Rate;
-  readonly kelp: Rate;
-}
-
 export const clusterBench: Bench = {
   name: "cluster",
-  about: "three OSDs through the cluster client, compared with three bare stores",
+  about: "three OSDs through the cluster client, compared with three bare LevelDB stores",
   async run(scale, progress) {
     const sizes = SIZES[scale];
     const cluster = await TestCluster.start({ osds: 3 });
@@ -96,14 +82,11 @@ export const clusterBench: Bench = {
       const objects = new PoolClient(await cluster.client(), pool);
       progress("warming up");
       const data = randomBytes(createPrng(0), SMALL);
-      await runLoad(() => objects.write(data), WARM_UP_IN_FLIGHT, sizes.compileMs);
+      await runLoad(() => writeNewObject(objects, data), WARM_UP_IN_FLIGHT, sizes.jitWarmUpMs);
       const measured: Measurement[] = [];
-      for (const each of WRITES) {
-        measured.push(...(await measureWrites(objects, each, sizes, progress)));
-      }
-      for (const each of READS) {
-        measured.push(...(await measureReads(objects, each, sizes, progress)));
-      }
+      const run = { objects, sizes, progress };
+      for (const each of WRITES) measured.push(...(await measureWrites(run, each)));
+      for (const each of READS) measured.push(...(await measureReads(run, each)));
       return measured;
     } finally {
       await cluster.close();
@@ -111,148 +94,82 @@ export const clusterBench: Bench = {
   },
 };
 
-/** Reads and writes objects of a pool. */
-class PoolClient {
-  readonly #client: ClusterClient;
-  readonly #pool: PoolId;
-  #count = 0;
-
-  constructor(client: ClusterClient, pool: PoolId) {
-    this.#client = client;
-    this.#pool = pool;
-  }
-
-  /** Writes a new object. */
-  write(data: Uint8Array): Promise<void> {
-    this.#count += 1;
-    return this.put(`written-${this.#count}`, data);
-  }
-
-  async put(object: string, data: Uint8Array): Promise<void> {
-    const steps = [{ type: "writeFull", length: data.byteLength }] as const;
-    const result = await this.#client.operate({ pool: this.#pool, object }, steps, { data });
-    if (result.type === "failed") throw new Error(result.failure.detail);
-  }
-
-  async get(object: string, length: number): Promise<void> {
-    const steps = [{ type: "read", offset: 0, length }] as const;
-    const result = await this.#client.operate({ pool: this.#pool, object }, steps);
-    if (result.type === "failed") throw new Error(result.failure.detail);
-    if (result.data.byteLength !== length) throw new Error(`${object} is shorter than written`);
-  }
-}
-
-async function measureWrites(
-  objects: PoolClient,
-  { what, size, inFlight, ratioMin }: WriteCase,
-  sizes: Sizes,
-  progress: (step: string) => void,
-): Promise<Measurement[]> {
+async function measureWrites(run: Run, workload: WriteCase): Promise<Measurement[]> {
+  const { what, size, minRatio } = workload;
   const data = randomBytes(createPrng(size), size);
-  const rounds: Round[] = [];
-  const baseline = await PerformanceBaseline.start(size);
-  try {
-    for (let round = 1; round <= sizes.roundCount; round++) {
-      progress(`${what}, round ${round} of ${sizes.roundCount}`);
-      const bare = await measureRate(() => baseline.write(data), inFlight, sizes);
-      const kelp = await measureRate(() => objects.write(data), inFlight, sizes);
-      rounds.push({ floor: bare, kelp });
-    }
-  } finally {
-    await baseline.stop();
-  }
-  const ratios = rounds.map(({ floor: bare, kelp }) => kelp.perSecond / bare.perSecond);
-  const p99 = rounds.map(({ kelp }) => kelp.p99Ms);
+  const { bare, kelp, ratios } = await alternateWithBaseline(run, workload, {
+    bare: (baseline) => baseline.write(data),
+    kelp: () => writeNewObject(run.objects, data),
+  });
+  const rates = (rounds: readonly Rate[]) => summarize(rounds.map(({ perSecond }) => perSecond));
+  const p99 = (rounds: readonly Rate[]) => summarize(rounds.map(({ p99Ms }) => p99Ms));
+  const p99Target = size === SMALL && { atMost: MAX_SMALL_P99_MS };
   return [
-    { what, ...summarize(rounds.map(({ kelp }) => kelp.perSecond)), unit: "/s" },
-    {
-      what: `${what}, bare stores`,
-      ...summarize(rounds.map((round) => round.floor.perSecond)),
-      unit: "/s",
-    },
-    { what: `${what}, Kelp / bare stores`, ...summarize(ratios), unit: "x", atLeast: ratioMin },
-    {
-      what: `${what}, bare stores, p99`,
-      ...summarize(rounds.map((round) => round.floor.p99Ms)),
-      unit: "ms",
-    },
-    {
-      what: `${what}, p99`,
-      ...summarize(p99),
-      unit: "ms",
-      ...(size === SMALL && { atMost: MAX_SMALL_P99_MS }),
-    },
+    { what, ...rates(kelp), unit: "/s" },
+    { what: `${what}, bare stores`, ...rates(bare), unit: "/s" },
+    { what: `${what}, Kelp / bare stores`, ...summarize(ratios), unit: "x", atLeast: minRatio },
+    { what: `${what}, bare stores, p99`, ...p99(bare), unit: "ms" },
+    { what: `${what}, p99`, ...p99(kelp), unit: "ms", ...p99Target },
   ];
 }
 
-async function measureReads(
-  objects: PoolClient,
-  { what, size, inFlight, unit, atLeast }: ReadCase,
-  sizes: Sizes,
-  progress: (step: string) => void,
-): Promise<Measurement[]> {
+async function measureReads(run: Run, workload: ReadCase): Promise<Measurement[]> {
+  const { objects, sizes } = run;
+  const { what, size, inFlight, unit, atLeast } = workload;
   const count = size === SMALL ? sizes.smallReadCount : LARGE_READ_COUNT;
   const data = randomBytes(createPrng(size), size);
   const names = Array.from({ length: count }, (_, index) => `read-${size}-${index}`);
   for (let from = 0; from < count; from += inFlight) {
-    await Promise.all(names.slice(from, from + inFlight).map((name) => objects.put(name, data)));
+    await Promise.all(names.slice(from, from + inFlight).map((name) => objects.write(name, data)));
   }
   let next = 0;
   const read = (): Promise<void> => {
     next = (next + 7) % count;
-    return objects.get(names[next] as string, size);
+    return objects.read(names[next] as string, size);
   };
-  const rounds: Round[] = [];
-  const baseline = await PerformanceBaseline.start(size);
-  try {
-    for (let round = 1; round <= sizes.roundCount; round++) {
-      progress(`${what}, round ${round} of ${sizes.roundCount}`);
-      const bare = await measureRate(() => baseline.read(), inFlight, sizes);
-      rounds.push({ floor: bare, kelp: await measureRate(read, inFlight, sizes) });
-    }
-  } finally {
-    await baseline.stop();
-  }
+  const { bare, kelp, ratios } = await alternateWithBaseline(run, workload, {
+    bare: (baseline) => baseline.read(),
+    kelp: read,
+  });
   const amount = ({ perSecond }: Rate): number =>
     unit === "/s" ? perSecond : (perSecond * size) / 1e6;
-  const ratios = rounds.map(({ floor: bare, kelp }) => kelp.perSecond / bare.perSecond);
   return [
-    { what, ...summarize(rounds.map(({ kelp }) => amount(kelp))), unit, atLeast },
-    {
-      what: `${what}, bare stores`,
-      ...summarize(rounds.map((round) => amount(round.floor))),
-      unit,
-    },
+    { what, ...summarize(kelp.map(amount)), unit, atLeast },
+    { what: `${what}, bare stores`, ...summarize(bare.map(amount)), unit },
     { what: `${what}, Kelp / bare stores`, ...summarize(ratios), unit: "x" },
   ];
 }
 
-async function measureRate(
-  operation: () => Promise<void>,
-  inFlight: number,
-  sizes: Sizes,
-): Promise<Rate> {
-  await runLoad(operation, inFlight, sizes.warmUpMs);
-  const { latencies, seconds } = await runLoad(operation, inFlight, sizes.measuredMs);
-  const summary = latencies.summary();
-  return { ...summary, perSecond: summary.count / seconds };
+let writeCount = 0;
+
+function writeNewObject(objects: PoolClient, data: Uint8Array): Promise<void> {
+  writeCount += 1;
+  return objects.write(`written-${writeCount}`, data);
 }
 
-async function runLoad(operation: () => Promise<void>, inFlight: number, durationMs: number) {
-  const latencies = new Latencies();
-  const startMs = performance.now();
-  const endMs = startMs + durationMs;
-  const work = async (): Promise<void> => {
-    do {
-      const operationStartMs = performance.now();
-      await operation();
-      latencies.add(performance.now() - operationStartMs);
-    } while (performance.now() < endMs);
+/** Measures an operation on the bare stores and on Kelp, in alternating rounds. */
+async function alternateWithBaseline(
+  { sizes, progress }: Run,
+  { what, size, inFlight }: Workload,
+  operations: { bare: (baseline: PerformanceBaseline) => Promise<void>; kelp: () => Promise<void> },
+) {
+  const measure = async (operation: () => Promise<void>): Promise<Rate> => {
+    await runLoad(operation, inFlight, sizes.warmUpMs);
+    return await runLoad(operation, inFlight, sizes.measuredMs);
   };
-  await Promise.all(Array.from({ length: inFlight }, work));
-  return { latencies, seconds: (performance.now() - startMs) / 1_000 };
-}
-
-function summarize(values: readonly number[]): Pick<Measurement, "value" | "spread"> {
-  return { value: median(values), spread: spread(values) };
+  const results = { bare: [] as Rate[], kelp: [] as Rate[], ratios: [] as number[] };
+  const baseline = await PerformanceBaseline.start(size);
+  try {
+    for (let round = 1; round <= sizes.roundCount; round++) {
+      progress(`${what}, round ${round} of ${sizes.roundCount}`);
+      const bare = await measure(() => operations.bare(baseline));
+      const kelp = await measure(operations.kelp);
+      results.bare.push(bare);
+      results.kelp.push(kelp);
+      results.ratios.push(kelp.perSecond / bare.perSecond);
+    }
+  } finally {
+    await baseline.stop();
+  }
+  return results;
 }

@@ -6,7 +6,6 @@
 
 import { monitorEventLoopDelay } from "node:perf_hooks";
 import { setTimeout as delay } from "node:timers/promises";
-import { median, spread } from "../../cli/placement-bench/statistics.ts";
 import type { UpmapChanges } from "../../cluster/balancer/upmap-changes.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
 import { MapSubscription } from "../../cluster/coordination/map-subscription.ts";
@@ -28,18 +27,15 @@ import {
   type ServerKind,
 } from "../../test/support/cluster/server-kind.ts";
 import { SESSION_TIMEOUT_MS, TestCluster } from "../../test/support/cluster/test-cluster.ts";
-import type { Bench, Measurement, Scale } from "../support/bench.ts";
+import {
+  type Bench,
+  type Measurement,
+  type Progress,
+  type Scale,
+  summarize,
+} from "../support/bench.ts";
 
-interface Size {
-  readonly monitorCount: 1 | 3;
-  readonly subscriberCount: number;
-  readonly changeCount: number;
-  readonly killCount: number;
-  readonly osdCount: number;
-  readonly pgCount: number;
-}
-
-const SIZES: Readonly<Record<Scale, Size>> = {
+const SIZES = {
   full: {
     monitorCount: 3,
     subscriberCount: 100,
@@ -56,7 +52,8 @@ const SIZES: Readonly<Record<Scale, Size>> = {
     osdCount: 64,
     pgCount: 256,
   },
-};
+} as const;
+type Sizes = (typeof SIZES)[Scale];
 
 const MAX_PUBLISH_MS = 30;
 const MAX_DOWN_MS = 6_000;
@@ -78,7 +75,7 @@ export const controllerBench: Bench = {
       if (kind !== KELP && checkApacheInstalled() !== undefined) continue;
       measurements.push(...(await measureCoordinator(kind, SIZES[scale], progress)));
     }
-    progress("a round of the balancer");
+    progress("running a balancer round");
     // Worker threads need compiled files, and the tiny scale runs from source.
     if (scale === "full") measurements.push(...(await measureBalancerRound(SIZES[scale])));
     return measurements;
@@ -87,8 +84,8 @@ export const controllerBench: Bench = {
 
 async function measureCoordinator(
   kind: ServerKind,
-  size: Size,
-  progress: (step: string) => void,
+  size: Sizes,
+  progress: Progress,
 ): Promise<Measurement[]> {
   const { KELP_BENCH_DIR: parent } = process.env;
   const ensemble = await Ensemble.start({
@@ -110,17 +107,20 @@ async function measureCoordinator(
     return [
       {
         what: `${kind.name}: command to last of ${size.subscriberCount} subscribers, p50`,
-        ...summary(publish),
+        ...summarize(publish),
+        unit: "ms",
         atMost: MAX_PUBLISH_MS,
       },
       {
         what: `${kind.name}: kill -9 of an OSD to down`,
-        ...summary(markDownTimes),
+        ...summarize(markDownTimes),
+        unit: "ms",
         atMost: MAX_DOWN_MS + slackMs,
       },
       {
         what: `${kind.name}: kill -9 of the controller to the next change`,
-        ...summary(failoverTimes),
+        ...summarize(failoverTimes),
+        unit: "ms",
         atMost: SESSION_TIMEOUT_MS + slackMs + 1_000,
       },
     ];
@@ -130,11 +130,7 @@ async function measureCoordinator(
   }
 }
 
-function summary(values: readonly number[]): Pick<Measurement, "value" | "unit" | "spread"> {
-  return { value: median(values), unit: "ms", spread: spread(values) };
-}
-
-async function measurePublishTimes(cluster: TestCluster, size: Size): Promise<number[]> {
+async function measurePublishTimes(cluster: TestCluster, size: Sizes): Promise<number[]> {
   const subscribers = Array.from({ length: size.subscriberCount }, () => new Subscriber(cluster));
   await cluster.until("a map exists", ({ epoch }) => epoch >= 1);
   const times: number[] = [];
@@ -142,8 +138,10 @@ async function measurePublishTimes(cluster: TestCluster, size: Size): Promise<nu
     const startMs = performance.now();
     const type = change % 2 === 0 ? "flagSet" : "flagUnset";
     const { epoch } = await cluster.runCommand({ type, flags: ["noscrub"] });
-    const seen = await Promise.all(subscribers.map((subscriber) => subscriber.waitForEpoch(epoch)));
-    times.push(Math.max(...seen) - startMs);
+    const receiveTimes = await Promise.all(
+      subscribers.map((subscriber) => subscriber.waitForEpoch(epoch)),
+    );
+    times.push(Math.max(...receiveTimes) - startMs);
   }
   await Promise.all(subscribers.map((subscriber) => subscriber.close()));
   return times;
@@ -152,7 +150,7 @@ async function measurePublishTimes(cluster: TestCluster, size: Size): Promise<nu
 class Subscriber {
   readonly #client: ZooKeeperClient;
   readonly #subscription: MapSubscription;
-  readonly #seen = new Map<number, number>();
+  readonly #receivedAtMs = new Map<number, number>();
   #wake: () => void = () => {};
 
   constructor(cluster: TestCluster) {
@@ -161,7 +159,7 @@ class Subscriber {
       client: this.#client,
       log: SILENT_LOG,
       onMap: (map: OsdMap) => {
-        this.#seen.set(map.epoch, performance.now());
+        this.#receivedAtMs.set(map.epoch, performance.now());
         this.#wake();
       },
       onFailure: () => {},
@@ -171,8 +169,8 @@ class Subscriber {
   /** Resolves with the time at which the subscriber received the epoch. */
   async waitForEpoch(epoch: number): Promise<number> {
     for (;;) {
-      const seenMs = this.#seen.get(epoch);
-      if (seenMs !== undefined) return seenMs;
+      const receivedAtMs = this.#receivedAtMs.get(epoch);
+      if (receivedAtMs !== undefined) return receivedAtMs;
       await new Promise<void>((resolve) => {
         this.#wake = resolve;
       });
@@ -185,24 +183,24 @@ class Subscriber {
   }
 }
 
-async function measureMarkDownTimes(cluster: TestCluster, { killCount }: Size): Promise<number[]> {
-  let up = killCount + 3;
+async function measureMarkDownTimes(cluster: TestCluster, { killCount }: Sizes): Promise<number[]> {
+  let runningCount = killCount + 3;
   const osds = await Promise.all(
-    Array.from({ length: up }, (_, host) => cluster.addStubOsd(`h${host}`)),
+    Array.from({ length: runningCount }, (_, host) => cluster.addStubOsd(`h${host}`)),
   );
   const times: number[] = [];
   for (const victim of osds.slice(0, killCount)) {
-    await cluster.until("the running OSDs are up", (map) => upCount(map) === up);
+    await cluster.until("the running OSDs are up", (map) => upCount(map) === runningCount);
     const startMs = performance.now();
     await victim.kill("SIGKILL");
-    await cluster.until("the killed OSD is down", (map) => upCount(map) === up - 1);
-    up -= 1;
+    runningCount -= 1;
+    await cluster.until("the killed OSD is down", (map) => upCount(map) === runningCount);
     times.push(performance.now() - startMs);
   }
   return times;
 }
 
-async function measureFailoverTimes(cluster: TestCluster, { killCount }: Size): Promise<number[]> {
+async function measureFailoverTimes(cluster: TestCluster, { killCount }: Sizes): Promise<number[]> {
   const times: number[] = [];
   for (let round = 0; round < killCount; round++) {
     await cluster.addController(`next${round}`);
@@ -224,7 +222,7 @@ function upCount({ osds }: OsdMap): number {
   return [...osds.values()].filter(({ up }) => up).length;
 }
 
-async function measureBalancerRound({ osdCount, pgCount }: Size): Promise<Measurement[]> {
+async function measureBalancerRound({ osdCount, pgCount }: Sizes): Promise<Measurement[]> {
   const map = buildOsdMap(
     { racks: Math.ceil(osdCount / 400), hosts: 20, osds: Math.min(20, osdCount) },
     { pools: [{ pgNum: pgCount, size: 3, minSize: 2 }] },
@@ -239,14 +237,14 @@ async function measureBalancerRound({ osdCount, pgCount }: Size): Promise<Measur
     loop.enable();
     const startMs = performance.now();
     const changes = await pool.run(buildBalanceTask(map, 1));
-    const tookMs = performance.now() - startMs;
+    const durationMs = performance.now() - startMs;
     applyBalancerPlan(map, map, changes);
     // Let the delay monitor sample the current event-loop turn.
     await delay(10);
     loop.disable();
     const pgs = `${map.osds.size} OSDs, ${pgCount} PGs, ${changes.set.length} changes`;
     return [
-      { what: `balancer round: ${pgs}`, value: tookMs, unit: "ms", atMost: MAX_BALANCE_MS },
+      { what: `balancer round: ${pgs}`, value: durationMs, unit: "ms", atMost: MAX_BALANCE_MS },
       {
         what: "longest event-loop stall during the round",
         value: loop.max / 1e6,

@@ -5,26 +5,21 @@
  * BENCH_MIB sets the amount of stored data. BENCH_PICTURE=docs/healing.svg records the recovery as
  * an animation.
  */
-import { mkdtemp, rm, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
-import { performance } from "node:perf_hooks";
+import { writeFile } from "node:fs/promises";
 import { setTimeout as delay } from "node:timers/promises";
 import { followCluster, type WatchedCluster } from "../../cli/commands/status/cluster-feed.ts";
 import { countPgKinds } from "../../cli/commands/status/pg-bar.ts";
 import { formatStatus } from "../../cli/commands/status/status-screen.ts";
-import type { ConnectionInfo } from "../../cli/local-cluster/banner.ts";
 import { paintFor } from "../../cli/output/text.ts";
 import { startCluster } from "../../cli/testing/index.ts";
 import { createPrng, randomBytes } from "../../cluster/base/prng.ts";
 import type { ClusterEvent } from "../../cluster/coordination/cluster-log.ts";
-import { countRemappedBytes } from "../load/given-bytes.ts";
-import { Kelp, toS3Endpoint } from "../load/local-kelp.ts";
+import { countRemappedBytes, type LocalKelp, withLocalKelp } from "../load/local-kelp.ts";
 import { cpuSeconds, processesWith, proportionalMiB } from "../load/processes.ts";
 import { expectStatus, S3Connection, type S3Endpoint } from "../load/s3-connection.ts";
 import { SteadyClients } from "../load/steady-clients.ts";
 import { type TerminalScreen, terminalSvg } from "../load/terminal-svg.ts";
-import type { Bench, Measurement, Scale } from "../support/bench.ts";
+import type { Bench, Measurement, Progress } from "../support/bench.ts";
 
 const BUCKET = "/bench";
 const MIB = 1 << 20;
@@ -47,76 +42,60 @@ const MAX_MOVED_RATIO = 1.2;
 
 const { BENCH_MIB = "1024", BENCH_PICTURE: picture } = process.env;
 
-interface Sizes {
-  readonly largeCount: number;
-  /** Warm-up time, in which JIT compilation and the balancer finish. */
-  readonly settleMs: number;
-  readonly idleMs: number;
-  /** Whether to wait for backfill after the kill, and to add an OSD. */
-  readonly movesData: boolean;
-}
-const SIZES: Readonly<Record<Scale, Sizes>> = {
-  full: { largeCount: Number(BENCH_MIB) / 4, settleMs: 300_000, idleMs: 60_000, movesData: true },
+const SIZES = {
+  full: {
+    largeCount: Number(BENCH_MIB) / 4,
+    // Warm-up time, in which JIT compilation and the balancer finish.
+    settleMs: 300_000,
+    idleMs: 60_000,
+    // Whether to wait for backfill after the kill, and to add an OSD.
+    movesData: true,
+  },
   tiny: { largeCount: 1, settleMs: 1_000, idleMs: 1_000, movesData: false },
 };
+type Sizes = typeof SIZES.full;
 
 export const healingBench: Bench = {
   name: "healing",
   about: "kelp up: startup time, idle cost and recovery under S3 load",
-  async run(scale, progress) {
-    const directory = await mkdtemp(join(tmpdir(), "kelp-healing-"));
-    const kelp = new Kelp(directory);
-    try {
-      return await measure(kelp, SIZES[scale], progress);
-    } finally {
-      await kelp.run("down");
-      await rm(directory, { recursive: true });
-    }
-  },
+  run: (scale, progress) => withLocalKelp((kelp) => measure(kelp, SIZES[scale], progress)),
 };
 
-async function measure(
-  kelp: Kelp,
-  sizes: Sizes,
-  progress: (step: string) => void,
-): Promise<Measurement[]> {
+async function measure(kelp: LocalKelp, sizes: Sizes, progress: Progress): Promise<Measurement[]> {
   const measured: Measurement[] = [];
-  const seconds = (what: string, sinceMs: number, atMost: number): void => {
-    measured.push({ what, value: secondsSince(sinceMs), unit: "s", atMost });
+  const recordElapsed = (what: string, startMs: number, atMost: number): void => {
+    measured.push({ what, value: secondsSince(startMs), unit: "s", atMost });
   };
   progress("starting a cluster");
-  const testMs = performance.now();
+  const testStartMs = performance.now();
   const testCluster = await startCluster();
-  seconds("startCluster() in a test, until ready", testMs, MAX_TEST_CLUSTER_SECONDS);
+  recordElapsed("startCluster() in a test, until ready", testStartMs, MAX_TEST_CLUSTER_SECONDS);
   await testCluster.stop();
-  const startMs = performance.now();
-  const ready: ConnectionInfo = JSON.parse(
-    await kelp.run("up", "--detach", "--json", "--port", "0"),
-  );
-  seconds("kelp up, until ready", startMs, MAX_READY_SECONDS);
+  const upStartMs = performance.now();
+  const endpoint = await kelp.up();
+  recordElapsed("kelp up, until ready", upStartMs, MAX_READY_SECONDS);
   progress("measuring idle cost");
   measured.push(...(await measureIdleCost(kelp, sizes)));
 
-  const endpoint = toS3Endpoint(ready);
   progress("storing objects");
   await fillBucket(endpoint, sizes.largeCount);
   const clients = await SteadyClients.start(endpoint, BUCKET);
-  const watch = new StatusWatcher(kelp.directory);
-  const healed = async (what: string, sinceMs: number): Promise<void> => {
+  const watcher = new StatusWatcher(kelp.directory);
+  const waitForHealthOk = async (what: string, startMs: number): Promise<void> => {
     progress(`${what}, waiting for HEALTH_OK`);
-    await watch.until(isHealthy);
-    seconds(`${what}, until HEALTH_OK`, sinceMs, MAX_RECOVERY_SECONDS);
+    await watcher.until(isHealthy);
+    recordElapsed(`${what}, until HEALTH_OK`, startMs, MAX_RECOVERY_SECONDS);
   };
-  const run: HealingRun = { kelp, watch, seconds, healed };
+  const run: HealingRun = { kelp, watcher, recordElapsed, waitForHealthOk };
   try {
-    await watch.until(isHealthy);
+    await watcher.until(isHealthy);
     await killOsd(run, sizes);
     if (sizes.movesData) {
       await crashOsd(run);
       measured.push(...(await addOsd(run)));
     }
   } finally {
-    await watch.end();
+    await watcher.end();
     const { count, errorCount, maxLatencyMs } = await clients.end();
     const successPercent = 100 * (1 - errorCount / count);
     measured.push(
@@ -128,56 +107,64 @@ async function measure(
 }
 
 interface HealingRun {
-  readonly kelp: Kelp;
-  readonly watch: StatusWatcher;
-  readonly seconds: (what: string, sinceMs: number, atMost: number) => void;
+  readonly kelp: LocalKelp;
+  readonly watcher: StatusWatcher;
+  readonly recordElapsed: (what: string, startMs: number, atMost: number) => void;
   /** Waits for HEALTH_OK and records the elapsed time. */
-  readonly healed: (what: string, sinceMs: number) => Promise<void>;
+  readonly waitForHealthOk: (what: string, startMs: number) => Promise<void>;
 }
 
 /** Kills an OSD, optionally waits for backfill, and restarts it. */
-async function killOsd({ kelp, watch, seconds, healed }: HealingRun, sizes: Sizes): Promise<void> {
-  let sinceMs = performance.now();
+async function killOsd(
+  { kelp, watcher, recordElapsed, waitForHealthOk }: HealingRun,
+  sizes: Sizes,
+): Promise<void> {
+  let startMs = performance.now();
   await kelp.run("osd", "kill", "1");
-  await watch.until(({ status }) => status.osds.up === 3);
-  seconds("kelp osd kill, until marked down", sinceMs, MAX_DOWN_SECONDS);
+  await watcher.until(({ status }) => status.osds.up === 3);
+  recordElapsed("kelp osd kill, until marked down", startMs, MAX_DOWN_SECONDS);
   if (sizes.movesData) {
-    await watch.until(({ status }) => status.osds.in === 3);
-    await healed("kelp osd kill", sinceMs);
+    await watcher.until(({ status }) => status.osds.in === 3);
+    await waitForHealthOk("kelp osd kill", startMs);
     if (picture !== undefined) {
       await delay(PICTURE_AFTER_MS);
-      await writeFile(picture, watch.picture("An OSD is killed and the cluster recovers"));
+      await writeFile(picture, watcher.picture("An OSD is killed and the cluster recovers"));
     }
   }
-  sinceMs = performance.now();
+  startMs = performance.now();
   await kelp.run("osd", "start", "1");
-  await watch.until(({ status }) => status.osds.up === 4);
-  await healed("kelp osd start", sinceMs);
+  await watcher.until(({ status }) => status.osds.up === 4);
+  await waitForHealthOk("kelp osd start", startMs);
 }
 
 /** The supervisor restarts the process immediately, possibly before it is marked down. */
-async function crashOsd({ kelp, watch, healed }: HealingRun): Promise<void> {
-  const [sinceMs, killedMs] = [performance.now(), Date.now()];
-  process.kill(kelp.processOf("osd.2"), "SIGKILL");
+async function crashOsd({ kelp, watcher, waitForHealthOk }: HealingRun): Promise<void> {
+  const [startMs, killedAtMs] = [performance.now(), Date.now()];
+  process.kill(kelp.pidOf("osd.2"), "SIGKILL");
   const isRebootEvent = ({ text, wallMs }: ClusterEvent): boolean =>
-    wallMs >= killedMs && text.startsWith("osd.2 booted ");
-  await watch.until(({ events }) => events.some(isRebootEvent));
-  await healed("kill -9 of an OSD", sinceMs);
+    wallMs >= killedAtMs && text.startsWith("osd.2 booted ");
+  await watcher.until(({ events }) => events.some(isRebootEvent));
+  await waitForHealthOk("kill -9 of an OSD", startMs);
 }
 
-async function addOsd({ kelp, watch, seconds, healed }: HealingRun): Promise<Measurement[]> {
+async function addOsd({
+  kelp,
+  watcher,
+  recordElapsed,
+  waitForHealthOk,
+}: HealingRun): Promise<Measurement[]> {
   // Wait for the recovery rate to reach zero, so that earlier recovery is not counted.
-  await watch.until(isIdle);
+  await watcher.until(isIdle);
   const before = await kelp.pgs();
-  const movedBefore = watch.recoveredBytes;
-  const sinceMs = performance.now();
+  const movedBefore = watcher.recoveredBytes;
+  const startMs = performance.now();
   await kelp.run("osd", "add");
-  await watch.until(({ status }) => status.osds.up === 5 && status.osds.in === 5);
-  seconds("kelp osd add, until it is up and in", sinceMs, MAX_UP_SECONDS);
-  await healed("kelp osd add", sinceMs);
-  await watch.until(isIdle);
+  await watcher.until(({ status }) => status.osds.up === 5 && status.osds.in === 5);
+  recordElapsed("kelp osd add, until it is up and in", startMs, MAX_UP_SECONDS);
+  await waitForHealthOk("kelp osd add", startMs);
+  await watcher.until(isIdle);
   const minimumBytes = countRemappedBytes(before, await kelp.pgs());
-  const ratio = (watch.recoveredBytes - movedBefore) / minimumBytes;
+  const ratio = (watcher.recoveredBytes - movedBefore) / minimumBytes;
   return [
     { what: "kelp osd add, minimum data to move", value: minimumBytes / MIB, unit: "MiB" },
     {
@@ -189,7 +176,10 @@ async function addOsd({ kelp, watch, seconds, healed }: HealingRun): Promise<Mea
   ];
 }
 
-async function measureIdleCost(kelp: Kelp, { settleMs, idleMs }: Sizes): Promise<Measurement[]> {
+async function measureIdleCost(
+  kelp: LocalKelp,
+  { settleMs, idleMs }: Sizes,
+): Promise<Measurement[]> {
   const pids = processesWith(kelp.directory);
   const cpu = (): number => pids.reduce((sum, pid) => sum + cpuSeconds(pid), 0);
   const measureCores = async (ms: number): Promise<number> => {
@@ -201,12 +191,7 @@ async function measureIdleCost(kelp: Kelp, { settleMs, idleMs }: Sizes): Promise
   const idle = await measureCores(idleMs);
   const memory = pids.reduce((sum, pid) => sum + proportionalMiB(pid), 0);
   return [
-    {
-      what: "idle CPU, first 5 min",
-      value: warmUpCores,
-      unit: "cores",
-      atMost: MAX_IDLE_CORES,
-    },
+    { what: "idle CPU, first 5 min", value: warmUpCores, unit: "cores", atMost: MAX_IDLE_CORES },
     { what: "idle CPU, after 5 min", value: idle, unit: "cores", atMost: MAX_IDLE_CORES },
     { what: "idle memory", value: memory, unit: "MiB", atMost: MAX_MEMORY_MIB },
   ];
@@ -217,12 +202,8 @@ const secondsSince = (startMs: number): number => (performance.now() - startMs) 
 async function fillBucket(endpoint: S3Endpoint, count: number): Promise<void> {
   const body = randomBytes(createPrng(1), LARGE);
   let next = 0;
-  const opened = Array.from({ length: FILL_CONNECTIONS }, () => S3Connection.open(endpoint));
-  const connections = await Promise.all(opened);
-  expectStatus(
-    (await connections[0]?.send("PUT", BUCKET)) ?? { status: 0, text: "", length: 0 },
-    200,
-  );
+  const connections = await S3Connection.openMany(endpoint, FILL_CONNECTIONS);
+  expectStatus(await connections[0].send("PUT", BUCKET), 200);
   const work = async (connection: S3Connection): Promise<void> => {
     while (next < count)
       expectStatus(await connection.send("PUT", `${BUCKET}/${next++}`, body), 200);
@@ -244,7 +225,7 @@ class StatusWatcher {
   readonly #abort = new AbortController();
   readonly #following: Promise<void>;
   readonly #screens: TerminalScreen[] = [];
-  #lastReportMs = performance.now();
+  #lastReportAtMs = performance.now();
   #recoveredBytes = 0;
   #onNextStatus: ((cluster: WatchedCluster) => void) | undefined;
 
@@ -286,8 +267,9 @@ class StatusWatcher {
   }
 
   #onStatus(cluster: WatchedCluster): void {
-    this.#recoveredBytes += cluster.status.rates.recoveredBytes * secondsSince(this.#lastReportMs);
-    this.#lastReportMs = performance.now();
+    this.#recoveredBytes +=
+      cluster.status.rates.recoveredBytes * secondsSince(this.#lastReportAtMs);
+    this.#lastReportAtMs = performance.now();
     if (picture !== undefined) {
       const paint = paintFor({ isTTY: true }, {});
       this.#screens.push(formatStatus(cluster, { ...PICTURE, paint }));

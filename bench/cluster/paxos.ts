@@ -6,7 +6,6 @@
 
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
-import { assertDefined } from "../../cluster/base/assert.ts";
 import { Ensemble } from "../../test/support/cluster/ensemble.ts";
 import {
   APACHE,
@@ -22,24 +21,12 @@ import type { Address } from "../load/load-session.ts";
 import type { LoadRequest } from "../load/main.ts";
 import type { SteadyMode, SteadyResult } from "../load/steady-load.ts";
 import type { WatchResult } from "../load/watch-load.ts";
-import type { Bench, Measurement, Scale } from "../support/bench.ts";
+import type { Bench, Measurement, Progress, Scale } from "../support/bench.ts";
 import { type Comparison, compareRounds, toRatioMeasurement } from "../support/comparison.ts";
 
 const run = promisify(execFile);
 
-interface Size {
-  readonly roundCount: number;
-  readonly measuredMs: number;
-  readonly warmUpMs: number;
-  readonly sessionCount: number;
-  readonly window: number;
-  readonly keyCount: number;
-  readonly watcherCount: number;
-  readonly watchRounds: number;
-  readonly failoverMs: { readonly before: number; readonly down: number; readonly after: number };
-}
-
-const SIZES: Readonly<Record<Scale, Size>> = {
+const SIZES = {
   full: {
     roundCount: 3,
     measuredMs: 4_000,
@@ -64,6 +51,7 @@ const SIZES: Readonly<Record<Scale, Size>> = {
     failoverMs: { before: 50, down: 500, after: 50 },
   },
 };
+type Sizes = typeof SIZES.full;
 
 const VALUE_BYTES = 100;
 /** Targets, as ratios of Kelp to ZooKeeper. Above 1 means that Kelp is better. */
@@ -85,50 +73,33 @@ interface Round {
   readonly failover: FailoverResult;
 }
 
-/** The compared metrics. */
-const METRICS: readonly {
+interface Metric {
   readonly what: string;
   readonly unit: string;
   readonly atLeast?: number;
-  readonly of: (round: Round) => number;
-}[] = [
-  {
-    what: "creates of 100 B",
+  readonly getValue: (round: Round) => number;
+}
+
+const METRICS: readonly Metric[] = [
+  ...(["create", "set", "get"] as const).map((mode) => ({
+    what: `${mode}s of 100 B`,
     unit: "/s",
     atLeast: MIN_THROUGHPUT_RATIO,
-    of: ({ create }) => create.operationsPerSecond,
-  },
-  {
-    what: "sets of 100 B",
-    unit: "/s",
-    atLeast: MIN_THROUGHPUT_RATIO,
-    of: ({ set }) => set.operationsPerSecond,
-  },
-  {
-    what: "gets of 100 B",
-    unit: "/s",
-    atLeast: MIN_THROUGHPUT_RATIO,
-    of: ({ get }) => get.operationsPerSecond,
-  },
-  {
-    what: "create latency, p50",
+    getValue: (round: Round) => round[mode].operationsPerSecond,
+  })),
+  ...(["create", "get"] as const).map((mode) => ({
+    what: `${mode} latency, p50`,
     unit: "ms",
     atLeast: MIN_LATENCY_RATIO,
-    of: ({ createLatency }) => createLatency.p50Ms,
-  },
-  {
-    what: "get latency, p50",
-    unit: "ms",
-    atLeast: MIN_LATENCY_RATIO,
-    of: ({ getLatency }) => getLatency.p50Ms,
-  },
-  { what: "last watcher notified", unit: "ms", of: ({ watch }) => watch.lastNotifiedMs },
-  { what: "memory per server", unit: "MiB", atLeast: MIN_MEMORY_RATIO, of: residentMiB },
+    getValue: (round: Round) => round[`${mode}Latency`].p50Ms,
+  })),
+  { what: "last watcher notified", unit: "ms", getValue: ({ watch }) => watch.lastNotifiedMs },
+  { what: "memory per server", unit: "MiB", atLeast: MIN_MEMORY_RATIO, getValue: residentMiB },
   {
     what: "write outage after kill -9 of the leader",
     unit: "ms",
     atLeast: MIN_OUTAGE_RATIO,
-    of: ({ failover: { killGapMs } }) => killGapMs,
+    getValue: ({ failover }) => failover.outageMs,
   },
 ];
 
@@ -152,7 +123,7 @@ export const paxosBench: Bench = {
 
 export async function compareWithZooKeeper(
   scale: Scale,
-  progress: (step: string) => void,
+  progress: Progress,
 ): Promise<Comparison[]> {
   const kinds = [KELP, scale === "full" ? APACHE_AS_SHIPPED : APACHE];
   const starts = await Promise.allSettled(kinds.map(start));
@@ -160,11 +131,11 @@ export async function compareWithZooKeeper(
   try {
     for (const each of starts) if (each.status === "rejected") throw each.reason;
     const [kelpRounds = [], apacheRounds = []] = await runRounds(ensembles, SIZES[scale], progress);
-    return METRICS.map(({ of, ...named }) => {
-      const rounds = kelpRounds.map(
-        (round, at) => [of(round), of(assertDefined(apacheRounds[at], "a turn"))] as const,
-      );
-      return compareRounds({ ...named, rounds });
+    return METRICS.map(({ getValue, ...metric }) => {
+      const kelpValues = kelpRounds.map(getValue);
+      const peerValues = apacheRounds.map(getValue);
+      const rounds = peerValues.map((peer, at) => [kelpValues[at] as number, peer] as const);
+      return compareRounds({ ...metric, rounds });
     });
   } finally {
     for (const ensemble of ensembles) await ensemble.close();
@@ -179,8 +150,8 @@ function start(kind: ServerKind): Promise<Ensemble> {
 /** Returns the rounds of each ensemble. Rounds with the same index were measured back to back. */
 async function runRounds(
   ensembles: readonly Ensemble[],
-  size: Size,
-  progress: (step: string) => void,
+  size: Sizes,
+  progress: Progress,
 ): Promise<Round[][]> {
   const rounds: Round[][] = ensembles.map(() => []);
   for (let round = 1; round <= size.roundCount; round++) {
@@ -199,7 +170,7 @@ async function runRounds(
 }
 
 const WORKLOADS: {
-  readonly [N in keyof Round]: (ensemble: Ensemble, size: Size) => Promise<Round[N]>;
+  readonly [N in keyof Round]: (ensemble: Ensemble, size: Sizes) => Promise<Round[N]>;
 } = {
   create: (ensemble, size) => runSteadyLoad(ensemble, size, "create", size.window),
   set: (ensemble, size) => runSteadyLoad(ensemble, size, "set", size.window),
@@ -208,12 +179,12 @@ const WORKLOADS: {
   getLatency: (ensemble, size) => runSteadyLoad(ensemble, size, "get", 1),
   watch: (ensemble, { watcherCount, watchRounds: roundCount }) =>
     runLoadGenerator({ load: "watch", servers: serversOf(ensemble), watcherCount, roundCount }),
-  failover,
+  failover: runFailoverLoad,
 };
 
 function runSteadyLoad(
   ensemble: Ensemble,
-  { sessionCount, keyCount, measuredMs, warmUpMs }: Size,
+  { sessionCount, keyCount, measuredMs, warmUpMs }: Sizes,
   mode: SteadyMode,
   window: number,
 ): Promise<SteadyResult> {
@@ -227,12 +198,11 @@ function runSteadyLoad(
     warmUpMs,
     servers: serversOf(ensemble),
     dataBytes: VALUE_BYTES,
-    readRatio: 0,
     pids: ensemble.members.map(({ daemon }) => daemon.pid),
   });
 }
 
-async function failover(ensemble: Ensemble, size: Size): Promise<FailoverResult> {
+async function runFailoverLoad(ensemble: Ensemble, size: Sizes): Promise<FailoverResult> {
   const leader = await ensemble.leader();
   return failoverLoad({
     servers: serversOf(ensemble),

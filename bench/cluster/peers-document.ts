@@ -61,10 +61,10 @@ ${sections.map(sectionText).join("\n")}
 function sectionText({ peer, setUp, comparisons }: PeerSection): string {
   const title = `## ${peer}\n\n`;
   if (comparisons.length === 0) return `${title}Not measured: it was not installed.\n`;
-  const rows = comparisons.map(({ what, unit, kelp, peer: other, times }) => {
-    const [min, max] = times.spread.map(figure);
+  const rows = comparisons.map(({ what, unit, kelp, peer: other, ratio }) => {
+    const [min, max] = ratio.spread.map(figure);
     const sides = [kelp, other].map(({ median }) => withUnit(median, unit));
-    return `| ${what} | ${sides.join(" | ")} | **${figure(times.median)}** (${min}–${max}) |`;
+    return `| ${what} | ${sides.join(" | ")} | **${figure(ratio.median)}** (${min}–${max}) |`;
   });
   const head = `| | Kelp | ${peer} | ratio |\n|---|--:|--:|--:|`;
   return `${title}${setUp}\n\n${head}\n${rows.join("\n")}\n`;

@@ -10,9 +10,9 @@ import { createCluster } from "../../cli/placement-bench/cluster.ts";
 import type { KelpTimings, TimingSummary } from "../../cli/placement-bench/report.ts";
 import { buildMap, RULE_ID } from "../../cli/placement-bench/topology.ts";
 import { CephCluster } from "../load/ceph-cluster.ts";
-import type { Bench, Scale } from "../support/bench.ts";
+import type { Bench, Progress, Scale } from "../support/bench.ts";
 import { type Comparison, toRatioMeasurement } from "../support/comparison.ts";
-import { thisMachine } from "../support/machine.ts";
+import { thisMachine } from "../support/report.ts";
 import { compareWithZooKeeper } from "./paxos.ts";
 import { type PeerSection, peersDocument } from "./peers-document.ts";
 import { compareWithS3Server } from "./s3.ts";
@@ -26,7 +26,7 @@ interface PeerBench {
   /** The first package determines the reported version. */
   readonly packages: readonly [string, ...string[]];
   readonly setUp: string;
-  compare(scale: Scale, progress: (step: string) => void): Promise<Comparison[]>;
+  compare(scale: Scale, progress: Progress): Promise<Comparison[]>;
 }
 
 const PEER_BENCHES: readonly PeerBench[] = [
@@ -37,7 +37,7 @@ const PEER_BENCHES: readonly PeerBench[] = [
     setUp:
       "One gateway and three OSDs with three replicas and synced writes. Concurrency is 16, except 4 for 4 MiB objects\nand 1 for listings. CPU per request is summed over all daemons. Ceph runs with its defaults, except that cephx\nand request logging are off and `tcp_nodelay` is on.",
     async compare(scale, progress) {
-      progress("starts");
+      progress("starting");
       const ceph = await CephCluster.start();
       try {
         return await compareWithS3Server(ceph, scale, progress);
@@ -83,26 +83,29 @@ export const peersBench: Bench = {
   name: "peers",
   about: `comparison with Ceph RGW, Apache ZooKeeper and crushtool; rewrites ${DOCUMENT}`,
   unavailable() {
-    const parts = selectedPeers();
-    if (parts.some((part) => findMissingPackages(part).length === 0)) return undefined;
-    return `no peer is installed; apt-get install ${parts.flatMap(findMissingPackages).join(" ")}`;
+    const peerBenches = selectedPeers();
+    if (peerBenches.some((peerBench) => findMissingPackages(peerBench).length === 0))
+      return undefined;
+    return `no peer is installed; apt-get install ${peerBenches.flatMap(findMissingPackages).join(" ")}`;
   },
   skippedParts: () =>
-    selectedPeers().flatMap((part) => {
-      const missing = findMissingPackages(part);
-      return missing.length === 0 ? [] : `${part.peer}; apt-get install ${missing.join(" ")}`;
+    selectedPeers().flatMap((peerBench) => {
+      const missing = findMissingPackages(peerBench);
+      return missing.length === 0 ? [] : `${peerBench.peer}; apt-get install ${missing.join(" ")}`;
     }),
   async run(scale, progress) {
-    const parts = selectedPeers();
-    const installed = parts.filter((part) => findMissingPackages(part).length === 0);
+    const peerBenches = selectedPeers();
+    const installed = peerBenches.filter(
+      (peerBench) => findMissingPackages(peerBench).length === 0,
+    );
     // The smoke test runs only the last peer, which is the quickest.
     const measured = scale === "full" || KELP_LONG ? installed : installed.slice(-1);
     const sections: (PeerBench & PeerSection)[] = [];
-    for (const part of parts) {
-      const comparisons = measured.includes(part)
-        ? await part.compare(scale, (step) => progress(`${part.peer}: ${step}`))
+    for (const peerBench of peerBenches) {
+      const comparisons = measured.includes(peerBench)
+        ? await peerBench.compare(scale, (step) => progress(`${peerBench.peer}: ${step}`))
         : [];
-      sections.push({ ...part, version: versionOf(part.packages[0]), comparisons });
+      sections.push({ ...peerBench, version: versionOf(peerBench.packages[0]), comparisons });
     }
     if (scale === "full" && BENCH_PARTS === undefined) {
       const { version } = JSON.parse(await readFile("package.json", "utf8"));
@@ -133,17 +136,14 @@ function versionOf(name: string): string | undefined {
   return /^Version: (.+)$/m.exec(stdout)?.[1];
 }
 
-async function compareMappings(
-  scale: Scale,
-  progress: (step: string) => void,
-): Promise<Comparison[]> {
+async function compareMappings(scale: Scale, progress: Progress): Promise<Comparison[]> {
   const cluster = createCluster(buildMap(TOPOLOGY), { ruleId: RULE_ID, replicas: REPLICAS });
   const run = MAPPINGS[scale];
   const { peerNs, scalar, simd } = compareWithCrushtool(cluster, run, (round) =>
     progress(`round ${round + 1} of ${run.roundCount}`),
   );
   const comparison = (what: string, { ns, speedup }: KelpTimings): Comparison => {
-    return { what, unit: "/s", kelp: perSecond(ns), peer: perSecond(peerNs), times: speedup };
+    return { what, unit: "/s", kelp: perSecond(ns), peer: perSecond(peerNs), ratio: speedup };
   };
   return [
     comparison("mappings", scalar),

@@ -6,14 +6,12 @@
  */
 import { randomBytes } from "node:crypto";
 import { readdirSync } from "node:fs";
-import { mkdtemp, rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { directoryBytes } from "../../test/support/directory-bytes.ts";
-import { Kelp, toS3Endpoint } from "../load/local-kelp.ts";
+import { type LocalKelp, withLocalKelp } from "../load/local-kelp.ts";
 import { expectStatus, S3Connection } from "../load/s3-connection.ts";
-import type { Bench, Measurement } from "../support/bench.ts";
+import { type Bench, type Measurement, type Progress, selectCases } from "../support/bench.ts";
 
 const MIB = 1 << 20;
 const REPLICAS = 3;
@@ -32,30 +30,26 @@ const SIZES = {
 };
 
 interface Run {
-  readonly kelp: Kelp;
+  readonly kelp: LocalKelp;
   readonly s3: S3Connection;
   readonly sizes: typeof SIZES.full;
-  readonly progress: (step: string) => void;
+  readonly progress: Progress;
 }
 
-const CASES = new Map<string, (run: Run) => Promise<Measurement[]>>([
-  ["now", (run) => deleteAll(run, true)],
-  ["overwrite", overwriteKey],
-  ["idle", (run) => deleteAll(run, false)],
-]);
+const CASES: Readonly<Record<string, (run: Run) => Promise<Measurement[]>>> = {
+  now: (run) => deleteAll(run, true),
+  overwrite: overwriteKey,
+  idle: (run) => deleteAll(run, false),
+};
 
 export const reclaimBench: Bench = {
   name: "reclaim",
   about: "kelp up: how soon deleted and overwritten data leaves the disks",
   async run(scale, progress) {
     const sizes = SIZES[scale];
-    const cases = sizes.parts.split(",").map((name) => {
-      const measure = CASES.get(name);
-      if (measure !== undefined) return measure;
-      throw new Error(`unknown case "${name}" in BENCH_PARTS; use ${[...CASES.keys()].join(", ")}`);
-    });
+
     const measurements: Measurement[] = [];
-    for (const measure of cases) {
+    for (const measure of selectCases(CASES, sizes.parts)) {
       progress("starting a cluster");
       measurements.push(
         ...(await withCluster((kelp, s3) => measure({ kelp, s3, sizes, progress }))),
@@ -65,19 +59,16 @@ export const reclaimBench: Bench = {
   },
 };
 
-async function withCluster<T>(body: (kelp: Kelp, s3: S3Connection) => Promise<T>): Promise<T> {
-  const kelp = new Kelp(await mkdtemp(join(tmpdir(), "kelp-reclaim-")));
-  let s3: S3Connection | undefined;
-  try {
-    const ready = await kelp.run("up", "--detach", "--json", "--port", "0");
-    s3 = await S3Connection.open(toS3Endpoint(JSON.parse(ready)));
-    expectStatus(await s3.send("PUT", "/bench"), 200);
-    return await body(kelp, s3);
-  } finally {
-    s3?.close();
-    await kelp.run("down");
-    await rm(kelp.directory, { recursive: true });
-  }
+function withCluster<T>(body: (kelp: LocalKelp, s3: S3Connection) => Promise<T>): Promise<T> {
+  return withLocalKelp(async (kelp) => {
+    const s3 = await S3Connection.open(await kelp.up());
+    try {
+      expectStatus(await s3.send("PUT", "/bench"), 200);
+      return await body(kelp, s3);
+    } finally {
+      s3.close();
+    }
+  });
 }
 
 async function deleteAll(run: Run, runsGc: boolean): Promise<Measurement[]> {
@@ -93,7 +84,7 @@ async function deleteAll(run: Run, runsGc: boolean): Promise<Measurement[]> {
   return [
     { what: `${what}: until under 10 % of peak`, value: seconds, unit: "s", atMost },
     {
-      what: `${what}: left of peak`,
+      what: `${what}: final usage / peak`,
       value: (100 * bytes) / peakBytes,
       unit: "%",
       atMost: MAX_PERCENT_OF_PEAK,
@@ -115,7 +106,7 @@ async function overwriteKey(run: Run): Promise<Measurement[]> {
   return [
     { what: `${what}: until under 1.5x`, value: seconds, unit: "s" },
     {
-      what: `${what}: used to live replicas`,
+      what: `${what}: disk usage / live data`,
       value: bytes / liveBytes,
       unit: "x",
       atMost: MAX_SPACE_AMPLIFICATION,
@@ -160,7 +151,7 @@ async function waitForReclaim(
   return { seconds, bytes };
 }
 
-function osdBytes({ directory }: Kelp): number {
+function osdBytes({ directory }: LocalKelp): number {
   const osds = readdirSync(directory).filter((name) => /^osd\.\d+$/.test(name));
   return osds.reduce((sum, name) => sum + directoryBytes(join(directory, name)), 0);
 }

@@ -5,20 +5,31 @@
  * and BENCH_OBJECTS set the amount of data.
  */
 
-import { performance } from "node:perf_hooks";
-import { median, spread } from "../../cli/placement-bench/statistics.ts";
-import { osdId, type PoolId } from "../../cluster/base/ids.ts";
+import { osdId } from "../../cluster/base/ids.ts";
 import { TestCluster } from "../../test/support/cluster/test-cluster.ts";
-import { anonymousMiB, MixedLoad, ObjectSet, type Rate } from "../load/recovery-objects.ts";
-import { PgProbes, type RestartTimes, restartOsd } from "../load/recovery-restart.ts";
-import type { Bench, Measurement, Scale } from "../support/bench.ts";
+import type { Rate } from "../load/latencies.ts";
+import { anonymousMiB, sampleDuring } from "../load/processes.ts";
+import {
+  MixedLoad,
+  ObjectSet,
+  PgProbes,
+  type RestartTimes,
+  restartOsd,
+} from "../load/recovery-objects.ts";
+import {
+  type Bench,
+  type Measurement,
+  type Progress,
+  type Scale,
+  selectCases,
+  summarize,
+} from "../support/bench.ts";
 
 const LARGE = 4 << 20;
 const LARGE_IN_FLIGHT = 8;
 const TINY = 100;
 const TINY_IN_FLIGHT = 256;
 const CLEAN_TIMEOUT_MS = 600_000;
-const SAMPLE_MS = 100;
 /** The OSD that is marked out and in. */
 const TARGET_OSD = osdId(3);
 
@@ -31,17 +42,7 @@ const MAX_PEERING_SECONDS = 3;
 
 const { BENCH_MIB = "2048", BENCH_OBJECTS = "1000000" } = process.env;
 
-interface Sizes {
-  readonly largeCount: number;
-  readonly tinyCount: number;
-  readonly pgNum: number;
-  readonly peeringPgNum: number;
-  readonly loadMs: number;
-  readonly roundCount: number;
-  /** Number of objects of each size in the client load. */
-  readonly mixedCount: number;
-}
-const SIZES: Readonly<Record<Scale, Sizes>> = {
+const SIZES = {
   full: {
     largeCount: Number(BENCH_MIB) / 4,
     tinyCount: Number(BENCH_OBJECTS),
@@ -50,6 +51,7 @@ const SIZES: Readonly<Record<Scale, Sizes>> = {
     loadMs: 15_000,
     roundCount: 3,
     // Enough that clients rarely contend for an object.
+    // Number of objects of each size in the client load.
     mixedCount: 500,
   },
   tiny: {
@@ -63,11 +65,17 @@ const SIZES: Readonly<Record<Scale, Sizes>> = {
     mixedCount: 10,
   },
 };
+type Sizes = typeof SIZES.full;
 
-type Progress = (step: string) => void;
+interface Run {
+  readonly cluster: TestCluster;
+  readonly sizes: Sizes;
+  readonly progress: Progress;
+}
+
 interface BenchCase {
   readonly osds: number;
-  measure(cluster: TestCluster, sizes: Sizes, progress: Progress): Promise<Measurement[]>;
+  measure(run: Run): Promise<Measurement[]>;
 }
 const CASES: Readonly<Record<string, BenchCase>> = {
   peering: { osds: 4, measure: measurePeering },
@@ -81,41 +89,34 @@ export const recoveryBench: Bench = {
   name: "recovery",
   about: "recovery throughput, client impact and OSD restart time",
   async run(scale, progress) {
-    const { BENCH_PARTS: names = Object.keys(CASES).join() } = process.env;
+    const { BENCH_PARTS } = process.env;
     const measured: Measurement[] = [];
-    for (const parts of groupByCluster(scale, names.split(",").map(findCase))) {
-      await withCluster(parts[0]?.osds ?? 0, async (cluster) => {
-        for (const part of parts) {
-          measured.push(...(await part.measure(cluster, SIZES[scale], progress)));
-        }
-      });
+    for (const cases of groupByCluster(scale, selectCases(CASES, BENCH_PARTS))) {
+      const cluster = await TestCluster.start({ osds: cases[0]?.osds ?? 0 });
+      try {
+        const run = { cluster, sizes: SIZES[scale], progress };
+        for (const { measure } of cases) measured.push(...(await measure(run)));
+      } finally {
+        await cluster.close();
+      }
     }
     return measured;
   },
 };
 
-function findCase(name: string): BenchCase {
-  const part = CASES[name];
-  if (part === undefined) throw new Error(`unknown case "${name}" in BENCH_PARTS`);
-  return part;
-}
-
 /**
  * Groups the cases by cluster. A full run uses a fresh cluster for each; the smoke test shares
  * them.
  */
-function groupByCluster(scale: Scale, parts: readonly BenchCase[]): (readonly BenchCase[])[] {
-  if (scale === "full") return parts.map((part) => [part]);
-  const sizes = new Set(parts.map(({ osds }) => osds));
-  return [...sizes].map((size) => parts.filter(({ osds }) => osds === size));
+function groupByCluster(scale: Scale, cases: readonly BenchCase[]): (readonly BenchCase[])[] {
+  if (scale === "full") return cases.map((benchCase) => [benchCase]);
+  const sizes = new Set(cases.map(({ osds }) => osds));
+  return [...sizes].map((size) => cases.filter(({ osds }) => osds === size));
 }
 
-async function measureIdleRecovery(
-  cluster: TestCluster,
-  sizes: Sizes,
-  progress: Progress,
-): Promise<Measurement[]> {
-  const { objects } = await createFilledPool(cluster, "idle", sizes, progress);
+async function measureIdleRecovery(run: Run): Promise<Measurement[]> {
+  const { cluster, progress } = run;
+  const { objects } = await createFilledPool(run, "idle");
   const measured: Measurement[] = [];
   const measure = async (what: string, change: () => Promise<unknown>): Promise<void> => {
     progress(`${what}, waiting for active+clean`);
@@ -136,12 +137,9 @@ async function measureIdleRecovery(
   return measured;
 }
 
-async function measureRecoveryUnderLoad(
-  cluster: TestCluster,
-  sizes: Sizes,
-  progress: Progress,
-): Promise<Measurement[]> {
-  const { pool } = await createFilledPool(cluster, "busy", sizes, progress);
+async function measureRecoveryUnderLoad(run: Run): Promise<Measurement[]> {
+  const { cluster, sizes, progress } = run;
+  const { pool } = await createFilledPool(run, "busy");
   const load = await MixedLoad.prepare(await cluster.client(), pool, sizes.mixedCount);
   const rounds: { readonly healthy: Rate; readonly during: Rate }[] = [];
   for (let round = 1; round <= sizes.roundCount; round++) {
@@ -173,16 +171,13 @@ async function measureRecoveryUnderLoad(
   ];
 }
 
-async function measureLargeStore(
-  cluster: TestCluster,
-  sizes: Sizes,
-  progress: Progress,
-): Promise<Measurement[]> {
+async function measureLargeStore(run: Run): Promise<Measurement[]> {
+  const { cluster, sizes, progress } = run;
   const pool = await cluster.createPool({ name: "many", size: 1, minSize: 1, pgNum: 64 });
   const client = await cluster.client();
   const { tinyCount } = sizes;
   const objects = new ObjectSet(client, pool, "", TINY);
-  const filling = await measurePeakMemory(cluster, () =>
+  const fillPeakMiB = await measurePeakMemory(cluster, () =>
     objects.fill(tinyCount, TINY_IN_FLIGHT, (count) =>
       progress(`${count} of ${tinyCount} small objects`),
     ),
@@ -190,12 +185,12 @@ async function measureLargeStore(
   const probes = new PgProbes(client, pool);
   await probes.write();
   const memory: number[] = [];
-  const restarts = await measureRestarts(cluster, { id: 0, probes, sizes, progress }, () => {
+  const restarts = await measureRestarts(run, probes, () => {
     memory.push(anonymousMiB(cluster.osd(0).pid));
   });
   progress("memory under load");
   const load = await MixedLoad.prepare(client, pool, sizes.mixedCount);
-  const loaded = await measurePeakMemory(cluster, () => load.run(sizes.loadMs));
+  const loadPeakMiB = await measurePeakMemory(cluster, () => load.run(sizes.loadMs));
   const what = `an OSD with ${tinyCount} objects`;
   const atMost = MAX_MEMORY_MIB;
   return [
@@ -206,8 +201,8 @@ async function measureLargeStore(
       atMost: MAX_LARGE_STORE_SECONDS,
     },
     { what: `${what}, memory after start`, ...summarize(memory), unit: "MiB", atMost },
-    { what: `${what}, memory under load`, value: loaded, unit: "MiB", atMost },
-    { what: `${what}, memory while filling`, value: filling, unit: "MiB", atMost },
+    { what: `${what}, memory under load`, value: loadPeakMiB, unit: "MiB", atMost },
+    { what: `${what}, memory while filling`, value: fillPeakMiB, unit: "MiB", atMost },
   ];
 }
 
@@ -217,28 +212,16 @@ async function measurePeakMemory(
   work: () => Promise<unknown>,
 ): Promise<number> {
   const { pid } = cluster.osd(0);
-  let peak = anonymousMiB(pid);
-  const sampling = setInterval(() => {
-    peak = Math.max(peak, anonymousMiB(pid));
-  }, SAMPLE_MS);
-  try {
-    await work();
-  } finally {
-    clearInterval(sampling);
-  }
-  return peak;
+  return Math.max(...(await sampleDuring(() => anonymousMiB(pid), work)));
 }
 
-async function measurePeering(
-  cluster: TestCluster,
-  sizes: Sizes,
-  progress: Progress,
-): Promise<Measurement[]> {
+async function measurePeering(run: Run): Promise<Measurement[]> {
+  const { cluster, sizes } = run;
   const { peeringPgNum: pgNum } = sizes;
   const pool = await cluster.createPool({ name: "pgs", size: 3, pgNum });
   const probes = new PgProbes(await cluster.client(), pool);
   await probes.write();
-  const restarts = await measureRestarts(cluster, { id: 0, probes, sizes, progress });
+  const restarts = await measureRestarts(run, probes);
   const what = `${pgNum} PGs, from an OSD's start`;
   return [
     { what: `${what} until it serves`, ...seconds(restarts, "servingMs") },
@@ -251,45 +234,19 @@ async function measurePeering(
   ];
 }
 
-interface RestartOptions {
-  readonly id: number;
-  readonly probes: PgProbes;
-  readonly sizes: Sizes;
-  readonly progress: Progress;
-}
-
-async function measureRestarts(
-  cluster: TestCluster,
-  { id, probes, sizes: { roundCount }, progress }: RestartOptions,
-  after: () => void = () => {},
-): Promise<RestartTimes[]> {
+async function measureRestarts(run: Run, probes: PgProbes, afterRestart?: () => void) {
+  const { cluster, sizes, progress } = run;
   const restarts: RestartTimes[] = [];
-  for (let round = 1; round <= roundCount; round++) {
-    progress(`restart ${round} of ${roundCount}`);
-    restarts.push(await restartOsd(cluster, id, probes));
-    after();
+  for (let round = 1; round <= sizes.roundCount; round++) {
+    progress(`restart ${round} of ${sizes.roundCount}`);
+    restarts.push(await restartOsd(cluster, 0, probes));
+    afterRestart?.();
   }
   return restarts;
 }
 
-async function withCluster(
-  osds: number,
-  measure: (cluster: TestCluster) => Promise<void>,
-): Promise<void> {
-  const cluster = await TestCluster.start({ osds });
-  try {
-    await measure(cluster);
-  } finally {
-    await cluster.close();
-  }
-}
-
-async function createFilledPool(
-  cluster: TestCluster,
-  name: string,
-  { largeCount, pgNum }: Sizes,
-  progress: Progress,
-): Promise<{ readonly pool: PoolId; readonly objects: ObjectSet }> {
+async function createFilledPool({ cluster, sizes, progress }: Run, name: string) {
+  const { largeCount, pgNum } = sizes;
   const pool = await cluster.createPool({ name, size: 3, pgNum });
   const objects = new ObjectSet(await cluster.client(), pool, "large-", LARGE);
   await objects.fill(largeCount, LARGE_IN_FLIGHT, (count) =>
@@ -309,8 +266,4 @@ async function markOsd(cluster: TestCluster, type: "osdOut" | "osdIn"): Promise<
 
 function seconds(restarts: readonly RestartTimes[], name: keyof RestartTimes) {
   return { ...summarize(restarts.map((each) => each[name] / 1_000)), unit: "s" };
-}
-
-function summarize(values: readonly number[]): Pick<Measurement, "value" | "spread"> {
-  return { value: median(values), spread: spread(values) };
 }

@@ -55,7 +55,7 @@ export class CephCluster implements S3Server {
   }
 
   get endpoint(): S3Endpoint {
-    return assertDefined(this.#endpoint, "the gateway's address");
+    return assertDefined(this.#endpoint, "the RGW endpoint");
   }
 
   get pids(): readonly number[] {

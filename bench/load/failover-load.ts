@@ -1,6 +1,6 @@
 /**
  * Creates znodes continuously while one server is killed and restarted. Reports the longest write
- * outages, and checks that every acknowledged znode exists.
+ * outage, and counts acknowledged znodes that were lost.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { ERRORS } from "../../cluster/zookeeper/protocol/errors.ts";
@@ -26,15 +26,10 @@ export interface FailoverOptions {
 }
 
 export interface FailoverResult {
-  /** Each gap is the longest interval without an acknowledged create in its phase. */
-  readonly steadyGapMs: number;
-  readonly killGapMs: number;
-  readonly restartGapMs: number;
-  readonly servingAgainMs: number;
-  readonly acknowledgedCount: number;
+  /** The longest interval without an acknowledged create after the kill. */
+  readonly outageMs: number;
   /** Acknowledged creates that were lost. */
   readonly missingCount: number;
-  readonly expiredCount: number;
 }
 
 const SESSION_TIMEOUT_MS = 10_000;
@@ -51,39 +46,28 @@ export async function failoverLoad(options: FailoverOptions): Promise<FailoverRe
   await Promise.all(sessions.map((session) => session.call(syncFrame(root))));
   const creates = new CreateWorkload(root, sessions, options.window);
   creates.start();
-  const beginMs = performance.now();
   await delay(beforeMs);
-  const killMs = performance.now();
+  const killedAtMs = performance.now();
   await kill();
   await delay(downMs);
-  const startMs = performance.now();
+  const restartedAtMs = performance.now();
   await start();
-  const servingMs = performance.now();
   await delay(afterMs);
   await creates.stop();
-  const endMs = performance.now();
   const control = new LoadSession({ ...common, first: 0 });
   await control.open();
   const missingCount = await creates.countMissing(control);
   await creates.clear(control);
   await Promise.all([...sessions, control].map((session) => session.close()));
-  return {
-    steadyGapMs: creates.longestGapMs(beginMs, killMs),
-    killGapMs: creates.longestGapMs(killMs, startMs),
-    restartGapMs: creates.longestGapMs(startMs, endMs),
-    servingAgainMs: servingMs - startMs,
-    acknowledgedCount: creates.acknowledged.length,
-    missingCount,
-    expiredCount: sessions.reduce((sum, { expiredCount }) => sum + expiredCount, 0),
-  };
+  return { outageMs: creates.longestGapMs(killedAtMs, restartedAtMs), missingCount };
 }
 
 class CreateWorkload {
-  readonly acknowledged: string[] = [];
+  readonly #acknowledgedPaths: string[] = [];
   readonly #root: string;
   readonly #sessions: readonly LoadSession[];
   readonly #window: number;
-  readonly #timesMs: number[] = [];
+  readonly #ackTimesMs: number[] = [];
   #count = 0;
   #inFlight = 0;
   #isStopped = false;
@@ -117,7 +101,7 @@ class CreateWorkload {
   longestGapMs(fromMs: number, toMs: number): number {
     let longestMs = 0;
     let lastMs = fromMs;
-    for (const timeMs of this.#timesMs) {
+    for (const timeMs of this.#ackTimesMs) {
       if (timeMs <= fromMs) continue;
       longestMs = Math.max(longestMs, timeMs - lastMs);
       lastMs = timeMs;
@@ -129,8 +113,8 @@ class CreateWorkload {
   async countMissing(control: LoadSession): Promise<number> {
     await control.call(syncFrame(this.#root));
     let missingCount = 0;
-    for (let from = 0; from < this.acknowledged.length; from += MAX_CONCURRENT_CHECKS) {
-      const paths = this.acknowledged.slice(from, from + MAX_CONCURRENT_CHECKS);
+    for (let from = 0; from < this.#acknowledgedPaths.length; from += MAX_CONCURRENT_CHECKS) {
+      const paths = this.#acknowledgedPaths.slice(from, from + MAX_CONCURRENT_CHECKS);
       const found = await Promise.all(paths.map((path) => exists(control, path)));
       missingCount += found.filter((isPresent) => !isPresent).length;
     }
@@ -139,7 +123,7 @@ class CreateWorkload {
 
   /** Deletes every attempted znode, because unacknowledged creates may have committed. */
   async clear(control: LoadSession): Promise<void> {
-    await sendMany(control, this.#count, (number) => deleteFrame(this.#path(number)));
+    await sendMany(control, this.#count, (index) => deleteFrame(this.#path(index)));
     await control.call(deleteFrame(this.#root));
   }
 
@@ -150,16 +134,16 @@ class CreateWorkload {
     session.send(createFrame(path, DATA), (err) => {
       this.#inFlight -= 1;
       if (err === 0) {
-        this.#timesMs.push(performance.now());
-        this.acknowledged.push(path);
+        this.#ackTimesMs.push(performance.now());
+        this.#acknowledgedPaths.push(path);
       }
       if (this.#isStopped && this.#inFlight === 0) this.#drained();
       else if (err !== CONNECTION_LOSS) this.#send(session);
     });
   }
 
-  #path(number: number): string {
-    return `${this.#root}/${number}`;
+  #path(index: number): string {
+    return `${this.#root}/${index}`;
   }
 }
 

@@ -1,8 +1,7 @@
-/** Exact latency percentiles: every sample is kept. */
+/** Exact latency percentiles (every sample is kept), and a closed-loop load that records them. */
 export interface LatencySummary {
   readonly count: number;
   readonly p50Ms: number;
-  readonly p95Ms: number;
   readonly p99Ms: number;
   readonly maxMs: number;
 }
@@ -30,7 +29,31 @@ export class Latencies {
     const sorted = this.#values.subarray(0, this.#count).toSorted();
     const at = (share: number): number =>
       sorted[Math.min(this.#count - 1, Math.floor(share * this.#count))] ?? 0;
-    const [p50Ms, p95Ms, p99Ms, maxMs] = [at(0.5), at(0.95), at(0.99), at(1)];
-    return { count: this.#count, p50Ms, p95Ms, p99Ms, maxMs };
+    return { count: this.#count, p50Ms: at(0.5), p99Ms: at(0.99), maxMs: at(1) };
   }
+}
+
+export interface Rate extends LatencySummary {
+  readonly perSecond: number;
+}
+
+/** Keeps `inFlight` operations running for `durationMs`, or until `shouldStop` returns true. */
+export async function runLoad(
+  operation: () => Promise<unknown>,
+  inFlight: number,
+  durationMs: number,
+  shouldStop: () => boolean = () => false,
+): Promise<Rate> {
+  const latencies = new Latencies();
+  const startMs = performance.now();
+  const work = async (): Promise<void> => {
+    do {
+      const operationStartMs = performance.now();
+      await operation();
+      latencies.add(performance.now() - operationStartMs);
+    } while (performance.now() < startMs + durationMs && !shouldStop());
+  };
+  await Promise.all(Array.from({ length: inFlight }, work));
+  const seconds = (performance.now() - startMs) / 1_000;
+  return { ...latencies.summary(), perSecond: latencies.count / seconds };
 }

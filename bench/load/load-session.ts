@@ -46,8 +46,6 @@ export class LoadSession {
   onEvent: (type: number) => void = () => {};
   /** Called after each successful connect. */
   onUp: () => void = () => {};
-  reconnectCount = 0;
-  expiredCount = 0;
   #serverIndex: number;
   #socket: Socket | undefined;
   #isUp = false;
@@ -64,8 +62,8 @@ export class LoadSession {
   #completedCount = 0;
   #unsent: Frame[] = [];
   #partialPacket: Buffer | undefined;
-  #sentMs = 0;
-  #receivedMs = 0;
+  #lastSentAtMs = 0;
+  #lastReceivedAtMs = 0;
   #keepAlive: NodeJS.Timeout | undefined;
 
   constructor(options: LoadSessionOptions) {
@@ -153,7 +151,7 @@ export class LoadSession {
   }
 
   #read(chunk: Buffer): void {
-    this.#receivedMs = performance.now();
+    this.#lastReceivedAtMs = performance.now();
     const bytes =
       this.#partialPacket === undefined ? chunk : Buffer.concat([this.#partialPacket, chunk]);
     let offset = 0;
@@ -175,7 +173,6 @@ export class LoadSession {
   #onConnectResponse(packet: Buffer): void {
     const timeoutMs = packet.readInt32BE(4);
     if (timeoutMs <= 0) {
-      this.expiredCount += 1;
       this.#sessionId = NO_SESSION;
       this.#password = new Uint8Array(PASSWORD_SIZE);
       this.#socket?.destroy();
@@ -184,17 +181,17 @@ export class LoadSession {
     this.#sessionId = packet.readBigInt64BE(8);
     this.#password = Buffer.from(packet.subarray(20, 20 + packet.readInt32BE(16)));
     this.#isUp = true;
-    this.#sentMs = this.#receivedMs;
+    this.#lastSentAtMs = this.#lastReceivedAtMs;
     this.#keepAlive = setInterval(() => this.#checkKeepAlive(timeoutMs), timeoutMs / 6);
   }
 
   #checkKeepAlive(timeoutMs: number): void {
     const nowMs = performance.now();
-    if (nowMs - this.#receivedMs > (timeoutMs * 2) / 3) {
+    if (nowMs - this.#lastReceivedAtMs > (timeoutMs * 2) / 3) {
       this.#socket?.destroy();
-    } else if (nowMs - this.#sentMs > timeoutMs / 3) {
+    } else if (nowMs - this.#lastSentAtMs > timeoutMs / 3) {
       setXid(this.#ping, XIDS.ping);
-      this.#sentMs = nowMs;
+      this.#lastSentAtMs = nowMs;
       this.#socket?.write(this.#ping);
     }
   }
@@ -226,7 +223,7 @@ export class LoadSession {
     const [only] = this.#unsent;
     const packets = this.#unsent;
     this.#unsent = [];
-    this.#sentMs = performance.now();
+    this.#lastSentAtMs = performance.now();
     this.#socket.write(packets.length === 1 && only ? only : Buffer.concat(packets));
   }
 
@@ -244,7 +241,6 @@ export class LoadSession {
   async #reconnect(): Promise<void> {
     while (!this.#isClosed) {
       this.#serverIndex += 1;
-      this.reconnectCount += 1;
       try {
         await this.open();
         return;
@@ -276,25 +272,26 @@ export async function openSessions(
 
 const MAX_CONCURRENT_CONNECTS = 50;
 
-/** Sends `count` requests on one session, with at most `window` in flight. */
+const SEND_MANY_WINDOW = 256;
+
+/** Sends `count` requests on one session, with at most SEND_MANY_WINDOW in flight. */
 export function sendMany(
   session: LoadSession,
   count: number,
-  buildRequest: (number: number) => Frame,
-  { window = 256 }: { readonly window?: number } = {},
+  buildRequest: (index: number) => Frame,
 ): Promise<void> {
   return new Promise((resolve, reject) => {
-    let sent = 0;
-    let done = 0;
+    let sentCount = 0;
+    let doneCount = 0;
     if (count === 0) resolve();
     const sendNext = (): void =>
-      session.send(buildRequest(sent++), (err) => {
+      session.send(buildRequest(sentCount++), (err) => {
         if (err !== 0 && err !== ERRORS.NONODE)
           reject(new Error(`request failed with error ${err}`));
-        done += 1;
-        if (done === count) resolve();
-        else if (sent < count) sendNext();
+        doneCount += 1;
+        if (doneCount === count) resolve();
+        else if (sentCount < count) sendNext();
       });
-    while (sent < Math.min(window, count)) sendNext();
+    while (sentCount < Math.min(SEND_MANY_WINDOW, count)) sendNext();
   });
 }

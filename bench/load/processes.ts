@@ -1,6 +1,7 @@
 /** CPU and memory use of processes, from /proc. Figures are NaN for a process that has exited. */
 import { readdirSync, readFileSync } from "node:fs";
 
+const SAMPLE_MS = 100;
 const TICKS_PER_SECOND = 100;
 /** Field indexes in /proc/PID/stat, counted after the command name, which may contain spaces. */
 const USER_TICKS = 11;
@@ -12,15 +13,27 @@ export function cpuSeconds(pid: number): number {
   return (Number(fields[USER_TICKS]) + Number(fields[SYSTEM_TICKS])) / TICKS_PER_SECOND;
 }
 
-export function residentMiB(pid: number): number {
-  const [, kibibytes] = /VmRSS:\s+(\d+)/.exec(readProc(`/proc/${pid}/status`)) ?? [];
-  return Number(kibibytes ?? Number.NaN) / 1024;
-}
+export const residentMiB = (pid: number) => readMiB(pid, "status", /^VmRSS:\s+(\d+)/m);
+
+/** Anonymous resident memory: heap, buffers and LevelDB's allocations. */
+export const anonymousMiB = (pid: number) => readMiB(pid, "status", /^RssAnon:\s+(\d+)/m);
 
 /** Proportional set size: shared pages are divided among the processes that map them. */
-export function proportionalMiB(pid: number): number {
-  const [, kibibytes] = /^Pss:\s+(\d+)/m.exec(readProc(`/proc/${pid}/smaps_rollup`)) ?? [];
-  return Number(kibibytes ?? Number.NaN) / 1024;
+export const proportionalMiB = (pid: number) => readMiB(pid, "smaps_rollup", /^Pss:\s+(\d+)/m);
+
+function readMiB(pid: number, file: string, kibibytes: RegExp): number {
+  return Number(kibibytes.exec(readProc(`/proc/${pid}/${file}`))?.[1]) / 1024;
+}
+
+/** Calls `sample` once at the start and then periodically while `work` runs. */
+export async function sampleDuring(
+  sample: () => number,
+  work: () => Promise<unknown>,
+): Promise<number[]> {
+  const samples = [sample()];
+  const timer = setInterval(() => samples.push(sample()), SAMPLE_MS);
+  await work().finally(() => clearInterval(timer));
+  return samples;
 }
 
 /** Returns the other processes whose command line contains the text. */

@@ -1,32 +1,52 @@
-/** Test data and client load for the recovery benchmark. */
-import { readFileSync } from "node:fs";
-import { performance } from "node:perf_hooks";
+/** Test objects and client load for the benchmarks that use the cluster client directly. */
+import { setTimeout as delay } from "node:timers/promises";
 import type { OsdId, PoolId } from "../../cluster/base/ids.ts";
 import { createPrng, randomBytes } from "../../cluster/base/prng.ts";
 import type { ClusterClient } from "../../cluster/client/cluster-client.ts";
 import { locate } from "../../cluster/client/routing.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { membersOf } from "../../cluster/map/pg-interval.ts";
-import { Latencies, type LatencySummary } from "./latencies.ts";
+import type { TestCluster } from "../../test/support/cluster/test-cluster.ts";
+import { type Rate, runLoad } from "./latencies.ts";
 
 const SMALL = 4 << 10;
 const MEDIUM = 64 << 10;
 const MIXED_IN_FLIGHT = 16;
 
-export interface Rate extends LatencySummary {
-  readonly perSecond: number;
+/** Reads and writes whole objects of one pool. Throws if an operation fails. */
+export class PoolClient {
+  readonly #client: ClusterClient;
+  readonly #pool: PoolId;
+
+  constructor(client: ClusterClient, pool: PoolId) {
+    this.#client = client;
+    this.#pool = pool;
+  }
+
+  async write(object: string, data: Uint8Array): Promise<void> {
+    const steps = [{ type: "writeFull", length: data.byteLength }] as const;
+    const result = await this.#client.operate({ pool: this.#pool, object }, steps, { data });
+    if (result.type === "failed") throw new Error(result.failure.detail);
+  }
+
+  async read(object: string, length: number): Promise<void> {
+    const steps = [{ type: "read", offset: 0, length }] as const;
+    const result = await this.#client.operate({ pool: this.#pool, object }, steps);
+    if (result.type === "failed") throw new Error(result.failure.detail);
+    if (result.data.byteLength !== length) throw new Error(`${object} is shorter than written`);
+  }
 }
 
 /** A numbered set of incompressible objects of one size. */
 export class ObjectSet {
-  readonly #client: ClusterClient;
+  readonly #client: PoolClient;
   readonly #pool: PoolId;
   readonly #prefix: string;
   readonly #data: Uint8Array;
   #count = 0;
 
   constructor(client: ClusterClient, pool: PoolId, prefix: string, size: number) {
-    this.#client = client;
+    this.#client = new PoolClient(client, pool);
     this.#pool = pool;
     this.#prefix = prefix;
     this.#data = randomBytes(createPrng(size), size);
@@ -45,34 +65,26 @@ export class ObjectSet {
     await Promise.all(Array.from({ length: inFlight }, work));
   }
 
-  async write(number: number): Promise<void> {
-    const data = this.#data;
-    const address = { pool: this.#pool, object: this.#prefix + number };
-    const steps = [{ type: "writeFull", length: data.byteLength }] as const;
-    const result = await this.#client.operate(address, steps, { data });
-    if (result.type === "failed") throw new Error(result.failure.detail);
+  write(index: number): Promise<void> {
+    return this.#client.write(this.#prefix + index, this.#data);
   }
 
-  async read(number: number): Promise<void> {
-    const length = this.#data.byteLength;
-    const address = { pool: this.#pool, object: this.#prefix + number };
-    const result = await this.#client.operate(address, [{ type: "read", offset: 0, length }]);
-    if (result.type === "failed") throw new Error(result.failure.detail);
-    if (result.data.byteLength !== length) throw new Error(`${address.object} is too short`);
+  read(index: number): Promise<void> {
+    return this.#client.read(this.#prefix + index, this.#data.byteLength);
   }
 
   /** Returns the bytes that must be copied to get from one map's placement to the other's. */
   bytesMoved(before: OsdMap, after: OsdMap): number {
     let copies = 0;
-    for (let number = 1; number <= this.#count; number++) {
-      const previousOsds = this.#upSetOf(before, number);
-      copies += this.#upSetOf(after, number).filter((osd) => !previousOsds.includes(osd)).length;
+    for (let index = 1; index <= this.#count; index++) {
+      const previousOsds = this.#upSetOf(before, index);
+      copies += this.#upSetOf(after, index).filter((osd) => !previousOsds.includes(osd)).length;
     }
     return copies * this.#data.byteLength;
   }
 
-  #upSetOf(map: OsdMap, number: number): OsdId[] {
-    const location = locate(map, this.#pool, this.#prefix + number);
+  #upSetOf(map: OsdMap, index: number): OsdId[] {
+    const location = locate(map, this.#pool, this.#prefix + index);
     return location === undefined ? [] : membersOf(location.up);
   }
 }
@@ -101,41 +113,77 @@ export class MixedLoad {
   }
 
   /** Runs for `durationMs`, or until `shouldStop` returns true. */
-  async run(durationMs: number, shouldStop: () => boolean = () => false): Promise<Rate> {
-    const latencies = new Latencies();
-    const startMs = performance.now();
-    const endMs = startMs + durationMs;
-    const work = async (): Promise<void> => {
-      do {
-        const operationStartMs = performance.now();
-        await this.#operate();
-        latencies.add(performance.now() - operationStartMs);
-      } while (performance.now() < endMs && !shouldStop());
-    };
-    await Promise.all(Array.from({ length: MIXED_IN_FLIGHT }, work));
-    const summary = latencies.summary();
-    return { ...summary, perSecond: (summary.count * 1_000) / (performance.now() - startMs) };
+  run(durationMs: number, shouldStop?: () => boolean): Promise<Rate> {
+    return runLoad(() => this.#operate(), MIXED_IN_FLIGHT, durationMs, shouldStop);
   }
 
   #operate(): Promise<void> {
     this.#round += 1;
     const objects = this.#round % 2 === 0 ? this.#small : this.#medium;
     // A prime stride avoids sequential access.
-    const number = 1 + ((this.#round * 7) % this.#count);
-    return this.#round % 4 < 2 ? objects.write(number) : objects.read(number);
+    const index = 1 + ((this.#round * 7) % this.#count);
+    return this.#round % 4 < 2 ? objects.write(index) : objects.read(index);
   }
 }
 
-/** Anonymous resident memory: heap, buffers and LevelDB's allocations. NaN except on Linux. */
-export function anonymousMiB(pid: number): number {
-  const status = readStatus(pid);
-  return Number(/^RssAnon:\s+(\d+)/m.exec(status)?.[1] ?? Number.NaN) / 1024;
+const POLL_MS = 5;
+const CLEAN_TIMEOUT_MS = 300_000;
+
+export interface RestartTimes {
+  /** Time until the OSD serves requests. All three durations start when its process starts. */
+  readonly servingMs: number;
+  readonly activeMs: number;
+  readonly cleanMs: number;
 }
 
-function readStatus(pid: number): string {
-  try {
-    return readFileSync(`/proc/${pid}/status`, "latin1");
-  } catch {
-    return "";
+/** One object per PG. A successful read of it shows that the PG is active. */
+export class PgProbes {
+  readonly #client: ClusterClient;
+  readonly #pool: PoolClient;
+  readonly #objects: readonly string[];
+
+  constructor(client: ClusterClient, pool: PoolId) {
+    const { map } = client;
+    const pgNum = map?.pools.get(pool)?.pgNum;
+    if (map === undefined || pgNum === undefined) throw new Error(`pool ${pool} does not exist`);
+    const bySeed = new Map<number, string>();
+    for (let index = 0; bySeed.size < pgNum; index++) {
+      const object = `probe-${index}`;
+      const seed = locate(map, pool, object)?.pg.seed ?? 0;
+      if (!bySeed.has(seed)) bySeed.set(seed, object);
+    }
+    this.#client = client;
+    this.#pool = new PoolClient(client, pool);
+    this.#objects = [...bySeed.values()];
   }
+
+  async write(): Promise<void> {
+    await Promise.all(this.#objects.map((object) => this.#pool.write(object, Uint8Array.of(1))));
+  }
+
+  /** Resolves when all PGs are active in the given epoch or a later one. */
+  async waitUntilActive(epoch: number): Promise<void> {
+    while ((this.#client.map?.epoch ?? 0) < epoch) await delay(POLL_MS);
+    await Promise.all(this.#objects.map((object) => this.#pool.read(object, 1)));
+  }
+}
+
+/** Kills an OSD with SIGKILL, and restarts it once its PGs are active without it. */
+export async function restartOsd(
+  cluster: TestCluster,
+  id: number,
+  probes: PgProbes,
+): Promise<RestartTimes> {
+  const osd = cluster.osd(id);
+  await osd.kill("SIGKILL");
+  const down = await cluster.until(`osd.${id} is down`, ({ osds }) => !osds.get(osd.id)?.up);
+  if (cluster.osds.size > 1) await probes.waitUntilActive(down.epoch);
+  const startMs = performance.now();
+  await osd.start();
+  const servingMs = performance.now() - startMs;
+  const up = await cluster.until(`osd.${id} is up`, ({ osds }) => osds.get(osd.id)?.up === true);
+  await probes.waitUntilActive(up.epoch);
+  const activeMs = performance.now() - startMs;
+  await cluster.activeAndClean(CLEAN_TIMEOUT_MS);
+  return { servingMs, activeMs, cleanMs: performance.now() - startMs };
 }

@@ -61,6 +61,14 @@ export class S3Connection {
     return connection;
   }
 
+  static async openMany(
+    endpoint: S3Endpoint,
+    count: number,
+  ): Promise<[S3Connection, ...S3Connection[]]> {
+    const open = () => S3Connection.open(endpoint);
+    return await Promise.all([open(), ...Array.from({ length: count - 1 }, open)]);
+  }
+
   close(): void {
     this.#socket.destroy();
   }

@@ -1,5 +1,4 @@
 /** Background S3 clients that read and write small objects and count errors. */
-import { performance } from "node:perf_hooks";
 import { createPrng, randomBytes } from "../../cluster/base/prng.ts";
 import { S3Connection, type S3Endpoint } from "./s3-connection.ts";
 
@@ -34,8 +33,7 @@ export class SteadyClients {
 
   /** The bucket must exist. */
   static async start(endpoint: S3Endpoint, bucket: string): Promise<SteadyClients> {
-    const opened = Array.from({ length: CLIENTS }, () => S3Connection.open(endpoint));
-    return new SteadyClients(endpoint, bucket, await Promise.all(opened));
+    return new SteadyClients(endpoint, bucket, await S3Connection.openMany(endpoint, CLIENTS));
   }
 
   async end(): Promise<ClientStats> {

@@ -1,10 +1,10 @@
 /**
- * A steady ZooKeeper workload of creates, sets, gets or a mix. Each session keeps `window` requests
- * in flight. Requests sent during the warm-up are not measured.
+ * A steady ZooKeeper workload of creates, sets or gets. Each session keeps `window` requests in
+ * flight. Requests sent during the warm-up are not measured.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { assertDefined } from "../../cluster/base/assert.ts";
-import { createPrng, type Prng, randomFloat, randomInt } from "../../cluster/base/prng.ts";
+import { createPrng, type Prng, randomInt } from "../../cluster/base/prng.ts";
 import { createFrame, deleteFrame, type Frame, getFrame, setFrame, syncFrame } from "./frames.ts";
 import { Latencies, type LatencySummary } from "./latencies.ts";
 import {
@@ -15,9 +15,9 @@ import {
   REPLY_BODY_OFFSET,
   sendMany,
 } from "./load-session.ts";
-import { cpuSeconds, residentMiB } from "./processes.ts";
+import { residentMiB } from "./processes.ts";
 
-export type SteadyMode = "create" | "set" | "get" | "mixed";
+export type SteadyMode = "create" | "set" | "get";
 
 export interface SteadyOptions {
   readonly servers: readonly Address[];
@@ -29,16 +29,13 @@ export interface SteadyOptions {
   readonly warmUpMs: number;
   /** Number of znodes for sets and gets. */
   readonly keyCount: number;
-  /** Fraction of gets in mixed mode. */
-  readonly readRatio: number;
-  /** Server processes whose CPU and memory use is reported. */
+  /** Server processes whose memory use is reported. */
   readonly pids: readonly number[];
 }
 
 export interface SteadyResult extends LatencySummary {
   readonly operationsPerSecond: number;
   readonly errorCount: number;
-  readonly cpuSecondsOfServers: readonly number[];
   readonly residentMiBOfServers: readonly number[];
 }
 
@@ -54,7 +51,7 @@ export async function steadyLoad(options: SteadyOptions): Promise<SteadyResult> 
   const sessions = await openSessions(sessionCount, common);
   const dataset = new Dataset(options, control, sessions);
   await dataset.prepare();
-  const result = await new Run(options, dataset, sessions).measure();
+  const result = await new SteadyRun(options, dataset, sessions).measure();
   await dataset.clear();
   await Promise.all([...sessions, control].map((session) => session.close()));
   return result;
@@ -89,23 +86,23 @@ class Dataset {
     await this.#control.call(createFrame(this.#root, EMPTY));
     const { mode, keyCount } = this.#options;
     const count = mode === "create" ? this.#sessions.length : keyCount;
-    await sendMany(this.#control, count, (number) => createFrame(this.#path(number), this.#data));
+    await sendMany(this.#control, count, (index) => createFrame(this.#path(index), this.#data));
     // Make the znodes visible on every session's server.
     await Promise.all(this.#sessions.map((session) => session.call(syncFrame(this.#root))));
   }
 
   /** Returns a session's next request. */
   next(session: number): { readonly packet: Frame; readonly isRead: boolean } {
-    const { mode, readRatio, keyCount } = this.#options;
+    const { mode, keyCount } = this.#options;
     if (mode === "create") {
-      const number = this.#createdCounts[session] ?? 0;
-      this.#createdCounts[session] = number + 1;
-      return { packet: createFrame(`${this.#path(session)}/${number}`, this.#data), isRead: false };
+      const index = this.#createdCounts[session] ?? 0;
+      this.#createdCounts[session] = index + 1;
+      return { packet: createFrame(`${this.#path(session)}/${index}`, this.#data), isRead: false };
     }
-    const isRead = mode === "get" || (mode === "mixed" && randomFloat(this.#prng) < readRatio);
+    const isRead = mode === "get";
     const packet = (isRead ? this.#gets : this.#sets)[randomInt(this.#prng, keyCount)];
     // Copy the packet: an unsent request may still use it with another xid.
-    return { packet: Buffer.from(assertDefined(packet, "the frame of a key")), isRead };
+    return { packet: Buffer.from(assertDefined(packet, "the request frame")), isRead };
   }
 
   async clear(): Promise<void> {
@@ -114,16 +111,16 @@ class Dataset {
     }
     const { mode, keyCount } = this.#options;
     const count = mode === "create" ? this.#sessions.length : keyCount;
-    await sendMany(this.#control, count, (number) => deleteFrame(this.#path(number)));
+    await sendMany(this.#control, count, (index) => deleteFrame(this.#path(index)));
     await this.#control.call(deleteFrame(this.#root));
   }
 
-  #path(number: number): string {
-    return `${this.#root}/${number}`;
+  #path(index: number): string {
+    return `${this.#root}/${index}`;
   }
 }
 
-class Run {
+class SteadyRun {
   readonly #options: SteadyOptions;
   readonly #dataset: Dataset;
   readonly #sessions: readonly LoadSession[];
@@ -145,38 +142,36 @@ class Run {
     const drained = new Promise<void>((resolve) => {
       this.#drained = resolve;
     });
-    for (const [number, session] of this.#sessions.entries()) {
-      for (let sent = 0; sent < window; sent++) this.#send(number, session);
+    for (const [index, session] of this.#sessions.entries()) {
+      for (let sent = 0; sent < window; sent++) this.#send(index, session);
     }
     await delay(warmUpMs);
-    const cpuBefore = pids.map(cpuSeconds);
     const startMs = performance.now();
     this.#isMeasuring = true;
     await delay(measuredMs);
     this.#isMeasuring = false;
     const seconds = (performance.now() - startMs) / 1000;
-    const cpuAfter = pids.map(cpuSeconds);
     this.#isStopped = true;
     await Promise.race([drained, delay(DRAIN_TIMEOUT_MS, undefined, { ref: false })]);
     return {
       ...this.#latencies.summary(),
       operationsPerSecond: this.#latencies.count / seconds,
       errorCount: this.#errorCount,
-      cpuSecondsOfServers: cpuAfter.map((after, index) => after - (cpuBefore[index] ?? Number.NaN)),
+
       residentMiBOfServers: pids.map(residentMiB),
     };
   }
 
-  #send(number: number, session: LoadSession): void {
-    const { packet, isRead } = this.#dataset.next(number);
-    const sentMs = performance.now();
+  #send(index: number, session: LoadSession): void {
+    const { packet, isRead } = this.#dataset.next(index);
+    const sentAtMs = performance.now();
     const isMeasured = this.#isMeasuring;
     this.#inFlight += 1;
     session.send(packet, (err, reply) => {
       this.#inFlight -= 1;
       if (err !== 0 || (isRead && !this.#hasFullData(reply))) this.#errorCount += 1;
-      else if (isMeasured && this.#isMeasuring) this.#latencies.add(performance.now() - sentMs);
-      if (!this.#isStopped && err !== CONNECTION_LOSS) this.#send(number, session);
+      else if (isMeasured && this.#isMeasuring) this.#latencies.add(performance.now() - sentAtMs);
+      if (!this.#isStopped && err !== CONNECTION_LOSS) this.#send(index, session);
       else if (this.#inFlight === 0) this.#drained();
     });
   }

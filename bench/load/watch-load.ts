@@ -12,11 +12,8 @@ export interface WatchOptions {
 }
 
 export interface WatchResult {
-  /** Time from sending the change; median over the rounds. */
-  readonly firstNotifiedMs: number;
+  /** Time from sending the change until the last watcher is notified; median over the rounds. */
   readonly lastNotifiedMs: number;
-  readonly maxLastNotifiedMs: number;
-  readonly acknowledgedMs: number;
 }
 
 const SESSION_TIMEOUT_MS = 30_000;
@@ -32,31 +29,20 @@ export async function watchLoad(options: WatchOptions): Promise<WatchResult> {
   const path = `/load-watch-${process.pid}-${Date.now().toString(36)}`;
   await writer.call(createFrame(path, DATA));
   await Promise.all(watchers.map((watcher) => watcher.call(syncFrame(path))));
-  const rounds: Round[] = [];
+  const rounds: number[] = [];
   for (let round = 0; round < roundCount; round++)
     rounds.push(await measureRound(path, writer, watchers));
   await writer.call(deleteFrame(path));
   await Promise.all([...watchers, writer].map((session) => session.close()));
-  const medianOf = (figure: (round: Round) => number): number => median(rounds.map(figure));
-  return {
-    firstNotifiedMs: medianOf(({ firstMs }) => firstMs),
-    lastNotifiedMs: medianOf(({ lastMs }) => lastMs),
-    maxLastNotifiedMs: Math.max(...rounds.map(({ lastMs }) => lastMs)),
-    acknowledgedMs: medianOf(({ acknowledgedMs }) => acknowledgedMs),
-  };
+  return { lastNotifiedMs: median(rounds) };
 }
 
-interface Round {
-  readonly firstMs: number;
-  readonly lastMs: number;
-  readonly acknowledgedMs: number;
-}
-
+/** Returns the time until the last watcher is notified. */
 async function measureRound(
   path: string,
   writer: LoadSession,
   watchers: readonly LoadSession[],
-): Promise<Round> {
+): Promise<number> {
   await Promise.all(watchers.map((watcher) => watcher.call(getFrame(path, true))));
   const notifiedMs: number[] = [];
   const startMs = performance.now();
@@ -78,7 +64,6 @@ async function measureRound(
     }
   });
   await writer.call(setFrame(path, DATA));
-  const acknowledgedMs = performance.now() - startMs;
   await allNotified;
-  return { firstMs: notifiedMs[0] ?? 0, lastMs: notifiedMs.at(-1) ?? 0, acknowledgedMs };
+  return notifiedMs.at(-1) ?? 0;
 }

@@ -7,8 +7,6 @@ import { availableParallelism } from "node:os";
 import { compareWithCrushtool } from "../../cli/commands/bench/crushtool.ts";
 import { createCluster } from "../../cli/placement-bench/cluster.ts";
 import type { KelpTimings } from "../../cli/placement-bench/report.ts";
-import { median, spread } from "../../cli/placement-bench/statistics.ts";
-import { assertDefined } from "../../cluster/base/assert.ts";
 import { poolId } from "../../cluster/base/ids.ts";
 import type { PlacementPool } from "../../cluster/map/pool.ts";
 import { WorkerPool } from "../../cluster/runtime/worker-pool.ts";
@@ -16,7 +14,7 @@ import { compileText } from "../../crush/format/text.ts";
 import type { CrushMap } from "../../crush/map/types.ts";
 import { compile } from "../../crush/mapper/compiled.ts";
 import { type BulkMapper, scalarMapper, simdMapper } from "../../crush/simd/simd.ts";
-import type { Bench, Measurement, Scale } from "../support/bench.ts";
+import { type Bench, type Measurement, type Scale, summarize } from "../support/bench.ts";
 import { type PoolMappingTask, work } from "./crush-worker.ts";
 
 interface Topology {
@@ -27,13 +25,13 @@ interface Topology {
   /** Fraction of crushtool's time that is spent in libcrush. */
   readonly libraryFraction: number;
   /** Required speedup of the SIMD mapper over libcrush. */
-  readonly simdAtLeast: number;
+  readonly minSimdSpeedup: number;
 }
 
 const TOPOLOGIES: readonly Topology[] = [
-  { racks: 0, hosts: 3, osds: 4, libraryFraction: 0.96, simdAtLeast: 2 },
-  { racks: 10, hosts: 10, osds: 10, libraryFraction: 0.88, simdAtLeast: 3 },
-  { racks: 20, hosts: 25, osds: 20, libraryFraction: 0.67, simdAtLeast: 4 },
+  { racks: 0, hosts: 3, osds: 4, libraryFraction: 0.96, minSimdSpeedup: 2 },
+  { racks: 10, hosts: 10, osds: 10, libraryFraction: 0.88, minSimdSpeedup: 3 },
+  { racks: 20, hosts: 25, osds: 20, libraryFraction: 0.67, minSimdSpeedup: 4 },
 ];
 
 const LOADED_TOPOLOGIES = {
@@ -72,7 +70,7 @@ export const crushBench: Bench = {
       results.push(...measureMappers(topology, map, scale));
       if (hasCrushtool) results.push(...measureAgainstCrushtool(topology, map));
     }
-    progress("a whole pool");
+    progress("mapping a whole pool");
     return [...results, ...(await measurePool(scale))];
   },
 };
@@ -84,7 +82,7 @@ function nameOf({ racks, hosts, osds }: Pick<Topology, "racks" | "hosts" | "osds
 function measureMappers(topology: Topology, map: CrushMap, scale: Scale): Measurement[] {
   const { mappingCount, roundCount } = SIZES[scale];
   const deviceWeights = new Uint32Array(map.maxDevices).fill(FULL_WEIGHT);
-  const request = { map, ruleId: RULE_ID, resultMax: REPLICAS, deviceWeights };
+  const request = { map, ruleId: RULE_ID, maxResults: REPLICAS, deviceWeights };
   const compiled = compile(map);
   const mappers: [string, BulkMapper | undefined][] = [
     ["scalar", scalarMapper(request, compiled)],
@@ -93,19 +91,19 @@ function measureMappers(topology: Topology, map: CrushMap, scale: Scale): Measur
   return mappers.flatMap(([mapperName, mapper]) => {
     if (mapper === undefined) return [];
     const times = Array.from({ length: roundCount }, (_, round) => {
-      const ms = measureCpuMs(() => mapper.mapRange(round * mappingCount, mappingCount));
+      const { ms } = timedCpu(() => mapper.mapRange(round * mappingCount, mappingCount));
       return (ms * 1e6) / mappingCount;
     });
     const what = `${nameOf(topology)}, ${mapperName}`;
-    return [{ what, value: median(times), unit: "ns/mapping", spread: spread(times) }];
+    return [{ what, ...summarize(times), unit: "ns/mapping" }];
   });
 }
 
-function measureCpuMs(work: () => unknown): number {
+function timedCpu<T>(work: () => T): { result: T; ms: number } {
   const start = process.cpuUsage();
-  work();
+  const result = work();
   const { user, system } = process.cpuUsage(start);
-  return (user + system) / 1000;
+  return { result, ms: (user + system) / 1000 };
 }
 
 function measureAgainstCrushtool(topology: Topology, map: CrushMap): Measurement[] {
@@ -113,7 +111,7 @@ function measureAgainstCrushtool(topology: Topology, map: CrushMap): Measurement
   const { mappingCount, roundCount } = SIZES.full;
   const run = { mappingCount, roundCount };
   const { peerNs, scalar, simd } = compareWithCrushtool(cluster, run, () => undefined);
-  const { libraryFraction, simdAtLeast } = topology;
+  const { libraryFraction, minSimdSpeedup } = topology;
   const speedup = (
     mapperName: string,
     { speedup: times }: KelpTimings,
@@ -132,7 +130,7 @@ function measureAgainstCrushtool(topology: Topology, map: CrushMap): Measurement
   return [
     { what, value: peerNs.median, unit: "ns/mapping", spread: peerNs.spread },
     speedup("scalar", scalar, 1),
-    ...(simd === undefined ? [] : [speedup("SIMD", simd, simdAtLeast)]),
+    ...(simd === undefined ? [] : [speedup("SIMD", simd, minSimdSpeedup)]),
   ];
 }
 
@@ -140,28 +138,22 @@ function measureAgainstCrushtool(topology: Topology, map: CrushMap): Measurement
 function measureLoading(scale: Scale): Measurement[] {
   const topology = LOADED_TOPOLOGIES[scale];
   const text = mapText(topology);
-  const parsing: number[] = [];
-  const compiling: number[] = [];
+  const parseTimes: number[] = [];
+  const compileTimes: number[] = [];
   for (let round = 0; round < SIZES[scale].roundCount; round++) {
-    let map: CrushMap | undefined;
-    parsing.push(
-      measureCpuMs(() => {
-        map = compileText(text);
-      }),
-    );
-    const parsed = assertDefined(map, "the map of the text");
-    compiling.push(measureCpuMs(() => compile(parsed)));
+    const parsed = timedCpu(() => compileText(text));
+    parseTimes.push(parsed.ms);
+    compileTimes.push(timedCpu(() => compile(parsed.result)).ms);
   }
   const loading = (what: string, times: readonly number[], atMost: number): Measurement => ({
     what: `${what} a map of ${topology.racks * topology.hosts * topology.osds} OSDs`,
-    value: median(times),
+    ...summarize(times),
     unit: "ms",
-    spread: spread(times),
     atMost,
   });
   return [
-    loading("parsing", parsing, MAX_PARSE_MS),
-    loading("compiling", compiling, MAX_COMPILE_MS),
+    loading("parsing", parseTimes, MAX_PARSE_MS),
+    loading("compiling", compileTimes, MAX_COMPILE_MS),
   ];
 }
 
@@ -198,12 +190,7 @@ async function measurePool(scale: Scale): Promise<Measurement[]> {
   return [
     rate(`${what}, on this thread`, serial),
     rate(`${what}, on ${threadCount} threads`, concurrent),
-    {
-      what: `speedup of ${threadCount} threads`,
-      value: median(ratios),
-      unit: "x",
-      spread: spread(ratios),
-    },
+    { what: `speedup of ${threadCount} threads`, ...summarize(ratios), unit: "x" },
   ];
 }
 
@@ -225,7 +212,7 @@ async function poolRates(
   const deviceWeights = new Uint32Array(map.maxDevices).fill(FULL_WEIGHT);
   // Each thread gets a copy of the map, and names make up most of its size.
   const nameless = { ...map, typeNames: new Map(), itemNames: new Map(), ruleNames: new Map() };
-  const request = { map: nameless, pool, ruleId: RULE_ID, resultMax: REPLICAS, deviceWeights };
+  const request = { map: nameless, pool, ruleId: RULE_ID, maxResults: REPLICAS, deviceWeights };
   const rates: number[][] = mappers.map(() => []);
   for (let round = -POOL_WARM_UP_COUNT; round < roundCount; round++) {
     for (const [index, { threadCount, run }] of mappers.entries()) {
@@ -241,7 +228,7 @@ async function poolRates(
 }
 
 function rate(what: string, values: readonly number[]): Measurement {
-  return { what, value: median(values), unit: "PGs/s", spread: spread(values) };
+  return { what, ...summarize(values), unit: "PGs/s" };
 }
 
 function mapText({ racks, hosts, osds }: Pick<Topology, "racks" | "hosts" | "osds">): string {

@@ -3,7 +3,7 @@
  * tick. The incremental summary is compared with a full scan.
  */
 
-import { median, spread } from "../../cli/placement-bench/statistics.ts";
+import { median } from "../../cli/placement-bench/statistics.ts";
 import { type OsdId, osdId, type PoolId } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { placementOf } from "../../cluster/map/osd-map-placement.ts";
@@ -45,7 +45,14 @@ import {
   withDown,
   withOut,
 } from "../../test/monitor/controller/stats/stats-fixture.ts";
-import type { Bench, Measurement, Scale } from "../support/bench.ts";
+import {
+  type Bench,
+  type Measurement,
+  type Progress,
+  type Scale,
+  summarize,
+  timed,
+} from "../support/bench.ts";
 
 const TICK_MS = 50;
 /** Well below a tick. */
@@ -62,12 +69,16 @@ class Timings {
   readonly #times = new Map<string, number[]>();
   readonly #limits = new Map<string, number>();
 
+  /** Times `work` against the limit for one step of the controller. */
+  step<T>(what: string, work: () => T): T {
+    return this.time(what, work, MAX_STEP_MS);
+  }
+
   time<T>(what: string, work: () => T, atMost?: number): T {
-    const startMs = performance.now();
-    const result = work();
+    const { result, ms } = timed(work);
     const times = this.#times.get(what) ?? [];
     this.#times.set(what, times);
-    times.push(performance.now() - startMs);
+    times.push(ms);
     if (atMost !== undefined) this.#limits.set(what, atMost);
     return result;
   }
@@ -79,14 +90,7 @@ class Timings {
   measurements(): Measurement[] {
     return [...this.#times].map(([what, times]) => {
       const atMost = this.#limits.get(what);
-      const value = median(times);
-      return {
-        what,
-        value,
-        unit: "ms",
-        spread: spread(times),
-        ...(atMost !== undefined && { atMost }),
-      };
+      return { what, ...summarize(times), unit: "ms", ...(atMost !== undefined && { atMost }) };
     });
   }
 }
@@ -148,7 +152,7 @@ const HEALTHY_MEMBERSHIP = {
   blockedMarkOuts: [],
 };
 
-function measure(scale: Scale, progress: (step: string) => void): Measurement[] {
+function measure(scale: Scale, progress: Progress): Measurement[] {
   const { pools, pgNum, rounds, ...tree } = SIZES[scale];
   const ids = Array.from({ length: pools }, (_, at) => 1 + at);
   const map = osdMap({
@@ -160,7 +164,7 @@ function measure(scale: Scale, progress: (step: string) => void): Measurement[] 
   const timings = new Timings();
   const events = createProgress();
   const [pgStats, osds] = [createPgStats(), createOsdStats()];
-  timings.time("the first map", () => syncPgStats(pgStats, map, 0));
+  timings.time("initial map sync", () => syncPgStats(pgStats, map, 0));
   syncOsdStats(osds, map, 0);
   for (let round = 0; round <= rounds; round++) {
     progress(`round ${round} of ${rounds}`);
@@ -168,31 +172,22 @@ function measure(scale: Scale, progress: (step: string) => void): Measurement[] 
     const times = round === 0 ? new Timings() : timings;
     const isDegraded = round % 2 === 1;
     const nowMs = round * 1_000;
-    if (round > 0)
-      times.time("a tick", () => tickPgStats(pgStats, { lateMs: 0 }, nowMs), MAX_STEP_MS);
+    if (round > 0) times.step("a tick", () => tickPgStats(pgStats, { lateMs: 0 }, nowMs));
     const reports = buildReports(map, pgsByPrimary, 1 + round, isDegraded);
     for (const osdReport of reports) {
-      times.time(
-        "one OSD's report",
-        () => {
-          const outcome = recordPgStats(pgStats, map, osdReport, nowMs);
-          if (outcome.type === "recorded") updateRemainingWork(events, outcome.work, nowMs);
-          recordOsdStat(osds, map, osdReport, nowMs);
-        },
-        MAX_STEP_MS,
-      );
+      times.step("one OSD's report", () => {
+        const outcome = recordPgStats(pgStats, map, osdReport, nowMs);
+        if (outcome.type === "recorded") updateRemainingWork(events, outcome.work, nowMs);
+        recordOsdStat(osds, map, osdReport, nowMs);
+      });
     }
     const state = isDegraded ? "all degraded" : "all clean";
     const summary = times.time("summary", () => summarizePgs(pgStats, map), 1);
     times.time("full scan", () => scanAllPgs(pgStats));
-    times.time("progress at a tick", () => tickProgress(events, summary, nowMs), 1);
+    times.time("progress update per tick", () => tickProgress(events, summary, nowMs), 1);
     const recommend = () => recommendPgNum(osds, map, summary);
-    const pgNumRecommendations = times.time("pg_num advice", recommend, MAX_STEP_MS);
-    const minEpoch = times.time(
-      "oldest needed epoch",
-      () => findMinRequiredEpoch(pgStats, map),
-      MAX_STEP_MS,
-    );
+    const pgNumRecommendations = times.step("pg_num recommendation", recommend);
+    const minEpoch = times.step("oldest needed epoch", () => findMinRequiredEpoch(pgStats, map));
     const input = {
       map,
       nowMs: nowMs + 120_000,
@@ -208,13 +203,13 @@ function measure(scale: Scale, progress: (step: string) => void): Measurement[] 
       minRequiredEpoch: minEpoch,
       poolSizeDefault: 3,
     };
-    times.time(`health, ${state}`, () => healthChecks(input), MAX_STEP_MS);
+    times.step(`health, ${state}`, () => healthChecks(input));
     const emptyStats = createPgStats();
     syncPgStats(emptyStats, map, nowMs);
     const unknownPgsInput = { ...input, pgStats: emptyStats, pgs: summarizePgs(emptyStats, map) };
-    times.time("health, all PGs unknown", () => healthChecks(unknownPgsInput), MAX_STEP_MS);
-    timeQueries(times, { map, board: pgStats, osds, summary }, nowMs);
-    timeMapChanges(times, { map, board: pgStats }, nowMs);
+    times.step("health, all PGs unknown", () => healthChecks(unknownPgsInput));
+    timeQueries(times, { map, pgStats, osds, summary }, nowMs);
+    timeMapChanges(times, { map, pgStats }, nowMs);
   }
   const speedup = timings.median("full scan") / timings.median("summary");
   return [
@@ -230,8 +225,7 @@ function measure(scale: Scale, progress: (step: string) => void): Measurement[] 
 
 interface StatsState {
   readonly map: OsdMap;
-  /** The PG statistics table. */
-  readonly board: PgStatsTable;
+  readonly pgStats: PgStatsTable;
   readonly osds: OsdStatsTable;
   readonly summary: PgSummary;
 }
@@ -239,23 +233,19 @@ interface StatsState {
 /** Times operator queries. */
 function timeQueries(
   times: Timings,
-  { map, board: pgStats, osds, summary }: StatsState,
+  { map, pgStats, osds, summary }: StatsState,
   nowMs: number,
 ): void {
-  times.time(
-    "osd df",
-    () => computeOsdDf(osds, map, computeOsdLoads(pgStats, map), nowMs),
-    MAX_STEP_MS,
-  );
-  times.time("pool df", () => computePoolDf(osds, map, summary), MAX_STEP_MS);
+  times.step("osd df", () => computeOsdDf(osds, map, computeOsdLoads(pgStats, map), nowMs));
+  times.step("pool df", () => computePoolDf(osds, map, summary));
   const query = { filter: { states: 0, unknown: false }, limit: 100 };
-  times.time("a page of pg ls", () => listPgPage(pgStats, map, query, nowMs), MAX_STEP_MS);
+  times.step("a page of pg ls", () => listPgPage(pgStats, map, query, nowMs));
 }
 
 /** Times the epochs that mark an OSD down and out, restoring the map after each. */
 function timeMapChanges(
   times: Timings,
-  { map, board: pgStats }: Pick<StatsState, "map" | "board">,
+  { map, pgStats }: Pick<StatsState, "map" | "pgStats">,
   nowMs: number,
 ): void {
   const epochs = { down: next(withDown(map, 1)), out: next(withOut(map, 1)) };
@@ -263,18 +253,12 @@ function timeMapChanges(
     const events = createProgress();
     // The controller computes placement once per map, so it is not timed here.
     placementOf(after);
-    times.time(
-      `an epoch in which an OSD goes ${what}`,
-      () => {
-        syncPgStats(pgStats, after, nowMs);
-        syncProgress(events, { before: map, after }, nowMs);
-      },
-      MAX_STEP_MS,
-    );
-    times.time(
-      `a tick after one goes ${what}`,
-      () => tickPgStats(pgStats, { lateMs: 0 }, nowMs + 1),
-      MAX_STEP_MS,
+    times.step(`map epoch with one OSD ${what}`, () => {
+      syncPgStats(pgStats, after, nowMs);
+      syncProgress(events, { before: map, after }, nowMs);
+    });
+    times.step(`first tick with one OSD ${what}`, () =>
+      tickPgStats(pgStats, { lateMs: 0 }, nowMs + 1),
     );
     syncPgStats(pgStats, map, nowMs);
     refreshMappings(pgStats.cache, pgStats.cache.dirtyCount);

@@ -4,16 +4,21 @@
  * alternate, so changes in disk speed affect all alike. Data goes to KELP_BENCH_DIR or TMPDIR,
  * which must not be a tmpfs.
  */
-import { mkdtemp, open, rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
+import { open } from "node:fs/promises";
 import { join } from "node:path";
-import { performance } from "node:perf_hooks";
-import { median, spread } from "../../cli/placement-bench/statistics.ts";
 import { createPrng, randomBytes } from "../../cluster/base/prng.ts";
 import { openChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
 import { openLevelStore } from "../../cluster/kv/level-store.ts";
 import type { KvStore } from "../../cluster/kv/store.ts";
-import type { Bench, Measurement, Scale } from "../support/bench.ts";
+import {
+  type Bench,
+  elapsedMs,
+  type Measurement,
+  type Progress,
+  type Scale,
+  summarize,
+  withDirectory,
+} from "../support/bench.ts";
 
 const VALUE_BYTES = 4096;
 const CONCURRENCY = 64;
@@ -53,10 +58,8 @@ interface Stores {
 export const kvBench: Bench = {
   name: "kv",
   about: "durable 4 KiB batches on LevelDB: group commit, checksums and plain fdatasync",
-  async run(scale, progress) {
-    const { KELP_BENCH_DIR: parent = tmpdir() } = process.env;
-    const directory = await mkdtemp(join(parent, "kelp-kv-"));
-    try {
+  run: (scale, progress) =>
+    withDirectory("kelp-kv-", async (directory) => {
       const stores = await openStores(directory);
       try {
         return report(await runRounds(stores, join(directory, "raw"), scale, progress));
@@ -64,15 +67,12 @@ export const kvBench: Bench = {
         await stores.bare.close();
         await stores.checksummed.close();
       }
-    } finally {
-      await rm(directory, { recursive: true });
-    }
-  },
+    }),
 };
 
 async function openStores(directory: string): Promise<Stores> {
   const bare = await openLevelStore({ directory: join(directory, "bare") });
-  const inner = await openLevelStore({ directory: join(directory, "sealed") });
+  const inner = await openLevelStore({ directory: join(directory, "checksummed") });
   const checksummed = await openChecksummedStore(inner, {
     name: "the checksummed store",
     remedy: "run again",
@@ -84,7 +84,7 @@ async function runRounds(
   { bare, checksummed }: Stores,
   rawFile: string,
   scale: Scale,
-  progress: (step: string) => void,
+  progress: Progress,
 ): Promise<Round[]> {
   const { roundCount, batchCount } =
     scale === "full" ? { roundCount: 7, batchCount: 3200 } : { roundCount: 1, batchCount: 64 };
@@ -105,10 +105,11 @@ async function runRounds(
 }
 
 function report(rounds: readonly Round[]): Measurement[] {
-  const summary = (what: string, unit: string, figure: (round: Round) => number): Measurement => {
-    const figures = rounds.map(figure);
-    return { what, unit, value: median(figures), spread: spread(figures) };
-  };
+  const summary = (what: string, unit: string, figure: (round: Round) => number): Measurement => ({
+    what,
+    unit,
+    ...summarize(rounds.map(figure)),
+  });
   return [
     summary("durable 4 KiB batches, 64 in flight", "batches/s", (round) => round.concurrent),
     summary("durable 4 KiB batches, one at a time", "batches/s", (round) => round.serial),
@@ -145,8 +146,8 @@ async function writeBatches(
   batchCount: number,
 ): Promise<void> {
   const writeAll = async (writer: number): Promise<void> => {
-    for (let number = 0; number < batchCount; number++) {
-      const key = Buffer.from(`${writer}/${number}`);
+    for (let index = 0; index < batchCount; index++) {
+      const key = Buffer.from(`${writer}/${index}`);
       await store.batch([{ type: "put", key, value }], { durable: true });
     }
   };
@@ -155,8 +156,8 @@ async function writeBatches(
 
 async function writeSmall(store: KvStore): Promise<void> {
   const value = randomBytes(createPrng(2), SMALL_VALUE_BYTES);
-  const writes = Array.from({ length: SMALL_KEYS }, (_, number) => {
-    return { type: "put", key: smallKey(number), value } as const;
+  const writes = Array.from({ length: SMALL_KEYS }, (_, index) => {
+    return { type: "put", key: smallKey(index), value } as const;
   });
   await store.batch(writes, { durable: true });
 }
@@ -194,17 +195,17 @@ async function measureReads({ bare, checksummed }: Stores, count: number): Promi
 }
 
 async function readSmall(store: KvStore, count: number): Promise<void> {
-  for (let number = 0; number < count; number++) await store.get(smallKey(number % SMALL_KEYS));
+  for (let index = 0; index < count; index++) await store.get(smallKey(index % SMALL_KEYS));
 }
 
-function smallKey(number: number): Uint8Array {
-  return Buffer.from(`small/${String(number).padStart(6, "0")}`);
+function smallKey(index: number): Uint8Array {
+  return Buffer.from(`small/${String(index).padStart(6, "0")}`);
 }
 
 async function appendSynced(file: string, value: Uint8Array, count: number): Promise<void> {
   const handle = await open(file, "a");
   try {
-    for (let number = 0; number < count; number++) {
+    for (let index = 0; index < count; index++) {
       await handle.appendFile(value);
       await handle.datasync();
     }
@@ -215,10 +216,4 @@ async function appendSynced(file: string, value: Uint8Array, count: number): Pro
 
 async function perSecond(count: number, work: () => Promise<void>): Promise<number> {
   return (count * 1000) / (await elapsedMs(work));
-}
-
-async function elapsedMs(work: () => Promise<void>): Promise<number> {
-  const startMs = performance.now();
-  await work();
-  return performance.now() - startMs;
 }

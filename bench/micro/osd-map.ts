@@ -3,7 +3,7 @@
  * OSD map in which every PG has an upmap.
  */
 
-import { median, spread } from "../../cli/placement-bench/statistics.ts";
+import { median } from "../../cli/placement-bench/statistics.ts";
 import { assert, assertDefined } from "../../cluster/base/assert.ts";
 import { osdId, poolId } from "../../cluster/base/ids.ts";
 import { applyRecord, type EpochRecord, epochRecord } from "../../cluster/map/epoch-record.ts";
@@ -23,21 +23,19 @@ import type { Row } from "../../cluster/map/section.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
 import { reweightItem } from "../../crush/map/builder.ts";
 import { buildOsdMap } from "../../test/cluster/map/osd-map-fixture.ts";
-import type { Tree } from "../../test/cluster/map/placement-fixture.ts";
-import type { Bench, Measurement, Scale } from "../support/bench.ts";
+import { type Bench, type Measurement, type Progress, summarize, timed } from "../support/bench.ts";
 
-interface Size {
-  readonly tree: Tree;
-  readonly pools: number;
-  /** PGs per pool. */
-  readonly pgs: number;
-  readonly rounds: number;
-}
-
-const SIZES: Readonly<Record<Scale, Size>> = {
-  full: { tree: { racks: 50, hosts: 20, osds: 10 }, pools: 64, pgs: 1563, rounds: 31 },
+const SIZES = {
+  full: {
+    tree: { racks: 50, hosts: 20, osds: 10 },
+    pools: 64,
+    // PGs per pool.
+    pgs: 1563,
+    rounds: 31,
+  },
   tiny: { tree: { racks: 2, hosts: 3, osds: 2 }, pools: 2, pgs: 8, rounds: 1 },
 };
+type Sizes = typeof SIZES.full;
 
 const MAX_INCREMENTAL_SIZE = 4096;
 const MAX_APPLY_MS = 2;
@@ -60,7 +58,7 @@ export const osdMapBench: Bench = {
   },
 };
 
-function build({ tree, pools, pgs }: Size): OsdMap {
+function build({ tree, pools, pgs }: Sizes): OsdMap {
   const osdCount = tree.racks * tree.hosts * tree.osds;
   const upmap = (pool: number, seed: number): readonly UpmapPair[] => [
     { from: osdId((pool * seed) % osdCount), to: osdId((pool + 7 * seed) % osdCount) },
@@ -90,7 +88,7 @@ const EDITS: readonly (readonly [string, (map: OsdMap, round: number) => OsdMap,
   [
     "one OSD goes down",
     (map, round) => {
-      const info = { ...assertDefined(map.osds.get(OSD), "that OSD"), up: false, nonce: round };
+      const info = { ...assertDefined(map.osds.get(OSD), "the OSD"), up: false, nonce: round };
       return { ...map, osds: new Map(map.osds).set(OSD, info) };
     },
     SINGLE_ENTRY_LIMITS,
@@ -128,7 +126,7 @@ function measureEdit({ what, map, edit, limits, rounds }: EditCase): Measurement
   // Round 0 is a warm-up.
   for (let round = 0; round <= rounds; round += 1) {
     const draft = edit(map, round);
-    const edited = timed(() => assertDefined(diffMaps(map, draft), "an edit"));
+    const edited = timed(() => assertDefined(diffMaps(map, draft), "the map diff"));
     const bytes = encode(epochRecord, recordOf(edited.result));
     const applied = timed(() => applyRecord(map, decode(epochRecord, bytes)));
     const placed = timed(() =>
@@ -159,11 +157,7 @@ function recordOf({ map: { epoch, digest }, changes }: MapDiff): EpochRecord {
   return { epoch, wallMs: 0, controller: "controller.a", causes, requests: [], rows, digest };
 }
 
-function measureCheckpoint(
-  map: OsdMap,
-  rounds: number,
-  progress: (step: string) => void,
-): Measurement[] {
+function measureCheckpoint(map: OsdMap, rounds: number, progress: Progress): Measurement[] {
   const times = { encode: [] as number[], decode: [] as number[] };
   let size = 0;
   for (let round = 0; round <= rounds; round += 1) {
@@ -185,13 +179,7 @@ function measureCheckpoint(
   ];
 }
 
-function timed<T>(work: () => T): { readonly result: T; readonly ms: number } {
-  const startMs = performance.now();
-  const result = work();
-  return { result, ms: performance.now() - startMs };
-}
-
 function milliseconds(what: string, times: readonly number[], atMost?: number): Measurement {
   const limit = atMost === undefined ? {} : { atMost };
-  return { what, value: median(times), unit: "ms", spread: spread(times), ...limit };
+  return { what, ...summarize(times), unit: "ms", ...limit };
 }

@@ -3,15 +3,14 @@
  * callback, such as a message delivery, a sync or a timer.
  */
 
-import { median, spread } from "../../cli/placement-bench/statistics.ts";
 import { assert } from "../../cluster/base/assert.ts";
 import { replicatedCounter } from "../../test/sim/demo/replicated-counter.ts";
 import { runSimulation } from "../../test/sim/engine/simulation.ts";
-import type { Bench } from "../support/bench.ts";
+import { type Bench, summarize } from "../support/bench.ts";
 
 export const simBench: Bench = {
   name: "sim",
-  about: "events of the deterministic simulation, on one core",
+  about: "event rate of the deterministic simulator, on one core",
   async run(scale, progress) {
     const seedCount = scale === "full" ? 200 : 2;
     const rounds = scale === "full" ? 5 : 1;
@@ -27,10 +26,9 @@ export const simBench: Bench = {
     return [
       {
         what: `replicated counter, seeds 1 to ${seedCount}`,
-        value: median(rates),
+        ...summarize(rates),
         unit: "events/s",
         atLeast: 200_000,
-        spread: spread(rates),
       },
     ];
   },

@@ -3,11 +3,8 @@
  * amplification. Cases alternate, so changes in disk speed affect both alike. Data goes to
  * KELP_BENCH_DIR or TMPDIR.
  */
-import { mkdtemp, readFile, rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
+import { readFile } from "node:fs/promises";
 import { join } from "node:path";
-import { performance } from "node:perf_hooks";
-import { median, spread } from "../../cli/placement-bench/statistics.ts";
 import { utf8 } from "../../cluster/base/bytes.ts";
 import { epoch, poolId } from "../../cluster/base/ids.ts";
 import { createPrng, randomBytes, randomU32 } from "../../cluster/base/prng.ts";
@@ -15,7 +12,14 @@ import { openLevelStore } from "../../cluster/kv/level-store.ts";
 import type { KvStore, Write } from "../../cluster/kv/store.ts";
 import { EXTENT_STORE_OPTIONS, openLevelObjectStore } from "../../osd/store/level-object-store.ts";
 import type { ObjectStore } from "../../osd/store/object-store.ts";
-import type { Bench, Measurement, Scale } from "../support/bench.ts";
+import {
+  type Bench,
+  elapsedMs,
+  type Measurement,
+  type Progress,
+  summarize,
+  withDirectory,
+} from "../support/bench.ts";
 
 const SMALL_BYTES = 4096;
 const SMALL_IN_FLIGHT = 64;
@@ -34,18 +38,18 @@ const MAX_WRITE_AMPLIFICATION = 2.3;
 
 const DURABLE = { durable: true };
 
-interface Sizes {
-  readonly roundCount: number;
-  /** Number of alternating slices in each round. */
-  readonly pieceCount: number;
-  readonly smallCount: number;
-  readonly largeCount: number;
-  readonly fillCount: number;
-}
-const SIZES: Readonly<Record<Scale, Sizes>> = {
-  full: { roundCount: 7, pieceCount: 5, smallCount: 1280, largeCount: 8, fillCount: 512 },
-  tiny: { roundCount: 1, pieceCount: 1, smallCount: 64, largeCount: 2, fillCount: 2 },
+const SIZES = {
+  full: {
+    roundCount: 7,
+    // Number of alternating slices in each round.
+    sliceCount: 5,
+    smallCount: 1280,
+    largeCount: 8,
+    fillCount: 512,
+  },
+  tiny: { roundCount: 1, sliceCount: 1, smallCount: 64, largeCount: 2, fillCount: 2 },
 };
+type Sizes = typeof SIZES.full;
 
 /** Object store throughput, and its ratio to bare LevelDB. */
 interface Round {
@@ -58,62 +62,56 @@ interface Round {
 export const storeBench: Bench = {
   name: "store",
   about: "the object store compared with bare LevelDB, and its write amplification",
-  async run(scale, progress) {
-    const { KELP_BENCH_DIR: parent = tmpdir() } = process.env;
-    const directory = await mkdtemp(join(parent, "kelp-store-"));
-    try {
+  run: (scale, progress) =>
+    withDirectory("kelp-store-", async (directory) => {
       const sizes = SIZES[scale];
       const rounds = await runRounds(directory, sizes, progress);
       progress(`${sizes.fillCount} objects of 4 MiB`);
       const written = await bytesWrittenPerByte(join(directory, "filled"), sizes.fillCount);
       return [...report(rounds), ...written];
-    } finally {
-      await rm(directory, { recursive: true });
-    }
-  },
+    }),
 };
 
 async function runRounds(
   directory: string,
-  { roundCount, pieceCount, smallCount, largeCount }: Sizes,
-  progress: (step: string) => void,
+  { roundCount, sliceCount, smallCount, largeCount }: Sizes,
+  progress: Progress,
 ): Promise<Round[]> {
   const objects = await openLevelObjectStore({ directory: join(directory, "objects") });
-  const bareStore = await openLevelStore({ directory: join(directory, "rows") });
+  const bareStore = await openLevelStore({ directory: join(directory, "bare") });
   const bareExtentStore = await openLevelStore({
     ...EXTENT_STORE_OPTIONS,
-    directory: join(directory, "large-rows"),
+    directory: join(directory, "bare-extents"),
   });
   const rounds: Round[] = [];
   try {
     const work = new Workload();
     for (let round = 1; round <= roundCount; round++) {
       progress(`round ${round} of ${roundCount}`);
-      // Elapsed times. The "Rows" entries are for bare LevelDB records.
-      const ms = { small: 0, smallRows: 0, large: 0, largeRows: 0 };
+      const ms = { small: 0, smallBare: 0, large: 0, largeBare: 0 };
       const steps = [
         async () => {
-          ms.smallRows += await elapsedMs(() => work.writeSmallBare(bareStore, smallCount));
+          ms.smallBare += await elapsedMs(() => work.writeSmallBare(bareStore, smallCount));
         },
         async () => {
           ms.small += await elapsedMs(() => work.writeSmallObjects(objects, smallCount));
         },
         async () => {
-          ms.largeRows += await elapsedMs(() => work.writeLargeBare(bareExtentStore, largeCount));
+          ms.largeBare += await elapsedMs(() => work.writeLargeBare(bareExtentStore, largeCount));
         },
         async () => {
           ms.large += await elapsedMs(() => work.writeLargeObjects(objects, largeCount));
         },
       ];
-      for (let slice = 0; slice < pieceCount; slice++) {
+      for (let slice = 0; slice < sliceCount; slice++) {
         // Reverse the order each time, because a step pays for the previous step's background I/O.
         for (const step of steps.reverse()) await step();
       }
       rounds.push({
-        small: (pieceCount * smallCount * 1000) / ms.small,
-        smallRatio: ms.smallRows / ms.small,
-        large: (pieceCount * largeCount * LARGE_BYTES * 1000) / ms.large,
-        largeRatio: ms.largeRows / ms.large,
+        small: (sliceCount * smallCount * 1000) / ms.small,
+        smallRatio: ms.smallBare / ms.small,
+        large: (sliceCount * largeCount * LARGE_BYTES * 1000) / ms.large,
+        largeRatio: ms.largeBare / ms.large,
       });
     }
   } finally {
@@ -123,10 +121,11 @@ async function runRounds(
 }
 
 function report(rounds: readonly Round[]): Measurement[] {
-  const summary = (what: string, unit: string, figure: (round: Round) => number): Measurement => {
-    const figures = rounds.map(figure);
-    return { what, unit, value: median(figures), spread: spread(figures) };
-  };
+  const summary = (what: string, unit: string, figure: (round: Round) => number): Measurement => ({
+    what,
+    unit,
+    ...summarize(rounds.map(figure)),
+  });
   return [
     summary(
       "4 KiB objects with a log entry, 64 in flight",
@@ -154,18 +153,18 @@ class Workload {
 
   writeSmallBare(store: KvStore, count: number): Promise<void> {
     return runConcurrently(SMALL_IN_FLIGHT, count, () => {
-      const number = this.#next();
-      const key = utf8(`object/${number % SMALL_OBJECTS}`);
+      const index = this.#next();
+      const key = utf8(`object/${index % SMALL_OBJECTS}`);
       const object: Write = { type: "put", key, value: this.#small };
-      return store.batch([object, this.#logEntry(number)], DURABLE);
+      return store.batch([object, this.#logEntry(index)], DURABLE);
     });
   }
 
   writeSmallObjects(store: ObjectStore, count: number): Promise<void> {
     return runConcurrently(SMALL_IN_FLIGHT, count, () => {
-      const number = this.#next();
-      const name = `small/${number % SMALL_OBJECTS}`;
-      return writeObject(store, number, name, this.#small, [this.#logEntry(number)]);
+      const index = this.#next();
+      const name = `small/${index % SMALL_OBJECTS}`;
+      return writeObject(store, index, name, this.#small, [this.#logEntry(index)]);
     });
   }
 
@@ -174,8 +173,8 @@ class Workload {
       const batches: Promise<void>[] = [];
       const batchBytes = EXTENT_BYTES * EXTENTS_PER_BATCH;
       for (let from = 0; from < LARGE_BYTES; from += batchBytes) {
-        const writes = Array.from({ length: EXTENTS_PER_BATCH }, (_, index): Write => {
-          const at = from + index * EXTENT_BYTES;
+        const writes = Array.from({ length: EXTENTS_PER_BATCH }, (_, extent): Write => {
+          const at = from + extent * EXTENT_BYTES;
           const value = this.#large.subarray(at, at + EXTENT_BYTES);
           return { type: "put", key: ascendingKey(this.#next()), value };
         });
@@ -187,9 +186,9 @@ class Workload {
 
   writeLargeObjects(store: ObjectStore, count: number): Promise<void> {
     return runConcurrently(LARGE_IN_FLIGHT, count, () => {
-      const number = this.#next();
+      const index = this.#next();
       const name = `large/${randomU32(this.#prng).toString(16)}`;
-      return writeObject(store, number, name, this.#large, [this.#logEntry(number)]);
+      return writeObject(store, index, name, this.#large, [this.#logEntry(index)]);
     });
   }
 
@@ -198,25 +197,25 @@ class Workload {
     return this.#count;
   }
 
-  #logEntry(number: number): Write {
-    return { type: "put", key: ascendingKey(number), value: this.#logValue };
+  #logEntry(index: number): Write {
+    return { type: "put", key: ascendingKey(index), value: this.#logValue };
   }
 }
 
 async function writeObject(
   store: ObjectStore,
-  number: number,
+  index: number,
   name: string,
   payload: Uint8Array,
   rows: readonly Write[],
 ): Promise<void> {
-  const hash = Math.imul(number % SMALL_OBJECTS, 0x9e3779b1) >>> 0;
+  const hash = Math.imul(index % SMALL_OBJECTS, 0x9e3779b1) >>> 0;
   const object = await store.open({ pool: poolId(1), hash, name });
   const size = payload.byteLength;
   const change = {
-    version: { epoch: epoch(1), number },
+    version: { epoch: epoch(1), number: index },
     exists: true,
-    isFresh: false,
+    resetsObject: false,
     keepBytes: 0,
     size,
     writes: [{ offset: 0, length: size }],
@@ -224,7 +223,7 @@ async function writeObject(
     removedRanges: [],
     rows: [],
   };
-  const sequencer = `1.${number % SEQUENCER_COUNT}`;
+  const sequencer = `1.${index % SEQUENCER_COUNT}`;
   const durable = store.commit({ sequencer, changes: [{ object, change, payload }], rows });
   object.close();
   await durable;
@@ -253,22 +252,16 @@ async function runConcurrently(
   count: number,
   operation: () => Promise<void>,
 ): Promise<void> {
-  let left = count;
+  let remainingCount = count;
   const worker = async (): Promise<void> => {
-    while (left > 0) {
-      left -= 1;
+    while (remainingCount > 0) {
+      remainingCount -= 1;
       await operation();
     }
   };
   await Promise.all(Array.from({ length: concurrency }, worker));
 }
 
-function ascendingKey(number: number): Uint8Array {
-  return utf8(String(number).padStart(12, "0"));
-}
-
-async function elapsedMs(work: () => Promise<void>): Promise<number> {
-  const startMs = performance.now();
-  await work();
-  return performance.now() - startMs;
+function ascendingKey(index: number): Uint8Array {
+  return utf8(String(index).padStart(12, "0"));
 }

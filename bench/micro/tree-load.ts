@@ -21,7 +21,7 @@ export class TreeWriter {
 
   constructor() {
     const password = new Uint8Array(16);
-    const entry = { server: 1, connection: 1, timeoutMs: 30_000, password };
+    const entry = { serverId: 1, connection: 1, timeoutMs: 30_000, password };
     const outcome = this.apply(this.batch([{ type: "createSession", ...entry }]));
     this.session = assertDefined(outcome[0]?.session, "the session");
   }
@@ -43,7 +43,7 @@ export class TreeWriter {
   request(op: number, body: Uint8Array): Entry {
     const { session } = this;
     this.#sequence += 1;
-    const origin = { session, server: 1, connection: 1, sequence: this.#sequence };
+    const origin = { session, serverId: 1, connection: 1, sequence: this.#sequence };
     return { type: "request", ...origin, identities: IDENTITIES, op, body };
   }
 
@@ -59,8 +59,8 @@ export class TreeWriter {
 }
 
 /** 1,000 children per parent, like a service registry. */
-export function leafPath(number: number): string {
-  return `/services/group-${Math.floor(number / 1000)}/node-${number}`;
+export function leafPath(index: number): string {
+  return `/services/group-${Math.floor(index / 1000)}/node-${index}`;
 }
 
 /** Yields batches that create `count` znodes and their parents. */

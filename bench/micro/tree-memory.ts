@@ -13,10 +13,10 @@ import { computeDigest } from "../../monitor/tree/tree.ts";
 import { batchesOf, TreeWriter } from "./tree-load.ts";
 
 export interface Footprint {
-  readonly bareRssBytes: number;
+  readonly emptyRssBytes: number;
   readonly rssBytes: number;
   /** Time to serialise or load the snapshot's records. */
-  readonly rowSeconds: number;
+  readonly snapshotSeconds: number;
 }
 
 const RECORDS_PER_CHUNK = 1000;
@@ -24,8 +24,8 @@ const chunkCodec = list(tuple(bytes, bytes), { max: RECORDS_PER_CHUNK });
 const SIZE_BYTES = 4;
 
 const [mode, directory = "", count = ""] = process.argv.slice(2);
-const file = join(directory, "rows");
-const bareRssBytes = residentBytes();
+const file = join(directory, "snapshot");
+const emptyRssBytes = residentBytes();
 const footprint = mode === "fill" ? fill(Number(count)) : load(Number(count));
 process.stdout.write(JSON.stringify(footprint));
 
@@ -35,7 +35,7 @@ function fill(nodeCount: number): Footprint {
   const rssBytes = residentBytes();
   const startMs = performance.now();
   const writes = takeDirtyRecords(writer.tree, 1);
-  const rowSeconds = (performance.now() - startMs) / 1000;
+  const snapshotSeconds = (performance.now() - startMs) / 1000;
   const records = writes.map((write) => {
     assert(write.type === "put", "snapshot must contain only puts");
     return [write.key, write.value] as const;
@@ -50,7 +50,7 @@ function fill(nodeCount: number): Footprint {
     writeSync(output, encoded);
   }
   closeSync(output);
-  return { bareRssBytes, rssBytes, rowSeconds };
+  return { emptyRssBytes, rssBytes, snapshotSeconds };
 }
 
 function load(nodeCount: number): Footprint {
@@ -68,11 +68,11 @@ function load(nodeCount: number): Footprint {
   }
   closeSync(input);
   const startMs = performance.now();
-  const { tree } = assertDefined(loader.finish(), "the tree of the rows");
+  const { tree } = assertDefined(loader.finish(), "the loaded tree");
   loadMs += performance.now() - startMs;
   const rssBytes = residentBytes();
   assertLoaded(tree, nodeCount);
-  return { bareRssBytes, rssBytes, rowSeconds: loadMs / 1000 };
+  return { emptyRssBytes, rssBytes, snapshotSeconds: loadMs / 1000 };
 }
 
 /** Also keeps the tree reachable until its memory has been measured. */

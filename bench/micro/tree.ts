@@ -7,29 +7,33 @@ import { spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { median, spread } from "../../cli/placement-bench/statistics.ts";
 import { assert } from "../../cluster/base/assert.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import { OPERATIONS } from "../../cluster/zookeeper/client/operations.ts";
 import { read } from "../../monitor/tree/read.ts";
 import { compiledPath } from "../../test/support/kelp-script.ts";
-import type { Bench, Measurement, Scale } from "../support/bench.ts";
+import {
+  type Bench,
+  type Measurement,
+  type Progress,
+  type Scale,
+  summarize,
+  timed,
+} from "../support/bench.ts";
 import { batchesOf, IDENTITIES, inBatches, leafPath, TreeWriter } from "./tree-load.ts";
 import type { Footprint } from "./tree-memory.ts";
 
 const MIB = 1024 * 1024;
 
 function seconds(work: () => void): number {
-  const startMs = performance.now();
-  work();
-  return (performance.now() - startMs) / 1000;
+  return timed(work).ms / 1000;
 }
 
 function rate(what: string, rates: readonly number[], atLeast: number): Measurement {
-  return { what, value: median(rates), unit: "/s", atLeast, spread: spread(rates) };
+  return { what, ...summarize(rates), unit: "/s", atLeast };
 }
 
-function measureRates(scale: Scale, progress: (step: string) => void): Measurement[] {
+function measureRates(scale: Scale, progress: Progress): Measurement[] {
   const count = scale === "full" ? 100_000 : 200;
   const repetitions = scale === "full" ? 5 : 1;
   const creates: number[] = [];
@@ -67,7 +71,7 @@ function measureRates(scale: Scale, progress: (step: string) => void): Measureme
 }
 
 /** Measures memory in child processes that hold nothing but the tree. */
-function measureMemory(scale: Scale, progress: (step: string) => void): Measurement[] {
+function measureMemory(scale: Scale, progress: Progress): Measurement[] {
   const count = scale === "full" ? 1_000_000 : 1000;
   const directory = mkdtempSync(join(tmpdir(), "kelp-tree-"));
   try {
@@ -84,11 +88,19 @@ function measureMemory(scale: Scale, progress: (step: string) => void): Measurem
 function toMeasurements(count: number, filled: Footprint, loaded: Footprint): Measurement[] {
   const nodes = `${count.toLocaleString("en")} nodes of 100 B`;
   return [
-    { what: "resident memory, empty tree", value: filled.bareRssBytes / MIB, unit: "MiB" },
-    { what: `${nodes}: resident, applied`, value: filled.rssBytes / MIB, unit: "MiB" },
-    { what: `${nodes}: resident, loaded`, value: loaded.rssBytes / MIB, unit: "MiB" },
-    { what: `${nodes}: snapshot written`, value: filled.rowSeconds, unit: "s" },
-    { what: `${nodes}: snapshot loaded`, value: loaded.rowSeconds, unit: "s" },
+    { what: "resident memory, empty tree", value: filled.emptyRssBytes / MIB, unit: "MiB" },
+    {
+      what: `${nodes}: resident memory after creating them`,
+      value: filled.rssBytes / MIB,
+      unit: "MiB",
+    },
+    {
+      what: `${nodes}: resident memory after loading a snapshot`,
+      value: loaded.rssBytes / MIB,
+      unit: "MiB",
+    },
+    { what: `${nodes}: snapshot written`, value: filled.snapshotSeconds, unit: "s" },
+    { what: `${nodes}: snapshot loaded`, value: loaded.snapshotSeconds, unit: "s" },
   ];
 }
 

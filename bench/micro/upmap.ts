@@ -3,7 +3,7 @@
  * target, upmap items used, and run time. osdmaptool's time includes about 20 ms to read the map.
  */
 import { spawnSync } from "node:child_process";
-import { median, spread } from "../../cli/placement-bench/statistics.ts";
+import { median } from "../../cli/placement-bench/statistics.ts";
 import { balanceUpmaps } from "../../cluster/balancer/upmap.ts";
 import { withUpmapChanges } from "../../cluster/balancer/upmap-changes.ts";
 import { poolId } from "../../cluster/base/ids.ts";
@@ -18,44 +18,32 @@ import {
   type Tree,
 } from "../../test/cluster/map/placement-fixture.ts";
 import { Osdmaptool, parseUpmapCommands } from "../../test/support/osdmaptool.ts";
-import type { Bench, Measurement, Scale } from "../support/bench.ts";
+import { type Bench, type Measurement, type Scale, summarize, timed } from "../support/bench.ts";
 
 interface Topology {
   readonly name: string;
   readonly tree: Tree;
-  readonly steps: readonly string[];
+  /** Defaults to one replica per host. */
+  readonly steps?: readonly string[];
   readonly size?: number;
-  /** PG count of each pool. */
-  readonly pgNums: readonly number[];
+  /** PG count of each pool. Defaults to one pool of 3,200 PGs. */
+  readonly pgNums?: readonly number[];
 }
 
-const HUNDRED = { racks: 1, hosts: 10, osds: 10 };
+const HUNDRED_OSDS = { racks: 1, hosts: 10, osds: 10 };
 
 const TOPOLOGIES: readonly Topology[] = [
-  { name: "100 equal OSDs", tree: HUNDRED, steps: RULES.host, pgNums: [3200] },
-  {
-    name: "5 racks for 3 replicas",
-    tree: { racks: 5, hosts: 4, osds: 5 },
-    steps: RULES.rack,
-    pgNums: [3200],
-  },
-  {
-    name: "weights 1 to 3",
-    tree: { ...HUNDRED, weightOf: (osd) => 1 + (osd % 3) },
-    steps: RULES.host,
-    pgNums: [3200],
-  },
+  { name: "100 equal OSDs", tree: HUNDRED_OSDS },
+  { name: "5 racks for 3 replicas", tree: { racks: 5, hosts: 4, osds: 5 }, steps: RULES.rack },
+  { name: "weights 1 to 3", tree: { ...HUNDRED_OSDS, weightOf: (osd) => 1 + (osd % 3) } },
   {
     name: "hosts of different weights",
-    tree: { ...HUNDRED, weightOf: (osd) => 1 + (Math.floor(osd / 10) % 4) / 2 },
-    steps: RULES.host,
-    pgNums: [3200],
+    tree: { ...HUNDRED_OSDS, weightOf: (osd) => 1 + (Math.floor(osd / 10) % 4) / 2 },
   },
   {
-    name: "one of two classes",
+    name: "one of two device classes",
     tree: { racks: 4, hosts: 5, osds: 10, classOf: (osd) => (osd % 2 === 0 ? "hdd" : "ssd") },
     steps: NARROW_RULES.ssd,
-    pgNums: [3200],
   },
   {
     name: "two hosts in each of two racks",
@@ -64,16 +52,11 @@ const TOPOLOGIES: readonly Topology[] = [
     size: 4,
     pgNums: [1600],
   },
-  { name: "five pools", tree: HUNDRED, steps: RULES.host, pgNums: [1024, 1024, 512, 512, 128] },
+  { name: "five pools", tree: HUNDRED_OSDS, pgNums: [1024, 1024, 512, 512, 128] },
 ];
 
 const TINY: readonly Topology[] = [
-  {
-    name: "8 OSDs",
-    tree: { racks: 1, hosts: 4, osds: 2 },
-    steps: RULES.host,
-    pgNums: [32],
-  },
+  { name: "8 OSDs", tree: { racks: 1, hosts: 4, osds: 2 }, pgNums: [32] },
 ];
 
 const ROUNDS = { full: 5, tiny: 1 } as const;
@@ -104,39 +87,30 @@ interface Round {
 }
 
 function measure(topology: Topology, scale: Scale, tool: Osdmaptool | undefined): Measurement[] {
-  const { name, tree, steps, size = 3, pgNums } = topology;
+  const { name, tree, steps = RULES.host, size = 3, pgNums = [3200] } = topology;
   const pools = pgNums.map((pgNum, index) => pool({ id: poolId(1 + index), pgNum, size }));
   const map = buildPlacementMap(tree, { steps, pools });
   tool?.setPlacementMap(map);
-  const ours: Round[] = [];
-  const theirs: Round[] = [];
+  const kelpRounds: Round[] = [];
+  const toolRounds: Round[] = [];
   for (let round = 0; round < ROUNDS[scale]; round += 1) {
-    ours.push(
-      timed(
-        topology,
-        () => balanceUpmaps(map),
-        ({ changes }) => withUpmapChanges(map, changes),
-      ),
-    );
+    const kelp = timed(() => balanceUpmaps(map));
+    kelpRounds.push(toRound(topology, kelp.ms, withUpmapChanges(map, kelp.result.changes)));
     if (tool === undefined) continue;
-    theirs.push(
-      timed(
-        topology,
-        () => tool.balance(),
-        ({ commands }) => ({ ...map, pgUpmapItems: parseUpmapCommands(commands) }),
-      ),
-    );
+    const peer = timed(() => tool.balance());
+    const pgUpmapItems = parseUpmapCommands(peer.result.commands);
+    toolRounds.push(toRound(topology, peer.ms, { ...map, pgUpmapItems }));
   }
   const results = [
-    ...toMeasurements(`${name}, kelp`, ours),
-    ...toMeasurements(`${name}, osdmaptool`, theirs),
+    ...toMeasurements(`${name}, kelp`, kelpRounds),
+    ...toMeasurements(`${name}, osdmaptool`, toolRounds),
   ];
-  if (theirs.length === 0) return results;
+  if (toolRounds.length === 0) return results;
   // The item count is only comparable if osdmaptool balanced at least as well.
-  const isEquallyBalanced = medianOf(theirs, "inRange") >= medianOf(ours, "inRange");
+  const isEquallyBalanced = medianOf(toolRounds, "inRange") >= medianOf(kelpRounds, "inRange");
   const ratio = (what: string, figure: keyof Round): Measurement => ({
     what: `${name}, ${what}, osdmaptool / Kelp`,
-    value: medianOf(theirs, figure) / medianOf(ours, figure),
+    value: medianOf(toolRounds, figure) / medianOf(kelpRounds, figure),
     unit: "x",
     ...((isEquallyBalanced || figure === "ms") && { atLeast: 1 }),
   });
@@ -147,12 +121,7 @@ function medianOf(rounds: readonly Round[], figure: keyof Round): number {
   return median(rounds.map((round) => round[figure]));
 }
 
-/** `read` is not timed. */
-function timed<T>(topology: Topology, run: () => T, read: (result: T) => PlacementMap): Round {
-  const startMs = performance.now();
-  const result = run();
-  const ms = performance.now() - startMs;
-  const after = read(result);
+function toRound(topology: Topology, ms: number, after: PlacementMap): Round {
   const items = [...pgEntries(after.pgUpmapItems)].reduce(
     (sum, [, pairs]) => sum + pairs.length,
     0,
@@ -179,13 +148,14 @@ function percentInRange({ tree, steps }: Topology, map: PlacementMap): number {
 
 function toMeasurements(what: string, rounds: readonly Round[]): Measurement[] {
   if (rounds.length === 0) return [];
-  const summarize = (name: string, unit: string, of: (round: Round) => number): Measurement => {
-    const values = rounds.map(of);
-    return { what: `${what}, ${name}`, value: median(values), unit, spread: spread(values) };
-  };
+  const row = (name: string, unit: string, field: keyof Round): Measurement => ({
+    what: `${what}, ${name}`,
+    ...summarize(rounds.map((round) => round[field])),
+    unit,
+  });
   return [
-    summarize("OSDs within 1 PG of target", "%", ({ inRange }) => inRange),
-    summarize("upmap items", "items", ({ items }) => items),
-    summarize("time", "ms", ({ ms }) => ms),
+    row("OSDs within 1 PG of target", "%", "inRange"),
+    row("upmap items", "items", "items"),
+    row("time", "ms", "ms"),
   ];
 }

@@ -12,7 +12,7 @@ import { createRegistry, type MessageOf } from "../../cluster/wire/registry.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 
 const echoRegistry = createRegistry({
-  echo: { id: 0x0100, body: versioned(1, record({ number: u53 })) },
+  echo: { id: 0x0100, body: versioned(1, record({ sequence: u53 })) },
 });
 export type EchoMessage = MessageOf<typeof echoRegistry>;
 export const ECHO_SERVER = peerName("server.echo");

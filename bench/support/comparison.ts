@@ -11,7 +11,7 @@ export interface Comparison {
   readonly kelp: TimingSummary;
   readonly peer: TimingSummary;
   /** Ratio of the two results, oriented so that above 1 means that Kelp did better. */
-  readonly times: TimingSummary;
+  readonly ratio: TimingSummary;
   /** Optional target for that ratio. */
   readonly atLeast?: number;
 }
@@ -30,26 +30,26 @@ export function compareRounds({ what, unit, rounds, atLeast }: ComparedRounds): 
   return {
     what,
     unit,
-    kelp: summarize(rounds.map(([kelp]) => kelp)),
-    peer: summarize(rounds.map(([, peer]) => peer)),
-    times: summarize(rounds.map(([kelp, peer]) => (isRate ? kelp / peer : peer / kelp))),
+    kelp: toTimingSummary(rounds.map(([kelp]) => kelp)),
+    peer: toTimingSummary(rounds.map(([, peer]) => peer)),
+    ratio: toTimingSummary(rounds.map(([kelp, peer]) => (isRate ? kelp / peer : peer / kelp))),
     ...(atLeast !== undefined && { atLeast }),
   };
 }
 
 export function toRatioMeasurement(
-  { what, times, atLeast }: Comparison,
+  { what, ratio, atLeast }: Comparison,
   peer: string,
 ): Measurement {
   return {
     what: `vs ${peer}: ${what}`,
-    value: times.median,
+    value: ratio.median,
     unit: "x as good",
-    spread: times.spread,
+    spread: ratio.spread,
     ...(atLeast !== undefined && { atLeast }),
   };
 }
 
-function summarize(values: readonly number[]): TimingSummary {
+function toTimingSummary(values: readonly number[]): TimingSummary {
   return { median: median(values), spread: spread(values) };
 }

@@ -1,5 +1,6 @@
 /** Formats measurements as 80-column tables with three significant digits. */
 
+import { availableParallelism, cpus, totalmem } from "node:os";
 import { type Column, formatTable } from "../../cli/output/table.ts";
 import { median, spread } from "../../cli/placement-bench/statistics.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
@@ -127,4 +128,14 @@ function wrap(text: string, width: number): string[] {
     }
   }
   return [...result, line];
+}
+
+export function thisMachine(): Machine {
+  return {
+    cpu: cpus()[0]?.model ?? "",
+    cores: availableParallelism(),
+    memoryBytes: totalmem(),
+    node: process.versions.node,
+    platform: `${process.platform} ${process.arch}`,
+  };
 }

@@ -11,7 +11,7 @@ export const EXIT_CODE = {
   failure: EXIT_FAILED,
   usage: 2,
   /** The cluster understood the request and rejected it. */
-  refused: 3,
+  rejected: 3,
   /** EX_UNAVAILABLE in sysexits.h. */
   unavailable: 69,
   bug: EXIT_BUG,
@@ -27,7 +27,7 @@ export const EXIT_CODE_HELP = `Exit codes:
   ${EXIT_CODE.ok}    success
   ${EXIT_CODE.failure}    failure
   ${EXIT_CODE.usage}    invalid usage; nothing was changed
-  ${EXIT_CODE.refused}    the cluster rejected the request; nothing was changed
+  ${EXIT_CODE.rejected}    the cluster rejected the request; nothing was changed
   ${EXIT_CODE.unavailable}   not available in this version
   ${EXIT_CODE.bug}   internal error; please report it
   ${EXIT_CODE.noResponse}   no response from the cluster; try again later
@@ -42,6 +42,15 @@ export class CommandError extends Error {
     super(message, options);
     this.exitCode = exitCode;
   }
+}
+
+/** Creates an error whose message is followed by an indented line of advice. */
+export function errorWithHint(exitCode: ExitCode, problem: string, hint: string, cause?: Error) {
+  return new CommandError(exitCode, `${problem}\n  ${hint}`, cause && { cause });
+}
+
+export function isSystemError(error: unknown): error is NodeJS.ErrnoException {
+  return error instanceof Error && "syscall" in error;
 }
 
 /** Converts CONFIG_INVALID into a usage error. Other errors are returned unchanged. */

@@ -1,10 +1,11 @@
 /** File input and output for commands, with errors that name the file. */
+
 import { readFileSync, writeFileSync } from "node:fs";
 import { decodeBinary } from "../../crush/format/binary.ts";
 import { compileText } from "../../crush/format/text.ts";
 import { CrushError } from "../../crush/map/error.ts";
 import type { CrushMap } from "../../crush/map/types.ts";
-import { CommandError, EXIT_CODE } from "./errors.ts";
+import { CommandError, EXIT_CODE, isSystemError } from "./errors.ts";
 
 /** Reads a text or binary CRUSH map. Throws CommandError if the file is unreadable or invalid. */
 export function readMapFile(file: string): CrushMap {
@@ -39,10 +40,6 @@ export function toFileError(file: string, cause: unknown): unknown {
   const isExpected = cause instanceof CrushError || isSystemError(cause);
   if (!isExpected) return cause;
   return new CommandError(EXIT_CODE.failure, `${file}: ${cause.message}`, { cause });
-}
-
-function isSystemError(error: unknown): error is NodeJS.ErrnoException {
-  return error instanceof Error && "syscall" in error;
 }
 
 /** A binary map starts with two zero bytes; a text map contains none. */

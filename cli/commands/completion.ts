@@ -65,7 +65,7 @@ const LISTING_BY_ARGUMENT: Readonly<Record<string, Listing>> = {
   user: LISTINGS.user,
 };
 
-/** Flattens commander's command tree, parents before children. */
+/** Flattens commander's command tree, parents before children. The first node is the root. */
 export function flattenCommands(program: Command): CommandNode[] {
   return collectNodes(program, { path: "", spellings: [""] });
 }
@@ -83,17 +83,8 @@ function collectNodes(
     commands: children.map((each) => ({ word: each.name(), description: each.summary() })),
     flags: help
       .visibleOptions(command)
-      .flatMap(({ long, description, required, optional, argChoices }) =>
-        long === undefined || long === null
-          ? []
-          : [
-              {
-                word: long,
-                description,
-                takesValue: required || optional,
-                choices: argChoices ?? [],
-              },
-            ],
+      .flatMap(({ long: word, description, required, optional, argChoices: choices = [] }) =>
+        word ? [{ word, description, takesValue: required || optional, choices }] : [],
       ),
     choices: args.flatMap(({ argChoices }) => argChoices ?? []),
     listings: [...new Set(args.flatMap((arg) => LISTING_BY_ARGUMENT[arg.name()] ?? []))],
@@ -117,10 +108,7 @@ _kelp() {
   local at="" words="" index
   for ((index = 1; index < COMP_CWORD; index++)); do
     case "$at \${COMP_WORDS[index]}" in
-${nodes
-  .filter(({ path }) => path !== "")
-  .map(bashPathCase)
-  .join("\n")}
+${nodes.slice(1).map(bashPathCase).join("\n")}
     esac
   done
   case "$at $previous" in
@@ -178,10 +166,7 @@ _kelp() {
   local -a commands flags values
   for word in "\${(@)words[2,CURRENT-1]}"; do
     case "$at $word" in
-${nodes
-  .filter(({ path }) => path !== "")
-  .map(zshPathCase)
-  .join("\n")}
+${nodes.slice(1).map(zshPathCase).join("\n")}
     esac
   done
   case "$at \${words[CURRENT-1]}" in
@@ -244,10 +229,7 @@ function __kelp_is_at
   set -l at ""
   for word in (commandline -opc)[2..-1]
     switch "$at $word"
-${nodes
-  .filter(({ path }) => path !== "")
-  .map(fishPathCase)
-  .join("\n")}
+${nodes.slice(1).map(fishPathCase).join("\n")}
     end
   end
   test "$at" = "$argv[1]"

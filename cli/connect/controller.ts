@@ -3,6 +3,7 @@
  * across retries, so it is applied at most once (invariant C2). Its author is recorded in the map
  * history.
  */
+
 import { randomBytes } from "node:crypto";
 import { hostname, userInfo } from "node:os";
 import type { Command } from "commander";
@@ -16,7 +17,7 @@ import {
 } from "../../cluster/message/command.ts";
 import type { ControllerMessage } from "../../cluster/message/controller.ts";
 import { suggestNames } from "../args/did-you-mean.ts";
-import { CommandError, EXIT_CODE } from "../args/errors.ts";
+import { CommandError, EXIT_CODE, errorWithHint } from "../args/errors.ts";
 import { parseDuration } from "../args/parsers.ts";
 import { print } from "../output/output.ts";
 import { sanitize } from "../output/table.ts";
@@ -79,7 +80,7 @@ export class ControllerSession {
   ): Promise<ResponseOf<Type>> {
     const response = await this.#send(request, timeoutMs);
     if (response.type === type) return response as ResponseOf<Type>;
-    if (response.type === "refused") throw new CommandError(EXIT_CODE.refused, response.message);
+    if (response.type === "rejected") throw new CommandError(EXIT_CODE.rejected, response.message);
     throw new CommandError(
       EXIT_CODE.failure,
       `unexpected response ${response.type} to ${request.type}; the controller may ` +
@@ -95,12 +96,12 @@ export class ControllerSession {
     const message = { type: "command", requestId, author: author(), command, force } as const;
     const response = await this.#send(message, this.#timeoutMs);
     if (response.type === "commandDone") return response;
-    if (response.type !== "refused") return await this.request(message, "commandDone");
+    if (response.type !== "rejected") return await this.request(message, "commandDone");
     const map =
       response.code === "NOT_FOUND" ? await readLatestMap(this.session.client) : undefined;
     const suggestion = map === undefined ? undefined : suggestNames(map, command);
     const hint = suggestion === undefined ? "" : `\n  Did you mean ${suggestion}?`;
-    throw new CommandError(EXIT_CODE.refused, `${response.message}${hint}`);
+    throw new CommandError(EXIT_CODE.rejected, `${response.message}${hint}`);
   }
 
   map(): Promise<OsdMap> {
@@ -116,7 +117,7 @@ export class ControllerSession {
         request.type === "command"
           ? `${TIMEOUT_ADVICE}\n  ${UNKNOWN_OUTCOME_ADVICE}`
           : TIMEOUT_ADVICE;
-      throw noResponseError(error, hint);
+      throw errorWithHint(EXIT_CODE.noResponse, error.message, hint, error);
     }
   }
 }
@@ -138,23 +139,10 @@ export async function runControllerCommand(
   command: ControllerCommand,
 ): Promise<void> {
   await withController(flags, async (controller) => {
-    await printCommandResult(flags, await controller.execute(command, flags));
+    const { epoch, text, json } = await controller.execute(command, flags);
+    const found: unknown = json === undefined ? undefined : JSON.parse(json);
+    await print(flags, { epoch, text, found }, () => [`epoch ${epoch}: ${sanitize(text)}\n`]);
   });
-}
-
-async function printCommandResult(
-  flags: ControllerFlags,
-  { epoch, text, json }: ResponseOf<"commandDone">,
-): Promise<void> {
-  const found: unknown = json === undefined ? undefined : JSON.parse(json);
-  await print(flags, {
-    value: () => ({ epoch, text, found }),
-    lines: () => [`epoch ${epoch}: ${sanitize(text)}\n`],
-  });
-}
-
-function noResponseError(cause: Error, hint: string): CommandError {
-  return new CommandError(EXIT_CODE.noResponse, `${cause.message}\n  ${hint}`, { cause });
 }
 
 /** Returns user@host. */

@@ -60,16 +60,10 @@ export function resolveCluster(flags: CoordinatorFlags): ClusterLocation {
   const keyFile = flags.keyFile ?? env[KEY_FILE_VARIABLE];
   if (coordinator && keyFile) return { coordinator, keyFile };
   const missing = [
-    ...(coordinator
-      ? []
-      : [
-          "no coordinator specified: use --coordinator host:port,host:port or set " +
-            `${COORDINATOR_VARIABLE}`,
-        ]),
-    ...(keyFile
-      ? []
-      : [`no cluster key specified: use --key-file PATH or set ${KEY_FILE_VARIABLE}`]),
-  ];
+    !coordinator &&
+      `no coordinator specified: use --coordinator host:port,host:port or set ${COORDINATOR_VARIABLE}`,
+    !keyFile && `no cluster key specified: use --key-file PATH or set ${KEY_FILE_VARIABLE}`,
+  ].filter(Boolean);
   const hint = coordinator ? "" : `\n  ${LOCAL_HINT}`;
   throw new CommandError(EXIT_CODE.usage, `${missing.join("\n  ")}${hint}`);
 }
@@ -102,17 +96,14 @@ export async function withCluster<T>(
   });
 }
 
+interface SessionOptions extends Omit<ClusterLocation, "keyFile"> {
+  readonly key: Uint8Array;
+  readonly onStatus?: StatusListener | undefined;
+}
+
 /** Runs `body` with a session authenticated by the key, without checking that a cluster exists. */
 export async function withSession<T>(
-  {
-    coordinator,
-    key,
-    remedy,
-    onStatus,
-  }: Pick<ClusterLocation, "coordinator" | "remedy"> & {
-    readonly key: Uint8Array;
-    readonly onStatus?: StatusListener | undefined;
-  },
+  { coordinator, key, remedy, onStatus }: SessionOptions,
   body: (client: ZooKeeperClient) => Promise<T>,
 ): Promise<T> {
   const client = openCoordinator({

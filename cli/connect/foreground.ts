@@ -2,13 +2,34 @@
 
 import { lookup } from "node:dns/promises";
 import { BlockList } from "node:net";
+import { type Command, Option } from "commander";
 import type { Log } from "../../cluster/base/log.ts";
 import { parseAddress } from "../../cluster/net/tcp.ts";
-import { createLog, type LogLevel } from "../../cluster/runtime/pino-log.ts";
+import { createLog, LOG_LEVELS, type LogLevel } from "../../cluster/runtime/pino-log.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { exitOnSignals, Shutdown } from "../../cluster/runtime/shutdown.ts";
 import { parseConnectString } from "../../cluster/zookeeper/client/connect-string.ts";
 import { CommandError, describeFailure, EXIT_CODE } from "../args/errors.ts";
+import { parseDuration, parseLogLevel } from "../args/parsers.ts";
+
+export interface DaemonFlags {
+  readonly sessionTimeout: number;
+  readonly logLevel: LogLevel;
+}
+
+/** Adds --session-timeout, with the daemon's own default, and --log-level. */
+export function addDaemonOptions(
+  command: Command,
+  defaultTimeoutMs: number,
+  timeoutHelp = "ZooKeeper session timeout",
+): Command {
+  const sessionTimeout = new Option("--session-timeout <duration>", timeoutHelp)
+    .argParser(parseDuration)
+    .default(defaultTimeoutMs, `${defaultTimeoutMs / 1000}s`);
+  return command
+    .addOption(sessionTimeout)
+    .option("--log-level <level>", `log level: ${LOG_LEVELS.join(", ")}`, parseLogLevel, "info");
+}
 
 export interface Foreground {
   readonly log: Log;
@@ -28,11 +49,7 @@ export function onParentExit(callback: () => void): void {
 
 /** Starts a daemon. If startup fails, closes everything registered so far and rethrows. */
 export async function runInForeground(
-  {
-    name,
-    label,
-    level,
-  }: { readonly name: string; readonly label: string; readonly level: LogLevel },
+  { name, label, level }: { name: string; label: string; level: LogLevel },
   start: (foreground: Foreground) => Promise<void>,
 ): Promise<void> {
   const log = createLog({ name, level });

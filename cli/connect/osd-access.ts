@@ -1,12 +1,13 @@
 /** Connects a command to the OSDs through the cluster client. */
+
 import type { Command } from "commander";
-import { type ClusterError, isClusterError } from "../../cluster/base/error.ts";
+import { isClusterError } from "../../cluster/base/error.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
 import { ClusterClient } from "../../cluster/client/cluster-client.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { clientRegistry } from "../../cluster/message/osd-op.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
-import { CommandError, EXIT_CODE } from "../args/errors.ts";
+import { EXIT_CODE, errorWithHint } from "../args/errors.ts";
 import { parseDuration } from "../args/parsers.ts";
 import { type ClusterSession, withCluster } from "./coordinator.ts";
 import { addQueryOptions, type MapFlags, readLatestMap } from "./latest-map.ts";
@@ -56,14 +57,11 @@ export async function withOsds<T>(
       const timeoutMs = flags.timeout ?? TIMEOUT_MS;
       return await Promise.race([body({ zookeeper, client, map, timeoutMs }), failed]);
     } catch (error) {
-      throw isClusterError(error, "TIMEOUT") ? noResponseError(error) : error;
+      if (!isClusterError(error, "TIMEOUT")) throw error;
+      const hint = "Run kelp health --detail to diagnose the cluster.";
+      throw errorWithHint(EXIT_CODE.noResponse, error.message, hint, error);
     } finally {
       await client.close();
     }
   });
-}
-
-function noResponseError(error: ClusterError): CommandError {
-  const hint = "Run kelp health --detail to diagnose the cluster.";
-  return new CommandError(EXIT_CODE.noResponse, `${error.message}\n  ${hint}`, { cause: error });
 }

@@ -3,7 +3,6 @@
 import { randomBytes } from "node:crypto";
 import type { Command } from "commander";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
-import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { parseConnectString } from "../../cluster/zookeeper/client/connect-string.ts";
 import type { StatusListener } from "../../cluster/zookeeper/client/status-feed.ts";
@@ -90,13 +89,14 @@ export async function waitForSession(
     remedy = `Check that it is running, or specify ${flag} host:port,host:port.`,
   }: { readonly server: string; readonly flag: string; readonly remedy?: string | undefined },
 ): Promise<void> {
-  const { promise, cancel } = timeout(CONNECT_TIMEOUT_MS);
-  try {
-    const outcome = await Promise.race([client.connected(), promise]);
-    if (outcome !== "timeout") return;
-  } finally {
-    cancel();
-  }
+  let timer: NodeJS.Timeout | undefined;
+  const timedOut = new Promise<"timeout">((resolve) => {
+    timer = setTimeout(resolve, CONNECT_TIMEOUT_MS, "timeout");
+  });
+  const outcome = await Promise.race([client.connected(), timedOut]).finally(() =>
+    clearTimeout(timer),
+  );
+  if (outcome !== "timeout") return;
   throw new CommandError(EXIT_CODE.failure, await diagnose(server, client.lastFailure, remedy));
 }
 
@@ -113,15 +113,6 @@ async function diagnose(server: string, lastFailure: string, remedy: string): Pr
   const hung = await Promise.all(members.map((member) => isHung(member, PROBE_TIMEOUT_MS)));
   const advice = hung.includes(true) ? HUNG_ADVICE : remedy;
   return `cannot connect to a monitor or ZooKeeper at ${server}: ${lastFailure}\n  ${advice}`;
-}
-
-function timeout(durationMs: number): { promise: Promise<"timeout">; cancel: () => void } {
-  let cancel = (): void => {};
-  const promise = new Promise<"timeout">((resolve) => {
-    const timer = realClock.after(durationMs, () => resolve("timeout"));
-    cancel = () => timer.cancel();
-  });
-  return { promise, cancel };
 }
 
 async function authenticate(client: ZooKeeperClient, auth: string): Promise<void> {

@@ -1,9 +1,10 @@
 /** Creates, reads and cleans the data directory of `kelp up`. */
+
 import { closeSync, existsSync, fstatSync, openSync, readFileSync, statSync } from "node:fs";
 import { mkdir, readdir, rename, rm, writeFile } from "node:fs/promises";
 import { basename, join, resolve } from "node:path";
 import { ClusterError } from "../../cluster/base/error.ts";
-import { CommandError, EXIT_CODE } from "../args/errors.ts";
+import { CommandError, EXIT_CODE, isSystemError } from "../args/errors.ts";
 import { formatZooCfg } from "./daemons.ts";
 import {
   connectStringOf,
@@ -134,10 +135,6 @@ export async function withDirectoryErrors<Result>(
   }
 }
 
-function isSystemError(error: unknown): error is NodeJS.ErrnoException {
-  return error instanceof Error && "syscall" in error;
-}
-
 function directoryError(directory: string, cause: Error): CommandError {
   const message = `cannot use ${directory}: ${cause.message}`;
   return new CommandError(EXIT_CODE.failure, message, { cause });
@@ -145,20 +142,18 @@ function directoryError(directory: string, cause: Error): CommandError {
 
 /** Writes cluster.json and regenerates each monitor's zoo.cfg and myid. */
 export async function writeLayout(directory: string, layout: Layout): Promise<void> {
-  await withDirectoryErrors(directory, () => writeFiles(directory, layout));
-}
-
-async function writeFiles(directory: string, layout: Layout): Promise<void> {
-  for (const id of monitorIds(layout)) {
-    const path = join(directory, `mon.${id}`);
-    await mkdir(path, { recursive: true, mode: OWNER_ONLY.directory });
-    await writeFile(join(path, "myid"), `${id}\n`);
-    await writeFile(join(path, "zoo.cfg"), formatZooCfg(id, layout, directory));
-  }
-  // Write and rename, so that readers never see a partial file.
-  const temporary = `${layoutPath(directory)}.new`;
-  await writeFile(temporary, formatLayout(layout), { mode: OWNER_ONLY.file });
-  await rename(temporary, layoutPath(directory));
+  await withDirectoryErrors(directory, async () => {
+    for (const id of monitorIds(layout)) {
+      const path = join(directory, `mon.${id}`);
+      await mkdir(path, { recursive: true, mode: OWNER_ONLY.directory });
+      await writeFile(join(path, "myid"), `${id}\n`);
+      await writeFile(join(path, "zoo.cfg"), formatZooCfg(id, layout, directory));
+    }
+    // Write and rename, so that readers never see a partial file.
+    const temporary = `${layoutPath(directory)}.new`;
+    await writeFile(temporary, formatLayout(layout), { mode: OWNER_ONLY.file });
+    await rename(temporary, layoutPath(directory));
+  });
 }
 
 export async function removeOsdDirectory(directory: string, osd: number): Promise<void> {

@@ -1,9 +1,10 @@
 /** Client for the agent, the process supervisor inside `kelp up` (see cluster/message/agent.ts). */
+
 import { isClusterError } from "../../cluster/base/error.ts";
 import { peerName } from "../../cluster/base/ids.ts";
 import { readClusterKey } from "../../cluster/coordination/key-file.ts";
 import { type AgentDone, type AgentMessage, agentRegistry } from "../../cluster/message/agent.ts";
-import { CommandError, EXIT_CODE } from "../args/errors.ts";
+import { CommandError, EXIT_CODE, errorWithHint } from "../args/errors.ts";
 import { createCliMessenger } from "../connect/messenger.ts";
 import { readLayout } from "../data-directory/data-directory.ts";
 import { addressOf, keyPath } from "../data-directory/layout.ts";
@@ -32,9 +33,7 @@ export async function requestAgent(
     registry: agentRegistry,
     handler: {
       receive: () => {},
-      handleRequest: async () => ({
-        message: { type: "agentRefused", message: "not an agent" },
-      }),
+      handleRequest: async () => ({ message: { type: "agentError", message: "not an agent" } }),
     },
   });
   const agent = agentName(uuid);
@@ -57,8 +56,7 @@ export async function runAgentCommand(
 ): Promise<AgentDone> {
   const response = await requestAgent(endpoint, message, timeoutMs);
   if (response?.type === "agentDone") return response;
-  if (response?.type === "agentRefused")
-    throw new CommandError(EXIT_CODE.refused, response.message);
+  if (response?.type === "agentError") throw new CommandError(EXIT_CODE.rejected, response.message);
   throw new CommandError(
     EXIT_CODE.noResponse,
     `no response from the agent at ${endpoint.address}; check that kelp up is still running`,
@@ -88,11 +86,11 @@ export async function findRunningAgent(directory: string): Promise<RunningAgent 
 }
 
 export function directoryBusyError(directory: string): CommandError {
-  const what =
+  const problem =
     `the cluster in ${directory} is in use by startCluster() or by a kelp up that ` +
     "is not responding";
   const hint =
     "If it is starting or stopping, try again shortly. If it was suspended with " +
     "Ctrl-Z, resume it with fg.";
-  return new CommandError(EXIT_CODE.noResponse, `${what}\n  ${hint}`);
+  return errorWithHint(EXIT_CODE.noResponse, problem, hint);
 }

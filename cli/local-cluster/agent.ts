@@ -44,10 +44,7 @@ export interface AgentOptions {
   readonly fail: (error: unknown) => void;
 }
 
-type AgentResponse = Extract<
-  AgentMessage,
-  { readonly type: "agentDone" | "agentRefused" | "agent" }
->;
+type AgentResponse = Extract<AgentMessage, { readonly type: "agentDone" | "agentError" | "agent" }>;
 
 interface PendingStart {
   readonly type: "starting";
@@ -101,7 +98,7 @@ export class Agent {
     switch (message.type) {
       case "queryAgent":
         return { type: "agent", pid: process.pid };
-      case "endAll":
+      case "shutdown":
         this.#options.shutdown();
         return { type: "agentDone", text: "stopping the cluster" };
       case "stopOsd":
@@ -162,7 +159,7 @@ export class Agent {
   ): Promise<AgentResponse | PendingStart> {
     if (!HOST_NAME.test(host)) {
       const message = `invalid host name "${host}"; use letters, digits, ".", "_" and "-"`;
-      return { type: "agentRefused", message };
+      return { type: "agentError", message };
     }
     const layout = withOsd(this.#layout, host);
     const osd = osdId(layout.osds.at(-1)?.id ?? 0);
@@ -176,7 +173,7 @@ export class Agent {
     if (entry === undefined) return unknownOsd(osd);
     if (!entry.isKilled) {
       const message = `osd.${osd} is running; use kelp osd rm ${osd} to remove it safely`;
-      return { type: "agentRefused", message };
+      return { type: "agentError", message };
     }
     // Delete the data before the layout entry. An interrupted removal can then be retried, and an
     // OSD that reuses the ID never finds old data.
@@ -208,7 +205,7 @@ export class Agent {
       const willRestart = this.#findOsd(osd)?.isKilled === false;
       const next = willRestart ? "will be restarted" : "will not be restarted";
       const message = `osd.${osd} failed to start: it exited with ${exitReason} and ${next}`;
-      return { type: "agentRefused", message };
+      return { type: "agentError", message };
     }
     notify(text);
     return done(text, osd);
@@ -244,11 +241,11 @@ function done(text: string, osd: OsdId): AgentResponse {
 
 /** Returns expected failures, such as a full disk, to the client as an error response. */
 function toErrorResponse(error: unknown): AgentResponse {
-  if (error instanceof CommandError) return { type: "agentRefused", message: error.message };
+  if (error instanceof CommandError) return { type: "agentError", message: error.message };
   throw error;
 }
 
 function unknownOsd(osd: OsdId): AgentResponse {
   const message = `osd.${osd} is not managed by this agent; start or stop its process manually`;
-  return { type: "agentRefused", message };
+  return { type: "agentError", message };
 }

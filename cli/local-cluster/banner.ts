@@ -28,8 +28,8 @@ export interface BannerOptions {
 }
 
 /** The banner must fit an 80x24 terminal. */
-export function formatBanner({ s3, zookeeper }: ConnectionInfo, text: BannerOptions): string[] {
-  const { paint, tookMs, prefix, osd, isDetached } = text;
+export function formatBanner({ s3, zookeeper }: ConnectionInfo, options: BannerOptions): string[] {
+  const { paint, tookMs, prefix, osd, isDetached } = options;
   const { endpoint, accessKey, secretKey } = s3;
   const seconds = (tookMs / 1_000).toFixed(1);
   const end = isDetached

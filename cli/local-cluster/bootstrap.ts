@@ -68,10 +68,10 @@ async function applySettings(
   client: ZooKeeperClient,
   settings: readonly InitialSetting[],
 ): Promise<void> {
-  const known = await listCentralConfig(client);
+  const stored = await listCentralConfig(client);
   for (const setting of settings) {
-    const isKnown = known.some(({ who, name }) => who === setting.who && name === setting.name);
-    if (!isKnown) await setCentralConfig(client, TABLES, setting);
+    const isStored = stored.some(({ who, name }) => who === setting.who && name === setting.name);
+    if (!isStored) await setCentralConfig(client, TABLES, setting);
   }
 }
 
@@ -85,8 +85,8 @@ async function findDefaultUser(users: UserStore): Promise<User | undefined> {
 }
 
 async function ensureKey(users: UserStore, found: User | undefined): Promise<UserKey> {
-  const [known] = found?.keys ?? [];
-  if (known !== undefined) return known;
+  const [existingKey] = found?.keys ?? [];
+  if (existingKey !== undefined) return existingKey;
   const key = createKeyPair({ createdMs: Date.now(), randomBytes });
   if (found !== undefined) await users.update(USER, (user) => ({ ...user, keys: [key] }));
   else

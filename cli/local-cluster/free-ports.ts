@@ -25,7 +25,7 @@ export interface PortChange {
 export interface PortAssignment {
   readonly ports: Readonly<Record<string, number>>;
   /** Preferred ports that were unavailable, with their replacements. */
-  readonly moved: readonly PortChange[];
+  readonly reassignments: readonly PortChange[];
 }
 
 export async function assignPorts(
@@ -33,24 +33,24 @@ export async function assignPorts(
   isFree: (port: number) => Promise<boolean> = isPortFree,
 ): Promise<PortAssignment> {
   const ports: Record<string, number> = {};
-  const moved: PortChange[] = [];
+  const reassignments: PortChange[] = [];
   // Never fall back to a port that another daemon prefers.
   const reserved = new Set(Object.values(preferred));
   const assigned = new Set<number>();
   for (const [listener, from] of Object.entries(preferred)) {
     let port = from === 0 ? randomPort() : from;
-    for (let left = MAX_ATTEMPTS; ; left--) {
+    for (let attemptsLeft = MAX_ATTEMPTS; ; attemptsLeft--) {
       const isReserved = port === from ? assigned.has(port) : reserved.has(port);
       if (!isReserved && (await isFree(port))) break;
-      if (left === 0) throw new ClusterError("UNREACHABLE", `no free port on ${HOST}`);
+      if (attemptsLeft === 0) throw new ClusterError("UNREACHABLE", `no free port on ${HOST}`);
       port = port === MAX_PORT ? MIN_RANDOM_PORT : port + 1;
     }
     reserved.add(port);
     assigned.add(port);
     ports[listener] = port;
-    if (from !== 0 && port !== from) moved.push({ listener, from, to: port });
+    if (from !== 0 && port !== from) reassignments.push({ listener, from, to: port });
   }
-  return { ports, moved };
+  return { ports, reassignments };
 }
 
 function randomPort(): number {

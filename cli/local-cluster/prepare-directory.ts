@@ -2,10 +2,11 @@
  * Prepares the data directory for `kelp up`: reconciles the options with any existing cluster,
  * creates the key, chooses free ports and writes the layout.
  */
+
 import { randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
 import { createKeyFile } from "../../cluster/coordination/key-file.ts";
-import { CommandError, EXIT_CODE } from "../args/errors.ts";
+import { EXIT_CODE, errorWithHint } from "../args/errors.ts";
 import { minimumMemory } from "../data-directory/daemons.ts";
 import {
   createDirectory,
@@ -48,13 +49,21 @@ export async function prepareDirectory(
   });
   if (running !== undefined) {
     const hint = `Stop it with kelp down --dir ${directory}`;
-    throw rejection(`the cluster in ${directory} is already running (pid ${running.pid})`, hint);
+    throw errorWithHint(
+      EXIT_CODE.rejected,
+      `the cluster in ${directory} is already running (pid ${running.pid})`,
+      hint,
+    );
   }
   const existing = options.fresh === true ? undefined : readLayout(directory);
   const problem = existing === undefined ? undefined : findLayoutConflict(existing, options);
   if (problem !== undefined) {
     const hint = "Omit that option to start it, or use --fresh to delete it and create a new one.";
-    throw rejection(`a cluster already exists in ${directory}: ${problem}`, hint);
+    throw errorWithHint(
+      EXIT_CODE.rejected,
+      `a cluster already exists in ${directory}: ${problem}`,
+      hint,
+    );
   }
   const layout =
     existing === undefined ? newLayout(randomUUID(), options) : updateLayout(existing, options);
@@ -66,13 +75,14 @@ export async function prepareDirectory(
   if (exists && options.fresh === true)
     await withDirectoryErrors(directory, () => emptyDirectory(directory));
   if (!existsSync(keyPath(directory))) await createKeyFile(keyPath(directory));
-  const { ports, moved } = await assignPorts(layout.ports);
+  const { ports, reassignments } = await assignPorts(layout.ports);
   // Report only client-facing ports.
-  const reported = moved.filter(({ listener }) => /^(?:mon|gateway)\.\d+$/.test(listener));
-  const list = (ports: readonly number[]): string => ports.join(", ");
+  const reported = reassignments.filter(({ listener }) => /^(?:mon|gateway)\.\d+$/.test(listener));
   if (reported.length > 0) {
-    const taken = list(reported.map(({ from }) => from)); // In use, or privileged.
-    notify(`port ${taken} unavailable; using ${list(reported.map(({ to }) => to))} instead`);
+    const busyPorts = reported.map(({ from }) => from).join(", "); // In use, or privileged.
+    notify(
+      `port ${busyPorts} unavailable; using ${reported.map(({ to }) => to).join(", ")} instead`,
+    );
   }
   const final = { ...layout, ports };
   await writeLayout(directory, final);
@@ -84,12 +94,9 @@ function requireMemory(layout: Layout): void {
   const minimum = minimumMemory(layout);
   if (memory === undefined || memory >= minimum) return;
   const message = `${formatBytes(memory)} of memory is not enough for ${formatQuantity(osds.length, "OSD")}`;
-  throw rejection(
+  throw errorWithHint(
+    EXIT_CODE.rejected,
     message,
     `Use at least --memory ${Math.ceil(minimum / MIB)}MiB, or fewer --osds.`,
   );
-}
-
-function rejection(problem: string, hint: string): CommandError {
-  return new CommandError(EXIT_CODE.refused, `${problem}\n  ${hint}`);
 }

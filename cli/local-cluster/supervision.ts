@@ -24,13 +24,12 @@ interface DaemonState {
   readonly layer: number;
   shouldRun: boolean;
   isRunning: boolean;
-  startedMs: number;
-  /** Earliest time of the next start. */
-  dueMs: number;
+  startedAtMs: number;
+  nextStartAtMs: number;
   /** Consecutive unexpected exits, for backoff. */
   crashCount: number;
   /** When the last signal was sent to stop the daemon. */
-  signalledMs: number | undefined;
+  signalledAtMs: number | undefined;
 }
 
 export interface Supervision {
@@ -66,11 +65,13 @@ export function stepSupervision(
 }
 
 /** Returns the time at which the next tick is needed, if any. */
-export function nextDueMs({ daemons, isClosing }: Supervision): number | undefined {
-  const times = [...daemons.values()].flatMap(({ shouldRun, isRunning, dueMs, signalledMs }) => {
-    if (isRunning) return signalledMs === undefined ? [] : [signalledMs + STOP_TIMEOUT_MS];
-    return shouldRun && !isClosing ? [dueMs] : [];
-  });
+export function nextDeadlineMs({ daemons, isClosing }: Supervision): number | undefined {
+  const times = [...daemons.values()].flatMap(
+    ({ shouldRun, isRunning, nextStartAtMs, signalledAtMs }) => {
+      if (isRunning) return signalledAtMs === undefined ? [] : [signalledAtMs + STOP_TIMEOUT_MS];
+      return shouldRun && !isClosing ? [nextStartAtMs] : [];
+    },
+  );
   return times.length === 0 ? undefined : Math.min(...times);
 }
 
@@ -93,7 +94,7 @@ function applyEvent(
     case "killed": {
       const daemon = requireDaemon(state, event.name);
       daemon.shouldRun = false;
-      daemon.signalledMs = nowMs;
+      daemon.signalledAtMs = nowMs;
       return daemon.isRunning ? [{ type: "signal", name: event.name, signal: "SIGKILL" }] : [];
     }
     case "exited":
@@ -111,9 +112,9 @@ function handleStartRequest(
   { name, layer }: { readonly name: string; readonly layer: number },
   nowMs: number,
 ): void {
-  const { isRunning = false, startedMs = nowMs } = daemons.get(name) ?? {};
-  const fresh = { shouldRun: true, dueMs: nowMs, crashCount: 0, signalledMs: undefined };
-  daemons.set(name, { layer, isRunning, startedMs, ...fresh });
+  const { isRunning = false, startedAtMs = nowMs } = daemons.get(name) ?? {};
+  const reset = { shouldRun: true, nextStartAtMs: nowMs, crashCount: 0, signalledAtMs: undefined };
+  daemons.set(name, { layer, isRunning, startedAtMs, ...reset });
 }
 
 function handleExit(
@@ -125,10 +126,10 @@ function handleExit(
   assert(daemon.isRunning, `${name} must be running when it exits`);
   daemon.isRunning = false;
   if (!daemon.shouldRun || state.isClosing) return [];
-  if (nowMs - daemon.startedMs >= BACKOFF_RESET_MS) daemon.crashCount = 0;
+  if (nowMs - daemon.startedAtMs >= BACKOFF_RESET_MS) daemon.crashCount = 0;
   const backoffMs = backoffFor(daemon.crashCount);
   daemon.crashCount += 1;
-  daemon.dueMs = nowMs + backoffMs;
+  daemon.nextStartAtMs = nowMs + backoffMs;
   const when = backoffMs === 0 ? "" : ` in ${backoffMs / 1_000} s`;
   return [{ type: "notify", text: `${name} exited with ${reason}; restarting${when}` }];
 }
@@ -143,9 +144,9 @@ function startDueDaemons({ daemons, isClosing }: Supervision, nowMs: number): Su
   const effects: SupervisionEffect[] = [];
   if (isClosing) return effects;
   for (const [name, daemon] of daemons) {
-    if (!daemon.shouldRun || daemon.isRunning || nowMs < daemon.dueMs) continue;
+    if (!daemon.shouldRun || daemon.isRunning || nowMs < daemon.nextStartAtMs) continue;
     daemon.isRunning = true;
-    daemon.startedMs = nowMs;
+    daemon.startedAtMs = nowMs;
     effects.push({ type: "start", name });
   }
   return effects;
@@ -157,11 +158,11 @@ function signalDaemons({ daemons, isClosing }: Supervision, nowMs: number): Supe
   const effects: SupervisionEffect[] = [];
   for (const [name, daemon] of running) {
     if (daemon.shouldRun && !(isClosing && daemon.layer === top)) continue;
-    if (daemon.signalledMs === undefined) {
-      daemon.signalledMs = nowMs;
+    if (daemon.signalledAtMs === undefined) {
+      daemon.signalledAtMs = nowMs;
       effects.push({ type: "signal", name, signal: "SIGTERM" });
-    } else if (nowMs - daemon.signalledMs >= STOP_TIMEOUT_MS) {
-      daemon.signalledMs = nowMs;
+    } else if (nowMs - daemon.signalledAtMs >= STOP_TIMEOUT_MS) {
+      daemon.signalledAtMs = nowMs;
       effects.push({ type: "signal", name, signal: "SIGKILL" });
     }
   }

@@ -18,7 +18,7 @@ import type { Daemon } from "../data-directory/daemons.ts";
 import {
   createSupervision,
   isAnyRunning,
-  nextDueMs,
+  nextDeadlineMs,
   type SupervisionEffect,
   type SupervisionEvent,
   stepSupervision,
@@ -109,9 +109,9 @@ export class Supervisor {
     const nowMs = clock.nowMs();
     for (const effect of stepSupervision(this.#state, event, nowMs)) this.#perform(effect);
     this.#timer?.cancel();
-    const dueMs = nextDueMs(this.#state);
-    if (dueMs === undefined) return;
-    this.#timer = clock.after(Math.max(0, dueMs - nowMs), () => this.#step({ type: "tick" }));
+    const deadlineMs = nextDeadlineMs(this.#state);
+    if (deadlineMs === undefined) return;
+    this.#timer = clock.after(Math.max(0, deadlineMs - nowMs), () => this.#step({ type: "tick" }));
   }
 
   #perform(effect: SupervisionEffect): void {

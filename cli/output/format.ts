@@ -15,7 +15,7 @@ export function formatBytes(bytes: number): string {
     value /= BYTE_STEP;
     unit += 1;
   }
-  return `${threeDigits(value, unit === 0)} ${BYTE_UNITS[unit]}`;
+  return `${formatScaled(value, unit === 0)} ${BYTE_UNITS[unit]}`;
 }
 
 /** Adds thousands separators: "1,234,567". */
@@ -64,19 +64,14 @@ function formatTwoUnits(
   return rest === 0 ? major : `${major} ${rest}${small}`;
 }
 
-function threeDigits(value: number, isInteger: boolean): string {
+function formatScaled(value: number, isInteger: boolean): string {
   if (isInteger) return String(Math.round(value));
   return value < 9.95 ? value.toFixed(1) : String(Math.round(value));
 }
 
 /** Formats a pool or user quota. A limit of 0 means unlimited. */
-export function formatQuota({
-  quotaBytes,
-  quotaObjects,
-}: {
-  readonly quotaBytes: number;
-  readonly quotaObjects: number;
-}): string {
+export function formatQuota(quota: { quotaBytes: number; quotaObjects: number }): string {
+  const { quotaBytes, quotaObjects } = quota;
   const parts = [
     ...(quotaBytes > 0 ? [formatBytes(quotaBytes)] : []),
     ...(quotaObjects > 0 ? [formatQuantity(quotaObjects, "object")] : []),
@@ -87,4 +82,9 @@ export function formatQuota({
 /** Formats a weight with five decimal places, as Ceph does. */
 export function formatDecimalWeight(weight: number): string {
   return weight.toFixed(5);
+}
+
+/** Draws a bar of `width` cells, such as "[###-------]". `filledCount` is clamped to the width. */
+export function formatBar(filledCount: number, width: number): string {
+  return `[${"#".repeat(Math.max(0, Math.min(width, filledCount))).padEnd(width, "-")}]`;
 }

@@ -21,32 +21,33 @@ interface PagerOptions {
 }
 
 export async function pageOut(
-  pieces: AsyncIterable<string>,
+  chunks: AsyncIterable<string>,
   { isTerminal, env, output }: PagerOptions = {
     isTerminal: process.stdout.isTTY === true,
     env: process.env,
     output: process.stdout,
   },
 ): Promise<void> {
-  const { PAGER: chosen } = env;
-  const pager = isTerminal && chosen !== "" && chosen !== "cat" ? await startPager(env) : undefined;
+  const { PAGER: pagerCommand } = env;
+  const pager =
+    isTerminal && pagerCommand !== "" && pagerCommand !== "cat" ? await startPager(env) : undefined;
   if (pager === undefined) {
-    await writeOutAsync(output, pieces);
+    await writeOutAsync(output, chunks);
     return;
   }
   // EPIPE only means that the user quit the pager.
   pager.stdin.on("error", () => {});
   const closed = once(pager, "close");
-  await writeOutAsync(pager.stdin, pieces);
+  await writeOutAsync(pager.stdin, chunks);
   pager.stdin.end();
   await closed;
 }
 
 /** Returns undefined if the pager cannot be started. $PAGER is run as a shell command. */
 async function startPager(env: PagerOptions["env"]): Promise<Pager | undefined> {
-  const { PAGER: chosen } = env;
-  const child = spawn(chosen ?? DEFAULT_PAGER, {
-    shell: chosen !== undefined,
+  const { PAGER: pagerCommand } = env;
+  const child = spawn(pagerCommand ?? DEFAULT_PAGER, {
+    shell: pagerCommand !== undefined,
     stdio: ["pipe", "inherit", "inherit"],
     env: { LESS: LESS_OPTIONS, ...env },
   });
@@ -62,10 +63,10 @@ async function startPager(env: PagerOptions["env"]): Promise<Pager | undefined> 
 const CHUNK_SIZE = 64 * 1024;
 
 /** Writes with backpressure. Stops early if the reader closes the stream. */
-export async function writeOut(output: Writable, pieces: Iterable<string>): Promise<void> {
+export async function writeOut(output: Writable, chunks: Iterable<string>): Promise<void> {
   let chunk = "";
-  for (const piece of pieces) {
-    chunk += piece;
+  for (const text of chunks) {
+    chunk += text;
     if (chunk.length < CHUNK_SIZE) continue;
     if (!(await writeChunk(output, chunk))) return;
     chunk = "";
@@ -73,13 +74,13 @@ export async function writeOut(output: Writable, pieces: Iterable<string>): Prom
   await writeChunk(output, chunk);
 }
 
-/** Like `writeOut`, but writes each piece as soon as it is produced. */
+/** Like `writeOut`, but writes each chunk as soon as it is produced. */
 export async function writeOutAsync(
   output: Writable,
-  pieces: AsyncIterable<string>,
+  chunks: AsyncIterable<string>,
 ): Promise<void> {
-  for await (const piece of pieces) {
-    if (!(await writeChunk(output, piece))) return;
+  for await (const chunk of chunks) {
+    if (!(await writeChunk(output, chunk))) return;
   }
 }
 
@@ -123,13 +124,28 @@ export async function printJson(value: unknown): Promise<void> {
   await writeOut(process.stdout, [formatJsonLine(value)]);
 }
 
-/** Prints `value` with --json and `lines` otherwise. Only the selected callback is evaluated. */
-export async function print(
+/** Prints `value` as JSON with --json, and otherwise the lines that `format` returns for it. */
+export async function print<T>(
   { json }: OutputFlags,
-  { value, lines }: { readonly value: () => unknown; readonly lines: () => Iterable<string> },
+  value: T,
+  format: (value: T, options: ReturnType<typeof terminalOptions>) => Iterable<string>,
 ): Promise<void> {
-  if (json === true) await printJson(value());
-  else await pageOut(inChunks(lines()));
+  if (json === true) await printJson(value);
+  else await pageOut(inChunks(format(value, terminalOptions())));
+}
+
+/** Serializes the items of all pages as one JSON array, holding only one page in memory. */
+export async function* formatJsonArray<T>(
+  pages: AsyncIterable<readonly T[]>,
+  toJson: (item: T) => unknown = (item) => item,
+): AsyncGenerator<string> {
+  let separator = "[";
+  for await (const page of pages) {
+    if (page.length === 0) continue;
+    yield separator + page.map((item) => JSON.stringify(toJson(item))).join(",");
+    separator = ",";
+  }
+  yield separator === "[" ? "[]" : "]";
 }
 
 const LINES_PER_CHUNK = 500;

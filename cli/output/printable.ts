@@ -26,19 +26,14 @@ function formatHexDump(bytes: Uint8Array): string[] {
   for (let offset = 0; offset < bytes.byteLength; offset += BYTES_PER_LINE) {
     const part = [...bytes.subarray(offset, offset + BYTES_PER_LINE)];
     const digits = part.map((byte) => byte.toString(16).padStart(2, "0"));
-    const left = digits
-      .slice(0, BYTES_PER_LINE / 2)
-      .join(" ")
-      .padEnd(23);
-    const right = digits
-      .slice(BYTES_PER_LINE / 2)
-      .join(" ")
-      .padEnd(23);
-    const shown = part.map((byte) =>
+    const [left, right] = [digits.slice(0, 8), digits.slice(8)].map((half) =>
+      half.join(" ").padEnd(23),
+    );
+    const ascii = part.map((byte) =>
       byte >= 0x20 && byte < 0x7f ? String.fromCharCode(byte) : ".",
     );
     const address = offset.toString(16).padStart(8, "0");
-    lines.push(`${address}  ${left}  ${right}  |${shown.join("")}|\n`);
+    lines.push(`${address}  ${left}  ${right}  |${ascii.join("")}|\n`);
   }
   return lines;
 }

@@ -2,6 +2,7 @@
  * Progress indicator on stderr. On a terminal it redraws one line; otherwise it prints a line for
  * every 10%, to keep logs short.
  */
+import { formatBar } from "./format.ts";
 
 export interface ProgressOutput {
   readonly isTTY?: boolean;
@@ -26,8 +27,7 @@ export class Progress {
     const fraction = total === 0 ? 1 : done / total;
     const percent = `${Math.floor(fraction * 100)} %`.padStart(5);
     if (this.#output.isTTY) {
-      const filled = Math.floor(fraction * BAR_WIDTH);
-      const bar = `[${"#".repeat(filled)}${"-".repeat(BAR_WIDTH - filled)}]`;
+      const bar = formatBar(Math.floor(fraction * BAR_WIDTH), BAR_WIDTH);
       const line = `${this.#title} ${bar} ${percent}  ${label}`;
       // Stay short of the last column: a wrapped line could not be overwritten.
       this.#output.write(`\r\x1b[2K${line.slice(0, (this.#output.columns ?? 80) - 1)}`);

@@ -16,6 +16,9 @@ export interface Column {
   readonly minWidth?: number;
 }
 
+/** Spread into a `Column` to align it to the right. */
+export const RIGHT = { align: "right" } as const;
+
 export type Cell = string | { readonly text: string; readonly style: Style };
 
 export interface TableOptions {

@@ -70,11 +70,11 @@ export function truncate(text: string, width: number): string {
 
 /** Truncates to `width` visible columns, keeping all escape sequences so that colors are reset. */
 export function truncateStyled(line: string, width: number): string {
-  let left = width;
-  return line.replaceAll(ESCAPE_OR_TEXT, (piece) => {
-    if (piece.startsWith("\x1b")) return piece;
-    const shown = piece.slice(0, Math.max(0, left));
-    left -= piece.length;
-    return shown;
+  let columnsLeft = width;
+  return line.replaceAll(ESCAPE_OR_TEXT, (token) => {
+    if (token.startsWith("\x1b")) return token;
+    const visibleText = token.slice(0, Math.max(0, columnsLeft));
+    columnsLeft -= token.length;
+    return visibleText;
   });
 }

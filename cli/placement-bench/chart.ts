@@ -87,9 +87,11 @@ export function movementChart(scheme: SchemeResult, changes: readonly OptimalMov
   const axisY = top + row * changes.length;
   const scale = movementScale(changes);
   const xOf = (part: number): number =>
-    left + (Math.log10(clamp(part, scale) / scale.least) / scale.decades) * (width - left - right);
+    left +
+    (Math.log10(Math.min(Math.max(part, scale.min), 1) / scale.min) / scale.decades) *
+      (width - left - right);
   const grid = Array.from({ length: scale.decades + 1 }, (_, decade) => {
-    const part = scale.least * 10 ** decade;
+    const part = scale.min * 10 ** decade;
     const x = fixed(xOf(part));
     const text = `${Number((part * 100).toPrecision(1))} %`;
     return `<line class="grid" x1="${x}" x2="${x}" y1="${top}" y2="${axisY}"/>${label(xOf(part), axisY + 14, text, "middle")}`;
@@ -109,7 +111,7 @@ export function movementChart(scheme: SchemeResult, changes: readonly OptimalMov
 }
 
 interface LogScale {
-  readonly least: number;
+  readonly min: number;
   readonly decades: number;
 }
 
@@ -117,11 +119,7 @@ interface LogScale {
 function movementScale(changes: readonly OptimalMovement[]): LogScale {
   const smallest = Math.min(1, ...changes.map(({ least }) => least).filter((least) => least > 0));
   const decades = Math.max(1, Math.ceil(-Math.log10(smallest)));
-  return { least: 10 ** -decades, decades };
-}
-
-function clamp(part: number, { least }: LogScale): number {
-  return Math.min(Math.max(part, least), 1);
+  return { min: 10 ** -decades, decades };
 }
 
 /** Up to 1.25 times the optimum is within sampling noise; more than twice is poor. */

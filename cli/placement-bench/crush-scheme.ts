@@ -98,12 +98,12 @@ export function crushSchemes(map: CrushMap): Scheme[] {
 
 function createScheme(
   name: string,
-  about: string,
+  description: string,
   convertMap: (map: CrushMap) => CrushMap,
 ): Scheme {
   return {
     name,
-    about,
+    description,
     ignoresWeights: name === "uniform",
     convertMap,
     createPlacement: crushPlacement,
@@ -114,7 +114,7 @@ function crushPlacement(cluster: Cluster): Placement {
   const { map, ruleId, replicas, deviceWeights } = cluster;
   const chooseArgs = chooseArgsFor(map, NO_POOL);
   const compiled = compile(map, chooseArgs);
-  const request = { map, chooseArgs, ruleId, resultMax: replicas, deviceWeights };
+  const request = { map, chooseArgs, ruleId, maxResults: replicas, deviceWeights };
   return {
     mapInto: (x, result, at) => compiled.mapInto(ruleId, x, replicas, deviceWeights, result, at),
     // Only straw2 is vectorized; other buckets would call back into the scalar mapper.

@@ -31,7 +31,7 @@ export function unitInterval(word: number): number {
 
 export const rendezvousScheme: Scheme = {
   name: "hrw",
-  about: "Weighted rendezvous hashing. Time per mapping grows with the number of devices.",
+  description: "Weighted rendezvous hashing. Time per mapping grows with the number of devices.",
   ignoresWeights: false,
   createPlacement: (cluster) => new Rendezvous(cluster),
 };
@@ -132,7 +132,7 @@ const POINTS_PER_DEVICE = 128;
 
 export const ringScheme: Scheme = {
   name: "ring",
-  about: `Consistent hash ring with ${POINTS_PER_DEVICE} points per average device.`,
+  description: `Consistent hash ring with ${POINTS_PER_DEVICE} points per average device.`,
   ignoresWeights: false,
   createPlacement: (cluster) => new Ring(cluster, meanWeight(cluster.devices) / POINTS_PER_DEVICE),
 };
@@ -202,8 +202,8 @@ function generatePoints(devices: readonly Device[], weightPerPoint: number): Flo
   let used = 0;
   for (const [owner, { id }] of devices.entries()) {
     const count = counts[owner] ?? 0;
-    for (let number = 0; number < count; number++) {
-      points[used++] = mixPair(id, number) * MAX_OWNERS + owner;
+    for (let index = 0; index < count; index++) {
+      points[used++] = mixPair(id, index) * MAX_OWNERS + owner;
     }
   }
   return points.sort();
@@ -227,7 +227,8 @@ const TRIES_PER_REPLICA = 50;
 
 export const jumpScheme: Scheme = {
   name: "jump",
-  about: "Jump consistent hashing. Ignores weights; only the last slot can be removed cheaply.",
+  description:
+    "Jump consistent hashing. Ignores weights; only the last slot can be removed cheaply.",
   ignoresWeights: true,
   createPlacement: (cluster) =>
     new Jump(
@@ -256,8 +257,8 @@ class Jump implements Placement {
     if (this.#slots.length === 0) return 0;
     const domains: number[] = [];
     const tries = this.#replicas * TRIES_PER_REPLICA;
-    for (let number = 0; number < tries && domains.length < this.#replicas; number++) {
-      const device = this.#slotDevices[jump(mixPair(x, number), this.#slots.length)];
+    for (let attempt = 0; attempt < tries && domains.length < this.#replicas; attempt++) {
+      const device = this.#slotDevices[jump(mixPair(x, attempt), this.#slots.length)];
       if (device === undefined || domains.includes(device.domain)) continue;
       result[at + domains.length] = device.id;
       domains.push(device.domain);
@@ -278,11 +279,11 @@ class Jump implements Placement {
 
 /** Appends new devices, and fills the slots of removed devices from the end. */
 export function updateSlots(slots: readonly number[], devices: readonly number[]): number[] {
-  const wanted = new Set(devices);
+  const remainingIds = new Set(devices);
   const known = new Set(slots);
   const result = [...slots, ...devices.filter((id) => !known.has(id))];
   for (let slot = result.length - 1; slot >= 0; slot--) {
-    if (wanted.has(result[slot] as number)) continue;
+    if (remainingIds.has(result[slot] as number)) continue;
     const last = result.pop() as number;
     if (slot < result.length) result[slot] = last;
   }
@@ -296,8 +297,8 @@ export function updateSlots(slots: readonly number[], devices: readonly number[]
 export function jump(key: number, slotCount: number): number {
   assert(slotCount > 0, "slotCount must be positive");
   let slot = 0;
-  for (let number = 0; ; number++) {
-    const next = Math.floor((slot + 1) / unitInterval(mixPair(key, number)));
+  for (let step = 0; ; step++) {
+    const next = Math.floor((slot + 1) / unitInterval(mixPair(key, step)));
     if (next >= slotCount) return slot;
     slot = next;
   }

@@ -210,8 +210,8 @@ function schemesSection({ schemes }: PlacementReport): string {
   return section("Schemes", "", `<dl class="legend">${entries.join("\n")}</dl>`);
 }
 
-export function section(title: string, about: string, content: string): string {
-  return `<section>\n<h2>${title}</h2>\n<p>${about}</p>\n${content}\n</section>`;
+export function section(title: string, intro: string, content: string): string {
+  return `<section>\n<h2>${title}</h2>\n<p>${intro}</p>\n${content}\n</section>`;
 }
 
 function panel(name: string, caption: string, chart: string): string {

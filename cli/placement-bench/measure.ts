@@ -44,8 +44,8 @@ export interface PreparedChange {
   readonly change: Change;
   readonly cluster: Cluster;
   readonly editMs: number;
-  /** Optimal movement, as a fraction of all replicas. */
-  readonly least: number;
+  /** As a fraction of all replicas. */
+  readonly optimalMovement: number;
 }
 
 interface SchemeHooks {
@@ -62,7 +62,7 @@ interface Baseline {
 interface SchemeRun {
   readonly scheme: Scheme;
   /** Undefined if the scheme cannot represent the cluster. */
-  readonly before?: Baseline;
+  readonly baseline?: Baseline;
   result: SchemeResult;
 }
 
@@ -111,15 +111,15 @@ export class SchemeBench {
       const run = this.#start(scheme);
       runs.push(run);
       onResults(results());
-      const upmap = run.before && this.#measureUpmap(scheme, run.before.placement);
+      const upmap = run.baseline && this.#measureUpmap(scheme, run.baseline.placement);
       if (upmap === undefined) continue;
       run.result = { ...run.result, upmap };
       onResults(results());
     }
     for (const prepared of this.#changes) {
       for (const run of runs) {
-        if (run.before === undefined) continue;
-        const change = this.#measureChange(run.scheme, run.before, prepared);
+        if (run.baseline === undefined) continue;
+        const change = this.#measureChange(run.scheme, run.baseline, prepared);
         run.result = { ...run.result, changes: [...run.result.changes, change] };
       }
       onResults(results());
@@ -128,11 +128,14 @@ export class SchemeBench {
   }
 
   #start(scheme: Scheme): SchemeRun {
-    const { name, about } = scheme;
+    const { name, description } = scheme;
     this.#hooks.progress(`${name}: mapping`);
     const converted = catchCrushError(() => convertCluster(scheme, this.#cluster));
     if (converted instanceof CrushError) {
-      return { scheme, result: { name, about, failure: converted.message, changes: [] } };
+      return {
+        scheme,
+        result: { name, about: description, failure: converted.message, changes: [] },
+      };
     }
     const placement = scheme.createPlacement(converted);
     const mapping = emptyMapping(this.#pool.pgCount, this.#cluster.replicas);
@@ -140,14 +143,14 @@ export class SchemeBench {
     const simdMappingsPerSecond = this.#timeSimd(placement, mapping);
     const result = {
       name,
-      about,
+      about: description,
       mappingsPerSecond,
       ...(simdMappingsPerSecond !== undefined && { simdMappingsPerSecond }),
       balance: this.#measureBalance(mapping),
       missing: countMissing(mapping),
       changes: [],
     };
-    return { scheme, before: { converted, placement, mapping }, result };
+    return { scheme, baseline: { converted, placement, mapping }, result };
   }
 
   #withChangeMs(result: SchemeResult): SchemeResult {
@@ -305,7 +308,10 @@ export function measurePlacement(
     pgCount,
     replicas: cluster.replicas,
     chance,
-    changes: changes.map(({ change: { name }, least }) => ({ name, least })),
+    changes: changes.map(({ change, optimalMovement }) => ({
+      name: change.name,
+      least: optimalMovement,
+    })),
   };
   const results = bench.measure(schemes, (partial) => {
     // A scheme that cannot represent the cluster skips all steps after its first.
@@ -334,7 +340,7 @@ function prepareChanges(
     const editMs = nowMs() - startMs;
     if (changed instanceof CrushError) return [];
     const after = fairShares(changed.devices, changed.replicas);
-    return [{ change, cluster: changed, editMs, least: optimalMovement(before, after) }];
+    return [{ change, cluster: changed, editMs, optimalMovement: optimalMovement(before, after) }];
   });
 }
 

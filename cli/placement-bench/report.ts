@@ -59,6 +59,7 @@ function summarize(values: readonly number[]): TimingSummary {
 
 export interface SchemeResult {
   readonly name: string;
+  /** Description of the scheme. */
   readonly about: string;
   /** The reason that the scheme was skipped. */
   readonly failure?: string;

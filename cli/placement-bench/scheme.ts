@@ -35,7 +35,7 @@ export interface Placement extends Mapper {
 export interface Scheme {
   readonly name: string;
   /** A description of the scheme and its limitations, for the report. */
-  readonly about: string;
+  readonly description: string;
   /** True if all devices are treated equally, so reweighting does not apply. */
   readonly ignoresWeights: boolean;
   /**

@@ -117,13 +117,8 @@ function legend({ schemes }: PlacementReport): string[] {
 }
 
 /** Describes a scheme together with the results that have no table column. */
-export function describeScheme({
-  about,
-  failure,
-  missing = 0,
-  changeMs,
-  upmap,
-}: SchemeResult): string {
+export function describeScheme(scheme: SchemeResult): string {
+  const { about, failure, missing = 0, changeMs, upmap } = scheme;
   const sentences = [about];
   if (failure !== undefined) sentences.push(`Skipped: ${failure}.`);
   if (missing > 0) sentences.push(`Failed to place ${count(missing)} replicas.`);

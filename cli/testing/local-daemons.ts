@@ -73,8 +73,8 @@ interface LocalOsd {
   readonly machine: KillableMachine;
   readonly shutdown: Shutdown;
   store: ObjectStore | undefined;
-  /** The OSD daemon. Set once it has started. */
-  shell: Osd | undefined;
+  /** Set once the OSD has started. */
+  daemon: Osd | undefined;
 }
 
 export interface Endpoints {
@@ -124,11 +124,11 @@ export class LocalDaemons {
       hostCount: hostCount(layout),
       settings: SETTINGS,
     });
-    const storage = this.#clientOptions();
+    const clientOptions = this.#clientOptions();
     const identity = { name: "testing", listen: ANY_PORT };
     const { controller } = await runController({
       ...this.#daemonOptions(),
-      ...storage,
+      ...clientOptions,
       ...identity,
     });
     await this.#waitFor(() => controller.isLeading);
@@ -136,7 +136,7 @@ export class LocalDaemons {
     await this.#createPools();
     const { address } = await runGateway({
       ...this.#daemonOptions(),
-      ...storage,
+      ...clientOptions,
       listen,
       admin: undefined,
       http: undefined,
@@ -166,11 +166,11 @@ export class LocalDaemons {
   }
 
   async waitForClean(timeoutMs: number): Promise<void> {
-    const endMs = performance.now() + timeoutMs;
+    const deadlineMs = performance.now() + timeoutMs;
     let why: string | undefined;
     await this.#waitFor(() => {
       why = this.#whyNotClean();
-      return why === undefined || performance.now() > endMs;
+      return why === undefined || performance.now() > deadlineMs;
     });
     if (why === undefined) return;
     throw new ClusterError("TIMEOUT", `the cluster is not clean after ${timeoutMs} ms: ${why}`);
@@ -205,7 +205,7 @@ export class LocalDaemons {
     assert(disk !== undefined, `osd.${id} must have a disk`);
     const shutdown = new Shutdown(SILENT_LOG);
     const machine = new KillableMachine();
-    const running: LocalOsd = { machine, shutdown, store: undefined, shell: undefined };
+    const running: LocalOsd = { machine, shutdown, store: undefined, daemon: undefined };
     this.#osds.set(osdId(id), running);
     const starting = runOsd({
       ...this.#clientOptions(),
@@ -236,12 +236,12 @@ export class LocalDaemons {
         void this.killOsd(id);
       },
     });
-    running.shell = (await unlessKilled(id, machine, starting)).daemon;
+    running.daemon = (await unlessKilled(id, machine, starting)).daemon;
   }
 
   #whyNotClean(): string | undefined {
     const running: Osd[] = [];
-    for (const [id, { shell: daemon }] of this.#osds) {
+    for (const [id, { daemon }] of this.#osds) {
       if (daemon === undefined) return `osd.${id} is starting`;
       running.push(daemon);
     }
@@ -303,8 +303,8 @@ export class LocalDaemons {
 
   #requireOsd(id: number): OsdEntry {
     const { osds } = this.#storage.layout;
-    const storage = osds.find((osd) => osd.id === id);
-    if (storage !== undefined) return storage;
+    const entry = osds.find((osd) => osd.id === id);
+    if (entry !== undefined) return entry;
     const known = osds.map((osd) => osd.id).join(", ");
     throw new ClusterError("CONFIG_INVALID", `osd.${id} does not exist; OSDs: ${known}`);
   }

@@ -13,13 +13,13 @@ type Side = 1 | -1;
 
 export class ChainSearch {
   readonly #distribution: PoolDistribution;
-  /** An OSD is balanced ("in range") if its absolute deviation is below this. */
+  /** An OSD counts as balanced ("in range") if it is less than this many slots from its target. */
   readonly #range: number;
   /** Overfull and underfull OSDs that no chain can improve. */
   readonly #exhausted = { 1: new Set<number>(), [-1]: new Set<number>() };
   /**
-   * Overfull and underfull OSDs for which every chain would put the OSD at its other end out of
-   * range.
+   * Overfull and underfull OSDs for which every chain would push the OSD at the chain's other end
+   * out of range.
    */
   readonly #constrained = { 1: new Set<number>(), [-1]: new Set<number>() };
   #current: { readonly osd: number; readonly side: Side } | undefined;
@@ -113,7 +113,7 @@ export class ChainSearch {
       : this.#distribution.canMoveSlot(other, osd);
   }
 
-  /** The OSD with the lowest signed deviation below `limit`. */
+  /** Returns the OSD with the lowest `side * deviation`, if that value is below `limit`. */
   #findLowest(
     osds: readonly number[],
     side: Side,
@@ -158,8 +158,8 @@ export class ChainSearch {
     }
     for (const osd of predecessors.keys()) this.#constrained[side].add(osd);
     if (fallback !== undefined) return traceChain(fallback, predecessors);
-    // The visited OSDs can reach only OSDs that `start` can reach, and deviate no more than it
-    // does, so no chain can improve them either.
+    // Every visited OSD deviates no more than `start`, and can reach only OSDs that `start` can
+    // reach. No chain can improve the visited OSDs either.
     for (const osd of predecessors.keys()) this.#exhausted[side].add(osd);
     return undefined;
   }

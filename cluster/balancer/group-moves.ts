@@ -25,7 +25,7 @@ export interface GroupMove {
 interface Group {
   readonly slots: readonly number[];
   readonly level: RuleLevel;
-  readonly above: RuleLevel | undefined;
+  readonly parentLevel: RuleLevel | undefined;
 }
 
 export class GroupMoves {
@@ -54,9 +54,9 @@ export class GroupMoves {
         for (const slot of [...this.#distribution.slotsOn(osd)]) {
           const move = table.osdAt(slot) === osd ? this.#findMove(slot, gain) : undefined;
           if (move === undefined) continue;
-          const left = move.slots.map((member) => table.osdAt(member));
+          const sources = move.slots.map((member) => table.osdAt(member));
           yield move;
-          this.#reorder([...left, ...move.targets]);
+          this.#reorder([...sources, ...move.targets]);
         }
       }
     }
@@ -79,7 +79,7 @@ export class GroupMoves {
     const groups = block.levels.map((level, depth) => {
       const item = level.itemOf[table.osdAt(slot)];
       const members = slots.filter((other) => level.itemOf[table.osdAt(other)] === item);
-      return { slots: members, level, above: block.levels[depth - 1] };
+      return { slots: members, level, parentLevel: block.levels[depth - 1] };
     });
     const isEligible = (member: number): boolean => (block.weights[table.osdAt(member)] ?? 0) > 0;
     return groups
@@ -89,7 +89,7 @@ export class GroupMoves {
 
   #findTargets(group: Group, gain: number): readonly number[] | undefined {
     const { table } = this.#distribution;
-    const { slots, level, above } = group;
+    const { slots, level, parentLevel } = group;
     const sources = slots.map((slot) => table.osdAt(slot));
     const [source = NONE] = sources;
     const isOverfull = sources.some((osd) => this.#deviation(osd) > this.#range);
@@ -101,7 +101,8 @@ export class GroupMoves {
       if (slots.length * minDeviation >= limit || !(isOverfull || minDeviation < -this.#range))
         return undefined;
       if (level.itemOf[emptiest] === level.itemOf[source]) continue;
-      if (above !== undefined && above.itemOf[emptiest] !== above.itemOf[source]) continue;
+      if (parentLevel !== undefined && parentLevel.itemOf[emptiest] !== parentLevel.itemOf[source])
+        continue;
       const targets = this.#pickTargets(slots, osds);
       if (targets !== undefined && this.#sum(targets) < limit) return targets;
     }
@@ -130,8 +131,8 @@ export class GroupMoves {
   }
 
   #itemsOf(level: RuleLevel): number[][] {
-    const known = this.#items.get(level);
-    if (known !== undefined) return known;
+    const cached = this.#items.get(level);
+    if (cached !== undefined) return cached;
     const candidates = this.#distribution.candidatesAt(level);
     const items = [...groupByItem(level.itemOf, this.#sortByDeviation(candidates)).values()];
     this.#items.set(level, this.#sortByEmptiestOsd(items));

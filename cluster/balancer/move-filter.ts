@@ -15,7 +15,7 @@ interface SharedScope extends MoveScope {
    * For each CRUSH item at this level, the number of slots that cannot move there because their PG
    * already has a replica in it.
    */
-  readonly blocked: Map<number, number>;
+  readonly blockedCounts: Map<number, number>;
 }
 
 export class MoveFilter {
@@ -56,9 +56,10 @@ export class MoveFilter {
   mayMoveSlot(from: number, to: number): boolean {
     const isSameNeighborhood = this.#neighborhoods[from] === this.#neighborhoods[to];
     if (!isSameNeighborhood && this.#isConfined[from] === 1) return false;
-    for (const { block, level, above, slotCount, blocked } of this.#scopesOf(from)) {
-      if (above !== undefined && above.itemOf[to] !== above.itemOf[from]) continue;
-      if ((blocked.get(level.itemOf[to] ?? NONE) ?? 0) === slotCount) continue;
+    for (const { block, level, parentLevel, slotCount, blockedCounts } of this.#scopesOf(from)) {
+      if (parentLevel !== undefined && parentLevel.itemOf[to] !== parentLevel.itemOf[from])
+        continue;
+      if ((blockedCounts.get(level.itemOf[to] ?? NONE) ?? 0) === slotCount) continue;
       if ((block.weights[to] ?? 0) > 0) return true;
     }
     return false;
@@ -86,14 +87,14 @@ export class MoveFilter {
       const scope = this.#table.scopeOf(slot);
       let shared = scopes.find(({ level }) => level === scope.level);
       if (shared === undefined) {
-        shared = { ...scope, slotCount: 0, blocked: new Map() };
+        shared = { ...scope, slotCount: 0, blockedCounts: new Map() };
         scopes.push(shared);
       }
       this.#add(shared, slot);
     }
     const neighborhood = this.#neighborhoods[osd];
     this.#isConfined[osd] = Number(
-      scopes.every(({ above }) => above?.itemOf[osd] === neighborhood),
+      scopes.every(({ parentLevel }) => parentLevel?.itemOf[osd] === neighborhood),
     );
     this.#scopes[osd] = scopes;
     return scopes;
@@ -101,8 +102,8 @@ export class MoveFilter {
 
   #add(scope: SharedScope, slot: number): void {
     scope.slotCount++;
-    const { block, level, blocked } = scope;
+    const { block, level, blockedCounts } = scope;
     const items = this.#table.siblingOsds(slot, block).map((osd) => level.itemOf[osd] ?? NONE);
-    for (const item of new Set(items)) blocked.set(item, (blocked.get(item) ?? 0) + 1);
+    for (const item of new Set(items)) blockedCounts.set(item, (blockedCounts.get(item) ?? 0) + 1);
   }
 }

@@ -25,23 +25,22 @@ export interface SlotTableInput {
 }
 
 /**
- * Where a slot may move: to another CRUSH item at `level`, under the same bucket at the parent
- * level, `above`.
+ * Where a slot may move: to another CRUSH item at `level`, within the same bucket of `parentLevel`.
  */
 export interface MoveScope {
   readonly block: RuleBlock;
   readonly level: RuleLevel;
-  readonly above: RuleLevel | undefined;
+  readonly parentLevel: RuleLevel | undefined;
 }
 
 export class SlotTable {
   readonly constraints: RuleConstraints;
   readonly size: number;
   readonly #raw: Int32Array;
-  readonly #start: Int32Array;
+  readonly #initial: Int32Array;
   readonly #current: Int32Array;
   /** Per seed: the number of slots that have moved. */
-  readonly #moved = new Map<number, number>();
+  readonly #movedCountBySeed = new Map<number, number>();
   #movedCount = 0;
 
   constructor({ constraints, size, raw, upmapped }: SlotTableInput) {
@@ -49,7 +48,7 @@ export class SlotTable {
     this.constraints = constraints;
     this.size = size;
     this.#raw = raw;
-    this.#start = upmapped;
+    this.#initial = upmapped;
     this.#current = upmapped.slice();
   }
 
@@ -64,7 +63,7 @@ export class SlotTable {
 
   /** The number of PGs with a moved slot. */
   get changedCount(): number {
-    return this.#moved.size;
+    return this.#movedCountBySeed.size;
   }
 
   osdAt(slot: number): number {
@@ -105,9 +104,13 @@ export class SlotTable {
   }
 
   canMove(slot: number, to: number): boolean {
-    const { block, level, above } = this.scopeOf(slot);
+    const { block, level, parentLevel } = this.scopeOf(slot);
     if ((block.weights[to] ?? 0) === 0) return false;
-    if (above !== undefined && above.itemOf[to] !== above.itemOf[this.osdAt(slot)]) return false;
+    if (
+      parentLevel !== undefined &&
+      parentLevel.itemOf[to] !== parentLevel.itemOf[this.osdAt(slot)]
+    )
+      return false;
     if (this.siblingOsds(slot, block).some((osd) => level.itemOf[osd] === level.itemOf[to])) {
       return false;
     }
@@ -135,7 +138,7 @@ export class SlotTable {
       ({ itemOf }) => !siblings.some((other) => itemOf[other] === itemOf[osd]),
     );
     assert(depth >= 0, `osd.${osd} is in PG ${this.seedOf(slot)} twice`);
-    return { block, level: block.levels[depth] as RuleLevel, above: block.levels[depth - 1] };
+    return { block, level: block.levels[depth] as RuleLevel, parentLevel: block.levels[depth - 1] };
   }
 
   /** The OSDs at the other positions of the PG within the block. */
@@ -151,21 +154,21 @@ export class SlotTable {
 
   /** Ranks moves by data movement, then by number of upmap items, then by changed PGs. */
   costOf(slot: number, to: number): number {
-    const [start, raw, current] = [this.#start[slot], this.#raw[slot], this.#current[slot]];
-    const moves = Number(to !== start) - Number(current !== start);
+    const [initial, raw, current] = [this.#initial[slot], this.#raw[slot], this.#current[slot]];
+    const moves = Number(to !== initial) - Number(current !== initial);
     const items = Number(to !== raw) - Number(current !== raw);
-    const changes = this.#moved.has(this.seedOf(slot)) ? 0 : 1;
+    const changes = this.#movedCountBySeed.has(this.seedOf(slot)) ? 0 : 1;
     return 9 * moves + 3 * items + changes;
   }
 
   move(slot: number, to: number): void {
-    const start = this.#start[slot];
-    const change = Number(to !== start) - Number(this.#current[slot] !== start);
+    const initial = this.#initial[slot];
+    const change = Number(to !== initial) - Number(this.#current[slot] !== initial);
     this.#current[slot] = to;
     const seed = this.seedOf(slot);
-    const moved = (this.#moved.get(seed) ?? 0) + change;
-    if (moved === 0) this.#moved.delete(seed);
-    else this.#moved.set(seed, moved);
+    const moved = (this.#movedCountBySeed.get(seed) ?? 0) + change;
+    if (moved === 0) this.#movedCountBySeed.delete(seed);
+    else this.#movedCountBySeed.set(seed, moved);
     this.#movedCount += change;
   }
 
@@ -173,7 +176,7 @@ export class SlotTable {
    * Returns the upmap items of each changed PG: none if the PG is back at its raw CRUSH mapping.
    */
   changes(): { seed: number; items: UpmapPair[] }[] {
-    const seeds = [...this.#moved.keys()].sort((left, right) => left - right);
+    const seeds = [...this.#movedCountBySeed.keys()].sort((left, right) => left - right);
     return seeds.map((seed) => ({ seed, items: this.#itemsOf(seed) }));
   }
 

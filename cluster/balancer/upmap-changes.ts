@@ -64,9 +64,12 @@ export function cleanUpmaps(placement: Placement): UpmapChanges {
   const remove: PgId[] = [];
   for (const [pg, items] of pgEntries(map.pgUpmapItems)) {
     const raw = placement.pgToRaw(pg).osds;
-    const kept = items.filter(({ from, to }) => from !== to && raw.includes(from) && !isOut(to));
-    if (kept.length === 0 || !isValidMapping(pg, placement.pgToUpmap(pg).osds)) remove.push(pg);
-    else if (kept.length < items.length) set.push([pg, kept]);
+    const effectiveItems = items.filter(
+      ({ from, to }) => from !== to && raw.includes(from) && !isOut(to),
+    );
+    if (effectiveItems.length === 0 || !isValidMapping(pg, placement.pgToUpmap(pg).osds))
+      remove.push(pg);
+    else if (effectiveItems.length < items.length) set.push([pg, effectiveItems]);
   }
   const removeFull: PgId[] = [];
   for (const [pg, osds] of pgEntries(map.pgUpmap)) {

@@ -59,9 +59,8 @@ export function balanceUpmaps(map: PlacementMap, options: BalanceOptions = {}): 
   for (const pool of pools) {
     const distribution = buildDistribution(placement, pool, surpluses);
     if (distribution === undefined) continue;
-    const changes = maxChanges - entries.length;
-    const moves = maxMisplacedRatio * replicaCount - movedCount;
-    new PoolBalancer(distribution, range, { changes, moves }).run();
+    const maxMoves = maxMisplacedRatio * replicaCount - movedCount;
+    balancePool(distribution, range, { maxChanges: maxChanges - entries.length, maxMoves });
     for (const osd of distribution.osds) {
       surpluses[osd] = (surpluses[osd] as number) + distribution.surplusOf(osd);
     }
@@ -117,50 +116,34 @@ function* findZeroWeightSeeds(
 
 /** The remaining budget for one pool. */
 interface Limits {
-  readonly changes: number;
-  readonly moves: number;
+  readonly maxChanges: number;
+  readonly maxMoves: number;
 }
 
-class PoolBalancer {
-  readonly #distribution: PoolDistribution;
-  readonly #range: number;
-  readonly #limits: Limits;
+function balancePool(
+  distribution: PoolDistribution,
+  range: number,
+  { maxChanges, maxMoves }: Limits,
+): void {
+  const { table } = distribution;
+  // Conservatively assumes that each move changes another PG.
+  const isWithinLimits = (moveCount: number): boolean =>
+    table.changedCount + moveCount <= maxChanges && table.movedCount + moveCount <= maxMoves;
 
-  constructor(distribution: PoolDistribution, range: number, limits: Limits) {
-    this.#distribution = distribution;
-    this.#range = range;
-    this.#limits = limits;
-  }
-
-  run(): void {
-    // Single moves are cheaper, so they go first. Group moves can enable more of them.
-    do this.#moveSlots();
-    while (this.#moveGroups());
-  }
-
-  #moveSlots(): void {
-    const search = new ChainSearch(this.#distribution, this.#range);
+  // Single moves are cheaper, so they go first. Group moves can enable more of them.
+  let hasMovedGroup: boolean;
+  do {
+    const search = new ChainSearch(distribution, range);
     for (let chain = search.next(); chain !== undefined; chain = search.next()) {
-      if (!this.#isWithinLimits(chain.length - 1)) return;
-      if (!this.#distribution.applyChain(chain)) search.skip();
+      if (!isWithinLimits(chain.length - 1)) break;
+      if (!distribution.applyChain(chain)) search.skip();
     }
-  }
-
-  #moveGroups(): boolean {
-    let hasMoved = false;
-    for (const { slots, targets } of new GroupMoves(this.#distribution, this.#range).moves()) {
-      if (!this.#isWithinLimits(slots.length)) break;
+    hasMovedGroup = false;
+    for (const { slots, targets } of new GroupMoves(distribution, range).moves()) {
+      if (!isWithinLimits(slots.length)) break;
       for (const [index, slot] of slots.entries())
-        this.#distribution.move(slot, targets[index] as number);
-      hasMoved = true;
+        distribution.move(slot, targets[index] as number);
+      hasMovedGroup = true;
     }
-    return hasMoved;
-  }
-
-  /** Conservatively assumes that each move changes another PG. */
-  #isWithinLimits(moveCount: number): boolean {
-    const { changedCount, movedCount } = this.#distribution.table;
-    const { changes, moves } = this.#limits;
-    return changedCount + moveCount <= changes && movedCount + moveCount <= moves;
-  }
+  } while (hasMovedGroup);
 }

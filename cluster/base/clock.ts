@@ -25,3 +25,7 @@ export const MAX_CLOCK_SKEW_MS = 60_000;
 
 /** Timer lateness above which the process is considered to have stalled (invariant R6). */
 export const STALL_THRESHOLD_MS = 200;
+
+export function sleep(clock: Clock, delayMs: number): Promise<void> {
+  return new Promise((resolve) => clock.after(delayMs, resolve));
+}

@@ -120,9 +120,9 @@ export function randomPick<T>(prng: Prng, list: readonly T[]): T {
 export function randomShuffle<T>(prng: Prng, list: T[]): T[] {
   for (let index = list.length - 1; index > 0; index--) {
     const other = randomInt(prng, index + 1);
-    const kept = list[index] as T;
+    const swapped = list[index] as T;
     list[index] = list[other] as T;
-    list[other] = kept;
+    list[other] = swapped;
   }
   return list;
 }

@@ -1,8 +1,6 @@
 import type { Clock } from "./clock.ts";
 
-/**
- * Condition variable. A cancelled wait is removed at once, so repeated waits do not leak memory.
- */
+/** Condition variable. A cancelled wait is removed at once, so repeated waits do not leak. */
 export class Waiters {
   readonly #callbacks = new Set<() => void>();
 
@@ -40,4 +38,19 @@ export class Waiters {
   wakeAll(): void {
     for (const resume of [...this.#callbacks]) resume();
   }
+}
+
+/** One-shot latch. Releasing it more than once has no further effect. */
+export class Latch {
+  #resolve: () => void = () => {};
+  isReleased = false;
+  readonly released = new Promise<void>((resolve) => {
+    this.#resolve = resolve;
+  });
+
+  /** Bound, so that it can be passed as a listener. */
+  readonly release = (): void => {
+    this.isReleased = true;
+    this.#resolve();
+  };
 }

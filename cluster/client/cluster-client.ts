@@ -26,13 +26,10 @@ import { OsdRoutes } from "./routing.ts";
 
 /** Resending stops after this time, well before OSDs forget a request ID (invariant O4). */
 const OPERATION_TIMEOUT_MS = 120_000;
-/**
- * Added to the transport's timeout, so that the objecter's timeout, which has a more informative
- * error, fires first.
- */
+/** Added to the transport's timeout, so that the objecter times out first, with more detail. */
 const TRANSPORT_GRACE_MS = 1_000;
-/** Request numbers reserved per millisecond: more than one process can use. */
-const NUMBERS_PER_MS = 1_000;
+/** Sequence numbers reserved per millisecond: more than one process can use. */
+const SEQUENCES_PER_MS = 1_000;
 
 export interface ClusterClientOptions {
   /** The ZooKeeper session through which the cluster map is watched. */
@@ -99,8 +96,8 @@ export class ClusterClient {
       },
     });
     this.#routes = new OsdRoutes(this.#transport);
-    // Derive request numbers from the time, so that even a reused client name gets new IDs.
-    this.#objecter = new Objecter(Math.floor(clock.wallMs()) * NUMBERS_PER_MS + 1, this.#send);
+    // Derive sequence numbers from the time, so that even a reused client name gets new IDs.
+    this.#objecter = new Objecter(Math.floor(clock.wallMs()) * SEQUENCES_PER_MS + 1, this.#send);
     this.#pgRequests = new PgRequester({
       transport: this.#transport,
       routes: this.#routes,
@@ -169,7 +166,7 @@ export class ClusterClient {
     });
   }
 
-  /** Lists a pool's objects in no useful order. A page can be short without being the last. */
+  /** Lists a pool's objects in unspecified order. A page can be short without being the last. */
   async list(
     pool: PoolId,
     { cursor, limit, timeoutMs = OPERATION_TIMEOUT_MS }: ListOptions = {},
@@ -190,7 +187,7 @@ export class ClusterClient {
         const { objects, cursor: next } = await this.#requestPg(
           pg,
           buildRequest,
-          "listed",
+          "objectList",
           timeoutMs,
         );
         return { objects, cursor: next };
@@ -202,13 +199,13 @@ export class ClusterClient {
   async describePg(pg: PgId, timeoutMs = OPERATION_TIMEOUT_MS): Promise<string> {
     const buildRequest = ({ epoch }: OsdMap) => ({ type: "describePg", pg, epoch }) as const;
     await this.ready();
-    return (await this.#requestPg(pg, buildRequest, "describedPg", timeoutMs)).json;
+    return (await this.#requestPg(pg, buildRequest, "pgDescription", timeoutMs)).json;
   }
 
   /** Sends a command to the primary of a PG and returns its human-readable response. */
   async commandPg(pg: PgId, command: PgCommand, timeoutMs = OPERATION_TIMEOUT_MS): Promise<string> {
     const buildRequest = ({ epoch }: OsdMap) =>
-      ({ type: "pgCommand", pg, epoch, order: command }) as const;
+      ({ type: "pgCommand", pg, epoch, command }) as const;
     await this.ready();
     return (await this.#requestPg(pg, buildRequest, "pgCommandDone", timeoutMs)).text;
   }
@@ -256,9 +253,9 @@ export class ClusterClient {
   readonly #send: SendRequest = (osd, message, operation) => {
     const { payload, deadlineMs, signal } = operation.request;
     const { attempt } = operation;
-    const leftMs = Math.max(0, deadlineMs - this.#clock.nowMs());
+    const remainingMs = Math.max(0, deadlineMs - this.#clock.nowMs());
     const outgoing = payload === undefined ? { message } : { message, payload };
-    const options = { timeoutMs: leftMs + TRANSPORT_GRACE_MS, ...(signal && { signal }) };
+    const options = { timeoutMs: remainingMs + TRANSPORT_GRACE_MS, ...(signal && { signal }) };
     this.#transport.request(this.#routes.resolvePeer(osd), outgoing, options).then(
       ({ message: response, payload: data }) => {
         this.#objecter.onResponse(operation, attempt, response, data);
@@ -272,9 +269,9 @@ export class ClusterClient {
     );
   };
 
-  #onMap(map: OsdMap, isNext: boolean): void {
+  #onMap(map: OsdMap, isConsecutive: boolean): void {
     this.#routes.onMap(map);
-    this.#objecter.onMap(map, isNext);
+    this.#objecter.onMap(map, isConsecutive);
     this.#firstMapResolvers?.resolve(map);
     this.#mapChanged.wakeAll();
     this.#schedule();

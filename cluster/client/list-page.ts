@@ -56,10 +56,13 @@ export async function listPage(options: ListPageOptions): Promise<ListedPage<Lis
       { length: Math.min(concurrency, pgNum() - seed) },
       (_, index) => seed + index,
     );
-    const left = maxCount - objects.length;
+    const remaining = maxCount - objects.length;
     const pages = await Promise.all(
       seeds.map((each) =>
-        listPg({ pool, seed: each }, { cursor: each === seed ? pgCursor : undefined, limit: left }),
+        listPg(
+          { pool, seed: each },
+          { cursor: each === seed ? pgCursor : undefined, limit: remaining },
+        ),
       ),
     );
     for (const page of pages) {

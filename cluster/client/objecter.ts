@@ -5,7 +5,8 @@
  * - Operations on one object are pipelined and execute in call order. A connection preserves their
  *   order. If it breaks or the PG's interval ends, all of the PG's pending operations are resent,
  *   in order.
- * - An operation keeps its number when it is resent, so the OSD detects duplicates (invariant O4).
+ * - An operation keeps its sequence number when it is resent, so the OSD detects duplicates
+ *   (invariant O4).
  * - Only `flush`, at the end of an event loop turn, sends anything. A broken connection fails its
  *   requests one by one, and a new request must not overtake those that have yet to fail.
  */
@@ -47,19 +48,19 @@ export type SendRequest = (osd: OsdId, message: Operate, operation: Operation) =
 
 export class Objecter {
   readonly #send: SendRequest;
-  /** Pending operations by number. */
+  /** Pending operations by sequence number. */
   readonly #operations = new TransientMap<number, Operation>();
   readonly #queues = new PgQueues((window) => this.#readyWindows.add(window));
   readonly #readyWindows = new Set<OsdWindow>();
   readonly #pausedQueues = new Set<PgQueue>();
-  #nextNumber: number;
+  #nextSequence: number;
   #lowestPending: number;
   #bytes = 0;
-  #lastTickMs = Number.NEGATIVE_INFINITY;
+  #lastTickAtMs = Number.NEGATIVE_INFINITY;
 
-  constructor(firstNumber: number, send: SendRequest) {
-    this.#nextNumber = firstNumber;
-    this.#lowestPending = firstNumber;
+  constructor(firstSequence: number, send: SendRequest) {
+    this.#nextSequence = firstSequence;
+    this.#lowestPending = firstSequence;
     this.#send = send;
   }
 
@@ -84,9 +85,9 @@ export class Objecter {
       request.reject(new ClusterError("OVERLOADED", text));
       return undefined;
     }
-    const operation = new Operation(this.#nextNumber, request);
-    this.#nextNumber += 1;
-    this.#operations.set(operation.number, operation);
+    const operation = new Operation(this.#nextSequence, request);
+    this.#nextSequence += 1;
+    this.#operations.set(operation.sequence, operation);
     this.#bytes = bytes;
     this.#enqueue(operation);
     return operation;
@@ -103,9 +104,9 @@ export class Objecter {
     }
   }
 
-  /** Handles a new map. `isNext` means that no epoch was skipped. */
-  onMap(map: OsdMap, isNext: boolean): void {
-    for (const operation of this.#queues.onMap(map, isNext)) this.#enqueue(operation);
+  /** Handles a new map. `isConsecutive` means that no epoch was skipped. */
+  onMap(map: OsdMap, isConsecutive: boolean): void {
+    for (const operation of this.#queues.onMap(map, isConsecutive)) this.#enqueue(operation);
   }
 
   onResponse(
@@ -117,7 +118,7 @@ export class Objecter {
     if (!this.#isCurrent(operation, attempt)) return;
     const { resolve, reject } = operation.request;
     switch (message.type) {
-      case "operated": {
+      case "operationResult": {
         const { version, results } = message;
         operation.queue?.clearStallReason();
         this.#remove(operation);
@@ -134,9 +135,9 @@ export class Objecter {
       }
       case "retarget": {
         const { epoch = -1 } = this.map ?? {};
-        const isAhead = message.epoch > epoch;
+        const isOsdAhead = message.epoch > epoch;
         const reason = `the OSD is not the PG's primary in epoch ${message.epoch}`;
-        this.#pause(operation, isAhead ? "map" : "tick", reason);
+        this.#pause(operation, isOsdAhead ? "map" : "tick", reason);
         return;
       }
       default:
@@ -154,7 +155,7 @@ export class Objecter {
 
   /** Abandons an operation and rejects its promise. */
   fail(operation: Operation, error: ClusterError): void {
-    if (!this.#operations.has(operation.number)) return;
+    if (!this.#operations.has(operation.sequence)) return;
     this.#remove(operation);
     operation.request.reject(error);
   }
@@ -166,10 +167,11 @@ export class Objecter {
   tick(nowMs: number): void {
     // Compare deadlines with the previous tick's time, so that after a stall the process reads its
     // queued responses before it times anything out.
-    const dueMs = this.#lastTickMs;
-    this.#lastTickMs = nowMs;
+    const previousTickAtMs = this.#lastTickAtMs;
+    this.#lastTickAtMs = nowMs;
     for (const operation of this.#operations.values()) {
-      if (operation.request.deadlineMs <= dueMs) this.fail(operation, timeoutError(operation));
+      if (operation.request.deadlineMs <= previousTickAtMs)
+        this.fail(operation, timeoutError(operation));
     }
     for (const queue of this.#pausedQueues) queue.resume();
     this.#pausedQueues.clear();
@@ -186,7 +188,7 @@ export class Objecter {
     this.fail(operation, new ClusterError("REMOTE_FAILED", `pool ${pool} was deleted`));
   }
 
-  #buildMessage({ number, queue, request }: Operation): Operate {
+  #buildMessage({ sequence, queue, request }: Operation): Operate {
     const { pg } = queue ?? {};
     const epoch = this.map?.epoch;
     assert(pg !== undefined, "cannot send an operation without a PG");
@@ -197,24 +199,22 @@ export class Objecter {
       pg,
       epoch,
       object,
-      number,
-      unanswered: this.#findLowestPending(),
+      sequence,
+      oldestInFlight: this.#findLowestPending(),
       steps,
     };
   }
 
-  /**
-   * Returns the lowest pending request number, below which OSDs may forget this client's requests.
-   */
+  /** Returns the lowest pending sequence number. OSDs may forget the requests below it. */
   #findLowestPending(): number {
-    while (this.#lowestPending < this.#nextNumber && !this.#operations.has(this.#lowestPending)) {
+    while (this.#lowestPending < this.#nextSequence && !this.#operations.has(this.#lowestPending)) {
       this.#lowestPending += 1;
     }
     return this.#lowestPending;
   }
 
   #isCurrent(operation: Operation, attempt: number): boolean {
-    return operation.attempt === attempt && this.#operations.has(operation.number);
+    return operation.attempt === attempt && this.#operations.has(operation.sequence);
   }
 
   /** Pauses the operation's PG queue, unless the operation is already waiting to be resent. */
@@ -226,7 +226,7 @@ export class Objecter {
   }
 
   #remove(operation: Operation): void {
-    this.#operations.delete(operation.number);
+    this.#operations.delete(operation.sequence);
     this.#bytes -= operation.request.bytes;
     operation.queue?.remove(operation);
   }

@@ -55,14 +55,14 @@ export interface Request {
 }
 
 export class Operation {
-  readonly number: number;
+  readonly sequence: number;
   readonly request: Request;
   /** Number of times sent. Responses to earlier attempts are ignored. */
   attempt = 0;
   queue: PgQueue | undefined;
 
-  constructor(number: number, request: Request) {
-    this.number = number;
+  constructor(sequence: number, request: Request) {
+    this.sequence = sequence;
     this.request = request;
   }
 }
@@ -171,7 +171,7 @@ export class PgQueue {
   }
 
   isSent(operation: Operation): boolean {
-    return this.#sent.has(operation.number);
+    return this.#sent.has(operation.sequence);
   }
 
   push(operation: Operation): void {
@@ -188,16 +188,16 @@ export class PgQueue {
   /** Marks the next operation as sent. Only the window calls this. */
   takeNext(): void {
     const operation = this.#unsent.shift();
-    if (operation !== undefined) this.#sent.set(operation.number, operation);
+    if (operation !== undefined) this.#sent.set(operation.sequence, operation);
   }
 
   /** Removes an operation that has completed or been abandoned. */
   remove(operation: Operation): void {
-    if (this.#sent.delete(operation.number)) {
+    if (this.#sent.delete(operation.sequence)) {
       this.window?.release(operation);
     } else {
       const index = this.#unsent.indexOf(operation);
-      assert(index >= 0, `operation ${operation.number} is not in its queue`);
+      assert(index >= 0, `operation ${operation.sequence} is not in its queue`);
       this.#unsent.splice(index, 1);
     }
     this.#notifyWindow();
@@ -262,35 +262,35 @@ export class PgQueues {
   queueFor(pool: PoolId, object: string): PgQueue | undefined {
     const map = this.#map;
     if (map === undefined) return this.#unmapped;
-    const known = this.#pools.get(pool) ?? this.#open(map, pool);
-    if (known === undefined) return pool > map.poolIdMax ? this.#unmapped : undefined;
-    const pg = objectToPg(known.placement, object);
-    let queue = known.queues.get(pg.seed);
+    const poolQueues = this.#pools.get(pool) ?? this.#addPool(map, pool);
+    if (poolQueues === undefined) return pool > map.poolIdMax ? this.#unmapped : undefined;
+    const pg = objectToPg(poolQueues.placement, object);
+    let queue = poolQueues.queues.get(pg.seed);
     if (queue === undefined) {
       const mapping = pgMappingOf(map, pg);
       const { osd, reason } = findPrimary(map, pg, mapping);
       const window = osd === undefined ? undefined : this.#windowFor(osd);
       queue = new PgQueue({ pg, mapping, window, stallReason: reason });
-      known.queues.set(pg.seed, queue);
+      poolQueues.queues.set(pg.seed, queue);
     }
     return queue;
   }
 
   /**
    * Switches to a new map and returns the operations that must be queued again, in call order for
-   * each object. If epochs were skipped (`isNext` is false), every PG is treated as changed.
+   * each object. If epochs were skipped (`isConsecutive` is false), every PG is treated as changed.
    */
-  onMap(map: OsdMap, isNext: boolean): Operation[] {
+  onMap(map: OsdMap, isConsecutive: boolean): Operation[] {
     const previous = this.#map;
-    const canStay = isNext && previous?.flags.has("pause") === map.flags.has("pause");
-    const old = [...this.#pools.values()].flatMap(({ queues }) => [...queues.values()]);
+    const canKeepQueues = isConsecutive && previous?.flags.has("pause") === map.flags.has("pause");
+    const oldQueues = [...this.#pools.values()].flatMap(({ queues }) => [...queues.values()]);
     const waiting = this.#unmapped.drain();
     this.#map = map;
     this.#pools = new Map();
     this.#unmapped = createUnmappedQueue(`pool does not exist in map epoch ${map.epoch}`);
-    for (const queue of old) {
+    for (const queue of oldQueues) {
       if (queue.isEmpty) continue;
-      if (!(canStay && this.#keep(map, queue))) waiting.push(...queue.drain());
+      if (!(canKeepQueues && this.#keep(map, queue))) waiting.push(...queue.drain());
     }
     return waiting;
   }
@@ -300,12 +300,12 @@ export class PgQueues {
     const { pg, mapping } = queue;
     if (pg === undefined || queue.isAwaitingMap) return false;
     if (!isSamePgMapping(mapping, pgMappingOf(map, pg))) return false;
-    const pool = this.#pools.get(pg.pool) ?? this.#open(map, pg.pool);
+    const pool = this.#pools.get(pg.pool) ?? this.#addPool(map, pg.pool);
     pool?.queues.set(pg.seed, queue);
     return pool !== undefined;
   }
 
-  #open(map: OsdMap, id: PoolId): PoolQueues | undefined {
+  #addPool(map: OsdMap, id: PoolId): PoolQueues | undefined {
     const placement = placementOf(map).map.pools.get(id);
     if (placement === undefined) return undefined;
     const pool = { placement, queues: new Map<number, PgQueue>() };

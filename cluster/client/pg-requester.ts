@@ -49,8 +49,8 @@ export class PgRequester {
     const { clock, map } = this.#options;
     const deadlineMs = clock.nowMs() + timeoutMs;
     for (;;) {
-      const leftMs = Math.max(1, deadlineMs - clock.nowMs());
-      const timeLimitMs = Math.min(ATTEMPT_TIMEOUT_MS, leftMs);
+      const remainingMs = Math.max(1, deadlineMs - clock.nowMs());
+      const timeLimitMs = Math.min(ATTEMPT_TIMEOUT_MS, remainingMs);
       const response = await this.#attempt(map(), pg, buildRequest, timeLimitMs);
       if (typeof response !== "string") return response;
       if (this.#closeReason !== undefined) throw this.#closeReason;

@@ -14,19 +14,19 @@ export interface Entry {
   readonly source: Source;
   readonly name: string;
   readonly text: string;
-  /** "--listen", "KELP_LISTEN", "central configuration, listen" */
-  readonly where: string;
+  /** Where the entry was set: "--listen", "KELP_LISTEN" or "central configuration, listen". */
+  readonly location: string;
 }
 
 export interface ConfigSources {
-  /** By name: `{ "down-out-interval": "10m" }`. */
+  /** Values by flag name, such as `{ "down-out-interval": "10m" }`. */
   readonly flags?: Readonly<Record<string, string>>;
   readonly environment?: Readonly<Record<string, string | undefined>>;
 }
 
 export function flagEntries(flags: Readonly<Record<string, string>>): Entry[] {
   return Object.entries(flags).map(([name, text]) => {
-    return { source: "flag", name, text, where: `--${name}` };
+    return { source: "flag", name, text, location: `--${name}` };
   });
 }
 
@@ -40,19 +40,15 @@ export function environmentEntries(
   const entries: Entry[] = [];
   for (const [variable, text] of Object.entries(environment)) {
     if (!variable.startsWith(ENVIRONMENT_PREFIX) || text === undefined || text === "") continue;
-    entries.push({
-      source: "environment",
-      name: variableToName(variable),
-      text,
-      where: variable,
-    });
+    const name = variableToName(variable);
+    entries.push({ source: "environment", name, text, location: variable });
   }
   return entries;
 }
 
 export function centralEntries(central: Readonly<Record<string, string>>): Entry[] {
   return Object.entries(central).map(([name, text]) => {
-    return { source: "central", name, text, where: `central configuration, ${name}` };
+    return { source: "central", name, text, location: `central configuration, ${name}` };
   });
 }
 
@@ -78,15 +74,15 @@ const MAX_EDIT_DISTANCE = 2;
 const MAX_SUGGESTION_LENGTH = 64;
 
 /** Returns the known name that `name` is probably a misspelling of, if any. */
-export function closestName(name: string, known: Iterable<string>): string | undefined {
+export function closestName(name: string, knownNames: Iterable<string>): string | undefined {
   if (name.length > MAX_SUGGESTION_LENGTH) return undefined;
   let closest: string | undefined;
-  let fewest = Math.min(MAX_EDIT_DISTANCE, Math.floor(name.length / 3)) + 1;
-  for (const candidate of known) {
+  let minDistance = Math.min(MAX_EDIT_DISTANCE, Math.floor(name.length / 3)) + 1;
+  for (const candidate of knownNames) {
     const edits = editDistance(name, candidate);
-    if (edits < fewest) {
+    if (edits < minDistance) {
       closest = candidate;
-      fewest = edits;
+      minDistance = edits;
     }
   }
   return closest;
@@ -109,7 +105,7 @@ export function editDistance(left: string, right: string): number {
 /** A parsed value and its origin. */
 export interface SourcedValue {
   readonly source: Source;
-  readonly where: string;
+  readonly location: string;
   readonly value: unknown;
 }
 
@@ -146,11 +142,11 @@ export class ConfigReader {
   }
 
   defaults(): Map<string, Layers> {
-    const layersOf = ([key, setting]: [string, Setting<unknown>]): [string, Layers] => {
-      const sourced: SourcedValue = { source: "default", where: "default", value: setting.default };
-      return [key, new Map([["default", sourced]])];
-    };
-    return new Map(Object.entries(this.#table).map(layersOf));
+    const layers = new Map<string, Layers>();
+    for (const [key, { default: value }] of Object.entries(this.#table)) {
+      layers.set(key, new Map([["default", { source: "default", location: "default", value }]]));
+    }
+    return layers;
   }
 
   has(name: string): boolean {
@@ -168,11 +164,11 @@ export class ConfigReader {
       try {
         const { key, sourced } = this.#parseEntry(entry);
         const earlier = layers.get(key)?.get(entry.source);
-        if (earlier !== undefined) throw new EntryError(`already set by ${earlier.where}`);
+        if (earlier !== undefined) throw new EntryError(`already set by ${earlier.location}`);
         layers.get(key)?.set(entry.source, sourced);
       } catch (error) {
         if (!(error instanceof EntryError)) throw error;
-        problems.push(`${entry.where}: ${error.message}`);
+        problems.push(`${entry.location}: ${error.message}`);
       }
     }
   }
@@ -186,7 +182,7 @@ export class ConfigReader {
       const name = keyToName(key);
       throw new EntryError(`${name} is ${quote(entry.text)}, expected ${setting.expects}`);
     }
-    return { key, sourced: { source: entry.source, where: entry.where, value } };
+    return { key, sourced: { source: entry.source, location: entry.location, value } };
   }
 
   #describeUnknown(entry: Entry): string {

@@ -63,7 +63,7 @@ export function formatValue(setting: Setting<unknown>, value: unknown): string |
 export interface SettingOptions<Literal> {
   /** One line of help text. */
   readonly about: string;
-  /** In the syntax that operators use. Without a default, the setting may be undefined. */
+  /** Default value, in the syntax that operators use. Without one, the setting may be undefined. */
   readonly default?: Literal;
   readonly runtime?: boolean;
 }
@@ -139,33 +139,33 @@ const BOOLEANS = new Map([
 export function boolean<const O extends SettingOptions<boolean>>(
   options: O,
 ): Setting<ValueWith<boolean, O>> {
-  const kind: SettingType<boolean> = {
+  const type: SettingType<boolean> = {
     expects: "true or false (or yes, no, on, off)",
     parse: (text) => BOOLEANS.get(text),
     format: String,
   };
-  return setting(kind, options);
+  return setting(type, options);
 }
 
 export function choice<
   const Choice extends string,
   const O extends SettingOptions<Choice> & { readonly of: readonly Choice[] },
 >(options: O & { readonly of: readonly Choice[] }): Setting<ValueWith<Choice, O>> {
-  const kind: SettingType<Choice> = {
+  const type: SettingType<Choice> = {
     expects: `one of ${options.of.join(", ")}`,
     parse: (word) => options.of.find((candidate) => candidate === word),
     format: (word) => word,
   };
-  return setting(kind, options);
+  return setting(type, options);
 }
 
 function setting<T, O extends SettingOptions<Literal>>(
-  kind: SettingType<T>,
+  type: SettingType<T>,
   options: O,
 ): Setting<ValueWith<T, O>> {
-  const parsed = options.default === undefined ? undefined : parseLiteral(kind, options.default);
+  const parsed = options.default === undefined ? undefined : parseLiteral(type, options.default);
   return {
-    ...kind,
+    ...type,
     about: options.about,
     default: parsed,
     isRuntime: options.runtime ?? false,
@@ -173,9 +173,9 @@ function setting<T, O extends SettingOptions<Literal>>(
 }
 
 /** Defaults and bounds go through the normal parser, so a default cannot be out of range. */
-function parseLiteral<T>(kind: Pick<SettingType<T>, "parse" | "expects">, literal: Literal): T {
-  const value = kind.parse(String(literal));
-  assert(value !== undefined, `"${literal}" in a configuration table: expected ${kind.expects}`);
+function parseLiteral<T>(type: Pick<SettingType<T>, "parse" | "expects">, literal: Literal): T {
+  const value = type.parse(String(literal));
+  assert(value !== undefined, `"${literal}" in a configuration table: expected ${type.expects}`);
   return value as T;
 }
 

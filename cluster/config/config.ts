@@ -34,9 +34,7 @@ export interface ConfigChange {
   readonly name: string;
   readonly from: string;
   readonly to: string;
-  /**
-   * "overridden" means that a flag or environment variable takes precedence, so nothing changed.
-   */
+  /** "overridden": a flag or environment variable takes precedence, so nothing changed. */
   readonly effect: "now" | "restart" | "overridden";
   /** Human-readable description of the change. */
   readonly message: string;
@@ -63,7 +61,7 @@ export function loadConfig<T extends ConfigTable>(table: T, sources: ConfigSourc
   // Wrappers and other daemons also use KELP_ variables, so only a likely misspelling is an error.
   for (const entry of environmentEntries(sources.environment ?? {})) {
     if (reader.hasSimilar(entry.name)) reader.read([entry], layers, problems);
-    else warnings.push(`${entry.where}: not a setting of this process; ignored`);
+    else warnings.push(`${entry.location}: not a setting of this process; ignored`);
   }
   reader.read(flagEntries(sources.flags ?? {}), layers, problems);
   throwIfProblems(problems);
@@ -89,7 +87,7 @@ export class Config<T extends ConfigTable> {
     this.#table = table;
     this.#reader = reader;
     this.#layers = layers;
-    this.#current = new Map(Array.from(layers, ([key, own]) => [key, topLayer(own)]));
+    this.#current = new Map(Array.from(layers, ([key, keyLayers]) => [key, topLayer(keyLayers)]));
     this.warnings = warnings;
   }
 
@@ -119,31 +117,29 @@ export class Config<T extends ConfigTable> {
     return { changes, warnings };
   }
 
-  /**
-   * Sets or removes one central value. Returns the resulting change, or undefined if there is none.
-   */
+  /** Sets or removes one central value. Returns the resulting change, if any. */
   #applyCentral(key: string, next: SourcedValue | undefined): ConfigChange | undefined {
     const setting = this.#table[key] as Setting<unknown>;
     const layers = this.#layersOf(key);
-    const running = this.#currentValue(key);
+    const current = this.#currentValue(key);
     const before = layers.get("central");
     if (next === undefined) layers.delete("central");
     else layers.set("central", next);
     const effective = topLayer(layers);
-    const from = formatValue(setting, running.value);
+    const from = formatValue(setting, current.value);
     const to = formatValue(setting, effective.value);
     if (setting.isRuntime) this.#current.set(key, effective);
     if (formatValue(setting, before?.value) === formatValue(setting, next?.value)) return undefined;
 
     const change = { name: keyToName(key), from: from ?? "", to: to ?? "" };
-    const what = `${change.name} = ${change.to} (was ${change.from})`;
+    const description = `${change.name} = ${change.to} (was ${change.from})`;
     if (from === to) {
       if (next === undefined || next === effective) return undefined;
-      const message = `${next.where} has no effect: overridden by ${effective.where}`;
+      const message = `${next.location} has no effect: overridden by ${effective.location}`;
       return { ...change, effect: "overridden", message };
     }
-    if (setting.isRuntime) return { ...change, effect: "now", message: what };
-    return { ...change, effect: "restart", message: `${what} takes effect after a restart` };
+    if (setting.isRuntime) return { ...change, effect: "now", message: description };
+    return { ...change, effect: "restart", message: `${description} takes effect after a restart` };
   }
 
   #currentValue(key: string): SourcedValue {

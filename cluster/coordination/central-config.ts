@@ -67,11 +67,11 @@ function validateEntry(
 export function checkEntry(tables: ConfigTables, entry: CentralEntry): void {
   const { who } = entry;
   checkTarget(tables, who);
-  const kinds = who === GLOBAL ? Object.keys(tables) : [daemonTypeOf(who)];
-  const known = kinds.filter((kind) => hasSetting(tables[kind] ?? {}, entry.name));
+  const candidates = who === GLOBAL ? Object.values(tables) : [tables[daemonTypeOf(who)] ?? {}];
+  const withSetting = candidates.filter((table) => hasSetting(table, entry.name));
   // If no table has the setting, any of them produces the "unknown setting" error.
-  for (const kind of known.length > 0 ? known : kinds.slice(0, 1)) {
-    const problem = validateEntry(tables[kind] ?? {}, entry);
+  for (const table of withSetting.length > 0 ? withSetting : candidates.slice(0, 1)) {
+    const problem = validateEntry(table, entry);
     if (problem !== undefined) throw new ClusterError("CONFIG_INVALID", `${who}: ${problem}`);
   }
 }
@@ -83,10 +83,10 @@ export function hasSetting(table: ConfigTable, name: string): boolean {
 function checkTarget(tables: ConfigTables, who: string): void {
   if (who === GLOBAL || Object.hasOwn(tables, who)) return;
   if (parsePeerName(who) !== undefined && Object.hasOwn(tables, daemonTypeOf(who))) return;
-  const kinds = Object.keys(tables);
+  const daemonTypes = Object.keys(tables);
   throw new ClusterError(
     "CONFIG_INVALID",
-    `invalid target "${who}"; use ${[GLOBAL, ...kinds].join(", ")} or a daemon name such as ${kinds[0]}.0`,
+    `invalid target "${who}"; use ${[GLOBAL, ...daemonTypes].join(", ")} or a daemon name such as ${daemonTypes[0]}.0`,
   );
 }
 
@@ -145,36 +145,34 @@ export function listCentralConfig(client: ZooKeeperClient): Promise<CentralEntry
 
 type LevelEntries = ReadonlyMap<string, string>;
 
-/**
- * Merges configuration levels, later ones overriding. An invalid entry keeps its previous value.
- */
+/** Merges configuration levels; later ones override. An invalid entry keeps its old value. */
 export class LevelMerger {
   readonly #validate: (name: string, text: string) => string | undefined;
-  readonly #accepted: Map<string, string>[];
+  readonly #validEntries: Map<string, string>[];
 
   constructor(levelCount: number, validate: (name: string, text: string) => string | undefined) {
     this.#validate = validate;
-    this.#accepted = Array.from({ length: levelCount }, () => new Map());
+    this.#validEntries = Array.from({ length: levelCount }, () => new Map());
   }
 
   /** Replaces one level's entries. Returns an error message for each invalid one. */
   update(level: number, texts: LevelEntries): string[] {
-    const before = this.#accepted[level];
+    const before = this.#validEntries[level];
     assert(before !== undefined, `no such level: ${level}`);
     const problems: string[] = [];
-    const accepted = new Map<string, string>();
+    const validEntries = new Map<string, string>();
     for (const [name, text] of texts) {
       const problem = this.#validate(name, text);
       if (problem !== undefined) problems.push(problem);
       const effective = problem === undefined ? text : before.get(name);
-      if (effective !== undefined) accepted.set(name, effective);
+      if (effective !== undefined) validEntries.set(name, effective);
     }
-    this.#accepted[level] = accepted;
+    this.#validEntries[level] = validEntries;
     return problems;
   }
 
   get merged(): Record<string, string> {
-    return Object.fromEntries(this.#accepted.flatMap((level) => [...level]));
+    return Object.fromEntries(this.#validEntries.flatMap((level) => [...level]));
   }
 }
 
@@ -196,7 +194,7 @@ export class CentralConfigWatch<T extends ConfigTable> {
   readonly #merger: LevelMerger;
   readonly #loadedLevels = new Set<number>();
   /** Current problems that have already been logged, by level. */
-  readonly #logged: ReadonlySet<string>[] = [];
+  readonly #loggedProblems: ReadonlySet<string>[] = [];
 
   constructor(options: CentralConfigWatchOptions<T>) {
     const { client, daemon, table, onFailure } = options;
@@ -224,13 +222,13 @@ export class CentralConfigWatch<T extends ConfigTable> {
   #onLevelChanged(level: number, who: string, texts: LevelEntries): void {
     const { config, log, onUpdate } = this.#options;
     const problems = new Set(this.#merger.update(level, texts));
-    const logged = this.#logged[level];
+    const loggedProblems = this.#loggedProblems[level];
     for (const problem of problems) {
-      if (logged?.has(problem) !== true) {
+      if (loggedProblems?.has(problem) !== true) {
         log.warn(`ignored in the central configuration of ${who}: ${problem}`);
       }
     }
-    this.#logged[level] = problems;
+    this.#loggedProblems[level] = problems;
     this.#loadedLevels.add(level);
     // Wait for all levels, so that an overridden value never takes effect briefly.
     if (this.#loadedLevels.size < this.#lists.length) return;

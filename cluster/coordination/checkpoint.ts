@@ -1,7 +1,7 @@
 /**
  * Checkpoints: full copies of the OSD map (invariant C1). The map's encoded key-value entries are
- * concatenated and split into pieces of at most 256 KiB, one per child znode. The parent znode gets
- * its header only after the last piece is written, so an incomplete checkpoint is never read.
+ * concatenated and split into chunks of at most 256 KiB, one per child znode. The parent znode gets
+ * its header only after the last chunk is written, so an incomplete checkpoint is never read.
  */
 
 import { concatBytes, equalBytes } from "../base/bytes.ts";
@@ -13,12 +13,11 @@ import { decode, encode } from "../wire/codec.ts";
 import { CodecError } from "../wire/codec-error.ts";
 import { Reader } from "../wire/reader.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
-import { createOp } from "../zookeeper/client/transaction.ts";
 import type { Acl } from "../zookeeper/protocol/acl.ts";
 import { ignoreError } from "../zookeeper/recipe/retry.ts";
-import { guardedWrite, type LeaderTerm } from "./guarded-write.ts";
-import { type CheckpointHeader, checkpointHeader, MAX_PIECE_SIZE } from "./map-nodes.ts";
-import { checkpointPath, checkpointPiecePath } from "./paths.ts";
+import { guardedCreate, guardedWrite, type LeaderTerm } from "./guarded-write.ts";
+import { type CheckpointHeader, checkpointHeader, MAX_CHUNK_SIZE } from "./map-nodes.ts";
+import { checkpointChunkPath, checkpointPath } from "./paths.ts";
 import { readAllNodes } from "./read-many.ts";
 
 /** Returns false if leadership was lost before the checkpoint was complete. */
@@ -28,34 +27,30 @@ export async function writeCheckpoint(
   acl: readonly Acl[],
 ): Promise<boolean> {
   const { client } = term;
-  const create = async (path: string, data: Uint8Array): Promise<boolean> => {
-    const exists = async (): Promise<boolean> => (await client.exists(path)) !== undefined;
-    const ops = [createOp(path, data, { acl })];
-    return (await guardedWrite(term, ops, exists)).type === "done";
-  };
+  const create = (path: string, data: Uint8Array) => guardedCreate(term, { path, data, acl });
   const path = checkpointPath(map.epoch);
   if (!(await create(path, new Uint8Array(0)))) return false;
-  let [size, pieceCount] = [0, 0];
-  // Encode one piece at a time, so that a large map does not block the event loop.
-  for (const piece of encodePieces(map)) {
-    if (!(await create(checkpointPiecePath(map.epoch, pieceCount), piece))) return false;
-    size += piece.byteLength;
-    pieceCount += 1;
+  let [size, chunkCount] = [0, 0];
+  // Encode one chunk at a time, so that a large map does not block the event loop.
+  for (const chunk of encodeChunks(map)) {
+    if (!(await create(checkpointChunkPath(map.epoch, chunkCount), chunk))) return false;
+    size += chunk.byteLength;
+    chunkCount += 1;
   }
-  const header = encode(checkpointHeader, { digest: map.digest, size, pieceCount });
+  const header = encode(checkpointHeader, { digest: map.digest, size, chunkCount });
   const hasHeader = async (): Promise<boolean> =>
     equalBytes((await client.getData(path)).data, header);
   const ops = [{ type: "setData", path, data: header, version: 0 } as const];
   return (await guardedWrite(term, ops, hasHeader)).type === "done";
 }
 
-function* encodePieces(map: OsdMap): Generator<Uint8Array> {
+function* encodeChunks(map: OsdMap): Generator<Uint8Array> {
   let parts: Uint8Array[] = [];
   let size = 0;
   for (const row of mapRows(map)) {
     let rest = encode(incrementalRow, row);
-    while (size + rest.byteLength >= MAX_PIECE_SIZE) {
-      const freeBytes = MAX_PIECE_SIZE - size;
+    while (size + rest.byteLength >= MAX_CHUNK_SIZE) {
+      const freeBytes = MAX_CHUNK_SIZE - size;
       yield concatBytes(...parts, rest.subarray(0, freeBytes));
       rest = rest.subarray(freeBytes);
       parts = [];
@@ -67,9 +62,7 @@ function* encodePieces(map: OsdMap): Generator<Uint8Array> {
   if (size > 0) yield concatBytes(...parts);
 }
 
-/**
- * Returns undefined if the checkpoint is missing or incomplete. Throws CodecError if it is corrupt.
- */
+/** Returns undefined if the checkpoint is missing or incomplete. Throws CodecError if corrupt. */
 export async function readCheckpoint(
   client: ZooKeeperClient,
   mapEpoch: Epoch,
@@ -77,12 +70,12 @@ export async function readCheckpoint(
   const read = await ignoreError("NONODE", client.getData(checkpointPath(mapEpoch)));
   if (read === undefined || read.data.byteLength === 0) return undefined;
   const header = decode(checkpointHeader, read.data);
-  const paths = Array.from({ length: header.pieceCount }, (_, index) =>
-    checkpointPiecePath(mapEpoch, index),
+  const paths = Array.from({ length: header.chunkCount }, (_, index) =>
+    checkpointChunkPath(mapEpoch, index),
   );
-  const pieces = await readAllNodes(client, paths);
-  if (pieces === undefined) return undefined;
-  const map = mapFromRows(mapEpoch, decodeRows(concatBytes(...pieces), header));
+  const chunks = await readAllNodes(client, paths);
+  if (chunks === undefined) return undefined;
+  const map = mapFromRows(mapEpoch, decodeRows(concatBytes(...chunks), header));
   if (map.digest === header.digest) return map;
   throw new CodecError("BAD_CHECKSUM", `digest mismatch in the checkpoint of epoch ${mapEpoch}`, 0);
 }

@@ -8,18 +8,16 @@
 import { assert } from "../base/assert.ts";
 import { toWellFormed } from "../base/bytes.ts";
 import type { Log } from "../base/log.ts";
-import { decode, encode, list, oneOf, record, str, type TypeOf, u53 } from "../wire/codec.ts";
-import { CodecError } from "../wire/codec-error.ts";
+import { encode, list, oneOf, record, str, type TypeOf, tryDecode, u53 } from "../wire/codec.ts";
 import { versioned } from "../wire/versioned.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
-import { createOp } from "../zookeeper/client/transaction.ts";
 import type { Acl } from "../zookeeper/protocol/acl.ts";
 import { isZooKeeperError } from "../zookeeper/protocol/errors.ts";
 import type { MultiOp } from "../zookeeper/protocol/multi-records.ts";
 import { ANY_VERSION } from "../zookeeper/protocol/records.ts";
 import { Reconciler } from "../zookeeper/recipe/reconciler.ts";
 import { withRetries } from "../zookeeper/recipe/retry.ts";
-import { guardedWrite, type LeaderTerm } from "./guarded-write.ts";
+import { guardedCreate, type LeaderTerm } from "./guarded-write.ts";
 import { eventPath, PATHS } from "./paths.ts";
 import { readExistingNodes } from "./read-many.ts";
 
@@ -116,8 +114,12 @@ export class ClusterLogWriter {
     const last = batches.at(-1);
     const batch = { first: last === undefined ? 1 : last.first + last.count, count: events.length };
     const expired = findExpired([...batches, batch]).slice(0, MAX_DELETES);
+    const deletes = expired.map(
+      (each): MultiOp => ({ type: "delete", path: pathOf(each), version: ANY_VERSION }),
+    );
     try {
-      this.#isDeposed = !(await this.#writeNode(pathOf(batch), events, expired));
+      const node = { path: pathOf(batch), data: encode(eventNode, events), acl: this.#options.acl };
+      this.#isDeposed = !(await guardedCreate(this.#options, node, deletes));
     } catch (error) {
       this.#queue.unshift(...events);
       throw error;
@@ -127,20 +129,6 @@ export class ClusterLogWriter {
     if (this.#droppedCount === 0) return;
     this.#options.log.warn(`cluster log queue overflowed; dropped ${this.#droppedCount} events`);
     this.#droppedCount = 0;
-  }
-
-  async #writeNode(
-    path: string,
-    events: readonly ClusterEvent[],
-    expired: readonly Batch[],
-  ): Promise<boolean> {
-    const { acl, client } = this.#options;
-    const ops: MultiOp[] = [createOp(path, encode(eventNode, events), { acl })];
-    for (const each of expired) {
-      ops.push({ type: "delete", path: pathOf(each), version: ANY_VERSION });
-    }
-    const exists = async (): Promise<boolean> => (await client.exists(path)) !== undefined;
-    return (await guardedWrite(this.#options, ops, exists)).type === "done";
   }
 }
 
@@ -184,15 +172,15 @@ export interface ClusterLogFollowerOptions {
 export class ClusterLogFollower {
   readonly #options: ClusterLogFollowerOptions;
   readonly #reconciler: Reconciler;
-  #next: number | undefined;
+  #nextNumber: number | undefined;
 
   constructor(options: ClusterLogFollowerOptions) {
     this.#options = options;
-    this.#next = options.from;
+    this.#nextNumber = options.from;
     this.#reconciler = new Reconciler({
       client: options.client,
       reconcile: () => this.#reconcile(),
-      failed: options.onFailure,
+      onFailure: options.onFailure,
     });
   }
 
@@ -207,15 +195,15 @@ export class ClusterLogFollower {
     const batches = parseBatches(children);
     const last = batches.at(-1);
     const end = last === undefined ? 1 : last.first + last.count;
-    this.#next ??= end;
-    const next = this.#next;
+    this.#nextNumber ??= end;
+    const next = this.#nextNumber;
     const events = await readBatches(
       client,
       batches.filter(({ first, count }) => first + count > next),
     );
     const newEvents = events.filter(({ number }) => number >= next);
     if (this.#reconciler.isStopped || newEvents.length === 0) return;
-    this.#next = end;
+    this.#nextNumber = end;
     onEvents(newEvents);
   }
 }
@@ -248,16 +236,7 @@ async function readBatches(
   const nodes = await readExistingNodes(client, batches.map(pathOf));
   return batches.flatMap(({ first }, index) => {
     const data = nodes[index];
-    const events = data === undefined ? [] : decodeEvents(data);
+    const events = data === undefined ? [] : (tryDecode(eventNode, data) ?? []);
     return events.map((event, offset) => ({ ...event, number: first + offset }));
   });
-}
-
-function decodeEvents(data: Uint8Array): readonly ClusterEvent[] {
-  try {
-    return decode(eventNode, data);
-  } catch (error) {
-    if (error instanceof CodecError) return [];
-    throw error;
-  }
 }

@@ -4,7 +4,7 @@
  * key.
  */
 
-import type { Clock } from "../base/clock.ts";
+import { type Clock, sleep } from "../base/clock.ts";
 import { ClusterError, isClusterError } from "../base/error.ts";
 import type { Log } from "../base/log.ts";
 import { EMPTY_MAP } from "../map/incremental.ts";
@@ -69,9 +69,7 @@ export async function initCluster(
   return found.id === id ? { type: "created", cluster } : { type: "exists", cluster: found };
 }
 
-/**
- * Returns undefined if there is no cluster. Throws CONFIG_INVALID on a wrong key or newer format.
- */
+/** Returns undefined without a cluster. Throws CONFIG_INVALID on a wrong key or newer format. */
 export async function readCluster(client: ZooKeeperClient): Promise<ClusterIdentity | undefined> {
   const read = await explainNoAuth(() =>
     withRetries(client, async () => {
@@ -116,7 +114,7 @@ async function createPrivateNode(
       error,
     );
   });
-  if (sameAcl(found, acl)) return;
+  if (formatAcl(found) === formatAcl(acl)) return;
   throw configError(
     `${path} exists with an unexpected ACL (${formatAcl(found)}). ${FOREIGN_ROOT_HINT}`,
   );
@@ -139,10 +137,6 @@ function configError(message: string, cause?: unknown): ClusterError {
   return new ClusterError("CONFIG_INVALID", message, { cause });
 }
 
-function sameAcl(left: readonly Acl[], right: readonly Acl[]): boolean {
-  return formatAcl(left) === formatAcl(right);
-}
-
 function formatAcl(acl: readonly Acl[]): string {
   return acl.map(({ perms, id }) => `${id.scheme}:${id.id}:${formatPerms(perms)}`).join(" ");
 }
@@ -159,7 +153,7 @@ export async function waitForCluster(
     clock,
   }: { readonly log: Log; readonly shutdown: Shutdown; readonly clock: Clock },
 ): Promise<ClusterIdentity> {
-  let loggedMs = Number.NEGATIVE_INFINITY;
+  let loggedAtMs = Number.NEGATIVE_INFINITY;
   let isShuttingDown = false;
   shutdown.register({
     name: "wait for a cluster",
@@ -175,12 +169,10 @@ export async function waitForCluster(
     });
     if (cluster !== undefined) return cluster;
     if (isShuttingDown) throw new ClusterError("INTERRUPTED", "the process is shutting down");
-    if (clock.nowMs() - loggedMs >= LOG_INTERVAL_MS) {
-      loggedMs = clock.nowMs();
+    if (clock.nowMs() - loggedAtMs >= LOG_INTERVAL_MS) {
+      loggedAtMs = clock.nowMs();
       log.warn("no cluster found at the coordinator yet; run kelp cluster init");
     }
-    await new Promise<void>((resolve) => {
-      clock.after(POLL_INTERVAL_MS, resolve);
-    });
+    await sleep(clock, POLL_INTERVAL_MS);
   }
 }

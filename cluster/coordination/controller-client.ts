@@ -3,13 +3,12 @@
  * again after a failure or a "notController" response, until the deadline. Requests may therefore
  * execute twice: commands carry an ID for deduplication, and OSD reports are idempotent.
  */
-import type { Clock, Timer } from "../base/clock.ts";
+import { type Clock, sleep, type Timer } from "../base/clock.ts";
 import { ClusterError, isClusterError } from "../base/error.ts";
 import { type PeerName, parsePeerName } from "../base/ids.ts";
 import { type ControllerMessage, controllerAddress } from "../message/controller.ts";
 import type { Transport } from "../net/transport.ts";
-import { decode } from "../wire/codec.ts";
-import { CodecError } from "../wire/codec-error.ts";
+import { tryDecode } from "../wire/codec.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { isZooKeeperError } from "../zookeeper/protocol/errors.ts";
 import { currentLeader } from "../zookeeper/recipe/leader-election.ts";
@@ -56,7 +55,7 @@ export class ControllerClient {
         failure = error.message;
       }
       this.#controller = undefined;
-      await this.#pause();
+      await sleep(clock, RETRY_DELAY_MS);
     }
     throw new ClusterError("TIMEOUT", `no controller responded within ${timeoutMs} ms: ${failure}`);
   }
@@ -70,8 +69,8 @@ export class ControllerClient {
     if (controller === undefined) return undefined;
     this.#controller = controller;
     const { transport } = this.#options;
-    const replaced = this.#watchForNewLeader(controller);
-    const { signal } = replaced;
+    const leaderWatch = this.#watchForNewLeader(controller);
+    const { signal } = leaderWatch;
     try {
       const options = { timeoutMs, signal };
       const { message: response } = await transport.request(controller, { message }, options);
@@ -80,7 +79,7 @@ export class ControllerClient {
       if (signal.aborted) return undefined;
       throw error;
     } finally {
-      replaced.stop();
+      leaderWatch.stop();
     }
   }
 
@@ -107,10 +106,11 @@ export class ControllerClient {
     const { client, path, transport } = this.#options;
     const leader = await currentLeader(client, path);
     if (leader === undefined) return undefined;
-    const found = decodeAddress(leader.address);
-    if (found === undefined) return undefined;
-    transport.route(found.name, found.address);
-    return found.name;
+    const endpoint = tryDecode(controllerAddress, leader.address);
+    if (endpoint === undefined) return undefined;
+    const name = parsePeerName(endpoint.name);
+    if (name !== undefined) transport.route(name, endpoint.address);
+    return name;
   }
 
   /** Whether an error from the controller or the coordinator is worth retrying. */
@@ -118,12 +118,6 @@ export class ControllerClient {
     if (isClusterError(error)) return TRANSIENT_CODES.has(error.code);
     const isRenewed = this.#options.client.renews && isZooKeeperError(error, "SESSIONEXPIRED");
     return isRenewed || isTransient(error);
-  }
-
-  #pause(): Promise<void> {
-    return new Promise((resolve) => {
-      this.#options.clock.after(RETRY_DELAY_MS, resolve);
-    });
   }
 }
 
@@ -134,16 +128,3 @@ const TRANSIENT_CODES = new Set([
   "UNREACHABLE",
   "INTERRUPTED",
 ]);
-
-function decodeAddress(
-  data: Uint8Array,
-): { readonly name: PeerName; readonly address: string } | undefined {
-  try {
-    const { name, address } = decode(controllerAddress, data);
-    const peer = parsePeerName(name);
-    return peer === undefined ? undefined : { name: peer, address };
-  } catch (error) {
-    if (error instanceof CodecError) return undefined;
-    throw error;
-  }
-}

@@ -14,9 +14,7 @@ export interface FourLetterOptions {
   readonly timeoutMs: number;
 }
 
-/**
- * Reads the response until the server closes the connection. Returns network errors as `problem`.
- */
+/** Reads the response until the server disconnects. Returns network errors as `problem`. */
 export async function sendFourLetterWord(
   address: string,
   word: string,

@@ -9,6 +9,8 @@
  */
 import { isClusterError } from "../base/error.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
+import { createOp } from "../zookeeper/client/transaction.ts";
+import type { Acl } from "../zookeeper/protocol/acl.ts";
 import { isZooKeeperError } from "../zookeeper/protocol/errors.ts";
 import type { MultiOp, MultiResult } from "../zookeeper/protocol/multi-records.ts";
 import { delayRetry, isTransient } from "../zookeeper/recipe/retry.ts";
@@ -65,6 +67,17 @@ export async function guardedWrite(
     }
   }
   return DEPOSED;
+}
+
+/** Creates a znode, atomically with `otherOps`. Returns false if leadership was lost. */
+export async function guardedCreate(
+  term: LeaderTerm,
+  { path, data, acl }: { path: string; data: Uint8Array; acl: readonly Acl[] },
+  otherOps: readonly MultiOp[] = [],
+): Promise<boolean> {
+  const exists = async (): Promise<boolean> => (await term.client.exists(path)) !== undefined;
+  const ops = [createOp(path, data, { acl }), ...otherOps];
+  return (await guardedWrite(term, ops, exists)).type === "done";
 }
 
 /** Whether the election znode is gone, directly or because its session expired. */

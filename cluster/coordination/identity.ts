@@ -68,15 +68,12 @@ export function openCoordinator(options: CoordinatorOptions): ZooKeeperClient {
   return client;
 }
 
-/**
- * Logs THROTTLEDOP errors. The recipes retry them forever, so a daemon would otherwise stall
- * silently.
- */
+/** Logs THROTTLEDOP errors. Recipes retry them forever, so the daemon would stall silently. */
 function logThrottling(log: Log, clock: Clock): (error: Error) => void {
-  let nextLogMs = Number.NEGATIVE_INFINITY;
+  let nextLogAtMs = Number.NEGATIVE_INFINITY;
   return (error) => {
-    if (!isZooKeeperError(error, "THROTTLEDOP") || clock.nowMs() < nextLogMs) return;
-    nextLogMs = clock.nowMs() + THROTTLE_LOG_INTERVAL_MS;
+    if (!isZooKeeperError(error, "THROTTLEDOP") || clock.nowMs() < nextLogAtMs) return;
+    nextLogAtMs = clock.nowMs() + THROTTLE_LOG_INTERVAL_MS;
     const { operation, path } = error;
     log.warn("THROTTLEDOP: the coordinator is at its watch limit or overloaded", {
       operation,

@@ -73,9 +73,7 @@ async function syncDirectory(path: string): Promise<void> {
 
 function createError(path: string, cause: unknown): ClusterError {
   const exists = (cause as NodeJS.ErrnoException).code === "EEXIST";
-  const reason = exists
-    ? "the file already exists and will not be overwritten"
-    : `${messageOf(cause)}`;
+  const reason = exists ? "the file already exists and will not be overwritten" : messageOf(cause);
   return configError(`cannot create the cluster key ${path}: ${reason}`, cause);
 }
 

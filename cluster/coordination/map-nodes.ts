@@ -12,7 +12,6 @@
 import { assert } from "../base/assert.ts";
 import { concatBytes } from "../base/bytes.ts";
 import type { Epoch } from "../base/ids.ts";
-import { type EpochRecord, epochRecord, type UndoRecord, undoRecord } from "../map/epoch-record.ts";
 import { epochCodec } from "../map/osd-info.ts";
 import { xxh64 } from "../wire/checksum.ts";
 import {
@@ -36,11 +35,11 @@ import { parseEpochName } from "./paths.ts";
 
 /** Largest incremental that is also embedded in the epoch znode, which every subscriber reads. */
 export const MAX_EMBEDDED_SIZE = 64 << 10;
-export const MAX_PIECE_SIZE = 256 << 10;
+export const MAX_CHUNK_SIZE = 256 << 10;
 /** Maximum chunks per body. This allows 256 MiB, far more than a map of 100,000 OSDs. */
 export const MAX_CHUNKS = 1024;
 
-const MAX_CHECKPOINT_PIECES = 1 << 14;
+const MAX_CHECKPOINT_CHUNKS = 1 << 14;
 
 export const epochNode = versioned(
   1,
@@ -65,19 +64,14 @@ const storedBody = versioned(
     },
   }),
 );
-/** Contents of an inc or undo znode: the body itself, or references to its chunks. */
+/** Contents of an incremental or undo znode: the body itself, or references to its chunks. */
 export type StoredBody = TypeOf<typeof storedBody>;
 
-export const checkpointHeader = versioned(
-  1,
-  record({ digest: u64, size: u53, pieceCount: checked(u32, checkPieceCount) }),
-);
-export type CheckpointHeader = TypeOf<typeof checkpointHeader>;
+/** The limit bounds the number of reads that a corrupt header can cause. */
+const chunkCount = checked(u32, (count) => (count <= MAX_CHECKPOINT_CHUNKS ? count : undefined));
 
-/** Bounds the number of reads that a corrupt header can cause. */
-function checkPieceCount(count: number): number | undefined {
-  return count <= MAX_CHECKPOINT_PIECES ? count : undefined;
-}
+export const checkpointHeader = versioned(1, record({ digest: u64, size: u53, chunkCount }));
+export type CheckpointHeader = TypeOf<typeof checkpointHeader>;
 
 export interface Chunk {
   readonly name: string;
@@ -85,7 +79,7 @@ export interface Chunk {
 }
 
 export interface PreparedBody {
-  /** Data of the inc or undo znode. */
+  /** Data of the incremental or undo znode. */
   readonly node: Uint8Array;
   /** Must be written before `node`. */
   readonly chunks: readonly Chunk[];
@@ -97,10 +91,10 @@ export function prepareBody(
   { mapEpoch, token }: { readonly mapEpoch: Epoch; readonly token: string },
 ): PreparedBody {
   const inline = encode(storedBody, { type: "inline", body });
-  if (inline.byteLength <= MAX_PIECE_SIZE) return { node: inline, chunks: [] };
-  const pieces = splitBytes(body);
-  assert(pieces.length <= MAX_CHUNKS, `an epoch of ${body.byteLength} bytes is too large`);
-  const chunks = pieces.map((data, index) => ({ name: `${mapEpoch}-${token}-${index}`, data }));
+  if (inline.byteLength <= MAX_CHUNK_SIZE) return { node: inline, chunks: [] };
+  const parts = splitBytes(body);
+  assert(parts.length <= MAX_CHUNKS, `an epoch of ${body.byteLength} bytes is too large`);
+  const chunks = parts.map((data, index) => ({ name: `${mapEpoch}-${token}-${index}`, data }));
   const names = chunks.map(({ name }) => name);
   const reference = { type: "chunks", size: body.byteLength, hash: xxh64(body), names } as const;
   return { node: encode(storedBody, reference), chunks };
@@ -118,9 +112,9 @@ export function epochOfChunk(name: string): Epoch | undefined {
 /** Throws CodecError if the size or checksum does not match. */
 export function joinChunks(
   { size, hash }: Extract<StoredBody, { type: "chunks" }>,
-  pieces: readonly Uint8Array[],
+  parts: readonly Uint8Array[],
 ): Uint8Array {
-  const body = concatBytes(...pieces);
+  const body = concatBytes(...parts);
   if (body.byteLength === size && xxh64(body) === hash) return body;
   throw new CodecError(
     "BAD_CHECKSUM",
@@ -130,17 +124,9 @@ export function joinChunks(
 }
 
 export function splitBytes(body: Uint8Array): Uint8Array[] {
-  const pieces: Uint8Array[] = [];
-  for (let from = 0; from < body.byteLength; from += MAX_PIECE_SIZE) {
-    pieces.push(body.subarray(from, from + MAX_PIECE_SIZE));
+  const parts: Uint8Array[] = [];
+  for (let from = 0; from < body.byteLength; from += MAX_CHUNK_SIZE) {
+    parts.push(body.subarray(from, from + MAX_CHUNK_SIZE));
   }
-  return pieces;
-}
-
-export function encodeRecord(value: EpochRecord): Uint8Array {
-  return encode(epochRecord, value);
-}
-
-export function encodeUndo(value: UndoRecord): Uint8Array {
-  return encode(undoRecord, value);
+  return parts;
 }

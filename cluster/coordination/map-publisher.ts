@@ -12,30 +12,28 @@ import { assert } from "../base/assert.ts";
 import { equalBytes, toHex } from "../base/bytes.ts";
 import type { Epoch } from "../base/ids.ts";
 import type { Log } from "../base/log.ts";
-import type { EpochRecord, UndoRecord } from "../map/epoch-record.ts";
+import { type EpochRecord, epochRecord, type UndoRecord, undoRecord } from "../map/epoch-record.ts";
 import type { OsdMap } from "../map/osd-map.ts";
 import { encode } from "../wire/codec.ts";
 import { createOp } from "../zookeeper/client/transaction.ts";
 import type { Acl } from "../zookeeper/protocol/acl.ts";
 import { isZooKeeperError } from "../zookeeper/protocol/errors.ts";
-import type { MultiOp, MultiResult } from "../zookeeper/protocol/multi-records.ts";
+import type { MultiOp } from "../zookeeper/protocol/multi-records.ts";
 import { writeCheckpoint } from "./checkpoint.ts";
-import { type GuardedResult, guardedWrite, type LeaderTerm } from "./guarded-write.ts";
 import {
-  type Chunk,
-  encodeRecord,
-  encodeUndo,
-  epochNode,
-  MAX_EMBEDDED_SIZE,
-  prepareBody,
-} from "./map-nodes.ts";
+  type GuardedResult,
+  guardedCreate,
+  guardedWrite,
+  type LeaderTerm,
+} from "./guarded-write.ts";
+import { type Chunk, epochNode, MAX_EMBEDDED_SIZE, prepareBody } from "./map-nodes.ts";
 import type { NewestMap } from "./map-reader.ts";
 import { chunkPath, incPath, PATHS, undoPath } from "./paths.ts";
 
 const CHECKPOINT_EPOCHS = 500;
 const TOKEN_SIZE = 8;
-/** Chunks written concurrently: 2 MiB. */
-const CHUNK_WINDOW = 8;
+/** Maximum chunk writes in flight (2 MiB in total). */
+const MAX_CONCURRENT_CHUNK_WRITES = 8;
 
 export interface MapPublisherOptions extends LeaderTerm {
   /** The newest map, read after winning the election. */
@@ -62,7 +60,7 @@ export class MapPublisher {
   #epoch: Epoch;
   /** Znode version of the epoch znode. */
   #version: number;
-  #checkpoint: Epoch;
+  #lastCheckpoint: Epoch;
   #isPublishing = false;
   #isDeposed = false;
   #checkpointing: Promise<void> | undefined;
@@ -72,7 +70,7 @@ export class MapPublisher {
     this.#options = options;
     this.#epoch = map.epoch;
     this.#version = version;
-    this.#checkpoint = checkpoint;
+    this.#lastCheckpoint = checkpoint;
   }
 
   get isDeposed(): boolean {
@@ -106,25 +104,26 @@ export class MapPublisher {
 
   async #publish({ map, record, undo }: Publication): Promise<boolean> {
     const { acl, token = randomToken } = this.#options;
-    const body = encodeRecord(record);
-    const inc = prepareBody(body, { mapEpoch: map.epoch, token: token() });
-    const undoBody = prepareBody(encodeUndo(undo), { mapEpoch: map.epoch, token: token() });
-    if (!(await this.#writeChunks([...inc.chunks, ...undoBody.chunks]))) return false;
+    const body = encode(epochRecord, record);
+    const incrementalBody = prepareBody(body, { mapEpoch: map.epoch, token: token() });
+    const undoBody = prepareBody(encode(undoRecord, undo), { mapEpoch: map.epoch, token: token() });
+    if (!(await this.#writeChunks([...incrementalBody.chunks, ...undoBody.chunks]))) return false;
     const node = encode(epochNode, {
       epoch: map.epoch,
       digest: map.digest,
-      checkpoint: this.#checkpoint,
+      checkpoint: this.#lastCheckpoint,
       incremental: body.byteLength <= MAX_EMBEDDED_SIZE ? body : undefined,
     });
     const ops = [
       { type: "setData", path: PATHS.mapEpoch, data: node, version: this.#version } as const,
-      createOp(incPath(map.epoch), inc.node, { acl }),
+      createOp(incPath(map.epoch), incrementalBody.node, { acl }),
       createOp(undoPath(map.epoch), undoBody.node, { acl }),
     ];
-    const result = await this.#attempt(ops, { mapEpoch: map.epoch, node: inc.node });
+    const result = await this.#attempt(ops, { mapEpoch: map.epoch, node: incrementalBody.node });
     if (result.type === "deposed") return false;
     this.#epoch = map.epoch;
-    this.#version = newVersionOf(result.results) ?? this.#version + 1;
+    const [first] = result.results ?? [];
+    this.#version = first?.type === "setData" ? first.stat.version : this.#version + 1;
     return true;
   }
 
@@ -143,31 +142,23 @@ export class MapPublisher {
         isZooKeeperError(error, "BADVERSION") || isZooKeeperError(error, "NODEEXISTS");
       if (!isConflict) throw error;
       // Fencing should make this impossible. Our map is stale in any case, so step down.
-      log.error(
-        `epoch ${mapEpoch} was published by another writer while this controller was leader`,
-        {
-          error,
-        },
-      );
+      const message = `epoch ${mapEpoch} was published by another writer while this controller was leader`;
+      log.error(message, { error });
       return { type: "deposed" };
     }
   }
 
   async #writeChunks(chunks: readonly Chunk[]): Promise<boolean> {
-    for (let from = 0; from < chunks.length; from += CHUNK_WINDOW) {
-      const window = chunks.slice(from, from + CHUNK_WINDOW);
-      const written = await Promise.all(window.map((chunk) => this.#writeChunk(chunk)));
-      if (written.includes(false)) return false;
+    const { acl } = this.#options;
+    for (let from = 0; from < chunks.length; from += MAX_CONCURRENT_CHUNK_WRITES) {
+      const creates = chunks
+        .slice(from, from + MAX_CONCURRENT_CHUNK_WRITES)
+        .map(({ name, data }) =>
+          guardedCreate(this.#options, { path: chunkPath(name), data, acl }),
+        );
+      if ((await Promise.all(creates)).includes(false)) return false;
     }
     return true;
-  }
-
-  async #writeChunk({ name, data }: Chunk): Promise<boolean> {
-    const { client, acl } = this.#options;
-    const path = chunkPath(name);
-    const exists = async (): Promise<boolean> => (await client.exists(path)) !== undefined;
-    const ops = [createOp(path, data, { acl })];
-    return (await guardedWrite(this.#options, ops, exists)).type === "done";
   }
 
   /**
@@ -176,11 +167,12 @@ export class MapPublisher {
    */
   #maybeCheckpoint(map: OsdMap): void {
     const { checkpointEpochs = CHECKPOINT_EPOCHS, acl, log } = this.#options;
-    const isDue = this.#checkpoint === 0 || map.epoch - this.#checkpoint >= checkpointEpochs;
+    const isDue =
+      this.#lastCheckpoint === 0 || map.epoch - this.#lastCheckpoint >= checkpointEpochs;
     if (!isDue || this.#checkpointing !== undefined) return;
     this.#checkpointing = writeCheckpoint(this.#options, map, acl)
       .then((isWritten) => {
-        if (isWritten) this.#checkpoint = map.epoch;
+        if (isWritten) this.#lastCheckpoint = map.epoch;
         else this.#isDeposed = true;
       })
       // Retried at the next epoch. Until then, readers replay more incrementals.
@@ -193,9 +185,4 @@ export class MapPublisher {
 
 function randomToken(): string {
   return toHex(randomBytes(TOKEN_SIZE));
-}
-
-function newVersionOf(results: readonly MultiResult[] | undefined): number | undefined {
-  const [first] = results ?? [];
-  return first?.type === "setData" ? first.stat.version : undefined;
 }

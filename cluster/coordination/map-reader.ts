@@ -132,20 +132,24 @@ export async function* readHistory(
   client: ZooKeeperClient,
   { from, to }: { readonly from: Epoch; readonly to: Epoch },
 ): AsyncGenerator<EpochRecord> {
-  const { children } = await withRetries(client, () => client.getChildren(PATHS.mapInc));
-  const kept = children
-    .map(parseEpochName)
-    .filter((mapEpoch) => mapEpoch !== undefined && mapEpoch >= from && mapEpoch <= to)
-    .toSorted((left, right) => Number(left) - Number(right));
-  for (let start = 0; start < kept.length; start += BATCH_SIZE) {
-    const paths = kept
-      .slice(start, start + BATCH_SIZE)
-      .map((mapEpoch) => incPath(mapEpoch as Epoch));
+  const all = await listChildEpochs(client, PATHS.mapInc);
+  const epochs = all.filter((mapEpoch) => mapEpoch >= from && mapEpoch <= to);
+  for (let start = 0; start < epochs.length; start += BATCH_SIZE) {
+    const paths = epochs.slice(start, start + BATCH_SIZE).map(incPath);
     yield* await reportCorruption(PATHS.mapInc, async () => {
       const bodies = await withRetries(client, () => readBodies(client, paths));
       return bodies.flatMap((body) => (body === undefined ? [] : [decode(epochRecord, body)]));
     });
   }
+}
+
+/** Returns the epochs that name the children of `path`, in ascending order. */
+export async function listChildEpochs(client: ZooKeeperClient, path: string): Promise<Epoch[]> {
+  const { children } = await withRetries(client, () => client.getChildren(path));
+  return children
+    .map(parseEpochName)
+    .filter((mapEpoch) => mapEpoch !== undefined)
+    .toSorted((left, right) => left - right);
 }
 
 /** Returns undefined if the epoch was trimmed or never published. Throws MAP_CORRUPT. */
@@ -169,8 +173,8 @@ async function readBodies(
     const stored = data === undefined ? undefined : decodeBody(data);
     if (stored?.type !== "chunks") bodies.push(stored?.body);
     else {
-      const pieces = await readAllNodes(client, stored.names.map(chunkPath));
-      bodies.push(pieces === undefined ? undefined : joinChunks(stored, pieces));
+      const parts = await readAllNodes(client, stored.names.map(chunkPath));
+      bodies.push(parts === undefined ? undefined : joinChunks(stored, parts));
     }
   }
   return bodies;

@@ -26,24 +26,24 @@ import {
 } from "./map-reader.ts";
 import { PATHS } from "./paths.ts";
 
-export interface WindowBounds {
+export interface RecordLimits {
   readonly maxCount: number;
   readonly maxBytes: number;
 }
 
-const WINDOW_BOUNDS: WindowBounds = { maxCount: 500, maxBytes: 4 << 20 };
+const CACHE_LIMITS: RecordLimits = { maxCount: 500, maxBytes: 4 << 20 };
 
 /**
  * Cache of the most recent consecutive incrementals, bounded in count and bytes. They are shared
  * with lagging peers, so that a map change does not send every process to the monitors.
  */
-export class RecordWindow {
-  readonly #bounds: WindowBounds;
+export class IncrementalCache {
+  readonly #limits: RecordLimits;
   #incrementals: Incremental[] = [];
   #size = 0;
 
-  constructor(bounds: WindowBounds = WINDOW_BOUNDS) {
-    this.#bounds = bounds;
+  constructor(limits: RecordLimits = CACHE_LIMITS) {
+    this.#limits = limits;
   }
 
   get sizeBytes(): number {
@@ -59,8 +59,8 @@ export class RecordWindow {
     this.#incrementals.push(incremental);
     this.#size += incremental.bytes.byteLength;
     while (
-      this.#incrementals.length > this.#bounds.maxCount ||
-      this.#size > this.#bounds.maxBytes
+      this.#incrementals.length > this.#limits.maxCount ||
+      this.#size > this.#limits.maxBytes
     ) {
       this.#size -= this.#incrementals.shift()?.bytes.byteLength ?? 0;
     }
@@ -71,37 +71,34 @@ export class RecordWindow {
     this.#size = 0;
   }
 
-  /**
-   * Returns the encoded records after `epoch`, up to the limits. Returns none if the first has been
-   * evicted.
-   */
-  since(epoch: Epoch, { maxCount, maxBytes }: WindowBounds): Uint8Array[] {
+  /** Returns the encoded records after `epoch` up to the limits, or none if they were evicted. */
+  since(epoch: Epoch, { maxCount, maxBytes }: RecordLimits): Uint8Array[] {
     const first = this.#incrementals[0]?.record.epoch;
     if (first === undefined || epoch + 1 < first) return [];
-    const found: Uint8Array[] = [];
+    const records: Uint8Array[] = [];
     let size = 0;
     for (const { bytes } of this.#incrementals.slice(epoch + 1 - first)) {
       size += bytes.byteLength;
-      if (found.length >= maxCount || size > maxBytes) break;
-      found.push(bytes);
+      if (records.length >= maxCount || size > maxBytes) break;
+      records.push(bytes);
     }
-    return found;
+    return records;
   }
 }
 
 /** Limits on the incrementals sent to a peer at once. */
-const SHARE_BOUNDS: WindowBounds = { maxCount: 100, maxBytes: 1 << 20 };
+const SHARE_LIMITS: RecordLimits = { maxCount: 100, maxBytes: 1 << 20 };
 
 export interface MapSubscriptionOptions {
   readonly client: ZooKeeperClient;
   readonly log: Log;
   /** The map to resume from. Without it, the first map reported is the newest. */
-  readonly known?: OsdMap;
+  readonly initialMap?: OsdMap;
   /** `record` is undefined if epochs were skipped. */
   readonly onMap: (map: OsdMap, record: EpochRecord | undefined) => void;
   /** Called when the subscription stops on a corrupt map or another non-transient error. */
   readonly onFailure: (error: unknown) => void;
-  readonly windowBounds?: WindowBounds;
+  readonly cacheLimits?: RecordLimits;
 }
 
 /** Whether `current` is newer than `other` or identical to it. */
@@ -115,17 +112,17 @@ function isSameOrNewer(current: OsdMap, other: OsdMap): boolean {
 export class MapSubscription {
   readonly #options: MapSubscriptionOptions;
   readonly #reconciler: Reconciler;
-  readonly #window: RecordWindow;
+  readonly #cache: IncrementalCache;
   #map: OsdMap | undefined;
 
   constructor(options: MapSubscriptionOptions) {
     this.#options = options;
-    this.#map = options.known;
-    this.#window = new RecordWindow(options.windowBounds ?? WINDOW_BOUNDS);
+    this.#map = options.initialMap;
+    this.#cache = new IncrementalCache(options.cacheLimits ?? CACHE_LIMITS);
     this.#reconciler = new Reconciler({
       client: options.client,
       reconcile: () => this.#reconcile(),
-      failed: options.onFailure,
+      onFailure: options.onFailure,
     });
   }
 
@@ -152,8 +149,8 @@ export class MapSubscription {
   }
 
   /** Returns the records after `epoch` for a lagging peer, or none if they are no longer cached. */
-  recordsSince(epoch: Epoch, bounds: WindowBounds = SHARE_BOUNDS): Uint8Array[] {
-    return this.#window.since(epoch, bounds);
+  recordsSince(epoch: Epoch, limits: RecordLimits = SHARE_LIMITS): Uint8Array[] {
+    return this.#cache.since(epoch, limits);
   }
 
   async stop(): Promise<void> {
@@ -215,7 +212,7 @@ export class MapSubscription {
     if (this.#reconciler.isStopped) return;
     const current = this.#map;
     if (current !== undefined && isSameOrNewer(current, map)) return; // A peer supplied it first.
-    this.#window.clear();
+    this.#cache.clear();
     this.#map = map;
     this.#options.onMap(map, undefined);
   }
@@ -225,7 +222,7 @@ export class MapSubscription {
     if (map === undefined || incremental.record.epoch !== map.epoch + 1) return;
     const next = applyRecord(map, incremental.record);
     this.#map = next;
-    this.#window.push(incremental);
+    this.#cache.push(incremental);
     this.#options.onMap(next, incremental.record);
   }
 }

@@ -1,7 +1,7 @@
 /**
  * Trims old OSD map history (invariant C7) and deletes znodes left by failed writes. History is
  * trimmed only up to the newest complete checkpoint at or below the requested epoch, so that every
- * retained epoch can be rebuilt. `floor` is the epoch of that checkpoint.
+ * retained epoch can be rebuilt.
  *
  * Deletes are fenced and batched. If a trim is interrupted, the next one finishes it.
  */
@@ -13,14 +13,13 @@ import { ANY_VERSION } from "../zookeeper/protocol/records.ts";
 import { ignoreError, withRetries } from "../zookeeper/recipe/retry.ts";
 import { guardedWrite, type LeaderTerm } from "./guarded-write.ts";
 import { decodeBody, epochOfChunk } from "./map-nodes.ts";
-import { isCorruption, mapCorruptError, readEpochNode } from "./map-reader.ts";
+import { isCorruption, listChildEpochs, mapCorruptError, readEpochNode } from "./map-reader.ts";
 import {
+  checkpointChunkPath,
   checkpointPath,
-  checkpointPiecePath,
   chunkPath,
   incPath,
   PATHS,
-  parseEpochName,
   undoPath,
 } from "./paths.ts";
 import { readExistingNodes } from "./read-many.ts";
@@ -29,13 +28,11 @@ import { readExistingNodes } from "./read-many.ts";
 const DELETE_BATCH_SIZE = 100;
 
 export type TrimOutcome =
-  /** `floor` is the epoch of the oldest retained checkpoint. All later epochs are retained. */
-  | { readonly type: "trimmed"; readonly floor: Epoch; readonly removed: number }
+  /** `oldestEpoch` is that of the oldest remaining checkpoint. Later epochs are all retained. */
+  | { readonly type: "trimmed"; readonly oldestEpoch: Epoch; readonly deletedCount: number }
   | { readonly type: "deposed" };
 
-/**
- * Trims history older than `below`. It may run concurrently with publishing, but not with itself.
- */
+/** Trims history older than `below`. May overlap with publishing, but not with another trim. */
 export async function trimMap(term: LeaderTerm, below: Epoch): Promise<TrimOutcome> {
   try {
     return await trim(term, below);
@@ -47,36 +44,25 @@ export async function trimMap(term: LeaderTerm, below: Epoch): Promise<TrimOutco
 
 async function trim(term: LeaderTerm, below: Epoch): Promise<TrimOutcome> {
   const { client } = term;
-  const published = await withRetries(client, () => readEpochNode(client));
+  const epochNode = await withRetries(client, () => readEpochNode(client));
   const checkpoints = await listChildEpochs(client, PATHS.mapFull);
   // Checkpoints newer than the one that the epoch znode refers to may still be being written.
-  const complete = await filterComplete(client, checkpoints, published.checkpoint);
-  const floor = complete.findLast((mapEpoch) => mapEpoch <= below) ?? epoch(0);
-  const obsolete: string[] = [];
-  for (const mapEpoch of await listChildEpochs(client, PATHS.mapInc)) {
-    if (mapEpoch <= floor && mapEpoch < below) obsolete.push(incPath(mapEpoch));
-  }
-  for (const mapEpoch of await listChildEpochs(client, PATHS.mapUndo)) {
-    if (mapEpoch <= floor && mapEpoch < below) obsolete.push(undoPath(mapEpoch));
-  }
+  const completeCheckpoints = await filterComplete(client, checkpoints, epochNode.checkpoint);
+  const oldestEpoch = completeCheckpoints.findLast((mapEpoch) => mapEpoch <= below) ?? epoch(0);
+  const isTrimmed = (mapEpoch: Epoch): boolean => mapEpoch <= oldestEpoch && mapEpoch < below;
+  const obsoletePaths = [
+    ...(await listChildEpochs(client, PATHS.mapInc)).filter(isTrimmed).map(incPath),
+    ...(await listChildEpochs(client, PATHS.mapUndo)).filter(isTrimmed).map(undoPath),
+  ];
   for (const mapEpoch of checkpoints) {
-    const isAbandoned = mapEpoch < published.checkpoint && !complete.includes(mapEpoch);
-    if (mapEpoch < floor || isAbandoned)
-      obsolete.push(...(await listCheckpointNodes(client, mapEpoch)));
+    const isAbandoned = mapEpoch < epochNode.checkpoint && !completeCheckpoints.includes(mapEpoch);
+    if (mapEpoch < oldestEpoch || isAbandoned)
+      obsoletePaths.push(...(await listCheckpointNodes(client, mapEpoch)));
   }
-  if (!(await removeAll(term, obsolete))) return { type: "deposed" };
-  const orphans = await findOrphanedChunks(client, { floor, published: published.epoch });
-  if (!(await removeAll(term, orphans))) return { type: "deposed" };
-  return { type: "trimmed", floor, removed: obsolete.length + orphans.length };
-}
-
-/** Returns epochs in ascending order. */
-async function listChildEpochs(client: ZooKeeperClient, path: string): Promise<Epoch[]> {
-  const { children } = await withRetries(client, () => client.getChildren(path));
-  return children
-    .map(parseEpochName)
-    .filter((mapEpoch) => mapEpoch !== undefined)
-    .toSorted((left, right) => left - right);
+  if (!(await deleteAll(term, obsoletePaths))) return { type: "deposed" };
+  const orphans = await findOrphanedChunks(client, { oldestEpoch, newestEpoch: epochNode.epoch });
+  if (!(await deleteAll(term, orphans))) return { type: "deposed" };
+  return { type: "trimmed", oldestEpoch, deletedCount: obsoletePaths.length + orphans.length };
 }
 
 async function filterComplete(
@@ -96,10 +82,10 @@ async function listCheckpointNodes(client: ZooKeeperClient, mapEpoch: Epoch): Pr
   const listing = await withRetries(client, () =>
     ignoreError("NONODE", client.getChildren(checkpointPath(mapEpoch))),
   );
-  const pieces = (listing?.children ?? []).map((name) =>
-    checkpointPiecePath(mapEpoch, Number(name)),
+  const chunks = (listing?.children ?? []).map((name) =>
+    checkpointChunkPath(mapEpoch, Number(name)),
   );
-  return [...pieces, checkpointPath(mapEpoch)];
+  return [...chunks, checkpointPath(mapEpoch)];
 }
 
 /**
@@ -108,19 +94,20 @@ async function listCheckpointNodes(client: ZooKeeperClient, mapEpoch: Epoch): Pr
  */
 async function findOrphanedChunks(
   client: ZooKeeperClient,
-  { floor, published }: { readonly floor: Epoch; readonly published: Epoch },
+  { oldestEpoch, newestEpoch }: { oldestEpoch: Epoch; newestEpoch: Epoch },
 ): Promise<string[]> {
   const { children } = await withRetries(client, () => client.getChildren(PATHS.mapChunk));
   const byEpoch = new Map<Epoch, string[]>();
   for (const name of children) {
     const mapEpoch = epochOfChunk(name);
-    if (mapEpoch !== undefined && mapEpoch <= published)
+    if (mapEpoch !== undefined && mapEpoch <= newestEpoch)
       byEpoch.set(mapEpoch, [...(byEpoch.get(mapEpoch) ?? []), name]);
   }
   const orphans: string[] = [];
   for (const [mapEpoch, names] of byEpoch) {
-    const used = mapEpoch < floor ? new Set<string>() : await readChunkNames(client, mapEpoch);
-    orphans.push(...names.filter((name) => !used.has(name)).map(chunkPath));
+    const namesInUse =
+      mapEpoch < oldestEpoch ? new Set<string>() : await readChunkNames(client, mapEpoch);
+    orphans.push(...names.filter((name) => !namesInUse.has(name)).map(chunkPath));
   }
   return orphans;
 }
@@ -129,23 +116,23 @@ async function readChunkNames(client: ZooKeeperClient, mapEpoch: Epoch): Promise
   const nodes = await withRetries(client, () =>
     readExistingNodes(client, [incPath(mapEpoch), undoPath(mapEpoch)]),
   );
-  const used = new Set<string>();
+  const namesInUse = new Set<string>();
   for (const node of nodes) {
     const stored = node === undefined ? undefined : decodeBody(node);
-    if (stored?.type === "chunks") for (const name of stored.names) used.add(name);
+    if (stored?.type === "chunks") for (const name of stored.names) namesInUse.add(name);
   }
-  return used;
+  return namesInUse;
 }
 
 /** Returns false if leadership was lost. */
-async function removeAll(term: LeaderTerm, paths: readonly string[]): Promise<boolean> {
+async function deleteAll(term: LeaderTerm, paths: readonly string[]): Promise<boolean> {
   for (let from = 0; from < paths.length; from += DELETE_BATCH_SIZE) {
-    if (!(await remove(term, paths.slice(from, from + DELETE_BATCH_SIZE)))) return false;
+    if (!(await deleteBatch(term, paths.slice(from, from + DELETE_BATCH_SIZE)))) return false;
   }
   return true;
 }
 
-async function remove(term: LeaderTerm, paths: readonly string[]): Promise<boolean> {
+async function deleteBatch(term: LeaderTerm, paths: readonly string[]): Promise<boolean> {
   const { client } = term;
   let remaining = paths;
   while (remaining.length > 0) {

@@ -3,7 +3,7 @@
  *
  *   /kelp/cluster             cluster identity; created last, it marks initialization as complete
  *   /kelp/map/epoch           newest epoch; the only map znode that is watched (invariant C1)
- *   /kelp/map/full/<e>/<n>    pieces of the checkpoint of epoch e
+ *   /kelp/map/full/<e>/<n>    chunks of the checkpoint of epoch e
  *   /kelp/map/inc/<e>         incremental of epoch e
  *   /kelp/map/undo/<e>        undo record of epoch e
  *   /kelp/map/chunk/<name>    chunks of large incrementals and undo records
@@ -87,7 +87,7 @@ export function checkpointPath(mapEpoch: Epoch): string {
   return `${PATHS.mapFull}/${mapEpoch}`;
 }
 
-export function checkpointPiecePath(mapEpoch: Epoch, index: number): string {
+export function checkpointChunkPath(mapEpoch: Epoch, index: number): string {
   return `${checkpointPath(mapEpoch)}/${index}`;
 }
 

@@ -6,7 +6,7 @@ import type { ControllerMessage } from "../message/controller.ts";
 import { isConnectionRefused, type StreamNetwork } from "../net/stream.ts";
 import type { Transport } from "../net/transport.ts";
 
-/** "refused" means that the process has exited: its port is closed, or another process responds. */
+/** "refused" means that the process has exited: its port is closed or used by another process. */
 export type ProbeOutcome = "ok" | "refused" | "timeout";
 
 export const PROBE_TIMEOUT_MS = 2_000;

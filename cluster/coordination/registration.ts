@@ -8,8 +8,7 @@
 import { assert } from "../base/assert.ts";
 import { equalBytes } from "../base/bytes.ts";
 import type { Log } from "../base/log.ts";
-import { decode, encode, record, str, type TypeOf, u53 } from "../wire/codec.ts";
-import { CodecError } from "../wire/codec-error.ts";
+import { encode, record, str, type TypeOf, tryDecode, u53 } from "../wire/codec.ts";
 import { versioned } from "../wire/versioned.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { MemberList, type Members, Registration } from "../zookeeper/recipe/service-registry.ts";
@@ -32,9 +31,7 @@ const registeredDaemon = versioned(
     nonce: u53,
     host: str,
     version: str,
-    /**
-     * UUID of the daemon's store. A daemon without a store uses any value unique to the instance.
-     */
+    /** UUID of the daemon's store, or any unique value if the daemon has no store. */
     uuid: str,
   }),
 );
@@ -62,12 +59,12 @@ export function registerDaemon(options: DaemonRegistrationOptions): Registration
     path: DAEMON_PATHS[kind],
     data: encode(registeredDaemon, daemon),
     mayTakeOver: (data) => {
-      const holder = tryDecodeDaemon(data);
+      const holder = tryDecode(registeredDaemon, data);
       if (holder?.uuid === daemon.uuid) return true;
       // This runs on every reconcile pass, so report each conflicting daemon only once.
-      const isKnown = reportedData !== undefined && equalBytes(reportedData, data);
+      const wasReported = reportedData !== undefined && equalBytes(reportedData, data);
       reportedData = Uint8Array.from(data);
-      if (!isKnown) onBlocked?.(holder);
+      if (!wasReported) onBlocked?.(holder);
       return false;
     },
   });
@@ -122,7 +119,7 @@ export class RegistrationWatch {
     const { kind, log, onChange } = this.#options;
     const daemons = new Map<string, RegisteredDaemon>();
     for (const [name, data] of members) {
-      const daemon = tryDecodeDaemon(data);
+      const daemon = tryDecode(registeredDaemon, data);
       if (daemon !== undefined) daemons.set(name, daemon);
       else
         log.warn(`cannot decode the registration of ${kind}.${name}; it may run a newer version`);
@@ -142,9 +139,10 @@ export function diffRegistrations(
     if (!after.has(name)) changes.push({ type: "removed", name, before: daemon });
   }
   for (const [name, daemon] of after) {
-    const known = before.get(name);
-    if (known === undefined) changes.push({ type: "added", name, daemon });
-    else if (!isSame(known, daemon)) changes.push({ type: "changed", name, daemon, before: known });
+    const previous = before.get(name);
+    if (previous === undefined) changes.push({ type: "added", name, daemon });
+    else if (!isSame(previous, daemon))
+      changes.push({ type: "changed", name, daemon, before: previous });
   }
   return changes;
 }
@@ -157,13 +155,4 @@ function isSame(left: RegisteredDaemon, right: RegisteredDaemon): boolean {
     left.version === right.version &&
     left.uuid === right.uuid
   );
-}
-
-function tryDecodeDaemon(data: Uint8Array): RegisteredDaemon | undefined {
-  try {
-    return decode(registeredDaemon, data);
-  } catch (error) {
-    if (error instanceof CodecError) return undefined;
-    throw error;
-  }
 }

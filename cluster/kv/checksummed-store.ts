@@ -1,24 +1,24 @@
 /**
  * A KvStore wrapper that detects corruption (invariant R4). Every value has a checksum, which is
- * verified on each read, and every durable batch writes a numbered marker record ("batch row"), so
- * that a lost batch is noticed at the next open (batch-rows.ts). LevelDB does neither, so a flipped
- * bit could silently undo a Paxos promise or leave a hole in a PG log.
+ * verified on each read, and every durable batch writes a numbered marker, so that a lost batch is
+ * noticed at the next open (batch-markers.ts). LevelDB does neither, so a flipped bit could
+ * silently undo a Paxos promise or leave a hole in a PG log.
  *
  * Concurrent batches are merged into one batch of the inner store. At most one durable batch is in
  * flight there, so a crash can lose only the newest, and any other gap is corruption.
  *
  * Keys that are empty or start with a zero byte are prefixed with 00 01 to keep them apart from the
- * batch rows. This preserves key order.
+ * batch markers. This preserves key order.
  */
 import { concatBytes } from "../base/bytes.ts";
 import { ClusterError } from "../base/error.ts";
 import {
-  BATCH_ROWS_END,
-  buildBatchRows,
-  buildInitialRows,
-  checkBatchRows,
-  KEPT_BATCHES,
-} from "./batch-rows.ts";
+  buildInitialWrites,
+  buildMarkerWrites,
+  checkBatchMarkers,
+  MARKER_COUNT,
+  MARKERS_END,
+} from "./batch-markers.ts";
 import { type CommitStatistics, GroupCommit } from "./group-commit.ts";
 import { appendChecksum, verifyChecksum } from "./row-checksum.ts";
 import type { KeyRange, KeyValue, KvStore, ScanOptions, Write } from "./store.ts";
@@ -34,14 +34,14 @@ export type LenientRow = readonly [key: Uint8Array, value: Uint8Array | undefine
 
 /** Keys are truncated to this length in error messages. */
 const MAX_PRINTED_KEY_SIZE = 64;
-const ESCAPE_PREFIX = BATCH_ROWS_END;
+const ESCAPE_PREFIX = MARKERS_END;
 
 export class ChecksummedStore implements KvStore {
   readonly #inner: KvStore;
   readonly #options: ChecksummedStoreOptions;
   readonly #commit = new GroupCommit((writes, sync) => this.#write(writes, sync));
   #newestBatch: number;
-  #closed: Promise<void> | undefined;
+  #closing: Promise<void> | undefined;
 
   constructor(inner: KvStore, options: ChecksummedStoreOptions, newestBatch: number) {
     this.#inner = inner;
@@ -95,7 +95,9 @@ export class ChecksummedStore implements KvStore {
 
   async batch(writes: readonly Write[], options: { readonly durable: boolean }): Promise<void> {
     this.#requireOpen();
-    const stored = writes.map(toInnerWrite);
+    const stored = writes.map((write) =>
+      addChecksumToWrite({ ...write, key: innerKey(write.key) }),
+    );
     return this.#commit.submit(stored, options.durable);
   }
 
@@ -110,8 +112,8 @@ export class ChecksummedStore implements KvStore {
   }
 
   close(): Promise<void> {
-    this.#closed ??= this.#commit.idle().then(() => this.#inner.close());
-    return this.#closed;
+    this.#closing ??= this.#commit.idle().then(() => this.#inner.close());
+    return this.#closing;
   }
 
   async *#entries(inner: AsyncIterable<KeyValue>): AsyncIterableIterator<KeyValue> {
@@ -136,18 +138,18 @@ export class ChecksummedStore implements KvStore {
   #write(writes: readonly Write[], sync: boolean): Promise<void> {
     if (!sync) return this.#inner.batch(writes, { durable: false });
     this.#newestBatch += 1;
-    const rows = buildBatchRows(this.#newestBatch).map(addChecksumToWrite);
-    return this.#inner.batch([...writes, ...rows], { durable: true });
+    const markers = buildMarkerWrites(this.#newestBatch).map(addChecksumToWrite);
+    return this.#inner.batch([...writes, ...markers], { durable: true });
   }
 
   #requireOpen(): void {
-    if (this.#closed === undefined) return;
+    if (this.#closing === undefined) return;
     throw new ClusterError("STORE_CLOSED", `${this.#options.name} is closed`);
   }
 }
 
 /**
- * Rejects with STORE_CORRUPT if a synced batch is missing or a batch row is corrupt. On success the
+ * Rejects with STORE_CORRUPT if a synced batch is missing or a batch marker is corrupt. On success the
  * result takes ownership of `inner`; on failure the caller must close it.
  */
 export async function openChecksummedStore(
@@ -155,27 +157,27 @@ export async function openChecksummedStore(
   options: ChecksummedStoreOptions,
 ): Promise<ChecksummedStore> {
   const rows: KeyValue[] = [];
-  for await (const [key, stored] of inner.iterate({ lt: BATCH_ROWS_END })) {
+  for await (const [key, stored] of inner.iterate({ lt: MARKERS_END })) {
     rows.push([key, verifyOrThrow(key, stored, options)]);
   }
   if (rows.length === 0 && (await isEmpty(inner))) {
-    await inner.batch(buildInitialRows().map(addChecksumToWrite), { durable: true });
-    return new ChecksummedStore(inner, options, KEPT_BATCHES);
+    await inner.batch(buildInitialWrites().map(addChecksumToWrite), { durable: true });
+    return new ChecksummedStore(inner, options, MARKER_COUNT);
   }
-  const { newest, problem } = checkBatchRows(rows);
+  const { newest, problem } = checkBatchMarkers(rows);
   if (problem !== undefined) throw corruptionError(problem, options);
   return new ChecksummedStore(inner, options, newest);
 }
 
 /** Checks for lost batches without opening the store. Returns undefined if there are none. */
-export async function verifyBatchRows(inner: KvStore): Promise<string | undefined> {
+export async function verifyBatchMarkers(inner: KvStore): Promise<string | undefined> {
   const rows: KeyValue[] = [];
-  for await (const [key, stored] of inner.iterate({ lt: BATCH_ROWS_END })) {
+  for await (const [key, stored] of inner.iterate({ lt: MARKERS_END })) {
     const value = verifyChecksum(key, stored);
     if (value === undefined) return `checksum mismatch for key ${formatKey(key)}`;
     rows.push([key, value]);
   }
-  return checkBatchRows(rows).problem;
+  return checkBatchMarkers(rows).problem;
 }
 
 async function isEmpty(store: KvStore): Promise<boolean> {
@@ -210,13 +212,6 @@ function formatKey(key: Uint8Array): string {
     : `"${escaped}"`;
 }
 
-/** Escapes the key of a caller's write and appends the checksum. */
-function toInnerWrite(write: Write): Write {
-  const key = innerKey(write.key);
-  if (write.type === "delete") return { type: "delete", key };
-  return { type: "put", key, value: appendChecksum(key, write.value) };
-}
-
 function addChecksumToWrite(write: Write): Write {
   if (write.type === "delete") return write;
   return { type: "put", key: write.key, value: appendChecksum(write.key, write.value) };
@@ -230,7 +225,7 @@ function outerKey(key: Uint8Array): Uint8Array {
   return key[0] === 0 ? key.subarray(ESCAPE_PREFIX.byteLength) : key;
 }
 
-/** Escapes a range's bounds. A missing lower bound is set to skip the batch rows. */
+/** Escapes a range's bounds. A missing lower bound is set to skip the batch markers. */
 function innerRange({ gte, gt, lt, lte }: KeyRange): KeyRange {
   return {
     ...(gt === undefined

@@ -19,9 +19,7 @@ export const MAX_GROUP_BYTES = 8 << 20;
 export const MAX_PENDING_BYTES = 256 << 20;
 export const MAX_PENDING_BATCHES = 1 << 16;
 
-/**
- * Writes a group atomically and syncs it if `sync` is set. A rejection fails all of its batches.
- */
+/** Writes a group atomically, and syncs if `sync` is set. A rejection fails all its batches. */
 export type WriteGroup = (writes: readonly Write[], sync: boolean) => Promise<void>;
 
 export interface CommitStatistics {

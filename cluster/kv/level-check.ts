@@ -6,7 +6,7 @@ import { open, readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { EMPTY_BYTES } from "../base/bytes.ts";
 import { ClusterError } from "../base/error.ts";
-import { parseBatchNumber } from "./batch-rows.ts";
+import { parseBatchNumber } from "./batch-markers.ts";
 import { readLogRecords } from "./level-log.ts";
 import { verifyTable, verifyTableIndex } from "./level-table.ts";
 import { type ByteReader, readVarint } from "./snappy.ts";
@@ -77,23 +77,23 @@ function readBytes(reader: ByteReader): Uint8Array | undefined {
  * which LevelDB deletes. Returns undefined for a corrupt manifest, which LevelDB reports itself.
  */
 export function listLiveTables(manifest: Uint8Array): Set<number> | undefined {
-  const live = new Set<number>();
+  const liveTables = new Set<number>();
   let sawBadRecord = false;
   for (const record of readLogRecords(manifest)) {
     if (sawBadRecord) return undefined;
     if (record === undefined) sawBadRecord = true;
-    else if (!applyEdit(live, { bytes: record, at: 0 })) return undefined;
+    else if (!applyEdit(liveTables, { bytes: record, at: 0 })) return undefined;
   }
-  return live;
+  return liveTables;
 }
 
 /** Applies a VersionEdit record. Returns false if it is malformed. */
-function applyEdit(live: Set<number>, reader: ByteReader): boolean {
+function applyEdit(liveTables: Set<number>, reader: ByteReader): boolean {
   while (reader.at < reader.bytes.byteLength) {
     const tag = readVarint(reader);
     switch (tag) {
       case 1: // comparator
-        skipSlice(reader);
+        readBytes(reader);
         break;
       case 2: // log
       case 3: // next file
@@ -103,31 +103,24 @@ function applyEdit(live: Set<number>, reader: ByteReader): boolean {
         break;
       case 5: // compaction pointer
         readVarint(reader);
-        skipSlice(reader);
+        readBytes(reader);
         break;
-      case 6: {
+      case 6: // deleted file
         readVarint(reader);
-        live.delete(readVarint(reader) ?? 0);
+        liveTables.delete(readVarint(reader) ?? 0);
         break;
-      }
-      case 7: {
+      case 7: // new file
         readVarint(reader);
-        live.add(readVarint(reader) ?? 0);
+        liveTables.add(readVarint(reader) ?? 0);
         readVarint(reader);
-        skipSlice(reader);
-        skipSlice(reader);
+        readBytes(reader);
+        readBytes(reader);
         break;
-      }
       default:
         return false;
     }
   }
   return reader.at === reader.bytes.byteLength;
-}
-
-function skipSlice(reader: ByteReader): void {
-  const size = readVarint(reader) ?? 0;
-  reader.at += size;
 }
 
 /**

@@ -63,9 +63,7 @@ function readFragment(
   return { type, data: log.subarray(at + HEADER_SIZE, end) };
 }
 
-/**
- * Searches byte by byte for the next valid fragment, because the bad one's size cannot be trusted.
- */
+/** Searches bytewise for the next valid fragment: a corrupt fragment's size cannot be trusted. */
 function findNextFragment(log: Uint8Array, from: number, blockEnd: number): number {
   for (let at = from; at + HEADER_SIZE <= blockEnd; at++) {
     const type = log[at + HEADER_SIZE - 1] ?? 0;

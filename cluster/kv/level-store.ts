@@ -21,9 +21,7 @@ export interface LevelStoreOptions {
    * larger compactions and slower crash recovery.
    */
   readonly writeBufferBytes?: number;
-  /**
-   * Size of a table file, 2 MiB by default. Each table costs a file handle and a check at startup.
-   */
+  /** Size of a table file, 2 MiB by default. Each costs a file handle and a check at startup. */
   readonly tableBytes?: number;
   /** On by default. Turn it off for incompressible values: it slows every block read. */
   readonly compression?: boolean;
@@ -51,10 +49,7 @@ const RANGE_ENTRIES = 10_000;
 const MAX_LIMIT = 2 ** 31 - 1;
 const NO_LIMIT = -1;
 
-/**
- * Random bytes appended to an anchor key (see `compact`) to make a neighbouring key that is not in
- * use.
- */
+/** Random bytes that `compact` appends to an anchor key to get an unused neighbouring key. */
 const ANCHOR_SUFFIX_BYTES = 16;
 
 /** Sequence number, lengths and filter bits that a table stores with each record. */
@@ -77,7 +72,7 @@ export class LevelStore implements KvStore {
   readonly #database: Database;
   readonly #commit = new GroupCommit((writes, sync) => this.#write(writes, sync));
   #rowsWritten = 0;
-  #closed: Promise<void> | undefined;
+  #closing: Promise<void> | undefined;
 
   constructor(directory: string, database: Database) {
     this.#directory = directory;
@@ -126,8 +121,8 @@ export class LevelStore implements KvStore {
     try {
       const found: KeyValue[] = [];
       while (found.length < limit) {
-        const wanted = Math.min(limit - found.length, RANGE_ENTRIES);
-        const page = await this.#read(iterator.nextv(wanted));
+        const count = Math.min(limit - found.length, RANGE_ENTRIES);
+        const page = await this.#read(iterator.nextv(count));
         if (page.length === 0) break;
         if (page.length === limit) return page;
         for (const entry of page) found.push(entry);
@@ -180,8 +175,8 @@ export class LevelStore implements KvStore {
   }
 
   close(): Promise<void> {
-    this.#closed ??= this.#close();
-    return this.#closed;
+    this.#closing ??= this.#close();
+    return this.#closing;
   }
 
   async #close(): Promise<void> {
@@ -242,7 +237,7 @@ export class LevelStore implements KvStore {
   }
 
   #requireOpen(): void {
-    if (this.#closed === undefined) return;
+    if (this.#closing === undefined) return;
     throw new ClusterError("STORE_CLOSED", `the store in ${this.#directory} is closed`);
   }
 }
@@ -279,9 +274,7 @@ const CODES: Readonly<Record<string, ClusterErrorCode>> = {
   LEVEL_ITERATOR_NOT_OPEN: "STORE_CLOSED",
 };
 
-/**
- * Translates a LevelDB error. A failed open wraps the real error in a generic one, so unwrap it.
- */
+/** Translates a LevelDB error, unwrapping the generic error that a failed open adds. */
 function storeError(error: unknown, action: string, directory: string): ClusterError {
   if (error instanceof ClusterError) return error;
   const reason = error instanceof Error && error.cause instanceof Error ? error.cause : error;

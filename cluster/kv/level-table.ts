@@ -106,9 +106,7 @@ function blockContents(table: Uint8Array, handle: BlockHandle): Uint8Array | und
   return type === TYPE_SNAPPY ? snappyUncompress(stored, MAX_BLOCK_SIZE) : undefined;
 }
 
-/**
- * Returns the block handles in an index block, ignoring the keys and the trailing restart points.
- */
+/** Returns the block handles in an index block, ignoring its keys and restart points. */
 function readHandles(block: Uint8Array): BlockHandle[] | undefined {
   if (block.byteLength < 4) return undefined;
   const view = new DataView(block.buffer, block.byteOffset, block.byteLength);

@@ -8,22 +8,22 @@ import { type KeyValue, type KvStore, type ScanOptions, type Write, writeSize } 
 
 export class MemoryStore implements KvStore {
   readonly #map: OrderedMap<Uint8Array>;
-  #closed = false;
+  #isClosed = false;
 
   /** Takes over the contents of `former` and closes it, as if reopening the same disk. */
   constructor(former?: MemoryStore) {
     this.#map = former === undefined ? new OrderedMap() : former.#map;
-    if (former !== undefined) former.#closed = true;
+    if (former !== undefined) former.#isClosed = true;
   }
 
   async get(key: Uint8Array): Promise<Uint8Array | undefined> {
     this.#requireOpen();
-    return copyFound(this.#map.get(key));
+    return copyIfFound(this.#map.get(key));
   }
 
   async getMany(keys: readonly Uint8Array[]): Promise<(Uint8Array | undefined)[]> {
     this.#requireOpen();
-    return keys.map((key) => copyFound(this.#map.get(key)));
+    return keys.map((key) => copyIfFound(this.#map.get(key)));
   }
 
   iterate(options: ScanOptions): AsyncIterableIterator<KeyValue> {
@@ -54,7 +54,7 @@ export class MemoryStore implements KvStore {
   }
 
   async close(): Promise<void> {
-    this.#closed = true;
+    this.#isClosed = true;
   }
 
   async *#copies(entries: Iterable<KeyValue>): AsyncIterableIterator<KeyValue> {
@@ -65,7 +65,7 @@ export class MemoryStore implements KvStore {
   }
 
   #requireOpen(): void {
-    if (this.#closed) throw new ClusterError("STORE_CLOSED", "the in-memory store is closed");
+    if (this.#isClosed) throw new ClusterError("STORE_CLOSED", "the in-memory store is closed");
   }
 }
 
@@ -74,6 +74,6 @@ function copy(bytes: Uint8Array): Uint8Array {
   return new Uint8Array(bytes);
 }
 
-function copyFound(bytes: Uint8Array | undefined): Uint8Array | undefined {
+function copyIfFound(bytes: Uint8Array | undefined): Uint8Array | undefined {
   return bytes === undefined ? undefined : copy(bytes);
 }

@@ -30,7 +30,7 @@ interface Position {
 export class OrderedMap<V> {
   #chunks: Chunk<V>[] = [];
   #owner: object = {};
-  #shared = false;
+  #isShared = false;
   #size = 0;
 
   get size(): number {
@@ -84,7 +84,7 @@ export class OrderedMap<V> {
     this.#share();
     const copy = new OrderedMap<V>();
     copy.#chunks = this.#chunks;
-    copy.#shared = true;
+    copy.#isShared = true;
     copy.#size = this.#size;
     return copy;
   }
@@ -96,22 +96,22 @@ export class OrderedMap<V> {
 
   /** Gives up ownership of the chunk list and all chunks, so that the next write copies them. */
   #share(): void {
-    this.#shared = true;
+    this.#isShared = true;
     this.#owner = {};
   }
 
   #writable(at: number): Chunk<V> {
-    if (this.#shared) this.#chunks = this.#chunks.slice();
-    this.#shared = false;
+    if (this.#isShared) this.#chunks = this.#chunks.slice();
+    this.#isShared = false;
     const chunk = this.#chunks[at];
     if (chunk?.owner === this.#owner) return chunk;
-    const own = {
+    const copy = {
       owner: this.#owner,
       keys: chunk?.keys.slice() ?? [],
       values: chunk?.values.slice() ?? [],
     };
-    this.#chunks[at] = own;
-    return own;
+    this.#chunks[at] = copy;
+    return copy;
   }
 
   #split(at: number): void {

@@ -7,9 +7,7 @@
 import { xxh64, xxh64OfChunks } from "../wire/checksum.ts";
 
 export const CHECKSUM_SIZE = 8;
-/**
- * Up to this size, copying key and value into one buffer is faster than hashing them incrementally.
- */
+/** Up to this size, copying key and value into one buffer is faster than incremental hashing. */
 const MAX_SCRATCH_SIZE = 64 << 10;
 
 const scratch = new Uint8Array(MAX_SCRATCH_SIZE + CHECKSUM_SIZE);

@@ -8,7 +8,10 @@ export function snappyUncompress(bytes: Uint8Array, maxSize: number): Uint8Array
   const out = new Uint8Array(size);
   let length = 0;
   while (reader.at < bytes.byteLength) {
-    const end = readElement(reader, out, length);
+    const tag = bytes[reader.at] ?? 0;
+    reader.at += 1;
+    const readElement = (tag & 3) === 0 ? readLiteral : readCopy;
+    const end = readElement(reader, tag, { out, length });
     if (end === undefined) return undefined;
     length = end;
   }
@@ -31,16 +34,6 @@ export function readVarint(reader: ByteReader): number | undefined {
     if (byte < 0x80) return value <= Number.MAX_SAFE_INTEGER ? value : undefined;
   }
   return undefined;
-}
-
-/** Decodes one literal or copy and returns the new length of the output. */
-function readElement(reader: ByteReader, out: Uint8Array, length: number): number | undefined {
-  const tag = reader.bytes[reader.at] ?? 0;
-  reader.at += 1;
-  const isCopy = (tag & 3) !== 0;
-  return isCopy
-    ? readCopy(reader, tag, { out, length })
-    : readLiteral(reader, tag, { out, length });
 }
 
 interface Output {

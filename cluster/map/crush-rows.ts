@@ -32,7 +32,7 @@ function fromBinaryCodec<T>(binaryCodec: BinaryCodec<T | undefined>): Codec<T> {
       }
       throw input.fail("OUT_OF_RANGE", "empty value or trailing bytes", bytes.byteLength);
     },
-    minEntrySize: 4,
+    minSize: 4,
   };
 }
 
@@ -56,7 +56,7 @@ export const chooseArgsKey: Codec<number> = {
     if (Number.isSafeInteger(key)) return key;
     throw input.fail("OUT_OF_RANGE", "choose_args key does not fit in 53 bits", 8);
   },
-  minEntrySize: 8,
+  minSize: 8,
 };
 
 /** Encodes entries in key order, so that equal maps have equal bytes. */

@@ -20,7 +20,7 @@ export const epochRecord = versioned(
     wallMs: u53,
     /** The controller that published it. */
     controller: str,
-    /** The author and description of each change in this epoch. */
+    /** The author and description (`what`) of each change in this epoch. */
     causes: list(record({ author: str, what: str }), { max: MAX_REQUESTS_PER_EPOCH }),
     /** IDs of the completed requests, used to deduplicate retries (invariant C2). */
     requests: list(str, { max: MAX_REQUESTS_PER_EPOCH }),

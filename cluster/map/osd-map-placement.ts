@@ -1,9 +1,11 @@
 /** Builds a `Placement` from an OSD map, caching the parts that consecutive epochs share. */
+
 import type { CrushMap } from "../../crush/map/types.ts";
-import { type OsdId, osdId } from "../base/ids.ts";
+import { type OsdId, osdId, type PoolId } from "../base/ids.ts";
 import type { OsdMap } from "./osd-map.ts";
 import type { PlacementMap, PlacementOsd } from "./placement.ts";
 import { CrushMapper, Placement } from "./placement.ts";
+import { type PlacementPool, ruleIdOf } from "./pool.ts";
 import { placementPool } from "./pool-info.ts";
 
 const ABSENT: PlacementOsd = { exists: false, up: false, weight: 0, primaryAffinity: 0 };
@@ -27,21 +29,23 @@ export function placementOf(map: OsdMap): Placement {
 }
 
 export function placementMapOf(map: OsdMap): PlacementMap {
-  const { pools, poolSettings, pgUpmap, pgUpmapItems, pgTemp, primaryTemp } = map;
-  const entries = [...poolSettings].flatMap(([id, settings]) => {
-    const info = pools.get(id);
-    return info === undefined ? [] : [[id, placementPool(id, info, settings)] as const];
-  });
-  const crush = mapperOf(map.crush);
-  return {
-    crush,
-    osds: placementOsds(map),
-    pools: new Map(entries),
-    pgUpmap,
-    pgUpmapItems,
-    pgTemp,
-    primaryTemp,
-  };
+  const { pgUpmap, pgUpmapItems, pgTemp, primaryTemp } = map;
+  const pools = [...map.poolSettings.keys()].flatMap((id) => placementPoolOf(map, id) ?? []);
+  const entries = pools.map((pool) => [pool.id, pool] as const);
+  const [crush, osds] = [mapperOf(map.crush), placementOsds(map)];
+  return { crush, osds, pools: new Map(entries), pgUpmap, pgUpmapItems, pgTemp, primaryTemp };
+}
+
+/** Undefined if the pool does not exist. */
+export function placementPoolOf(map: OsdMap, id: PoolId): PlacementPool | undefined {
+  const [info, settings] = [map.pools.get(id), map.poolSettings.get(id)];
+  return info && settings && placementPool(id, info, settings);
+}
+
+/** The ID of the CRUSH rule that the pool uses. Undefined if the pool or rule does not exist. */
+export function poolRuleIdOf(map: OsdMap, id: PoolId): number | undefined {
+  const pool = placementPoolOf(map, id);
+  return pool && ruleIdOf(map.crush, pool);
 }
 
 /** One more than the highest OSD or CRUSH device ID (Ceph's max_osd). */

@@ -90,11 +90,20 @@ function crushField<F extends keyof CrushMap, K, V>(
     ...declaration,
     isUndoable: true,
     read: ({ crush }) => crush[name],
-    write: (osdMap, collection) => ({
-      ...osdMap,
-      crush: { ...osdMap.crush, [name]: collection },
-    }),
+    write: (map, collection) => ({ ...map, crush: { ...map.crush, [name]: collection } }),
   });
+}
+
+function pgRows<V>(value: Codec<V>) {
+  return { table: byPgTable<V>(), key: pgKey, value, format: formatPgId };
+}
+
+function keyedRows<K, V>(key: Codec<K>, value: Codec<V>) {
+  return { table: mapTable<K, V>(), key, value };
+}
+
+function singleRow<V>(value: Codec<V>) {
+  return { table: singleTable<V>(), key: noKey, value, format: () => "" };
 }
 
 const UNDOABLE = true;
@@ -102,98 +111,39 @@ const NOT_UNDOABLE = false;
 
 /** Incrementals are applied in this order. */
 export const SECTIONS: readonly Section[] = [
-  field("osds", NOT_UNDOABLE, {
-    id: 1,
-    name: "osd",
-    table: mapTable(),
-    key: osdIdCodec,
-    value: osdInfo,
-  }),
+  field("osds", NOT_UNDOABLE, { id: 1, name: "osd", ...keyedRows(osdIdCodec, osdInfo) }),
   field("reweights", UNDOABLE, {
     id: 2,
     name: "weight of osd",
-    table: mapTable(),
-    key: osdIdCodec,
-    value: reweightCodec,
+    ...keyedRows(osdIdCodec, reweightCodec),
   }),
-  field("pools", NOT_UNDOABLE, {
-    id: 3,
-    name: "pool",
-    table: mapTable(),
-    key: poolIdCodec,
-    value: poolInfo,
-  }),
+  field("pools", NOT_UNDOABLE, { id: 3, name: "pool", ...keyedRows(poolIdCodec, poolInfo) }),
   field("poolSettings", UNDOABLE, {
     id: 4,
     name: "settings of pool",
-    table: mapTable(),
-    key: poolIdCodec,
-    value: poolSettings,
+    ...keyedRows(poolIdCodec, poolSettings),
   }),
-  field("poolIdMax", NOT_UNDOABLE, {
-    id: 5,
-    name: "last pool id",
-    table: singleTable(),
-    key: noKey,
-    value: u53,
-    format: () => "",
-  }),
+  field("poolIdMax", NOT_UNDOABLE, { id: 5, name: "last pool id", ...singleRow(u53) }),
   field("flags", UNDOABLE, { id: 6, name: "flag", table: setTable(), key: flag, value: noValue }),
-  field("ratios", UNDOABLE, {
-    id: 7,
-    name: "full ratios",
-    table: singleTable(),
-    key: noKey,
-    value: ratios,
-    format: () => "",
-  }),
-  field("pgUpmap", UNDOABLE, {
-    id: 8,
-    name: "upmap of PG",
-    table: byPgTable(),
-    key: pgKey,
-    value: osdList,
-    format: formatPgId,
-  }),
+  field("ratios", UNDOABLE, { id: 7, name: "full ratios", ...singleRow(ratios) }),
+  field("pgUpmap", UNDOABLE, { id: 8, name: "upmap of PG", ...pgRows(osdList) }),
   field("pgUpmapItems", UNDOABLE, {
     id: 9,
     name: "upmap items of PG",
-    table: byPgTable(),
-    key: pgKey,
-    value: list(upmapPair, { max: MAX_POOL_SIZE }),
-    format: formatPgId,
+    ...pgRows(list(upmapPair, { max: MAX_POOL_SIZE })),
   }),
   field("pgTemp", NOT_UNDOABLE, {
     id: 10,
     name: "temporary acting set of PG",
-    table: byPgTable(),
-    key: pgKey,
-    value: list(osdOrNone, { max: MAX_POOL_SIZE }),
-    format: formatPgId,
+    ...pgRows(list(osdOrNone, { max: MAX_POOL_SIZE })),
   }),
   field("primaryTemp", NOT_UNDOABLE, {
     id: 11,
     name: "temporary primary of PG",
-    table: byPgTable(),
-    key: pgKey,
-    value: osdIdCodec,
-    format: formatPgId,
+    ...pgRows(osdIdCodec),
   }),
-  field("creating", NOT_UNDOABLE, {
-    id: 12,
-    name: "creation of PG",
-    table: byPgTable(),
-    key: pgKey,
-    value: epochCodec,
-    format: formatPgId,
-  }),
-  field("blocklist", NOT_UNDOABLE, {
-    id: 13,
-    name: "blocked client",
-    table: mapTable(),
-    key: str,
-    value: u53,
-  }),
+  field("creating", NOT_UNDOABLE, { id: 12, name: "creation of PG", ...pgRows(epochCodec) }),
+  field("blocklist", NOT_UNDOABLE, { id: 13, name: "blocked client", ...keyedRows(str, u53) }),
   crushField("buckets", {
     id: 32,
     name: "CRUSH bucket",
@@ -209,41 +159,11 @@ export const SECTIONS: readonly Section[] = [
     key: crushRuleId,
     value: crushRule,
   }),
-  crushField("typeNames", {
-    id: 34,
-    name: "name of CRUSH type",
-    table: mapTable(),
-    key: i32,
-    value: str,
-  }),
-  crushField("itemNames", {
-    id: 35,
-    name: "name of CRUSH item",
-    table: mapTable(),
-    key: i32,
-    value: str,
-  }),
-  crushField("ruleNames", {
-    id: 36,
-    name: "name of CRUSH rule",
-    table: mapTable(),
-    key: i32,
-    value: str,
-  }),
-  crushField("classNames", {
-    id: 37,
-    name: "name of device class",
-    table: mapTable(),
-    key: i32,
-    value: str,
-  }),
-  crushField("itemClasses", {
-    id: 38,
-    name: "device class of CRUSH item",
-    table: mapTable(),
-    key: i32,
-    value: i32,
-  }),
+  crushField("typeNames", { id: 34, name: "name of CRUSH type", ...keyedRows(i32, str) }),
+  crushField("itemNames", { id: 35, name: "name of CRUSH item", ...keyedRows(i32, str) }),
+  crushField("ruleNames", { id: 36, name: "name of CRUSH rule", ...keyedRows(i32, str) }),
+  crushField("classNames", { id: 37, name: "name of device class", ...keyedRows(i32, str) }),
+  crushField("itemClasses", { id: 38, name: "device class of CRUSH item", ...keyedRows(i32, i32) }),
   crushField("classBuckets", {
     id: 39,
     name: "shadow tree of CRUSH bucket",

@@ -54,6 +54,17 @@ export function updatePgTable<T>(
   return updateNestedMap(table, nestedChanges);
 }
 
+/** Returns a copy without the matching entries, or the same table if no entry matches. */
+export function withoutPgEntries<T>(
+  table: PgTable<T>,
+  matches: (value: T, pg: PgId) => boolean,
+): PgTable<T> {
+  const removals = [...pgEntries(table)]
+    .filter(([pg, value]) => matches(value, pg))
+    .map(([pg]) => [pg, undefined] as const);
+  return removals.length === 0 ? table : updatePgTable(table, removals);
+}
+
 export function* pgEntries<T>(table: PgTable<T>): Generator<readonly [PgId, T]> {
   for (const [pool, entries] of table) {
     for (const [seed, value] of entries) yield [{ pool, seed }, value];

@@ -51,20 +51,20 @@ export function analyzeRule(
   { size, reweights }: AnalyzeOptions,
 ): RuleConstraints | undefined {
   const blocks: RuleBlock[] = [];
-  let taken: number | undefined;
+  let takenItem: number | undefined;
   let choices: Choice[] = [];
   let start = 0;
   for (const { op, arg1, arg2 } of map.rules[ruleId]?.steps ?? []) {
     if (op === OPCODE.take) {
-      taken = arg1;
+      takenItem = arg1;
       choices = [];
     } else if (op === OPCODE.emit) {
-      const root = taken === undefined ? undefined : bucketOf(map, taken);
+      const root = takenItem === undefined ? undefined : bucketOf(map, takenItem);
       if (root === undefined || choices.at(-1)?.type !== 0) return undefined;
       const block = buildBlock(map, root, choices, { start, size, reweights });
       blocks.push(block);
       start = block.end;
-      taken = undefined;
+      takenItem = undefined;
     } else if (isChoice(op)) {
       const count = arg1 > 0 ? arg1 : Math.max(arg1 + size, 0);
       choices.push({ type: arg2, count });

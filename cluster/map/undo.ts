@@ -32,7 +32,7 @@ export function selectUndoRows(changes: readonly RowChange[]): UndoRows {
 export type UndoResult =
   | { readonly type: "undone"; readonly map: OsdMap }
   /** One message per conflict. */
-  | { readonly type: "refused"; readonly conflicts: readonly string[] };
+  | { readonly type: "rejected"; readonly conflicts: readonly string[] };
 
 /** Restores the old values in `map`. The result is unpublished, so it keeps the epoch of `map`. */
 export function undo(map: OsdMap, rows: UndoRows): UndoResult {
@@ -43,11 +43,11 @@ export function undo(map: OsdMap, rows: UndoRows): UndoResult {
     const subject = `${section.name} ${section.describe(key)}`.trimEnd();
     conflicts.push(`${subject} has changed since`);
   }
-  if (conflicts.length > 0) return { type: "refused", conflicts };
+  if (conflicts.length > 0) return { type: "rejected", conflicts };
   const before = rows.map(({ section, key, before: value }) => ({ section, key, value }));
   const undone = withRows(map, before);
   const problems = [...validateMap(undone), ...findMissingTargets(map, undone)];
-  if (problems.length > 0) return { type: "refused", conflicts: problems };
+  if (problems.length > 0) return { type: "rejected", conflicts: problems };
   return { type: "undone", map: undone };
 }
 

@@ -4,32 +4,29 @@
  */
 import { osdIdCodec } from "../map/osd-info.ts";
 import { optional, record, str, type TypeOf, u53 } from "../wire/codec.ts";
-import { createRegistry, type MessageOf } from "../wire/registry.ts";
+import { createRegistry, type MessageOf, messageBody } from "../wire/registry.ts";
 import { versioned } from "../wire/versioned.ts";
-
-const message = <const F extends Parameters<typeof record>[0]>(fields: F) =>
-  versioned(1, record(fields));
 
 const done = record({ text: str, osd: optional(osdIdCodec) });
 
 export const agentRegistry = createRegistry({
   /** Restarts a stopped or killed OSD. */
-  startOsd: { id: 0x0600, body: message({ osd: osdIdCodec }) },
+  startOsd: { id: 0x0600, body: messageBody({ osd: osdIdCodec }) },
   /** Kills an OSD. It stays down until `startOsd`. */
-  killOsd: { id: 0x0601, body: message({ osd: osdIdCodec }) },
+  killOsd: { id: 0x0601, body: messageBody({ osd: osdIdCodec }) },
   /** Creates an OSD. The agent chooses the host if none is given. */
-  addOsd: { id: 0x0602, body: message({ host: optional(str) }) },
-  /** Shutdown: stops all daemons and then the agent. The agent's exit signals completion. */
-  endAll: { id: 0x0603, body: message({}) },
-  queryAgent: { id: 0x0604, body: message({}) },
+  addOsd: { id: 0x0602, body: messageBody({ host: optional(str) }) },
+  /** Stops all daemons and then the agent. The agent's exit signals completion. */
+  shutdown: { id: 0x0603, body: messageBody({}) },
+  queryAgent: { id: 0x0604, body: messageBody({}) },
   /** Deletes the data of a stopped or killed OSD. */
-  removeOsd: { id: 0x0605, body: message({ osd: osdIdCodec }) },
+  removeOsd: { id: 0x0605, body: messageBody({ osd: osdIdCodec }) },
   /** Stops an OSD gracefully. It stays down until `startOsd`. */
-  stopOsd: { id: 0x0606, body: message({ osd: osdIdCodec }) },
+  stopOsd: { id: 0x0606, body: messageBody({ osd: osdIdCodec }) },
 
   agentDone: { id: 0x0610, body: versioned(1, done) },
-  agentRefused: { id: 0x0611, body: message({ message: str }) },
-  agent: { id: 0x0612, body: message({ pid: u53 }) },
+  agentError: { id: 0x0611, body: messageBody({ message: str }) },
+  agent: { id: 0x0612, body: messageBody({ pid: u53 }) },
 });
 export type AgentMessage = MessageOf<typeof agentRegistry>;
 export type AgentDone = TypeOf<typeof done>;

@@ -5,6 +5,7 @@
  * request ID makes a command idempotent (invariant C2). Arguments are sent unvalidated; the
  * controller validates them and returns a descriptive error.
  */
+
 import { epochCodec, osdIdCodec } from "../map/osd-info.ts";
 import { MAP_FLAGS } from "../map/osd-map.ts";
 import {
@@ -23,7 +24,7 @@ import {
   u53,
   union,
 } from "../wire/codec.ts";
-import { versioned } from "../wire/versioned.ts";
+import { messageBody } from "../wire/registry.ts";
 import { pgIdCodec } from "./osd-report.ts";
 
 export const MAX_OSDS_PER_COMMAND = 1_024;
@@ -88,10 +89,7 @@ const COMMANDS = {
     }),
   },
 
-  crushAddBucket: {
-    id: 30,
-    body: record({ name: str, bucketType: str, parent: optional(str) }),
-  },
+  crushAddBucket: { id: 30, body: record({ name: str, bucketType: str, parent: optional(str) }) },
   crushAdd: {
     id: 31,
     body: record({ osd: osdIdCodec, weight: f64, parent: str, deviceClass: optional(str) }),
@@ -154,32 +152,26 @@ export type Command = TypeOf<typeof commandCodec>;
 export type CommandName = Command["type"];
 export type CommandOf<Name extends CommandName> = Extract<Command, { readonly type: Name }>;
 
-/** The response is `commandDone`, `refused` or `notController` (see osd-report.ts). */
+/** The response is `commandDone`, `rejected` or `notController` (see osd-report.ts). */
 export const COMMAND_MESSAGES = {
   command: {
     id: 0x0340,
-    body: versioned(
-      1,
-      record({
-        requestId: shortText,
-        author: shortText,
-        command: commandCodec,
-        /** Apply the command even if it endangers a pool. */
-        force: optional(bool),
-      }),
-    ),
+    body: messageBody({
+      requestId: shortText,
+      author: shortText,
+      command: commandCodec,
+      /** Apply the command even if it endangers a pool. */
+      force: optional(bool),
+    }),
   },
   commandDone: {
     id: 0x0341,
-    body: versioned(
-      1,
-      record({
-        /** The epoch that contains the change. */
-        epoch: epochCodec,
-        text: str,
-        /** The machine-readable result. */
-        json: optional(str),
-      }),
-    ),
+    body: messageBody({
+      /** The epoch that contains the change. */
+      epoch: epochCodec,
+      text: str,
+      /** The machine-readable result. */
+      json: optional(str),
+    }),
   },
 } as const;

@@ -1,6 +1,6 @@
 /** The registry of all messages to and from the controller. */
 import { bool, optional, record, str, u53 } from "../wire/codec.ts";
-import { createRegistry, type MessageOf } from "../wire/registry.ts";
+import { createRegistry, type MessageOf, messageBody } from "../wire/registry.ts";
 import { versioned } from "../wire/versioned.ts";
 import { COMMAND_MESSAGES } from "./command.ts";
 import { CONTROLLER_RESPONSES, OSD_REPORTS } from "./osd-report.ts";
@@ -14,9 +14,9 @@ const MUTE_MESSAGES = {
     /**
      * Without a duration the mute does not expire. A sticky mute stays even if the check worsens.
      */
-    body: versioned(1, record({ code: str, durationMs: optional(u53), isSticky: bool })),
+    body: messageBody({ code: str, durationMs: optional(u53), isSticky: bool }),
   },
-  unmute: { id: 0x0381, body: versioned(1, record({ code: str })) },
+  unmute: { id: 0x0381, body: messageBody({ code: str }) },
 } as const;
 
 export const controllerRegistry = createRegistry({
@@ -29,6 +29,11 @@ export const controllerRegistry = createRegistry({
   ...MUTE_MESSAGES,
 });
 export type ControllerMessage = MessageOf<typeof controllerRegistry>;
+
+export type ControllerMessageOf<Type extends ControllerMessage["type"]> = Extract<
+  ControllerMessage,
+  { readonly type: Type }
+>;
 
 /** The data of a controller's election znode. */
 export const controllerAddress = versioned(1, record({ name: str, address: str }));

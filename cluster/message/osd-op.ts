@@ -2,11 +2,11 @@
  * Messages between clients and OSDs (Ceph's MOSDOp).
  *
  * An operation is a list of steps (Ceph's OSDOp) on one object, which the PG's primary executes
- * atomically. In step names, a row is an omap entry. Object data travels in the frame payload,
- * concatenated in step order: writes in the request, reads in the response.
+ * atomically. In step names such as `getRows`, "row" means an omap entry. Object data travels in
+ * the frame payload, concatenated in step order: writes in the request, reads in the response.
  *
- * A read step sees the attribute and omap changes of earlier steps. Object data can be read only by
- * read-only operations.
+ * A read step sees the attribute and omap changes of earlier steps. An operation that modifies the
+ * object cannot read its data.
  */
 import { epochCodec } from "../map/osd-info.ts";
 import {
@@ -23,7 +23,7 @@ import {
   u53,
   union,
 } from "../wire/codec.ts";
-import { createRegistry, type MessageOf } from "../wire/registry.ts";
+import { createRegistry, type MessageOf, messageBody } from "../wire/registry.ts";
 import { versioned } from "../wire/versioned.ts";
 import { objectVersion } from "./object-version.ts";
 import { pgIdCodec } from "./osd-report.ts";
@@ -64,10 +64,7 @@ export const objectStep = union({
   getAttributes: { id: 18, body: record({}) },
   getRows: { id: 19, body: record({ keys: omapKeys }) },
   /** Omap entries in the range [from, until), in key order. */
-  getRange: {
-    id: 20,
-    body: record({ from: bytes, until: optional(bytes), limit: u32 }),
-  },
+  getRange: { id: 20, body: record({ from: bytes, until: optional(bytes), limit: u32 }) },
 
   /** Creates the object if it does not exist. */
   create: { id: 32, body: record({ isExclusive: bool }) },
@@ -140,77 +137,62 @@ const PG_COMMANDS = [
 export type PgCommand = (typeof PG_COMMANDS)[number];
 
 export const CLIENT_MESSAGES = {
-  /** An object operation. The response is `operated`, `failed` or `retarget`. */
+  /** An object operation. The response is `operationResult`, `failed` or `retarget`. */
   operate: {
     id: 0x0400,
-    body: versioned(
-      1,
-      record({
-        pg: pgIdCodec,
-        /** The epoch of the map that the client used to find the primary. */
-        epoch: epochCodec,
-        object: str,
-        /**
-         * The client's sequence number for this operation. A retry reuses it, so the OSD can detect
-         * duplicates (invariant O4). The connection identifies the client.
-         */
-        number: u53,
-        /**
-         * The sequence number of the client's oldest in-flight operation. The OSD can discard its
-         * deduplication records for all lower numbers.
-         */
-        unanswered: u53,
-        steps: list(objectStep, { max: MAX_OPERATION_STEPS }),
-      }),
-    ),
+    body: messageBody({
+      pg: pgIdCodec,
+      /** The epoch of the map that the client used to find the primary. */
+      epoch: epochCodec,
+      object: str,
+      /**
+       * The client's sequence number for this operation. A retry reuses it, so the OSD can detect
+       * duplicates (invariant O4). The connection identifies the client.
+       */
+      sequence: u53,
+      /**
+       * The sequence number of the client's oldest in-flight operation. The OSD can discard its
+       * deduplication records for all lower numbers.
+       */
+      oldestInFlight: u53,
+      steps: list(objectStep, { max: MAX_OPERATION_STEPS }),
+    }),
   },
   /** Lists a PG's objects in storage order, starting after `cursor`. */
   listObjects: {
     id: 0x0401,
-    body: versioned(
-      1,
-      record({ pg: pgIdCodec, epoch: epochCodec, cursor: optional(bytes), limit: u32 }),
-    ),
+    body: messageBody({ pg: pgIdCodec, epoch: epochCodec, cursor: optional(bytes), limit: u32 }),
   },
 
   /** Returns the primary's view of a PG as JSON (`kelp pg query`). */
-  describePg: {
-    id: 0x0402,
-    body: versioned(1, record({ pg: pgIdCodec, epoch: epochCodec })),
-  },
-  /** Runs an operator command on a PG. `order` is the command name. */
+  describePg: { id: 0x0402, body: messageBody({ pg: pgIdCodec, epoch: epochCodec }) },
+  /** Runs an operator command on a PG. */
   pgCommand: {
     id: 0x0403,
-    body: versioned(1, record({ pg: pgIdCodec, epoch: epochCodec, order: oneOf(...PG_COMMANDS) })),
+    body: messageBody({ pg: pgIdCodec, epoch: epochCodec, command: oneOf(...PG_COMMANDS) }),
   },
 
-  operated: {
+  operationResult: {
     id: 0x0410,
-    body: versioned(
-      1,
-      record({
-        /** The object's version after the operation, or undefined if it does not exist. */
-        version: optional(objectVersion),
-        results: list(stepResult, { max: MAX_OPERATION_STEPS }),
-      }),
-    ),
+    body: messageBody({
+      /** The object's version after the operation, or undefined if it does not exist. */
+      version: optional(objectVersion),
+      results: list(stepResult, { max: MAX_OPERATION_STEPS }),
+    }),
   },
   /** Nothing was changed. */
   failed: { id: 0x0411, body: versioned(1, failure) },
   /** Sent to the wrong OSD: the client must fetch a map of at least this epoch and resend. */
-  retarget: { id: 0x0412, body: versioned(1, record({ epoch: epochCodec })) },
-  describedPg: { id: 0x0414, body: versioned(1, record({ json: str })) },
-  pgCommandDone: { id: 0x0415, body: versioned(1, record({ text: str })) },
-  listed: {
+  retarget: { id: 0x0412, body: messageBody({ epoch: epochCodec }) },
+  pgDescription: { id: 0x0414, body: messageBody({ json: str }) },
+  pgCommandDone: { id: 0x0415, body: messageBody({ text: str }) },
+  objectList: {
     id: 0x0413,
-    body: versioned(
-      1,
-      record({
-        objects: list(record({ name: str, size: u53 }), { max: MAX_LIST_PAGE_SIZE }),
-        /** Undefined on the last page. */
-        cursor: optional(bytes),
-      }),
-    ),
+    body: messageBody({
+      objects: list(record({ name: str, size: u53 }), { max: MAX_LIST_PAGE_SIZE }),
+      /** Undefined on the last page. */
+      cursor: optional(bytes),
+    }),
   },
 } as const;
 

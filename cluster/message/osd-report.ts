@@ -19,7 +19,7 @@ import {
   u32,
   u53,
 } from "../wire/codec.ts";
-import { versioned } from "../wire/versioned.ts";
+import { messageBody } from "../wire/registry.ts";
 import { osdPort } from "./probe.ts";
 
 export const MAX_PGS_PER_REPORT = 4_096;
@@ -96,18 +96,15 @@ export type FailedCheck = TypeOf<typeof failedCheck>;
 const failureKind = oneOf("silent", "refused", "data", "reverse");
 export type FailureKind = TypeOf<typeof failureKind>;
 
-const message = <const F extends Parameters<typeof record>[0]>(fields: F) =>
-  versioned(1, record(fields));
-
 export const OSD_REPORTS = {
   /** Allocates an ID for a new store. Idempotent for a given `uuid`. */
   osdCreate: {
     id: 0x0301,
-    body: message({ uuid: str, host: str, deviceClass: str, bytes: u53 }),
+    body: messageBody({ uuid: str, host: str, deviceClass: str, bytes: u53 }),
   },
   boot: {
     id: 0x0302,
-    body: message({
+    body: messageBody({
       osd: osdIdCodec,
       uuid: str,
       nonce: u53,
@@ -131,7 +128,7 @@ export const OSD_REPORTS = {
   /** A failure report about a peer (Ceph's MOSDFailure). */
   failure: {
     id: 0x0303,
-    body: message({
+    body: messageBody({
       reporter: osdIdCodec,
       osd: osdIdCodec,
       /** Identifies the incarnation of the reported OSD. */
@@ -143,13 +140,13 @@ export const OSD_REPORTS = {
   /** Cancels a failure report. */
   alive: {
     id: 0x0304,
-    body: message({ reporter: osdIdCodec, osd: osdIdCodec, upFrom: epochCodec }),
+    body: messageBody({ reporter: osdIdCodec, osd: osdIdCodec, upFrom: epochCodec }),
   },
-  upThru: { id: 0x0305, body: message({ osd: osdIdCodec, nonce: u53, epoch: epochCodec }) },
+  upThru: { id: 0x0305, body: messageBody({ osd: osdIdCodec, nonce: u53, epoch: epochCodec }) },
   /** An empty OSD list removes the pg_temp entry. */
   pgTemp: {
     id: 0x0306,
-    body: message({
+    body: messageBody({
       osd: osdIdCodec,
       nonce: u53,
       entries: list(record({ pg: pgIdCodec, osds: osdList }), { max: MAX_PGS_PER_REPORT }),
@@ -158,7 +155,7 @@ export const OSD_REPORTS = {
   /** Reports PGs that now exist on all of their OSDs. */
   pgsCreated: {
     id: 0x0307,
-    body: message({
+    body: messageBody({
       osd: osdIdCodec,
       nonce: u53,
       pgs: list(pgIdCodec, { max: MAX_PGS_PER_REPORT }),
@@ -166,7 +163,7 @@ export const OSD_REPORTS = {
   },
   stats: {
     id: 0x0308,
-    body: message({
+    body: messageBody({
       osd: osdIdCodec,
       nonce: u53,
       epoch: epochCodec,
@@ -175,15 +172,15 @@ export const OSD_REPORTS = {
     }),
   },
   /** Announces a clean shutdown, so the OSD is marked down at once (Ceph's MOSDMarkMeDown). */
-  stopping: { id: 0x0309, body: message({ osd: osdIdCodec, nonce: u53 }) },
+  stopping: { id: 0x0309, body: messageBody({ osd: osdIdCodec, nonce: u53 }) },
 } as const;
 
 export const CONTROLLER_RESPONSES = {
-  /** Acknowledgement of a report. Any requested change is in the map of this epoch. */
-  taken: { id: 0x0320, body: message({ epoch: epochCodec }) },
-  osdCreated: { id: 0x0321, body: message({ osd: osdIdCodec, epoch: epochCodec }) },
-  refused: { id: 0x0322, body: message({ code: str, message: str }) },
-  notController: { id: 0x0323, body: message({}) },
+  /** Acknowledges a report. Any change that the report requested is in the map of this epoch. */
+  ack: { id: 0x0320, body: messageBody({ epoch: epochCodec }) },
+  osdCreated: { id: 0x0321, body: messageBody({ osd: osdIdCodec, epoch: epochCodec }) },
+  rejected: { id: 0x0322, body: messageBody({ code: str, message: str }) },
+  notController: { id: 0x0323, body: messageBody({}) },
 } as const;
 
 export type BootMessage = TypeOf<typeof OSD_REPORTS.boot.body>;

@@ -4,6 +4,7 @@
  *
  * Cluster-wide sums are floats because they can exceed 2^53.
  */
+
 import { epochCodec, osdIdCodec } from "../map/osd-info.ts";
 import { poolIdCodec } from "../map/pool-info.ts";
 import {
@@ -18,7 +19,7 @@ import {
   u32,
   u53,
 } from "../wire/codec.ts";
-import { versioned } from "../wire/versioned.ts";
+import { messageBody } from "../wire/registry.ts";
 import { pgIdCodec } from "./osd-report.ts";
 
 export const MAX_PG_PAGE_SIZE = 1_000;
@@ -96,8 +97,8 @@ const pgFilter = record({
   states: u32,
   /** Matches only PGs that have not been reported. */
   unknown: bool,
-  /** Matches PGs that have been in the stuck state `trouble` for at least `sinceMs`. */
-  stuck: optional(record({ trouble: oneOf(...STUCK_STATES), sinceMs: u53 })),
+  /** Matches PGs that have been stuck in `state` for at least `minDurationMs`. */
+  stuck: optional(record({ state: oneOf(...STUCK_STATES), minDurationMs: u53 })),
 });
 export type PgFilter = TypeOf<typeof pgFilter>;
 
@@ -140,7 +141,7 @@ const osdDfRow = record({
    */
   dataBytes: f64,
   rates: ioRates,
-  /** Whether the OSD has reported statistics. If it has not, they are all 0. */
+  /** Whether the OSD has reported statistics yet. If it has not, they are all 0. */
   isHeard: bool,
 });
 export type OsdDfRow = TypeOf<typeof osdDfRow>;
@@ -252,37 +253,34 @@ const clusterStatus = record({
 });
 export type ClusterStatus = TypeOf<typeof clusterStatus>;
 
-const message = <const F extends Parameters<typeof record>[0]>(fields: F) =>
-  versioned(1, record(fields));
-
 export const QUERIES = {
-  queryStatus: { id: 0x0360, body: message({}) },
-  queryHealth: { id: 0x0361, body: message({}) },
+  queryStatus: { id: 0x0360, body: messageBody({}) },
+  queryHealth: { id: 0x0361, body: messageBody({}) },
   queryPgs: {
     id: 0x0362,
     /** Returns the PGs that follow `after`, ordered by pool and seed. */
-    body: message({ filter: pgFilter, after: optional(pgIdCodec), limit: u32 }),
+    body: messageBody({ filter: pgFilter, after: optional(pgIdCodec), limit: u32 }),
   },
-  queryOsdDf: { id: 0x0363, body: message({}) },
-  queryPoolDf: { id: 0x0364, body: message({}) },
-  queryProgress: { id: 0x0365, body: message({}) },
-  queryQuorum: { id: 0x0366, body: message({}) },
+  queryOsdDf: { id: 0x0363, body: messageBody({}) },
+  queryPoolDf: { id: 0x0364, body: messageBody({}) },
+  queryProgress: { id: 0x0365, body: messageBody({}) },
+  queryQuorum: { id: 0x0366, body: messageBody({}) },
 } as const;
 
 /** A controller that is not the leader responds with `notController` (see osd-report.ts). */
 export const QUERY_RESPONSES = {
-  status: { id: 0x0370, body: message({ status: clusterStatus }) },
-  health: { id: 0x0371, body: message({ health: healthReport }) },
+  status: { id: 0x0370, body: messageBody({ status: clusterStatus }) },
+  health: { id: 0x0371, body: messageBody({ health: healthReport }) },
   pgs: {
     id: 0x0372,
-    body: message({
+    body: messageBody({
       rows: list(pgRow, { max: MAX_PG_PAGE_SIZE }),
       /** The `after` value for the next page. Undefined on the last page. */
       next: optional(pgIdCodec),
     }),
   },
-  osdDf: { id: 0x0373, body: message({ df: osdDf }) },
-  poolDf: { id: 0x0374, body: message({ rows: list(poolDfRow, { max: MAX_LISTED_POOLS }) }) },
-  progress: { id: 0x0375, body: message({ events: progressEvents }) },
-  quorum: { id: 0x0376, body: message({ monitors }) },
+  osdDf: { id: 0x0373, body: messageBody({ df: osdDf }) },
+  poolDf: { id: 0x0374, body: messageBody({ rows: list(poolDfRow, { max: MAX_LISTED_POOLS }) }) },
+  progress: { id: 0x0375, body: messageBody({ events: progressEvents }) },
+  quorum: { id: 0x0376, body: messageBody({ monitors }) },
 } as const;

@@ -68,9 +68,7 @@ export class Connection<Message> {
   #session: HandshakeSession | undefined;
   /** The handshake timeout at first, later the graceful shutdown timeout. */
   #deadline: Timer;
-  /**
-   * Response bytes written since the send queue last drained: an upper bound on those still unsent.
-   */
+  /** Response bytes written since the send queue last drained: an upper bound on unsent ones. */
   #responseBytes = 0;
   #wasSendQueueFull = false;
   #isDraining = false;
@@ -116,8 +114,8 @@ export class Connection<Message> {
     return this.#session !== undefined && !this.#isDraining && !this.#frames.isClosed;
   }
 
-  get lastReceivedMs(): number {
-    return this.#frames.lastReceivedMs;
+  get lastReceivedAtMs(): number {
+    return this.#frames.lastReceivedAtMs;
   }
 
   /** While this is true, senders should wait for the `writable` callback. */

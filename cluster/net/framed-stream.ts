@@ -47,12 +47,12 @@ export class FramedStream {
   readonly #decoder: FrameDecoder;
   #pendingChunks: Uint8Array[] = [];
   #pendingBytes = 0;
-  #lastSentMs: number;
-  #lastReceivedMs: number;
+  #lastSentAtMs: number;
+  #lastReceivedAtMs: number;
   #writtenBytes = 0;
   /** Bytes handed to the kernel as of the last check, and when the peer last made progress. */
   #flushedBytes = 0;
-  #lastProgressMs: number;
+  #lastProgressAtMs: number;
   #keepaliveTimer: Timer;
   #isReading = true;
   #isDelivering = false;
@@ -65,9 +65,9 @@ export class FramedStream {
     this.#clock = clock;
     this.#handler = handler;
     this.#decoder = new FrameDecoder(limits);
-    this.#lastSentMs = clock.nowMs();
-    this.#lastReceivedMs = clock.nowMs();
-    this.#lastProgressMs = clock.nowMs();
+    this.#lastSentAtMs = clock.nowMs();
+    this.#lastReceivedAtMs = clock.nowMs();
+    this.#lastProgressAtMs = clock.nowMs();
     this.#keepaliveTimer = this.#scheduleKeepalive();
   }
 
@@ -87,8 +87,8 @@ export class FramedStream {
   }
 
   /** When bytes last arrived, or the current time while reading is paused. */
-  get lastReceivedMs(): number {
-    return this.#isReading ? this.#lastReceivedMs : this.#clock.nowMs();
+  get lastReceivedAtMs(): number {
+    return this.#isReading ? this.#lastReceivedAtMs : this.#clock.nowMs();
   }
 
   get isClosed(): boolean {
@@ -99,9 +99,7 @@ export class FramedStream {
     this.#decoder.setLimits(limits);
   }
 
-  /**
-   * Ignored after `end`, because a write after end would destroy the socket and its unsent data.
-   */
+  /** Ignored after `end`: a late write would destroy the socket and its unsent data. */
   write(chunks: readonly Uint8Array[]): void {
     if (this.#isClosed || this.#isEnded) return;
     const isFirst = this.#pendingChunks.length === 0;
@@ -120,11 +118,11 @@ export class FramedStream {
     if (reading === this.#isReading) return;
     this.#isReading = reading;
     if (!reading) {
-      this.#lastProgressMs = this.#clock.nowMs();
+      this.#lastProgressAtMs = this.#clock.nowMs();
       this.#stream.pause();
       return;
     }
-    this.#lastReceivedMs = this.#clock.nowMs(); // Restart the idle timeout after the pause.
+    this.#lastReceivedAtMs = this.#clock.nowMs(); // Restart the idle timeout after the pause.
     this.#clock.soon(() => {
       this.#deliverFrames();
       if (this.#isReading && !this.#isClosed) this.#stream.resume();
@@ -153,12 +151,12 @@ export class FramedStream {
     const chunks = this.#pendingChunks;
     this.#pendingChunks = [];
     this.#pendingBytes = 0;
-    this.#lastSentMs = this.#clock.nowMs();
+    this.#lastSentAtMs = this.#clock.nowMs();
     this.#stream.write(chunks);
   };
 
   #receive(chunk: Uint8Array): void {
-    this.#lastReceivedMs = this.#clock.nowMs();
+    this.#lastReceivedAtMs = this.#clock.nowMs();
     if (this.#isClosed) return;
     this.#decoder.push(chunk);
     this.#deliverFrames();
@@ -185,34 +183,34 @@ export class FramedStream {
   /** Records whether the peer is consuming output. An empty send queue counts as progress. */
   #recordProgress(nowMs: number): void {
     const flushedBytes = this.#writtenBytes - this.queuedBytes;
-    if (flushedBytes > this.#flushedBytes || this.queuedBytes === 0) this.#lastProgressMs = nowMs;
+    if (flushedBytes > this.#flushedBytes || this.queuedBytes === 0) this.#lastProgressAtMs = nowMs;
     this.#flushedBytes = flushedBytes;
   }
 
   #scheduleKeepalive(): Timer {
-    const latestMs = this.#clock.nowMs() + KEEPALIVE_MS / 2 + SLACK_MS;
-    return this.#clock.after(KEEPALIVE_MS / 2, () => this.#checkKeepalive(latestMs), SLACK_MS);
+    const latestAtMs = this.#clock.nowMs() + KEEPALIVE_MS / 2 + SLACK_MS;
+    return this.#clock.after(KEEPALIVE_MS / 2, () => this.#checkKeepalive(latestAtMs), SLACK_MS);
   }
 
-  /** `latestMs` is the latest time at which the timer should have fired. */
-  #checkKeepalive(latestMs: number): void {
+  /** `latestAtMs` is the latest time at which the timer should have fired. */
+  #checkKeepalive(latestAtMs: number): void {
     const nowMs = this.#clock.nowMs();
     this.#recordProgress(nowMs);
     // This process was stalled, so the peer's data may be waiting in the kernel.
-    if (nowMs - latestMs > STALL_THRESHOLD_MS) {
-      this.#lastReceivedMs = nowMs;
-      this.#lastProgressMs = nowMs;
+    if (nowMs - latestAtMs > STALL_THRESHOLD_MS) {
+      this.#lastReceivedAtMs = nowMs;
+      this.#lastProgressAtMs = nowMs;
     }
     const isTimedOut = this.#isReading
-      ? nowMs - this.#lastReceivedMs > IDLE_TIMEOUT_MS
-      : nowMs - this.#lastProgressMs > IDLE_TIMEOUT_MS;
+      ? nowMs - this.#lastReceivedAtMs > IDLE_TIMEOUT_MS
+      : nowMs - this.#lastProgressAtMs > IDLE_TIMEOUT_MS;
     if (isTimedOut) {
       const verb = this.#isReading ? "sent" : "read";
       this.close(`the peer ${verb} nothing for ${IDLE_TIMEOUT_MS} ms`);
       return;
     }
     // Ping now if waiting for the next check could exceed KEEPALIVE_MS.
-    const isDue = nowMs - this.#lastSentMs >= KEEPALIVE_MS / 2 - SLACK_MS;
+    const isDue = nowMs - this.#lastSentAtMs >= KEEPALIVE_MS / 2 - SLACK_MS;
     if (isDue && this.queuedBytes === 0) this.write(PING);
     this.#keepaliveTimer = this.#scheduleKeepalive();
   }

@@ -64,9 +64,9 @@ export class Messenger<Message> implements Transport<Message>, Connectivity {
   readonly #options: MessengerOptions<Message>;
   readonly #links = new Map<PeerName, PeerLink<Message>>();
   readonly #listeners: Listener[] = [];
-  /** All open connections. `#accepted` and `#unauthenticated` are subsets. */
+  /** All open connections. `#inbound` and `#unauthenticated` are subsets. */
   readonly #connections = new Set<Connection<Message>>();
-  readonly #accepted = new Set<Connection<Message>>();
+  readonly #inbound = new Set<Connection<Message>>();
   readonly #unauthenticated = new Set<Connection<Message>>();
   /** Authenticated connections by peer, newest last. */
   readonly #authenticated = new Map<PeerName, Connection<Message>[]>();
@@ -133,9 +133,9 @@ export class Messenger<Message> implements Transport<Message>, Connectivity {
       timeoutMs <= MAX_REQUEST_TIMEOUT_MS,
       `request timeout must be at most one day, got ${timeoutMs} ms`,
     );
-    const timed = { ...options, timeoutMs };
+    const timedOptions = { ...options, timeoutMs };
     const link = this.#links.get(peer);
-    if (link !== undefined) return link.request(outgoing, timed);
+    if (link !== undefined) return link.request(outgoing, timedOptions);
     const connection = this.#newestConnection(peer);
     if (connection === undefined) {
       return Promise.reject(new ClusterError("UNREACHABLE", `no route to ${peer}`));
@@ -143,7 +143,7 @@ export class Messenger<Message> implements Transport<Message>, Connectivity {
     if (connection.isSendQueueFull) {
       return Promise.reject(new ClusterError("OVERLOADED", `send queue to ${peer} is full`));
     }
-    return connection.request(outgoing, timed);
+    return connection.request(outgoing, timedOptions);
   }
 
   keepConnected(peer: PeerName): number | undefined {
@@ -188,8 +188,8 @@ export class Messenger<Message> implements Transport<Message>, Connectivity {
     const { clock } = this.#options;
     const deadlineMs = clock.nowMs() + graceMs;
     await Promise.all(this.#listeners.map((listener) => listener.close()));
-    for (const connection of this.#accepted) connection.drain(graceMs);
-    await this.#waitUntilClosed(this.#accepted);
+    for (const connection of this.#inbound) connection.drain(graceMs);
+    await this.#waitUntilClosed(this.#inbound);
     const error = new ClusterError("INTERRUPTED", `${this.self} is shutting down`);
     for (const link of this.#links.values()) link.stop(error);
     const remainingMs = Math.max(0, deadlineMs - clock.nowMs());
@@ -208,7 +208,7 @@ export class Messenger<Message> implements Transport<Message>, Connectivity {
 
   #accept(stream: ByteStream): void {
     const { identity } = this.#options;
-    if (this.#accepted.size >= MAX_ACCEPTED_CONNECTIONS || this.#isClosing) {
+    if (this.#inbound.size >= MAX_ACCEPTED_CONNECTIONS || this.#isClosing) {
       if (!this.#isClosing) this.#logRejection(stream.remoteAddress, "too many connections");
       stream.destroy();
       return;
@@ -220,7 +220,7 @@ export class Messenger<Message> implements Transport<Message>, Connectivity {
       );
     }
     const connection = this.#connect(stream, new HandshakeAcceptor(identity, this.#nonce()));
-    this.#accepted.add(connection);
+    this.#inbound.add(connection);
     this.#unauthenticated.add(connection);
   }
 
@@ -260,7 +260,7 @@ export class Messenger<Message> implements Transport<Message>, Connectivity {
   ): void {
     const { log, handler } = this.#options;
     this.#connections.delete(connection);
-    this.#accepted.delete(connection);
+    this.#inbound.delete(connection);
     this.#unauthenticated.delete(connection);
     link?.lost(connection, reason);
     const peer = connection.session?.peer;

@@ -46,8 +46,8 @@ export class PeerLink<Message> {
   #dial: AbortController | undefined;
   #backoffTimer: Timer | undefined;
   #openedAtMs = 0;
-  #failures = 0;
-  #stopped: ClusterError | undefined;
+  #failureCount = 0;
+  #stopError: ClusterError | undefined;
 
   constructor(options: PeerLinkOptions<Message>) {
     this.#options = options;
@@ -86,22 +86,22 @@ export class PeerLink<Message> {
   /** Skips the current backoff, because the peer is known to be up. */
   resetBackoff(): void {
     if (this.#backoffTimer === undefined) return;
-    this.#failures = 0;
+    this.#failureCount = 0;
     this.#startDial();
   }
 
   /** See `Connectivity.keepConnected`. */
   keepConnected(): number | undefined {
     const connection = this.#connection;
-    if (connection?.isOpen) return connection.lastReceivedMs;
+    if (connection?.isOpen) return connection.lastReceivedAtMs;
     const isConnecting = connection !== undefined || this.#dial !== undefined;
-    if (!isConnecting && this.#stopped === undefined) this.#startDial();
+    if (!isConnecting && this.#stopError === undefined) this.#startDial();
     return undefined;
   }
 
   /** Called by the owner of the connection that `open` returned. */
   opened(connection: Connection<Message>): void {
-    if (this.#stopped !== undefined || connection !== this.#connection) return;
+    if (this.#stopError !== undefined || connection !== this.#connection) return;
     this.#openedAtMs = this.#options.clock.nowMs();
     this.flushQueue();
   }
@@ -111,8 +111,8 @@ export class PeerLink<Message> {
     this.#connection = undefined;
     // Reset the backoff only after a long-lived connection, in case the peer keeps accepting
     // connections and then dropping them.
-    const livedMs = this.#options.clock.nowMs() - this.#openedAtMs;
-    if (connection.session !== undefined && livedMs >= MAX_BACKOFF_MS) this.#failures = 0;
+    const uptimeMs = this.#options.clock.nowMs() - this.#openedAtMs;
+    if (connection.session !== undefined && uptimeMs >= MAX_BACKOFF_MS) this.#failureCount = 0;
     this.#attemptFailed(reason);
   }
 
@@ -128,7 +128,7 @@ export class PeerLink<Message> {
 
   /** Stops dialing and fails queued messages. An existing connection may finish its requests. */
   stop(error: ClusterError): void {
-    this.#stopped = error;
+    this.#stopError = error;
     this.#backoffTimer?.cancel();
     this.#dial?.abort();
     this.#failQueued(error);
@@ -182,11 +182,13 @@ export class PeerLink<Message> {
     if (signal?.aborted) failRequest("CANCELLED");
     else if (this.#enqueue(queued)) signal?.addEventListener("abort", abort, { once: true });
     else
-      queued.fail(this.#stopped ?? new ClusterError("OVERLOADED", `send queue to ${peer} is full`));
+      queued.fail(
+        this.#stopError ?? new ClusterError("OVERLOADED", `send queue to ${peer} is full`),
+      );
   }
 
   #enqueue(queued: QueuedMessage<Message>): boolean {
-    if (this.#stopped !== undefined || this.#queue.size >= MAX_QUEUED_MESSAGES) return false;
+    if (this.#stopError !== undefined || this.#queue.size >= MAX_QUEUED_MESSAGES) return false;
     if (this.#queuedBytes + queued.bytes > MAX_OUTBOUND_BYTES) return false;
     this.#queue.add(queued);
     this.#queuedBytes += queued.bytes;
@@ -214,7 +216,7 @@ export class PeerLink<Message> {
     const finishDial = (): boolean => {
       timer.cancel();
       this.#dial = undefined;
-      return this.#stopped !== undefined;
+      return this.#stopError !== undefined;
     };
     network.connect(address, dial.signal).then(
       (stream) => {
@@ -229,9 +231,12 @@ export class PeerLink<Message> {
   }
 
   #attemptFailed(reason: string): void {
-    if (this.#stopped !== undefined) return;
-    const backoffMs = Math.min(MAX_BACKOFF_MS, MIN_BACKOFF_MS * 2 ** Math.min(this.#failures, 10));
-    this.#failures += 1;
+    if (this.#stopError !== undefined) return;
+    const backoffMs = Math.min(
+      MAX_BACKOFF_MS,
+      MIN_BACKOFF_MS * 2 ** Math.min(this.#failureCount, 10),
+    );
+    this.#failureCount += 1;
     const jitteredMs = backoffMs * (0.5 + randomFloat(this.#options.prng) / 2);
     this.#backoffTimer = this.#options.clock.after(jitteredMs, () => this.#startDial());
     const { peer, address } = this.#options;

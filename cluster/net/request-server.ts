@@ -77,7 +77,7 @@ export interface RequestServerOptions<Message> {
 export class RequestServer<Message> {
   readonly #options: RequestServerOptions<Message>;
   readonly #running = new Map<number, RunningRequest>();
-  #heldBytes = 0;
+  #inboundBytes = 0;
 
   constructor(options: RequestServerOptions<Message>) {
     this.#options = options;
@@ -88,7 +88,7 @@ export class RequestServer<Message> {
   }
 
   get hasCapacity(): boolean {
-    return this.#heldBytes <= MAX_INBOUND_BYTES && this.#running.size < MAX_CONCURRENT_REQUESTS;
+    return this.#inboundBytes <= MAX_INBOUND_BYTES && this.#running.size < MAX_CONCURRENT_REQUESTS;
   }
 
   receive(received: InboundMessage<Message>, bytes: number): void {
@@ -100,7 +100,7 @@ export class RequestServer<Message> {
       return;
     }
     if (finished === undefined) return;
-    this.#hold(bytes);
+    this.#reserve(bytes);
     finished
       .catch((error: unknown) => this.#onHandlerError(error))
       .then(
@@ -120,7 +120,7 @@ export class RequestServer<Message> {
     }
     const running = new RunningRequest(this.#options.clock, timeoutMs);
     this.#running.set(correlation, running);
-    this.#hold(bytes);
+    this.#reserve(bytes);
     this.#respond(received, correlation, running)
       .then(() => {
         running.finish();
@@ -161,13 +161,13 @@ export class RequestServer<Message> {
     else this.#options.close(`message handler failed: ${responseError.message}`);
   }
 
-  #hold(bytes: number): void {
-    this.#heldBytes += bytes;
+  #reserve(bytes: number): void {
+    this.#inboundBytes += bytes;
     this.#options.changed();
   }
 
   #release(bytes: number): void {
-    this.#heldBytes -= bytes;
+    this.#inboundBytes -= bytes;
     this.#options.changed();
   }
 }
@@ -176,7 +176,5 @@ export class RequestServer<Message> {
 function toResponseError(error: unknown): ClusterError | undefined {
   if (error instanceof ClusterError) return error;
   if (!(error instanceof CodecError)) return undefined;
-  return new ClusterError("REMOTE_FAILED", `malformed payload: ${error.message}`, {
-    cause: error,
-  });
+  return new ClusterError("REMOTE_FAILED", `malformed payload: ${error.message}`, { cause: error });
 }

@@ -47,9 +47,7 @@ export class RequestTable<Message> {
     return this.#lastCorrelation;
   }
 
-  /**
-   * Waits for the response to a request. On timeout or abort, calls `cancel` to notify the peer.
-   */
+  /** Waits for a response. On timeout or abort, calls `cancel` to notify the peer. */
   wait(
     correlation: number,
     { timeoutMs, signal }: TimedOptions,

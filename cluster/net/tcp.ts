@@ -28,10 +28,12 @@ export const tcpNetwork: StreamNetwork = {
   connect(address, signal) {
     return new Promise<ByteStream>((resolve, reject) => {
       const { host, port } = parseAddress(address);
-      const fail = (why: string, cause?: unknown): void => {
+      const fail = (reason: string, cause?: unknown): void => {
         socket.destroy();
         signal.removeEventListener("abort", onAbort);
-        reject(new ClusterError("UNREACHABLE", `cannot connect to ${address}: ${why}`, { cause }));
+        reject(
+          new ClusterError("UNREACHABLE", `cannot connect to ${address}: ${reason}`, { cause }),
+        );
       };
       const onAbort = (): void => fail("timed out or cancelled");
       const reader = new SocketReader();
@@ -83,13 +85,13 @@ function toListener(server: Server): Listener {
  */
 class SocketReader {
   handler: StreamHandler | undefined;
-  readonly #shared = uninitializedBytes(READ_BUFFER_SIZE);
+  readonly #sharedBuffer = uninitializedBytes(READ_BUFFER_SIZE);
 
-  readonly buffer = (): Uint8Array => this.handler?.receiveBuffer?.() ?? this.#shared;
+  readonly buffer = (): Uint8Array => this.handler?.receiveBuffer?.() ?? this.#sharedBuffer;
 
   readonly callback = (count: number, bytes: Uint8Array): boolean => {
     const chunk = bytes.subarray(0, count);
-    this.handler?.data(bytes === this.#shared ? chunk.slice() : chunk);
+    this.handler?.data(bytes === this.#sharedBuffer ? chunk.slice() : chunk);
     return true;
   };
 }

@@ -66,9 +66,7 @@ export interface Transport<Message> {
   readonly self: PeerName;
   /** Sets a peer's address, or removes it if undefined. A change closes the old connection. */
   route(peer: PeerName, address: string | undefined): void;
-  /**
-   * Returns false if the message was dropped because there is no route or the send queue is full.
-   */
+  /** Returns false if the message was dropped: there is no route, or the send queue is full. */
   send(peer: PeerName, outgoing: OutboundMessage<Message>): boolean;
   request(
     peer: PeerName,
@@ -93,8 +91,7 @@ export interface Connectivity {
   canConnect(peer: PeerName, address: string, timeoutMs: number): Promise<boolean>;
 }
 
-// Message size limits. The sender checks them, because the receiver could only close the
-// connection.
+// Message size limits. The sender checks them; the receiver could only close the connection.
 
 export const MESSAGE_LIMITS: FrameLimits = {
   maxControlSize: 4 << 20,

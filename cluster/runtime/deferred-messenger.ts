@@ -41,11 +41,7 @@ export function createDeferredMessenger<Message>({
     resolveHandler = resolve;
   });
   const messenger = new Messenger<Message>({
-    identity: {
-      name,
-      clusterKey,
-      ...SUPPORTED_PROTOCOL,
-    },
+    identity: { name, clusterKey, ...SUPPORTED_PROTOCOL },
     registry,
     ...machine,
     log,

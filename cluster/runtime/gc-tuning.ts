@@ -74,9 +74,9 @@ export function growingPercent(usedBytes: number, target: HeapTarget): number {
   return Math.min(Math.ceil((100 * growthBytes) / usedBytes), MAX_GROWING_PERCENT);
 }
 
-/** Whether `percent` lets the heap grow much larger than `wantedPercent` would. */
-export function overshootsTarget(percent: number, wantedPercent: number): boolean {
-  return 100 + percent > (100 + wantedPercent) * MAX_OVERSHOOT;
+/** Whether `percent` lets the heap grow much larger than `targetPercent` would. */
+export function overshootsTarget(percent: number, targetPercent: number): boolean {
+  return 100 + percent > (100 + targetPercent) * MAX_OVERSHOOT;
 }
 
 function collect(): void {

@@ -90,8 +90,8 @@ export class HttpPort {
       case "/healthz":
         return textResponse(200, "ok");
       case "/readyz": {
-        const why = whyNotReady();
-        return why === undefined ? textResponse(200, "ok") : textResponse(503, why);
+        const reason = whyNotReady();
+        return reason === undefined ? textResponse(200, "ok") : textResponse(503, reason);
       }
       default: {
         const page = Object.hasOwn(pages, path) ? pages[path] : undefined;

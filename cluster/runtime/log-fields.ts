@@ -51,7 +51,7 @@ export function truncateText(text: string): string {
 
 class FieldSanitizer {
   #valueCount = 0;
-  readonly #path = new Set<object>();
+  readonly #ancestors = new Set<object>();
 
   entries(source: object, depth: number): SanitizedFields {
     const names = Object.keys(source);
@@ -93,13 +93,13 @@ class FieldSanitizer {
 
   #object(value: object, depth: number): unknown {
     if (ArrayBuffer.isView(value)) return formatBytes(value);
-    if (this.#path.has(value)) return "[circular]";
+    if (this.#ancestors.has(value)) return "[circular]";
     if (depth > MAX_DEPTH) return "...";
-    this.#path.add(value);
+    this.#ancestors.add(value);
     try {
       return this.#composite(value, depth);
     } finally {
-      this.#path.delete(value);
+      this.#ancestors.delete(value);
     }
   }
 

@@ -60,12 +60,12 @@ export class Loop<State, Event, Effect extends { readonly type: string }> {
   readonly #options: LoopOptions<State, Event, Effect>;
   readonly #queue: BoundedQueue<Event>;
   #pending: Batch<Effect> = emptyBatch();
-  #syncing = false;
-  #roundScheduled = false;
+  #isSyncing = false;
+  #isRoundScheduled = false;
   #status: "idle" | "running" | "stopped" = "idle";
-  #tickDueMs = 0;
+  #tickDueAtMs = 0;
   /** The latest time at which the tick timer should fire, including slack. */
-  #tickLatestMs = 0;
+  #tickLatestAtMs = 0;
   #tickTimer: Timer | undefined;
   readonly #capacityWaiters: { resolve(): void; reject(error: ClusterError): void }[] = [];
 
@@ -111,25 +111,25 @@ export class Loop<State, Event, Effect extends { readonly type: string }> {
   }
 
   #scheduleRound(): void {
-    if (this.#roundScheduled || this.#status !== "running") return;
+    if (this.#isRoundScheduled || this.#status !== "running") return;
     if (this.#isPendingFull) return; // `#onDurable` schedules the next round.
-    this.#roundScheduled = true;
+    this.#isRoundScheduled = true;
     this.#options.clock.soon(this.#round);
   }
 
   readonly #round = (): void => {
-    this.#roundScheduled = false;
+    this.#isRoundScheduled = false;
     if (this.#status !== "running") return;
     const immediate: Effect[] = [];
     for (let count = 0; count < MAX_EVENTS_PER_ROUND && !this.#isPendingFull; count++) {
       const nowMs = this.#options.clock.nowMs();
-      if (nowMs >= this.#tickDueMs) this.#stepTick(nowMs, immediate);
+      if (nowMs >= this.#tickDueAtMs) this.#stepTick(nowMs, immediate);
       const event = this.#queue.shift();
       if (event === undefined) break;
       this.#stepEvent(event, nowMs, immediate);
     }
     this.#submitBatch(immediate);
-    if (this.#deadlineMs() < this.#tickLatestMs) this.#setTickTimer();
+    if (this.#deadlineMs() < this.#tickLatestAtMs) this.#setTickTimer();
     for (const effect of immediate) this.#perform(effect);
     this.#wakeCapacityWaiters();
     if (this.#queue.size > 0) this.#scheduleRound();
@@ -137,8 +137,8 @@ export class Loop<State, Event, Effect extends { readonly type: string }> {
 
   #stepTick(nowMs: number, immediate: Effect[]): void {
     // A delay within the timer's slack is not a stall.
-    const isLate = nowMs - this.#tickLatestMs > STALL_THRESHOLD_MS;
-    const lateMs = isLate ? nowMs - this.#tickDueMs : 0;
+    const isLate = nowMs - this.#tickLatestAtMs > STALL_THRESHOLD_MS;
+    const lateMs = isLate ? nowMs - this.#tickDueAtMs : 0;
     this.#scheduleTick(nowMs);
     this.#stepEvent({ type: "tick", lateMs }, nowMs, immediate);
   }
@@ -167,16 +167,16 @@ export class Loop<State, Event, Effect extends { readonly type: string }> {
    * to `immediate` instead.
    */
   #submitBatch(immediate: Effect[]): void {
-    while (!this.#syncing && this.#pending.writes.length === 0) {
+    while (!this.#isSyncing && this.#pending.writes.length === 0) {
       if (this.#pending.then.length === 0) return;
       const { then } = this.#pending;
       this.#pending = emptyBatch();
       this.#collectEffects(then, immediate);
     }
-    if (this.#syncing) return;
+    if (this.#isSyncing) return;
     const batch = this.#pending;
     this.#pending = emptyBatch();
-    this.#syncing = true;
+    this.#isSyncing = true;
     this.#options.store.batch(batch.writes, { durable: true }).then(
       () => this.#onDurable(batch),
       (error: unknown) => this.#onFailure(error),
@@ -184,14 +184,14 @@ export class Loop<State, Event, Effect extends { readonly type: string }> {
   }
 
   #onDurable(batch: Batch<Effect>): void {
-    this.#syncing = false;
+    this.#isSyncing = false;
     if (this.#status !== "running") return;
     const immediate: Effect[] = [];
     this.#collectEffects(batch.then, immediate);
     this.#submitBatch(immediate);
     for (const effect of immediate) this.#perform(effect);
     // Resume rounds that were paused because the pending batch was full.
-    if (this.#queue.size > 0 || this.#options.clock.nowMs() >= this.#tickDueMs)
+    if (this.#queue.size > 0 || this.#options.clock.nowMs() >= this.#tickDueAtMs)
       this.#scheduleRound();
   }
 
@@ -212,7 +212,7 @@ export class Loop<State, Event, Effect extends { readonly type: string }> {
   }
 
   #scheduleTick(nowMs: number): void {
-    this.#tickDueMs = nowMs + TICK_MS;
+    this.#tickDueAtMs = nowMs + TICK_MS;
     this.#setTickTimer();
   }
 
@@ -220,11 +220,11 @@ export class Loop<State, Event, Effect extends { readonly type: string }> {
   #setTickTimer(): void {
     const { clock, tickSlackMs = TICK_SLACK_MS } = this.#options;
     const deadlineMs = this.#deadlineMs();
-    const isUrgent = deadlineMs < this.#tickDueMs + tickSlackMs;
+    const isUrgent = deadlineMs < this.#tickDueAtMs + tickSlackMs;
     const slackMs = isUrgent ? 0 : tickSlackMs;
-    this.#tickDueMs = Math.min(this.#tickDueMs, deadlineMs);
-    const atMs = isUrgent ? deadlineMs : this.#tickDueMs;
-    this.#tickLatestMs = atMs + slackMs;
+    this.#tickDueAtMs = Math.min(this.#tickDueAtMs, deadlineMs);
+    const atMs = isUrgent ? deadlineMs : this.#tickDueAtMs;
+    this.#tickLatestAtMs = atMs + slackMs;
     this.#tickTimer?.cancel();
     const delayMs = Math.max(0, atMs - clock.nowMs());
     this.#tickTimer = clock.after(delayMs, () => this.#scheduleRound(), slackMs);

@@ -1,6 +1,4 @@
-/**
- * The clock and network that a daemon runs on. Tests inject their own to simulate a power failure.
- */
+/** The clock and network of a daemon. Tests inject their own to simulate a power failure. */
 import type { Clock } from "../base/clock.ts";
 import type { StreamNetwork } from "../net/stream.ts";
 import { tcpNetwork } from "../net/tcp.ts";

@@ -60,12 +60,12 @@ export interface Gauge<Label extends string> {
 }
 
 /** A metric declaration that can be instantiated in a registry. */
-export interface Metric<Live> {
-  create(registry: Registry): Live;
+export interface Metric<Instance> {
+  create(registry: Registry): Instance;
 }
 
 export type LiveMetrics<Table extends Readonly<Record<string, Metric<unknown>>>> = {
-  readonly [Key in keyof Table]: Table[Key] extends Metric<infer Live> ? Live : never;
+  readonly [Key in keyof Table]: Table[Key] extends Metric<infer Instance> ? Instance : never;
 };
 
 export function counter<Label extends string = never>(
@@ -116,9 +116,9 @@ export function gauge<Label extends string = never>(
           if (!declaration.labels?.length) this.remove();
           const series = new SeriesLimiter(declaration);
           source((value, ...labels) => {
-            const bound = series.limit(labels[0]);
-            if (isOther(bound)) this.inc(bound, value);
-            else this.set(bound, value);
+            const limitedLabels = series.limit(labels[0]);
+            if (isOther(limitedLabels)) this.inc(limitedLabels, value);
+            else this.set(limitedLabels, value);
           });
         },
       });
@@ -134,9 +134,7 @@ export function gauge<Label extends string = never>(
 export class Metrics {
   readonly #registry = new Registry();
 
-  /**
-   * Adds process-wide memory, CPU, event loop and GC metrics. Call it on one registry per process.
-   */
+  /** Adds memory, CPU, event loop and GC metrics. Call it on only one registry per process. */
   addProcessMetrics(): void {
     collectDefaultMetrics({
       register: this.#registry,
@@ -153,8 +151,11 @@ export class Metrics {
   add<const Table extends Readonly<Record<string, Metric<unknown>>>>(
     table: Table,
   ): LiveMetrics<Table> {
-    const live = Object.entries(table).map(([key, metric]) => [key, metric.create(this.#registry)]);
-    return Object.fromEntries(live) as LiveMetrics<Table>;
+    const instances = Object.entries(table).map(([key, metric]) => [
+      key,
+      metric.create(this.#registry),
+    ]);
+    return Object.fromEntries(instances) as LiveMetrics<Table>;
   }
 
   /** The body of a scrape and its Content-Type. */
@@ -172,7 +173,7 @@ type LabelValues = Readonly<Record<string, string>>;
 class SeriesLimiter {
   readonly #labels: readonly string[];
   readonly #maxSeries: number;
-  readonly #seen = new Set<string>();
+  readonly #knownSeries = new Set<string>();
 
   constructor(declaration: MetricDeclaration<string>) {
     this.#labels = declaration.labels ?? [];
@@ -183,8 +184,8 @@ class SeriesLimiter {
     if (labels === undefined) return {};
     const values = this.#labels.map((label) => (labels[label] ?? "").slice(0, MAX_LABEL_LENGTH));
     const series = JSON.stringify(values);
-    const isKnown = this.#seen.has(series);
-    if (!isKnown && this.#seen.size < this.#maxSeries) this.#seen.add(series);
+    const isKnown = this.#knownSeries.has(series);
+    if (!isKnown && this.#knownSeries.size < this.#maxSeries) this.#knownSeries.add(series);
     else if (!isKnown) values.fill(OTHER);
     return Object.fromEntries(this.#labels.map((label, index) => [label, values[index] as string]));
   }
@@ -200,10 +201,5 @@ function configure<Label extends string>(
   registry: Registry,
 ): { name: string; help: string; labelNames: string[]; registers: Registry[] } {
   const { name, help, labels } = declaration;
-  return {
-    name: NAME_PREFIX + name,
-    help,
-    labelNames: [...(labels ?? [])],
-    registers: [registry],
-  };
+  return { name: NAME_PREFIX + name, help, labelNames: [...(labels ?? [])], registers: [registry] };
 }

@@ -13,17 +13,17 @@ export const realClock: Clock = {
   nowMs: () => performance.now(),
   wallMs: () => Date.now(),
   after(delayMs, callback, slackMs = 0) {
-    const dueMs = alignDeadline(performance.now() + delayMs, slackMs);
+    const dueAtMs = alignDeadline(performance.now() + delayMs, slackMs);
     let timer: NodeJS.Timeout;
     // setTimeout can fire slightly early and has a maximum delay, so `check` re-arms it. Timers
     // with slack add 1 ms to avoid that second wakeup.
     const roundingMs = slackMs === 0 ? 0 : 1;
     const wait = (): void => {
-      const remainingMs = dueMs - performance.now() + roundingMs;
+      const remainingMs = dueAtMs - performance.now() + roundingMs;
       timer = setTimeout(check, Math.min(Math.max(0, Math.ceil(remainingMs)), MAX_TIMER_DELAY_MS));
     };
     const check = (): void => {
-      if (performance.now() < dueMs) wait();
+      if (performance.now() < dueAtMs) wait();
       else callback();
     };
     wait();
@@ -34,13 +34,13 @@ export const realClock: Clock = {
   },
 };
 
-/** Returns the most coarsely aligned time in [fromMs, fromMs + slackMs]. */
-function alignDeadline(fromMs: number, slackMs: number): number {
-  if (slackMs === 0) return fromMs;
-  const systemMs = fromMs + SYSTEM_OFFSET_MS;
+/** Returns the most coarsely aligned time in [earliestAtMs, earliestAtMs + slackMs]. */
+function alignDeadline(earliestAtMs: number, slackMs: number): number {
+  if (slackMs === 0) return earliestAtMs;
+  const systemMs = earliestAtMs + SYSTEM_OFFSET_MS;
   for (let alignmentMs = MAX_ALIGNMENT_MS; alignmentMs > 1; alignmentMs /= 2) {
-    const laterMs = Math.ceil(systemMs / alignmentMs) * alignmentMs - systemMs;
-    if (laterMs <= slackMs) return fromMs + laterMs;
+    const extraMs = Math.ceil(systemMs / alignmentMs) * alignmentMs - systemMs;
+    if (extraMs <= slackMs) return earliestAtMs + extraMs;
   }
-  return fromMs;
+  return earliestAtMs;
 }

@@ -50,7 +50,7 @@ export class Shutdown {
   }
 
   /** Names of the components not yet closed, in registration order. */
-  get open(): string[] {
+  get openComponents(): string[] {
     return this.#components.map(({ name }) => name);
   }
 
@@ -121,7 +121,7 @@ export function exitOnSignals(options: ExitOptions): () => void {
     );
     const deadline = clock.after(deadlineMs, () => {
       log.error(
-        `shutdown timed out after ${deadlineMs} ms; still open: ${shutdown.open.join(", ")}`,
+        `shutdown timed out after ${deadlineMs} ms; still open: ${shutdown.openComponents.join(", ")}`,
       );
       exit(EXIT_FAILED);
     });

@@ -46,7 +46,7 @@ export class WorkerPool<Task, Result> {
   readonly #queue: BoundedQueue<Job<Task, Result>>;
   readonly #threads = new Set<Thread<Task, Result>>();
   #closing: Promise<void> | undefined;
-  #idle: () => void = () => {};
+  #notifyIdle: () => void = () => {};
 
   constructor(options: WorkerPoolOptions) {
     assert(options.threadCount > 0, `threadCount must be at least 1, got ${options.threadCount}`);
@@ -82,14 +82,14 @@ export class WorkerPool<Task, Result> {
       job.reject(closedError());
     }
     await new Promise<void>((resolve) => {
-      this.#idle = resolve;
-      this.#maybeIdle();
+      this.#notifyIdle = resolve;
+      this.#notifyIfIdle();
     });
     await Promise.all([...this.#threads].map(({ worker }) => worker.terminate()));
   }
 
-  #maybeIdle(): void {
-    if ([...this.#threads].every(({ job }) => job === undefined)) this.#idle();
+  #notifyIfIdle(): void {
+    if ([...this.#threads].every(({ job }) => job === undefined)) this.#notifyIdle();
   }
 
   #dispatch(): void {
@@ -146,7 +146,7 @@ export class WorkerPool<Task, Result> {
     thread.worker.unref();
     if (job !== undefined) settle(job);
     this.#dispatch();
-    this.#maybeIdle();
+    this.#notifyIfIdle();
   }
 }
 

@@ -22,24 +22,20 @@
  * input. Encoding a value that does not match its declaration is a bug and fails an assertion.
  */
 import { AssertionError, assert } from "../base/assert.ts";
-import { prependPath } from "./codec-error.ts";
+import { CodecError, prependPath } from "./codec-error.ts";
 import { Reader } from "./reader.ts";
 import { Writer } from "./writer.ts";
 
 export interface Codec<T> {
   encode(out: Writer, value: T): void;
   decode(input: Reader): T;
-  /**
-   * Minimum encoded size (default 0). Lets a list reject a count that the input is too short for.
-   */
-  readonly minEntrySize?: number;
+  /** Minimum encoded size (default 0). Lets a list reject a count that exceeds the input. */
+  readonly minSize?: number;
 }
 
 export type TypeOf<C> = C extends Codec<infer T> ? T : never;
 
-/**
- * Results of `encode` share slabs of this size, which bounds the memory that one result retains.
- */
+/** Results of `encode` share slabs of this size, which bounds the memory that each retains. */
 const ENCODE_SLAB_SIZE = 8 * 1024;
 let idleWriter: Writer | undefined;
 
@@ -60,61 +56,71 @@ export function decode<T>(codec: Codec<T>, bytes: Uint8Array): T {
   return value;
 }
 
+/** Like `decode`, but returns undefined for malformed input. */
+export function tryDecode<T>(codec: Codec<T>, bytes: Uint8Array): T | undefined {
+  try {
+    return decode(codec, bytes);
+  } catch (error) {
+    if (error instanceof CodecError) return undefined;
+    throw error;
+  }
+}
+
 export const u8: Codec<number> = {
   encode: (out, value) => out.u8(value),
   decode: (input) => input.u8(),
-  minEntrySize: 1,
+  minSize: 1,
 };
 export const u16: Codec<number> = {
   encode: (out, value) => out.u16(value),
   decode: (input) => input.u16(),
-  minEntrySize: 2,
+  minSize: 2,
 };
 export const u32: Codec<number> = {
   encode: (out, value) => out.u32(value),
   decode: (input) => input.u32(),
-  minEntrySize: 4,
+  minSize: 4,
 };
 export const i32: Codec<number> = {
   encode: (out, value) => out.i32(value),
   decode: (input) => input.i32(),
-  minEntrySize: 4,
+  minSize: 4,
 };
 export const u53: Codec<number> = {
   encode: (out, value) => out.u53(value),
   decode: (input) => input.u53(),
-  minEntrySize: 8,
+  minSize: 8,
 };
 export const u64: Codec<bigint> = {
   encode: (out, value) => out.u64(value),
   decode: (input) => input.u64(),
-  minEntrySize: 8,
+  minSize: 8,
 };
 export const i64: Codec<bigint> = {
   encode: (out, value) => out.i64(value),
   decode: (input) => input.i64(),
-  minEntrySize: 8,
+  minSize: 8,
 };
 export const f64: Codec<number> = {
   encode: (out, value) => out.f64(value),
   decode: (input) => input.f64(),
-  minEntrySize: 8,
+  minSize: 8,
 };
 export const bool: Codec<boolean> = {
   encode: (out, value) => out.bool(value),
   decode: (input) => input.bool(),
-  minEntrySize: 1,
+  minSize: 1,
 };
 /** Decoded as a view of the input. */
 export const bytes: Codec<Uint8Array> = {
   encode: (out, value) => out.bytes(value),
   decode: (input) => input.bytes(),
-  minEntrySize: 4,
+  minSize: 4,
 };
 export const str: Codec<string> = {
   encode: (out, value) => out.str(value),
   decode: (input) => input.str(),
-  minEntrySize: 4,
+  minSize: 4,
 };
 
 /** Adds validation to `codec` and narrows its type. `parse` returns undefined to reject a value. */
@@ -135,7 +141,7 @@ export function checked<T extends Raw, Raw>(
       if (value !== undefined) return value;
       throw input.fail("OUT_OF_RANGE", "invalid value for this field", input.offset - from);
     },
-    minEntrySize: codec.minEntrySize ?? 0,
+    minSize: codec.minSize ?? 0,
   };
 }
 
@@ -174,7 +180,7 @@ export function record<const F extends Fields>(fields: F): Codec<RecordOf<F>> {
       }
       return value as RecordOf<F>;
     },
-    minEntrySize: sumMinSizes(codecs),
+    minSize: sumMinSizes(codecs),
   };
 }
 
@@ -196,7 +202,7 @@ export function tuple<const C extends readonly Codec<unknown>[]>(...codecs: C): 
       }
       return values as unknown as TupleOf<C>;
     },
-    minEntrySize: sumMinSizes(codecs),
+    minSize: sumMinSizes(codecs),
   };
 }
 
@@ -216,9 +222,8 @@ export function list<T>(element: Codec<T>, { max }: CountLimit): Codec<readonly 
       }
     },
     decode(input) {
-      const count = readCount(input, max, element.minEntrySize ?? 0);
-      // Preallocate: an array grown by pushing has spare capacity, which is wasteful for short
-      // lists.
+      const count = readCount(input, max, element.minSize ?? 0);
+      // Preallocate, because pushing would leave a short array with much unused capacity.
       const values: T[] = new Array(Math.min(count, MAX_PREALLOCATED_ELEMENTS));
       let index = 0;
       try {
@@ -228,7 +233,7 @@ export function list<T>(element: Codec<T>, { max }: CountLimit): Codec<readonly 
       }
       return values;
     },
-    minEntrySize: 4,
+    minSize: 4,
   };
 }
 
@@ -261,7 +266,7 @@ export function map<K extends number | bigint | string, V>(
       }
       return values;
     },
-    minEntrySize: 4,
+    minSize: 4,
   };
 }
 
@@ -272,7 +277,7 @@ export function optional<T>(codec: Codec<T>): Codec<T | undefined> {
       if (value !== undefined) codec.encode(out, value);
     },
     decode: (input) => (input.bool() ? codec.decode(input) : undefined),
-    minEntrySize: 1,
+    minSize: 1,
   };
 }
 
@@ -292,7 +297,7 @@ export function oneOf<const L extends readonly string[]>(...literals: L): Codec<
       if (literal !== undefined) return literal;
       throw input.fail("OUT_OF_RANGE", `invalid index ${index} for enum ${literals.join(", ")}`, 1);
     },
-    minEntrySize: 1,
+    minSize: 1,
   };
 }
 
@@ -358,12 +363,12 @@ export function union<const V extends Variants>(variants: V): Codec<VariantOf<V>
       variant.body.encode(out, value);
     },
     decode: (input) => table.decode(input.u8(), input) as VariantOf<V>,
-    minEntrySize: 1,
+    minSize: 1,
   };
 }
 
 function sumMinSizes(codecs: readonly Codec<unknown>[]): number {
-  return codecs.reduce((sum, codec) => sum + (codec.minEntrySize ?? 0), 0);
+  return codecs.reduce((sum, codec) => sum + (codec.minSize ?? 0), 0);
 }
 
 function writeCount(out: Writer, count: number, max: number): void {

@@ -115,8 +115,7 @@ interface VerifiedHeader extends FrameHeader {
   readonly controlSize: number;
   readonly payloadSize: number;
   readonly controlChecksum: bigint;
-  /** Checksum of the payload. */
-  readonly checksum: bigint;
+  readonly payloadChecksum: bigint;
 }
 
 /**
@@ -206,9 +205,9 @@ export class FrameDecoder {
     throw this.#checksumError("control part");
   }
 
-  #takePayload({ payloadSize, checksum }: VerifiedHeader): Uint8Array | undefined {
-    const payload = this.#take(payloadSize);
-    if (payload === undefined || payloadChecksum([payload], freshXxh64) === checksum)
+  #takePayload(header: VerifiedHeader): Uint8Array | undefined {
+    const payload = this.#take(header.payloadSize);
+    if (payload === undefined || payloadChecksum([payload], freshXxh64) === header.payloadChecksum)
       return payload;
     throw this.#checksumError("payload");
   }
@@ -225,7 +224,7 @@ export class FrameDecoder {
       payloadSize: input.u32(),
       timeoutMs: input.u32(),
       controlChecksum: input.u64(),
-      checksum: input.u64(),
+      payloadChecksum: input.u64(),
     };
     if (xxh64(viewOf(bytes, 0, HEADER_CHECKSUM_OFFSET)) !== input.u64())
       throw this.#checksumError("header");

@@ -48,7 +48,7 @@ const ACCEPTOR_LABEL = "kelp handshake 1, acceptor\n";
 
 const nonce = checked(bytes, (raw) => (raw.byteLength === NONCE_SIZE ? raw : undefined));
 const feature = checked(str, (text) => (/^[a-z0-9-]{1,32}$/.test(text) ? text : undefined));
-const opening = {
+const helloFields = {
   name: checked(str, parsePeerName),
   minVersion: u16,
   maxVersion: u16,
@@ -56,8 +56,8 @@ const opening = {
   requiredFeatures: list(feature, { max: MAX_FEATURES }),
   nonce,
 };
-const hello = versioned(1, record(opening));
-const challenge = versioned(1, record({ ...opening, version: u16 }));
+const hello = versioned(1, record(helloFields));
+const challenge = versioned(1, record({ ...helloFields, version: u16 }));
 const mac = checked(bytes, (raw) => (raw.byteLength === MAC_SIZE ? raw : undefined));
 const proof = versioned(1, record({ mac }));
 /**
@@ -81,9 +81,7 @@ export interface HandshakeIdentity {
   readonly clusterKey: Uint8Array;
   readonly minVersion: number;
   readonly maxVersion: number;
-  /**
-   * At most 64 names of up to 32 characters from [a-z0-9-]. They must fit in one handshake frame.
-   */
+  /** At most 64 names of up to 32 characters from [a-z0-9-], fitting in one handshake frame. */
   readonly features: readonly string[];
   /** Features that the peer must support. */
   readonly requiredFeatures: readonly string[];
@@ -127,8 +125,8 @@ interface PendingSession {
 }
 
 type InitiatorState =
-  | { readonly step: "new" | "greeted" | "finished" }
-  | ({ readonly step: "proven" } & PendingSession);
+  | { readonly step: "new" | "helloSent" | "finished" }
+  | ({ readonly step: "proofSent" } & PendingSession);
 
 /** The connecting side of the handshake. */
 export class HandshakeInitiator {
@@ -147,17 +145,17 @@ export class HandshakeInitiator {
 
   start(): Uint8Array[] {
     assert(this.#state.step === "new", "handshake already started");
-    this.#state = { step: "greeted" };
+    this.#state = { step: "helloSent" };
     return encodeHandshakeFrame(TRANSPORT_FRAMES.HELLO, this.#helloBytes);
   }
 
   receive(frame: Frame): HandshakeStep {
     const state = this.#state;
-    this.#state = { step: "finished" }; // Stays final if the code below throws.
+    this.#state = { step: "finished" }; // The handshake stays finished if the code below throws.
     switch (state.step) {
-      case "greeted":
-        return this.#prove(expectFrame(frame, TRANSPORT_FRAMES.CHALLENGE));
-      case "proven":
+      case "helloSent":
+        return this.#handleChallenge(expectFrame(frame, TRANSPORT_FRAMES.CHALLENGE));
+      case "proofSent":
         checkMac(expectFrame(frame, TRANSPORT_FRAMES.WELCOME), state.expectedMac);
         return { send: [], session: state.session };
       case "new":
@@ -166,7 +164,7 @@ export class HandshakeInitiator {
     }
   }
 
-  #prove(control: Uint8Array): HandshakeStep {
+  #handleChallenge(control: Uint8Array): HandshakeStep {
     const remote = parse(challenge, control);
     const expected = this.#expectedPeer;
     if (expected !== undefined && remote.name !== expected) {
@@ -178,7 +176,7 @@ export class HandshakeInitiator {
     }
     const { clusterKey } = this.#identity;
     const expectedMac = computeMac(clusterKey, ACCEPTOR_LABEL, this.#helloBytes, control);
-    this.#state = { step: "proven", expectedMac, session };
+    this.#state = { step: "proofSent", expectedMac, session };
     const localBytes = computeMac(clusterKey, INITIATOR_LABEL, this.#helloBytes, control);
     return {
       send: encodeHandshakeFrame(TRANSPORT_FRAMES.PROOF, encode(proof, { mac: localBytes })),
@@ -188,26 +186,26 @@ export class HandshakeInitiator {
 
 type AcceptorState =
   | { readonly step: "new" | "finished" }
-  | ({ readonly step: "challenged"; readonly welcomeMac: Uint8Array } & PendingSession);
+  | ({ readonly step: "challengeSent"; readonly welcomeMac: Uint8Array } & PendingSession);
 
 /** The listening side of the handshake. */
 export class HandshakeAcceptor {
   readonly #identity: HandshakeIdentity;
-  readonly #opening: Hello;
+  readonly #hello: Hello;
   #state: AcceptorState = { step: "new" };
 
   constructor(identity: HandshakeIdentity, nonceBytes: Uint8Array) {
     this.#identity = identity;
-    this.#opening = createHello(identity, nonceBytes);
+    this.#hello = createHello(identity, nonceBytes);
   }
 
   receive(frame: Frame): HandshakeStep {
     const state = this.#state;
-    this.#state = { step: "finished" }; // Stays final if the code below throws.
+    this.#state = { step: "finished" }; // The handshake stays finished if the code below throws.
     switch (state.step) {
       case "new":
-        return this.#challenge(expectFrame(frame, TRANSPORT_FRAMES.HELLO));
-      case "challenged": {
+        return this.#handleHello(expectFrame(frame, TRANSPORT_FRAMES.HELLO));
+      case "challengeSent": {
         checkMac(expectFrame(frame, TRANSPORT_FRAMES.PROOF), state.expectedMac);
         const body = encode(proof, { mac: state.welcomeMac });
         return {
@@ -220,13 +218,13 @@ export class HandshakeAcceptor {
     }
   }
 
-  #challenge(control: Uint8Array): HandshakeStep {
-    const session = negotiate(this.#opening, parse(hello, control));
-    const localBytes = encode(challenge, { ...this.#opening, version: session.version });
+  #handleHello(control: Uint8Array): HandshakeStep {
+    const session = negotiate(this.#hello, parse(hello, control));
+    const localBytes = encode(challenge, { ...this.#hello, version: session.version });
     const { clusterKey } = this.#identity;
     const expectedMac = computeMac(clusterKey, INITIATOR_LABEL, control, localBytes);
     const welcomeMac = computeMac(clusterKey, ACCEPTOR_LABEL, control, localBytes);
-    this.#state = { step: "challenged", expectedMac, welcomeMac, session };
+    this.#state = { step: "challengeSent", expectedMac, welcomeMac, session };
     return { send: encodeHandshakeFrame(TRANSPORT_FRAMES.CHALLENGE, localBytes) };
   }
 }

@@ -8,9 +8,9 @@
  *
  * Never reuse an ID. To change a message, add a new version of its body.
  */
-import { type VariantOf, type Variants, VariantTable } from "./codec.ts";
+import { record, type VariantOf, type Variants, VariantTable } from "./codec.ts";
 import { Reader } from "./reader.ts";
-import type { Versioned } from "./versioned.ts";
+import { type Versioned, versioned } from "./versioned.ts";
 import type { Writer } from "./writer.ts";
 
 /** Lower IDs are reserved for transport frames. */
@@ -33,6 +33,11 @@ export interface Registry<Message> {
 export type MessageOf<R> = R extends Registry<infer Message> ? Message : never;
 
 type Messages = Variants & Readonly<Record<string, { readonly body: Versioned<object> }>>;
+
+/** The first version of a message body with these fields. */
+export function messageBody<const F extends Parameters<typeof record>[0]>(fields: F) {
+  return versioned(1, record(fields));
+}
 
 export function createRegistry<const M extends Messages>(messages: M): Registry<VariantOf<M>> {
   const table = new VariantTable(messages, FIRST_MESSAGE_ID, LAST_MESSAGE_ID);

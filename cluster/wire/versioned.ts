@@ -59,6 +59,6 @@ export function versioned<T, Old = never>(
     },
     decode: (input) => decodeVersion(input.u8(), input),
     // An older version may be shorter, so only the version byte is guaranteed.
-    minEntrySize: 1,
+    minSize: 1,
   };
 }

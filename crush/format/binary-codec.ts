@@ -31,9 +31,9 @@ export class ByteReader {
   /** Skips `size` bytes and returns their offset. */
   skip(size: number, what: string): number {
     const offset = this.#offset;
-    const left = this.#bytes.length - offset;
-    if (size > left) {
-      throw this.error("MALFORMED", `${what} takes ${size} bytes, but only ${left} are left`);
+    const bytesLeft = this.#bytes.length - offset;
+    if (size > bytesLeft) {
+      throw this.error("MALFORMED", `${what} takes ${size} bytes, but only ${bytesLeft} are left`);
     }
     this.#offset += size;
     return offset;
@@ -50,9 +50,12 @@ export class ByteReader {
 
   /** Throws if `count` exceeds `maxCount` or the remaining input is too short for it. */
   checkCount(count: number, minSize: number, maxCount: number): void {
-    const left = this.#bytes.length - this.#offset;
-    if (count * minSize > left) {
-      throw this.error("MALFORMED", `a count of ${count} does not fit into the ${left} bytes left`);
+    const bytesLeft = this.#bytes.length - this.#offset;
+    if (count * minSize > bytesLeft) {
+      throw this.error(
+        "MALFORMED",
+        `a count of ${count} does not fit into the ${bytesLeft} bytes left`,
+      );
     }
     if (count > maxCount) {
       throw this.error("LIMIT", `a count of ${count} exceeds the limit of ${maxCount}`);

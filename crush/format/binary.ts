@@ -98,18 +98,18 @@ export function bucketCodec(slot?: number): BinaryCodec<CrushBucket | undefined>
 
 function readBucket(input: ByteReader, expectedId?: number): CrushBucket | undefined {
   const { offset } = input;
-  const number = u32.read(input);
-  if (number === 0) return undefined;
-  const alg = ALGORITHM_NAMES.get(number);
+  const algCode = u32.read(input);
+  if (algCode === 0) return undefined;
+  const alg = ALGORITHM_NAMES.get(algCode);
   if (alg === undefined) {
-    throw input.error("MALFORMED", `unknown bucket algorithm ${number}`, offset);
+    throw input.error("MALFORMED", `unknown bucket algorithm ${algCode}`, offset);
   }
   const { id, type, alg: headerAlg, hash, weight, items } = bucketHeader.read(input);
   if (expectedId !== undefined && id !== expectedId) {
     throw input.error("MALFORMED", `the slot of bucket ${expectedId} holds bucket ${id}`, offset);
   }
-  if (headerAlg !== number) {
-    const message = `bucket ${id} has two algorithms, ${number} and ${headerAlg}`;
+  if (headerAlg !== algCode) {
+    const message = `bucket ${id} has two algorithms, ${algCode} and ${headerAlg}`;
     throw input.error("MALFORMED", message, offset);
   }
   return readWeights(input, { id, type, hash, weight, items }, alg);
@@ -146,10 +146,10 @@ function readWeights(
 }
 
 function writeBucket(output: ByteWriter, bucket: CrushBucket | undefined): void {
-  const number = bucket === undefined ? 0 : ALGORITHM[bucket.alg];
-  u32.write(output, number);
+  const algCode = bucket === undefined ? 0 : ALGORITHM[bucket.alg];
+  u32.write(output, algCode);
   if (bucket === undefined) return;
-  bucketHeader.write(output, { ...bucket, alg: number });
+  bucketHeader.write(output, { ...bucket, alg: algCode });
   switch (bucket.alg) {
     case "uniform":
       u32.write(output, bucket.itemWeight);
@@ -206,9 +206,9 @@ export const ruleCodec: BinaryCodec<Rule | undefined> = {
   read(input) {
     if (u32.read(input) === 0) return undefined;
     const count = u32.read(input);
-    const head = ruleHeader.read(input);
+    const header = ruleHeader.read(input);
     input.checkCount(count, 12, MAX_STEPS);
-    return { ...head, steps: fixedArray(ruleStep, count).read(input) };
+    return { ...header, steps: fixedArray(ruleStep, count).read(input) };
   },
   write(output, rule) {
     u32.write(output, rule === undefined ? 0 : 1);
@@ -294,8 +294,11 @@ export function decodeBinary(bytes: Uint8Array): CrushMap {
   const ruleCount = u32.read(input);
   // Skip max_devices, which is recomputed from the map's contents.
   s32.read(input);
-  const bucketOffsets = readBuckets(input, draft, slotCount);
-  const ruleOffsets = readRules(input, draft, ruleCount);
+  input.checkCount(slotCount, 4, MAX_BUCKETS);
+  const readSlot = (slot: number) => bucketCodec(slot).read(input);
+  const bucketOffsets = readSlots(input, draft.buckets, slotCount, readSlot);
+  input.checkCount(ruleCount, 4, MAX_RULES);
+  const ruleOffsets = readSlots(input, draft.rules, ruleCount, () => ruleCodec.read(input));
   copyEntries(draft.typeNames, names.read(input));
   copyEntries(draft.itemNames, names.read(input));
   copyEntries(draft.ruleNames, names.read(input));
@@ -309,25 +312,13 @@ export function decodeBinary(bytes: Uint8Array): CrushMap {
   throw input.error(code, message, offset);
 }
 
-/** Returns the offset of each slot, for errors that are found later by validation. */
-function readBuckets(input: ByteReader, draft: MapDraft, slotCount: number): number[] {
-  input.checkCount(slotCount, 4, MAX_BUCKETS);
-  const offsets: number[] = [];
-  for (let slot = 0; slot < slotCount; slot += 1) {
-    offsets.push(input.offset);
-    draft.buckets.push(bucketCodec(slot).read(input));
-  }
-  return offsets;
-}
-
-function readRules(input: ByteReader, draft: MapDraft, ruleCount: number): number[] {
-  input.checkCount(ruleCount, 4, MAX_RULES);
-  const offsets: number[] = [];
-  for (let id = 0; id < ruleCount; id += 1) {
-    offsets.push(input.offset);
-    draft.rules.push(ruleCodec.read(input));
-  }
-  return offsets;
+/** Appends `count` entries to `target`. Returns their offsets, for errors that validation finds. */
+function readSlots<T>(input: ByteReader, target: T[], count: number, read: (slot: number) => T) {
+  return Array.from({ length: count }, (_, slot) => {
+    const { offset } = input;
+    target.push(read(slot));
+    return offset;
+  });
 }
 
 function readOptionalSections(input: ByteReader, draft: MapDraft): void {

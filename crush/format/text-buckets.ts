@@ -24,24 +24,16 @@ export function defineBuckets(
   names: TextNames,
   errors: TextErrors,
 ): ShadowIds {
-  requireNewNames(blocks, names, errors);
+  const usedNames = new Set(names.items.keys());
+  for (const { name } of blocks) {
+    if (usedNames.has(name.text)) {
+      throw errors.at(name.at, "DUPLICATE", `a device or bucket is already named "${name.text}"`);
+    }
+    usedNames.add(name.text);
+  }
   const definer = new BucketDefiner(draft, blocks, names, errors);
   for (const block of reorderBuckets(blocks, errors)) definer.define(block);
   return definer.shadowIds;
-}
-
-function requireNewNames(
-  blocks: readonly BucketBlock[],
-  names: TextNames,
-  errors: TextErrors,
-): void {
-  const seen = new Set(names.items.keys());
-  for (const { name } of blocks) {
-    if (seen.has(name.text)) {
-      throw errors.at(name.at, "DUPLICATE", `a device or bucket is already named "${name.text}"`);
-    }
-    seen.add(name.text);
-  }
 }
 
 /**
@@ -51,7 +43,7 @@ function requireNewNames(
  */
 function reorderBuckets(blocks: readonly BucketBlock[], errors: TextErrors): BucketBlock[] {
   const positions = new Map(blocks.map(({ name }, index) => [name.text, index]));
-  const listed = blocks.map(({ items }) => new Set(items.map(({ name }) => name.text)));
+  const itemNames = blocks.map(({ items }) => new Set(items.map(({ name }) => name.text)));
   const order = [...blocks];
   for (const [index, block] of blocks.entries()) {
     const forwardRefs = new Map<number, ItemLine>();
@@ -62,7 +54,7 @@ function reorderBuckets(blocks: readonly BucketBlock[], errors: TextErrors): Buc
     for (const slot of [...forwardRefs.keys()].sort((left, right) => left - right)) {
       const other = blocks[slot];
       if (other === undefined) continue;
-      if (listed[slot]?.has(block.name.text)) {
+      if (itemNames[slot]?.has(block.name.text)) {
         const at = forwardRefs.get(slot)?.name.at ?? block.name.at;
         const pair = `"${block.name.text}" and "${other.name.text}"`;
         throw errors.at(at, "LOOP", `the buckets ${pair} contain each other`);
@@ -108,7 +100,7 @@ class BucketDefiner {
     const content = this.#resolveContent(block);
     this.#depths.set(id, this.#checkDepth(block, content.items));
     const { strawCalcVersion } = this.#draft.tunables;
-    const bucket = this.#errors.locate(name.at, () =>
+    const bucket = this.#errors.withLocation(name.at, () =>
       makeBucket({ id, type, alg, hash, ...content }, strawCalcVersion),
     );
     if (bucket.alg === "uniform" && bucket.items.length > 0 && bucket.itemWeight === 0) {
@@ -155,7 +147,7 @@ class BucketDefiner {
         bucketId = id.value;
         continue;
       }
-      const classId = this.#errors.locate(deviceClass.at, () =>
+      const classId = this.#errors.withLocation(deviceClass.at, () =>
         this.#draft.getOrCreateClassId(deviceClass.text),
       );
       if (shadows.has(classId)) {
@@ -164,7 +156,7 @@ class BucketDefiner {
       }
       shadows.set(classId, id.value);
     }
-    bucketId ??= this.#errors.locate(block.name.at, () => this.#allocateId());
+    bucketId ??= this.#errors.withLocation(block.name.at, () => this.#allocateId());
     this.shadowIds.set(bucketId, shadows);
     return bucketId;
   }
@@ -193,23 +185,23 @@ class BucketDefiner {
 
   /** Returns each item's position. Items without `pos` fill the remaining positions in order. */
   #assignPositions({ items }: BucketBlock): number[] {
-    const taken = new Set<number>();
+    const usedPositions = new Set<number>();
     for (const { position } of items) {
       if (position === undefined) continue;
       if (position.value >= items.length) {
         const message = `position ${position.value} is too large for ${items.length} items`;
         throw this.#errors.at(position.at, "LIMIT", message);
       }
-      if (taken.has(position.value)) {
+      if (usedPositions.has(position.value)) {
         const message = `position ${position.value} is already taken`;
         throw this.#errors.at(position.at, "DUPLICATE", message);
       }
-      taken.add(position.value);
+      usedPositions.add(position.value);
     }
     let free = 0;
     return items.map(({ position }) => {
       if (position !== undefined) return position.value;
-      while (taken.has(free)) free += 1;
+      while (usedPositions.has(free)) free += 1;
       free += 1;
       return free - 1;
     });
@@ -232,26 +224,26 @@ class BucketDefiner {
 
   /** Whether `name` is `top` or one of its descendants. */
   #isBelow(name: string, top: string): boolean {
-    const seen = new Set([top]);
+    const visited = new Set([top]);
     // Breadth-first search: iterating a Set also visits the elements added meanwhile.
-    for (const next of seen) {
-      for (const item of this.#blocks.get(next)?.items ?? []) seen.add(item.name.text);
+    for (const next of visited) {
+      for (const item of this.#blocks.get(next)?.items ?? []) visited.add(item.name.text);
     }
-    return seen.has(name);
+    return visited.has(name);
   }
 
   #resolveWeight({ weight }: ItemLine, item: number): number {
     const bucket = bucketOf(this.#draft, item);
     if (weight === undefined) return bucket?.weight ?? WEIGHT_ONE;
-    return this.#errors.locate(weight.at, () =>
+    return this.#errors.withLocation(weight.at, () =>
       parseWeight(weight.text, bucket === undefined ? "device" : "bucket"),
     );
   }
 
   #checkDepth({ name }: BucketBlock, items: readonly number[]): number {
-    let below = 0;
-    for (const item of items) below = Math.max(below, this.#depths.get(item) ?? 0);
-    if (below < MAX_DEPTH) return below + 1;
+    let childDepth = 0;
+    for (const item of items) childDepth = Math.max(childDepth, this.#depths.get(item) ?? 0);
+    if (childDepth < MAX_DEPTH) return childDepth + 1;
     throw this.#errors.at(name.at, "LIMIT", `there are more than ${MAX_DEPTH} levels of buckets`);
   }
 }

@@ -123,7 +123,7 @@ export interface TextTree {
 /** Throws CrushError at the first syntax error. */
 export function parseText(text: string): TextTree {
   const scanner = new TextScanner(text);
-  const tunables = new BoundedList<TunableLine>(MAX_TUNABLE_LINES, "lines about tunables");
+  const tunables = new BoundedList<TunableLine>(MAX_TUNABLE_LINES, "tunable lines");
   const devices = new BoundedList<DeviceLine>(MAX_DEVICES, "devices");
   const types = new BoundedList<NumberedName>(MAX_TYPE + 1, "types");
   for (;;) {
@@ -143,7 +143,7 @@ export function parseText(text: string): TextTree {
     } else if (scanner.maybeKeyword("rule")) rules.add(scanner, () => parseRule(scanner, at));
     else break;
   }
-  const chooseArgs = new BoundedList<ChooseArgsBlock>(MAX_CHOOSE_ARGS, "sets of choose_args");
+  const chooseArgs = new BoundedList<ChooseArgsBlock>(MAX_CHOOSE_ARGS, "choose_args sets");
   while (scanner.maybeKeyword("choose_args")) chooseArgs.add(scanner, parseChooseArgs);
   const tree: TextTree = {
     tunables: tunables.list,
@@ -275,7 +275,7 @@ function parseRule(scanner: TextScanner, at: number): RuleBlock {
   return { at, name, id, type: RULE_TYPE[type], minSize, maxSize, steps: steps.list };
 }
 
-const SETTINGS: Readonly<Record<string, number>> = {
+export const SETTING_OPCODES: Readonly<Record<string, number>> = {
   set_choose_tries: OPCODE.setChooseTries,
   set_choose_local_tries: OPCODE.setChooseLocalTries,
   set_choose_local_fallback_tries: OPCODE.setChooseLocalFallbackTries,
@@ -284,7 +284,7 @@ const SETTINGS: Readonly<Record<string, number>> = {
   set_chooseleaf_stable: OPCODE.setChooseleafStable,
 };
 
-const CHOICES: Readonly<Record<string, number>> = {
+export const CHOOSE_OPCODES: Readonly<Record<string, number>> = {
   "choose firstn": OPCODE.chooseFirstn,
   "choose indep": OPCODE.chooseIndep,
   "chooseleaf firstn": OPCODE.chooseleafFirstn,
@@ -293,7 +293,13 @@ const CHOICES: Readonly<Record<string, number>> = {
 
 function parseStep(scanner: TextScanner): StepLine {
   const { at } = scanner;
-  const word = scanner.keyword("take", "choose", "chooseleaf", "emit", ...Object.keys(SETTINGS));
+  const word = scanner.keyword(
+    "take",
+    "choose",
+    "chooseleaf",
+    "emit",
+    ...Object.keys(SETTING_OPCODES),
+  );
   switch (word) {
     case "take": {
       const item = scanner.name("the name of a device or bucket");
@@ -303,14 +309,14 @@ function parseStep(scanner: TextScanner): StepLine {
       return { kind: "plain", op: OPCODE.emit, argument: 0 };
     case "choose":
     case "chooseleaf": {
-      const op = CHOICES[`${word} ${scanner.keyword("firstn", "indep")}`] ?? OPCODE.noop;
+      const op = CHOOSE_OPCODES[`${word} ${scanner.keyword("firstn", "indep")}`] ?? OPCODE.noop;
       const count = scanner.integer("the number of items", INT32_RANGE).value;
       scanner.keyword("type");
       return { kind: "choose", at, op, count, type: scanner.name("the name of a type") };
     }
     default: {
       const argument = scanner.integer(word, COUNT_RANGE).value;
-      return { kind: "plain", op: SETTINGS[word] ?? OPCODE.noop, argument };
+      return { kind: "plain", op: SETTING_OPCODES[word] ?? OPCODE.noop, argument };
     }
   }
 }
@@ -328,14 +334,11 @@ function parseBucketArgs(scanner: TextScanner): BucketArgsBlock {
   scanner.keyword("bucket_id");
   const bucketId = scanner.integer("a bucket's id", BUCKET_ID_RANGE);
   const weightSets = scanner.maybeKeyword("weight_set")
-    ? parseList(scanner, { maxCount: MAX_POSITIONS, what: '"["' }, maybeWeights)
+    ? parseList(scanner, MAX_POSITIONS, '"["', maybeWeights)
     : [];
+  const maybeId = () => scanner.maybeInteger("an id", INT32_RANGE)?.value;
   const ids = scanner.maybeKeyword("ids")
-    ? parseList(
-        scanner,
-        { maxCount: MAX_BUCKET_ITEMS, what: "an id" },
-        () => scanner.maybeInteger("an id", INT32_RANGE)?.value,
-      )
+    ? parseList(scanner, MAX_BUCKET_ITEMS, "an id", maybeId)
     : undefined;
   scanner.symbol("}");
   return { bucketId, weightSets, ids };
@@ -343,18 +346,13 @@ function parseBucketArgs(scanner: TextScanner): BucketArgsBlock {
 
 function maybeWeights(scanner: TextScanner): readonly Token[] | undefined {
   if (!scanner.looksLike(/^\[/)) return undefined;
-  const content = { maxCount: MAX_BUCKET_ITEMS, what: "a weight" };
-  return parseList(scanner, content, () => scanner.maybeReal());
-}
-
-interface ListContent {
-  readonly maxCount: number;
-  readonly what: string;
+  return parseList(scanner, MAX_BUCKET_ITEMS, "a weight", () => scanner.maybeReal());
 }
 
 function parseList<T>(
   scanner: TextScanner,
-  { maxCount, what }: ListContent,
+  maxCount: number,
+  what: string,
   maybeItem: (scanner: TextScanner) => T | undefined,
 ): readonly T[] {
   scanner.symbol("[");

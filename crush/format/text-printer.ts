@@ -1,4 +1,5 @@
 /** Decompiles a map to text, byte for byte like `crushtool -d` of Ceph 16. */
+
 import { itemWeightsOf } from "../map/make-bucket.ts";
 import { LEGACY_TUNABLES } from "../map/tunables.ts";
 import {
@@ -13,6 +14,7 @@ import {
 } from "../map/types.ts";
 import { formatWeight } from "../map/weight.ts";
 import { TUNABLE_NAMES } from "./text.ts";
+import { CHOOSE_OPCODES, SETTING_OPCODES } from "./text-parser.ts";
 
 /** The map must be valid, in particular free of bucket cycles. */
 export function printText(map: CrushMap): string {
@@ -35,25 +37,13 @@ const ALGORITHM_REMARKS = {
   straw2: () => "",
 } as const;
 
-const RULE_TYPE_NAMES = new Map<number, string>(
-  Object.entries(RULE_TYPE).map(([name, type]) => [type, name]),
-);
+const RULE_TYPE_NAMES = invert(RULE_TYPE);
+const CHOOSE_NAMES = invert(CHOOSE_OPCODES);
+const SETTING_NAMES = invert(SETTING_OPCODES);
 
-const CHOICE_NAMES = new Map<number, string>([
-  [OPCODE.chooseFirstn, "choose firstn"],
-  [OPCODE.chooseIndep, "choose indep"],
-  [OPCODE.chooseleafFirstn, "chooseleaf firstn"],
-  [OPCODE.chooseleafIndep, "chooseleaf indep"],
-]);
-
-const SETTING_NAMES = new Map<number, string>([
-  [OPCODE.setChooseTries, "set_choose_tries"],
-  [OPCODE.setChooseleafTries, "set_chooseleaf_tries"],
-  [OPCODE.setChooseLocalTries, "set_choose_local_tries"],
-  [OPCODE.setChooseLocalFallbackTries, "set_choose_local_fallback_tries"],
-  [OPCODE.setChooseleafVaryR, "set_chooseleaf_vary_r"],
-  [OPCODE.setChooseleafStable, "set_chooseleaf_stable"],
-]);
+function invert(codes: Readonly<Record<string, number>>): Map<number, string> {
+  return new Map(Object.entries(codes).map(([name, code]) => [code, name]));
+}
 
 /** Names that the parser accepts. Shadow bucket names deliberately do not match. */
 const VALID_NAME = /^[A-Za-z0-9_.-]+$/;
@@ -156,7 +146,7 @@ class TextPrinter {
 
   /** Omits steps with unknown opcodes. */
   #step({ op, arg1, arg2 }: RuleStep): string[] {
-    const choice = CHOICE_NAMES.get(op);
+    const choice = CHOOSE_NAMES.get(op);
     if (choice !== undefined) return [`${choice} ${arg1} type ${this.#typeName(arg2)}`];
     const setting = SETTING_NAMES.get(op);
     if (setting !== undefined) return [`${setting} ${arg1}`];

@@ -22,7 +22,7 @@ export class TextErrors {
   }
 
   /** Runs `body`, and attributes any CrushError without a location to `offset`. */
-  locate<T>(offset: number, body: () => T): T {
+  withLocation<T>(offset: number, body: () => T): T {
     return locateErrors(() => this.#locationOf(offset), body);
   }
 
@@ -86,7 +86,10 @@ export class TextScanner {
     return matches;
   }
 
-  /** Consumes `keyword` if it is next. A number or punctuation may follow without whitespace. */
+  /**
+   * Consumes `keyword` if it is the next token. A number or punctuation may follow it without
+   * whitespace.
+   */
   maybeKeyword(keyword: string): boolean {
     const end = this.#at + keyword.length;
     if (!this.#text.startsWith(keyword, this.#at) || /^[A-Za-z_]/.test(this.#text.charAt(end))) {
@@ -98,9 +101,7 @@ export class TextScanner {
 
   keyword(...choices: readonly string[]): string {
     const found = choices.find((choice) => this.maybeKeyword(choice));
-    if (found === undefined)
-      throw this.#unexpected(choices.map((word) => `"${word}"`).join(" or "));
-    return found;
+    return found ?? this.fail(choices.map((word) => `"${word}"`).join(" or "));
   }
 
   maybeSymbol(symbol: string): boolean {
@@ -110,7 +111,7 @@ export class TextScanner {
   }
 
   symbol(symbol: string): void {
-    if (!this.maybeSymbol(symbol)) throw this.#unexpected(`"${symbol}"`);
+    if (!this.maybeSymbol(symbol)) this.fail(`"${symbol}"`);
   }
 
   maybeName(): Token | undefined {
@@ -157,15 +158,8 @@ export class TextScanner {
 
   /** Throws a syntax error at the next token. */
   fail(expected: string): never {
-    throw this.#unexpected(expected);
-  }
-
-  #unexpected(expected: string): CrushError {
-    return this.errors.at(
-      this.#at,
-      "SYNTAX",
-      `expected ${expected}, found ${this.#describeNextToken()}`,
-    );
+    const message = `expected ${expected}, found ${this.#describeNextToken()}`;
+    throw this.errors.at(this.#at, "SYNTAX", message);
   }
 
   #describeNextToken(): string {

@@ -72,7 +72,7 @@ class TextCompiler {
     const shadowIds = defineBuckets(this.#draft, tree.buckets, names, this.#errors);
     const [firstRule] = tree.rules;
     if (firstRule !== undefined) {
-      this.#errors.locate(firstRule.at, () => buildShadowTrees(this.#draft, shadowIds));
+      this.#errors.withLocation(firstRule.at, () => buildShadowTrees(this.#draft, shadowIds));
     }
     for (const block of tree.rules) this.#rule(block);
     for (const block of tree.chooseArgs) this.#chooseArgs(block);
@@ -103,7 +103,7 @@ class TextCompiler {
     this.#draft.itemNames.set(id.value, name.text);
     this.#items.set(name.text, id.value);
     if (deviceClass === undefined) return;
-    const classId = this.#errors.locate(deviceClass.at, () =>
+    const classId = this.#errors.withLocation(deviceClass.at, () =>
       this.#draft.getOrCreateClassId(deviceClass.text),
     );
     this.#draft.itemClasses.set(id.value, classId);
@@ -170,7 +170,9 @@ class TextCompiler {
     }
     if (deviceClass === undefined) return id;
     const { at, text: className } = deviceClass;
-    return this.#errors.locate(at, () => resolveShadowId(this.#draft, { item: id, className }));
+    return this.#errors.withLocation(at, () =>
+      resolveShadowId(this.#draft, { item: id, className }),
+    );
   }
 
   #chooseArgs({ key, buckets }: ChooseArgsBlock): void {
@@ -199,7 +201,7 @@ class TextCompiler {
       throw this.#errors.at(bucketId.at, "LIMIT", message);
     }
     const weights = weightSets.map((words) =>
-      words.map(({ at, text }) => this.#errors.locate(at, () => parseWeight(text, "bucket"))),
+      words.map(({ at, text }) => this.#errors.withLocation(at, () => parseWeight(text, "bucket"))),
     );
     return { ...(weights.length > 0 && { weightSets: weights }), ...(ids && { ids }) };
   }

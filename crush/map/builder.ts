@@ -26,7 +26,7 @@ export interface NewDevice {
   readonly id: number;
   readonly name: string;
   readonly weight: number;
-  /** The name of a bucket. */
+  /** Name of the parent bucket. */
   readonly parent: string;
   readonly deviceClass?: string;
 }
@@ -35,8 +35,7 @@ export function addDevice(map: CrushMap, device: NewDevice): CrushMap {
   const { id, name, weight, parent, deviceClass } = device;
   return editMap(map, (edit) => {
     if (!Number.isInteger(id) || id < 0 || id >= MAX_DEVICES) {
-      const range = `0 to ${MAX_DEVICES - 1}`;
-      throw new CrushError("LIMIT", `device id must be from ${range}, got ${id}`);
+      throw new CrushError("LIMIT", `device id must be from 0 to ${MAX_DEVICES - 1}, got ${id}`);
     }
     if (edit.draft.itemNames.has(id)) {
       throw new CrushError("DUPLICATE", `device ${id} already exists`);
@@ -51,7 +50,7 @@ export function addDevice(map: CrushMap, device: NewDevice): CrushMap {
 
 export interface NewBucket {
   readonly name: string;
-  /** The name of a type. */
+  /** Name of the bucket type, such as "host". */
   readonly type: string;
   /** Defaults to the best algorithm that the map's tunables allow. */
   readonly alg?: Algorithm;
@@ -75,11 +74,14 @@ export function addBucket(map: CrushMap, bucket: NewBucket): CrushMap {
   });
 }
 
+/** An item and a parent bucket, both by name. */
+interface Link {
+  readonly item: string;
+  readonly parent: string;
+}
+
 /** Unlinks an item from all its parents and adds it, with its subtree, to `parent`. */
-export function moveItem(
-  map: CrushMap,
-  { item, parent }: { item: string; parent: string },
-): CrushMap {
+export function moveItem(map: CrushMap, { item, parent }: Link): CrushMap {
   return editMap(map, (edit) => {
     const id = edit.itemId(item);
     const parents = edit.parentsOf(id);
@@ -95,10 +97,7 @@ export function moveItem(
 }
 
 /** Adds an item to another parent, keeping its existing ones. */
-export function linkItem(
-  map: CrushMap,
-  { item, parent }: { item: string; parent: string },
-): CrushMap {
+export function linkItem(map: CrushMap, { item, parent }: Link): CrushMap {
   return editMap(map, (edit) => {
     const id = edit.itemId(item);
     const bucket = edit.bucket(parent);
@@ -136,10 +135,7 @@ export function reweightItem(
 }
 
 /** Removes an item from one parent. It stays in the map, possibly as a root. */
-export function unlinkItem(
-  map: CrushMap,
-  { item, parent }: { item: string; parent: string },
-): CrushMap {
+export function unlinkItem(map: CrushMap, { item, parent }: Link): CrushMap {
   return editMap(map, (edit) => {
     const id = edit.itemId(item);
     const bucket = edit.bucket(parent);
@@ -239,7 +235,7 @@ function preferredAlgorithm({ tunables }: CrushMap): Algorithm {
   return preference.find(isAllowed) ?? "straw2";
 }
 
-function requireNoLoop(edit: Edit, { item, parent }: { item: string; parent: string }): void {
+function requireNoLoop(edit: Edit, { item, parent }: Link): void {
   if (edit.isWithin(edit.bucket(parent).id, edit.itemId(item))) {
     throw new CrushError("LOOP", `"${parent}" is "${item}" or one of its descendants`);
   }
@@ -247,11 +243,8 @@ function requireNoLoop(edit: Edit, { item, parent }: { item: string; parent: str
 
 function requireNewName(edit: Edit, name: string): void {
   requireValidName(name);
-  for (const other of edit.draft.itemNames.values()) {
-    if (other === name) {
-      throw new CrushError("DUPLICATE", `a device or bucket is already named "${name}"`);
-    }
-  }
+  if (findIdByName(edit.draft.itemNames, name) === undefined) return;
+  throw new CrushError("DUPLICATE", `a device or bucket is already named "${name}"`);
 }
 
 /** Names must be representable in the text format. */
@@ -307,14 +300,14 @@ export function addRule(map: CrushMap, rule: NewRule): CrushMap {
   const withShadows = editMap(map, () => {});
   return editMap(withShadows, (edit) => {
     const item = edit.bucket(root).id;
-    const taken =
+    const takeTarget =
       deviceClass === undefined
         ? item
         : resolveShadowId(withShadows, { item, className: deviceClass });
     const domain = edit.typeId(failureDomain);
     const steps: RuleStep[] = [
       ...(type === "erasure" ? ERASURE_TRIES : []),
-      { op: OPCODE.take, arg1: taken, arg2: 0 },
+      { op: OPCODE.take, arg1: takeTarget, arg2: 0 },
       { op: selectChooseOpcode(type, domain), arg1: 0, arg2: domain },
       { op: OPCODE.emit, arg1: 0, arg2: 0 },
     ];

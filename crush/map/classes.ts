@@ -94,8 +94,8 @@ class ShadowBuilder {
    */
   build(original: CrushBucket, classId: number): CrushBucket | undefined {
     const draft = this.#draft;
-    const known = draft.classBuckets.get(original.id)?.get(classId);
-    if (known !== undefined) return bucketOf(draft, known);
+    const existingId = draft.classBuckets.get(original.id)?.get(classId);
+    if (existingId !== undefined) return bucketOf(draft, existingId);
     const content = this.#buildShadowContent(original, classId);
     if (content === undefined) return undefined;
     const id = this.#existingIds.get(original.id)?.get(classId) ?? this.#allocateId();

@@ -71,20 +71,20 @@ export class Edit {
   }
 
   /** Whether `item` is the bucket or one of its descendants. */
-  isWithin(item: number, bucketId: number, seen = new Set<number>()): boolean {
-    if (item === bucketId) return true;
-    if (seen.has(bucketId)) return false;
-    seen.add(bucketId);
-    const items = bucketOf(this.draft, bucketId)?.items ?? [];
-    return items.some((child) => this.isWithin(item, child, seen));
+  isWithin(item: number, bucketId: number): boolean {
+    return this.#subtree(bucketId).has(item);
   }
 
   /** Returns the devices in the subtree of `top`, or `top` itself if it is a device. */
   devicesBelow(top: number): Set<number> {
-    const seen = new Set([top]);
+    return new Set([...this.#subtree(top)].filter((id) => id >= 0));
+  }
+
+  #subtree(top: number): Set<number> {
+    const ids = new Set([top]);
     // Breadth-first search: iterating a Set also visits the elements added meanwhile.
-    for (const id of seen) for (const item of bucketOf(this.draft, id)?.items ?? []) seen.add(item);
-    return new Set([...seen].filter((id) => id >= 0));
+    for (const id of ids) for (const item of bucketOf(this.draft, id)?.items ?? []) ids.add(item);
+    return ids;
   }
 
   setContent(bucket: CrushBucket, { items, weights }: Content): void {
@@ -104,10 +104,10 @@ export class Edit {
 
   removeFrom(bucket: CrushBucket, item: number): void {
     const weights = itemWeightsOf(bucket);
-    const kept = [...bucket.items.keys()].filter((index) => bucket.items[index] !== item);
+    const keptIndexes = [...bucket.items.keys()].filter((index) => bucket.items[index] !== item);
     this.setContent(bucket, {
-      items: kept.map((index) => bucket.items[index] ?? 0),
-      weights: kept.map((index) => weights[index] ?? 0),
+      items: keptIndexes.map((index) => bucket.items[index] ?? 0),
+      weights: keptIndexes.map((index) => weights[index] ?? 0),
     });
   }
 
@@ -132,10 +132,10 @@ export class Edit {
 
 /** Removes classes that have no devices and are not used by a rule. */
 function removeUnusedClasses(before: CrushMap, draft: MapDraft, shadowIds: ShadowIds): void {
-  const taken = findTakeTargets(before);
+  const takeTargets = findTakeTargets(before);
   const used = new Set(draft.itemClasses.values());
   for (const shadows of shadowIds.values()) {
-    for (const [classId, id] of shadows) if (taken.has(id)) used.add(classId);
+    for (const [classId, id] of shadows) if (takeTargets.has(id)) used.add(classId);
   }
   for (const classId of [...draft.classNames.keys()]) {
     if (!used.has(classId)) draft.classNames.delete(classId);
@@ -200,9 +200,9 @@ function requireTakeTargets(before: CrushMap, draft: MapDraft): void {
 
 /** Maps each item that a rule takes to the ID of one such rule. */
 function findTakeTargets(map: CrushMap): Map<number, number> {
-  const taken = new Map<number, number>();
+  const takeTargets = new Map<number, number>();
   for (const [id, rule] of map.rules.entries()) {
-    for (const { op, arg1 } of rule?.steps ?? []) if (op === OPCODE.take) taken.set(arg1, id);
+    for (const { op, arg1 } of rule?.steps ?? []) if (op === OPCODE.take) takeTargets.set(arg1, id);
   }
-  return taken;
+  return takeTargets;
 }

@@ -79,8 +79,8 @@ export class MapDraft implements CrushMap {
 
   /** Returns the ID of a class, creating the class if it is new. */
   getOrCreateClassId(name: string): number {
-    const known = findIdByName(this.classNames, name);
-    if (known !== undefined) return known;
+    const existingId = findIdByName(this.classNames, name);
+    if (existingId !== undefined) return existingId;
     if (this.classNames.size >= MAX_CLASSES) {
       throw new CrushError("LIMIT", `there are more than ${MAX_CLASSES} device classes`);
     }

@@ -5,16 +5,15 @@
  * weights, but is kept because changing a straw length moves data.
  */
 
-// Correctly rounded `pow`. Straw lengths are products of powers truncated to integers, so a
-// last-bit difference from the C library can change placement. `Math.pow` is not guaranteed to be
-// exact.
-
 /** Fixed-point precision: 53 bits for the result, and the rest as guard bits. */
 const FRACTION_BITS = 128n;
 const ONE = 1n << FRACTION_BITS;
 const LN_2 = lnByAtanh(2n * ONE);
 
-/** `base ** exponent` for base >= 1 and exponent in (0, 1]. */
+/**
+ * Correctly rounded `base ** exponent`, for base >= 1 and exponent in (0, 1]. `Math.pow` may differ
+ * from the C library in the last bit, which can change a straw length and therefore placement.
+ */
 export function power(base: number, exponent: number): number {
   if (base === 1) return 1;
   const product = (ln(toFixedPoint(base)) * toFixedPoint(exponent)) >> FRACTION_BITS;

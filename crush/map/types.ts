@@ -17,7 +17,7 @@ export type Algorithm = keyof typeof ALGORITHM;
 
 interface BucketBase {
   readonly id: number;
-  /** Above 0; type 0 is a device. */
+  /** Bucket types are above 0, because type 0 is a device. */
   readonly type: number;
   /** 0 is rjenkins1. Any other value makes every hash in this bucket 0. */
   readonly hash: number;
@@ -125,9 +125,9 @@ export type ChooseArgs = ReadonlyMap<number, BucketArgs>;
 export const DEFAULT_CHOOSE_ARGS = -1;
 
 export interface CrushMap {
-  /** By slot; the length is the slot array's size in the binary form. */
+  /** Indexed by slot. The length is the size of the slot array in the binary format. */
   readonly buckets: readonly (CrushBucket | undefined)[];
-  /** By rule id; the length is max_rules. */
+  /** Indexed by rule ID. The length is Ceph's max_rules. */
   readonly rules: readonly (Rule | undefined)[];
   /** One more than the largest device id. */
   readonly maxDevices: number;
@@ -144,7 +144,7 @@ export interface CrushMap {
   /** Original bucket ID -> class ID -> shadow bucket ID. */
   readonly classBuckets: ReadonlyMap<number, ReadonlyMap<number, number>>;
 
-  /** By pool id or DEFAULT_CHOOSE_ARGS. */
+  /** Keyed by pool ID or DEFAULT_CHOOSE_ARGS. */
   readonly chooseArgs: ReadonlyMap<number, ChooseArgs>;
 }
 
@@ -161,4 +161,17 @@ export function bucketOf(map: CrushMap, id: number): CrushBucket | undefined {
 /** Returns the choose_args for a pool ID, falling back to the default set. */
 export function chooseArgsFor(map: CrushMap, key: number): ChooseArgs | undefined {
   return map.chooseArgs.get(key) ?? map.chooseArgs.get(DEFAULT_CHOOSE_ARGS);
+}
+
+/** Whether the opcode is choose or chooseleaf, in either mode. */
+export function isChooseStep(op: number): boolean {
+  return isFirstnStep(op) || op === OPCODE.chooseIndep || op === OPCODE.chooseleafIndep;
+}
+
+export function isFirstnStep(op: number): boolean {
+  return op === OPCODE.chooseFirstn || op === OPCODE.chooseleafFirstn;
+}
+
+export function isChooseleafStep(op: number): boolean {
+  return op === OPCODE.chooseleafFirstn || op === OPCODE.chooseleafIndep;
 }

@@ -3,21 +3,26 @@
  * excessive retry counts must be rejected beforehand. Decoded and edited maps are checked here; the
  * text compiler does its own checks.
  */
+
 import { CrushError, type CrushErrorCode } from "./error.ts";
 import { MAX_DEPTH, MAX_DEVICES } from "./limits.ts";
+import {
+  applySetting,
+  effectiveLeafTries,
+  initialSettings,
+  type RuleSettings,
+} from "./tunables.ts";
 import {
   bucketOf,
   type CrushBucket,
   type CrushMap,
+  isChooseleafStep,
+  isChooseStep,
+  isFirstnStep,
   OPCODE,
   type RuleStep,
   type Tunables,
 } from "./types.ts";
-
-// Bounds the worst-case work of a rule. Retry counts multiply: each try of a choose step can use
-// all leaf tries, and each of those all local retries. Ceph accepts rules with billions of tries
-// and then effectively hangs when no device fits. The limits here are hundreds of times what any
-// tunables profile or documented rule needs.
 
 /** Maximum tries per replica in one mapping. This many take a few seconds. */
 export const MAX_TRIES = 2 ** 24;
@@ -37,12 +42,27 @@ export interface RuleCostInput {
   readonly itemCount: number;
 }
 
+/**
+ * Bounds the worst-case work of a rule. Retry counts multiply: each try of a choose step can use
+ * all leaf tries, and each of those all local retries. Ceph accepts rules with billions of tries
+ * and then effectively hangs when no device fits. The limits here are hundreds of times what any
+ * tunables profile or documented rule needs.
+ */
 export function checkRuleCost(input: RuleCostInput): RuleCostProblem | undefined {
   const { steps, tunables, itemCount } = input;
-  const counter = new TryCounter(tunables);
-  for (const [step, line] of steps.entries()) {
-    counter.add(line);
-    const { tryCount } = counter;
+  const settings = initialSettings(tunables);
+  // Upper bound on the buckets that the next choose step starts from.
+  let workingSetSize = 0;
+  let tryCount = 0;
+  for (const [step, ruleStep] of steps.entries()) {
+    const { op, arg1 } = ruleStep;
+    applySetting(settings, ruleStep);
+    if (op === OPCODE.take) workingSetSize = 1;
+    if (!isChooseStep(op)) continue;
+    // A count of 0 or less is relative to the pool size, which is unknown here, so assume 1.
+    const replicas = Math.max(arg1, 1);
+    tryCount += workingSetSize * replicas * countTries(op, settings, tunables);
+    workingSetSize = Math.min(workingSetSize * replicas, MAX_WORKING_SET_SIZE);
     if (tryCount > MAX_TRIES) {
       const limit = `the limit of ${MAX_TRIES}`;
       return { message: `up to ${tryCount} tries per replica exceed ${limit}`, step };
@@ -60,72 +80,13 @@ export function largestItemCount(map: Pick<CrushMap, "buckets">): number {
   return map.buckets.reduce((limit, bucket) => Math.max(limit, bucket?.items.length ?? 0), 0);
 }
 
-/** Counts worst-case tries, interpreting a rule's steps as the mapper does. */
-class TryCounter {
-  tryCount = 0;
-  readonly #descendOnce: boolean;
-  #tries: number;
-  #leafTries = 0;
-  #localTries: number;
-  #fallbackTries: number;
-  /** Upper bound on the buckets that the next choose step starts from. */
-  #workingSetSize = 0;
-
-  constructor(tunables: Tunables) {
-    this.#tries = tunables.chooseTotalTries + 1;
-    this.#localTries = tunables.chooseLocalTries;
-    this.#fallbackTries = tunables.chooseLocalFallbackTries;
-    this.#descendOnce = tunables.chooseleafDescendOnce !== 0;
-  }
-
-  add(step: RuleStep): void {
-    const { op, arg1 } = step;
-    switch (op) {
-      case OPCODE.take:
-        this.#workingSetSize = 1;
-        return;
-      case OPCODE.setChooseTries:
-        if (arg1 > 0) this.#tries = arg1;
-        return;
-      case OPCODE.setChooseleafTries:
-        if (arg1 > 0) this.#leafTries = arg1;
-        return;
-      case OPCODE.setChooseLocalTries:
-        if (arg1 >= 0) this.#localTries = arg1;
-        return;
-      case OPCODE.setChooseLocalFallbackTries:
-        if (arg1 >= 0) this.#fallbackTries = arg1;
-        return;
-      case OPCODE.chooseFirstn:
-      case OPCODE.chooseleafFirstn:
-        this.#choose(arg1, this.#countFirstnTries(op === OPCODE.chooseleafFirstn));
-        return;
-      case OPCODE.chooseIndep:
-      case OPCODE.chooseleafIndep:
-        this.#choose(arg1, this.#countIndepTries(op === OPCODE.chooseleafIndep));
-        return;
-    }
-  }
-
-  #countFirstnTries(toLeaf: boolean): number {
-    const local = 1 + Math.max(this.#localTries, this.#fallbackTries);
-    const leafTries = this.#leafTries || (this.#descendOnce ? 1 : this.#tries);
-    return this.#tries * local * (toLeaf ? leafTries * local : 1);
-  }
-
-  #countIndepTries(toLeaf: boolean): number {
-    return this.#tries * (toLeaf ? this.#leafTries || 1 : 1);
-  }
-
-  /**
-   * Adds the cost of one choose step. A `count` of 0 or less is relative to the pool size, which is
-   * unknown here, so it is treated as 1.
-   */
-  #choose(count: number, tries: number): void {
-    const replicas = Math.max(count, 1);
-    this.tryCount += this.#workingSetSize * replicas * tries;
-    this.#workingSetSize = Math.min(this.#workingSetSize * replicas, MAX_WORKING_SET_SIZE);
-  }
+/** Returns the worst-case tries per replica of a choose or chooseleaf step. */
+function countTries(op: number, settings: RuleSettings, tunables: Tunables): number {
+  const isFirstn = isFirstnStep(op);
+  const localTries = isFirstn ? 1 + Math.max(settings.localTries, settings.fallbackTries) : 1;
+  const tries = settings.tries * localTries;
+  if (!isChooseleafStep(op)) return tries;
+  return tries * (effectiveLeafTries(settings, tunables, isFirstn) * localTries);
 }
 
 /** Maximum buckets in a step's working set: one per replica, and a pool's size fits in a byte. */

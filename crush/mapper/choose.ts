@@ -36,7 +36,7 @@ export interface Search {
   localTries: number;
   fallbackTries: number;
   varyR: number;
-  stable: boolean;
+  stable: number;
 }
 
 /** The output list of a choose step (Ceph's `out`), with the item type and retry limit for it. */
@@ -141,7 +141,7 @@ function acceptFirstn(
   if (item < 0) {
     if (leaf === undefined) return true;
     const parentR = search.varyR > 0 ? r >> (search.varyR - 1) : 0;
-    return fillFirstn(search, leaf, item, parentR + (search.stable ? 0 : position), position);
+    return fillFirstn(search, leaf, item, parentR + (search.stable === 0 ? position : 0), position);
   }
   if (leaf !== undefined) leaf.out[leaf.start + position] = item;
   return !isOut(search, item);

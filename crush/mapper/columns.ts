@@ -1,10 +1,11 @@
 /**
- * A CRUSH map flattened into Int32Array columns for fast mapping. A view is a bucket with the
- * weights of one choose_args position, and a row is one item of a view.
+ * A CRUSH map flattened into Int32Array columns for fast mapping. choose_args can give a bucket
+ * different weights for each replica position; a bucket with the weights of one position is called
+ * a view. Each item of a view is one row.
  *
- *   by slot   type, size, firstView, lastView    one slot per bucket
- *   by view   plan, firstRow, endRow             plan: the algorithm to use (see PLAN)
- *   by row    item, hashId, weight               in bucket order
+ *   per bucket slot   type, size, firstView, lastView
+ *   per view          plan (the algorithm to use, see PLAN), firstRow, endRow
+ *   per row           item, hashId, weight (rows are in bucket order)
  *
  * Only straw2 views have rows. Zero-weight items are omitted, unless all weights are zero: straw2
  * then chooses the first item, so it is kept. Rows are hashed in pairs, so an odd count is padded
@@ -29,7 +30,7 @@ export const PLAN = {
   /** A uniform bucket, which chooses by permutation. */
   uniform: 3,
   /** Any other bucket, which uses the reference implementation in bucket.ts. */
-  plain: 4,
+  reference: 4,
 } as const;
 
 /** Maximum rows for PLAN.equal, so that a 16-bit rank and a row index fit in 31 bits. */
@@ -79,7 +80,7 @@ export function flatten(map: CrushMap, chooseArgs?: ChooseArgs): Columns {
 
 function addViews(lists: Lists, bucket: CrushBucket, chooseArgs?: ChooseArgs): void {
   if (bucket.alg !== "straw2" || bucket.hash !== 0 || bucket.items.length === 0) {
-    addView(lists, bucket.alg === "uniform" ? PLAN.uniform : PLAN.plain, []);
+    addView(lists, bucket.alg === "uniform" ? PLAN.uniform : PLAN.reference, []);
     return;
   }
   const args = chooseArgs?.get(bucket.id);
@@ -113,7 +114,7 @@ function straw2Rows(bucket: Straw2Bucket, { ids, weights }: Straw2Args): Row[] {
  */
 function selectPlan(rows: readonly Row[]): number {
   if (rows.length === 1) return PLAN.single;
-  if (rows.some((row) => row.weight < 0)) return PLAN.plain;
+  if (rows.some((row) => row.weight < 0)) return PLAN.reference;
   const weight = rows[0]?.weight ?? 0;
   const equal = rows.every((row) => row.weight === weight);
   const canCompareRanks = equal && weight <= LN_STEP && rows.length <= MAX_EQUAL_ROWS;

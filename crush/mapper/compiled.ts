@@ -28,8 +28,13 @@ export class CompiledMap {
     this.#interpreter = new RuleInterpreter(map, this.hierarchy);
   }
 
-  doRule(ruleId: number, x: number, resultMax: number, deviceWeights: ArrayLike<number>): number[] {
-    return this.#interpreter.run(ruleId, x, resultMax, deviceWeights);
+  doRule(
+    ruleId: number,
+    x: number,
+    maxResults: number,
+    deviceWeights: ArrayLike<number>,
+  ): number[] {
+    return this.#interpreter.run(ruleId, x, maxResults, deviceWeights);
   }
 
   /**
@@ -38,12 +43,12 @@ export class CompiledMap {
   mapInto(
     ruleId: number,
     x: number,
-    resultMax: number,
+    maxResults: number,
     deviceWeights: ArrayLike<number>,
     result: Int32Array,
     at: number,
   ): number {
-    return this.#interpreter.runInto(ruleId, x, resultMax, deviceWeights, result, at);
+    return this.#interpreter.runInto(ruleId, x, maxResults, deviceWeights, result, at);
   }
 }
 

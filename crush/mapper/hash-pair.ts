@@ -5,8 +5,11 @@
 
 const SEED = 1315423911;
 
-/** Returns the low 16 bits of hash3(x, id1, r), with those of hash3(x, id2, r) above them. */
-// biome-ignore lint/complexity/noExcessiveLinesPerFunction: calls would cost what pairing gains
+/**
+ * Packs the low 16 bits of two hashes into one word: hash3(x, id1, r) in the lower half and
+ * hash3(x, id2, r) in the upper half.
+ */
+// biome-ignore lint/complexity/noExcessiveLinesPerFunction: inlined by hand for speed
 export function hash3Pair(x: number, id1: number, id2: number, r: number): number {
   let a1 = x;
   let b1 = id1;

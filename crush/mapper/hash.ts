@@ -93,7 +93,7 @@ export function hash5(a: number, b: number, c: number, d: number, e: number): nu
   return hashResult();
 }
 
-/** A pool's `object_hash`. */
+/** Values of a pool's `object_hash` setting. */
 export const STRING_HASH = { linux: 1, rjenkins: 2 } as const;
 
 const GOLDEN_RATIO = 0x9e3779b9;

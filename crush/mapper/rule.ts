@@ -1,10 +1,19 @@
 /** Rule interpreter (Ceph's crush_do_rule): take a bucket, choose items under it, emit them. */
 
 import {
+  applySetting,
+  effectiveLeafTries,
+  initialSettings,
+  type RuleSettings,
+} from "../map/tunables.ts";
+import {
   bucketOf,
   type ChooseArgs,
   type CrushBucket,
   type CrushMap,
+  isChooseleafStep,
+  isChooseStep,
+  isFirstnStep,
   OPCODE,
   type RuleStep,
 } from "../map/types.ts";
@@ -19,19 +28,19 @@ import {
 } from "./choose.ts";
 
 /**
- * Returns up to `resultMax` IDs for input x, or none if the rule does not exist. `deviceWeights`
+ * Returns up to `maxResults` IDs for input x, or none if the rule does not exist. `deviceWeights`
  * holds the 16.16 reweight of each device; devices beyond its end are out. The map must be valid.
  */
 export function doRule(
   map: CrushMap,
   ruleId: number,
   x: number,
-  resultMax: number,
+  maxResults: number,
   deviceWeights: ArrayLike<number>,
   chooseArgs?: ChooseArgs,
 ): number[] {
   const interpreter = new RuleInterpreter(map, referenceHierarchy(map, chooseArgs));
-  return interpreter.run(ruleId, x, resultMax, deviceWeights);
+  return interpreter.run(ruleId, x, maxResults, deviceWeights);
 }
 
 function referenceHierarchy(map: CrushMap, chooseArgs: ChooseArgs | undefined): Hierarchy {
@@ -51,31 +60,20 @@ function referenceHierarchy(map: CrushMap, chooseArgs: ChooseArgs | undefined): 
 /** Executes rules against any Hierarchy, reusing its buffers between runs. */
 export class RuleInterpreter {
   readonly #map: CrushMap;
-  readonly #search: Search;
+  readonly #search: Search & RuleSettings;
   #working: Int32Array = new Int32Array(0);
   #workingSize = 0;
   readonly #level = emptyLevel();
   readonly #leaf = emptyLevel();
-  #tries = 0;
-  /** The value of set_chooseleaf_tries, or 0 if the rule has not set it. */
-  #leafTries = 0;
 
   constructor(map: CrushMap, hierarchy: Hierarchy) {
     this.#map = map;
-    this.#search = {
-      hierarchy,
-      x: 0,
-      deviceWeights: [],
-      localTries: 0,
-      fallbackTries: 0,
-      varyR: 0,
-      stable: false,
-    };
+    this.#search = { hierarchy, x: 0, deviceWeights: [], ...initialSettings(map.tunables) };
   }
 
-  run(ruleId: number, x: number, resultMax: number, deviceWeights: ArrayLike<number>): number[] {
-    const result = new Int32Array(Math.max(resultMax, 0));
-    const count = this.runInto(ruleId, x, resultMax, deviceWeights, result, 0);
+  run(ruleId: number, x: number, maxResults: number, deviceWeights: ArrayLike<number>): number[] {
+    const result = new Int32Array(Math.max(maxResults, 0));
+    const count = this.runInto(ruleId, x, maxResults, deviceWeights, result, 0);
     return [...result.subarray(0, count)];
   }
 
@@ -83,96 +81,72 @@ export class RuleInterpreter {
   runInto(
     ruleId: number,
     x: number,
-    resultMax: number,
+    maxResults: number,
     deviceWeights: ArrayLike<number>,
     result: Int32Array,
     at: number,
   ): number {
     const rule = this.#map.rules[ruleId];
-    if (rule === undefined || resultMax <= 0) return 0;
-    this.#reset(x, resultMax, deviceWeights);
+    if (rule === undefined || maxResults <= 0) return 0;
+    this.#reset(x, maxResults, deviceWeights);
     let count = 0;
     for (const step of rule.steps) {
       if (step.op !== OPCODE.emit) {
-        this.#execute(step, resultMax);
+        this.#execute(step, maxResults);
         continue;
       }
-      const emitCount = Math.min(this.#workingSize, resultMax - count);
+      const emitCount = Math.min(this.#workingSize, maxResults - count);
       for (let i = 0; i < emitCount; i++) result[at + count++] = this.#working[i] as number;
       this.#workingSize = 0;
     }
     return count;
   }
 
-  #reset(x: number, resultMax: number, deviceWeights: ArrayLike<number>): void {
+  /** Restores `initialSettings` in place, so that a mapping does not allocate. */
+  #reset(x: number, maxResults: number, deviceWeights: ArrayLike<number>): void {
     const { tunables } = this.#map;
     this.#search.x = x;
     this.#search.deviceWeights = deviceWeights;
     this.#search.localTries = tunables.chooseLocalTries;
     this.#search.fallbackTries = tunables.chooseLocalFallbackTries;
     this.#search.varyR = tunables.chooseleafVaryR;
-    this.#search.stable = tunables.chooseleafStable !== 0;
-    // The tunable counts retries, whereas set_choose_tries counts tries.
-    this.#tries = tunables.chooseTotalTries + 1;
-    this.#leafTries = 0;
+    this.#search.stable = tunables.chooseleafStable;
+    this.#search.tries = tunables.chooseTotalTries + 1;
+    this.#search.leafTries = 0;
     this.#workingSize = 0;
-    if (this.#working.length < resultMax) {
-      this.#working = new Int32Array(resultMax);
-      this.#level.out = new Int32Array(resultMax);
-      this.#leaf.out = new Int32Array(resultMax);
+    if (this.#working.length < maxResults) {
+      this.#working = new Int32Array(maxResults);
+      this.#level.out = new Int32Array(maxResults);
+      this.#leaf.out = new Int32Array(maxResults);
     }
   }
 
-  #execute(step: RuleStep, resultMax: number): void {
+  #execute(step: RuleStep, maxResults: number): void {
     const { op, arg1 } = step;
-    const search = this.#search;
-    switch (op) {
-      case OPCODE.take:
-        if (search.hierarchy.typeOf(arg1) === NO_ITEM) return;
-        this.#working[0] = arg1;
-        this.#workingSize = 1;
-        return;
-      case OPCODE.chooseFirstn:
-      case OPCODE.chooseIndep:
-      case OPCODE.chooseleafFirstn:
-      case OPCODE.chooseleafIndep:
-        this.#choose(step, resultMax);
-        return;
-      case OPCODE.setChooseTries:
-        if (arg1 > 0) this.#tries = arg1;
-        return;
-      case OPCODE.setChooseleafTries:
-        if (arg1 > 0) this.#leafTries = arg1;
-        return;
-      case OPCODE.setChooseLocalTries:
-        if (arg1 >= 0) search.localTries = arg1;
-        return;
-      case OPCODE.setChooseLocalFallbackTries:
-        if (arg1 >= 0) search.fallbackTries = arg1;
-        return;
-      case OPCODE.setChooseleafVaryR:
-        if (arg1 >= 0) search.varyR = arg1;
-        return;
-      case OPCODE.setChooseleafStable:
-        if (arg1 >= 0) search.stable = arg1 !== 0;
-        return;
+    if (isChooseStep(op)) {
+      this.#choose(step, maxResults);
+    } else if (op !== OPCODE.take) {
+      applySetting(this.#search, step);
+    } else if (this.#search.hierarchy.typeOf(arg1) !== NO_ITEM) {
+      this.#working[0] = arg1;
+      this.#workingSize = 1;
     }
   }
 
   /**
    * Replaces each bucket in the working set with the items chosen under it. Devices are dropped.
    */
-  #choose(step: RuleStep, resultMax: number): void {
+  #choose(step: RuleStep, maxResults: number): void {
     const { op, arg1, arg2 } = step;
-    const firstn = op === OPCODE.chooseFirstn || op === OPCODE.chooseleafFirstn;
-    const toLeaf = op === OPCODE.chooseleafFirstn || op === OPCODE.chooseleafIndep;
-    const replicas = arg1 > 0 ? arg1 : arg1 + resultMax;
+    const firstn = isFirstnStep(op);
+    const toLeaf = isChooseleafStep(op);
+    const replicas = arg1 > 0 ? arg1 : arg1 + maxResults;
     const [level, leaf] = [this.#level, this.#leaf];
     level.type = arg2;
-    level.tries = this.#tries;
+    level.tries = this.#search.tries;
     level.replicas = replicas;
     level.leaf = toLeaf ? leaf : undefined;
-    leaf.tries = this.#effectiveLeafTries(firstn);
+    leaf.tries = effectiveLeafTries(this.#search, this.#map.tunables, firstn);
     let filled = 0;
     for (let i = 0; i < this.#workingSize && replicas > 0; i++) {
       const root = this.#working[i] as number;
@@ -180,7 +154,7 @@ export class RuleInterpreter {
       level.start = filled;
       leaf.start = filled;
       level.from = 0;
-      level.end = Math.min(replicas, resultMax - filled);
+      level.end = Math.min(replicas, maxResults - filled);
       filled += firstn
         ? chooseFirstn(this.#search, level, root)
         : chooseIndep(this.#search, level, root, 0);
@@ -190,11 +164,6 @@ export class RuleInterpreter {
     this.#working = chosen.out;
     chosen.out = spare;
     this.#workingSize = filled;
-  }
-
-  #effectiveLeafTries(firstn: boolean): number {
-    if (this.#leafTries > 0) return this.#leafTries;
-    return firstn && this.#map.tunables.chooseleafDescendOnce === 0 ? this.#tries : 1;
   }
 }
 

@@ -2,8 +2,17 @@
  * Loads the WebAssembly SIMD kernel and copies the map, rule and device weights into its memory.
  * The kernel calls back into the scalar mapper for near ties and for buckets other than straw2.
  */
-import type { Columns } from "../mapper/columns.ts";
-import { PLAN } from "../mapper/columns.ts";
+
+import { applySetting, effectiveLeafTries, initialSettings } from "../map/tunables.ts";
+import {
+  type CrushMap,
+  isChooseleafStep,
+  isChooseStep,
+  isFirstnStep,
+  OPCODE,
+} from "../map/types.ts";
+import { NO_ITEM } from "../mapper/choose.ts";
+import { type Columns, PLAN } from "../mapper/columns.ts";
 import type { CompiledMap } from "../mapper/compiled.ts";
 import { LN } from "../mapper/ln-table.ts";
 import { SIMD_BINARY } from "./simd-binary.ts";
@@ -32,12 +41,12 @@ export interface KernelTask {
   readonly deviceWeights: ArrayLike<number>;
   /** The output of `simdProgram`. */
   readonly program: Int32Array;
-  readonly resultMax: number;
+  readonly maxResults: number;
   /** Maximum inputs per call. */
   readonly maxInputs: number;
 }
 
-/** Writes the mappings of `xs` to `results`, with `resultMax` entries for each. */
+/** Writes the mappings of `xs` to `results`, with `maxResults` entries for each. */
 export type Kernel = (xs: Int32Array, results: Int32Array) => void;
 
 const LANE_COUNT = 8;
@@ -61,7 +70,7 @@ function compileModule(): object | undefined {
 /** Returns undefined if the engine lacks SIMD support. */
 export function loadKernel(task: KernelTask): Kernel | undefined {
   if (MODULE === undefined) return undefined;
-  const { compiled, deviceWeights, maxDevices, program, resultMax, maxInputs } = task;
+  const { compiled, deviceWeights, maxDevices, program, maxResults, maxInputs } = task;
   const { columns, hierarchy } = compiled;
   const host = { choose: hierarchy.choose.bind(hierarchy) };
   const exports = new WebAssembly.Instance(MODULE, { host }).exports as Exports;
@@ -71,10 +80,10 @@ export function loadKernel(task: KernelTask): Kernel | undefined {
     deviceWeight: Int32Array.from(deviceWeights),
     deviceCount: deviceWeights.length,
     program,
-    resultMax,
-    lists: new Int32Array(LANE_COUNT * LISTS_PER_LANE * resultMax),
+    maxResults,
+    lists: new Int32Array(LANE_COUNT * LISTS_PER_LANE * maxResults),
     xs: new Int32Array(maxInputs),
-    results: new Int32Array(maxInputs * resultMax),
+    results: new Int32Array(maxInputs * maxResults),
   });
   return (xs, results) => {
     memory.xs.set(xs);
@@ -140,4 +149,50 @@ function setGlobals<V extends Variables>(exports: Exports, variables: V): V {
 
 function aligned(bytes: number): number {
   return Math.ceil(bytes / VECTOR_BYTES) * VECTOR_BYTES;
+}
+
+/** First word of a compiled step. See `Step` in assembly/lane.ts for the words that follow. */
+const KIND = { take: 0, emit: 1, firstn: 2, indep: 3, end: 4 } as const;
+
+/**
+ * Compiles a rule for the kernel. Each step carries its effective settings, so the kernel does not
+ * handle tunables or `set_` steps. Returns undefined if the rule uses local retries, which the
+ * kernel does not support.
+ */
+export function simdProgram(
+  map: CrushMap,
+  ruleId: number,
+  maxResults: number,
+  typeOf: (item: number) => number,
+): Int32Array | undefined {
+  const { tunables, rules } = map;
+  const settings = initialSettings(tunables);
+  const words: number[] = [];
+  for (const step of rules[ruleId]?.steps ?? []) {
+    const { op, arg1, arg2 } = step;
+    if (op === OPCODE.take) {
+      if (typeOf(arg1) !== NO_ITEM) words.push(KIND.take, arg1, 0, 0, 0, 0, 0);
+    } else if (op === OPCODE.emit) {
+      words.push(KIND.emit, 0, 0, 0, 0, 0, 0);
+    } else if (isChooseStep(op)) {
+      if (settings.localTries > 0 || settings.fallbackTries > 0) return undefined;
+      const isFirstn = isFirstnStep(op);
+      const replicas = arg1 > 0 ? arg1 : arg1 + maxResults;
+      const leafTries = isChooseleafStep(op) ? effectiveLeafTries(settings, tunables, isFirstn) : 0;
+      const { tries, varyR, stable } = settings;
+      words.push(
+        isFirstn ? KIND.firstn : KIND.indep,
+        arg2,
+        replicas,
+        tries,
+        leafTries,
+        varyR,
+        stable,
+      );
+    } else {
+      applySetting(settings, step);
+    }
+  }
+  words.push(KIND.end, 0, 0, 0, 0, 0, 0);
+  return Int32Array.from(words);
 }

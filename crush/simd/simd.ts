@@ -5,21 +5,20 @@
 
 import type { ChooseArgs, CrushMap } from "../map/types.ts";
 import { type CompiledMap, compile } from "../mapper/compiled.ts";
-import { loadKernel } from "./simd-kernel.ts";
-import { simdProgram } from "./simd-program.ts";
+import { loadKernel, simdProgram } from "./simd-kernel.ts";
 
 export interface BulkRequest {
   readonly map: CrushMap;
   readonly chooseArgs?: ChooseArgs | undefined;
   readonly ruleId: number;
   /** Maximum IDs per mapping. */
-  readonly resultMax: number;
+  readonly maxResults: number;
   /** The 16.16 reweight of each device, by ID. Devices beyond the end are out. */
   readonly deviceWeights: ArrayLike<number>;
 }
 
 /**
- * Results have `resultMax` entries per input: the mapping, padded with VACANT. The holes that an
+ * Results have `maxResults` entries per input: the mapping, padded with VACANT. The holes that an
  * indep rule leaves are NONE, not VACANT.
  */
 export interface BulkMapper {
@@ -30,7 +29,7 @@ export interface BulkMapper {
 
 export const VACANT = 0x7ffffffe;
 
-/** Largest `resultMax` that the kernel handles, far above any real pool size. */
+/** Largest `maxResults` that the kernel handles, far above any real pool size. */
 const MAX_KERNEL_RESULT = 1024;
 
 /** Inputs mapped per kernel call. */
@@ -41,43 +40,49 @@ export function bulkMapper(request: BulkRequest): BulkMapper {
   return simdMapper(request, compiled) ?? scalarMapper(request, compiled);
 }
 
-/** `compiled` must match the request. Returns undefined if the kernel cannot handle the request. */
+/**
+ * `compiled` must be built from the request's map. Returns undefined if the kernel cannot handle
+ * the request.
+ */
 export function simdMapper(request: BulkRequest, compiled: CompiledMap): BulkMapper | undefined {
-  const { map, ruleId, resultMax, deviceWeights } = request;
-  if (resultMax <= 0 || resultMax > MAX_KERNEL_RESULT) return undefined;
+  const { map, ruleId, maxResults, deviceWeights } = request;
+  if (maxResults <= 0 || maxResults > MAX_KERNEL_RESULT) return undefined;
   const typeOf = (item: number) => compiled.hierarchy.typeOf(item);
-  const program = simdProgram(map, ruleId, resultMax, typeOf);
+  const program = simdProgram(map, ruleId, maxResults, typeOf);
   if (program === undefined) return undefined;
   const { maxDevices } = map;
-  const task = { compiled, maxDevices, deviceWeights, program, resultMax, maxInputs: CHUNK_SIZE };
+  const task = { compiled, maxDevices, deviceWeights, program, maxResults, maxInputs: CHUNK_SIZE };
   const kernel = loadKernel(task);
-  return kernel && createMapper(resultMax, kernel);
+  return kernel && createMapper(maxResults, kernel);
 }
 
 export function scalarMapper(request: BulkRequest, compiled: CompiledMap): BulkMapper {
   const { ruleId, deviceWeights } = request;
-  const resultMax = Math.max(request.resultMax, 0);
-  return createMapper(resultMax, (xs, results) => {
+  const maxResults = Math.max(request.maxResults, 0);
+  return createMapper(maxResults, (xs, results) => {
     for (let i = 0; i < xs.length; i++) {
-      const at = i * resultMax;
+      const at = i * maxResults;
       const x = xs[i] as number;
-      const count = compiled.mapInto(ruleId, x, resultMax, deviceWeights, results, at);
-      results.fill(VACANT, at + count, at + resultMax);
+      const count = compiled.mapInto(ruleId, x, maxResults, deviceWeights, results, at);
+      results.fill(VACANT, at + count, at + maxResults);
     }
   });
 }
 
 function createMapper(
-  resultMax: number,
+  maxResults: number,
   mapChunk: (xs: Int32Array, results: Int32Array) => void,
 ): BulkMapper {
   const chunk = new Int32Array(CHUNK_SIZE);
   const mapAll = (count: number, xAt: (index: number) => number) => {
-    const results = new Int32Array(count * resultMax);
+    const results = new Int32Array(count * maxResults);
     for (let from = 0; from < count; from += CHUNK_SIZE) {
       const end = Math.min(from + CHUNK_SIZE, count);
       for (let index = from; index < end; index++) chunk[index - from] = xAt(index);
-      mapChunk(chunk.subarray(0, end - from), results.subarray(from * resultMax, end * resultMax));
+      mapChunk(
+        chunk.subarray(0, end - from),
+        results.subarray(from * maxResults, end * maxResults),
+      );
     }
     return results;
   };

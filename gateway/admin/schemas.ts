@@ -1,7 +1,4 @@
-/**
- * Schemas of the admin API. They validate requests, filter responses, type the routes and generate
- * the OpenAPI document.
- */
+/** Admin API schemas, which validate requests, filter responses and feed the OpenAPI document. */
 
 import type {
   FastifyBaseLogger,
@@ -14,7 +11,7 @@ import type {
 import { type Static, type TSchema, Type } from "typebox";
 import { HEALTH_STATUSES } from "../../cluster/message/query.ts";
 
-const closed = { additionalProperties: false } as const;
+const noExtraProperties = { additionalProperties: false } as const;
 const count = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
 const timeMs = Type.Integer({ description: "Milliseconds since 1970-01-01 UTC." });
 
@@ -30,7 +27,7 @@ const failure = Type.Object(
 const quota = Type.Object(
   { bytesMax: Type.Optional(count), objectsMax: Type.Optional(count) },
   {
-    ...closed,
+    ...noExtraProperties,
     description: "Limits on the total of all the user's buckets. An omitted limit means unlimited.",
   },
 );
@@ -66,9 +63,9 @@ const optionalKeyPair = {
   accessKey: Type.Optional(Type.String({ description: "Generated if omitted." })),
   secretKey: Type.Optional(Type.String({ description: "Generated if omitted." })),
 };
-export const newKey = Type.Object(optionalKeyPair, closed);
+export const newKey = Type.Object(optionalKeyPair, noExtraProperties);
 
-const settable = {
+const editableFields = {
   displayName: Type.Optional(Type.String()),
   email: Type.Optional(Type.String()),
   isAdmin: Type.Optional(Type.Boolean()),
@@ -84,12 +81,12 @@ export const newUserBody = Type.Object(
       Type.Boolean({ description: "Allow the ID of a removed user, and inherit its buckets." }),
     ),
     tenant: Type.Optional(Type.String()),
-    ...settable,
+    ...editableFields,
     ...optionalKeyPair,
   },
-  closed,
+  noExtraProperties,
 );
-export const userChange = Type.Object(settable, closed);
+export const userChange = Type.Object(editableFields, noExtraProperties);
 
 export const usageView = Type.Object({ objects: count, bytes: count });
 
@@ -123,8 +120,8 @@ export const healthView = Type.Object({
   ),
 });
 
-/** Derives the types of a route's parameters and body from its schemas. */
-interface BySchema extends FastifyTypeProvider {
+/** Derives the types of a route's parameters and body from the route's schemas. */
+interface SchemaTypeProvider extends FastifyTypeProvider {
   readonly validator: this["schema"] extends TSchema ? Static<this["schema"]> : unknown;
 }
 
@@ -133,5 +130,5 @@ export type AdminApp = FastifyInstance<
   RawRequestDefaultExpression,
   RawReplyDefaultExpression,
   FastifyBaseLogger,
-  BySchema
+  SchemaTypeProvider
 >;

@@ -8,14 +8,13 @@ import fastify, { type FastifyError, type FastifyRequest } from "fastify";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { listenAt, toHttpRequest } from "../http/listen.ts";
-import { type DocumentOptions, readDocument } from "../s3/body/read-document.ts";
+import { type DocumentOptions, readDocument } from "../s3/body/upload-body.ts";
 import type { Gateway } from "../s3/handlers/gateway.ts";
 import { S3Error, toS3Error } from "../s3/s3-error.ts";
 import { UserError, type UserErrorCode } from "../users/user.ts";
 import type { UserStore } from "../users/user-store.ts";
-import { addClusterRoutes, type ClusterRoutesOptions } from "./cluster-routes.ts";
+import { addClusterRoutes, addUserRoutes, type ClusterRoutesOptions } from "./routes.ts";
 import { type AdminApp, failureView, SHARED_SCHEMAS } from "./schemas.ts";
-import { addUserRoutes } from "./user-routes.ts";
 
 const MAX_BODY_BYTES = 64 << 10;
 const REQUEST_TIMEOUT_MS = 20_000;
@@ -108,8 +107,8 @@ export class AdminServer {
 
   #authenticate(request: FastifyRequest): void {
     const { authenticator, users, clock } = this.#gateway;
-    const sent = toHttpRequest(request.raw, request.originalUrl);
-    const { accessKey, scheme, body } = authenticator.authenticate(sent, {
+    const httpRequest = toHttpRequest(request.raw, request.originalUrl);
+    const { accessKey, scheme, body } = authenticator.authenticate(httpRequest, {
       nowMs: clock.wallMs(),
       hostBucket: undefined,
     });
@@ -123,7 +122,7 @@ export class AdminServer {
       const message = "The request must use Signature Version 4 with a signed payload.";
       throw new S3Error("AccessDenied", message);
     }
-    this.#bodies.set(request, { headers: sent.headers, payload: body });
+    this.#bodies.set(request, { headers: httpRequest.headers, payload: body });
   }
 
   async #readBody(request: FastifyRequest, payload: Readable): Promise<unknown> {

@@ -27,8 +27,8 @@ export function addGatewayMetrics(metrics: Metrics): Gateway["observe"] {
   const { requests, aborted, seconds } = metrics.add(GATEWAY_METRICS);
   return (event) => {
     if ("isAborted" in event) return aborted.add(1, { operation: event.operation });
-    const { operation, status, ms } = event;
+    const { operation, status, latencyMs } = event;
     requests.add(1, { operation, status: String(status) });
-    seconds.observe(ms / 1_000, { operation });
+    seconds.observe(latencyMs / 1_000, { operation });
   };
 }

@@ -32,7 +32,7 @@ import { type Job, JobRunner } from "../jobs/job-runner.ts";
 import { runLifecycle } from "../jobs/lifecycle-run.ts";
 import { SurveyResponder, type SurveyResponderOptions } from "../jobs/read-survey.ts";
 import { Authenticator } from "../s3/auth/authenticator.ts";
-import { DocumentBudgets } from "../s3/body/read-document.ts";
+import { DocumentBudgets } from "../s3/body/upload-body.ts";
 import type { Gateway } from "../s3/handlers/gateway.ts";
 import type { PublicUrl } from "../s3/protocol/request.ts";
 import { XmlParseQueue } from "../s3/xml/xml-reader.ts";
@@ -104,11 +104,7 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
     attach: createDeferredMessenger({ ...endpoint, registry: clientRegistry }).attach,
     onFailure: fail,
   });
-  shutdown.register({
-    name: "cluster client",
-    phase: "drain",
-    close: () => client.close(),
-  });
+  shutdown.register({ name: "cluster client", phase: "drain", close: () => client.close() });
   let count = 0;
   // IDs have a fixed length, because the index finds the parts of an upload by ID prefix.
   const newId = (): string => `${name}.${(count++).toString(36).padStart(8, "0")}`;
@@ -250,7 +246,7 @@ async function startMetricsServer(
   users: UserDirectory,
 ): Promise<string | undefined> {
   if (http === undefined) return undefined;
-  const whyNotReady = () => (users.isFresh ? undefined : "user cache is stale");
+  const whyNotReady = () => (users.isUsable ? undefined : "user cache is stale");
   const port = new HttpPort({ metrics, whyNotReady });
   const address = await port.listen(http);
   shutdown.register({ name: "http port", phase: "stop accepting", close: () => port.close() });

@@ -24,9 +24,7 @@ export async function listenAt(app: Listenable, address: string): Promise<string
   return formatAddress(bound.address, bound.port);
 }
 
-/**
- * Matches the scheme and host of an absolute-form request target, which duplicate the Host header.
- */
+/** Matches the scheme and host of an absolute-form target. The Host header repeats them. */
 const ORIGIN = /^https?:\/\/[^/?]*/i;
 
 /** Keeps the path and query exactly as sent, because signatures cover them. */

@@ -7,7 +7,7 @@ import type { Readable } from "node:stream";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { hasAction } from "../s3/access/actions.ts";
 import { ApiCall, type Headers, type S3Response, xmlResponse } from "../s3/handlers/call.ts";
-import { findObject } from "../s3/handlers/find-object.ts";
+import { findTarget } from "../s3/handlers/find-object.ts";
 import type { Gateway } from "../s3/handlers/gateway.ts";
 import { HANDLERS } from "../s3/handlers/operations.ts";
 import { getCorsRules } from "../s3/handlers/stored-settings.ts";
@@ -16,11 +16,11 @@ import type { HttpRequest } from "../s3/protocol/request.ts";
 import { type Route, routeRequest } from "../s3/protocol/route.ts";
 import { stubResponse } from "../s3/protocol/unimplemented.ts";
 import { S3Error, toS3Error } from "../s3/s3-error.ts";
-import { writeXml, type XmlNode } from "../s3/xml/xml-writer.ts";
+import { fieldsXml, writeXml, type XmlNode } from "../s3/xml/xml-writer.ts";
 import type { Bucket } from "../store/buckets.ts";
 import { toServiceError } from "../store/operation.ts";
 
-/** Maximum time to delay a 503 response while its bucket's CORS rules are looked up. */
+/** How long a 503 response may wait for the lookup of its bucket's CORS rules. */
 const CORS_AFTER_503_MS = 1_000;
 
 export interface IncomingRequest {
@@ -31,7 +31,7 @@ export interface IncomingRequest {
    * True if the request was pipelined after a request that got a 503 response. It then gets a 503
    * immediately, instead of waiting for its own timeout.
    */
-  readonly isBehind503?: boolean;
+  readonly isQueuedAfter503?: boolean;
 }
 
 /** Handles one request. Never rejects: errors become error responses. */
@@ -42,7 +42,7 @@ export async function respond(gateway: Gateway, incoming: IncomingRequest): Prom
   let response: S3Response;
   try {
     route = routeRequest(request, gateway.domains);
-    if (incoming.isBehind503) throw new S3Error("SlowDown");
+    if (incoming.isQueuedAfter503) throw new S3Error("SlowDown");
     response = await dispatch(gateway, incoming, route);
     if (isStreamed(response.body)) {
       const body = await prefetchBody(response.body, createAbortReporter(gateway, incoming, route));
@@ -53,12 +53,16 @@ export async function respond(gateway: Gateway, incoming: IncomingRequest): Prom
     response = errorResponse(gateway, incoming, toServiceError(error, route?.key ?? ""));
   }
   const { operation = "none" } = route ?? {};
-  gateway.observe({ operation, status: response.status, ms: gateway.clock.nowMs() - startMs });
+  gateway.observe({
+    operation,
+    status: response.status,
+    latencyMs: gateway.clock.nowMs() - startMs,
+  });
   const { origin } = request.headers;
   if (origin === undefined || operation === "Preflight") return response;
   const cors = await new Promise<Headers>((resolve, reject) => {
     // The bucket record may be unavailable too; do not wait for a second timeout.
-    const waitMs = incoming.isBehind503 ? 0 : CORS_AFTER_503_MS;
+    const waitMs = incoming.isQueuedAfter503 ? 0 : CORS_AFTER_503_MS;
     if (response.status === 503) gateway.clock.after(waitMs, () => resolve({}));
     lookUpCorsHeaders(gateway, request, route).then(resolve, reject);
   });
@@ -110,12 +114,7 @@ async function dispatch(
 /** Unimplemented operations are authorized too, so that their responses disclose nothing. */
 async function authorizeUnimplemented(call: ApiCall, { operation, key }: Route): Promise<void> {
   const isObjectOperation = key !== undefined && operation !== "AppendObject";
-  if (!isObjectOperation) {
-    await call.authorizeBucket();
-    return;
-  }
-  const { versionId, action } = call;
-  await findObject(call, { bucket: await call.bucket(), key, versionId }, action);
+  await (isObjectOperation ? findTarget(call) : call.authorizeBucket());
 }
 
 async function preflight(
@@ -195,14 +194,8 @@ export interface RequestIds {
 }
 
 export function errorXml(error: S3Error, { requestId, hostId }: RequestIds): XmlNode {
-  const content: readonly XmlNode[] = [
-    ["Code", error.code],
-    ["Message", error.message],
-    ...Object.entries(error.details),
-    ["RequestId", requestId],
-    ["HostId", hostId],
-  ];
-  return ["Error", content];
+  const fields = { Code: error.code, Message: error.message, ...error.details };
+  return ["Error", fieldsXml({ ...fields, RequestId: requestId, HostId: hostId })];
 }
 
 function isStreamed(body: S3Response["body"]): body is AsyncIterable<Uint8Array> {

@@ -39,15 +39,12 @@ export interface Timeouts {
    * because kernels and proxies buffer megabytes for a slow client, and then accept no data until
    * that buffer drains.
    */
-  readonly unreadMs: number;
-  /**
-   * Lingering close: how long request data is discarded after an error response, before the
-   * connection is closed.
-   */
+  readonly sendMs: number;
+  /** Lingering close: how long to discard request data after an error, before closing. */
   readonly lingerMs: number;
 }
 
-const TIMEOUTS: Timeouts = { headersMs: 20_000, unreadMs: 300_000, lingerMs: 5_000 };
+const TIMEOUTS: Timeouts = { headersMs: 20_000, sendMs: 300_000, lingerMs: 5_000 };
 /** Node polls for header timeouts. This is the number of polls per `headersMs`. */
 const HEADER_TIMEOUT_POLLS = 4;
 
@@ -130,7 +127,7 @@ export class S3Server {
 
   /** Disconnects a client that stops reading. Time spent waiting for the cluster does not count. */
   #setSendTimeout(response: ServerResponse, socket: Socket): void {
-    response.setTimeout(this.#timeouts.unreadMs, () => {
+    response.setTimeout(this.#timeouts.sendMs, () => {
       if (socket.writableLength > 0) socket.destroy();
     });
   }
@@ -139,10 +136,15 @@ export class S3Server {
     const { socket } = raw;
     const isPipelined = reply.raw.socket === null;
     if (isPipelined) await this.#waitForEarlierRequests(socket, reply.raw);
-    const isBehind503 = this.#socketsAfter503.delete(socket) && isPipelined;
+    const isQueuedAfter503 = this.#socketsAfter503.delete(socket) && isPipelined;
     const ids = nextRequestIds();
     const request = toHttpRequest(raw, originalUrl);
-    const response = await respond(this.#options.gateway, { request, body: raw, ids, isBehind503 });
+    const response = await respond(this.#options.gateway, {
+      request,
+      body: raw,
+      ids,
+      isQueuedAfter503,
+    });
     if (response.status === 503) this.#socketsAfter503.add(socket);
     reply.status(response.status);
     reply.headers({

@@ -22,12 +22,12 @@ export function clockCheck(
     failureCode: "GATEWAY_CLOCK_SKEW",
     runsOnEveryGateway: true,
     async run(_, alerts) {
-      const sentMs = clock.wallMs();
-      const monitorMs = await readMonitorClock(zookeeper);
-      if (monitorMs === undefined) return;
+      const sentAtMs = clock.wallMs();
+      const monitorTimeMs = await readMonitorClock(zookeeper);
+      if (monitorTimeMs === undefined) return;
       // The monitor read its clock at some point of the round trip; latency is not skew.
-      const aheadMs = sentMs - monitorMs;
-      const skewMs = Math.max(aheadMs, monitorMs - clock.wallMs());
+      const aheadMs = sentAtMs - monitorTimeMs;
+      const skewMs = Math.max(aheadMs, monitorTimeMs - clock.wallMs());
       if (skewMs <= MAX_CLOCK_SKEW_MS) return;
       const offset = `${Math.round(skewMs / 1_000)} s ${aheadMs > 0 ? "ahead of" : "behind"}`;
       alerts.raise("GATEWAY_CLOCK_SKEW", `the gateway on ${host} is ${offset} the leading monitor`);
@@ -35,9 +35,7 @@ export function clockCheck(
   };
 }
 
-/**
- * Reads the leader's clock by writing a znode and taking its mtime. Returns undefined on failure.
- */
+/** Reads the leader's clock from the mtime of a znode write. Returns undefined on failure. */
 async function readMonitorClock(zookeeper: ZnodeWriter): Promise<number | undefined> {
   try {
     return (await zookeeper.setData(JOB_REPORTS_PATH, EMPTY_BYTES)).mtime;

@@ -46,10 +46,7 @@ export class JobRunner {
   readonly #options: JobRunnerOptions;
   readonly #election: LeaderElection;
   readonly #report: Registration;
-  /**
-   * Alerts from each job's last run. Alerts of leader-only jobs are cleared when this gateway loses
-   * leadership.
-   */
+  /** Alerts from each job's last run. Losing leadership clears those of leader-only jobs. */
   readonly #alerts = new Map<Job, readonly JobAlert[]>();
   readonly #lifetime = new AbortController();
   #leadership: AbortController | undefined;

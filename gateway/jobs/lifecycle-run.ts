@@ -26,10 +26,10 @@ import {
 } from "../s3/protocol/lifecycle.ts";
 import { storedTags } from "../s3/protocol/tagging.ts";
 import { isServiceError, retryOnConflict } from "../service-error.ts";
+import type { PageQuery, ShardPage } from "../store/bucket-index.ts";
 import { type BucketName, type BucketScanOptions, listAllBuckets } from "../store/bucket-record.ts";
 import type { Bucket, Buckets } from "../store/buckets.ts";
 import type { JobAlerts } from "../store/job-alerts.ts";
-import type { PageQuery, ShardPage } from "../store/listing.ts";
 import { isIndexError } from "../store/operation.ts";
 
 const PAGE_SIZE = 1_000;
@@ -72,7 +72,7 @@ export async function runLifecycle(options: LifecycleOptions, signal: AbortSigna
 class LifecycleRun {
   readonly #options: LifecycleOptions;
   readonly #signal: AbortSignal;
-  #nextSkewCheckMs = Number.NEGATIVE_INFINITY;
+  #nextSkewCheckAtMs = Number.NEGATIVE_INFINITY;
   #isPaused = false;
   #ruleChecks = 0;
 
@@ -141,7 +141,7 @@ class LifecycleRun {
     neighbors: Neighbors,
   ): Promise<boolean> {
     const { key, version, isCurrent } = scanned;
-    const { isDeleteMarker, modifiedMs, summary, sequence } = version;
+    const { isDeleteMarker, modifiedAtMs, summary, sequence } = version;
     const { successor, newerCount, isOldest } = neighbors;
     const rules = getLifecycleRules(bucket).filter(({ filter }) =>
       key.startsWith(filter.prefix ?? ""),
@@ -153,11 +153,12 @@ class LifecycleRun {
     const candidate = {
       key,
       size: summary.size,
-      modifiedMs,
+      modifiedAtMs,
       isDeleteMarker,
-      isOnly: isCurrent && isOldest,
+      isOnlyVersion: isCurrent && isOldest,
       tags: tags === undefined ? [] : decode(storedTags, tags),
-      ...(!isCurrent && successor && { noncurrent: { sinceMs: successor.modifiedMs, newerCount } }),
+      ...(!isCurrent &&
+        successor && { noncurrent: { replacedAtMs: successor.modifiedAtMs, newerCount } }),
     };
     const isExpiredNow = await this.#evaluateExpiry((clock) =>
       isVersionExpired(rules, candidate, clock),
@@ -173,8 +174,8 @@ class LifecycleRun {
     for await (const item of scan(bucket, shard, indexClass.listUploads)) {
       if (this.#isStopped) return;
       if (item.type !== "upload") continue;
-      const { key, upload, started } = item;
-      const candidate = { key, initiatedMs: started.createdMs };
+      const { key, upload, record } = item;
+      const candidate = { key, initiatedAtMs: record.createdMs };
       await this.#withCurrentRules(bucket, async (current) => {
         const rules = getLifecycleRules(current);
         if (!(await this.#evaluateExpiry((clock) => isUploadExpired(rules, candidate, clock))))
@@ -185,8 +186,8 @@ class LifecycleRun {
   }
 
   /**
-   * Runs `expire` with the bucket's current rules. Returns undefined if a client changed the
-   * version or upload first; the next lifecycle run evaluates it again.
+   * Runs `expire` with the current rules. Returns undefined if a client changed the version or
+   * upload first; the next lifecycle run evaluates it again.
    */
   async #withCurrentRules<T>(
     bucket: Bucket,
@@ -217,10 +218,10 @@ class LifecycleRun {
     const { gateway, hasClockSkew, alerts } = this.#options;
     const { clock, dayMs } = gateway;
     if (this.#isPaused || !evaluate({ nowMs: clock.wallMs(), dayMs })) return false;
-    if (clock.nowMs() < this.#nextSkewCheckMs) return true;
+    if (clock.nowMs() < this.#nextSkewCheckAtMs) return true;
     this.#isPaused = await hasClockSkew();
     if (this.#isPaused) alerts.raise("LIFECYCLE_FAILED", "paused until CLOCK_SKEW is resolved");
-    this.#nextSkewCheckMs = clock.nowMs() + SKEW_CHECK_INTERVAL_MS;
+    this.#nextSkewCheckAtMs = clock.nowMs() + SKEW_CHECK_INTERVAL_MS;
     // The clock may have been corrected during the check.
     return await this.#evaluateExpiry(evaluate);
   }
@@ -237,8 +238,8 @@ function classifyVersion(
 ): VersionRole | undefined {
   if (isCurrent) return { type: version.isDeleteMarker ? "loneMarker" : "current" };
   if (successor === undefined) return undefined;
-  // The shard does not need to count more versions than any rule retains.
-  const retained = Math.max(0, ...rules.map(({ noncurrentKept = 0 }) => noncurrentKept));
+  // The shard only needs to verify as many newer versions as the rules retain.
+  const retained = Math.max(0, ...rules.map(({ retainedVersions = 0 }) => retainedVersions));
   return {
     type: "noncurrent",
     successor: successor.sequence,
@@ -247,8 +248,8 @@ function classifyVersion(
 }
 
 async function readTags({ index }: Bucket, { key, version }: ScannedVersion) {
-  const which = { type: "sequence", sequence: version.sequence } as const;
-  return (await index.callByKey(indexClass.get, key, { which })).stored?.details.tags;
+  const selector = { type: "sequence", sequence: version.sequence } as const;
+  return (await index.callByKey(indexClass.get, key, { selector })).stored?.details.tags;
 }
 
 /** Lists a shard's key range, including any part that a concurrent split moves to another shard. */

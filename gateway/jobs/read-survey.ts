@@ -12,6 +12,7 @@
  */
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import type { Timer } from "../../cluster/base/clock.ts";
+import { Latch } from "../../cluster/base/waiters.ts";
 import { GC_REQUESTS_PATH, GC_ROSTER_PATH } from "../../cluster/coordination/paths.ts";
 import { decode, encode, list, record, str } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
@@ -19,7 +20,7 @@ import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { childPath } from "../../cluster/zookeeper/protocol/path.ts";
 import { ensurePath } from "../../cluster/zookeeper/recipe/ensure-path.ts";
 import { deleteIfExists } from "../../cluster/zookeeper/recipe/protected-node.ts";
-import { Reconciler, Signal } from "../../cluster/zookeeper/recipe/reconciler.ts";
+import { Reconciler } from "../../cluster/zookeeper/recipe/reconciler.ts";
 import { ignoreError } from "../../cluster/zookeeper/recipe/retry.ts";
 import {
   type LongReadStore,
@@ -54,7 +55,7 @@ export interface SurveyResponderOptions {
 export class SurveyResponder {
   readonly #options: SurveyResponderOptions;
   readonly #reconciler: Reconciler;
-  readonly #enrolled = new Signal();
+  readonly #enrolled = new Latch();
   #timer: Timer | undefined;
   /**
    * A dummy read that is open while this gateway's roster heartbeat is overdue. If the monitors
@@ -68,13 +69,13 @@ export class SurveyResponder {
     this.#reconciler = new Reconciler({
       client: options.zookeeper,
       reconcile: () => this.#respond(),
-      failed: options.fail,
+      onFailure: options.fail,
     });
   }
 
   /** Resolves when this gateway is on the roster. It must not serve reads before that. */
   enrolled(): Promise<void> {
-    return Promise.race([this.#enrolled.raised, this.#reconciler.ended]);
+    return Promise.race([this.#enrolled.released, this.#reconciler.ended]);
   }
 
   /** Call after the last read has ended. */
@@ -87,7 +88,7 @@ export class SurveyResponder {
 
   async #respond(): Promise<void> {
     const { zookeeper, name, readers } = this.#options;
-    const isFirst = !this.#enrolled.isRaised;
+    const isFirst = !this.#enrolled.isReleased;
     if (isFirst) await createDirectories(zookeeper);
     const { children } = await zookeeper.getChildren(GC_REQUESTS_PATH, {
       watch: this.#reconciler.trigger,
@@ -102,7 +103,7 @@ export class SurveyResponder {
       return this.#reconciler.trigger();
     }
     if (isFirst) await pruneRoster(zookeeper, stat.mtime);
-    this.#enrolled.raise();
+    this.#enrolled.release();
     this.#cancelHeartbeat();
     this.#timer = zookeeper.clock.after(HEARTBEAT_MS, () => {
       this.#placeholder = readers.beginPlaceholder();
@@ -123,9 +124,7 @@ export interface SurveyResult {
   readonly unresponsive: readonly string[];
 }
 
-/**
- * Collects the pinned stripes of all gateways. `id` must be new, or an old response would match.
- */
+/** Collects the pinned stripes of all gateways. `id` must be unique to this survey. */
 export async function surveyReads(
   zookeeper: ZooKeeperClient,
   index: LongReadStore,
@@ -135,8 +134,8 @@ export async function surveyReads(
   const request = await zookeeper.create(childPath(GC_REQUESTS_PATH, id), EMPTY_BYTES, {
     mode: "EPHEMERAL",
   });
-  const deadline = new Signal();
-  const timer = zookeeper.clock.after(RESPONSE_TIMEOUT_MS, deadline.raise);
+  const deadline = new Latch();
+  const timer = zookeeper.clock.after(RESPONSE_TIMEOUT_MS, deadline.release);
   try {
     const roster = await pruneRoster(zookeeper, request.stat.mtime);
     const responses = await Promise.all(
@@ -157,16 +156,16 @@ export async function surveyReads(
 
 async function awaitResponse(
   zookeeper: ZooKeeperClient,
-  { name, id, deadline }: { name: string; id: string; deadline: Signal },
+  { name, id, deadline }: { name: string; id: string; deadline: Latch },
 ): Promise<readonly string[] | undefined> {
   const path = childPath(GC_ROSTER_PATH, name);
-  while (!deadline.isRaised) {
-    const changed = new Signal();
-    const node = await ignoreError("NONODE", zookeeper.getData(path, { watch: changed.raise }));
+  while (!deadline.isReleased) {
+    const changed = new Latch();
+    const node = await ignoreError("NONODE", zookeeper.getData(path, { watch: changed.release }));
     if (node === undefined) break;
     const { requests, pinned } = decode(response, node.data);
     if (requests.includes(id)) return pinned;
-    await Promise.race([changed.raised, deadline.raised]);
+    await Promise.race([changed.released, deadline.released]);
   }
   return undefined;
 }

@@ -24,17 +24,8 @@ export const S3_ERRORS = {
     "Your previous request to create the named bucket succeeded and you already own it.",
   ],
   BucketNotEmpty: [409, "The bucket that you tried to delete is not empty."],
-  ConditionalRequestConflict: [
-    409,
-    "A conflicting operation occurred during the conditional request. Fetch the ETag and try again.",
-  ],
   EntityTooLarge: [400, "Your proposed upload exceeds the maximum allowed size."],
   EntityTooSmall: [400, "Your proposed upload is smaller than the minimum allowed size."],
-  ExpiredToken: [400, "The provided token has expired."],
-  IllegalLocationConstraintException: [
-    400,
-    "The location constraint is incompatible with the endpoint that this request was sent to.",
-  ],
   IllegalVersioningConfigurationException: [
     400,
     "The versioning configuration specified in the request is not valid.",
@@ -59,7 +50,6 @@ export const S3_ERRORS = {
     400,
     "One or more of the specified parts could not be found. The part may not have been uploaded, or the specified entity tag may not match the part's entity tag.",
   ],
-  InvalidPartNumber: [416, "The requested part number is not satisfiable."],
   InvalidPartOrder: [400, "The list of parts was not in ascending order."],
   InvalidPolicyDocument: [
     400,
@@ -94,7 +84,6 @@ export const S3_ERRORS = {
   MetadataTooLarge: [400, "Your metadata headers exceed the maximum allowed metadata size."],
   MethodNotAllowed: [405, "The specified method is not allowed against this resource."],
   MissingContentLength: [411, "You must provide the Content-Length HTTP header."],
-  MissingRequestBodyError: [400, "The request body is empty."],
   MissingSecurityHeader: [400, "Your request is missing a required header."],
   NoSuchBucket: [404, "The specified bucket does not exist."],
   NoSuchBucketPolicy: [404, "The bucket policy does not exist."],
@@ -102,10 +91,6 @@ export const S3_ERRORS = {
   NoSuchConfiguration: [404, "The specified configuration does not exist."],
   NoSuchKey: [404, "The specified key does not exist."],
   NoSuchLifecycleConfiguration: [404, "The lifecycle configuration does not exist."],
-  NoSuchObjectLockConfiguration: [
-    404,
-    "The specified object does not have an ObjectLock configuration.",
-  ],
   NoSuchPublicAccessBlockConfiguration: [
     404,
     "The public access block configuration was not found.",
@@ -155,10 +140,6 @@ export const S3_ERRORS = {
     400,
     "The email address that you provided does not match any account on record.",
   ],
-  UserKeyMustBeSpecified: [
-    400,
-    "The bucket POST must contain the specified field name. If it is specified, check the order of the fields.",
-  ],
   XAmzContentSHA256Mismatch: [
     400,
     "The provided 'x-amz-content-sha256' header does not match what was computed.",
@@ -197,6 +178,12 @@ export class S3Error extends RequestError {
   get isClientError(): boolean {
     return this.status < 500;
   }
+}
+
+/** Returns an InvalidArgument error that names the offending header, parameter or field. */
+export function invalidArgument(name: string, value: string, message: string): S3Error {
+  const details = { ArgumentName: name, ArgumentValue: value };
+  return new S3Error("InvalidArgument", message, { details });
 }
 
 /** `keepsMessage` is set where the service's message is more useful than the default. */

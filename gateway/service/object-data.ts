@@ -9,7 +9,10 @@
 import { concatBytes, utf8 } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import type { Log } from "../../cluster/base/log.ts";
-import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
+import {
+  indexClass,
+  MAX_INLINE_BYTES,
+} from "../../cluster/client/class/bucket-index/index-class.ts";
 import { positionOfKey, rowKey } from "../../cluster/client/class/bucket-index/index-keys.ts";
 import {
   type ObjectData,
@@ -23,7 +26,6 @@ import type { Quotas, ReserveQuota } from "../store/quotas.ts";
 import { type ByteRange, readStripes, type StripePool, writeStripe } from "../store/stripes.ts";
 import type { User } from "../users/user.ts";
 
-export const MAX_INLINE_BYTES = 64 << 10;
 /** A slow upload renews its intent at this interval to keep it from expiring. */
 const INTENT_RENEW_MS = 5 * 60_000;
 
@@ -61,16 +63,14 @@ export function withQuota<T>(
   objects: number,
   run: (write: PendingWrite) => Promise<T>,
 ): Promise<T> {
-  const intents: string[] = [];
-  const written = options.quotas.withReservation(
+  const write = { options, bucket, key, intents: [] as string[] };
+  const result = options.quotas.withReservation(
     () => options.users.byId(bucket.owner),
     objects,
-    (reserve) => run({ options, bucket, key, reserve, intents }),
+    (reserve) => run({ ...write, reserve }),
   );
-  return written.catch(async (error: unknown) => {
-    if (isServiceError(error, "CLUSTER_FULL")) {
-      await abandonIntents({ options, bucket, key, intents });
-    }
+  return result.catch(async (error: unknown) => {
+    if (isServiceError(error, "CLUSTER_FULL")) await abandonIntents(write);
     throw toServiceError(error, key);
   });
 }
@@ -103,18 +103,13 @@ export async function storeBody(
 ): Promise<ObjectData> {
   await write.reserve(size ?? 0);
   const first = await source.next(MAX_INLINE_BYTES + 1);
-  if (sizeOf(first) <= MAX_INLINE_BYTES) {
-    return { type: "inline", bytes: concatBytes(...first) };
-  }
-  const { id, size: stored } = await storeStripes(write, source, { first, size });
-  return { type: "striped", segments: [{ stripes: id, size: stored, part: 0 }] };
+  if (sizeOf(first) <= MAX_INLINE_BYTES) return { type: "inline", bytes: concatBytes(...first) };
+  const { id, size: storedBytes } = await storeStripes(write, source, { first, size });
+  return { type: "striped", segments: [{ stripes: id, size: storedBytes, part: 0 }] };
 }
 
 interface StripedBody {
-  /**
-   * Bytes that `storeBody` has already read. Undefined for a multipart part, whose quota has not
-   * been reserved yet.
-   */
+  /** Bytes that `storeBody` has already read. Undefined for a multipart part. */
   readonly first?: readonly Uint8Array[];
   readonly size: number | undefined;
 }
@@ -124,6 +119,7 @@ export async function storeStripes(
   source: ByteSource,
   body: StripedBody,
 ): Promise<WrittenStripes> {
+  // `storeBody` has already reserved the quota of a whole object.
   if (body.first === undefined) await write.reserve(body.size ?? 0);
   return await write.options.uploads.withUpload(() => writeStripes(write, source, body));
 }
@@ -141,25 +137,25 @@ async function writeStripes(
   };
   await recordIntent(false);
   intents.push(id);
-  let renewedMs = clock.nowMs();
-  let stored = 0;
+  let renewedAtMs = clock.nowMs();
+  let storedBytes = 0;
   let writing: Promise<void> = Promise.resolve();
   for (;;) {
-    const taken = stored === 0 ? first : [];
-    const offset = stored % STRIPE_BYTES;
+    const prefetched = storedBytes === 0 ? first : [];
+    const offset = storedBytes % STRIPE_BYTES;
     const chunkSize = Math.min(uploads.chunkBytes, STRIPE_BYTES - offset);
-    const data = [...taken, ...(await source.next(chunkSize - sizeOf(taken)))];
+    const data = [...prefetched, ...(await source.next(chunkSize - sizeOf(prefetched)))];
     // The previous chunk was being written while this one was received.
     await writing;
-    if (data.length === 0) return { id, size: stored };
-    const index = Math.floor(stored / STRIPE_BYTES);
-    if (index >= count || clock.nowMs() - renewedMs > INTENT_RENEW_MS) {
+    if (data.length === 0) return { id, size: storedBytes };
+    const index = Math.floor(storedBytes / STRIPE_BYTES);
+    if (index >= count || clock.nowMs() - renewedAtMs > INTENT_RENEW_MS) {
       count = Math.max(count, 2 * index);
       await recordIntent(true);
-      renewedMs = clock.nowMs();
+      renewedAtMs = clock.nowMs();
     }
-    stored += sizeOf(data);
-    if (size === undefined) await reserve(stored);
+    storedBytes += sizeOf(data);
+    if (size === undefined) await reserve(storedBytes);
     writing = writeStripe(stripes, { id, index, offset }, data);
     // Avoids an unhandled rejection until the next iteration awaits the write.
     writing.catch(() => {});
@@ -224,9 +220,7 @@ export class UploadBudget {
     }
   }
 
-  /**
-   * The current write size. An upload holds two chunks: one being written and one being received.
-   */
+  /** The current write size. An upload buffers two chunks: one incoming and one outgoing. */
   get chunkBytes(): number {
     const share = MAX_BUFFERED_BYTES / (2 * Math.max(1, this.#count));
     const extents = Math.max(1, Math.floor(share / MIN_CHUNK_BYTES));

@@ -92,7 +92,7 @@ export interface NewPart {
 }
 
 export interface Deletion {
-  readonly which: VersionSelector;
+  readonly selector: VersionSelector;
   readonly condition: IndexCondition | undefined;
   /** The owner of the delete marker, if one is created. */
   readonly owner: string;
@@ -109,10 +109,10 @@ export class ObjectService {
   async lookUp(
     bucket: Bucket,
     key: string,
-    which: VersionSelector,
+    selector: VersionSelector,
   ): Promise<FoundVersion | undefined> {
     try {
-      const found = await bucket.index.callByKey(indexClass.get, key, { which });
+      const found = await bucket.index.callByKey(indexClass.get, key, { selector });
       const { version, isCurrent, stored } = found;
       const content = stored && {
         data: stored.data,
@@ -131,22 +131,22 @@ export class ObjectService {
    * The data is protected from garbage collection from before the lookup until the body ends
    * (invariant G7), so the caller must start iterating over a streamed body.
    */
-  async read<Selected extends { readonly data: ObjectData; readonly range: ByteRange }>(
-    select: () => Promise<Selected>,
-  ): Promise<{ selected: Selected; body: Uint8Array | AsyncIterable<Uint8Array> }> {
+  async read<Selection extends { readonly data: ObjectData; readonly range: ByteRange }>(
+    select: () => Promise<Selection>,
+  ): Promise<{ selection: Selection; body: Uint8Array | AsyncIterable<Uint8Array> }> {
     const { readers, stripes } = this.#options;
     const read = readers.begin();
-    const selected = await select().catch((error: unknown) => {
+    const selection = await select().catch((error: unknown) => {
       readers.end(read);
       throw error;
     });
-    const { data, range } = selected;
+    const { data, range } = selection;
     readers.pin(read, data);
     const body =
       data.type === "inline"
         ? data.bytes.subarray(range.offset, range.offset + range.length)
         : readers.endAfter(read, readStripes(stripes, data.segments, range));
-    return { selected, body };
+    return { selection, body };
   }
 
   /**
@@ -182,14 +182,14 @@ export class ObjectService {
     const options = this.#options;
     return withQuota({ options, bucket: guard.boundBucket, key }, 1, async (write) => {
       const data = await storeBody(write, body.source, body.size);
-      const written = await describe();
-      await write.reserve(written.size);
-      const { version, modifiedMs, isLarge } = await this.commit(guard, (current) => {
-        const input = { data, ...toIndexEntry(written, current) };
+      const newVersion = await describe();
+      await write.reserve(newVersion.size);
+      const { version, modifiedAtMs, needsSplit } = await this.commit(guard, (current) => {
+        const input = { data, ...toIndexEntry(newVersion, current) };
         return options.buckets.mutate(current, indexClass.put, key, input);
       });
-      if (isLarge) this.#splitInBackground(write.bucket, key);
-      return { written, version, modifiedMs };
+      if (needsSplit) this.#splitInBackground(write.bucket, key);
+      return { newVersion, version, modifiedAtMs };
     });
   }
 
@@ -206,14 +206,14 @@ export class ObjectService {
     const options = this.#options;
     return withQuota({ options, bucket: guard.boundBucket, key }, 0, async (write) => {
       const { id: stripes, size } = await storeStripes(write, body.source, { size: body.size });
-      const written = await describe();
-      const { etag, checksum } = written;
+      const newPart = await describe();
+      const { etag, checksum } = newPart;
       const part = { size, etag, checksum: encode(partChecksum, checksum), stripes };
       await write.reserve(size);
-      const { modifiedMs } = await this.commit(guard, (current) =>
+      const { modifiedAtMs } = await this.commit(guard, (current) =>
         options.buckets.mutate(current, indexClass.putPart, key, { ...position, part }),
       );
-      return { written, modifiedMs };
+      return { newPart, modifiedAtMs };
     });
   }
 
@@ -222,19 +222,19 @@ export class ObjectService {
     guard: CommitGuard,
     key: string,
     manifest: Pick<TypeOf<typeof indexClass.completeUpload.input>, "upload" | "parts">,
-    written: NewVersion,
+    newVersion: NewVersion,
   ) {
     const options = this.#options;
     const bucket = guard.boundBucket;
-    const { version, isLarge } = await withQuota({ options, bucket, key }, 1, async (write) => {
+    const { version, needsSplit } = await withQuota({ options, bucket, key }, 1, async (write) => {
       // The parts already count towards the byte quota.
       await write.reserve(0);
       return await this.commit(guard, (current) => {
-        const input = { ...manifest, ...toIndexEntry(written, current) };
+        const input = { ...manifest, ...toIndexEntry(newVersion, current) };
         return options.buckets.mutate(current, indexClass.completeUpload, key, input);
       });
     });
-    if (isLarge) this.#splitInBackground(bucket, key);
+    if (needsSplit) this.#splitInBackground(bucket, key);
     return version;
   }
 

@@ -12,6 +12,7 @@ import type { PoolId } from "../../cluster/base/ids.ts";
 import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
 import {
   type IndexPosition,
+  positionAfterPrefix,
   positionOfKey,
 } from "../../cluster/client/class/bucket-index/index-keys.ts";
 import type { ShardHeader } from "../../cluster/client/class/bucket-index/index-rows.ts";
@@ -84,7 +85,7 @@ export class BucketIndex {
         const waitedMs = clock.nowMs() - startMs;
         if (waitedMs > MAX_RETRY_MS) throw indexBusy(error);
         if (error.code === "ELSEWHERE")
-          this.#ranges.recordSuccessor(await this.#readHeader(object));
+          this.#ranges.recordSuccessor(await readHeader(this.#options, object));
         else await new Promise<void>((resolve) => clock.after(RETRY_DELAY_MS, resolve));
         if (error.code === "BUSY" && waitedMs > STALLED_SPLIT_MS)
           await recoverSplit(this.#options, object);
@@ -108,10 +109,6 @@ export class BucketIndex {
   shards(): AsyncGenerator<Shard> {
     return listShards(this.#options);
   }
-
-  #readHeader(object: string): Promise<ShardHeader> {
-    return readHeader(this.#options, object);
-  }
 }
 
 interface Shard {
@@ -131,7 +128,7 @@ export async function* listShards(
   }
 }
 
-async function readHeader(
+export async function readHeader(
   { client, pool }: Pick<BucketIndexOptions, "client" | "pool">,
   object: string,
 ): Promise<ShardHeader> {
@@ -171,11 +168,71 @@ export class ShardRanges {
   /** Records the successor of a shard, from its header. */
   recordSuccessor({ to, next }: Pick<ShardHeader, "to" | "next">): void {
     if (to === undefined || next === undefined) return;
-    const isNew = this.find(to).object !== next;
-    if (!isNew) return;
+    if (this.find(to).object === next) return;
     const others = this.#shards.filter(({ object }) => object !== next);
     this.#shards = [...others, { object: next, from: to }].toSorted((left, right) =>
       compareBytes(left.from, right.from),
     );
   }
+}
+
+export interface PageQuery {
+  readonly bucket: string;
+  readonly from: IndexPosition;
+  readonly prefix: string;
+  readonly delimiter: string;
+  readonly limit: number;
+}
+
+export interface ShardPage<Item> {
+  readonly items: readonly Item[];
+  /** Where to resume within this shard. Undefined if the shard has no more items. */
+  readonly end?: IndexPosition | undefined;
+  /** Where the next shard starts. Undefined for the last shard. */
+  readonly to?: IndexPosition | undefined;
+}
+
+export interface ListingQuery<Item> {
+  /** Undefined if the listing is known to be empty. */
+  readonly from: IndexPosition | undefined;
+  readonly prefix: string;
+  readonly delimiter: string;
+  readonly limit: number;
+  /** Fetches a page from the shard that owns `position`. */
+  fetchPage(position: IndexPosition, page: PageQuery): Promise<ShardPage<Item>>;
+}
+
+interface ListingItem {
+  readonly type: string;
+  /** Set for a common prefix. */
+  readonly prefix?: string;
+}
+
+/** Assembles one page of a listing from as many index shards as it spans. */
+export async function collectPages<Found extends ListingItem>(
+  { id }: { readonly id: string },
+  { from: start, prefix, delimiter, limit, fetchPage }: ListingQuery<Found>,
+): Promise<{ readonly items: readonly Found[]; readonly isComplete: boolean }> {
+  const items: Found[] = [];
+  let from = limit === 0 ? undefined : start;
+  while (from !== undefined) {
+    // With a limit of 0, the call only finds out whether more items follow.
+    const remaining = limit - items.length;
+    const page = await fetchPage(from, { bucket: id, from, prefix, delimiter, limit: remaining });
+    items.push(...page.items);
+    if (page.items.length >= remaining && page.end !== undefined)
+      return { items, isComplete: false };
+    from = page.end ?? (page.to && resumePosition(page.to, items.at(-1)));
+  }
+  return { items, isComplete: true };
+}
+
+/** Returns the start of the next shard, or the end of a common prefix that extends into it. */
+function resumePosition(
+  to: IndexPosition,
+  last: ListingItem | undefined,
+): IndexPosition | undefined {
+  if (last?.prefix === undefined) return to;
+  const end = positionAfterPrefix(last.prefix);
+  return end === undefined || compareBytes(end, to) > 0 ? end : to;
 }

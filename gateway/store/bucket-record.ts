@@ -2,7 +2,7 @@
  * Bucket metadata objects in the index pool.
  *
  *   bucket.[<tenant>/]<name>   attribute "bucket": the BucketRecord; one omap entry per setting
- *   buckets.<owner>            one omap entry per bucket of that user (see owned-buckets.ts)
+ *   buckets.<owner>            one omap entry per bucket of that user (see OwnedBuckets)
  *   gone.<id>                  tombstone; attribute "bucket": the name of the bucket's object
  *
  * The bucket object is created exclusively, so only one of two concurrent creations succeeds. Each
@@ -15,12 +15,15 @@
  */
 
 import { assertDefined } from "../../cluster/base/assert.ts";
-import { decodeUtf8, utf8 } from "../../cluster/base/bytes.ts";
+import { decodeUtf8, EMPTY_BYTES, successorOf, utf8 } from "../../cluster/base/bytes.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
+import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
 import { VERSIONING } from "../../cluster/client/class/bucket-index/index-rows.ts";
 import type { ClusterClient } from "../../cluster/client/cluster-client.ts";
+import type { ListCursor } from "../../cluster/client/list-page.ts";
 import {
   decode,
+  encode,
   oneOf,
   optional,
   record,
@@ -30,7 +33,15 @@ import {
   u53,
 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
-import { attributesOf, failureToError, type IndexPool } from "./operation.ts";
+import {
+  attributesOf,
+  callIndex,
+  failureToError,
+  type IndexPool,
+  operateIfExists,
+  operateOrThrow,
+  rowsOf,
+} from "./operation.ts";
 
 export const RECORD_ATTRIBUTE = "bucket";
 
@@ -42,13 +53,10 @@ export const bucketRecord = versioned(
     owner: str,
     createdMs: u53,
     versioning: oneOf(...VERSIONING),
-    /**
-     * Incremented by every change to the record or to a setting. Each index shard stores the
-     * highest generation that it has seen.
-     */
+    /** Incremented by every change to the record or a setting, and copied to the index shards. */
     generation: u32,
     /** Set while the bucket is being deleted. */
-    closing: optional(record({ sinceMs: u53 })),
+    closing: optional(record({ startedAtMs: u53 })),
   }),
 );
 export type BucketRecord = TypeOf<typeof bucketRecord>;
@@ -91,18 +99,13 @@ export const ownedBucket = versioned(
   record({
     id: str,
     createdMs: u53,
-    /**
-     * "there" means confirmed. "unsure" means that a creation or deletion is pending, so readers
-     * must check the bucket record.
-     */
-    state: oneOf("there", "unsure"),
+    /** While a creation or deletion is pending, readers must check the bucket record. */
+    state: oneOf("confirmed", "pending"),
   }),
 );
 export type OwnedBucket = TypeOf<typeof ownedBucket>;
 
 const PAGE_SIZE = 1_000;
-
-export type BucketCursor = NonNullable<Awaited<ReturnType<ClusterClient["list"]>>["cursor"]>;
 
 export interface BucketScanOptions {
   readonly client: Pick<ClusterClient, "list">;
@@ -113,12 +116,12 @@ export interface BucketScanOptions {
 export interface BucketPage {
   /** May be empty even if `cursor` is set. */
   readonly buckets: readonly BucketName[];
-  readonly cursor: BucketCursor | undefined;
+  readonly cursor: ListCursor | undefined;
 }
 
 export async function listBucketPage(
   { client, pool }: BucketScanOptions,
-  cursor?: BucketCursor,
+  cursor?: ListCursor,
 ): Promise<BucketPage> {
   const page = await client.list(pool, { limit: PAGE_SIZE, ...(cursor && { cursor }) });
   const buckets = page.objects.flatMap(({ name }) => parseBucketObjectName(name) ?? []);
@@ -126,7 +129,7 @@ export async function listBucketPage(
 }
 
 export async function* listAllBuckets(listing: BucketScanOptions): AsyncGenerator<BucketName> {
-  let cursor: BucketCursor | undefined;
+  let cursor: ListCursor | undefined;
   do {
     const page = await listBucketPage(listing, cursor);
     yield* page.buckets;
@@ -144,11 +147,10 @@ export async function writeTombstone(
 ): Promise<void> {
   const address = { pool, object: tombstoneName(bucket.id) };
   const attributes = new Map([[RECORD_ATTRIBUTE, utf8(bucketObjectName(bucket))]]);
-  const result = await client.operate(address, [
+  await operateOrThrow(client, address, [
     { type: "create", isExclusive: false },
     { type: "setAttributes", attributes },
   ]);
-  if (result.type === "failed") throw failureToError(result.failure, address);
 }
 
 export async function isBucketDeleted(index: IndexPool, id: string): Promise<boolean> {
@@ -160,12 +162,116 @@ export async function isBucketDeleted(index: IndexPool, id: string): Promise<boo
 
 /** Returns undefined if the object does not exist. */
 async function readRecordAttribute({ client, pool }: IndexPool, object: string) {
-  const address = { pool, object };
-  const result = await client.operate(address, [{ type: "getAttributes" }]);
-  if (result.type === "done") {
-    const stored = attributesOf(result.results[0]).get(RECORD_ATTRIBUTE);
-    return assertDefined(stored, `the record in ${object}`);
+  const results = await operateIfExists(client, { pool, object }, [{ type: "getAttributes" }]);
+  if (results === undefined) return undefined;
+  return assertDefined(attributesOf(results[0]).get(RECORD_ATTRIBUTE), `the record in ${object}`);
+}
+
+/**
+ * The list of each user's buckets, used by ListBuckets and quotas (RGW's `<user>.buckets` object).
+ *
+ * The list cannot be updated atomically with the bucket record, and a gateway can crash between the
+ * two writes. An entry is therefore marked pending before its bucket is created or deleted.
+ * Afterwards it is checked against the record, and either confirmed or removed.
+ */
+export class OwnedBuckets {
+  readonly #options: IndexPool;
+
+  constructor(options: IndexPool) {
+    this.#options = options;
   }
-  if (result.failure.code === "NOT_FOUND") return undefined;
-  throw failureToError(result.failure, address);
+
+  /** Yields the entries in name order. */
+  async *list(owner: string): AsyncGenerator<BucketName & OwnedBucket> {
+    const { client, pool } = this.#options;
+    const address = { pool, object: ownerObjectName(owner) };
+    const tenant = owner.includes("$") ? owner.slice(0, owner.indexOf("$")) : "";
+    let from = EMPTY_BYTES;
+    for (;;) {
+      const step = { type: "getRange", from, limit: PAGE_SIZE } as const;
+      const [page] = (await operateIfExists(client, address, [step])) ?? [];
+      if (page?.type !== "rows") return;
+      const { rows, isComplete } = page;
+      for (const { key, value } of rows) {
+        yield { tenant, name: decodeUtf8(key), ...decode(ownedBucket, value) };
+      }
+      const last = rows.at(-1);
+      if (last === undefined || isComplete) return;
+      from = successorOf(last.key);
+    }
+  }
+
+  async markPending(owner: string, name: string, { id, createdMs }: BucketRecord): Promise<void> {
+    const { client, pool } = this.#options;
+    const address = { pool, object: ownerObjectName(owner) };
+    const value = encode(ownedBucket, { id, createdMs, state: "pending" });
+    await operateOrThrow(client, address, [
+      { type: "create", isExclusive: false },
+      { type: "setRows", rows: [{ key: utf8(name), value }] },
+    ]);
+  }
+
+  /** Like `markPending`, but also works on a full cluster. */
+  async markDeleting({ owner, name, id, createdMs }: BucketName & BucketRecord): Promise<void> {
+    const { client, pool } = this.#options;
+    const address = { pool, object: ownerObjectName(owner) };
+    const value = encode(ownedBucket, { id, createdMs, state: "pending" });
+    await callIndex(client, address, indexClass.setRowEvenIfFull, { key: utf8(name), value });
+  }
+
+  /**
+   * Makes the entry match the bucket record, and returns whether `owner` owns the bucket. `id` is
+   * the bucket ID that the caller marked as pending.
+   */
+  async reconcile(
+    owner: string,
+    { name, id }: Pick<BucketName & BucketRecord, "name" | "id">,
+    find: () => Promise<BucketRecord | undefined>,
+  ): Promise<boolean> {
+    for (let pendingId = id; ; ) {
+      const entry = await this.#readEntry(owner, name);
+      const bucket = await find();
+      const isOwned = bucket?.owner === owner;
+      if (isOwned && entry?.id !== bucket.id) {
+        // Write the entry, then read the record again. A concurrent deletion removes the record
+        // before the entry, so either it removes this entry or the next read finds no record.
+        await this.markPending(owner, name, bucket);
+        pendingId = bucket.id;
+        continue;
+      }
+      // A concurrent creation or deletion of this name will reconcile the entry itself.
+      if (entry?.id !== pendingId || bucket?.closing !== undefined) return isOwned;
+      if (await this.#replace(owner, name, entry, isOwned ? "confirmed" : undefined))
+        return isOwned;
+    }
+  }
+
+  async #readEntry(owner: string, name: string): Promise<OwnedBucket | undefined> {
+    const { client, pool } = this.#options;
+    const address = { pool, object: ownerObjectName(owner) };
+    const result = await operateOrThrow(client, address, [{ type: "getRows", keys: [utf8(name)] }]);
+    const [found] = rowsOf(result.results[0]);
+    return found && decode(ownedBucket, found.value);
+  }
+
+  /** Compare-and-swap. Returns false if the stored entry differs from `entry`. */
+  async #replace(
+    owner: string,
+    name: string,
+    entry: OwnedBucket,
+    state: "confirmed" | undefined,
+  ): Promise<boolean> {
+    const { client, pool } = this.#options;
+    const address = { pool, object: ownerObjectName(owner) };
+    const key = utf8(name);
+    const result = await client.operate(address, [
+      { type: "compareRow", key, value: encode(ownedBucket, entry) },
+      state === undefined
+        ? { type: "removeRows", keys: [key] }
+        : { type: "setRows", rows: [{ key, value: encode(ownedBucket, { ...entry, state }) }] },
+    ]);
+    if (result.type === "done") return true;
+    if (result.failure.code === "MISMATCH") return false;
+    throw failureToError(result.failure, address);
+  }
 }

@@ -37,6 +37,7 @@ import {
   bucketObjectName,
   bucketRecord,
   type OwnedBucket,
+  OwnedBuckets,
   RECORD_ATTRIBUTE,
   writeTombstone,
 } from "./bucket-record.ts";
@@ -46,22 +47,18 @@ import {
   failureToError,
   type IndexPool,
   isIndexError,
+  operateIfExists,
   rowsOf,
 } from "./operation.ts";
-import { OwnedBuckets } from "./owned-buckets.ts";
 
 /** How long a bucket record is cached, and so how stale another gateway's reads can be. */
 const CACHE_TTL_MS = 1_000;
 const MAX_CACHED_BUCKETS = 10_000;
 /** A deletion that has not finished after this long is rolled back by the next reader. */
 const DELETE_TIMEOUT_MS = 30_000;
-/**
- * Value of `closing.sinceMs` during a rollback. Any gateway that reads it finishes the rollback.
- */
+/** Value of `closing.startedAtMs` during a rollback, which any gateway can then finish. */
 const REOPENING = 0;
-/**
- * Settings whose changes are not sent to the shards, because no object mutation depends on them.
- */
+/** Settings that are not sent to the shards, because no object mutation depends on them. */
 const UNFENCED_SETTINGS: readonly BucketSetting[] = ["cors", "tags"];
 
 export interface BucketsOptions extends IndexPool {
@@ -84,6 +81,16 @@ export function readSetting<T>(
   return stored === undefined ? undefined : decode(codec, stored);
 }
 
+/** Memoizes a function of a bucket's settings. A reloaded bucket is a new object. */
+export function cachePerBucket<T>(compute: (bucket: Bucket) => T): (bucket: Bucket) => T {
+  const cache = new WeakMap<Bucket, T>();
+  return (bucket) => {
+    const value = cache.get(bucket) ?? compute(bucket);
+    cache.set(bucket, value);
+    return value;
+  };
+}
+
 export interface NewBucket extends BucketName {
   readonly owner: string;
   /** The owner's bucket limit. */
@@ -102,7 +109,7 @@ export class Buckets {
   /** Keyed by the name of the bucket object. */
   readonly #cache = new Map<
     string,
-    { readonly bucket: Promise<Bucket>; readonly untilMs: number }
+    { readonly bucket: Promise<Bucket>; readonly expiresAtMs: number }
   >();
   /**
    * Keyed by bucket ID. Stale shard ranges are corrected on use, so these entries do not expire
@@ -120,10 +127,10 @@ export class Buckets {
     const { clock } = this.#options;
     const object = bucketObjectName(name);
     const cached = this.#cache.get(object);
-    if (cached !== undefined && clock.nowMs() < cached.untilMs) return await cached.bucket;
+    if (cached !== undefined && clock.nowMs() < cached.expiresAtMs) return await cached.bucket;
     if (this.#cache.size >= MAX_CACHED_BUCKETS) this.#cache.clear();
     const bucket = this.#load(name);
-    this.#cache.set(object, { bucket, untilMs: clock.nowMs() + CACHE_TTL_MS });
+    this.#cache.set(object, { bucket, expiresAtMs: clock.nowMs() + CACHE_TTL_MS });
     bucket.catch(() => this.#invalidate(name));
     return await bucket;
   }
@@ -143,8 +150,8 @@ export class Buckets {
     rest: Omit<Input, keyof KeyMutation>,
   ): Promise<Output> {
     const { id, generation, versioning, index } = bucket;
-    const gatewayMs = Math.floor(this.#options.clock.wallMs());
-    const input = { bucket: id, key, generation, versioning, gatewayMs, ...rest };
+    const gatewayTimeMs = Math.floor(this.#options.clock.wallMs());
+    const input = { bucket: id, key, generation, versioning, gatewayTimeMs, ...rest };
     try {
       return await index.callAt(method, positionOfKey(key), input as unknown as Input);
     } catch (error) {
@@ -160,8 +167,7 @@ export class Buckets {
     const createdMs = Math.floor(clock.wallMs());
     const record = { id, owner, createdMs, versioning: "off", generation: 0 } as const;
     await this.#owned.markPending(owner, name, record);
-    // Count the owner's buckets after adding the entry, so that concurrent creations see each
-    // other.
+    // Count the buckets after adding the entry, so that concurrent creations see each other.
     let count = 1;
     for await (const other of this.#owned.list(owner)) count += other.name === name ? 0 : 1;
     if (count > bucketsMax) {
@@ -233,7 +239,7 @@ export class Buckets {
     }
     await this.#owned.markDeleting(bucket);
     const generation = bucket.generation + 1;
-    const closing = { ...bucket, generation, closing: { sinceMs: Math.floor(clock.wallMs()) } };
+    const closing = { ...bucket, generation, closing: { startedAtMs: Math.floor(clock.wallMs()) } };
     await this.#updateRecord(bucket, closing);
     try {
       await this.#callAllShards(closing, indexClass.close);
@@ -261,7 +267,7 @@ export class Buckets {
   /** Yields a user's buckets in name order. */
   async *listOwnedBy(owner: string): AsyncGenerator<BucketName & OwnedBucket> {
     for await (const owned of this.#owned.list(owner)) {
-      if (owned.state === "there") yield owned;
+      if (owned.state === "confirmed") yield owned;
       else {
         const bucket = await this.#find(owned);
         if (bucket?.owner === owner) yield { ...owned, id: bucket.id, createdMs: bucket.createdMs };
@@ -274,7 +280,8 @@ export class Buckets {
     if (bucket === undefined) throw bucketNotFound(name);
     const { closing } = bucket;
     const isAbandoned =
-      closing !== undefined && closing.sinceMs + DELETE_TIMEOUT_MS < this.#options.clock.wallMs();
+      closing !== undefined &&
+      closing.startedAtMs + DELETE_TIMEOUT_MS < this.#options.clock.wallMs();
     return isAbandoned ? await this.#reopen(bucket) : bucket;
   }
 
@@ -284,9 +291,9 @@ export class Buckets {
    * then fails.
    */
   async #reopen(bucket: Bucket): Promise<Bucket> {
-    const isReopening = bucket.closing?.sinceMs === REOPENING;
+    const isReopening = bucket.closing?.startedAtMs === REOPENING;
     const generation = bucket.generation + (isReopening ? 0 : 1);
-    const opening = { ...bucket, generation, closing: { sinceMs: REOPENING } };
+    const opening = { ...bucket, generation, closing: { startedAtMs: REOPENING } };
     const open = { ...opening, closing: undefined };
     try {
       if (!isReopening) await this.#updateRecord(bucket, opening);
@@ -294,9 +301,7 @@ export class Buckets {
       await this.#updateRecord(opening, open);
     } catch (error) {
       // Another gateway has finished the rollback or started a new deletion.
-      if (isServiceError(error, "CONFLICT")) {
-        return await this.#load(bucket);
-      }
+      if (isServiceError(error, "CONFLICT")) return await this.#load(bucket);
       throw error;
     }
     await this.#reconcileOwner(bucket.owner, bucket);
@@ -308,15 +313,12 @@ export class Buckets {
     const address = { pool, object: bucketObjectName({ tenant, name }) };
     if (utf8Size(address.object) > MAX_OBJECT_NAME_SIZE) return undefined;
     const keys = BUCKET_SETTINGS.map(utf8);
-    const result = await client.operate(address, [
+    const results = await operateIfExists(client, address, [
       { type: "getAttributes" },
       { type: "getRows", keys },
     ]);
-    if (result.type === "failed") {
-      if (result.failure.code === "NOT_FOUND") return undefined;
-      throw failureToError(result.failure, address);
-    }
-    const [attributes, rows] = result.results;
+    if (results === undefined) return undefined;
+    const [attributes, rows] = results;
     const stored = attributesOf(attributes).get(RECORD_ATTRIBUTE);
     const record = decode(bucketRecord, assertDefined(stored, `the record of bucket ${name}`));
     const settings = new Map(
@@ -352,17 +354,15 @@ export class Buckets {
     const { client, pool } = this.#options;
     const address = { pool, object: bucketObjectName(bucket) };
     const value = encode(bucketRecord, bucket);
-    const isSame = { type: "compareAttribute", name: RECORD_ATTRIBUTE, value } as const;
-    const result = await client.operate(address, [isSame, ...steps]);
+    const compare = { type: "compareAttribute", name: RECORD_ATTRIBUTE, value } as const;
+    const result = await client.operate(address, [compare, ...steps]);
     this.#invalidate(bucket);
     if (result.type === "done") return;
-    if (result.failure.code === "MISMATCH") {
-      throw conflict("The bucket");
-    }
+    if (result.failure.code === "MISMATCH") throw conflict("The bucket");
     throw failureToError(result.failure, address);
   }
 
-  /** Reads each shard's `next` link after updating it, so that a concurrent split is not missed. */
+  /** Reads each shard's `next` link after the update, so that a concurrent split is covered. */
   async #callAllShards(
     bucket: Bucket,
     method: typeof indexClass.configure | typeof indexClass.close,

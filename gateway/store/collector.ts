@@ -17,15 +17,16 @@ import {
   indexClass,
 } from "../../cluster/client/class/bucket-index/index-class.ts";
 import type { ClusterClient, ObjectAddress } from "../../cluster/client/cluster-client.ts";
+import type { ListCursor } from "../../cluster/client/list-page.ts";
 import type { TypeOf } from "../../cluster/wire/codec.ts";
-import { firstShardName, listShards } from "./bucket-index.ts";
+import { firstShardName, listShards, readHeader } from "./bucket-index.ts";
 import { isBucketDeleted } from "./bucket-record.ts";
 import type { JobAlerts } from "./job-alerts.ts";
 import {
   callIndex,
-  failureToError,
   isIndexError,
   type OsdClient,
+  operateIfExists,
   removeObject,
 } from "./operation.ts";
 import { minSafeAgeMs } from "./read-tracker.ts";
@@ -105,21 +106,13 @@ export interface IndexUsage {
 
 /** Sums over all shards. Changes nothing. */
 export async function measureUsage(options: CollectorOptions): Promise<IndexUsage> {
-  const { client, pool } = options;
   const usage = { storedBytes: 0, garbageBytes: 0 };
   const add = async (shard: ShardRef): Promise<void> => {
-    // The target shard of an unfinished split rejects the listing, so its entries are not counted
-    // twice.
+    // The target of an unfinished split rejects this listing, so nothing is counted twice.
     for await (const deletes of listDeferredDeletes(options, shard, async () => 0)) {
       for (const { bytes } of deletes) usage.garbageBytes += bytes;
     }
-    const { header } = await callIndex(
-      client,
-      { pool, object: shard.object },
-      indexClass.header,
-      {},
-    );
-    usage.storedBytes += header.counts.bytes;
+    usage.storedBytes += (await readHeader(options, shard.object)).counts.bytes;
   };
   for await (const { isShard, ...shard } of listIndexObjects(options)) {
     if (isShard) await isolateErrors(options, shard, () => catchShardError(add(shard)));
@@ -129,7 +122,7 @@ export async function measureUsage(options: CollectorOptions): Promise<IndexUsag
 
 /** Lists the shards, and the tombstones of deleted buckets. */
 async function* listIndexObjects({ client, pool }: CollectorOptions) {
-  let cursor: Awaited<ReturnType<typeof client.list>>["cursor"];
+  let cursor: ListCursor | undefined;
   do {
     const page = await client.list(pool, { limit: PAGE_SIZE, ...(cursor && { cursor }) });
     for (const { name: object } of page.objects) {
@@ -164,9 +157,7 @@ async function collectShard(options: CollectorOptions, shard: ShardRef): Promise
   if (code === "BUSY") await catchShardError(recoverStalledSplit(options, shard));
 }
 
-/**
- * Returns the error code if the shard is gone, splitting or not yet empty. The next pass retries.
- */
+/** Returns the error code if the shard is gone, splitting or not empty. The next pass retries. */
 async function catchShardError(work: Promise<void>): Promise<IndexErrorCode | undefined> {
   try {
     await work;
@@ -189,9 +180,8 @@ async function recoverStalledSplit(
   { object, bucket }: ShardRef,
 ): Promise<void> {
   const { client, pool, clock } = options;
-  const { header } = await callIndex(client, { pool, object }, indexClass.header, {});
-  const { state, split } = header;
-  const isStalled = split?.isFrozen && split.sinceMs + MAX_FROZEN_MS < clock.wallMs();
+  const { state, split } = await readHeader(options, object);
+  const isStalled = split?.isFrozen && split.phaseStartedAtMs + MAX_FROZEN_MS < clock.wallMs();
   if (isStalled) await recoverSplit({ client, pool, bucket }, object);
   if (state === "filling") await recoverSplitTarget(options, { object, bucket });
 }
@@ -224,7 +214,6 @@ async function abandonIntents(options: CollectorOptions, { object, bucket }: Sha
   let from: Uint8Array | undefined;
   do {
     const query = { bucket, from, limit: PAGE_SIZE, ageMs: intentExpiryMs };
-    // Lists the expired intents.
     const { intents, cursor } = await callIndex(client, address, indexClass.oldIntents, query);
     if (intents.length > 0)
       await callIndex(client, address, indexClass.abandon, { bucket, intents });
@@ -276,10 +265,7 @@ async function executeDeletes(
 }
 
 async function exists(client: OsdClient, address: ObjectAddress): Promise<boolean> {
-  const result = await client.operate(address, [{ type: "assertExists" }]);
-  if (result.type === "done") return true;
-  if (result.failure.code === "NOT_FOUND") return false;
-  throw failureToError(result.failure, address);
+  return (await operateIfExists(client, address, [{ type: "assertExists" }])) !== undefined;
 }
 
 /** Removes a shard of a deleted bucket once it has no uploads, intents or deferred deletes left. */

@@ -16,8 +16,8 @@ export class JobAlerts {
     const { count = 0, details = [] } = this.#byCode.get(code) ?? {};
     // Truncated by code point: the codec rejects half of a surrogate pair.
     const line = [...detail].slice(0, MAX_DETAIL_LENGTH).join("");
-    const kept = [...details, line].slice(0, MAX_HEALTH_DETAILS);
-    this.#byCode.set(code, { code, count: count + 1, details: kept });
+    const lines = [...details, line].slice(0, MAX_HEALTH_DETAILS);
+    this.#byCode.set(code, { code, count: count + 1, details: lines });
   }
 
   /** Runs the work for one shard or bucket. An error raises `code` instead of ending the job. */

@@ -5,10 +5,7 @@
 
 import { ClusterError } from "../../cluster/base/error.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
-import type {
-  INDEX_ERRORS,
-  IndexErrorCode,
-} from "../../cluster/client/class/bucket-index/index-class.ts";
+import type { IndexErrorCode } from "../../cluster/client/class/bucket-index/index-class.ts";
 import {
   type ClassMethod,
   call,
@@ -16,7 +13,7 @@ import {
   decodeOutput,
 } from "../../cluster/client/class/class-method.ts";
 import type { ClusterClient, ObjectAddress } from "../../cluster/client/cluster-client.ts";
-import type { Failure, StepResult } from "../../cluster/message/osd-op.ts";
+import type { Failure, ObjectStep, StepResult } from "../../cluster/message/osd-op.ts";
 import { ServiceError, type ServiceErrorCode } from "../service-error.ts";
 
 export type OsdClient = Pick<ClusterClient, "operate">;
@@ -76,10 +73,7 @@ export function toServiceError(error: unknown, key: string): unknown {
   });
 }
 
-export function isIndexError(
-  error: unknown,
-  ...codes: readonly (keyof typeof INDEX_ERRORS)[]
-): error is IndexError {
+export function isIndexError(error: unknown, ...codes: IndexErrorCode[]): error is IndexError {
   return error instanceof IndexError && codes.includes(error.code);
 }
 
@@ -96,12 +90,28 @@ export async function callIndex<Input, Output>(
   throw new IndexError(code as IndexErrorCode, result.failure.detail);
 }
 
+/** Returns the result of an operation, and throws on any failure. */
+export async function operateOrThrow(client: OsdClient, ...args: Parameters<OsdClient["operate"]>) {
+  const result = await client.operate(...args);
+  if (result.type === "failed") throw failureToError(result.failure, args[0]);
+  return result;
+}
+
+/** Returns the results of the steps, or undefined if the object does not exist. */
+export async function operateIfExists(
+  client: OsdClient,
+  address: ObjectAddress,
+  steps: readonly ObjectStep[],
+): Promise<readonly StepResult[] | undefined> {
+  const result = await client.operate(address, steps);
+  if (result.type === "done") return result.results;
+  if (result.failure.code === "NOT_FOUND") return undefined;
+  throw failureToError(result.failure, address);
+}
+
 /** Succeeds if the object does not exist. */
 export async function removeObject(client: OsdClient, address: ObjectAddress): Promise<void> {
-  const result = await client.operate(address, [{ type: "remove" }]);
-  if (result.type === "failed" && result.failure.code !== "NOT_FOUND") {
-    throw failureToError(result.failure, address);
-  }
+  await operateIfExists(client, address, [{ type: "remove" }]);
 }
 
 /** Converts an OSD failure that the caller does not handle into an error to throw. */

@@ -75,8 +75,7 @@ async function resolvePool(
     }
     for (const [id, pool] of poolSettings) {
       if (pool.name !== name) continue;
-      // Tag the pool with its application, so that the controller guards it against rename and
-      // deletion.
+      // The application tag makes the controller guard the pool against rename and deletion.
       if (pool.application === "") await sendCommand(options, { type: "poolSet", ...settings });
       return id;
     }
@@ -100,7 +99,7 @@ async function sendCommand(
 ): Promise<void> {
   const request = { type: "command", requestId: newId(), author: "gateway", command } as const;
   const response = await controller.request(request);
-  if (response.type !== "refused" || response.code === "EXISTS") return;
+  if (response.type !== "rejected" || response.code === "EXISTS") return;
   throw new ClusterError(
     "CONFIG_INVALID",
     `cannot set up pool ${command.name}: ${response.message}`,

@@ -27,9 +27,9 @@ interface Account {
   /** Usage reserved by the writes in flight. */
   reserved: Usage;
   /** Running total of this gateway's finished writes. */
-  written: Usage;
-  /** Stored usage minus the value of `written` when the summation started. */
-  baseline?: { readonly untilMs: number; readonly usage: Promise<Usage> } | undefined;
+  finished: Usage;
+  /** Stored usage minus the value of `finished` when the summation started. */
+  baseline?: { readonly expiresAtMs: number; readonly usage: Promise<Usage> } | undefined;
 }
 
 export class Quotas {
@@ -52,7 +52,7 @@ export class Quotas {
     write: (reserve: ReserveQuota) => Promise<T>,
   ): Promise<T> {
     let account: Account | undefined;
-    let held = NO_USAGE;
+    let reservation = NO_USAGE;
     let isRejected = false;
     try {
       return await write(async (bytes) => {
@@ -61,13 +61,13 @@ export class Quotas {
         if (owner === undefined || (bytesMax === Infinity && objectsMax === Infinity)) return;
         account ??= this.#acquireAccount(owner.id);
         const baseline = await this.#getBaseline(owner.id, account);
-        const reserved = add(subtract(account.reserved, held), { objects, bytes });
-        const total = add(add(baseline, account.written), reserved);
+        const reserved = add(subtract(account.reserved, reservation), { objects, bytes });
+        const total = add(add(baseline, account.finished), reserved);
         if ((bytes > 0 && total.bytes > bytesMax) || total.objects > objectsMax) {
           throw new ServiceError("QUOTA_EXCEEDED", `User ${owner.id} has exceeded the quota.`);
         }
         account.reserved = reserved;
-        held = { objects, bytes };
+        reservation = { objects, bytes };
       });
     } catch (error) {
       // Only a rejected write is known not to have committed; one that timed out may have.
@@ -77,8 +77,8 @@ export class Quotas {
     } finally {
       if (account !== undefined) {
         account.writers -= 1;
-        account.reserved = subtract(account.reserved, held);
-        if (!isRejected) account.written = add(account.written, held);
+        account.reserved = subtract(account.reserved, reservation);
+        if (!isRejected) account.finished = add(account.finished, reservation);
       }
     }
   }
@@ -90,7 +90,7 @@ export class Quotas {
         for (const [id, { writers }] of this.#accounts)
           if (writers === 0) this.#accounts.delete(id);
       }
-      account = { writers: 0, reserved: NO_USAGE, written: NO_USAGE };
+      account = { writers: 0, reserved: NO_USAGE, finished: NO_USAGE };
       this.#accounts.set(owner, account);
     }
     account.writers += 1;
@@ -100,10 +100,10 @@ export class Quotas {
   /** A write that commits during the summation may be counted twice, but is never missed. */
   #getBaseline(owner: string, account: Account): Promise<Usage> {
     const nowMs = this.#clock.nowMs();
-    const { baseline, written } = account;
-    if (baseline !== undefined && nowMs < baseline.untilMs) return baseline.usage;
-    const usage = this.totalUsage(owner).then((stored) => subtract(stored, written));
-    account.baseline = { untilMs: nowMs + USAGE_CACHE_MS, usage };
+    const { baseline, finished } = account;
+    if (baseline !== undefined && nowMs < baseline.expiresAtMs) return baseline.usage;
+    const usage = this.totalUsage(owner).then((stored) => subtract(stored, finished));
+    account.baseline = { expiresAtMs: nowMs + USAGE_CACHE_MS, usage };
     usage.catch(() => {
       account.baseline = undefined;
     });
@@ -111,13 +111,11 @@ export class Quotas {
   }
 
   async totalUsage(owner: string): Promise<Usage> {
-    let [objects, bytes] = [0, 0];
+    let total = NO_USAGE;
     for await (const name of this.#buckets.listOwnedBy(owner)) {
-      const usage = await this.#readBucketUsage(name);
-      objects += usage.objects;
-      bytes += usage.bytes;
+      total = add(total, await this.#readBucketUsage(name));
     }
-    return { objects, bytes };
+    return total;
   }
 
   /** A bucket that is deleted during the summation counts as empty. */
@@ -127,7 +125,7 @@ export class Quotas {
     } catch (error) {
       const isDeleted = isServiceError(error, "BUCKET_NOT_FOUND");
       if (!isDeleted && !isIndexError(error, "GONE")) throw error;
-      return { objects: 0, bytes: 0 };
+      return NO_USAGE;
     }
   }
 }

@@ -11,12 +11,12 @@ import { decodeUtf8, EMPTY_BYTES, utf8 } from "../../cluster/base/bytes.ts";
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
+import { Latch } from "../../cluster/base/waiters.ts";
 import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
 import type { ObjectData } from "../../cluster/client/class/bucket-index/index-rows.ts";
 import { decode, encode, record, u53 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
-import { Signal } from "../../cluster/zookeeper/recipe/reconciler.ts";
-import { callIndex, failureToError, type OsdClient } from "./operation.ts";
+import { callIndex, type OsdClient, operateIfExists, rowsOf } from "./operation.ts";
 
 const LONG_READ_MS = 5 * 60_000;
 const RENEW_INTERVAL_MS = 60_000;
@@ -29,7 +29,7 @@ const MAX_GATEWAYS = 1_000;
 /** Name of the object that has one omap entry for each gateway with a long read. */
 const LONG_READS_OBJECT = "readers";
 
-const longRead = versioned(1, record({ sinceMs: u53, untilMs: u53 }));
+const longRead = versioned(1, record({ startedAtMs: u53, expiresAtMs: u53 }));
 
 export interface LongReadStore {
   readonly client: OsdClient;
@@ -46,15 +46,11 @@ export interface ReadTrackerOptions extends LongReadStore {
 
 /** A GET or a copy, from before its index lookup until its last stripe is read. */
 export interface Read {
-  readonly sinceMs: number;
-  /**
-   * Stripe ID of the version's first segment. The collector matches it against deferred deletes.
-   */
+  readonly startedAtMs: number;
+  /** Stripe ID of the first segment. The collector matches it against deferred deletes. */
   stripes: string | undefined;
-  /**
-   * Raised when the index lookup ends. Created only if `pinnedStripes` has to wait for the lookup.
-   */
-  lookedUp: Signal | undefined;
+  /** Released when the index lookup ends. Created only if `pinnedStripes` waits for it. */
+  lookupDone: Latch | undefined;
 }
 
 export class ReadTracker {
@@ -62,7 +58,7 @@ export class ReadTracker {
   /** Reads whose index lookup is still in flight. */
   readonly #lookups = new Set<Read>();
   /** Reads of striped versions. */
-  readonly #running = new Set<Read>();
+  readonly #stripedReads = new Set<Read>();
   #timer: Timer | undefined;
 
   constructor(options: ReadTrackerOptions) {
@@ -94,16 +90,13 @@ export class ReadTracker {
 
   end(read: Read): void {
     this.#endLookup(read);
-    this.#running.delete(read);
-    if (this.#running.size > 0) return;
+    this.#stripedReads.delete(read);
+    if (this.#stripedReads.size > 0) return;
     this.#timer?.cancel();
     this.#timer = undefined;
   }
 
-  /**
-   * Yields `chunks` and then ends the read. The caller must start iterating, or the read never
-   * ends.
-   */
+  /** Yields `chunks`, then ends the read. The read never ends unless iteration starts. */
   async *endAfter(read: Read, chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
     try {
       yield* chunks;
@@ -125,26 +118,26 @@ export class ReadTracker {
   /** The stripes in use. Covers every read that began before this call. */
   async pinnedStripes(): Promise<string[]> {
     const lookups = [...this.#lookups].map((read) => {
-      read.lookedUp ??= new Signal();
-      return read.lookedUp.raised;
+      read.lookupDone ??= new Latch();
+      return read.lookupDone.released;
     });
     await Promise.all(lookups);
-    return [...new Set([...this.#running].flatMap(({ stripes }) => stripes ?? []))];
+    return [...new Set([...this.#stripedReads].flatMap(({ stripes }) => stripes ?? []))];
   }
 
   #newRead(): Read {
-    const sinceMs = Math.floor(this.#options.clock.wallMs());
-    return { sinceMs, stripes: undefined, lookedUp: undefined };
+    const startedAtMs = Math.floor(this.#options.clock.wallMs());
+    return { startedAtMs, stripes: undefined, lookupDone: undefined };
   }
 
   #track(read: Read): void {
-    this.#running.add(read);
+    this.#stripedReads.add(read);
     this.#timer ??= this.#scheduleRenewal();
   }
 
   #endLookup(read: Read): void {
     this.#lookups.delete(read);
-    read.lookedUp?.raise();
+    read.lookupDone?.release();
   }
 
   #scheduleRenewal(): Timer {
@@ -160,10 +153,10 @@ export class ReadTracker {
   async #recordOldestRead(): Promise<void> {
     const { client, clock, pool, name } = this.#options;
     const nowMs = Math.floor(clock.wallMs());
-    let sinceMs = nowMs;
-    for (const read of this.#running) sinceMs = Math.min(sinceMs, read.sinceMs);
-    if (nowMs - sinceMs < LONG_READ_MS) return;
-    const value = encode(longRead, { sinceMs, untilMs: nowMs + LEASE_MS });
+    let startedAtMs = nowMs;
+    for (const read of this.#stripedReads) startedAtMs = Math.min(startedAtMs, read.startedAtMs);
+    if (nowMs - startedAtMs < LONG_READ_MS) return;
+    const value = encode(longRead, { startedAtMs, expiresAtMs: nowMs + LEASE_MS });
     const address = { pool, object: LONG_READS_OBJECT };
     await callIndex(client, address, indexClass.setRowEvenIfFull, { key: utf8(name), value });
   }
@@ -182,22 +175,15 @@ export async function readLongReadAges({
   pool,
 }: LongReadStore): Promise<Map<string, number>> {
   const address = { pool, object: LONG_READS_OBJECT };
-  const result = await client.operate(address, [
-    { type: "getRange", from: EMPTY_BYTES, limit: MAX_GATEWAYS },
-  ]);
-  if (result.type === "failed") {
-    if (result.failure.code === "NOT_FOUND") return new Map();
-    throw failureToError(result.failure, address);
-  }
-  const [found] = result.results;
-  const rows = found?.type === "rows" ? found.rows : [];
+  const step = { type: "getRange", from: EMPTY_BYTES, limit: MAX_GATEWAYS } as const;
+  const rows = rowsOf((await operateIfExists(client, address, [step]))?.[0]);
   const nowMs = clock.wallMs();
   const ages = new Map<string, number>();
   const expired: Uint8Array[] = [];
   for (const { key, value } of rows) {
-    const { sinceMs, untilMs } = decode(longRead, value);
-    if (untilMs < nowMs) expired.push(key);
-    else ages.set(decodeUtf8(key), nowMs - sinceMs);
+    const { startedAtMs, expiresAtMs } = decode(longRead, value);
+    if (expiresAtMs < nowMs) expired.push(key);
+    else ages.set(decodeUtf8(key), nowMs - startedAtMs);
   }
   if (expired.length > 0) await client.operate(address, [{ type: "removeRows", keys: expired }]);
   return ages;

@@ -43,22 +43,23 @@ function createShardCaller({ client, pool, bucket }: SplitContext): CallShard {
     callIndex(client, { pool, object }, method, { ...input, bucket } as never);
 }
 
-/** Splits the shard `object`. `written` is the key whose write made the shard too large. */
+/** Splits the shard `object`. `triggerKey` is the key whose write made the shard too large. */
 export async function splitShard(
   context: SplitContext & { readonly newId: () => string },
   object: string,
-  written: string,
+  triggerKey: string,
 ): Promise<void> {
   const { bucket, newId } = context;
   const callShard = createShardCaller(context);
   const token = newId();
   const target = `index.${bucket}.${token}`;
-  let copied = 0;
+  const split = { object, target, token };
+  let lastChange = 0;
   try {
     const { at, isFrozen } = await callShard(object, indexClass.beginSplit, {
       token,
       target,
-      written,
+      triggerKey,
     });
     const { header } = await callShard(object, indexClass.header, {});
     const filling = {
@@ -69,22 +70,18 @@ export async function splitShard(
       split: undefined,
     } as const;
     await callShard(target, indexClass.create, { header: { ...header, ...filling } });
-    await copyMovingEntries(callShard, { object, target, token });
+    await copyMovingEntries(callShard, split);
     if (!isFrozen) {
-      copied = await copyChanges(
-        callShard,
-        { object, target, token },
-        { from: 0, backlog: FREEZE_BACKLOG },
-      );
+      lastChange = await copyChanges(callShard, split, { from: 0, backlog: FREEZE_BACKLOG });
       await callShard(object, indexClass.freeze, { token });
     }
   } catch (error) {
     // The shard is too small or is already being split, so there is nothing to abort.
     if (isIndexError(error, "TOO_SMALL", "BUSY")) return;
-    await abortSplit(context, { object, target, token });
+    await abortSplit(context, split);
     throw error;
   }
-  await commitSplit(context, { object, target, token }, copied);
+  await commitSplit(context, split, lastChange);
 }
 
 interface Split {
@@ -109,10 +106,7 @@ async function copyMovingEntries(
   } while (after !== undefined);
 }
 
-/**
- * Copies changed omap entries until at most `backlog` remain. Returns the last change number
- * copied.
- */
+/** Copies changed omap entries until at most `backlog` remain. Returns the last change copied. */
 async function copyChanges(
   callShard: CallShard,
   { object, target, token }: Split,
@@ -125,26 +119,24 @@ async function copyChanges(
       { token, after },
     );
     if (page.rows.length > 0) await callShard(target, indexClass.fill, { token, rows: page.rows });
-    after = page.last;
-    if (page.left <= backlog) return after;
+    after = page.lastChange;
+    if (page.remaining <= backlog) return after;
     // Without this check, a steady stream of writes could keep the split running forever.
-    const isConvergingSlowly = page.left >= previousBacklog / 2;
-    if (backlog > 0 && isConvergingSlowly && page.left <= MAX_FREEZE_BACKLOG) return after;
-    previousBacklog = page.left;
+    const isConvergingSlowly = page.remaining >= previousBacklog / 2;
+    if (backlog > 0 && isConvergingSlowly && page.remaining <= MAX_FREEZE_BACKLOG) return after;
+    previousBacklog = page.remaining;
   }
 }
 
 /** Copies the last changes from the frozen source and transfers the range to the target. */
-async function commitSplit(context: SplitContext, split: Split, copied: number): Promise<void> {
+async function commitSplit(context: SplitContext, split: Split, lastChange: number): Promise<void> {
   const callShard = createShardCaller(context);
   const { object, target, token } = split;
   try {
-    await copyChanges(callShard, split, { from: copied, backlog: 0 });
+    await copyChanges(callShard, split, { from: lastChange, backlog: 0 });
     const { header } = await callShard(target, indexClass.header, {});
-    const { sequence } = await callShard(object, indexClass.closeSplit, {
-      token,
-      moved: header.counts,
-    });
+    const moved = header.counts;
+    const { sequence } = await callShard(object, indexClass.closeSplit, { token, moved });
     await callShard(target, indexClass.openFilled, { token, sequence });
   } catch (error) {
     await abortSplit(context, split);
@@ -175,8 +167,7 @@ export async function recoverSplit(context: SplitContext, object: string): Promi
   const { split, state, token } = header;
   if (split?.isFrozen)
     await abortSplit(context, { object, target: split.target, token: split.token });
-  // Requests are routed to a target shard only after its split has committed, so the target has all
-  // its entries.
+  // Requests reach a target shard only after its split has committed, so it is complete.
   if (state === "filling") {
     const sequence = header.sequence + SEQUENCE_GAP;
     await callShard(object, indexClass.openFilled, { token, sequence });

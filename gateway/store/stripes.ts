@@ -11,7 +11,7 @@ import {
   type Stripes,
 } from "../../cluster/client/class/bucket-index/index-rows.ts";
 import { ServiceError } from "../service-error.ts";
-import { failureToError, type OsdClient, removeObject } from "./operation.ts";
+import { type OsdClient, operateOrThrow, removeObject } from "./operation.ts";
 
 export interface StripePool {
   readonly client: OsdClient;
@@ -46,8 +46,7 @@ export async function writeStripe(
     offset === 0
       ? ({ type: "writeFull", length } as const)
       : ({ type: "write", offset, length } as const);
-  const result = await client.operate(address, [step], { data });
-  if (result.type === "failed") throw failureToError(result.failure, address);
+  await operateOrThrow(client, address, [step], { data });
 }
 
 export async function removeStripes(
@@ -66,18 +65,14 @@ export async function* readStripes(
   range: ByteRange,
 ): AsyncGenerator<Uint8Array> {
   let pending: Promise<Uint8Array> | undefined;
-  try {
-    for (const stripeRange of mapToStripes(segments, range)) {
-      const previous = pending;
-      pending = readStripeRange(pool, stripeRange);
-      // Avoids an unhandled rejection if the consumer stops before this read is awaited.
-      pending.catch(() => {});
-      if (previous !== undefined) yield await previous;
-    }
-    if (pending !== undefined) yield await pending;
-  } finally {
-    pending = undefined;
+  for (const stripeRange of mapToStripes(segments, range)) {
+    const previous = pending;
+    pending = readStripeRange(pool, stripeRange);
+    // Avoids an unhandled rejection if the consumer stops before this read is awaited.
+    pending.catch(() => {});
+    if (previous !== undefined) yield await previous;
   }
+  if (pending !== undefined) yield await pending;
 }
 
 export function* mapToStripes(
@@ -108,9 +103,7 @@ async function readStripeRange(
   { client, pool }: StripePool,
   { object, offset, length }: StripeRange,
 ): Promise<Uint8Array> {
-  const address = { pool, object };
-  const result = await client.operate(address, [{ type: "read", offset, length }]);
-  if (result.type === "failed") throw failureToError(result.failure, address);
+  const result = await operateOrThrow(client, { pool, object }, [{ type: "read", offset, length }]);
   if (result.data.byteLength === length) return result.data;
   throw new ServiceError("STRIPE_TRUNCATED", `Stripe ${object} is shorter than expected.`);
 }

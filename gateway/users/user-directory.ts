@@ -30,10 +30,7 @@ export const DEFAULT_MAX_STALE_MS = 5 * 60_000;
 
 export interface UserDirectoryOptions extends UserSource {
   readonly log: Log;
-  /**
-   * How long the cache is used after a disconnection is detected. Detection itself can take a
-   * session timeout.
-   */
+  /** How long the cache stays usable after a disconnection has been detected. */
   readonly maxStaleMs?: number;
   /** Called when updates have stopped permanently: the session ended or a request was rejected. */
   readonly onFailure: (error: unknown) => void;
@@ -60,10 +57,10 @@ export class UserDirectory {
     this.#reconciler = new Reconciler({
       client: options.client,
       reconcile: () => this.#refresh(),
-      statusChanged: ({ status }) => {
+      onStatus: ({ status }) => {
         if (status !== "connected") this.#markStale();
       },
-      failed: (error) => {
+      onFailure: (error) => {
         this.#markStale();
         this.#loadedResolvers?.reject(error);
         options.onFailure(error);
@@ -81,8 +78,8 @@ export class UserDirectory {
     return this.#staleSinceMs;
   }
 
-  /** Whether the cache is fresh enough to authenticate requests. */
-  get isFresh(): boolean {
+  /** Whether the cache is recent enough to authenticate requests. */
+  get isUsable(): boolean {
     const { client, maxStaleMs = DEFAULT_MAX_STALE_MS } = this.#options;
     const staleMs = client.clock.nowMs() - (this.#staleSinceMs ?? client.clock.nowMs());
     return this.#revision !== undefined && staleMs <= maxStaleMs;
@@ -90,7 +87,7 @@ export class UserDirectory {
 
   /** Ignores the keys of suspended users. Throws USER_CACHE_STALE. */
   byAccessKey(accessKey: string): KeyHolder | undefined {
-    if (!this.isFresh) {
+    if (!this.isUsable) {
       throw new ServiceError(
         "USER_CACHE_STALE",
         "Your access key cannot be verified at this time. Please try again.",

@@ -35,7 +35,7 @@ const userJournal = versioned(
     /** Total number of changes. */
     revision: u53,
     /** Oldest first. The last entry is the change that produced `revision`. */
-    latest: list(change, { max: MAX_JOURNAL_LENGTH }),
+    recentChanges: list(change, { max: MAX_JOURNAL_LENGTH }),
   }),
 );
 export type UserJournal = TypeOf<typeof userJournal>;
@@ -44,32 +44,33 @@ export function userPath(name: string): string {
   return childPath(PATHS.user, name);
 }
 
-/** Skips the claims znode. User names cannot start with a dot. */
-export function filterUserNames(children: readonly string[]): string[] {
-  return children.filter((name) => !name.startsWith(".")).toSorted();
-}
-
 /** The znode is empty in a new cluster. Throws CodecError. */
 export function decodeJournal(data: Uint8Array): UserJournal {
-  return data.byteLength === 0 ? { revision: 0, latest: [] } : decode(userJournal, data);
+  return data.byteLength === 0 ? { revision: 0, recentChanges: [] } : decode(userJournal, data);
 }
 
 export function encodeJournal(journal: UserJournal): Uint8Array {
   return encode(userJournal, journal);
 }
 
-export function withChange({ revision, latest }: UserJournal, added: UserChange): UserJournal {
-  return { revision: revision + 1, latest: [...latest, added].slice(-MAX_JOURNAL_LENGTH) };
+export function withChange(
+  { revision, recentChanges }: UserJournal,
+  newChange: UserChange,
+): UserJournal {
+  return {
+    revision: revision + 1,
+    recentChanges: [...recentChanges, newChange].slice(-MAX_JOURNAL_LENGTH),
+  };
 }
 
-/** Returns the users changed after revision `known`, or undefined if the journal is too short. */
+/** Returns the users changed after `baseRevision`, or undefined if the journal is too short. */
 export function changedSince(
-  { revision, latest }: UserJournal,
-  known: number,
+  { revision, recentChanges }: UserJournal,
+  baseRevision: number,
 ): string[] | undefined {
-  const count = revision - known;
-  if (count < 0 || count > latest.length) return undefined;
-  return [...new Set(latest.slice(latest.length - count).map(({ name }) => name))];
+  const count = revision - baseRevision;
+  if (count < 0 || count > recentChanges.length) return undefined;
+  return [...new Set(recentChanges.slice(recentChanges.length - count).map(({ name }) => name))];
 }
 
 export interface UserSource {
@@ -78,7 +79,9 @@ export interface UserSource {
 }
 
 export async function readUserNames({ client }: Pick<UserSource, "client">): Promise<string[]> {
-  return filterUserNames((await client.getChildren(PATHS.user)).children);
+  const { children } = await client.getChildren(PATHS.user);
+  // Skip the claims znode. User names cannot start with a dot.
+  return children.filter((name) => !name.startsWith(".")).toSorted();
 }
 
 /** Maps a missing or unreadable user to undefined, so that the others still load. */

@@ -157,23 +157,20 @@ export class UserStore {
     }
   }
 
-  /**
-   * Returns whether a change whose response was lost has committed. If the result is false, the
-   * change can no longer commit.
-   */
-  async #hasCommitted(tried: JournalNode, token: number): Promise<boolean> {
+  /** Returns whether a change whose response was lost has committed. If not, it never will. */
+  async #hasCommitted(baseJournal: JournalNode, token: number): Promise<boolean> {
     const { client } = this.#options;
     for (;;) {
       const journal = await withRetries(client, () => this.#readJournal());
-      if (journal.latest.some((change) => change.token === token)) return true;
-      if (changedSince(journal, tried.revision) === undefined) {
+      if (journal.recentChanges.some((change) => change.token === token)) return true;
+      if (changedSince(journal, baseJournal.revision) === undefined) {
         throw new Error("the journal no longer reaches back to this change");
       }
-      if (journal.version !== tried.version) return false;
+      if (journal.version !== baseJournal.version) return false;
       // The request may still be in flight. Incrementing the journal version fences it off.
-      const same = encodeJournal(journal);
+      const unchanged = encodeJournal(journal);
       await withRetries(client, () =>
-        ignoreError("BADVERSION", client.setData(PATHS.user, same, journal.version)),
+        ignoreError("BADVERSION", client.setData(PATHS.user, unchanged, journal.version)),
       );
     }
   }
@@ -194,12 +191,12 @@ export class UserStore {
     } catch (error) {
       if (isZooKeeperError(error, "BADVERSION")) return false;
       if (!isZooKeeperError(error, "NODEEXISTS")) throw error;
-      const claimed = claimsWithout(after, before);
-      const taken = claimed.find((claim) => this.#claimPath(claim) === error.path);
-      if (taken === undefined) throw error;
-      const holder = await this.#readHolder(taken);
+      const newClaims = claimsWithout(after, before);
+      const conflict = newClaims.find((claim) => this.#claimPath(claim) === error.path);
+      if (conflict === undefined) throw error;
+      const holder = await this.#readHolder(conflict);
       if (holder === undefined) return false;
-      throw claimTakenError(holder, taken);
+      throw claimTakenError(holder, conflict);
     }
   }
 

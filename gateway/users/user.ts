@@ -24,7 +24,7 @@ export const DEFAULT_MAX_BUCKETS = 1000;
 const secret: Codec<Secret> = {
   encode: (out, value) => out.str(value.reveal()),
   decode: (input) => new Secret(input.str()),
-  minEntrySize: str.minEntrySize ?? 0,
+  minSize: str.minSize ?? 0,
 };
 
 const userKey = record({ accessKey: str, secretKey: secret, createdMs: u53 });

@@ -46,10 +46,10 @@ export function readEntries({ path, text }: ConfigText): ZooCfgEntry[] {
     const first = lines[index]?.[start];
     if (first === undefined || first === "#" || first === "!") continue;
     const chars: SourceChar[] = [];
-    let isContinued = readLine(chars, { line: lines[index] ?? "", number: index + 1 });
+    let isContinued = readLine(chars, lines[index] ?? "", index + 1);
     while (isContinued && index + 1 < lines.length) {
       index += 1;
-      isContinued = readLine(chars, { line: lines[index] ?? "", number: index + 1 });
+      isContinued = readLine(chars, lines[index] ?? "", index + 1);
     }
     if (chars.length > 0) entries.push(parseEntry(path, chars));
   }
@@ -57,30 +57,24 @@ export function readEntries({ path, text }: ConfigText): ZooCfgEntry[] {
 }
 
 /** Appends a physical line without its leading whitespace. Returns true if it is continued. */
-function readLine(
-  chars: SourceChar[],
-  { line, number }: { line: string; number: number },
-): boolean {
+function readLine(chars: SourceChar[], line: string, lineNumber: number): boolean {
   const start = line.search(/[^ \t\f]/);
   for (let at = start < 0 ? line.length : start; at < line.length; at++) {
     const column = at + 1;
     const char = line[at] as string;
     if (char !== "\\") {
-      chars.push({ char, isEscaped: false, line: number, column });
+      chars.push({ char, isEscaped: false, line: lineNumber, column });
       continue;
     }
     const next = line[at + 1];
     if (next === undefined) return true;
     const code = /^u([0-9a-fA-F]{4})/.exec(line.slice(at + 1))?.[1];
-    const unescaped = code === undefined ? (ESCAPES[next] ?? next) : charFromHex(code);
-    chars.push({ char: unescaped, isEscaped: true, line: number, column });
+    const unescaped =
+      code === undefined ? (ESCAPES[next] ?? next) : String.fromCharCode(Number.parseInt(code, 16));
+    chars.push({ char: unescaped, isEscaped: true, line: lineNumber, column });
     at += code === undefined ? 1 : 5;
   }
   return false;
-}
-
-function charFromHex(hexadecimal: string): string {
-  return String.fromCharCode(Number.parseInt(hexadecimal, 16));
 }
 
 function parseEntry(path: string, chars: readonly SourceChar[]): ZooCfgEntry {

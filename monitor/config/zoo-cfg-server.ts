@@ -52,10 +52,10 @@ export function parseServer(id: number, text: string): ServerLine | ServerProble
     addresses.push(parsed.address);
     offset += part.length + 1;
   }
-  const clientAt = servers.length + 1;
+  const clientOffset = servers.length + 1;
   const clientAddress = client === undefined ? undefined : parseClient(client);
   if (clientAddress !== undefined && "problem" in clientAddress) {
-    return { problem: clientAddress.problem, offset: clientAt };
+    return { problem: clientAddress.problem, offset: clientOffset };
   }
   return { id, addresses, role: role ?? "participant", client: clientAddress, text };
 }

@@ -102,7 +102,7 @@ export function parseZooCfg(main: ConfigText, dynamic?: ConfigText): ZooCfg {
   for (const entry of readEntries(main)) readEntry(state, entry);
   for (const entry of dynamic === undefined ? [] : readEntries(dynamic)) readEntry(state, entry);
   const cfg = buildConfig(state, main.path);
-  throwIfProblems(state.problems);
+  if (state.problems.length > 0) throw configError(state.problems.join("\n"));
   assert(cfg !== undefined, "parsing must produce a configuration if it reports no problems");
   return cfg;
 }
@@ -168,12 +168,12 @@ function resolveClientAddress(cfg: ZooCfg, line: ServerLine | undefined): HostPo
       "no client port is configured; set clientPort=2181 or append ;2181 to the server line",
     );
   }
-  const differs =
+  const isConflicting =
     fromServerLine !== undefined &&
     configured !== undefined &&
     (fromServerLine.port !== configured.port ||
       (configured.host !== ANY_HOST && configured.host !== fromServerLine.host));
-  if (differs) {
+  if (isConflicting) {
     throw configError(
       `clientPort (${configured.host}:${configured.port}) conflicts with server.${line?.id} (${fromServerLine.host}:${fromServerLine.port}); ` +
         "make them equal or remove one",
@@ -231,9 +231,9 @@ function readSetting(state: ParseState, entry: ZooCfgEntry, key: ZooKey): void {
   state.entries.set(key, entry);
   const value = setting.parse(entry.value);
   if (value === undefined) {
-    const shown = key.endsWith("superDigest") ? "" : ` is "${entry.value.slice(0, 100)}",`;
+    const valueText = key.endsWith("superDigest") ? "" : ` is "${entry.value.slice(0, 100)}",`;
     state.problems.push(
-      `${formatPosition(entry.valuePosition)}: ${entry.key}${shown} expected ${setting.expects}`,
+      `${formatPosition(entry.valuePosition)}: ${entry.key}${valueText} expected ${setting.expects}`,
     );
     return;
   }
@@ -281,7 +281,7 @@ function buildConfig(state: ParseState, path: string): ZooCfg | undefined {
         `(${maxSessionTimeoutMs}); raise maxSessionTimeout`,
     );
   }
-  const client = readListenAddress(state, { path, host: "clientPortAddress", port: "clientPort" });
+  const client = readListenAddress(state, "clientPortAddress", "clientPort");
   const { servers, observers } = splitServersByRole(state, path);
   if (dataDir === undefined) return undefined;
   const logDir = state.entries.get("dataLogDir");
@@ -312,12 +312,8 @@ function buildConfig(state: ParseState, path: string): ZooCfg | undefined {
     allowUnauthenticatedPeers: getSetting(state, "kelp.allowUnauthenticatedPeers"),
     maxTreeBytes: getSetting(state, "kelp.maxTreeMiB") * 2 ** 20,
     http:
-      readListenAddress(state, { path, host: "kelp.httpAddress", port: "kelp.httpPort" }) ??
-      readListenAddress(state, {
-        path,
-        host: "metricsProvider.httpHost",
-        port: "metricsProvider.httpPort",
-      }),
+      readListenAddress(state, "kelp.httpAddress", "kelp.httpPort") ??
+      readListenAddress(state, "metricsProvider.httpHost", "metricsProvider.httpPort"),
     controller: readControllerAddress(state, path),
     client,
     servers,
@@ -328,23 +324,20 @@ function buildConfig(state: ParseState, path: string): ZooCfg | undefined {
 
 function readListenAddress(
   state: ParseState,
-  keys: {
-    path: string;
-    host:
-      | "clientPortAddress"
-      | "kelp.controllerAddress"
-      | "kelp.httpAddress"
-      | "metricsProvider.httpHost";
-    port: "clientPort" | "kelp.controllerPort" | "kelp.httpPort" | "metricsProvider.httpPort";
-  },
+  hostKey:
+    | "clientPortAddress"
+    | "kelp.controllerAddress"
+    | "kelp.httpAddress"
+    | "metricsProvider.httpHost",
+  portKey: "clientPort" | "kelp.controllerPort" | "kelp.httpPort" | "metricsProvider.httpPort",
 ): HostPort | undefined {
-  const port = getSetting(state, keys.port);
-  const host = getSetting(state, keys.host) ?? ANY_HOST;
+  const port = getSetting(state, portKey);
+  const host = getSetting(state, hostKey) ?? ANY_HOST;
   if (port !== undefined) return { host, port };
-  if (state.entries.has(keys.port)) return undefined; // The invalid port is already reported.
-  const entry = state.entries.get(keys.host);
+  if (state.entries.has(portKey)) return undefined; // The invalid port is already reported.
+  const entry = state.entries.get(hostKey);
   if (entry !== undefined) {
-    const problem = `${keys.host} is set but ${keys.port} is not; set both or neither`;
+    const problem = `${hostKey} is set but ${portKey} is not; set both or neither`;
     state.problems.push(`${formatPosition(entry.position)}: ${problem}`);
   }
   return undefined;
@@ -353,7 +346,7 @@ function readListenAddress(
 /** The controller authenticates to OSDs and operators, so it requires the cluster key. */
 function readControllerAddress(state: ParseState, path: string): HostPort | undefined {
   const host = "kelp.controllerAddress";
-  const controller = readListenAddress(state, { path, host, port: "kelp.controllerPort" });
+  const controller = readListenAddress(state, host, "kelp.controllerPort");
   const entry = state.entries.get("kelp.controllerPort");
   if (entry !== undefined && !state.entries.has("kelp.clusterKeyFile")) {
     const problem =
@@ -391,10 +384,6 @@ function splitServersByRole(
     );
   }
   return { servers, observers };
-}
-
-function throwIfProblems(problems: readonly string[]): void {
-  if (problems.length > 0) throw configError(problems.join("\n"));
 }
 
 function configError(message: string): ClusterError {

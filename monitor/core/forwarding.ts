@@ -60,7 +60,7 @@ export function splitEntries(entries: readonly Entry[]): (readonly Entry[])[] {
 // still waiting for its batch. A duplicate would be harmless when applied, but replicating it would
 // only add to the delay.
 //
-// An entry leaves the set when it is applied, even if it is skipped. The set is cleared when the
+// An entry stops counting as submitted when it is applied, even if it is skipped, or when the
 // leader's Paxos round ends.
 
 /**
@@ -72,14 +72,14 @@ export type SubmittedEntries = Map<string, SessionId>;
 function dedupKey(entry: Entry): string | undefined {
   switch (entry.type) {
     case "request":
-      return `${entry.server}:${entry.connection}:${entry.sequence}`;
+      return `${entry.serverId}:${entry.connection}:${entry.sequence}`;
     case "createSession":
-      return `${entry.server}:${entry.connection}`;
+      return `${entry.serverId}:${entry.connection}`;
     case "attachSession": {
       // `from` is the session's previous connection. A retry with a different one is a distinct
       // entry, and may be the one that succeeds.
       const { from } = entry;
-      return `${entry.server}:${entry.connection}:from:${from.server}:${from.connection}`;
+      return `${entry.serverId}:${entry.connection}:from:${from.serverId}:${from.connection}`;
     }
     default:
       return undefined;

@@ -51,9 +51,9 @@ import {
 import { buildFollowingLog, buildServingLog } from "./status.ts";
 import {
   advanceSyncs,
+  awaitConfirmation,
   createSyncQueue,
   dropUnconfirmedSyncs,
-  onSyncRequest,
   onSyncResponse,
   requestSync,
 } from "./syncs.ts";
@@ -81,27 +81,26 @@ export function createMonitor(options: {
   readonly quorumLeaseMs: number;
   readonly reapIntervalMs: number;
   readonly nowMs: number;
-  /** Random seed for `syncBase`, in [1, 2^53). */
-  readonly syncSeed: number;
+  /** Random seed for `syncIdBase`, in [1, 2^53). */
+  readonly syncIdSeed: number;
 }): MonitorState {
-  const { stateMachine, nowMs, syncSeed, ...parts } = options;
+  const { syncIdSeed, ...parts } = options;
+  const { stateMachine, nowMs } = parts;
   const state: MonitorState = {
     ...parts,
-    stateMachine,
-    nowMs,
-    // Halved so that adding a tag still gives a safe integer.
-    syncBase: Math.floor(syncSeed / 2),
+    // Halved so that adding a sync id still gives a safe integer.
+    syncIdBase: Math.floor(syncIdSeed / 2),
     isServing: false,
-    statusLogDueMs: nowMs + FIRST_STATUS_LOG_MS,
-    quorumConfirmedMs: Number.NEGATIVE_INFINITY,
+    statusLogDueAtMs: nowMs + FIRST_STATUS_LOG_MS,
+    quorumConfirmedAtMs: Number.NEGATIVE_INFINITY,
     leadership: { leader: undefined, round: 0 },
     leaderEpoch: 0,
     submittedRound: 0,
     submitted: new Map(),
     unconfirmedTouches: new Map(),
     syncs: createSyncQueue(),
-    resendDueMs: Number.POSITIVE_INFINITY,
-    reapDueMs: nowMs + parts.reapIntervalMs,
+    resendDueAtMs: Number.POSITIVE_INFINITY,
+    reapDueAtMs: nowMs + parts.reapIntervalMs,
     isResigning: false,
     appliedCount: 0,
     out: [],
@@ -157,11 +156,14 @@ export function stepMonitor(
     default:
       if (event.type === "received") reportTouchedSessions(state, event);
       runReplica(state, event);
-      if (event.type === "linkChanged") onLinkChanged(state, event);
+      if (event.type === "linkChanged" && event.isUp && event.node === state.leadership.leader) {
+        // Entries sent on the old connection may have been lost.
+        runServer(state, { type: "leaderChanged" });
+      }
       break;
   }
   updateLeadership(state);
-  for (const tag of advanceSyncs(state)) runServer(state, { type: "syncDone", tag });
+  for (const syncId of advanceSyncs(state)) runServer(state, { type: "syncDone", syncId });
   if (state.isResigning) tryResign(state);
   const { out } = state;
   state.out = [];
@@ -178,7 +180,7 @@ function runReplica(state: MonitorState, event: ReplicaEvent | Tick): void {
 function runServer(state: MonitorState, event: ServerEvent | Tick): void {
   for (const effect of stepServer(state.server, event, state.nowMs)) {
     if (effect.type === "forward") forward(state, effect.entries);
-    else if (effect.type === "sync") requestSync(state, effect.tag);
+    else if (effect.type === "sync") requestSync(state, effect.syncId);
     else state.out.push(effect);
   }
 }
@@ -207,17 +209,17 @@ function forward(state: MonitorState, requested: readonly Entry[]): void {
   const { leader } = state.leadership;
   const entries = dropOversized(state, requested, state.replica.consensus.self);
   if (isLeader(state.replica)) {
-    if (!submitAll(state, entries)) state.resendDueMs = state.nowMs + REJECTED_RETRY_MS;
+    if (!submitAll(state, entries)) state.resendDueAtMs = state.nowMs + REJECTED_RETRY_MS;
     return;
   }
   if (leader === undefined) return;
   for (const part of splitEntries(entries)) {
-    const payload = encodeEntries(part);
+    const message = { type: "forward" } as const;
     state.out.push({
       type: "sendSessionMessage",
       to: leader,
-      message: { type: "forward" },
-      payload,
+      message,
+      payload: encodeEntries(part),
     });
   }
 }
@@ -245,14 +247,14 @@ function onSessionMessage(
     case "forward":
       onForward(state, from, payload);
       return;
-    case "forwardRefused":
-      state.resendDueMs = Math.min(state.resendDueMs, state.nowMs + REJECTED_RETRY_MS);
+    case "forwardRejected":
+      state.resendDueAtMs = Math.min(state.resendDueAtMs, state.nowMs + REJECTED_RETRY_MS);
       return;
-    case "touched":
+    case "touchSessions":
       state.tracker.touchAll(message.sessions, state.nowMs);
       return;
     case "syncRequest":
-      onSyncRequest(state, from, message.tag);
+      if (isLeader(state.replica)) awaitConfirmation(state.syncs, { from, syncId: message.syncId });
       return;
     case "syncResponse":
       onSyncResponse(state, message);
@@ -265,7 +267,7 @@ function onSessionMessage(
 function onForward(state: MonitorState, from: NodeId, payload: Uint8Array): void {
   try {
     if (submitAll(state, dropOversized(state, decodeEntries(payload), from))) return;
-    state.out.push({ type: "sendSessionMessage", to: from, message: { type: "forwardRefused" } });
+    state.out.push({ type: "sendSessionMessage", to: from, message: { type: "forwardRejected" } });
   } catch (error) {
     if (!(error instanceof CodecError)) throw error;
     const problem = `forward: ${error.message}`;
@@ -275,8 +277,8 @@ function onForward(state: MonitorState, from: NodeId, payload: Uint8Array): void
 
 function tick(state: MonitorState): void {
   const { nowMs, replica, server, tracker } = state;
-  if (nowMs >= state.resendDueMs) {
-    state.resendDueMs = Number.POSITIVE_INFINITY;
+  if (nowMs >= state.resendDueAtMs) {
+    state.resendDueAtMs = Number.POSITIVE_INFINITY;
     runServer(state, { type: "leaderChanged" });
   }
   if (state.leaderEpoch === 0) return;
@@ -286,7 +288,7 @@ function tick(state: MonitorState): void {
   for (const session of takeExpiredSessions(state, role)) {
     if (!submitAll(state, [{ type: "expireSession", session }])) tracker.cancelExpiry(session);
   }
-  if (nowMs >= state.reapDueMs) reap(state);
+  if (nowMs >= state.reapDueAtMs) reap(state);
   if (zxidsLeft(state.stateMachine.tree) < MIN_ZXIDS_LEFT)
     renewRound(replica.consensus, nowMs, state.out);
 }
@@ -297,18 +299,11 @@ function tick(state: MonitorState): void {
  */
 function reap(state: MonitorState): void {
   const { stateMachine, replica, nowMs } = state;
-  state.reapDueMs = nowMs + state.reapIntervalMs;
+  state.reapDueAtMs = nowMs + state.reapIntervalMs;
   const wallMs = nowMs + replica.wallOffsetMs;
-  const found = findReapable(stateMachine.tree, { wallMs, maxCount: MAX_REAP_COUNT });
-  submitAll(
-    state,
-    found.map((reaped) => ({ type: "reap", ...reaped })),
-  );
-}
-
-function onLinkChanged(state: MonitorState, { node, isUp }: { node: NodeId; isUp: boolean }): void {
-  // Entries sent on the old connection may have been lost.
-  if (isUp && node === state.leadership.leader) runServer(state, { type: "leaderChanged" });
+  const reapable = findReapable(stateMachine.tree, { wallMs, maxCount: MAX_REAP_COUNT });
+  const entries = reapable.map((znode): Entry => ({ type: "reap", ...znode }));
+  submitAll(state, entries);
 }
 
 /** Reacts to changes of leader, role and serving status. Runs after every event. */
@@ -316,8 +311,9 @@ function updateLeadership(state: MonitorState): void {
   const { replica, stateMachine } = state;
   const { consensus } = replica;
   const { leader, promise, role } = consensus;
-  const isNew = leader !== state.leadership.leader || promise.round !== state.leadership.round;
-  if (isNew) {
+  const hasLeaderChanged =
+    leader !== state.leadership.leader || promise.round !== state.leadership.round;
+  if (hasLeaderChanged) {
     state.leadership = { leader, round: promise.round };
     const isFollower = leader !== undefined && leader !== consensus.self;
     if (isFollower) state.out.push(buildFollowingLog(consensus, leader));
@@ -326,7 +322,11 @@ function updateLeadership(state: MonitorState): void {
     state.submitted.clear();
     state.submittedRound = role.type === "leader" ? role.round : 0;
   }
-  if (role.type !== "leader" && state.leaderEpoch !== 0) loseLeadership(state);
+  if (role.type !== "leader" && state.leaderEpoch !== 0) {
+    state.leaderEpoch = 0;
+    state.tracker.clear();
+    dropUnconfirmedSyncs(state.syncs);
+  }
   const isEpochApplied = role.type === "leader" && stateMachine.tree.epoch === role.round;
   if (isEpochApplied && state.leaderEpoch !== role.round) {
     state.leaderEpoch = role.round;
@@ -334,16 +334,16 @@ function updateLeadership(state: MonitorState): void {
     proposeSettings(state);
   }
   const shouldServe = mayServe(state);
-  const hasChanged = shouldServe !== state.isServing;
-  if (hasChanged) {
+  const hasServingChanged = shouldServe !== state.isServing;
+  if (hasServingChanged) {
     state.isServing = shouldServe;
     runServer(state, { type: "servingChanged", isServing: shouldServe });
   }
-  if (hasChanged || (!shouldServe && state.nowMs >= state.statusLogDueMs)) {
-    state.statusLogDueMs = state.nowMs + STATUS_LOG_INTERVAL_MS;
+  if (hasServingChanged || (!shouldServe && state.nowMs >= state.statusLogDueAtMs)) {
+    state.statusLogDueAtMs = state.nowMs + STATUS_LOG_INTERVAL_MS;
     state.out.push(buildServingLog(replica, shouldServe));
   }
-  if (isNew && leader !== undefined) runServer(state, { type: "leaderChanged" });
+  if (hasLeaderChanged && leader !== undefined) runServer(state, { type: "leaderChanged" });
 }
 
 /**
@@ -355,21 +355,15 @@ function mayServe(state: MonitorState): boolean {
   const { consensus, applied } = state.replica;
   const { role, leader, memberState } = consensus;
   const isLeading = role.type === "leader";
-  state.quorumConfirmedMs = Math.max(
-    state.quorumConfirmedMs,
-    isLeading ? role.quorumConfirmedMs : consensus.quorumConfirmedMs,
+  state.quorumConfirmedAtMs = Math.max(
+    state.quorumConfirmedAtMs,
+    isLeading ? role.quorumConfirmedAtMs : consensus.quorumConfirmedAtMs,
   );
-  if (memberState !== "acceptor" || state.nowMs - state.quorumConfirmedMs > state.quorumLeaseMs)
+  if (memberState !== "acceptor" || state.nowMs - state.quorumConfirmedAtMs > state.quorumLeaseMs)
     return false;
   if (state.isServing) return true;
   if (leader === undefined) return false;
   return isLeading ? state.leaderEpoch === role.round : applied >= consensus.catchUpSlot;
-}
-
-function loseLeadership(state: MonitorState): void {
-  state.leaderEpoch = 0;
-  state.tracker.clear();
-  dropUnconfirmedSyncs(state.syncs);
 }
 
 function proposeSettings(state: MonitorState): void {

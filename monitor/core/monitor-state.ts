@@ -51,15 +51,15 @@ export interface MonitorState {
   /** How often the leader scans for empty containers and expired TTL znodes. */
   readonly reapIntervalMs: number;
   /**
-   * Random offset added to the tags (request ids) of syncs, so that responses meant for an earlier
+   * Random offset added to the ids of sync requests, so that responses meant for an earlier
    * run of this process are not mistaken for current ones.
    */
-  readonly syncBase: number;
+  readonly syncIdBase: number;
   isServing: boolean;
   /** When the reason for not serving is next logged. */
-  statusLogDueMs: number;
+  statusLogDueAtMs: number;
   /** The latest local time at which any leader is known to have had a quorum. */
-  quorumConfirmedMs: number;
+  quorumConfirmedAtMs: number;
   /** The current leader, which may be this member, and its Paxos round. */
   leadership: { readonly leader: NodeId | undefined; readonly round: number };
   /** The epoch that this member leads, once its first batch is applied. Otherwise 0. */
@@ -73,8 +73,8 @@ export interface MonitorState {
    */
   readonly unconfirmedTouches: Map<SessionId, number>;
   readonly syncs: SyncQueue;
-  resendDueMs: number;
-  reapDueMs: number;
+  resendDueAtMs: number;
+  reapDueAtMs: number;
   isResigning: boolean;
   /** Scratch state of the current step. */
   nowMs: number;
@@ -85,12 +85,12 @@ export interface MonitorState {
 export interface SyncWaiter {
   /** The requesting member, or undefined for the local server. */
   readonly from: NodeId | undefined;
-  readonly tag: number;
+  readonly syncId: number;
 }
 
 export interface ConfirmedSync {
   readonly slot: number;
-  readonly tag: number;
+  readonly syncId: number;
 }
 
 export interface SyncQueue {

@@ -27,7 +27,7 @@ export function trackSession(
   entry: Entry,
   { kind, error, session }: Outcome,
 ): void {
-  if (leaderEpoch === 0 || kind !== "done" || error !== ERRORS.OK) return;
+  if (leaderEpoch === 0 || kind !== "applied" || error !== ERRORS.OK) return;
   if (entry.type === "createSession" || entry.type === "attachSession") {
     if (session !== undefined) tracker.open(session, entry.timeoutMs, nowMs);
   } else if (entry.type === "expireSession") {
@@ -45,7 +45,7 @@ export function trackSession(
  */
 export function takeExpiredSessions(state: MonitorState, role: LeaderRole): readonly SessionId[] {
   const { tracker, stateMachine, submitted } = state;
-  const expired = tracker.takeExpired(role.quorumConfirmedMs);
+  const expired = tracker.takeExpired(role.quorumConfirmedAtMs);
   if (expired.length === 0) return expired;
   const reattaching = reattachingSessions(submitted);
   return expired.filter((session) => {
@@ -61,8 +61,8 @@ export function takeExpiredSessions(state: MonitorState, role: LeaderRole): read
 // session activity on those members.
 //
 // A broken connection can lose reports, and an idle client pings only a few times per timeout. A
-// session is therefore reported repeatedly, until a heartbeat's `echoMs` shows that the leader has
-// received a later acknowledgement.
+// session is therefore reported repeatedly, until a heartbeat's `lastAckAtMs` shows that the leader
+// has received a later acknowledgement.
 
 export function reportTouchedSessions(
   state: MonitorState,
@@ -72,29 +72,26 @@ export function reportTouchedSessions(
   // A report sent to a deposed leader would never reach the current one.
   if (message.type !== "heartbeat" || message.round < promise.round) return;
   if (!others.includes(leader)) return;
-  const confirmedMs =
-    message.incarnation === incarnation ? message.echoMs : Number.NEGATIVE_INFINITY;
-  const sessions = sessionsToReport(state, confirmedMs);
-  for (let from = 0; from < sessions.length; from += MAX_TOUCHED_SESSIONS) {
-    const part = sessions.slice(from, from + MAX_TOUCHED_SESSIONS);
-    state.out.push({
-      type: "sendSessionMessage",
-      to: leader,
-      message: { type: "touched", sessions: part },
-    });
+  const confirmedAtMs =
+    message.incarnation === incarnation ? message.lastAckAtMs : Number.NEGATIVE_INFINITY;
+  const sessions = sessionsToReport(state, confirmedAtMs);
+  for (let start = 0; start < sessions.length; start += MAX_TOUCHED_SESSIONS) {
+    const part = sessions.slice(start, start + MAX_TOUCHED_SESSIONS);
+    const report = { type: "touchSessions", sessions: part } as const;
+    state.out.push({ type: "sendSessionMessage", to: leader, message: report });
   }
 }
 
 /**
- * Returns the sessions to report. The leader has received all reports sent up to `confirmedMs`
+ * Returns the sessions to report. The leader has received all reports sent up to `confirmedAtMs`
  * (local clock).
  */
 function sessionsToReport(
   { unconfirmedTouches, server, nowMs }: MonitorState,
-  confirmedMs: number,
+  confirmedAtMs: number,
 ): SessionId[] {
-  for (const [session, reportedMs] of unconfirmedTouches) {
-    if (reportedMs <= confirmedMs) unconfirmedTouches.delete(session);
+  for (const [session, reportedAtMs] of unconfirmedTouches) {
+    if (reportedAtMs <= confirmedAtMs) unconfirmedTouches.delete(session);
   }
   for (const session of takeTouchedSessions(server)) unconfirmedTouches.set(session, nowMs);
   return [...unconfirmedTouches.keys()];

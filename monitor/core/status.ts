@@ -1,5 +1,5 @@
 /** Log messages about a member's status: its leader, and why it is not serving clients. */
-import type { ConsensusState, LogEffect, NodeId } from "../paxos/state.ts";
+import { type ConsensusState, type LogEffect, logEffect, type NodeId } from "../paxos/state.ts";
 
 export function buildFollowingLog({ promise }: ConsensusState, leader: NodeId): LogEffect {
   return logEffect("info", `following ${monitorName(leader)} in round ${promise.round}`);
@@ -46,8 +46,4 @@ function describeMissingPeers({ others, peers }: ConsensusState): string {
 
 function monitorName(node: NodeId): string {
   return `mon.${node}`;
-}
-
-function logEffect(level: LogEffect["level"], message: string): LogEffect {
-  return { type: "log", level, message, fields: {} };
 }

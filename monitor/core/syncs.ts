@@ -3,11 +3,11 @@
  *
  * The leader confirms its leadership with a heartbeat sent after the request, and returns its
  * commit index. The sync completes when the requester has applied that slot. Requests that arrive
- * while a heartbeat is unconfirmed share the next one. A tag is the requester's id for a sync.
+ * while a heartbeat is unconfirmed share the next one.
  */
 import { assert } from "../../cluster/base/assert.ts";
 import { requestConfirmation } from "../paxos/leader.ts";
-import type { LeaderRole, NodeId } from "../paxos/state.ts";
+import type { LeaderRole } from "../paxos/state.ts";
 import { isLeader } from "../replica/replica.ts";
 import type { ConfirmedSync, MonitorState, SyncQueue, SyncWaiter } from "./monitor-state.ts";
 
@@ -52,46 +52,41 @@ export function dropUnconfirmedSyncs(syncs: SyncQueue): void {
   syncs.confirming = undefined;
 }
 
-export function addConfirmedSync(syncs: SyncQueue, { slot, tag }: ConfirmedSync): void {
-  if (syncs.confirmed.length < MAX_PENDING_SYNCS) syncs.confirmed.push({ slot, tag });
+export function addConfirmedSync(syncs: SyncQueue, { slot, syncId }: ConfirmedSync): void {
+  if (syncs.confirmed.length < MAX_PENDING_SYNCS) syncs.confirmed.push({ slot, syncId });
 }
 
-/** Removes the confirmed syncs whose slot is applied, and returns their tags. */
+/** Removes the confirmed syncs whose slot is applied, and returns their ids. */
 export function takeDoneSyncs(syncs: SyncQueue, applied: number): number[] {
   if (syncs.confirmed.length === 0) return [];
   const done = syncs.confirmed.filter(({ slot }) => slot <= applied);
   if (done.length > 0) syncs.confirmed = syncs.confirmed.filter(({ slot }) => slot > applied);
-  return done.map(({ tag }) => tag);
+  return done.map(({ syncId }) => syncId);
 }
 
 // Sync requests and responses between members.
 
 /** Starts a sync on behalf of the local server. */
-export function requestSync(state: MonitorState, tag: number): void {
+export function requestSync(state: MonitorState, syncId: number): void {
   const { leader } = state.leadership;
-  if (isLeader(state.replica)) awaitConfirmation(state.syncs, { from: undefined, tag });
+  if (isLeader(state.replica)) awaitConfirmation(state.syncs, { from: undefined, syncId });
   else if (leader !== undefined) {
-    const message = { type: "syncRequest", tag: state.syncBase + tag } as const;
+    const message = { type: "syncRequest", syncId: state.syncIdBase + syncId } as const;
     state.out.push({ type: "sendSessionMessage", to: leader, message });
   }
-}
-
-export function onSyncRequest(state: MonitorState, from: NodeId, tag: number): void {
-  if (!isLeader(state.replica)) return;
-  awaitConfirmation(state.syncs, { from, tag });
 }
 
 /** Ignores responses meant for an earlier run of this process, whose commit index may be stale. */
 export function onSyncResponse(
   state: MonitorState,
-  { tag, slot }: { tag: number; slot: number },
+  { syncId, slot }: { syncId: number; slot: number },
 ): void {
-  const localTag = tag - state.syncBase;
-  if (localTag >= 1 && localTag <= state.server.syncTag)
-    addConfirmedSync(state.syncs, { tag: localTag, slot });
+  const localSyncId = syncId - state.syncIdBase;
+  if (localSyncId >= 1 && localSyncId <= state.server.lastSyncId)
+    addConfirmedSync(state.syncs, { syncId: localSyncId, slot });
 }
 
-/** Runs after every event. Returns the tags of local syncs that have just completed. */
+/** Runs after every event. Returns the ids of local syncs that have just completed. */
 export function advanceSyncs(state: MonitorState): readonly number[] {
   const { syncs, replica, leaderEpoch } = state;
   const { role } = replica.consensus;
@@ -108,13 +103,11 @@ export function advanceSyncs(state: MonitorState): readonly number[] {
 
 function respondToConfirmed(state: MonitorState, { confirmedSequence }: LeaderRole): void {
   const slot = state.replica.consensus.commit;
-  for (const { from, tag } of confirmSyncs(state.syncs, confirmedSequence)) {
-    if (from === undefined) addConfirmedSync(state.syncs, { tag, slot });
-    else
-      state.out.push({
-        type: "sendSessionMessage",
-        to: from,
-        message: { type: "syncResponse", tag, slot },
-      });
+  for (const { from, syncId } of confirmSyncs(state.syncs, confirmedSequence)) {
+    if (from === undefined) addConfirmedSync(state.syncs, { syncId, slot });
+    else {
+      const message = { type: "syncResponse", syncId, slot } as const;
+      state.out.push({ type: "sendSessionMessage", to: from, message });
+    }
   }
 }

@@ -42,9 +42,9 @@ export class TreeStateMachine implements StateMachine<Entry> {
   }
 
   apply(_slot: number, value: Uint8Array): DecodeFailure | undefined {
-    const read = readBatch(value);
-    if ("reason" in read) return read;
-    applyBatch(this.#tree, read, this.observer?.entryApplied);
+    const decoded = readBatch(value);
+    if ("reason" in decoded) return decoded;
+    applyBatch(this.#tree, decoded, this.observer?.entryApplied);
     return undefined;
   }
 

@@ -56,7 +56,7 @@ export interface ClientPortOptions {
   readonly maxConnectionsPerAddress: number;
   /** 0 means MAX_CONNECTIONS. */
   readonly maxConnections: number;
-  /** Whether a connection has authenticated with the cluster key. If absent, nothing is reserved. */
+  /** Whether a connection authenticated with the cluster key. If absent, nothing is reserved. */
   readonly isClusterClient?: ((connection: number) => boolean) | undefined;
   /** Defaults to MAX_PARTIAL_BYTES. */
   readonly maxPartialBytes?: number;
@@ -105,7 +105,7 @@ export class ClientPort {
   readonly #pausedByQueue = new Set<Connection>();
   #partialBytes = 0;
   #rejectedCount = 0;
-  #rejectionLoggedMs = Number.NEGATIVE_INFINITY;
+  #rejectionLoggedAtMs = Number.NEGATIVE_INFINITY;
   #isClosed = false;
 
   constructor(options: ClientPortOptions) {
@@ -168,8 +168,8 @@ export class ClientPort {
 
   #accept(stream: ByteStream): void {
     const { host } = splitAddress(stream.remoteAddress);
-    const overLimit = this.#checkPublicLimits(host);
-    const reason = this.#findRejectionReason(overLimit);
+    const exceededLimit = this.#checkPublicLimits(host);
+    const reason = this.#findRejectionReason(exceededLimit);
     if (reason !== undefined) {
       this.#reject(stream, reason);
       return;
@@ -191,9 +191,9 @@ export class ClientPort {
     this.#nextId += 1;
     this.#connections.set(connection.id, connection);
     this.#perHost.set(host, (this.#perHost.get(host) ?? 0) + 1);
-    if (overLimit !== undefined) {
+    if (exceededLimit !== undefined) {
       const deadline = this.#options.clock.after(PROVISIONAL_TIMEOUT_MS, () =>
-        this.#confirmOrClose(connection, overLimit),
+        this.#confirmOrClose(connection, exceededLimit),
       );
       this.#provisional.set(connection, deadline);
     }
@@ -228,16 +228,16 @@ export class ClientPort {
     return undefined;
   }
 
-  #findRejectionReason(overLimit: string | undefined): string | undefined {
+  #findRejectionReason(exceededLimit: string | undefined): string | undefined {
     if (this.#isClosed) return "the port is closing";
     // Connection ids identify connections in the replicated log, so they must never be reused.
     if (this.#nextId > MAX_CONNECTION_ID)
       return "connection ids are exhausted; restart the monitor";
-    if (this.#options.isClusterClient === undefined) return overLimit;
+    if (this.#options.isClusterClient === undefined) return exceededLimit;
     return this.#freeSlot() ? undefined : `connection limit of ${this.#maxConnections} reached`;
   }
 
-  /** Displaces provisional connections until one more connection fits. False if that fails. */
+  /** Displaces provisional connections until one more connection fits. False if none fits. */
   #freeSlot(): boolean {
     while (
       this.#connections.size >= this.#maxConnections ||
@@ -262,8 +262,8 @@ export class ClientPort {
     this.#rejectedCount += 1;
     stream.destroy();
     const nowMs = this.#options.clock.nowMs();
-    if (nowMs - this.#rejectionLoggedMs < REJECTION_LOG_INTERVAL_MS) return;
-    this.#rejectionLoggedMs = nowMs;
+    if (nowMs - this.#rejectionLoggedAtMs < REJECTION_LOG_INTERVAL_MS) return;
+    this.#rejectionLoggedAtMs = nowMs;
     this.#options.log.warn(`rejected client connection: ${reason}`, {
       address: stream.remoteAddress,
       rejectedCount: this.#rejectedCount,
@@ -366,12 +366,12 @@ export class ClientPort {
   }
 
   #submitWaiting(): void {
-    let submitted = 0;
+    let submittedCount = 0;
     for (const event of this.#waitingEvents) {
       if (!this.#options.submit(event)) break;
-      submitted += 1;
+      submittedCount += 1;
     }
-    this.#waitingEvents.splice(0, submitted);
+    this.#waitingEvents.splice(0, submittedCount);
     if (this.#waitingEvents.length > 0) {
       this.#retryWhenReady();
       return;
@@ -400,9 +400,9 @@ export class ClientPort {
   }
 
   readonly #flushAll = (): void => {
-    const dirty = this.#unflushed;
+    const connections = this.#unflushed;
     this.#unflushed = [];
-    for (const connection of dirty) this.#flush(connection);
+    for (const connection of connections) this.#flush(connection);
   };
 
   #flush(connection: Connection): void {
@@ -439,11 +439,12 @@ export async function readMaxOpenFiles(path = "/proc/self/limits"): Promise<numb
   return soft === undefined ? undefined : Number(soft);
 }
 
-/**
- * Caps `wanted` to the unreserved descriptors, or to half of all descriptors if the limit is low.
- */
-export function capConnections(maxOpenFiles: number | undefined, wanted: number): number {
-  if (maxOpenFiles === undefined) return wanted;
-  const left = Math.max(maxOpenFiles - RESERVED_FILE_DESCRIPTORS, Math.floor(maxOpenFiles / 2));
-  return Math.min(wanted, left);
+/** Caps a connection count to the unreserved descriptors, or half of all if the limit is low. */
+export function capConnections(maxOpenFiles: number | undefined, requestedCount: number): number {
+  if (maxOpenFiles === undefined) return requestedCount;
+  const availableCount = Math.max(
+    maxOpenFiles - RESERVED_FILE_DESCRIPTORS,
+    Math.floor(maxOpenFiles / 2),
+  );
+  return Math.min(requestedCount, availableCount);
 }

@@ -92,7 +92,7 @@ export interface RunOptions {
   readonly config: MonitorConfig;
   /** Members to exclude when bootstrapping the ensemble (`kelp monitor form --without`). */
   readonly absent?: readonly NodeId[];
-  /** See `MembersOptions`. */
+  /** Disaster recovery: make this monitor the only member of its ensemble. */
   readonly forceStandalone?: boolean | undefined;
   /** Used instead of reading `kelp.clusterKeyFile`. */
   readonly clusterKey?: Uint8Array;
@@ -125,10 +125,8 @@ async function run(options: RunOptions): Promise<RunningMonitor> {
   const { config, version, log, shutdown, fail } = options;
   const { cfg, member } = config;
   const members = cfg.servers.length === 0 ? [member.id] : cfg.servers.map(({ id }) => id);
-  log.info(`starting ${monitorName(member.id)} (${describeEnsemble(cfg)})`, {
-    version,
-    store: cfg.storeDir,
-  });
+  const ensemble = cfg.servers.length === 0 ? "standalone" : `members ${members.join(", ")}`;
+  log.info(`starting ${monitorName(member.id)} (${ensemble})`, { version, store: cfg.storeDir });
   for (const warning of cfg.warnings) log.warn(warning);
   const key = options.clusterKey ?? (await loadClusterKey(cfg, log));
   const settings = buildTreeSettings(cfg, key);
@@ -136,7 +134,7 @@ async function run(options: RunOptions): Promise<RunningMonitor> {
   shutdown.register({ name: "store", phase: "close stores", close: () => store.close() });
 
   const { network = DEFAULT_MACHINE.network } = options;
-  const peers = createPeers(config, key, { network, log, fail });
+  const peers = createPeers(config, key, options);
   const monitor: Monitor = await Monitor.start({
     self: member.id,
     members,
@@ -175,7 +173,7 @@ async function run(options: RunOptions): Promise<RunningMonitor> {
     log,
     juteMaxBuffer: cfg.juteMaxBuffer,
     maxConnectionsPerAddress: cfg.maxClientCnxns,
-    maxConnections: resolveMaxConnections(cfg, { maxOpenFiles, log }),
+    maxConnections: resolveMaxConnections(cfg.maxCnxns, maxOpenFiles, log),
     isClusterClient:
       key &&
       ((id) => isClusterClient(settings, monitor.state.server.clients.get(id)?.identities ?? [])),
@@ -201,20 +199,19 @@ async function run(options: RunOptions): Promise<RunningMonitor> {
  * descriptors.
  */
 function resolveMaxConnections(
-  { maxCnxns }: ZooCfg,
-  { maxOpenFiles, log }: { readonly maxOpenFiles: number | undefined; readonly log: Log },
+  maxCnxns: number,
+  maxOpenFiles: number | undefined,
+  log: Log,
 ): number {
-  const wanted = maxCnxns === 0 ? MAX_CONNECTIONS : maxCnxns;
-  const allowed = capConnections(maxOpenFiles, wanted);
-  if (allowed < wanted) {
+  const requestedCount = maxCnxns === 0 ? MAX_CONNECTIONS : maxCnxns;
+  const allowedCount = capConnections(maxOpenFiles, requestedCount);
+  if (allowedCount < requestedCount) {
     const reason = `the open file limit is ${maxOpenFiles} (ulimit -n)`;
-    log.warn(`limiting client connections to ${allowed} instead of ${wanted}: ${reason}`);
+    log.warn(
+      `limiting client connections to ${allowedCount} instead of ${requestedCount}: ${reason}`,
+    );
   }
-  return allowed;
-}
-
-function describeEnsemble({ servers }: ZooCfg): string {
-  return servers.length === 0 ? "standalone" : `members ${servers.map(({ id }) => id).join(", ")}`;
+  return allowedCount;
 }
 
 /** Opens the store, locking it against other processes. */
@@ -265,15 +262,7 @@ async function loadClusterKey(cfg: ZooCfg, log: Log): Promise<Uint8Array | undef
 function createPeers(
   { cfg, member }: MonitorConfig,
   key: Uint8Array | undefined,
-  {
-    network,
-    log,
-    fail,
-  }: {
-    readonly network: StreamNetwork;
-    readonly log: Log;
-    readonly fail: (error: unknown) => void;
-  },
+  { network = DEFAULT_MACHINE.network, log, fail }: RunOptions,
 ): Peers {
   const { servers } = cfg;
   const clusterKey = key ?? deriveKeyFromServers(servers);
@@ -317,8 +306,8 @@ function createPeers(
 
 function memberOnlyNetwork(network: StreamNetwork, cfg: ZooCfg, log: Log): StreamNetwork {
   const hosts = cfg.servers.flatMap(({ addresses }) => addresses.map(({ host }) => host));
-  const known = new KnownHosts(hosts, realClock);
-  return restrictToKnownHosts(network, { known, log, clock: realClock });
+  const knownHosts = new KnownHosts(hosts, realClock);
+  return restrictToKnownHosts(network, { knownHosts, log, clock: realClock });
 }
 
 async function openHttp(

@@ -30,12 +30,7 @@ import { CONSENSUS_MESSAGES } from "../message/paxos.ts";
 import type { MonitorMessage } from "../message/registry.ts";
 import { SESSION_MESSAGES } from "../message/registry.ts";
 import type { Identity } from "../paxos/keys.ts";
-import {
-  type ConsensusMessage,
-  createConsensus,
-  type FatalEffect,
-  type NodeId,
-} from "../paxos/state.ts";
+import { type ConsensusMessage, createConsensus, type NodeId } from "../paxos/state.ts";
 import { createReplica } from "../replica/replica.ts";
 import { sendSnapshot } from "../replica/snapshot-transfer.ts";
 import { REJOIN_HINT, recoverReplica, snapshotRange } from "../replica/storage.ts";
@@ -122,7 +117,7 @@ export class Monitor {
       tickSlackMs: TICK_SLACK_MS,
       // Fire the election timer precisely: tick slack would align the candidates and split the
       // vote.
-      deadlineMs: ({ replica }) => replica.consensus.electionDueMs,
+      deadlineMs: ({ replica }) => replica.consensus.electionDueAtMs,
     });
   }
 
@@ -154,7 +149,7 @@ export class Monitor {
       nowMs,
     });
     const server = createServer(
-      { ...options.server, server: randomNumber(), tree: stateMachine.tree },
+      { ...options.server, serverId: randomNumber(), tree: stateMachine.tree },
       nowMs,
     );
     const state = createMonitor({
@@ -165,7 +160,7 @@ export class Monitor {
       settings: options.settings,
       reapIntervalMs: options.reapIntervalMs ?? REAP_INTERVAL_MS,
       quorumLeaseMs: Math.max(options.server.minSessionTimeoutMs / 3, MIN_QUORUM_LEASE_MS),
-      syncSeed: randomNumber(),
+      syncIdSeed: randomNumber(),
       nowMs,
     });
     const monitor = new Monitor(options, state);
@@ -211,8 +206,11 @@ export class Monitor {
 
   /** Submits an internal event, which must not be lost. Waits, in order, if the queue is full. */
   #submit(event: MonitorEvent): void {
-    if (this.#loop.submit(event)) return;
-    this.#loop.waitForCapacity().then(
+    if (!this.#loop.submit(event)) void this.#submitWhenReady(event);
+  }
+
+  #submitWhenReady(event: MonitorEvent): Promise<void> {
+    return this.#loop.waitForCapacity().then(
       () => this.#submit(event),
       () => {}, // The loop has stopped.
     );
@@ -227,10 +225,7 @@ export class Monitor {
         ? { type: "sessionMessage", from: node, message, payload }
         : undefined;
     if (event === undefined || this.#loop.submit(event)) return;
-    return this.#loop.waitForCapacity().then(
-      () => this.#submit(event),
-      () => {},
-    );
+    return this.#submitWhenReady(event);
   }
 
   #handleRequest({
@@ -239,7 +234,7 @@ export class Monitor {
     payload,
   }: InboundMessage<MonitorMessage>): Promise<OutboundMessage<MonitorMessage>> {
     const node = parseMonitorName(from);
-    if (message.type !== "rows" || node === undefined) {
+    if (message.type !== "snapshotChunk" || node === undefined) {
       const reason = `unsupported request type ${message.type}`;
       return Promise.reject(new ClusterError("REMOTE_FAILED", reason));
     }
@@ -247,7 +242,7 @@ export class Monitor {
       this.#lastSnapshotCallId += 1;
       const callId = this.#lastSnapshotCallId;
       this.#snapshotCalls.set(callId, (ok) => resolve({ message: { type: "snapshotAck", ok } }));
-      this.#submit({ ...message, type: "snapshotChunk", from: node, payload, callId });
+      this.#submit({ ...message, from: node, payload, callId });
     });
   }
 
@@ -279,11 +274,12 @@ export class Monitor {
       case "log":
         this.#options.log[effect.level](effect.message, effect.fields);
         return;
-      case "fatal":
-        this.#options.fail(
-          new ClusterError(effect.code, `${effect.reason}; ${describeRemedy(effect)}`),
-        );
+      case "fatal": {
+        const { code, reason } = effect;
+        const remedy = code === "PROGRAM_OUTDATED" ? "upgrade Kelp on this member" : REJOIN_HINT;
+        this.#options.fail(new ClusterError(code, `${reason}; ${remedy}`));
         return;
+      }
       case "resigned":
         this.#onResigned?.();
         return;
@@ -323,7 +319,7 @@ export class Monitor {
   /** Deletes a snapshot generation in the background, in small batches. */
   #deleteSnapshot(generation: number): void {
     const { store, fail } = this.#options;
-    const drop = async (): Promise<void> => {
+    const deleteAll = async (): Promise<void> => {
       let deletes: Write[] = [];
       for await (const [key] of store.iterate(snapshotRange(generation))) {
         deletes.push({ type: "delete", key });
@@ -333,7 +329,7 @@ export class Monitor {
       }
       await store.batch(deletes, { durable: false });
     };
-    drop().catch((error: unknown) => {
+    deleteAll().catch((error: unknown) => {
       if (!this.#isClosed) fail(error);
     });
   }
@@ -360,10 +356,6 @@ function verifyStoreOwner(identity: Identity | undefined, self: NodeId): void {
     `the store was written by ${owner}, but this is ${monitorName(self)}; correct dataDir or myid, or, ` +
       `if the directory was copied from ${owner}, ${REJOIN_HINT}`,
   );
-}
-
-function describeRemedy({ code }: FatalEffect): string {
-  return code === "PROGRAM_OUTDATED" ? "upgrade Kelp on this member" : REJOIN_HINT;
 }
 
 export function monitorName(node: NodeId): PeerName {

@@ -23,7 +23,7 @@ export class KnownHosts {
   readonly #hosts: readonly string[];
   readonly #clock: Pick<Clock, "nowMs">;
   #addresses = new Set<string>();
-  #lookedUpMs = Number.NEGATIVE_INFINITY;
+  #lookedUpAtMs = Number.NEGATIVE_INFINITY;
   /** The latest lookup, shared by concurrent callers. */
   #lookup: Promise<void> | undefined;
 
@@ -36,8 +36,8 @@ export class KnownHosts {
     const normalized = normalizeHost(host);
     if (this.#addresses.has(normalized)) return true;
     const nowMs = this.#clock.nowMs();
-    if (nowMs - this.#lookedUpMs >= MIN_LOOKUP_INTERVAL_MS) {
-      this.#lookedUpMs = nowMs;
+    if (nowMs - this.#lookedUpAtMs >= MIN_LOOKUP_INTERVAL_MS) {
+      this.#lookedUpAtMs = nowMs;
       this.#lookup = this.#lookUp();
     }
     await this.#lookup;
@@ -54,18 +54,18 @@ export class KnownHosts {
 export function restrictToKnownHosts(
   network: StreamNetwork,
   options: {
-    readonly known: Pick<KnownHosts, "has">;
+    readonly knownHosts: Pick<KnownHosts, "has">;
     readonly log: Log;
     readonly clock: Pick<Clock, "nowMs">;
   },
 ): StreamNetwork {
-  const { known, log, clock } = options;
-  let loggedMs = Number.NEGATIVE_INFINITY;
+  const { knownHosts, log, clock } = options;
+  let loggedAtMs = Number.NEGATIVE_INFINITY;
   let notLogged = 0;
   const reject = (stream: ByteStream, host: string): void => {
     stream.destroy();
     const nowMs = clock.nowMs();
-    if (nowMs - loggedMs < REJECTION_LOG_INTERVAL_MS) {
+    if (nowMs - loggedAtMs < REJECTION_LOG_INTERVAL_MS) {
       notLogged += 1;
       return;
     }
@@ -73,7 +73,7 @@ export function restrictToKnownHosts(
       host,
       notLogged,
     });
-    loggedMs = nowMs;
+    loggedAtMs = nowMs;
     notLogged = 0;
   };
   return {
@@ -81,7 +81,7 @@ export function restrictToKnownHosts(
     listen: (address, accept) =>
       network.listen(address, (stream) => {
         const { host } = parseAddress(stream.remoteAddress);
-        known.has(host).then(
+        knownHosts.has(host).then(
           (isKnown) => (isKnown ? accept(stream) : reject(stream, host)),
           () => reject(stream, host),
         );

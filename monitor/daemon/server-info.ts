@@ -31,8 +31,8 @@ interface Sample {
 export class ServerInfoCollector {
   readonly #sources: ServerInfoSources;
   #sample: Sample = { dataBytes: 0, openFileCount: 0 };
-  #sampledMs = Number.NEGATIVE_INFINITY;
-  #leaderSinceMs = 0;
+  #sampledAtMs = Number.NEGATIVE_INFINITY;
+  #electedAtMs = 0;
   #leaderEpoch = 0;
 
   constructor(sources: ServerInfoSources) {
@@ -42,7 +42,7 @@ export class ServerInfoCollector {
   collect(): ServerInfo {
     const { cfg, memberId, client, version, clock } = this.#sources;
     const nowMs = clock.nowMs();
-    if (nowMs - this.#sampledMs > SAMPLE_INTERVAL_MS) void this.#takeSample(nowMs);
+    if (nowMs - this.#sampledAtMs > SAMPLE_INTERVAL_MS) void this.#takeSample(nowMs);
     return {
       version: `${ZOOKEEPER_VERSION}-kelp-${version}, built on Node ${process.version}`,
       mode: this.#mode(),
@@ -72,11 +72,11 @@ export class ServerInfoCollector {
     if (role.type !== "leader") return undefined;
     if (this.#leaderEpoch !== leaderEpoch) {
       this.#leaderEpoch = leaderEpoch;
-      this.#leaderSinceMs = nowMs;
+      this.#electedAtMs = nowMs;
     }
     const followers = [...role.followers.values()];
     return {
-      sinceMs: this.#leaderSinceMs,
+      electedAtMs: this.#electedAtMs,
       followerCount: followers.filter(({ match }) => match > 0).length,
       syncedFollowerCount: followers.filter(({ match }) => match >= log.last).length,
       pendingSyncCount: syncs.waiting.length + (syncs.confirming?.waiters.length ?? 0),
@@ -86,15 +86,12 @@ export class ServerInfoCollector {
   }
 
   async #takeSample(nowMs: number): Promise<void> {
-    this.#sampledMs = nowMs;
-    const [dataBytes, openFileCount] = await Promise.all([
+    this.#sampledAtMs = nowMs;
+    const [dataBytes, openFiles] = await Promise.all([
       directorySize(this.#sources.cfg.storeDir),
-      readdir("/proc/self/fd").then(
-        (files) => files.length,
-        () => 0,
-      ),
+      readdir("/proc/self/fd").catch(() => []),
     ]);
-    this.#sample = { dataBytes, openFileCount };
+    this.#sample = { dataBytes, openFileCount: openFiles.length };
   }
 }
 
@@ -102,20 +99,11 @@ export class ServerInfoCollector {
 const DEFAULT_MAX_OPEN_FILES = 1_048_576;
 
 async function directorySize(directory: string): Promise<number> {
-  try {
-    const names = await readdir(directory);
-    const sizes = await Promise.all(
-      names.map((name) =>
-        stat(join(directory, name)).then(
-          ({ size }) => size,
-          () => 0,
-        ),
-      ),
-    );
-    return sizes.reduce((sum, size) => sum + size, 0);
-  } catch {
-    return 0;
-  }
+  const names = await readdir(directory).catch(() => []);
+  const files = await Promise.all(
+    names.map((name) => stat(join(directory, name)).catch(() => undefined)),
+  );
+  return files.reduce((sum, file) => sum + (file?.size ?? 0), 0);
 }
 
 function environment(version: string): readonly (readonly [string, string])[] {

@@ -4,18 +4,12 @@ import { usedBytes } from "../tree/quota.ts";
 import type { ServerState } from "../zookeeper/server-state.ts";
 
 const SERVER_METRICS = {
-  connections: gauge({
-    name: "monitor_connections",
-    help: "Open ZooKeeper client connections",
-  }),
+  connections: gauge({ name: "monitor_connections", help: "Open ZooKeeper client connections" }),
   outstanding: gauge({
     name: "monitor_requests_outstanding",
     help: "Client requests awaiting a response",
   }),
-  watches: gauge({
-    name: "monitor_watches",
-    help: "Watches set by clients of this monitor",
-  }),
+  watches: gauge({ name: "monitor_watches", help: "Watches set by clients of this monitor" }),
   znodes: gauge({ name: "monitor_znodes", help: "Znodes in the tree" }),
   ephemerals: gauge({ name: "monitor_ephemerals", help: "Ephemeral znodes in the tree" }),
   dataBytes: gauge({ name: "monitor_data_bytes", help: "Total size of znode paths and data" }),
@@ -85,49 +79,23 @@ export function addServerMetrics(
   instruments.quota.read((set) => set(state.tree.settings.quota?.maxBytes ?? 0));
   instruments.sessions.read((set) => set(state.tree.sessions.count));
   instruments.isServing.read((set) => set(state.isServing ? 1 : 0));
+  const { readLatency, writeLatency } = counts;
   const updates = [
-    trackCounter(
-      () => counts.received,
-      (by) => instruments.received.add(by),
-    ),
-    trackCounter(
-      () => counts.sent,
-      (by) => instruments.sent.add(by),
-    ),
-    trackCounter(
-      () => counts.receivedBytes,
-      (by) => instruments.receivedBytes.add(by),
-    ),
-    trackCounter(
-      () => counts.events,
-      (by) => instruments.events.add(by),
-    ),
-    trackCounter(
-      () => counts.authFailed,
-      (by) => instruments.authFailed.add(by),
-    ),
-    trackCounter(
-      () => counts.slowClosed,
-      (by) => instruments.slowClosed.add(by),
-    ),
-    trackCounter(
-      () => counts.applied,
-      (by) => instruments.applied.add(by),
-    ),
-    trackCounter(rejectedCount, (by) => instruments.rejected.add(by)),
-    ...(["read", "write"] as const).flatMap((kind) => {
-      const latency = kind === "read" ? counts.readLatency : counts.writeLatency;
-      return [
-        trackCounter(
-          () => latency.count,
-          (by) => instruments.requests.add(by, { kind }),
-        ),
-        trackCounter(
-          () => latency.totalMs / 1000,
-          (by) => instruments.requestSeconds.add(by, { kind }),
-        ),
-      ];
-    }),
+    trackCounter(instruments.received, () => counts.packetsReceived),
+    trackCounter(instruments.sent, () => counts.packetsSent),
+    trackCounter(instruments.receivedBytes, () => counts.receivedBytes),
+    trackCounter(instruments.events, () => counts.eventsSent),
+    trackCounter(instruments.authFailed, () => counts.authFailures),
+    trackCounter(instruments.slowClosed, () => counts.slowClientsClosed),
+    trackCounter(instruments.applied, () => counts.entriesApplied),
+    trackCounter(instruments.rejected, rejectedCount),
+    ...Object.entries({ read: readLatency, write: writeLatency }).flatMap(([kind, latency]) => [
+      trackCounter({ add: (by) => instruments.requests.add(by, { kind }) }, () => latency.count),
+      trackCounter(
+        { add: (by) => instruments.requestSeconds.add(by, { kind }) },
+        () => latency.totalMs / 1000,
+      ),
+    ]),
   ];
   return () => {
     for (const update of updates) update();
@@ -135,11 +103,11 @@ export function addServerMetrics(
 }
 
 /** Keeps a Prometheus counter monotonic when the `srst` command resets the underlying count. */
-function trackCounter(read: () => number, add: (by: number) => void): () => void {
+function trackCounter(counter: { add(by: number): void }, read: () => number): () => void {
   let last = 0;
   return () => {
     const value = read();
-    add(value >= last ? value - last : value);
+    counter.add(value >= last ? value - last : value);
     last = value;
   };
 }

@@ -36,11 +36,11 @@ export async function verifyMembers(
     );
   }
   if (identity === undefined) return;
-  const stored = identity.members ?? parseMembers(storedSettings) ?? members;
-  if (stored.join() !== members.join() && !forceStandalone) {
+  const storedMembers = identity.members ?? parseMembers(storedSettings) ?? members;
+  if (storedMembers.join() !== members.join() && !forceStandalone) {
     throw new ClusterError(
       "CONFIG_INVALID",
-      `the store belongs to an ensemble with members ${stored.join(", ")}, but zoo.cfg lists ` +
+      `the store belongs to an ensemble with members ${storedMembers.join(", ")}, but zoo.cfg lists ` +
         `${members.join(", ")}; correct the server lines or dataDir. Addresses can change, but ` +
         'members cannot be added or removed (see "Changing members" in docs/reference/monitors.md)',
     );
@@ -66,16 +66,12 @@ function parseMembers({ config }: TreeSettings): NodeId[] | undefined {
  * STORE_LOCKED if it is in use.
  */
 export async function setStoreAside(directory: string): Promise<string | undefined> {
-  const exists = await stat(directory).then(
-    () => true,
-    () => false,
-  );
-  if (!exists) return undefined;
+  if (!(await exists(directory))) return undefined;
   await checkNotInUse(directory);
-  const aside = await findUnusedName(`${trimTrailing(directory, "/")}.set-aside`);
-  await rename(directory, aside);
+  const newPath = await findUnusedName(`${trimTrailing(directory, "/")}.set-aside`);
+  await rename(directory, newPath);
   await syncDirectory(dirname(directory));
-  return aside;
+  return newPath;
 }
 
 /** Only a locked store is an error. A corrupt one fails to open, but can still be moved. */
@@ -89,12 +85,11 @@ async function checkNotInUse(directory: string): Promise<void> {
 }
 
 async function findUnusedName(stem: string): Promise<string> {
-  for (let number = 1; ; number++) {
-    const name = `${stem}-${number}`;
-    const isTaken = await stat(name).then(
-      () => true,
-      () => false,
-    );
-    if (!isTaken) return name;
-  }
+  let suffix = 1;
+  while (await exists(`${stem}-${suffix}`)) suffix += 1;
+  return `${stem}-${suffix}`;
+}
+
+async function exists(path: string): Promise<boolean> {
+  return (await stat(path).catch(() => undefined)) !== undefined;
 }

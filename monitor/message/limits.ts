@@ -2,7 +2,7 @@
  * Size limits for client requests. A request that does not fit into one message between members can
  * never be replicated, so it must be rejected on arrival.
  *
- * The tightest constraint is the promise, which carries every entry accepted after the snapshot:
+ * The tightest constraint is the Paxos promise, which carries all entries after the snapshot:
  *
  *   MAX_BYTES_SINCE_CHECKPOINT   4 MiB   applied, but uncommitted again after a restart
  *   2 x in-flight window         8 MiB   from this leader and the previous one; each is

@@ -76,9 +76,9 @@ export const CONSENSUS_MESSAGES = {
 
   /** Asks whether the receiver would promise this round, without changing its state. */
   preVote: { id: 0x0210, body: versioned(1, record({ round: u53, commit: u53 })) },
-  preVoted: {
+  preVoteReply: {
     id: 0x0211,
-    body: versioned(1, record({ round: u53, granted: bool, promised: u53, commit: u53 })),
+    body: versioned(1, record({ round: u53, granted: bool, promisedRound: u53, commit: u53 })),
   },
   /** Phase 1a. `incarnation` is the candidate's. */
   prepare: {
@@ -89,7 +89,7 @@ export const CONSENSUS_MESSAGES = {
    * Phase 1b: the entries accepted after the prepare's `commit`, without gaps. `incarnation` is the
    * candidate's, and the values are in the payload.
    */
-  promised: {
+  promise: {
     id: 0x0213,
     body: versioned(
       1,
@@ -101,30 +101,30 @@ export const CONSENSUS_MESSAGES = {
       }),
     ),
   },
-  /** Paxos NACK: rejects a superseded round, or a candidate whose commit index is behind. */
-  refused: { id: 0x0214, body: versioned(1, record({ round: u53, promised: u53, commit: u53 })) },
+  /** Rejects a superseded round, or a candidate whose commit index is behind. */
+  nack: { id: 0x0214, body: versioned(1, record({ round: u53, promisedRound: u53, commit: u53 })) },
 
-  /** Phase 2a: values for the slots after `prev`. With no values it only advances `commit`. */
+  /** Phase 2a: values for the slots after `prevSlot`. With no values it only advances `commit`. */
   accept: {
     id: 0x0220,
     body: versioned(
       1,
-      record({ round: u53, prev: u53, commit: u53, sizes: list(u32, { max: MAX_ENTRIES }) }),
+      record({ round: u53, prevSlot: u53, commit: u53, sizes: list(u32, { max: MAX_ENTRIES }) }),
     ),
   },
   /**
-   * Phase 2b: all slots up to `to` are durably accepted in `round`. `gap` means that the accept
-   * started after `to`.
+   * Phase 2b: slots through `upTo` are durably accepted in `round`. `hasGap` means that the accept
+   * started after `upTo`.
    */
   accepted: {
     id: 0x0221,
-    body: versioned(1, record({ round: u53, incarnation: u53, to: u53, gap: bool })),
+    body: versioned(1, record({ round: u53, incarnation: u53, upTo: u53, hasGap: bool })),
   },
   /**
-   * `quorumAgeMs` is the age of the latest heartbeat that a quorum acknowledged. `echoMs` is the
-   * send time of the receiver's latest acknowledgement, on the receiver's clock. So the leader had
-   * a quorum at `echoMs - quorumAgeMs` or later on that clock, however long this message was
-   * delayed. `incarnation` identifies the receiver's clock. `slot` and `digest` describe the
+   * `quorumAgeMs` is the age of the latest heartbeat that a quorum acknowledged. `lastAckAtMs` is
+   * the send time of the receiver's latest acknowledgement, on the receiver's clock. So the leader
+   * had a quorum at `lastAckAtMs - quorumAgeMs` or later on that clock, however long this message
+   * was delayed. `incarnation` identifies the receiver's clock. `slot` and `digest` describe the
    * leader's applied state.
    */
   heartbeat: {
@@ -137,7 +137,7 @@ export const CONSENSUS_MESSAGES = {
         incarnation: u53,
         commit: u53,
         quorumAgeMs: f64,
-        echoMs: f64,
+        lastAckAtMs: f64,
         slot: u53,
         digest: u53,
       }),
@@ -145,18 +145,18 @@ export const CONSENSUS_MESSAGES = {
   },
   heartbeatAck: {
     id: 0x0223,
-    body: versioned(1, record({ round: u53, incarnation: u53, sequence: u53, sentMs: f64 })),
+    body: versioned(1, record({ round: u53, incarnation: u53, sequence: u53, sentAtMs: f64 })),
   },
 
   /**
-   * Requests chosen entries starting at `from`. The requester needs the log to reach slot `want`.
+   * Requests chosen entries starting at `from`. The requester needs the log to reach `wantedSlot`.
    */
-  fetch: { id: 0x0230, body: versioned(1, record({ from: u53, want: u53 })) },
+  fetch: { id: 0x0230, body: versioned(1, record({ from: u53, wantedSlot: u53 })) },
   chosen: {
     id: 0x0231,
     body: versioned(
       1,
-      record({ prev: u53, commit: u53, entries: list(acceptedEntry, { max: MAX_ENTRIES }) }),
+      record({ prevSlot: u53, commit: u53, entries: list(acceptedEntry, { max: MAX_ENTRIES }) }),
     ),
   },
   /** Leadership transfer: start an election now, like TimeoutNow in Raft. */

@@ -19,7 +19,7 @@ import { createRegistry, type MessageOf } from "../../cluster/wire/registry.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import { CONSENSUS_MESSAGES } from "./paxos.ts";
 
-// Snapshot transfer: `rows` carries a chunk, and `snapshotAck` acknowledges it once durable. Records
+// Snapshot transfer. `snapshotAck` acknowledges a `snapshotChunk` once it is durable. Records
 // travel in the payload because one record can exceed the message body limit.
 
 const MAX_RECORDS = 16_384;
@@ -35,38 +35,31 @@ export function decodeSnapshotChunk(payload: Uint8Array): readonly KeyValue[] {
 }
 
 export const SNAPSHOT_MESSAGES = {
-  rows: {
+  snapshotChunk: {
     id: 0x0240,
-    body: versioned(
-      1,
-      record({
-        transfer: u53,
-        index: u32,
-        isLast: bool,
-      }),
-    ),
+    body: versioned(1, record({ transfer: u53, index: u32, isLast: bool })),
   },
   snapshotAck: { id: 0x0241, body: versioned(1, record({ ok: bool })) },
 } as const;
 
 // Messages sent on behalf of client sessions.
 
-/** Maximum sessions per `touched` message. */
+/** Maximum sessions per `touchSessions` message. */
 export const MAX_TOUCHED_SESSIONS = 65_536;
 
 export const SESSION_MESSAGES = {
   /** To the leader: entries to append in order, encoded in the payload. */
   forward: { id: 0x0250, body: versioned(1, record({})) },
   /** The leader rejected some or all forwarded entries. The follower resends them after a delay. */
-  forwardRefused: { id: 0x0251, body: versioned(1, record({})) },
+  forwardRejected: { id: 0x0251, body: versioned(1, record({})) },
   /** To the leader: these sessions were active. */
-  touched: {
+  touchSessions: {
     id: 0x0252,
     body: versioned(1, record({ sessions: list(u53, { max: MAX_TOUCHED_SESSIONS }) })),
   },
   /** Asks the leader to confirm its leadership and return its commit index in `syncResponse`. */
-  syncRequest: { id: 0x0253, body: versioned(1, record({ tag: u53 })) },
-  syncResponse: { id: 0x0254, body: versioned(1, record({ tag: u53, slot: u53 })) },
+  syncRequest: { id: 0x0253, body: versioned(1, record({ syncId: u53 })) },
+  syncResponse: { id: 0x0254, body: versioned(1, record({ syncId: u53, slot: u53 })) },
 } as const;
 
 export const monitorRegistry = createRegistry({

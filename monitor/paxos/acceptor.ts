@@ -17,6 +17,7 @@ import {
   type ConsensusState,
   type Effects,
   isAcceptor,
+  logEffect,
   type MessageOf,
   type NodeId,
   restartElectionTimer,
@@ -33,13 +34,13 @@ export function onPrepare(
 ): void {
   if (!isAcceptor(state)) return;
   if (!mayPromise(state, round, from) || commit < state.commit) {
-    sendRefusal(state, from, round, out);
+    sendNack(state, from, round, out);
     return;
   }
   const entries = state.log.slice(commit + 1, state.log.last, Number.POSITIVE_INFINITY);
   if (!fitsPromise(entries)) {
     const message = `cannot promise mon.${from}: the entries accepted after slot ${commit} exceed the message size limit`;
-    out.push({ type: "log", level: "error", message, fields: { count: entries.length } });
+    out.push(logEffect("error", message, { count: entries.length }));
     return;
   }
   const writes = promiseRound(state, round, from, nowMs);
@@ -48,13 +49,13 @@ export function onPrepare(
     restartElectionTimer(state, nowMs);
   }
   const accepted = entries.map((entry) => ({ round: entry.round, size: entry.value.byteLength }));
-  const promised: ConsensusEffect = {
+  const promise: ConsensusEffect = {
     type: "send",
     to: from,
-    message: { type: "promised", round, incarnation, commit, accepted },
+    message: { type: "promise", round, incarnation, commit, accepted },
     payload: entries.map((entry) => entry.value),
   };
-  out.push({ type: "persist", writes, then: [promised] });
+  out.push({ type: "persist", writes, then: [promise] });
 }
 
 export function onAccept(
@@ -64,11 +65,11 @@ export function onAccept(
   nowMs: number,
   out: Effects,
 ): void {
-  const { round, prev, sizes } = message;
+  const { round, prevSlot, sizes } = message;
   // A rejoining member learns chosen values but accepts none.
   if (!isAcceptor(state)) return;
   if (round < state.promise.round) {
-    sendRefusal(state, from, round, out);
+    sendNack(state, from, round, out);
     return;
   }
   const values = splitPayload(sizes, payload);
@@ -76,19 +77,19 @@ export function onAccept(
   const writes = promiseRound(state, round, from, nowMs);
   recordLeaderContact(state, from, nowMs);
   const { accepting, log } = state;
-  const isGap = prev > accepting.to;
-  if (!isGap) {
+  const hasGap = prevSlot > accepting.upTo;
+  if (!hasGap) {
     for (const [index, value] of values.entries()) {
-      const slot = prev + 1 + index;
-      if (slot <= accepting.to) continue;
+      const slot = prevSlot + 1 + index;
+      if (slot <= accepting.upTo) continue;
       const entry = { round, value };
       log.put(slot, entry);
       writes.push(entryWrite(slot, entry));
-      accepting.to = slot;
+      accepting.upTo = slot;
     }
     learnCommit(state, message.commit);
   }
-  if (values.length === 0 && !isGap && writes.length === 0) return;
+  if (values.length === 0 && !hasGap && writes.length === 0) return;
   const response: ConsensusEffect = {
     type: "send",
     to: from,
@@ -96,8 +97,8 @@ export function onAccept(
       type: "accepted",
       round,
       incarnation: state.incarnation,
-      to: accepting.to,
-      gap: isGap,
+      upTo: accepting.upTo,
+      hasGap,
     },
   };
   out.push({ type: "persist", writes, then: [response] });
@@ -112,7 +113,7 @@ export function onHeartbeat(
 ): void {
   const { round, sequence } = message;
   if (round < state.promise.round) {
-    sendRefusal(state, from, round, out);
+    sendNack(state, from, round, out);
     return;
   }
   recordLeaderContact(state, from, nowMs);
@@ -120,12 +121,12 @@ export function onHeartbeat(
     state.catchUpRound = round;
     state.catchUpSlot = message.commit;
   }
-  // `echoMs` is a reading of the clock of `message.incarnation`, so it is usable only if that is
-  // this member's current incarnation.
+  // `lastAckAtMs` is a reading of the clock of `message.incarnation`, so it is usable only if that
+  // is this member's current incarnation.
   if (message.incarnation === state.incarnation) {
-    state.quorumConfirmedMs = Math.max(
-      state.quorumConfirmedMs,
-      message.echoMs - message.quorumAgeMs,
+    state.quorumConfirmedAtMs = Math.max(
+      state.quorumConfirmedAtMs,
+      message.lastAckAtMs - message.quorumAgeMs,
     );
   }
   state.leaderApplied = { slot: message.slot, digest: message.digest };
@@ -140,7 +141,7 @@ export function onHeartbeat(
     round,
     incarnation: state.incarnation,
     sequence,
-    sentMs: nowMs,
+    sentAtMs: nowMs,
   });
 }
 
@@ -156,7 +157,7 @@ function fitsPromise(entries: readonly LogEntry[]): boolean {
 
 /** Adopts the leader's commit index, but only for slots accepted in that leader's round. */
 function learnCommit(state: ConsensusState, commit: number): void {
-  state.commit = Math.max(state.commit, Math.min(commit, state.accepting.to));
+  state.commit = Math.max(state.commit, Math.min(commit, state.accepting.upTo));
 }
 
 /** A round is promised to at most one candidate (invariant M2). */
@@ -177,7 +178,7 @@ function promiseRound(state: ConsensusState, round: number, node: NodeId, nowMs:
   const { role } = state;
   const isRival = role.type === "leader" && role.round === round;
   assert(!isRival, `round ${round} has two leaders: ${state.self} and ${node}`);
-  if (state.accepting.round !== round) state.accepting = { round, to: state.commit };
+  if (state.accepting.round !== round) state.accepting = { round, upTo: state.commit };
   if (round === state.promise.round && node === state.promise.node) {
     if (role.type === "preCandidate") becomeFollower(state, nowMs);
     return [];
@@ -189,13 +190,13 @@ function promiseRound(state: ConsensusState, round: number, node: NodeId, nowMs:
 
 function recordLeaderContact(state: ConsensusState, node: NodeId, nowMs: number): void {
   state.leader = node;
-  state.leaderContactMs = nowMs;
+  state.leaderContactAtMs = nowMs;
   restartElectionTimer(state, nowMs);
 }
 
-function sendRefusal(state: ConsensusState, to: NodeId, round: number, out: Effects): void {
+function sendNack(state: ConsensusState, to: NodeId, round: number, out: Effects): void {
   const { promise, commit } = state;
-  // The promise may not be durable yet. Sending at once is safe, because a refusal commits this
+  // The promise may not be durable yet. Sending at once is safe, because a NACK commits this
   // member to nothing.
-  send(out, to, { type: "refused", round, promised: promise.round, commit });
+  send(out, to, { type: "nack", round, promisedRound: promise.round, commit });
 }

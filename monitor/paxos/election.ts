@@ -20,6 +20,7 @@ import {
   FAST_ELECTION_DELAY_MS,
   getPeer,
   isAcceptor,
+  logEffect,
   type MessageOf,
   MIN_ELECTION_TIMEOUT_MS,
   type NodeId,
@@ -32,7 +33,7 @@ import {
 const ELECTION_BACKOFF_MS = 120;
 
 export function electionTick(state: ConsensusState, nowMs: number, out: Effects): void {
-  if (!isAcceptor(state) || state.role.type === "leader" || nowMs < state.electionDueMs) return;
+  if (!isAcceptor(state) || state.role.type === "leader" || nowMs < state.electionDueAtMs) return;
   restartElectionTimer(state, nowMs);
   state.leader = undefined;
   const round = nextRound(state);
@@ -48,11 +49,11 @@ export function electionTick(state: ConsensusState, nowMs: number, out: Effects)
  */
 export function onLeaderDisconnected(state: ConsensusState, nowMs: number): void {
   state.leader = undefined;
-  state.leaderContactMs = Number.NEGATIVE_INFINITY;
+  state.leaderContactAtMs = Number.NEGATIVE_INFINITY;
   const rank = state.members.indexOf(state.self);
   const delayMs =
     (rank * FAST_ELECTION_DELAY_MS) / 2 + randomInt(state.prng, FAST_ELECTION_DELAY_MS / 4);
-  state.electionDueMs = Math.min(state.electionDueMs, nowMs + delayMs);
+  state.electionDueAtMs = Math.min(state.electionDueAtMs, nowMs + delayMs);
 }
 
 export function onPreVote(
@@ -66,28 +67,28 @@ export function onPreVote(
   const granted =
     round > state.promise.round && commit >= state.commit && !hasLiveLeader(state, nowMs);
   if (granted) {
-    state.electionDueMs = Math.max(
-      state.electionDueMs,
+    state.electionDueAtMs = Math.max(
+      state.electionDueAtMs,
       nowMs + ELECTION_BACKOFF_MS + randomInt(state.prng, ELECTION_BACKOFF_MS),
     );
   }
   send(out, from, {
-    type: "preVoted",
+    type: "preVoteReply",
     round,
     granted,
-    promised: state.promise.round,
+    promisedRound: state.promise.round,
     commit: state.commit,
   });
 }
 
-export function onPreVoted(
+export function onPreVoteReply(
   state: ConsensusState,
   from: NodeId,
-  message: MessageOf<"preVoted">,
+  message: MessageOf<"preVoteReply">,
   nowMs: number,
   out: Effects,
 ): void {
-  recordPromisedRound(state, from, message.promised);
+  recordPromisedRound(state, from, message.promisedRound);
   const { role } = state;
   if (role.type !== "preCandidate" || message.round !== role.round) return;
   if (message.granted) role.granted.add(from);
@@ -99,27 +100,27 @@ export function onPreVoted(
  * Handles a refused prepare, accept or heartbeat: the sender promised a higher round or has
  * committed more.
  */
-export function onRefused(
+export function onNack(
   state: ConsensusState,
   from: NodeId,
-  message: MessageOf<"refused">,
+  message: MessageOf<"nack">,
   nowMs: number,
   out: Effects,
 ): void {
-  recordPromisedRound(state, from, message.promised);
+  recordPromisedRound(state, from, message.promisedRound);
   const { role } = state;
   const isCurrentRound =
     (role.type === "candidate" || role.type === "leader") && role.round === message.round;
   if (!isCurrentRound) return;
   const isPeerAhead = role.type === "candidate" && message.commit > state.commit;
-  if (message.promised > role.round || isPeerAhead) {
+  if (message.promisedRound > role.round || isPeerAhead) {
     becomeFollower(state, nowMs);
-    state.electionDueMs = nowMs + randomInt(state.prng, ELECTION_BACKOFF_MS);
+    state.electionDueAtMs = nowMs + randomInt(state.prng, ELECTION_BACKOFF_MS);
   } else if (role.type === "candidate") {
     // The sender promised this round to a rival. The remaining members may still form a quorum;
     // retry soon in case they do not.
     const retryMs = ELECTION_BACKOFF_MS + randomInt(state.prng, ELECTION_BACKOFF_MS);
-    state.electionDueMs = Math.min(state.electionDueMs, nowMs + retryMs);
+    state.electionDueAtMs = Math.min(state.electionDueAtMs, nowMs + retryMs);
   }
   if (message.commit > state.commit) fetchFrom(state, from, nowMs, out);
 }
@@ -133,7 +134,7 @@ export function onTakeOver(
 ): void {
   if (!isAcceptor(state) || state.promise.round !== round || state.promise.node !== from) return;
   const message = `taking over leadership from mon.${from}`;
-  out.push({ type: "log", level: "info", message, fields: {} });
+  out.push(logEffect("info", message));
   prepare(state, nowMs, out);
 }
 
@@ -143,10 +144,10 @@ export function renewRound(state: ConsensusState, nowMs: number, out: Effects): 
   prepare(state, nowMs, out);
 }
 
-export function onPromised(
+export function onPromise(
   state: ConsensusState,
   from: NodeId,
-  { message, payload }: { message: MessageOf<"promised">; payload: Uint8Array },
+  { message, payload }: { message: MessageOf<"promise">; payload: Uint8Array },
   nowMs: number,
   out: Effects,
 ): void {
@@ -155,29 +156,14 @@ export function onPromised(
   // An earlier incarnation that lost its disk may have prepared the same round. Promises made to it
   // may be stale.
   if (message.incarnation !== state.incarnation || message.commit !== role.preparedCommit) return;
-  const values = splitPayload(
-    message.accepted.map(({ size }) => size),
-    payload,
-  );
+  const sizes = message.accepted.map(({ size }) => size);
+  const values = splitPayload(sizes, payload);
   if (values === undefined) return;
   const entries = values.map((value, index) => ({
     round: assertDefined(message.accepted[index], "the round of a value").round,
     value,
   }));
   recordPromise(state, role, { from, entries }, nowMs, out);
-}
-
-/**
- * Counts the candidate's own promise once it is durable. Its accepted entries are read from its log
- * later.
- */
-export function onOwnPromiseDurable(
-  state: ConsensusState,
-  role: CandidateRole,
-  nowMs: number,
-  out: Effects,
-): void {
-  recordPromise(state, role, { from: state.self, entries: [] }, nowMs, out);
 }
 
 function maybePrepare(state: ConsensusState, nowMs: number, out: Effects): void {
@@ -199,7 +185,7 @@ function prepare(state: ConsensusState, nowMs: number, out: Effects): void {
     type: "candidate",
     round,
     preparedCommit,
-    sinceMs: nowMs,
+    preparedAtMs: nowMs,
     promises: new Map(),
   };
   state.leader = undefined;
@@ -208,11 +194,12 @@ function prepare(state: ConsensusState, nowMs: number, out: Effects): void {
     to,
     message: { type: "prepare", round, incarnation: state.incarnation, commit: preparedCommit },
   }));
-  then.push({ type: "durable", round, to: state.log.last });
+  then.push({ type: "durable", round, upTo: state.log.last });
   out.push({ type: "persist", writes: [promiseWrite(state.promise)], then });
 }
 
-function recordPromise(
+/** Counts a promise. The candidate's own needs no `entries`: they are read from its log. */
+export function recordPromise(
   state: ConsensusState,
   role: CandidateRole,
   { from, entries }: { from: NodeId; entries: readonly LogEntry[] },
@@ -225,8 +212,13 @@ function recordPromise(
   assert(commit === role.preparedCommit, "a candidate's commit index must not change");
   const ownEntries = log.slice(commit + 1, log.last, Number.POSITIVE_INFINITY);
   const accepted = [ownEntries, ...role.promises.values()];
-  const { round, sinceMs } = role;
-  becomeLeader(state, { round, sinceMs, values: selectHighestRoundValues(accepted) }, nowMs, out);
+  const { round, preparedAtMs } = role;
+  becomeLeader(
+    state,
+    { round, preparedAtMs, values: selectHighestRoundValues(accepted) },
+    nowMs,
+    out,
+  );
 }
 
 /**
@@ -246,7 +238,7 @@ function selectHighestRoundValues(promises: readonly (readonly LogEntry[])[]): U
 
 function hasLiveLeader(state: ConsensusState, nowMs: number): boolean {
   if (state.role.type === "leader") return true;
-  return state.leader !== undefined && nowMs - state.leaderContactMs < MIN_ELECTION_TIMEOUT_MS;
+  return state.leader !== undefined && nowMs - state.leaderContactAtMs < MIN_ELECTION_TIMEOUT_MS;
 }
 
 function recordPromisedRound(state: ConsensusState, node: NodeId, round: number): void {

@@ -36,16 +36,18 @@
  */
 
 import type { Write } from "../../cluster/kv/store.ts";
-import type { BallotPromise } from "../message/paxos.ts";
-import { identityWrite, promiseWrite } from "./keys.ts";
+import type { BallotPromise, MemberState } from "../message/paxos.ts";
+import { type Identity, identityWrite, promiseWrite } from "./keys.ts";
 import { resetFollower } from "./leader.ts";
 import { fetchFrom } from "./learner.ts";
-import type { ConsensusEffect, MessageOf } from "./state.ts";
 import {
+  type ConsensusEffect,
   type ConsensusState,
   type Effects,
   getPeer,
   HELLO_INTERVAL_MS,
+  logEffect,
+  type MessageOf,
   type NodeId,
   type PeerInfo,
 } from "./state.ts";
@@ -53,8 +55,8 @@ import { ERROR_LOG_INTERVAL_MS } from "./validation.ts";
 
 export function formationTick(state: ConsensusState, nowMs: number, out: Effects): void {
   advanceMemberState(state, nowMs, out);
-  if (nowMs < state.helloDueMs) return;
-  state.helloDueMs = nowMs + HELLO_INTERVAL_MS;
+  if (nowMs < state.helloDueAtMs) return;
+  state.helloDueAtMs = nowMs + HELLO_INTERVAL_MS;
   const isVoting = state.memberState === "acceptor";
   for (const node of state.others) {
     const peer = getPeer(state, node);
@@ -139,14 +141,14 @@ function checkMemberSet(
   nowMs: number,
   out: Effects,
 ): MessageOf<"hello"> {
-  const [theirs, ours] = [hello.members.join(", "), state.members.join(", ")];
-  if (theirs === ours) return hello;
-  if (nowMs >= state.errorLogDueMs) {
-    state.errorLogDueMs = nowMs + ERROR_LOG_INTERVAL_MS;
+  const [theirMembers, ourMembers] = [hello.members.join(", "), state.members.join(", ")];
+  if (theirMembers === ourMembers) return hello;
+  if (nowMs >= state.errorLogDueAtMs) {
+    state.errorLogDueAtMs = nowMs + ERROR_LOG_INTERVAL_MS;
     const message =
-      `ignoring mon.${from}: it has members ${theirs}, but this monitor has ${ours}; ` +
+      `ignoring mon.${from}: it has members ${theirMembers}, but this monitor has ${ourMembers}; ` +
       "every zoo.cfg must list the same server ids";
-    out.push({ type: "log", level: "error", message, fields: {} });
+    out.push(logEffect("error", message));
   }
   return { ...hello, memberState: "empty", ensembleId: undefined, peerIncarnation: 0 };
 }
@@ -158,8 +160,12 @@ export function onForm(
   nowMs: number,
   out: Effects,
 ): void {
-  const mayForm = state.memberState === "empty" || state.memberState === "forming";
-  if (!mayForm || message.incarnation !== state.incarnation || from !== bootstrapLeader(state))
+  const isBootstrapping = state.memberState === "empty" || state.memberState === "forming";
+  if (
+    !isBootstrapping ||
+    message.incarnation !== state.incarnation ||
+    from !== bootstrapLeader(state)
+  )
     return;
   if (state.ensembleId !== message.ensembleId) {
     setMemberState(state, { memberState: "forming", ensembleId: message.ensembleId }, out);
@@ -191,7 +197,7 @@ function reportForeignEnsemble(state: ConsensusState, from: NodeId, out: Effects
   });
   if (foreignMembers.length < state.majority) {
     const message = `mon.${from} belongs to another ensemble; check dataDir on both monitors`;
-    out.push({ type: "log", level: "warn", message, fields: {} });
+    out.push(logEffect("warn", message));
     return;
   }
   const reason =
@@ -221,17 +227,13 @@ function bootstrapOrRejoin(state: ConsensusState, out: Effects): void {
   const peers = state.others.map((node) => getPeer(state, node));
   const ensembleId = peers.find(({ memberState }) => memberState === "acceptor")?.ensembleId;
   if (ensembleId !== undefined) {
-    out.push({
-      type: "log",
-      level: "warn",
-      message:
-        "the store is empty but the ensemble exists; rejoining as a non-voting member until caught up",
-      fields: {},
-    });
+    const message =
+      "the store is empty but the ensemble exists; rejoining as a non-voting member until caught up";
+    out.push(logEffect("warn", message));
     setMemberState(state, { memberState: "rejoining", ensembleId }, out);
     return;
   }
-  if (state.self !== bootstrapLeader(state) || !mayForm(bootstrapPeers(state))) return;
+  if (state.self !== bootstrapLeader(state) || !canBootstrapWith(bootstrapPeers(state))) return;
   setMemberState(state, { memberState: "forming", ensembleId: state.newEnsembleId }, out);
   finishForming(state, out);
 }
@@ -245,7 +247,7 @@ function bootstrapPeers(state: ConsensusState): PeerInfo[] {
   return state.others.filter((node) => !state.absent.has(node)).map((node) => getPeer(state, node));
 }
 
-function mayForm(peers: readonly PeerInfo[]): boolean {
+function canBootstrapWith(peers: readonly PeerInfo[]): boolean {
   return peers.every(
     ({ knowsOurIncarnation, memberState }) =>
       knowsOurIncarnation && (memberState === "empty" || memberState === "forming"),
@@ -273,7 +275,7 @@ function finishForming(state: ConsensusState, out: Effects): void {
     for (const node of others) sendHello(state, node, out);
     return;
   }
-  if (!mayForm(bootstrapPeers(state))) return;
+  if (!canBootstrapWith(bootstrapPeers(state))) return;
   const then: ConsensusEffect[] = missing.map(({ node, peer }) => ({
     type: "send",
     to: node,
@@ -286,10 +288,14 @@ function rejoin(state: ConsensusState, nowMs: number, out: Effects): void {
   const { ensembleId } = state;
   if (ensembleId === undefined) return;
   const peers = state.others.map((node) => getPeer(state, node));
-  const acceptors = peers.filter((peer) => isCurrentAcceptor(peer, ensembleId));
+  const hasReported = (peer: PeerInfo, memberState: MemberState): boolean =>
+    peer.knowsOurIncarnation && peer.memberState === memberState && peer.ensembleId === ensembleId;
+  const acceptors = peers.filter((peer) => hasReported(peer, "acceptor"));
   if (acceptors.length < state.majority) return;
+  // A peer that also lost its disk has nothing to report, and the promises and prepares of its old
+  // incarnation no longer count.
   const haveAllReported = peers.every(
-    (peer) => isCurrentAcceptor(peer, ensembleId) || isRejoining(peer, ensembleId),
+    (peer) => hasReported(peer, "acceptor") || hasReported(peer, "rejoining"),
   );
   if (!haveAllReported) return;
   state.rejoinTarget ??= {
@@ -312,22 +318,6 @@ function rejoin(state: ConsensusState, nowMs: number, out: Effects): void {
   for (const node of state.others) sendHello(state, node, out);
 }
 
-function isCurrentAcceptor(peer: PeerInfo, ensembleId: number): boolean {
-  return (
-    peer.knowsOurIncarnation && peer.memberState === "acceptor" && peer.ensembleId === ensembleId
-  );
-}
-
-/**
- * A peer that also lost its disk has nothing to report, and the promises and prepares of its old
- * incarnation no longer count.
- */
-function isRejoining(peer: PeerInfo, ensembleId: number): boolean {
-  return (
-    peer.knowsOurIncarnation && peer.memberState === "rejoining" && peer.ensembleId === ensembleId
-  );
-}
-
 function highestPromise(members: readonly PeerInfo[]): BallotPromise {
   let highest: BallotPromise = { round: 0, node: 0 };
   for (const { promise } of members) if (promise.round > highest.round) highest = promise;
@@ -336,10 +326,7 @@ function highestPromise(members: readonly PeerInfo[]): BallotPromise {
 
 function setMemberState(
   state: ConsensusState,
-  {
-    memberState,
-    ensembleId,
-  }: { memberState: "forming" | "rejoining" | "acceptor"; ensembleId: number },
+  { memberState, ensembleId }: Pick<Identity, "memberState" | "ensembleId">,
   out: Effects,
   writes: readonly Write[] = [],
 ): void {
@@ -352,12 +339,7 @@ function setMemberState(
     members: state.members,
   });
   out.push({ type: "persist", writes: [...writes, identity], then: [] });
-  out.push({
-    type: "log",
-    level: "info",
-    message: `member state is now ${memberState} (ensemble ${ensembleId})`,
-    fields: {},
-  });
+  out.push(logEffect("info", `member state is now ${memberState} (ensemble ${ensembleId})`));
 }
 
 function recordIncarnation(
@@ -390,6 +372,5 @@ function updatePeer(peer: PeerInfo, message: MessageOf<"hello">): void {
   }
   peer.last = Math.max(peer.last, message.last);
   peer.commit = Math.max(peer.commit, message.commit);
-  peer.isLeader = message.isLeader;
   if (message.promise.round >= peer.promise.round) peer.promise = message.promise;
 }

@@ -21,17 +21,18 @@ import { versioned } from "../../cluster/wire/versioned.ts";
 import { type BallotPromise, membersCodec, promiseCodec } from "../message/paxos.ts";
 import type { LogEntry } from "./log.ts";
 
-const C = 0x63;
-const I = 0x69;
-const P = 0x70;
-const L = 0x6c;
+const PAXOS_PREFIX = 0x63; // "c"
+const LOG_PREFIX = 0x6c; // "l"
 const LOG_KEY_SIZE = 10;
 const ROUND_SIZE = 8;
 
-export const IDENTITY_KEY = Uint8Array.of(C, I);
-export const PROMISE_KEY = Uint8Array.of(C, P);
+export const IDENTITY_KEY = Uint8Array.of(PAXOS_PREFIX, 0x69);
+export const PROMISE_KEY = Uint8Array.of(PAXOS_PREFIX, 0x70);
 /** Key range of the log entries. */
-export const LOG_KEYS = { gte: Uint8Array.of(C, L), lt: Uint8Array.of(C, L + 1) } as const;
+export const LOG_KEYS = {
+  gte: Uint8Array.of(PAXOS_PREFIX, LOG_PREFIX),
+  lt: Uint8Array.of(PAXOS_PREFIX, LOG_PREFIX + 1),
+} as const;
 
 const IDENTITY_V1 = {
   ensembleId: u53,
@@ -83,8 +84,8 @@ export function readEntry(key: Uint8Array, stored: Uint8Array): { slot: number; 
 
 export function logKey(slot: number): Uint8Array {
   const key = new Uint8Array(LOG_KEY_SIZE);
-  key[0] = C;
-  key[1] = L;
+  key[0] = PAXOS_PREFIX;
+  key[1] = LOG_PREFIX;
   setU53(key, 2, slot);
   return key;
 }

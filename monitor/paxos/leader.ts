@@ -17,6 +17,7 @@ import {
   getPeer,
   HEARTBEAT_INTERVAL_MS,
   type LeaderRole,
+  logEffect,
   MAX_MESSAGE_BYTES,
   MAX_MESSAGE_SLOTS,
   MAX_RESEND_MS,
@@ -49,13 +50,13 @@ export function becomeLeader(
      * When the prepare was sent. The promises came later, so a quorum supported the round at that
      * time.
      */
-    readonly sinceMs: number;
+    readonly preparedAtMs: number;
     readonly values: readonly Uint8Array[];
   },
   nowMs: number,
   out: Effects,
 ): void {
-  const { round, sinceMs, values } = options;
+  const { round, preparedAtMs, values } = options;
   const { commit, log } = state;
   const writes: Write[] = [];
   for (const [index, value] of values.entries()) {
@@ -65,27 +66,22 @@ export function becomeLeader(
   }
   const last = commit + values.length;
   assert(last === log.last, "the recovered values must cover the leader's own log");
-  state.accepting = { round, to: log.last };
+  state.accepting = { round, upTo: log.last };
   state.leader = state.self;
   state.role = {
     type: "leader",
     round,
-    quorumCheckFromMs: nowMs,
-    durableTo: commit,
+    quorumCheckStartAtMs: nowMs,
+    durableUpTo: commit,
     followers: new Map(state.others.map((node) => [node, newProgress(commit + 1, nowMs)])),
     sequence: 0,
     heartbeats: [],
-    heartbeatDueMs: nowMs,
+    heartbeatDueAtMs: nowMs,
     confirmedSequence: 0,
-    quorumConfirmedMs: sinceMs,
+    quorumConfirmedAtMs: preparedAtMs,
   };
-  out.push({ type: "persist", writes, then: [{ type: "durable", round, to: log.last }] });
-  out.push({
-    type: "log",
-    level: "info",
-    message: `elected leader of round ${round}, starting at slot ${commit + 1}`,
-    fields: {},
-  });
+  out.push({ type: "persist", writes, then: [{ type: "durable", round, upTo: log.last }] });
+  out.push(logEffect("info", `elected leader of round ${round}, starting at slot ${commit + 1}`));
 }
 
 export function propose(state: ConsensusState, value: Uint8Array, out: Effects): number {
@@ -94,11 +90,11 @@ export function propose(state: ConsensusState, value: Uint8Array, out: Effects):
   const slot = log.last + 1;
   const entry = { round: role.round, value };
   log.put(slot, entry);
-  state.accepting.to = slot;
+  state.accepting.upTo = slot;
   out.push({
     type: "persist",
     writes: [entryWrite(slot, entry)],
-    then: [{ type: "durable", round: role.round, to: slot }],
+    then: [{ type: "durable", round: role.round, upTo: slot }],
   });
   return slot;
 }
@@ -114,19 +110,22 @@ export function onAccepted(
   // Ignore an old or unknown incarnation: its disk may have been lost since.
   if (getPeer(state, from).incarnation !== message.incarnation) return;
   const progress = progressOf(role, from);
-  if (message.gap) {
-    if (nowMs - progress.rewoundMs < DUPLICATE_GAP_WINDOW_MS && progress.rewoundTo === message.to)
+  if (message.hasGap) {
+    if (
+      nowMs - progress.rewoundAtMs < DUPLICATE_GAP_WINDOW_MS &&
+      progress.rewoundTo === message.upTo
+    )
       return;
-    progress.next = Math.max(progress.match, message.to) + 1;
-    progress.rewoundMs = nowMs;
-    progress.rewoundTo = message.to;
+    progress.next = Math.max(progress.match, message.upTo) + 1;
+    progress.rewoundAtMs = nowMs;
+    progress.rewoundTo = message.upTo;
     return;
   }
-  if (message.to <= progress.match) return;
-  progress.match = message.to;
-  progress.next = Math.max(progress.next, message.to + 1);
-  progress.lastProgressMs = nowMs;
-  progress.resendMs = RESEND_MS;
+  if (message.upTo <= progress.match) return;
+  progress.match = message.upTo;
+  progress.next = Math.max(progress.next, message.upTo + 1);
+  progress.lastProgressAtMs = nowMs;
+  progress.resendDelayMs = RESEND_MS;
 }
 
 export function onHeartbeatAck(
@@ -138,7 +137,7 @@ export function onHeartbeatAck(
   if (role.type !== "leader" || message.round !== role.round) return;
   if (getPeer(state, from).incarnation !== message.incarnation) return;
   const progress = progressOf(role, from);
-  progress.echoMs = Math.max(progress.echoMs, message.sentMs);
+  progress.lastAckAtMs = Math.max(progress.lastAckAtMs, message.sentAtMs);
   const index = role.heartbeats.findIndex(({ sequence }) => sequence === message.sequence);
   const heartbeat = role.heartbeats[index];
   if (heartbeat === undefined) return;
@@ -163,13 +162,13 @@ export function resetFollower(
   if (isNewIncarnation) {
     // The previous incarnation's disk may be gone, and its clock no longer applies.
     progress.match = 0;
-    progress.echoMs = Number.NEGATIVE_INFINITY;
+    progress.lastAckAtMs = Number.NEGATIVE_INFINITY;
   }
   progress.next = Math.min(progress.next, Math.max(progress.match, state.commit) + 1);
-  progress.lastProgressMs = nowMs;
-  progress.resendMs = RESEND_MS;
+  progress.lastProgressAtMs = nowMs;
+  progress.resendDelayMs = RESEND_MS;
   progress.sentCommit = 0;
-  progress.rewoundMs = Number.NEGATIVE_INFINITY;
+  progress.rewoundAtMs = Number.NEGATIVE_INFINITY;
 }
 
 /**
@@ -185,40 +184,39 @@ export function requestConfirmation(state: ConsensusState, nowMs: number, out: E
 
 /**
  * Extends the followers' deadlines after this process stalled for `lateMs`, since their
- * acknowledgements may be queued unread (invariant R6). `quorumConfirmedMs`, which gates serving
+ * acknowledgements may be queued unread (invariant R6). `quorumConfirmedAtMs`, which gates serving
  * clients and expiring sessions, is not extended.
  */
 export function extendFollowerDeadlines({ role }: ConsensusState, lateMs: number): void {
   if (role.type !== "leader") return;
-  role.quorumCheckFromMs = Math.max(role.quorumConfirmedMs, role.quorumCheckFromMs) + lateMs;
-  for (const progress of role.followers.values()) progress.lastProgressMs += lateMs;
+  role.quorumCheckStartAtMs =
+    Math.max(role.quorumConfirmedAtMs, role.quorumCheckStartAtMs) + lateMs;
+  for (const progress of role.followers.values()) progress.lastProgressAtMs += lateMs;
 }
 
 export function leaderTick(state: ConsensusState, nowMs: number, out: Effects): void {
   const { role } = state;
   if (role.type !== "leader") return;
-  if (nowMs >= role.heartbeatDueMs) sendHeartbeats(state, role, nowMs, out);
-  if (nowMs - Math.max(role.quorumConfirmedMs, role.quorumCheckFromMs) > MIN_ELECTION_TIMEOUT_MS) {
-    out.push({
-      type: "log",
-      level: "warn",
-      message: `lost quorum in round ${role.round}; stepping down`,
-      fields: {},
-    });
+  if (nowMs >= role.heartbeatDueAtMs) sendHeartbeats(state, role, nowMs, out);
+  if (
+    nowMs - Math.max(role.quorumConfirmedAtMs, role.quorumCheckStartAtMs) >
+    MIN_ELECTION_TIMEOUT_MS
+  ) {
+    out.push(logEffect("warn", `lost quorum in round ${role.round}; stepping down`));
     state.leader = undefined;
     becomeFollower(state, nowMs);
     return;
   }
   for (const progress of role.followers.values()) {
-    const { match, lastProgressMs, resendMs } = progress;
+    const { match, lastProgressAtMs, resendDelayMs } = progress;
     // A follower that is up to date is idle, not stalled. Keep its resend timer fresh.
-    if (match >= state.log.last) progress.lastProgressMs = nowMs;
-    if (match >= state.log.last || nowMs - lastProgressMs < resendMs) continue;
+    if (match >= state.log.last) progress.lastProgressAtMs = nowMs;
+    if (match >= state.log.last || nowMs - lastProgressAtMs < resendDelayMs) continue;
     progress.next = Math.min(progress.next, Math.max(match + 1, state.log.first));
     // Force an accept even if there are no entries to send: the response reveals any gap.
     progress.sentCommit = 0;
-    progress.lastProgressMs = nowMs;
-    progress.resendMs = Math.min(2 * resendMs, MAX_RESEND_MS);
+    progress.lastProgressAtMs = nowMs;
+    progress.resendDelayMs = Math.min(2 * resendDelayMs, MAX_RESEND_MS);
   }
 }
 
@@ -250,7 +248,7 @@ export function resign(state: ConsensusState, nowMs: number, out: Effects): bool
  * round.
  */
 function quorumMatchSlot({ majority }: ConsensusState, role: LeaderRole): number {
-  const matches = [role.durableTo];
+  const matches = [role.durableUpTo];
   for (const { match } of role.followers.values()) matches.push(match);
   matches.sort((left, right) => right - left);
   return matches[majority - 1] ?? 0;
@@ -273,18 +271,10 @@ function replicate(
     const end = Math.min(to, progress.next + MAX_MESSAGE_SLOTS - 1);
     const entries = log.slice(progress.next, end, MAX_MESSAGE_BYTES);
     if (entries.length === 0 && progress.sentCommit >= commit) return;
-    send(
-      out,
-      node,
-      {
-        type: "accept",
-        round: role.round,
-        prev: progress.next - 1,
-        commit,
-        sizes: entries.map(({ value }) => value.byteLength),
-      },
-      entries.map(({ value }) => value),
-    );
+    const values = entries.map(({ value }) => value);
+    const sizes = values.map(({ byteLength }) => byteLength);
+    const prevSlot = progress.next - 1;
+    send(out, node, { type: "accept", round: role.round, prevSlot, commit, sizes }, values);
     progress.next += entries.length;
     progress.sentCommit = commit;
   } while (progress.next <= to);
@@ -297,10 +287,10 @@ function sendHeartbeats(
   out: Effects,
 ): void {
   role.sequence += 1;
-  role.heartbeatDueMs = nowMs + HEARTBEAT_INTERVAL_MS;
+  role.heartbeatDueAtMs = nowMs + HEARTBEAT_INTERVAL_MS;
   const heartbeat = {
     sequence: role.sequence,
-    sentMs: nowMs,
+    sentAtMs: nowMs,
     acknowledged: new Set([state.self]),
   };
   if (state.majority === 1) confirmHeartbeat(role, heartbeat);
@@ -314,8 +304,8 @@ function sendHeartbeats(
       sequence: role.sequence,
       incarnation: getPeer(state, node).incarnation,
       commit: state.commit,
-      quorumAgeMs: nowMs - role.quorumConfirmedMs,
-      echoMs: progressOf(role, node).echoMs,
+      quorumAgeMs: nowMs - role.quorumConfirmedAtMs,
+      lastAckAtMs: progressOf(role, node).lastAckAtMs,
       slot,
       digest,
     });
@@ -324,21 +314,21 @@ function sendHeartbeats(
 
 function confirmHeartbeat(
   role: LeaderRole,
-  { sequence, sentMs }: { sequence: number; sentMs: number },
+  { sequence, sentAtMs }: { sequence: number; sentAtMs: number },
 ): void {
   role.confirmedSequence = Math.max(role.confirmedSequence, sequence);
-  role.quorumConfirmedMs = Math.max(role.quorumConfirmedMs, sentMs);
+  role.quorumConfirmedAtMs = Math.max(role.quorumConfirmedAtMs, sentAtMs);
 }
 
 function newProgress(next: number, nowMs: number): Progress {
   return {
     match: 0,
     next,
-    lastProgressMs: nowMs,
-    resendMs: RESEND_MS,
-    rewoundMs: Number.NEGATIVE_INFINITY,
+    lastProgressAtMs: nowMs,
+    resendDelayMs: RESEND_MS,
+    rewoundAtMs: Number.NEGATIVE_INFINITY,
     rewoundTo: 0,
     sentCommit: 0,
-    echoMs: Number.NEGATIVE_INFINITY,
+    lastAckAtMs: Number.NEGATIVE_INFINITY,
   };
 }

@@ -40,11 +40,11 @@ export function fetchFrom(
   node: NodeId,
   nowMs: number,
   out: Effects,
-  want = 0,
+  wantedSlot = 0,
 ): void {
-  if (nowMs < state.fetchDueMs) return;
-  state.fetchDueMs = nowMs + FETCH_INTERVAL_MS;
-  send(out, node, { type: "fetch", from: state.commit + 1, want });
+  if (nowMs < state.fetchDueAtMs) return;
+  state.fetchDueAtMs = nowMs + FETCH_INTERVAL_MS;
+  send(out, node, { type: "fetch", from: state.commit + 1, wantedSlot });
 }
 
 export function onFetch(
@@ -54,7 +54,7 @@ export function onFetch(
   out: Effects,
 ): void {
   const { log, commit } = state;
-  state.wantedSlot = Math.max(state.wantedSlot, message.want);
+  state.wantedSlot = Math.max(state.wantedSlot, message.wantedSlot);
   if (message.from > commit) return;
   if (message.from < log.first) {
     startTransfer(state, from, out);
@@ -62,17 +62,9 @@ export function onFetch(
   }
   const to = Math.min(commit, message.from + MAX_MESSAGE_SLOTS - 1);
   const entries = log.slice(message.from, to, MAX_MESSAGE_BYTES);
-  send(
-    out,
-    from,
-    {
-      type: "chosen",
-      prev: message.from - 1,
-      commit,
-      entries: entries.map(({ round, value }) => ({ round, size: value.byteLength })),
-    },
-    entries.map(({ value }) => value),
-  );
+  const headers = entries.map(({ round, value }) => ({ round, size: value.byteLength }));
+  const values = entries.map(({ value }) => value);
+  send(out, from, { type: "chosen", prevSlot: message.from - 1, commit, entries: headers }, values);
 }
 
 export function onChosen(
@@ -83,23 +75,21 @@ export function onChosen(
   out: Effects,
 ): void {
   if (!canLearn(state)) return;
-  const { prev, entries } = message;
-  const values = splitPayload(
-    entries.map(({ size }) => size),
-    payload,
-  );
-  if (values === undefined || prev > state.commit) return;
+  const { prevSlot, entries } = message;
+  const sizes = entries.map(({ size }) => size);
+  const values = splitPayload(sizes, payload);
+  if (values === undefined || prevSlot > state.commit) return;
   const writes: Write[] = [];
   for (const [index, value] of values.entries()) {
-    const slot = prev + 1 + index;
+    const slot = prevSlot + 1 + index;
     if (slot > state.commit)
       learn(state, slot, { round: entries[index]?.round ?? 0, value }, writes);
   }
-  state.accepting.to = Math.max(state.accepting.to, state.commit);
+  state.accepting.upTo = Math.max(state.accepting.upTo, state.commit);
   if (writes.length > 0) out.push({ type: "persist", writes, then: [] });
   if (message.commit > state.commit) {
     // Fetch again at once only after progress, to avoid a busy loop.
-    if (writes.length > 0) state.fetchDueMs = nowMs;
+    if (writes.length > 0) state.fetchDueAtMs = nowMs;
     fetchFrom(state, from, nowMs, out);
   }
 }
@@ -115,12 +105,13 @@ export function installSnapshot(state: ConsensusState, slot: number): Write[] {
     `snapshot at slot ${slot} is not ahead of commit index ${state.commit}`,
   );
   const deletes: Write[] = [];
-  for (let old = log.first; old <= Math.min(slot, log.last); old++) deletes.push(entryDelete(old));
+  for (let oldSlot = log.first; oldSlot <= Math.min(slot, log.last); oldSlot++)
+    deletes.push(entryDelete(oldSlot));
   if (log.last > slot) log.trimTo(slot);
   else log.restart(slot + 1);
   advanceCommit(state, slot);
   state.snapshotSlot = slot;
-  state.accepting.to = Math.max(state.accepting.to, slot);
+  state.accepting.upTo = Math.max(state.accepting.upTo, slot);
   return deletes;
 }
 
@@ -129,7 +120,7 @@ export function trimLog(state: ConsensusState, slot: number): Write[] {
   const { log } = state;
   assert(slot <= state.commit, "cannot trim the log beyond the commit index");
   const deletes: Write[] = [];
-  for (let old = log.first; old <= slot; old++) deletes.push(entryDelete(old));
+  for (let oldSlot = log.first; oldSlot <= slot; oldSlot++) deletes.push(entryDelete(oldSlot));
   if (deletes.length > 0) log.trimTo(slot);
   return deletes;
 }
@@ -141,7 +132,7 @@ export function trimLog(state: ConsensusState, slot: number): Write[] {
 function advanceCommit(state: ConsensusState, slot: number): void {
   state.commit = slot;
   if (state.role.type !== "candidate") return;
-  state.electionDueMs = state.role.sinceMs;
+  state.electionDueAtMs = state.role.preparedAtMs;
   state.role = { type: "follower" };
 }
 
@@ -208,8 +199,8 @@ export function retryTransfer({ transfers, failedTransfers }: ConsensusState, no
 /** Removes failed transfers after their backoff, and finished ones once their pin expires. */
 export function expireTransfers(state: ConsensusState, nowMs: number): void {
   const { transfers, failedTransfers } = state;
-  for (const [node, retryMs] of failedTransfers) {
-    if (nowMs < retryMs) continue;
+  for (const [node, retryAtMs] of failedTransfers) {
+    if (nowMs < retryAtMs) continue;
     failedTransfers.delete(node);
     transfers.delete(node);
   }

@@ -11,12 +11,12 @@ import { onAccept, onHeartbeat, onPrepare } from "./acceptor.ts";
 import {
   electionTick,
   onLeaderDisconnected,
-  onOwnPromiseDurable,
+  onNack,
   onPreVote,
-  onPreVoted,
-  onPromised,
-  onRefused,
+  onPreVoteReply,
+  onPromise,
   onTakeOver,
+  recordPromise,
 } from "./election.ts";
 import { formationTick, isInSameEnsemble, onForm, onHello, sendHello } from "./formation.ts";
 import {
@@ -60,7 +60,7 @@ export function stepConsensus(
     case "tick":
       // Timeouts must not count this process's own stall against other members (invariant R6). The
       // quorum lease is not extended.
-      state.electionDueMs += event.lateMs;
+      state.electionDueAtMs += event.lateMs;
       if (event.lateMs > 0) extendFollowerDeadlines(state, event.lateMs);
       expireTransfers(state, nowMs);
       leaderTick(state, nowMs, out);
@@ -117,17 +117,17 @@ function onPeerMessage(
     case "preVote":
       onPreVote(state, from, message, nowMs, out);
       break;
-    case "preVoted":
-      onPreVoted(state, from, message, nowMs, out);
+    case "preVoteReply":
+      onPreVoteReply(state, from, message, nowMs, out);
       break;
     case "prepare":
       onPrepare(state, from, message, nowMs, out);
       break;
-    case "promised":
-      onPromised(state, from, { message, payload }, nowMs, out);
+    case "promise":
+      onPromise(state, from, { message, payload }, nowMs, out);
       break;
-    case "refused":
-      onRefused(state, from, message, nowMs, out);
+    case "nack":
+      onNack(state, from, message, nowMs, out);
       break;
     case "accept":
       onAccept(state, from, { message, payload }, nowMs, out);
@@ -158,15 +158,15 @@ function onPeerMessage(
 
 function onDurable(
   state: ConsensusState,
-  { round, to }: ConsensusEvent & { type: "durable" },
+  { round, upTo }: ConsensusEvent & { type: "durable" },
   nowMs: number,
   out: Effects,
 ): void {
   const { role } = state;
-  if (role.type === "candidate" && role.round === round)
-    onOwnPromiseDurable(state, role, nowMs, out);
-  else if (role.type === "leader" && role.round === round) {
-    role.durableTo = Math.max(role.durableTo, to);
+  if (role.type === "candidate" && role.round === round) {
+    recordPromise(state, role, { from: state.self, entries: [] }, nowMs, out);
+  } else if (role.type === "leader" && role.round === round) {
+    role.durableUpTo = Math.max(role.durableUpTo, upTo);
   }
 }
 

@@ -68,7 +68,6 @@ export interface PeerInfo {
   promise: BallotPromise;
   last: number;
   commit: number;
-  isLeader: boolean;
   /** The peer has recorded our current incarnation and ignores messages from earlier ones. */
   knowsOurIncarnation: boolean;
 }
@@ -81,16 +80,16 @@ export interface Progress {
    * Start of the resend timer: when the follower last advanced, was up to date, or was resent
    * entries.
    */
-  lastProgressMs: number;
+  lastProgressAtMs: number;
   /** Current resend delay. */
-  resendMs: number;
+  resendDelayMs: number;
   /** When `next` was last rewound for a gap, and the slot that the follower reported. */
-  rewoundMs: number;
+  rewoundAtMs: number;
   rewoundTo: number;
   /** The last commit index sent to the follower. */
   sentCommit: number;
   /** Send time of the follower's latest heartbeat acknowledgement, on the follower's clock. */
-  echoMs: number;
+  lastAckAtMs: number;
 }
 
 export interface SnapshotTransfer {
@@ -102,7 +101,7 @@ export interface SnapshotTransfer {
 
 export interface PendingHeartbeat {
   readonly sequence: number;
-  readonly sentMs: number;
+  readonly sentAtMs: number;
   readonly acknowledged: Set<NodeId>;
 }
 
@@ -113,16 +112,16 @@ export interface LeaderRole {
    * Earliest start of the timeout after which a leader without a quorum steps down. It begins as
    * the election time and is moved forward by the length of any process stall.
    */
-  quorumCheckFromMs: number;
+  quorumCheckStartAtMs: number;
   /** The leader's own log is durable up to this slot. */
-  durableTo: number;
+  durableUpTo: number;
   readonly followers: Map<NodeId, Progress>;
   sequence: number;
   readonly heartbeats: PendingHeartbeat[];
-  heartbeatDueMs: number;
+  heartbeatDueAtMs: number;
   /** Sequence number and send time of the latest heartbeat that a quorum acknowledged. */
   confirmedSequence: number;
-  quorumConfirmedMs: number;
+  quorumConfirmedAtMs: number;
 }
 
 export interface CandidateRole {
@@ -130,7 +129,8 @@ export interface CandidateRole {
   readonly round: number;
   /** The commit index sent in the prepare. Promised entries start after it. */
   readonly preparedCommit: number;
-  readonly sinceMs: number;
+  /** When the prepare was sent. */
+  readonly preparedAtMs: number;
   readonly promises: Map<NodeId, readonly LogEntry[]>;
 }
 
@@ -162,21 +162,21 @@ export interface ConsensusState {
   readonly log: Log;
   /** The commit index: all slots up to it are chosen, and are in the log or the snapshot. */
   commit: number;
-  /** This member holds the values proposed in `round` up to slot `to`. */
-  accepting: { round: number; to: number };
+  /** This member holds the values proposed in `round` through slot `upTo`. */
+  accepting: { round: number; upTo: number };
   role: Role;
 
   readonly peers: Map<NodeId, PeerInfo>;
   /** Sequence number of the last hello request sent by this incarnation. */
   lastHelloSeq: number;
   leader: NodeId | undefined;
-  leaderContactMs: number;
-  electionDueMs: number;
+  leaderContactAtMs: number;
+  electionDueAtMs: number;
   /** The latest local time at which the leader is known to have had a quorum. */
-  quorumConfirmedMs: number;
-  helloDueMs: number;
+  quorumConfirmedAtMs: number;
+  helloDueAtMs: number;
   /** Earliest time for the next fetch request. */
-  fetchDueMs: number;
+  fetchDueAtMs: number;
   /** While rejoining: upper bounds on the slot and promise that the lost disk may have held. */
   rejoinTarget: { readonly slot: number; readonly promise: BallotPromise } | undefined;
   /** Outgoing snapshot transfers that are in progress or still pin the log. */
@@ -206,7 +206,7 @@ export interface ConsensusState {
   /** The applied slot and digest from the leader's last heartbeat. */
   leaderApplied: { slot: number; digest: number };
   /** Earliest time to log the next invalid message. */
-  errorLogDueMs: number;
+  errorLogDueAtMs: number;
 }
 
 export type ConsensusEvent =
@@ -217,7 +217,7 @@ export type ConsensusEvent =
       readonly payload: Uint8Array;
     }
   /** This member's own promise or log entries of `round` became durable. */
-  | { readonly type: "durable"; readonly round: number; readonly to: number }
+  | { readonly type: "durable"; readonly round: number; readonly upTo: number }
   | { readonly type: "linkChanged"; readonly node: NodeId; readonly isUp: boolean }
   /** A snapshot transfer ended. `slot` is the snapshot's slot, or undefined on failure. */
   | { readonly type: "transferEnded"; readonly node: NodeId; readonly slot: number | undefined };
@@ -230,7 +230,7 @@ export type ConsensusEffect =
       readonly payload?: readonly Uint8Array[];
     }
   /** Fed back as a `durable` event. */
-  | { readonly type: "durable"; readonly round: number; readonly to: number }
+  | { readonly type: "durable"; readonly round: number; readonly upTo: number }
   /**
    * Send a snapshot to a member that is behind the start of the log. Results in `transferEnded`.
    */
@@ -303,16 +303,16 @@ export function createConsensus(options: {
     promise,
     log,
     commit: applied,
-    accepting: { round: 0, to: applied },
+    accepting: { round: 0, upTo: applied },
     role: { type: "follower" },
     peers: new Map(),
     lastHelloSeq: 0,
     leader: undefined,
-    leaderContactMs: Number.NEGATIVE_INFINITY,
-    electionDueMs: nowMs + electionDelayMs,
-    quorumConfirmedMs: Number.NEGATIVE_INFINITY,
-    helloDueMs: nowMs,
-    fetchDueMs: nowMs,
+    leaderContactAtMs: Number.NEGATIVE_INFINITY,
+    electionDueAtMs: nowMs + electionDelayMs,
+    quorumConfirmedAtMs: Number.NEGATIVE_INFINITY,
+    helloDueAtMs: nowMs,
+    fetchDueAtMs: nowMs,
     rejoinTarget: undefined,
     transfers: new Map(),
     failedTransfers: new Map(),
@@ -322,7 +322,7 @@ export function createConsensus(options: {
     catchUpSlot: Number.POSITIVE_INFINITY,
     catchUpRound: 0,
     leaderApplied: { slot: 0, digest: 0 },
-    errorLogDueMs: Number.NEGATIVE_INFINITY,
+    errorLogDueAtMs: Number.NEGATIVE_INFINITY,
   };
 }
 
@@ -337,6 +337,10 @@ function recoverLog({ entries, applied }: RecoveredConsensus): Log {
   // The snapshot covers the whole log.
   if (log.last < applied) log.restart(applied + 1);
   return log;
+}
+
+export function logEffect(level: LogEffect["level"], message: string, fields = {}): LogEffect {
+  return { type: "log", level, message, fields };
 }
 
 export function isAcceptor(state: ConsensusState): boolean {
@@ -366,7 +370,6 @@ export function getPeer(state: ConsensusState, node: NodeId): PeerInfo {
       promise: { round: 0, node: 0 },
       last: 0,
       commit: 0,
-      isLeader: false,
       knowsOurIncarnation: false,
     };
     state.peers.set(node, peer);
@@ -379,14 +382,14 @@ export function progressOf(role: LeaderRole, node: NodeId): Progress {
 }
 
 export function restartElectionTimer(state: ConsensusState, nowMs: number): void {
-  state.electionDueMs =
+  state.electionDueAtMs =
     nowMs + randomBetween(state.prng, MIN_ELECTION_TIMEOUT_MS, MAX_ELECTION_TIMEOUT_MS);
 }
 
 export function becomeFollower(state: ConsensusState, nowMs: number): void {
   const { role } = state;
   if (role.type === "leader")
-    state.quorumConfirmedMs = Math.max(state.quorumConfirmedMs, role.quorumConfirmedMs);
+    state.quorumConfirmedAtMs = Math.max(state.quorumConfirmedAtMs, role.quorumConfirmedAtMs);
   state.role = { type: "follower" };
   restartElectionTimer(state, nowMs);
 }

@@ -10,6 +10,7 @@ import {
   type ConsensusMessage,
   type ConsensusState,
   type LogEffect,
+  logEffect,
   MAX_ROUND,
   type MessageOf,
   type NodeId,
@@ -35,21 +36,21 @@ export function validateMessage(
   switch (message.type) {
     case "hello":
       return validateHello(message);
-    case "promised":
+    case "promise":
       return validateEntries(message.accepted, payload);
     case "chosen":
       return validateEntries(message.entries, payload);
     case "accept":
-      if (message.prev > MAX_SLOT) return `slot ${message.prev} is out of range`;
+      if (message.prevSlot > MAX_SLOT) return `slot ${message.prevSlot} is out of range`;
       return validateSizes(message.sizes, payload);
     case "accepted":
       return validateAccepted(state, message);
     case "heartbeat":
       return validateHeartbeat(state, message, nowMs);
     case "heartbeatAck":
-      return Number.isFinite(message.sentMs)
+      return Number.isFinite(message.sentAtMs)
         ? undefined
-        : `send time ${message.sentMs} is not finite`;
+        : `send time ${message.sentAtMs} is not finite`;
     case "fetch":
       return validateFetch(state, message);
     default:
@@ -64,10 +65,10 @@ export function logInvalidMessage(
   nowMs: number,
   out: { push(effect: LogEffect): unknown },
 ): void {
-  if (nowMs < state.errorLogDueMs) return;
-  state.errorLogDueMs = nowMs + ERROR_LOG_INTERVAL_MS;
+  if (nowMs < state.errorLogDueAtMs) return;
+  state.errorLogDueAtMs = nowMs + ERROR_LOG_INTERVAL_MS;
   const message = `dropped an invalid message from mon.${node}: ${problem}`;
-  out.push({ type: "log", level: "error", message, fields: {} });
+  out.push(logEffect("error", message));
 }
 
 function validateRanges(message: ConsensusMessage): string | undefined {
@@ -82,7 +83,7 @@ function validateRanges(message: ConsensusMessage): string | undefined {
 
 function promisedRound(message: ConsensusMessage): number {
   if (message.type === "hello") return message.promise.round;
-  return "promised" in message ? message.promised : 0;
+  return "promisedRound" in message ? message.promisedRound : 0;
 }
 
 function validateHello({ memberState, ensembleId, last }: MessageOf<"hello">): string | undefined {
@@ -97,10 +98,8 @@ function validateEntries(
 ): string | undefined {
   const invalid = entries.find(({ round }) => round > MAX_ROUND);
   if (invalid !== undefined) return `entry round ${invalid.round} is out of range`;
-  return validateSizes(
-    entries.map(({ size }) => size),
-    payload,
-  );
+  const sizes = entries.map(({ size }) => size);
+  return validateSizes(sizes, payload);
 }
 
 function validateSizes(sizes: readonly number[], payload: Uint8Array): string | undefined {
@@ -112,29 +111,29 @@ function validateSizes(sizes: readonly number[], payload: Uint8Array): string | 
 /** A follower cannot have accepted a slot that was never proposed. */
 function validateAccepted(
   { role, log }: ConsensusState,
-  { round, to }: MessageOf<"accepted">,
+  { round, upTo }: MessageOf<"accepted">,
 ): string | undefined {
-  if (role.type !== "leader" || round !== role.round || to <= log.last) return undefined;
-  return `acknowledged slot ${to} is beyond the last slot ${log.last}`;
+  if (role.type !== "leader" || round !== role.round || upTo <= log.last) return undefined;
+  return `acknowledged slot ${upTo} is beyond the last slot ${log.last}`;
 }
 
-/** `echoMs` is a past reading of this member's own clock, so it cannot be in the future. */
+/** `lastAckAtMs` is a past reading of this member's own clock, so it cannot be in the future. */
 function validateHeartbeat(
   { incarnation }: ConsensusState,
   heartbeat: MessageOf<"heartbeat">,
   nowMs: number,
 ): string | undefined {
-  const { quorumAgeMs, echoMs } = heartbeat;
-  if (heartbeat.incarnation !== incarnation || (echoMs <= nowMs && quorumAgeMs >= 0))
+  const { quorumAgeMs, lastAckAtMs } = heartbeat;
+  if (heartbeat.incarnation !== incarnation || (lastAckAtMs <= nowMs && quorumAgeMs >= 0))
     return undefined;
-  return `invalid timing: quorum age ${quorumAgeMs} ms, echo ${echoMs}, now ${nowMs}`;
+  return `invalid timing: quorum age ${quorumAgeMs} ms, echo ${lastAckAtMs}, now ${nowMs}`;
 }
 
 function validateFetch(
   { log }: ConsensusState,
-  { from, want }: MessageOf<"fetch">,
+  { from, wantedSlot }: MessageOf<"fetch">,
 ): string | undefined {
   if (from < 1) return "requested slot 0, but slots start at 1";
-  if (want <= log.last + MAX_WANTED_SLOTS_AHEAD) return undefined;
-  return `wanted slot ${want} is too far beyond the last slot ${log.last}`;
+  if (wantedSlot <= log.last + MAX_WANTED_SLOTS_AHEAD) return undefined;
+  return `wanted slot ${wantedSlot} is too far beyond the last slot ${log.last}`;
 }

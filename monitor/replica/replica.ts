@@ -14,7 +14,12 @@ import { propose } from "../paxos/leader.ts";
 import { firstPinnedSlot, trimLog } from "../paxos/learner.ts";
 import type { Log } from "../paxos/log.ts";
 import { advanceLeader, stepConsensus } from "../paxos/paxos.ts";
-import type { ConsensusEffect, ConsensusEvent, ConsensusState } from "../paxos/state.ts";
+import {
+  type ConsensusEffect,
+  type ConsensusEvent,
+  type ConsensusState,
+  logEffect,
+} from "../paxos/state.ts";
 import {
   receiveSnapshotChunk,
   type SnapshotChunkEvent,
@@ -57,7 +62,7 @@ export interface ReplicaState<Entry> extends SnapshotState {
   index: number;
   /** Wall clock minus monotonic clock. */
   wallOffsetMs: number;
-  checkpointDueMs: number;
+  checkpointDueAtMs: number;
   /** Sizes of proposed batches in bytes, or -1 before the first. */
   readonly proposalSizes: { last: number; min: number; max: number };
 }
@@ -107,7 +112,7 @@ export function createReplica<Entry>(options: {
     index: 0,
     wallOffsetMs: options.wallOffsetMs,
     bytesSinceCheckpoint: 0,
-    checkpointDueMs: options.nowMs + CHECKPOINT_INTERVAL_MS,
+    checkpointDueAtMs: options.nowMs + CHECKPOINT_INTERVAL_MS,
     generation: options.generation,
     nextGeneration: options.nextGeneration,
     receiving: undefined,
@@ -138,7 +143,9 @@ export function stepReplica<Entry>(
       break;
   }
   applyAndPropose(state, nowMs, out);
-  if (event.type === "tick") maybeCheckpoint(state, nowMs, out);
+  const hasUnsavedSlots = state.applied !== state.consensus.snapshotSlot;
+  if (event.type === "tick" && hasUnsavedSlots && nowMs >= state.checkpointDueAtMs)
+    checkpoint(state, nowMs, out);
   return out;
 }
 
@@ -175,10 +182,10 @@ function applyAndPropose<Entry>(
   const { consensus } = state;
   syncWithRole(state, nowMs, out);
   // In a single-member ensemble, a batch can be chosen as soon as it is proposed.
-  const before = state.applied;
+  const appliedBefore = state.applied;
   applyChosen(state, nowMs, out);
   compareDigests(state, out);
-  if (state.applied > before) {
+  if (state.applied > appliedBefore) {
     if (!state.isFlushScheduled) proposePendingEntries(state, nowMs, out);
     if (isCheckpointUrgent(state)) checkpoint(state, nowMs, out);
   }
@@ -217,13 +224,16 @@ function applyChosen<Entry>(state: ReplicaState<Entry>, nowMs: number, out: Repl
     assert(entry !== undefined, `chosen slot ${slot} is missing from the log`);
     const failure = stateMachine.apply(slot, entry.value);
     if (failure?.isNewer) {
-      haltOnNewerFormat(state, { slot, reason: failure.reason }, out);
+      // Upgraded members apply this slot, so skipping it would make the states diverge.
+      state.isOutdated = true;
+      const reason = `a newer version of Kelp wrote slot ${slot}: ${failure.reason}`;
+      out.push({ type: "fatal", code: "PROGRAM_OUTDATED", reason });
       break;
     }
     if (failure !== undefined) {
       sawUndecodable = true;
       const message = `cannot decode slot ${slot}; treating it as a no-op: ${failure.reason}`;
-      out.push({ type: "log", level: "error", message, fields: { ...entry } });
+      out.push(logEffect("error", message, { ...entry }));
     }
     state.applied = slot;
     state.bytesSinceCheckpoint += entry.value.byteLength;
@@ -234,19 +244,6 @@ function applyChosen<Entry>(state: ReplicaState<Entry>, nowMs: number, out: Repl
   // If this leader proposed the undecodable value, its batch index is missing, so its later batches
   // are rejected as out of sequence (invariant M2). Only a new round restarts the sequence.
   if (sawUndecodable && consensus.role.type === "leader") renewRound(consensus, nowMs, out);
-}
-
-/**
- * Stops this member. Upgraded members apply the slot, so skipping it would make the states diverge.
- */
-function haltOnNewerFormat<Entry>(
-  state: ReplicaState<Entry>,
-  { slot, reason }: { readonly slot: number; readonly reason: string },
-  out: ReplicaEffects,
-): void {
-  state.isOutdated = true;
-  const message = `a newer version of Kelp wrote slot ${slot}: ${reason}`;
-  out.push({ type: "fatal", code: "PROGRAM_OUTDATED", reason: message });
 }
 
 /** Different digests for the same slot indicate a bug or memory corruption (invariant M5). */
@@ -312,17 +309,11 @@ function proposeBatch<Entry>(
   const wallMs = Math.floor(nowMs + state.wallOffsetMs);
   const value = state.stateMachine.encode({ epoch, index, wallMs }, entries);
   state.index += 1;
-  recordProposalSize(state.proposalSizes, value.byteLength);
+  const sizes = state.proposalSizes;
+  sizes.min = sizes.last < 0 ? value.byteLength : Math.min(sizes.min, value.byteLength);
+  sizes.max = Math.max(sizes.max, value.byteLength);
+  sizes.last = value.byteLength;
   propose(state.consensus, value, out);
-}
-
-function recordProposalSize(
-  sizes: { last: number; min: number; max: number },
-  bytes: number,
-): void {
-  sizes.min = sizes.last < 0 ? bytes : Math.min(sizes.min, bytes);
-  sizes.max = Math.max(sizes.max, bytes);
-  sizes.last = bytes;
 }
 
 function isCheckpointUrgent<Entry>(state: ReplicaState<Entry>): boolean {
@@ -333,18 +324,9 @@ function isCheckpointUrgent<Entry>(state: ReplicaState<Entry>): boolean {
   );
 }
 
-function maybeCheckpoint<Entry>(
-  state: ReplicaState<Entry>,
-  nowMs: number,
-  out: ReplicaEffects,
-): void {
-  if (nowMs < state.checkpointDueMs || state.applied === state.consensus.snapshotSlot) return;
-  checkpoint(state, nowMs, out);
-}
-
 function checkpoint<Entry>(state: ReplicaState<Entry>, nowMs: number, out: ReplicaEffects): void {
   const { consensus, stateMachine, applied, generation } = state;
-  state.checkpointDueMs = nowMs + CHECKPOINT_INTERVAL_MS;
+  state.checkpointDueAtMs = nowMs + CHECKPOINT_INTERVAL_MS;
   const writes = stateMachine
     .takeCheckpoint(applied)
     .map((write) => snapshotWrite(generation, write));
@@ -390,19 +372,19 @@ export function findTrimPoint(
   },
 ): number {
   const { applied, slotsKept, pinnedFrom } = options;
-  const kept = { slots: slotsKept, bytes: LOG_BYTES_KEPT };
+  const retention = { slots: slotsKept, bytes: LOG_BYTES_KEPT };
   const limit = Math.min(applied, log.first - 1 + MAX_TRIM_SLOTS);
-  const unpinnedPoint = findRetentionPoint(log, kept, Math.min(limit, pinnedFrom - 1));
+  const unpinnedPoint = findRetentionPoint(log, retention, Math.min(limit, pinnedFrom - 1));
   return Math.max(unpinnedPoint, findRetentionPoint(log, MAX_PINNED_LOG, limit));
 }
 
 /** The lowest trim point that leaves the log within the retention limits, capped at `limit`. */
 function findRetentionPoint(log: Log, { slots, bytes }: LogRetention, limit: number): number {
   let point = log.first - 1;
-  let left = log.bytes;
-  while (point < limit && (log.last - point > slots || left > bytes)) {
+  let remainingBytes = log.bytes;
+  while (point < limit && (log.last - point > slots || remainingBytes > bytes)) {
     point += 1;
-    left -= log.entry(point)?.value.byteLength ?? 0;
+    remainingBytes -= log.entry(point)?.value.byteLength ?? 0;
   }
   return point;
 }

@@ -18,7 +18,7 @@ import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { decodeSnapshotChunk, encodeSnapshotChunk } from "../message/registry.ts";
 import { isInSameEnsemble } from "../paxos/formation.ts";
 import { canInstallSnapshot, installSnapshot } from "../paxos/learner.ts";
-import type { ConsensusState, LogEffect, NodeId } from "../paxos/state.ts";
+import { type ConsensusState, type LogEffect, logEffect, type NodeId } from "../paxos/state.ts";
 import { logInvalidMessage } from "../paxos/validation.ts";
 import type { SnapshotLoader, StateMachine } from "./state-machine.ts";
 import { generationWrite, parseSnapshotKey, snapshotWrite } from "./storage.ts";
@@ -92,24 +92,15 @@ export function receiveSnapshotChunk(
   receiving.nextIndex += 1;
   try {
     const writes = loadChunk(state, receiving, event, out);
-    out.push({
-      type: "persist",
-      writes,
-      then: [{ type: "ackSnapshotChunk", callId, ok: true }],
-    });
+    out.push({ type: "persist", writes, then: [{ type: "ackSnapshotChunk", callId, ok: true }] });
   } catch (error) {
     // The bad data came from the sender; the local store is intact.
     if (!(error instanceof CodecError) && !isClusterError(error, "STORE_CORRUPT")) throw error;
     state.receiving = undefined;
     out.push({ type: "deleteSnapshot", generation: receiving.generation });
     out.push({ type: "ackSnapshotChunk", callId, ok: false });
-    const { message } = error;
-    logInvalidMessage(
-      consensus,
-      { node: from, problem: `corrupt snapshot chunk: ${message}` },
-      nowMs,
-      out,
-    );
+    const problem = `corrupt snapshot chunk: ${error.message}`;
+    logInvalidMessage(consensus, { node: from, problem }, nowMs, out);
   }
 }
 
@@ -158,19 +149,18 @@ function finishReceiving(
   }
   loader.finish();
   const writes = [generationWrite(generation), ...installSnapshot(consensus, slot)];
-  const old = state.generation;
+  const oldGeneration = state.generation;
   state.generation = generation;
   state.applied = slot;
   state.bytesSinceCheckpoint = 0;
   state.digests.clear();
   consensus.applied = { slot, digest: state.stateMachine.digest() };
+  out.push(logEffect("info", `installed snapshot at slot ${slot}`));
   out.push({
-    type: "log",
-    level: "info",
-    message: `installed snapshot at slot ${slot}`,
-    fields: {},
+    type: "persist",
+    writes: [],
+    then: [{ type: "deleteSnapshot", generation: oldGeneration }],
   });
-  out.push({ type: "persist", writes: [], then: [{ type: "deleteSnapshot", generation: old }] });
   return writes;
 }
 
@@ -184,7 +174,7 @@ const CHUNK_TIMEOUT_MS = 10_000;
 const MAX_RECORD_BYTES = MESSAGE_LIMITS.maxPayloadSize - 2 * CHUNK_BYTES;
 
 export interface SnapshotChunkMessage {
-  readonly type: "rows";
+  readonly type: "snapshotChunk";
   readonly transfer: number;
   readonly index: number;
   readonly isLast: boolean;
@@ -210,7 +200,7 @@ export async function sendSnapshot<Message>(options: {
   let bytes = 0;
 
   const sendChunk = async (isLast: boolean): Promise<boolean> => {
-    const message = options.message({ type: "rows", transfer, index, isLast });
+    const message = options.message({ type: "snapshotChunk", transfer, index, isLast });
     const chunk = { message, payload: encodeSnapshotChunk(records) };
     const response = await transport.request(peer, chunk, { timeoutMs: CHUNK_TIMEOUT_MS });
     index += 1;

@@ -24,13 +24,16 @@ import {
 import type { RecoveredConsensus } from "../paxos/state.ts";
 import type { StateMachine } from "./state-machine.ts";
 
-const R = 0x72;
+const SNAPSHOT_PREFIX = 0x72; // "r"
 const PREFIX_SIZE = 5;
 const MAX_GENERATION = 0xffff_ffff;
 
 export const GENERATION_KEY = Uint8Array.of(0x63, 0x67);
 /** Key range covering all generations. */
-export const ALL_SNAPSHOT_KEYS: KeyRange = { gte: Uint8Array.of(R), lt: Uint8Array.of(R + 1) };
+export const ALL_SNAPSHOT_KEYS: KeyRange = {
+  gte: Uint8Array.of(SNAPSHOT_PREFIX),
+  lt: Uint8Array.of(SNAPSHOT_PREFIX + 1),
+};
 const generationCodec = versioned(1, record({ generation: u32 }));
 
 export function generationWrite(generation: number): Write {
@@ -49,7 +52,7 @@ export function snapshotWrite(generation: number, write: Write): Write {
 
 export function snapshotRange(generation: number): KeyRange {
   const gte = snapshotKey(generation, new Uint8Array(0));
-  if (generation === MAX_GENERATION) return { gte, lt: Uint8Array.of(R + 1) };
+  if (generation === MAX_GENERATION) return { gte, lt: Uint8Array.of(SNAPSHOT_PREFIX + 1) };
   return { gte, lt: snapshotKey(generation + 1, new Uint8Array(0)) };
 }
 
@@ -60,7 +63,7 @@ export function parseSnapshotKey(key: Uint8Array): { generation: number; key: Ui
 
 export function snapshotKey(generation: number, key: Uint8Array): Uint8Array {
   const full = new Uint8Array(PREFIX_SIZE + key.byteLength);
-  full[0] = R;
+  full[0] = SNAPSHOT_PREFIX;
   new DataView(full.buffer).setUint32(1, generation);
   full.set(key, PREFIX_SIZE);
   return full;

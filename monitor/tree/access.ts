@@ -1,6 +1,7 @@
 /** Path lookup and permission checks shared by reads and writes. */
 
 import { type Acl, OPEN_ACL } from "../../cluster/zookeeper/protocol/acl.ts";
+import { ERRORS, type ErrorCode } from "../../cluster/zookeeper/protocol/errors.ts";
 import { validatePath } from "../../cluster/zookeeper/protocol/path.ts";
 import { aclSize, fixupAcl, isAllowed, OPEN_ACL_ID } from "./acl.ts";
 import type { Identity } from "./batch.ts";
@@ -58,4 +59,21 @@ export function findZnode({ znodes }: Tree, path: string): ZnodeId | undefined {
 export function parentPathOf(path: string): string | undefined {
   const slash = path.lastIndexOf("/");
   return slash < 0 || path.includes("\0") ? undefined : path.slice(0, slash);
+}
+
+export type ZnodeResult =
+  | { readonly error: typeof ERRORS.OK; readonly id: ZnodeId }
+  | { readonly error: Exclude<ErrorCode, 0> };
+
+/** Finds a znode and checks that the client has the permission `perm` on it. */
+export function findAccessible(
+  tree: Tree,
+  path: string,
+  identities: readonly Identity[],
+  perm: number,
+): ZnodeResult {
+  const id = findZnode(tree, path);
+  if (id === undefined) return { error: ERRORS.NONODE };
+  if (!mayAccess(tree, id, { identities, perm })) return { error: ERRORS.NOAUTH };
+  return { error: ERRORS.OK, id };
 }

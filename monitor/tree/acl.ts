@@ -72,15 +72,12 @@ export function fixupAcl(
       fixed.push(acl);
     }
   }
-  return fixed.length === 0 || isTooLarge(fixed) ? undefined : fixed;
+  const isTooLarge = fixed.length > MAX_ACL_ENTRIES || aclSize(fixed) > MAX_ACL_BYTES;
+  return fixed.length === 0 || isTooLarge ? undefined : fixed;
 }
 
 export function aclSize(list: readonly Acl[]): number {
   return list.reduce((sum, { id: { scheme, id } }) => sum + scheme.length + id.length, 0);
-}
-
-function isTooLarge(list: readonly Acl[]): boolean {
-  return list.length > MAX_ACL_ENTRIES || aclSize(list) > MAX_ACL_BYTES;
 }
 
 /** Masks password hashes, for clients without the ADMIN permission. */
@@ -247,10 +244,10 @@ export function isAddressPattern(pattern: string, options: AddressOptions): bool
 }
 
 export function matchesAddress(address: string, pattern: string, options: AddressOptions): boolean {
-  const wanted = parsePattern(pattern, options);
+  const prefix = parsePattern(pattern, options);
   const bytes = parseAddress(address, options);
-  if (wanted === undefined || bytes === undefined) return false;
-  return bytes.length === wanted.bytes.length && samePrefix(bytes, wanted.bytes, wanted.bitCount);
+  if (prefix === undefined || bytes === undefined) return false;
+  return bytes.length === prefix.bytes.length && samePrefix(bytes, prefix.bytes, prefix.bitCount);
 }
 
 interface Pattern {
@@ -301,8 +298,8 @@ function parseInteger(text: string): number | undefined {
 
 function samePrefix(left: readonly number[], right: readonly number[], bitCount: number): boolean {
   return left.every((byte, index) => {
-    const bitsHere = Math.min(Math.max(bitCount - index * 8, 0), 8);
-    const mask = 0xff & ~(0xff >> bitsHere);
+    const prefixBits = Math.min(Math.max(bitCount - index * 8, 0), 8);
+    const mask = 0xff & ~(0xff >> prefixBits);
     return (byte & mask) === ((right[index] as number) & mask);
   });
 }

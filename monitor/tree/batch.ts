@@ -57,7 +57,7 @@ const timeoutMs = checked(u32, (raw) => (raw > 0 ? raw : undefined));
 const password = checked(bytes, (raw) => (raw.byteLength === PASSWORD_SIZE ? raw : undefined));
 
 /** Identifies a client connection: the server's random process id and its connection counter. */
-const CONNECTION_FIELDS = { server: u53, connection: u32 };
+const CONNECTION_FIELDS = { serverId: u53, connection: u32 };
 
 /**
  * - request: a client write. `sequence` numbers the connection's writes from 1, and `body` is the
@@ -137,13 +137,13 @@ export interface Trigger {
 
 export interface Outcome {
   /**
-   * - done: the entry was applied, or failed with `error`.
-   * - repeat: a duplicate, which was ignored. The original result is not available.
-   * - skip: ignored because earlier requests of its connection are missing; the server must resend
+   * - applied: the entry was applied, or failed with `error`.
+   * - duplicate: the entry was already applied. The original result is not available.
+   * - skipped: earlier requests of its connection are missing; the server must resend
    *   them in order. For attachSession: the session has moved, and the server must retry with the
    *   new `from`.
    */
-  readonly kind: "done" | "repeat" | "skip";
+  readonly kind: "applied" | "duplicate" | "skipped";
   /** The zxid for the reply header: the entry's own, or the latest one if it consumed none. */
   readonly zxid: number;
   readonly error: ErrorCode;

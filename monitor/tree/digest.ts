@@ -88,6 +88,7 @@ function finalMix(word: number): number {
   return mixed ^ (mixed >>> 16);
 }
 
+/** The two 32-bit lanes of a hash, or of a sum of hashes. */
 export interface DigestSum {
   a: number;
   b: number;

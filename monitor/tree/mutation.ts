@@ -202,7 +202,7 @@ function countCreation({ znodes }: Tree, parent: ZnodeId, zxid: number): void {
 
 function saveForUndo({ undo, znodes }: Tree, id: ZnodeId): void {
   if (undo === undefined || id === NO_ZNODE || undo.images.has(id)) return;
-  undo.images.set(id, znodes.image(id));
+  undo.images.set(id, znodes.saveImage(id));
 }
 
 function setData(tree: Tree, id: ZnodeId, data: Uint8Array | undefined): void {
@@ -238,9 +238,11 @@ function hashZnode({ znodes, acls, hasher }: Tree, id: ZnodeId): void {
  * HashSet, which has a minimal table and is filled in the original's iteration order.
  */
 export function listEphemerals({ znodes }: Tree, session: Session): ZnodeId[] {
-  const byAge = [...session.ephemerals].sort((left, right) => znodes.compareAge(left, right));
-  const inSet = sortByHashSetOrder(byAge, session.ephemeralsLog2);
-  return sortByHashSetOrder(inSet, cloneCapacityLog2(inSet.length));
+  const inCreationOrder = [...session.ephemerals].sort((left, right) =>
+    znodes.compareAge(left, right),
+  );
+  const inHashSetOrder = sortByHashSetOrder(inCreationOrder, session.ephemeralsLog2);
+  return sortByHashSetOrder(inHashSetOrder, cloneCapacityLog2(inHashSetOrder.length));
 
   function sortByHashSetOrder(ids: readonly ZnodeId[], capacityLog2: number): ZnodeId[] {
     const hashes = Int32Array.from(ids, (id) => javaHash(znodes.pathOf(id)));

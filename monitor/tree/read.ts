@@ -26,7 +26,7 @@ import {
   OPCODES,
   type Stat,
 } from "../../cluster/zookeeper/protocol/records.ts";
-import { findZnode, mayAccess } from "./access.ts";
+import { findAccessible, findZnode, mayAccess } from "./access.ts";
 import { withoutHashes } from "./acl.ts";
 import type { Identity } from "./batch.ts";
 import { iterationOrder, javaHash } from "./java-order.ts";
@@ -111,7 +111,7 @@ function dispatch(tree: Tree, request: ReadRequest, input: Reader): ReadOutcome 
     case OPCODES.getChildren:
       return getChildren(tree, request, getChildrenRequest.decode(input));
     case OPCODES.getChildren2:
-      return getChildren2(tree, request, getChildren2Request.decode(input));
+      return getChildren(tree, request, getChildren2Request.decode(input));
     case OPCODES.getEphemerals:
       return getEphemerals(tree, request, getEphemeralsRequest.decode(input));
     case OPCODES.getAllChildrenNumber:
@@ -137,39 +137,29 @@ function exists(tree: Tree, { path, watch }: PathAndWatch): ReadOutcome {
 }
 
 function getData(tree: Tree, request: ReadRequest, { path, watch }: PathAndWatch): ReadOutcome {
-  const found = findReadable(tree, request, path);
+  const found = findAccessible(tree, path, request.identities, PERMS.READ);
   if (found.error !== ERRORS.OK) return found;
   const response = tree.replies.dataAndStat(tree, found.id);
   return { error: ERRORS.OK, response, watch: watch ? { kind: "data", path } : undefined };
 }
 
 function getChildren(tree: Tree, request: ReadRequest, { path, watch }: PathAndWatch): ReadOutcome {
-  const found = findReadable(tree, request, path);
-  if (found.error !== ERRORS.OK) return found;
-  const response = encode(getChildrenResponse, { children: childNames(tree, found.id) });
-  return { error: ERRORS.OK, response, watch: watch ? { kind: "child", path } : undefined };
-}
-
-function getChildren2(
-  tree: Tree,
-  request: ReadRequest,
-  { path, watch }: PathAndWatch,
-): ReadOutcome {
-  const found = findReadable(tree, request, path);
+  const found = findAccessible(tree, path, request.identities, PERMS.READ);
   if (found.error !== ERRORS.OK) return found;
   const children = childNames(tree, found.id);
-  const response = encode(getChildren2Response, { children, stat: statOf(tree, found.id) });
+  const response =
+    request.op === OPCODES.getChildren2
+      ? encode(getChildren2Response, { children, stat: statOf(tree, found.id) })
+      : encode(getChildrenResponse, { children });
   return { error: ERRORS.OK, response, watch: watch ? { kind: "child", path } : undefined };
 }
 
 /** READ or ADMIN permission shows the ACL, but only ADMIN shows password hashes. */
 function getAcl(tree: Tree, request: ReadRequest, { path }: { path: string }): ReadOutcome {
-  const id = findZnode(tree, path);
-  if (id === undefined) return { error: ERRORS.NONODE };
   const { identities } = request;
-  if (!mayAccess(tree, id, { identities, perm: PERMS.READ | PERMS.ADMIN })) {
-    return { error: ERRORS.NOAUTH };
-  }
+  const found = findAccessible(tree, path, identities, PERMS.READ | PERMS.ADMIN);
+  if (found.error !== ERRORS.OK) return found;
+  const { id } = found;
   const { list } = tree.acls.get(tree.znodes.int(id, ACL));
   const acl = mayAccess(tree, id, { identities, perm: PERMS.ADMIN }) ? list : withoutHashes(list);
   return { error: ERRORS.OK, response: encode(getACLResponse, { acl, stat: statOf(tree, id) }) };
@@ -205,7 +195,7 @@ function getAllChildrenNumber(
   request: ReadRequest,
   { path }: { path: string },
 ): ReadOutcome {
-  const found = findReadable(tree, request, path);
+  const found = findAccessible(tree, path, request.identities, PERMS.READ);
   if (found.error !== ERRORS.OK) return found;
   // ZooKeeper counts the root as its own descendant when it is addressed by the empty path.
   const totalNumber = descendantCount(tree, found.id) + (path === "" ? 1 : 0);
@@ -234,7 +224,7 @@ type ReadOp = Extract<MultiOp, { readonly type: "getData" | "getChildren" }>;
 
 /** As in ZooKeeper, the watch flag is ignored. */
 function executeReadOp(tree: Tree, request: ReadRequest, { type, path }: ReadOp): MultiResult {
-  const found = findReadable(tree, request, path);
+  const found = findAccessible(tree, path, request.identities, PERMS.READ);
   if (found.error !== ERRORS.OK) return { type: "error", err: found.error };
   if (type === "getChildren") return { type, children: childNames(tree, found.id) };
   const data = unpackBytes(tree.znodes.data(found.id));
@@ -245,17 +235,6 @@ function resultSize(result: MultiResult): number {
   if (result.type === "getData") return RESULT_OVERHEAD + (result.data?.byteLength ?? 0);
   if (result.type !== "getChildren") return RESULT_OVERHEAD;
   return result.children.reduce((sum, name) => sum + 4 + name.length, RESULT_OVERHEAD);
-}
-
-type ReadLookup =
-  | { readonly error: typeof ERRORS.OK; readonly id: ZnodeId }
-  | { readonly error: Exclude<ErrorCode, 0> };
-
-function findReadable(tree: Tree, { identities }: ReadRequest, path: string): ReadLookup {
-  const id = findZnode(tree, path);
-  if (id === undefined) return { error: ERRORS.NONODE };
-  if (!mayAccess(tree, id, { identities, perm: PERMS.READ })) return { error: ERRORS.NOAUTH };
-  return { error: ERRORS.OK, id };
 }
 
 export function statOf({ znodes, settings }: Tree, id: ZnodeId): Stat {

@@ -19,7 +19,7 @@ import {
   setACLRequest,
   setDataRequest,
 } from "../../cluster/zookeeper/protocol/records.ts";
-import type { WriteContext } from "./access.ts";
+import type { WriteContext, ZnodeResult } from "./access.ts";
 import { beginMulti, commitMulti, rollBackMulti } from "./mutation.ts";
 import { statOf } from "./read.ts";
 import type { Tree } from "./state.ts";
@@ -32,7 +32,6 @@ import {
   type CreateCommand,
   createMode,
   NO_TTL,
-  type ZnodeResult,
 } from "./write.ts";
 
 export interface Reply {
@@ -40,7 +39,7 @@ export interface Reply {
   readonly response?: Uint8Array | undefined;
 }
 
-export const DONE: Reply = { error: ERRORS.OK };
+export const OK_REPLY: Reply = { error: ERRORS.OK };
 
 /** Handles every write except closeSession. */
 export function applyRequest(
@@ -49,7 +48,7 @@ export function applyRequest(
   { op, body }: { readonly op: number; readonly body: Uint8Array },
 ): Reply {
   try {
-    return dispatch(tree, context, { op, input: new Reader(body) });
+    return dispatch(tree, context, op, new Reader(body));
   } catch (error) {
     // Only decoding throws CodecError, and it precedes any change.
     if (error instanceof CodecError) return { error: ERRORS.MARSHALLINGERROR };
@@ -57,13 +56,8 @@ export function applyRequest(
   }
 }
 
-interface Request {
-  readonly op: number;
-  /** As in ZooKeeper, trailing bytes after the request are ignored. */
-  readonly input: Reader;
-}
-
-function dispatch(tree: Tree, context: WriteContext, { op, input }: Request): Reply {
+/** As in ZooKeeper, trailing bytes after the request are ignored. */
+function dispatch(tree: Tree, context: WriteContext, op: number, input: Reader): Reply {
   switch (op) {
     case OPCODES.create:
       return create(tree, context, toCreateCommand(createRequest.decode(input)));

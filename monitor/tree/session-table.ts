@@ -17,7 +17,7 @@ export type SessionId = number;
 
 /** Identifies a client connection: the server's random process id and its connection counter. */
 export interface ConnectionRef {
-  readonly server: number;
+  readonly serverId: number;
   readonly connection: number;
 }
 
@@ -27,7 +27,7 @@ export interface Session {
   /** The connection that created the session, which makes createSession idempotent. */
   readonly creator: ConnectionRef;
   timeoutMs: number;
-  server: number;
+  serverId: number;
   connection: number;
   lastSequence: number;
   /**
@@ -91,8 +91,8 @@ export class SessionTable {
     this.#dirty.add(session.id);
   }
 
-  move(session: Session, { server, connection }: ConnectionRef, timeoutMs: number): void {
-    session.server = server;
+  move(session: Session, { serverId, connection }: ConnectionRef, timeoutMs: number): void {
+    session.serverId = serverId;
     session.connection = connection;
     session.lastSequence = 0;
     session.timeoutMs = timeoutMs;
@@ -121,9 +121,9 @@ export class SessionTable {
 
   /** Returns the ids of sessions changed or removed since the last call. */
   takeDirty(): SessionId[] {
-    const taken = [...this.#dirty];
+    const dirtyIds = [...this.#dirty];
     this.#dirty.clear();
-    return taken;
+    return dirtyIds;
   }
 
   #rehash(session: Session): void {
@@ -134,10 +134,10 @@ export class SessionTable {
     hasher.word(SESSION_HASH_TAG);
     hasher.number(session.id);
     hasher.bytes(session.password);
-    hasher.number(session.creator.server);
+    hasher.number(session.creator.serverId);
     hasher.word(session.creator.connection);
     hasher.number(session.timeoutMs);
-    hasher.number(session.server);
+    hasher.number(session.serverId);
     hasher.word(session.connection);
     hasher.number(session.lastSequence);
     hasher.word(session.ephemeralsLog2);
@@ -156,6 +156,6 @@ export class SessionTable {
 /** Distinguishes session hashes from znode hashes. */
 const SESSION_HASH_TAG = 0x73;
 
-function connectionKey({ server, connection }: ConnectionRef): string {
-  return `${server}:${connection}`;
+function connectionKey({ serverId, connection }: ConnectionRef): string {
+  return `${serverId}:${connection}`;
 }

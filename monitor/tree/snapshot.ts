@@ -93,7 +93,7 @@ const znodeRecord = versioned(
   }),
 );
 
-const connectionRef = record({ server: u53, connection: u32 });
+const connectionRef = record({ serverId: u53, connection: u32 });
 const sessionRecord = versioned(
   1,
   record({
@@ -135,11 +135,10 @@ export function takeDirtyRecords(tree: Tree, appliedSlot: number): Write[] {
     if (session === undefined) writes.push({ type: "delete", key });
     else writes.push({ type: "put", key, value: encode(sessionRecord, sessionFields(session)) });
   }
-  writes.push({
-    type: "put",
-    key: META_KEY,
-    value: encode(metaRecord, metaFields(tree, appliedSlot)),
-  });
+  const { rulesVersion, epoch, nextIndex, counter, settings } = tree;
+  const position = { appliedSlot, rulesVersion, epoch, nextIndex, counter };
+  const meta = { ...position, settings, digest: computeDigest(tree) };
+  writes.push({ type: "put", key: META_KEY, value: encode(metaRecord, meta) });
   return writes;
 }
 
@@ -191,14 +190,8 @@ function aclFields({ list: entries }: AclEntry): TypeOf<typeof aclEntry>[] {
 }
 
 function sessionFields(session: Session): TypeOf<typeof sessionRecord> {
-  const { server, connection } = session;
-  return { ...session, attachedTo: { server, connection } };
-}
-
-function metaFields(tree: Tree, appliedSlot: number): MetaRecord {
-  const { rulesVersion, epoch, nextIndex, counter, settings } = tree;
-  const digest = computeDigest(tree);
-  return { appliedSlot, rulesVersion, epoch, nextIndex, counter, settings, digest };
+  const { serverId, connection } = session;
+  return { ...session, attachedTo: { serverId, connection } };
 }
 
 // Loading: builds a tree from snapshot records in key order, read from the store at startup or
@@ -322,9 +315,7 @@ export class TreeLoader {
   }
 }
 
-type AclFields = NonNullable<TypeOf<typeof znodeRecord>["acl"]>;
-
-function toAclList(fields: AclFields) {
+function toAclList(fields: readonly TypeOf<typeof aclEntry>[]) {
   return fields.map(({ perms, scheme, id }) => ({ perms, id: { scheme, id } }));
 }
 

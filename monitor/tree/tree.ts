@@ -26,7 +26,7 @@ import {
 } from "./batch.ts";
 import { addHash, toDigest } from "./digest.ts";
 import { endSession } from "./mutation.ts";
-import { applyRequest, DONE, type Reply } from "./request.ts";
+import { applyRequest, OK_REPLY, type Reply } from "./request.ts";
 import { type ConnectionRef, MAX_SESSIONS, type Session, type SessionId } from "./session-table.ts";
 import { createState, lastZxid, type Tree, zxidsLeft } from "./state.ts";
 import { addSystemNodes, applySettings } from "./system-nodes.ts";
@@ -122,8 +122,8 @@ function applyRequestEntry(tree: Tree, entry: EntryOf<"request">, wallMs: number
   const session = tree.sessions.find(entry.session);
   const isAttached = session !== undefined && isAttachedTo(session, entry);
   const sequenceGap = isAttached ? entry.sequence - session.lastSequence : 1;
-  if (sequenceGap < 1) return outcomeWithoutZxid(tree, entry, "repeat");
-  if (sequenceGap > 1) return outcomeWithoutZxid(tree, entry, "skip");
+  if (sequenceGap < 1) return outcomeWithoutZxid(tree, entry, "duplicate");
+  if (sequenceGap > 1) return outcomeWithoutZxid(tree, entry, "skipped");
   const { identities, body } = entry;
   const aclBytesLeft = aclBudget(body.byteLength);
   return runTransaction(
@@ -142,21 +142,21 @@ function applyRequestEntry(tree: Tree, entry: EntryOf<"request">, wallMs: number
 function createSession(tree: Tree, entry: EntryOf<"createSession">, wallMs: number): Outcome {
   const existing = tree.sessions.findByCreator(entry);
   if (existing !== undefined) return outcomeWithoutZxid(tree, { session: existing.id });
-  const { server, connection, timeoutMs, password } = entry;
+  const { serverId, connection, timeoutMs, password } = entry;
   const outcome = runTransaction(tree, { ...NO_CLIENT, wallMs }, ({ zxid }) => {
     if (tree.sessions.count >= MAX_SESSIONS) return { error: ERRORS.SYSTEMERROR };
     tree.sessions.add({
       id: zxid,
       password: Uint8Array.from(password),
-      creator: { server, connection },
+      creator: { serverId, connection },
       timeoutMs,
-      server,
+      serverId,
       connection,
       lastSequence: 0,
       ephemeralsLog2: 0,
       ephemerals: new Set(),
     });
-    return DONE;
+    return OK_REPLY;
   });
   return outcome.error === ERRORS.OK ? { ...outcome, session: outcome.zxid } : outcome;
 }
@@ -172,7 +172,7 @@ function attachSession(tree: Tree, entry: EntryOf<"attachSession">): Outcome {
   if (isAttachedTo(session, entry)) return outcomeWithoutZxid(tree, entry);
   // A session never moves back to an earlier connection, so a different `from` marks a stale
   // attach.
-  if (!isAttachedTo(session, entry.from)) return outcomeWithoutZxid(tree, entry, "skip");
+  if (!isAttachedTo(session, entry.from)) return outcomeWithoutZxid(tree, entry, "skipped");
   tree.sessions.move(session, entry, entry.timeoutMs);
   return outcomeWithoutZxid(tree, entry);
 }
@@ -189,7 +189,7 @@ function expireSession(tree: Tree, entry: EntryOf<"expireSession">, wallMs: numb
 function replaceSettings(tree: Tree, { settings }: EntryOf<"settings">, wallMs: number): Outcome {
   const triggers: Trigger[] = [];
   applySettings(tree, { zxid: lastZxid(tree), wallMs, opIndex: 0, triggers }, settings);
-  return { kind: "done", zxid: lastZxid(tree), error: ERRORS.OK, triggers };
+  return { kind: "applied", zxid: lastZxid(tree), error: ERRORS.OK, triggers };
 }
 
 type WriteSource = Pick<WriteContext, "wallMs" | "session" | "identities" | "aclBytesLeft">;
@@ -213,23 +213,23 @@ function runTransaction(
     aclBytesLeft,
   });
   const sessionId = session === NO_CLIENT.session ? undefined : session;
-  return { kind: "done", zxid: lastZxid(tree), error, response, session: sessionId, triggers };
+  return { kind: "applied", zxid: lastZxid(tree), error, response, session: sessionId, triggers };
 }
 
 /** The outcome of an entry that consumes no zxid. */
 function outcomeWithoutZxid(
   tree: Tree,
   { session }: { readonly session: SessionId },
-  kind: Outcome["kind"] = "done",
+  kind: Outcome["kind"] = "applied",
 ): Outcome {
   return { kind, zxid: lastZxid(tree), error: ERRORS.OK, session, triggers: NO_TRIGGERS };
 }
 
 function closeSession(tree: Tree, context: WriteContext, session: Session): Reply {
   endSession(tree, context, session);
-  return DONE;
+  return OK_REPLY;
 }
 
-function isAttachedTo(session: Session, { server, connection }: ConnectionRef): boolean {
-  return session.server === server && session.connection === connection;
+function isAttachedTo(session: Session, { serverId, connection }: ConnectionRef): boolean {
+  return session.serverId === serverId && session.connection === connection;
 }

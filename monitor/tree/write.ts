@@ -7,12 +7,14 @@ import { ERRORS, type ErrorCode } from "../../cluster/zookeeper/protocol/errors.
 import { sequentialPath } from "../../cluster/zookeeper/protocol/path.ts";
 import { ANY_VERSION } from "../../cluster/zookeeper/protocol/records.ts";
 import {
+  findAccessible,
   findZnode,
   isValidPath,
   mayAccess,
   parentPathOf,
   resolveAcl,
   type WriteContext,
+  type ZnodeResult,
 } from "./access.ts";
 import { aclCost } from "./acl.ts";
 import type { EntryOf } from "./batch.ts";
@@ -81,10 +83,6 @@ export interface CreateCommand {
   readonly kind: "ordinary" | "container" | "ttl";
 }
 
-export type ZnodeResult =
-  | { readonly error: typeof ERRORS.OK; readonly id: ZnodeId }
-  | { readonly error: Exclude<ErrorCode, 0> };
-
 export function applyCreate(
   tree: Tree,
   context: WriteContext,
@@ -150,7 +148,7 @@ function ownerOf(
 
 // delete, and removal of empty containers and expired TTL znodes.
 
-export interface DeleteCommand {
+export interface VersionedCommand {
   readonly path: string;
   readonly version: number;
 }
@@ -158,7 +156,7 @@ export interface DeleteCommand {
 export function applyDelete(
   tree: Tree,
   context: WriteContext,
-  { path, version }: DeleteCommand,
+  { path, version }: VersionedCommand,
 ): ErrorCode {
   const { znodes } = tree;
   const parentPath = parentPathOf(path);
@@ -169,7 +167,7 @@ export function applyDelete(
   if (!mayAccess(tree, parent, { identities, perm: PERMS.DELETE })) return ERRORS.NOAUTH;
   const id = znodes.find(path);
   if (id === undefined) return ERRORS.NONODE;
-  if (version !== ANY_VERSION && version !== znodes.int(id, VERSION)) return ERRORS.BADVERSION;
+  if (!matchesVersion(znodes.int(id, VERSION), version)) return ERRORS.BADVERSION;
   if (znodes.int(id, CHILD_COUNT) > 0) return ERRORS.NOTEMPTY;
   deleteZnode(tree, context, id);
   return ERRORS.OK;
@@ -224,10 +222,8 @@ function canBeReaped({ znodes }: Tree, id: ZnodeId, wallMs: number): boolean {
 
 // setData, setACL and check: versioned operations on an existing znode.
 
-export interface SetDataCommand {
-  readonly path: string;
+export interface SetDataCommand extends VersionedCommand {
   readonly data?: Uint8Array | undefined;
-  readonly version: number;
 }
 
 export function applySetData(
@@ -235,22 +231,19 @@ export function applySetData(
   context: WriteContext,
   command: SetDataCommand,
 ): ZnodeResult {
-  const { version } = command;
   if (!isValidPath(command.path)) return { error: ERRORS.BADARGUMENTS };
-  const found = findAccessible(tree, context, { path: command.path, perm: PERMS.WRITE });
+  const found = findAccessible(tree, command.path, context.identities, PERMS.WRITE);
   if (found.error !== ERRORS.OK) return found;
   const current = tree.znodes.int(found.id, VERSION);
-  if (!matchesVersion(current, version)) return { error: ERRORS.BADVERSION };
+  if (!matchesVersion(current, command.version)) return { error: ERRORS.BADVERSION };
   const growth = (command.data?.byteLength ?? 0) - packedSize(tree.znodes.data(found.id));
   if (exceedsQuota(tree, context.identities, growth)) return { error: ERRORS.QUOTAEXCEEDED };
   changeData(tree, context, found.id, { data: command.data, version: nextVersion(current) });
   return found;
 }
 
-export interface SetAclCommand {
-  readonly path: string;
+export interface SetAclCommand extends VersionedCommand {
   readonly acl: readonly Acl[];
-  readonly version: number;
 }
 
 export function applySetAcl(
@@ -258,42 +251,29 @@ export function applySetAcl(
   context: WriteContext,
   command: SetAclCommand,
 ): ZnodeResult {
-  const { version } = command;
   if (!isValidPath(command.path)) return { error: ERRORS.BADARGUMENTS };
   const acl = resolveAcl(tree, context, command.acl);
   if (acl === undefined) return { error: ERRORS.INVALIDACL };
-  const found = findAccessible(tree, context, { path: command.path, perm: PERMS.ADMIN });
+  const found = findAccessible(tree, command.path, context.identities, PERMS.ADMIN);
   if (found.error !== ERRORS.OK) return found;
   const current = tree.znodes.int(found.id, AVERSION);
-  if (!matchesVersion(current, version)) return { error: ERRORS.BADVERSION };
+  if (!matchesVersion(current, command.version)) return { error: ERRORS.BADVERSION };
   const growth = aclCost(acl) - aclCost(tree.acls.get(tree.znodes.int(found.id, ACL)).list);
   if (exceedsQuota(tree, context.identities, growth)) return { error: ERRORS.QUOTAEXCEEDED };
   changeAcl(tree, found.id, tree.acls.acquire(acl), nextVersion(current));
   return found;
 }
 
-export interface CheckCommand {
-  readonly path: string;
-  readonly version: number;
-}
-
-export function applyCheck(tree: Tree, context: WriteContext, command: CheckCommand): ZnodeResult {
+export function applyCheck(
+  tree: Tree,
+  context: WriteContext,
+  command: VersionedCommand,
+): ZnodeResult {
   if (!isValidPath(command.path)) return { error: ERRORS.BADARGUMENTS };
-  const found = findAccessible(tree, context, { path: command.path, perm: PERMS.READ });
+  const found = findAccessible(tree, command.path, context.identities, PERMS.READ);
   if (found.error !== ERRORS.OK) return found;
   const current = tree.znodes.int(found.id, VERSION);
   return matchesVersion(current, command.version) ? found : { error: ERRORS.BADVERSION };
-}
-
-function findAccessible(
-  tree: Tree,
-  { identities }: WriteContext,
-  { path, perm }: { path: string; perm: number },
-): ZnodeResult {
-  const id = tree.znodes.find(path);
-  if (id === undefined) return { error: ERRORS.NONODE };
-  if (!mayAccess(tree, id, { identities, perm })) return { error: ERRORS.NOAUTH };
-  return { error: ERRORS.OK, id };
 }
 
 function matchesVersion(current: number, expected: number): boolean {

@@ -26,7 +26,7 @@ export const MZXID = 1;
 export const PZXID = 2;
 export const CTIME = 3;
 export const MTIME = 4;
-/** See `ownerKind`. */
+/** The owning session, or a marker for a container or TTL znode (see `ownerKind`). */
 export const OWNER = 5;
 const DOUBLE_COUNT = 6;
 
@@ -204,7 +204,7 @@ export class ZnodeTable {
     );
   }
 
-  image(id: ZnodeId): ZnodeImage {
+  saveImage(id: ZnodeId): ZnodeImage {
     return {
       id,
       doubles: this.#doublesOf(id).slice(),
@@ -232,13 +232,13 @@ export class ZnodeTable {
 
   /** Returns the existing znodes changed since the last call, without duplicates. */
   takeDirty(): ZnodeId[] {
-    const taken = this.#dirty.filter((id) => {
+    const dirtyIds = this.#dirty.filter((id) => {
       const isDirty = this.int(id, IS_DIRTY) === 1;
       this.setInt(id, IS_DIRTY, 0);
       return isDirty;
     });
     this.#dirty = [];
-    return taken;
+    return dirtyIds;
   }
 
   #relinkChildren(parent: ZnodeId): void {

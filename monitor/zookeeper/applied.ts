@@ -12,7 +12,7 @@ import { ERRORS } from "../../cluster/zookeeper/protocol/errors.ts";
 import { OPCODES } from "../../cluster/zookeeper/protocol/records.ts";
 import { isAllowed } from "../tree/acl.ts";
 import type { Entry, EntryOf, Outcome, Trigger } from "../tree/batch.ts";
-import { closeClient } from "./connection.ts";
+import { destroyClient } from "./connection.ts";
 import { onWriteSkipped } from "./forwarding.ts";
 import { finishHandshake, retryAttach } from "./handshake.ts";
 import { encodeEvent, writeEvent } from "./output.ts";
@@ -25,18 +25,18 @@ export function onEntryApplied(
   outcome: Outcome,
   nowMs: number,
 ): void {
-  state.counts.applied += 1;
+  state.counts.entriesApplied += 1;
   fireWatches(state, outcome);
   switch (entry.type) {
     case "request":
       onRequestApplied(state, entry, outcome, nowMs);
       return;
     case "createSession":
-      if (isFromThisServer(state, entry)) onSessionApplied(state, entry, outcome, nowMs);
+      if (entry.serverId === state.options.serverId) onSessionApplied(state, entry, outcome, nowMs);
       return;
     case "attachSession":
-      if (isFromThisServer(state, entry)) onSessionApplied(state, entry, outcome, nowMs);
-      else if (outcome.kind === "done" && outcome.error === ERRORS.OK)
+      if (entry.serverId === state.options.serverId) onSessionApplied(state, entry, outcome, nowMs);
+      else if (outcome.kind === "applied" && outcome.error === ERRORS.OK)
         disconnectSession(state, entry.session, "session moved");
       return;
     case "expireSession":
@@ -52,10 +52,10 @@ function fireWatches(state: ServerState, { triggers }: Outcome): void {
   if (triggers.length === 0 || state.watches.size === 0) return;
   for (const trigger of triggers) {
     const { type, path } = trigger;
-    const fired = state.watches.trigger(type, path);
-    if (fired.size === 0) continue;
+    const watchers = state.watches.trigger(type, path);
+    if (watchers.size === 0) continue;
     const packet = encodeEvent(type, path);
-    for (const id of fired) {
+    for (const id of watchers) {
       const client = state.clients.get(id);
       if (client === undefined || !canRead(state, client, trigger)) continue;
       writeEvent(state, client, packet);
@@ -74,14 +74,15 @@ function onRequestApplied(
   outcome: Outcome,
   nowMs: number,
 ): void {
-  const client = isFromThisServer(state, entry) ? state.clients.get(entry.connection) : undefined;
+  const client =
+    entry.serverId === state.options.serverId ? state.clients.get(entry.connection) : undefined;
   if (client !== undefined && client.session === entry.session) {
     completeWrite(state, client, { sequence: entry.sequence, outcome, nowMs });
   }
-  if (entry.op !== OPCODES.closeSession || outcome.kind !== "done") return;
+  if (entry.op !== OPCODES.closeSession || outcome.kind !== "applied") return;
   if (outcome.error !== ERRORS.OK) return;
   // The connection that sent closeSession is closed after its response instead.
-  const attached = state.bySession.get(entry.session);
+  const attached = state.clientsBySession.get(entry.session);
   if (attached !== client) disconnectSession(state, entry.session, "session closed");
 }
 
@@ -92,21 +93,21 @@ function completeWrite(
 ): void {
   const request = client.requests.findWrite(sequence);
   if (request === undefined) return; // Already completed, or the client disconnected.
-  if (outcome.kind === "skip") {
+  if (outcome.kind === "skipped") {
     onWriteSkipped(state, client, nowMs);
     return;
   }
-  if (outcome.kind === "repeat") {
+  if (outcome.kind === "duplicate") {
     const reason = "the result of a request was lost; its outcome is unknown";
-    closeClient(state, client, { how: "destroy", reason, level: "warn" });
+    destroyClient(state, client, reason, "warn");
     return;
   }
   if (outcome.error === ERRORS.SESSIONMOVED) {
-    closeClient(state, client, { how: "destroy", reason: "session moved" });
+    destroyClient(state, client, "session moved");
     return;
   }
   if (outcome.error === ERRORS.SESSIONEXPIRED) request.isLast = true;
-  request.kind = "settled";
+  request.kind = "completed";
   request.error = outcome.error;
   request.response = outcome.response;
   sendReadyResponses(state, client, nowMs);
@@ -120,15 +121,12 @@ function onSessionApplied(
 ): void {
   const client = state.clients.get(entry.connection);
   if (client?.phase !== "connecting") return;
-  if (entry.type === "attachSession" && outcome.kind === "skip") retryAttach(state, client, entry);
+  if (entry.type === "attachSession" && outcome.kind === "skipped")
+    retryAttach(state, client, entry);
   else finishHandshake(state, client, outcome, nowMs);
 }
 
-function isFromThisServer(state: ServerState, { server }: { readonly server: number }): boolean {
-  return server === state.options.server;
-}
-
 function disconnectSession(state: ServerState, session: number, reason: string): void {
-  const client = state.bySession.get(session);
-  if (client !== undefined) closeClient(state, client, { how: "destroy", reason });
+  const client = state.clientsBySession.get(session);
+  if (client !== undefined) destroyClient(state, client, reason);
 }

@@ -49,11 +49,11 @@ export function setBacklog(
  */
 export function updateGlobalThrottle(state: ServerState, nowMs: number): void {
   const { limits, requestBytes, backlogBytes } = state;
-  const held = requestBytes + backlogBytes;
-  if (!state.isThrottled && held >= limits.requestBytes) {
+  const usedBytes = requestBytes + backlogBytes;
+  if (!state.isThrottled && usedBytes >= limits.requestBytes) {
     state.isThrottled = true;
     for (const client of state.clients.values()) pauseClient(state, client);
-  } else if (state.isThrottled && held <= limits.requestBytes / 2) {
+  } else if (state.isThrottled && usedBytes <= limits.requestBytes / 2) {
     state.isThrottled = false;
     for (const client of state.clients.values()) {
       if (!client.isPaused || client.backlog.length > 0) continue;
@@ -73,17 +73,6 @@ export function dequeueRequest(state: ServerState, client: Client): void {
   state.hasFreedCapacity = true;
 }
 
-function clearRequests(state: ServerState, client: Client): void {
-  state.outstanding -= client.requests.length;
-  state.requestBytes -= client.requests.bytes;
-  state.forwardedBytes -= client.requests.forwardedBytes;
-  state.throttledWriters.delete(client);
-  state.hasFreedCapacity = true;
-  client.requests.clear();
-  setBacklog(state, client, []);
-  state.backlogged.delete(client);
-}
-
 export function pauseClient(state: ServerState, client: Client): void {
   if (client.isPaused) return;
   client.isPaused = true;
@@ -95,10 +84,10 @@ export function pauseClient(state: ServerState, client: Client): void {
  * behind unprocessed requests.
  */
 export function touchSession(state: ServerState, client: Client, nowMs: number): void {
-  client.lastActivityMs = nowMs;
+  client.lastActivityAtMs = nowMs;
   if (client.isTouched || client.phase !== "open") return;
   client.isTouched = true;
-  state.touched.push(client.session);
+  state.touchedSessions.push(client.session);
 }
 
 export function resumeClient(state: ServerState, client: Client): void {
@@ -111,36 +100,51 @@ export function resumeClient(state: ServerState, client: Client): void {
 // remains, so the client can resume it on any server. After a graceful close the client stays in
 // the "ending" phase until the socket has closed.
 
-export interface CloseOptions {
-  /** `end` flushes pending output first; `destroy` discards it. */
-  readonly how: "end" | "destroy";
-  readonly reason: string;
-  readonly level?: "warn" | "info" | "debug";
+type LogLevel = "warn" | "info" | "debug";
+
+/** Closes the connection after flushing its pending output. */
+export function endClient(state: ServerState, client: Client, reason: string, level?: LogLevel) {
+  if (client.phase === "ending") return;
+  state.pendingCloses.push({ client, mode: "end" });
+  beginClose(state, client, reason, level);
 }
 
-export function closeClient(state: ServerState, client: Client, options: CloseOptions): void {
-  const wasEnding = client.phase === "ending";
-  if (wasEnding && options.how === "end") return;
+/** Closes the connection at once, discarding its pending output. */
+export function destroyClient(
+  state: ServerState,
+  client: Client,
+  reason: string,
+  level?: LogLevel,
+) {
+  state.pendingCloses.push({ client, mode: "destroy" });
+  beginClose(state, client, reason, level);
+  removeClient(state, client);
+}
+
+function beginClose(state: ServerState, client: Client, reason: string, level: LogLevel = "info") {
   releaseClient(state, client);
+  if (client.phase === "ending") return;
   client.phase = "ending";
-  if (options.how === "destroy") removeClient(state, client);
-  state.closings.push({ client, how: options.how });
-  if (wasEnding) return;
-  state.effects.push({
-    type: "log",
-    level: options.level ?? "info",
-    message: `closing client connection: ${options.reason}`,
-    fields: { address: client.address, session: `0x${client.session.toString(16)}` },
-  });
+  const fields = { address: client.address, session: `0x${client.session.toString(16)}` };
+  const message = `closing client connection: ${reason}`;
+  state.effects.push({ type: "log", level, message, fields });
 }
 
 /** Releases the connection's watches, requests and session binding. */
 export function releaseClient(state: ServerState, client: Client): void {
-  if (state.bySession.get(client.session) === client) state.bySession.delete(client.session);
+  if (state.clientsBySession.get(client.session) === client)
+    state.clientsBySession.delete(client.session);
   state.watches.removeConnection(client.id);
-  clearRequests(state, client);
-  state.resending.delete(client);
-  client.connecting = undefined;
+  state.outstanding -= client.requests.length;
+  state.requestBytes -= client.requests.bytes;
+  state.forwardedBytes -= client.requests.forwardedBytes;
+  state.throttledWriters.delete(client);
+  state.hasFreedCapacity = true;
+  client.requests.clear();
+  setBacklog(state, client, []);
+  state.backloggedClients.delete(client);
+  state.clientsAwaitingResend.delete(client);
+  client.handshakeEntry = undefined;
   client.syncCount = 0;
   client.expensiveReadCount = 0;
   state.throttledReaders.delete(client);

@@ -54,7 +54,7 @@ function buildRequestEntry(
   return {
     type: "request",
     session: client.session,
-    server: state.options.server,
+    serverId: state.options.serverId,
     connection: client.id,
     sequence: request.sequence,
     identities: request.identities,
@@ -77,18 +77,18 @@ function forward(state: ServerState, client: Client, request: PendingRequest): b
   if (forwardedBytes > 0 && forwardedBytes + bytes > limits.forwardedBytes) return false;
   client.requests.markForwarded(request);
   state.forwardedBytes += bytes;
-  state.forwards.push(buildRequestEntry(state, client, request));
+  state.entriesToForward.push(buildRequestEntry(state, client, request));
   return true;
 }
 
 /**
  * Requests a sync from the leader at the end of this step, for all waiting clients. It always uses
- * a new tag, because a response already in flight predates the new requests.
+ * a new id, because a response already in flight predates the new requests.
  */
 export function scheduleSync(state: ServerState): void {
   if (state.needsSync) return;
   state.needsSync = true;
-  state.syncTag += 1;
+  state.lastSyncId += 1;
 }
 
 // Resending. Forwarded entries can be lost when the leader fails, and the connection's later
@@ -107,53 +107,52 @@ export const RESEND_TIMEOUT_MS = 2_000;
 /** Resends everything pending, after a leader change or reconnection. */
 export function resendAll(state: ServerState, nowMs: number): void {
   for (const client of state.clients.values()) {
-    if (client.connecting !== undefined) state.forwards.push(client.connecting);
+    if (client.handshakeEntry !== undefined) state.entriesToForward.push(client.handshakeEntry);
     resend(state, client, nowMs);
   }
   if (state.syncs.length > 0) scheduleSync(state);
 }
 
 export function onWriteSkipped(state: ServerState, client: Client, nowMs: number): void {
-  if (nowMs - client.lastResentMs >= MIN_RESEND_INTERVAL_MS) {
+  if (nowMs - client.lastResentAtMs >= MIN_RESEND_INTERVAL_MS) {
     resend(state, client, nowMs);
     return;
   }
-  client.needsResend = true;
-  state.resending.add(client);
+  state.clientsAwaitingResend.add(client);
 }
 
 /** Performs the resends that the rate limit deferred. Called on every tick. */
 export function resendSkipped(state: ServerState, nowMs: number): void {
-  for (const client of state.resending) {
-    if (nowMs - client.lastResentMs >= MIN_RESEND_INTERVAL_MS) resend(state, client, nowMs);
+  for (const client of state.clientsAwaitingResend) {
+    if (nowMs - client.lastResentAtMs >= MIN_RESEND_INTERVAL_MS) resend(state, client, nowMs);
   }
 }
 
 /** Resends requests that have timed out. Called periodically. */
 export function resendOverdue(state: ServerState, nowMs: number): void {
-  const overdueMs = nowMs - RESEND_TIMEOUT_MS;
+  const cutoffAtMs = nowMs - RESEND_TIMEOUT_MS;
   for (const client of state.clients.values()) {
-    if (client.lastResentMs > overdueMs) continue;
-    if (client.connecting !== undefined) {
-      if (client.lastActivityMs > overdueMs) continue;
-      client.lastResentMs = nowMs;
-      state.forwards.push(client.connecting);
+    if (client.lastResentAtMs > cutoffAtMs) continue;
+    if (client.handshakeEntry !== undefined) {
+      if (client.lastActivityAtMs > cutoffAtMs) continue;
+      client.lastResentAtMs = nowMs;
+      state.entriesToForward.push(client.handshakeEntry);
     } else if (client.requests.forwardedCount > 0) {
       const first = client.requests.first();
-      const isProgressing = client.counts.lastResponseMs > overdueMs;
-      if (!isProgressing && first !== undefined && first.receivedMs <= overdueMs) {
+      const isProgressing = client.counts.lastResponseAtMs > cutoffAtMs;
+      if (!isProgressing && first !== undefined && first.receivedAtMs <= cutoffAtMs) {
         resend(state, client, nowMs);
       }
     }
   }
-  if (state.syncs.length > 0 && state.syncRequestedMs <= overdueMs) scheduleSync(state);
+  if (state.syncs.length > 0 && state.syncRequestedAtMs <= cutoffAtMs) scheduleSync(state);
 }
 
 function resend(state: ServerState, client: Client, nowMs: number): void {
-  client.needsResend = false;
-  state.resending.delete(client);
+  state.clientsAwaitingResend.delete(client);
   const writes = client.requests.forwardedWrites();
   if (writes.length === 0) return;
-  client.lastResentMs = nowMs;
-  for (const request of writes) state.forwards.push(buildRequestEntry(state, client, request));
+  client.lastResentAtMs = nowMs;
+  for (const request of writes)
+    state.entriesToForward.push(buildRequestEntry(state, client, request));
 }

@@ -43,7 +43,7 @@ export interface ServerInfo {
 }
 
 export interface LeaderInfo {
-  readonly sinceMs: number;
+  readonly electedAtMs: number;
   readonly followerCount: number;
   readonly syncedFollowerCount: number;
   readonly pendingSyncCount: number;
@@ -65,18 +65,18 @@ interface CommandContext {
 /** Commands that need a quorum. Without one they print NOT_SERVING. */
 const SERVING_COMMANDS: Readonly<Record<string, (context: CommandContext) => void>> = {
   conf: printConf,
-  cons: ({ text, state, now }) => {
-    listConnections(text, state, { isBrief: false, now });
-    text.line();
+  cons: (context) => {
+    listConnections(context, { isBrief: false });
+    context.text.line();
   },
   crst: ({ text, state }) => {
     for (const { counts } of state.clients.values()) {
-      counts.received = 0;
-      counts.sent = 0;
+      counts.packetsReceived = 0;
+      counts.packetsSent = 0;
       counts.lastOp = 0;
       counts.lastXid = -1;
       counts.lastZxid = -1;
-      counts.lastResponseMs = 0;
+      counts.lastResponseAtMs = 0;
       counts.lastLatencyMs = 0;
       resetLatency(counts.latency);
     }
@@ -86,7 +86,7 @@ const SERVING_COMMANDS: Readonly<Record<string, (context: CommandContext) => voi
     text.line(`datadir_size: ${info.dataBytes}`);
     text.line(`logdir_size: ${info.logBytes}`);
   },
-  dump: ({ text, state, info, now }) => dumpSessions(text, state, { info, now }),
+  dump: dumpSessions,
   mntr: ({ text, state, info, now }) => {
     for (const [name, value] of collectMntrValues(state, { info, nowMs: now.nowMs })) {
       text.line(`zk_${name}\t${value}`);
@@ -96,8 +96,8 @@ const SERVING_COMMANDS: Readonly<Record<string, (context: CommandContext) => voi
     for (const latency of [counts.latency, counts.readLatency, counts.writeLatency]) {
       resetLatency(latency);
     }
-    counts.received = 0;
-    counts.sent = 0;
+    counts.packetsReceived = 0;
+    counts.packetsSent = 0;
     text.line("Server stats reset.");
   },
   srvr: (context) => printServer(context, false),
@@ -143,11 +143,9 @@ export function decodeFourLetterCommand(size: number): string | undefined {
 
 export function runFourLetterCommand(
   state: ServerState,
-  {
-    command,
-    info,
-    nowMs,
-  }: { readonly command: string; readonly info: ServerInfo; readonly nowMs: number },
+  command: string,
+  info: ServerInfo,
+  nowMs: number,
 ): Uint8Array {
   if (command === COMMANDS_BY_CODE.get(TELNET_CLOSE)) return EMPTY_BYTES;
   const text = new CommandOutput();
@@ -165,19 +163,20 @@ function isWhitelisted({ options: { commandWhitelist } }: ServerState, command: 
   return command === "srvr" || commandWhitelist.has(command) || commandWhitelist.has("*");
 }
 
-function printServer({ text, state, info, now }: CommandContext, withClients: boolean): void {
+function printServer(context: CommandContext, withClients: boolean): void {
+  const { text, state, info } = context;
   const { counts } = state;
   const { minMs, maxMs } = counts.latency;
   text.line(`Zookeeper version: ${info.version}`);
   if (withClients) {
     text.line("Clients:");
-    listConnections(text, state, { isBrief: true, now });
+    listConnections(context, { isBrief: true });
     text.line();
   }
   const average = javaDouble(averageMs(counts.latency));
   text.line(`Latency min/avg/max: ${Math.floor(minMs)}/${average}/${Math.floor(maxMs)}`);
-  text.line(`Received: ${counts.received}`);
-  text.line(`Sent: ${counts.sent}`);
+  text.line(`Received: ${counts.packetsReceived}`);
+  text.line(`Sent: ${counts.packetsSent}`);
   text.line(`Connections: ${state.clients.size}`);
   text.line(`Outstanding: ${state.outstanding}`);
   text.line(`Zxid: 0x${javaHex(lastZxid(state.tree))}`);
@@ -292,9 +291,8 @@ export interface ClockReading {
 }
 
 function listConnections(
-  text: CommandOutput,
-  state: ServerState,
-  { isBrief, now }: { readonly isBrief: boolean; readonly now: ClockReading },
+  { text, state, now }: CommandContext,
+  { isBrief }: { isBrief: boolean },
 ): void {
   for (const client of state.clients.values()) {
     if (text.isTruncated) return;
@@ -307,22 +305,23 @@ function listConnections(
 function formatConnection({ limits }: ServerState, client: Client): string {
   const { counts, requests, unsentBytes } = client;
   const reading = client.isPaused || client.phase === "new" ? 0 : 1;
+  // ZooKeeper prints the NIO interest set: OP_READ is 1 and OP_WRITE is 4.
   const interest = reading + (unsentBytes >= limits.pauseOutputBytes ? 4 : 0);
   return (
     ` ${javaAddress(client.address)}[${interest}]` +
-    `(queued=${requests.length},recved=${counts.received},sent=${counts.sent}`
+    `(queued=${requests.length},recved=${counts.packetsReceived},sent=${counts.packetsSent}`
   );
 }
 
 function formatConnectionDetails(client: Client, { nowMs, wallMs }: ClockReading): string {
   const { counts } = client;
   if (client.session === 0) return "";
-  const established = Math.floor(wallMs - nowMs + client.openedMs);
+  const established = Math.floor(wallMs - nowMs + client.openedAtMs);
   const lastXid = counts.lastXid >= 0 ? `,lcxid=0x${javaHex(counts.lastXid)}` : "";
   return (
     `,sid=0x${javaHex(client.session)},lop=${OP_LABELS.get(counts.lastOp) ?? "NA"}` +
     `,est=${established},to=${client.timeoutMs}${lastXid}` +
-    `,lzxid=0x${javaHex(counts.lastZxid)},lresp=${Math.floor(counts.lastResponseMs)}` +
+    `,lzxid=0x${javaHex(counts.lastZxid)},lresp=${Math.floor(counts.lastResponseAtMs)}` +
     `,llat=${Math.floor(counts.lastLatencyMs)},minlat=${Math.floor(counts.latency.minMs)}` +
     `,avglat=${Math.floor(averageMs(counts.latency))},maxlat=${Math.floor(counts.latency.maxMs)}`
   );
@@ -333,30 +332,26 @@ export function javaAddress(address: string): string {
   return host.includes(":") ? `/[${host}]:${port}` : `/${host}:${port}`;
 }
 
-function dumpSessions(
-  text: CommandOutput,
-  state: ServerState,
-  { info, now }: { readonly info: ServerInfo; readonly now: ClockReading },
-): void {
+function dumpSessions({ text, state, info, now }: CommandContext): void {
   text.line("SessionTracker dump:");
   if (info.leader === undefined) listTimeouts(text, state);
   else {
     const prefix = info.mode === "standalone" ? "" : "Global ";
-    const members = info.leader.deadlines.map(({ session, deadlineMs }) => ({
+    const entries = info.leader.deadlines.map(({ session, deadlineMs }) => ({
       label: `0x${javaHex(session)}`,
       deadlineMs,
     }));
-    listDeadlines(text, { title: `${prefix}Session`, members, now });
+    listDeadlines(text, `${prefix}Session`, entries, now);
   }
   text.line("ephemeral nodes dump:");
   dumpEphemerals(text, state);
   text.line("Connections dump:");
-  const members = [...state.clients.values()].map((client) => ({
+  const entries = [...state.clients.values()].map((client) => ({
     label: `ip: ${javaAddress(client.address)} sessionId: 0x${javaHex(client.session)}`,
-    deadlineMs: client.lastActivityMs + Math.max(client.timeoutMs, 1),
+    deadlineMs: client.lastActivityAtMs + Math.max(client.timeoutMs, 1),
   }));
-  members.sort((left, right) => left.deadlineMs - right.deadlineMs);
-  listDeadlines(text, { title: "Connections", members, now });
+  entries.sort((left, right) => left.deadlineMs - right.deadlineMs);
+  listDeadlines(text, "Connections", entries, now);
 }
 
 /** A follower knows the sessions' timeouts but not their deadlines. */
@@ -371,24 +366,18 @@ function listTimeouts(text: CommandOutput, { tree }: ServerState): void {
 /** Groups deadlines by second, where ZooKeeper groups them by tick. */
 function listDeadlines(
   text: CommandOutput,
-  {
-    title,
-    members,
-    now,
-  }: {
-    readonly title: string;
-    readonly members: readonly { readonly label: string; readonly deadlineMs: number }[];
-    readonly now: ClockReading;
-  },
+  title: string,
+  entries: readonly { readonly label: string; readonly deadlineMs: number }[],
+  now: ClockReading,
 ): void {
   const sets = new Map<number, string[]>();
-  for (const { label, deadlineMs } of members) {
+  for (const { label, deadlineMs } of entries) {
     const second = Math.ceil((now.wallMs - now.nowMs + deadlineMs) / 1000);
     const set = sets.get(second);
     if (set === undefined) sets.set(second, [label]);
     else set.push(label);
   }
-  text.line(`${title} Sets (${sets.size})/(${members.length}):`);
+  text.line(`${title} Sets (${sets.size})/(${entries.length}):`);
   for (const [second, labels] of sets) {
     text.line(`${labels.length} expire at ${javaDate(second * 1000)}:`);
     for (const label of labels) {
@@ -461,18 +450,18 @@ export function collectMntrValues(
     ["global_sessions", tree.sessions.count],
     ["local_sessions", 0],
     ["watch_count", watches.size],
-    ["packets_sent", counts.sent],
-    ["packets_received", counts.received],
+    ["packets_sent", counts.packetsSent],
+    ["packets_received", counts.packetsReceived],
     ["bytes_received_count", counts.receivedBytes],
     ["watch_bytes", counts.eventBytes],
-    ["auth_failed_count", counts.authFailed],
+    ["auth_failed_count", counts.authFailures],
     ["connection_request_count", counts.connectRequests],
-    ["connection_revalidate_count", counts.reattached],
+    ["connection_revalidate_count", counts.reattachments],
     ["connection_rejected", info.rejectedCount],
-    ["commit_count", counts.applied],
+    ["commit_count", counts.entriesApplied],
     ["max_file_descriptor_count", info.maxOpenFiles],
     ["open_file_descriptor_count", info.openFileCount],
-    ["uptime", Math.floor(nowMs - counts.sinceMs)],
+    ["uptime", Math.floor(nowMs - counts.startedAtMs)],
     ...latencyValues("readlatency", counts.readLatency),
     ...latencyValues("updatelatency", counts.writeLatency),
     ...leaderValues(info, nowMs),
@@ -511,7 +500,7 @@ function leaderValues({ leader, mode }: ServerInfo, nowMs: number): MntrValue[] 
     ["synced_observers", 0],
     ["synced_non_voting_followers", 0],
     ["pending_syncs", leader.pendingSyncCount],
-    ["leader_uptime", Math.floor(nowMs - leader.sinceMs)],
+    ["leader_uptime", Math.floor(nowMs - leader.electedAtMs)],
     ["last_proposal_size", leader.proposalSizes.last],
     ["min_proposal_size", leader.proposalSizes.min],
     ["max_proposal_size", leader.proposalSizes.max],

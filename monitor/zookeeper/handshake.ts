@@ -21,7 +21,7 @@ import {
 import type { Entry, EntryOf, Outcome } from "../tree/batch.ts";
 import type { ConnectionRef, SessionId } from "../tree/session-table.ts";
 import { lastZxid } from "../tree/state.ts";
-import { closeClient, resumeClient } from "./connection.ts";
+import { destroyClient, endClient, resumeClient } from "./connection.ts";
 import { addressIdentity } from "./credentials.ts";
 import { writeRaw } from "./output.ts";
 import type { Client, ServerState } from "./server-state.ts";
@@ -31,12 +31,9 @@ const NO_PASSWORD = new Uint8Array(PASSWORD_SIZE);
 
 /** Handles a client's first packet. */
 export function startHandshake(state: ServerState, client: Client, packet: Uint8Array): void {
-  const request = decodeRequest(packet);
+  const request = tryDecode(connectRequest, packet);
   if (request === undefined) {
-    closeClient(state, client, {
-      how: "destroy",
-      reason: "the first packet is not a connect request",
-    });
+    destroyClient(state, client, "the first packet is not a connect request");
     return;
   }
   const zxid = lastZxid(state.tree);
@@ -44,7 +41,7 @@ export function startHandshake(state: ServerState, client: Client, packet: Uint8
     const reason =
       `the client has seen zxid 0x${request.lastZxidSeen.toString(16)}, but this server is at ` +
       `0x${zxid.toString(16)}; the client must try another server`;
-    closeClient(state, client, { how: "destroy", reason });
+    destroyClient(state, client, reason);
     return;
   }
   state.counts.connectRequests += 1;
@@ -57,8 +54,8 @@ export function startHandshake(state: ServerState, client: Client, packet: Uint8
     return;
   }
   client.phase = "connecting";
-  client.connecting = entry;
-  state.forwards.push(entry);
+  client.handshakeEntry = entry;
+  state.entriesToForward.push(entry);
 }
 
 /** Completes the handshake with the outcome of its log entry. */
@@ -68,29 +65,29 @@ export function finishHandshake(
   outcome: Outcome,
   nowMs: number,
 ): void {
-  const entry = client.connecting;
+  const entry = client.handshakeEntry;
   if (entry === undefined) return;
-  client.connecting = undefined;
+  client.handshakeEntry = undefined;
   const session = outcome.session ?? 0;
   if (outcome.error !== ERRORS.OK || session === 0) {
     rejectSession(state, client, `session rejected with error ${outcome.error}`);
     return;
   }
-  const earlier = state.bySession.get(session);
-  if (earlier !== undefined && earlier !== client) {
-    closeClient(state, earlier, { how: "destroy", reason: "session moved to a new connection" });
+  const previousClient = state.clientsBySession.get(session);
+  if (previousClient !== undefined && previousClient !== client) {
+    destroyClient(state, previousClient, "session moved to a new connection");
   }
-  if (entry.type === "attachSession") state.counts.reattached += 1;
+  if (entry.type === "attachSession") state.counts.reattachments += 1;
   client.session = session;
   client.phase = "open";
-  client.lastActivityMs = nowMs;
+  client.lastActivityAtMs = nowMs;
   client.isTouched = true;
-  state.touched.push(session);
-  state.bySession.set(session, client);
+  state.touchedSessions.push(session);
+  state.clientsBySession.set(session, client);
   const password =
     entry.type === "attachSession" || entry.type === "createSession" ? entry.password : NO_PASSWORD;
   writeResponse(state, client, password);
-  if (client.backlog.length > 0) state.backlogged.add(client);
+  if (client.backlog.length > 0) state.backloggedClients.add(client);
   else resumeClient(state, client);
   state.hasFreedCapacity = true;
 }
@@ -109,22 +106,13 @@ function negotiateTimeout({ options, limits, tree }: ServerState, request: Conne
   return tree.sessions.find(Number(request.sessionId))?.timeoutMs ?? timeoutMs;
 }
 
-function decodeRequest(packet: Uint8Array): ConnectRequest | undefined {
-  try {
-    return connectRequest.decode(new Reader(packet));
-  } catch (error) {
-    if (error instanceof CodecError) return undefined;
-    throw error;
-  }
-}
-
 /** Returns undefined if the session id or password cannot be one that Kelp issued. */
 function buildSessionEntry(
   state: ServerState,
   client: Client,
   { sessionId, passwd }: ConnectRequest,
 ): Entry | undefined {
-  const connectionRef = { server: state.options.server, connection: client.id };
+  const connectionRef = { serverId: state.options.serverId, connection: client.id };
   const { timeoutMs } = client;
   if (sessionId === NO_SESSION) {
     return { type: "createSession", ...connectionRef, timeoutMs, password: client.password };
@@ -143,8 +131,8 @@ function buildSessionEntry(
  * yet.
  */
 function currentConnection({ tree }: ServerState, session: SessionId): ConnectionRef {
-  const { server, connection } = tree.sessions.find(session) ?? { server: 0, connection: 0 };
-  return { server, connection };
+  const { serverId, connection } = tree.sessions.find(session) ?? { serverId: 0, connection: 0 };
+  return { serverId, connection };
 }
 
 /**
@@ -156,19 +144,19 @@ export function retryAttach(
   client: Client,
   { from }: EntryOf<"attachSession">,
 ): void {
-  const entry = client.connecting;
+  const entry = client.handshakeEntry;
   if (entry?.type !== "attachSession") return;
   // The entry may have been sent several times. Retry only once.
-  if (entry.from.server !== from.server || entry.from.connection !== from.connection) return;
-  client.connecting = { ...entry, from: currentConnection(state, entry.session) };
-  state.forwards.push(client.connecting);
+  if (entry.from.serverId !== from.serverId || entry.from.connection !== from.connection) return;
+  client.handshakeEntry = { ...entry, from: currentConnection(state, entry.session) };
+  state.entriesToForward.push(client.handshakeEntry);
 }
 
 function rejectSession(state: ServerState, client: Client, reason: string): void {
   client.session = 0;
   client.timeoutMs = 0;
   writeResponse(state, client, NO_PASSWORD);
-  closeClient(state, client, { how: "end", reason });
+  endClient(state, client, reason);
 }
 
 function writeResponse(state: ServerState, client: Client, passwd: Uint8Array): void {
@@ -183,4 +171,17 @@ function writeResponse(state: ServerState, client: Client, passwd: Uint8Array): 
   new DataView(packet.buffer).setInt32(0, body.byteLength, false);
   packet.set(body, LENGTH_PREFIX_SIZE);
   writeRaw(state, client, packet);
+}
+
+/** Returns undefined if the bytes are malformed. As in ZooKeeper, trailing bytes are ignored. */
+export function tryDecode<T>(
+  codec: { decode(input: Reader): T },
+  bytes: Uint8Array,
+): T | undefined {
+  try {
+    return codec.decode(new Reader(bytes));
+  } catch (error) {
+    if (error instanceof CodecError) return undefined;
+    throw error;
+  }
 }

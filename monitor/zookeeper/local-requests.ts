@@ -6,7 +6,7 @@
 import { encode } from "../../cluster/wire/codec.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { Reader } from "../../cluster/wire/reader.ts";
-import { ERRORS, type ErrorCode } from "../../cluster/zookeeper/protocol/errors.ts";
+import { ERRORS } from "../../cluster/zookeeper/protocol/errors.ts";
 import {
   ADD_WATCH_MODES,
   addWatchRequest,
@@ -24,24 +24,16 @@ import {
 } from "../../cluster/zookeeper/protocol/records.ts";
 import { findZnode } from "../tree/access.ts";
 import type { Identity, TriggerType } from "../tree/batch.ts";
-import { read } from "../tree/read.ts";
+import { type ReadOutcome, type ReadRequest, read } from "../tree/read.ts";
 import { MZXID, PZXID } from "../tree/znode.ts";
-import { closeClient } from "./connection.ts";
+import { endClient } from "./connection.ts";
 import { formatUserName } from "./credentials.ts";
 import { encodeEvent, writeEvent, writeReply } from "./output.ts";
 import type { Client, ServerState } from "./server-state.ts";
 import { parseWatcherType, type WatchKind } from "./watch-table.ts";
 
-export interface LocalRequest {
-  readonly op: number;
-  readonly body: Uint8Array;
-  readonly identities: readonly Identity[];
-}
-
-export interface LocalResponse {
-  readonly error: ErrorCode;
-  readonly response?: Uint8Array | undefined;
-}
+type LocalRequest = Omit<ReadRequest, "session">;
+type LocalResponse = Pick<ReadOutcome, "error" | "response">;
 
 const OK: LocalResponse = { error: ERRORS.OK };
 const MALFORMED: LocalResponse = { error: ERRORS.MARSHALLINGERROR };
@@ -74,7 +66,7 @@ export function executeLocal(
 function readTree(state: ServerState, client: Client, request: LocalRequest): LocalResponse {
   const { op, body, identities } = request;
   const outcome = read(state.tree, { op, body, identities, session: client.session });
-  state.visits += outcome.visitedCount ?? 0;
+  state.visitedCount += outcome.visitedCount ?? 0;
   if (outcome.watch === undefined) return outcome;
   const { kind, path } = outcome.watch;
   const table = kind === "child" ? "child" : "data";
@@ -185,7 +177,7 @@ function replayWatches(state: ServerState, client: Client, request: SetWatches2)
       response: undefined,
     });
     const reason = "watch limit exceeded while restoring watches";
-    closeClient(state, client, { how: "end", reason, level: "warn" });
+    endClient(state, client, reason, "warn");
   }
   return isComplete;
 }

@@ -14,7 +14,7 @@ import {
   XIDS,
 } from "../../cluster/zookeeper/protocol/records.ts";
 import type { TriggerType } from "../tree/batch.ts";
-import { closeClient } from "./connection.ts";
+import { destroyClient } from "./connection.ts";
 import type { Client, Output, ServerState } from "./server-state.ts";
 
 const HEADER_SIZE = 16;
@@ -44,8 +44,8 @@ export function writeReply(state: ServerState, client: Client, reply: Reply): vo
   writer.i32be(reply.zxid | 0);
   writer.i32be(reply.error);
   output.bytes += LENGTH_PREFIX_SIZE + HEADER_SIZE + bodySize;
-  client.counts.sent += 1;
-  state.counts.sent += 1;
+  client.counts.packetsSent += 1;
+  state.counts.packetsSent += 1;
   if (response !== undefined && bodySize > 0) {
     if (bodySize <= MAX_COPY_BYTES) writer.raw(response);
     else writeChunk(output, response);
@@ -72,9 +72,9 @@ export function writeEvent(state: ServerState, client: Client, packet: Uint8Arra
   const output = getOutput(state, client);
   writeChunk(output, packet);
   output.bytes += packet.byteLength;
-  client.counts.sent += 1;
-  state.counts.sent += 1;
-  state.counts.events += 1;
+  client.counts.packetsSent += 1;
+  state.counts.packetsSent += 1;
+  state.counts.eventsSent += 1;
   state.counts.eventBytes += packet.byteLength;
 }
 
@@ -83,8 +83,8 @@ export function writeRaw(state: ServerState, client: Client, bytes: Uint8Array):
   const output = getOutput(state, client);
   writeChunk(output, bytes);
   output.bytes += bytes.byteLength;
-  client.counts.sent += 1;
-  state.counts.sent += 1;
+  client.counts.packetsSent += 1;
+  state.counts.packetsSent += 1;
 }
 
 /** Whether responses must pause until the client has read some of its output. */
@@ -94,10 +94,10 @@ export function isOutputFull({ limits }: ServerState, client: Client): boolean {
 
 /** Emits the buffered output at the end of a step, and disconnects slow clients. */
 export function flushOutputs(state: ServerState): void {
-  const { dirty } = state;
-  if (dirty.length === 0) return;
-  state.dirty = [];
-  for (const client of dirty) {
+  const { clientsWithOutput } = state;
+  if (clientsWithOutput.length === 0) return;
+  state.clientsWithOutput = [];
+  for (const client of clientsWithOutput) {
     const { output } = client;
     client.output = undefined;
     if (output === undefined) continue;
@@ -124,16 +124,16 @@ function isTooSlow({ limits, unsentBytes }: ServerState, client: Client): boolea
 }
 
 function closeSlowClient(state: ServerState, client: Client): void {
-  state.counts.slowClosed += 1;
+  state.counts.slowClientsClosed += 1;
   const reason = "the client is not reading its responses";
-  closeClient(state, client, { how: "destroy", reason, level: "warn" });
+  destroyClient(state, client, reason, "warn");
 }
 
 function getOutput(state: ServerState, client: Client): Output {
   if (client.output !== undefined) return client.output;
   const output: Output = { chunks: [], bytes: 0, writer: undefined };
   client.output = output;
-  state.dirty.push(client);
+  state.clientsWithOutput.push(client);
   return output;
 }
 

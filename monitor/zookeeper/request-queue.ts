@@ -10,9 +10,9 @@ import type { Identity } from "../tree/batch.ts";
  * - write: completes when its log entry is applied.
  * - sync: completes when this member has caught up with the leader.
  * - local: executed by this server when it reaches the front of the queue.
- * - settled: completed; its response is sent once all earlier responses have been sent.
+ * - completed: its response is sent once all earlier responses have been sent.
  */
-export type RequestKind = "write" | "sync" | "local" | "settled";
+export type RequestKind = "write" | "sync" | "local" | "completed";
 
 export interface PendingRequest {
   kind: RequestKind;
@@ -21,7 +21,7 @@ export interface PendingRequest {
   readonly body: Uint8Array;
   /** The client's identities when the request arrived. */
   readonly identities: readonly Identity[];
-  readonly receivedMs: number;
+  readonly receivedAtMs: number;
   /** For a write: its sequence number on this connection. */
   readonly sequence: number;
   /** For a write: it has been forwarded to the leader. */
@@ -108,8 +108,7 @@ export class RequestQueue {
   findWrite(sequence: number): PendingRequest | undefined {
     for (let index = this.#start; index < this.#requests.length; index++) {
       const request = this.#requests[index] as PendingRequest;
-      if (request.kind !== "write") continue;
-      return request.sequence === sequence ? request : this.#findLaterWrite(index + 1, sequence);
+      if (request.kind === "write" && request.sequence === sequence) return request;
     }
     return undefined;
   }
@@ -121,13 +120,13 @@ export class RequestQueue {
 
   /** The writes not yet forwarded that precede the first pending sync or expensive read. */
   heldWrites(): PendingRequest[] {
-    const held: PendingRequest[] = [];
+    const writes: PendingRequest[] = [];
     for (const request of this) {
       if (request.kind === "sync") break;
       if (request.kind === "local" && isExpensiveRead(request.op)) break;
-      if (request.kind === "write" && !request.isForwarded) held.push(request);
+      if (request.kind === "write" && !request.isForwarded) writes.push(request);
     }
-    return held;
+    return writes;
   }
 
   *[Symbol.iterator](): Iterator<PendingRequest> {
@@ -142,15 +141,6 @@ export class RequestQueue {
     this.#bytes = 0;
     this.#forwardedCount = 0;
     this.#forwardedBytes = 0;
-  }
-
-  /** Slow path: writes almost always complete in order. */
-  #findLaterWrite(from: number, sequence: number): PendingRequest | undefined {
-    for (let index = from; index < this.#requests.length; index++) {
-      const request = this.#requests[index] as PendingRequest;
-      if (request.kind === "write" && request.sequence === sequence) return request;
-    }
-    return undefined;
   }
 }
 
@@ -217,10 +207,10 @@ export function isExpensiveRead(op: number): boolean {
 
 interface VisitBudget {
   readonly limits: { readonly visitsPerTick: number };
-  readonly visits: number;
+  readonly visitedCount: number;
 }
 
 /** Whether this operation must wait for the next tick's budget. */
-export function isReadThrottled({ limits, visits }: VisitBudget, op: number): boolean {
-  return visits >= limits.visitsPerTick && isExpensiveRead(op);
+export function isReadThrottled({ limits, visitedCount }: VisitBudget, op: number): boolean {
+  return visitedCount >= limits.visitsPerTick && isExpensiveRead(op);
 }

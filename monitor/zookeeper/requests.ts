@@ -2,10 +2,10 @@
  * The request pipeline of a client with a session. Packets are processed in order, and responses
  * are sent in the same order. A read bypasses the queue when nothing is pending before it.
  */
+
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
-import { CodecError } from "../../cluster/wire/codec-error.ts";
-import { Reader, viewOf } from "../../cluster/wire/reader.ts";
-import { ERRORS, type ErrorCode } from "../../cluster/zookeeper/protocol/errors.ts";
+import { viewOf } from "../../cluster/wire/reader.ts";
+import { ERRORS } from "../../cluster/zookeeper/protocol/errors.ts";
 import {
   authPacket,
   getSASLRequest,
@@ -14,10 +14,10 @@ import {
 } from "../../cluster/zookeeper/protocol/records.ts";
 import { lastZxid } from "../tree/state.ts";
 import {
-  type CloseOptions,
   canQueueRequest,
-  closeClient,
   dequeueRequest,
+  destroyClient,
+  endClient,
   enqueueRequest,
   pauseClient,
   resumeClient,
@@ -26,6 +26,7 @@ import {
 } from "./connection.ts";
 import { authenticate } from "./credentials.ts";
 import { forwardHeldWrites, forwardNewWrite, scheduleSync } from "./forwarding.ts";
+import { tryDecode } from "./handshake.ts";
 import { executeLocal } from "./local-requests.ts";
 import { isOutputFull, writeReply } from "./output.ts";
 import type { PendingRequest, RequestKind } from "./request-queue.ts";
@@ -38,11 +39,7 @@ const MAX_BACKLOGS_PER_STEP = 256;
 /** ZooKeeper's response to SASL when it is disabled: a null token. */
 const NULL_BUFFER = new Uint8Array([0xff, 0xff, 0xff, 0xff]);
 
-interface ParsedRequest {
-  readonly xid: number;
-  readonly op: number;
-  readonly body: Uint8Array;
-}
+type ParsedRequest = Pick<PendingRequest, "xid" | "op" | "body" | "receivedAtMs">;
 
 /**
  * Processes packets until a limit is reached. The rest go to the client's backlog, and its socket
@@ -54,13 +51,13 @@ export function processPackets(
   packets: readonly Uint8Array[],
   nowMs: number,
 ): void {
-  let processed = 0;
+  let processedCount = 0;
   if (client.backlog.length === 0 && client.phase === "open") {
-    processed = processUntilFull(state, client, packets, nowMs);
+    processedCount = processUntilFull(state, client, packets, nowMs);
   }
-  if (client.ignoresInput || processed === packets.length) return;
-  setBacklog(state, client, [...client.backlog, ...packets.slice(processed)]);
-  if (client.phase === "open") state.backlogged.add(client);
+  if (client.ignoresInput || processedCount === packets.length) return;
+  setBacklog(state, client, [...client.backlog, ...packets.slice(processedCount)]);
+  if (client.phase === "open") state.backloggedClients.add(client);
   pauseClient(state, client);
 }
 
@@ -68,23 +65,24 @@ export function processPackets(
  * Resumes backlogged clients round-robin. The number visited is limited to keep each step short.
  */
 export function processBacklogs(state: ServerState, nowMs: number): void {
-  let visits = Math.min(MAX_BACKLOGS_PER_STEP, state.backlogged.size);
-  if (visits < state.backlogged.size) state.hasFreedCapacity = true; // Continue in the next step.
-  for (const client of state.backlogged) {
-    if (visits === 0) return;
-    visits -= 1;
-    state.backlogged.delete(client);
+  let remainingTurns = Math.min(MAX_BACKLOGS_PER_STEP, state.backloggedClients.size);
+  // Any clients that do not get a turn continue in the next step.
+  if (remainingTurns < state.backloggedClients.size) state.hasFreedCapacity = true;
+  for (const client of state.backloggedClients) {
+    if (remainingTurns === 0) return;
+    remainingTurns -= 1;
+    state.backloggedClients.delete(client);
     const { backlog } = client;
-    const processed = processUntilFull(state, client, backlog, nowMs);
+    const processedCount = processUntilFull(state, client, backlog, nowMs);
     if (client.ignoresInput) {
       setBacklog(state, client, []);
       continue;
     }
-    if (processed > 0) {
-      setBacklog(state, client, backlog.slice(processed));
+    if (processedCount > 0) {
+      setBacklog(state, client, backlog.slice(processedCount));
       touchSession(state, client, nowMs);
     }
-    if (client.backlog.length > 0) state.backlogged.add(client);
+    if (client.backlog.length > 0) state.backloggedClients.add(client);
     else resumeClient(state, client);
   }
 }
@@ -95,17 +93,17 @@ function processUntilFull(
   packets: readonly Uint8Array[],
   nowMs: number,
 ): number {
-  let processed = 0;
+  let processedCount = 0;
   while (
-    processed < packets.length &&
+    processedCount < packets.length &&
     canQueueRequest(state, client) &&
     !isOutputFull(state, client)
   ) {
-    processPacket(state, client, packets[processed] as Uint8Array, nowMs);
-    processed += 1;
+    processPacket(state, client, packets[processedCount] as Uint8Array, nowMs);
+    processedCount += 1;
     if (client.ignoresInput) return packets.length;
   }
-  return processed;
+  return processedCount;
 }
 
 function processPacket(
@@ -115,76 +113,65 @@ function processPacket(
   nowMs: number,
 ): void {
   if (packet.byteLength < HEADER_SIZE) {
-    closeClient(state, client, {
-      how: "destroy",
-      reason: "packet is shorter than the request header",
-    });
+    destroyClient(state, client, "packet is shorter than the request header");
     return;
   }
   const xid = int32At(packet, 0);
   const op = int32At(packet, 4);
-  const parsed = { xid, op, body: viewOf(packet, HEADER_SIZE, packet.byteLength - HEADER_SIZE) };
+  const body = viewOf(packet, HEADER_SIZE, packet.byteLength - HEADER_SIZE);
+  const parsed = { xid, op, body, receivedAtMs: nowMs };
   switch (routeOf(op)) {
     case "read":
-      handleLocal(state, client, parsed, nowMs);
+      handleLocal(state, client, parsed);
       return;
     case "write":
-      handleWrite(state, client, parsed, nowMs);
+      handleWrite(state, client, parsed);
       return;
     case "reconfig":
-      handleReconfig(state, client, parsed, nowMs);
+      handleReconfig(state, client, parsed);
       return;
     case "close":
-      handleWrite(state, client, { xid, op, body: EMPTY_BYTES }, nowMs);
+      handleWrite(state, client, { ...parsed, body: EMPTY_BYTES });
       client.ignoresInput = true;
       return;
     case "sync":
-      handleSync(state, client, parsed, nowMs);
+      handleSync(state, client, parsed);
       return;
     case "auth":
-      handleAuth(state, client, parsed, nowMs);
+      handleAuth(state, client, parsed);
       return;
     case "sasl":
-      handleSasl(state, client, parsed, nowMs);
+      handleSasl(state, client, parsed);
       return;
     case undefined:
-      handleUnknown(state, client, parsed, nowMs);
+      // As in ZooKeeper, an unknown opcode closes the connection but not the session. ZooKeeper
+      // responds at once, which can lose earlier responses; Kelp responds in order.
+      client.ignoresInput = true;
+      queueResponse(state, client, parsed, { zxid: -1, error: ERRORS.UNIMPLEMENTED, isLast: true });
       return;
   }
 }
 
-function handleLocal(
-  state: ServerState,
-  client: Client,
-  parsed: ParsedRequest,
-  nowMs: number,
-): void {
+function handleLocal(state: ServerState, client: Client, parsed: ParsedRequest): void {
   if (client.requests.length > 0 || isReadThrottled(state, parsed.op)) {
-    enqueueRequest(state, client, createPendingRequest("local", client, parsed, nowMs));
+    enqueueRequest(state, client, createPendingRequest("local", client, parsed));
     if (isExpensiveRead(parsed.op)) client.expensiveReadCount += 1;
     if (client.requests.length === 1) state.throttledReaders.add(client);
     return;
   }
-  const { error, response } = executeLocal(state, client, {
-    op: parsed.op,
-    body: parsed.body,
-    identities: client.identities,
-  });
+  const { xid, op, body, receivedAtMs: nowMs } = parsed;
+  const { identities } = client;
+  const { error, response } = executeLocal(state, client, { op, body, identities });
   // Executing the request may have closed the connection.
   if (client.phase !== "open") return;
   const zxid = lastZxid(state.tree);
-  writeReply(state, client, { xid: parsed.xid, zxid, error, response });
-  recordResponse(state, client, { xid: parsed.xid, op: parsed.op, zxid, latencyMs: 0, nowMs });
+  writeReply(state, client, { xid, zxid, error, response });
+  recordResponse(state, client, { xid, op, zxid, latencyMs: 0, nowMs });
 }
 
-function handleWrite(
-  state: ServerState,
-  client: Client,
-  parsed: ParsedRequest,
-  nowMs: number,
-): void {
+function handleWrite(state: ServerState, client: Client, parsed: ParsedRequest): void {
   client.sequence += 1;
-  const request = createPendingRequest("write", client, parsed, nowMs);
+  const request = createPendingRequest("write", client, parsed);
   enqueueRequest(state, client, request);
   forwardNewWrite(state, client, request);
 }
@@ -193,83 +180,47 @@ function handleWrite(
  * As in ZooKeeper, a malformed reconfig is the only write that fails without reaching the log or
  * consuming a zxid.
  */
-function handleReconfig(
-  state: ServerState,
-  client: Client,
-  parsed: ParsedRequest,
-  nowMs: number,
-): void {
-  if (tryDecode(() => reconfigRequest.decode(new Reader(parsed.body))) !== undefined) {
-    handleWrite(state, client, parsed, nowMs);
+function handleReconfig(state: ServerState, client: Client, parsed: ParsedRequest): void {
+  if (tryDecode(reconfigRequest, parsed.body) !== undefined) {
+    handleWrite(state, client, parsed);
     return;
   }
-  queueResponse(state, client, parsed, { zxid: undefined, error: ERRORS.MARSHALLINGERROR, nowMs });
+  queueResponse(state, client, parsed, { zxid: undefined, error: ERRORS.MARSHALLINGERROR });
 }
 
-/**
- * As in ZooKeeper, an unknown opcode closes the connection but not the session. ZooKeeper responds
- * at once, which can lose earlier responses; Kelp responds in order.
- */
-function handleUnknown(
-  state: ServerState,
-  client: Client,
-  parsed: ParsedRequest,
-  nowMs: number,
-): void {
-  client.ignoresInput = true;
-  const error = ERRORS.UNIMPLEMENTED;
-  queueResponse(state, client, parsed, { zxid: -1, error, isLast: true, nowMs });
-}
-
-function handleSync(
-  state: ServerState,
-  client: Client,
-  parsed: ParsedRequest,
-  nowMs: number,
-): void {
+function handleSync(state: ServerState, client: Client, parsed: ParsedRequest): void {
   scheduleSync(state);
-  const request = createPendingRequest("sync", client, parsed, nowMs);
+  const request = createPendingRequest("sync", client, parsed);
   enqueueRequest(state, client, request);
   client.syncCount += 1;
-  state.syncs.push({ tag: state.syncTag, client, request });
+  state.syncs.push({ syncId: state.lastSyncId, client, request });
 }
 
 /** New identities apply immediately to later requests, but the reply is sent in order. */
-function handleAuth(
-  state: ServerState,
-  client: Client,
-  parsed: ParsedRequest,
-  nowMs: number,
-): void {
-  const credentials = tryDecode(() => authPacket.decode(new Reader(parsed.body)));
+function handleAuth(state: ServerState, client: Client, parsed: ParsedRequest): void {
+  const credentials = tryDecode(authPacket, parsed.body);
   if (credentials === undefined) {
-    closeClient(state, client, { how: "destroy", reason: "malformed auth packet" });
+    destroyClient(state, client, "malformed auth packet");
     return;
   }
   const identities = authenticate(client, credentials, state.tree.settings.superDigest);
   if (identities !== undefined) {
     client.identities = identities;
-    queueResponse(state, client, parsed, { zxid: 0, error: ERRORS.OK, nowMs });
+    queueResponse(state, client, parsed, { zxid: 0, error: ERRORS.OK });
     return;
   }
-  state.counts.authFailed += 1;
+  state.counts.authFailures += 1;
   client.ignoresInput = true;
-  const error = ERRORS.AUTHFAILED;
-  queueResponse(state, client, parsed, { zxid: 0, error, isLast: true, nowMs });
+  queueResponse(state, client, parsed, { zxid: 0, error: ERRORS.AUTHFAILED, isLast: true });
 }
 
-function handleSasl(
-  state: ServerState,
-  client: Client,
-  parsed: ParsedRequest,
-  nowMs: number,
-): void {
+function handleSasl(state: ServerState, client: Client, parsed: ParsedRequest): void {
   // ZooKeeper also closes the connection on a null token.
-  if (tryDecode(() => getSASLRequest.decode(new Reader(parsed.body)))?.token === undefined) {
-    closeClient(state, client, { how: "destroy", reason: "malformed SASL token" });
+  if (tryDecode(getSASLRequest, parsed.body)?.token === undefined) {
+    destroyClient(state, client, "malformed SASL token");
     return;
   }
-  queueResponse(state, client, parsed, { zxid: 0, error: ERRORS.OK, response: NULL_BUFFER, nowMs });
+  queueResponse(state, client, parsed, { zxid: 0, error: ERRORS.OK, response: NULL_BUFFER });
 }
 
 /** Queues a response that is already known. */
@@ -277,18 +228,13 @@ function queueResponse(
   state: ServerState,
   client: Client,
   parsed: ParsedRequest,
-  result: {
-    readonly zxid: number | undefined;
-    readonly error: ErrorCode;
-    readonly response?: Uint8Array;
-    readonly isLast?: boolean;
-    readonly nowMs: number;
-  },
+  result: Pick<PendingRequest, "zxid" | "error"> &
+    Partial<Pick<PendingRequest, "response" | "isLast">>,
 ): void {
-  const { zxid, error, response, isLast = false, nowMs } = result;
-  const request = createPendingRequest("settled", client, { ...parsed, body: EMPTY_BYTES }, nowMs);
+  const { zxid, error, response, isLast = false } = result;
+  const request = createPendingRequest("completed", client, { ...parsed, body: EMPTY_BYTES });
   enqueueRequest(state, client, { ...request, zxid, error, response, isLast });
-  sendReadyResponses(state, client, nowMs);
+  sendReadyResponses(state, client, parsed.receivedAtMs);
 }
 
 /** Sends the responses that are ready at the front of the queue. */
@@ -319,19 +265,15 @@ function drainQueue(state: ServerState, client: Client, nowMs: number): void {
     const zxid = first.zxid ?? lastZxid(state.tree);
     writeReply(state, client, { xid, zxid, error, response });
     if (client.phase !== "open") return;
-    recordResponse(state, client, { xid, op, zxid, latencyMs: nowMs - first.receivedMs, nowMs });
+    recordResponse(state, client, { xid, op, zxid, latencyMs: nowMs - first.receivedAtMs, nowMs });
     dequeueRequest(state, client);
     if (isExpensiveRead(op)) client.expensiveReadCount -= 1;
     if (!isLast) continue;
-    closeClient(state, client, { how: "end", ...describeClose(first) });
+    if (error === ERRORS.AUTHFAILED) endClient(state, client, "authentication failed", "warn");
+    else if (error === ERRORS.SESSIONEXPIRED) endClient(state, client, "session expired");
+    else endClient(state, client, `closed after the response to opcode ${op}`, "debug");
     return;
   }
-}
-
-function describeClose({ op, error }: PendingRequest): Pick<CloseOptions, "reason" | "level"> {
-  if (error === ERRORS.AUTHFAILED) return { reason: "authentication failed", level: "warn" };
-  if (error === ERRORS.SESSIONEXPIRED) return { reason: "session expired" };
-  return { reason: `closed after the response to opcode ${op}`, level: "debug" };
 }
 
 function recordResponse(
@@ -349,7 +291,7 @@ function recordResponse(
   if (xid >= 0) counts.lastXid = xid;
   counts.lastOp = op;
   counts.lastZxid = zxid;
-  counts.lastResponseMs = nowMs;
+  counts.lastResponseAtMs = nowMs;
   counts.lastLatencyMs = latencyMs;
   addLatency(counts.latency, latencyMs);
   addLatency(state.counts.latency, latencyMs);
@@ -359,9 +301,9 @@ function recordResponse(
 function createPendingRequest(
   kind: RequestKind,
   client: Client,
-  { xid, op, body }: ParsedRequest,
-  nowMs: number,
+  parsed: ParsedRequest,
 ): PendingRequest {
+  const { xid, op, body, receivedAtMs } = parsed;
   const { identities, sequence } = client;
   return {
     kind,
@@ -369,7 +311,7 @@ function createPendingRequest(
     op,
     body,
     identities,
-    receivedMs: nowMs,
+    receivedAtMs,
     sequence,
     zxid: undefined,
     error: ERRORS.OK,
@@ -377,16 +319,6 @@ function createPendingRequest(
     isForwarded: false,
     isLast: op === OPCODES.closeSession,
   };
-}
-
-/** Returns undefined if decoding fails. */
-function tryDecode<T>(decode: () => T): T | undefined {
-  try {
-    return decode();
-  } catch (error) {
-    if (error instanceof CodecError) return undefined;
-    throw error;
-  }
 }
 
 function int32At(bytes: Uint8Array, at: number): number {

@@ -14,7 +14,8 @@
  */
 import type { Tick } from "../../cluster/runtime/core.ts";
 import {
-  closeClient,
+  destroyClient,
+  endClient,
   releaseClient,
   removeClient,
   touchSession,
@@ -67,7 +68,7 @@ export type ServerEvent =
   | { readonly type: "clientDrained"; readonly client: number; readonly queuedBytes: number }
   /** `onEntryApplied` has been called for each entry of a batch. */
   | { readonly type: "applied" }
-  | { readonly type: "syncDone"; readonly tag: number }
+  | { readonly type: "syncDone"; readonly syncId: number }
   /** The leader changed or reconnected, so forwarded entries may have been lost. */
   | { readonly type: "leaderChanged" }
   /** Whether this member has a quorum-confirmed leader and has caught up with it. */
@@ -84,13 +85,13 @@ export function stepServer(
 
 /** Returns the sessions that were active since the last call, for reporting to the leader. */
 export function takeTouchedSessions(state: ServerState): readonly number[] {
-  const { touched } = state;
-  state.touched = [];
-  for (const session of touched) {
-    const client = state.bySession.get(session);
+  const { touchedSessions } = state;
+  state.touchedSessions = [];
+  for (const session of touchedSessions) {
+    const client = state.clientsBySession.get(session);
     if (client !== undefined) client.isTouched = false;
   }
-  return touched;
+  return touchedSessions;
 }
 
 function handle(state: ServerState, event: ServerEvent | Tick, nowMs: number): void {
@@ -115,7 +116,7 @@ function handle(state: ServerState, event: ServerEvent | Tick, nowMs: number): v
     case "applied":
       return;
     case "syncDone":
-      onSyncDone(state, event.tag, nowMs);
+      onSyncDone(state, event.syncId, nowMs);
       return;
     case "leaderChanged":
       resendAll(state, nowMs);
@@ -138,10 +139,13 @@ function onPackets(
   const client = state.clients.get(id);
   if (client === undefined || client.ignoresInput) return;
   if (!state.isServing) {
-    closeClient(state, client, { how: "destroy", reason: "this server has no quorum" });
+    destroyClient(state, client, "this server has no quorum");
     return;
   }
-  recordReceived(state, client, packets, nowMs);
+  touchSession(state, client, nowMs);
+  client.counts.packetsReceived += packets.length;
+  state.counts.packetsReceived += packets.length;
+  for (const packet of packets) state.counts.receivedBytes += packet.byteLength + 4;
   const [first] = packets;
   if (client.phase !== "new" || first === undefined) {
     processPackets(state, client, packets, nowMs);
@@ -151,18 +155,6 @@ function onPackets(
   processPackets(state, client, packets.slice(1), nowMs);
 }
 
-function recordReceived(
-  state: ServerState,
-  client: Client,
-  packets: readonly Uint8Array[],
-  nowMs: number,
-): void {
-  touchSession(state, client, nowMs);
-  client.counts.received += packets.length;
-  state.counts.received += packets.length;
-  for (const packet of packets) state.counts.receivedBytes += packet.byteLength + 4;
-}
-
 function onFourLetterCommand(
   state: ServerState,
   { client: id, command, info }: Extract<ServerEvent, { type: "fourLetterCommand" }>,
@@ -170,15 +162,11 @@ function onFourLetterCommand(
 ): void {
   const client = state.clients.get(id);
   if (client === undefined || client.ignoresInput) return;
-  client.counts.received += 1;
-  state.counts.received += 1;
-  const output = runFourLetterCommand(state, { command, info, nowMs });
+  client.counts.packetsReceived += 1;
+  state.counts.packetsReceived += 1;
+  const output = runFourLetterCommand(state, command, info, nowMs);
   if (output.byteLength > 0) writeRaw(state, client, output);
-  closeClient(state, client, {
-    how: "end",
-    reason: `four-letter command ${command} completed`,
-    level: "debug",
-  });
+  endClient(state, client, `four-letter command ${command} completed`, "debug");
 }
 
 function onClosed(state: ServerState, id: number): void {
@@ -203,11 +191,12 @@ function onDrained(
   state.hasFreedCapacity = true;
 }
 
-function onSyncDone(state: ServerState, tag: number, nowMs: number): void {
+function onSyncDone(state: ServerState, syncId: number, nowMs: number): void {
   const { syncs } = state;
-  let done = 0;
-  while (done < syncs.length && (syncs[done]?.tag ?? tag + 1) <= tag) done += 1;
-  for (const { client, request } of syncs.splice(0, done)) {
+  let doneCount = 0;
+  while (doneCount < syncs.length && (syncs[doneCount]?.syncId ?? syncId + 1) <= syncId)
+    doneCount += 1;
+  for (const { client, request } of syncs.splice(0, doneCount)) {
     if (client.phase !== "open") continue;
     request.kind = "local";
     client.syncCount -= 1;
@@ -225,25 +214,21 @@ function onServingChanged(state: ServerState, isServing: boolean): void {
   if (isServing) return;
   for (const client of [...state.clients.values()]) {
     if (client.phase === "new") continue; // It may still send a four-letter command.
-    closeClient(state, client, {
-      how: "destroy",
-      reason: "this server has no quorum",
-      level: "debug",
-    });
+    destroyClient(state, client, "this server has no quorum", "debug");
   }
   state.syncs.length = 0;
-  state.touched = [];
+  state.touchedSessions = [];
 }
 
 function tick(state: ServerState, lateMs: number, nowMs: number): void {
   if (lateMs > 0) {
     // This process stalled, so client packets may be waiting unread (invariant R6).
-    for (const client of state.clients.values()) client.lastActivityMs += lateMs;
+    for (const client of state.clients.values()) client.lastActivityAtMs += lateMs;
   }
   resumeExpensiveReads(state, nowMs);
   resendSkipped(state, nowMs);
-  if (nowMs - state.lastScanMs < SCAN_INTERVAL_MS) return;
-  state.lastScanMs = nowMs;
+  if (nowMs - state.lastScanAtMs < SCAN_INTERVAL_MS) return;
+  state.lastScanAtMs = nowMs;
   if (state.isServing) resendOverdue(state, nowMs);
   for (const client of state.clients.values()) {
     if (state.isThrottled && client.isPaused) checkPausedClient(state, client, nowMs);
@@ -253,9 +238,9 @@ function tick(state: ServerState, lateMs: number, nowMs: number): void {
 
 /** Resets the visit budget and resumes deferred expensive reads, round-robin. */
 function resumeExpensiveReads(state: ServerState, nowMs: number): void {
-  state.visits = 0;
+  state.visitedCount = 0;
   for (const client of [...state.throttledReaders]) {
-    if (state.visits >= state.limits.visitsPerTick) return;
+    if (state.visitedCount >= state.limits.visitsPerTick) return;
     state.throttledReaders.delete(client);
     sendReadyResponses(state, client, nowMs);
   }
@@ -272,35 +257,25 @@ function checkPausedClient(state: ServerState, client: Client, nowMs: number): v
   if (hasPendingRequests && isOutputFull(state, client)) {
     const reason =
       "the client is not reading its responses, and the server's request memory is full";
-    state.counts.slowClosed += 1;
-    closeClient(state, client, { how: "destroy", reason, level: "warn" });
+    state.counts.slowClientsClosed += 1;
+    destroyClient(state, client, reason, "warn");
   } else {
     touchSession(state, client, nowMs);
   }
 }
 
 function closeIfIdle(state: ServerState, client: Client, nowMs: number): void {
-  const idleMs = nowMs - client.lastActivityMs;
+  const idleMs = nowMs - client.lastActivityAtMs;
   if (client.phase === "ending") {
-    client.endingSinceMs ??= nowMs;
-    if (nowMs - client.endingSinceMs <= CLOSE_TIMEOUT_MS) return;
-    closeClient(state, client, {
-      how: "destroy",
-      reason: "the client did not read its final response",
-    });
+    client.closingAtMs ??= nowMs;
+    if (nowMs - client.closingAtMs <= CLOSE_TIMEOUT_MS) return;
+    destroyClient(state, client, "the client did not read its final response");
   } else if (client.phase === "new" && idleMs > HANDSHAKE_TIMEOUT_MS) {
-    closeClient(state, client, {
-      how: "destroy",
-      reason: "no connect request received",
-      level: "debug",
-    });
+    destroyClient(state, client, "no connect request received", "debug");
   } else if (client.phase !== "new" && idleMs > client.timeoutMs) {
     // A client waiting for a response is not idle.
     if (client.requests.length > 0) return;
-    closeClient(state, client, {
-      how: "destroy",
-      reason: "no packet received within the session timeout",
-    });
+    destroyClient(state, client, "no packet received within the session timeout");
   }
 }
 
@@ -308,21 +283,22 @@ function takeEffects(state: ServerState, nowMs: number): readonly ServerEffect[]
   if (state.hasFreedCapacity) {
     state.hasFreedCapacity = false;
     if (state.throttledWriters.size > 0) forwardThrottledWrites(state);
-    if (state.backlogged.size > 0) processBacklogs(state, nowMs);
+    if (state.backloggedClients.size > 0) processBacklogs(state, nowMs);
   }
   updateGlobalThrottle(state, nowMs);
   flushOutputs(state);
-  for (const { client, how } of state.closings)
-    state.effects.push({ type: how, client: client.id });
-  if (state.forwards.length > 0) state.effects.push({ type: "forward", entries: state.forwards });
+  for (const { client, mode } of state.pendingCloses)
+    state.effects.push({ type: mode, client: client.id });
+  if (state.entriesToForward.length > 0)
+    state.effects.push({ type: "forward", entries: state.entriesToForward });
   if (state.needsSync) {
-    state.syncRequestedMs = nowMs;
-    state.effects.push({ type: "sync", tag: state.syncTag });
+    state.syncRequestedAtMs = nowMs;
+    state.effects.push({ type: "sync", syncId: state.lastSyncId });
   }
   const { effects } = state;
   state.effects = [];
-  state.closings = [];
-  state.forwards = [];
+  state.pendingCloses = [];
+  state.entriesToForward = [];
   state.needsSync = false;
   return effects;
 }

@@ -61,7 +61,7 @@ export interface ServerOptions {
    * A random id of this process. Together with a connection id, it identifies a connection in the
    * log.
    */
-  readonly server: number;
+  readonly serverId: number;
   readonly tree: Tree;
   readonly minSessionTimeoutMs: number;
   readonly maxSessionTimeoutMs: number;
@@ -83,7 +83,7 @@ export interface Client {
   readonly id: number;
   /** The remote host:port. */
   readonly address: string;
-  readonly openedMs: number;
+  readonly openedAtMs: number;
   /** The password to use if the client creates a session. */
   readonly password: Uint8Array;
   phase: ClientPhase;
@@ -97,7 +97,7 @@ export interface Client {
   sentReadOnly: boolean;
   identities: readonly Identity[];
   /** The createSession or attachSession entry in flight. */
-  connecting: Entry | undefined;
+  handshakeEntry: Entry | undefined;
   /** Sequence number of the last write. */
   sequence: number;
   /** Syncs that have not completed. */
@@ -111,14 +111,12 @@ export interface Client {
   isPaused: boolean;
   /** Set after closeSession or a fatal error: further input is discarded. */
   ignoresInput: boolean;
-  lastActivityMs: number;
+  lastActivityAtMs: number;
   /** When the periodic scan first saw the "ending" phase. */
-  endingSinceMs: number | undefined;
-  /** The session is already in `touched`. */
+  closingAtMs: number | undefined;
+  /** The session is already in `touchedSessions`. */
   isTouched: boolean;
-  /** A write was skipped, and the resend is waiting for the rate limit. */
-  needsResend: boolean;
-  lastResentMs: number;
+  lastResentAtMs: number;
   output: Output | undefined;
   /** Output bytes still buffered in the socket, as last reported by the client port. */
   unsentBytes: number;
@@ -126,14 +124,14 @@ export interface Client {
 }
 
 export interface ClientCounts {
-  received: number;
-  sent: number;
+  packetsReceived: number;
+  packetsSent: number;
   readonly latency: Latency;
   /** Opcode of the last completed request, or 0. */
   lastOp: number;
   lastXid: number;
   lastZxid: number;
-  lastResponseMs: number;
+  lastResponseAtMs: number;
   lastLatencyMs: number;
 }
 
@@ -146,24 +144,24 @@ export interface Output {
 }
 
 export interface ServerCounts {
-  readonly sinceMs: number;
-  received: number;
-  sent: number;
+  readonly startedAtMs: number;
+  packetsReceived: number;
+  packetsSent: number;
   receivedBytes: number;
   readonly latency: Latency;
   readonly readLatency: Latency;
   readonly writeLatency: Latency;
   connectRequests: number;
-  reattached: number;
-  authFailed: number;
-  slowClosed: number;
-  events: number;
+  reattachments: number;
+  authFailures: number;
+  slowClientsClosed: number;
+  eventsSent: number;
   eventBytes: number;
-  applied: number;
+  entriesApplied: number;
 }
 
 export interface PendingSync {
-  readonly tag: number;
+  readonly syncId: number;
   readonly client: Client;
   readonly request: PendingRequest;
 }
@@ -175,7 +173,7 @@ export interface ServerState {
   tree: Tree;
   readonly clients: Map<number, Client>;
   /** The local connection of each session. */
-  readonly bySession: Map<number, Client>;
+  readonly clientsBySession: Map<number, Client>;
   readonly watches: WatchTable;
   isServing: boolean;
   /** Pending requests of all clients. */
@@ -193,28 +191,29 @@ export interface ServerState {
   /** Unsent output of all clients. */
   unsentBytes: number;
   /** Open clients with a backlog, in FIFO order. */
-  readonly backlogged: Set<Client>;
-  readonly resending: Set<Client>;
+  readonly backloggedClients: Set<Client>;
+  /** Clients with a skipped write whose resend is waiting for the rate limit. */
+  readonly clientsAwaitingResend: Set<Client>;
   /** Clients whose next request is an expensive read waiting for the next tick. */
   readonly throttledReaders: Set<Client>;
   /** Znodes visited by expensive reads since the last tick. */
-  visits: number;
+  visitedCount: number;
   /** Sessions that have been active since the last report to the leader. */
-  touched: number[];
-  syncTag: number;
+  touchedSessions: number[];
+  lastSyncId: number;
   /** When a sync was last requested from the leader. */
-  syncRequestedMs: number;
+  syncRequestedAtMs: number;
   readonly syncs: PendingSync[];
-  lastScanMs: number;
+  lastScanAtMs: number;
   readonly counts: ServerCounts;
   /** Scratch state of the current step. */
   effects: ServerEffect[];
-  forwards: Entry[];
+  entriesToForward: Entry[];
   needsSync: boolean;
   /** Capacity was freed, so throttled clients may be able to proceed. */
   hasFreedCapacity: boolean;
-  dirty: Client[];
-  closings: { readonly client: Client; readonly how: "end" | "destroy" }[];
+  clientsWithOutput: Client[];
+  pendingCloses: { readonly client: Client; readonly mode: "end" | "destroy" }[];
   readonly writers: Writer[];
 }
 
@@ -226,7 +225,7 @@ export function createServer(options: ServerOptions, nowMs: number): ServerState
     limits,
     tree: options.tree,
     clients: new Map(),
-    bySession: new Map(),
+    clientsBySession: new Map(),
     watches: new WatchTable({
       maxBytesPerConnection: watchBytesPerConnection,
       maxBytes: watchBytes,
@@ -240,22 +239,22 @@ export function createServer(options: ServerOptions, nowMs: number): ServerState
     forwardedBytes: 0,
     throttledWriters: new Set(),
     unsentBytes: 0,
-    backlogged: new Set(),
-    resending: new Set(),
+    backloggedClients: new Set(),
+    clientsAwaitingResend: new Set(),
     throttledReaders: new Set(),
-    visits: 0,
-    touched: [],
-    syncTag: 0,
-    syncRequestedMs: nowMs,
+    visitedCount: 0,
+    touchedSessions: [],
+    lastSyncId: 0,
+    syncRequestedAtMs: nowMs,
     syncs: [],
-    lastScanMs: nowMs,
+    lastScanAtMs: nowMs,
     counts: newCounts(nowMs),
     effects: [],
-    forwards: [],
+    entriesToForward: [],
     needsSync: false,
     hasFreedCapacity: false,
-    dirty: [],
-    closings: [],
+    clientsWithOutput: [],
+    pendingCloses: [],
     writers: [],
   };
   return state;
@@ -268,14 +267,14 @@ export function newClient(
   return {
     id,
     address,
-    openedMs: nowMs,
+    openedAtMs: nowMs,
     password,
     phase: "new",
     session: 0,
     timeoutMs: 0,
     sentReadOnly: false,
     identities: [],
-    connecting: undefined,
+    handshakeEntry: undefined,
     sequence: 0,
     syncCount: 0,
     expensiveReadCount: 0,
@@ -284,21 +283,20 @@ export function newClient(
     backlogBytes: 0,
     isPaused: false,
     ignoresInput: false,
-    lastActivityMs: nowMs,
-    endingSinceMs: undefined,
+    lastActivityAtMs: nowMs,
+    closingAtMs: undefined,
     isTouched: false,
-    needsResend: false,
-    lastResentMs: Number.NEGATIVE_INFINITY,
+    lastResentAtMs: Number.NEGATIVE_INFINITY,
     output: undefined,
     unsentBytes: 0,
     counts: {
-      received: 0,
-      sent: 0,
+      packetsReceived: 0,
+      packetsSent: 0,
       latency: newLatency(),
       lastOp: 0,
       lastXid: -1,
       lastZxid: -1,
-      lastResponseMs: 0,
+      lastResponseAtMs: 0,
       lastLatencyMs: 0,
     },
   };
@@ -306,20 +304,20 @@ export function newClient(
 
 function newCounts(nowMs: number): ServerCounts {
   return {
-    sinceMs: nowMs,
-    received: 0,
-    sent: 0,
+    startedAtMs: nowMs,
+    packetsReceived: 0,
+    packetsSent: 0,
     receivedBytes: 0,
     latency: newLatency(),
     readLatency: newLatency(),
     writeLatency: newLatency(),
     connectRequests: 0,
-    reattached: 0,
-    authFailed: 0,
-    slowClosed: 0,
-    events: 0,
+    reattachments: 0,
+    authFailures: 0,
+    slowClientsClosed: 0,
+    eventsSent: 0,
     eventBytes: 0,
-    applied: 0,
+    entriesApplied: 0,
   };
 }
 
@@ -343,10 +341,7 @@ export function addLatency(latency: Latency, ms: number): void {
 }
 
 export function resetLatency(latency: Latency): void {
-  latency.count = 0;
-  latency.totalMs = 0;
-  latency.minMs = 0;
-  latency.maxMs = 0;
+  Object.assign(latency, newLatency());
 }
 
 export function averageMs({ count, totalMs }: Latency): number {
@@ -358,10 +353,10 @@ export type ServerEffect =
   /** Send to the leader, in order. Both duplicates and losses are safe (see `leaderChanged`). */
   | { readonly type: "forward"; readonly entries: readonly Entry[] }
   /**
-   * Request a sync from the leader. It is answered by `syncDone` with this or a later tag, once the
+   * Request a sync from the leader. It is answered by `syncDone` with this or a later id, once the
    * commit index confirmed after this request is applied locally.
    */
-  | { readonly type: "sync"; readonly tag: number }
+  | { readonly type: "sync"; readonly syncId: number }
   | {
       readonly type: "log";
       readonly level: "warn" | "info" | "debug";

@@ -19,14 +19,14 @@ interface TrackedSession {
   timeoutMs: number;
   deadlineMs: number;
   /** The deadline of the session's current heap entry. Entries with another value are stale. */
-  dueMs: number;
+  heapDeadlineMs: number;
   /** Expiry is proposed but not yet applied. The session has no current heap entry. */
   isExpiring: boolean;
 }
 
 interface HeapEntry {
   readonly session: TrackedSession;
-  readonly dueMs: number;
+  readonly heapDeadlineMs: number;
 }
 
 export interface SessionDeadline {
@@ -59,16 +59,16 @@ export class SessionTracker {
   /** Tracks a session that was created or reattached. */
   open(id: number, timeoutMs: number, nowMs: number): void {
     assert(timeoutMs > 0, "session timeout must be positive");
-    const known = this.#sessions.get(id);
-    if (known !== undefined) {
-      known.timeoutMs = timeoutMs;
-      known.deadlineMs = nowMs + timeoutMs;
-      if (known.isExpiring || known.deadlineMs < known.dueMs) this.#push(known);
-      known.isExpiring = false;
+    const tracked = this.#sessions.get(id);
+    if (tracked !== undefined) {
+      tracked.timeoutMs = timeoutMs;
+      tracked.deadlineMs = nowMs + timeoutMs;
+      if (tracked.isExpiring || tracked.deadlineMs < tracked.heapDeadlineMs) this.#push(tracked);
+      tracked.isExpiring = false;
       return;
     }
     const deadlineMs = nowMs + timeoutMs;
-    const session = { id, timeoutMs, deadlineMs, dueMs: deadlineMs, isExpiring: false };
+    const session = { id, timeoutMs, deadlineMs, heapDeadlineMs: deadlineMs, isExpiring: false };
     this.#sessions.set(id, session);
     this.#push(session);
   }
@@ -96,19 +96,19 @@ export class SessionTracker {
   }
 
   /**
-   * Returns, once each, the sessions whose deadline precedes `quorumConfirmedMs`: the send time of
-   * the latest heartbeat that a quorum acknowledged.
+   * Returns, once each, the sessions whose deadline precedes `quorumConfirmedAtMs`: the send time
+   * of the latest heartbeat that a quorum acknowledged.
    */
-  takeExpired(quorumConfirmedMs: number): number[] {
+  takeExpired(quorumConfirmedAtMs: number): number[] {
     const expired: number[] = [];
     for (;;) {
       const entry = this.#heap.peek();
-      if (entry === undefined || entry.dueMs >= quorumConfirmedMs) return expired;
+      if (entry === undefined || entry.heapDeadlineMs >= quorumConfirmedAtMs) return expired;
       this.#heap.pop();
       const { session } = entry;
       if (this.#sessions.get(session.id) !== session || session.isExpiring) continue;
-      if (entry.dueMs !== session.dueMs) continue;
-      if (session.deadlineMs >= quorumConfirmedMs) {
+      if (entry.heapDeadlineMs !== session.heapDeadlineMs) continue;
+      if (session.deadlineMs >= quorumConfirmedAtMs) {
         this.#push(session);
         continue;
       }
@@ -133,11 +133,11 @@ export class SessionTracker {
   }
 
   #push(session: TrackedSession): void {
-    session.dueMs = session.deadlineMs;
-    this.#heap.push({ session, dueMs: session.dueMs });
+    session.heapDeadlineMs = session.deadlineMs;
+    this.#heap.push({ session, heapDeadlineMs: session.heapDeadlineMs });
   }
 }
 
 function newHeap(): Heap<HeapEntry> {
-  return new Heap((left, right) => left.dueMs < right.dueMs);
+  return new Heap((left, right) => left.heapDeadlineMs < right.heapDeadlineMs);
 }

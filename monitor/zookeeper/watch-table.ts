@@ -129,9 +129,9 @@ export class WatchTable {
   }
 
   #release(connection: number, cost: number): void {
-    const left = (this.#bytes.get(connection) ?? 0) - cost;
+    const remainingBytes = (this.#bytes.get(connection) ?? 0) - cost;
     this.#totalBytes -= cost;
-    if (left > 0) this.#bytes.set(connection, left);
+    if (remainingBytes > 0) this.#bytes.set(connection, remainingBytes);
     else this.#bytes.delete(connection);
   }
 }
@@ -141,8 +141,8 @@ function watchCost(path: string): number {
 }
 
 export function parseWatcherType(type: number): WatcherCode | undefined {
-  const known: readonly number[] = Object.values(WATCHER_TYPES);
-  return known.includes(type) ? (type as WatcherCode) : undefined;
+  const validTypes: readonly number[] = Object.values(WATCHER_TYPES);
+  return validTypes.includes(type) ? (type as WatcherCode) : undefined;
 }
 
 // WatchIndex is one of the two tables, and behaves like ZooKeeper's WatchManager. A connection has
@@ -186,10 +186,10 @@ export class WatchIndex {
 
   /** Returns true if the connection did not already watch the path. */
   add(connection: number, path: string, mode: WatchMode): boolean {
-    const before = this.#setMode(connection, path, mode);
+    const previousMode = this.#setMode(connection, path, mode);
     if (mode === WATCH_MODES.recursive) this.#recursiveCount += 1;
-    if (before === WATCH_MODES.recursive) this.#recursiveCount -= 1;
-    if (before !== undefined) return false;
+    if (previousMode === WATCH_MODES.recursive) this.#recursiveCount -= 1;
+    if (previousMode !== undefined) return false;
     this.#size += 1;
     const paths = this.#byConnection.get(connection);
     if (paths === undefined) this.#byConnection.set(connection, path);
@@ -286,18 +286,18 @@ export class WatchIndex {
       return undefined;
     }
     if (typeof watchers === "object") {
-      const before = watchers.get(connection);
+      const previousMode = watchers.get(connection);
       watchers.set(connection, mode);
-      return before;
+      return previousMode;
     }
-    const before = (watchers % MODE_RADIX) as WatchMode;
-    const other = (watchers - before) / MODE_RADIX;
+    const previousMode = (watchers % MODE_RADIX) as WatchMode;
+    const other = (watchers - previousMode) / MODE_RADIX;
     if (other === connection) {
       this.#byPath.set(path, packed);
-      return before;
+      return previousMode;
     }
     const both: [number, WatchMode][] = [
-      [other, before],
+      [other, previousMode],
       [connection, mode],
     ];
     this.#byPath.set(path, new Map(both));

@@ -20,17 +20,17 @@ type Holder = Pick<LockHolder, "owner" | "cookie">;
 
 export const lockMethods = implement(lockClass, {
   lock(context, { name, cookie, kind, tag, durationMs, renewal }) {
-    const held = readLock(context, name);
+    const currentLock = readLock(context, name);
     const self = { owner: context.client, cookie };
-    const others = held?.holders.filter((holder) => !isSameHolder(holder, self)) ?? [];
-    const isHeld = held !== undefined && others.length < held.holders.length;
-    if (isHeld && renewal === "refused") failWith(context, "HELD", name);
+    const others = currentLock?.holders.filter((holder) => !isSameHolder(holder, self)) ?? [];
+    const isHeld = currentLock !== undefined && others.length < currentLock.holders.length;
+    if (isHeld && renewal === "forbidden") failWith(context, "HELD", name);
     if (!isHeld && renewal === "required") failWith(context, "NOT_HELD", name);
-    const isShared = kind === "shared" && held?.kind === "shared" && held.tag === tag;
+    const isShared = kind === "shared" && currentLock?.kind === "shared" && currentLock.tag === tag;
     if (others.length > 0 && !isShared) failWith(context, "BUSY", name);
     if (others.length >= MAX_LOCK_HOLDERS) failWith(context, "FULL", name);
-    const untilMs = durationMs === undefined ? undefined : context.wallMs + durationMs;
-    writeLock(context, name, { kind, tag, holders: [...others, { ...self, untilMs }] });
+    const expiresAtMs = durationMs === undefined ? undefined : context.wallMs + durationMs;
+    writeLock(context, name, { kind, tag, holders: [...others, { ...self, expiresAtMs }] });
     return {};
   },
   unlock(context, { name, cookie }) {
@@ -53,12 +53,12 @@ export const lockMethods = implement(lockClass, {
 });
 
 function release(context: MethodContext, name: string, target: Holder): void {
-  const held = readLock(context, name);
-  const others = held?.holders.filter((holder) => !isSameHolder(holder, target)) ?? [];
-  if (held === undefined || others.length === held.holders.length) {
+  const currentLock = readLock(context, name);
+  const others = currentLock?.holders.filter((holder) => !isSameHolder(holder, target)) ?? [];
+  if (currentLock === undefined || others.length === currentLock.holders.length) {
     failWith(context, "NOT_HELD", name);
   }
-  writeLock(context, name, { ...held, holders: others });
+  writeLock(context, name, { ...currentLock, holders: others });
 }
 
 /** Returns the lock with its unexpired holders, or undefined if it has none. */
@@ -66,7 +66,9 @@ function readLock({ attributes, wallMs }: MethodContext, name: string): LockStat
   const bytes = attributes.get(xattrName(name));
   if (bytes === undefined) return undefined;
   const lock = decode(storedLock, bytes);
-  const holders = lock.holders.filter(({ untilMs }) => untilMs === undefined || wallMs < untilMs);
+  const holders = lock.holders.filter(
+    ({ expiresAtMs }) => expiresAtMs === undefined || wallMs < expiresAtMs,
+  );
   return holders.length === 0 ? undefined : { ...lock, holders };
 }
 

@@ -11,6 +11,7 @@ import type { ClassMethod, ObjectClass } from "../../cluster/client/class/class-
 import type { ObjectVersion } from "../../cluster/message/object-version.ts";
 import type { OmapEntry } from "../../cluster/message/osd-op.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
+import type { OmapQuery } from "../store/object-store.ts";
 
 /**
  * A class method's access to its object. Reads see the effects of earlier steps and of the method
@@ -37,13 +38,11 @@ export interface MethodContext {
   /** Looks up omap values, one per key. Cheaper than separate lookups. */
   getRows(keys: readonly Uint8Array[]): Promise<readonly (Uint8Array | undefined)[]>;
   /** Reads omap entries in [from, until). Stops at a size limit, but not before the first entry. */
-  getRange(range: {
-    readonly from: Uint8Array;
-    readonly until?: Uint8Array | undefined;
-    readonly limit: number;
-  }): Promise<{ readonly rows: readonly OmapEntry[]; readonly isComplete: boolean }>;
+  getRange(
+    range: OmapQuery,
+  ): Promise<{ readonly rows: readonly OmapEntry[]; readonly isComplete: boolean }>;
   setRow(key: Uint8Array, value: Uint8Array | undefined): void;
-  removeRange(range: { readonly from: Uint8Array; readonly until?: Uint8Array | undefined }): void;
+  removeRange(range: Omit<OmapQuery, "limit">): void;
 
   create(): void;
   remove(): void;

@@ -25,7 +25,7 @@ export class ControllerRequests {
   readonly #options: ControllerRequestsOptions;
   #upThru = NO_EPOCH;
   readonly #pgTemp = new Map<string, { readonly pg: PgId; readonly osds: readonly OsdId[] }>();
-  readonly #created = new Map<string, PgId>();
+  readonly #createdPgs = new Map<string, PgId>();
   #isRunning = false;
 
   constructor(options: ControllerRequestsOptions) {
@@ -43,7 +43,7 @@ export class ControllerRequests {
   }
 
   reportCreated(pg: PgId): void {
-    this.#created.set(formatPgId(pg), pg);
+    this.#createdPgs.set(formatPgId(pg), pg);
     this.#run();
   }
 
@@ -76,8 +76,8 @@ export class ControllerRequests {
     if (this.#pgTemp.size > 0) {
       return { type: "pgTemp", osd, nonce, entries: takeBatch(this.#pgTemp) };
     }
-    if (this.#created.size > 0) {
-      return { type: "pgsCreated", osd, nonce, pgs: takeBatch(this.#created) };
+    if (this.#createdPgs.size > 0) {
+      return { type: "pgsCreated", osd, nonce, pgs: takeBatch(this.#createdPgs) };
     }
     return undefined;
   }

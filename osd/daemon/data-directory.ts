@@ -102,7 +102,7 @@ async function createIdentity(directory: string, cluster: string): Promise<DataI
     await syncDirectory(directory);
     return identity;
   } catch (error) {
-    if (codeOf(error) === "EEXIST") {
+    if (error instanceof Error && "code" in error && error.code === "EEXIST") {
       const existing = await readIdentity(directory);
       if (existing !== undefined) return existing;
     }
@@ -165,8 +165,4 @@ function parseObject(text: string): Readonly<Record<string, unknown>> {
 function storeFailure(message: string, cause: unknown): ClusterError {
   const reason = cause instanceof Error ? cause.message : String(cause);
   return new ClusterError("STORE_FAILED", `${message}: ${reason}`, { cause });
-}
-
-function codeOf(error: unknown): unknown {
-  return error instanceof Error && "code" in error ? error.code : undefined;
 }

@@ -5,7 +5,7 @@
  * rejected (invariant O5).
  */
 import { ClusterError } from "../../cluster/base/error.ts";
-import type { Epoch, OsdId } from "../../cluster/base/ids.ts";
+import type { Epoch, OsdId, PeerName } from "../../cluster/base/ids.ts";
 import { formatPgId } from "../../cluster/map/pg-id.ts";
 import { pgEntry } from "../../cluster/map/pg-table.ts";
 import { objectHashOf, pgOfHash } from "../../cluster/map/pool.ts";
@@ -90,11 +90,7 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
     }
   }
 
-  #deliver(
-    from: InboundMessage<OsdMessage>["from"],
-    message: PgMessage,
-    payload: Uint8Array,
-  ): void {
+  #deliver(from: PeerName, message: PgMessage, payload: Uint8Array): void {
     const { peers, pgs } = this.#options;
     const osd = peers.identify(from, message.sender);
     const pg = pgs.get(message.pg);
@@ -106,7 +102,7 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
   #grantLease(osd: OsdId): OsdMessage {
     const { host, leases, maps, pgs } = this.#options;
     leases.grant(osd, host.clock.nowMs());
-    return { type: "leased", epoch: maps.map.epoch, saved: pgs.savedEpoch };
+    return { type: "leased", epoch: maps.map.epoch, persistedEpoch: pgs.persistedEpoch };
   }
 
   async #handlePeerRequest(
@@ -123,11 +119,8 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
     const holder = `${osd} ${pg.local.name}`;
     if (message.type === "reserve") {
       const isNeeded = (): boolean => pg.isCurrent(message.since);
-      const isGranted = await reservations[message.kind].acquire(
-        holder,
-        isNeeded,
-        message.isUrgent,
-      );
+      const { kind, isUrgent } = message;
+      const isGranted = await reservations[kind].acquire(holder, isNeeded, isUrgent);
       return { message: { type: "reserved", isGranted } };
     }
     if (message.type === "release") {
@@ -147,15 +140,15 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
    */
   async #resolvePg(osd: OsdId, message: PgMessage): Promise<Pg | undefined> {
     const { pgs, host } = this.#options;
-    const known = pgs.get(message.pg);
-    if (known !== undefined) await pgs.untilStarted(known);
-    if (known?.knowsInterval) return known;
+    const existing = pgs.get(message.pg);
+    if (existing !== undefined) await pgs.untilStarted(existing);
+    if (existing?.knowsInterval) return existing;
     if (message.type !== "notify" && message.type !== "activate") return undefined;
     const { sender, since, info } = message;
     const primary = pgs.primaryOf(message.pg);
     const isValidSource = message.type === "notify" ? primary === host.self : primary === osd;
     if (!isValidSource) return undefined;
-    return pgs.createFromPeer(message.pg, { since, known: { epoch: sender.epoch, info } });
+    return pgs.createFromPeer(message.pg, { since, peerHistory: { epoch: sender.epoch, info } });
   }
 
   /** Executes a client operation, recording it in the statistics and the slow-operation list. */
@@ -234,16 +227,16 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
     if (primary === undefined || pg === undefined) return this.#retarget().message;
     const isCreating = pgEntry(maps.map.creating, id) !== undefined;
     const description = describePg({ local: pg.local, primary, isCreating });
-    return { type: "describedPg", json: JSON.stringify(description) };
+    return { type: "pgDescription", json: JSON.stringify(description) };
   }
 
   async #runCommand(
-    { pg: id, epoch, order }: OsdMessageOf<"pgCommand">,
+    { pg: id, epoch, command }: OsdMessageOf<"pgCommand">,
     context: RequestContext,
   ): Promise<OsdResponse> {
     await this.#options.maps.waitForEpoch(epoch, context);
     return await this.#withActivePrimary({ pg: id, epoch }, context, async (primary) => ({
-      message: { type: "pgCommandDone", text: await primary.runCommand(order) },
+      message: { type: "pgCommandDone", text: await primary.runCommand(command) },
     }));
   }
 
@@ -322,7 +315,7 @@ function methodInputBytes({ steps }: Operate): number {
 }
 
 function methodOutputBytes(response: OsdMessage): number {
-  if (response.type !== "operated") return 0;
+  if (response.type !== "operationResult") return 0;
   return response.results.reduce(
     (size, result) => size + (result.type === "output" ? result.output.byteLength : 0),
     0,

@@ -20,36 +20,39 @@ interface Lease {
 }
 
 export class LeaseTable {
-  readonly #granted = new Map<OsdId, number>();
+  readonly #grantExpiries = new Map<OsdId, number>();
   /**
    * The two newest leases from each OSD. The newer lease cannot be used until this OSD has the map
    * epoch that it carries.
    */
-  readonly #held = new Map<OsdId, readonly Lease[]>();
+  readonly #heldLeases = new Map<OsdId, readonly Lease[]>();
   /** The newest epoch that each OSD has persisted. */
   readonly #persistedEpochs = new Map<OsdId, Epoch>();
 
   grant(osd: OsdId, nowMs: number): void {
-    this.#granted.set(osd, nowMs + GRANT_MS);
+    this.#grantExpiries.set(osd, nowMs + GRANT_MS);
   }
 
   grantedUntilMs(osd: OsdId): number {
-    return this.#granted.get(osd) ?? Number.NEGATIVE_INFINITY;
+    return this.#grantExpiries.get(osd) ?? Number.NEGATIVE_INFINITY;
   }
 
-  /** Records a lease that was requested at `requestedMs`. */
+  /** Records a lease that was requested at `requestedAtMs`. */
   recordLease(
     osd: OsdId,
-    requestedMs: number,
-    { epoch, saved }: { readonly epoch: Epoch; readonly saved: Epoch },
+    requestedAtMs: number,
+    { epoch, persistedEpoch }: { readonly epoch: Epoch; readonly persistedEpoch: Epoch },
   ): void {
-    this.#persistedEpochs.set(osd, saved);
-    const known = this.#held.get(osd) ?? [];
-    this.#held.set(osd, [{ untilMs: requestedMs + LEASE_MS, epoch }, ...known.slice(0, 1)]);
+    this.#persistedEpochs.set(osd, persistedEpoch);
+    const earlierLeases = this.#heldLeases.get(osd) ?? [];
+    this.#heldLeases.set(osd, [
+      { untilMs: requestedAtMs + LEASE_MS, epoch },
+      ...earlierLeases.slice(0, 1),
+    ]);
   }
 
   /** The newest epoch that all of `members` have persisted, or 0 if one has not reported it. */
-  savedBy(members: readonly OsdId[]): number {
+  minPersistedEpoch(members: readonly OsdId[]): number {
     return Math.min(...members.map((osd) => this.#persistedEpochs.get(osd) ?? 0));
   }
 
@@ -62,7 +65,7 @@ export class LeaseTable {
   ): number {
     let until = Number.POSITIVE_INFINITY;
     for (const osd of members) {
-      const valid = (this.#held.get(osd) ?? []).filter(
+      const valid = (this.#heldLeases.get(osd) ?? []).filter(
         ({ epoch }) => epoch >= since && epoch <= mapEpoch,
       );
       until = Math.min(until, Math.max(0, ...valid.map(({ untilMs }) => untilMs)));

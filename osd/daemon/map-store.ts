@@ -28,6 +28,7 @@ import type { ObjectStore } from "../store/object-store.ts";
 const CHECKPOINT_EPOCHS = 100;
 
 const TAG = 0x6d;
+const ALL_KEYS = { gte: Uint8Array.of(TAG), lt: Uint8Array.of(TAG + 1) };
 const CHECKPOINT_KEY = Uint8Array.of(TAG, 0);
 const INCREMENTAL_PREFIX = Uint8Array.of(TAG, 1);
 
@@ -72,10 +73,7 @@ export async function loadMap(
   let map: OsdMap | undefined;
   const epochs: number[] = [];
   try {
-    for await (const [key, value] of store.scanRows({
-      gte: Uint8Array.of(TAG),
-      lt: Uint8Array.of(TAG + 1),
-    })) {
+    for await (const [key, value] of store.scanRows(ALL_KEYS)) {
       if (key[1] === CHECKPOINT_KEY[1]) map = decodeCheckpoint(value);
       else {
         const next = decode(epochRecord, Uint8Array.from(value));
@@ -90,13 +88,8 @@ export async function loadMap(
 }
 
 function corruptMapError(cause: CodecError): ClusterError {
-  return new ClusterError(
-    "STORE_CORRUPT",
-    `the cluster map in the OSD's store is corrupt: ${cause.message}`,
-    {
-      cause,
-    },
-  );
+  const message = `the cluster map in the OSD's store is corrupt: ${cause.message}`;
+  return new ClusterError("STORE_CORRUPT", message, { cause });
 }
 
 function decodeCheckpoint(value: Uint8Array): OsdMap {

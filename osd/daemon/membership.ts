@@ -51,7 +51,8 @@ const BOOT_PAUSE_MS = 500;
 const BOOT_PAUSE_PER_PEER_MS = 100;
 const REPORT_TIMEOUT_MS = 5_000;
 
-export interface OsdMembershipOptions {
+/** The identity of an OSD process and the services that it runs on. */
+export interface OsdProcessOptions {
   readonly osd: OsdId;
   /** UUID of the OSD's store. */
   readonly uuid: string;
@@ -60,15 +61,23 @@ export interface OsdMembershipOptions {
   readonly host: string;
   /** Empty if the OSD has no device class. */
   readonly deviceClass: string;
-  readonly bytes: number;
   readonly version: string;
+  /** Address of the data port, used by clients and peers. */
   readonly address: string;
+  /** Address for heartbeats and the controller's probes. */
   readonly heartbeatAddress: string;
-  readonly graceMs: number;
   readonly client: ZooKeeperClient;
   readonly clock: Clock;
   readonly log: Log;
   readonly network: StreamNetwork;
+  /** Reports a fatal error and terminates the process. */
+  readonly fail: (error: unknown) => void;
+}
+
+export interface OsdMembershipOptions extends OsdProcessOptions {
+  /** Capacity of the OSD's disk. */
+  readonly bytes: number;
+  readonly graceMs: number;
   readonly attach: (handler: TransportHandler<ControllerMessage>) => Transport<ControllerMessage>;
   /** Connectivity checks on the data transport, which must have a route to every up OSD. */
   readonly connectivity: Connectivity;
@@ -81,8 +90,6 @@ export interface OsdMembershipOptions {
    * epochs have been trimmed.
    */
   readonly onMap: (map: OsdMap, record: EpochRecord | undefined) => void;
-  /** Reports a fatal error and terminates the process. */
-  readonly fail: (error: unknown) => void;
 }
 
 export class OsdMembership {
@@ -92,7 +99,7 @@ export class OsdMembership {
   readonly #subscription: MapSubscription;
   readonly #registration: Registration;
   readonly #heartbeats: Loop<HeartbeatState, HeartbeatEvent, HeartbeatEffect>;
-  readonly #pinging = new Set<OsdId>();
+  readonly #pingsInFlight = new Set<OsdId>();
   readonly #heartbeatState: HeartbeatState;
   /** The heartbeat peers when this OSD was last up. They are checked first before a boot. */
   #formerPeers: readonly OsdId[] = [];
@@ -134,16 +141,14 @@ export class OsdMembership {
       onBlocked: (by) =>
         log.warn(
           `osd.${osd} is registered with a different store UUID; waiting for that registration to end`,
-          {
-            uuid: by?.uuid ?? "",
-          },
+          { uuid: by?.uuid ?? "" },
         ),
       onFailure: (error) => this.#fail(error),
     });
     this.#subscription = new MapSubscription({
       client,
       log,
-      ...(options.storedMap !== undefined && { known: options.storedMap }),
+      ...(options.storedMap !== undefined && { initialMap: options.storedMap }),
       onMap: (map, record) => this.#mapChanged(map, record),
       onFailure: (error) => this.#fail(error),
     });
@@ -273,7 +278,7 @@ export class OsdMembership {
         wasWronglyDown: info?.nonce === nonce && !info.up,
         failedChecks,
       });
-      if (response.type !== "refused") return undefined;
+      if (response.type !== "rejected") return undefined;
       if (response.code === "LATER") return response.message;
       throw new ClusterError("CONFIG_INVALID", response.message);
     } catch (error) {
@@ -286,7 +291,7 @@ export class OsdMembership {
     const reporter = this.#options.osd;
     switch (effect.type) {
       case "ping":
-        void this.#ping(effect.peer, effect.sentMs);
+        void this.#ping(effect.peer, effect.sentAtMs);
         return;
       case "reportFailure": {
         const { osd, upFrom, kind, silentMs } = effect;
@@ -305,12 +310,12 @@ export class OsdMembership {
   /**
    * Keeps at most one ping in flight per peer, because the ping timeout exceeds the ping period.
    */
-  async #ping(peer: OsdId, sentMs: number): Promise<void> {
+  async #ping(peer: OsdId, sentAtMs: number): Promise<void> {
     const info = this.map?.osds.get(peer);
-    if (this.map === undefined || info === undefined || this.#pinging.has(peer)) return;
+    if (this.map === undefined || info === undefined || this.#pingsInFlight.has(peer)) return;
     const { heartbeatAddress: address, nonce, upFrom } = info;
     if (address === "") return;
-    this.#pinging.add(peer);
+    this.#pingsInFlight.add(peer);
     const { network, clock, connectivity } = this.#options;
     const transport = this.#transport;
     const name = peerName(`osd.${peer}`);
@@ -328,10 +333,10 @@ export class OsdMembership {
       clock,
       transport,
     });
-    this.#pinging.delete(peer);
+    this.#pingsInFlight.delete(peer);
     if (outcome === "ok") {
-      const lastDataReceivedMs = connectivity.keepConnected(name);
-      this.#submit({ type: "pong", peer, upFrom, sentMs, lastDataReceivedMs, unreachableMs });
+      const lastDataReceivedAtMs = connectivity.keepConnected(name);
+      this.#submit({ type: "pong", peer, upFrom, sentAtMs, lastDataReceivedAtMs, unreachableMs });
     }
     if (outcome === "refused") this.#submit({ type: "refused", peer, upFrom });
   }

@@ -21,8 +21,11 @@ export interface TrackedOperation {
   end(): void;
 }
 
+/** An operation as listed in the JSON of the /slow page. */
 export interface ListedOperation {
+  /** Description, such as "write of a in 1.0 for client.x". */
   readonly what: string;
+  /** Wall-clock time at which the operation started. */
   readonly startedMs: number;
   /** For an in-flight operation, the time so far. */
   readonly durationMs: number;
@@ -41,7 +44,7 @@ export class OpTracker {
   /** Sentinel of the circular list of in-flight operations. A Set would cost ten times as much. */
   readonly #sentinel: Operation;
   #inFlightCount = 0;
-  #slowest: { readonly listed: ListedOperation; readonly endedMs: number }[] = [];
+  #slowest: { readonly listed: ListedOperation; readonly endedAtMs: number }[] = [];
   #slowMs: number;
 
   constructor({ clock, slowMs }: { readonly clock: Clock; readonly slowMs: number }) {
@@ -74,9 +77,9 @@ export class OpTracker {
     const nowMs = this.#clock.nowMs();
     let slowOps = 0;
     let oldestSlowMs = 0;
-    for (const { startMs } of this.#slow(nowMs)) {
+    for (const { startedAtMs } of this.#slow(nowMs)) {
       slowOps += 1;
-      oldestSlowMs = Math.max(oldestSlowMs, Math.floor(nowMs - startMs));
+      oldestSlowMs = Math.max(oldestSlowMs, Math.floor(nowMs - startedAtMs));
     }
     return { slowOps, oldestSlowMs };
   }
@@ -106,14 +109,14 @@ export class OpTracker {
     operation.previous = operation;
     operation.next = operation;
     this.#inFlightCount -= 1;
-    const endedMs = this.#clock.nowMs();
-    const durationMs = endedMs - operation.startMs;
+    const endedAtMs = this.#clock.nowMs();
+    const durationMs = endedAtMs - operation.startedAtMs;
     if (durationMs <= this.#slowMs) return;
-    this.#expireSlowest(endedMs);
+    this.#expireSlowest(endedAtMs);
     const faster = this.#slowest.findIndex(({ listed }) => listed.durationMs < durationMs);
     const index = faster < 0 ? this.#slowest.length : faster;
     if (index === MAX_SLOWEST_OPERATIONS) return;
-    this.#slowest.splice(index, 0, { listed: this.#toListed(operation, endedMs), endedMs });
+    this.#slowest.splice(index, 0, { listed: this.#toListed(operation, endedAtMs), endedAtMs });
     this.#slowest.length = Math.min(this.#slowest.length, MAX_SLOWEST_OPERATIONS);
   }
 
@@ -121,28 +124,30 @@ export class OpTracker {
   *#slow(nowMs: number): Iterable<Operation> {
     let operation = this.#sentinel.next;
     for (; operation !== this.#sentinel; operation = operation.next) {
-      if (nowMs - operation.startMs <= this.#slowMs) return;
+      if (nowMs - operation.startedAtMs <= this.#slowMs) return;
       yield operation;
     }
   }
 
   #expireSlowest(nowMs: number): void {
-    this.#slowest = this.#slowest.filter(({ endedMs }) => nowMs - endedMs <= SLOWEST_RETENTION_MS);
+    this.#slowest = this.#slowest.filter(
+      ({ endedAtMs }) => nowMs - endedAtMs <= SLOWEST_RETENTION_MS,
+    );
   }
 
-  #toListed({ describe, startMs, steps }: Operation, nowMs: number): ListedOperation {
+  #toListed({ describe, startedAtMs, steps }: Operation, nowMs: number): ListedOperation {
     return {
       what: describe(),
-      startedMs: Math.round(this.#clock.wallMs() - (nowMs - startMs)),
-      durationMs: Math.round(nowMs - startMs),
-      steps: steps.map(({ atMs, what }) => ({ afterMs: Math.round(atMs - startMs), what })),
+      startedMs: Math.round(this.#clock.wallMs() - (nowMs - startedAtMs)),
+      durationMs: Math.round(nowMs - startedAtMs),
+      steps: steps.map(({ atMs, what }) => ({ afterMs: Math.round(atMs - startedAtMs), what })),
     };
   }
 }
 
 class Operation implements TrackedOperation {
   readonly describe: () => string;
-  readonly startMs: number;
+  readonly startedAtMs: number;
   readonly steps: { readonly atMs: number; readonly what: string }[] = [];
   /** Both links point to the operation itself when it is not in the list. */
   previous: Operation = this;
@@ -151,7 +156,7 @@ class Operation implements TrackedOperation {
 
   constructor(describe: () => string, tracker: OpTracker) {
     this.describe = describe;
-    this.startMs = tracker.nowMs;
+    this.startedAtMs = tracker.nowMs;
     this.#tracker = tracker;
   }
 

@@ -10,20 +10,21 @@ import { BACKGROUND_KINDS } from "../scheduler/background.ts";
 import { Scheduler } from "../scheduler/scheduler.ts";
 import { OpTracker, type TrackedOperation } from "./op-tracker.ts";
 
-/** Totals since the process started. */
-export interface ActivityCounts {
-  readOps: number;
-  writeOps: number;
-  readBytes: number;
-  writtenBytes: number;
+const ZERO_COUNTS = {
+  readOps: 0,
+  writeOps: 0,
+  readBytes: 0,
+  writtenBytes: 0,
   /** Total duration of client operations. */
-  readMs: number;
-  writeMs: number;
-  recoveredObjects: number;
-  recoveredBytes: number;
-  commits: number;
-  commitMs: number;
-}
+  readMs: 0,
+  writeMs: 0,
+  recoveredObjects: 0,
+  recoveredBytes: 0,
+  commits: 0,
+  commitMs: 0,
+};
+/** Totals since the process started. */
+export type ActivityCounts = typeof ZERO_COUNTS;
 
 export interface ClientOperation extends Pick<TrackedOperation, "step"> {
   /** Finishes the operation. `bytes` is the amount read or written. */
@@ -33,9 +34,9 @@ export interface ClientOperation extends Pick<TrackedOperation, "step"> {
 export class OsdActivity {
   readonly operations: OpTracker;
   readonly scheduler: Scheduler;
-  readonly counts: ActivityCounts = zeroCounts();
+  readonly counts: ActivityCounts = { ...ZERO_COUNTS };
   readonly #clock: Clock;
-  #reported: Readonly<ActivityCounts> = zeroCounts();
+  #reportedCounts: Readonly<ActivityCounts> = { ...ZERO_COUNTS };
 
   constructor({ clock, settings }: { readonly clock: Clock; readonly settings: OsdSettings }) {
     this.#clock = clock;
@@ -76,8 +77,8 @@ export class OsdActivity {
   /** Returns the activity since the previous call and the operations that are slow now. */
   report(): Omit<OsdStat, "totalBytes" | "usedBytes" | "wallMs"> {
     const { counts } = this;
-    const before = this.#reported;
-    this.#reported = { ...counts };
+    const before = this.#reportedCounts;
+    this.#reportedCounts = { ...counts };
     const commits = counts.commits - before.commits;
     return {
       ...this.operations.slow,
@@ -105,21 +106,6 @@ export class OsdActivity {
       counts.writeMs += latencyMs;
     }
   }
-}
-
-function zeroCounts(): ActivityCounts {
-  return {
-    readOps: 0,
-    writeOps: 0,
-    readBytes: 0,
-    writtenBytes: 0,
-    readMs: 0,
-    writeMs: 0,
-    recoveredObjects: 0,
-    recoveredBytes: 0,
-    commits: 0,
-    commitMs: 0,
-  };
 }
 
 const OSD_METRICS = {

@@ -6,7 +6,7 @@ import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
 import { MemoryStore } from "../../cluster/kv/memory-store.ts";
 import { KvBlobStore } from "../blob/kv-blob-store.ts";
-import { type MemoryBudget, memoryBudget } from "../config/osd-memory.ts";
+import { memoryBudget } from "../config/osd-memory.ts";
 import type { JournalFile } from "../store/journal-file.ts";
 import { openObjectStore } from "../store/kv-object-store.ts";
 import { openLevelObjectStore } from "../store/level-object-store.ts";
@@ -30,21 +30,14 @@ export function directoryDisk(directory: string, memory = memoryBudget()): OsdDi
   return {
     name: directory,
     claim: (cluster) => claimDirectory(directory, cluster),
-    open: (identity) => openStore(directory, identity, memory),
+    open: ({ osd }) =>
+      openLevelObjectStore({ directory: storeDirectory(directory), memory }).catch(
+        (error: unknown) => {
+          throw addReplacementHint(error, osd);
+        },
+      ),
     record: (identity, osd) => recordOsd(directory, identity, osd),
   };
-}
-
-async function openStore(
-  directory: string,
-  { osd }: DataIdentity,
-  memory: MemoryBudget,
-): Promise<ObjectStore> {
-  try {
-    return await openLevelObjectStore({ directory: storeDirectory(directory), memory });
-  } catch (error) {
-    throw addReplacementHint(error, osd);
-  }
 }
 
 /**

@@ -25,7 +25,7 @@ import { osdConfig } from "../config/osd-config.ts";
 import { osdRegistry } from "../message/peer-messages.ts";
 import type { ObjectStore, StoreSpace } from "../store/object-store.ts";
 import { OBJECT_CLASSES } from "./object-classes.ts";
-import { Osd } from "./osd.ts";
+import { Osd, type OsdOptions } from "./osd.ts";
 import { addOsdMetrics } from "./osd-activity.ts";
 import { addReplacementHint, type OsdDisk } from "./osd-disk.ts";
 
@@ -135,19 +135,14 @@ async function joinCluster(
       });
       if (response?.type === "osdCreated") return response.osd;
       if (response?.type === "commandDone" && osd !== undefined) return osd;
-      if (response?.type === "refused") throw new ClusterError("CONFIG_INVALID", response.message);
+      if (response?.type === "rejected") throw new ClusterError("CONFIG_INVALID", response.message);
     }
   } finally {
     await messenger.close(0);
   }
 }
 
-interface OsdResources {
-  readonly osd: OsdId;
-  readonly uuid: string;
-  readonly store: ObjectStore;
-  readonly client: ZooKeeperClient;
-}
+type OsdResources = Pick<OsdOptions, "osd" | "uuid" | "store" | "client">;
 
 async function start(resources: OsdResources, options: RunOsdOptions): Promise<RunningOsd> {
   const { osd, store, client } = resources;

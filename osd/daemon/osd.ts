@@ -3,10 +3,9 @@
  * work: lease renewal, statistics reports, the disk watchdog and space reclamation.
  */
 
-import type { Clock, Timer } from "../../cluster/base/clock.ts";
+import type { Timer } from "../../cluster/base/clock.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { type Epoch, epoch, type OsdId } from "../../cluster/base/ids.ts";
-import type { Log } from "../../cluster/base/log.ts";
 import type { EpochRecord } from "../../cluster/map/epoch-record.ts";
 import { EMPTY_MAP } from "../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
@@ -14,10 +13,8 @@ import { membersOf } from "../../cluster/map/pg-interval.ts";
 import { pgEntry } from "../../cluster/map/pg-table.ts";
 import type { ControllerMessage } from "../../cluster/message/controller.ts";
 import type { PgStat } from "../../cluster/message/osd-report.ts";
-import type { StreamNetwork } from "../../cluster/net/stream.ts";
 import type { Connectivity, Transport, TransportHandler } from "../../cluster/net/transport.ts";
 import { LONG_TICK_SLACK_MS } from "../../cluster/runtime/core.ts";
-import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import type { ClassRegistry } from "../class/object-class.ts";
 import type { OsdSettings } from "../config/osd-config.ts";
 import type { OsdMessage } from "../message/peer-messages.ts";
@@ -34,7 +31,7 @@ import { DiskWatchdog } from "./disk-watchdog.ts";
 import { Dispatcher } from "./dispatcher.ts";
 import { LEASE_MS, LeaseTable } from "./leases.ts";
 import { loadMap, type MapStore } from "./map-store.ts";
-import { OsdMembership } from "./membership.ts";
+import { OsdMembership, type OsdProcessOptions } from "./membership.ts";
 import { OsdActivity } from "./osd-activity.ts";
 import { MapTracker, PeerClient } from "./peer-client.ts";
 import { PgRegistry } from "./pg-registry.ts";
@@ -51,27 +48,10 @@ const FULL_REPORT_EVERY = 10;
 /** Minimum bytes written by clients between two early usage reports (see `#bytesUntilReport`). */
 const MIN_EARLY_REPORT_BYTES = 4 << 20;
 
-export interface OsdOptions {
-  readonly osd: OsdId;
-  /** UUID of the OSD's store. */
-  readonly uuid: string;
-  /** Random number that identifies this incarnation. */
-  readonly nonce: number;
-  readonly host: string;
-  /** Empty if the OSD has no device class. */
-  readonly deviceClass: string;
-  readonly version: string;
-  /** Address of the data port, used by clients and peers. */
-  readonly address: string;
-  /** Address for heartbeats and the controller's probes. */
-  readonly heartbeatAddress: string;
+export interface OsdOptions extends OsdProcessOptions {
   readonly store: ObjectStore;
   /** The object classes whose methods clients can call. */
   readonly classes: ClassRegistry;
-  readonly client: ZooKeeperClient;
-  readonly clock: Clock;
-  readonly log: Log;
-  readonly network: StreamNetwork;
   /** Installs the handler for the heartbeat port. Called once. */
   readonly attachHeartbeats: (
     handler: TransportHandler<ControllerMessage>,
@@ -79,8 +59,6 @@ export interface OsdOptions {
   /** Installs the handler for the data port. Called once. */
   readonly attach: (handler: TransportHandler<OsdMessage>) => Transport<OsdMessage> & Connectivity;
   readonly settings: OsdSettings;
-  /** Reports a fatal error and terminates the process. */
-  readonly fail: (error: unknown) => void;
 }
 
 interface StoredState {
@@ -103,16 +81,16 @@ export class Osd {
   readonly #reclaimer: SpaceReclaimer;
   /** Local reservations: those held by PGs for which this OSD is the primary. */
   readonly #localReservations: Record<"backfill" | "scrub", Reservations>;
-  readonly #renewing = new Set<OsdId>();
-  readonly #reported = new Map<string, string>();
+  readonly #renewalsInFlight = new Set<OsdId>();
+  readonly #reportedStats = new Map<string, string>();
   #settings: OsdSettings;
   #timer: Timer | undefined;
   #isClosed = false;
-  #lastTickMs: number;
-  #nextRenewalMs = 0;
+  #lastTickAtMs: number;
+  #nextRenewalAtMs = 0;
   /** When a lease was last needed. */
-  #leaseNeededMs = 0;
-  #nextReportMs = 0;
+  #leaseNeededAtMs = 0;
+  #nextReportAtMs = 0;
   #reportCount = 0;
   /**
    * Bytes of client writes left until disk usage is reported ahead of schedule, so that fast
@@ -158,11 +136,8 @@ export class Osd {
     const maps = this.#maps;
     this.#peers = new PeerClient({ self: osd, nonce, clock, log, transport, maps });
     const parts = { host, maps, peers: this.#peers, pgs: this.pgs, leases: this.#leases };
-    dispatcher = new Dispatcher({
-      ...parts,
-      activity: this.activity,
-      reservations: createReservations(),
-    });
+    const { activity } = this;
+    dispatcher = new Dispatcher({ ...parts, activity, reservations: createReservations() });
     this.membership = new OsdMembership({
       ...options,
       bytes: space.totalBytes,
@@ -173,16 +148,12 @@ export class Osd {
       pgPeers: () => this.#pgPeers(),
       onMap: (newer, record) => this.#mapChanged(newer, record),
     });
-    this.#requests = new ControllerRequests({
-      osd,
-      nonce,
-      controller: this.membership.controller,
-      fail,
-    });
+    const { controller } = this.membership;
+    this.#requests = new ControllerRequests({ osd, nonce, controller, fail });
     this.#watchdog = new DiskWatchdog(options.store, host.fail);
     const { scheduler } = this.activity;
     this.#reclaimer = new SpaceReclaimer({ store: options.store, scheduler, log, fail: host.fail });
-    this.#lastTickMs = options.clock.nowMs();
+    this.#lastTickAtMs = options.clock.nowMs();
     this.#tick();
   }
 
@@ -211,7 +182,7 @@ export class Osd {
     await this.membership.close();
     for (const pg of this.pgs) pg.endInterval();
     this.activity.scheduler.close();
-    await this.pgs.saved();
+    await this.pgs.untilPersisted();
   }
 
   #isUpIn({ osds }: OsdMap): boolean {
@@ -223,7 +194,7 @@ export class Osd {
   #mapChanged(map: OsdMap, record: EpochRecord | undefined): void {
     if (this.#isClosed) return;
     // Resume lease renewal, because lease responses report the epochs that replicas have persisted.
-    this.#leaseNeededMs = this.#options.clock.nowMs();
+    this.#leaseNeededAtMs = this.#options.clock.nowMs();
     this.#peers.updateRoutes(map);
     // Advance the PGs before waking the requests that wait for this map.
     this.#maps.advance(map, () => this.pgs.advanceMap(map, record));
@@ -244,23 +215,23 @@ export class Osd {
   #tick(): void {
     const { clock } = this.#options;
     const nowMs = clock.nowMs();
-    const elapsedMs = Math.min(nowMs - this.#lastTickMs, TICK_MS + LONG_TICK_SLACK_MS);
+    const elapsedMs = Math.min(nowMs - this.#lastTickAtMs, TICK_MS + LONG_TICK_SLACK_MS);
     const { commits } = this.activity.counts;
     this.#watchdog.tick(elapsedMs, commits);
     const { fullness = "ok" } = this.map.osds.get(this.#options.osd) ?? {};
     this.#reclaimer.tick(elapsedMs, { commits, isUrgent: fullness !== "ok" });
-    this.#lastTickMs = nowMs;
+    this.#lastTickAtMs = nowMs;
     for (const pg of this.pgs) pg.tick(nowMs);
-    if (nowMs >= this.#nextRenewalMs) {
-      this.#nextRenewalMs = nowMs + RENEW_MS;
-      if (nowMs - this.#leaseNeededMs < LEASE_IDLE_MS) this.#renewAll();
+    if (nowMs >= this.#nextRenewalAtMs) {
+      this.#nextRenewalAtMs = nowMs + RENEW_MS;
+      if (nowMs - this.#leaseNeededAtMs < LEASE_IDLE_MS) this.#renewAll();
     }
-    if (nowMs >= this.#nextReportMs && this.isUp) this.#startReport();
+    if (nowMs >= this.#nextReportAtMs && this.isUp) this.#startReport();
     this.#timer = clock.after(TICK_MS, () => this.#tick(), LONG_TICK_SLACK_MS);
   }
 
   #startReport(): void {
-    this.#nextReportMs = this.#options.clock.nowMs() + REPORT_MS;
+    this.#nextReportAtMs = this.#options.clock.nowMs() + REPORT_MS;
     this.#bytesUntilReport = Number.POSITIVE_INFINITY;
     // An unreachable controller is tolerated. A failure to read the disk usage is fatal.
     this.#report().catch((error: unknown) => {
@@ -280,52 +251,52 @@ export class Osd {
 
   #renew(members: readonly OsdId[]): void {
     for (const osd of members) {
-      if (this.#renewing.has(osd)) continue;
-      this.#renewing.add(osd);
+      if (this.#renewalsInFlight.has(osd)) continue;
+      this.#renewalsInFlight.add(osd);
       this.#requestLease(osd).catch((error: unknown) => this.#failUnlessTransient(error));
     }
   }
 
   async #requestLease(osd: OsdId): Promise<void> {
-    const requestedMs = this.#options.clock.nowMs();
+    const requestedAtMs = this.#options.clock.nowMs();
     const request = { type: "lease", sender: this.#peers.sender } as const;
     const response = await this.#peers.callOnce(osd, request, "leased", LEASE_MS / 2);
-    this.#renewing.delete(osd);
-    if (response !== undefined) this.#leases.recordLease(osd, requestedMs, response);
+    this.#renewalsInFlight.delete(osd);
+    if (response !== undefined) this.#leases.recordLease(osd, requestedAtMs, response);
   }
 
   async #report(): Promise<void> {
     const { osd, nonce, store, clock } = this.#options;
     const { map } = this.#maps;
-    const isFull = this.#reportCount % FULL_REPORT_EVERY === 0;
+    const isFullReport = this.#reportCount % FULL_REPORT_EVERY === 0;
     this.#reportCount += 1;
     const space = await store.space();
     const untilFullBytes = space.totalBytes * map.ratios.full - space.usedBytes;
     if (untilFullBytes > 0)
       this.#bytesUntilReport = Math.max(MIN_EARLY_REPORT_BYTES, untilFullBytes / 2);
     const stat = { ...this.activity.report(), ...space, wallMs: clock.wallMs() };
-    const pgs = this.#pgStats(isFull);
+    const pgs = this.#pgStats(isFullReport);
     try {
       await this.membership.controller.request(
         { type: "stats", osd, nonce, epoch: map.epoch, stat, pgs },
         { timeoutMs: REPORT_MS },
       );
     } catch (error) {
-      this.#reported.clear();
+      this.#reportedStats.clear();
       this.#failUnlessTransient(error);
     }
   }
 
-  /** Returns statistics for all primary PGs if `isFull`, otherwise for those that changed. */
-  #pgStats(isFull: boolean): PgStat[] {
+  /** Returns statistics for all primary PGs in a full report, otherwise for those that changed. */
+  #pgStats(isFullReport: boolean): PgStat[] {
     const stats: PgStat[] = [];
     for (const { local, primary } of this.pgs) {
       if (primary === undefined) continue;
       const isCreating = pgEntry(this.#maps.map.creating, local.pg) !== undefined;
       const stat = buildPgStat({ local, primary, isCreating });
       const serialized = JSON.stringify(stat);
-      if (!isFull && this.#reported.get(local.name) === serialized) continue;
-      this.#reported.set(local.name, serialized);
+      if (!isFullReport && this.#reportedStats.get(local.name) === serialized) continue;
+      this.#reportedStats.set(local.name, serialized);
       this.#sequence += 1;
       const lastClean = this.#oldestNeededEpoch(primary, stat);
       stats.push({ ...stat, lastClean, sequence: this.#sequence });
@@ -345,8 +316,11 @@ export class Osd {
     if (!isClean) return lastClean;
     const { osd } = this.#options;
     const others = membersOf(interval.mapping.acting).filter((member) => member !== osd);
-    const saved = Math.min(this.pgs.savedEpoch, this.#leases.savedBy(others));
-    return epoch(Math.max(lastClean, saved));
+    const persistedEpoch = Math.min(
+      this.pgs.persistedEpoch,
+      this.#leases.minPersistedEpoch(others),
+    );
+    return epoch(Math.max(lastClean, persistedEpoch));
   }
 
   /** A ClusterError is transient and the caller retries. Any other error is fatal. */
@@ -380,7 +354,7 @@ export class Osd {
       requestPgTemp: (pg, osds) => this.#requests.requestPgTemp(pg, osds),
       reportCreated: (pg) => this.#requests.reportCreated(pg),
       leaseUntilMs: (members, since) => {
-        this.#leaseNeededMs = clock.nowMs();
+        this.#leaseNeededAtMs = clock.nowMs();
         return this.#leases.untilMs(members, { since, mapEpoch: this.#maps.map.epoch });
       },
       grantedUntilMs: (peer) => this.#leases.grantedUntilMs(peer),
@@ -398,10 +372,7 @@ export class Osd {
         const peers = this.#peers;
         const fail = (error: unknown): void => this.#failUnlessTransient(error);
         const local = this.#localReservations[reservation.kind];
-        return acquireReservations({ local, peers, fail }, interval, {
-          pg,
-          ...reservation,
-        });
+        return acquireReservations({ local, peers, fail }, interval, { pg, ...reservation });
       },
       unregisterPg: (pg) => this.pgs.unregister(pg),
       fail: (error) => {

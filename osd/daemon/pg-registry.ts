@@ -49,29 +49,29 @@ export class PgRegistry {
   /** PGs whose next interval starts once the given epoch is durable. */
   readonly #pendingStarts = new Map<Pg, Epoch>();
   #map: OsdMap;
-  #saving: Promise<void> = Promise.resolve();
-  readonly #changed = new Waiters();
-  #savedEpoch: Epoch;
+  #persisting: Promise<void> = Promise.resolve();
+  readonly #changeWaiters = new Waiters();
+  #persistedEpoch: Epoch;
   /** Oldest first. */
-  readonly #recent: OsdMap[] = [];
+  readonly #recentMaps: OsdMap[] = [];
 
   constructor(options: PgRegistryOptions) {
     const { host, clock, map, localPgs } = options;
     this.#options = options;
     this.#map = map;
-    this.#savedEpoch = map.epoch;
+    this.#persistedEpoch = map.epoch;
     // Leases granted before the restart are unknown, so assume that one was granted just now
     // (invariant O2).
-    const leaseEndMs = clock.nowMs() + GRANT_MS;
+    const leaseExpiresAtMs = clock.nowMs() + GRANT_MS;
     for (const local of localPgs) {
-      const known = { mapping: pgMappingOf(map, local.pg), leaseEndMs };
-      this.#pgs.set(local.name, new Pg(host, local, known));
+      const initialState = { mapping: pgMappingOf(map, local.pg), leaseExpiresAtMs };
+      this.#pgs.set(local.name, new Pg(host, local, initialState));
     }
   }
 
   /** The newest durable epoch, from which a restart would resume. */
-  get savedEpoch(): Epoch {
-    return this.#savedEpoch;
+  get persistedEpoch(): Epoch {
+    return this.#persistedEpoch;
   }
 
   get(pg: PgId): Pg | undefined {
@@ -91,7 +91,7 @@ export class PgRegistry {
    * aborted.
    */
   nextChange(signal?: AbortSignal): Promise<void> {
-    return this.#changed.wait(signal);
+    return this.#changeWaiters.wait(signal);
   }
 
   advanceMap(map: OsdMap, record: EpochRecord | undefined): void {
@@ -99,26 +99,26 @@ export class PgRegistry {
     const before = this.#map;
     const wasUp = isUpIn(before);
     this.#map = map;
-    this.#recent.push(map);
-    if (this.#recent.length > RECENT_MAPS) this.#recent.shift();
-    const saved: Promise<void>[] = [];
+    this.#recentMaps.push(map);
+    if (this.#recentMaps.length > RECENT_MAPS) this.#recentMaps.shift();
+    const pgWrites: Promise<void>[] = [];
     const hasGap = record === undefined && before.epoch > 0;
-    if (hasGap) saved.push(...this.#resetAfterMapGap());
+    if (hasGap) pgWrites.push(...this.#resetAfterMapGap());
     else if (mayMovePgs(before, map)) {
       for (const pg of this.#pgs.values()) {
         const ended = pg.advanceMap(before, map);
         if (ended === undefined) continue;
-        saved.push(ended);
+        pgWrites.push(ended);
         this.#pendingStarts.set(pg, map.epoch);
       }
     }
-    saved.push(...this.#create(map));
+    pgWrites.push(...this.#create(map));
     const isUp = isUpIn(map);
     if (!isUp) for (const pg of this.#pgs.values()) pg.endInterval();
     else if (!wasUp) for (const pg of this.#pgs.values()) this.#pendingStarts.set(pg, map.epoch);
     const rows = mapStore.writesFor(map, before.epoch === 0 ? undefined : record);
-    this.#saving = this.#saving
-      .then(() => Promise.all(saved))
+    this.#persisting = this.#persisting
+      .then(() => Promise.all(pgWrites))
       .then(() => host.store.commit({ sequencer: "map", rows }))
       .then(
         () => this.#startIntervals(map.epoch),
@@ -132,10 +132,10 @@ export class PgRegistry {
    */
   createFromPeer(
     pg: PgId,
-    { since, known }: { readonly since: Epoch; readonly known: PeerHistory },
+    { since, peerHistory }: { readonly since: Epoch; readonly peerHistory: PeerHistory },
   ): Pg | undefined {
-    if (!this.#isUnchangedSince(pg, known.epoch)) return undefined;
-    const { history, pastIntervals } = known.info;
+    if (!this.#isUnchangedSince(pg, peerHistory.epoch)) return undefined;
+    const { history, pastIntervals } = peerHistory.info;
     const existing = this.get(pg);
     const local = existing?.local ?? new LocalPg(pg);
     local.updateInfo({
@@ -151,7 +151,7 @@ export class PgRegistry {
 
   /** Waits for the PG's pending interval to start. Returns undefined if none is pending. */
   untilStarted(pg: Pg): Promise<void> | undefined {
-    return this.#pendingStarts.has(pg) ? this.#saving : undefined;
+    return this.#pendingStarts.has(pg) ? this.#persisting : undefined;
   }
 
   unregister(pg: PgId): void {
@@ -159,14 +159,14 @@ export class PgRegistry {
   }
 
   /** Resolves when the effects of all maps so far are durable. */
-  saved(): Promise<void> {
-    return this.#saving;
+  untilPersisted(): Promise<void> {
+    return this.#persisting;
   }
 
   #register(local: LocalPg): Pg {
     assert(!this.#pgs.has(local.name), "a PG must be registered only once");
-    const known = { mapping: pgMappingOf(this.#map, local.pg), leaseEndMs: 0 };
-    const pg = new Pg(this.#options.host, local, known);
+    const initialState = { mapping: pgMappingOf(this.#map, local.pg), leaseExpiresAtMs: 0 };
+    const pg = new Pg(this.#options.host, local, initialState);
     this.#pgs.set(local.name, pg);
     return pg;
   }
@@ -200,20 +200,20 @@ export class PgRegistry {
 
   /** Whether the PG's mapping is known to be unchanged since the given epoch. */
   #isUnchangedSince(pg: PgId, since: Epoch): boolean {
-    const maps = this.#recent.filter((map) => map.epoch >= since);
+    const maps = this.#recentMaps.filter((map) => map.epoch >= since);
     if (maps[0]?.epoch !== since) return false;
     const mapping = pgMappingOf(this.#map, pg);
     return maps.every((map) => isSamePgMapping(pgMappingOf(map, pg), mapping));
   }
 
-  #startIntervals(saved: Epoch): void {
-    this.#savedEpoch = saved;
+  #startIntervals(persistedEpoch: Epoch): void {
+    this.#persistedEpoch = persistedEpoch;
     if (!this.#options.isUpIn(this.#map)) return;
     for (const [pg, epoch] of this.#pendingStarts) {
-      if (epoch > saved) continue;
+      if (epoch > persistedEpoch) continue;
       this.#pendingStarts.delete(pg);
       if (this.#pgs.get(pg.local.name) === pg) pg.startInterval();
     }
-    this.#changed.wakeAll();
+    this.#changeWaiters.wakeAll();
   }
 }

@@ -4,7 +4,6 @@
  */
 
 import { utf8Size } from "../../cluster/base/bytes.ts";
-import type { Epoch } from "../../cluster/base/ids.ts";
 import { isSameList, membersOf } from "../../cluster/map/pg-interval.ts";
 import { formatPgState, type PgStateName, pgState } from "../../cluster/map/pg-state.ts";
 import { formatVersion } from "../../cluster/message/object-version.ts";
@@ -31,18 +30,14 @@ export function buildPgStat(pg: PrimaryPg): Omit<PgStat, "sequence"> {
     state: pgState(...listStates(pg, redundancy)),
     up: membersOf(up),
     acting: membersOf(acting),
-    lastClean: lastClean(pg, history.lastIntervalClean),
+    // A PG that is still being created needs no maps from before its current interval.
+    lastClean: pg.isCreating ? primary.interval.since : history.lastIntervalClean,
     objects: Math.max(0, counts.objects),
     bytes: Math.max(0, counts.bytes),
     ...redundancy,
     unfound: primary.unfoundCount,
     scrubErrors: primary.scrubScheduler?.errorCount ?? 0,
   };
-}
-
-/** A PG that is still being created needs no maps from before its current interval. */
-function lastClean({ isCreating, primary }: PrimaryPg, clean: Epoch): Epoch {
-  return isCreating ? primary.interval.since : clean;
 }
 
 function listStates(
@@ -70,9 +65,9 @@ function listStates(
   }
   const { scrubScheduler } = primary;
   if ((scrubScheduler?.errorCount ?? 0) > 0) states.push("inconsistent");
-  if (scrubScheduler?.running !== undefined) states.push("scrubbing");
-  if (scrubScheduler?.running?.isDeep) states.push("deep");
-  if (scrubScheduler?.running?.trustPrimary) states.push("repair");
+  if (scrubScheduler?.runningScrub !== undefined) states.push("scrubbing");
+  if (scrubScheduler?.runningScrub?.isDeep) states.push("deep");
+  if (scrubScheduler?.runningScrub?.trustPrimary) states.push("repair");
   return states;
 }
 
@@ -156,11 +151,11 @@ export function describePg(pg: PrimaryPg): object {
     })),
     unfound: truncateList(primary.unfound),
     pastIntervals: info.pastIntervals,
-    lastScrub: info.scrubbed,
+    lastScrub: info.lastScrub,
     inconsistent: truncateList(
-      (scrubScheduler?.last?.inconsistent ?? []).map(({ object, copies }) => ({
+      (scrubScheduler?.lastResult?.inconsistent ?? []).map(({ object, copies }) => ({
         object,
-        copies: Array.from(copies, ([osd, found]) => ({ osd, ...describeCopy(found) })),
+        copies: Array.from(copies, ([osd, copy]) => ({ osd, ...describeCopy(copy) })),
       })),
     ),
   };
@@ -176,15 +171,15 @@ function truncateList<T>(objects: readonly T[]): readonly T[] {
   return end < 0 ? objects : objects.slice(0, end);
 }
 
-function describeCopy(found: ScrubbedObject | undefined): object {
-  if (found === undefined) return { state: "absent" };
-  if (found.isCorrupt) return { state: "damaged" };
-  const { version, size, digest, data } = found;
+function describeCopy(copy: ScrubbedObject | undefined): object {
+  if (copy === undefined) return { state: "absent" };
+  if (copy.isCorrupt) return { state: "damaged" };
+  const { version, size, metadataDigest, dataDigest } = copy;
   return {
     state: "there", // The copy is present.
     version: formatVersion(version),
     size,
-    digest: digest.toString(16),
-    ...(data !== undefined && { data: data.toString(16) }),
+    digest: metadataDigest.toString(16),
+    ...(dataDigest !== undefined && { data: dataDigest.toString(16) }),
   };
 }

@@ -26,8 +26,8 @@ export class SpaceReclaimer {
   readonly #options: SpaceReclaimerOptions;
   #isRunning = false;
   #commits = 0;
-  #sinceCommitMs = 0;
-  #sinceRoundMs = 0;
+  #idleMs = 0;
+  #msSinceLastRound = 0;
 
   constructor(options: SpaceReclaimerOptions) {
     this.#options = options;
@@ -35,15 +35,15 @@ export class SpaceReclaimer {
 
   /** `commits` counts client writes so far. `isUrgent` means that the disk is nearly full. */
   tick(elapsedMs: number, { commits, isUrgent }: { commits: number; isUrgent: boolean }): void {
-    this.#sinceCommitMs = commits === this.#commits ? this.#sinceCommitMs + elapsedMs : 0;
+    this.#idleMs = commits === this.#commits ? this.#idleMs + elapsedMs : 0;
     this.#commits = commits;
     if (this.#isRunning) return;
-    this.#sinceRoundMs += elapsedMs;
-    const isIdle = this.#sinceCommitMs >= QUIET_MS;
+    this.#msSinceLastRound += elapsedMs;
+    const isIdle = this.#idleMs >= QUIET_MS;
     const delayMs = isUrgent || isIdle ? QUIET_MS : MAX_DELAY_MS;
-    if (this.#sinceRoundMs < delayMs) return;
+    if (this.#msSinceLastRound < delayMs) return;
     this.#isRunning = true;
-    this.#sinceRoundMs = 0;
+    this.#msSinceLastRound = 0;
     const { store, log, fail } = this.#options;
     const throttle = (bytes: number) => this.#throttle(bytes);
     store.reclaim({ isUrgent, isIdle, log, throttle }).then(() => {
@@ -52,8 +52,8 @@ export class SpaceReclaimer {
   }
 
   async #throttle(bytes: number): Promise<void> {
-    for (let left = bytes; left > 0; left -= ADMISSION_BYTES) {
-      await this.#options.scheduler.admit("trim", Math.min(left, ADMISSION_BYTES));
+    for (let remainingBytes = bytes; remainingBytes > 0; remainingBytes -= ADMISSION_BYTES) {
+      await this.#options.scheduler.admit("trim", Math.min(remainingBytes, ADMISSION_BYTES));
     }
   }
 }

@@ -10,7 +10,6 @@ import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { FailureKind } from "../../cluster/message/osd-report.ts";
 import { IDLE_TIMEOUT_MS } from "../../cluster/net/framed-stream.ts";
 import type { Tick } from "../../cluster/runtime/core.ts";
-import { heartbeatPeers } from "./peers.ts";
 
 export const PING_MS = 1_000;
 /**
@@ -24,14 +23,14 @@ const MAX_PONG_GAP_MS = 2 * PING_MS;
 interface Peer {
   readonly upFrom: Epoch;
   /** When the last acked ping was sent. The peer was alive after that time. */
-  lastAckedPingMs: number;
+  lastAckedPingAtMs: number;
   /** When bytes last arrived on the data connection. */
-  lastDataReceivedMs: number;
+  lastDataReceivedAtMs: number;
   /** How long the peer has been unable to reach this OSD, according to its last response. */
   unreachableMs: number | undefined;
   isRefusing: boolean;
   /** When the peer was last reported as failed; -Infinity if no report is outstanding. */
-  reportedMs: number;
+  reportedAtMs: number;
 }
 
 export interface HeartbeatState {
@@ -40,20 +39,20 @@ export interface HeartbeatState {
   upFrom: Epoch | undefined;
   graceMs: number;
   readonly peers: Map<OsdId, Peer>;
-  pingDueMs: number;
+  nextPingAtMs: number;
 }
 
 export type HeartbeatEvent =
   /** `pgPeers` are the OSDs that share a PG with this one. */
   | { readonly type: "mapChanged"; readonly map: OsdMap; readonly pgPeers: ReadonlySet<OsdId> }
-  /** A response to the ping sent at `sentMs` to incarnation `upFrom`. */
+  /** A response to the ping sent at `sentAtMs` to incarnation `upFrom`. */
   | {
       readonly type: "pong";
       readonly peer: OsdId;
       readonly upFrom: Epoch;
-      readonly sentMs: number;
+      readonly sentAtMs: number;
       /** Undefined if there is no data connection. */
-      readonly lastDataReceivedMs: number | undefined;
+      readonly lastDataReceivedAtMs: number | undefined;
       readonly unreachableMs?: number | undefined;
     }
   /** The connection was refused, or a different incarnation responded. */
@@ -69,7 +68,7 @@ export interface FailureReport {
 }
 
 export type HeartbeatEffect =
-  | { readonly type: "ping"; readonly peer: OsdId; readonly sentMs: number }
+  | { readonly type: "ping"; readonly peer: OsdId; readonly sentAtMs: number }
   | ({ readonly type: "reportFailure" } & FailureReport)
   | { readonly type: "reportAlive"; readonly osd: OsdId; readonly upFrom: Epoch };
 
@@ -79,7 +78,7 @@ export function createHeartbeats(self: OsdId, graceMs: number): HeartbeatState {
     upFrom: undefined,
     graceMs,
     peers: new Map(),
-    pingDueMs: Number.NEGATIVE_INFINITY,
+    nextPingAtMs: Number.NEGATIVE_INFINITY,
   };
 }
 
@@ -115,19 +114,19 @@ function updatePeers(
   // Failures observed before this OSD booted again are out of date.
   if (ownUpFrom !== state.upFrom) peers.clear();
   state.upFrom = ownUpFrom;
-  const chosen = new Set(heartbeatPeers(map, self, pgPeers));
-  for (const id of peers.keys()) if (!chosen.has(id)) peers.delete(id);
-  for (const id of chosen) {
+  const selectedPeers = new Set(heartbeatPeers(map, self, pgPeers));
+  for (const id of peers.keys()) if (!selectedPeers.has(id)) peers.delete(id);
+  for (const id of selectedPeers) {
     const upFrom = map.osds.get(id)?.upFrom;
     if (upFrom === undefined || peers.get(id)?.upFrom === upFrom) continue;
-    const reportedMs = Number.NEGATIVE_INFINITY;
+
     peers.set(id, {
       upFrom,
-      lastAckedPingMs: nowMs,
-      lastDataReceivedMs: nowMs,
+      lastAckedPingAtMs: nowMs,
+      lastDataReceivedAtMs: nowMs,
       unreachableMs: undefined,
       isRefusing: false,
-      reportedMs,
+      reportedAtMs: Number.NEGATIVE_INFINITY,
     });
   }
 }
@@ -137,18 +136,18 @@ function handlePong(
   pong: HeartbeatEvent & { readonly type: "pong" },
   nowMs: number,
 ): HeartbeatEffect[] {
-  const { peer: osd, upFrom, sentMs, lastDataReceivedMs = Number.NEGATIVE_INFINITY } = pong;
+  const { peer: osd, upFrom, sentAtMs, lastDataReceivedAtMs = Number.NEGATIVE_INFINITY } = pong;
   const peer = peers.get(osd);
   if (peer?.upFrom !== upFrom) return [];
   // A stalled process is silent on both ports. That time does not count against the data port.
-  const stalledMs = Math.max(0, sentMs - peer.lastAckedPingMs - MAX_PONG_GAP_MS);
-  peer.lastDataReceivedMs = Math.max(peer.lastDataReceivedMs + stalledMs, lastDataReceivedMs);
-  peer.lastAckedPingMs = Math.max(peer.lastAckedPingMs, sentMs);
+  const stalledMs = Math.max(0, sentAtMs - peer.lastAckedPingAtMs - MAX_PONG_GAP_MS);
+  peer.lastDataReceivedAtMs = Math.max(peer.lastDataReceivedAtMs + stalledMs, lastDataReceivedAtMs);
+  peer.lastAckedPingAtMs = Math.max(peer.lastAckedPingAtMs, sentAtMs);
   peer.unreachableMs = pong.unreachableMs;
   peer.isRefusing = false;
-  if (peer.reportedMs === Number.NEGATIVE_INFINITY) return [];
+  if (peer.reportedAtMs === Number.NEGATIVE_INFINITY) return [];
   if (detectFailure(peer, graceMs, nowMs) !== undefined) return [];
-  peer.reportedMs = Number.NEGATIVE_INFINITY;
+  peer.reportedAtMs = Number.NEGATIVE_INFINITY;
   return [{ type: "reportAlive", osd, upFrom: peer.upFrom }];
 }
 
@@ -163,23 +162,23 @@ function handleConnectionRefused(
   const peer = peers.get(osd);
   if (peer?.upFrom !== upFrom || peer.isRefusing) return [];
   peer.isRefusing = true;
-  return [report(osd, peer, failure("refused", nowMs - peer.lastAckedPingMs), nowMs)];
+  return [report(osd, peer, failure("refused", nowMs - peer.lastAckedPingAtMs), nowMs)];
 }
 
 function tick(state: HeartbeatState, lateMs: number, nowMs: number): HeartbeatEffect[] {
   const effects: HeartbeatEffect[] = [];
   for (const [osd, peer] of state.peers) {
     // This process was stalled, so responses may be waiting in its queue (invariant R6).
-    peer.lastAckedPingMs += lateMs;
-    peer.lastDataReceivedMs += lateMs;
-    const found = detectFailure(peer, state.graceMs, nowMs);
-    if (found !== undefined && nowMs - peer.reportedMs >= REPORT_REPEAT_MS) {
-      effects.push(report(osd, peer, found, nowMs));
+    peer.lastAckedPingAtMs += lateMs;
+    peer.lastDataReceivedAtMs += lateMs;
+    const detectedFailure = detectFailure(peer, state.graceMs, nowMs);
+    if (detectedFailure !== undefined && nowMs - peer.reportedAtMs >= REPORT_REPEAT_MS) {
+      effects.push(report(osd, peer, detectedFailure, nowMs));
     }
   }
-  if (nowMs < state.pingDueMs) return effects;
-  state.pingDueMs = nowMs + PING_MS;
-  for (const peer of state.peers.keys()) effects.push({ type: "ping", peer, sentMs: nowMs });
+  if (nowMs < state.nextPingAtMs) return effects;
+  state.nextPingAtMs = nowMs + PING_MS;
+  for (const peer of state.peers.keys()) effects.push({ type: "ping", peer, sentAtMs: nowMs });
   return effects;
 }
 
@@ -194,21 +193,21 @@ export function unreachableDurationMs(
   nowMs: number,
 ): number | undefined {
   const peer = peers.get(osd);
-  if (peer === undefined || peer.reportedMs === Number.NEGATIVE_INFINITY) return undefined;
-  const found = detectFailure(peer, graceMs, nowMs);
+  if (peer === undefined || peer.reportedAtMs === Number.NEGATIVE_INFINITY) return undefined;
+  const detectedFailure = detectFailure(peer, graceMs, nowMs);
   // Echoing the peer's own failure back to it would keep both reports alive forever.
-  return found?.kind === "reverse" ? undefined : found?.silentMs;
+  return detectedFailure?.kind === "reverse" ? undefined : detectedFailure?.silentMs;
 }
 
 type Failure = Pick<FailureReport, "kind" | "silentMs">;
 
 function detectFailure(peer: Peer, graceMs: number, nowMs: number): Failure | undefined {
-  const { lastAckedPingMs, lastDataReceivedMs, unreachableMs, isRefusing } = peer;
-  if (isRefusing) return failure("refused", nowMs - lastAckedPingMs);
-  if (nowMs - lastAckedPingMs >= graceMs) return failure("silent", nowMs - lastAckedPingMs);
+  const { lastAckedPingAtMs, lastDataReceivedAtMs, unreachableMs, isRefusing } = peer;
+  if (isRefusing) return failure("refused", nowMs - lastAckedPingAtMs);
+  if (nowMs - lastAckedPingAtMs >= graceMs) return failure("silent", nowMs - lastAckedPingAtMs);
   // Data port silence is measured only up to the last acked ping, when the peer was known to be
   // running.
-  const dataSilentMs = lastAckedPingMs - lastDataReceivedMs;
+  const dataSilentMs = lastAckedPingAtMs - lastDataReceivedAtMs;
   if (dataSilentMs >= Math.max(graceMs, IDLE_TIMEOUT_MS)) return failure("data", dataSilentMs);
   return unreachableMs === undefined ? undefined : failure("reverse", unreachableMs);
 }
@@ -217,7 +216,53 @@ function failure(kind: FailureKind, silentMs: number): Failure {
   return { kind, silentMs: Math.max(0, Math.floor(silentMs)) };
 }
 
-function report(osd: OsdId, peer: Peer, found: Failure, nowMs: number): HeartbeatEffect {
-  peer.reportedMs = nowMs;
-  return { type: "reportFailure", osd, upFrom: peer.upFrom, ...found };
+function report(osd: OsdId, peer: Peer, detectedFailure: Failure, nowMs: number): HeartbeatEffect {
+  peer.reportedAtMs = nowMs;
+  return { type: "reportFailure", osd, upFrom: peer.upFrom, ...detectedFailure };
+}
+
+/** Number of other hosts that ping each OSD, if the cluster has that many. */
+export const PINGING_HOSTS = 5;
+/** Number of OSDs on the same host that ping each OSD. */
+export const SAME_HOST_PEERS = 2;
+/** Maximum PG peers to ping. A large cluster gives each OSD hundreds of them. */
+export const MAX_PG_PEERS = 64;
+
+/**
+ * Selects an OSD's heartbeat peers.
+ *
+ * An OSD pings the OSDs that it shares PGs with. In addition, hosts form a ring in which the i-th
+ * OSD of a host is pinged by the i-th OSD (modulo host size) of each of the next few hosts. Every
+ * OSD is therefore monitored from several hosts, even if it has no PGs.
+ */
+export function heartbeatPeers(map: OsdMap, self: OsdId, pgPeers: ReadonlySet<OsdId>): OsdId[] {
+  const byHost = groupUpOsdsByHost(map, self);
+  const hosts = [...byHost.keys()].sort();
+  const ownHost = map.osds.get(self)?.host ?? "";
+  const sameHost = byHost.get(ownHost) ?? [];
+  const ownIndex = sameHost.indexOf(self);
+  const peers = new Set<OsdId>();
+  for (let distance = 1; distance <= Math.min(PINGING_HOSTS, hosts.length - 1); distance++) {
+    const host = hosts[(hosts.indexOf(ownHost) - distance + hosts.length) % hosts.length] ?? "";
+    for (const [index, id] of (byHost.get(host) ?? []).entries()) {
+      if (index % sameHost.length === ownIndex) peers.add(id);
+    }
+  }
+  for (let step = 1; step <= Math.min(SAME_HOST_PEERS, sameHost.length - 1); step++) {
+    peers.add(sameHost[(ownIndex + step) % sameHost.length] as OsdId);
+  }
+  const shared = [...pgPeers].filter((id) => id !== self && map.osds.get(id)?.up === true);
+  for (const id of shared.slice(0, MAX_PG_PEERS)) peers.add(id);
+  return [...peers].sort((left, right) => left - right);
+}
+
+/** Groups the OSDs that are up by host. Always includes `self`. */
+function groupUpOsdsByHost({ osds }: OsdMap, self: OsdId): Map<string, OsdId[]> {
+  const byHost = new Map<string, OsdId[]>();
+  for (const [id, { up, host }] of osds) {
+    if (!up && id !== self) continue;
+    byHost.set(host, [...(byHost.get(host) ?? []), id]);
+  }
+  for (const ids of byHost.values()) ids.sort((left, right) => left - right);
+  return byHost;
 }

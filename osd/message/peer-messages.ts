@@ -33,11 +33,8 @@ import { objectChange } from "../types/object-change.ts";
 export const MAX_ENTRIES_PER_PAGE = 4_096;
 export const MAX_SCAN_OBJECTS = 4_096;
 
-/**
- * Where the next chunk of a pushed or pulled object starts: a data offset, then an omap key
- * (`row`).
- */
-const recoveryCursor = record({ offset: u53, row: optional(bytes) });
+/** Where the next chunk of a pushed or pulled object starts. Data is sent before omap entries. */
+const recoveryCursor = record({ offset: u53, omapKey: optional(bytes) });
 export type RecoveryCursor = TypeOf<typeof recoveryCursor>;
 
 const recoveryChunk = record({
@@ -60,9 +57,10 @@ const scrubbedObject = record({
   hash: u32,
   version: objectVersion,
   size: u53,
-  /** `digest` covers attributes and omap. `data` is the data digest of a deep scrub. */
-  digest: u64,
-  data: optional(u64),
+  /** Covers the attributes and the omap. */
+  metadataDigest: u64,
+  /** Set only by a deep scrub. */
+  dataDigest: optional(u64),
   isCorrupt: bool,
 });
 export type ScrubbedObject = TypeOf<typeof scrubbedObject>;
@@ -80,7 +78,7 @@ const PEER_MESSAGES = {
   // Peering.
   queryInfo: { id: 0x0500, body: message(pgHeader) },
   /** Response to `queryInfo`. `info` is undefined if the OSD does not have the PG. */
-  info: { id: 0x0501, body: message({ info: optional(pgInfo), leaseLeftMs: f64 }) },
+  info: { id: 0x0501, body: message({ info: optional(pgInfo), leaseRemainingMs: f64 }) },
   /** Requests the log entries that follow the newest version at or before `after`. */
   queryLog: { id: 0x0502, body: message({ ...pgHeader, after: objectVersion }) },
   log: {
@@ -134,18 +132,17 @@ const PEER_MESSAGES = {
       trimTo: u53,
     }),
   },
-  /**
-   * Cumulative ack. Writes up to `number` are durably applied. Writes up to `logged` are durably
-   * logged, but may be waiting for the objects in `corrupt` to be repaired. `isBehind` requests a
-   * resend after a gap.
-   */
+  /** Cumulative ack of replicated writes. */
   replicated: {
     id: 0x0511,
     body: message({
       ...pgHeader,
-      number: u53,
-      logged: u53,
-      isBehind: bool,
+      /** Log entries up to this number are durably applied to their objects. */
+      appliedUpTo: u53,
+      /** Entries up to this number are durably logged, but may await the repair of an object. */
+      loggedUpTo: u53,
+      /** A write arrived out of sequence, so the primary must resend. */
+      hasGap: bool,
       corrupt: list(record({ object: str, hash: u32 }), { max: MAX_SCAN_OBJECTS }),
     }),
   },
@@ -159,21 +156,18 @@ const PEER_MESSAGES = {
       hash: u32,
       need: objectVersion,
       have: optional(objectVersion),
-      rows: list(bytes, { max: 64 }),
+      omapKeys: list(bytes, { max: 64 }),
       cursor: optional(recoveryCursor),
     }),
   },
-  pulled: { id: 0x0521, body: message({ piece: optional(recoveryChunk) }) },
-  /** Carries a recovery chunk (`piece`) of the object as of log entry number `at`. */
-  push: { id: 0x0522, body: message({ ...pgHeader, at: u53, piece: recoveryChunk }) },
+  pulled: { id: 0x0521, body: message({ chunk: optional(recoveryChunk) }) },
+  /** Carries a chunk of the object. `logPosition` is the number of the primary's log head. */
+  push: { id: 0x0522, body: message({ ...pgHeader, logPosition: u53, chunk: recoveryChunk }) },
   /**
    * "unexpected": the chunk is out of sequence or for the wrong version; resend the full object.
    */
   pushed: { id: 0x052b, body: message({ result: oneOf("complete", "more", "unexpected") }) },
-  scan: {
-    id: 0x0523,
-    body: message({ ...pgHeader, from: bytes, until: optional(bytes) }),
-  },
+  scan: { id: 0x0523, body: message({ ...pgHeader, from: bytes, until: optional(bytes) }) },
   /** Lists the objects before `until`, which may be earlier than requested. */
   scanned: {
     id: 0x0524,
@@ -217,7 +211,7 @@ const PEER_MESSAGES = {
   // Read leases. One lease covers all PGs that two OSDs share (invariant O2).
   lease: { id: 0x0530, body: message({ sender }) },
   /** Carries the granter's current map epoch and the newest epoch that it has persisted. */
-  leased: { id: 0x0531, body: message({ epoch: epochCodec, saved: epochCodec }) },
+  leased: { id: 0x0531, body: message({ epoch: epochCodec, persistedEpoch: epochCodec }) },
 } as const;
 
 /** All messages accepted on an OSD's data port. */

@@ -4,7 +4,9 @@ import { assert } from "../../cluster/base/assert.ts";
 import type { PeerName } from "../../cluster/base/ids.ts";
 import { formatClassError } from "../../cluster/client/class/class-method.ts";
 import type { MethodContext } from "../class/object-class.ts";
+import type { OmapQuery } from "../store/object-store.ts";
 import type { ObjectDraft } from "./object-draft.ts";
+import type { OmapRange } from "./omap-draft.ts";
 import { fail } from "./step-failure.ts";
 
 export interface MethodCall {
@@ -51,7 +53,7 @@ export class DraftContext implements MethodContext {
     return this.#draft.omap.getRows(keys);
   }
 
-  getRange(range: Parameters<MethodContext["getRange"]>[0]): ReturnType<MethodContext["getRange"]> {
+  getRange(range: OmapQuery): ReturnType<MethodContext["getRange"]> {
     return this.#draft.omap.getRange(range);
   }
 
@@ -59,7 +61,7 @@ export class DraftContext implements MethodContext {
     if (this.#beginChange(value !== undefined)) this.#draft.omap.set(key, value);
   }
 
-  removeRange(range: Parameters<MethodContext["removeRange"]>[0]): void {
+  removeRange(range: OmapRange): void {
     if (this.#beginChange(false)) this.#draft.omap.removeRange(range);
   }
 
@@ -75,13 +77,13 @@ export class DraftContext implements MethodContext {
     return fail("CLASS_REFUSED", formatClassError(code, detail));
   }
 
-  /** Creates the object if `adds` is set. Returns false if there is no object to change. */
-  #beginChange(adds: boolean): boolean {
+  /** Creates the object if `shouldCreate` is set. Returns false if there is no object to change. */
+  #beginChange(shouldCreate: boolean): boolean {
     assert(
       this.#isMutation,
       "a class method that changes its object must be declared as a mutation",
     );
-    if (adds) this.#draft.create();
+    if (shouldCreate) this.#draft.create();
     return this.#draft.exists;
   }
 }

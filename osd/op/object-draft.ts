@@ -14,7 +14,7 @@ import {
 } from "../../cluster/message/osd-op.ts";
 import type { ObjectStore, OpenObject } from "../store/object-store.ts";
 import { MAX_LOGGED_OMAP_KEYS } from "../types/log-entry.ts";
-import type { ObjectChange } from "../types/object-change.ts";
+import { EMPTY_CHANGE, type ObjectChange } from "../types/object-change.ts";
 import { OmapDraft } from "./omap-draft.ts";
 import { checkLimit } from "./step-failure.ts";
 
@@ -106,10 +106,10 @@ export class DataDraft {
       const { offset, bytes } = write;
       const end = offset + bytes.byteLength;
       if (end <= from || offset >= to) return write;
-      const kept: DataWrite[] = [];
-      if (offset < from) kept.push({ offset, bytes: bytes.subarray(0, from - offset) });
-      if (end > to) kept.push({ offset: to, bytes: bytes.subarray(to - offset) });
-      return kept;
+      const remainders: DataWrite[] = [];
+      if (offset < from) remainders.push({ offset, bytes: bytes.subarray(0, from - offset) });
+      if (end > to) remainders.push({ offset: to, bytes: bytes.subarray(to - offset) });
+      return remainders;
     });
   }
 }
@@ -125,22 +125,13 @@ export interface DraftedChange {
    * The omap keys that changed, so that recovery can push only those (invariant O7). Undefined if
    * the object must be recovered in full.
    */
-  readonly changedRows: readonly Uint8Array[] | undefined;
+  readonly changedOmapKeys: readonly Uint8Array[] | undefined;
 }
 
 const REMOVAL: DraftedChange = {
-  change: {
-    exists: false,
-    isFresh: true,
-    keepBytes: 0,
-    size: 0,
-    writes: [],
-    attributes: [],
-    removedRanges: [],
-    rows: [],
-  },
+  change: { ...EMPTY_CHANGE, exists: false, resetsObject: true },
   payload: [],
-  changedRows: undefined,
+  changedOmapKeys: undefined,
 };
 
 export class ObjectDraft {
@@ -148,21 +139,21 @@ export class ObjectDraft {
   readonly version: ObjectVersion;
   readonly data: DataDraft;
   readonly omap: OmapDraft;
-  readonly #stored: Attributes;
+  readonly #storedAttributes: Attributes;
   #attributes: Attributes;
   #changedAttributes: Set<string> | undefined;
   #exists: boolean;
-  #isFresh: boolean;
+  #isReset: boolean;
 
   constructor(object: OpenObject, store: Pick<ObjectStore, "getRows" | "getRange">) {
     const { head } = object;
     this.version = head?.version ?? VERSION_ZERO;
     this.data = new DataDraft(head?.size ?? 0);
     this.omap = new OmapDraft(object, store);
-    this.#stored = head?.attributes ?? NO_ATTRIBUTES;
-    this.#attributes = this.#stored;
+    this.#storedAttributes = head?.attributes ?? NO_ATTRIBUTES;
+    this.#attributes = this.#storedAttributes;
     this.#exists = head !== undefined;
-    this.#isFresh = head === undefined;
+    this.#isReset = head === undefined;
   }
 
   get exists(): boolean {
@@ -179,7 +170,7 @@ export class ObjectDraft {
 
   remove(): void {
     this.#exists = false;
-    this.#isFresh = true;
+    this.#isReset = true;
     this.#attributes = NO_ATTRIBUTES;
     this.#changedAttributes = undefined;
     this.data.truncate(0);
@@ -203,19 +194,28 @@ export class ObjectDraft {
 
   finish(): DraftedChange {
     if (!this.#exists) return REMOVAL;
-    const isFresh = this.#isFresh;
+    const resetsObject = this.#isReset;
     const { keepBytes, size, writes, payload } = this.data.finish();
     const { removedRanges, rows } = this.omap.finish();
     const attributes = this.#attributeChanges();
     const needsFullRecovery =
-      isFresh ||
+      resetsObject ||
       this.data.isChanged ||
       removedRanges.length > 0 ||
       rows.length > MAX_LOGGED_OMAP_KEYS;
     return {
-      change: { exists: true, isFresh, keepBytes, size, writes, attributes, removedRanges, rows },
+      change: {
+        exists: true,
+        resetsObject,
+        keepBytes,
+        size,
+        writes,
+        attributes,
+        removedRanges,
+        rows,
+      },
       payload,
-      changedRows: needsFullRecovery ? undefined : rows.map(({ key }) => key),
+      changedOmapKeys: needsFullRecovery ? undefined : rows.map(({ key }) => key),
     };
   }
 
@@ -224,7 +224,7 @@ export class ObjectDraft {
     for (const name of this.#changedAttributes ?? []) {
       const value = this.#attributes.get(name);
       // Omit xattrs that were added and removed again. Enough of them would overflow the message.
-      const wasStored = !this.#isFresh && this.#stored.has(name);
+      const wasStored = !this.#isReset && this.#storedAttributes.has(name);
       if (value !== undefined || wasStored) changes.push({ name, value });
     }
     return changes;

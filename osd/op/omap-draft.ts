@@ -14,7 +14,8 @@ import {
 } from "../../cluster/message/osd-op.ts";
 import { MESSAGE_LIMITS } from "../../cluster/net/transport.ts";
 import type { TypeOf } from "../../cluster/wire/codec.ts";
-import type { ObjectStore, OpenObject } from "../store/object-store.ts";
+import type { ObjectStore, OmapQuery, OpenObject } from "../store/object-store.ts";
+import { compareEnds } from "../store/position.ts";
 import {
   MAX_CHANGED_OMAP_ENTRIES,
   type ObjectChange,
@@ -54,13 +55,6 @@ export function isInRanges(ranges: readonly OmapRange[], key: Uint8Array): boole
   return range !== undefined && compareBytes(range.from, key) <= 0;
 }
 
-export function compareEnds(left: Uint8Array | undefined, right: Uint8Array | undefined): number {
-  if (left === undefined || right === undefined) {
-    return Number(left === undefined) - Number(right === undefined);
-  }
-  return compareBytes(left, right);
-}
-
 /** Maximum omap lookups per operation, including misses. */
 const MAX_READ_ROWS = MAX_CHANGED_OMAP_ENTRIES;
 /** Maximum size of an omap change. It must fit in a replication message with its log entry. */
@@ -83,10 +77,6 @@ const MAX_REMOVED_KEY_BYTES = 24 << 20;
 type OmapChange = ObjectChange["rows"][number];
 const NO_ROW: Pick<OmapChange, "value"> = { value: undefined };
 
-export interface RangeQuery extends OmapRange {
-  readonly limit: number;
-}
-
 export interface OmapPage {
   readonly rows: readonly OmapEntry[];
   /** False if the range has more entries. */
@@ -99,9 +89,9 @@ export class OmapDraft {
   readonly #object: OpenObject;
   readonly #store: OmapReader;
   /** The object is new or was removed, so stored entries are ignored. */
-  #isFresh: boolean;
-  #removed: readonly OmapRange[] = [];
-  #changed = new OrderedMap<OmapChange>();
+  #isReset: boolean;
+  #removedRanges: readonly OmapRange[] = [];
+  #changedRows = new OrderedMap<OmapChange>();
   #readCount = 0;
   #readSize = 0;
   #changedSize = 0;
@@ -110,7 +100,7 @@ export class OmapDraft {
   constructor(object: OpenObject, store: OmapReader) {
     this.#object = object;
     this.#store = store;
-    this.#isFresh = object.head === undefined;
+    this.#isReset = object.head === undefined;
   }
 
   /** Returns one value per key, undefined for a missing key. */
@@ -135,7 +125,7 @@ export class OmapDraft {
     return drafted.map((row) => (row === undefined ? stored[next++] : row.value));
   }
 
-  async getRange({ from, until, limit: maxRows }: RangeQuery): Promise<OmapPage> {
+  async getRange({ from, until, limit: maxRows }: OmapQuery): Promise<OmapPage> {
     checkRange({ from, until });
     const rows: OmapEntry[] = [];
     let size = 0;
@@ -143,10 +133,10 @@ export class OmapDraft {
     while (at !== undefined && !isEmptyRange({ from: at, until })) {
       // Read one extra entry to detect the end of the range, and one more per uncommitted change,
       // because each may delete a stored entry.
-      const wanted = maxRows - rows.length + 1 + this.#changed.size;
-      const fitting = rows.length === 0 ? PAGE_ROWS : (rows.length * MAX_RANGE_SIZE) / size;
-      const pageRows = Math.max(PAGE_ROWS, Math.min(Math.floor(fitting), MAX_PAGE_ROWS));
-      const page = await this.#readPage({ from: at, until }, Math.min(wanted, pageRows));
+      const neededRows = maxRows - rows.length + 1 + this.#changedRows.size;
+      const rowsThatFit = rows.length === 0 ? PAGE_ROWS : (rows.length * MAX_RANGE_SIZE) / size;
+      const pageRows = Math.max(PAGE_ROWS, Math.min(Math.floor(rowsThatFit), MAX_PAGE_ROWS));
+      const page = await this.#readPage({ from: at, until }, Math.min(neededRows, pageRows));
       for (const row of page.rows) {
         size += omapEntrySize(row);
         const isFull = rows.length === maxRows || (size > MAX_RANGE_SIZE && rows.length > 0);
@@ -163,10 +153,10 @@ export class OmapDraft {
     if (value !== undefined)
       checkLimit("omap value too large", value.byteLength, MAX_OMAP_VALUE_SIZE);
     this.#countChange(omapEntrySize({ key, value: value ?? EMPTY_BYTES }));
-    this.#changed.set(key, { key, value });
+    this.#changedRows.set(key, { key, value });
     checkLimit(
       "omap change too large",
-      this.#changed.size,
+      this.#changedRows.size,
       MAX_CHANGED_OMAP_ENTRIES,
       "omap entries",
     );
@@ -178,10 +168,10 @@ export class OmapDraft {
     const { from, until } = range;
     this.#countChange(from.byteLength + (until?.byteLength ?? 0) + ROW_OVERHEAD);
     const within = until === undefined ? { gte: from } : { gte: from, lt: until };
-    for (const [key] of this.#changed.entries(within)) this.#changed.delete(key);
-    if (this.#isFresh) return;
-    this.#removed = addRange(this.#removed, range);
-    checkLimit("omap removal too large", this.#removed.length, MAX_OPERATION_STEPS, "ranges");
+    for (const [key] of this.#changedRows.entries(within)) this.#changedRows.delete(key);
+    if (this.#isReset) return;
+    this.#removedRanges = addRange(this.#removedRanges, range);
+    checkLimit("omap removal too large", this.#removedRanges.length, MAX_OPERATION_STEPS, "ranges");
   }
 
   /** Whether a store read has failed. Distinguishes store errors from bugs in class methods. */
@@ -190,13 +180,13 @@ export class OmapDraft {
   }
 
   get removesRanges(): boolean {
-    return this.#removed.length > 0;
+    return this.#removedRanges.length > 0;
   }
 
   /** Limits range removals, which the store expands into one batch. Clearing the omap is exempt. */
   async checkRemovalSize(): Promise<void> {
     let size = 0;
-    for (const { from, until } of this.#removed) {
+    for (const { from, until } of this.#removedRanges) {
       let at = from.byteLength === 0 && until === undefined ? undefined : from;
       while (at !== undefined) {
         const range = { from: at, until, limit: PAGE_ROWS };
@@ -211,22 +201,24 @@ export class OmapDraft {
 
   /** Discards all entries. Called when the object is removed. */
   clear(): void {
-    this.#isFresh = true;
-    this.#removed = [];
-    this.#changed = new OrderedMap();
+    this.#isReset = true;
+    this.#removedRanges = [];
+    this.#changedRows = new OrderedMap();
   }
 
   finish(): Pick<ObjectChange, "removedRanges" | "rows"> {
     const rows =
-      this.#changed.size === 0 ? [] : Array.from(this.#changed.entries({}), ([, row]) => row);
-    return { removedRanges: this.#removed, rows };
+      this.#changedRows.size === 0
+        ? []
+        : Array.from(this.#changedRows.entries({}), ([, row]) => row);
+    return { removedRanges: this.#removedRanges, rows };
   }
 
   /** Returns the draft's value for a key, or undefined if the stored value applies. */
   #lookUpDraft(key: Uint8Array): Pick<OmapChange, "value"> | undefined {
-    const changed = this.#changed.size === 0 ? undefined : this.#changed.get(key);
+    const changed = this.#changedRows.size === 0 ? undefined : this.#changedRows.get(key);
     if (changed !== undefined) return changed;
-    return this.#isFresh || isInRanges(this.#removed, key) ? NO_ROW : undefined;
+    return this.#isReset || isInRanges(this.#removedRanges, key) ? NO_ROW : undefined;
   }
 
   /**
@@ -236,7 +228,7 @@ export class OmapDraft {
     { from, until }: OmapRange,
     maxRows: number,
   ): Promise<{ readonly rows: readonly OmapEntry[]; readonly end: Uint8Array | undefined }> {
-    const removed = this.#isFresh ? { from } : findRangeAtOrAfter(this.#removed, from);
+    const removed = this.#isReset ? { from } : findRangeAtOrAfter(this.#removedRanges, from);
     let end: Uint8Array | undefined;
     let stored: readonly OmapEntry[] = [];
     if (removed !== undefined && compareBytes(removed.from, from) <= 0) end = removed.until;
@@ -262,11 +254,11 @@ export class OmapDraft {
   }
 
   #mergeChanges(stored: readonly OmapEntry[], { from, until }: OmapRange): readonly OmapEntry[] {
-    if (this.#changed.size === 0) return stored;
+    if (this.#changedRows.size === 0) return stored;
     const within = until === undefined ? { gte: from } : { gte: from, lt: until };
-    const changed = Array.from(this.#changed.entries(within), ([, row]) => row);
+    const changed = Array.from(this.#changedRows.entries(within), ([, row]) => row);
     if (changed.length === 0) return stored;
-    return [...stored.filter(({ key }) => this.#changed.get(key) === undefined), ...changed]
+    return [...stored.filter(({ key }) => this.#changedRows.get(key) === undefined), ...changed]
       .filter((row): row is OmapEntry => row.value !== undefined)
       .sort((left, right) => compareBytes(left.key, right.key));
   }

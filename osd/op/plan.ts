@@ -151,14 +151,15 @@ export async function plan(
  * a good copy, the change could never commit and would block every later entry in the PG log.
  */
 function findPartialOverwrites({ keepBytes, writes }: DraftedChange["change"]): Iterable<number> {
-  const kept = new Map<number, number>();
+  const survivingOffsets = new Map<number, number>();
   for (const { offset, length } of writes) {
     const end = offset + length;
     const start = offset - (offset % EXTENT_BYTES);
-    if (start < Math.min(offset, keepBytes)) kept.set(start, start);
-    if (end < keepBytes && end % EXTENT_BYTES > 0) kept.set(end - (end % EXTENT_BYTES), end);
+    if (start < Math.min(offset, keepBytes)) survivingOffsets.set(start, start);
+    if (end < keepBytes && end % EXTENT_BYTES > 0)
+      survivingOffsets.set(end - (end % EXTENT_BYTES), end);
   }
-  return kept.values();
+  return survivingOffsets.values();
 }
 
 interface PlanState {

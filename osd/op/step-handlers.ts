@@ -47,24 +47,28 @@ export function callHandler<T extends StepType, Result, Rest extends readonly un
 /** Hands out consecutive slices of an operation's payload to its write steps. */
 export class PayloadReader {
   readonly #payload: Uint8Array;
-  #taken = 0;
+  #offset = 0;
 
   constructor(payload: Uint8Array) {
     this.#payload = payload;
   }
 
   take(length: number): Uint8Array {
-    const left = this.#payload.byteLength - this.#taken;
-    if (length > left) {
-      fail("INVALID", `step writes ${length} bytes but only ${left} remain in the payload`);
+    const remainingBytes = this.#payload.byteLength - this.#offset;
+    if (length > remainingBytes) {
+      fail(
+        "INVALID",
+        `step writes ${length} bytes but only ${remainingBytes} remain in the payload`,
+      );
     }
-    this.#taken += length;
-    return this.#payload.subarray(this.#taken - length, this.#taken);
+    this.#offset += length;
+    return this.#payload.subarray(this.#offset - length, this.#offset);
   }
 
   finish(): void {
-    const left = this.#payload.byteLength - this.#taken;
-    if (left > 0) fail("INVALID", `payload has ${left} bytes that no step writes`);
+    const remainingBytes = this.#payload.byteLength - this.#offset;
+    if (remainingBytes > 0)
+      fail("INVALID", `payload has ${remainingBytes} bytes that no step writes`);
   }
 }
 

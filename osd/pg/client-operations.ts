@@ -22,27 +22,9 @@ import type { Plan } from "../op/plan.ts";
 import type { ListedObject, OpenObject, Position } from "../store/object-store.ts";
 import { type PositionRange, positionOf } from "../store/position.ts";
 import type { LogEntry, ObjectRef } from "../types/log-entry.ts";
-import type { WriteBlocker } from "./backend/chunk.ts";
-import type { Interval } from "./backend/interval.ts";
-import type { ObjectLocks } from "./backend/object-locks.ts";
-import type { PgHost } from "./backend/pg-host.ts";
-import type { PgPeer } from "./backend/pg-peer.ts";
-import type { Replication } from "./backend/replication.ts";
-import type { Recovery } from "./recovery/recovery.ts";
+import type { ActiveContext } from "./recovery/recovery.ts";
 import type { RecordedResult } from "./state/duplicates.ts";
-import type { LocalPg } from "./state/local-pg.ts";
 import type { MissingObject } from "./state/missing-set.ts";
-
-export interface ClientOperationContext {
-  readonly host: PgHost;
-  readonly local: LocalPg;
-  readonly interval: Interval;
-  readonly locks: ObjectLocks;
-  readonly replication: Replication;
-  readonly recovery: Recovery;
-  readonly gate: WriteBlocker;
-  readonly peers: readonly PgPeer[];
-}
 
 /** Polling period while waiting for a read lease. */
 const LEASE_POLL_MS = 10;
@@ -65,9 +47,9 @@ type OsdResponse = OutboundMessage<OsdMessage>;
 type WritePlan = Extract<Plan, { readonly type: "change" }>;
 
 export class ClientOperations {
-  readonly #context: ClientOperationContext;
+  readonly #context: ActiveContext;
 
-  constructor(context: ClientOperationContext) {
+  constructor(context: ActiveContext) {
     this.#context = context;
   }
 
@@ -93,7 +75,7 @@ export class ClientOperations {
   }
 
   /** Lists one page of objects. It reflects every write acknowledged before the request. */
-  async list(range: PositionRange, limit: number): Promise<OsdMessageOf<"listed">> {
+  async list(range: PositionRange, limit: number): Promise<OsdMessageOf<"objectList">> {
     const { host, local, interval, recovery, replication } = this.#context;
     const { pool } = local.pg;
     const { from } = range;
@@ -110,7 +92,7 @@ export class ClientOperations {
     await waitForLease(this.#context);
     interval.throwIfEnded();
     return {
-      type: "listed",
+      type: "objectList",
       objects: listed.map(({ key: { name }, size }) => ({ name, size })),
       cursor: nextCursor(listed, limit) ?? (until === range.until ? undefined : until),
     };
@@ -159,7 +141,7 @@ function nextCursor(listed: readonly ListEntry[], limit: number): Position | und
  * Waits until this OSD holds a read lease from every replica, which proves that data read earlier
  * was not stale (invariant O2).
  */
-async function waitForLease({ host, interval }: ClientOperationContext): Promise<void> {
+async function waitForLease({ host, interval }: ActiveContext): Promise<void> {
   const replicas = membersOf(interval.mapping.acting).filter((osd) => osd !== host.self);
   if (replicas.length === 0) return;
   while (host.leaseUntilMs(replicas, interval.since) <= host.clock.nowMs()) {
@@ -174,18 +156,18 @@ interface ClassifiedRequest extends ClientRequest {
 
 /** One client operation, from the time it acquires its object's lock. */
 class RunningOperation {
-  readonly #context: ClientOperationContext;
+  readonly #context: ActiveContext;
   readonly #request: ClassifiedRequest;
   readonly #object: ObjectRef;
 
-  constructor(context: ClientOperationContext, request: ClassifiedRequest) {
+  constructor(context: ActiveContext, request: ClassifiedRequest) {
     this.#context = context;
     this.#request = request;
     this.#object = { object: request.operation.object, hash: request.hash };
   }
 
   async execute(release: () => void): Promise<OsdResponse> {
-    const { host, local, interval, recovery, gate } = this.#context;
+    const { host, local, interval, recovery, replication, writeBlocker } = this.#context;
     const { isMutation, operation, client, payload } = this.#request;
     const { object: name, hash } = this.#object;
     for (;;) {
@@ -211,7 +193,7 @@ class RunningOperation {
           continue;
         }
         if (plan.type === "change") {
-          const unblocked = gate.untilUnblocked(this.#object);
+          const unblocked = writeBlocker.untilUnblocked(this.#object);
           const isReady = unblocked === undefined && !recovery.isDegraded(name);
           if (isReady) return await this.#write(object, plan, release);
           // Scrub or recovery may replace the object that the plan is based on, so plan again.
@@ -220,7 +202,7 @@ class RunningOperation {
           continue;
         }
         const version = object.head?.version;
-        const observedWrites = this.#untilObjectCommitted();
+        const observedWrites = replication.untilObjectCommitted(name);
         release();
         return await this.#respondToRead(plan, version, observedWrites);
       } finally {
@@ -255,7 +237,7 @@ class RunningOperation {
   #findRecordedResult(): RecordedResult | undefined {
     const { local } = this.#context;
     const { client, operation } = this.#request;
-    const request = { client, number: operation.number };
+    const request = { client, sequence: operation.sequence };
     return local.log.findByRequest(request) ?? local.duplicates.get(request);
   }
 
@@ -269,7 +251,7 @@ class RunningOperation {
     const recorded = this.#findRecordedResult();
     if (
       recorded === undefined &&
-      local.duplicates.isStaleRetry({ client, number: operation.number })
+      local.duplicates.isStaleRetry({ client, sequence: operation.sequence })
     ) {
       const detail = "stale retry: the client has already received the response to this request";
       return { message: { type: "failed", code: "INVALID", step: 0, detail } };
@@ -277,7 +259,7 @@ class RunningOperation {
     if (recorded === undefined) return undefined;
     await replication.untilCommitted(recorded.version.number);
     const version = recorded.isRemoval ? undefined : recorded.version;
-    return { message: { type: "operated", version, results: recorded.results } };
+    return { message: { type: "operationResult", version, results: recorded.results } };
   }
 
   /** Opens the object. If it is corrupt, marks it missing and returns undefined. */
@@ -302,12 +284,12 @@ class RunningOperation {
       locks.isHeld(this.#object.object),
       "an object must stay locked until its write is logged",
     );
-    const { results, data, changedRows, payload } = plan;
+    const { results, data, changedOmapKeys, payload } = plan;
     const { head } = object;
     const failure = this.#checkWritable(plan, head?.size ?? 0);
     if (failure !== undefined) return { message: { type: "failed", ...failure } };
     const { client, operation } = this.#request;
-    const { number, unanswered } = operation;
+    const { sequence, oldestInFlight } = operation;
     const version = { epoch: host.map.epoch, number: local.log.head.number + 1 };
     const change = { ...plan.change, version };
     const entry: LogEntry = {
@@ -315,18 +297,18 @@ class RunningOperation {
       prior: head?.version ?? VERSION_ZERO,
       ...this.#object,
       isRemoval: !change.exists,
-      request: { client, number, unanswered },
+      request: { client, sequence, oldestInFlight },
       // Copy to drop the array's spare capacity, because the log retains many entries.
       results: results.slice(),
-      rows: changedRows,
-      objects: Number(change.exists) - Number(head !== undefined),
-      bytes: (change.exists ? change.size : 0) - (head?.size ?? 0),
+      omapKeys: changedOmapKeys,
+      objectCountDelta: Number(change.exists) - Number(head !== undefined),
+      sizeDelta: (change.exists ? change.size : 0) - (head?.size ?? 0),
     };
     const committed = replication.submit({ object, entry, change, payload });
     release();
     await committed;
     return {
-      message: { type: "operated", version: change.exists ? version : undefined, results },
+      message: { type: "operationResult", version: change.exists ? version : undefined, results },
       payload: data,
     };
   }
@@ -363,12 +345,8 @@ class RunningOperation {
     interval.throwIfEnded();
     if (plan.type === "failed") return { message: { type: "failed", ...plan.failure } };
     return {
-      message: { type: "operated", version, results: plan.results },
+      message: { type: "operationResult", version, results: plan.results },
       payload: plan.data,
     };
-  }
-
-  #untilObjectCommitted(): Promise<void> | undefined {
-    return this.#context.replication.untilObjectCommitted(this.#object.object);
   }
 }

@@ -34,8 +34,8 @@ export interface QueryContext {
  * request type defines none. Without a response, the requester would retry forever.
  */
 export function respondWithoutPg(message: OsdMessage): OsdMessage | undefined {
-  if (message.type === "queryInfo") return { type: "info", info: undefined, leaseLeftMs: 0 };
-  if (message.type === "pull") return { type: "pulled", piece: undefined };
+  if (message.type === "queryInfo") return { type: "info", info: undefined, leaseRemainingMs: 0 };
+  if (message.type === "pull") return { type: "pulled", chunk: undefined };
   if (message.type === "scan") return { type: "scanned", objects: [], until: message.until };
   return undefined;
 }
@@ -49,7 +49,7 @@ export async function readLogPage(
   const all = local.log.after(base);
   const entries = firstPage(logEntry, all, MAX_ENTRIES_PER_PAGE);
   if (entries.length < all.length) return { type: "log", base, entries, end: undefined };
-  // If the dup entries do not fit in one message, drop the oldest.
+  // If the recorded results do not fit in one message, drop the oldest.
   const newestFirst = [...local.duplicates].reverse();
   const duplicates = [...firstPage(duplicate, newestFirst, MAX_DUPLICATES)].reverse();
   return { type: "log", base, entries, end: { counts: local.info.counts, duplicates } };
@@ -82,16 +82,16 @@ export function readMissingPage(
  */
 export async function readRecoveryChunk(
   { store, local, writer }: QueryContext,
-  { object: name, hash, need, have, rows, cursor }: OsdMessageOf<"pull">,
+  { object: name, hash, need, have, omapKeys, cursor }: OsdMessageOf<"pull">,
 ): Promise<RecoveryChunkWithPayload | undefined> {
   await writer.flush();
   const opened = await openReadable(store, { pool: local.pg.pool, hash, name });
   if (opened === undefined) return undefined;
   try {
     if (opened.head === undefined || !isSameVersion(opened.head.version, need)) return undefined;
-    const delta = have === undefined ? undefined : { rows };
-    const chunk = await buildRecoveryChunk(store, opened, cursor, delta);
-    return chunk === "corrupt" ? undefined : chunk;
+    const delta = have === undefined ? undefined : { omapKeys };
+    const result = await buildRecoveryChunk(store, opened, cursor, delta);
+    return result === "corrupt" ? undefined : result;
   } finally {
     opened.close();
   }

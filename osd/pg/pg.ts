@@ -20,6 +20,7 @@ import type { OsdMessage } from "../message/peer-messages.ts";
 import { positionsOfPg } from "../store/position.ts";
 import { scan } from "./backend/chunk.ts";
 import { Interval, IntervalEnded } from "./backend/interval.ts";
+import { type PgContext, requestHeader } from "./backend/pg-context.ts";
 import type { PgHost } from "./backend/pg-host.ts";
 import { PgWriter } from "./backend/pg-writer.ts";
 import {
@@ -57,18 +58,18 @@ export class Pg {
   #mapping: PgMapping | undefined;
   #interval: Interval | undefined;
   /** Until this time, an earlier primary may hold a read lease from this OSD (invariant O2). */
-  #leaseEndMs: number;
+  #leaseExpiresAtMs: number;
 
   constructor(
     host: PgHost,
     local: LocalPg,
-    initial: { readonly mapping: PgMapping | undefined; readonly leaseEndMs: number },
+    initial: { readonly mapping: PgMapping | undefined; readonly leaseExpiresAtMs: number },
   ) {
     this.#host = host;
     this.local = local;
     this.#writer = new PgWriter(host.store, local, host.fail);
     this.#mapping = initial.mapping;
-    this.#leaseEndMs = initial.leaseEndMs;
+    this.#leaseExpiresAtMs = initial.leaseExpiresAtMs;
   }
 
   get mapping(): PgMapping | undefined {
@@ -100,7 +101,7 @@ export class Pg {
     const pastInterval = old && toPastInterval(before, old, since);
     const primary = old?.acting.primary;
     if (primary !== undefined && primary !== this.#host.self) {
-      this.#leaseEndMs = Math.max(this.#leaseEndMs, this.#host.grantedUntilMs(primary));
+      this.#leaseExpiresAtMs = Math.max(this.#leaseExpiresAtMs, this.#host.grantedUntilMs(primary));
     }
     const row = this.local.updateInfo({
       sameIntervalSince: map.epoch,
@@ -180,17 +181,21 @@ export class Pg {
       case "queryInfo":
         await this.#writer.flush();
         return {
-          message: { type: "info", info: this.local.info, leaseLeftMs: this.#leaseLeftMs() },
+          message: {
+            type: "info",
+            info: this.local.info,
+            leaseRemainingMs: this.#leaseRemainingMs(),
+          },
         };
       case "queryLog":
         return { message: await readLogPage(context, message) };
       case "queryMissing":
         return { message: readMissingPage(context, message) };
       case "pull": {
-        const chunk = await readRecoveryChunk(context, message);
+        const result = await readRecoveryChunk(context, message);
         return {
-          message: { type: "pulled", piece: chunk?.piece },
-          ...(chunk !== undefined && { payload: chunk.payload }),
+          message: { type: "pulled", chunk: result?.chunk },
+          ...(result !== undefined && { payload: result.payload }),
         };
       }
       case "scan": {
@@ -242,8 +247,8 @@ export class Pg {
     return { message: { type: "staleInterval", epoch: this.#host.map.epoch } };
   }
 
-  #leaseLeftMs(): number {
-    return Math.max(0, this.#leaseEndMs - this.#host.clock.nowMs());
+  #leaseRemainingMs(): number {
+    return Math.max(0, this.#leaseExpiresAtMs - this.#host.clock.nowMs());
   }
 
   #isRemovableStray(osd: OsdId): boolean {
@@ -251,21 +256,19 @@ export class Pg {
     return !isMemberOf(this.primary.interval.mapping, osd);
   }
 
+  #contextOf(interval: Interval): PgContext {
+    return { host: this.#host, local: this.local, writer: this.#writer, interval };
+  }
+
   #startPrimary(interval: Interval): void {
-    const primary = new Primary({
-      host: this.#host,
-      local: this.local,
-      writer: this.#writer,
-      interval,
-      leaseLeftMs: () => this.#leaseLeftMs(),
-    });
+    const leaseRemainingMs = () => this.#leaseRemainingMs();
+    const primary = new Primary({ ...this.#contextOf(interval), leaseRemainingMs });
     this.primary = primary;
     this.#run(interval, () => primary.run());
   }
 
   #startReplica(interval: Interval, primary: OsdId): void {
-    const context = { host: this.#host, local: this.local, writer: this.#writer };
-    this.replica = new Replica({ ...context, interval, primary });
+    this.replica = new Replica(this.#contextOf(interval), primary);
     this.#run(interval, () => this.#notifyPrimary(interval, primary));
   }
 
@@ -279,7 +282,7 @@ export class Pg {
       if (isMember && this.replica?.hasReceivedActivate) return;
       await this.#writer.flush();
       interval.throwIfEnded();
-      const header = { sender: this.#host.sender, pg: this.local.pg, since: interval.since };
+      const header = requestHeader(this.#contextOf(interval));
       const notify = { type: "notify", ...header, info: this.local.info } as const;
       const response = await this.#host.call(interval, primary, notify, "notifyAck");
       if (response?.message.shouldRemove) return await this.#remove(interval);
@@ -295,7 +298,7 @@ export class Pg {
     interval.throwIfEnded();
     await this.#writer.write(this.local.reset(EMPTY_STATE));
     interval.throwIfEnded();
-    await removePg(this.#host, { local: this.local, writer: this.#writer, interval });
+    await removePg(this.#contextOf(interval));
     // If the interval has ended, the PG info has been written again. Unregistering the PG now would
     // leave that info on disk, and a restart would load a PG that has missed later maps.
     interval.throwIfEnded();
@@ -338,25 +341,11 @@ const UNMAPPED: Omit<PgMapping, "pgNum"> = {
  * Deletes a PG's objects in throttled batches, then its metadata. The caller must reset the PG info
  * first.
  */
-async function removePg(
-  host: PgHost,
-  context: {
-    readonly local: LocalPg;
-    readonly writer: PgWriter;
-    readonly interval: Interval;
-  },
-): Promise<void> {
-  const { local, writer, interval } = context;
+async function removePg({ host, local, writer, interval }: PgContext): Promise<void> {
   const { pool } = local.pg;
-  const all = positionsOfPg(local.pg, interval.mapping.pgNum);
-  let { from } = all;
+  let { from, until } = positionsOfPg(local.pg, interval.mapping.pgNum);
   for (;;) {
-    const listed = await host.store.list({
-      pool,
-      from,
-      until: all.until,
-      limit: REMOVAL_BATCH_SIZE,
-    });
+    const listed = await host.store.list({ pool, from, until, limit: REMOVAL_BATCH_SIZE });
     interval.throwIfEnded();
     const last = listed.at(-1);
     if (last === undefined) break;

@@ -19,39 +19,29 @@ import type { ObjectRef } from "../types/log-entry.ts";
 import { WriteBlocker } from "./backend/chunk.ts";
 import { type Interval, IntervalEnded } from "./backend/interval.ts";
 import { ObjectLocks } from "./backend/object-locks.ts";
-import type { PgHost } from "./backend/pg-host.ts";
+import { requestHeader } from "./backend/pg-context.ts";
 import { PgPeer } from "./backend/pg-peer.ts";
-import type { PgWriter } from "./backend/pg-writer.ts";
 import { Replication } from "./backend/replication.ts";
 import { ClientOperations, type ClientRequest } from "./client-operations.ts";
 import { chooseFinalActing, isComplete } from "./peering/authoritative-log.ts";
-import { type PeeringBlocker, type PeeringResult, runPeering } from "./peering/peering.ts";
+import {
+  type PeeringBlocker,
+  type PeeringContext,
+  type PeeringResult,
+  runPeering,
+} from "./peering/peering.ts";
 import { Backfill, hasBackfillSpace } from "./recovery/backfill.ts";
-import { Recovery } from "./recovery/recovery.ts";
-import { markUnfoundLost, type UnfoundContext } from "./recovery/unfound.ts";
+import { type ActiveContext, Recovery } from "./recovery/recovery.ts";
+import { markUnfoundLost } from "./recovery/unfound.ts";
 import { ScrubScheduler } from "./scrub/scrub-scheduler.ts";
-import type { LocalPg } from "./state/local-pg.ts";
 import { NOTHING_BACKFILLED, type PgInfo } from "./state/pg-info.ts";
 
 const RETRY_MS = 1_000;
 
-export interface PrimaryOptions {
-  readonly host: PgHost;
-  readonly local: LocalPg;
-  readonly writer: PgWriter;
-  readonly interval: Interval;
-  /** Time left on the read lease that this OSD granted to an earlier primary. */
-  readonly leaseLeftMs: () => number;
-}
-
 /** A "peered" PG has finished peering but is below min_size, so it serves no clients. */
 export type Phase = "peering" | "activating" | "active" | "peered";
 
-interface ActiveServices {
-  readonly peers: readonly PgPeer[];
-  readonly replication: Replication;
-  readonly unfoundContext: UnfoundContext;
-  readonly recovery: Recovery;
+interface ActiveServices extends ActiveContext {
   readonly backfill: Backfill;
   readonly operations: ClientOperations;
   readonly scrubScheduler: ScrubScheduler;
@@ -64,7 +54,7 @@ export class Primary {
   blocker: PeeringBlocker | undefined;
   isClean = false;
   recoveryState: "recovery" | "backfill" | "backfill_wait" | undefined;
-  readonly #options: PrimaryOptions;
+  readonly #context: PeeringContext;
   /** OSDs that have sent a notify in this interval. */
   readonly #notifiers = new Set<OsdId>();
   readonly #locks = new ObjectLocks();
@@ -73,13 +63,13 @@ export class Primary {
   #services: ActiveServices | undefined;
   #probedOsds: readonly OsdId[] = [];
 
-  constructor(options: PrimaryOptions) {
+  constructor(context: PeeringContext) {
     assert(
-      options.interval.mapping.acting.primary === options.host.self,
+      context.interval.mapping.acting.primary === context.host.self,
       "only the acting primary may run peering",
     );
-    this.#options = options;
-    this.interval = options.interval;
+    this.#context = context;
+    this.interval = context.interval;
     this.interval.onEnd(() => this.#waiting.wakeAll());
   }
 
@@ -93,7 +83,7 @@ export class Primary {
 
   /** Whether a backfill target is too full to continue. */
   get isBackfillTooFull(): boolean {
-    const { map } = this.#options.host;
+    const { map } = this.#context.host;
     return this.peers.some((peer) => !peer.isComplete && !hasBackfillSpace(map, peer.osd));
   }
 
@@ -119,7 +109,7 @@ export class Primary {
   /** Runs until the interval ends, then throws IntervalEnded. */
   async run(): Promise<void> {
     const peering = await runPeering(
-      { ...this.#options, extraOsds: this.#notifiers },
+      { ...this.#context, extraOsds: this.#notifiers },
       (blocker) => {
         this.blocker = blocker;
       },
@@ -155,7 +145,7 @@ export class Primary {
   }
 
   /** Lists the objects of a range in position order. Throws IntervalEnded. */
-  async list(range: PositionRange, limit: number): Promise<OsdMessageOf<"listed">> {
+  async list(range: PositionRange, limit: number): Promise<OsdMessageOf<"objectList">> {
     const services = await this.#whenActive();
     return await services.operations.list(range, limit);
   }
@@ -163,10 +153,10 @@ export class Primary {
   /** Executes an operator command and returns a message for the operator. Throws IntervalEnded. */
   async runCommand(command: PgCommand): Promise<string> {
     const services = await this.#whenActive();
-    const { name } = this.#options.local;
+    const { name } = this.#context.local;
     if (command === "revert-unfound" || command === "delete-unfound") {
       const shouldRevert = command === "revert-unfound";
-      const { reverted, deleted } = await markUnfoundLost(services.unfoundContext, shouldRevert);
+      const { reverted, deleted } = await markUnfoundLost(services, shouldRevert);
       return `PG ${name}: ${reverted} objects reverted to an older version, ${deleted} deleted`;
     }
     services.scrubScheduler.request({
@@ -185,7 +175,7 @@ export class Primary {
     for (const object of message.corrupt) {
       if (peer.missing.has(object.object)) continue;
       services.recovery.repair(object, peer).catch((error: unknown) => {
-        if (!(error instanceof IntervalEnded)) this.#options.host.fail(error);
+        if (!(error instanceof IntervalEnded)) this.#context.host.fail(error);
       });
     }
   }
@@ -201,25 +191,19 @@ export class Primary {
   }
 
   #createServices(peers: readonly PgPeer[]): ActiveServices {
-    const { host, local, writer, interval } = this.#options;
+    const { host, local, writer, interval } = this.#context;
     const locks = this.#locks;
     const repair = (object: ObjectRef): Promise<void> => recovery.repair(object);
     const replication = new Replication(host, local, interval, peers, repair);
     const mightHaveUnfound = () => this.#mightHaveUnfound();
-    const common = { host, local, writer, interval, locks, replication, peers };
-    const recovery = new Recovery({ ...common, mightHaveUnfound });
-    const gate = new WriteBlocker(replication);
-    const backfill = new Backfill({ ...common, recovery, gate });
-    const operations = new ClientOperations({ ...common, recovery, gate });
-    const scrubScheduler = new ScrubScheduler({ ...common, recovery, gate });
+    const common = { host, local, writer, interval, locks, replication, peers, mightHaveUnfound };
+    const recovery = new Recovery(common);
+    const context = { ...common, recovery, writeBlocker: new WriteBlocker(replication) };
     return {
-      peers,
-      replication,
-      unfoundContext: { ...common, mightHaveUnfound, recovery, gate },
-      recovery,
-      backfill,
-      operations,
-      scrubScheduler,
+      ...context,
+      backfill: new Backfill(context),
+      operations: new ClientOperations(context),
+      scrubScheduler: new ScrubScheduler(context),
     };
   }
 
@@ -227,7 +211,7 @@ export class Primary {
    * OSDs that may have an unfound object: those probed in peering and members of past intervals.
    */
   #mightHaveUnfound(): OsdId[] {
-    const { host, local } = this.#options;
+    const { host, local } = this.#context;
     const pastMembers = local.info.pastIntervals.flatMap(({ acting }) => acting);
     return [...new Set([...this.#probedOsds, ...pastMembers])].filter(
       (osd) => osd !== host.self && host.map.osds.get(osd)?.up === true,
@@ -235,7 +219,7 @@ export class Primary {
   }
 
   async #activateAll({ choice, infos }: PeeringResult): Promise<PgPeer[]> {
-    const { host, local, writer, interval } = this.#options;
+    const { host, local, writer, interval } = this.#context;
     assert(
       !choice.backfillTargets.includes(host.self),
       "the primary must not be a backfill target",
@@ -267,7 +251,7 @@ export class Primary {
    * interval ends first, the next primary still needs to learn of those leases (invariant O2).
    */
   async #recordActivation(peers: readonly PgPeer[]): Promise<void> {
-    const { local, writer, interval } = this.#options;
+    const { local, writer, interval } = this.#context;
     assert(
       interval.hasEnded || local.info.lastIntervalStarted === interval.since,
       "the primary must activate before the history records it",
@@ -279,7 +263,7 @@ export class Primary {
 
   /** Returns where to start backfill. An interrupted backfill resumes if the logs still overlap. */
   #findBackfillStart(info: PgInfo | undefined): Uint8Array {
-    const { log } = this.#options.local;
+    const { log } = this.#context.local;
     if (info === undefined || isComplete(info)) return NOTHING_BACKFILLED;
     // The target's log tail can be newer than the local log head if the OSDs that held the
     // intervening writes were lost.
@@ -289,26 +273,22 @@ export class Primary {
   }
 
   async #activate(osd: OsdId, backfillFrom: Uint8Array | undefined): Promise<PgPeer> {
-    const { host, local, interval } = this.#options;
+    const { host, local, interval } = this.#context;
     const peer = new PgPeer(osd, backfillFrom);
-    const header = { sender: host.sender, pg: local.pg, since: interval.since };
+    const header = requestHeader(this.#context);
     for (;;) {
       const message = { type: "activate", ...header, info: local.info, backfillFrom } as const;
       const response = await host.call(interval, osd, message, "activated");
-      if (
-        response !== undefined &&
-        (await this.#fetchMissing(peer, response.message.missingCount))
-      ) {
-        return peer;
-      }
+      const missingCount = response?.message.missingCount;
+      if (missingCount !== undefined && (await this.#fetchMissing(peer, missingCount))) return peer;
       // The peer is down, so a new map is about to end the interval.
       await interval.sleep(RETRY_MS);
     }
   }
 
   async #fetchMissing(peer: PgPeer, count: number): Promise<boolean> {
-    const { host, local, interval } = this.#options;
-    const header = { sender: host.sender, pg: local.pg, since: interval.since };
+    const { host, interval } = this.#context;
+    const header = requestHeader(this.#context);
     let after = "";
     while (peer.missing.size < count) {
       const request = { type: "queryMissing", ...header, after } as const;
@@ -323,7 +303,7 @@ export class Primary {
 
   /** Waits for the map to record up_thru, which must precede any write (see past-intervals.ts). */
   async #untilUpThru(): Promise<void> {
-    const { host, interval } = this.#options;
+    const { host, interval } = this.#context;
     const isRecorded = (): boolean => (host.map.osds.get(host.self)?.upThru ?? 0) >= interval.since;
     while (!isRecorded()) {
       host.requestUpThru(interval.since);
@@ -336,21 +316,21 @@ export class Primary {
    * because another primary could still create the PG empty (invariant C7).
    */
   async #untilCreated(): Promise<void> {
-    const { host, local } = this.#options;
+    const { host, local } = this.#context;
     while (pgEntry(host.map.creating, local.pg) !== undefined) {
       host.reportCreated(local.pg);
       await this.#waitForMap();
     }
   }
 
-  async #untilLeasesEnd({ leasesEndMs }: PeeringResult): Promise<void> {
-    const { host, interval } = this.#options;
-    const leftMs = leasesEndMs - host.clock.nowMs();
-    if (leftMs > 0) await interval.sleep(leftMs);
+  async #untilLeasesEnd({ leasesExpireAtMs }: PeeringResult): Promise<void> {
+    const { host, interval } = this.#context;
+    const remainingMs = leasesExpireAtMs - host.clock.nowMs();
+    if (remainingMs > 0) await interval.sleep(remainingMs);
   }
 
   async #waitForMap(): Promise<void> {
-    const { host, interval } = this.#options;
+    const { host, interval } = this.#context;
     await interval.waitFor(host.waitForMap(RETRY_MS));
   }
 
@@ -370,7 +350,7 @@ export class Primary {
    * Runs one round of recovery and backfill. Returns true if no work remains for this acting set.
    */
   async #recoverOnce({ peers, recovery, backfill }: ActiveServices): Promise<boolean> {
-    const { host, local } = this.#options;
+    const { host, local } = this.#context;
     const { flags } = host.map;
     // A full OSD with missing objects must not block the pg_temp change that moves the PG off it.
     const isRecovered = (): boolean =>
@@ -391,16 +371,16 @@ export class Primary {
     // norebalance defers backfill only if the PG is not degraded.
     const isDegraded = 1 + peers.length - targets.length < this.interval.mapping.size;
     if (flags.has("nobackfill") || (flags.has("norebalance") && !isDegraded)) return false;
-    const withSpace = targets.filter(({ osd }) => hasBackfillSpace(host.map, osd));
-    if (withSpace.length === 0) return false;
+    const targetsWithSpace = targets.filter(({ osd }) => hasBackfillSpace(host.map, osd));
+    if (targetsWithSpace.length === 0) return false;
     this.recoveryState = "backfill_wait";
-    const osds = withSpace.map(({ osd }) => osd);
-    const wanted = { kind: "backfill", osds, isUrgent: isDegraded } as const;
-    const release = await host.reserve(this.interval, local.pg, wanted);
+    const osds = targetsWithSpace.map(({ osd }) => osd);
+    const reservation = { kind: "backfill", osds, isUrgent: isDegraded } as const;
+    const release = await host.reserve(this.interval, local.pg, reservation);
     try {
       this.recoveryState = "backfill";
-      for (const target of withSpace) if (!(await backfill.run(target))) return false;
-      return withSpace.length === targets.length && isRecovered();
+      for (const target of targetsWithSpace) if (!(await backfill.run(target))) return false;
+      return targetsWithSpace.length === targets.length && isRecovered();
     } finally {
       this.recoveryState = undefined;
       release();
@@ -408,12 +388,12 @@ export class Primary {
   }
 
   async #finishRecovery({ peers, recovery }: ActiveServices): Promise<void> {
-    const { host, local, writer, interval } = this.#options;
+    const { host, local, writer, interval } = this.#context;
     const { acting, size } = interval.mapping;
     // Every member of the up set is now complete, so it can become the acting set.
-    const wanted = chooseFinalActing(interval.mapping);
-    if (wanted !== undefined) {
-      host.requestPgTemp(local.pg, wanted);
+    const pgTemp = chooseFinalActing(interval.mapping);
+    if (pgTemp !== undefined) {
+      host.requestPgTemp(local.pg, pgTemp);
       return;
     }
     if (recovery.hasMissing || membersOf(acting).length < size || this.isClean) return;
@@ -432,8 +412,8 @@ export class Primary {
    * could wait for OSDs that are no longer needed.
    */
   #shareHistory(peers: readonly PgPeer[]): void {
-    const { host, local, interval } = this.#options;
-    const header = { sender: host.sender, pg: local.pg, since: interval.since };
+    const { host, local, interval } = this.#context;
+    const header = requestHeader(this.#context);
     const update = { type: "history", ...header, history: local.info.history } as const;
     for (const { osd } of peers) {
       host.call(interval, osd, update, "done").catch((error: unknown) => {

@@ -13,6 +13,7 @@ import type { OsdMessage, OsdMessageOf } from "../message/peer-messages.ts";
 import type { OpenObject } from "../store/object-store.ts";
 import type { LogEntry, ObjectRef } from "../types/log-entry.ts";
 import { type Interval, IntervalEnded } from "./backend/interval.ts";
+import { type PgContext, requestHeader } from "./backend/pg-context.ts";
 import type { PgHost } from "./backend/pg-host.ts";
 import type { PgWriter } from "./backend/pg-writer.ts";
 import { fetchLog, mergeFetchedLog } from "./peering/peering.ts";
@@ -37,23 +38,17 @@ export class Replica {
    */
   readonly #corrupt = new Map<string, ObjectRef & { readonly number: number }>();
   /** A write arrived out of sequence. This triggers one immediate ack per gap. */
-  #isBehind = false;
+  #hasGap = false;
 
-  constructor(options: {
-    readonly host: PgHost;
-    readonly local: LocalPg;
-    readonly writer: PgWriter;
-    readonly interval: Interval;
-    readonly primary: OsdId;
-  }) {
-    assert(options.primary !== options.host.self, "an OSD must not be its own replica");
-    this.#host = options.host;
-    this.#local = options.local;
-    this.#writer = options.writer;
-    this.#interval = options.interval;
-    this.#primary = options.primary;
-    this.#receiver = new PushReceiver(options.host.store, options.local, options.writer);
-    options.interval.onEnd(() => this.#receiver.clear());
+  constructor({ host, local, writer, interval }: PgContext, primary: OsdId) {
+    assert(primary !== host.self, "an OSD must not be its own replica");
+    this.#host = host;
+    this.#local = local;
+    this.#writer = writer;
+    this.#interval = interval;
+    this.#primary = primary;
+    this.#receiver = new PushReceiver(host.store, local, writer);
+    interval.onEnd(() => this.#receiver.clear());
   }
 
   /** Whether the primary has sent an activate request in this interval. */
@@ -118,16 +113,16 @@ export class Replica {
     const next = local.log.head.number + 1;
     if (number !== next) {
       if (number < next) this.#scheduleAck();
-      else if (!this.#isBehind) {
-        this.#isBehind = true;
+      else if (!this.#hasGap) {
+        this.#hasGap = true;
         this.#acknowledge();
       }
       return;
     }
-    this.#isBehind = false;
+    this.#hasGap = false;
     const nowMs = this.#host.clock.nowMs();
     const rows = [local.append(entry, nowMs)];
-    rows.push(...local.trimTo(trimTo, { nowMs }));
+    rows.push(...local.trimTo(trimTo, nowMs));
     const { object: name, hash } = entry;
     if (entry.isRemoval) rows.push(...local.clearMissing(name));
     const isMissing =
@@ -150,7 +145,7 @@ export class Replica {
         {
           isNew: entry.prior.number === 0,
           onCorrupt: () => {
-            isCorrupt = !entry.isRemoval && !change?.isFresh;
+            isCorrupt = !entry.isRemoval && !change?.resetsObject;
           },
         },
       )
@@ -166,13 +161,16 @@ export class Replica {
       );
   }
 
-  async push({ at, piece }: OsdMessageOf<"push">, payload: Uint8Array): Promise<OsdMessage> {
+  async push(
+    { logPosition, chunk }: OsdMessageOf<"push">,
+    payload: Uint8Array,
+  ): Promise<OsdMessage> {
     // Reject a push that was overtaken by a write to the object: applying it would undo the write.
-    if (this.#local.log.mayHaveChangedSince(at, piece.object)) {
+    if (this.#local.log.mayHaveChangedSince(logPosition, chunk.object)) {
       return { type: "pushed", result: "unexpected" };
     }
-    const result = await this.#receiver.receive({ piece, payload });
-    if (result === "complete" && this.#corrupt.delete(piece.object)) this.#scheduleAck();
+    const result = await this.#receiver.receive({ chunk, payload });
+    if (result === "complete" && this.#corrupt.delete(chunk.object)) this.#scheduleAck();
     return { type: "pushed", result };
   }
 
@@ -180,11 +178,8 @@ export class Replica {
    * Advances `lastBackfill`. Below that position, this OSD's objects and missing set match the
    * primary's (invariant O6).
    */
-  async advanceBackfill({
-    to,
-    removed,
-    missing,
-  }: OsdMessageOf<"backfillProgress">): Promise<OsdMessage> {
+  async advanceBackfill(message: OsdMessageOf<"backfillProgress">): Promise<OsdMessage> {
+    const { to, removed, missing } = message;
     const current = this.#local.info.lastBackfill;
     const isAdvance =
       current !== undefined && (to === undefined || Buffer.compare(to, current) > 0);
@@ -242,18 +237,14 @@ export class Replica {
   #acknowledge(): void {
     if (this.#interval.hasEnded) return;
     assert(this.#isActive, "a replica must be activated before it sends acks");
-    const { sender } = this.#host;
-    const header = { sender, pg: this.#local.pg, since: this.#interval.since };
     const corrupt = [...this.#corrupt.values()];
-    const logged = this.#durableNumber;
-    const number = Math.min(logged, ...corrupt.map((object) => object.number - 1));
-    const isBehind = this.#isBehind;
+    const loggedUpTo = this.#durableNumber;
     this.#host.send(this.#primary, {
       type: "replicated",
-      ...header,
-      number,
-      logged,
-      isBehind,
+      ...requestHeader({ host: this.#host, local: this.#local, interval: this.#interval }),
+      appliedUpTo: Math.min(loggedUpTo, ...corrupt.map((object) => object.number - 1)),
+      loggedUpTo,
+      hasGap: this.#hasGap,
       corrupt,
     });
   }

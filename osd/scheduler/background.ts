@@ -60,12 +60,12 @@ export interface BackgroundState<Item> {
   readonly queues: readonly KindQueue<Item>[];
   /** Virtual time of the queue served last. A queue that was empty resumes from here. */
   virtualTime: number;
-  /** Client load at `loadMs`. Capped at 1, so that it decays quickly. */
+  /** Client load at `loadUpdatedAtMs`. Capped at 1, so that it decays quickly. */
   load: number;
-  loadMs: number;
+  loadUpdatedAtMs: number;
   credit: number;
   /** When the minimum bandwidth admits the next item, regardless of client load. */
-  dueMs: number;
+  nextDueAtMs: number;
 }
 
 export type Admission<Item> =
@@ -83,7 +83,15 @@ export function createBackground<Item>(
     virtualTime: 0,
     notBeforeMs: nowMs,
   }));
-  return { limits, queues, virtualTime: 0, load: 0, loadMs: nowMs, credit: 0, dueMs: nowMs };
+  return {
+    limits,
+    queues,
+    virtualTime: 0,
+    load: 0,
+    loadUpdatedAtMs: nowMs,
+    credit: 0,
+    nextDueAtMs: nowMs,
+  };
 }
 
 /** Replaces the limits and clears the delays computed from the old ones. */
@@ -93,7 +101,7 @@ export function setLimits(
   nowMs: number,
 ): void {
   state.limits = limits;
-  state.dueMs = Math.min(state.dueMs, nowMs);
+  state.nextDueAtMs = Math.min(state.nextDueAtMs, nowMs);
   for (const queue of state.queues) queue.notBeforeMs = Math.min(queue.notBeforeMs, nowMs);
 }
 
@@ -104,7 +112,7 @@ export function recordClientOperation(
   nowMs: number,
 ): void {
   state.load = Math.min(1, loadAt(state, nowMs) + latencyMs / LOAD_DECAY_MS);
-  state.loadMs = nowMs;
+  state.loadUpdatedAtMs = nowMs;
   const share = Math.max(state.limits.minShare, 1 - state.load);
   const earned = share < 1 ? (costOf(bytes) * share) / (1 - share) : MAX_CREDIT;
   state.credit = Math.min(state.credit + earned, MAX_CREDIT);
@@ -140,8 +148,8 @@ export function admitNext<Item>(
   const notBeforeMs = Math.min(...queues.map((queue) => queue.notBeforeMs));
   if (eligible.length === 0) return { type: "wait", untilMs: notBeforeMs };
   const isIdle = loadAt(state, nowMs) <= IDLE_LOAD;
-  if (!isIdle && state.credit <= 0 && state.dueMs > nowMs) {
-    return { type: "wait", untilMs: Math.min(state.dueMs, idleAtMs(state)) };
+  if (!isIdle && state.credit <= 0 && state.nextDueAtMs > nowMs) {
+    return { type: "wait", untilMs: Math.min(state.nextDueAtMs, idleAtMs(state)) };
   }
   const queue = eligible.reduce((least, each) =>
     each.virtualTime < least.virtualTime ? each : least,
@@ -159,10 +167,10 @@ export function chargeCost(
   nowMs: number,
 ): void {
   const cost = costOf(bytes);
-  const dueMs = Math.max(state.dueMs, nowMs) + durationAtMinBandwidth(state, cost);
+  const nextDueAtMs = Math.max(state.nextDueAtMs, nowMs) + durationAtMinBandwidth(state, cost);
   const isIdle = loadAt(state, nowMs) <= IDLE_LOAD;
   account(state, queueOf(state, kind), { cost, isIdle, nowMs });
-  state.dueMs = Math.min(dueMs, nowMs + durationAtMinBandwidth(state, MAX_CREDIT));
+  state.nextDueAtMs = Math.min(nextDueAtMs, nowMs + durationAtMinBandwidth(state, MAX_CREDIT));
 }
 
 function account(
@@ -175,8 +183,8 @@ function account(
   queue.virtualTime += cost / WEIGHTS[queue.kind];
   if (!isIdle) state.credit = Math.max(state.credit - cost, -MAX_CREDIT);
   // Work admitted ahead of schedule does not accumulate delay for later items.
-  const plannedMs = Math.min(nowMs, Math.max(state.dueMs, nowMs - MAX_LATENESS_MS));
-  state.dueMs = plannedMs + durationAtMinBandwidth(state, cost);
+  const plannedAtMs = Math.min(nowMs, Math.max(state.nextDueAtMs, nowMs - MAX_LATENESS_MS));
+  state.nextDueAtMs = plannedAtMs + durationAtMinBandwidth(state, cost);
   if (queue.kind === "scrub" && maxScrubBytesPerSecond > 0) {
     const notBeforeMs = Math.max(queue.notBeforeMs, nowMs - MAX_LATENESS_MS);
     queue.notBeforeMs = notBeforeMs + (1000 * cost) / maxScrubBytesPerSecond;
@@ -198,11 +206,11 @@ function queueOf<Item>(state: BackgroundState<Item>, kind: BackgroundKind): Kind
   return queue;
 }
 
-function loadAt({ load, loadMs }: BackgroundState<unknown>, nowMs: number): number {
-  return load * Math.exp((loadMs - nowMs) / LOAD_DECAY_MS);
+function loadAt({ load, loadUpdatedAtMs }: BackgroundState<unknown>, nowMs: number): number {
+  return load * Math.exp((loadUpdatedAtMs - nowMs) / LOAD_DECAY_MS);
 }
 
 /** When clients count as idle if they do nothing more. */
-function idleAtMs({ load, loadMs }: BackgroundState<unknown>): number {
-  return loadMs + LOAD_DECAY_MS * Math.log(load / IDLE_LOAD);
+function idleAtMs({ load, loadUpdatedAtMs }: BackgroundState<unknown>): number {
+  return loadUpdatedAtMs + LOAD_DECAY_MS * Math.log(load / IDLE_LOAD);
 }

@@ -28,7 +28,7 @@ export class Reservations {
    * Maps each holder to a check of whether it still needs the reservation. Stale holders are
    * evicted.
    */
-  readonly #held = new Map<string, () => boolean>();
+  readonly #holders = new Map<string, () => boolean>();
   /** Pending requests, in arrival order. */
   readonly #waiting = new Set<Waiter>();
   /**
@@ -68,7 +68,7 @@ export class Reservations {
   release(holder: string, wasUsed = true): void {
     if (wasUsed) this.#backingOff.delete(holder);
     else this.#backingOff.add(holder);
-    if (this.#held.delete(holder)) this.#grant();
+    if (this.#holders.delete(holder)) this.#grant();
   }
 
   /**
@@ -76,8 +76,8 @@ export class Reservations {
    * could reacquire the slot every time and starve them.
    */
   #grant(): void {
-    for (const [holder, isNeeded] of this.#held) {
-      if (!isNeeded()) this.#held.delete(holder);
+    for (const [holder, isNeeded] of this.#holders) {
+      if (!isNeeded()) this.#holders.delete(holder);
     }
     const hasPriority = ({ holder, isUrgent }: Waiter) => isUrgent && !this.#backingOff.has(holder);
     const ordered = [...this.#waiting].toSorted(
@@ -85,8 +85,8 @@ export class Reservations {
     );
     for (const { holder, isNeeded, isUrgent, respond } of ordered) {
       if (!isNeeded()) respond(false);
-      else if (this.#held.has(holder) || this.#held.size < this.#max()) {
-        this.#held.set(holder, isNeeded);
+      else if (this.#holders.has(holder) || this.#holders.size < this.#max()) {
+        this.#holders.set(holder, isNeeded);
         if (!isUrgent) this.#backingOff.clear();
         respond(true);
       }

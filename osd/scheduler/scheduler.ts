@@ -31,7 +31,7 @@ type StartCallback = () => void;
 export class Scheduler {
   readonly #clock: Clock;
   readonly #state: BackgroundState<StartCallback>;
-  #timer: { readonly timeMs: number; readonly timer: Timer } | undefined;
+  #timer: { readonly wakeAtMs: number; readonly timer: Timer } | undefined;
 
   constructor({
     clock,
@@ -103,14 +103,14 @@ export class Scheduler {
    * Keeps an existing earlier timer: an early wakeup is cheaper than a new timer per client
    * operation.
    */
-  #wakeAt(timeMs: number, nowMs: number): void {
-    if (this.#timer !== undefined && this.#timer.timeMs <= timeMs) return;
+  #wakeAt(wakeAtMs: number, nowMs: number): void {
+    if (this.#timer !== undefined && this.#timer.wakeAtMs <= wakeAtMs) return;
     this.#timer?.timer.cancel();
-    const timer = this.#clock.after(timeMs - nowMs, () => {
+    const timer = this.#clock.after(wakeAtMs - nowMs, () => {
       this.#timer = undefined;
       this.#admitReady();
     });
-    this.#timer = { timeMs, timer };
+    this.#timer = { wakeAtMs, timer };
   }
 }
 

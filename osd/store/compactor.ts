@@ -73,8 +73,7 @@ export class Compactor {
   readonly ledger: GarbageLedger;
   readonly #target: CompactionTarget;
   readonly #allocator: IdAllocator;
-  /** `rowsWritten` of the metadata database at its last scan. */
-  #metaScannedAt = Number.NEGATIVE_INFINITY;
+  #rowsWrittenAtLastScan = Number.NEGATIVE_INFINITY;
   #metaBytes = 0;
   #wasUrgent = false;
   /** Smallest amount of free space that a postponed compaction is waiting for. */
@@ -91,7 +90,7 @@ export class Compactor {
     const { ledger } = this;
     if ((options.isUrgent && !this.#wasUrgent) || (await this.#hasAwaitedSpace())) {
       ledger.markAllDue();
-      this.#metaScannedAt = Number.NEGATIVE_INFINITY;
+      this.#rowsWrittenAtLastScan = Number.NEGATIVE_INFINITY;
       this.#awaitedFreeBytes = undefined;
     }
     this.#wasUrgent = options.isUrgent;
@@ -114,8 +113,8 @@ export class Compactor {
   }
 
   async #hasAwaitedSpace(): Promise<boolean> {
-    const awaited = this.#awaitedFreeBytes;
-    return awaited !== undefined && (await this.#target.freeBytes()) >= awaited;
+    const awaitedBytes = this.#awaitedFreeBytes;
+    return awaitedBytes !== undefined && (await this.#target.freeBytes()) >= awaitedBytes;
   }
 
   /** Returns the largest aligned run of segments around an extent that fits in `WINDOW_BYTES`. */
@@ -162,9 +161,9 @@ export class Compactor {
   async #reclaimMeta(options: ReclaimOptions): Promise<void> {
     const { meta } = this.#target;
     // Each write makes at most one record obsolete, and large values are not in this database.
-    const estimate = (meta.rowsWritten - this.#metaScannedAt) * MAX_INLINE_VALUE_BYTES;
+    const estimate = (meta.rowsWritten - this.#rowsWrittenAtLastScan) * MAX_INLINE_VALUE_BYTES;
     if (estimate < garbageThreshold(Math.max(this.#metaBytes, WINDOW_BYTES), options)) return;
-    this.#metaScannedAt = meta.rowsWritten;
+    this.#rowsWrittenAtLastScan = meta.rowsWritten;
     await meta.flush();
     const totalBytes = await meta.tableBytes();
     for (let from: Uint8Array = EMPTY_BYTES; from !== END_KEY; ) {
@@ -192,12 +191,12 @@ export class Compactor {
       if (garbage < garbageThreshold(size, options) || attempt === MAX_ATTEMPTS) return garbage;
       await options.throttle(liveBytes);
       // A compaction that runs out of space makes LevelDB refuse all further writes.
-      const needed = outputBytes + SPARE_BYTES;
-      if ((await this.#target.freeBytes()) < needed) {
+      const neededBytes = outputBytes + SPARE_BYTES;
+      if ((await this.#target.freeBytes()) < neededBytes) {
         if (this.#awaitedFreeBytes === undefined) {
-          options.log.warn(`compaction postponed until ${needed} bytes are free on the disk`);
+          options.log.warn(`compaction postponed until ${neededBytes} bytes are free on the disk`);
         }
-        this.#awaitedFreeBytes = Math.min(this.#awaitedFreeBytes ?? needed, needed);
+        this.#awaitedFreeBytes = Math.min(this.#awaitedFreeBytes ?? neededBytes, neededBytes);
         return garbage;
       }
       await window.compact();

@@ -90,13 +90,13 @@ export class DeferredDeletes {
     readonly blobs: BlobStore;
     readonly ledger?: GarbageLedger | undefined;
     /** Tracks the reads in flight, which may still need the listed data. */
-    readonly gate: ReadTracker;
+    readonly readTracker: ReadTracker;
     readonly fail: (error: unknown) => unknown;
   }) {
     this.#meta = options.meta;
     this.#blobs = options.blobs;
     this.#ledger = options.ledger;
-    this.#readTracker = options.gate;
+    this.#readTracker = options.readTracker;
     this.#fail = options.fail;
   }
 

@@ -39,7 +39,7 @@ export class ExtentStore {
    * that has been written.
    */
   async read(extent: Extent, bypassCache = false): Promise<Uint8Array | undefined> {
-    await extent.patching;
+    await extent.pendingRead;
     if (extent.bytes !== undefined && !bypassCache) return extent.bytes;
     // Retry once, because corruption on the read path may be transient.
     const bytes = (await this.#readOnce(extent)) ?? (await this.#readOnce(extent));
@@ -60,9 +60,9 @@ export class ExtentStore {
     bypassCache = false,
   ): Promise<readonly Uint8Array[] | "corrupt"> {
     const first = Math.floor(offset / EXTENT_BYTES);
-    const wanted = extentMap.slice(first, Math.ceil(end / EXTENT_BYTES));
+    const slices = extentMap.slice(first, Math.ceil(end / EXTENT_BYTES));
     const found = await Promise.all(
-      wanted.map((slice) =>
+      slices.map((slice) =>
         slice === undefined ? EMPTY_BYTES : this.read(slice.extent, bypassCache),
       ),
     );
@@ -72,7 +72,7 @@ export class ExtentStore {
       if (extent === undefined) return "corrupt";
       const start = (first + index) * EXTENT_BYTES;
       const until = Math.min(start + EXTENT_BYTES, end);
-      const part = extent.subarray(at - start, Math.min(wanted[index]?.length ?? 0, until - start));
+      const part = extent.subarray(at - start, Math.min(slices[index]?.length ?? 0, until - start));
       if (part.byteLength > 0) parts.push(part);
       at += part.byteLength;
       // Holes and the unwritten tail of a chunk read as zeros.
@@ -95,7 +95,7 @@ export class ExtentStore {
       batch = [];
       bytes = 0;
     };
-    for (const { patching } of extents) if (patching !== undefined) await patching;
+    for (const { pendingRead } of extents) if (pendingRead !== undefined) await pendingRead;
     for (const extent of extents) {
       if (!hasBytes(extent)) continue;
       batch.push(extent);
@@ -112,14 +112,14 @@ export class ExtentStore {
    * Starts a read-modify-write, which readers of the new extent wait for. If the old extent is
    * corrupt, so is the new one.
    */
-  startPartialWrite(patch: PartialExtentWrite, onCorrupt: () => void): void {
-    const { extent, old } = patch;
+  startPartialWrite(partialWrite: PartialExtentWrite, onCorrupt: () => void): void {
+    const { extent, old } = partialWrite;
     const cached = this.#lastRead?.extent === old.extent ? this.#lastRead.bytes : undefined;
     const reading = cached === undefined ? this.read(old.extent) : Promise.resolve(cached);
-    extent.patching = reading.then((oldBytes) => {
+    extent.pendingRead = reading.then((oldBytes) => {
       if (oldBytes === undefined) onCorrupt();
-      else setExtentBytes(extent, applyPartialWrite(patch, oldBytes));
-      extent.patching = undefined;
+      else setExtentBytes(extent, applyPartialWrite(partialWrite, oldBytes));
+      extent.pendingRead = undefined;
     });
   }
 

@@ -15,14 +15,14 @@ import {
   ChecksummedStore,
   type LenientRow,
   openChecksummedStore,
-  verifyBatchRows,
+  verifyBatchMarkers,
 } from "../../cluster/kv/checksummed-store.ts";
 import type { KvStore, Write } from "../../cluster/kv/store.ts";
 import type { BlobStore } from "../blob/blob-store.ts";
 import { type DeleteList, decodeDeleteList, listReferences } from "./deferred-deletes.ts";
 import { ExtentStore } from "./extent-store.ts";
 import { decodeHead, NO_OMAP, type StoredHead } from "./head-row.ts";
-import { readLowWaterMark } from "./id-allocator.ts";
+import { readAllocatorState } from "./id-allocator.ts";
 import type { JournalFile } from "./journal-file.ts";
 import { kindRange, numberedKey, poolOfKey, positionOfKey, stripOmapPrefix } from "./meta-keys.ts";
 import { EXTENT_BYTES } from "./object-data.ts";
@@ -86,12 +86,13 @@ const MAX_PRINTED_KEY_SIZE = 200;
 const ROWS_PER_BATCH = 1000;
 /**
  * Repairs are not synced. Losing one is harmless, and a durable batch would need the store's
- * current batch number (batch-rows.ts), which fsck does not load.
+ * current batch number (batch-markers.ts), which fsck does not load.
  */
 const NOT_DURABLE = { durable: false };
 const STORE_OPTIONS = { name: "the object store", remedy: "scrub its PGs" };
 
 export interface Finding {
+  /** What is affected. "row" is a metadata record; "unnamed" is orphaned data. */
   readonly kind: "store" | "object" | "row" | "unnamed";
   /** Human-readable description. */
   readonly text: string;
@@ -109,7 +110,7 @@ export interface FsckOptions {
   readonly blobs: BlobStore;
   readonly journal: JournalFile;
   /** Delete orphaned extents and omap entries. */
-  readonly repairs?: boolean;
+  readonly shouldRepair?: boolean;
   readonly onProgress?: (progress: FsckProgress) => void;
 }
 
@@ -118,7 +119,7 @@ export async function* fsck(options: FsckOptions): AsyncGenerator<Finding> {
   if (problem !== undefined) yield createFinding("store", problem);
   // If the journal could not be replayed, apparent orphans may be referenced by its transactions.
   const checker = new StoreChecker(
-    problem === undefined ? options : { ...options, repairs: false },
+    problem === undefined ? options : { ...options, shouldRepair: false },
   );
   yield* checker.checkAllocator();
   yield* checker.checkDeleteLists();
@@ -131,7 +132,7 @@ export async function* fsck(options: FsckOptions): AsyncGenerator<Finding> {
 
 /** Replays the journal, as opening the store would. Returns the reason if that is impossible. */
 async function replayJournal({ meta, blobs, journal }: FsckOptions): Promise<string | undefined> {
-  const problem = await verifyBatchRows(meta);
+  const problem = await verifyBatchMarkers(meta);
   if (problem !== undefined) return problem;
   try {
     const checksummed = await openChecksummedStore(meta, STORE_OPTIONS);
@@ -155,21 +156,22 @@ class StoreChecker {
    * reference the apparent orphans.
    */
   #canRepair: boolean;
-  #mark = 0;
+  /** An unreferenced extent below the low-water mark cannot be the result of a crash. */
+  #lowWaterMark = 0;
   #objects = 0;
   #bytes = 0;
 
-  constructor({ meta, blobs, repairs = false, onProgress = () => {} }: FsckOptions) {
+  constructor({ meta, blobs, shouldRepair = false, onProgress = () => {} }: FsckOptions) {
     this.#meta = new ChecksummedStore(meta, STORE_OPTIONS, 0);
     this.#blobs = blobs;
     this.#extents = new ExtentStore(blobs);
-    this.#canRepair = repairs;
+    this.#canRepair = shouldRepair;
     this.#onProgress = onProgress;
   }
 
   async *checkAllocator(): AsyncGenerator<Finding> {
     try {
-      this.#mark = await readLowWaterMark(this.#meta);
+      this.#lowWaterMark = (await readAllocatorState(this.#meta)).lowWaterMark;
     } catch (error) {
       yield createFinding("store", `cannot read the ID allocator state: ${String(error)}`);
     }
@@ -222,7 +224,7 @@ class StoreChecker {
     let end = 0;
     const countUntil = async (first: number): Promise<void> => {
       if (first <= end) return;
-      const numbers = this.#blobs.list({ first: end, end: Math.min(first, this.#mark) });
+      const numbers = this.#blobs.list({ first: end, end: Math.min(first, this.#lowWaterMark) });
       count += await this.#collectOrphans(numbers, (batch) =>
         this.#blobs.delete(batch, NOT_DURABLE),
       );
@@ -234,7 +236,7 @@ class StoreChecker {
       await countUntil(run.first);
       end = Math.max(end, run.end);
     }
-    await countUntil(this.#mark);
+    await countUntil(this.#lowWaterMark);
     if (count > 0) yield this.#orphanFinding(`${count} orphaned extents`);
   }
 
@@ -281,9 +283,7 @@ class StoreChecker {
     return count;
   }
 
-  /**
-   * Marks the contents of a delete list as referenced, so that they are not reported as orphans.
-   */
+  /** Marks the contents of a delete list as referenced, so that they do not count as orphans. */
   async #markReferenced({ extents, omaps }: DeleteList): Promise<void> {
     for (const number of extents) this.#referencedExtents.add(number);
     for (const number of omaps) {
@@ -299,7 +299,7 @@ class StoreChecker {
     const problems: string[] = [];
     if ("inline" in data) this.#bytes += data.inline.byteLength;
     else {
-      for (const [index, slice] of data.pieces.entries()) {
+      for (const [index, slice] of data.extentMap.entries()) {
         if (slice === undefined) continue;
         this.#referencedExtents.add(slice.extent.number);
         this.#bytes += slice.length;

@@ -1,6 +1,6 @@
 /**
  * On-disk encoding of an object's head, the equivalent of BlueStore's onode: version, size, xattrs,
- * omap ID, and either the extent map (`pieces`) or the inline data. Each head is one record ("row")
+ * omap ID, and either the extent map or the inline data. Each head is one record ("row")
  * in the metadata database.
  */
 import { objectVersion } from "../../cluster/message/object-version.ts";
@@ -20,7 +20,7 @@ import {
 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import { Writer } from "../../cluster/wire/writer.ts";
-import { EXTENT_BYTES, type ExtentSlice, type ObjectData } from "./object-data.ts";
+import { createExtent, EXTENT_BYTES, type ExtentSlice, type ObjectData } from "./object-data.ts";
 import type { ObjectHead } from "./object-store.ts";
 
 /** Omap ID of an object without omap entries. */
@@ -45,7 +45,7 @@ const headRow = versioned(
     size: u53,
     omap: u53,
     attributes: map(str, bytes, { max: MAX_ATTRIBUTES }),
-    pieces: list(extentMapEntry, { max: MAX_EXTENTS }),
+    extentMap: list(extentMapEntry, { max: MAX_EXTENTS }),
     inline: optional(bytes),
   }),
 );
@@ -57,8 +57,8 @@ export function encodeHead(head: StoredHead): Uint8Array {
   const { version, size, omap, attributes, data } = head;
   const isInline = "inline" in data;
   const inline = isInline ? data.inline : undefined;
-  const pieces = isInline ? EMPTY_EXTENT_MAP : data.pieces.flatMap(toExtentMapEntries);
-  headRow.encode(out, { version, size, omap, attributes, pieces, inline });
+  const extentMap = isInline ? EMPTY_EXTENT_MAP : data.extentMap.flatMap(toExtentMapEntries);
+  headRow.encode(out, { version, size, omap, attributes, extentMap, inline });
   return out.finish();
 }
 
@@ -70,16 +70,12 @@ function toExtentMapEntries(slice: ExtentSlice | undefined, index: number): Exte
 
 /** Throws CodecError on malformed input. The result shares memory with `row`. */
 export function decodeHead(row: Uint8Array): StoredHead {
-  const { pieces: entries, inline, ...head } = decode(headRow, row);
+  const { extentMap: entries, inline, ...head } = decode(headRow, row);
   if (inline !== undefined) return { ...head, data: { inline } };
-  const pieces: (ExtentSlice | undefined)[] = new Array(Math.ceil(head.size / EXTENT_BYTES)).fill(
-    undefined,
-  );
+  const chunkCount = Math.ceil(head.size / EXTENT_BYTES);
+  const extentMap = new Array<ExtentSlice | undefined>(chunkCount).fill(undefined);
   for (const { index, extent, length, checksum } of entries) {
-    pieces[index] = {
-      extent: { number: extent, checksum, bytes: undefined, patching: undefined },
-      length,
-    };
+    extentMap[index] = { extent: createExtent(extent, checksum), length };
   }
-  return { ...head, data: { pieces } };
+  return { ...head, data: { extentMap } };
 }

@@ -5,8 +5,8 @@
  * An extent becomes durable before the transaction that references it (invariant R3), so a crash
  * can leave orphaned extents. To find them without reading every object's metadata, the allocator
  * persists a low-water mark: every extent below it belongs to an applied transaction. A transaction
- * that is applied ahead of the mark also writes a record with its extent range. Startup deletes the
- * extents at or above the mark that no such record covers.
+ * that is applied ahead of the low-water mark also writes a record with its extent range. Startup
+ * deletes the extents at or above the low-water mark that no such record covers.
  *
  *   "m"                      allocator state and journal position
  *   "n" | u64 first extent   { end }
@@ -17,7 +17,7 @@
 import type { KvStore, Write } from "../../cluster/kv/store.ts";
 import { decode, encode, record, type TypeOf, u53, u64 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
-import type { BlobStore } from "../blob/blob-store.ts";
+import type { BlobRange, BlobStore } from "../blob/blob-store.ts";
 import { ALLOCATOR_KEY, kindRange, numberedKey, numberOfKey } from "./meta-keys.ts";
 
 const DELETES_PER_BATCH = 10_000;
@@ -28,65 +28,61 @@ export const allocatorState = versioned(
   2,
   record({
     /** The next unallocated ID. Extents are numbered separately. */
-    used: u53,
-    /** Low-water mark: every extent below it is referenced, in a delete list, or deleted. */
-    mark: u53,
+    nextId: u53,
+    /** Every extent below it is referenced, in a delete list, or deleted. */
+    lowWaterMark: u53,
     /** ID of the journal that belongs to this store. */
-    journal: u64,
+    journalId: u64,
     /** Sequence number of the last journal entry that has been applied. */
-    applied: u53,
+    appliedSequence: u53,
     /** Number of batches that were too large for the journal and were applied directly. */
-    bypassed: u53,
+    bypassCount: u53,
   }),
 );
 type AllocatorState = TypeOf<typeof allocatorState>;
 const appliedRange = versioned(1, record({ end: u53 }));
 
-/** Extent numbers in [first, end). */
-export interface ExtentRange {
-  readonly first: number;
-  readonly end: number;
-}
+export type ExtentRange = BlobRange;
 
 export class IdAllocator {
   /** Extents that a crash left unreferenced and that `open` deleted. */
   readonly orphans: readonly ExtentRange[];
-  readonly #journal: bigint;
-  #bypassed: number;
+  readonly #journalId: bigint;
+  #bypassCount: number;
   #nextId: number;
   #nextExtent: number;
-  #mark: number;
+  #lowWaterMark: number;
   /** First extent of each transaction that has not been applied yet, in ascending order. */
   readonly #unapplied = new Set<number>();
-  /** Applied ranges at or above the mark. Each is persisted under an "n" key. */
+  /** Applied ranges at or above the low-water mark. Each is persisted under an "n" key. */
   #appliedAhead: ExtentRange[] = [];
 
   private constructor(
-    { used, mark, journal, bypassed }: AllocatorState,
+    { nextId, lowWaterMark, journalId, bypassCount }: AllocatorState,
     orphans: readonly ExtentRange[],
   ) {
     this.orphans = orphans;
-    this.#journal = journal;
-    this.#bypassed = bypassed;
-    this.#nextId = used;
-    this.#nextExtent = mark;
-    this.#mark = mark;
+    this.#journalId = journalId;
+    this.#bypassCount = bypassCount;
+    this.#nextId = nextId;
+    this.#nextExtent = lowWaterMark;
+    this.#lowWaterMark = lowWaterMark;
   }
 
   /** Loads the allocator state and deletes the extents that a crash orphaned. */
   static async open(meta: KvStore, blobs: BlobStore): Promise<IdAllocator> {
     const state = await readAllocatorState(meta);
-    const { mark } = state;
+    const { lowWaterMark } = state;
     const covered: ExtentRange[] = [];
     for await (const [key, value] of meta.iterate(kindRange("n"))) {
       covered.push({ first: numberOfKey(key), end: decode(appliedRange, value).end });
     }
     const last = await blobs.lastNumber();
-    const next = Math.max(mark, last + 1, ...covered.map(({ end }) => end));
-    const orphans = findGaps(covered, { first: mark, end: last + 1 });
+    const next = Math.max(lowWaterMark, last + 1, ...covered.map(({ end }) => end));
+    const orphans = findGaps(covered, { first: lowWaterMark, end: last + 1 });
     await removeExtents(blobs, orphans);
-    const advanced = { ...state, mark: next };
-    if (next > mark)
+    const advanced = { ...state, lowWaterMark: next };
+    if (next > lowWaterMark)
       await meta.batch([...covered.map(deleteAppliedRange), putAllocatorState(advanced)], DURABLE);
     return new IdAllocator(advanced, orphans);
   }
@@ -97,19 +93,17 @@ export class IdAllocator {
     return this.#nextId - 1;
   }
 
-  /** The next unallocated ID. */
-  get used(): number {
+  get nextId(): number {
     return this.#nextId;
   }
 
-  /** Number of batches that have bypassed the journal. */
-  get bypassed(): number {
-    return this.#bypassed;
+  get bypassCount(): number {
+    return this.#bypassCount;
   }
 
   /** Records that the next metadata batch bypasses the journal. */
   bypassJournal(): void {
-    this.#bypassed += 1;
+    this.#bypassCount += 1;
   }
 
   allocateExtent(): number {
@@ -122,36 +116,33 @@ export class IdAllocator {
     return this.#nextExtent;
   }
 
-  /** Holds the mark at or below a transaction's first extent until the transaction is applied. */
-  holdMark(first: number): void {
+  /** Keeps the low-water mark at or below `first` until its transaction has been applied. */
+  holdLowWaterMark(first: number): void {
     this.#unapplied.add(first);
   }
 
   /**
-   * Advances the mark past applied `ranges` where possible, and returns the allocator's writes for
-   * the metadata batch that applies them. `applied` is that batch's journal position.
+   * Advances the low-water mark past applied `ranges` where possible. Returns the writes for
+   * the metadata batch that applies them, whose last journal entry is `appliedSequence`.
    */
-  advanceMark(ranges: readonly ExtentRange[], applied: number): Write[] {
+  advanceLowWaterMark(ranges: readonly ExtentRange[], appliedSequence: number): Write[] {
     for (const { first } of ranges) this.#unapplied.delete(first);
-    const [mark = this.#nextExtent] = this.#unapplied;
-    const isAheadOfMark = ({ first }: ExtentRange): boolean => first >= mark;
-    const added = ranges.filter(isAheadOfMark);
+    const [lowWaterMark = this.#nextExtent] = this.#unapplied;
+    const isAboveLowWaterMark = ({ first }: ExtentRange): boolean => first >= lowWaterMark;
+    const added = ranges.filter(isAboveLowWaterMark);
     const rows = added.map(putAppliedRange);
-    if (mark > this.#mark && this.#appliedAhead.length > 0) {
-      rows.push(...this.#appliedAhead.filter(({ first }) => first < mark).map(deleteAppliedRange));
-      this.#appliedAhead = this.#appliedAhead.filter(isAheadOfMark);
+    if (lowWaterMark > this.#lowWaterMark && this.#appliedAhead.length > 0) {
+      rows.push(
+        ...this.#appliedAhead.filter(({ first }) => first < lowWaterMark).map(deleteAppliedRange),
+      );
+      this.#appliedAhead = this.#appliedAhead.filter(isAboveLowWaterMark);
     }
-    this.#mark = mark;
+    this.#lowWaterMark = lowWaterMark;
     this.#appliedAhead.push(...added);
-    const [journal, bypassed] = [this.#journal, this.#bypassed];
-    rows.push(putAllocatorState({ used: this.#nextId, mark, journal, applied, bypassed }));
+    const [nextId, journalId, bypassCount] = [this.#nextId, this.#journalId, this.#bypassCount];
+    rows.push(putAllocatorState({ nextId, lowWaterMark, journalId, appliedSequence, bypassCount }));
     return rows;
   }
-}
-
-/** Reads the low-water mark. An unreferenced extent below it cannot be the result of a crash. */
-export async function readLowWaterMark(meta: KvStore): Promise<number> {
-  return (await readAllocatorState(meta)).mark;
 }
 
 export async function readAllocatorState(meta: KvStore): Promise<AllocatorState> {
@@ -159,7 +150,13 @@ export async function readAllocatorState(meta: KvStore): Promise<AllocatorState>
   return row === undefined ? INITIAL_STATE : decode(allocatorState, row);
 }
 
-const INITIAL_STATE = { used: 1, mark: 1, journal: 0n, applied: 0, bypassed: 0 };
+const INITIAL_STATE = {
+  nextId: 1,
+  lowWaterMark: 1,
+  journalId: 0n,
+  appliedSequence: 0,
+  bypassCount: 0,
+};
 
 export function putAllocatorState(value: AllocatorState): Write {
   return { type: "put", key: ALLOCATOR_KEY, value: encode(allocatorState, value) };
@@ -175,14 +172,14 @@ function deleteAppliedRange({ first }: ExtentRange): Write {
 
 /** Returns the parts of `range` that no range in `covered` contains. `covered` must be sorted. */
 export function findGaps(covered: readonly ExtentRange[], range: ExtentRange): ExtentRange[] {
-  const found: ExtentRange[] = [];
+  const gaps: ExtentRange[] = [];
   let { first } = range;
   for (const { first: from, end } of [...covered, { first: range.end, end: range.end }]) {
-    if (from > first) found.push({ first, end: Math.min(from, range.end) });
+    if (from > first) gaps.push({ first, end: Math.min(from, range.end) });
     first = Math.max(first, end);
     if (first >= range.end) break;
   }
-  return found;
+  return gaps;
 }
 
 async function removeExtents(blobs: BlobStore, ranges: readonly ExtentRange[]): Promise<void> {

@@ -79,14 +79,9 @@ class DiskFile implements JournalFile {
   async write(offset: number, bytes: Uint8Array): Promise<void> {
     try {
       for (let done = 0; done < bytes.byteLength; ) {
-        const left = bytes.byteLength - done;
-        const { bytesWritten } = await this.#handle.write(
-          bytes,
-          done,
-          left,
-          BLOCK_BYTES + offset + done,
-        );
-        done += bytesWritten;
+        const position = BLOCK_BYTES + offset + done;
+        const result = await this.#handle.write(bytes, done, bytes.byteLength - done, position);
+        done += result.bytesWritten;
       }
       if (needsDriveCacheFlush()) await this.#handle.sync();
     } catch (error) {
@@ -130,8 +125,8 @@ async function createFile(path: string): Promise<FileHandle> {
 
 async function readFully(handle: FileHandle, into: Uint8Array, from: number): Promise<void> {
   for (let done = 0; done < into.byteLength; ) {
-    const left = into.byteLength - done;
-    const { bytesRead } = await handle.read(into, done, left, from + done);
+    const remainingBytes = into.byteLength - done;
+    const { bytesRead } = await handle.read(into, done, remainingBytes, from + done);
     if (bytesRead === 0) throw new Error(SIZE_MISMATCH);
     done += bytesRead;
   }

@@ -41,20 +41,20 @@ export class Journal {
    * that the journal is not older than the store.
    */
   #retained: EntryLocation[];
-  #newest: number;
+  #newestSequence: number;
   #end: number;
 
   /** `retained` lists the entries that must not be overwritten, oldest first. */
   constructor(file: JournalFile, newest: number, retained: EntryLocation[]) {
     this.#file = file;
-    this.#newest = newest;
+    this.#newestSequence = newest;
     this.#retained = retained;
     this.#end = retained.at(-1)?.end ?? 0;
   }
 
   /** Sequence number of the newest entry. */
   get sequence(): number {
-    return this.#newest;
+    return this.#newestSequence;
   }
 
   get maxBodyBytes(): number {
@@ -72,7 +72,7 @@ export class Journal {
     out.skip(HEADER_SIZE);
     codec.encode(out, value);
     const size = out.length;
-    const sequence = this.#newest + 1;
+    const sequence = this.#newestSequence + 1;
     out.rewrite(CHECKSUM_SIZE, () => {
       out.u64(this.#file.id);
       out.u32(size - HEADER_SIZE);
@@ -83,7 +83,7 @@ export class Journal {
     const from = this.#findOffset(size);
     assert(from !== undefined, `no space in the journal for an entry of ${size} bytes`);
     const end = from + roundUpToBlock(size);
-    this.#newest = sequence;
+    this.#newestSequence = sequence;
     this.#retained.push({ sequence, from, end });
     this.#end = end;
     await this.#file.write(from, out.written(0, size));
@@ -122,6 +122,7 @@ export interface OpenedJournal {
   readonly problem: string | undefined;
 }
 
+/** `released` is the sequence number of the last entry that has been applied. */
 export async function openJournal(file: JournalFile, released: number): Promise<OpenedJournal> {
   const found = findEntries(await file.read(), file.id);
   const newest = found.at(-1)?.sequence ?? 0;

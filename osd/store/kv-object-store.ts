@@ -41,6 +41,7 @@ import type {
   ObjectKey,
   ObjectRange,
   ObjectStore,
+  OmapQuery,
   OpenObject,
   ReclaimOptions,
   StoreSpace,
@@ -137,15 +138,10 @@ export class KvObjectStore implements ObjectStore {
     const fail = (error: unknown): unknown => this.#fail(error);
     this.#compactor = compactor;
     const ledger = compactor?.ledger;
-    this.#deferredDeletes = new DeferredDeletes({
-      meta,
-      blobs,
-      ledger,
-      gate: this.#readTracker,
-      fail,
-    });
+    const readTracker = this.#readTracker;
+    const deferredDeletes = new DeferredDeletes({ meta, blobs, ledger, readTracker, fail });
+    this.#deferredDeletes = deferredDeletes;
     const shared = { extents: this.#extents, fail };
-    const deferredDeletes = this.#deferredDeletes;
     this.#wal = new WriteAheadLog({ ...shared, journal, meta, allocator, deferredDeletes });
     this.#sequencers = new Sequencers({
       ...shared,
@@ -220,8 +216,8 @@ export class KvObjectStore implements ObjectStore {
     const end = Math.min(offset + length, head?.size ?? 0);
     if (head === undefined || offset >= end) return [];
     if ("inline" in head.data) return [head.data.inline.subarray(offset, end)];
-    const { pieces } = head.data;
-    return this.#guardedRead(() => this.#extents.readRange(pieces, offset, end, bypassCache));
+    const { extentMap } = head.data;
+    return this.#guardedRead(() => this.#extents.readRange(extentMap, offset, end, bypassCache));
   }
 
   async getRows(
@@ -238,14 +234,7 @@ export class KvObjectStore implements ObjectStore {
     });
   }
 
-  async getRange(
-    object: OpenObject,
-    range: {
-      readonly from: Uint8Array;
-      readonly until?: Uint8Array | undefined;
-      readonly limit: number;
-    },
-  ): Promise<readonly OmapEntry[]> {
+  async getRange(object: OpenObject, range: OmapQuery): Promise<readonly OmapEntry[]> {
     this.#requireUsable();
     const { head } = asStored(object);
     if (head === undefined || head.omap === NO_OMAP || range.limit === 0) return [];
@@ -263,18 +252,14 @@ export class KvObjectStore implements ObjectStore {
   commit(transaction: Transaction): Promise<void> {
     const reason = this.#unusableReason();
     if (reason !== undefined) return Promise.reject(reason.error);
-    const { changes, moves, rows } = transaction;
+    const { changes = [], moves = [], rows = [] } = transaction;
     const context = this.#createContext(transaction.sequencer);
-    if (changes !== undefined) {
-      for (const { object, change, payload } of changes) {
-        if (change.exists) context.change(asStored(object), change, payload);
-        else context.remove(asStored(object));
-      }
+    for (const { object, change, payload } of changes) {
+      if (change.exists) context.change(asStored(object), change, payload);
+      else context.remove(asStored(object));
     }
-    if (moves !== undefined) {
-      for (const { from, to } of moves) context.move(asStored(from), asStored(to));
-    }
-    if (rows !== undefined) for (const row of rows) context.writeRow(row);
+    for (const { from, to } of moves) context.move(asStored(from), asStored(to));
+    for (const row of rows) context.writeRow(row);
     return this.#sequencers.submit(context, transaction.onCorrupt);
   }
 
@@ -355,7 +340,7 @@ export class KvObjectStore implements ObjectStore {
 
   /** Deletes a temporary object after its last close, unless it has been moved to a real object. */
   #discard(object: StoredObject): void {
-    if (object.stored === undefined || this.#unusableReason() !== undefined) return;
+    if (object.storedHead === undefined || this.#unusableReason() !== undefined) return;
     const context = this.#createContext(DISCARD_SEQUENCER);
     context.remove(object);
     // A failure is recorded and reported by the next call on the store.
@@ -395,20 +380,18 @@ export class KvObjectStore implements ObjectStore {
    */
   #fail(error: unknown): unknown {
     this.#failure ??= { error };
-    this.#sequencers.abandon();
+    this.#sequencers.wakeThrottled();
     return this.#failure.error;
   }
 
   #createContext(sequencer: string): TransactionContext {
     this.#transactionCount += 1;
-    const { pending } = this.#omaps;
-    const [allocator, values] = [this.#allocator, this.#values];
     return new TransactionContext({
       sequencer,
       number: this.#transactionCount,
-      allocator,
-      pending,
-      values,
+      allocator: this.#allocator,
+      pending: this.#omaps.pending,
+      values: this.#values,
     });
   }
 }

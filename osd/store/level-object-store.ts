@@ -80,14 +80,9 @@ export async function openLevelStores(
     return store;
   };
   try {
+    const metaOptions = { ...META_STORE_OPTIONS, writeBufferBytes: metaBufferBytes };
     return {
-      meta: track(
-        await open("meta", {
-          ...META_STORE_OPTIONS,
-          writeBufferBytes: metaBufferBytes,
-          verifyFiles: "indexes",
-        }),
-      ),
+      meta: track(await open("meta", { ...metaOptions, verifyFiles: "indexes" })),
       blobs: new LevelBlobStore(track(await open("extent", EXTENT_STORE_OPTIONS))),
       journal: track(await openJournalFile(join(directory, "journal"))),
     };

@@ -21,12 +21,16 @@ export const MAX_INLINE_BYTES = 1 << 10;
 
 export interface Extent {
   readonly number: number;
-  /** xxh64 of the extent's bytes. Not valid while `patching` is set. */
+  /** xxh64 of the extent's bytes. Not valid while `pendingRead` is set. */
   checksum: bigint;
   /** Held until the extent is written. Small extents are also cached here after a read. */
   bytes: Uint8Array | undefined;
   /** Set while the read half of a read-modify-write is in flight. */
-  patching: Promise<void> | undefined;
+  pendingRead: Promise<void> | undefined;
+}
+
+export function createExtent(number: number, checksum: bigint, bytes?: Uint8Array): Extent {
+  return { number, checksum, bytes, pendingRead: undefined };
 }
 
 /**
@@ -42,7 +46,7 @@ export type ObjectData =
   /** All of the object's data. Mutable only so that the buffer can be swapped for a copy. */
   | { inline: Uint8Array }
   /** The extent map: one entry per chunk, undefined for a hole. */
-  | { readonly pieces: readonly (ExtentSlice | undefined)[] };
+  | { readonly extentMap: readonly (ExtentSlice | undefined)[] };
 
 export const NO_DATA: ObjectData = Object.freeze({ inline: EMPTY_BYTES });
 
@@ -60,14 +64,11 @@ export interface PartialExtentWrite {
 
 export interface ChangedData {
   readonly data: ObjectData;
-  /**
-   * New extents to write. Those that `patches` (the read-modify-writes) will fill have no bytes
-   * yet.
-   */
-  readonly created: readonly Extent[];
-  readonly patches: readonly PartialExtentWrite[];
+  /** The extents to write. Those that `partialWrites` will fill have no bytes yet. */
+  readonly newExtents: readonly Extent[];
+  readonly partialWrites: readonly PartialExtentWrite[];
   /** Extents that the object no longer references. */
-  readonly freed: readonly number[];
+  readonly freedExtents: readonly number[];
 }
 
 type DataChange = Pick<ObjectChange, "keepBytes" | "size" | "writes">;
@@ -82,9 +83,9 @@ export function changeData(
   const keepBytes = Math.min(change.keepBytes, size);
   const parts = splitPayload(change, payload);
   if (size <= MAX_INLINE_BYTES && ("inline" in old || keepBytes === 0)) {
-    const kept = "inline" in old ? old.inline.subarray(0, keepBytes) : EMPTY_BYTES;
-    const data = { inline: overlay(kept, parts, size) };
-    return { data, created: [], patches: [], freed: listExtents(old) };
+    const retained = "inline" in old ? old.inline.subarray(0, keepBytes) : EMPTY_BYTES;
+    const data = { inline: overlay(retained, parts, size) };
+    return { data, newExtents: [], partialWrites: [], freedExtents: listExtents(old) };
   }
   return new ExtentMapBuilder(old, nextNumber).build(parts, keepBytes, size);
 }
@@ -93,7 +94,7 @@ export function changeData(
 export function listExtents(data: ObjectData): number[] {
   const numbers: number[] = [];
   if ("inline" in data) return numbers;
-  for (const slice of data.pieces) if (slice !== undefined) numbers.push(slice.extent.number);
+  for (const slice of data.extentMap) if (slice !== undefined) numbers.push(slice.extent.number);
   return numbers;
 }
 
@@ -109,18 +110,18 @@ class ExtentMapBuilder {
   readonly #old: readonly (ExtentSlice | undefined)[];
   readonly #wasInline: boolean;
   readonly #nextNumber: () => number;
-  readonly #created: Extent[] = [];
+  readonly #newExtents: Extent[] = [];
   readonly #partialWrites: PartialExtentWrite[] = [];
 
   constructor(old: ObjectData, nextNumber: () => number) {
     this.#wasInline = "inline" in old;
-    this.#old = "inline" in old ? [inlineSlice(old.inline)] : old.pieces;
+    this.#old = "inline" in old ? [inlineSlice(old.inline)] : old.extentMap;
     this.#nextNumber = nextNumber;
   }
 
   build(parts: readonly Part[], keepBytes: number, size: number): ChangedData {
-    const pieces: (ExtentSlice | undefined)[] = [];
-    const freed: number[] = [];
+    const extentMap: (ExtentSlice | undefined)[] = [];
+    const freedExtents: number[] = [];
     let next = 0;
     for (let start = 0; start < size; start += EXTENT_BYTES) {
       const end = Math.min(size, start + EXTENT_BYTES);
@@ -130,35 +131,35 @@ class ExtentMapBuilder {
         if (part.offset + part.bytes.byteLength > end) break;
         next += 1;
       }
-      const kept = truncateSlice(this.#old[pieces.length], keepBytes - start);
-      pieces.push(this.#buildSlice(kept, chunkParts));
+      const retained = truncateSlice(this.#old[extentMap.length], keepBytes - start);
+      extentMap.push(this.#buildSlice(retained, chunkParts));
     }
     if (!this.#wasInline) {
       for (const [index, slice] of this.#old.entries()) {
-        if (slice === undefined || pieces[index]?.extent === slice.extent) continue;
-        freed.push(slice.extent.number);
+        if (slice === undefined || extentMap[index]?.extent === slice.extent) continue;
+        freedExtents.push(slice.extent.number);
       }
     }
-    return { data: { pieces }, created: this.#created, patches: this.#partialWrites, freed };
+    return {
+      data: { extentMap },
+      newExtents: this.#newExtents,
+      partialWrites: this.#partialWrites,
+      freedExtents,
+    };
   }
 
-  #buildSlice(kept: ExtentSlice | undefined, parts: readonly Part[]): ExtentSlice | undefined {
-    if (parts.length === 0 && !(this.#wasInline && kept !== undefined)) return kept;
-    const keptLength = kept?.length ?? 0;
+  #buildSlice(retained: ExtentSlice | undefined, parts: readonly Part[]): ExtentSlice | undefined {
+    if (parts.length === 0 && !(this.#wasInline && retained !== undefined)) return retained;
+    const keptLength = retained?.length ?? 0;
     const length = contentEnd(keptLength, parts);
-    const extent: Extent = {
-      number: this.#nextNumber(),
-      checksum: 0n,
-      bytes: undefined,
-      patching: undefined,
-    };
-    this.#created.push(extent);
+    const extent = createExtent(this.#nextNumber(), 0n);
+    this.#newExtents.push(extent);
     const isReplaced = contiguousEnd(parts) >= keptLength;
-    const oldBytes = isReplaced ? EMPTY_BYTES : kept?.extent.bytes;
+    const oldBytes = isReplaced ? EMPTY_BYTES : retained?.extent.bytes;
     if (oldBytes !== undefined) {
       setExtentBytes(extent, overlay(oldBytes.subarray(0, keptLength), parts, length));
-    } else if (kept !== undefined) {
-      this.#partialWrites.push({ extent, old: kept, parts });
+    } else if (retained !== undefined) {
+      this.#partialWrites.push({ extent, old: retained, parts });
     }
     return { extent, length };
   }
@@ -171,10 +172,7 @@ export function setExtentBytes(extent: Extent, bytes: Uint8Array): void {
 
 /** Wraps inline data as a pseudo-extent. Any of it that is kept is copied to a real extent. */
 function inlineSlice(bytes: Uint8Array): ExtentSlice {
-  return {
-    extent: { number: 0, checksum: 0n, bytes, patching: undefined },
-    length: bytes.byteLength,
-  };
+  return { extent: createExtent(0, 0n, bytes), length: bytes.byteLength };
 }
 
 function splitPayload({ writes, size }: DataChange, payload: Uint8Array): Part[] {

@@ -86,6 +86,13 @@ export interface ObjectRange {
   readonly limit: number;
 }
 
+/** The first `limit` omap entries in [from, until). An undefined `until` is unbounded. */
+export interface OmapQuery {
+  readonly from: Uint8Array;
+  readonly until?: Uint8Array | undefined;
+  readonly limit: number;
+}
+
 export interface StoreSpace {
   readonly totalBytes: number;
   readonly usedBytes: number;
@@ -145,14 +152,7 @@ export interface ObjectStore {
     keys: readonly Uint8Array[],
   ): Promise<readonly (Uint8Array | undefined)[]>;
   /** Like `getRows`, but returns the first `limit` omap entries in [from, until), in key order. */
-  getRange(
-    object: OpenObject,
-    range: {
-      readonly from: Uint8Array;
-      readonly until?: Uint8Array | undefined;
-      readonly limit: number;
-    },
-  ): Promise<readonly OmapEntry[]>;
+  getRange(object: OpenObject, range: OmapQuery): Promise<readonly OmapEntry[]>;
 
   /** Submits a transaction and resolves when it is durable. */
   commit(transaction: Transaction): Promise<void>;

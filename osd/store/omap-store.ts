@@ -9,6 +9,7 @@ import { OrderedMap } from "../../cluster/kv/ordered-map.ts";
 import type { KeyRange, KeyValue, Write } from "../../cluster/kv/store.ts";
 import type { OmapEntry } from "../../cluster/message/osd-op.ts";
 import { numberedKey, omapKey, stripOmapPrefix } from "./meta-keys.ts";
+import type { OmapQuery } from "./object-store.ts";
 
 export interface PendingRow {
   /** Undefined for a delete. */
@@ -16,10 +17,7 @@ export interface PendingRow {
   readonly transaction: number;
 }
 
-export interface OmapRange {
-  readonly from: Uint8Array;
-  readonly until?: Uint8Array | undefined;
-}
+export type OmapRange = Omit<OmapQuery, "limit">;
 
 export interface PendingView {
   /** Pending changes in key order. */
@@ -41,10 +39,6 @@ export class PendingOmap {
     return this.#removed.length > 0;
   }
 
-  get size(): number {
-    return this.#rows.size;
-  }
-
   /** Changes must be recorded in transaction order. */
   set(key: Uint8Array, value: Uint8Array | undefined, transaction: number): void {
     this.#rows.set(key, { value, transaction });
@@ -52,10 +46,9 @@ export class PendingOmap {
 
   /** Records a range delete. Returns the keys of the pending entries that it removes. */
   removeRange(range: OmapRange, transaction: number): Uint8Array[] {
-    const keys: Uint8Array[] = [];
     const { from, until } = range;
     const found = this.#rows.entries({ gte: from, ...(until !== undefined && { lt: until }) });
-    for (const [key] of found) keys.push(key);
+    const keys = Array.from(found, ([key]) => key);
     for (const key of keys) this.#rows.set(key, { value: undefined, transaction });
     this.#removed.push({ ...range, transaction });
     return keys;
@@ -132,10 +125,7 @@ export class OmapStore {
     return this.#meta.getMany(rowKeys);
   }
 
-  async getRange(
-    omapId: number,
-    range: OmapRange & { readonly limit: number },
-  ): Promise<readonly OmapEntry[]> {
+  async getRange(omapId: number, range: OmapQuery): Promise<readonly OmapEntry[]> {
     const keys = toKeyRange(omapId, range);
     const pending = this.pending.get(omapId);
     if (pending === undefined) {

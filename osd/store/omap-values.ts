@@ -12,7 +12,7 @@ import { xxh64 } from "../../cluster/wire/checksum.ts";
 import { decode, encode, record, u53, u64 } from "../../cluster/wire/codec.ts";
 import type { ExtentStore } from "./extent-store.ts";
 import { isOmapKey } from "./meta-keys.ts";
-import type { Extent } from "./object-data.ts";
+import { createExtent, type Extent } from "./object-data.ts";
 
 export const MAX_INLINE_VALUE_BYTES = 1 << 10;
 /** Values up to this size are cached: reading one from disk would dominate the request's cost. */
@@ -31,8 +31,7 @@ export function encodeOmapValue(value: Uint8Array, allocateExtent: () => number)
   if (value.byteLength <= MAX_INLINE_VALUE_BYTES) {
     return { stored: prependTag(INLINE, value), extent: undefined };
   }
-  const checksum = xxh64(value);
-  const extent = { number: allocateExtent(), checksum, bytes: value, patching: undefined };
+  const extent = createExtent(allocateExtent(), xxh64(value), value);
   return { stored: prependTag(IN_EXTENT, encode(extentReference, extent)), extent };
 }
 
@@ -47,7 +46,7 @@ function prependTag(tag: number, bytes: Uint8Array): Uint8Array {
 export function referencedExtent(stored: Uint8Array): Extent | undefined {
   if (stored[0] === INLINE) return undefined;
   const { number, checksum } = decode(extentReference, stored.subarray(1));
-  return { number, checksum, bytes: undefined, patching: undefined };
+  return createExtent(number, checksum);
 }
 
 export class OmapValues {
@@ -133,10 +132,8 @@ export async function findReplacedExtents(
 ): Promise<number[]> {
   const omapWrites = writes.filter(({ key }) => isOmapKey(key));
   if (omapWrites.length === 0) return [];
-  const found = await readIgnoringCorruption(
-    meta,
-    omapWrites.map(({ key }) => key),
-  );
+  const keys = omapWrites.map(({ key }) => key);
+  const found = await readIgnoringCorruption(meta, keys);
   const replaced: number[] = [];
   const newer = new Map<string, Uint8Array | undefined>();
   for (const [index, write] of omapWrites.entries()) {

@@ -88,7 +88,7 @@ export class StoredObject implements OpenObject, Cached<StoredObject> {
   /** Set while the head is being loaded. */
   opening: Promise<StoredObject> | undefined;
   /** The head after all submitted transactions. */
-  stored: StoredHead | undefined;
+  storedHead: StoredHead | undefined;
   /** Whether the head has been loaded or does not need to be. */
   isLoaded = false;
   /** Set by `openForReplace`: the stored head is ignored, and the next change frees its data. */
@@ -125,7 +125,7 @@ export class StoredObject implements OpenObject, Cached<StoredObject> {
   }
 
   get head(): StoredHead | undefined {
-    return this.isBeingReplaced ? undefined : this.stored;
+    return this.isBeingReplaced ? undefined : this.storedHead;
   }
 
   get isInUse(): boolean {
@@ -142,11 +142,11 @@ export class StoredObject implements OpenObject, Cached<StoredObject> {
   }
 
   get memoryBytes(): number {
-    const { stored } = this;
+    const { storedHead } = this;
     const bytes = OBJECT_BYTES + 4 * this.key.name.length;
-    if (stored === undefined) return bytes;
-    const { data, attributes } = stored;
-    const dataBytes = "inline" in data ? data.inline.byteLength : extentMapBytes(data.pieces);
+    if (storedHead === undefined) return bytes;
+    const { data, attributes } = storedHead;
+    const dataBytes = "inline" in data ? data.inline.byteLength : extentMapBytes(data.extentMap);
     let attributeBytes = 0;
     for (const value of attributes.values()) attributeBytes += ATTRIBUTE_BYTES + value.byteLength;
     return bytes + dataBytes + attributeBytes;
@@ -179,11 +179,11 @@ export class StoredObject implements OpenObject, Cached<StoredObject> {
 
   /** Copies data that is a small slice of a network message, so that the cache does not pin it. */
   detach(): void {
-    const data = this.stored?.data;
+    const data = this.storedHead?.data;
     if (data === undefined) return;
     if ("inline" in data) data.inline = copyIfSlice(data.inline);
     else {
-      for (const slice of data.pieces) {
+      for (const slice of data.extentMap) {
         if (slice?.extent.bytes !== undefined) slice.extent.bytes = copyIfSlice(slice.extent.bytes);
       }
     }
@@ -194,9 +194,9 @@ function copyIfSlice(bytes: Uint8Array): Uint8Array {
   return bytes.buffer.byteLength > 2 * bytes.byteLength ? new Uint8Array(bytes) : bytes;
 }
 
-function extentMapBytes(pieces: readonly (ExtentSlice | undefined)[]): number {
-  let bytes = pieces.length * EXTENT_MAP_ENTRY_BYTES;
-  for (const slice of pieces) bytes += slice?.extent.bytes?.byteLength ?? 0;
+function extentMapBytes(extentMap: readonly (ExtentSlice | undefined)[]): number {
+  let bytes = extentMap.length * EXTENT_MAP_ENTRY_BYTES;
+  for (const slice of extentMap) bytes += slice?.extent.bytes?.byteLength ?? 0;
   return bytes;
 }
 
@@ -273,7 +273,7 @@ export class OpenObjects {
   #tryLoadNow(object: StoredObject): boolean {
     try {
       const row = this.#heads.readNow?.(object.rowKey);
-      if (row !== undefined) object.stored = decodeHead(row);
+      if (row !== undefined) object.storedHead = decodeHead(row);
       return true;
     } catch {
       return false; // The caller falls back to `open`, which reports the error.
@@ -283,7 +283,7 @@ export class OpenObjects {
   async #load(object: StoredObject): Promise<StoredObject> {
     try {
       const row = await this.#heads.read(object.rowKey);
-      if (!object.isLoaded && row !== undefined) object.stored = decodeHead(row);
+      if (!object.isLoaded && row !== undefined) object.storedHead = decodeHead(row);
     } catch (error) {
       if (object.isLoaded) return object;
       // Do not cache the failure.

@@ -5,7 +5,7 @@
  *
  *   | u32 bit-reversed hash, big-endian | name in UTF-8 |
  */
-import { concatBytes, decodeUtf8Lossy, utf8 } from "../../cluster/base/bytes.ts";
+import { compareBytes, concatBytes, decodeUtf8Lossy, utf8 } from "../../cluster/base/bytes.ts";
 import type { PgId } from "../../cluster/map/pg-id.ts";
 import type { ObjectKey, Position } from "./object-store.ts";
 
@@ -28,6 +28,14 @@ export interface PositionRange {
   readonly from: Position;
   /** Exclusive. Undefined means the end of the pool. */
   readonly until: Position | undefined;
+}
+
+/** Compares the exclusive ends of two key ranges. Undefined is unbounded and sorts last. */
+export function compareEnds(left: Uint8Array | undefined, right: Uint8Array | undefined): number {
+  if (left === undefined || right === undefined) {
+    return Number(left === undefined) - Number(right === undefined);
+  }
+  return compareBytes(left, right);
 }
 
 export function isWithin(position: Position, { from, until }: PositionRange): boolean {

@@ -114,7 +114,7 @@ export class Sequencers {
   }
 
   /** Wakes the throttled transactions after a failure, so that they fail too. */
-  abandon(): void {
+  wakeThrottled(): void {
     this.#throttle.wakeAll();
   }
 
@@ -136,8 +136,8 @@ export class Sequencers {
     this.#options.throwIfFailed();
     const written = journaled === extents ? undefined : this.#options.extents.write(extents);
     const expanded = Promise.all(
-      pendingRangeDeletes.map(({ omapId: number, range }) =>
-        this.#options.omaps.expandRangeDelete(number, range),
+      pendingRangeDeletes.map(({ omapId, range }) =>
+        this.#options.omaps.expandRangeDelete(omapId, range),
       ),
     );
     await Promise.all([written, expanded]);

@@ -82,18 +82,18 @@ export class TransactionContext {
   change(object: StoredObject, change: ObjectChange, payload: Uint8Array): void {
     assert(change.exists, "change() cannot delete an object; use remove()");
     this.#touch(object);
-    const isFresh = change.isFresh || object.isBeingReplaced;
-    const base = isFresh ? undefined : object.stored;
-    if (isFresh) this.#freeContents(object);
-    object.stored = this.#applyChange(base, change, payload);
-    this.#heads.push({ key: object.rowKey, head: object.stored });
+    const resetsObject = change.resetsObject || object.isBeingReplaced;
+    const base = resetsObject ? undefined : object.storedHead;
+    if (resetsObject) this.#freeContents(object);
+    object.storedHead = this.#applyChange(base, change, payload);
+    this.#heads.push({ key: object.rowKey, head: object.storedHead });
     this.bytes += HEAD_BYTES + payload.byteLength;
   }
 
   remove(object: StoredObject): void {
     this.#touch(object);
     this.#freeContents(object);
-    object.stored = undefined;
+    object.storedHead = undefined;
     this.#heads.push({ key: object.rowKey, head: undefined });
   }
 
@@ -104,8 +104,8 @@ export class TransactionContext {
     const { head } = from;
     assert(head !== undefined, `the source of the move to ${to.key.name} does not exist`);
     this.#freeContents(to);
-    to.stored = head;
-    from.stored = undefined;
+    to.storedHead = head;
+    from.storedHead = undefined;
     this.#heads.push({ key: from.rowKey, head: undefined }, { key: to.rowKey, head });
     this.bytes += HEAD_BYTES;
   }
@@ -116,7 +116,7 @@ export class TransactionContext {
 
   /** Call after the last change. Holds the allocator's low-water mark below the new extents. */
   begin(): void {
-    if (this.extents.length > 0) this.#allocator.holdMark(this.#firstExtent);
+    if (this.extents.length > 0) this.#allocator.holdLowWaterMark(this.#firstExtent);
   }
 
   /** Builds the metadata batch. `rangeDeletes` come first, so that later writes override them. */
@@ -178,11 +178,11 @@ export class TransactionContext {
 
   /** Queues the object's extents and omap for deletion. */
   #freeContents(object: StoredObject): void {
-    const { stored } = object;
+    const { storedHead } = object;
     object.isBeingReplaced = false;
-    if (stored === undefined) return;
-    this.#freedExtents.push(...listExtents(stored.data));
-    if (stored.omap !== NO_OMAP) this.#freedOmaps.push(stored.omap);
+    if (storedHead === undefined) return;
+    this.#freedExtents.push(...listExtents(storedHead.data));
+    if (storedHead.omap !== NO_OMAP) this.#freedOmaps.push(storedHead.omap);
   }
 
   #applyChange(
@@ -191,18 +191,14 @@ export class TransactionContext {
     payload: Uint8Array,
   ): StoredHead {
     const { version, size } = change;
-    const { data, created, patches, freed } = changeData(
-      base?.data ?? NO_DATA,
-      change,
-      payload,
-      () => this.#allocator.allocateExtent(),
-    );
-    this.extents.push(...created);
-    this.partialExtentWrites.push(...patches);
-    this.#freedExtents.push(...freed);
+    const allocateExtent = () => this.#allocator.allocateExtent();
+    const changed = changeData(base?.data ?? NO_DATA, change, payload, allocateExtent);
+    this.extents.push(...changed.newExtents);
+    this.partialExtentWrites.push(...changed.partialWrites);
+    this.#freedExtents.push(...changed.freedExtents);
     const omap = this.#applyOmapChange(base?.omap ?? NO_OMAP, change);
     const attributes = applyAttributeChanges(base?.attributes ?? NO_ATTRIBUTES, change.attributes);
-    return { version, size, attributes, omap, data };
+    return { version, size, attributes, omap, data: changed.data };
   }
 
   /** Applies the omap changes and returns the object's omap ID afterwards. */

@@ -14,7 +14,7 @@ import type { ChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
 import { type KvStore, type Write, writeSize } from "../../cluster/kv/store.ts";
 import { bytes, decode, list, record, u53, union } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
-import type { BlobStore, NumberedBlob } from "../blob/blob-store.ts";
+import type { BlobStore } from "../blob/blob-store.ts";
 import { type DeferredDeletes, putDeleteList } from "./deferred-deletes.ts";
 import type { ExtentStore } from "./extent-store.ts";
 import {
@@ -45,9 +45,9 @@ export const entryBody = versioned(
   1,
   record({
     /** The allocator's next ID when the entry was written. */
-    used: u53,
+    nextId: u53,
     /** Number of earlier batches that bypassed the journal. Replay requires all of them. */
-    bypassed: u53,
+    bypassCount: u53,
     allocated: list(record({ first: u53, end: u53 }), { max: MAX_LIST_LENGTH }),
     extents: list(record({ number: u53, bytes }), { max: MAX_LIST_LENGTH }),
     writes: list(
@@ -111,14 +111,14 @@ export class WriteAheadLog {
   #unappliedBytes = 0;
   #applying: Promise<void> | undefined;
   /** Sequence numbers of the last durable entry and the last applied entry. */
-  #durable: number;
-  #applied: number;
+  #durableSequence: number;
+  #appliedSequence: number;
   #failure: { readonly error: unknown } | undefined;
 
   constructor(options: WriteAheadLogOptions) {
     this.#options = options;
-    this.#durable = options.journal.sequence;
-    this.#applied = this.#durable;
+    this.#durableSequence = options.journal.sequence;
+    this.#appliedSequence = this.#durableSequence;
   }
 
   /** Resolves when the transaction is durable. */
@@ -140,8 +140,8 @@ export class WriteAheadLog {
 
   /** Applies every entry that is durable at the time of the call. */
   async flush(): Promise<void> {
-    const until = this.#durable;
-    while (this.#applied < until) await this.#apply();
+    const until = this.#durableSequence;
+    while (this.#appliedSequence < until) await this.#apply();
   }
 
   async close(): Promise<void> {
@@ -176,14 +176,20 @@ export class WriteAheadLog {
     if (size > journal.maxBodyBytes) {
       await this.flush();
       allocator.bypassJournal();
-      await this.#writeToDatabases([batch], this.#applied);
+      await this.#writeToDatabases([batch], this.#appliedSequence);
       return;
     }
     while (!journal.hasSpace(size)) await this.#apply();
-    const { used, bypassed } = allocator;
-    const blobs = extents.map(toBlob);
-    await journal.append(entryBody, { used, bypassed, allocated, extents: blobs, writes });
-    this.#durable = journal.sequence;
+    const { nextId, bypassCount } = allocator;
+    const blobs = extents.map((each) => ({ number: each.number, bytes: requireBytes(each) }));
+    await journal.append(entryBody, {
+      nextId,
+      bypassCount,
+      allocated,
+      extents: blobs,
+      writes,
+    });
+    this.#durableSequence = journal.sequence;
     this.#unapplied.push(batch);
     this.#unappliedCount += batch.waiters.length;
     this.#unappliedBytes += size;
@@ -200,7 +206,7 @@ export class WriteAheadLog {
   }
 
   async #applyUnapplied(): Promise<void> {
-    const until = this.#durable;
+    const until = this.#durableSequence;
     const batches = this.#unapplied;
     this.#unapplied = [];
     this.#unappliedCount = 0;
@@ -223,9 +229,9 @@ export class WriteAheadLog {
     const freed = { extents: await findReplacedExtents(meta, writes), omaps: [] };
     const freedKey = numberedKey("l", allocator.allocateId());
     if (freed.extents.length > 0) writes.push(putDeleteList(freedKey, freed));
-    writes.push(...allocator.advanceMark(allocated, until));
+    writes.push(...allocator.advanceLowWaterMark(allocated, until));
     await meta.batch(writes, DURABLE);
-    this.#applied = until;
+    this.#appliedSequence = until;
     if (freed.extents.length > 0) deferredDeletes.add(freedKey, freed);
     for (const { onApplied } of batches) for (const callback of onApplied) callback();
   }
@@ -248,17 +254,17 @@ export interface ReplayTarget {
 export async function recoverJournal(file: JournalFile, target: ReplayTarget): Promise<Journal> {
   const { meta, blobs } = target;
   let state = await readAllocatorState(meta);
-  if (state.journal === 0n) {
+  if (state.journalId === 0n) {
     // Bind the store to this journal before the first append, so that a swapped file is detected.
-    state = { ...state, journal: file.id };
+    state = { ...state, journalId: file.id };
     await meta.batch([putAllocatorState(state)], DURABLE);
   }
-  const { journal, entries, problem } = await openJournal(file, state.applied);
-  const isForeign = state.journal !== file.id;
+  const { journal, entries, problem } = await openJournal(file, state.appliedSequence);
+  const isForeign = state.journalId !== file.id;
   if (isForeign) throw meta.corruptionError("the journal is missing or belongs to another store");
   if (problem !== undefined) throw meta.corruptionError(problem);
   const bodies = entries.map(({ body }) => decode(entryBody, body));
-  if (bodies.some(({ bypassed }) => bypassed !== state.bypassed)) {
+  if (bodies.some(({ bypassCount }) => bypassCount !== state.bypassCount)) {
     throw meta.corruptionError("a batch that bypassed the journal is missing");
   }
   if (bodies.length > 0) {
@@ -267,10 +273,12 @@ export async function recoverJournal(file: JournalFile, target: ReplayTarget): P
     const writes = bodies.flatMap((entry) => entry.writes);
     const freed = { extents: await findReplacedExtents(meta, writes), omaps: [] };
     // Resume allocation above every ID that the replayed entries used.
-    const used = Math.max(state.used, ...bodies.map((entry) => entry.used));
-    if (freed.extents.length > 0) writes.push(putDeleteList(numberedKey("l", used), freed));
+    const nextId = Math.max(state.nextId, ...bodies.map((entry) => entry.nextId));
+    if (freed.extents.length > 0) writes.push(putDeleteList(numberedKey("l", nextId), freed));
     writes.push(...bodies.flatMap((entry) => entry.allocated.map(putAppliedRange)));
-    writes.push(putAllocatorState({ ...state, used: used + 1, applied: journal.sequence }));
+    writes.push(
+      putAllocatorState({ ...state, nextId: nextId + 1, appliedSequence: journal.sequence }),
+    );
     await meta.batch(writes, DURABLE);
   }
   journal.release(journal.sequence);
@@ -282,10 +290,6 @@ function maxEncodedSize({ writes, extents }: PreparedTransaction): number {
   for (const write of writes) size += writeSize(write);
   for (const extent of extents) size += ROW_OVERHEAD + requireBytes(extent).byteLength;
   return size;
-}
-
-function toBlob(extent: Extent): NumberedBlob {
-  return { number: extent.number, bytes: requireBytes(extent) };
 }
 
 function requireBytes(extent: Extent): Uint8Array {

@@ -22,10 +22,10 @@ import {
 export const MAX_LOGGED_OMAP_KEYS = 64;
 
 /**
- * Identifies a client request across retries (invariant O4). `unanswered` is the client's lowest
- * outstanding request number.
+ * Identifies a client request across retries (invariant O4). `oldestInFlight` is the lowest
+ * sequence number for which the client is still waiting for a response.
  */
-export const requestId = record({ client: str, number: u53, unanswered: u53 });
+export const requestId = record({ client: str, sequence: u53, oldestInFlight: u53 });
 export type RequestId = TypeOf<typeof requestId>;
 
 export const logEntry = record({
@@ -42,10 +42,10 @@ export const logEntry = record({
    * The omap keys that changed. Undefined if the write may have changed anything other than the
    * listed keys and attributes.
    */
-  rows: optional(list(bytes, { max: MAX_LOGGED_OMAP_KEYS })),
+  omapKeys: optional(list(bytes, { max: MAX_LOGGED_OMAP_KEYS })),
   /** Change in the PG's object count and size. */
-  objects: i32,
-  bytes: f64,
+  objectCountDelta: i32,
+  sizeDelta: f64,
 });
 export type LogEntry = TypeOf<typeof logEntry>;
 

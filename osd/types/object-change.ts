@@ -36,7 +36,7 @@ export const objectChange = record({
   /** If false, the object is removed and the remaining fields are ignored. */
   exists: bool,
   /** Discard the object's data, attributes and omap first. */
-  isFresh: bool,
+  resetsObject: bool,
   keepBytes: u53,
   size: u53,
   /** Ascending and non-overlapping. Their bytes are concatenated in the payload. */
@@ -47,3 +47,15 @@ export const objectChange = record({
   rows: list(record({ key: bytes, value: optional(bytes) }), { max: MAX_CHANGED_OMAP_ENTRIES }),
 });
 export type ObjectChange = TypeOf<typeof objectChange>;
+
+/** The base from which other changes are built. By itself, it truncates the data to zero bytes. */
+export const EMPTY_CHANGE: Omit<ObjectChange, "version"> = {
+  exists: true,
+  resetsObject: false,
+  keepBytes: 0,
+  size: 0,
+  writes: [],
+  attributes: [],
+  removedRanges: [],
+  rows: [],
+};

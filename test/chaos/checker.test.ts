@@ -9,20 +9,16 @@ import {
 } from "../../cluster/base/prng.ts";
 import type { RegisterOperation, RegisterOutcome } from "../sim/checker/linearizability.ts";
 import { type AnomalyKind, findAnomalies } from "./checker.ts";
-import { type Method, OperationLog, type OperationRecord } from "./history.ts";
+import { type Call, type Method, OperationLog, type OperationRecord } from "./history.ts";
 
 type Step = readonly [Method, RegisterOperation, RegisterOutcome | undefined];
 
 const READ: RegisterOperation = { type: "read" };
 const WRITTEN: RegisterOutcome = { type: "written" };
-const put = (value: string, outcome: RegisterOutcome | undefined = WRITTEN): Step => [
-  "put",
-  { type: "write", value },
-  outcome,
-];
-const lostPut = (value: string): Step => ["put", { type: "write", value }, undefined];
-const erase: Step = ["delete", { type: "write", value: undefined }, WRITTEN];
-const lostErase: Step = ["delete", { type: "write", value: undefined }, undefined];
+const put = (value: string): Step => ["put", { type: "write", value }, WRITTEN];
+const unknownPut = (value: string): Step => ["put", { type: "write", value }, undefined];
+const remove: Step = ["delete", { type: "write", value: undefined }, WRITTEN];
+const unknownRemove: Step = ["delete", { type: "write", value: undefined }, undefined];
 const create = (value: string, swapped: boolean): Step => [
   "put",
   { type: "compareAndSet", expected: undefined, value },
@@ -39,6 +35,8 @@ const read = (value: string | undefined, method: Method = "get"): Step => [
   { type: "read", value },
 ];
 
+const TARGET = { store: "s3", wasSent: true, client: "c", key: "k" } as const;
+
 /** Checks a history of sequential groups of concurrent steps. A number is a pause in minutes. */
 function anomalyKinds(...groups: readonly (Step | readonly Step[] | number)[]): AnomalyKind[] {
   let nowMs = 0;
@@ -51,38 +49,37 @@ function anomalyKinds(...groups: readonly (Step | readonly Step[] | number)[]): 
     const steps = (typeof group[0] === "string" ? [group] : group) as readonly Step[];
     const calls = steps.map((step) => [step, log.invoke()] as const);
     for (const [[method, operation, outcome], call] of calls) {
-      log.complete(call, {
-        store: "s3",
-        wasSent: true,
-        client: "c",
-        key: "k",
-        method,
-        operation,
-        outcome,
-      });
+      log.complete(call, { ...TARGET, method, operation, outcome });
     }
   }
   return findAnomalies(log.records).map(({ kind }) => kind);
 }
 
 test.each([
-  ["write", lostPut("a"), "a"],
-  ["delete", lostErase, undefined],
-])("an unknown %s may take effect late, but only within the time limit", (_, lost, value) => {
-  expect(anomalyKinds(lost, put("b"), 1, read("b"), 9, read(value), read(value))).toEqual([]);
-  expect(anomalyKinds(lost, put("b"), 9, read("b"), 1, read(value))).toEqual(["lost write"]);
-});
+  ["write", unknownPut("a"), "a"],
+  ["delete", unknownRemove, undefined],
+])(
+  "an unknown %s may take effect late, but only within the time limit",
+  (_, unknownStep, value) => {
+    expect(anomalyKinds(unknownStep, put("b"), 1, read("b"), 9, read(value), read(value))).toEqual(
+      [],
+    );
+    expect(anomalyKinds(unknownStep, put("b"), 9, read("b"), 1, read(value))).toEqual([
+      "lost write",
+    ]);
+  },
+);
 
 describe("valid histories", () => {
   test.each<readonly [string, readonly (Step | readonly Step[])[]]>([
     ["a read of the last write", [put("a"), read("a")]],
-    ["an unknown write that took effect", [put("a"), lostPut("b"), read("b")]],
-    ["an unknown write that did not take effect", [put("a"), lostPut("b"), read("a")]],
+    ["an unknown write that took effect", [put("a"), unknownPut("b"), read("b")]],
+    ["an unknown write that did not take effect", [put("a"), unknownPut("b"), read("a")]],
     [
       "an unknown write that took effect late",
-      [put("a"), lostPut("b"), read("a"), put("c"), read("c"), read("b")],
+      [put("a"), unknownPut("b"), read("a"), put("c"), read("c"), read("b")],
     ],
-    ["an unknown delete that took effect", [put("a"), lostErase, read(undefined, "audit")]],
+    ["an unknown delete that took effect", [put("a"), unknownRemove, read(undefined, "audit")]],
     ["either order of two concurrent writes", [[put("a"), put("b")], read("a", "audit")]],
     [
       "reads concurrent with a write",
@@ -105,23 +102,23 @@ describe("anomalies", () => {
     [
       "lost write",
       "a key is absent despite an unknown overwrite",
-      [put("a"), lostPut("b"), read(undefined)],
+      [put("a"), unknownPut("b"), read(undefined)],
     ],
     [
       "resurrected delete",
       "a deleted value reappears",
-      [put("a"), erase, read(undefined), read("a")],
+      [put("a"), remove, read(undefined), read("a")],
     ],
     [
       "resurrected delete",
       "the deleted value of an unknown write reappears",
-      [lostPut("a"), read("a"), erase, read("a")],
+      [unknownPut("a"), read("a"), remove, read("a")],
     ],
     ["stale read", "an overwritten value is read", [put("a"), put("b"), read("a"), read("b")]],
     [
       "stale read",
       "reads go back in time",
-      [[lostPut("a"), put("b")], read("a"), read("b"), read("a")],
+      [[unknownPut("a"), put("b")], read("a"), read("b"), read("a")],
     ],
     ["torn read", "a value that was never written", [put("a"), read("half of a")]],
     ["wrong winner", "two creates succeed", [[create("a", true), create("b", true)]]],
@@ -139,7 +136,7 @@ describe("anomalies", () => {
     [
       "wrong listing",
       "a deleted key is listed",
-      [put("a"), erase, read("a", "list"), read(undefined)],
+      [put("a"), remove, read("a", "list"), read(undefined)],
     ],
   ])("%s: %s", (kind, _, groups) => {
     expect(anomalyKinds(...groups)).toEqual([kind]);
@@ -150,15 +147,7 @@ describe("anomalies", () => {
     const log = new OperationLog(() => nowMs++);
     for (const key of ["x", "y"]) {
       for (const [method, operation, outcome] of [put("a"), read(undefined), read(undefined)]) {
-        log.complete(log.invoke(), {
-          store: "s3",
-          wasSent: true,
-          client: "c",
-          key,
-          method,
-          operation,
-          outcome,
-        });
+        log.complete(log.invoke(), { ...TARGET, key, method, operation, outcome });
       }
     }
     expect(findAnomalies(log.records)).toMatchObject([
@@ -170,33 +159,28 @@ describe("anomalies", () => {
 
 test("a request that was never sent cannot take effect", () => {
   const log = new OperationLog(() => 0);
-  const target = { store: "s3", client: "c", key: "k" } as const;
   const operation = { type: "write", value: "a" } as const;
   log.complete(log.invoke(), {
-    ...target,
+    ...TARGET,
     method: "put",
     operation,
     outcome: undefined,
     wasSent: false,
   });
   const outcome = { type: "read", value: "a" } as const;
-  log.complete(log.invoke(), { ...target, method: "get", operation: READ, outcome, wasSent: true });
+  log.complete(log.invoke(), { ...TARGET, method: "get", operation: READ, outcome });
   expect(findAnomalies(log.records)).toHaveLength(1);
 });
 
-type StoreBug =
-  | "loses a write"
-  | "resurrects a deleted value"
-  | "returns a stale value"
-  | "returns a torn value"
-  | "accepts conflicting writes";
-const STORE_BUGS: readonly StoreBug[] = [
-  "loses a write",
-  "resurrects a deleted value",
-  "returns a stale value",
-  "returns a torn value",
-  "accepts conflicting writes",
-];
+/** For each bug, sequential operations that exhibit it. */
+const STORE_BUGS = {
+  "loses a write": [put("x"), read(undefined)],
+  "resurrects a deleted value": [put("x"), remove, read("x")],
+  "returns a stale value": [put("x"), put("y"), read("x")],
+  "returns a torn value": [put("x"), read("x and y")],
+  "accepts conflicting writes": [put("x"), replace("x", "y", true), replace("x", "z", true)],
+};
+type StoreBug = keyof typeof STORE_BUGS;
 
 /**
  * Generates a linearizable history of concurrent operations on one register, with some responses
@@ -204,14 +188,7 @@ const STORE_BUGS: readonly StoreBug[] = [
  */
 function generateHistory(prng: Prng, bug?: StoreBug): readonly OperationRecord[] {
   const log = new OperationLog(() => 0);
-  const target = { store: "s3", wasSent: true, client: "c", key: "k" } as const;
-  const running: {
-    record: Omit<
-      OperationRecord,
-      keyof ReturnType<OperationLog["invoke"]> | "returnedAt" | "returnedMs"
-    >;
-    call: ReturnType<OperationLog["invoke"]>;
-  }[] = [];
+  const running: { call: Call; record: Parameters<OperationLog["complete"]>[1] }[] = [];
   let state: string | undefined;
   let count = 0;
   const finish = (): void => {
@@ -231,7 +208,7 @@ function generateHistory(prng: Prng, bug?: StoreBug): readonly OperationRecord[]
     ]);
     // An operation whose response is lost takes effect either now or never.
     const isLost = randomChance(prng, 0.1);
-    const happens = !isLost || randomChance(prng, 0.5);
+    const takesEffect = !isLost || randomChance(prng, 0.5);
     const swapped = operation.type === "compareAndSet" && operation.expected === state;
     const outcome: RegisterOutcome =
       operation.type === "read"
@@ -239,13 +216,13 @@ function generateHistory(prng: Prng, bug?: StoreBug): readonly OperationRecord[]
         : operation.type === "write"
           ? WRITTEN
           : { type: "compared", swapped };
-    if (happens && (operation.type === "write" || swapped)) {
+    if (takesEffect && (operation.type === "write" || swapped)) {
       state = operation.value as string | undefined;
     }
     const method = operation.type === "read" ? "get" : "put";
     running.push({
       call,
-      record: { ...target, method, operation, outcome: isLost ? undefined : outcome },
+      record: { ...TARGET, method, operation, outcome: isLost ? undefined : outcome },
     });
   };
   for (let step = 0; step < 60; step++) {
@@ -253,17 +230,9 @@ function generateHistory(prng: Prng, bug?: StoreBug): readonly OperationRecord[]
     else begin();
   }
   while (running.length > 0) finish();
-  const runSequentially = (...steps: readonly Step[]): void => {
-    for (const [method, operation, outcome] of steps) {
-      log.complete(log.invoke(), { ...target, method, operation, outcome });
-    }
-  };
-  if (bug === "loses a write") runSequentially(put("x"), read(undefined));
-  if (bug === "resurrects a deleted value") runSequentially(put("x"), erase, read("x"));
-  if (bug === "returns a stale value") runSequentially(put("x"), put("y"), read("x"));
-  if (bug === "returns a torn value") runSequentially(put("x"), read("x and y"));
-  if (bug === "accepts conflicting writes")
-    runSequentially(put("x"), replace("x", "y", true), replace("x", "z", true));
+  for (const [method, operation, outcome] of bug === undefined ? [] : STORE_BUGS[bug]) {
+    log.complete(log.invoke(), { ...TARGET, method, operation, outcome });
+  }
   return log.records;
 }
 
@@ -275,7 +244,7 @@ test("a correct store produces no anomalies", () => {
   );
 });
 
-test.each(STORE_BUGS)("a store that %s is always detected", (bug) => {
+test.each(Object.keys(STORE_BUGS) as StoreBug[])("a store that %s is always detected", (bug) => {
   fc.assert(
     fc.property(fc.nat(), (seed) => {
       expect(findAnomalies(generateHistory(createPrng(seed), bug))).toHaveLength(1);

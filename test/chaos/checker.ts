@@ -4,8 +4,17 @@
  *
  * An operation without a response may take effect within a few minutes, or never.
  */
+
 import { assertDefined } from "../../cluster/base/assert.ts";
-import { checkLinearizable, History, registerModel } from "../sim/checker/linearizability.ts";
+import {
+  checkLinearizable,
+  groupBy,
+  History,
+  type RegisterOperation,
+  type RegisterOutcome,
+  registerModel,
+  type Verdict,
+} from "../sim/checker/linearizability.ts";
 import { hasWritten, isWrite, type OperationRecord, type StoreName } from "./history.ts";
 
 /** Valid histories need only a few configurations per operation. */
@@ -21,6 +30,7 @@ export const ANOMALY_KINDS = [
   "resurrected delete",
   "stale read",
   "torn read",
+  // A conditional write succeeded or failed when it should not have.
   "wrong winner",
   "wrong listing",
   "undecided",
@@ -43,15 +53,9 @@ export interface Anomaly {
  * the first.
  */
 export function findAnomalies(records: readonly OperationRecord[]): Anomaly[] {
-  const keys = new Map<string, OperationRecord[]>();
-  for (const record of records) {
-    if (!record.wasSent) continue;
-    const name = `${record.store} ${record.key}`;
-    const group = keys.get(name);
-    if (group === undefined) keys.set(name, [record]);
-    else group.push(record);
-  }
-  const findings = [...keys.values()].flatMap((group) => checkKey(group) ?? []);
+  const sentRecords = records.filter(({ wasSent }) => wasSent);
+  const groups = groupBy(sentRecords, ({ store, key }) => `${store} ${key}`);
+  const findings = [...groups.values()].flatMap((group) => checkKey(group) ?? []);
   return findings.toSorted((one, other) => one.atMs - other.atMs);
 }
 
@@ -83,9 +87,9 @@ function checkKey(records: readonly OperationRecord[]): Anomaly | undefined {
  * key's last write, however, is a stale write that has been resurrected over an acknowledged one.
  */
 function findLateWrite(records: readonly OperationRecord[]): Anomaly | undefined {
-  const lastWriteMs = Math.max(...records.filter(isWrite).map(({ returnedMs }) => returnedMs));
+  const lastWriteAtMs = Math.max(...records.filter(isWrite).map(({ returnedMs }) => returnedMs));
   const [first, ...later] = records.flatMap(({ outcome, ...record }) =>
-    outcome?.type === "read" && record.calledMs > lastWriteMs + MAX_UNKNOWN_WRITE_DELAY_MS
+    outcome?.type === "read" && record.calledMs > lastWriteAtMs + MAX_UNKNOWN_WRITE_DELAY_MS
       ? { ...record, value: outcome.value ?? "nothing" }
       : [],
   );
@@ -101,29 +105,23 @@ function findFirstInvalid(
   records: readonly OperationRecord[],
   completed: readonly OperationRecord[],
 ): OperationRecord {
-  let [explained, unexplained] = [-1, completed.length - 1];
-  while (unexplained - explained > 1) {
-    const middle = (explained + unexplained) >> 1;
+  let [lastValid, firstInvalid] = [-1, completed.length - 1];
+  while (firstInvalid - lastValid > 1) {
+    const middle = (lastValid + firstInvalid) >> 1;
     if (checkPrefix(records, assertDefined(completed[middle], "a response").returnedAt).ok)
-      explained = middle;
-    else unexplained = middle;
+      lastValid = middle;
+    else firstInvalid = middle;
   }
-  return assertDefined(completed[unexplained], "the first invalid response");
+  return assertDefined(completed[firstInvalid], "the first invalid response");
 }
 
 /** Checks the history up to `endAt`. Operations still pending at that point count as unknown. */
-function checkPrefix(
-  records: readonly OperationRecord[],
-  endAt: number,
-): ReturnType<typeof checkLinearizable> {
+function checkPrefix(records: readonly OperationRecord[], endAt: number): Verdict {
   const events = records.flatMap((record) => [
     { at: record.calledAt, record, isReturn: false },
     ...(record.outcome === undefined ? [] : [{ at: record.returnedAt, record, isReturn: true }]),
   ]);
-  const history = new History<
-    OperationRecord["operation"],
-    NonNullable<OperationRecord["outcome"]>
-  >();
+  const history = new History<RegisterOperation, RegisterOutcome>();
   const ids = new Map<OperationRecord, number>();
   for (const { at, record, isReturn } of events.toSorted((one, other) => one.at - other.at)) {
     if (at > endAt) break;
@@ -148,7 +146,7 @@ function classify(
   if (method === "list") return "wrong listing";
   if (value === undefined) return "lost write";
   const presentAt = Math.min(
-    ...records.filter((record) => isProofOf(record, value)).map(({ returnedAt }) => returnedAt),
+    ...records.filter((record) => provesValue(record, value)).map(({ returnedAt }) => returnedAt),
   );
   const isDeleted = records.some(
     (record) =>
@@ -168,7 +166,7 @@ function writtenBy({ operation }: OperationRecord): string | number | undefined 
 }
 
 /** Whether this operation proves that the key had held `value` by the time it completed. */
-function isProofOf(record: OperationRecord, value: string | number): boolean {
+function provesValue(record: OperationRecord, value: string | number): boolean {
   const { outcome } = record;
   if (outcome?.type === "read") return outcome.value === value;
   return writtenBy(record) === value && hasWritten(record);

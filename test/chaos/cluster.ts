@@ -70,7 +70,7 @@ export class ChaosCluster {
   readonly #messenger: Messenger<ControllerMessage>;
   readonly #controller: ControllerClient;
   #layout: Layout;
-  #ready: ConnectionInfo | undefined;
+  #connectionInfo: ConnectionInfo | undefined;
 
   private constructor(
     { directory, print }: ChaosClusterOptions,
@@ -111,10 +111,10 @@ export class ChaosCluster {
   /** Resolves when S3 is available and every PG is active and clean. */
   static async start(options: ChaosClusterOptions): Promise<ChaosCluster> {
     const { directory, print } = options;
-    const wanted = { port: 0, osds: HOSTS, hosts: HOSTS, gateways: GATEWAYS };
-    const settled = await prepareDirectory(directory, wanted, print);
+    const requestedLayout = { port: 0, osds: HOSTS, hosts: HOSTS, gateways: GATEWAYS };
+    const baseLayout = await prepareDirectory(directory, requestedLayout, print);
     const net = checkNamespaceSupport() === undefined ? new NetHosts(HOSTS) : undefined;
-    const layout = net === undefined ? settled : assignAddresses(settled, net);
+    const layout = net === undefined ? baseLayout : assignAddresses(baseLayout, net);
     const key = await readClusterKey(keyPath(directory));
     const cluster = new ChaosCluster(options, { layout, key, net });
     try {
@@ -126,8 +126,8 @@ export class ChaosCluster {
     }
   }
 
-  get ready(): ConnectionInfo {
-    return assertDefined(this.#ready, "the started cluster");
+  get connectionInfo(): ConnectionInfo {
+    return assertDefined(this.#connectionInfo, "the started cluster");
   }
 
   /** The `host:port` address of each gateway. */
@@ -189,16 +189,21 @@ export class ChaosCluster {
     const { health } = status;
     const stoppedDaemon = this.daemons.find(({ name }) => !this.supervisor.isRunning(name));
     if (stoppedDaemon !== undefined) return `${stoppedDaemon.name} is not running`;
-    const missing = whyNotReady(status, { osds: this.#layout.osds.length, requireClean: true });
-    if (missing !== undefined || health.status === "HEALTH_OK") return missing;
+    const notReadyReason = whyNotReady(status, {
+      osds: this.#layout.osds.length,
+      requireClean: true,
+    });
+    if (notReadyReason !== undefined || health.status === "HEALTH_OK") return notReadyReason;
     return health.checks.map(({ code, summary }) => `${code}: ${summary}`).join("; ");
   }
 
   /** Adds an OSD to the host that has the fewest. Resolves with its ID once it is up. */
   async addOsd(): Promise<number> {
-    const grown = withOsd(this.#layout, this.#emptiestHost());
-    const osd = assertDefined(grown.osds.at(-1), "the new OSD");
-    await this.#setLayout(this.net === undefined ? grown : assignAddresses(grown, this.net));
+    const newLayout = withOsd(this.#layout, this.#emptiestHost());
+    const osd = assertDefined(newLayout.osds.at(-1), "the new OSD");
+    await this.#setLayout(
+      this.net === undefined ? newLayout : assignAddresses(newLayout, this.net),
+    );
     await this.#attachDisk(osd.id);
     this.supervisor.run(this.#inNamespace(osdDaemon(osd, this.#layout, this.directory)));
     await this.supervisor.waitUntilReady(`osd.${osd.id}`);
@@ -236,7 +241,7 @@ export class ChaosCluster {
     const message = { type: "command", requestId: randomUUID(), author: "chaos", command } as const;
     const response = await this.#controller.request(message, { timeoutMs: COMMAND_TIMEOUT_MS });
     if (response.type === "commandDone") return;
-    const reason = response.type === "refused" ? response.message : response.type;
+    const reason = response.type === "rejected" ? response.message : response.type;
     throw new CommandRejectedError(`${command.type}: ${reason}`);
   }
 
@@ -268,7 +273,7 @@ export class ChaosCluster {
       },
     });
     try {
-      this.#ready = await starter.start();
+      this.#connectionInfo = await starter.start();
     } finally {
       await starter.close();
     }
@@ -328,16 +333,8 @@ export class ChaosCluster {
     const [kind, id] = daemon.name.split(".");
     const group =
       kind === "osd" ? ["setpriv", "--keep-groups", `--regid=${groupIdOf(Number(id))}`] : [];
-    const words = [
-      "netns",
-      "exec",
-      namespace,
-      ...group,
-      process.execPath,
-      KELP_SCRIPT,
-      ...daemon.args,
-    ];
-    return { ...daemon, args: words };
+    const command = [...group, process.execPath, KELP_SCRIPT, ...daemon.args];
+    return { ...daemon, args: ["netns", "exec", namespace, ...command] };
   }
 }
 
@@ -364,4 +361,68 @@ function assignAddresses(layout: Layout, net: NetHosts): Layout {
     (name) => [name, net.host(hostOf(layout, name) + 1).address] as const,
   );
   return { ...layout, addresses: Object.fromEntries(addresses) };
+}
+
+const HEALTH_POLL_MS = 250;
+const STATUS_TIMEOUT_MS = 2_000;
+/** Longer than a session timeout, so that any dead daemon has been noticed. */
+const STEADY_MS = SESSION_MS + 1_000;
+
+export interface HealthChange {
+  readonly atMs: number;
+  /** The reason that the cluster is unhealthy, or undefined if it is healthy. */
+  readonly why: string | undefined;
+}
+
+/** Polls the cluster's status and records changes in health. */
+export class HealthMonitor {
+  /** One entry per change. */
+  readonly changes: HealthChange[] = [];
+  readonly #running: Promise<void>;
+  readonly #nowMs: () => number;
+  #isOver = false;
+
+  constructor(cluster: ChaosCluster, nowMs: () => number) {
+    this.#nowMs = nowMs;
+    this.#running = this.#run(cluster);
+  }
+
+  get why(): string | undefined {
+    return this.changes.at(-1)?.why;
+  }
+
+  /**
+   * Waits until the cluster has been healthy for STEADY_MS. Returns when it became healthy, or
+   * undefined on timeout.
+   */
+  async waitUntilHealthy(limitMs: number): Promise<number | undefined> {
+    const startMs = this.#nowMs();
+    for (;;) {
+      await delay(HEALTH_POLL_MS);
+      const nowMs = this.#nowMs();
+      const { atMs, why } = this.changes.at(-1) ?? { atMs: nowMs, why: "no status yet" };
+      if (why === undefined && nowMs - Math.max(atMs, startMs) >= STEADY_MS) return atMs;
+      if (nowMs - startMs > limitMs) return undefined;
+    }
+  }
+
+  async stop(): Promise<void> {
+    this.#isOver = true;
+    await this.#running;
+  }
+
+  async #run(cluster: ChaosCluster): Promise<void> {
+    while (!this.#isOver) {
+      const why = await cluster
+        .status(STATUS_TIMEOUT_MS)
+        .then((status) => cluster.whyUnhealthy(status))
+        .catch(
+          (error: unknown) =>
+            `status request failed: ${error instanceof Error ? error.message : error}`,
+        );
+      if (this.changes.length === 0 || why !== this.why)
+        this.changes.push({ atMs: this.#nowMs(), why });
+      await delay(HEALTH_POLL_MS);
+    }
+  }
 }

@@ -54,32 +54,22 @@ export type Fault =
       readonly forMs: number;
     };
 
+const FIXED_KINDS = {
+  killAll: "kill -9 everything",
+  fillDisk: "full disk",
+  corruptStore: "corrupted copies",
+  restartAll: "rolling restart",
+  addOsd: "add an OSD",
+  removeOsd: "remove an OSD",
+  cutOff: "cut off a host",
+  loseOneWay: "one-way loss",
+};
+
 /** The name by which faults are grouped in the report and selected with `--faults`. */
 export function kindOfFault(fault: Fault): string {
-  switch (fault.type) {
-    case "kill":
-      return `kill -9 ${nounOf(fault.daemon)}`;
-    case "killAll":
-      return "kill -9 everything";
-    case "stop":
-      return `stop ${nounOf(fault.daemon)}`;
-    case "fillDisk":
-      return "full disk";
-    case "corruptStore":
-      return "corrupted copies";
-    case "restartAll":
-      return "rolling restart";
-    case "addOsd":
-      return "add an OSD";
-    case "removeOsd":
-      return "remove an OSD";
-    case "cutOff":
-      return "cut off a host";
-    case "firewall":
-      return fault.kind;
-    case "loseOneWay":
-      return "one-way loss";
-  }
+  if (fault.type === "kill") return `kill -9 ${nounOf(fault.daemon)}`;
+  if (fault.type === "stop") return `stop ${nounOf(fault.daemon)}`;
+  return fault.type === "firewall" ? fault.kind : FIXED_KINDS[fault.type];
 }
 
 export function isGrayKind(kind: string): boolean {

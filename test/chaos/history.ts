@@ -3,6 +3,7 @@
  * compare-and-set registers. A value is the ID of the write that produced it, or undefined if the
  * key is absent.
  */
+import type { Prng } from "../../cluster/base/prng.ts";
 import type { RegisterOperation, RegisterOutcome } from "../sim/checker/linearizability.ts";
 
 export type StoreName = "s3" | "znodes";
@@ -26,6 +27,7 @@ export interface OperationRecord extends OperationTarget {
   /** Logical times. The clock is too coarse to order invocations and completions. */
   readonly calledAt: number;
   readonly returnedAt: number;
+  /** Times since the start of the run. */
   readonly calledMs: number;
   readonly returnedMs: number;
 }
@@ -81,4 +83,12 @@ export function isWrite({ operation }: Pick<OperationRecord, "operation">): bool
  */
 export function hasWritten({ outcome }: Pick<OperationRecord, "outcome">): boolean {
   return outcome?.type === "written" || (outcome?.type === "compared" && outcome.swapped);
+}
+
+export interface WorkerOptions<Client> {
+  readonly name: string;
+  readonly client: Client;
+  readonly log: OperationLog;
+  readonly prng: Prng;
+  readonly nowMs: () => number;
 }

@@ -2,16 +2,108 @@
 import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
 import { Command, CommanderError } from "commander";
 import { parseCount, parseMinutes, randomSeed } from "../support/run-options.ts";
-import { ChaosCluster } from "./cluster.ts";
+import { ChaosCluster, HealthMonitor } from "./cluster.ts";
+import { describeFault } from "./fault.ts";
+import { OperationLog } from "./history.ts";
+import { inject } from "./nemesis.ts";
 import { chaosPage } from "./page.ts";
-import { buildReport, exitCodeOf, summaryLines } from "./report.ts";
-import { run } from "./run.ts";
+import {
+  buildReport,
+  exitCodeOf,
+  type InjectedFault,
+  type RunResult,
+  summaryLines,
+} from "./report.ts";
 import { Schedule } from "./schedule.ts";
+import { withTimeout } from "./timeout.ts";
+import { Workload } from "./workload.ts";
 
 const USAGE_EXIT_CODE = 2;
 const CRASH_EXIT_CODE = 3;
+/** A cluster that is not healthy after this long is considered stuck. */
+const RECOVERY_TIMEOUT_MS = 240_000;
+const INJECT_TIMEOUT_MS = 300_000;
+/** Fault-free time at the start, which gives the charts a baseline. */
+const WARM_UP_MS = 3_000;
+
+interface RunOptions {
+  readonly cluster: ChaosCluster;
+  readonly seed: number;
+  readonly durationMs: number;
+  /** See `Schedule`. Empty for all faults. */
+  readonly selection: readonly string[];
+}
+
+/**
+ * Runs one chaos test: starts the workload, injects faults, waits for recovery and reads all keys.
+ */
+async function run(options: RunOptions): Promise<RunResult> {
+  const { cluster, seed, durationMs } = options;
+  const startMs = performance.now();
+  const nowMs = (): number => performance.now() - startMs;
+  const log = new OperationLog(nowMs);
+  const health = new HealthMonitor(cluster, nowMs);
+  const workload = await Workload.start(cluster, { log, seed, nowMs });
+  const { faults, isStuck } = await runNemesis(options, { health, nowMs });
+  const lastFaultEndMs = faults.at(-1)?.endMs ?? 0;
+  if (!isStuck) print("faults finished; waiting for HEALTH_OK");
+  const healedAtMs = isStuck ? undefined : await health.waitUntilHealthy(RECOVERY_TIMEOUT_MS);
+  if (healedAtMs === undefined) print(`cluster did not recover: ${health.why}`);
+  await workload.end();
+  const isAudited = healedAtMs !== undefined && (await workload.audit());
+  const endMs = nowMs();
+  await health.stop();
+  await workload.close();
+  return {
+    seed,
+    durationMs,
+    endMs,
+    faults,
+    isAudited,
+    healMs: healedAtMs === undefined ? undefined : Math.max(0, healedAtMs - lastFaultEndMs),
+    records: log.records,
+    failures: Object.fromEntries(log.failures),
+    health: health.changes,
+  };
+}
+
+/**
+ * Stops early if the cluster does not recover, because the next fault could restart a stuck daemon
+ * and hide the bug.
+ */
+async function runNemesis(
+  { cluster, seed, durationMs, selection }: RunOptions,
+  { health, nowMs }: { readonly health: HealthMonitor; readonly nowMs: () => number },
+): Promise<{ readonly faults: readonly InjectedFault[]; readonly isStuck: boolean }> {
+  const schedule = new Schedule(seed, selection);
+  const faults: InjectedFault[] = [];
+  await delay(WARM_UP_MS);
+  while (nowMs() < durationMs) {
+    const step = schedule.next(cluster.topology);
+    if (step === undefined) break;
+    const { fault, pauseMs, isAlone } = step;
+    await delay(pauseMs);
+    if (isAlone && (await health.waitUntilHealthy(RECOVERY_TIMEOUT_MS)) === undefined)
+      return { faults, isStuck: true };
+    if (nowMs() >= durationMs) break;
+    const startMs = nowMs();
+    const text = describeFault(fault);
+    print(
+      `${(startMs / 1_000).toFixed(1).padStart(6)} s  ${text}${isAlone ? "" : " (overlapping)"}`,
+    );
+    const outcome = await withTimeout(INJECT_TIMEOUT_MS, inject(cluster, fault)).then(
+      (note) => ({ note }),
+      (error: unknown) => ({ failure: String(error) }),
+    );
+    for (const message of Object.values(outcome))
+      if (message !== undefined) print(`          ${message}`);
+    faults.push({ fault, ...outcome, isAlone, startMs, endMs: nowMs() });
+  }
+  return { faults, isStuck: false };
+}
 
 interface Arguments {
   readonly minutes: number;
@@ -62,13 +154,7 @@ async function chaos({
     await rm(directory, { recursive: true });
     return USAGE_EXIT_CODE;
   }
-  const history = await run({
-    cluster,
-    seed,
-    selection,
-    durationMs: minutes * 60_000,
-    print,
-  });
+  const history = await run({ cluster, seed, selection, durationMs: minutes * 60_000 });
   await cluster.close();
   const report = buildReport(history);
   await mkdir(out, { recursive: true });

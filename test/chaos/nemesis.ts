@@ -104,7 +104,10 @@ async function corruptStore(cluster: ChaosCluster, osd: number): Promise<undefin
   await supervisor.waitUntilReady(name);
   await supervisor.kill(name);
   try {
-    await corruptTable({ directory: `${directory}/${name}` }, { store: "extent", part: "rows" });
+    await corruptTable(
+      { directory: `${directory}/${name}` },
+      { store: "extent", part: "object records" },
+    );
   } finally {
     supervisor.run(daemon);
   }

@@ -4,10 +4,10 @@
  */
 const LINE_SIZE = 128;
 
-export function createBody(write: string, size: number): Buffer {
+export function createBody(writeId: string, size: number): Buffer {
   const lines: string[] = [];
   for (let offset = 0; offset < size; offset += LINE_SIZE) {
-    lines.push(`${write} ${size} ${offset} `.padEnd(LINE_SIZE - 1, ".").concat("\n"));
+    lines.push(`${writeId} ${size} ${offset} `.padEnd(LINE_SIZE - 1, ".").concat("\n"));
   }
   return Buffer.from(lines.join("").slice(0, size), "latin1");
 }
@@ -17,7 +17,7 @@ export function createBody(write: string, size: number): Buffer {
  */
 export function identifyWrite(bytes: Uint8Array): string | undefined {
   const body = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-  const [write = "", size = ""] = body.toString("latin1", 0, LINE_SIZE).split(" ", 2);
+  const [writeId = "", size = ""] = body.toString("latin1", 0, LINE_SIZE).split(" ", 2);
   if (size !== `${bytes.byteLength}`) return undefined;
-  return createBody(write, bytes.byteLength).equals(body) ? write : undefined;
+  return createBody(writeId, bytes.byteLength).equals(body) ? writeId : undefined;
 }

@@ -1,9 +1,17 @@
 import { expect, test } from "vitest";
 import type { Fault } from "./fault.ts";
-import { OperationLog } from "./history.ts";
-import { chaosPage } from "./page.ts";
-import { buildReport, exitCodeOf, missesTarget, type RunResult, summaryLines } from "./report.ts";
-import { assignRows, formatClock } from "./timeline.ts";
+import { OperationLog, type OperationRecord } from "./history.ts";
+import { assignRows, chaosPage } from "./page.ts";
+import {
+  buildReport,
+  computeSamples,
+  computeWaits,
+  exitCodeOf,
+  longestWaits,
+  missesTarget,
+  type RunResult,
+  summaryLines,
+} from "./report.ts";
 
 const KILL: Fault = { type: "kill", daemon: "osd.1" };
 const CUT: Fault = { type: "cutOff", host: 2, forMs: 1_000 };
@@ -24,7 +32,11 @@ function buildRunResult({ isLost = false }: { readonly isLost?: boolean } = {}):
   const outcome = { type: "read", value } as const;
   log.complete(log.invoke(), { ...target, method: "audit", operation: { type: "read" }, outcome });
   return {
-    ...{ seed: 7, durationMs: 30_000, endMs: nowMs, healMs: 1_500, isAudited: true },
+    seed: 7,
+    durationMs: 30_000,
+    endMs: nowMs,
+    healMs: 1_500,
+    isAudited: true,
     faults: [
       { fault: CUT, note: undefined, isAlone: true, startMs: 3_000, endMs: 4_000 },
       { fault: KILL, note: undefined, isAlone: true, startMs: 9_000, endMs: 9_000 },
@@ -50,8 +62,8 @@ test("a run without anomalies exits with 0 and reports waits by fault kind", () 
 
 test("overlapping faults are excluded from the waits by kind", () => {
   const { faults, ...history } = buildRunResult();
-  const together = faults.map((fault, index) => ({ ...fault, isAlone: index === 0 }));
-  const { kinds } = buildReport({ ...history, faults: together });
+  const overlapping = faults.map((fault, index) => ({ ...fault, isAlone: index === 0 }));
+  const { kinds } = buildReport({ ...history, faults: overlapping });
   expect(kinds.map(({ s3WaitMs }) => s3WaitMs)).toEqual([100, undefined]);
 });
 
@@ -108,15 +120,87 @@ test("overlapping fault labels go on separate rows", () => {
   expect(assignRows([first, second], (atMs) => atMs / 1_000)).toEqual([0, 1]);
 });
 
-test.each([
-  [0, "0:00"],
-  [83_500, "1:23"],
-  [3_600_000, "60:00"],
-])("%i ms is %s", (ms, text) => {
-  expect(formatClock(ms)).toBe(text);
-});
-
 test.each(["one-way loss", "drop inbound data"])("the wait target for %s is 15 s", (kind) => {
   const isLate = (s3WaitMs: number) => missesTarget({ kind, count: 1, s3WaitMs, znodeWaitMs: 0 });
   expect([isLate(15_000), isLate(15_001)]).toEqual([false, true]);
+});
+
+const DONE = { type: "written" } as const;
+
+/** Each tuple is [client, invoked at, completed at, succeeded]. */
+function buildHistory(
+  ...rows: readonly (readonly [string, number, number, boolean])[]
+): readonly OperationRecord[] {
+  let nowMs = 0;
+  const log = new OperationLog(() => nowMs);
+  for (const [client, calledMs, returnedMs, hasResponse] of rows) {
+    nowMs = calledMs;
+    const call = log.invoke();
+    nowMs = returnedMs;
+    const operation = { type: "write", value: "x" } as const;
+    const outcome = hasResponse ? DONE : undefined;
+    log.complete(call, {
+      store: "s3",
+      wasSent: true,
+      client,
+      key: "k",
+      method: "put",
+      operation,
+      outcome,
+    });
+  }
+  return log.records;
+}
+
+test("a client waits from its first attempt until one succeeds", () => {
+  const records = buildHistory(
+    ["a", 0, 10, true],
+    ["b", 5, 15, true],
+    ["a", 20, 520, false],
+    ["a", 600, 700, true],
+  );
+  expect(computeWaits(records, "s3")).toEqual([
+    { startMs: 0, endMs: 10 },
+    { startMs: 5, endMs: 15 },
+    { startMs: 20, endMs: 700 },
+  ]);
+  expect(computeWaits(records, "znodes")).toEqual([]);
+});
+
+test("a failed read starts a wait, and a failed conditional write does not end it", () => {
+  const differences: readonly Partial<OperationRecord>[] = [
+    { operation: { type: "read" } },
+    { outcome: { type: "compared", swapped: false } },
+  ];
+  const writes = buildHistory(["a", 0, 500, false], ["a", 500, 510, true], ["a", 510, 900, true]);
+  const records = writes.map((record, index) => ({ ...record, ...differences[index] }));
+  expect(computeWaits(records, "s3")).toEqual([{ startMs: 0, endMs: 900 }]);
+});
+
+test("a client that never succeeds again waits until the end of the run", () => {
+  const records = buildHistory(["a", 0, 100, false], ["b", 800, 900, true]);
+  expect(computeWaits(records, "s3")).toContainEqual({ startMs: 0, endMs: 900 });
+});
+
+test("audit reads do not count as waits", () => {
+  const records = buildHistory(["a", 0, 100, false], ["a", 200, 900, true]);
+  const audit = records.map((record): OperationRecord => ({ ...record, method: "audit" }));
+  expect(computeWaits(audit, "s3")).toEqual([]);
+});
+
+test("waits are attributed to the interval between two faults", () => {
+  const spans = [
+    { startMs: 90, endMs: 400 },
+    { startMs: 210, endMs: 250 },
+  ];
+  expect(longestWaits(spans, [100, 200, 500])).toEqual([100, 200, 0]);
+});
+
+test("samples report throughput and latency per interval", () => {
+  const records = buildHistory(["a", 0, 10, true], ["b", 0, 30, true], ["a", 900, 2_100, false]);
+  expect(computeSamples(records, "s3", 1_000)).toEqual([
+    { atMs: 0, answered: 2, failed: 0, medianMs: 30, slowestMs: 30 },
+    { atMs: 1_000, answered: 0, failed: 0, medianMs: 0, slowestMs: 0 },
+    { atMs: 2_000, answered: 0, failed: 1, medianMs: 0, slowestMs: 0 },
+  ]);
 });

@@ -1,10 +1,9 @@
 /** Builds the report of a chaos run: anomalies, client waits by fault, and time series. */
 
-import { computeSamples, computeWaits, longestWaits, type Sample } from "./availability.ts";
 import { ANOMALY_KINDS, type Anomaly, type AnomalyKind, findAnomalies } from "./checker.ts";
+import type { HealthChange } from "./cluster.ts";
 import { describeFault, type Fault, isGrayKind, kindOfFault } from "./fault.ts";
-import type { HealthChange } from "./health-monitor.ts";
-import type { OperationRecord } from "./history.ts";
+import { hasWritten, type OperationRecord, type StoreName } from "./history.ts";
 
 /** Target for the longest write outage after the failure of one process, disk or host. */
 export const WAIT_TARGET_MS = 10_000;
@@ -18,7 +17,7 @@ export interface InjectedFault {
   readonly note?: string | undefined;
   /** The error, if the fault could not be injected or removed. */
   readonly failure?: string;
-  /** True if the cluster was healthy when the fault started. */
+  /** True if the fault overlapped no other: the cluster was healthy when it started. */
   readonly isAlone: boolean;
   readonly startMs: number;
   /** When the fault was removed. */
@@ -39,17 +38,9 @@ export interface RunResult {
   readonly health: readonly HealthChange[];
 }
 
-export interface ReportedFault {
+export interface ReportedFault extends Omit<InjectedFault, "fault"> {
   readonly kind: string;
   readonly text: string;
-  readonly note?: string | undefined;
-  readonly failure?: string;
-  /**
-   * True if the cluster was healthy when the fault started, so the waits can be attributed to it.
-   */
-  readonly isAlone: boolean;
-  readonly startMs: number;
-  readonly endMs: number;
   /** The longest client wait between this fault and the next. */
   readonly s3WaitMs: number;
   readonly znodeWaitMs: number;
@@ -65,30 +56,26 @@ export interface FaultKindSummary {
   readonly znodeWaitMs: number | undefined;
 }
 
-export interface ChaosReport {
-  readonly seed: number;
-  readonly durationMs: number;
-  readonly endMs: number;
+/** The contents of chaos.json. */
+export interface ChaosReport extends Omit<RunResult, "faults" | "records"> {
   readonly operations: {
     readonly s3: number;
     readonly znodes: number;
+    /** Number of operations that failed or timed out. */
     readonly unanswered: number;
   };
   readonly findings: readonly Anomaly[];
   readonly counts: Readonly<Record<AnomalyKind, number>>;
-  readonly healMs: number | undefined;
-  readonly isAudited: boolean;
   readonly kinds: readonly FaultKindSummary[];
   readonly faults: readonly ReportedFault[];
-  readonly failures: Readonly<Record<string, number>>;
-  readonly health: readonly HealthChange[];
+  /** Throughput and latency over time. */
   readonly curves: { readonly s3: readonly Sample[]; readonly znodes: readonly Sample[] };
 }
 
-export function buildReport(history: RunResult): ChaosReport {
-  const { seed, durationMs, endMs, healMs, isAudited, records, failures, health } = history;
+export function buildReport(result: RunResult): ChaosReport {
+  const { seed, durationMs, endMs, healMs, isAudited, records, failures, health } = result;
   const findings = findAnomalies(records);
-  const faults = reportedFaults(history);
+  const faults = reportedFaults(result);
   const curves = {
     s3: computeSamples(records, "s3", SAMPLE_MS),
     znodes: computeSamples(records, "znodes", SAMPLE_MS),
@@ -96,7 +83,16 @@ export function buildReport(history: RunResult): ChaosReport {
   const sum = (samples: readonly Sample[], of: (sample: Sample) => number): number =>
     samples.reduce((total, sample) => total + of(sample), 0);
   return {
-    ...{ seed, durationMs, endMs, healMs, isAudited, findings, faults, failures, health, curves },
+    seed,
+    durationMs,
+    endMs,
+    healMs,
+    isAudited,
+    findings,
+    faults,
+    failures,
+    health,
+    curves,
     operations: {
       s3: sum(curves.s3, ({ answered }) => answered),
       znodes: sum(curves.znodes, ({ answered }) => answered),
@@ -126,14 +122,14 @@ function summarizeKinds(faults: readonly ReportedFault[]): FaultKindSummary[] {
   const kinds = [...new Set(faults.map(({ kind }) => kind))].toSorted();
   return kinds.map((kind) => {
     const all = faults.filter((fault) => fault.kind === kind);
-    const alone = all.filter(({ isAlone }) => isAlone);
+    const nonOverlapping = all.filter(({ isAlone }) => isAlone);
     const longest = (waitsMs: readonly number[]): number | undefined =>
       waitsMs.length === 0 ? undefined : Math.max(...waitsMs);
     return {
       kind,
       count: all.length,
-      s3WaitMs: longest(alone.map(({ s3WaitMs }) => s3WaitMs)),
-      znodeWaitMs: longest(alone.map(({ znodeWaitMs }) => znodeWaitMs)),
+      s3WaitMs: longest(nonOverlapping.map(({ s3WaitMs }) => s3WaitMs)),
+      znodeWaitMs: longest(nonOverlapping.map(({ znodeWaitMs }) => znodeWaitMs)),
     };
   });
 }
@@ -169,13 +165,13 @@ export function listWarnings({ faults, kinds }: ChaosReport): string[] {
   const failed = faults.flatMap(({ text, failure }) =>
     failure === undefined ? [] : [`Fault injection failed: ${text} (${failure}).`],
   );
-  const late = kinds
+  const missedTargets = kinds
     .filter(missesTarget)
     .map(
       (each) =>
         `A client waited ${formatSeconds(longerWait(each))} for a write after "${each.kind}"; the target is ${formatSeconds(targetOf(each))}.`,
     );
-  return [...failed, ...late];
+  return [...failed, ...missedTargets];
 }
 
 /** Formats 2871 as "2.9 s". */
@@ -211,4 +207,87 @@ function waitsLine(summary: FaultKindSummary): string {
   const { kind, s3WaitMs, znodeWaitMs } = summary;
   const remark = missesTarget(summary) ? "  over the target" : "";
   return `  ${kind.padEnd(28)}${formatSeconds(s3WaitMs).padStart(8)}${formatSeconds(znodeWaitMs).padStart(9)}${remark}`;
+}
+
+interface Span {
+  readonly startMs: number;
+  readonly endMs: number;
+}
+
+/**
+ * Returns the periods for which clients waited. A wait normally spans one request. After a failed
+ * request, it lasts until the client's next successful write, or until the end of the run. Reads
+ * count too, because a client that is blocked on a read cannot write.
+ */
+export function computeWaits(records: readonly OperationRecord[], store: StoreName): Span[] {
+  const waitStartedAtMs = new Map<string, number>();
+  const spans: Span[] = [];
+  let endMs = 0;
+  for (const record of records) {
+    // Clients have stopped writing once the audit begins.
+    if (record.method === "audit") break;
+    endMs = Math.max(endMs, record.returnedMs);
+    if (record.store !== store) continue;
+    const startMs = waitStartedAtMs.get(record.client) ?? record.calledMs;
+    if (record.outcome === undefined) {
+      waitStartedAtMs.set(record.client, startMs);
+    } else if (hasWritten(record) || !waitStartedAtMs.has(record.client)) {
+      waitStartedAtMs.delete(record.client);
+      spans.push({ startMs, endMs: record.returnedMs });
+    }
+  }
+  for (const startMs of waitStartedAtMs.values()) spans.push({ startMs, endMs });
+  return spans;
+}
+
+/** Returns the longest wait between each start time and the next. */
+export function longestWaits(spans: readonly Span[], startsMs: readonly number[]): number[] {
+  return startsMs.map((fromMs, index) => {
+    const toMs = startsMs[index + 1] ?? Number.POSITIVE_INFINITY;
+    const waitsMs = spans.map(
+      ({ startMs, endMs }) => Math.min(endMs, toMs) - Math.max(startMs, fromMs),
+    );
+    return waitsMs.reduce((longest, each) => Math.max(longest, each), 0);
+  });
+}
+
+/** Throughput and latency over one interval of a chart. */
+export interface Sample {
+  readonly atMs: number;
+  /** Number of operations that completed. */
+  readonly answered: number;
+  readonly failed: number;
+  readonly medianMs: number;
+  readonly slowestMs: number;
+}
+
+/** Each operation counts in the interval in which it completed. */
+export function computeSamples(
+  records: readonly OperationRecord[],
+  store: StoreName,
+  widthMs: number,
+): Sample[] {
+  const slots: OperationRecord[][] = [];
+  let lastCalledAt = -1;
+  for (const record of records) {
+    // A listing has one record per key, but counts as one operation.
+    if (record.calledAt === lastCalledAt) continue;
+    lastCalledAt = record.calledAt;
+    const slot = Math.floor(record.returnedMs / widthMs);
+    while (slots.length <= slot) slots.push([]);
+    if (record.store === store) slots[slot]?.push(record);
+  }
+  return slots.map((slot, index) => {
+    const completed = slot.filter(({ outcome }) => outcome !== undefined);
+    const latenciesMs = completed
+      .map(({ calledMs, returnedMs }) => returnedMs - calledMs)
+      .toSorted((one, other) => one - other);
+    return {
+      atMs: index * widthMs,
+      answered: completed.length,
+      failed: slot.length - completed.length,
+      medianMs: latenciesMs[latenciesMs.length >> 1] ?? 0,
+      slowestMs: latenciesMs.at(-1) ?? 0,
+    };
+  });
 }

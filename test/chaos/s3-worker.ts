@@ -1,13 +1,21 @@
 /** An S3 client that runs random operations on a few keys and records them in the history. */
 import { createHash } from "node:crypto";
+import { Agent, request as httpRequest, type IncomingMessage } from "node:http";
+import { buffer } from "node:stream/consumers";
 import { setTimeout as delay } from "node:timers/promises";
-import { type Prng, randomChance, randomExponential, randomPick } from "../../cluster/base/prng.ts";
-import type { ClientResponse } from "../gateway/s3/handlers/s3-caller.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
+import { randomChance, randomExponential, randomPick } from "../../cluster/base/prng.ts";
+import type { HttpRequest } from "../../gateway/s3/protocol/request.ts";
+import type { Credentials } from "../gateway/s3/auth/signer.ts";
+import {
+  type ClientResponse,
+  type RawResponse,
+  S3Caller,
+} from "../gateway/s3/handlers/s3-caller.ts";
 import type { RegisterOperation, RegisterOutcome } from "../sim/checker/linearizability.ts";
-import type { Attempt, Method, OperationLog } from "./history.ts";
+import type { Attempt, Method, WorkerOptions } from "./history.ts";
 import { type ChosenKey, chooseKey, keysUntil, prefixOf } from "./key-names.ts";
 import { createBody, identifyWrite } from "./object-body.ts";
-import { CONNECT_TIMEOUT_ERROR, type S3Client } from "./s3-client.ts";
 
 export const BUCKET = "chaos";
 /**
@@ -17,14 +25,9 @@ const SIZES = [300, 300, 300, 300, 3_000, 3_000, 20_000, 20_000, 60_000, 100_000
 const THINK_MS_MEAN = 40;
 const RETRY_MS = 100;
 
-export interface S3WorkerOptions {
-  readonly name: string;
-  readonly client: S3Client;
-  readonly log: OperationLog;
-  readonly prng: Prng;
-  readonly nowMs: () => number;
+interface S3WorkerOptions extends WorkerOptions<S3Client> {
   /** Write IDs by ETag, for interpreting listings. Shared by all clients. */
-  readonly writes: Map<string, string>;
+  readonly writeIdsByEtag: Map<string, string>;
 }
 
 interface Condition {
@@ -36,7 +39,7 @@ interface Condition {
 export class S3Worker {
   readonly #options: S3WorkerOptions;
   /** The last write ID and ETag seen for each key. */
-  readonly #seen = new Map<string, { readonly write: string; readonly etag: string }>();
+  readonly #lastSeen = new Map<string, { readonly writeId: string; readonly etag: string }>();
   #count = 0;
 
   constructor(options: S3WorkerOptions) {
@@ -76,21 +79,21 @@ export class S3Worker {
   }
 
   async #put(key: string): Promise<boolean> {
-    const { name, prng, writes } = this.#options;
-    const write = `${name}.${++this.#count}`;
-    const body = createBody(write, randomPick(prng, SIZES));
+    const { name, prng, writeIdsByEtag } = this.#options;
+    const writeId = `${name}.${++this.#count}`;
+    const body = createBody(writeId, randomPick(prng, SIZES));
     const etag = `"${createHash("md5").update(body).digest("hex")}"`;
-    writes.set(etag, write);
+    writeIdsByEtag.set(etag, writeId);
     const condition = this.#randomCondition(key);
     const operation: RegisterOperation =
       condition === undefined
-        ? { type: "write", value: write }
-        : { type: "compareAndSet", expected: condition.expected, value: write };
+        ? { type: "write", value: writeId }
+        : { type: "compareAndSet", expected: condition.expected, value: writeId };
     return await this.#perform(key, "put", operation, async () => {
       const path = `/${BUCKET}/${key}`;
       const { status, outcome } = await this.#send("PUT", path, body, condition?.headers);
       if (status === 200) {
-        this.#seen.set(key, { write, etag });
+        this.#lastSeen.set(key, { writeId, etag });
         return condition === undefined ? { type: "written" } : { type: "compared", swapped: true };
       }
       const isRejected = outcome === "412 PreconditionFailed" || outcome === "404 NoSuchKey";
@@ -103,11 +106,11 @@ export class S3Worker {
   #randomCondition(key: string): Condition | undefined {
     const { prng } = this.#options;
     if (randomChance(prng, 0.7)) return undefined;
-    const seen = this.#seen.get(key);
-    if (seen === undefined || randomChance(prng, 0.4)) {
+    const lastSeen = this.#lastSeen.get(key);
+    if (lastSeen === undefined || randomChance(prng, 0.4)) {
       return { expected: undefined, headers: { "if-none-match": "*" } };
     }
-    return { expected: seen.write, headers: { "if-match": seen.etag } };
+    return { expected: lastSeen.writeId, headers: { "if-match": lastSeen.etag } };
   }
 
   #delete(key: string): Promise<boolean> {
@@ -122,16 +125,16 @@ export class S3Worker {
       const { status, outcome, bytes, etag } = await this.#send("GET", `/${BUCKET}/${key}`);
       if (outcome === "404 NoSuchKey") return { type: "read", value: undefined };
       if (status !== 200) return undefined;
-      const write = identifyWrite(bytes);
-      if (write !== undefined) this.#seen.set(key, { write, etag });
+      const writeId = identifyWrite(bytes);
+      if (writeId !== undefined) this.#lastSeen.set(key, { writeId, etag });
       const torn = `${bytes.byteLength} bytes that match no write: ${preview(bytes)}`;
-      return { type: "read", value: write ?? torn };
+      return { type: "read", value: writeId ?? torn };
     });
   }
 
   /** Records a listing as a read of every key of the generation, including the absent ones. */
   async #list(prefix: string): Promise<boolean> {
-    const { log, name, writes, nowMs } = this.#options;
+    const { log, name, writeIdsByEtag, nowMs } = this.#options;
     const call = log.invoke();
     const { response, wasSent } = await this.#attempt(() =>
       this.#send("GET", `/${BUCKET}?list-type=2&prefix=${prefix}`),
@@ -142,7 +145,8 @@ export class S3Worker {
     const keys = keysUntil(nowMs()).filter((key) => key.startsWith(prefix));
     for (const key of new Set([...keys, ...found.keys()])) {
       const etag = found.get(key);
-      const value = etag === undefined ? undefined : (writes.get(etag) ?? `unknown ETag ${etag}`);
+      const value =
+        etag === undefined ? undefined : (writeIdsByEtag.get(etag) ?? `unknown ETag ${etag}`);
       const outcome = hasResponse ? ({ type: "read", value } as const) : undefined;
       const target = { store: "s3", client: name, key, method: "list" } as const;
       log.complete(call, { ...target, operation: { type: "read" }, outcome, wasSent });
@@ -167,7 +171,7 @@ export class S3Worker {
 
   async #send(...request: Parameters<S3Client["send"]>): Promise<ClientResponse> {
     const response = await this.#options.client.send(...request);
-    if (response.status >= 400 && !EXPECTED.has(response.outcome)) {
+    if (response.status >= 400 && !EXPECTED_ERRORS.has(response.outcome)) {
       this.#options.log.countFailure(`${request[0]}: ${response.outcome}`);
     }
     return response;
@@ -188,8 +192,97 @@ export class S3Worker {
   }
 }
 
-const EXPECTED = new Set(["404 NoSuchKey", "412 PreconditionFailed"]);
+const EXPECTED_ERRORS = new Set(["404 NoSuchKey", "412 PreconditionFailed"]);
 
 function preview(bytes: Uint8Array): string {
   return Buffer.from(bytes.subarray(0, 60)).toString("latin1");
+}
+
+/** Bounds the wait for a paused gateway. */
+const REQUEST_TIMEOUT_MS = 5_000;
+/** A shorter timeout for connecting, so that clients leave a partitioned host quickly. */
+const CONNECT_TIMEOUT_MS = 1_000;
+const CONNECT_TIMEOUT_ERROR = "ConnectTimeoutError";
+/** After this time a client returns to its home gateway, so that every gateway stays under load. */
+const FAILBACK_MS = 15_000;
+
+/** An S3 client that fails over to another gateway after an error, as a load balancer would. */
+export class S3Client {
+  readonly #callers: readonly S3Caller[];
+  readonly #agent = new Agent({ keepAlive: true });
+  readonly #homeGateway: number;
+  #current: number;
+  #lastFailoverAtMs = 0;
+
+  constructor(gateways: readonly string[], credentials: Credentials, home: number) {
+    this.#homeGateway = home;
+    this.#current = home;
+    this.#callers = gateways.map(
+      (host) =>
+        new S3Caller({
+          host,
+          credentials,
+          wallMs: Date.now,
+          send: (request, body) => this.#sendHttp(host, request, body),
+        }),
+    );
+  }
+
+  /**
+   * Throws unless a complete response arrives. After an error, the next request uses another
+   * gateway.
+   */
+  async send(
+    method: string,
+    path: string,
+    body?: Uint8Array,
+    headers?: Readonly<Record<string, string>>,
+  ): Promise<ClientResponse> {
+    const isFailbackDue = performance.now() - this.#lastFailoverAtMs > FAILBACK_MS;
+    if (this.#current !== this.#homeGateway && isFailbackDue) this.#moveTo(this.#homeGateway);
+    const caller = assertDefined(this.#callers[this.#current % this.#callers.length], "a gateway");
+    try {
+      const response = await caller.send(method, path, body, headers);
+      if (response.status >= 500) this.#moveTo(this.#current + 1);
+      return response;
+    } catch (error) {
+      this.#moveTo(this.#current + 1);
+      throw error;
+    }
+  }
+
+  close(): void {
+    this.#agent.destroy();
+  }
+
+  #moveTo(gateway: number): void {
+    this.#current = gateway;
+    this.#lastFailoverAtMs = performance.now();
+    this.#agent.destroy();
+  }
+
+  async #sendHttp(address: string, request: HttpRequest, body: Uint8Array): Promise<RawResponse> {
+    const [host = "", port = ""] = address.split(":");
+    const { method, rawPath, rawQuery, headers } = request;
+    const path = rawQuery === "" ? rawPath : `${rawPath}?${rawQuery}`;
+    const signal = AbortSignal.timeout(REQUEST_TIMEOUT_MS);
+    const outgoing = httpRequest({ host, port, method, path, headers, agent: this.#agent, signal });
+    const connectTimer = setTimeout(() => {
+      if (outgoing.socket?.connecting)
+        outgoing.destroy(new DOMException("", CONNECT_TIMEOUT_ERROR));
+    }, CONNECT_TIMEOUT_MS);
+    outgoing.once("close", () => clearTimeout(connectTimer));
+    const response = await new Promise<IncomingMessage>((resolve, reject) => {
+      outgoing.once("response", resolve);
+      // Keep the listener after the response, to absorb late errors.
+      outgoing.on("error", reject);
+      outgoing.end(body);
+    });
+    const bytes = await buffer(response);
+    return {
+      status: response.statusCode ?? 0,
+      headers: response.headers as RawResponse["headers"],
+      bytes,
+    };
+  }
 }

@@ -5,8 +5,12 @@ import { WAIT_TARGET_MS } from "./report.ts";
 import { Schedule, type Topology } from "./schedule.ts";
 
 const TOPOLOGY: Topology = {
-  ...{ osds: [0, 1, 2, 3], monitors: 3, gateways: 2, hosts: 4 },
-  ...{ hasDisks: true, hasNetworks: true },
+  osds: [0, 1, 2, 3],
+  monitors: 3,
+  gateways: 2,
+  hosts: 4,
+  hasDisks: true,
+  hasNetworks: true,
 };
 /** Faults per round. */
 const KINDS = 22;

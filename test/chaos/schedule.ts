@@ -23,7 +23,7 @@ const DURATION_RANGES_MS = [
 /** Duration of faults selected with `--faults`: longer than every wait target. */
 const SELECTED_MS = 25_000;
 const PAUSE_MS = { min: 500, max: 5_000 } as const;
-const ALONE_SHARE = 0.75;
+const NON_OVERLAPPING_SHARE = 0.75;
 /** With three replicas, four OSDs can tolerate the loss of one. */
 const MIN_OSDS = 4;
 
@@ -58,7 +58,7 @@ const randomDaemon = (prng: Prng, name: string, count: number): string =>
   `${name}.${randomBetween(prng, 1, count)}`;
 const randomOsd = (prng: Prng, { osds }: Topology): string => `osd.${randomPick(prng, osds)}`;
 
-const ALWAYS: readonly Draw[] = [
+const BASIC_FAULTS: readonly Draw[] = [
   (prng, topology) => ({ type: "kill", daemon: randomOsd(prng, topology) }),
   (prng, { monitors }) => ({ type: "kill", daemon: randomDaemon(prng, "mon", monitors) }),
   () => ({ type: "kill", daemon: CONTROLLER }),
@@ -73,13 +73,11 @@ const ALWAYS: readonly Draw[] = [
     const daemon = randomChance(prng, 0.5) ? CONTROLLER : randomDaemon(prng, "mon", monitors);
     return { type: "stop", daemon, forMs: drawDurationMs(prng) };
   },
-  (prng, { gateways }) => {
-    return {
-      type: "stop",
-      daemon: randomDaemon(prng, "gateway", gateways),
-      forMs: drawDurationMs(prng),
-    };
-  },
+  (prng, { gateways }) => ({
+    type: "stop",
+    daemon: randomDaemon(prng, "gateway", gateways),
+    forMs: drawDurationMs(prng),
+  }),
   (prng, { osds }) => ({ type: "corruptStore", osd: randomPick(prng, osds) }),
   () => ({ type: "restartAll" }),
   // Twice per round, so that one OSD is added and one removed.
@@ -93,7 +91,7 @@ const ALWAYS: readonly Draw[] = [
   ),
 ];
 
-const WITH_DISKS: readonly Draw[] = [
+const DISK_FAULTS: readonly Draw[] = [
   (prng, { osds }) => ({
     type: "fillDisk",
     osd: randomPick(prng, osds),
@@ -101,7 +99,7 @@ const WITH_DISKS: readonly Draw[] = [
   }),
 ];
 
-const WITH_NETWORKS: readonly Draw[] = [
+const NETWORK_FAULTS: readonly Draw[] = [
   (prng, { hosts }) => ({
     type: "cutOff",
     host: randomInt(prng, hosts),
@@ -165,9 +163,9 @@ export class Schedule {
     if (this.#remaining.length === 0) {
       const { hasDisks, hasNetworks } = topology;
       const all = [
-        ...ALWAYS,
-        ...(hasDisks ? WITH_DISKS : []),
-        ...(hasNetworks ? WITH_NETWORKS : []),
+        ...BASIC_FAULTS,
+        ...(hasDisks ? DISK_FAULTS : []),
+        ...(hasNetworks ? NETWORK_FAULTS : []),
       ];
       this.#remaining = randomShuffle(this.#prng, all);
     }
@@ -175,7 +173,7 @@ export class Schedule {
     return {
       fault: draw(this.#prng, topology),
       pauseMs: randomBetween(this.#prng, PAUSE_MS.min, PAUSE_MS.max),
-      isAlone: randomChance(this.#prng, ALONE_SHARE),
+      isAlone: randomChance(this.#prng, NON_OVERLAPPING_SHARE),
     };
   }
 }

@@ -6,8 +6,7 @@ import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { ensurePath } from "../../cluster/zookeeper/recipe/ensure-path.ts";
 import type { ChaosCluster } from "./cluster.ts";
 import type { OperationLog } from "./history.ts";
-import { S3Client } from "./s3-client.ts";
-import { BUCKET, S3Worker } from "./s3-worker.ts";
+import { BUCKET, S3Client, S3Worker } from "./s3-worker.ts";
 import { withTimeout } from "./timeout.ts";
 import { ROOT_PATH, ZnodeWorker } from "./znode-worker.ts";
 
@@ -51,20 +50,21 @@ export class Workload {
     const { gateways } = cluster;
     const clients = Array.from(
       { length: S3_WORKERS },
-      (_, index) => new S3Client(gateways, cluster.ready.s3, index),
+      (_, index) => new S3Client(gateways, cluster.connectionInfo.s3, index),
     );
     await withTimeout(START_TIMEOUT_MS, createBucket(assertDefined(clients[0], "a client")));
     const sessions = Array.from({ length: ZNODE_WORKERS }, () => cluster.openSession());
     for (const session of sessions) await ensurePath(session, ROOT_PATH);
-    const writes = new Map<string, string>();
+    const writeIdsByEtag = new Map<string, string>();
     const workers = [
       ...clients.map((client, index) => {
         const name = `s3-${index}`;
-        return new S3Worker({ ...shared, name, client, writes, prng: forkPrng(prng) });
+        return new S3Worker({ ...shared, name, client, writeIdsByEtag, prng: forkPrng(prng) });
       }),
-      ...sessions.map((client, index) => {
-        return new ZnodeWorker({ ...shared, name: `zk-${index}`, client, prng: forkPrng(prng) });
-      }),
+      ...sessions.map(
+        (client, index) =>
+          new ZnodeWorker({ ...shared, name: `zk-${index}`, client, prng: forkPrng(prng) }),
+      ),
     ];
     return new Workload(workers, clients, sessions);
   }

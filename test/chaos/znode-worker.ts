@@ -4,11 +4,11 @@
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { isClusterError } from "../../cluster/base/error.ts";
-import { type Prng, randomChance, randomExponential } from "../../cluster/base/prng.ts";
+import { randomChance, randomExponential } from "../../cluster/base/prng.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
 import type { RegisterOperation, RegisterOutcome } from "../sim/checker/linearizability.ts";
-import type { Attempt, Method, OperationLog } from "./history.ts";
+import type { Attempt, Method, WorkerOptions } from "./history.ts";
 import { type ChosenKey, chooseKey, keysUntil } from "./key-names.ts";
 import { withTimeout } from "./timeout.ts";
 
@@ -17,14 +17,6 @@ const THINK_MS_MEAN = 30;
 const RETRY_MS = 100;
 /** The client queues requests indefinitely while it reconnects, so they need a timeout. */
 const REQUEST_TIMEOUT_MS = 20_000;
-
-export interface ZnodeWorkerOptions {
-  readonly name: string;
-  readonly client: ZooKeeperClient;
-  readonly log: OperationLog;
-  readonly prng: Prng;
-  readonly nowMs: () => number;
-}
 
 /**
  * `operation` overrides the recorded operation: a delete that fails with NONODE counts as a read.
@@ -37,15 +29,15 @@ interface Result {
 const ABSENT: Result = { operation: { type: "read" }, outcome: { type: "read", value: undefined } };
 
 export class ZnodeWorker {
-  readonly #options: ZnodeWorkerOptions;
+  readonly #options: WorkerOptions<ZooKeeperClient>;
   /**
    * The last value and version seen. Used only for znodes that are never deleted, since recreation
    * resets the version.
    */
-  readonly #seen = new Map<string, { readonly value: string; readonly version: number }>();
+  readonly #lastSeen = new Map<string, { readonly value: string; readonly version: number }>();
   #count = 0;
 
-  constructor(options: ZnodeWorkerOptions) {
+  constructor(options: WorkerOptions<ZooKeeperClient>) {
     this.#options = options;
   }
 
@@ -69,32 +61,32 @@ export class ZnodeWorker {
     const { prng } = this.#options;
     if (isOld || randomChance(prng, 0.4)) return () => this.#read(name, "get");
     if (mayDelete && randomChance(prng, 0.5)) return () => this.#delete(name);
-    const seen = this.#seen.get(name);
-    if (mayDelete || seen === undefined) return () => this.#create(name);
-    return () => this.#set(name, this.#seen.get(name) ?? seen);
+    const lastSeen = this.#lastSeen.get(name);
+    if (mayDelete || lastSeen === undefined) return () => this.#create(name);
+    return () => this.#set(name, this.#lastSeen.get(name) ?? lastSeen);
   }
 
   #create(key: string): Promise<boolean> {
-    const value = this.#newWrite();
+    const value = this.#nextWriteId();
     const operation: RegisterOperation = { type: "compareAndSet", expected: undefined, value };
     return this.#perform(key, "put", operation, async () => {
-      const { client } = this.#options;
-      const swapped = await succeedsUnless(
-        "NODEEXISTS",
-        client.create(pathOf(key), Buffer.from(value)),
-      );
+      const creating = this.#options.client.create(pathOf(key), Buffer.from(value));
+      const swapped = await succeedsUnless("NODEEXISTS", creating);
       return { outcome: { type: "compared", swapped } };
     });
   }
 
-  #set(key: string, seen: { readonly value: string; readonly version: number }): Promise<boolean> {
-    const value = this.#newWrite();
-    const operation: RegisterOperation = { type: "compareAndSet", expected: seen.value, value };
+  #set(
+    key: string,
+    lastSeen: { readonly value: string; readonly version: number },
+  ): Promise<boolean> {
+    const value = this.#nextWriteId();
+    const operation: RegisterOperation = { type: "compareAndSet", expected: lastSeen.value, value };
     return this.#perform(key, "put", operation, async () => {
       const { client } = this.#options;
-      const setting = client.setData(pathOf(key), Buffer.from(value), seen.version);
+      const setting = client.setData(pathOf(key), Buffer.from(value), lastSeen.version);
       const swapped = await succeedsUnless("BADVERSION", setting);
-      if (swapped) this.#seen.set(key, { value, version: seen.version + 1 });
+      if (swapped) this.#lastSeen.set(key, { value, version: lastSeen.version + 1 });
       return { outcome: { type: "compared", swapped } };
     });
   }
@@ -119,7 +111,7 @@ export class ZnodeWorker {
     try {
       const { data, stat } = await this.#options.client.getData(pathOf(key));
       const value = Buffer.from(data).toString();
-      this.#seen.set(key, { value, version: stat.version });
+      this.#lastSeen.set(key, { value, version: stat.version });
       return value;
     } catch (error) {
       if (isZooKeeperError(error, "NONODE")) return undefined;
@@ -152,7 +144,7 @@ export class ZnodeWorker {
     }
   }
 
-  #newWrite(): string {
+  #nextWriteId(): string {
     this.#count += 1;
     return `${this.#options.name}.${this.#count}`;
   }

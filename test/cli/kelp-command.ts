@@ -1,5 +1,5 @@
-/** Runs `kelp` in this process, optionally with a fake ZooKeeper server on a real socket. */
-import { vi } from "vitest";
+/** Runs `kelp` in this process, and provides a fake ZooKeeper server for it to connect to. */
+import { afterEach, beforeEach, vi } from "vitest";
 import { describeFailure } from "../../cli/args/errors.ts";
 import { createProgram } from "../../cli/program.ts";
 import type { Listener } from "../../cluster/net/stream.ts";
@@ -12,31 +12,33 @@ export interface Outcome {
   readonly exitCode: number;
 }
 
-export class KelpCommand {
-  readonly server: FakeServer;
-  readonly #listener: Listener;
+/** A fake ZooKeeper server on a real socket. Each start begins with an empty tree. */
+export class FakeCoordinator {
+  server = new FakeServer();
+  address = "";
+  #listener: Listener | undefined;
 
-  private constructor(server: FakeServer, listener: Listener) {
-    this.server = server;
-    this.#listener = listener;
+  /** Returns a coordinator that is started before each test and stopped after it. */
+  static forEachTest(): FakeCoordinator {
+    const coordinator = new FakeCoordinator();
+    beforeEach(() => coordinator.start());
+    afterEach(() => coordinator.stop());
+    return coordinator;
   }
 
-  static async start(): Promise<KelpCommand> {
-    const server = new FakeServer();
-    return new KelpCommand(server, await server.listen(tcpNetwork, "127.0.0.1:0"));
+  get port(): number {
+    return Number(this.address.split(":")[1]);
   }
 
-  get address(): string {
-    return this.#listener.address;
+  async start(): Promise<void> {
+    this.server = new FakeServer();
+    this.#listener = await this.server.listen(tcpNetwork, "127.0.0.1:0");
+    this.address = this.#listener.address;
   }
 
   async stop(): Promise<void> {
-    await this.#listener.close();
+    await this.#listener?.close();
     this.server.dropConnections();
-  }
-
-  run(...args: string[]): Promise<Outcome> {
-    return runInProcess(args);
   }
 }
 

@@ -12,14 +12,18 @@ interface Outcome {
 async function kelp(...args: string[]): Promise<Outcome> {
   let out = "";
   let err = "";
-  const program = await createProgram("1.2.3", {
-    writeOut: (text) => {
-      out += text;
+  const program = await createProgram(
+    "1.2.3",
+    {
+      writeOut: (text) => {
+        out += text;
+      },
+      writeErr: (text) => {
+        err += text;
+      },
     },
-    writeErr: (text) => {
-      err += text;
-    },
-  });
+    args[0],
+  );
   const error = await program.parseAsync(args, { from: "user" }).catch((thrown) => thrown);
   return { out, err, error };
 }

@@ -13,23 +13,30 @@ export interface KvHarness {
   readonly persistent: boolean;
   /** Opens the same location each time. The previous store must have been closed. */
   open(): Promise<KvStore>;
-  /** Closes any open store and deletes its data. */
-  dispose(): Promise<void>;
+  /** Called after the suite has closed the stores that it opened. */
+  dispose?(): Promise<void>;
 }
 
-type Act = (store: KvStore, harness: KvHarness, context: TestContext) => Promise<void>;
+type TestBody = (store: KvStore, harness: KvHarness, context: TestContext) => Promise<void>;
 
 const DURABLE = { durable: true };
 const NOT_DURABLE = { durable: false };
 
-export function kvStoreSuite(name: string, factory: () => Promise<KvHarness>): void {
-  const check = (behaviour: string, act: Act): void => {
+export function kvStoreSuite(name: string, factory: () => KvHarness | Promise<KvHarness>): void {
+  const check = (behaviour: string, body: TestBody): void => {
     test(behaviour, async (context) => {
       const harness = await factory();
+      const stores: KvStore[] = [];
+      const open = async (): Promise<KvStore> => {
+        const store = await harness.open();
+        stores.push(store);
+        return store;
+      };
       try {
-        await act(await harness.open(), harness, context);
+        await body(await open(), { ...harness, open }, context);
       } finally {
-        await harness.dispose();
+        for (const store of stores) await store.close();
+        await harness.dispose?.();
       }
     });
   };
@@ -42,9 +49,9 @@ export function kvStoreSuite(name: string, factory: () => Promise<KvHarness>): v
   });
 }
 
-type Check = (behaviour: string, act: Act) => void;
+type DefineTest = (behaviour: string, body: TestBody) => void;
 
-function readsAndWrites(check: Check): void {
+function readsAndWrites(check: DefineTest): void {
   check("a missing key is undefined", async (store) => {
     expect(await store.get(utf8("a"))).toBeUndefined();
     expect(await store.getMany([utf8("a"), utf8("b")])).toEqual([undefined, undefined]);
@@ -140,37 +147,29 @@ function readsAndWrites(check: Check): void {
   });
 }
 
-function scans(check: Check): void {
+function scans(check: DefineTest): void {
   check("keys sort as unsigned bytes, with a prefix before its extensions", async (store) => {
     const keys = ["", "00", "0000", "01", "0100", "017f", "0180", "7f", "80", "8000", "ff", "ffff"];
     const shuffled = [...keys].sort((left, right) =>
       (left.at(-1) ?? "") < (right.at(-1) ?? "") ? 1 : -1,
     );
-    await store.batch(
-      shuffled.map((hex) => putBytes(hex, hex)),
-      DURABLE,
-    );
+    await store.batch(shuffled.map(putHex), DURABLE);
     expect((await entriesOf(store)).map(([key]) => key)).toEqual(keys);
     const backwards = await entriesOf(store, { reverse: true });
     expect(backwards.map(([key]) => key)).toEqual([...keys].reverse());
   });
 
-  check(
-    "every combination of bounds, direction and limit selects the right entries",
-    async (store) => {
-      const all: [string, string][] = ["", "10", "1000", "20", "30", "ff"].map((key) => [key, key]);
-      await store.batch(
-        all.map(([key]) => putBytes(key, key)),
-        DURABLE,
+  check("every combination of bounds, direction and limit is respected", async (store) => {
+    const keys = ["", "10", "1000", "20", "30", "ff"];
+    const all = keys.map((key): [string, string] => [key, key]);
+    await store.batch(keys.map(putHex), DURABLE);
+    const bounds = [undefined, "", "0f", "10", "1000", "20", "25", "ff", "ffff"];
+    for (const options of everyScan(bounds)) {
+      expect(await entriesOf(store, options), JSON.stringify(options)).toEqual(
+        referenceScan(all, options),
       );
-      const bounds = [undefined, "", "0f", "10", "1000", "20", "25", "ff", "ffff"];
-      for (const options of everyScan(bounds)) {
-        expect(await entriesOf(store, options), JSON.stringify(options)).toEqual(
-          select(all, options),
-        );
-      }
-    },
-  );
+    }
+  });
 
   check("an empty store has no entries", async (store) => {
     expect(await entriesOf(store)).toEqual([]);
@@ -191,32 +190,27 @@ function scans(check: Check): void {
   check("a scan is a snapshot taken at the time of the call", async (store) => {
     const numbers = Array.from({ length: 500 }, (_, index) => index);
     const name = (number: number): string => String(number).padStart(4, "0");
-    await store.batch(
-      numbers.map((number) => put(name(number), "old")),
-      DURABLE,
-    );
+    const oldWrites = numbers.map((number) => put(name(number), "old"));
+    await store.batch(oldWrites, DURABLE);
     const before = await entriesOf(store);
     const unstartedScan = store.iterate({});
     const rangeRead = store.getRange({});
     const startedScan = store.iterate({ reverse: true });
-    const seen = [hexEntry(((await startedScan.next()) as { value: KeyValue }).value)];
+    const scanned = [hexEntry(((await startedScan.next()) as { value: KeyValue }).value)];
     await store.batch(
       numbers.map((number) => (number % 2 === 0 ? remove(name(number)) : put(name(number), "new"))),
       DURABLE,
     );
     await store.batch([put("00005", "between"), put("z", "after")], DURABLE);
-    for await (const entry of startedScan) seen.push(hexEntry(entry));
-    expect(seen).toEqual([...before].reverse());
+    for await (const entry of startedScan) scanned.push(hexEntry(entry));
+    expect(scanned).toEqual([...before].reverse());
     expect((await collect(unstartedScan)).map(hexEntry)).toEqual(before);
     expect((await rangeRead).map(hexEntry)).toEqual(before);
     expect(await entriesOf(store)).toHaveLength(252);
   });
 
   check("the store remains usable after a scan is abandoned", async (store) => {
-    await store.batch(
-      ["a", "b", "c"].map((key) => put(key, key)),
-      NOT_DURABLE,
-    );
+    await store.batch([put("a", "a"), put("b", "b"), put("c", "c")], NOT_DURABLE);
     for (let round = 0; round < 20; round++) {
       for await (const [key] of store.iterate({})) {
         expect(toHex(key)).toBe("61");
@@ -241,7 +235,7 @@ function scans(check: Check): void {
   });
 }
 
-function concurrentUse(check: Check): void {
+function concurrentUse(check: DefineTest): void {
   check("concurrent batches take effect in submission order, durable or not", async (store) => {
     const pending: Promise<void>[] = [];
     for (let number = 0; number < 200; number++) {
@@ -259,27 +253,25 @@ function concurrentUse(check: Check): void {
 
   check("a read sees all of a batch or none of it, and batches in order", async (store) => {
     const keys = ["a", "m", "z"];
-    let writing = true;
+    let isWriting = true;
     const writer = (async () => {
       for (let number = 0; number < 100; number++) {
-        await store.batch(
-          keys.map((key) => put(key, String(number))),
-          { durable: number % 10 === 0 },
-        );
+        const writes = keys.map((key) => put(key, String(number)));
+        await store.batch(writes, { durable: number % 10 === 0 });
       }
     })().finally(() => {
-      writing = false;
+      isWriting = false;
     });
-    let least = -1;
-    while (writing) {
+    let newestSeen = -1;
+    while (isWriting) {
       const many = await store.getMany(keys.map(utf8));
       const scanned = (await collect(store.iterate({}))).map(([, value]) => value);
       for (const values of [many.map(textOrNone), scanned.map(textOrNone)]) {
         expect(new Set(values).size).toBeLessThanOrEqual(1);
         if (values.length > 0) expect(values).toHaveLength(3);
         const number = Number(values[0] ?? -1);
-        expect(number).toBeGreaterThanOrEqual(least);
-        least = number;
+        expect(number).toBeGreaterThanOrEqual(newestSeen);
+        newestSeen = number;
       }
     }
     await writer;
@@ -296,7 +288,7 @@ function concurrentUse(check: Check): void {
   });
 }
 
-function closing(check: Check): void {
+function closing(check: DefineTest): void {
   check("close waits for submitted batches", async (store, harness) => {
     const pending = Array.from({ length: 50 }, (_, index) =>
       store.batch([put(`key ${index}`, "x")], { durable: index % 2 === 0 }),
@@ -313,7 +305,7 @@ function closing(check: Check): void {
     const before = store.iterate({});
     const closed = store.close();
     expect(await codeOf(() => collect(before))).toBe("STORE_CLOSED");
-    const uses: [string, () => Promise<unknown>][] = [
+    const calls: [string, () => Promise<unknown>][] = [
       ["get", () => store.get(utf8("a"))],
       ["getNow", async () => (store.getNow ?? store.get.bind(store))(utf8("a"))],
       ["getMany", () => store.getMany([utf8("a")])],
@@ -324,8 +316,8 @@ function closing(check: Check): void {
       ["approximateSize", () => store.approximateSize(utf8("a"), utf8("b"))],
     ];
     for (const moment of ["closing", "closed"]) {
-      for (const [what, use] of uses) {
-        expect(await codeOf(use), `${what}, ${moment}`).toBe("STORE_CLOSED");
+      for (const [what, call] of calls) {
+        expect(await codeOf(call), `${what}, ${moment}`).toBe("STORE_CLOSED");
       }
       await closed;
     }
@@ -352,20 +344,18 @@ function closing(check: Check): void {
   });
 }
 
-function againstModel(check: Check): void {
+function againstModel(check: DefineTest): void {
   check("random scans match a sorted and filtered list", async (store) => {
     const property = fc.asyncProperty(
       fc.array(fc.tuple(anyKey, anyValue), { maxLength: 30 }),
       fc.array(anyScan, { minLength: 1, maxLength: 8 }),
-      async (entries, scansOf) => {
+      async (entries, scanOptions) => {
         await clear(store);
-        await store.batch(
-          entries.map(([key, value]) => ({ type: "put", key, value })),
-          NOT_DURABLE,
-        );
+        const writes = entries.map(([key, value]): Write => ({ type: "put", key, value }));
+        await store.batch(writes, NOT_DURABLE);
         const model = new Map(entries.map(hexEntry));
-        for (const options of scansOf) {
-          expect(await entriesOf(store, options)).toEqual(select([...model], options));
+        for (const options of scanOptions) {
+          expect(await entriesOf(store, options)).toEqual(referenceScan([...model], options));
         }
       },
     );
@@ -389,7 +379,7 @@ function againstModel(check: Check): void {
           pending = [];
           if (operation.type === "scan") {
             expect(await entriesOf(store, operation.options)).toEqual(
-              select([...model], operation.options),
+              referenceScan([...model], operation.options),
             );
           } else {
             const expected = operation.keys.map((key) => model.get(toHex(key)));
@@ -400,7 +390,7 @@ function againstModel(check: Check): void {
           }
         }
         await Promise.all(pending);
-        expect(await entriesOf(store)).toEqual(select([...model], {}));
+        expect(await entriesOf(store)).toEqual(referenceScan([...model], {}));
       },
     );
     await fc.assert(property, { numRuns: 60 });
@@ -431,26 +421,15 @@ const anyWrite: fc.Arbitrary<Write> = fc.oneof(
   fc.record({ type: fc.constant("delete" as const), key: anyKey }),
 );
 
+const writeOperation = fc.record({
+  type: fc.constant("write" as const),
+  writes: fc.array(anyWrite, { maxLength: 6 }),
+  durable: fc.boolean(),
+});
 const anyOperation = fc.oneof(
-  {
-    weight: 3,
-    arbitrary: fc.record({
-      type: fc.constant("write" as const),
-      writes: fc.array(anyWrite, { maxLength: 6 }),
-      durable: fc.boolean(),
-    }),
-  },
-  {
-    weight: 1,
-    arbitrary: fc.record({
-      type: fc.constant("get" as const),
-      keys: fc.array(anyKey, { maxLength: 5 }),
-    }),
-  },
-  {
-    weight: 1,
-    arbitrary: fc.record({ type: fc.constant("scan" as const), options: anyScan }),
-  },
+  { weight: 3, arbitrary: writeOperation },
+  fc.record({ type: fc.constant("get" as const), keys: fc.array(anyKey, { maxLength: 5 }) }),
+  fc.record({ type: fc.constant("scan" as const), options: anyScan }),
 );
 
 function applyToModel(model: Map<string, string>, write: Write): void {
@@ -459,16 +438,16 @@ function applyToModel(model: Map<string, string>, write: Write): void {
 }
 
 /** Reference implementation of a scan. Hex strings sort like the bytes that they encode. */
-function select(entries: readonly [string, string][], options: ScanOptions): [string, string][] {
-  const { gte, gt, lt, lte, reverse, limit } = options;
-  const chosen = entries
-    .filter(([key]) => gte === undefined || key >= toHex(gte))
-    .filter(([key]) => gt === undefined || key > toHex(gt))
-    .filter(([key]) => lt === undefined || key < toHex(lt))
-    .filter(([key]) => lte === undefined || key <= toHex(lte))
+export function referenceScan<V>(
+  entries: readonly [string, V][],
+  options: ScanOptions,
+): [string, V][] {
+  const [gte, gt, lt, lte] = [options.gte, options.gt, options.lt, options.lte].map(hexOrNone);
+  const matching = entries
+    .filter(([key]) => (gte === undefined || key >= gte) && (gt === undefined || key > gt))
+    .filter(([key]) => (lte === undefined || key <= lte) && (lt === undefined || key < lt))
     .sort(([left], [right]) => (left < right ? -1 : 1));
-  if (reverse) chosen.reverse();
-  return limit === undefined ? chosen : chosen.slice(0, limit);
+  return (options.reverse ? matching.reverse() : matching).slice(0, options.limit);
 }
 
 function* everyScan(bounds: readonly (string | undefined)[]): Iterable<ScanOptions> {
@@ -495,8 +474,9 @@ export function put(key: string, value: string): Write {
   return { type: "put", key: utf8(key), value: utf8(value) };
 }
 
-function putBytes(keyHex: string, valueHex: string): Write {
-  return { type: "put", key: Buffer.from(keyHex, "hex"), value: Buffer.from(valueHex, "hex") };
+/** A write whose key and value are both these bytes. */
+function putHex(hex: string): Write {
+  return { type: "put", key: Buffer.from(hex, "hex"), value: Buffer.from(hex, "hex") };
 }
 
 function remove(key: string): Write {
@@ -507,7 +487,7 @@ async function read(store: KvStore, key: string): Promise<string | undefined> {
   return textOrNone(await store.get(utf8(key)));
 }
 
-async function collect(entries: AsyncIterable<KeyValue>): Promise<KeyValue[]> {
+export async function collect(entries: AsyncIterable<KeyValue>): Promise<KeyValue[]> {
   const list: KeyValue[] = [];
   for await (const entry of entries) list.push(entry);
   return list;
@@ -522,10 +502,8 @@ async function entriesOf(store: KvStore, options: ScanOptions = {}): Promise<[st
 
 async function clear(store: KvStore): Promise<void> {
   const entries = await collect(store.iterate({}));
-  await store.batch(
-    entries.map(([key]) => ({ type: "delete", key })),
-    NOT_DURABLE,
-  );
+  const deletes = entries.map(([key]): Write => ({ type: "delete", key }));
+  await store.batch(deletes, NOT_DURABLE);
 }
 
 function hexEntry([key, value]: KeyValue): [string, string] {
@@ -540,9 +518,9 @@ function textOrNone(bytes: Uint8Array | undefined): string | undefined {
   return bytes && Buffer.from(bytes).toString();
 }
 
-async function codeOf(use: () => Promise<unknown>): Promise<string> {
+async function codeOf(call: () => Promise<unknown>): Promise<string> {
   try {
-    await use();
+    await call();
     return "no error";
   } catch (error) {
     return isClusterError(error) ? error.code : String(error);

@@ -15,7 +15,7 @@ import type { Change, ObjectStore, OpenObject } from "../../osd/store/object-sto
 import type { ObjectChange } from "../../osd/types/object-change.ts";
 
 export interface ModelObject {
-  readonly number: number;
+  readonly version: number;
   readonly bytes: Uint8Array;
   readonly attributes: ReadonlyMap<string, string>;
   readonly rows: ReadonlyMap<string, string>;
@@ -27,7 +27,7 @@ const ROW_KEYS = ["", "a", "aa", "b", "c", "d"];
 const SIZE_LIMITS = [10, 10_000, 20_000, 300_000];
 
 const EMPTY_OBJECT: ModelObject = {
-  number: 0,
+  version: 0,
   bytes: EMPTY_BYTES,
   attributes: new Map(),
   rows: new Map(),
@@ -40,7 +40,7 @@ function applyToModel(
   payload: Uint8Array,
 ): ModelObject | undefined {
   if (!change.exists) return undefined;
-  const old = change.isFresh ? EMPTY_OBJECT : (before ?? EMPTY_OBJECT);
+  const old = change.resetsObject ? EMPTY_OBJECT : (before ?? EMPTY_OBJECT);
   const bytes = new Uint8Array(change.size);
   bytes.set(old.bytes.subarray(0, Math.min(change.keepBytes, change.size)));
   let at = 0;
@@ -58,7 +58,7 @@ function applyToModel(
     }
   }
   for (const { key, value } of change.rows) setOrDelete(rows, decodeUtf8(key), value);
-  return { number: change.version.number, bytes, attributes, rows };
+  return { version: change.version.number, bytes, attributes, rows };
 }
 
 function setOrDelete(map: Map<string, string>, key: string, value: Uint8Array | undefined): void {
@@ -108,9 +108,9 @@ export class RandomWorkload {
       temporary.object.close();
       this.#temporary = undefined;
     } else if (randomChance(prng, 0.2)) {
-      const used = temporary ?? { object: store.openTemporary(object.key), model: undefined };
-      this.#temporary = used;
-      used.model = this.#change(used.object, used.model, changes);
+      const target = temporary ?? { object: store.openTemporary(object.key), model: undefined };
+      this.#temporary = target;
+      target.model = this.#change(target.object, target.model, changes);
       durable = store.commit({ sequencer: this.name, changes, rows });
     } else {
       const changed = this.#change(object, model.get(name), changes);
@@ -158,15 +158,15 @@ function randomChange(
     : randomChance(prng, 0.7)
       ? oldSize
       : randomInt(prng, oldSize + 1);
-  const grown = randomChance(prng, 0.1) ? randomInt(prng, 300_000) : 0;
+  const growthBytes = randomChance(prng, 0.1) ? randomInt(prng, 300_000) : 0;
   const seed = randomInt(prng, 256);
   const total = writes.reduce((sum, { length }) => sum + length, 0);
   return {
     change: {
       exists: !randomChance(prng, 0.1),
-      isFresh: randomChance(prng, 0.1),
+      resetsObject: randomChance(prng, 0.1),
       keepBytes,
-      size: Math.max(end, keepBytes) + grown,
+      size: Math.max(end, keepBytes) + growthBytes,
       writes,
       attributes: randomSubset(prng, ["x", "y"], 0.3).map((name) => ({
         name,
@@ -220,7 +220,7 @@ async function readObject(
   ]);
   if (bytes === "corrupt") throw new Error(`${object.key.name} is corrupt`);
   return {
-    number: head.version.number,
+    version: head.version.number,
     bytes,
     attributes: new Map(Array.from(head.attributes, ([name, value]) => [name, decodeUtf8(value)])),
     rows: new Map(rows.map(({ key, value }) => [decodeUtf8(key), decodeUtf8(value)])),
@@ -249,7 +249,7 @@ export async function findDifference(
 
 function summary(object: ModelObject | undefined): string {
   if (object === undefined) return "nothing";
-  const { number, bytes, attributes, rows } = object;
+  const { version, bytes, attributes, rows } = object;
   const sorted = (map: ReadonlyMap<string, string>) => JSON.stringify([...map].toSorted());
-  return `version ${number}, ${bytes.byteLength} bytes, ${sorted(attributes)}, ${sorted(rows)}`;
+  return `version ${version}, ${bytes.byteLength} bytes, ${sorted(attributes)}, ${sorted(rows)}`;
 }

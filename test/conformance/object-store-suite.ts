@@ -35,7 +35,7 @@ export function changeOf(
   return {
     version: { epoch: epoch(1), number },
     exists: true,
-    isFresh: false,
+    resetsObject: false,
     keepBytes: 0,
     writes: [],
     attributes: [],
@@ -49,15 +49,15 @@ export function patternOf(size: number, seed: number): Uint8Array {
   return Uint8Array.from({ length: size }, (_, index) => (index * 31 + (index >> 8) + seed) & 0xff);
 }
 
-type Act = (store: ObjectStore, harness: ObjectStoreHarness) => Promise<void>;
-type Check = (behaviour: string, act: Act) => void;
+type TestBody = (store: ObjectStore, harness: ObjectStoreHarness) => Promise<void>;
+type DefineTest = (behaviour: string, body: TestBody) => void;
 
 export function objectStoreSuite(name: string, factory: () => Promise<ObjectStoreHarness>): void {
-  const check: Check = (behaviour, act) => {
+  const check: DefineTest = (behaviour, body) => {
     test(behaviour, async () => {
       const harness = await factory();
       try {
-        await act(await harness.open(), harness);
+        await body(await harness.open(), harness);
       } finally {
         await harness.dispose();
       }
@@ -73,7 +73,7 @@ export function objectStoreSuite(name: string, factory: () => Promise<ObjectStor
   });
 }
 
-function data(check: Check): void {
+function data(check: DefineTest): void {
   check("a missing object reads as empty", async (store) => {
     const object = await store.open(keyOf("a"));
     expect(object.head).toBeUndefined();
@@ -120,25 +120,29 @@ function data(check: Check): void {
       const object = await store.open(keyOf(`size ${size}`));
       const expected = patternOf(size, 1);
       await writeFull(store, object, expected);
-      const kept = size >> 1;
-      await write(store, object, EMPTY_BYTES, { offset: 0, keepBytes: kept, size: kept });
-      expectBytes(await store.read(object, 0, size), expected.subarray(0, kept));
-      await write(store, object, EMPTY_BYTES, { offset: 0, keepBytes: kept, size: size + 300_000 });
+      const keepSize = size >> 1;
+      await write(store, object, EMPTY_BYTES, { offset: 0, keepBytes: keepSize, size: keepSize });
+      expectBytes(await store.read(object, 0, size), expected.subarray(0, keepSize));
+      await write(store, object, EMPTY_BYTES, {
+        offset: 0,
+        keepBytes: keepSize,
+        size: size + 300_000,
+      });
       const grown = new Uint8Array(size + 300_000);
-      grown.set(expected.subarray(0, kept));
+      grown.set(expected.subarray(0, keepSize));
       expectBytes(await store.read(object, 0, grown.byteLength), grown);
       object.close();
     }
   });
 
   check("a removal is visible through every handle", async (store) => {
-    const [object, same] = [await store.open(keyOf("a")), await store.open(keyOf("a"))];
+    const [object, otherHandle] = [await store.open(keyOf("a")), await store.open(keyOf("a"))];
     await writeFull(store, object, patternOf(300_000, 1));
-    expect(same.head?.size).toBe(300_000);
-    const removed = store.commit({ sequencer: SEQUENCER, changes: [removal(object)] });
-    expect(same.head).toBeUndefined();
+    expect(otherHandle.head?.size).toBe(300_000);
+    const removed = commitChange(store, object, changeOf(4, { size: 0, exists: false }));
+    expect(otherHandle.head).toBeUndefined();
     await removed;
-    expect(await store.read(same, 0, 10)).toEqual(EMPTY_BYTES);
+    expect(await store.read(otherHandle, 0, 10)).toEqual(EMPTY_BYTES);
   });
 
   check("a read in flight returns the old data while the object is overwritten", async (store) => {
@@ -155,39 +159,25 @@ function data(check: Check): void {
     await writeFull(store, object, patternOf(100, 1), { rows: [rowOf("x", "1")] });
     const replacement = store.openForReplace(keyOf("a"));
     expect(replacement.head).toBeUndefined();
-    await store.commit({
-      sequencer: SEQUENCER,
-      changes: [{ object: replacement, change: changeOf(2, { size: 5 }), payload: EMPTY_BYTES }],
-    });
+    await commitChange(store, replacement, changeOf(2, { size: 5 }));
     expectBytes(await store.read(replacement, 0, 10), new Uint8Array(5));
     expect(await rowTexts(store, replacement)).toEqual([]);
   });
 }
 
-function attributesAndRows(check: Check): void {
+function attributesAndRows(check: DefineTest): void {
   check("xattrs can be set and removed", async (store) => {
     const object = await store.open(keyOf("a"));
-    const change = async (number: number, attributes: ObjectChange["attributes"]) => {
-      const change = changeOf(number, { size: 0, attributes });
-      await store.commit({
-        sequencer: SEQUENCER,
-        changes: [{ object, change, payload: EMPTY_BYTES }],
-      });
-      return Array.from(object.head?.attributes ?? [], ([name, value]) => [
-        name,
-        decodeUtf8(value),
-      ]);
+    const setXattrs = async (version: number, values: Record<string, Uint8Array | undefined>) => {
+      const attributes = Object.entries(values).map(([name, value]) => ({ name, value }));
+      await commitChange(store, object, changeOf(version, { size: 0, attributes }));
+      return Array.from(
+        object.head?.attributes ?? [],
+        ([name, value]) => `${name}=${decodeUtf8(value)}`,
+      );
     };
-    expect(
-      await change(1, [
-        { name: "a", value: utf8("1") },
-        { name: "b", value: utf8("2") },
-      ]),
-    ).toEqual([
-      ["a", "1"],
-      ["b", "2"],
-    ]);
-    expect(await change(2, [{ name: "a", value: undefined }])).toEqual([["b", "2"]]);
+    expect(await setXattrs(1, { a: utf8("1"), b: utf8("2") })).toEqual(["a=1", "b=2"]);
+    expect(await setXattrs(2, { a: undefined })).toEqual(["b=2"]);
   });
 
   check("omap sets, removals and range removals are visible immediately", async (store) => {
@@ -225,7 +215,7 @@ function attributesAndRows(check: Check): void {
   });
 }
 
-function temporaryObjects(check: Check): void {
+function temporaryObjects(check: DefineTest): void {
   check("a move replaces an object with a temporary one", async (store) => {
     const to = await store.open(keyOf("a"));
     await writeFull(store, to, patternOf(300_000, 1), { rows: [rowOf("old", "1")] });
@@ -252,21 +242,17 @@ function temporaryObjects(check: Check): void {
 
   check("temporary objects are not listed and do not survive a restart", async (store, harness) => {
     const temporary = store.openTemporary(keyOf("a"));
-    await write(store, temporary, patternOf(300_000, 1), {
-      offset: 0,
-      keepBytes: 0,
-      size: 300_000,
-    });
+    await writeFull(store, temporary, patternOf(300_000, 1));
     expect(await store.list({ pool: poolId(1), limit: 10 })).toEqual([]);
     if (!harness.persistent) return;
     await store.close();
-    const again = await harness.open();
-    expect(await again.list({ pool: poolId(1), limit: 10 })).toEqual([]);
-    expect((await again.open(keyOf("a"))).head).toBeUndefined();
+    const reopened = await harness.open();
+    expect(await reopened.list({ pool: poolId(1), limit: 10 })).toEqual([]);
+    expect((await reopened.open(keyOf("a"))).head).toBeUndefined();
   });
 }
 
-function listings(check: Check): void {
+function listings(check: DefineTest): void {
   check("objects are listed in position order within bounds", async (store) => {
     const keys = [0, 1, 2, 3, 0x8000_0000, 0xffff_ffff].flatMap((hash) =>
       ["b", "a", "é"].map((name) => keyOf(name, hash)),
@@ -309,7 +295,7 @@ function listings(check: Check): void {
   });
 }
 
-function closing(check: Check): void {
+function closing(check: DefineTest): void {
   check("submitted transactions survive close and reopening", async (store, harness) => {
     if (!harness.persistent) return;
     const rows = [rowOf("x", "1")];
@@ -319,12 +305,12 @@ function closing(check: Check): void {
       object.close();
     }
     await store.close();
-    const again = await harness.open();
+    const reopened = await harness.open();
     for (const size of SIZES) {
-      const object = await again.open(keyOf(`size ${size}`));
+      const object = await reopened.open(keyOf(`size ${size}`));
       expect(object.head).toMatchObject({ size, version: { epoch: 1, number: 1 } });
-      expectBytes(await again.read(object, 0, size), patternOf(size, size));
-      expect(await rowTexts(again, object)).toEqual(["x=1"]);
+      expectBytes(await reopened.read(object, 0, size), patternOf(size, size));
+      expect(await rowTexts(reopened, object)).toEqual(["x=1"]);
     }
   });
 
@@ -341,17 +327,17 @@ function closing(check: Check): void {
   });
 }
 
-function againstModel(check: Check): void {
+function againstModel(check: DefineTest): void {
   const seeds = [1, 2, 3, Math.floor(Math.random() * 2 ** 32)];
   for (const seed of seeds) {
     check(
       `random transactions match the model before and after reopening: seed ${seed}`,
-      (store, harness) => randomUse(store, harness, createPrng(seed)),
+      (store, harness) => runRandomWorkloads(store, harness, createPrng(seed)),
     );
   }
 }
 
-async function randomUse(store: ObjectStore, harness: ObjectStoreHarness, prng: Prng) {
+async function runRandomWorkloads(store: ObjectStore, harness: ObjectStoreHarness, prng: Prng) {
   const workloads = ["left", "right"].map((name) => new RandomWorkload(name, forkPrng(prng)));
   const durable: Promise<void>[] = [];
   for (let step = 0; step < RANDOM_STEPS; step++) {
@@ -362,9 +348,9 @@ async function randomUse(store: ObjectStore, harness: ObjectStoreHarness, prng: 
   }
   await Promise.all(durable);
   if (harness.persistent) await store.close();
-  const again = harness.persistent ? await harness.open() : store;
+  const reopened = harness.persistent ? await harness.open() : store;
   for (const workload of workloads)
-    expect(await findDifference(again, workload, workload.model)).toBeUndefined();
+    expect(await findDifference(reopened, workload, workload.model)).toBeUndefined();
 }
 
 export function writeFull(
@@ -374,8 +360,21 @@ export function writeFull(
   more: Partial<ObjectChange> = {},
 ): Promise<void> {
   const writes = [{ offset: 0, length: bytes.byteLength }];
-  const change = changeOf(1, { size: bytes.byteLength, writes, ...more });
-  return store.commit({ sequencer: SEQUENCER, changes: [{ object, change, payload: bytes }] });
+  return commitChange(
+    store,
+    object,
+    changeOf(1, { size: bytes.byteLength, writes, ...more }),
+    bytes,
+  );
+}
+
+function commitChange(
+  store: ObjectStore,
+  object: OpenObject,
+  change: ObjectChange,
+  payload = EMPTY_BYTES,
+): Promise<void> {
+  return store.commit({ sequencer: SEQUENCER, changes: [{ object, change, payload }] });
 }
 
 function write(
@@ -385,8 +384,7 @@ function write(
   { offset, keepBytes, size }: { offset: number; keepBytes: number; size: number },
 ): Promise<void> {
   const writes = payload.byteLength === 0 ? [] : [{ offset, length: payload.byteLength }];
-  const change = changeOf(2, { keepBytes, size, writes });
-  return store.commit({ sequencer: SEQUENCER, changes: [{ object, change, payload }] });
+  return commitChange(store, object, changeOf(2, { keepBytes, size, writes }), payload);
 }
 
 function changeRows(
@@ -394,15 +392,7 @@ function changeRows(
   object: OpenObject,
   change: Partial<ObjectChange>,
 ): Promise<void> {
-  const fullChange = changeOf(3, { size: 0, ...change });
-  return store.commit({
-    sequencer: SEQUENCER,
-    changes: [{ object, change: fullChange, payload: EMPTY_BYTES }],
-  });
-}
-
-function removal(object: OpenObject) {
-  return { object, change: changeOf(4, { size: 0, exists: false }), payload: EMPTY_BYTES };
+  return commitChange(store, object, changeOf(3, { size: 0, ...change }));
 }
 
 function rowOf(key: string, value: string): { key: Uint8Array; value: Uint8Array } {

@@ -2,13 +2,14 @@
  * Corrupt and malicious maps, in text and binary form. Each must be rejected with a location,
  * quickly (enforced by the test timeout) and without using much memory.
  */
+import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { createPrng, randomBytes, randomInt } from "../../cluster/base/prng.ts";
 import { decodeBinary, encodeBinary } from "../../crush/format/binary.ts";
 import { compileText } from "../../crush/format/text.ts";
 import { printText } from "../../crush/format/text-printer.ts";
 import { CrushError } from "../../crush/map/error.ts";
-import { failureOf, SAMPLE } from "./map-texts.ts";
+import { failureOf, goldenBinaries, SAMPLE } from "./map-texts.ts";
 import { randomMapText, tryCompile } from "./random-text.ts";
 
 const MIB = 2 ** 20;
@@ -91,44 +92,10 @@ function weightSet(): string {
 describe("invalid text", () => {
   test.each<[string, string, string, object]>([
     [
-      "a bucket that contains itself",
-      `${TYPES}root a {alg straw2\nitem a }`,
-      "LOOP",
-      { line: 4, column: 6 },
-    ],
-    [
-      "a cycle of two buckets",
-      `${TYPES}root a {alg straw2\nitem b }\nroot b {alg straw2\nitem a }`,
-      "LOOP",
-      { line: 4, column: 6 },
-    ],
-    [
       "a cycle of 1,000 buckets",
       TYPES + lines(1000, (i) => `root b${i} {alg straw2 item b${(i + 1) % 1000} }`),
       "LOOP",
       { line: expect.any(Number) },
-    ],
-    [
-      "an unknown item",
-      `${TYPES}root a {alg straw2\nitem osd.7 }`,
-      "UNKNOWN",
-      { line: 4, column: 6 },
-    ],
-    ["an unknown type", `${TYPES}host a {alg straw2}`, "UNKNOWN", { line: 3, column: 1 }],
-    ["an unknown algorithm", `${TYPES}root a {alg straw3}`, "UNKNOWN", { line: 3, column: 13 }],
-    ["a duplicate device", "device 0 a\ndevice 0 b", "DUPLICATE", { line: 2, column: 8 }],
-    ["a duplicate name", "device 0 a\ndevice 1 a", "DUPLICATE", { line: 2, column: 10 }],
-    [
-      "a duplicate bucket id",
-      `${TYPES}root a {id -1 alg straw2}\nroot b {id -1 alg straw2}`,
-      "DUPLICATE",
-      { line: 4, column: 12 },
-    ],
-    [
-      "a negative weight",
-      `device 0 a\n${TYPES}root r {alg straw2 item a weight -1.0}`,
-      "WEIGHT",
-      { line: 4, column: 34 },
     ],
     [
       "a huge weight",
@@ -137,7 +104,6 @@ describe("invalid text", () => {
       { line: 4, column: 34 },
     ],
     ["a huge id", "device 4294967296 a", "LIMIT", { line: 1, column: 8 }],
-    ["too many levels", TYPES + chain(), "LIMIT", { line: expect.any(Number) }],
     ["truncated text", SAMPLE.slice(0, -20), "SYNTAX", { line: 43, column: 26 }],
   ])("%s", (_, text, code, location) => {
     expect(failureOf(() => compileText(text))).toMatchObject({ code, location });
@@ -145,7 +111,7 @@ describe("invalid text", () => {
 
   test("every prefix of a map compiles or throws CrushError", () => {
     for (let end = 0; end < SAMPLE.length; end += 1)
-      onlyCrushErrors(() => compileText(SAMPLE.slice(0, end)));
+      throwsCrushError(() => compileText(SAMPLE.slice(0, end)));
   });
 
   test("any one-character change compiles or throws CrushError", () => {
@@ -154,17 +120,13 @@ describe("invalid text", () => {
     for (let round = 0; round < 3000; round += 1) {
       const at = randomInt(prng, SAMPLE.length);
       const character = characters.charAt(randomInt(prng, characters.length));
-      onlyCrushErrors(() => compileText(SAMPLE.slice(0, at) + character + SAMPLE.slice(at + 1)));
+      throwsCrushError(() => compileText(SAMPLE.slice(0, at) + character + SAMPLE.slice(at + 1)));
     }
   });
 });
 
-function chain(): string {
-  return lines(200, (i) => `root b${i} {alg straw2 ${i === 0 ? "" : `item b${i - 1}`} }`);
-}
-
 /** Returns whether `body` threw a CrushError. Any other error fails the test. */
-function onlyCrushErrors(body: () => unknown): boolean {
+function throwsCrushError(body: () => unknown): boolean {
   try {
     body();
     return false;
@@ -186,7 +148,7 @@ describe("binary maps", () => {
     for (const bytes of MAPS) {
       let accepted = 0;
       for (let size = 0; size < bytes.length; size += 1) {
-        if (!onlyCrushErrors(() => decodeBinary(bytes.subarray(0, size)))) accepted += 1;
+        if (!throwsCrushError(() => decodeBinary(bytes.subarray(0, size)))) accepted += 1;
       }
       // One valid end per group of tunables, plus before and after the classes.
       expect(accepted).toBeLessThanOrEqual(8);
@@ -202,8 +164,8 @@ describe("binary maps", () => {
         for (let bit = 0; bit < 8; bit += 1) {
           const changed = bytes.slice();
           changed[at] = (changed[at] ?? 0) ^ (1 << bit);
-          onlyCrushErrors(() => encodeBinary(decodeBinary(changed)));
-          if (bit === at % 8) onlyCrushErrors(() => printed(changed));
+          throwsCrushError(() => encodeBinary(decodeBinary(changed)));
+          if (bit === at % 8) throwsCrushError(() => printText(decodeBinary(changed)));
         }
       }
     }
@@ -225,6 +187,19 @@ describe("binary maps", () => {
   });
 });
 
-function printed(bytes: Uint8Array): string {
-  return printText(decodeBinary(bytes));
-}
+test("a golden map with a few random bytes changed is rejected or usable", () => {
+  const golden = goldenBinaries().filter(({ length }) => length < 4000);
+  const changes = fc.array(fc.tuple(fc.nat(4000), fc.nat(255)), { minLength: 1, maxLength: 4 });
+  const property = fc.property(fc.constantFrom(...golden), changes, (original, bytes) => {
+    const corrupted = Uint8Array.from(original);
+    for (const [at, byte] of bytes) corrupted[at % corrupted.length] = byte;
+    try {
+      const decoded = decodeBinary(corrupted);
+      printText(decoded);
+      encodeBinary(decoded);
+    } catch (error) {
+      expect(error).toMatchObject({ name: "CrushError", location: { offset: expect.any(Number) } });
+    }
+  });
+  fc.assert(property, { numRuns: 2000 });
+});

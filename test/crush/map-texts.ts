@@ -1,4 +1,5 @@
-/** Text maps for tests: a small sample and a fast-check generator. */
+/** Maps for tests: a small text sample, a fast-check generator and the golden files. */
+import { readdirSync, readFileSync } from "node:fs";
 import fc from "fast-check";
 import { CrushError, type CrushErrorCode, type CrushErrorLocation } from "../../crush/map/error.ts";
 
@@ -56,6 +57,13 @@ export interface Failure {
   readonly location: CrushErrorLocation | undefined;
 }
 
+/** Flattens test cases that are grouped by error code into `[name, code, value]` rows. */
+export function casesByCode<T>(groups: Partial<Record<CrushErrorCode, Record<string, T>>>) {
+  return Object.entries(groups).flatMap(([code, cases]) =>
+    Object.entries(cases).map(([name, value]) => [name, code, value] as const),
+  );
+}
+
 /** Returns the CrushError that `body` throws. Any other outcome fails the test. */
 export function failureOf(body: () => unknown): Failure {
   try {
@@ -98,35 +106,35 @@ const shape: fc.Arbitrary<Shape> = fc.record({
 });
 
 /** A host may be in several racks. Hosts in no rack are placed in the root. */
-export const mapTexts: fc.Arbitrary<string> = shape.map((drawn) => {
+export const mapTexts: fc.Arbitrary<string> = shape.map((tree) => {
   let device = 0;
   const devices: string[] = [];
-  const hosts = drawn.hosts.map((host, index) => {
+  const hosts = tree.hosts.map((host, index) => {
     const items = host.weights.map((itemWeight) => {
       const name = `osd.${device}`;
-      const deviceClass = drawn.classes[device % drawn.classes.length];
+      const deviceClass = tree.classes[device % tree.classes.length];
       devices.push(`device ${device} ${name}${deviceClass ? ` class ${deviceClass}` : ""}`);
       device += 1;
       return `item ${name}${itemWeight}`;
     });
     return [`host host${index} {`, `alg ${host.alg}`, ...items, "}"].join("\n");
   });
-  const racks = drawn.racks.map((rack, index) => {
-    const items = drawn.hosts.flatMap((_, host) => (rack.hosts[host] ? [`item host${host}`] : []));
+  const racks = tree.racks.map((rack, index) => {
+    const items = tree.hosts.flatMap((_, host) => (rack.hosts[host] ? [`item host${host}`] : []));
     return [`rack rack${index} {`, `alg ${rack.alg}`, ...items, "}"].join("\n");
   });
-  const loose = drawn.hosts.flatMap((_, host) =>
-    drawn.racks.some((rack) => rack.hosts[host]) ? [] : [`item host${host}`],
+  const racklessHosts = tree.hosts.flatMap((_, host) =>
+    tree.racks.some((rack) => rack.hosts[host]) ? [] : [`item host${host}`],
   );
   const root = [
     "root default {",
-    `alg ${drawn.rootAlg}`,
+    `alg ${tree.rootAlg}`,
     ...racks.map((_, index) => `item rack${index}`),
-    ...loose,
+    ...racklessHosts,
     "}",
   ].join("\n");
   const rules = Array.from(
-    { length: drawn.rules },
+    { length: tree.rules },
     (_, id) => `rule rule${id} {
 id ${id} type replicated min_size 1 max_size 10
 step take default step chooseleaf firstn 0 type host step emit
@@ -135,3 +143,20 @@ step take default step chooseleaf firstn 0 type host step emit
   const types = ["type 0 osd", "type 1 host", "type 2 rack", "type 3 root"];
   return [...devices, ...types, ...hosts, ...racks, root, ...rules, ""].join("\n");
 });
+
+/** Returns the contents of the golden files whose name matches, each with its file name. */
+export function readGoldenFiles(pattern: RegExp) {
+  const folder = new URL("../golden/crush/", import.meta.url);
+  const files = readdirSync(folder).filter((name) => pattern.test(name));
+  return files.map((file) => ({
+    ...JSON.parse(readFileSync(new URL(file, folder), "utf8")),
+    file,
+  }));
+}
+
+/** Binary maps from crushtool, except those with choose_args, which decoding may drop. */
+export function goldenBinaries(): Uint8Array[] {
+  return readGoldenFiles(/^map-/)
+    .filter(({ binB64, features }) => binB64 !== undefined && features.chooseArgs.length === 0)
+    .map(({ binB64 }) => Buffer.from(binB64, "base64"));
+}

@@ -2,6 +2,7 @@
  * Generates realistic random maps: straw2 hosts in racks under one root. The weights provoke near
  * ties in the fast paths: equal, nearly equal, tiny or huge, and occasionally zero or negative.
  */
+
 import {
   createPrng,
   type Prng,
@@ -11,17 +12,10 @@ import {
   randomPick,
 } from "../../cluster/base/prng.ts";
 import { OPTIMAL_TUNABLES, TUNABLES_PROFILES } from "../../crush/map/tunables.ts";
-import {
-  type ChooseArgs,
-  type CrushBucket,
-  type CrushMap,
-  OPCODE,
-  type Rule,
-  type RuleStep,
-} from "../../crush/map/types.ts";
-import type { RandomMap } from "./random-map.ts";
+import type { ChooseArgs, CrushBucket, Rule, RuleStep } from "../../crush/map/types.ts";
+import { mapOf, ONE, ruleOf, step } from "./map-fixtures.ts";
+import { type RandomMap, randomList } from "./random-map.ts";
 
-const ONE = 0x10000;
 const [HOST, RACK, ROOT] = [1, 2, 3] as const;
 const PROFILES = ["jewel", "hammer", "firefly", "bobtail"] as const;
 
@@ -38,35 +32,19 @@ export function randomCluster(seed: number): RandomMap {
   const host = () =>
     add(
       HOST,
-      list(prng, 0, 24, () => maxDevices++),
+      randomList(prng, 0, 24, () => maxDevices++),
     );
-  const rack = () => add(RACK, list(prng, 1, 12, host));
-  const root = add(ROOT, list(prng, 1, 6, randomChance(prng, 0.7) ? rack : host));
+  const rack = () => add(RACK, randomList(prng, 1, 12, host));
+  const root = add(ROOT, randomList(prng, 1, 6, randomChance(prng, 0.7) ? rack : host));
   const profile = TUNABLES_PROFILES.get(randomPick(prng, PROFILES));
-  const none = new Map();
-  const map: CrushMap = {
-    buckets,
-    rules: Array.from({ length: 4 }, () => randomRule(prng, root)),
-    maxDevices,
-    tunables: { ...OPTIMAL_TUNABLES, ...profile },
-    typeNames: none,
-    itemNames: none,
-    ruleNames: none,
-    classNames: none,
-    itemClasses: none,
-    classBuckets: none,
-    chooseArgs: none,
-  };
+  const rules = Array.from({ length: 4 }, () => randomRule(prng, root));
+  const map = mapOf({ buckets, rules, maxDevices, tunables: { ...OPTIMAL_TUNABLES, ...profile } });
   const allIn = randomChance(prng, 0.5);
   const deviceWeights = Uint32Array.from({ length: maxDevices }, () =>
     allIn ? ONE : randomPick(prng, [ONE, ONE, ONE, 0, ONE / 2]),
   );
   const chooseArgs = randomChance(prng, 0.3) ? randomArgs(prng, buckets) : undefined;
   return { map, chooseArgs, deviceWeights };
-}
-
-function list<T>(prng: Prng, min: number, max: number, make: () => T): T[] {
-  return Array.from({ length: randomBetween(prng, min, max) }, () => make());
 }
 
 function randomWeights(prng: Prng, count: number): number[] {
@@ -87,7 +65,7 @@ function randomArgs(prng: Prng, buckets: readonly CrushBucket[]): ChooseArgs {
     buckets.map(({ id, items }) => [
       id,
       {
-        weightSets: list(prng, 0, 3, () => randomWeights(prng, items.length)),
+        weightSets: randomList(prng, 0, 3, () => randomWeights(prng, items.length)),
         ids: randomChance(prng, 0.3) ? items.map(() => randomInt(prng, 1000)) : [],
       },
     ]),
@@ -95,26 +73,15 @@ function randomArgs(prng: Prng, buckets: readonly CrushBucket[]): ChooseArgs {
 }
 
 function randomRule(prng: Prng, root: number): Rule {
-  const [choose, chooseleaf] = randomPick(prng, [
-    [OPCODE.chooseFirstn, OPCODE.chooseleafFirstn],
-    [OPCODE.chooseIndep, OPCODE.chooseleafIndep],
-  ] as const);
+  const mode = randomPick(prng, ["Firstn", "Indep"] as const);
   const count = randomBetween(prng, -1, 4);
-  const ways: RuleStep[][] = [
-    [{ op: chooseleaf, arg1: count, arg2: HOST }],
-    [{ op: chooseleaf, arg1: count, arg2: RACK }],
-    [{ op: choose, arg1: count, arg2: 0 }],
-    [
-      { op: choose, arg1: 2, arg2: RACK },
-      { op: chooseleaf, arg1: 2, arg2: HOST },
-    ],
+  const chooseSteps: RuleStep[][] = [
+    [step(`chooseleaf${mode}`, count, HOST)],
+    [step(`chooseleaf${mode}`, count, RACK)],
+    [step(`choose${mode}`, count)],
+    [step(`choose${mode}`, 2, RACK), step(`chooseleaf${mode}`, 2, HOST)],
   ];
-  const leafTries = { op: OPCODE.setChooseleafTries, arg1: randomBetween(prng, 1, 5), arg2: 0 };
-  const steps = [
-    ...(randomChance(prng, 0.5) ? [leafTries] : []),
-    { op: OPCODE.take, arg1: root, arg2: 0 },
-    ...randomPick(prng, ways),
-    { op: OPCODE.emit, arg1: 0, arg2: 0 },
-  ];
-  return { ruleset: 0, type: 1, minSize: 1, maxSize: 10, steps };
+  const leafTries = step("setChooseleafTries", randomBetween(prng, 1, 5));
+  const settings = randomChance(prng, 0.5) ? [leafTries] : [];
+  return ruleOf([...settings, step("take", root), ...randomPick(prng, chooseSteps), step("emit")]);
 }

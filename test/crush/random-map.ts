@@ -2,6 +2,7 @@
  * Generates random maps that cover every feature: all algorithms, empty and shared buckets, extreme
  * weights, unknown hash types, choose_args, all tunables profiles and all rule steps.
  */
+
 import {
   createPrng,
   type Prng,
@@ -23,8 +24,8 @@ import {
   type Rule,
   type RuleStep,
 } from "../../crush/map/types.ts";
+import { mapOf, ONE, ruleOf, step } from "./map-fixtures.ts";
 
-const ONE = 0x10000;
 const HEIGHT = 3;
 const ALGORITHMS = Object.keys(ALGORITHM) as Algorithm[];
 
@@ -38,28 +39,26 @@ export function randomMap(seed: number): RandomMap {
   const prng = createPrng(seed);
   const maxDevices = randomBetween(prng, 1, 40);
   const buckets = randomBuckets(prng, maxDevices);
-  const map: CrushMap = {
+  const map = mapOf({
     buckets,
-    rules: times(prng, 1, 6, () => randomRule(prng, buckets.length)),
+    rules: randomList(prng, 1, 6, () => randomRule(prng, buckets.length)),
     maxDevices,
     tunables: { ...OPTIMAL_TUNABLES, ...randomPick(prng, [...TUNABLES_PROFILES.values()]) },
-    typeNames: new Map(),
-    itemNames: new Map(),
-    ruleNames: new Map(),
-    classNames: new Map(),
-    itemClasses: new Map(),
-    classBuckets: new Map(),
-    chooseArgs: new Map(),
-  };
+  });
   const chooseArgs = randomChance(prng, 0.5) ? randomArgs(prng, buckets) : undefined;
-  const weighed = maxDevices - (randomChance(prng, 0.2) ? randomInt(prng, maxDevices) : 0);
-  const deviceWeights = Uint32Array.from({ length: weighed }, () =>
+  const weightCount = maxDevices - (randomChance(prng, 0.2) ? randomInt(prng, maxDevices) : 0);
+  const deviceWeights = Uint32Array.from({ length: weightCount }, () =>
     randomPick(prng, [ONE, ONE, ONE, 0, ONE / 2, randomInt(prng, 2 * ONE)]),
   );
   return { map, chooseArgs, deviceWeights };
 }
 
-function times<T>(prng: Prng, min: number, max: number, make: (index: number) => T): T[] {
+export function randomList<T>(
+  prng: Prng,
+  min: number,
+  max: number,
+  make: (index: number) => T,
+): T[] {
   return Array.from({ length: randomBetween(prng, min, max) }, (_, index) => make(index));
 }
 
@@ -68,8 +67,10 @@ function randomBuckets(prng: Prng, maxDevices: number): CrushBucket[] {
   const buckets: CrushBucket[] = [];
   let below = Array.from({ length: maxDevices }, (_, device) => device);
   for (let type = 1; type <= HEIGHT; type++) {
-    const level = times(prng, 1, type === HEIGHT ? 1 : 5, () => {
-      const items = times(prng, randomChance(prng, 0.1) ? 0 : 1, 9, () => randomPick(prng, below));
+    const level = randomList(prng, 1, type === HEIGHT ? 1 : 5, () => {
+      const items = randomList(prng, randomChance(prng, 0.1) ? 0 : 1, 9, () =>
+        randomPick(prng, below),
+      );
       const bucket = randomBucket(prng, -1 - buckets.length, type, items);
       buckets.push(bucket);
       return bucket.id;
@@ -88,7 +89,7 @@ function randomBucket(prng: Prng, id: number, type: number, items: number[]): Cr
   return makeBucket({ id, type, alg, hash, items, weights }, randomInt(prng, 2));
 }
 
-function randomWeights(prng: Prng, count: number, negative: boolean): number[] {
+function randomWeights(prng: Prng, count: number, allowNegative: boolean): number[] {
   const shared = randomPick(prng, [1, ONE, 100 * ONE, 56128037, 56128038, 2 ** 27]);
   const style = randomInt(prng, 6);
   const weights = Array.from({ length: count }, () => {
@@ -97,7 +98,7 @@ function randomWeights(prng: Prng, count: number, negative: boolean): number[] {
     if (style === 3) return randomInt(prng, 4);
     return randomInt(prng, randomPick(prng, [4 * ONE, 2 ** 27]));
   });
-  if (negative && count > 0 && randomChance(prng, 0.05)) weights[0] = 0x80000000;
+  if (allowNegative && count > 0 && randomChance(prng, 0.05)) weights[0] = 0x80000000;
   return weights;
 }
 
@@ -108,7 +109,7 @@ function randomArgs(prng: Prng, buckets: readonly CrushBucket[]): ChooseArgs {
 
 function randomBucketArgs(prng: Prng, items: readonly number[]): BucketArgs {
   return {
-    weightSets: times(prng, 0, 3, () => randomWeights(prng, items.length, true)),
+    weightSets: randomList(prng, 0, 3, () => randomWeights(prng, items.length, true)),
     ids: randomChance(prng, 0.5) ? items.map(() => randomBetween(prng, -100, 100)) : [],
   };
 }
@@ -121,17 +122,17 @@ const CHOICES = [
 ];
 
 function randomRule(prng: Prng, bucketCount: number): Rule {
-  const blocks = times(prng, 1, 2, () => [
-    ...times(prng, 0, 2, () => randomSetting(prng)),
-    { op: OPCODE.take, arg1: randomPick(prng, [-bucketCount, -bucketCount, -1]), arg2: 0 },
-    ...times(prng, 1, 2, () => ({
+  const blocks = randomList(prng, 1, 2, () => [
+    ...randomList(prng, 0, 2, () => randomSetting(prng)),
+    step("take", randomPick(prng, [-bucketCount, -bucketCount, -1])),
+    ...randomList(prng, 1, 2, () => ({
       op: randomPick(prng, CHOICES),
       arg1: randomBetween(prng, -1, 4),
       arg2: randomInt(prng, HEIGHT),
     })),
-    { op: OPCODE.emit, arg1: 0, arg2: 0 },
+    step("emit"),
   ]);
-  return { ruleset: 0, type: 1, minSize: 1, maxSize: 10, steps: blocks.flat() };
+  return ruleOf(blocks.flat());
 }
 
 function randomSetting(prng: Prng): RuleStep {

@@ -84,8 +84,8 @@ function writeTunables({ prng, words }: TextBuilder): void {
 
 function writeDevices({ prng, words, classes }: TextBuilder): Item[] {
   const ids = Array.from({ length: randomBetween(prng, 3, 40) }, (_, id) => id);
-  const kept = ids.filter(() => !oneIn(prng, 8));
-  return randomShuffle(prng, kept.length === 0 ? [0] : kept).map((id) => {
+  const usedIds = ids.filter(() => !oneIn(prng, 8));
+  return randomShuffle(prng, usedIds.length === 0 ? [0] : usedIds).map((id) => {
     const name = oneIn(prng, 6)
       ? randomPick(prng, [`${id}`, `x-${id}`, `a.${id}_B-`])
       : `osd.${id}`;
@@ -111,18 +111,18 @@ function writeBuckets(builder: TextBuilder, devices: readonly Item[]): string[] 
   let below = devices;
   for (let level = 1; level < types.length; level += 1) {
     const rest = [...below];
-    const made: Item[] = [];
+    const levelBuckets: Item[] = [];
     const isTop = level === types.length - 1;
     while (rest.length > 0) {
       const items = rest.splice(0, isTop ? rest.length : randomBetween(prng, 1, 8));
-      const again = randomPick(prng, below);
-      if (oneIn(prng, 10) && !items.includes(again)) items.push(again);
-      const name = `${randomPick(prng, ["b", "n-", "x.y."])}${level}${"_".repeat(randomInt(prng, 2))}${made.length}`;
+      const sharedItem = randomPick(prng, below);
+      if (oneIn(prng, 10) && !items.includes(sharedItem)) items.push(sharedItem);
+      const name = `${randomPick(prng, ["b", "n-", "x.y."])}${level}${"_".repeat(randomInt(prng, 2))}${levelBuckets.length}`;
       blocks.push(bucketWords(builder, { type: types[level] ?? "", name, items }, blocks.length));
-      made.push({ name, isDevice: false });
+      levelBuckets.push({ name, isDevice: false });
     }
-    names.push(...made.map(({ name }) => name));
-    below = made;
+    names.push(...levelBuckets.map(({ name }) => name));
+    below = levelBuckets;
   }
   if (oneIn(prng, 6) && blocks.length > 1) {
     const [left, right] = [randomInt(prng, blocks.length), randomInt(prng, blocks.length)];
@@ -216,9 +216,9 @@ function writeTake(
   if (classes.length > 0 && oneIn(prng, 2)) words.push("class", randomPick(prng, classes));
   const mode = randomPick(prng, ["firstn", "indep"]);
   const count = (): string => `${randomBetween(prng, -1, 4)}`;
-  const between = types.slice(1);
+  const bucketTypes = types.slice(1);
   if (oneIn(prng, 3)) {
-    words.push("step", "choose", mode, count(), "type", randomPick(prng, between));
+    words.push("step", "choose", mode, count(), "type", randomPick(prng, bucketTypes));
   }
   if (oneIn(prng, 2)) words.push("step", "choose", mode, count(), "type", types[0] ?? "");
   else words.push("step", "chooseleaf", mode, count(), "type", randomPick(prng, types));

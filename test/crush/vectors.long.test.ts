@@ -49,11 +49,17 @@ function differences({ cases, mapText }: Vectors): string[] {
     for (const [i, row] of mappings.entries()) {
       const x = minX + i;
       const expected = row.join();
-      const fast = compiled.doRule(rule, x, numrep, devices).join();
-      if (fast !== expected) found.push(`case ${index} x ${x}: ${fast} for ${expected}, compiled`);
+      const compiledResult = compiled.doRule(rule, x, numrep, devices).join();
+      if (compiledResult !== expected)
+        found.push(
+          `case ${index} x ${x}: compiled mapper returned ${compiledResult}, expected ${expected}`,
+        );
       if ((i + index) % SAMPLE_EVERY !== 0) continue;
-      const plain = doRule(map, rule, x, numrep, devices, args).join();
-      if (plain !== expected) found.push(`case ${index} x ${x}: ${plain} for ${expected}, plain`);
+      const referenceResult = doRule(map, rule, x, numrep, devices, args).join();
+      if (referenceResult !== expected)
+        found.push(
+          `case ${index} x ${x}: reference mapper returned ${referenceResult}, expected ${expected}`,
+        );
     }
   }
   return found;

@@ -3,15 +3,13 @@ import { connect, type Socket } from "node:net";
 import { parseAddress } from "../../cluster/net/tcp.ts";
 import type { Outcome } from "./runner.ts";
 
-/** Longer than the gateway takes to answer 503 when the cluster is slow. */
+/** Longer than the gateway takes to return 503 when the cluster is slow. */
 const RESPONSE_TIMEOUT_MS = 45_000;
 const MAX_KEPT_BYTES = 256 << 10;
 
 export interface WireRequest {
   readonly bytes: Buffer;
-  /**
-   * A malformed request ends with a close or a reset, because the server might wait for more data.
-   */
+  /** A malformed request ends with a close or reset, because the server might wait for more. */
   readonly ending: "keep-alive" | "close" | "reset";
 }
 

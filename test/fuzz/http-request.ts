@@ -52,7 +52,7 @@ const FRAMING_HEADERS: Pairs = Object.entries({
   upgrade: "h2c",
 });
 
-/** Example: `draftOf("PUT /bucket/key?tagging", xml)`. */
+/** Example: `createDraft("PUT /bucket/key?tagging", xml)`. */
 export function createDraft(line: string, body = "", headers: Record<string, string> = {}): Draft {
   const [method = "", path = "", query = ""] = line.split(/[ ?]/);
   return {
@@ -87,14 +87,14 @@ function encode({ method, path, query, headers }: Draft, scheme: Scheme): HttpRe
   const hoisted = headers.filter(([name]) => scheme === "v4-query" && name.startsWith("x-amz-"));
   const component = (text: string) => encodeUri(toWellFormed(text)).replaceAll("/", "%2F");
   const oneLine = (text: string) => text.replace(/[\s\0]+/g, " ").trim();
-  const sent = headers
+  const remaining = headers
     .filter((header) => !hoisted.includes(header))
     .map((pair) => pair.map(oneLine));
   return {
     method,
     rawPath: encodeUri(toWellFormed(path)),
     rawQuery: [...query, ...hoisted].map((pair) => pair.map(component).join("=")).join("&"),
-    headers: { host: HOST, ...Object.fromEntries(sent) },
+    headers: { host: HOST, ...Object.fromEntries(remaining) },
     remoteAddress: "",
   };
 }

@@ -37,7 +37,7 @@ async function fuzz(handle: (bytes: Uint8Array) => boolean, options: Partial<Run
   return { failure: await run.run(), sent: run.sent, stops };
 }
 
-test("sends exactly the requested number and replaces the system periodically", async () => {
+test("sends exactly the requested number of requests and restarts the system periodically", async () => {
   const requests = SESSIONS_PER_SYSTEM * SESSION_REQUESTS + 7;
   expect(await fuzz(() => true, { requests })).toEqual({
     failure: undefined,

@@ -8,7 +8,7 @@ import { createPrng, type Prng, randomPick } from "../../cluster/base/prng.ts";
 
 const CONCURRENT_SESSIONS = 8;
 export const SESSION_REQUESTS = 250;
-/** The system is replaced after this many sessions, which bounds the data that it stores. */
+/** The system is restarted after this many sessions, which bounds the data that it stores. */
 export const SESSIONS_PER_SYSTEM = 200;
 /** In a run of at least this many requests, every required operation must succeed at least once. */
 export const MIN_COVERAGE_REQUESTS = 10_000;
@@ -47,7 +47,7 @@ export interface SentRequest extends Omit<FuzzRequest, "send"> {
 
 export interface Failure {
   readonly reason: string;
-  /** The request that failed or, for a failure of the process, the latest ones of each session. */
+  /** The request that failed or, if the process failed, the latest requests of each session. */
   readonly suspects: readonly SentRequest[];
 }
 

@@ -82,7 +82,7 @@ function* requests(
   }
   for (;;) {
     for (const operation of nextOperations(sessionPrng)) {
-      // With a generator per request, a different response cannot shift later random choices.
+      // Each request has its own PRNG, so a different response cannot shift later random choices.
       const prng = forkPrng(sessionPrng);
       let draft = validRequest(prng, operation, state, signing);
       for (let count = randomPick(prng, [0, 1, 1, 2]); count > 0; count--) {

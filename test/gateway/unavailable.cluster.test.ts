@@ -7,7 +7,7 @@ import { POOLS } from "../../gateway/store/pools.ts";
 import { TestCluster } from "../support/cluster/test-cluster.ts";
 import { httpRequest, signV4 } from "./s3/auth/signer.ts";
 
-test("returns 503 within 30 s for unavailable data, and status lists it first", {
+test("returns 503 within 30 s for unavailable data, and kelp status reports PG_AVAILABILITY first", {
   timeout: 240_000,
 }, async () => {
   const cluster = await TestCluster.start({ osds: 2 });

@@ -33,11 +33,11 @@ describe.runIf(KELP_LONG === "1")("an OSD under load", () => {
   );
 
   test.each<readonly [Corruption["store"], Corruption["part"]]>([
-    ["extent", "rows"],
+    ["extent", "object records"],
     ["extent", "index"],
-    ["meta", "rows"],
+    ["meta", "object records"],
   ])(
-    "repairs its %s store after corruption of the table %s",
+    "repairs its %s store after corruption of a table's %s",
     { timeout: TIMEOUT_MS },
     (store, part) =>
       underLoad({ osds: 4 }, async (fixture) => {
@@ -50,7 +50,7 @@ describe.runIf(KELP_LONG === "1")("an OSD under load", () => {
       }),
   );
 
-  test.each<Corruption["part"]>(["own rows", "index"])(
+  test.each<Corruption["part"]>(["OSD metadata", "index"])(
     "prints replacement instructions after corruption of its meta store (%s)",
     { timeout: TIMEOUT_MS },
     (part) =>

@@ -55,27 +55,22 @@ describe.skipIf(skipReason !== undefined)(
       }),
     );
 
-    test(
-      "restarting OSDs behind a slow link loses no writes",
-      {
-        timeout: TIMEOUT_MS,
-      },
-      () =>
-        underLoad(
-          async ({ cluster, load }) => {
-            for (const osd of osdsOnHost(cluster, SLOW_HOST)) {
-              await osd.kill("SIGKILL");
-              await load.untilAcknowledged(100);
-              await osd.start();
-            }
-          },
-          { slowHost: SLOW_HOST },
-        ),
+    test("restarting OSDs behind a slow link loses no writes", { timeout: TIMEOUT_MS }, () =>
+      underLoad(
+        async ({ cluster, load }) => {
+          for (const osd of osdsOnHost(cluster, SLOW_HOST)) {
+            await osd.kill("SIGKILL");
+            await load.untilAcknowledged(100);
+            await osd.start();
+          }
+        },
+        { slowHost: SLOW_HOST },
+      ),
     );
   },
 );
 
-/** Runs `scenario` while clients write to three hosts with two OSDs each, then audits all objects. */
+/** Runs `scenario` while clients write to three hosts with two OSDs each, then audits the data. */
 async function underLoad(
   scenario: (fixture: { cluster: TestCluster; net: NetHosts; load: ObjectLoad }) => Promise<void>,
   { slowHost }: { readonly slowHost?: number } = {},

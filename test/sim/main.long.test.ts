@@ -20,9 +20,7 @@ function sim(...args: string[]): Promise<{ exitCode: number; output: string; err
 describe("npm run sim", () => {
   test("prints the same trace as an in-process run", async () => {
     const lines: string[] = [];
-    const sink = (line: string): void => {
-      lines.push(line);
-    };
+    const sink = (line: string) => lines.push(line);
     const { digest } = await runSimulation(11, replicatedCounter(), { sink });
     const { exitCode, output } = await sim("--seed", "11", "--trace");
     expect(exitCode).toBe(0);

@@ -83,23 +83,23 @@ async function main(argv: readonly string[]): Promise<number> {
     if (error instanceof CommanderError) return error.exitCode === 0 ? 0 : USAGE_EXIT_CODE;
     throw error;
   }
-  const failed = await searchSeeds(command.opts<Arguments>());
-  return failed === undefined ? 0 : EXIT_CODES[failed.outcome];
+  const failure = await searchSeeds(command.opts<Arguments>());
+  return failure === undefined ? 0 : EXIT_CODES[failure.outcome];
 }
 
 /** Runs consecutive seeds and returns the first failure. */
 async function searchSeeds({
   scenario,
   trace,
-  ...wanted
+  ...limits
 }: Arguments): Promise<SimulationResult | undefined> {
-  const first = wanted.seed ?? randomSeed();
-  const endMs = performance.now() + (wanted.minutes ?? Number.POSITIVE_INFINITY) * 60_000;
-  const isTimed = wanted.minutes !== undefined && wanted.seeds === undefined;
-  const count = wanted.seeds ?? (isTimed ? SEED_BOUND : wanted.seed === undefined ? 100 : 1);
+  const first = limits.seed ?? randomSeed();
+  const deadlineMs = performance.now() + (limits.minutes ?? Number.POSITIVE_INFINITY) * 60_000;
+  const isTimed = limits.minutes !== undefined && limits.seeds === undefined;
+  const count = limits.seeds ?? (isTimed ? SEED_BOUND : limits.seed === undefined ? 100 : 1);
   const options = trace ? { sink: (line: string) => print(`${line}\n`) } : {};
   const progress = new Progress(scenario, isTimed ? undefined : count);
-  for (let index = 0; index < count && performance.now() < endMs; index++) {
+  for (let index = 0; index < count && performance.now() < deadlineMs; index++) {
     const result = await runSimulation(first + index, scenario, options);
     if (result.outcome !== "passed") {
       progress.clear();
@@ -117,9 +117,9 @@ async function searchSeeds({
 class Progress {
   readonly #scenario: Scenario;
   readonly #total: number | undefined;
-  readonly #startMs = performance.now();
+  readonly #startedAtMs = performance.now();
   readonly #isTerminal = process.stdout.isTTY;
-  #shownMs = this.#startMs;
+  #printedAtMs = this.#startedAtMs;
   #seedCount = 0;
   #eventCount = 0;
   #last: SimulationResult | undefined;
@@ -134,8 +134,8 @@ class Progress {
     this.#eventCount += result.eventCount;
     this.#last = result;
     const nowMs = performance.now();
-    if (nowMs - this.#shownMs < (this.#isTerminal ? PROGRESS_MS : PLAIN_PROGRESS_MS)) return;
-    this.#shownMs = nowMs;
+    if (nowMs - this.#printedAtMs < (this.#isTerminal ? PROGRESS_MS : PLAIN_PROGRESS_MS)) return;
+    this.#printedAtMs = nowMs;
     this.clear();
     print(this.#line() + (this.#isTerminal ? "" : "\n"));
   }
@@ -152,7 +152,7 @@ class Progress {
 
   #line(): string {
     const of = this.#total === undefined ? "" : ` of ${this.#total}`;
-    const seconds = (performance.now() - this.#startMs) / 1000;
+    const seconds = (performance.now() - this.#startedAtMs) / 1000;
     const rate = Math.round(this.#eventCount / seconds);
     const done = `${this.#scenario.name}: ${this.#seedCount}${of} seeds`;
     return `${done}, latest ${this.#last?.seed}, ${rate} events/s`;

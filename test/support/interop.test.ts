@@ -2,14 +2,11 @@ import { chmodSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { beforeEach, describe, expect, test } from "vitest";
 import { interopTool } from "./interop.ts";
-import { temporaryDirectory } from "./temporary-directory.ts";
+import { useTemporaryDirectory } from "./temporary-directory.ts";
 
 const TOOL = { command: "crushtool", debianPackage: "ceph-base" };
 
-let folder = "";
-beforeEach(() => {
-  folder = temporaryDirectory();
-});
+const folder = useTemporaryDirectory(beforeEach);
 
 /** Declares a suite named "maps" and returns what happened to it. */
 function declare(options: { readonly isCi: boolean; readonly command?: string }): string[] {

@@ -53,24 +53,24 @@ export function interopTool(
   const { path, isCi, run, skip, fail } = environment;
   if (isInstalled(tool.command, path)) return run;
   const { command } = tool;
-  const { install, place } = installHints(tool);
-  if (isCi) return (name) => fail(name, `${command} is not installed; add ${place}`);
+  const { install, ciEntry } = installHints(tool);
+  if (isCi) return (name) => fail(name, `${command} is not installed; add ${ciEntry}`);
   return (name, body) => skip(`${name} (needs ${command}: ${install})`, body);
 }
 
 /** Returns the installation hint for developers and for CI. */
-function installHints(tool: InteropTool): { readonly install: string; readonly place: string } {
+function installHints(tool: InteropTool): { readonly install: string; readonly ciEntry: string } {
   if ("npmPackage" in tool) {
     const { npmPackage } = tool;
     return {
       install: `npm install ${npmPackage} in the directory named by KELP_ZOOKEEPER_CLIENTS`,
-      place: `${npmPackage} to the npm packages in .ci/run`,
+      ciEntry: `${npmPackage} to the npm packages in .ci/run`,
     };
   }
   const { debianPackage } = tool;
   return {
     install: `apt-get install ${debianPackage}`,
-    place: `${debianPackage} to .ci/debian-packages`,
+    ciEntry: `${debianPackage} to .ci/debian-packages`,
   };
 }
 

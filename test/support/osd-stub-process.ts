@@ -3,21 +3,16 @@
  * allocates an id, registers, boots and sends heartbeats like a real OSD. It prints "osd.N up"
  * whenever it is marked up, and "epoch E" for every map.
  */
-import { randomBytes } from "node:crypto";
+import { withControllerClient } from "../../cli/connect/messenger.ts";
 import { assert } from "../../cluster/base/assert.ts";
-import { type PeerName, peerName } from "../../cluster/base/ids.ts";
+import { peerName } from "../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
-import { createPrng } from "../../cluster/base/prng.ts";
-import { ControllerClient } from "../../cluster/coordination/controller-client.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { readClusterKey } from "../../cluster/coordination/key-file.ts";
-import { PATHS } from "../../cluster/coordination/paths.ts";
-import { type ControllerMessage, controllerRegistry } from "../../cluster/message/controller.ts";
-import { Messenger } from "../../cluster/net/messenger.ts";
+import { controllerRegistry } from "../../cluster/message/controller.ts";
 import { tcpNetwork } from "../../cluster/net/tcp.ts";
-import type { TransportHandler } from "../../cluster/net/transport.ts";
+import { createDeferredMessenger } from "../../cluster/runtime/deferred-messenger.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
-import { SUPPORTED_PROTOCOL } from "../../cluster/wire/handshake.ts";
 import { randomNumber } from "../../monitor/daemon/monitor-process.ts";
 import { OsdMembership } from "../../osd/daemon/membership.ts";
 
@@ -32,27 +27,6 @@ const fail = (error: unknown): never => {
   process.exit(1);
 };
 
-function createMessenger(
-  name: PeerName,
-  handler: TransportHandler<ControllerMessage>,
-): Messenger<ControllerMessage> {
-  return new Messenger({
-    identity: {
-      name,
-      clusterKey: key,
-      ...SUPPORTED_PROTOCOL,
-    },
-    registry: controllerRegistry,
-    network: tcpNetwork,
-    clock: realClock,
-    log: SILENT_LOG,
-    prng: createPrng(randomNumber()),
-    randomBytes: (size) => randomBytes(size),
-    handler,
-    fail,
-  });
-}
-
 const client = openCoordinator({
   coordinator,
   key,
@@ -60,37 +34,19 @@ const client = openCoordinator({
   network: tcpNetwork,
   sessionTimeoutMs: SESSION_TIMEOUT_MS,
 });
-const clientMessenger = createMessenger(peerName(`client.${randomBytes(4).toString("hex")}`), {
-  receive: () => {},
-  handleRequest: () => Promise.reject(new Error("unexpected request to a client")),
-});
-const controller = new ControllerClient({
-  client,
-  transport: clientMessenger,
-  path: PATHS.controller,
-  clock: realClock,
-});
-const created = await controller.request({
-  type: "osdCreate",
-  uuid,
-  host,
-  deviceClass: "",
-  bytes: BYTES,
-});
+const created = await withControllerClient({ client, key }, (controller) =>
+  controller.request({ type: "osdCreate", uuid, host, deviceClass: "", bytes: BYTES }),
+);
 assert(created.type === "osdCreated", `osdCreate failed: ${JSON.stringify(created)}`);
-await clientMessenger.close(0);
 
 const { osd } = created;
 const name = peerName(`osd.${osd}`);
-// OsdMembership needs the messenger's address, and the messenger needs its handler from
-// OsdMembership.
-let attached: (handler: TransportHandler<ControllerMessage>) => void = () => {};
-const handler = new Promise<TransportHandler<ControllerMessage>>((resolve) => {
-  attached = resolve;
-});
-const messenger = createMessenger(name, {
-  receive: async (received) => (await handler).receive(received),
-  handleRequest: async (received, context) => (await handler).handleRequest(received, context),
+const { messenger, attach } = createDeferredMessenger({
+  name,
+  clusterKey: key,
+  registry: controllerRegistry,
+  log: SILENT_LOG,
+  fail,
 });
 const address = await messenger.listen("127.0.0.1:0");
 let wasUp = false;
@@ -109,10 +65,7 @@ const member: OsdMembership = new OsdMembership({
   clock: realClock,
   log: SILENT_LOG,
   network: tcpNetwork,
-  attach: (given) => {
-    attached(given);
-    return messenger;
-  },
+  attach,
   connectivity: messenger,
   pgPeers: () => new Set(),
   onMap: (map) => {

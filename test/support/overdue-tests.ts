@@ -8,7 +8,7 @@ const OVERDUE_MS = 300_000;
 const REPORT_INTERVAL_MS = 60_000;
 
 interface RunningFile {
-  readonly sinceMs: number;
+  readonly startedAtMs: number;
   lastTest: string | undefined;
 }
 
@@ -35,7 +35,7 @@ export class OverdueTests implements Reporter {
   }
 
   onTestModuleQueued({ relativeModuleId }: Pick<TestModule, "relativeModuleId">): void {
-    this.#running.set(relativeModuleId, { sinceMs: this.#nowMs(), lastTest: undefined });
+    this.#running.set(relativeModuleId, { startedAtMs: this.#nowMs(), lastTest: undefined });
   }
 
   onTestCaseResult({ module, fullName }: Pick<TestCase, "fullName" | "module">): void {
@@ -49,9 +49,9 @@ export class OverdueTests implements Reporter {
 
   report(): void {
     const nowMs = this.#nowMs();
-    for (const [path, { sinceMs, lastTest }] of this.#running) {
-      if (nowMs - sinceMs < OVERDUE_MS) continue;
-      const minutes = Math.floor((nowMs - sinceMs) / 60_000);
+    for (const [path, { startedAtMs, lastTest }] of this.#running) {
+      if (nowMs - startedAtMs < OVERDUE_MS) continue;
+      const minutes = Math.floor((nowMs - startedAtMs) / 60_000);
       const after = lastTest === undefined ? "no test has ended" : `after "${lastTest}"`;
       this.#print(`${path} has been running for ${minutes} min; ${after}`);
     }

@@ -94,9 +94,9 @@ class ManualClock implements Clock {
 
   /** Runs the callbacks that were scheduled with `soon` before this call. */
   turn(): void {
-    const planned = this.#soon;
+    const callbacks = this.#soon;
     this.#soon = [];
-    for (const callback of planned) callback();
+    for (const callback of callbacks) callback();
   }
 
   /** Fires each timer that is due. */
@@ -161,8 +161,8 @@ class ManualStore {
 interface ScriptedLoopOptions {
   readonly queueCapacity?: number;
   /** Called after the step or effect has been appended to the trace. */
-  readonly onStep?: (name: string, parts: ScriptedLoop) => void;
-  readonly onPerform?: (name: string, parts: ScriptedLoop) => void;
+  readonly onStep?: (name: string, fixture: ScriptedLoop) => void;
+  readonly onPerform?: (name: string, fixture: ScriptedLoop) => void;
   readonly tickEffects?: Script["effects"];
   readonly tickSlackMs?: number;
   readonly deadlineMs?: () => number;
@@ -186,12 +186,12 @@ export function scriptedLoop({
     step(_, event: Script | Tick, nowMs) {
       const name = event.type === "tick" ? `tick ${event.lateMs}` : event.name;
       trace.push(`${name} @${nowMs}`);
-      onStep?.(name, parts);
+      onStep?.(name, fixture);
       return event.type === "tick" ? tickEffects : event.effects;
     },
     perform({ name }) {
       trace.push(name);
-      onPerform?.(name, parts);
+      onPerform?.(name, fixture);
     },
     store: store as unknown as KvStore,
     clock,
@@ -206,13 +206,13 @@ export function scriptedLoop({
     clock.turn();
     return takeTrace();
   };
-  const parts = { clock, store, failures, loop, trace, takeTrace, run };
-  return parts;
+  const fixture = { clock, store, failures, loop, trace, takeTrace, run };
+  return fixture;
 }
 
 export function startedLoop(options?: ScriptedLoopOptions): ScriptedLoop {
-  const parts = scriptedLoop(options);
-  parts.loop.start();
-  parts.clock.turn();
-  return parts;
+  const fixture = scriptedLoop(options);
+  fixture.loop.start();
+  fixture.clock.turn();
+  return fixture;
 }

@@ -114,9 +114,9 @@ function scalarMapper({ map, ruleId, replicas, deviceWeights }: Cluster): RangeM
 
 /** Returns undefined if the runtime lacks SIMD support or the SIMD mapper cannot run the rule. */
 function vectorMapper({ map, ...cluster }: Cluster): RangeMapper | undefined {
-  const { ruleId, replicas: resultMax, deviceWeights } = cluster;
+  const { ruleId, replicas: maxResults, deviceWeights } = cluster;
   const chooseArgs = chooseArgsFor(map, DEFAULT_CHOOSE_ARGS);
-  const request = { map, chooseArgs, ruleId, resultMax, deviceWeights };
+  const request = { map, chooseArgs, ruleId, maxResults, deviceWeights };
   const mapper = simdMapper(request, compile(map, chooseArgs));
   return mapper && ((count) => mapper.mapRange(0, count));
 }

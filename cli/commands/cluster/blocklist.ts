@@ -9,7 +9,7 @@ import {
 } from "../../connect/controller.ts";
 import { addQueryOptions, type MapFlags, withMap } from "../../connect/latest-map.ts";
 import { formatDuration } from "../../output/format.ts";
-import { print, terminalOptions } from "../../output/output.ts";
+import { print } from "../../output/output.ts";
 import { formatTable } from "../../output/table.ts";
 
 export function registerBlocklist(program: Command): void {
@@ -41,9 +41,8 @@ export function registerBlocklist(program: Command): void {
           .filter(({ leftMs }) => leftMs > 0)
           .toSorted((left, right) => left.untilMs - right.untilMs);
         const rows = entries.map(({ address, leftMs }) => [address, formatDuration(leftMs)]);
-        const lines = (): string[] =>
-          formatTable([{ title: "ADDRESS" }, { title: "EXPIRES IN" }], rows, terminalOptions());
-        await print(flags, { value: () => entries, lines });
+        const columns = [{ title: "ADDRESS" }, { title: "EXPIRES IN" }];
+        await print(flags, entries, (_, options) => formatTable(columns, rows, options));
       }),
   );
 }

@@ -2,6 +2,7 @@
  * `kelp cluster`: creates a cluster in the monitors or an external ZooKeeper, and shows its
  * identity.
  */
+
 import { randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
 import type { Command } from "commander";
@@ -13,27 +14,25 @@ import { PATHS } from "../../../cluster/coordination/paths.ts";
 import { withRetries } from "../../../cluster/zookeeper/recipe/retry.ts";
 import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import {
-  addClusterOptions,
   type ClusterLocation,
   COORDINATOR_VARIABLE,
-  type CoordinatorFlags,
   KEY_FILE_VARIABLE,
   resolveCluster,
   withCluster,
   withSession,
 } from "../../connect/coordinator.ts";
+import type { MapFlags } from "../../connect/latest-map.ts";
+import { addQueryOptions } from "../../connect/latest-map.ts";
 import { withClient } from "../../connect/zookeeper.ts";
-
-interface Flags extends CoordinatorFlags {
-  readonly json?: true;
-}
+import { printJson } from "../../output/output.ts";
+import { formatFields } from "../../output/table.ts";
 
 export function registerCluster(program: Command): void {
   const cluster = program
     .command("cluster")
     .summary("create a cluster or show its identity")
     .description("Create a cluster on a coordinator, or show its identity.");
-  addClusterOptions(cluster.command("init"))
+  addQueryOptions(cluster.command("init"))
     .summary("create a cluster and, if needed, its key file")
     .description(
       "Create a cluster on a coordinator: Kelp's monitors or ZooKeeper 3.8 or later. Its " +
@@ -41,16 +40,14 @@ export function registerCluster(program: Command): void {
         "file is created if it does not exist. A failed run can safely be repeated; an " +
         "existing cluster is never overwritten.",
     )
-    .option("--json", "print the result as JSON")
     .action(init);
-  addClusterOptions(cluster.command("info"))
+  addQueryOptions(cluster.command("info"))
     .summary("show the cluster ID, creation time and epoch")
     .description("Show the cluster ID, its creation time and the current map epoch.")
-    .option("--json", "print the result as JSON")
     .action(info);
 }
 
-async function init(flags: Flags): Promise<void> {
+async function init(flags: MapFlags): Promise<void> {
   const location = resolveCluster(flags);
   const { isNew, key } = await readOrCreateKey(location);
   const result = await withSession({ coordinator: location.coordinator, key }, (client) =>
@@ -61,7 +58,7 @@ async function init(flags: Flags): Promise<void> {
     }),
   );
   if (result.type === "exists") throw clusterExistsError(location);
-  if (flags.json === true) printJson({ ...result.cluster, ...location, isNewKey: isNew });
+  if (flags.json === true) await printJson({ ...result.cluster, ...location, isNewKey: isNew });
   else process.stdout.write(formatInitReport(result, { ...location, isNew }));
 }
 
@@ -112,26 +109,20 @@ function formatInitReport(
   ].join("\n");
 }
 
-async function info(flags: Flags): Promise<void> {
+async function info(flags: MapFlags): Promise<void> {
   await withCluster(flags, async ({ client, cluster, coordinator }) => {
     const { epoch, checkpoint } = await withRetries(client, () => readEpochNode(client));
     if (flags.json === true) {
-      printJson({ ...cluster, coordinator, epoch, checkpoint });
+      await printJson({ ...cluster, coordinator, epoch, checkpoint });
       return;
     }
-    process.stdout.write(
-      [
-        `cluster  ${cluster.id}`,
-        `at       ${coordinator}`,
-        `created  ${new Date(cluster.createdMs).toISOString()}`,
-        `format   ${cluster.format}`,
-        `epoch    ${epoch}`,
-        "",
-      ].join("\n"),
-    );
+    const lines = formatFields([
+      ["cluster", cluster.id],
+      ["at", coordinator],
+      ["created", new Date(cluster.createdMs).toISOString()],
+      ["format", String(cluster.format)],
+      ["epoch", String(epoch)],
+    ]);
+    process.stdout.write(lines.join(""));
   });
-}
-
-function printJson(value: object): void {
-  process.stdout.write(`${JSON.stringify(value)}\n`);
 }

@@ -14,7 +14,7 @@ import { CommandError, EXIT_CODE, toUsageError } from "../../args/errors.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { withCluster } from "../../connect/coordinator.ts";
 import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
-import { type OutputFlags, print, terminalOptions } from "../../output/output.ts";
+import { type OutputFlags, print } from "../../output/output.ts";
 import { type Cell, formatFields, formatTable, type TableOptions } from "../../output/table.ts";
 import { wrapText } from "../../output/text.ts";
 import {
@@ -102,10 +102,7 @@ function registerChanges(config: Command): void {
           `${who}: set ${name} to ${text}${isRuntime(name) ? "" : " (takes effect after a restart)"}\n`,
           ...overrides.map((entry) => `note: ${entry.who} overrides it with ${entry.text}\n`),
         ];
-        await print(flags, {
-          value: () => ({ who, name, value: text, covered: overrides }),
-          lines,
-        });
+        await print(flags, { who, name, value: text, covered: overrides }, lines);
       }),
     );
   addQueryOptions(subcommand(config, "rm", "remove a setting, restoring the inherited value"))
@@ -114,16 +111,16 @@ function registerChanges(config: Command): void {
     .action((who: string, name: string, flags: MapFlags) =>
       withCluster(flags, async ({ client }) => {
         const isRemoved = await removeCentral(client, { who, name });
-        const found = findTable(who);
+        const table = findTable(who);
         const entries = await listCentralConfig(client);
-        const now =
-          found && resolveSettings(found, entries, who).find((entry) => entry.name === name);
-        const what = isRemoved ? "removed" : "was not set";
-        const rest = now === undefined ? "" : `; effective value: ${now.value} (${now.source})`;
-        await print(flags, {
-          value: () => ({ who, name, isRemoved, value: now?.value, source: now?.source }),
-          lines: () => [`${who}: ${name} ${what}${rest}\n`],
-        });
+        const effective =
+          table && resolveSettings(table, entries, who).find((entry) => entry.name === name);
+        const { value, source } = effective ?? {};
+        const outcome = isRemoved ? "removed" : "was not set";
+        const note = effective === undefined ? "" : `; effective value: ${value} (${source})`;
+        await print(flags, { who, name, isRemoved, value, source }, () => [
+          `${who}: ${name} ${outcome}${note}\n`,
+        ]);
       }),
     );
 }
@@ -137,10 +134,7 @@ function registerViews(config: Command): void {
         const settings = resolveSettings(requireTable(who), await listCentralConfig(client), who);
         const setting = settings.find((entry) => entry.name === name);
         if (setting === undefined) throw unknownSettingError(name);
-        await print(flags, {
-          value: () => ({ who, ...setting }),
-          lines: () => [`${setting.value}\n`],
-        });
+        await print(flags, { who, ...setting }, () => [`${setting.value}\n`]);
       }),
     );
   addQueryOptions(
@@ -151,18 +145,12 @@ function registerViews(config: Command): void {
       withCluster(flags, async ({ client }) => {
         const entries = await listCentralConfig(client);
         if (who === undefined || who === GLOBAL) {
-          const shown = entries.filter((entry) => who === undefined || entry.who === who);
-          await print(flags, {
-            value: () => shown,
-            lines: () => formatEntries(shown, terminalOptions()),
-          });
+          const selected = entries.filter((entry) => who === undefined || entry.who === who);
+          await print(flags, selected, formatEntries);
           return;
         }
         const settings = resolveSettings(requireTable(who), entries, who);
-        await print(flags, {
-          value: () => settings,
-          lines: () => formatEffectiveSettings(settings, terminalOptions()),
-        });
+        await print(flags, settings, formatEffectiveSettings);
       }),
     );
   subcommand(config, "ls", "describe all available settings, or one")
@@ -170,13 +158,13 @@ function registerViews(config: Command): void {
     .option("--json", "print the result as JSON")
     .action(async (name: string | undefined, flags: OutputFlags) => {
       const helps = describeSettings(CONFIG_TABLES);
-      const shown = helps.filter((help) => name === undefined || help.name === name);
-      if (shown.length === 0) throw unknownSettingError(name ?? "");
+      const selected = helps.filter((help) => name === undefined || help.name === name);
+      if (selected.length === 0) throw unknownSettingError(name ?? "");
       const lines = (): string[] =>
         name === undefined
-          ? formatSettingList(shown)
-          : shown.flatMap((help) => formatSettingHelp(help));
-      await print(flags, { value: () => shown, lines });
+          ? formatSettingList(selected)
+          : selected.flatMap((help) => formatSettingHelp(help));
+      await print(flags, selected, lines);
     });
 }
 

@@ -1,31 +1,31 @@
 /** `kelp controller`: runs a standalone controller against Kelp's monitors or any ZooKeeper. */
+
 import { hostname } from "node:os";
 import { type Command, Option } from "commander";
 import { readClusterKey } from "../../../cluster/coordination/key-file.ts";
-import { LOG_LEVELS, type LogLevel } from "../../../cluster/runtime/pino-log.ts";
 import {
   CONTROLLER_SESSION_TIMEOUT_MS,
   runController,
 } from "../../../monitor/controller/daemon/controller-process.ts";
 import { CommandError, EXIT_CODE } from "../../args/errors.ts";
-import { parseDuration, parseLogLevel } from "../../args/parsers.ts";
 import {
   addClusterOptions,
   type CoordinatorFlags,
   resolveCluster,
 } from "../../connect/coordinator.ts";
-import { rejectLoopback, runInForeground } from "../../connect/foreground.ts";
+import type { DaemonFlags } from "../../connect/foreground.ts";
+import { addDaemonOptions, rejectLoopback, runInForeground } from "../../connect/foreground.ts";
 
-interface Flags extends CoordinatorFlags {
+interface Flags extends CoordinatorFlags, DaemonFlags {
   readonly name: string;
   readonly listen: string;
   readonly advertise?: string;
-  readonly sessionTimeout: number;
-  readonly logLevel: LogLevel;
 }
 
 export function registerController(program: Command): void {
-  addClusterOptions(program.command("controller"))
+  const timeoutHelp = "ZooKeeper session timeout; a standby controller takes over when it expires";
+  const controller = addClusterOptions(program.command("controller"));
+  addDaemonOptions(controller, CONTROLLER_SESSION_TIMEOUT_MS, timeoutHelp)
     .summary("run a standalone controller")
     .description(
       "Run a controller in the foreground. One controller is elected active and is the " +
@@ -45,15 +45,6 @@ export function registerController(program: Command): void {
       "--advertise <address>",
       "address that other hosts use to reach this controller (default: the --listen address)",
     )
-    .addOption(
-      new Option(
-        "--session-timeout <duration>",
-        "ZooKeeper session timeout; a standby controller takes over when it expires",
-      )
-        .argParser(parseDuration)
-        .default(CONTROLLER_SESSION_TIMEOUT_MS, `${CONTROLLER_SESSION_TIMEOUT_MS / 1000}s`),
-    )
-    .option("--log-level <level>", `log level: ${LOG_LEVELS.join(", ")}`, parseLogLevel, "info")
     .action(run);
 }
 

@@ -29,7 +29,7 @@ export function registerDown(program: Command): void {
         process.stdout.write(`no cluster is running in ${directory}\n`);
         return;
       }
-      await runAgentCommand(agent, { type: "endAll" }, STOP_TIMEOUT_MS);
+      await runAgentCommand(agent, { type: "shutdown" }, STOP_TIMEOUT_MS);
       await waitForExit(agent.pid);
       process.stdout.write(`stopped the cluster in ${directory}; run kelp up to start it again\n`);
     });

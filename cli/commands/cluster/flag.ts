@@ -8,7 +8,7 @@ import {
   runControllerCommand,
 } from "../../connect/controller.ts";
 import { addQueryOptions, type MapFlags, withMap } from "../../connect/latest-map.ts";
-import { print, terminalOptions } from "../../output/output.ts";
+import { print } from "../../output/output.ts";
 import { type Cell, formatTable } from "../../output/table.ts";
 
 const FLAG_EFFECTS: Readonly<Record<MapFlag, string>> = {
@@ -43,13 +43,9 @@ export function registerFlag(program: Command): void {
   addQueryOptions(subcommand(flag, "ls", "list all flags and show which are set")).action(
     (options: MapFlags) =>
       withMap(options, async ({ flags }) => {
-        const lines = (): string[] =>
-          formatTable(
-            [{ title: "FLAG" }, { title: "SET" }, { title: "EFFECT" }],
-            MAP_FLAGS.map((name) => [name, setCell(flags.has(name)), FLAG_EFFECTS[name]]),
-            terminalOptions(),
-          );
-        await print(options, { value: () => [...flags], lines });
+        const columns = [{ title: "FLAG" }, { title: "SET" }, { title: "EFFECT" }];
+        const rows = MAP_FLAGS.map((name) => [name, setCell(flags.has(name)), FLAG_EFFECTS[name]]);
+        await print(options, [...flags], (_, terminal) => formatTable(columns, rows, terminal));
       }),
   );
 }

@@ -60,10 +60,10 @@ export function resolveSettings(
     const bySpecificity = matching.toSorted(
       (left, right) => scopes.indexOf(left.who) - scopes.indexOf(right.who),
     );
-    const given = bySpecificity.at(-1);
-    return given === undefined
+    const winner = bySpecificity.at(-1);
+    return winner === undefined
       ? { name, value: formatDefault(setting), source: "default" }
-      : { name, value: given.text, source: given.who };
+      : { name, value: winner.text, source: winner.who };
   });
 }
 

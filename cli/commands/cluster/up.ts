@@ -80,25 +80,23 @@ export function registerUp(program: Command): void {
 async function up(flags: Flags): Promise<void> {
   const startMs = performance.now();
   const directory = resolveDirectory(flags.dir);
-  const ready =
+  const args = process.argv.slice(2).filter((arg) => arg !== "--detach");
+  const log = join(directory, DETACHED_LOG);
+  const connection =
     flags.detach === true
-      ? await startDetached({
-          command: foregroundCommand(),
-          log: join(directory, DETACHED_LOG),
-          notify,
-        })
+      ? await startDetached({ command: [process.execPath, MAIN, ...args], log, notify })
       : await run(directory, flags);
-  if (ready === undefined) return;
+  if (connection === undefined) return;
   const tookMs = performance.now() - startMs;
   // Suggested commands need KELP_DIR only if this is not the default directory.
   const isDefault = directory === resolveDirectory(undefined);
   const prefix = isDefault ? "" : `${DIRECTORY_VARIABLE}=${shellQuote(directory)} `;
   const { osds = [] } = readLayout(directory) ?? {};
   const osd = osds[osds.length >> 1]?.id ?? 0;
-  const text = { ...terminalOptions(), tookMs, prefix, osd, isDetached: flags.detach === true };
+  const options = { ...terminalOptions(), tookMs, prefix, osd, isDetached: flags.detach === true };
   // Bypass the pager: it would take over the terminal and swallow Ctrl-C.
-  if (flags.json === true) await printJson(ready);
-  else await writeOut(process.stdout, formatBanner(ready, text));
+  if (flags.json === true) await printJson(connection);
+  else await writeOut(process.stdout, formatBanner(connection, options));
 }
 
 /**
@@ -141,10 +139,10 @@ async function run(directory: string, flags: Flags): Promise<ConnectionInfo | un
   });
   notify(`starting ${describeLayout(layout)} in ${displayPath(directory)}`);
   try {
-    const ready = await cluster.start();
+    const connection = await cluster.start();
     isReady = true;
-    sendToParent({ type: "ready", ready });
-    return ready;
+    sendToParent({ type: "ready", ready: connection });
+    return connection;
   } catch (error) {
     if (!isStopping) {
       await shutdown.close().catch(() => {});
@@ -185,11 +183,6 @@ function fail(error: unknown): void {
   const { text, exitCode } = describeFailure(error, process.stderr.columns);
   process.stderr.write(text);
   process.exit(exitCode);
-}
-
-function foregroundCommand(): readonly [string, ...string[]] {
-  const args = process.argv.slice(2).filter((arg) => arg !== "--detach");
-  return [process.execPath, MAIN, ...args];
 }
 
 function describeLayout(layout: Layout): string {

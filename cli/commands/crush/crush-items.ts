@@ -1,7 +1,7 @@
-/** Lists and formats the buckets, rules and tunables of a CRUSH map. */
+/** Lists and formats the buckets, rules, tunables and hierarchy of a CRUSH map. */
 
 import { ruleLines } from "../../../crush/format/text-printer.ts";
-import { shadowIdsOf } from "../../../crush/map/classes.ts";
+import { findRoots, shadowIdsOf } from "../../../crush/map/classes.ts";
 import { itemWeightsOf } from "../../../crush/map/make-bucket.ts";
 import { TUNABLES_PROFILES } from "../../../crush/map/tunables.ts";
 import {
@@ -11,11 +11,12 @@ import {
   RULE_TYPE,
   type Tunables,
 } from "../../../crush/map/types.ts";
-import { WEIGHT_ONE } from "../../../crush/map/weight.ts";
+import { formatWeight, WEIGHT_ONE } from "../../../crush/map/weight.ts";
 import { formatUnknownName } from "../../args/did-you-mean.ts";
 import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import { formatDecimalWeight } from "../../output/format.ts";
-import { type Column, formatTable, type TableOptions } from "../../output/table.ts";
+import { type Column, formatTable, RIGHT, type TableOptions } from "../../output/table.ts";
+import { truncate } from "../../output/text.ts";
 
 export interface CrushItem {
   readonly id: number;
@@ -37,9 +38,9 @@ export function listCrushItems(crush: CrushMap, bucketName?: string): CrushItem[
     return buckets.map((bucket) => describeItem(crush, bucket.id, bucket.weight));
   const bucket = buckets.find(({ id }) => crush.itemNames.get(id) === bucketName);
   if (bucket === undefined) {
-    const names = buckets.map(({ id }) => nameOf(crush, id));
+    const names = buckets.map(({ id }) => itemNameOf(crush, id));
     throw new CommandError(
-      EXIT_CODE.refused,
+      EXIT_CODE.rejected,
       formatUnknownName({ kind: "bucket" }, bucketName, names),
     );
   }
@@ -49,21 +50,27 @@ export function listCrushItems(crush: CrushMap, bucketName?: string): CrushItem[
 
 function describeItem(crush: CrushMap, id: number, weight: number): CrushItem {
   const bucket = bucketOf(crush, id);
-  const type = bucket?.type ?? 0;
   return {
     id,
-    name: nameOf(crush, id),
-    type: crush.typeNames.get(type) ?? (type === 0 ? "osd" : `type${type}`),
+    name: itemNameOf(crush, id),
+    type: typeNameOf(crush, bucket?.type ?? 0),
     weight: weight / WEIGHT_ONE,
     ...(bucket !== undefined && { itemCount: bucket.items.length }),
   };
 }
 
-function nameOf({ itemNames }: CrushMap, id: number): string {
+export function itemNameOf({ itemNames }: CrushMap, id: number): string {
   return itemNames.get(id) ?? (id < 0 ? `bucket${id}` : `osd.${id}`);
 }
 
-const RIGHT = { align: "right" } as const;
+export function deviceClassOf(crush: CrushMap, id: number): string | undefined {
+  return crush.classNames.get(crush.itemClasses.get(id) ?? -1);
+}
+
+function typeNameOf({ typeNames }: CrushMap, type: number): string {
+  return typeNames.get(type) ?? (type === 0 ? "osd" : `type${type}`);
+}
+
 const ITEM_COLUMNS: readonly Column[] = [
   { title: "ID", ...RIGHT },
   { title: "TYPE" },
@@ -115,7 +122,7 @@ export function listCrushRules(crush: CrushMap, name?: string): CrushRule[] {
   const found = rules.filter((rule) => rule.name === name);
   if (found.length > 0) return found;
   const names = rules.map((rule) => rule.name);
-  throw new CommandError(EXIT_CODE.refused, formatUnknownName({ kind: "rule" }, name, names));
+  throw new CommandError(EXIT_CODE.rejected, formatUnknownName({ kind: "rule" }, name, names));
 }
 
 export function formatRules(rules: readonly CrushRule[]): string[] {
@@ -133,4 +140,49 @@ export function matchingProfiles(tunables: Tunables): string[] {
     );
     return isSame ? [name] : [];
   });
+}
+
+const TREE_WIDTH = 80;
+const INDENT = 2;
+/** Maximum indentation, so that names still fit in deep trees. */
+const MAX_INDENT = 24;
+
+const TREE_COLUMNS: readonly Column[] = [
+  { title: "ID", align: "right" },
+  { title: "CLASS" },
+  { title: "WEIGHT", align: "right" },
+  { title: "TYPE" },
+  { title: "NAME" },
+];
+
+export interface TreeOptions {
+  /** Include the shadow trees of device classes. */
+  readonly withShadows: boolean;
+}
+
+/** Formats the table of `kelp crush tree`. A bucket with several parents is expanded only once. */
+export function formatCrushTree(map: CrushMap, { withShadows }: TreeOptions): string[] {
+  const shadows = shadowIdsOf(map);
+  const rows: string[][] = [];
+  const expandedBuckets = new Set<number>();
+  const show = (id: number, weight: number, depth: number): void => {
+    const bucket = bucketOf(map, id);
+    const isRepeated = bucket !== undefined && expandedBuckets.has(id);
+    const indent = " ".repeat(Math.min(depth * INDENT, MAX_INDENT));
+    rows.push([
+      String(id),
+      deviceClassOf(map, id) ?? "",
+      formatWeight(weight),
+      typeNameOf(map, bucket?.type ?? 0),
+      `${indent}${map.itemNames.get(id) ?? ""}${isRepeated ? " (as above)" : ""}`,
+    ]);
+    if (bucket === undefined || isRepeated) return;
+    expandedBuckets.add(id);
+    const weights = itemWeightsOf(bucket);
+    for (const [index, item] of bucket.items.entries()) show(item, weights[index] ?? 0, depth + 1);
+  };
+  for (const root of findRoots(map)) {
+    if (withShadows || !shadows.has(root.id)) show(root.id, root.weight, 0);
+  }
+  return formatTable(TREE_COLUMNS, rows).map((line) => `${truncate(line.trimEnd(), TREE_WIDTH)}\n`);
 }

@@ -20,7 +20,7 @@ import {
 } from "../../connect/controller.ts";
 import { addQueryOptions, type MapFlags, withMap } from "../../connect/latest-map.ts";
 import { formatBytes } from "../../output/format.ts";
-import { print, terminalOptions, writeOut } from "../../output/output.ts";
+import { print, writeOut } from "../../output/output.ts";
 import { formatFields } from "../../output/table.ts";
 import {
   formatItems,
@@ -53,10 +53,7 @@ function registerListing(crush: Command): void {
     .action((name: string | undefined, flags: MapFlags) =>
       withMap(flags, async (map) => {
         const items = listCrushItems(map.crush, name);
-        await print(flags, {
-          value: () => items,
-          lines: () => formatItems(items, terminalOptions()),
-        });
+        await print(flags, items, formatItems);
       }),
     );
 }
@@ -82,26 +79,22 @@ function registerBuckets(crush: Command): void {
   });
 }
 
+type AddFlags = ControllerFlags & { readonly class?: string };
+
 function registerItems(crush: Command): void {
   addForceOptions(subcommand(crush, "add", "add an OSD to the CRUSH map"))
     .argument("<osd>", "OSD ID, e.g. 3 or osd.3", parseOsd)
     .argument("<weight>", "CRUSH weight, usually the size in TiB", parseNumber)
     .argument("<parent>", PARENT, parseParent)
     .option("--class <name>", "device class, e.g. ssd")
-    .action(
-      (
-        osd: OsdId,
-        weight: number,
-        parent: string,
-        flags: ControllerFlags & { readonly class?: string },
-      ) =>
-        runControllerCommand(flags, {
-          type: "crushAdd",
-          osd,
-          weight,
-          parent,
-          deviceClass: flags.class,
-        }),
+    .action((osd: OsdId, weight: number, parent: string, flags: AddFlags) =>
+      runControllerCommand(flags, {
+        type: "crushAdd",
+        osd,
+        weight,
+        parent,
+        deviceClass: flags.class,
+      }),
     );
   addBinaryCommand(crush, "move", {
     summary: "move an item and its subtree to another bucket",
@@ -134,20 +127,15 @@ function registerItems(crush: Command): void {
     );
 }
 
-function addBinaryCommand(
-  crush: Command,
-  name: string,
-  {
-    summary,
-    operands,
-    toCommand,
-  }: {
-    readonly summary: string;
-    /** The names and descriptions of the two arguments. */
-    readonly operands: Readonly<Record<string, string>>;
-    readonly toCommand: (first: string, second: string) => ControllerCommand;
-  },
-): void {
+interface BinaryCommand {
+  readonly summary: string;
+  /** The names and descriptions of the two arguments. */
+  readonly operands: Readonly<Record<string, string>>;
+  readonly toCommand: (first: string, second: string) => ControllerCommand;
+}
+
+function addBinaryCommand(crush: Command, name: string, definition: BinaryCommand): void {
+  const { summary, operands, toCommand } = definition;
   const command = addForceOptions(subcommand(crush, name, summary));
   for (const [operand, description] of Object.entries(operands))
     command.argument(`<${operand}>`, description);
@@ -178,7 +166,7 @@ function registerRules(crush: Command): void {
   addQueryOptions(subcommand(rule, "ls", "list rules")).action((flags: MapFlags) =>
     withMap(flags, async (map) => {
       const names = listCrushRules(map.crush).map(({ name }) => name);
-      await print(flags, { value: () => names, lines: () => names.map((name) => `${name}\n`) });
+      await print(flags, names, () => names.map((name) => `${name}\n`));
     }),
   );
   addQueryOptions(subcommand(rule, "dump", "print the steps of all rules, or of one"))
@@ -186,34 +174,23 @@ function registerRules(crush: Command): void {
     .action((name: string | undefined, flags: MapFlags) =>
       withMap(flags, async (map) => {
         const rules = listCrushRules(map.crush, name);
-        await print(flags, { value: () => rules, lines: () => formatRules(rules) });
+        await print(flags, rules, formatRules);
       }),
     );
-  const addCreateCommand = (
-    name: string,
-    ruleType: "replicated" | "erasure",
-    poolKind: string,
-  ): void => {
-    addControllerOptions(subcommand(rule, name, `create a rule for ${poolKind}`))
+  for (const ruleType of ["replicated", "erasure"] as const) {
+    const poolKind = ruleType === "erasure" ? "erasure-coded" : "replicated";
+    addControllerOptions(
+      subcommand(rule, `create-${ruleType}`, `create a rule for ${poolKind} pools`),
+    )
       .argument("<name>", "name of the new rule")
       .argument("<root>", "root bucket, e.g. default")
       .argument("<type>", "failure domain type, e.g. host")
       .argument("[class]", "use only devices of this class, e.g. ssd")
-      .action(
-        (
-          ruleName: string,
-          root: string,
-          failureDomain: string,
-          deviceClass: string | undefined,
-          flags: ControllerFlags,
-        ) => {
-          const settings = { name: ruleName, ruleType, root, failureDomain, deviceClass };
-          return runControllerCommand(flags, { type: "crushCreateRule", ...settings });
-        },
-      );
-  };
-  addCreateCommand("create-replicated", "replicated", "replicated pools");
-  addCreateCommand("create-erasure", "erasure", "erasure-coded pools");
+      .action((name, root, failureDomain, deviceClass, flags: ControllerFlags) => {
+        const settings = { name, ruleType, root, failureDomain, deviceClass };
+        return runControllerCommand(flags, { type: "crushCreateRule", ...settings });
+      });
+  }
   addControllerOptions(subcommand(rule, "rm", "remove a rule that no pool uses"))
     .argument("<rule>", "rule name")
     .action((name: string, flags: ControllerFlags) =>
@@ -232,7 +209,7 @@ function registerTunables(crush: Command): void {
         const fields = Object.entries(tunables).map(([name, value]) => [name, `${value}`] as const);
         const lines = (): string[] =>
           formatFields([["profile", profiles.join(", ") || "none"], ...fields]);
-        await print(flags, { value: () => ({ profiles, ...tunables }), lines });
+        await print(flags, { profiles, ...tunables }, lines);
       });
     });
 }
@@ -268,10 +245,9 @@ function registerImportExport(crush: Command): void {
         writeOutput(flags.osdmap, bytes);
         const { osdmap: file } = flags;
         const { epoch } = map;
-        await print(flags, {
-          value: () => ({ epoch, file, bytes: bytes.byteLength }),
-          lines: () => [`epoch ${epoch}: wrote ${bytes.byteLength} bytes to ${file}\n`],
-        });
+        await print(flags, { epoch, file, bytes: bytes.byteLength }, () => [
+          `epoch ${epoch}: wrote ${bytes.byteLength} bytes to ${file}\n`,
+        ]);
       }),
     );
 }

@@ -11,6 +11,7 @@ import { printText } from "../../../crush/format/text-printer.ts";
 import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import { readInput, readMapFile, withFile, writeOutput } from "../../args/map-file.ts";
 import { writeOut } from "../../output/output.ts";
+import { formatCrushTree } from "./crush-items.ts";
 import { registerCrushMap } from "./crush-map.ts";
 import { formatDiff, formatMovement } from "./diff.ts";
 import {
@@ -20,7 +21,6 @@ import {
   type Range,
   type TestOptions,
 } from "./test-report.ts";
-import { formatCrushTree } from "./tree.ts";
 import { VectorServer } from "./vector-server.ts";
 
 const DEFAULT_X: Range = { min: 0, max: 1023 };

@@ -18,6 +18,7 @@ import {
 } from "../../../crush/map/types.ts";
 import { formatWeight } from "../../../crush/map/weight.ts";
 import { compile } from "../../../crush/mapper/compiled.ts";
+import { deviceClassOf } from "./crush-items.ts";
 import type { Range } from "./test-report.ts";
 import { deviceWeights } from "./test-report.ts";
 
@@ -28,7 +29,9 @@ import { deviceWeights } from "./test-report.ts";
 export function formatDiff(before: CrushMap, after: CrushMap): string[] {
   return [
     ...tunableDifferences(before, after),
-    ...nameDifferences("type", before.typeNames, after.typeNames),
+    ...sortedIds(before.typeNames, after.typeNames).flatMap((id) =>
+      nameDifference(`type ${id}`, before.typeNames.get(id), after.typeNames.get(id)),
+    ),
     ...itemDifferences(before, after),
     ...ruleDifferences(before, after),
     ...chooseArgsDifferences(before, after),
@@ -42,18 +45,11 @@ function tunableDifferences(before: CrushMap, after: CrushMap): string[] {
   });
 }
 
-function nameDifferences(
-  what: string,
-  before: ReadonlyMap<number, string>,
-  after: ReadonlyMap<number, string>,
-): string[] {
-  return sortedIds(before, after).flatMap((id) => {
-    const [left, right] = [before.get(id), after.get(id)];
-    if (left === right) return [];
-    if (left === undefined) return [`${what} ${id} ${right}: added`];
-    if (right === undefined) return [`${what} ${id} ${left}: removed`];
-    return [`${what} ${id} ${left}: renamed to ${right}`];
-  });
+/** `subject` identifies the type, bucket or device, as in "bucket -2". */
+function nameDifference(subject: string, before?: string, after?: string): string[] {
+  if (before === after) return [];
+  if (before === undefined) return [`${subject} ${after}: added`];
+  return [`${subject} ${before}: ${after === undefined ? "removed" : `renamed to ${after}`}`];
 }
 
 function itemDifferences(before: CrushMap, after: CrushMap): string[] {
@@ -61,24 +57,21 @@ function itemDifferences(before: CrushMap, after: CrushMap): string[] {
   return sortedIds(before.itemNames, after.itemNames)
     .filter((id) => !shadows.has(id))
     .flatMap((id) => {
-      const what = id < 0 ? "bucket" : "device";
-      const name = `${what} ${id} ${before.itemNames.get(id) ?? after.itemNames.get(id)}`;
+      const subject = `${id < 0 ? "bucket" : "device"} ${id}`;
+      const [oldName, newName] = [before.itemNames.get(id), after.itemNames.get(id)];
+      const changes = [
+        ...classDifference(before, after, id),
+        ...bucketDifferences(before, after, id),
+      ];
       return [
-        ...nameDifferences(
-          what,
-          singleEntryMap(before.itemNames, id),
-          singleEntryMap(after.itemNames, id),
-        ),
-        ...classDifference(before, after, id).map((line) => `${name}: ${line}`),
-        ...bucketDifferences(before, after, id).map((line) => `${name}: ${line}`),
+        ...nameDifference(subject, oldName, newName),
+        ...changes.map((line) => `${subject} ${oldName ?? newName}: ${line}`),
       ];
     });
 }
 
 function classDifference(before: CrushMap, after: CrushMap, id: number): string[] {
-  const classOf = (map: CrushMap): string =>
-    map.classNames.get(map.itemClasses.get(id) ?? -1) ?? "none";
-  const [left, right] = [classOf(before), classOf(after)];
+  const [left = "none", right = "none"] = [deviceClassOf(before, id), deviceClassOf(after, id)];
   return left === right ? [] : [`class ${left} -> ${right}`];
 }
 
@@ -147,11 +140,6 @@ function chooseArgsDifferences(before: CrushMap, after: CrushMap): string[] {
       .filter((id) => JSON.stringify(left.get(id)) !== JSON.stringify(right.get(id)))
       .map((id) => `${name}: bucket ${before.itemNames.get(id) ?? id} changed`);
   });
-}
-
-function singleEntryMap<T>(table: ReadonlyMap<number, T>, id: number): Map<number, T> {
-  const value = table.get(id);
-  return new Map(value === undefined ? [] : [[id, value]]);
 }
 
 /** Returns the keys of both maps: non-negative ascending, then negative descending. */

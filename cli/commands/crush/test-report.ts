@@ -42,7 +42,8 @@ export function* formatTestReport(
     if (rule === undefined) {
       if (showsStatistics(options)) yield `rule ${id} dne\n`;
     } else if (options.ruleset === undefined || options.ruleset === rule.ruleset) {
-      yield* new RuleTest(map, compiled, weights, options, id, rule).report();
+      const title = `rule ${id} (${map.ruleNames.get(id) ?? ""})`;
+      yield* formatRuleTest({ map, compiled, weights, options, id, rule, title });
     }
   }
 }
@@ -57,88 +58,64 @@ function showsStatistics(options: TestOptions): boolean {
   return options.showStatistics || options.showUtilization || options.showUtilizationAll;
 }
 
-class RuleTest {
-  readonly #map: CrushMap;
-  readonly #compiled: CompiledMap;
-  readonly #weights: Uint32Array;
-  readonly #options: TestOptions;
-  readonly #id: number;
-  readonly #rule: Rule;
-  readonly #title: string;
+interface RuleTest {
+  readonly map: CrushMap;
+  readonly compiled: CompiledMap;
+  readonly weights: Uint32Array;
+  readonly options: TestOptions;
+  readonly id: number;
+  readonly rule: Rule;
+  readonly title: string;
+}
 
-  constructor(
-    map: CrushMap,
-    compiled: CompiledMap,
-    weights: Uint32Array,
-    options: TestOptions,
-    id: number,
-    rule: Rule,
-  ) {
-    this.#map = map;
-    this.#compiled = compiled;
-    this.#weights = weights;
-    this.#options = options;
-    this.#id = id;
-    this.#rule = rule;
-    this.#title = `rule ${id} (${map.ruleNames.get(id) ?? ""})`;
+function* formatRuleTest(test: RuleTest): Generator<string> {
+  const { weights, options, rule, title } = test;
+  const { x, numRep } = options;
+  const minSize = numRep ?? rule.minSize;
+  const maxSize = numRep ?? rule.maxSize;
+  if (showsStatistics(options)) {
+    yield `${title}, x = ${x.min}..${x.max}, numrep = ${minSize}..${maxSize}\n`;
   }
+  if (weights.every((weight) => weight === 0)) return;
+  for (let size = minSize; size <= maxSize; size += 1) yield* formatMappings(test, size);
+}
 
-  get #xCount(): number {
-    return this.#options.x.max - this.#options.x.min + 1;
-  }
-
-  *report(): Generator<string> {
-    const { x, numRep } = this.#options;
-    const minSize = numRep ?? this.#rule.minSize;
-    const maxSize = numRep ?? this.#rule.maxSize;
-    if (showsStatistics(this.#options)) {
-      yield `${this.#title}, x = ${x.min}..${x.max}, numrep = ${minSize}..${maxSize}\n`;
+/** Maps every input with `numRep` replicas and yields the selected output. */
+function* formatMappings(test: RuleTest, numRep: number): Generator<string> {
+  const { map, compiled, weights, options, id, rule, title } = test;
+  const { poolId, showMappings, showBadMappings, showUtilization, showUtilizationAll } = options;
+  const countsBySize = new Map<number, number>();
+  const replicaCounts = new Uint32Array(map.maxDevices);
+  for (let x = options.x.min; x <= options.x.max; x += 1) {
+    const seed = poolId === undefined ? x : hash2(x, poolId);
+    const result = compiled.doRule(id, seed, numRep, weights);
+    const list = `[${result.join(",")}]`;
+    if (showMappings) yield `CRUSH rule ${id} x ${x} ${list}\n`;
+    if (showBadMappings && (result.length !== numRep || result.includes(NONE))) {
+      yield `bad mapping rule ${id} x ${x} num_rep ${numRep} result ${list}\n`;
     }
-    if (this.#weights.every((weight) => weight === 0)) return;
-    for (let size = minSize; size <= maxSize; size += 1) yield* this.#reportSize(size);
-  }
-
-  *#reportSize(numRep: number): Generator<string> {
-    const { poolId, showMappings, showBadMappings } = this.#options;
-    const counts = new Map<number, number>();
-    const stored = new Uint32Array(this.#map.maxDevices);
-    for (let x = this.#options.x.min; x <= this.#options.x.max; x += 1) {
-      const seed = poolId === undefined ? x : hash2(x, poolId);
-      const result = this.#compiled.doRule(this.#id, seed, numRep, this.#weights);
-      const list = `[${result.join(",")}]`;
-      if (showMappings) yield `CRUSH rule ${this.#id} x ${x} ${list}\n`;
-      if (showBadMappings && (result.length !== numRep || result.includes(NONE))) {
-        yield `bad mapping rule ${this.#id} x ${x} num_rep ${numRep} result ${list}\n`;
-      }
-      counts.set(result.length, (counts.get(result.length) ?? 0) + 1);
-      for (const device of result) if (device in stored) stored[device] = (stored[device] ?? 0) + 1;
-    }
-    yield* this.#statistics(numRep, counts);
-    yield* this.#utilization(numRep, stored);
-  }
-
-  *#statistics(numRep: number, counts: ReadonlyMap<number, number>): Generator<string> {
-    if (!showsStatistics(this.#options)) return;
-    const total = this.#xCount;
-    for (const [size, count] of [...counts].sort(([left], [right]) => left - right)) {
-      const title = `${this.#title} num_rep ${numRep} result size == ${size}`;
-      yield `${title}:\t${count}/${total}\n`;
+    countsBySize.set(result.length, (countsBySize.get(result.length) ?? 0) + 1);
+    for (const device of result) {
+      if (device in replicaCounts) replicaCounts[device] = (replicaCounts[device] ?? 0) + 1;
     }
   }
 
-  *#utilization(numRep: number, stored: Uint32Array): Generator<string> {
-    const { showUtilization, showUtilizationAll } = this.#options;
-    if (!showUtilization && !showUtilizationAll) return;
-    const replicas = Math.min(numRep, estimateMaxReplicas(this.#map, this.#rule)) * this.#xCount;
-    const totalWeight = Math.fround(this.#weights.reduce((sum, weight) => sum + weight, 0));
-    for (const [device, count] of stored.entries()) {
-      // crushtool uses 32-bit floats and prints enough digits for the rounding to show.
-      const share = Math.fround((this.#weights[device] ?? 0) / totalWeight);
-      const expected = Math.fround(share * Math.fround(replicas));
-      // With both flags, crushtool omits empty devices.
-      if (showUtilization && (count === 0 || expected === 0)) continue;
-      yield `  device ${device}:\t\t stored : ${count}\t expected : ${formatFloat(expected)}\n`;
-    }
+  if (!showsStatistics(options)) return;
+  const inputCount = options.x.max - options.x.min + 1;
+  for (const [size, count] of [...countsBySize].sort(([left], [right]) => left - right)) {
+    yield `${title} num_rep ${numRep} result size == ${size}:\t${count}/${inputCount}\n`;
+  }
+
+  if (!showUtilization && !showUtilizationAll) return;
+  const replicas = Math.min(numRep, estimateMaxReplicas(map, rule)) * inputCount;
+  const totalWeight = Math.fround(weights.reduce((sum, weight) => sum + weight, 0));
+  for (const [device, count] of replicaCounts.entries()) {
+    // crushtool uses 32-bit floats and prints enough digits for the rounding to show.
+    const share = Math.fround((weights[device] ?? 0) / totalWeight);
+    const expected = Math.fround(share * Math.fround(replicas));
+    // With both flags, crushtool omits empty devices.
+    if (showUtilization && (count === 0 || expected === 0)) continue;
+    yield `  device ${device}:\t\t stored : ${count}\t expected : ${formatFloat(expected)}\n`;
   }
 }
 
@@ -148,21 +125,21 @@ class RuleTest {
  * buckets, and counts a type twice if two steps choose it.
  */
 function estimateMaxReplicas(map: CrushMap, { steps }: Rule): number {
-  const wanted = new Map<number, number>();
+  const requestedByType = new Map<number, number>();
   const available = new Map<number, number>();
   for (const { op, arg1, arg2: type } of steps) {
     if (!CHOOSE_OPS.has(op) || type === 0) continue;
     const count = map.buckets.filter((bucket) => bucket?.type === type).length;
-    wanted.set(type, arg1);
+    requestedByType.set(type, arg1);
     available.set(type, (available.get(type) ?? 0) + count);
   }
-  let most = Math.max(map.buckets.length, map.maxDevices);
+  let maxReplicas = Math.max(map.buckets.length, map.maxDevices);
   for (const [type, count] of available) {
-    const requested = wanted.get(type) ?? 0;
+    const requested = requestedByType.get(type) ?? 0;
     const found = requested > 0 ? Math.min(requested, count) : count;
-    if (found > 0) most = Math.min(most, found);
+    if (found > 0) maxReplicas = Math.min(maxReplicas, found);
   }
-  return most;
+  return maxReplicas;
 }
 
 const CHOOSE_OPS: ReadonlySet<number> = new Set([
@@ -198,13 +175,13 @@ function sixDigits(value: number): string {
  */
 export function deviceWeights(
   map: CrushMap,
-  given: Iterable<readonly [device: number, weight: number]>,
+  overrides: Iterable<readonly [device: number, weight: number]>,
 ): Uint32Array {
   const weights = new Uint32Array(map.maxDevices);
   for (const bucket of map.buckets) {
     for (const item of bucket?.items ?? []) if (item >= 0) weights[item] = WEIGHT_ONE;
   }
-  for (const [device, weight] of given) {
+  for (const [device, weight] of overrides) {
     const scaled = Math.trunc(Math.fround(weight) * WEIGHT_ONE);
     if (device in weights) weights[device] = Math.min(Math.max(scaled, 0), WEIGHT_ONE);
   }

@@ -20,7 +20,6 @@ import { type PgTable, pgTable } from "../../../cluster/map/pg-table.ts";
 import {
   CrushMapper,
   type OsdOrNone,
-  type OsdSet,
   Placement,
   type PlacementMap,
 } from "../../../cluster/map/placement.ts";
@@ -153,14 +152,12 @@ function toPgTable<From, To>(
   );
 }
 
-function mapPool(placement: Placement, { id, pgNum }: PlacementPool): PgRow[] {
-  return Array.from({ length: pgNum }, (_, seed) => mapPg(placement, id, seed));
-}
-
-function mapPg(placement: Placement, pool: PoolId, seed: number): PgRow {
-  const pg = { pool, seed };
-  const stages = [placement.pgToRaw(pg), placement.pgToUp(pg), placement.pgToActing(pg)];
-  return stages.flatMap(({ osds, primary }: OsdSet) => [osds, primary ?? -1]);
+function mapPool(placement: Placement, { id: pool, pgNum }: PlacementPool): PgRow[] {
+  return Array.from({ length: pgNum }, (_, seed) => {
+    const pg = { pool, seed };
+    const stages = [placement.pgToRaw(pg), placement.pgToUp(pg), placement.pgToActing(pg)];
+    return stages.flatMap(({ osds, primary }) => [osds, primary ?? -1]);
+  });
 }
 
 /**
@@ -228,15 +225,9 @@ export class VectorServer {
       return handler?.(request as never) ?? { error: `unknown request kind "${kind}"` };
     } catch (error) {
       // Requests are not validated up front, so a malformed one surfaces as one of these errors.
-      if (
-        error instanceof CrushError ||
-        error instanceof SyntaxError ||
-        error instanceof TypeError ||
-        error instanceof RangeError
-      ) {
-        return { error: error.message };
-      }
-      throw error;
+      const types = [CrushError, SyntaxError, TypeError, RangeError];
+      if (!types.some((type) => error instanceof type)) throw error;
+      return { error: (error as Error).message };
     }
   }
 
@@ -276,16 +267,6 @@ function computeHashes({ rows, strings }: HashRequest): object {
 
 function hashRow(row: readonly number[]): number {
   const [a = 0, b = 0, c = 0, d = 0, e = 0] = row;
-  switch (row.length) {
-    case 1:
-      return hash1(a);
-    case 2:
-      return hash2(a, b);
-    case 3:
-      return hash3(a, b, c);
-    case 4:
-      return hash4(a, b, c, d);
-    default:
-      return hash5(a, b, c, d, e);
-  }
+  const hash = [hash1, hash2, hash3, hash4][row.length - 1] ?? hash5;
+  return hash(a, b, c, d, e);
 }

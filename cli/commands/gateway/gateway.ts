@@ -1,29 +1,101 @@
-/** `kelp gateway run` and `kelp gateway gc`. */
+/**
+ * `kelp gateway run` and `kelp gateway gc`. With --workers, several processes share one port, using
+ * node:cluster. The primary process only distributes connections and restarts workers that exit.
+ */
 
+import cluster, { type Worker } from "node:cluster";
 import { hostname } from "node:os";
 import { type Command, Option } from "commander";
 import { readClusterKey } from "../../../cluster/coordination/key-file.ts";
 import { tuneGarbageCollector } from "../../../cluster/runtime/gc-tuning.ts";
-import { LOG_LEVELS, type LogLevel } from "../../../cluster/runtime/pino-log.ts";
 import { GATEWAY_SESSION_TIMEOUT_MS, runGateway } from "../../../gateway/daemon/gateway-process.ts";
 import { type PublicUrl, parsePublicUrl } from "../../../gateway/s3/protocol/request.ts";
 import { CommandError, EXIT_CODE } from "../../args/errors.ts";
-import { parseCount, parseDuration, parseLogLevel } from "../../args/parsers.ts";
+import { parseCount, parseDuration } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import {
   addClusterOptions,
   type CoordinatorFlags,
   resolveCluster,
 } from "../../connect/coordinator.ts";
-import { runInForeground } from "../../connect/foreground.ts";
+import {
+  addDaemonOptions,
+  type DaemonFlags,
+  type Foreground,
+  runInForeground,
+} from "../../connect/foreground.ts";
 import { addOsdOptions, type OsdFlags, withOsds } from "../../connect/osd-access.ts";
 import { type GcFlags, runGc } from "./gc.ts";
-import { isWorker, reportReady, startWorkers } from "./workers.ts";
+
+const RESTART_DELAY_MS = 1_000;
+
+interface ReadyMessage {
+  readonly line: string;
+}
+
+const SHUTDOWN_MESSAGE = "end";
+
+/** Called in a worker. Reports readiness to the primary process and shuts down on its request. */
+function reportReady(line: string, { shutdown, fail }: Foreground): void {
+  process.on("message", (message) => {
+    if (message !== SHUTDOWN_MESSAGE) return;
+    // The worker may also have received Ctrl-C directly; close() is idempotent.
+    shutdown.close().then(() => process.exit(0), fail);
+  });
+  process.send?.({ line } satisfies ReadyMessage);
+}
+
+/** Called in the primary process. Resolves with the workers' ready lines once all are listening. */
+async function startWorkers(
+  count: number,
+  { log, shutdown, fail }: Foreground,
+): Promise<readonly string[]> {
+  const running = new Set<Worker>();
+  let isStopping = false;
+  const start = (): Promise<string> =>
+    new Promise((resolve) => {
+      const worker = cluster.fork();
+      running.add(worker);
+      let isReady = false;
+      worker.on("message", ({ line }: ReadyMessage) => {
+        isReady = true;
+        resolve(line);
+      });
+      worker.on("error", (error) => {
+        // A worker that was never spawned emits no exit event. Other errors are failed sends.
+        if (worker.process.pid === undefined) fail(error);
+        else log.warn("cannot send a message to a worker", { error });
+      });
+      worker.on("exit", (code, signal) => {
+        running.delete(worker);
+        if (isStopping) return;
+        const reason = signal ?? `exit code ${code}`;
+        if (!isReady) fail(new Error(`a worker exited during startup: ${reason}`));
+        log.error(`a worker exited (${reason}); restarting it`);
+        setTimeout(() => {
+          if (!isStopping) void start();
+        }, RESTART_DELAY_MS);
+      });
+    });
+  shutdown.register({
+    name: "workers",
+    phase: "stop accepting",
+    close: async () => {
+      isStopping = true;
+      const exits = [...running].map(
+        (worker) => new Promise((resolve) => worker.once("exit", resolve)),
+      );
+      for (const worker of running) worker.send(SHUTDOWN_MESSAGE);
+      await Promise.all(exits);
+    },
+  });
+  return await Promise.all(Array.from({ length: count }, start));
+}
 
 const DAY_MS = 86_400_000;
 const ADMIN_ADDRESS = "127.0.0.1:9001";
 
-interface Flags extends CoordinatorFlags {
+interface Flags extends CoordinatorFlags, DaemonFlags {
   readonly listen: string;
   readonly admin?: string;
   readonly http?: string;
@@ -32,8 +104,6 @@ interface Flags extends CoordinatorFlags {
   readonly region: string;
   readonly workers: number;
   readonly lifecycleDay: number;
-  readonly sessionTimeout: number;
-  readonly logLevel: LogLevel;
 }
 
 export function registerGateway(program: Command): void {
@@ -41,7 +111,7 @@ export function registerGateway(program: Command): void {
     .command("gateway")
     .summary("run an S3 gateway or collect its garbage")
     .description("Run an S3 gateway, or collect deleted S3 data.");
-  addClusterOptions(gateway.command("run"))
+  addDaemonOptions(addClusterOptions(gateway.command("run")), GATEWAY_SESSION_TIMEOUT_MS)
     .summary("run an S3 gateway")
     .description(
       "Run an S3 gateway in the foreground. A cluster can have any number of gateways. " +
@@ -74,12 +144,6 @@ export function registerGateway(program: Command): void {
         .argParser(parseDuration)
         .default(DAY_MS, "24h"),
     )
-    .addOption(
-      new Option("--session-timeout <duration>", "ZooKeeper session timeout")
-        .argParser(parseDuration)
-        .default(GATEWAY_SESSION_TIMEOUT_MS, `${GATEWAY_SESSION_TIMEOUT_MS / 1000}s`),
-    )
-    .option("--log-level <level>", `log level: ${LOG_LEVELS.join(", ")}`, parseLogLevel, "info")
     .action((flags: Flags) => run(flags, program.version() ?? ""));
   addOsdOptions(subcommand(gateway, "gc", "collect deleted and overwritten S3 data"))
     .option("--now", "skip the 10-minute grace period for data that is not being read")
@@ -106,7 +170,7 @@ async function run(flags: Flags, version: string): Promise<void> {
   const key = await readClusterKey(location.keyFile);
   const daemon = { name: "gateway", label: "the gateway", level: logLevel };
   await runInForeground(daemon, async (foreground) => {
-    if (workers > 1 && !isWorker()) {
+    if (workers > 1 && !cluster.isWorker) {
       const lines = await startWorkers(workers, foreground);
       process.stdout.write(lines.join(""));
       return;
@@ -132,7 +196,7 @@ async function run(flags: Flags, version: string): Promise<void> {
       ...(httpAddress === undefined ? [] : [`, metrics at http://${httpAddress}`]),
     ];
     const line = `gateway.${name}: listening on http://${address}${others.join("")}\n`;
-    if (isWorker()) reportReady(line, foreground);
+    if (cluster.isWorker) reportReady(line, foreground);
     else process.stdout.write(line);
   });
 }

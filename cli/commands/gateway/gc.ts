@@ -37,22 +37,17 @@ export async function runGc(access: OsdAccess, flags: GcFlags): Promise<void> {
   const collector = await openCollector(access);
   if (collector === undefined) {
     const message = "this cluster has no gateway pools; start a gateway with kelp gateway run";
-    throw new CommandError(EXIT_CODE.refused, message);
+    throw new CommandError(EXIT_CODE.rejected, message);
   }
   const { errors, ...result } = await collectWithProgress(access, collector, flags);
   const { collectedBytes, pendingBytes, silentGateways } = result;
   const isImmediate = flags.now === true && silentGateways.length === 0;
   const reason = isImmediate ? "being read, or deleted during this run" : "in the grace period";
-  await print(flags, {
-    value: () => result,
-    lines: () => [
-      `collected ${formatBytes(collectedBytes)}\n`,
-      pendingBytes > 0 && errors.length === 0
-        ? `kept ${formatBytes(pendingBytes)}: ${reason}\n`
-        : "",
-      collectedBytes > 0 ? "The OSDs now free the disk space; kelp df shows what is left.\n" : "",
-    ],
-  });
+  await print(flags, result, () => [
+    `collected ${formatBytes(collectedBytes)}\n`,
+    pendingBytes > 0 && errors.length === 0 ? `kept ${formatBytes(pendingBytes)}: ${reason}\n` : "",
+    collectedBytes > 0 ? "The OSDs now free the disk space; kelp df shows what is left.\n" : "",
+  ]);
   if (errors.length > 0) {
     const lines = ["garbage collection failed on some shards:", ...errors.map(sanitize)];
     throw new CommandError(EXIT_CODE.failure, lines.join("\n  "));
@@ -60,7 +55,7 @@ export async function runGc(access: OsdAccess, flags: GcFlags): Promise<void> {
   if (silentGateways.length > 0) {
     const names = silentGateways.map((name) => `gateway.${sanitize(name)}`).join(", ");
     const hint = "A gateway that crashed is forgotten after 10 minutes.";
-    const message = `kept the grace period: no response from ${names}\n  ${hint}`;
+    const message = `did not skip the grace period: no response from ${names}\n  ${hint}`;
     throw new CommandError(EXIT_CODE.noResponse, message);
   }
 }

@@ -143,7 +143,7 @@ async function withUsers(
 }
 
 function toCommandError(cause: UserError, message: string): CommandError {
-  const exitCode = cause.code === "INVALID" ? EXIT_CODE.usage : EXIT_CODE.refused;
+  const exitCode = cause.code === "INVALID" ? EXIT_CODE.usage : EXIT_CODE.rejected;
   return new CommandError(exitCode, message, { cause });
 }
 
@@ -181,9 +181,9 @@ function addKeyOptions(command: Command): Command {
     );
 }
 
-function createKey({ accessKey, secretKey: given }: KeyFlags): UserKey {
+function createKey({ accessKey, secretKey: argument }: KeyFlags): UserKey {
   // Read stdin here and not in an option parser, so that parsing arguments never blocks.
-  const secretKey = given && readSecret(given);
+  const secretKey = argument && readSecret(argument);
   return createKeyPair({ accessKey, secretKey, createdMs: Date.now(), randomBytes });
 }
 
@@ -212,8 +212,8 @@ function registerCreate(user: Command): void {
     .action(async (name: string, flags: CreateFlags) => {
       const { id, displayName, email, tenant, admin: isAdmin } = flags;
       const key = createKey(flags);
-      const given = { name, id, displayName, email, tenant, isAdmin };
-      const created = newUser({ ...given, createdMs: key.createdMs, keys: [key] });
+      const attributes = { name, id, displayName, email, tenant, isAdmin };
+      const created = newUser({ ...attributes, createdMs: key.createdMs, keys: [key] });
       await withUsers(flags, undefined, async (users) => {
         await printKey(flags, await users.create(created, flags), key);
       });
@@ -224,10 +224,9 @@ function registerCreate(user: Command): void {
 async function printKey(flags: MapFlags, user: User, key: UserKey): Promise<void> {
   const { accessKey } = key;
   const secretKey = key.secretKey.reveal();
-  await print(flags, {
-    value: () => ({ ...toUserReport(user), accessKey, secretKey }),
-    lines: () => formatKey(key, terminalOptions()),
-  });
+  await print(flags, { ...toUserReport(user), accessKey, secretKey }, () =>
+    formatKey(key, terminalOptions()),
+  );
 }
 
 function registerViews(user: Command): void {
@@ -238,13 +237,13 @@ function registerViews(user: Command): void {
         const users = await store.list(({ message }) => {
           process.stderr.write(`kelp: ${message}\n`);
         });
-        const names = users.map(({ name }) => name);
-        const isLong = flags.detail === true;
-        await print(flags, {
-          value: () => (isLong ? users.map((current) => toUserReport(current)) : names),
-          lines: () =>
-            isLong ? formatUsers(users, terminalOptions()) : names.map((name) => `${name}\n`),
-        });
+        if (flags.detail === true) {
+          const reports = users.map((user) => toUserReport(user));
+          await print(flags, reports, (_, options) => formatUsers(users, options));
+        } else {
+          const names = users.map(({ name }) => name);
+          await print(flags, names, () => names.map((name) => `${name}\n`));
+        }
       }),
     );
   addUserCommand(user, "info", "show a user's details")
@@ -253,10 +252,9 @@ function registerViews(user: Command): void {
       withUsers(flags, name, async (users) => {
         const found = await users.get(name);
         const withSecrets = flags.secrets;
-        await print(flags, {
-          value: () => toUserReport(found, { withSecrets }),
-          lines: () => formatUser(found, { ...terminalOptions(), withSecrets }),
-        });
+        await print(flags, toUserReport(found, { withSecrets }), () =>
+          formatUser(found, { ...terminalOptions(), withSecrets }),
+        );
       }),
     );
 }
@@ -286,7 +284,7 @@ function registerKeys(user: Command): void {
         if (updated !== undefined) return updated;
         const keys = current.keys.map((each) => each.accessKey).join(", ") || "none";
         const message = `${current.name} has no access key ${accessKey}; keys: ${keys}`;
-        throw new CommandError(EXIT_CODE.refused, message);
+        throw new CommandError(EXIT_CODE.rejected, message);
       }),
     );
 }
@@ -354,10 +352,7 @@ async function updateUser(
 ): Promise<void> {
   await withUsers(flags, name, async (users) => {
     const user = await users.update(name, edit);
-    await print(flags, {
-      value: () => toUserReport(user),
-      lines: () => formatUser(user, terminalOptions()),
-    });
+    await print(flags, toUserReport(user), () => formatUser(user, terminalOptions()));
   });
 }
 
@@ -368,9 +363,9 @@ async function remove(name: string, flags: MapFlags & ConfirmFlags): Promise<voi
       const message =
         `this permanently removes ${user.name} and its keys and orphans its buckets; add ` +
         `${CONFIRM_FLAG} to proceed, or use kelp user suspend instead`;
-      throw new CommandError(EXIT_CODE.refused, message);
+      throw new CommandError(EXIT_CODE.rejected, message);
     }
     await users.remove(name);
-    await print(flags, { value: () => ({ name: user.name, removed: true }), lines: () => [] });
+    await print(flags, { name: user.name, removed: true }, () => []);
   });
 }

@@ -1,4 +1,5 @@
 /** `kelp balancer`: toggles the controller's `balancer` setting and reports PG distribution. */
+
 import type { Command } from "commander";
 import { addTargets } from "../../../cluster/balancer/targets.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
@@ -8,7 +9,7 @@ import {
 } from "../../../cluster/coordination/central-config.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
-import type { PlacementStage } from "../../../cluster/map/placement.ts";
+import type { PoolMappings } from "../../../cluster/map/placement.ts";
 import {
   analyzeRule,
   type RuleBlock,
@@ -18,7 +19,13 @@ import { subcommand } from "../../args/subcommand.ts";
 import { withCluster } from "../../connect/coordinator.ts";
 import { addQueryOptions, type MapFlags, withMap } from "../../connect/latest-map.ts";
 import { print, terminalOptions } from "../../output/output.ts";
-import { type Column, formatFields, formatTable, type TableOptions } from "../../output/table.ts";
+import {
+  type Column,
+  formatFields,
+  formatTable,
+  RIGHT,
+  type TableOptions,
+} from "../../output/table.ts";
 import { CONFIG_TABLES, findOverrides, resolveSettings } from "../cluster/settings.ts";
 
 export interface Distribution {
@@ -66,8 +73,8 @@ function measurePool(map: OsdMap, id: PoolId): PoolDistribution | undefined {
   return {
     ...base,
     osdCount: isEligible.filter(Boolean).length,
-    crush: measureStage(map, id, { shape: constraints, isEligible, stage: "raw" }),
-    upmapped: measureStage(map, id, { shape: constraints, isEligible, stage: "upmap" }),
+    crush: measureStage(placement.mapPool(id, "raw"), constraints, isEligible),
+    upmapped: measureStage(placement.mapPool(id, "upmap"), constraints, isEligible),
   };
 }
 
@@ -75,20 +82,15 @@ function hasWeight({ blocks }: RuleConstraints, osd: number): boolean {
   return blocks.some(({ weights }) => (weights[osd] ?? 0) > 0);
 }
 
-interface StageOptions {
-  readonly shape: RuleConstraints;
-  /** Indexed by OSD ID. PGs on a down OSD are excluded and do not raise the other OSDs' targets. */
-  readonly isEligible: readonly boolean[];
-  readonly stage: PlacementStage;
-}
-
-/** Computes targets the way the balancer does: from the replicas on eligible OSDs only. */
+/**
+ * Computes targets the way the balancer does: from the replicas on eligible OSDs only, so PGs on a
+ * down OSD do not raise the other OSDs' targets. `isEligible` is indexed by OSD ID.
+ */
 function measureStage(
-  map: OsdMap,
-  id: PoolId,
-  { shape: constraints, isEligible, stage }: StageOptions,
+  { osds, size, primaries }: PoolMappings,
+  constraints: RuleConstraints,
+  isEligible: readonly boolean[],
 ): Distribution {
-  const { osds, size, primaries } = placementOf(map).mapPool(id, stage);
   const counts = new Float64Array(isEligible.length);
   const positions = new Map<RuleBlock, number>();
   for (const [slot, osd] of osds.entries()) {
@@ -121,7 +123,6 @@ function compareToTargets(
   return { above, below, deviation: osds === 0 ? 0 : Math.sqrt(squares / osds) };
 }
 
-const RIGHT = { align: "right" } as const;
 const COLUMNS: readonly Column[] = [
   { title: "POOL" },
   { title: "PGS", ...RIGHT },
@@ -160,7 +161,7 @@ function signed(sign: string, count: number): string {
   return text === "0.0" ? text : `${sign}${text}`;
 }
 
-const KIND = "controller";
+const DAEMON_TYPE = "controller";
 const SETTING = "balancer";
 const SHOWN_SETTINGS = [SETTING, "balancer-interval", "max-misplaced-ratio"];
 
@@ -186,40 +187,32 @@ export function registerBalancer(program: Command): void {
     .action((flags: MapFlags) =>
       withMap(flags, async (map, { client }) => {
         const entries = await listCentralConfig(client);
-        const all = resolveSettings(CONFIG_TABLES.controller, entries, KIND);
+        const all = resolveSettings(CONFIG_TABLES.controller, entries, DAEMON_TYPE);
         const settings = all.filter(({ name }) => SHOWN_SETTINGS.includes(name));
         const pausingFlags = ["norebalance", "nobackfill"].filter((name) =>
           [...map.flags].some((flag) => flag === name),
         );
         const pools = measureDistributions(map);
-        await print(flags, {
-          value: () => ({ settings, flags: pausingFlags, pools }),
-          lines: () => [
-            ...formatFields([
-              ...settings.map(({ name, value, source }) => [name, `${value} (${source})`] as const),
-              ...pausingFlags.map(
-                (name) => ["flag", `${name} is set: balancing is paused`] as const,
-              ),
-            ]),
-            "\n",
-            ...formatDistributions(pools, terminalOptions()),
-          ],
-        });
+        await print(flags, { settings, flags: pausingFlags, pools }, () => [
+          ...formatFields([
+            ...settings.map(({ name, value, source }) => [name, `${value} (${source})`] as const),
+            ...pausingFlags.map((name) => ["flag", `${name} is set: balancing is paused`] as const),
+          ]),
+          "\n",
+          ...formatDistributions(pools, terminalOptions()),
+        ]);
       }),
     );
 }
 
 async function setBalancer(state: "on" | "off", flags: MapFlags): Promise<void> {
   await withCluster(flags, async ({ client }) => {
-    const entry = { who: KIND, name: SETTING, text: state };
+    const entry = { who: DAEMON_TYPE, name: SETTING, text: state };
     await setCentralConfig(client, CONFIG_TABLES, entry);
     const overrides = findOverrides(await listCentralConfig(client), entry);
-    await print(flags, {
-      value: () => ({ balancer: state, covered: overrides }),
-      lines: () => [
-        `the balancer is ${state}\n`,
-        ...overrides.map((entry) => `note: ${entry.who} overrides it with ${entry.text}\n`),
-      ],
-    });
+    await print(flags, { balancer: state, covered: overrides }, () => [
+      `the balancer is ${state}\n`,
+      ...overrides.map((entry) => `note: ${entry.who} overrides it with ${entry.text}\n`),
+    ]);
   });
 }

@@ -86,8 +86,7 @@ function bucketValue(bucket: CrushBucket | undefined): EntryValue {
 }
 
 function soleValue<V>(collection: ReadonlyMap<unknown, V>): V | undefined {
-  for (const value of collection.values()) return value;
-  return undefined;
+  return [...collection.values()][0];
 }
 
 function solePgValue<V>(table: PgTable<V>): V | undefined {
@@ -161,9 +160,9 @@ export function formatEpochReport(
     "\n",
     ...groupByKind(rows).flatMap((group) => {
       const shown = all ? group : group.slice(0, MAX_ENTRIES_SHOWN);
-      const left = group.length - shown.length;
-      const rest = `  and ${left} more (${group[0]?.kind}); use --all to show them\n`;
-      return [...shown.flatMap(formatEntry), ...(left > 0 ? [rest] : [])];
+      const hiddenCount = group.length - shown.length;
+      const note = `  and ${hiddenCount} more (${group[0]?.kind}); use --all to show them\n`;
+      return [...shown.flatMap(formatEntry), ...(hiddenCount > 0 ? [note] : [])];
     }),
   ];
 }

@@ -37,16 +37,7 @@ export function formatEpochs(
   return formatTable(COLUMNS, rows, options);
 }
 
-export interface EpochJson {
-  readonly epoch: number;
-  readonly wallMs: number;
-  readonly controller: string;
-  readonly causes: EpochRecord["causes"];
-  readonly rowCount: number;
-  readonly digest: bigint;
-}
-
-export function toEpochJson(record: EpochRecord): EpochJson {
+export function toEpochJson(record: EpochRecord) {
   const { epoch, wallMs, controller, causes, rows, digest } = record;
   return { epoch, wallMs, controller, causes, rowCount: rows.length, digest };
 }
@@ -85,22 +76,19 @@ async function list(flags: ListFlags): Promise<void> {
       records.push(record);
       if (records.length >= count) break;
     }
-    await print(flags, {
-      value: () => records.map(toEpochJson),
-      lines: () => formatEpochs(records, terminalOptions()),
-    });
+    await print(flags, records.map(toEpochJson), () => formatEpochs(records, terminalOptions()));
   });
 }
 
-async function show(number: number, flags: MapFlags & { readonly all?: true }): Promise<void> {
+async function show(epochNumber: number, flags: MapFlags & { readonly all?: true }): Promise<void> {
   await withCluster(flags, async ({ client }) => {
-    const target = epoch(number);
+    const target = epoch(epochNumber);
     const newest = await newestEpoch(client);
     const record = await readEpoch(client, target);
-    if (record === undefined) throw unknownEpochError(number, newest);
+    if (record === undefined) throw unknownEpochError(epochNumber, newest);
     const report = buildEpochReport(record, await readUndo(client, target));
     const options = { ...terminalOptions(), all: flags.all === true };
-    await print(flags, { value: () => report, lines: () => formatEpochReport(report, options) });
+    await print(flags, report, () => formatEpochReport(report, options));
   });
 }
 
@@ -116,10 +104,10 @@ async function readEpoch(client: ZooKeeperClient, target: Epoch): Promise<EpochR
   return undefined;
 }
 
-function unknownEpochError(number: number, newest: Epoch): CommandError {
+function unknownEpochError(epochNumber: number, newest: Epoch): CommandError {
   const why =
-    number > newest
+    epochNumber > newest
       ? `the latest is ${newest}`
       : "it was trimmed; kelp epochs --from 1 lists the oldest retained epochs";
-  return new CommandError(EXIT_CODE.refused, `cannot show epoch ${number}: ${why}`);
+  return new CommandError(EXIT_CODE.rejected, `cannot show epoch ${epochNumber}: ${why}`);
 }

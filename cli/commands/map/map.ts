@@ -79,8 +79,8 @@ export function registerMap(program: Command): void {
     .description("Print the cluster map or its epoch, for use in scripts.");
   addQueryOptions(subcommand(map, "epoch", "print the current epoch")).action((flags: MapFlags) =>
     withMap(flags, async ({ epoch, digest }) => {
-      const value = (): object => ({ epoch, digest: digest.toString(16).padStart(16, "0") });
-      await print(flags, { value, lines: () => [`${epoch}\n`] });
+      const json = { epoch, digest: digest.toString(16).padStart(16, "0") };
+      await print(flags, json, () => [`${epoch}\n`]);
     }),
   );
   addQueryOptions(subcommand(map, "dump", "print the full cluster map as JSON")).action(

@@ -13,7 +13,7 @@ import {
   runControllerCommand,
 } from "../../connect/controller.ts";
 import { addQueryOptions, type MapFlags, withMap } from "../../connect/latest-map.ts";
-import { print, terminalOptions } from "../../output/output.ts";
+import { print } from "../../output/output.ts";
 import { formatTable } from "../../output/table.ts";
 
 const PG = "PG ID, e.g. 1.2f";
@@ -63,9 +63,8 @@ export function registerUpmap(program: Command): void {
           ...rows.map(({ pg, osds }) => [pg, `to ${osds.map((osd) => `osd.${osd}`).join(", ")}`]),
           ...items.map(({ pg, items: pairs }) => [pg, pairs.map(formatPair).join(", ")]),
         ];
-        const lines = (): string[] =>
-          formatTable([{ title: "PG" }, { title: "UPMAP" }], texts, terminalOptions());
-        await print(flags, { value: () => ({ rows, items }), lines });
+        const columns = [{ title: "PG" }, { title: "UPMAP" }];
+        await print(flags, { rows, items }, (_, options) => formatTable(columns, texts, options));
       }),
   );
 }

@@ -1,9 +1,8 @@
 /** `kelp monitor`: runs a monitor, or prepares one to rejoin its ensemble. */
 
-import { Argument, type Command, Option } from "commander";
+import { Argument, type Command } from "commander";
 import { readClusterKey } from "../../../cluster/coordination/key-file.ts";
 import { formatAddress } from "../../../cluster/net/tcp.ts";
-import { LOG_LEVELS, type LogLevel } from "../../../cluster/runtime/pino-log.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { buildConnectString } from "../../../monitor/config/zoo-cfg.ts";
 import {
@@ -19,8 +18,8 @@ import {
 } from "../../../monitor/daemon/monitor-process.ts";
 import { setStoreAside } from "../../../monitor/daemon/store-admin.ts";
 import { CommandError, EXIT_CODE } from "../../args/errors.ts";
-import { parseDuration, parseLogLevel } from "../../args/parsers.ts";
-import { runInForeground } from "../../connect/foreground.ts";
+import type { DaemonFlags } from "../../connect/foreground.ts";
+import { addDaemonOptions, runInForeground } from "../../connect/foreground.ts";
 
 const ACTIONS = ["run", "form", "rejoin"] as const;
 
@@ -32,17 +31,15 @@ Actions:
   rejoin  rename this monitor's store and exit, so that its next start syncs
           from the other members`;
 
-interface Options {
+interface Options extends DaemonFlags {
   readonly config: string;
-  readonly sessionTimeout: number;
-  readonly logLevel: LogLevel;
   readonly forceStandalone?: true;
   readonly without?: readonly number[];
 }
 
 export function registerMonitor(program: Command): void {
-  program
-    .command("monitor")
+  const timeoutHelp = "ZooKeeper session timeout of the embedded controller";
+  addDaemonOptions(program.command("monitor"), CONTROLLER_SESSION_TIMEOUT_MS, timeoutHelp)
     .summary("run a monitor (a ZooKeeper-compatible server)")
     .description(
       "Run a monitor in the foreground, configured by a standard zoo.cfg. Monitors serve " +
@@ -60,18 +57,15 @@ export function registerMonitor(program: Command): void {
     .requiredOption("--config <file>", "path to zoo.cfg")
     .option("--without <ids>", "with form: IDs of the absent members, e.g. 3 or 3,5", parseIds)
     .option("--force-standalone", "disaster recovery: permanently drop all other members")
-    .addOption(
-      new Option(
-        "--session-timeout <duration>",
-        "ZooKeeper session timeout of the embedded controller",
-      )
-        .argParser(parseDuration)
-        .default(CONTROLLER_SESSION_TIMEOUT_MS, `${CONTROLLER_SESSION_TIMEOUT_MS / 1000}s`),
-    )
-    .option("--log-level <level>", `log level: ${LOG_LEVELS.join(", ")}`, parseLogLevel, "info")
     .addHelpText("after", ACTIONS_HELP)
     .action(async (action: (typeof ACTIONS)[number], options: Options) => {
-      checkWithout(action, options);
+      if ((action === "form") !== (options.without !== undefined)) {
+        const example = "kelp monitor form --without 3 --config zoo.cfg";
+        throw new CommandError(
+          EXIT_CODE.usage,
+          `form and --without must be used together: ${example}`,
+        );
+      }
       if (action === "rejoin") await rejoin(options);
       else await run(program.version() ?? "", options);
     });
@@ -96,23 +90,23 @@ async function run(version: string, options: Options): Promise<void> {
  */
 function runController(
   { cfg, member }: MonitorConfig,
-  parts: Pick<RunControllerOptions, "name" | "sessionTimeoutMs" | "log" | "shutdown" | "fail">,
+  options: Pick<RunControllerOptions, "name" | "sessionTimeoutMs" | "log" | "shutdown" | "fail">,
 ): void {
   const { controller, clusterKeyFile } = cfg;
   if (controller === undefined || clusterKeyFile === undefined) return;
   const run = async (attempt: Pick<RunControllerOptions, "shutdown" | "fail">): Promise<void> => {
     const { address } = await runControllerIn({
-      ...parts,
+      ...options,
       ...attempt,
       // The lock on the monitor's store guarantees that this ID is unique.
-      id: parts.name,
+      id: options.name,
       coordinator: buildConnectString(cfg, member),
       key: await readClusterKey(clusterKeyFile),
       listen: formatAddress(controller.host, controller.port),
     });
-    parts.log.info(`controller listening on ${address}`);
+    options.log.info(`controller listening on ${address}`);
   };
-  superviseController({ ...parts, run, clock: realClock });
+  superviseController({ ...options, run, clock: realClock });
 }
 
 async function rejoin({ config: path }: Options): Promise<void> {
@@ -124,19 +118,11 @@ async function rejoin({ config: path }: Options): Promise<void> {
         `${cfg.storeDir} from a backup, or move it away to start empty`,
     );
   }
-  const aside = await setStoreAside(cfg.storeDir);
+  const movedTo = await setStoreAside(cfg.storeDir);
   process.stdout.write(
-    aside === undefined
+    movedTo === undefined
       ? `mon.${member.id} has no store; it will sync from the other monitors on its next start\n`
-      : `moved the store to ${aside}; mon.${member.id} will sync from the other monitors on its next start\n`,
-  );
-}
-
-function checkWithout(action: (typeof ACTIONS)[number], { without }: Options): void {
-  if ((action === "form") === (without !== undefined)) return;
-  throw new CommandError(
-    EXIT_CODE.usage,
-    "form and --without must be used together: kelp monitor form --without 3 --config zoo.cfg",
+      : `moved the store to ${movedTo}; mon.${member.id} will sync from the other monitors on its next start\n`,
   );
 }
 

@@ -102,7 +102,7 @@ async function withFileErrors<T>(name: string, attempt: () => Promise<T>): Promi
 const MAX_TERMINAL_BYTES = 1 << 20;
 
 export interface ObjectTarget {
-  write(piece: ObjectChunk): Promise<void>;
+  write(chunk: ObjectChunk): Promise<void>;
   close(): Promise<void>;
 }
 

@@ -1,4 +1,5 @@
 /** `kelp object`: reads and writes raw objects in a pool, like Ceph's `rados` tool. */
+
 import type { Command } from "commander";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
@@ -14,7 +15,15 @@ import { subcommand } from "../../args/subcommand.ts";
 import { addQueryOptions, type MapFlags, withMap } from "../../connect/latest-map.ts";
 import { addOsdOptions, type OsdFlags, withOsds } from "../../connect/osd-access.ts";
 import { formatBytes } from "../../output/format.ts";
-import { pageOut, print, printJson, terminalOptions, writeOutAsync } from "../../output/output.ts";
+import {
+  formatJsonArray,
+  pageOut,
+  print,
+  printJson,
+  terminalOptions,
+  writeOut,
+  writeOutAsync,
+} from "../../output/output.ts";
 import { Progress } from "../../output/progress.ts";
 import { formatFields, formatTable } from "../../output/table.ts";
 import { requirePool } from "../pool/pool-list.ts";
@@ -68,11 +77,11 @@ export class ObjectClient {
     if (result.type === "done") return result;
     const { code, detail } = result.failure;
     if (code === "MISMATCH" && mismatch !== undefined) {
-      throw new CommandError(EXIT_CODE.refused, `${this.#poolName}/${object}: ${mismatch}`);
+      throw new CommandError(EXIT_CODE.rejected, `${this.#poolName}/${object}: ${mismatch}`);
     }
     const summary = OPERATION_FAILURES[code];
     const more = detail === "" || detail === summary ? "" : `: ${detail}`;
-    throw new CommandError(EXIT_CODE.refused, `${this.#poolName}/${object}: ${summary}${more}`);
+    throw new CommandError(EXIT_CODE.rejected, `${this.#poolName}/${object}: ${summary}${more}`);
   }
 }
 
@@ -106,10 +115,7 @@ export function registerObject(program: Command): void {
     (pool: string, name: string, flags: OsdFlags) =>
       withObjects(flags, pool, async (objects) => {
         await objects.execute(name, [{ type: "remove" }]);
-        await print(flags, {
-          value: () => ({ pool, object: name, removed: true }),
-          lines: () => [],
-        });
+        await print(flags, { pool, object: name, removed: true }, () => []);
       }),
   );
 }
@@ -138,25 +144,23 @@ async function put(pool: string, name: string, path: string, flags: OsdFlags): P
   await withSource(path, ({ size, chunks }) =>
     withObjects(flags, pool, async (objects) => {
       const at = { pool: objects.pool, object: name };
-      let written = 0;
+      let writtenBytes = 0;
       const write = (show: ProgressCallback): Promise<OperationResult> =>
         writeObject(objects, at, chunks, (bytes) => {
-          written = bytes;
-          show(written, size);
+          writtenBytes = bytes;
+          show(bytes, size);
         });
       try {
-        const { version } = objects.requireSuccess(
-          name,
-          await withProgress("put", write),
-          WRITE_CONFLICT,
+        const result = await withProgress("put", write);
+        const { version } = objects.requireSuccess(name, result, WRITE_CONFLICT);
+        await print(
+          flags,
+          { pool, object: name, size, version: version && formatVersion(version) },
+          () => [],
         );
-        await print(flags, {
-          value: () => ({ pool, object: name, size, version: version && formatVersion(version) }),
-          lines: () => [],
-        });
       } catch (error) {
-        if (written > 0 && written < size) {
-          const part = `${formatBytes(written)} of ${formatBytes(size)}`;
+        if (writtenBytes > 0 && writtenBytes < size) {
+          const part = `${formatBytes(writtenBytes)} of ${formatBytes(size)}`;
           process.stderr.write(`kelp: only ${part} were written; retry the upload\n`);
         }
         throw error;
@@ -187,11 +191,8 @@ async function get(
           size = chunk.size;
           show(chunk.offset + chunk.data.byteLength, size);
         });
-      objects.requireSuccess(
-        name,
-        await (isRaw ? read(() => {}) : withProgress("get", read)),
-        READ_CONFLICT,
-      );
+      const result = await (isRaw ? read(() => {}) : withProgress("get", read));
+      objects.requireSuccess(name, result, READ_CONFLICT);
     } finally {
       await target.close();
     }
@@ -241,8 +242,9 @@ function registerQueries(object: Command): void {
     .argument("<pool>", POOL)
     .action((pool: string, flags: OsdFlags) =>
       withObjects(flags, pool, async (objects) => {
-        if (flags.json === true) await writeOutAsync(process.stdout, formatJsonListing(objects));
-        else await pageOut(formatListing(objects));
+        if (flags.json !== true) return await pageOut(formatListing(objects));
+        await writeOutAsync(process.stdout, formatJsonArray(listPages(objects)));
+        await writeOut(process.stdout, ["\n"]);
       }),
     );
   addObjectCommand(object, "stat", "print an object's size and version").action(
@@ -252,15 +254,13 @@ function registerQueries(object: Command): void {
         if (stat?.type !== "stat") throw new Error("expected the result of a stat step");
         const { size } = stat;
         const version = formatVersion(stat.version);
-        await print(flags, {
-          value: () => ({ pool, object: name, size, version }),
-          lines: () =>
-            formatFields([
-              ["object", `${pool}/${name}`],
-              ["size", `${formatBytes(size)} (${size} bytes)`],
-              ["version", version],
-            ]),
-        });
+        await print(flags, { pool, object: name, size, version }, () =>
+          formatFields([
+            ["object", `${pool}/${name}`],
+            ["size", `${formatBytes(size)} (${size} bytes)`],
+            ["version", version],
+          ]),
+        );
       }),
   );
   addQueryOptions(subcommand(object, "locate", "explain how an object maps to its OSDs"))
@@ -269,15 +269,9 @@ function registerQueries(object: Command): void {
     .action((pool: string, name: string, flags: MapFlags) =>
       withMap(flags, async (map) => {
         const { pool: id, pgNum } = requirePool(map, pool);
-        const location = assertDefined(
-          locate(map, id, name),
-          "the location of an object in an existing pool",
-        );
+        const location = assertDefined(locate(map, id, name), `the location of ${pool}/${name}`);
         const report = buildLocationReport(map, location);
-        await print(flags, {
-          value: () => report,
-          lines: () => formatLocation(report, pgNum, terminalOptions()),
-        });
+        await print(flags, report, () => formatLocation(report, pgNum, terminalOptions()));
       }),
     );
 }
@@ -291,16 +285,6 @@ async function* formatListing(objects: ObjectClient): AsyncGenerator<string> {
     yield formatTable(COLUMNS, rows, { ...terminalOptions(), omitHeader: !isFirst }).join("");
     isFirst = false;
   }
-}
-
-async function* formatJsonListing(objects: ObjectClient): AsyncGenerator<string> {
-  let separator = "[";
-  for await (const page of listPages(objects)) {
-    if (page.length === 0) continue;
-    yield separator + page.map((object) => JSON.stringify(object)).join(",");
-    separator = ",";
-  }
-  yield separator === "[" ? "[]\n" : "]\n";
 }
 
 async function* listPages(objects: ObjectClient): AsyncGenerator<readonly ListedObject[]> {

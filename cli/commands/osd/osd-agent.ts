@@ -13,7 +13,7 @@ import {
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { AgentMessage } from "../../../cluster/message/agent.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
-import { CommandError, EXIT_CODE } from "../../args/errors.ts";
+import { EXIT_CODE, errorWithHint } from "../../args/errors.ts";
 import { parseOsdList } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { type ClusterSession, withCluster } from "../../connect/coordinator.ts";
@@ -69,7 +69,7 @@ async function runAndPrint(
   message: AgentMessage,
 ): Promise<void> {
   const { text, osd } = await runAgentCommand({ key, uuid, address }, message, AGENT_TIMEOUT_MS);
-  await print(flags, { value: () => ({ osd, text }), lines: () => [`${text}\n`] });
+  await print(flags, { osd, text }, () => [`${text}\n`]);
 }
 
 function hostOf(map: OsdMap, osd: OsdId): string {
@@ -84,11 +84,11 @@ function findAgent(host: string | undefined, agents: Agents): RegisteredDaemon {
   const isSoleAgent = new Set(all.map(({ uuid }) => uuid)).size === 1;
   const found = agents.get(host ?? "") ?? (isSoleAgent ? all[0] : undefined);
   if (found !== undefined) return found;
-  const where =
+  const problem =
     host === undefined ? "cannot choose a host; specify --host" : `no agent is running on ${host}`;
   const hint =
     "This command needs kelp up. In other clusters, start and stop kelp osd run yourself.";
-  throw new CommandError(EXIT_CODE.refused, `${where}\n  ${hint}`);
+  throw errorWithHint(EXIT_CODE.rejected, problem, hint);
 }
 
 /** Returns the registered agents, keyed by host. */

@@ -1,9 +1,15 @@
 /** `kelp osd df`: formats OSD utilization as a table. */
+
 import type { OsdDf, OsdDfRow } from "../../../cluster/message/query.ts";
 import { formatBytes, formatPercent } from "../../output/format.ts";
-import { type Cell, type Column, formatTable, type TableOptions } from "../../output/table.ts";
+import {
+  type Cell,
+  type Column,
+  formatTable,
+  RIGHT,
+  type TableOptions,
+} from "../../output/table.ts";
 
-const RIGHT = { align: "right" } as const;
 const COLUMNS: readonly Column[] = [
   { title: "ID", ...RIGHT },
   { title: "CLASS" },
@@ -47,7 +53,7 @@ export function storeUsage({ isHeard, storeBytes, dataBytes }: OsdDfRow): number
 }
 
 function formatRow(row: OsdDfRow): Cell[] {
-  // `isHeard` is false until the OSD has reported its statistics.
+  // `isHeard` is true once the OSD has reported its statistics to the controller.
   const { totalBytes, usedBytes, isHeard, isUp } = row;
   const ifReported = (text: string): string => (isHeard ? text : UNKNOWN);
   return [

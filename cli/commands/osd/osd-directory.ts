@@ -73,20 +73,19 @@ async function runMkfs(flags: MkfsFlags): Promise<void> {
     const identity = await claimDirectory(dir, controller.session.cluster.id);
     if (identity.osd !== undefined) checkOsdId(identity, flags);
     const osd = identity.osd ?? (await createOsd(controller, identity, { ...flags, isEmpty }));
-    const what = identity.osd === undefined ? "created" : "already exists";
+    const outcome = identity.osd === undefined ? "created" : "already exists";
     const host = (await controller.map()).osds.get(osd)?.host;
     const run = `kelp osd run --dir ${dir}${host ? ` --host ${host}` : ""} --listen ADDRESS:PORT`;
-    await print(flags, {
-      value: () => ({ osd, uuid: identity.uuid, dir }),
-      lines: () => [`osd.${osd} ${what}; run it with ${run}\n`],
-    });
+    await print(flags, { osd, uuid: identity.uuid, dir }, () => [
+      `osd.${osd} ${outcome}; run it with ${run}\n`,
+    ]);
   });
 }
 
-function checkOsdId({ osd }: DataIdentity, { dir, osd: wanted }: MkfsFlags): void {
-  if (wanted === undefined || wanted === osd) return;
-  const message = `${dir} belongs to osd.${osd}; use an empty directory for osd.${wanted}`;
-  throw new CommandError(EXIT_CODE.refused, message);
+function checkOsdId({ osd }: DataIdentity, { dir, osd: requestedId }: MkfsFlags): void {
+  if (requestedId === undefined || requestedId === osd) return;
+  const message = `${dir} belongs to osd.${osd}; use an empty directory for osd.${requestedId}`;
+  throw new CommandError(EXIT_CODE.rejected, message);
 }
 
 async function createOsd(
@@ -104,8 +103,8 @@ async function createOsd(
   } catch (error) {
     // Roll back only if the controller rejected the request. After other errors the identity is
     // kept, so that a retry reuses the same UUID.
-    const isRefused = error instanceof CommandError && error.exitCode === EXIT_CODE.refused;
-    if (isRefused && isEmpty) await removeIdentity(dir);
+    const isRejected = error instanceof CommandError && error.exitCode === EXIT_CODE.rejected;
+    if (isRejected && isEmpty) await removeIdentity(dir);
     throw error;
   }
 }
@@ -118,26 +117,26 @@ async function runFsck({ dir, json, repair: repairs = false }: FsckFlags): Promi
   const progress = new Progress(`osd.${osd}`, process.stderr);
   try {
     const total = await approximateSize([stores.meta, stores.blobs.database]);
-    let seen: FsckProgress = { objects: 0, bytes: 0 };
-    let shownMs = Number.NEGATIVE_INFINITY;
+    let totals: FsckProgress = { objects: 0, bytes: 0 };
+    let shownAtMs = Number.NEGATIVE_INFINITY;
     const onProgress = (now: FsckProgress): void => {
-      seen = now;
-      if (process.stderr.isTTY !== true || performance.now() - shownMs < PROGRESS_INTERVAL_MS)
+      totals = now;
+      if (process.stderr.isTTY !== true || performance.now() - shownAtMs < PROGRESS_INTERVAL_MS)
         return;
-      shownMs = performance.now();
+      shownAtMs = performance.now();
       const label = `${formatQuantity(now.objects, "object")}, ${formatBytes(now.bytes)}`;
       progress.show({ done: Math.min(now.bytes, total), total, label });
     };
     let count = 0;
-    for await (const finding of fsck({ ...stores, repairs, onProgress })) {
+    for await (const finding of fsck({ ...stores, shouldRepair: repairs, onProgress })) {
       if (!finding.isRepaired) count += 1;
       progress.clear();
       if (json === true) await printJson(finding);
       else await writeOut(process.stdout, [`${sanitize(finding.text)}\n`]);
     }
     progress.clear();
-    if (json === true) await printJson({ osd, ...seen, findings: count });
-    const summary = `osd.${osd}: ${formatQuantity(seen.objects, "object")}, ${formatBytes(seen.bytes)}`;
+    if (json === true) await printJson({ osd, ...totals, findings: count });
+    const summary = `osd.${osd}: ${formatQuantity(totals.objects, "object")}, ${formatBytes(totals.bytes)}`;
     if (count > 0) throw new CommandError(EXIT_CODE.failure, `${summary}; ${CORRUPTION_ADVICE}`);
     if (json !== true) await writeOut(process.stdout, [`${summary}; no errors found\n`]);
   } finally {

@@ -5,10 +5,11 @@ import type { OsdInfo } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { shadowIdsOf } from "../../../crush/map/classes.ts";
 import { itemWeightsOf } from "../../../crush/map/make-bucket.ts";
-import type { CrushBucket, CrushMap } from "../../../crush/map/types.ts";
+import type { CrushMap } from "../../../crush/map/types.ts";
 import { WEIGHT_ONE } from "../../../crush/map/weight.ts";
 import { formatDecimalWeight } from "../../output/format.ts";
 import { type Cell, formatFields, type TableOptions } from "../../output/table.ts";
+import { deviceClassOf } from "../crush/crush-items.ts";
 import { osdStatus, STATUS_STYLE } from "./osd-state.ts";
 
 export interface OsdReport extends OsdInfo {
@@ -39,7 +40,7 @@ export function buildOsdReport(map: OsdMap, osd: OsdId): OsdReport | undefined {
     reweight: weights.weight / WEIGHT_ONE,
     primaryAffinity: weights.primaryAffinity / WEIGHT_ONE,
     crushWeight: weight / WEIGHT_ONE,
-    deviceClass: crush.classNames.get(crush.itemClasses.get(osd) ?? -1) ?? "",
+    deviceClass: deviceClassOf(crush, osd) ?? "",
     location,
   };
 }
@@ -96,7 +97,7 @@ function findCrushLocation(
   for (;;) {
     const parent = trees.find((bucket) => bucket?.items.includes(item) === true);
     if (parent === undefined || location.length > crush.buckets.length) break;
-    weight ??= weightIn(parent, item);
+    weight ??= itemWeightsOf(parent)[parent.items.indexOf(item)];
     location.unshift({
       type: crush.typeNames.get(parent.type) ?? `type${parent.type}`,
       name: crush.itemNames.get(parent.id) ?? String(parent.id),
@@ -104,8 +105,4 @@ function findCrushLocation(
     item = parent.id;
   }
   return { weight, location };
-}
-
-function weightIn(bucket: CrushBucket, item: number): number | undefined {
-  return itemWeightsOf(bucket)[bucket.items.indexOf(item)];
 }

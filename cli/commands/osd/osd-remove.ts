@@ -2,6 +2,7 @@
  * `kelp osd rm`: permanently removes an OSD. Every step is idempotent, so an interrupted run can be
  * repeated. Nothing is deleted until the controller reports that the OSD is safe to destroy.
  */
+
 import { setTimeout as delay } from "node:timers/promises";
 import type { Command } from "commander";
 import type { OsdId } from "../../../cluster/base/ids.ts";
@@ -9,7 +10,7 @@ import type { OsdInfo } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
 import { isOsd } from "../../../cluster/map/placement.ts";
-import { CommandError, EXIT_CODE } from "../../args/errors.ts";
+import { CommandError, EXIT_CODE, errorWithHint } from "../../args/errors.ts";
 import { parseOsd } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import {
@@ -68,7 +69,7 @@ export function registerOsdRemove(osd: Command): void {
     .action((id: OsdId, flags: Flags) =>
       withController(flags, async (controller) => {
         const text = await remove(controller, id, flags);
-        await print(flags, { value: () => ({ osd: id, text }), lines: () => [`${text}\n`] });
+        await print(flags, { osd: id, text }, () => [`${text}\n`]);
       }),
     );
 }
@@ -92,7 +93,7 @@ async function remove(
     const reason = await whyUnsafeToDestroy(controller, osd);
     if (reason !== undefined) {
       const hint = `Run kelp osd rm ${osd} --drain to migrate its data first.`;
-      throw new CommandError(EXIT_CODE.refused, `${reason}\n  ${hint}`);
+      throw errorWithHint(EXIT_CODE.rejected, reason, hint);
     }
     await killAndPurge(controller, osd, info, endpoint);
   }
@@ -117,7 +118,7 @@ async function killAndPurge(
   else if (up) {
     const hint = "stop its process and run this command again";
     throw new CommandError(
-      EXIT_CODE.refused,
+      EXIT_CODE.rejected,
       `osd.${osd} is running on ${host}, which has no agent; ${hint}`,
     );
   }
@@ -134,7 +135,8 @@ async function whyUnsafeToDestroy(
     await controller.execute({ type: "osdSafeToDestroy", osds: [osd] });
     return undefined;
   } catch (error) {
-    if (error instanceof CommandError && error.exitCode === EXIT_CODE.refused) return error.message;
+    if (error instanceof CommandError && error.exitCode === EXIT_CODE.rejected)
+      return error.message;
     throw error;
   }
 }
@@ -146,9 +148,9 @@ async function drainOsd(
   undersizedCount: number,
 ): Promise<void> {
   if (undersizedCount > 0) {
-    const what = `cannot drain osd.${osd}: ${formatQuantity(undersizedCount, "PG")} would become undersized`;
+    const problem = `cannot drain osd.${osd}: ${formatQuantity(undersizedCount, "PG")} would become undersized`;
     const hint = "Add an OSD first, on a new host if necessary: kelp osd add --host NAME";
-    throw new CommandError(EXIT_CODE.refused, `${what}\n  ${hint}`);
+    throw errorWithHint(EXIT_CODE.rejected, problem, hint);
   }
   await controller.execute({ type: "osdOut", osds: [osd] });
   const { stderr } = process;
@@ -160,7 +162,7 @@ async function drainOsd(
     if (!map.osds.has(osd) || map.reweights.get(osd)?.weight !== 0) {
       progress.clear();
       throw new CommandError(
-        EXIT_CODE.refused,
+        EXIT_CODE.rejected,
         `osd.${osd} was marked in or removed by another command; drain cancelled`,
       );
     }

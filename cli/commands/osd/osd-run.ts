@@ -1,4 +1,5 @@
 /** `kelp osd run`: runs an OSD in the foreground. */
+
 import { hostname } from "node:os";
 import { type Command, InvalidArgumentError, Option } from "commander";
 import type { OsdId } from "../../../cluster/base/ids.ts";
@@ -7,17 +8,12 @@ import { keyToName } from "../../../cluster/config/config-reader.ts";
 import { readClusterKey } from "../../../cluster/coordination/key-file.ts";
 import { formatAddress, parseAddress } from "../../../cluster/net/tcp.ts";
 import { tuneGarbageCollector } from "../../../cluster/runtime/gc-tuning.ts";
-import { LOG_LEVELS, type LogLevel } from "../../../cluster/runtime/pino-log.ts";
 import { osdConfig } from "../../../osd/config/osd-config.ts";
 import { MIN_OSD_MEMORY, memoryBudget } from "../../../osd/config/osd-memory.ts";
 import { directoryDisk } from "../../../osd/daemon/osd-disk.ts";
-import {
-  OSD_SESSION_TIMEOUT_MS,
-  type RunningOsd,
-  runOsd,
-} from "../../../osd/daemon/osd-process.ts";
+import { OSD_SESSION_TIMEOUT_MS, runOsd } from "../../../osd/daemon/osd-process.ts";
 import { toUsageError } from "../../args/errors.ts";
-import { parseDuration, parseLogLevel, parseOsd, parseSize } from "../../args/parsers.ts";
+import { parseOsd, parseSize } from "../../args/parsers.ts";
 import {
   addClusterOptions,
   COORDINATOR_VARIABLE,
@@ -25,11 +21,15 @@ import {
   KEY_FILE_VARIABLE,
   resolveCluster,
 } from "../../connect/coordinator.ts";
-import { rejectLoopback, runInForeground } from "../../connect/foreground.ts";
+import type { DaemonFlags } from "../../connect/foreground.ts";
+import { addDaemonOptions, rejectLoopback, runInForeground } from "../../connect/foreground.ts";
 import { DIRECTORY_VARIABLE } from "../../data-directory/data-directory.ts";
 import { formatBytes } from "../../output/format.ts";
 
-interface Flags extends CoordinatorFlags, Partial<Record<keyof typeof osdConfig, string>> {
+interface Flags
+  extends CoordinatorFlags,
+    DaemonFlags,
+    Partial<Record<keyof typeof osdConfig, string>> {
   readonly dir: string;
   readonly listen: string;
   readonly heartbeatListen?: string;
@@ -38,15 +38,12 @@ interface Flags extends CoordinatorFlags, Partial<Record<keyof typeof osdConfig,
   readonly host: string;
   readonly class?: string;
   readonly osd?: OsdId;
-  readonly sessionTimeout: number;
   readonly memory?: number;
-  readonly logLevel: LogLevel;
 }
 
 export function registerOsdRun(osd: Command, version: () => string): void {
-  const run = addClusterOptions(
-    osd.command("run").requiredOption("--dir <path>", "OSD data directory"),
-  )
+  const run = osd.command("run").requiredOption("--dir <path>", "OSD data directory");
+  addDaemonOptions(addClusterOptions(run), OSD_SESSION_TIMEOUT_MS)
     .summary("run an OSD")
     .description(
       "Run an OSD in the foreground. With an empty data directory, the OSD joins the " +
@@ -76,17 +73,11 @@ export function registerOsdRun(osd: Command, version: () => string): void {
       "OSD ID for an empty directory (default: the lowest unused ID)",
       parseOsd,
     )
-    .addOption(
-      new Option("--session-timeout <duration>", "ZooKeeper session timeout")
-        .argParser(parseDuration)
-        .default(OSD_SESSION_TIMEOUT_MS, `${OSD_SESSION_TIMEOUT_MS / 1000}s`),
-    )
     .option(
       "--memory <size>",
       "memory target, e.g. 200MiB (default: about 400 MiB under load)",
       parseMemory,
     )
-    .option("--log-level <level>", `log level: ${LOG_LEVELS.join(", ")}`, parseLogLevel, "info")
     .addHelpText("after", "\nEvery OSD setting is also accepted as an option; see kelp config ls.");
   for (const [key, { about }] of Object.entries(osdConfig)) {
     run.addOption(new Option(`--${keyToName(key)} <value>`, about).hideHelp());
@@ -130,17 +121,13 @@ async function startOsd(flags: Flags, version: string): Promise<void> {
       config,
       version,
     });
-    process.stdout.write(`${formatReadyLine(osd)}\n`);
+    const httpUrl = osd.httpAddress === undefined ? "" : `, http://${osd.httpAddress}`;
+    process.stdout.write(`osd.${osd.osd}: listening on ${osd.address}${httpUrl}\n`);
   });
 }
 
-function formatReadyLine({ osd, address, httpAddress }: RunningOsd): string {
-  const http = httpAddress === undefined ? "" : `, http://${httpAddress}`;
-  return `osd.${osd}: listening on ${address}${http}`;
-}
-
 function loadSettings(flags: Flags) {
-  const given = Object.keys(osdConfig).flatMap((key) => {
+  const settingFlags = Object.keys(osdConfig).flatMap((key) => {
     const text = flags[key as keyof typeof osdConfig];
     return text === undefined ? [] : [[keyToName(key), text] as const];
   });
@@ -150,7 +137,7 @@ function loadSettings(flags: Flags) {
     Object.entries(process.env).filter(([name]) => !locationVariables.includes(name)),
   );
   try {
-    return loadConfig(osdConfig, { flags: Object.fromEntries(given), environment });
+    return loadConfig(osdConfig, { flags: Object.fromEntries(settingFlags), environment });
   } catch (error) {
     throw toUsageError(error);
   }

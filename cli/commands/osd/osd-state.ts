@@ -45,5 +45,5 @@ export function osdIds({ osds }: OsdMap): OsdId[] {
 
 export function unknownOsdError(osd: OsdId): CommandError {
   const hint = `osd.${osd} does not exist; see kelp osd ls`;
-  return new CommandError(EXIT_CODE.refused, hint);
+  return new CommandError(EXIT_CODE.rejected, hint);
 }

@@ -4,10 +4,12 @@ import { osdId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { findRoots, shadowIdsOf } from "../../../crush/map/classes.ts";
 import { itemWeightsOf } from "../../../crush/map/make-bucket.ts";
-import { bucketOf, type CrushMap } from "../../../crush/map/types.ts";
+import { bucketOf } from "../../../crush/map/types.ts";
 import { WEIGHT_ONE } from "../../../crush/map/weight.ts";
 import { formatDecimalWeight } from "../../output/format.ts";
-import type { Cell, Column } from "../../output/table.ts";
+import type { Cell, Column, TableOptions } from "../../output/table.ts";
+import { formatTable } from "../../output/table.ts";
+import { deviceClassOf, itemNameOf } from "../crush/crush-items.ts";
 import {
   matchesFilters,
   type OsdFilter,
@@ -49,96 +51,65 @@ export interface OsdTree {
 
 /** With filters, includes only the matching OSDs and their ancestors. */
 export function buildOsdTree(map: OsdMap, filters: readonly OsdFilter[] = []): OsdTree {
-  const walk = new TreeWalk(map, filters);
   const { crush } = map;
-  const shadows = shadowIdsOf(crush);
-  for (const root of findRoots(crush).toReversed()) {
-    if (!shadows.has(root.id)) walk.visit(root.id, root.weight, 0);
-  }
-  return { nodes: walk.nodes, stray: walk.strays() };
-}
+  const nodes: TreeNode[] = [];
+  const linkedDevices = new Set<number>();
 
-class TreeWalk {
-  readonly nodes: TreeNode[] = [];
-  readonly #map: OsdMap;
-  readonly #filters: readonly OsdFilter[];
-  readonly #seen = new Set<number>();
-
-  constructor(map: OsdMap, filters: readonly OsdFilter[]) {
-    this.#map = map;
-    this.#filters = filters;
-  }
-
-  /** Returns true if any part of the subtree is shown. */
-  visit(id: number, weight: number, depth: number): boolean {
-    const { crush } = this.#map;
+  /** Appends the item's subtree to `nodes`. Returns true if any part of it is shown. */
+  const visit = (id: number, weight: number, depth: number): boolean => {
     const bucket = bucketOf(crush, id);
-    if (bucket === undefined) return this.#visitDevice(id, weight, depth);
-    const at = this.nodes.length;
+    if (bucket === undefined) {
+      linkedDevices.add(id);
+      if (filters.length > 0 && !matchesFilters(map, osdId(id), filters)) return false;
+      nodes.push(buildDeviceNode(map, id, weight, depth));
+      return true;
+    }
+    const bucketIndex = nodes.length;
     const type = crush.typeNames.get(bucket.type) ?? `type${bucket.type}`;
     const weights = itemWeightsOf(bucket);
     // Buckets store items in insertion order; sort them by name.
     const items = bucket.items
-      .map((item, index) => ({ item, weight: weights[index] ?? 0, name: nameOf(crush, item) }))
+      .map((item, index) => ({ item, weight: weights[index] ?? 0, name: itemNameOf(crush, item) }))
       .sort((left, right) => NATURAL.compare(left.name, right.name));
     const children = items.map(({ item }) => item);
-    this.nodes.push({ ...baseNode(crush, id, weight), type, depth, children });
-    let isAnyShown = false;
-    for (const each of items) {
-      if (this.visit(each.item, each.weight, depth + 1)) isAnyShown = true;
-    }
-    if (isAnyShown || this.#filters.length === 0) return true;
-    this.nodes.splice(at);
+    const crushWeight = weight / WEIGHT_ONE;
+    nodes.push({ id, name: itemNameOf(crush, id), crushWeight, type, depth, children });
+    const areShown = items.map((child) => visit(child.item, child.weight, depth + 1));
+    if (areShown.includes(true) || filters.length === 0) return true;
+    nodes.splice(bucketIndex);
     return false;
-  }
+  };
 
-  strays(): TreeNode[] {
-    return osdIds(this.#map).flatMap((id) => {
-      const isShown = !this.#seen.has(id) && matchesFilters(this.#map, id, this.#filters);
-      return isShown ? [this.#device(id, 0, 0)] : [];
-    });
+  const shadows = shadowIdsOf(crush);
+  for (const root of findRoots(crush).toReversed()) {
+    if (!shadows.has(root.id)) visit(root.id, root.weight, 0);
   }
-
-  #visitDevice(id: number, weight: number, depth: number): boolean {
-    this.#seen.add(id);
-    if (this.#filters.length > 0 && !matchesFilters(this.#map, osdId(id), this.#filters))
-      return false;
-    this.nodes.push(this.#device(id, weight, depth));
-    return true;
-  }
-
-  #device(id: number, weight: number, depth: number): TreeNode {
-    const { crush, osds, reweights } = this.#map;
-    const info = osds.get(osdId(id));
-    const weights = reweights.get(osdId(id));
-    const deviceClass = crush.classNames.get(crush.itemClasses.get(id) ?? -1);
-    return {
-      ...baseNode(crush, id, weight),
-      type: crush.typeNames.get(0) ?? "osd",
-      depth,
-      ...(deviceClass !== undefined && { deviceClass }),
-      ...(info !== undefined && { status: osdStatus(info) }),
-      ...(weights !== undefined && {
-        reweight: weights.weight / WEIGHT_ONE,
-        primaryAffinity: weights.primaryAffinity / WEIGHT_ONE,
-      }),
-    };
-  }
+  const stray = osdIds(map)
+    .filter((id) => !linkedDevices.has(id) && matchesFilters(map, id, filters))
+    .map((id) => buildDeviceNode(map, id, 0, 0));
+  return { nodes, stray };
 }
 
-function baseNode(
-  crush: CrushMap,
-  id: number,
-  weight: number,
-): Pick<TreeNode, "id" | "name" | "crushWeight"> {
-  return { id, name: nameOf(crush, id), crushWeight: weight / WEIGHT_ONE };
+function buildDeviceNode(map: OsdMap, id: number, weight: number, depth: number): TreeNode {
+  const info = map.osds.get(osdId(id));
+  const weights = map.reweights.get(osdId(id));
+  const deviceClass = deviceClassOf(map.crush, id);
+  return {
+    id,
+    name: itemNameOf(map.crush, id),
+    crushWeight: weight / WEIGHT_ONE,
+    type: map.crush.typeNames.get(0) ?? "osd",
+    depth,
+    ...(deviceClass !== undefined && { deviceClass }),
+    ...(info !== undefined && { status: osdStatus(info) }),
+    ...(weights !== undefined && {
+      reweight: weights.weight / WEIGHT_ONE,
+      primaryAffinity: weights.primaryAffinity / WEIGHT_ONE,
+    }),
+  };
 }
 
-function nameOf({ itemNames }: CrushMap, id: number): string {
-  return itemNames.get(id) ?? (id < 0 ? `bucket${id}` : `osd.${id}`);
-}
-
-export const TREE_COLUMNS: readonly Column[] = [
+const TREE_COLUMNS: readonly Column[] = [
   { title: "ID", align: "right" },
   { title: "CLASS" },
   { title: "WEIGHT", align: "right" },
@@ -148,8 +119,8 @@ export const TREE_COLUMNS: readonly Column[] = [
   { title: "PRI-AFF", align: "right" },
 ];
 
-export function treeRows({ nodes, stray }: OsdTree): Cell[][] {
-  return [...nodes, ...stray].map(formatRow);
+export function formatOsdTree({ nodes, stray }: OsdTree, options: TableOptions = {}): string[] {
+  return formatTable(TREE_COLUMNS, [...nodes, ...stray].map(formatRow), options);
 }
 
 function formatRow(node: TreeNode): Cell[] {

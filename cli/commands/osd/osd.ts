@@ -1,4 +1,5 @@
 /** `kelp osd`: runs, inspects and manages OSDs. */
+
 import { randomUUID } from "node:crypto";
 import { Argument, type Command } from "commander";
 import type { OsdId } from "../../../cluster/base/ids.ts";
@@ -13,8 +14,8 @@ import {
   withController,
 } from "../../connect/controller.ts";
 import { addQueryOptions, type MapFlags, withMap } from "../../connect/latest-map.ts";
-import { print, terminalOptions } from "../../output/output.ts";
-import { formatFields, formatTable } from "../../output/table.ts";
+import { print } from "../../output/output.ts";
+import { formatFields } from "../../output/table.ts";
 import { registerOsdAgent } from "./osd-agent.ts";
 import { formatOsdDf } from "./osd-df.ts";
 import { registerOsdDirectory } from "./osd-directory.ts";
@@ -28,7 +29,7 @@ import {
   osdIds,
   unknownOsdError,
 } from "./osd-state.ts";
-import { buildOsdTree, TREE_COLUMNS, treeRows } from "./osd-tree.ts";
+import { buildOsdTree, formatOsdTree } from "./osd-tree.ts";
 
 const OSD = "OSD ID, e.g. 3 or osd.3";
 const OSDS = "OSD IDs, e.g. 3 or osd.3";
@@ -56,18 +57,14 @@ function registerListings(osd: Command): void {
   addQueryOptions(subcommand(osd, "tree", "show the CRUSH hierarchy with OSD status"))
     .addArgument(filterArgument())
     .action((states: readonly OsdFilter[], flags: MapFlags) =>
-      withMap(flags, async (map) => {
-        const tree = buildOsdTree(map, states);
-        const lines = (): string[] => formatTable(TREE_COLUMNS, treeRows(tree), terminalOptions());
-        await print(flags, { value: () => tree, lines });
-      }),
+      withMap(flags, (map) => print(flags, buildOsdTree(map, states), formatOsdTree)),
     );
   addQueryOptions(subcommand(osd, "ls", "list OSD IDs"))
     .addArgument(filterArgument())
     .action((states: readonly OsdFilter[], flags: MapFlags) =>
       withMap(flags, async (map) => {
         const ids = osdIds(map).filter((id) => matchesFilters(map, id, states));
-        await print(flags, { value: () => ids, lines: () => ids.map((id) => `${id}\n`) });
+        await print(flags, ids, () => ids.map((id) => `${id}\n`));
       }),
     );
   addQueryOptions(subcommand(osd, "info", "show an OSD's entry in the cluster map"))
@@ -76,81 +73,67 @@ function registerListings(osd: Command): void {
       withMap(flags, async (map) => {
         const report = buildOsdReport(map, id);
         if (report === undefined) throw unknownOsdError(id);
-        await print(flags, {
-          value: () => report,
-          lines: () => formatOsdReport(report, terminalOptions()),
-        });
+        await print(flags, report, formatOsdReport);
       }),
     );
   addControllerOptions(subcommand(osd, "df", "show disk usage per OSD")).action(
     (flags: ControllerFlags) =>
       withController(flags, async (controller) => {
         const { df } = await controller.request({ type: "queryOsdDf" }, "osdDf");
-        await print(flags, { value: () => df, lines: () => formatOsdDf(df, terminalOptions()) });
+        await print(flags, df, formatOsdDf);
       }),
   );
 }
 
+/** Subcommands whose only argument is a list of OSDs: name, controller command and summary. */
+const OSD_LIST_COMMANDS = [
+  ["in", "osdIn", "mark OSDs in, so that they receive data"],
+  ["out", "osdOut", "mark OSDs out, migrating their data away"],
+  ["down", "osdDown", "mark OSDs down; a running OSD rejoins automatically"],
+  ["ok-to-stop", "osdOkToStop", "check that stopping OSDs keeps all PGs available"],
+  ["safe-to-destroy", "osdSafeToDestroy", "check that destroying OSDs does not reduce durability"],
+] as const;
+
+/** Subcommands that require --yes-i-really-mean-it: name, controller command and summary. */
+const DESTRUCTIVE_COMMANDS = [
+  ["destroy", "osdDestroy", "destroy an OSD, keeping its ID and CRUSH location"],
+  ["purge", "osdPurge", "remove an OSD from the cluster map and the CRUSH map"],
+  ["lost", "osdLost", "declare a down OSD's data permanently lost"],
+] as const;
+
 function registerStateAndWeightCommands(osd: Command): void {
-  const addListCommand = (
-    name: string,
-    summary: string,
-    toCommand: (osds: readonly OsdId[]) => ControllerCommand,
-  ): Command =>
+  for (const [name, type, summary] of OSD_LIST_COMMANDS) {
     addControllerOptions(subcommand(osd, name, summary))
       .argument("<osds...>", OSDS, parseOsdList)
       .action((osds: readonly OsdId[], flags: ControllerFlags) =>
-        runControllerCommand(flags, toCommand(osds)),
+        runControllerCommand(flags, { type, osds }),
       );
-  addListCommand("in", "mark OSDs in, so that they receive data", (osds) => ({
-    type: "osdIn",
-    osds,
-  }));
-  addListCommand("out", "mark OSDs out, migrating their data away", (osds) => ({
-    type: "osdOut",
-    osds,
-  }));
-  addListCommand("down", "mark OSDs down; a running OSD rejoins automatically", (osds) => ({
-    type: "osdDown",
-    osds,
-  }));
-  addListCommand("ok-to-stop", "check that stopping OSDs keeps all PGs available", (osds) => ({
-    type: "osdOkToStop",
-    osds,
-  }));
-  addListCommand(
-    "safe-to-destroy",
-    "check that destroying OSDs does not reduce durability",
-    (osds) => ({
-      type: "osdSafeToDestroy",
-      osds,
-    }),
-  );
+  }
   const addWeightCommand = (
     name: string,
-    { summary, what }: { readonly summary: string; readonly what: string },
+    { summary, valueHelp }: { readonly summary: string; readonly valueHelp: string },
     toCommand: (osd: OsdId, value: number) => ControllerCommand,
     addFlags = addControllerOptions,
   ): Command =>
     addFlags(subcommand(osd, name, summary))
       .argument("<osd>", OSD, parseOsd)
-      .argument("<number>", what, parseNumber)
+      .argument("<number>", valueHelp, parseNumber)
       .action((id: OsdId, value: number, flags: ControllerFlags) =>
         runControllerCommand(flags, toCommand(id, value)),
       );
   addWeightCommand(
     "reweight",
-    { summary: "set an OSD's reweight factor", what: "value from 0 to 1" },
+    { summary: "set an OSD's reweight factor", valueHelp: "value from 0 to 1" },
     (id, weight) => ({ type: "osdReweight", osd: id, weight }),
   );
   addWeightCommand(
     "primary-affinity",
-    { summary: "set how likely an OSD is to be chosen as primary", what: "value from 0 to 1" },
+    { summary: "set how likely an OSD is to be chosen as primary", valueHelp: "value from 0 to 1" },
     (id, affinity) => ({ type: "osdPrimaryAffinity", osd: id, affinity }),
   );
   addWeightCommand(
     "crush-reweight",
-    { summary: "set an OSD's CRUSH weight", what: "CRUSH weight, usually the size in TiB" },
+    { summary: "set an OSD's CRUSH weight", valueHelp: "CRUSH weight, usually the size in TiB" },
     (id, weight) => ({ type: "crushReweight", item: `osd.${id}`, weight }),
     addForceOptions,
   );
@@ -163,39 +146,13 @@ function registerLifecycle(osd: Command): void {
     .action((uuid: string | undefined, flags: ControllerFlags & { readonly id?: OsdId }) =>
       runControllerCommand(flags, { type: "osdNew", uuid: uuid ?? randomUUID(), osd: flags.id }),
     );
-  const addDestructiveCommand = (
-    name: string,
-    summary: string,
-    toCommand: (osd: OsdId, confirm: boolean) => ControllerCommand,
-  ): Command =>
+  for (const [name, type, summary] of DESTRUCTIVE_COMMANDS) {
     addConfirmOption(addControllerOptions(subcommand(osd, name, summary)))
       .argument("<osd>", OSD, parseOsd)
       .action((id: OsdId, flags: ControllerFlags & ConfirmFlags) =>
-        runControllerCommand(flags, toCommand(id, flags.yesIReallyMeanIt === true)),
+        runControllerCommand(flags, { type, osd: id, confirm: flags.yesIReallyMeanIt === true }),
       );
-  addDestructiveCommand(
-    "destroy",
-    "destroy an OSD, keeping its ID and CRUSH location",
-    (id, confirm) => ({
-      type: "osdDestroy",
-      osd: id,
-      confirm,
-    }),
-  );
-  addDestructiveCommand(
-    "purge",
-    "remove an OSD from the cluster map and the CRUSH map",
-    (id, confirm) => ({
-      type: "osdPurge",
-      osd: id,
-      confirm,
-    }),
-  );
-  addDestructiveCommand("lost", "declare a down OSD's data permanently lost", (id, confirm) => ({
-    type: "osdLost",
-    osd: id,
-    confirm,
-  }));
+  }
 }
 
 interface RatioFlags extends ControllerFlags {
@@ -222,7 +179,7 @@ function registerRatios(osd: Command): void {
         const fields = Object.entries(ratios).map(
           ([name, ratio]) => [name, String(ratio)] as const,
         );
-        await print(flags, { value: () => ratios, lines: () => formatFields(fields) });
+        await print(flags, ratios, () => formatFields(fields));
       });
     });
 }

@@ -16,13 +16,18 @@ import { NONE } from "../../../crush/map/types.ts";
 import { formatUnknownName } from "../../args/did-you-mean.ts";
 import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import { formatBytes, formatCount, formatDuration } from "../../output/format.ts";
-import { type Cell, type Column, formatTable, type TableOptions } from "../../output/table.ts";
+import {
+  type Cell,
+  type Column,
+  formatTable,
+  RIGHT,
+  type TableOptions,
+} from "../../output/table.ts";
 import { unknownOsdError } from "../osd/osd-state.ts";
 import { requirePool } from "../pool/pool-list.ts";
 import { formatOsdSet } from "./pg-mapping.ts";
 
-const RIGHT = { align: "right" } as const;
-const COLUMNS: readonly Column[] = [
+const PG_COLUMNS: readonly Column[] = [
   { title: "PG", minWidth: 6 },
   { title: "OBJECTS", ...RIGHT },
   { title: "BYTES", ...RIGHT, minWidth: 8 },
@@ -43,7 +48,7 @@ export function formatPgs(
   rows: readonly PgRow[],
   { stuck, ...options }: PgTableOptions = {},
 ): string[] {
-  const columns = [...COLUMNS, ...(stuck === undefined ? [] : [STUCK]), STATE];
+  const columns = [...PG_COLUMNS, ...(stuck === undefined ? [] : [STUCK]), STATE];
   const cells = rows.map((row) => [
     formatPgId(row.pg),
     formatCount(row.objects),
@@ -121,7 +126,7 @@ export async function buildPgFilter(
       .filter((stateName) => stateName !== UNKNOWN)
       .reduce((bits, stateName) => bits | parseState(stateName), 0),
     unknown: stateNames.includes(UNKNOWN),
-    stuck: stuck === undefined ? undefined : { trouble: stuck, sinceMs },
+    stuck: stuck === undefined ? undefined : { state: stuck, minDurationMs: sinceMs },
   };
 }
 

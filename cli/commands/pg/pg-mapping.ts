@@ -58,9 +58,9 @@ export function findObject(map: OsdMap, { pool, name, ...locator }: NamedObject)
   const settings = map.poolSettings.get(id);
   if (info === undefined || settings === undefined)
     throw unknownPgError(map, { pool: id, seed: 0 });
-  const placed = placementPool(id, info, settings);
-  const { seed: hash } = objectToPg({ ...placed, pgNum: FULL_HASH_PG_COUNT }, name, locator);
-  return { name, hash, pg: objectToPg(placed, name, locator) };
+  const poolPlacement = placementPool(id, info, settings);
+  const { seed: hash } = objectToPg({ ...poolPlacement, pgNum: FULL_HASH_PG_COUNT }, name, locator);
+  return { name, hash, pg: objectToPg(poolPlacement, name, locator) };
 }
 
 export function buildPgMapping(
@@ -93,11 +93,7 @@ export function buildPgMapping(
 }
 
 function stage({ osds, primary }: OsdSet, remarks: readonly string[]): MappingStage {
-  return {
-    osds: osds.map((osd) => (isOsd(osd) ? osd : null)),
-    primary: primary ?? null,
-    remarks,
-  };
+  return { osds: osds.map((osd) => (isOsd(osd) ? osd : null)), primary: primary ?? null, remarks };
 }
 
 function upmapRemarks(map: OsdMap, pg: PgId): string[] {
@@ -199,5 +195,5 @@ function unknownPgError({ pools, poolSettings }: OsdMap, { pool, seed }: PgId): 
     pgNum === undefined
       ? `pool ${pool} does not exist; pools: ${known.length === 0 ? "none" : known.join(", ")}`
       : `the pool's last PG is ${formatPgId({ pool, seed: pgNum - 1 })}`;
-  return new CommandError(EXIT_CODE.refused, `no such PG ${name}: ${why}`);
+  return new CommandError(EXIT_CODE.rejected, `no such PG ${name}: ${why}`);
 }

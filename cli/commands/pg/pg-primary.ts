@@ -12,16 +12,13 @@ import {
 } from "../../args/subcommand.ts";
 import { addOsdOptions, type OsdFlags, withOsds } from "../../connect/osd-access.ts";
 import { formatBytes, formatCount } from "../../output/format.ts";
-import { print, terminalOptions } from "../../output/output.ts";
+import { print } from "../../output/output.ts";
 import { type Cell, formatFields, formatTable, type TableOptions } from "../../output/table.ts";
 import { checkPg } from "./pg-mapping.ts";
 
 export interface InconsistentReplica {
   readonly osd: number;
-  /**
-   * "there" means present. "absent" and "damaged" correspond to Ceph's shard errors `missing` and
-   * `read_error`.
-   */
+  /** Present, missing or unreadable (Ceph's shard errors `missing` and `read_error`). */
   readonly state: "there" | "absent" | "damaged";
   readonly version?: string;
   readonly size?: number;
@@ -136,18 +133,15 @@ const PG = "PG ID, e.g. 1.2f";
 export function registerPgPrimaryCommands(pg: Command): void {
   addPgCommand(pg, "query", "show a PG's state as reported by its primary").action(
     async (id: PgId, flags: OsdFlags) => {
-      const found = await queryPg(id, flags);
-      await print(flags, {
-        value: () => found,
-        lines: () => formatPgQuery(found, terminalOptions()),
-      });
+      await print(flags, await queryPg(id, flags), formatPgQuery);
     },
   );
   addPgCommand(pg, "inconsistent", "list objects that the last scrub found inconsistent").action(
     async (id: PgId, flags: OsdFlags) => {
       const { inconsistent, pg: name } = await queryPg(id, flags);
-      const lines = (): string[] => formatInconsistencies(name, inconsistent, terminalOptions());
-      await print(flags, { value: () => inconsistent, lines });
+      await print(flags, inconsistent, (objects, options) =>
+        formatInconsistencies(name, objects, options),
+      );
     },
   );
   addScrubCommand(pg, "scrub", "compare object metadata across a PG's replicas");
@@ -160,7 +154,7 @@ export function registerPgPrimaryCommands(pg: Command): void {
     .action(async (id: PgId, flags: OsdFlags & ConfirmFlags & { readonly delete?: true }) => {
       if (flags.yesIReallyMeanIt !== true) {
         const what = "this permanently discards the latest writes to the unfound objects";
-        throw new CommandError(EXIT_CODE.refused, `${what}; add ${CONFIRM_FLAG} to proceed`);
+        throw new CommandError(EXIT_CODE.rejected, `${what}; add ${CONFIRM_FLAG} to proceed`);
       }
       await sendToPrimary(id, flags.delete === true ? "delete-unfound" : "revert-unfound", flags);
     });
@@ -176,12 +170,12 @@ function addScrubCommand(pg: Command, name: PgCommand, summary: string): void {
   );
 }
 
-async function sendToPrimary(id: PgId, what: PgCommand, flags: OsdFlags): Promise<void> {
+async function sendToPrimary(id: PgId, command: PgCommand, flags: OsdFlags): Promise<void> {
   const text = await withOsds(flags, ({ client, map, timeoutMs }) => {
     checkPg(map, id);
-    return client.commandPg(id, what, timeoutMs);
+    return client.commandPg(id, command, timeoutMs);
   });
-  await print(flags, { value: () => ({ text }), lines: () => [`${text}\n`] });
+  await print(flags, { text }, () => [`${text}\n`]);
 }
 
 async function queryPg(id: PgId, flags: OsdFlags): Promise<PgDescription> {

@@ -1,4 +1,5 @@
 /** `kelp pg`: inspects, scrubs and repairs placement groups. */
+
 import { type Command, Option } from "commander";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
 import {
@@ -10,7 +11,8 @@ import {
 } from "../../../cluster/message/query.ts";
 import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import { parseDuration, parseOsd, parsePg } from "../../args/parsers.ts";
-import { addConfirmOption, type ConfirmFlags, subcommand } from "../../args/subcommand.ts";
+import type { ConfirmFlags } from "../../args/subcommand.ts";
+import { addConfirmOption, subcommand } from "../../args/subcommand.ts";
 import {
   addControllerOptions,
   type ControllerFlags,
@@ -19,7 +21,13 @@ import {
   withController,
 } from "../../connect/controller.ts";
 import { addQueryOptions, type MapFlags, withMap } from "../../connect/latest-map.ts";
-import { pageOut, print, terminalOptions, writeOutAsync } from "../../output/output.ts";
+import {
+  formatJsonArray,
+  pageOut,
+  print,
+  terminalOptions,
+  writeOutAsync,
+} from "../../output/output.ts";
 import { buildPgFilter, formatPgs, type PgFilterFlags, toPgJson } from "./pg-list.ts";
 import { buildPgMapping, findObject, formatPgMapping } from "./pg-mapping.ts";
 import { registerPgPrimaryCommands } from "./pg-primary.ts";
@@ -34,27 +42,18 @@ export function registerPg(program: Command): void {
   registerMap(pg);
   registerListings(pg);
   registerPgPrimaryCommands(pg);
-  registerRecreate(pg);
+  const recreate = subcommand(pg, "recreate", "recreate a PG as empty after all its OSDs are lost");
+  addConfirmOption(addControllerOptions(recreate))
+    .argument("<pg>", PG, parsePg)
+    .action((id: PgId, flags: ControllerFlags & ConfirmFlags) => {
+      const confirm = flags.yesIReallyMeanIt === true;
+      return runControllerCommand(flags, { type: "pgRecreate", pg: id, confirm });
+    });
   addControllerOptions(subcommand(pg, "clear-temp", "remove a PG's pg_temp entry"))
     .argument("<pg>", PG, parsePg)
     .addHelpText("after", "\nThe primary requests a new pg_temp entry if it still needs one.")
     .action((id: PgId, flags: ControllerFlags) =>
       runControllerCommand(flags, { type: "pgTempClear", pg: id }),
-    );
-}
-
-interface RecreateFlags extends ControllerFlags, ConfirmFlags {}
-
-function registerRecreate(pg: Command): void {
-  const summary = "recreate a PG as empty after all its OSDs are lost";
-  addConfirmOption(addControllerOptions(subcommand(pg, "recreate", summary)))
-    .argument("<pg>", PG, parsePg)
-    .action((id: PgId, flags: RecreateFlags) =>
-      runControllerCommand(flags, {
-        type: "pgRecreate",
-        pg: id,
-        confirm: flags.yesIReallyMeanIt === true,
-      }),
     );
 }
 
@@ -91,8 +90,7 @@ function registerMap(pg: Command): void {
               })
             : { pg: id };
         const mapping = buildPgMapping(map, found.pg, found);
-        const lines = (): string[] => formatPgMapping(mapping, terminalOptions());
-        await print(flags, { value: () => mapping, lines });
+        await print(flags, mapping, formatPgMapping);
       });
     });
 }
@@ -147,7 +145,7 @@ async function* formatListing(
   { json, stuck }: { readonly json?: true; readonly stuck?: StuckState },
 ): AsyncGenerator<string> {
   if (json === true) {
-    yield* jsonRows(controller, filter);
+    yield* formatJsonArray(listPages(controller, filter), toPgJson);
     yield "\n";
     return;
   }
@@ -163,18 +161,8 @@ async function* dump(controller: ControllerSession): AsyncGenerator<string> {
   const { df } = await controller.request({ type: "queryOsdDf" }, "osdDf");
   const { rows } = await controller.request({ type: "queryPoolDf" }, "poolDf");
   yield `{"epoch":${status.epoch},"pools":${JSON.stringify(rows)},"osds":${JSON.stringify(df)},"pgs":`;
-  yield* jsonRows(controller, ALL_PGS);
+  yield* formatJsonArray(listPages(controller, ALL_PGS), toPgJson);
   yield "}\n";
-}
-
-async function* jsonRows(controller: ControllerSession, filter: PgFilter): AsyncGenerator<string> {
-  let separator = "[";
-  for await (const rows of listPages(controller, filter)) {
-    if (rows.length === 0) continue;
-    yield separator + rows.map((row) => JSON.stringify(toPgJson(row))).join(",");
-    separator = ",";
-  }
-  yield separator === "[" ? "[]" : "]";
 }
 
 async function* listPages(

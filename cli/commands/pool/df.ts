@@ -11,11 +11,11 @@ import {
 } from "../../connect/controller.ts";
 import { type OsdAccess, withOsds } from "../../connect/osd-access.ts";
 import { formatBytes, formatPercent } from "../../output/format.ts";
-import { print, terminalOptions } from "../../output/output.ts";
+import { print } from "../../output/output.ts";
 import { formatTable, type TableOptions } from "../../output/table.ts";
 import { openCollector } from "../gateway/gc.ts";
 import { storeUsage } from "../osd/osd-df.ts";
-import { formatPoolDf } from "./pool-df.ts";
+import { formatPoolDf } from "./pool-list.ts";
 
 /** Timeout for reading bucket indexes. Short, because the rest of the report does not need them. */
 const INDEX_TIMEOUT_MS = 5_000;
@@ -54,10 +54,7 @@ async function showSpace(flags: ControllerFlags): Promise<void> {
     pendingCompactionBytes: df.rows.reduce((sum, row) => sum + (row.garbageBytes ?? 0), 0),
     pools,
   };
-  await print(flags, {
-    value: () => report,
-    lines: () => formatSpaceReport(report, terminalOptions()),
-  });
+  await print(flags, report, formatSpaceReport);
 }
 
 /** S3 data is summed from the indexes: pool statistics include garbage and omit inline objects. */
@@ -86,7 +83,11 @@ export function formatSpaceReport(report: SpaceReport, options: TableOptions = {
       ? ["unknown", "a bucket index is unreadable; see kelp health"]
       : [formatBytes(pendingGcBytes), "deleted S3 data, before replication"];
   const rows = [
-    ["capacity", formatBytes(totalBytes), `${used} used by all files, ${available} available`],
+    [
+      "capacity",
+      formatBytes(totalBytes),
+      `${used} of OSD file systems used, ${available} available`,
+    ],
     ["stored", formatBytes(report.storedBytes), "live data, before replication"],
     ["raw used", formatBytes(report.rawUsedBytes), "all replicas, journals and deleted data"],
     ["pending reclamation"],

@@ -1,12 +1,26 @@
-/** Looks up and formats the pools in the cluster map. */
+/** Looks up pools in the cluster map, and formats the tables of `kelp pool ls` and `df`. */
+
 import type { PoolId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
 import type { PoolInfo, PoolSettings } from "../../../cluster/map/pool-info.ts";
+import type { PoolDfRow } from "../../../cluster/message/query.ts";
 import { formatUnknownName } from "../../args/did-you-mean.ts";
 import { CommandError, EXIT_CODE } from "../../args/errors.ts";
-import { formatQuota } from "../../output/format.ts";
-import { type Cell, type Column, formatTable, type TableOptions } from "../../output/table.ts";
+import {
+  formatBytes,
+  formatCount,
+  formatPercent,
+  formatQuantity,
+  formatQuota,
+} from "../../output/format.ts";
+import {
+  type Cell,
+  type Column,
+  formatTable,
+  RIGHT,
+  type TableOptions,
+} from "../../output/table.ts";
 
 export interface PoolEntry
   extends Omit<PoolInfo, "hashpspool" | "objectHash">,
@@ -24,7 +38,7 @@ export function listPools(map: OsdMap): PoolEntry[] {
     const settings = map.poolSettings.get(id);
     return info === undefined || settings === undefined
       ? []
-      : [toPoolEntry(map, { id, facts: info, settings })];
+      : [toPoolEntry(map, id, info, settings)];
   });
 }
 
@@ -34,23 +48,16 @@ export function requirePool(map: OsdMap, name: string): PoolEntry {
   const found = pools.find((pool) => pool.name === name);
   if (found !== undefined) return found;
   const names = pools.map((pool) => pool.name);
-  throw new CommandError(EXIT_CODE.refused, formatUnknownName({ kind: "pool" }, name, names));
+  throw new CommandError(EXIT_CODE.rejected, formatUnknownName({ kind: "pool" }, name, names));
 }
 
-interface Pool {
-  readonly id: PoolId;
-  readonly facts: PoolInfo;
-  readonly settings: PoolSettings;
-}
-
-function toPoolEntry(map: OsdMap, { id, facts: info, settings }: Pool): PoolEntry {
-  const { hashpspool: _, objectHash: __, ...kept } = info;
+function toPoolEntry(map: OsdMap, id: PoolId, info: PoolInfo, settings: PoolSettings): PoolEntry {
+  const { hashpspool: _, objectHash: __, ...publicInfo } = info;
   const ruleId = placementOf(map).ruleIdOf(id);
   const rule = ruleId === undefined ? undefined : (map.crush.ruleNames.get(ruleId) ?? `${ruleId}`);
-  return { pool: id, ...settings, ...kept, rule };
+  return { pool: id, ...settings, ...publicInfo, rule };
 }
 
-const RIGHT = { align: "right" } as const;
 const COLUMNS: readonly Column[] = [
   { title: "ID", ...RIGHT },
   { title: "NAME" },
@@ -89,4 +96,52 @@ function formatFlags({ nodelete, isQuotaFull, type }: PoolEntry): string {
     ...(isQuotaFull ? ["full"] : []),
   ];
   return flags.length === 0 ? "-" : flags.join(",");
+}
+
+const USAGE_COLUMNS: readonly Column[] = [
+  { title: "POOL" },
+  { title: "ID", ...RIGHT },
+  { title: "PGS", ...RIGHT },
+  { title: "STORED", ...RIGHT },
+  { title: "OBJECTS", ...RIGHT },
+  { title: "USED", ...RIGHT },
+  { title: "%USED", ...RIGHT },
+  { title: "MAX AVAIL", ...RIGHT },
+  { title: "QUOTA" },
+];
+
+/** Formats one row per pool, followed by any warnings. */
+export function formatPoolDf(rows: readonly PoolDfRow[], options: TableOptions = {}): string[] {
+  return [
+    ...formatTable(USAGE_COLUMNS, rows.map(formatUsageRow), options),
+    ...rows.flatMap(formatWarnings),
+  ];
+}
+
+function formatUsageRow(row: PoolDfRow): Cell[] {
+  const { maxAvailBytes, quotaRatio } = row;
+  const quota = formatQuota(row);
+  return [
+    row.name,
+    String(row.pool),
+    String(row.pgNum),
+    formatBytes(row.storedBytes),
+    formatCount(row.objects),
+    formatBytes(row.usedBytes),
+    formatPercent(row.usedRatio),
+    maxAvailBytes === undefined ? "-" : formatBytes(maxAvailBytes),
+    quotaRatio === undefined ? "-" : `${quota} (${formatPercent(quotaRatio)})`,
+  ];
+}
+
+function formatWarnings(row: PoolDfRow): string[] {
+  const { name, degraded, misplaced, unfound, pgNum, advice } = row;
+  const parts = [
+    ...(degraded > 0 ? [`${formatCount(degraded)} replicas degraded`] : []),
+    ...(misplaced > 0 ? [`${formatCount(misplaced)} replicas misplaced`] : []),
+    ...(unfound > 0 ? [`${formatQuantity(unfound, "object")} unfound`] : []),
+    // `advice` is the recommended pg_num; `isFarOff` means that the current one is far from it.
+    ...(advice?.isFarOff === true ? [`${advice.pgNum} PGs recommended (has ${pgNum})`] : []),
+  ];
+  return parts.length === 0 ? [] : [`${name}: ${parts.join(", ")}\n`];
 }

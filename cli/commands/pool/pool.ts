@@ -15,8 +15,7 @@ import {
 import { addQueryOptions, type MapFlags, withMap } from "../../connect/latest-map.ts";
 import { print, terminalOptions } from "../../output/output.ts";
 import { formatFields } from "../../output/table.ts";
-import { formatPoolDf } from "./pool-df.ts";
-import { formatPools, listPools, type PoolEntry, requirePool } from "./pool-list.ts";
+import { formatPoolDf, formatPools, listPools, type PoolEntry, requirePool } from "./pool-list.ts";
 
 type PoolSet = CommandOf<"poolSet">;
 export type PoolChange = Partial<Omit<PoolSet, "type" | "name" | "confirm">>;
@@ -77,9 +76,7 @@ export const POOL_SETTINGS: Readonly<Record<string, PoolSetting>> = {
   },
 };
 
-export const SETTABLE = Object.keys(POOL_SETTINGS).filter((name) => {
-  return POOL_SETTINGS[name]?.isFixed !== true;
-});
+export const SETTABLE = Object.keys(POOL_SETTINGS).filter((name) => !POOL_SETTINGS[name]?.isFixed);
 
 /** Alternative spellings, matching the field names in the cluster map. */
 const ALIASES: Readonly<Record<string, string>> = { rule: "crush_rule", minsize: "min_size" };
@@ -132,12 +129,9 @@ function registerListings(pool: Command): void {
         const pools = listPools(map);
         const names = pools.map(({ name }) => name);
         if (flags.detail === true) {
-          await print(flags, {
-            value: () => pools,
-            lines: () => formatPools(pools, terminalOptions()),
-          });
+          await print(flags, pools, formatPools);
         } else {
-          await print(flags, { value: () => names, lines: () => names.map((name) => `${name}\n`) });
+          await print(flags, names, () => names.map((name) => `${name}\n`));
         }
       }),
     );
@@ -145,10 +139,7 @@ function registerListings(pool: Command): void {
     (flags: ControllerFlags) =>
       withController(flags, async (controller) => {
         const { rows } = await controller.request({ type: "queryPoolDf" }, "poolDf");
-        await print(flags, {
-          value: () => rows,
-          lines: () => formatPoolDf(rows, terminalOptions()),
-        });
+        await print(flags, rows, formatPoolDf);
       }),
   );
   addQueryOptions(subcommand(pool, "get", "show all settings of a pool, or one"))
@@ -158,13 +149,13 @@ function registerListings(pool: Command): void {
       withMap(flags, async (map) => {
         const found = requirePool(map, name);
         const fields = poolFields(found, setting);
-        await print(flags, {
-          value: () =>
-            setting === undefined
-              ? found
-              : { [setting]: requirePoolSetting(setting).read(found) ?? null },
-          lines: () => formatFields(fields, terminalOptions()),
-        });
+        await print(
+          flags,
+          setting === undefined
+            ? found
+            : { [setting]: requirePoolSetting(setting).read(found) ?? null },
+          () => formatFields(fields, terminalOptions()),
+        );
       }),
     );
 }
@@ -230,13 +221,7 @@ function registerSettings(pool: Command): void {
       (name: string, setting: string, text: string, flags: ControllerFlags & ConfirmFlags) => {
         const change = requirePoolSetting(setting).parse(text);
         const confirm = flags.yesIReallyMeanIt === true;
-        return runControllerCommand(flags, {
-          type: "poolSet",
-          ...NO_POOL_CHANGES,
-          ...change,
-          name,
-          confirm,
-        });
+        return runControllerCommand(flags, { type: "poolSet", ...change, name, confirm });
       },
     );
   addControllerOptions(subcommand(pool, "set-quota", "set a pool's quota"))
@@ -248,7 +233,7 @@ function registerSettings(pool: Command): void {
       if (quotaBytes === undefined && quotaObjects === undefined) {
         throw new CommandError(EXIT_CODE.usage, "specify a limit with --bytes or --objects");
       }
-      const change = { ...NO_POOL_CHANGES, quotaBytes, quotaObjects, name, confirm: false };
+      const change = { quotaBytes, quotaObjects, name, confirm: false };
       return runControllerCommand(flags, { type: "poolSet", ...change });
     });
   addConfirmOption(
@@ -262,29 +247,13 @@ function registerSettings(pool: Command): void {
       (name: string, application: string | undefined, flags: ControllerFlags & ConfirmFlags) => {
         const confirm = flags.yesIReallyMeanIt === true;
         if (application !== undefined) {
-          return runControllerCommand(flags, {
-            type: "poolSet",
-            ...NO_POOL_CHANGES,
-            application,
-            name,
-            confirm,
-          });
+          return runControllerCommand(flags, { type: "poolSet", application, name, confirm });
         }
         return withMap(flags, async (map) => {
           const found = requirePool(map, name);
           const lines = (): string[] => [`${found.application === "" ? "-" : found.application}\n`];
-          await print(flags, { value: () => ({ application: found.application }), lines });
+          await print(flags, { application: found.application }, lines);
         });
       },
     );
 }
-
-const NO_POOL_CHANGES = {
-  size: undefined,
-  minSize: undefined,
-  rule: undefined,
-  application: undefined,
-  nodelete: undefined,
-  quotaBytes: undefined,
-  quotaObjects: undefined,
-};

@@ -56,8 +56,8 @@ async function poll(
   const follower = new ClusterLogFollower({
     client,
     from: (events.at(-1)?.number ?? 0) + 1,
-    onEvents: (fresh) => {
-      events = [...events, ...fresh].slice(-MAX_EVENTS_KEPT);
+    onEvents: (newEvents) => {
+      events = [...events, ...newEvents].slice(-MAX_EVENTS_KEPT);
     },
     // The session has ended; the next request fails too and triggers a reconnect.
     onFailure: () => {},

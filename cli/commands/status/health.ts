@@ -47,9 +47,9 @@ export function formatHealthSummary(
 }
 
 function formatCheck({ code, summary, severity, isMuted }: HealthCheck, paint: Paint): string {
-  const mark = isMuted ? "(muted) " : "";
+  const prefix = isMuted ? "(muted) " : "";
   const style = isMuted ? "faint" : HEALTH_STYLE[severity];
-  return `${mark}${paint(style, sanitize(code))}: ${sanitize(summary)}`;
+  return `${prefix}${paint(style, sanitize(code))}: ${sanitize(summary)}`;
 }
 
 function formatDetails({ details, explanation, command }: HealthCheck): string[] {

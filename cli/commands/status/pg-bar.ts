@@ -4,21 +4,21 @@ import type { ClusterStatus } from "../../../cluster/message/query.ts";
 import { formatCount } from "../../output/format.ts";
 import { type Paint, plain, type Style } from "../../output/text.ts";
 
-/** The marks distinguish the categories when color is off. */
+/** The symbols distinguish the categories when color is off. */
 const KINDS = [
-  { name: "clean", mark: "#", style: "good" },
+  { name: "clean", symbol: "#", style: "good" },
   /** Fully replicated, but some replicas are not yet on their target OSDs. */
-  { name: "misplaced", mark: "~", style: "moving" },
+  { name: "misplaced", symbol: "~", style: "moving" },
   /** The acting set is smaller than the pool size, but no object is degraded. */
-  { name: "undersized", mark: "u", style: "warning" },
+  { name: "undersized", symbol: "u", style: "warning" },
   /** Some objects have too few replicas. */
-  { name: "degraded", mark: "d", style: "warning" },
+  { name: "degraded", symbol: "d", style: "warning" },
   /** Not yet active; I/O blocks briefly. */
-  { name: "peering", mark: "p", style: "bad" },
+  { name: "peering", symbol: "p", style: "bad" },
   /** I/O blocks until an OSD returns. */
-  { name: "down", mark: "X", style: "bad" },
-  { name: "unknown", mark: "?", style: "faint" },
-] as const satisfies readonly { name: string; mark: string; style: Style }[];
+  { name: "down", symbol: "X", style: "bad" },
+  { name: "unknown", symbol: "?", style: "faint" },
+] as const satisfies readonly { name: string; symbol: string; style: Style }[];
 export type PgKind = (typeof KINDS)[number]["name"];
 
 export type PgKinds = Readonly<Record<PgKind, number>>;
@@ -62,9 +62,9 @@ export function formatPgBar(kinds: PgKinds, width: number, paint: Paint = plain)
   const largest = widths.indexOf(Math.max(...widths));
   widths[largest] =
     (widths[largest] ?? 0) + innerWidth - widths.reduce((sum, each) => sum + each, 0);
-  const bar = shown.map(({ mark, style }, at) => paint(style, mark.repeat(widths[at] ?? 0)));
+  const bar = shown.map(({ symbol, style }, at) => paint(style, symbol.repeat(widths[at] ?? 0)));
   const legend = shown.map(
-    ({ name, mark, style }) => `${paint(style, mark)} ${formatCount(kinds[name])} ${name}`,
+    ({ name, symbol, style }) => `${paint(style, symbol)} ${formatCount(kinds[name])} ${name}`,
   );
   return [`[${bar.join("")}]`, legend.join("  ")];
 }

@@ -2,6 +2,7 @@
  * Renders the status screen shared by `kelp status` and `kelp watch`: health, services, PG states,
  * progress, OSDs and recent events. Lines that do not fit are dropped from the bottom.
  */
+
 import type {
   ClusterEvent,
   EventLevel,
@@ -10,6 +11,7 @@ import type {
 import type { ClusterStatus, OsdDfRow, ProgressEvent } from "../../../cluster/message/query.ts";
 import { HEALTH_CHECK_PREFIX } from "../../../monitor/controller/core/health-updates.ts";
 import {
+  formatBar,
   formatBytes,
   formatCount,
   formatDuration,
@@ -21,6 +23,7 @@ import {
   type Cell,
   type Column,
   formatTable,
+  RIGHT,
   sanitize,
   type TableOptions,
 } from "../../output/table.ts";
@@ -50,11 +53,7 @@ function formatAge({ startedAgoMs, finishedAgoMs }: ProgressEvent): string {
 
 function formatProgressBar(event: ProgressEvent, paint: Paint): string {
   const { fraction, done, total, unit, finishedAgoMs } = event;
-  const filled = Math.max(
-    0,
-    Math.min(PROGRESS_BAR_WIDTH, Math.floor(fraction * PROGRESS_BAR_WIDTH)),
-  );
-  const bar = `[${"#".repeat(filled)}${"-".repeat(PROGRESS_BAR_WIDTH - filled)}]`;
+  const bar = formatBar(Math.floor(fraction * PROGRESS_BAR_WIDTH), PROGRESS_BAR_WIDTH);
   const noun = unit === "pgs" ? "PGs" : "replicas";
   const count = `${formatCount(Math.floor(done))}/${formatCount(Math.ceil(total))} ${noun}`;
   const end = finishedAgoMs === undefined ? formatEta(event) : "";
@@ -68,7 +67,6 @@ function formatEta({ etaMs, perSecond }: ProgressEvent): string {
   return perSecond > 0 ? "" : ", stalled";
 }
 
-const RIGHT = { align: "right" } as const;
 const USAGE_BAR_WIDTH = 10;
 const OSD_COLUMNS: readonly Column[] = [
   { title: "OSD", ...RIGHT },
@@ -130,9 +128,8 @@ function osdStateCell({ isUp, reweight }: OsdDfRow): Cell {
 }
 
 function formatUsageBar(ratio: number): string {
-  const filled = Math.max(0, Math.min(USAGE_BAR_WIDTH, Math.round(ratio * USAGE_BAR_WIDTH)));
-  const percent = `${Math.round(ratio * 100)}%`;
-  return `[${"#".repeat(filled)}${"-".repeat(USAGE_BAR_WIDTH - filled)}] ${percent.padStart(4)}`;
+  const bar = formatBar(Math.round(ratio * USAGE_BAR_WIDTH), USAGE_BAR_WIDTH);
+  return `${bar} ${String(Math.round(ratio * 100)).padStart(3)}%`;
 }
 
 function formatRate(bytes: number): string {
@@ -173,7 +170,7 @@ export interface ScreenOptions {
   readonly columns?: number | undefined;
   readonly rows?: number | undefined;
   /** Right-aligned on the first line. */
-  readonly corner?: Cell;
+  readonly topRight?: Cell;
 }
 
 type Field = readonly [name: string, lines: readonly string[]];
@@ -188,11 +185,12 @@ const MIN_EVENTS = 3;
 
 export function formatStatus(
   { status, osds, events }: Snapshot,
-  { paint = plain, columns = 80, rows = 40, corner = "" }: ScreenOptions = {},
+  { paint = plain, columns = 80, rows = 40, topRight = "" }: ScreenOptions = {},
 ): string[] {
   const { health } = status;
   const overall = paint(HEALTH_STYLE[health.status], health.status);
-  const { text, style } = typeof corner === "string" ? { text: corner, style: undefined } : corner;
+  const { text, style } =
+    typeof topRight === "string" ? { text: topRight, style: undefined } : topRight;
   const gap = " ".repeat(Math.max(2, columns - health.status.length - text.length));
   const end = style === undefined ? text : paint(style, text);
   const checks = formatHealthSummary(health, { paint, width: columns - 2, maxLines: MAX_CHECKS });
@@ -285,15 +283,15 @@ function formatRecovery(
   paint: Paint,
 ): string[] {
   const downAndIn = osds.filter(({ isUp, reweight }) => !isUp && reweight > 0);
-  const waiting = countInStates(status.pgStates, ["undersized"]);
-  const moving = countInStates(status.pgStates, RECOVERY_STATES);
-  if (downAndIn.length === 0 || waiting === 0 || moving > 0)
+  const waitingPgCount = countInStates(status.pgStates, ["undersized"]);
+  const recoveringPgCount = countInStates(status.pgStates, RECOVERY_STATES);
+  if (downAndIn.length === 0 || waitingPgCount === 0 || recoveringPgCount > 0)
     return formatRunningEvents(status, width, paint);
   const names =
     downAndIn.length > 3
       ? `${downAndIn.length} OSDs`
       : downAndIn.map(({ osd }) => `osd.${osd}`).join(", ");
-  const pgs = `${formatQuantity(waiting, "PG")} ${waiting === 1 ? "waits" : "wait"}`;
+  const pgs = `${formatQuantity(waitingPgCount, "PG")} ${waitingPgCount === 1 ? "waits" : "wait"}`;
   return [paint("warning", `${pgs} for ${names} to return or be marked out`)];
 }
 

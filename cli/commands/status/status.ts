@@ -91,10 +91,9 @@ export function registerStatus(program: Command): void {
   ).action((flags: ControllerFlags) =>
     withController(flags, async (controller) => {
       const { events } = await controller.request({ type: "queryProgress" }, "progress");
-      const { paint } = terminalOptions();
-      const lines = (): string[] =>
-        events.length === 0 ? ["nothing in progress\n"] : formatProgress(events, paint);
-      await print(flags, { value: () => events, lines });
+      await print(flags, events, (_, { paint }) =>
+        events.length === 0 ? ["nothing in progress\n"] : formatProgress(events, paint),
+      );
     }),
   );
   addQueryOptions(subcommand(program, "log", "print the cluster log"))
@@ -116,14 +115,14 @@ async function status(controller: ControllerSession, flags: ControllerFlags): Pr
     const { columns, rows = 0 } = process.stdout;
     // Leave one line for the shell prompt.
     const size = { columns, ...(rows > 0 && { rows: rows - 1 }) };
-    const corner = `cluster ${clusterStatus.clusterId}, epoch ${clusterStatus.epoch}`;
+    const topRight = `cluster ${clusterStatus.clusterId}, epoch ${clusterStatus.epoch}`;
     const snapshot = { status: clusterStatus, osds: df.rows, events };
-    const lines = formatStatus(snapshot, { ...size, paint: terminalOptions().paint, corner });
-    await writeOut(process.stdout, lines);
+    const { paint } = terminalOptions();
+    await writeOut(process.stdout, formatStatus(snapshot, { ...size, paint, topRight }));
   } catch (error) {
     if (!(error instanceof CommandError) || error.exitCode !== EXIT_CODE.noResponse) throw error;
     const partial = buildPartialStatus(await controller.map(), controller.session.cluster.id);
-    await print(flags, { value: () => partial, lines: () => formatPartialStatus(partial) });
+    await print(flags, partial, () => formatPartialStatus(partial));
     throw error;
   }
 }
@@ -159,21 +158,16 @@ function registerHealth(program: Command): void {
         const { health: report } = await controller.request(request, "health");
         const isActive = report.checks.some((check) => check.code === code);
         // An inactive check is absent from the report, so confirm the mute explicitly.
-        await printHealth(
-          flags,
-          report,
-          isActive ? [] : [`${code} is not active; it will be muted when raised\n`],
-        );
+        const notes = isActive ? [] : [`${code} is not active; it will be muted when raised\n`];
+        await printHealth(flags, report, notes);
       }),
     );
   addControllerOptions(subcommand(health, "unmute", "unmute a health check"))
     .argument("<code>", "health code, e.g. OSD_DOWN", parseHealthCode)
     .action((code: string, flags: HealthFlags) =>
       withController(flags, async (controller) => {
-        await printHealth(
-          flags,
-          (await controller.request({ type: "unmute", code }, "health")).health,
-        );
+        const { health: report } = await controller.request({ type: "unmute", code }, "health");
+        await printHealth(flags, report);
       }),
     );
 }
@@ -194,14 +188,12 @@ function parseHealthCode(text: string): string {
 async function printHealth(
   flags: HealthFlags,
   report: HealthReport,
-  remarks: readonly string[] = [],
+  notes: readonly string[] = [],
 ): Promise<void> {
-  const { paint } = terminalOptions();
-  const lines = (): string[] => [
+  await print(flags, report, (_, { paint }) => [
     ...formatHealth(report, { detail: flags.detail === true, paint }),
-    ...remarks,
-  ];
-  await print(flags, { value: () => report, lines });
+    ...notes,
+  ]);
 }
 
 interface LogFlags extends MapFlags {
@@ -215,8 +207,7 @@ async function log({ lines = LOG_LINES, ...flags }: LogFlags): Promise<void> {
   await withCluster(flags, async ({ client }) => {
     const events = await readClusterLog(client, Math.min(lines, MAX_EVENTS));
     if (flags.follow !== true) {
-      if (flags.json === true) await printJson(events);
-      else await print(flags, { value: () => events, lines: () => format(events) });
+      await print(flags, events, format);
       return;
     }
     await writeOut(process.stdout, format(events));
@@ -225,17 +216,17 @@ async function log({ lines = LOG_LINES, ...flags }: LogFlags): Promise<void> {
       const follower = new ClusterLogFollower({
         client,
         ...(from !== undefined && { from: from.number + 1 }),
-        onEvents: (fresh) => process.stdout.write(format(fresh).join("")),
+        onEvents: (newEvents) => process.stdout.write(format(newEvents).join("")),
         onFailure: (error) => {
-          process.off("SIGINT", interrupted);
+          process.off("SIGINT", onInterrupt);
           reject(error);
         },
       });
-      const interrupted = (): void => {
+      const onInterrupt = (): void => {
         process.exitCode = EXIT_CODE.interrupted;
         follower.stop().then(resolve, reject);
       };
-      process.once("SIGINT", interrupted);
+      process.once("SIGINT", onInterrupt);
     });
   });
 }

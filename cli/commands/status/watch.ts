@@ -38,10 +38,10 @@ export function diffSnapshots(
   const state = summarize(after.status, wallMs);
   if (before === undefined) return [state];
   const last = before.events.at(-1)?.number ?? 0;
-  const fresh = after.events.filter(({ number }) => number > last);
-  const events = fresh.map(({ wallMs: atMs, level, text }) => {
-    return { type: "event", wallMs: atMs, level, text } as const;
-  });
+  const newEvents = after.events.filter(({ number }) => number > last);
+  const events = newEvents.map(
+    ({ wallMs, level, text }) => ({ type: "event", wallMs, level, text }) as const,
+  );
   const isSame = fingerprint(summarize(before.status, wallMs)) === fingerprint(state);
   return isSame ? events : [...events, state];
 }
@@ -123,18 +123,18 @@ async function watchFullScreen(flags: ControllerFlags): Promise<void> {
     const { cluster, atMs } = last;
     const ageMs = performance.now() - atMs;
     const now = `${formatTime(Date.now()).slice(-"00:00:00".length)} UTC, q to quit`;
-    const corner: Cell =
+    const topRight: Cell =
       ageMs < STALE_AFTER_MS
         ? now
         : { text: `no response for ${formatDuration(ageMs)}`, style: "bad" };
-    terminal?.draw(formatStatus(cluster, { paint, columns, rows, corner }));
+    terminal?.draw(formatStatus(cluster, { paint, columns, rows, topRight }));
   };
   const timer = setInterval(draw, REDRAW_INTERVAL_MS);
   const onKey = (key: string): void => {
-    if (key === CTRL_C) interrupted();
+    if (key === CTRL_C) onInterrupt();
     if (key === "q") quit();
   };
-  const interrupted = (): void => {
+  const onInterrupt = (): void => {
     process.exitCode = EXIT_CODE.interrupted;
     quit();
   };
@@ -142,7 +142,7 @@ async function watchFullScreen(flags: ControllerFlags): Promise<void> {
   // Leave the alternate screen first, so that a crash message stays visible.
   process.once("uncaughtExceptionMonitor", close);
   process.once("exit", close);
-  for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) process.once(signal, interrupted);
+  for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) process.once(signal, onInterrupt);
   try {
     await followCluster(flags, abort.signal, (cluster) => {
       terminal ??= new Terminal({ input: stdin, output: stdout, onKey, onResize: draw });
@@ -158,11 +158,11 @@ async function watchFullScreen(flags: ControllerFlags): Promise<void> {
 async function watchLineByLine(flags: ControllerFlags): Promise<void> {
   const { stdout } = process;
   const abort = new AbortController();
-  const interrupted = (): void => {
+  const onInterrupt = (): void => {
     process.exitCode = EXIT_CODE.interrupted;
     abort.abort();
   };
-  process.once("SIGINT", interrupted);
+  process.once("SIGINT", onInterrupt);
   let before: WatchedCluster | undefined;
   try {
     await followCluster(flags, abort.signal, (cluster) => {
@@ -173,6 +173,6 @@ async function watchLineByLine(flags: ControllerFlags): Promise<void> {
       if (stdout.destroyed || stdout.errored) abort.abort();
     });
   } finally {
-    process.off("SIGINT", interrupted);
+    process.off("SIGINT", onInterrupt);
   }
 }

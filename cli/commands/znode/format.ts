@@ -64,14 +64,6 @@ export function dataJson(data: Uint8Array): { data: string; text?: string } {
   return text === undefined ? { data: base64 } : { data: base64, text };
 }
 
-export function aclJson(acl: readonly Acl[]): { acl: string[] } {
-  return { acl: acl.map(formatAcl) };
-}
-
-export function jsonLine(value: object): string {
-  return `${JSON.stringify(value)}\n`;
-}
-
 /** Formats one line per field, using ZooKeeper's field names. */
 export function formatStat(stat: Stat): string[] {
   const owner = stat.ephemeralOwner === 0n ? "none" : `session ${hex(stat.ephemeralOwner)}`;

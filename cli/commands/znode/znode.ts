@@ -1,7 +1,7 @@
 /** `kelp znode`: a zkCli-style client for Kelp's monitors or any ZooKeeper. */
 
 import { readFileSync } from "node:fs";
-import { type Command, InvalidArgumentError, Option } from "commander";
+import { type Command, InvalidArgumentError } from "commander";
 import { EMPTY_BYTES, utf8 } from "../../../cluster/base/bytes.ts";
 import { plural } from "../../../cluster/base/plural.ts";
 import type { WatchEvent, ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
@@ -17,17 +17,17 @@ import {
 import { ANY_VERSION } from "../../../cluster/zookeeper/protocol/records.ts";
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
 import { CommandError, EXIT_CODE } from "../../args/errors.ts";
+import { withFile } from "../../args/map-file.ts";
+import { subcommand } from "../../args/subcommand.ts";
 import { addServerOptions, type ConnectionFlags, withClient } from "../../connect/zookeeper.ts";
-import { pageOut, writeOut } from "../../output/output.ts";
+import { formatJsonLine, pageOut, writeOut } from "../../output/output.ts";
 import { formatBytesForTerminal } from "../../output/printable.ts";
 import {
-  aclJson,
   dataJson,
   formatAcl,
   formatListingEntry,
   formatStat,
   formatZnodeTime,
-  jsonLine,
   LISTING_HEADER,
   parseAcl,
   statJson,
@@ -77,7 +77,7 @@ export async function watchZnode(options: WatchOptions): Promise<void> {
 }
 
 function formatEvent({ type, path }: WatchEvent, { isJson, wallMs }: WatchOptions): string {
-  if (isJson) return jsonLine({ timeMs: Math.floor(wallMs()), type, path });
+  if (isJson) return formatJsonLine({ timeMs: Math.floor(wallMs()), type, path });
   return `${formatZnodeTime(wallMs())}  ${type.padEnd(20)}${path}\n`;
 }
 
@@ -106,13 +106,9 @@ function addPathCommand(
   summary: string,
   parse: (path: string) => string = parsePath,
 ): Command {
-  return addServerOptions(znode.command(name))
-    .summary(summary)
-    .description(`${summary.charAt(0).toUpperCase()}${summary.slice(1)}.`)
+  return addServerOptions(subcommand(znode, name, summary))
     .argument("<path>", "znode path, e.g. /kelp/map", parse)
-    .addOption(
-      new Option("--auth <scheme:credentials...>", "authenticate, e.g. digest:user:password"),
-    )
+    .option("--auth <scheme:credentials...>", "authenticate, e.g. digest:user:password")
     .option("--json", "print one JSON value per line");
 }
 
@@ -130,7 +126,7 @@ function registerReading(znode: Command): void {
         const { data, stat } = await client.getData(path);
         if (flags.json) {
           await writeOut(process.stdout, [
-            jsonLine({ path, ...dataJson(data), stat: statJson(stat) }),
+            formatJsonLine({ path, ...dataJson(data), stat: statJson(stat) }),
           ]);
         } else if (process.stdout.isTTY === true) await pageOut(once(formatBytesForTerminal(data)));
         else process.stdout.write(data);
@@ -140,7 +136,7 @@ function registerReading(znode: Command): void {
     withClient(flags, async (client) => {
       const stat = await client.exists(path);
       if (stat === undefined) throw new ZooKeeperError("NONODE", { operation: "stat", path });
-      const json = jsonLine({ path, ...statJson(stat) });
+      const json = formatJsonLine({ path, ...statJson(stat) });
       await writeOut(process.stdout, flags.json ? [json] : formatStat(stat));
     }),
   );
@@ -150,7 +146,8 @@ function registerReading(znode: Command): void {
       withClient(flags, async (client) => {
         const { depth } = flags;
         if (!flags.json) await pageOut(drawTree({ client, path, depth }));
-        else for (const each of await listSubtree(client, path)) print(jsonLine({ path: each }));
+        else
+          for (const each of await listSubtree(client, path)) print(formatJsonLine({ path: each }));
       }),
     );
   addPathCommand(znode, "watch", "print changes to a znode until Ctrl-C")
@@ -176,7 +173,7 @@ async function* formatListing(
     .toSorted()
     .slice(0, limit);
   if (!long) {
-    yield names.map((name) => (json ? jsonLine({ name }) : `${name}\n`)).join("");
+    yield names.map((name) => (json ? formatJsonLine({ name }) : `${name}\n`)).join("");
     return;
   }
   if (!json) yield LISTING_HEADER;
@@ -186,7 +183,7 @@ async function* formatListing(
     for (const [index, name] of window.entries()) {
       const stat = stats[index];
       if (!json) yield formatListingEntry(name, stat);
-      else if (stat !== undefined) yield jsonLine({ name, ...statJson(stat) });
+      else if (stat !== undefined) yield formatJsonLine({ name, ...statJson(stat) });
     }
   }
 }
@@ -244,7 +241,9 @@ function registerWriting(znode: Command): void {
         }
         await withClient(flags, async (client) => {
           const stat = await client.setData(path, data, flags.ifVersion ?? ANY_VERSION);
-          print(flags.json ? jsonLine({ path, ...statJson(stat) }) : `version ${stat.version}\n`);
+          print(
+            flags.json ? formatJsonLine({ path, ...statJson(stat) }) : `version ${stat.version}\n`,
+          );
         });
       },
     );
@@ -282,12 +281,12 @@ async function create(path: string, text: string | undefined, flags: CreateFlags
     if (flags.parents) {
       await ensurePath(client, parentOf(path));
       if (!flags.sequential && (await client.exists(path)) !== undefined) {
-        print(flags.json ? jsonLine({ path }) : `${path}\n`);
+        print(flags.json ? formatJsonLine({ path }) : `${path}\n`);
         return;
       }
     }
     const created = await client.create(path, data, options);
-    const json = jsonLine({ path: created.path, ...statJson(created.stat) });
+    const json = formatJsonLine({ path: created.path, ...statJson(created.stat) });
     print(flags.json ? json : `${created.path}\n`);
   });
 }
@@ -309,7 +308,7 @@ function registerDeleting(znode: Command): void {
     .action((path: string, flags: Flags & { ifVersion?: number }) =>
       withClient(flags, async (client) => {
         await client.delete(path, flags.ifVersion ?? ANY_VERSION);
-        if (flags.json) print(jsonLine({ deleted: 1 }));
+        if (flags.json) print(formatJsonLine({ deleted: 1 }));
       }),
     );
   addPathCommand(znode, "deleteall", "delete a znode and all its descendants")
@@ -324,13 +323,15 @@ function registerDeleting(znode: Command): void {
       await withClient(flags, async (client) => {
         if (flags.dryRun) {
           const paths = await listSubtree(client, path);
-          const lines = paths.map((each) => (flags.json ? jsonLine({ path: each }) : `${each}\n`));
+          const lines = paths.map((each) =>
+            flags.json ? formatJsonLine({ path: each }) : `${each}\n`,
+          );
           await writeOut(process.stdout, lines);
           return;
         }
         const deleted = await deleteAll(client, path);
         const text = `deleted ${plural(deleted, "node")}\n`;
-        print(flags.json ? jsonLine({ deleted }) : text);
+        print(flags.json ? formatJsonLine({ deleted }) : text);
       });
     });
 }
@@ -346,7 +347,7 @@ function registerAcl(znode: Command): void {
             await client.setAcl(path, flags.set, flags.ifVersion ?? ANY_VERSION);
           }
           const { acl, stat } = await client.getAcl(path);
-          const json = jsonLine({ path, ...aclJson(acl), aversion: stat.aversion });
+          const json = formatJsonLine({ path, acl: acl.map(formatAcl), aversion: stat.aversion });
           print(flags.json ? json : acl.map((entry) => `${formatAcl(entry)}\n`).join(""));
         }),
     );
@@ -357,21 +358,9 @@ function readData(text: string | undefined, file: string | undefined): Uint8Arra
   if (text !== undefined && file !== undefined) {
     throw new CommandError(EXIT_CODE.usage, "the data argument cannot be used with --file");
   }
-  if (text === "-" || file === "-") return readInput("standard input", 0);
-  if (file !== undefined) return readInput(file, file);
+  if (text === "-" || file === "-") return withFile("standard input", () => readFileSync(0));
+  if (file !== undefined) return withFile(file, () => readFileSync(file));
   return text === undefined ? undefined : utf8(text);
-}
-
-function readInput(name: string, source: string | number): Uint8Array {
-  try {
-    return readFileSync(source);
-  } catch (error) {
-    throw inputError(name, error as Error);
-  }
-}
-
-function inputError(name: string, cause: Error): CommandError {
-  return new CommandError(EXIT_CODE.failure, `${name}: ${cause.message}`, { cause });
 }
 
 function parsePath(path: string): string {

@@ -6,10 +6,12 @@
  *   steps: [call(lockClass.assertHeld, { name: "writer", cookie }), { type: "append", length }]
  *   decodeOutput(lockClass.info, response.results[0])
  */
+
 import { utf8Size } from "../../base/bytes.ts";
 import { ClusterError } from "../../base/error.ts";
 import type { Failure, ObjectStep, StepResult } from "../../message/osd-op.ts";
-import { type Codec, checked, decode, encode, str, type TypeOf } from "../../wire/codec.ts";
+import { type Codec, checked, decode, encode, record, str, type TypeOf } from "../../wire/codec.ts";
+import { versioned } from "../../wire/versioned.ts";
 
 interface Signature {
   /** Whether the method may modify the object. */
@@ -38,6 +40,27 @@ export function declareClass<const S extends Signatures>(name: string, methods: 
     { class: name, method, ...signature },
   ]);
   return Object.fromEntries(declared);
+}
+
+type Fields = Parameters<typeof record>[0];
+
+/** The signature of a read-only method whose input and output are records at version 1. */
+export function query<const I extends Fields, const O extends Fields>(input: I, output: O) {
+  return {
+    isMutation: false,
+    input: versioned(1, record(input)),
+    output: versioned(1, record(output)),
+  };
+}
+
+/** Like `query`, for a method that may modify the object. */
+export function mutation<const I extends Fields, const O extends Fields>(input: I, output: O) {
+  return { ...query(input, output), isMutation: true };
+}
+
+/** Like `mutation`, for a method that a full OSD accepts because it ultimately frees space. */
+export function cleanup<const I extends Fields, const O extends Fields>(input: I, output: O) {
+  return { ...mutation(input, output), allowedWhenFull: true };
 }
 
 /** A string of at most `maxSize` bytes of UTF-8. */

@@ -3,14 +3,10 @@
  * `assertHeld` before it in the same operation: the write then fails if the lock has been lost.
  */
 import { list, oneOf, optional, record, str, type TypeOf, u32, u53 } from "../../wire/codec.ts";
-import { versioned } from "../../wire/versioned.ts";
-import { boundedString, declareClass } from "./class-method.ts";
+import { boundedString, declareClass, mutation, query } from "./class-method.ts";
 
 export const MAX_LOCK_HOLDERS = 128;
-/**
- * A lock name, cookie or tag. The size limit ensures that a lock with MAX_LOCK_HOLDERS holders fits
- * in an xattr.
- */
+/** A lock name, cookie or tag. The limit keeps a lock with MAX_LOCK_HOLDERS within an xattr. */
 const text = boundedString(128);
 
 /** The error codes of the methods, with their messages. */
@@ -29,7 +25,7 @@ const lockHolder = record({
   /** Distinguishes holders within one client. */
   cookie: str,
   /** Expiry time on the primary's clock. Undefined if the lock does not expire. */
-  untilMs: optional(u53),
+  expiresAtMs: optional(u53),
 });
 export type LockHolder = TypeOf<typeof lockHolder>;
 
@@ -41,49 +37,25 @@ export const lockState = record({
 });
 export type LockState = TypeOf<typeof lockState>;
 
-const noOutput = versioned(1, record({}));
-
 export const lockClass = declareClass("lock", {
-  lock: {
-    isMutation: true,
-    input: versioned(
-      1,
-      record({
-        name: text,
-        cookie: text,
-        kind,
-        tag: text,
-        /** Undefined for a lock that does not expire. */
-        durationMs: optional(u32),
-        /**
-         * Whether the client may, or must, hold the lock already. Renewing restarts the duration.
-         */
-        renewal: oneOf("refused", "allowed", "required"),
-      }),
-    ),
-    output: noOutput,
-  },
-  unlock: {
-    isMutation: true,
-    input: versioned(1, record({ name: text, cookie: text })),
-    output: noOutput,
-  },
+  lock: mutation(
+    {
+      name: text,
+      cookie: text,
+      kind,
+      tag: text,
+      /** Undefined for a lock that does not expire. */
+      durationMs: optional(u32),
+      /** Whether the client may or must hold the lock already. Renewing restarts the duration. */
+      renewal: oneOf("forbidden", "allowed", "required"),
+    },
+    {},
+  ),
+  unlock: mutation({ name: text, cookie: text }, {}),
   /** Releases another client's lock. */
-  break: {
-    isMutation: true,
-    input: versioned(1, record({ name: text, owner: str, cookie: text })),
-    output: noOutput,
-  },
+  break: mutation({ name: text, owner: str, cookie: text }, {}),
   /** Fails the operation unless the client holds the lock. */
-  assertHeld: {
-    isMutation: false,
-    input: versioned(1, record({ name: text, cookie: text })),
-    output: noOutput,
-  },
-  info: {
-    isMutation: false,
-    input: versioned(1, record({ name: text })),
-    /** `lock` is undefined if the lock has no holder. */
-    output: versioned(1, record({ lock: optional(lockState) })),
-  },
+  assertHeld: query({ name: text, cookie: text }, {}),
+  /** `lock` is undefined if the lock has no holder. */
+  info: query({ name: text }, { lock: optional(lockState) }),
 });

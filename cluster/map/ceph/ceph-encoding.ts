@@ -2,7 +2,7 @@
  * Codecs for the building blocks of Ceph's binary encodings. They decode only what they can encode:
  * a file from another Ceph release, or one that uses a field that Kelp lacks, is rejected.
  */
-import { type Codec, u32 } from "../../wire/codec.ts";
+import { type Codec, u8, u32, u64 } from "../../wire/codec.ts";
 
 interface Frame {
   readonly version: number;
@@ -39,7 +39,7 @@ export function framed<T>({ version, compat }: Frame, body: Codec<T>): Codec<T> 
       if (used === size) return value;
       throw input.fail("OUT_OF_RANGE", `struct declares ${size} bytes but contains ${used}`);
     },
-    minEntrySize: 6 + (body.minEntrySize ?? 0),
+    minSize: 6 + (body.minSize ?? 0),
   };
 }
 
@@ -52,7 +52,7 @@ export function fixed<T extends number | bigint>(codec: Codec<T>, value: T): Cod
       if (found === value) return undefined;
       throw input.fail("OUT_OF_RANGE", `unsupported value ${found} (expected ${value})`);
     },
-    minEntrySize: codec.minEntrySize ?? 0,
+    minSize: codec.minSize ?? 0,
   };
 }
 
@@ -67,6 +67,10 @@ export function constantStruct(struct: Codec<object>): Codec<undefined> {
   };
 }
 
+export const zero8 = fixed(u8, 0);
+export const zero32 = fixed(u32, 0);
+export const zero64 = fixed(u64, 0n);
+
 /** An empty collection or string. */
 export const emptyCollection: Codec<undefined> = fixed(u32, 0);
 
@@ -75,7 +79,7 @@ export function rawBytes(size: number): Codec<Uint8Array> {
   return {
     encode: (out, value) => out.raw(value),
     decode: (input) => input.raw(size),
-    minEntrySize: size,
+    minSize: size,
   };
 }
 
@@ -90,5 +94,5 @@ export const f32: Codec<number> = {
     floatView.setUint32(0, input.u32(), true);
     return floatView.getFloat32(0, true);
   },
-  minEntrySize: 4,
+  minSize: 4,
 };

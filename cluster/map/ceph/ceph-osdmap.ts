@@ -11,6 +11,7 @@
  * map has none.
  */
 import { encodeBinary } from "../../../crush/format/binary.ts";
+import { RULE_TYPE } from "../../../crush/map/types.ts";
 import { WEIGHT_ONE } from "../../../crush/map/weight.ts";
 import { assert } from "../../base/assert.ts";
 import { fromHex } from "../../base/bytes.ts";
@@ -20,6 +21,7 @@ import {
   type Codec,
   encode,
   i32,
+  i64,
   list,
   map,
   record,
@@ -27,7 +29,7 @@ import {
   type TypeOf,
   u8,
   u32,
-  u64,
+  u53,
 } from "../../wire/codec.ts";
 import { crc32c } from "../../wire/crc.ts";
 import { MAX_ROW_COUNT } from "../incremental.ts";
@@ -36,10 +38,145 @@ import type { MapFlag, OsdMap } from "../osd-map.ts";
 import { osdCount } from "../osd-map-placement.ts";
 import type { PgId } from "../pg-id.ts";
 import { type PgTable, pgEntries } from "../pg-table.ts";
-import { poolIdCodec } from "../pool-info.ts";
+import { type PoolInfo, type PoolSettings, poolIdCodec } from "../pool-info.ts";
 import { MAX_POOL_SIZE } from "../validate.ts";
-import { constantStruct, emptyCollection, f32, fixed, framed, rawBytes } from "./ceph-encoding.ts";
-import { cephPool, toCephPool } from "./ceph-pool.ts";
+import {
+  constantStruct,
+  emptyCollection,
+  f32,
+  fixed,
+  framed,
+  rawBytes,
+  zero8,
+  zero32,
+  zero64,
+} from "./ceph-encoding.ts";
+
+// Ceph 16's pg_pool_t, version 29. Fields that Kelp lacks have the defaults of a new pool.
+
+const POOL_FLAG = {
+  hashpspool: 1 << 0,
+  full: 1 << 1,
+  nodelete: 1 << 4,
+  fullQuota: 1 << 10,
+} as const;
+
+const noPool = fixed(i64, -1n);
+const noVersion: Codec<undefined> = constantStruct(record({ version: zero64, epoch: zero32 }));
+
+const noHitSet = constantStruct(framed({ version: 1, compat: 1 }, record({ type: zero8 })));
+const noOptions = constantStruct(
+  framed({ version: 2, compat: 1 }, record({ options: emptyCollection })),
+);
+
+/** pg_merge_meta_t of a pool whose PGs were never merged. */
+const noMerge = constantStruct(
+  framed(
+    { version: 1, compat: 1 },
+    record({
+      pgFormatVersion: fixed(u8, 1),
+      pgPool: zero64,
+      pgSeed: zero32,
+      pgPreferred: fixed(u32, 0xffffffff),
+      readyEpoch: zero32,
+      lastEpochStarted: zero32,
+      lastEpochClean: zero32,
+      source: noVersion,
+      target: noVersion,
+    }),
+  ),
+);
+
+const poolFields = record({
+  type: u8,
+  size: u8,
+  /** A ruleset number, not a rule ID. */
+  rule: u8,
+  objectHash: u8,
+  pgNum: u32,
+  pgpNum: u32,
+  localPgNum: zero32,
+  localPgpNum: zero32,
+  lastChange: u32,
+  snapshotSeq: zero64,
+  snapshotEpoch: zero32,
+  snapshots: emptyCollection,
+  removedSnapshots: emptyCollection,
+  owner: zero64,
+  flags: u53,
+  crashReplayInterval: zero32,
+  minSize: u8,
+  quotaBytes: u53,
+  quotaObjects: u53,
+  tiers: emptyCollection,
+  tierOf: noPool,
+  cacheMode: zero8,
+  readTier: noPool,
+  writeTier: noPool,
+  properties: emptyCollection,
+  hitSet: noHitSet,
+  hitSetPeriod: zero32,
+  hitSetCount: zero32,
+  stripeWidth: zero32,
+  targetBytes: zero64,
+  targetObjects: zero64,
+  dirtyRatio: zero32,
+  fullRatio: zero32,
+  flushAgeMin: zero32,
+  evictAgeMin: zero32,
+  erasureCodeProfile: emptyCollection,
+  lastForceOpResendPreluminous: zero32,
+  readRecencyMin: zero32,
+  expectedObjects: zero64,
+  dirtyHighRatio: zero32,
+  writeRecencyMin: zero32,
+  usesGmtHitSet: fixed(u8, 1),
+  fastRead: zero8,
+  hitSetGradeDecayRate: zero32,
+  hitSetSearchLast: zero32,
+  options: noOptions,
+  lastForceOpResendPrenautilus: zero32,
+  /** Application name to metadata. Kelp has no application metadata. */
+  applications: map(str, emptyCollection, { max: 1 }),
+  createTime: zero64,
+  /** Must equal pgNum: otherwise Ceph drops the upmaps of the PGs that it expects to merge. */
+  pgNumTarget: u32,
+  pgpNumTarget: u32,
+  pgNumPending: u32,
+  lastDecreaseStarted: zero32,
+  lastDecreaseClean: zero32,
+  lastForceOpResend: zero32,
+  autoscaleMode: zero8,
+  merge: noMerge,
+});
+
+export const cephPool = framed({ version: 29, compat: 5 }, poolFields);
+export type CephPool = TypeOf<typeof cephPool>;
+
+export function toCephPool(info: PoolInfo, settings: PoolSettings): CephPool {
+  const { type, objectHash, pgNum, pgpNum, created, hashpspool, isQuotaFull } = info;
+  const { size, minSize, rule, application, nodelete, quotaBytes, quotaObjects } = settings;
+  return {
+    type: RULE_TYPE[type],
+    size,
+    rule,
+    objectHash,
+    pgNum,
+    pgpNum,
+    lastChange: created,
+    flags:
+      (hashpspool ? POOL_FLAG.hashpspool : 0) |
+      (isQuotaFull ? POOL_FLAG.full | POOL_FLAG.fullQuota : 0) |
+      (nodelete ? POOL_FLAG.nodelete : 0),
+    minSize,
+    quotaBytes,
+    quotaObjects,
+    applications: new Map(application === "" ? [] : [[application, undefined]]),
+    pgNumTarget: pgNum,
+    pgpNumTarget: pgpNum,
+    pgNumPending: pgNum,
+  };
+}
 
 const CHECKSUM_SIZE = 4;
 const UUID_SIZE = 16;
@@ -71,10 +208,8 @@ const FULLNESS_STATE: Readonly<Record<Fullness, number>> = {
   backfillfull: 1 << 6,
 };
 
-const none32 = fixed(u32, 0);
-const none64 = fixed(u64, 0n);
 const uuid = rawBytes(UUID_SIZE);
-const noAddress = constantStruct(record({ mark: fixed(u8, 2), count: none32 }));
+const noAddress = constantStruct(record({ formatVersion: fixed(u8, 2), count: zero32 }));
 
 function byOsd<T>(value: Codec<T>): Codec<readonly T[]> {
   return list(value, { max: MAX_OSD_COUNT });
@@ -85,7 +220,12 @@ function byPool<T>(value: Codec<T>): Codec<ReadonlyMap<number, T>> {
 }
 
 function byPg<T>(value: Codec<T>) {
-  const pg = { mark: fixed(u8, 1), pool: poolIdCodec, seed: u32, preferred: fixed(i32, -1) };
+  const pg = {
+    formatVersion: fixed(u8, 1),
+    pool: poolIdCodec,
+    seed: u32,
+    preferred: fixed(i32, -1),
+  };
   return list(record({ ...pg, value }), { max: MAX_ROW_COUNT });
 }
 
@@ -97,8 +237,8 @@ const clientPart = framed(
   record({
     fsid: uuid,
     epoch: u32,
-    created: none64,
-    modified: none64,
+    created: zero64,
+    modified: zero64,
     pools: byPool(cephPool),
     poolNames: byPool(str),
     poolIdMax: i32,
@@ -117,12 +257,13 @@ const clientPart = framed(
     crushVersion: u32,
     newRemovedSnapshots: emptyCollection,
     newPurgedSnapshots: emptyCollection,
-    lastUpChange: none64,
-    lastInChange: none64,
+    lastUpChange: zero64,
+    lastInChange: zero64,
   }),
 );
 
-const osdTimes = record({
+/** Ceph's osd_info_t. */
+const osdInfoStruct = record({
   formatVersion: fixed(u8, 1),
   cleanFrom: u32,
   cleanTo: u32,
@@ -132,16 +273,17 @@ const osdTimes = record({
   lostAt: u32,
 });
 
-const osdHistory = framed(
+/** Ceph's osd_xinfo_t. */
+const osdXinfoStruct = framed(
   { version: 4, compat: 1 },
   record({
-    downStamp: none64,
-    laggyProbability: none32,
-    laggyIntervalSeconds: none32,
-    features: none64,
+    downStamp: zero64,
+    laggyProbability: zero32,
+    laggyIntervalSeconds: zero32,
+    features: zero64,
     weightBeforeOut: u32,
-    lastSnapshotScrub: none64,
-    deadEpoch: none32,
+    lastSnapshotScrub: zero64,
+    deadEpoch: zero32,
   }),
 );
 
@@ -149,13 +291,13 @@ const osdPart = framed(
   { version: 9, compat: 1 },
   record({
     heartbeatBackAddresses: byOsd(noAddress),
-    times: byOsd(osdTimes),
+    infos: byOsd(osdInfoStruct),
     blocklist: emptyCollection,
     clusterAddresses: byOsd(noAddress),
-    snapshotEpoch: none32,
+    snapshotEpoch: zero32,
     snapshot: emptyCollection,
     uuids: byOsd(uuid),
-    histories: byOsd(osdHistory),
+    xinfos: byOsd(osdXinfoStruct),
     heartbeatFrontAddresses: byOsd(noAddress),
     nearfull: f32,
     full: f32,
@@ -218,10 +360,10 @@ function buildParts(osdMap: OsdMap, options: ExportOptions): Pick<CephOsdMap, "c
     },
     osd: {
       heartbeatBackAddresses: addresses,
-      times: infosOrDefaults,
+      infos: infosOrDefaults,
       clusterAddresses: addresses,
       uuids: infosOrDefaults.map(({ uuid }) => parseUuid(uuid) ?? new Uint8Array(UUID_SIZE)),
-      histories: infosOrDefaults.map(({ weightBeforeOut = 0 }) => ({ weightBeforeOut })),
+      xinfos: infosOrDefaults.map(({ weightBeforeOut = 0 }) => ({ weightBeforeOut })),
       heartbeatFrontAddresses: addresses,
       ...osdMap.ratios,
       clientReleaseMin: LUMINOUS,

@@ -78,9 +78,7 @@ export interface WatchEvent {
   readonly type: EventType;
   readonly path: string;
 }
-/**
- * Called once, except for persistent watches. Registering the same listener twice has no effect.
- */
+/** Called once, except for persistent watches. Registering a listener twice has no effect. */
 export type WatchListener = (event: WatchEvent) => void;
 
 export interface WatchOption {
@@ -287,9 +285,7 @@ export class ZooKeeperClient {
     await this.#request("addWatch", body, { path, watch: listener, watchOption });
   }
 
-  /**
-   * Removes the matching watches and notifies their listeners. Fails with NOWATCHER if none match.
-   */
+  /** Removes matching watches and notifies their listeners. Fails with NOWATCHER if none match. */
   async removeWatches(path: string, type: WatcherType): Promise<void> {
     const watchOption = WATCHER_TYPES[type];
     const body = { path: this.#serverPath(path, "removeWatches"), type: watchOption };

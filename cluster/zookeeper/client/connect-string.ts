@@ -1,6 +1,4 @@
-/**
- * ZooKeeper connect strings: `host:port,host:port/chroot`. The ports and the chroot are optional.
- */
+/** ZooKeeper connect strings: `host:port,host:port/chroot`. Ports and chroot are optional. */
 import { ClusterError } from "../../base/error.ts";
 import { ROOT_PATH, validatePath } from "../protocol/path.ts";
 
@@ -55,9 +53,7 @@ export class Chroot {
     return path === ROOT_PATH ? this.#prefix : this.#prefix + path;
   }
 
-  /**
-   * Paths outside the chroot, such as the empty path of a session event, are returned unchanged.
-   */
+  /** Returns paths outside the chroot, such as the empty path of a session event, unchanged. */
   toClient(path: string): string {
     if (this.#prefix === "" || path === "") return path;
     if (path === this.#prefix) return ROOT_PATH;

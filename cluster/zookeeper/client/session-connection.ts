@@ -48,9 +48,9 @@ export function dropConnection(
   effects.push({ type: "disconnect", attempt: link.attempt });
   state.lastFailure = `${link.server}: ${reason}`;
   state.authsInFlight = [];
-  const wasStable = link.type === "live" && nowMs - link.sinceMs >= STABLE_MS;
+  const wasStable = link.type === "live" && nowMs - link.connectedAtMs >= STABLE_MS;
   state.failureCount = wasStable ? 0 : state.failureCount + 1;
-  state.link = { type: "waiting", untilMs: nowMs + backoffMs(state) };
+  state.link = { type: "waiting", retryAtMs: nowMs + backoffMs(state) };
   if (link.type === "connecting") return;
   changeStatus(state, "disconnected", state.lastFailure, effects);
   failInFlight(state, { kind: "connectionLost", detail: state.lastFailure }, effects);
@@ -74,7 +74,7 @@ function expireSession(state: SessionState, nowMs: number, effects: SessionEffec
     return;
   }
   effects.push({ type: "disconnect", attempt: state.attempt });
-  state.link = { type: "waiting", untilMs: nowMs + backoffMs(state) };
+  state.link = { type: "waiting", retryAtMs: nowMs + backoffMs(state) };
   state.session = noSession(state.config.sessionTimeoutMs);
   changeStatus(state, "expired", "the session expired; opening a new one", effects);
   failOutstanding(state, { kind: "expired", detail: "the session expired" }, effects);
@@ -161,9 +161,9 @@ export function receiveConnectResponse(
   state.link = {
     type: "live",
     attempt,
-    sinceMs: nowMs,
-    lastSentMs: nowMs,
-    lastReceivedMs: nowMs,
+    connectedAtMs: nowMs,
+    lastSentAtMs: nowMs,
+    lastReceivedAtMs: nowMs,
     server: state.link.type === "connecting" ? state.link.server : "",
   };
   changeStatus(state, "connected", state.link.server, effects);
@@ -201,7 +201,7 @@ export function addAuth(
 
 function sendAuth(state: SessionState, auth: Auth, nowMs: number, effects: SessionEffect[]): void {
   if (state.link.type !== "live") return;
-  state.link.lastSentMs = nowMs;
+  state.link.lastSentAtMs = nowMs;
   state.authsInFlight.push(auth);
   effects.push({ type: "send", attempt: state.link.attempt, packet: auth.packet });
 }

@@ -59,14 +59,14 @@ export function stepSession(
 /** Returns the time of the next timeout or ping, when the state machine needs a tick. */
 export function wakeAtMs(state: SessionState): number {
   const { link, closeDeadlineMs = Number.POSITIVE_INFINITY } = state;
-  const queuedMs = state.queue.peek()?.deadlineMs ?? Number.POSITIVE_INFINITY;
+  const queueDeadlineMs = state.queue.peek()?.deadlineMs ?? Number.POSITIVE_INFINITY;
   switch (link.type) {
     case "waiting":
-      return Math.min(link.untilMs, queuedMs, closeDeadlineMs);
+      return Math.min(link.retryAtMs, queueDeadlineMs, closeDeadlineMs);
     case "connecting":
-      return Math.min(link.deadlineMs, queuedMs, closeDeadlineMs);
+      return Math.min(link.deadlineMs, queueDeadlineMs, closeDeadlineMs);
     case "live":
-      return Math.min(pingDueMs(state), readDeadlineMs(state), closeDeadlineMs);
+      return Math.min(nextPingAtMs(state), readDeadlineMs(state), closeDeadlineMs);
     case "ended":
       return Number.POSITIVE_INFINITY;
     default:
@@ -117,21 +117,24 @@ function advance(state: SessionState, nowMs: number, effects: SessionEffect[]): 
   if (state.link.type === "live" && nowMs >= readDeadlineMs(state)) {
     dropConnection(state, "server heartbeat timed out", nowMs, effects);
   }
-  if (state.link.type === "live" && nowMs >= pingDueMs(state)) {
+  if (state.link.type === "live" && nowMs >= nextPingAtMs(state)) {
     sendInternal(state, { operation: "ping", xid: XIDS.ping, body: {} }, nowMs, effects);
   }
-  if (state.link.type === "waiting" && nowMs >= state.link.untilMs) connect(state, nowMs, effects);
+  if (state.link.type === "waiting" && nowMs >= state.link.retryAtMs)
+    connect(state, nowMs, effects);
   sendQueued(state, nowMs, effects);
   failTimedOutRequests(state, nowMs, effects);
 }
 
-function pingDueMs({ link, session }: SessionState): number {
-  return link.type === "live" ? link.lastSentMs + session.timeoutMs / 3 : Number.POSITIVE_INFINITY;
+function nextPingAtMs({ link, session }: SessionState): number {
+  return link.type === "live"
+    ? link.lastSentAtMs + session.timeoutMs / 3
+    : Number.POSITIVE_INFINITY;
 }
 
 function readDeadlineMs({ link, session }: SessionState): number {
   if (link.type !== "live") return Number.POSITIVE_INFINITY;
-  return link.lastReceivedMs + (session.timeoutMs * 2) / 3;
+  return link.lastReceivedAtMs + (session.timeoutMs * 2) / 3;
 }
 
 /**
@@ -139,7 +142,7 @@ function readDeadlineMs({ link, session }: SessionState): number {
  * (invariant R6).
  */
 function extendDeadlines({ link }: SessionState, lateMs: number): void {
-  if (link.type === "live") link.lastReceivedMs += lateMs;
+  if (link.type === "live") link.lastReceivedAtMs += lateMs;
   if (link.type === "connecting") link.deadlineMs += lateMs;
 }
 
@@ -181,7 +184,7 @@ function receiveReply(
   nowMs: number,
   effects: SessionEffect[],
 ): void {
-  if (state.link.type === "live") state.link.lastReceivedMs = nowMs;
+  if (state.link.type === "live") state.link.lastReceivedAtMs = nowMs;
   const header = replyHeader.decode(input);
   switch (header.xid) {
     case XIDS.ping:

@@ -79,16 +79,8 @@ export function enqueueClose(state: SessionState, nowMs: number): void {
   const xid = nextXid(state);
   state.lastXid = xid;
   const packet = encodeRequestPacket("closeSession", xid, {});
-  const rest = { path: undefined, watcher: undefined, watchOption: undefined };
   const deadlineMs = nowMs + state.config.sessionTimeoutMs;
-  state.queue.push({
-    id: INTERNAL_REQUEST_ID,
-    operation: "closeSession",
-    xid,
-    packet,
-    deadlineMs,
-    ...rest,
-  });
+  state.queue.push({ id: INTERNAL_REQUEST_ID, operation: "closeSession", xid, packet, deadlineMs });
 }
 
 function nextXid({ lastXid }: SessionState): number {
@@ -129,13 +121,11 @@ export function sendQueued(state: SessionState, nowMs: number, effects: SessionE
   for (let next = state.queue.shift(); next !== undefined; next = state.queue.shift()) {
     state.inFlight.push(next);
     effects.push({ type: "send", attempt: link.attempt, packet: next.packet });
-    link.lastSentMs = nowMs;
+    link.lastSentAtMs = nowMs;
   }
 }
 
-/**
- * Sends an internal request (ping or setWatches) ahead of the queue. It produces no "reply" effect.
- */
+/** Sends a ping or setWatches request ahead of the queue. It produces no "reply" effect. */
 export function sendInternal(
   state: SessionState,
   { operation, xid, body }: { operation: OperationName; xid: number; body: unknown },
@@ -146,17 +136,9 @@ export function sendInternal(
   if (link.type !== "live") return;
   const packet = encodeRequestPacket(operation, xid, body);
   effects.push({ type: "send", attempt: link.attempt, packet });
-  link.lastSentMs = nowMs;
+  link.lastSentAtMs = nowMs;
   if (xid === XIDS.ping || xid === XIDS.auth) return; // Their responses are not matched through `inFlight`.
-  const rest = { path: undefined, watcher: undefined, watchOption: undefined };
-  state.inFlight.push({
-    id: INTERNAL_REQUEST_ID,
-    operation,
-    xid,
-    packet,
-    deadlineMs: nowMs,
-    ...rest,
-  });
+  state.inFlight.push({ id: INTERNAL_REQUEST_ID, operation, xid, packet, deadlineMs: nowMs });
 }
 
 /**
@@ -228,8 +210,8 @@ function removeWatches(
 
 /** Handles a watch notification. Ignores unknown event types; throws CodecError if malformed. */
 export function receiveEvent(state: SessionState, input: Reader, effects: SessionEffect[]): void {
-  const { type: number, path } = watcherEvent.decode(input);
-  const type = eventTypeOf(number);
+  const { type: code, path } = watcherEvent.decode(input);
+  const type = eventTypeOf(code);
   if (type === undefined || type === "none") return;
   const watchers = state.watches.fire(type, path);
   if (watchers.length > 0) effects.push({ type: "notify", watchers, event: { type, path } });

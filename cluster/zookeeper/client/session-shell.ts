@@ -52,7 +52,7 @@ export class SessionShell {
   #deliveries: Delivery[] = [];
   #isDeliveryScheduled = false;
   #connection: Connection | undefined;
-  #wake: { readonly atMs: number; readonly timer: Timer } | undefined;
+  #wakeup: { readonly atMs: number; readonly timer: Timer } | undefined;
 
   constructor(options: {
     state: SessionState;
@@ -85,7 +85,7 @@ export class SessionShell {
     const events = this.#events;
     this.#events = [];
     const nowMs = this.#clock.nowMs();
-    const lateness = nowMs - (this.#wake?.atMs ?? nowMs);
+    const lateness = nowMs - (this.#wakeup?.atMs ?? nowMs);
     const lateMs = lateness > STALL_THRESHOLD_MS ? lateness : 0;
     // Process the tick first, so that a stall extends the timeouts before they are checked.
     if (lateness >= 0) this.#perform(stepSession(this.#state, { type: "tick", lateMs }, nowMs));
@@ -99,13 +99,14 @@ export class SessionShell {
   #scheduleWake(nowMs: number): void {
     const atMs = wakeAtMs(this.#state);
     const hasEnded = atMs === Number.POSITIVE_INFINITY;
-    const isEarly = this.#wake !== undefined && this.#wake.atMs > nowMs && this.#wake.atMs <= atMs;
-    if (isEarly && !hasEnded) return;
-    this.#wake?.timer.cancel();
-    this.#wake = undefined;
+    const isTimerEarlier =
+      this.#wakeup !== undefined && this.#wakeup.atMs > nowMs && this.#wakeup.atMs <= atMs;
+    if (isTimerEarlier && !hasEnded) return;
+    this.#wakeup?.timer.cancel();
+    this.#wakeup = undefined;
     if (hasEnded) return; // Leave no timer that would keep the process alive.
     const timer = this.#clock.after(Math.max(0, atMs - nowMs), () => this.#scheduleProcessing());
-    this.#wake = { atMs, timer };
+    this.#wakeup = { atMs, timer };
   }
 
   #perform(effects: readonly SessionEffect[]): void {

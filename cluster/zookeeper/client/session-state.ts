@@ -57,7 +57,7 @@ export interface Session {
 export type AttemptId = number;
 
 export type Link =
-  | { readonly type: "waiting"; readonly untilMs: number }
+  | { readonly type: "waiting"; readonly retryAtMs: number }
   /** Lasts until the ConnectResponse arrives. */
   | {
       readonly type: "connecting";
@@ -69,21 +69,21 @@ export type Link =
       readonly type: "live";
       readonly attempt: AttemptId;
       readonly server: string;
-      readonly sinceMs: number;
-      lastSentMs: number;
-      lastReceivedMs: number;
+      readonly connectedAtMs: number;
+      lastSentAtMs: number;
+      lastReceivedAtMs: number;
     }
   | { readonly type: "ended" };
 
 export interface PendingRequest {
   readonly id: RequestId;
   readonly operation: OperationName;
-  readonly path: string | undefined;
+  readonly path?: string | undefined;
   readonly xid: number;
   readonly packet: Uint8Array;
-  readonly watcher: Watcher | undefined;
+  readonly watcher?: Watcher | undefined;
   /** The mode of addWatch, or the watcher type of removeWatches. */
-  readonly watchOption: number | undefined;
+  readonly watchOption?: number | undefined;
   /** The request fails if it has not been sent by this time. */
   readonly deadlineMs: number;
 }
@@ -94,9 +94,7 @@ export interface Auth {
   isAccepted: boolean;
 }
 
-/**
- * Identifies a caller's request. Requests that the session sends itself use INTERNAL_REQUEST_ID.
- */
+/** Identifies a caller's request. The session's own requests use INTERNAL_REQUEST_ID. */
 export type RequestId = number;
 export const INTERNAL_REQUEST_ID = 0;
 
@@ -197,7 +195,7 @@ export function createSessionState(
     lastFailure: "no connection attempted yet",
     prng,
     attempt: 0,
-    link: { type: "waiting", untilMs: Number.NEGATIVE_INFINITY },
+    link: { type: "waiting", retryAtMs: Number.NEGATIVE_INFINITY },
     session: noSession(config.sessionTimeoutMs ?? DEFAULT_SESSION_CONFIG.sessionTimeoutMs),
     lastZxid: 0,
     lastXid: 0,

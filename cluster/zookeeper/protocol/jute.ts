@@ -27,7 +27,7 @@ const MAX_VECTOR_LENGTH = 1 << 24;
 export const int: Codec<number> = {
   encode: (out, value) => out.i32be(value),
   decode: (input) => input.i32be(),
-  minEntrySize: 4,
+  minSize: 4,
 };
 
 /**
@@ -46,20 +46,20 @@ export const long: Codec<number> = {
     const value = high * 2 ** 32 + (input.i32be() >>> 0);
     return Math.min(Math.max(value, Number.MIN_SAFE_INTEGER), Number.MAX_SAFE_INTEGER);
   },
-  minEntrySize: 8,
+  minSize: 8,
 };
 
 /** A long with all 64 bits, for session IDs. */
 export const long64: Codec<bigint> = {
   encode: (out, value) => out.i64be(value),
   decode: (input) => input.i64be(),
-  minEntrySize: 8,
+  minSize: 8,
 };
 
 export const bool: Codec<boolean> = {
   encode: (out, value) => out.bool(value),
   decode: (input) => input.u8() !== 0,
-  minEntrySize: 1,
+  minSize: 1,
 };
 
 /** Decoded as a view of the input. Null is decoded as undefined. */
@@ -72,19 +72,16 @@ export const buffer: Codec<Uint8Array | undefined> = {
     const size = readSize(input);
     return size === NULL_SIZE ? undefined : input.raw(size);
   },
-  minEntrySize: 4,
+  minSize: 4,
 };
 
 export const ustring: Codec<string> = {
   encode: (out, value) => out.strBe(value),
   decode: (input) => input.lossyText(Math.max(readSize(input), 0)),
-  minEntrySize: 4,
+  minSize: 4,
 };
 
-/**
- * A string that may be empty but not null. Apache ZooKeeper reports such a null as a marshalling
- * error.
- */
+/** A string that may be empty but not null, which Apache ZooKeeper rejects as malformed. */
 export const nonNullUstring: Codec<string> = {
   encode: ustring.encode,
   decode(input) {
@@ -92,7 +89,7 @@ export const nonNullUstring: Codec<string> = {
     if (size === NULL_SIZE) throw input.fail("OUT_OF_RANGE", "unexpected null string", 4);
     return input.lossyText(size);
   },
-  minEntrySize: 4,
+  minSize: 4,
 };
 
 /** A string for which null is meaningful. */
@@ -105,7 +102,7 @@ export const nullableUstring: Codec<string | undefined> = {
     const size = readSize(input);
     return size === NULL_SIZE ? undefined : input.lossyText(size);
   },
-  minEntrySize: 4,
+  minSize: 4,
 };
 
 export interface VectorOptions {
@@ -118,7 +115,7 @@ export function vector<T>(
   element: Codec<T>,
   { max = MAX_VECTOR_LENGTH, nonNull = false }: VectorOptions = {},
 ): Codec<readonly T[]> {
-  const minElementSize = element.minEntrySize ?? 0;
+  const minElementSize = element.minSize ?? 0;
   return {
     encode(out, values) {
       assert(values.length <= max, `${values.length} elements exceed the limit of ${max}`);
@@ -145,7 +142,7 @@ export function vector<T>(
       }
       return values;
     },
-    minEntrySize: 4,
+    minSize: 4,
   };
 }
 

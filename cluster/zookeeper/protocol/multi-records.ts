@@ -106,6 +106,6 @@ function multiCodec<V extends Variants>(
         throw prependPath(error, values.length);
       }
     },
-    minEntrySize: 9,
+    minSize: 9,
   };
 }

@@ -42,8 +42,8 @@ export class LeaderElection {
     this.#reconciler = new Reconciler({
       client: options.client,
       reconcile: () => this.#reconcile(),
-      statusChanged: (status) => this.#onStatusChanged(status),
-      failed: (error) => this.#setRole("ended", error),
+      onStatus: (status) => this.#onStatusChanged(status),
+      onFailure: (error) => this.#setRole("ended", error),
     });
   }
 
@@ -77,12 +77,12 @@ export class LeaderElection {
     const ownPath = await createProtectedNode(client, { directory: path, id, data: address });
     this.#ownPath = ownPath;
     const { children } = await client.getChildren(path);
-    const order = sortBySequence(children);
-    const position = order.indexOf(nameOf(ownPath));
-    const predecessor = order[position - 1];
-    const watched = predecessor === undefined ? ownPath : childPath(path, predecessor);
+    const candidates = sortBySequence(children);
+    const position = candidates.indexOf(nameOf(ownPath));
+    const predecessor = candidates[position - 1];
+    const watchedPath = predecessor === undefined ? ownPath : childPath(path, predecessor);
     const watch = predecessor === undefined ? this.#onOwnNodeChanged : this.#reconciler.trigger;
-    const exists = (await client.exists(watched, { watch })) !== undefined;
+    const exists = (await client.exists(watchedPath, { watch })) !== undefined;
     if (!exists || position < 0) this.#reconciler.trigger();
     else if (predecessor === undefined) this.#setRole("leading");
     else this.#setRole("waiting");

@@ -12,8 +12,8 @@ import { isZooKeeperError } from "../protocol/errors.ts";
 import { childPath, sequenceOf } from "../protocol/path.ts";
 import { delayRetry, ignoreError, isTransient, withRetries } from "./retry.ts";
 
-const NUMBER = /^(?:\d{10}|-\d{9,10})$/;
-const ID = /^[A-Za-z0-9_.-]{1,64}$/;
+const SEQUENCE_PATTERN = /^(?:\d{10}|-\d{9,10})$/;
+const ID_PATTERN = /^[A-Za-z0-9_.-]{1,64}$/;
 
 export interface ProtectedNode {
   readonly directory: string;
@@ -36,7 +36,7 @@ export function createProtectedNode(client: ZooKeeperClient, node: ProtectedNode
 }
 
 function prefixOf(id: string): string {
-  assert(ID.test(id), `invalid owner ID "${id}"`);
+  assert(ID_PATTERN.test(id), `invalid owner ID "${id}"`);
   return `n-${id}-`;
 }
 
@@ -47,7 +47,7 @@ async function findOwnNode(
 ): Promise<string | undefined> {
   const { children } = await client.getChildren(directory);
   const names = children.filter(
-    (name) => name.startsWith(prefix) && NUMBER.test(name.slice(prefix.length)),
+    (name) => name.startsWith(prefix) && SEQUENCE_PATTERN.test(name.slice(prefix.length)),
   );
   let ownPath: string | undefined;
   for (const path of names.map((name) => childPath(directory, name))) {

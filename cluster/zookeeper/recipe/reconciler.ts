@@ -4,50 +4,26 @@
  * current pass.
  */
 import { isClusterError } from "../../base/error.ts";
+import { Latch } from "../../base/waiters.ts";
 import type { ZooKeeperClient } from "../client/client.ts";
 import type { ClientStatus } from "../client/status-feed.ts";
 import { isZooKeeperError } from "../protocol/errors.ts";
 import { delayRetry, isTransient } from "./retry.ts";
 
-/** One-shot latch. Raising it more than once has no further effect. */
-export class Signal {
-  readonly raised: Promise<void>;
-  #raise: () => void = () => {};
-  #isRaised = false;
-
-  constructor() {
-    this.raised = new Promise((resolve) => {
-      this.#raise = resolve;
-    });
-  }
-
-  get isRaised(): boolean {
-    return this.#isRaised;
-  }
-
-  /** Bound, so that it can be passed as a listener. */
-  readonly raise = (): void => {
-    this.#isRaised = true;
-    this.#raise();
-  };
-}
-
 export interface ReconcilerOptions {
   readonly client: ZooKeeperClient;
   /** Must be idempotent, because any pass may be interrupted and repeated. */
   readonly reconcile: () => Promise<void>;
-  readonly statusChanged?: (status: ClientStatus) => void;
-  /**
-   * Called when the loop stops on a non-transient error, including the final end of the session.
-   */
-  readonly failed: (error: unknown) => void;
+  readonly onStatus?: (status: ClientStatus) => void;
+  /** Called when the loop stops on a non-transient error, such as the final end of the session. */
+  readonly onFailure: (error: unknown) => void;
 }
 
 export class Reconciler {
   /** Resolves when the loop has stopped. */
   readonly ended: Promise<void>;
   readonly #options: ReconcilerOptions;
-  #signal = new Signal();
+  #triggerLatch = new Latch();
   #isStopped = false;
 
   constructor(options: ReconcilerOptions) {
@@ -61,7 +37,7 @@ export class Reconciler {
 
   /** Schedules another pass. */
   readonly trigger = (): void => {
-    this.#signal.raise();
+    this.#triggerLatch.release();
   };
 
   stop(): void {
@@ -70,19 +46,19 @@ export class Reconciler {
   }
 
   async #run(): Promise<void> {
-    const { client, reconcile, failed } = this.#options;
+    const { client, reconcile, onFailure: failed } = this.#options;
     const stopListening = client.onStatus((status) => {
-      if (!this.#isStopped) this.#options.statusChanged?.(status);
+      if (!this.#isStopped) this.#options.onStatus?.(status);
       this.trigger();
     });
     try {
       await Promise.resolve(); // Let the caller's constructor finish first.
       while (!this.#isStopped) {
         // Any trigger from here on causes another pass.
-        this.#signal = new Signal();
-        const { raised } = this.#signal;
+        this.#triggerLatch = new Latch();
+        const { released } = this.#triggerLatch;
         await this.#runPass(reconcile);
-        if (!this.#isStopped) await raised;
+        if (!this.#isStopped) await released;
       }
     } catch (error) {
       if (!this.#isStopped) failed(error);

@@ -1,4 +1,6 @@
 /** Retry helpers for idempotent operations. The client itself never retries (invariant M9). */
+
+import { sleep } from "../../base/clock.ts";
 import { isClusterError } from "../../base/error.ts";
 import type { ZooKeeperClient } from "../client/client.ts";
 import type { ErrorName } from "../protocol/errors.ts";
@@ -42,14 +44,9 @@ export async function withRetries<T>(
   }
 }
 
-/**
- * Waits before a retry. CONNECTION_LOST needs no delay, because requests queue until reconnected.
- */
+/** Waits before a retry, except after CONNECTION_LOST: requests then queue until reconnected. */
 export async function delayRetry({ clock }: ZooKeeperClient, error: unknown): Promise<void> {
-  if (isClusterError(error, "CONNECTION_LOST")) return;
-  await new Promise<void>((resolve) => {
-    clock.after(RETRY_DELAY_MS, resolve);
-  });
+  if (!isClusterError(error, "CONNECTION_LOST")) await sleep(clock, RETRY_DELAY_MS);
 }
 
 /** Resolves with `result`, or with undefined if it fails with `code`. */

@@ -40,7 +40,7 @@ export class Registration {
     this.#reconciler = new Reconciler({
       client: options.client,
       reconcile: () => this.#reconcile(),
-      failed: options.onFailure,
+      onFailure: options.onFailure,
     });
   }
 
@@ -82,8 +82,7 @@ export class Registration {
   /** Deletes the znode left by an earlier session of this member. */
   async #takeOver(ownPath: string): Promise<void> {
     const { client } = this.#options;
-    // Another live session replaced our znode. Fail, or the two sessions would replace each other's
-    // znode forever.
+    // Another live session replaced our znode. Fail, or the two would take turns forever.
     if (this.#registeredSession === client.sessionId) {
       const hint = "another session has taken this name";
       throw new ZooKeeperError("NODEEXISTS", { operation: "register", path: ownPath, hint });
@@ -106,7 +105,7 @@ export class MemberList {
   readonly #reconciler: Reconciler;
   /** Member data that has been read and is still being watched. */
   readonly #cache = new Map<string, Uint8Array>();
-  #reported: Members | undefined;
+  #reportedMembers: Members | undefined;
 
   constructor(options: MemberListOptions) {
     this.#options = options;
@@ -114,16 +113,16 @@ export class MemberList {
       client: options.client,
       reconcile: () => this.#reconcile(),
       // The watches ended with the session, so the cache is no longer valid.
-      statusChanged: ({ status }) => {
+      onStatus: ({ status }) => {
         if (status === "expired") this.#cache.clear();
       },
-      failed: options.onFailure,
+      onFailure: options.onFailure,
     });
   }
 
   /** The last known members. May be stale while disconnected. */
   get members(): Members {
-    return this.#reported ?? new Map();
+    return this.#reportedMembers ?? new Map();
   }
 
   async stop(): Promise<void> {
@@ -140,11 +139,11 @@ export class MemberList {
     const children = listing?.children ?? [];
     for (const name of this.#cache.keys()) if (!children.includes(name)) this.#cache.delete(name);
     await Promise.all(children.map((name) => this.#read(name)));
-    if (this.#reconciler.isStopped || sameMembers(this.#reported, this.#cache)) return;
-    this.#reported = new Map(
+    if (this.#reconciler.isStopped || sameMembers(this.#reportedMembers, this.#cache)) return;
+    this.#reportedMembers = new Map(
       [...this.#cache].toSorted(([left], [right]) => (left < right ? -1 : 1)),
     );
-    onChange(this.#reported);
+    onChange(this.#reportedMembers);
   }
 
   async #read(name: string): Promise<void> {

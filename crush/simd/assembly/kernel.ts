@@ -22,7 +22,7 @@ import {
   size,
   typeOf,
 } from "./map";
-import { execute, nextRoot, resultMax } from "./rule";
+import { execute, nextRoot, maxResults } from "./rule";
 import {
   laneRowCount,
   laneR,
@@ -50,7 +50,7 @@ export {
   slotCount,
   type,
 } from "./map";
-export { resultMax } from "./rule";
+export { maxResults } from "./rule";
 
 /** The exact scalar choice in JavaScript, for any bucket algorithm. */
 // @ts-ignore: decorator
@@ -59,7 +59,7 @@ declare function chooseExactly(bucket: i32, x: i32, r: i32, position: i32): i32;
 
 /** Address of the rule's steps. simd-kernel.ts sets this and the following addresses. */
 export let program: usize = 0;
-/** Three lists of `resultMax` IDs per lane. */
+/** Three lists of `maxResults` IDs per lane. */
 export let lists: usize = 0;
 export let xs: usize = 0;
 export let results: usize = 0;
@@ -78,7 +78,7 @@ const laneView: usize = memory.data(32, 16);
 const laneIsWeighted: usize = memory.data(32, 16);
 
 /** Inputs assigned to lanes so far, and the total. */
-let started: i32 = 0;
+let startedCount: i32 = 0;
 let count: i32 = 0;
 
 // @ts-ignore: decorator
@@ -87,21 +87,21 @@ function laneAt(index: i32): Lane {
   return changetype<Lane>(lanes + <usize>index * offsetof<Lane>());
 }
 
-/** Maps the first `xCount` of `xs`, writing `resultMax` words of `results` for each. */
+/** Maps the first `xCount` of `xs`, writing `maxResults` words of `results` for each. */
 export function map(xCount: i32): void {
-  started = 0;
+  startedCount = 0;
   count = xCount;
-  let busy = 0;
+  let busyLaneCount = 0;
   for (let index = 0; index < LANE_COUNT; index++) {
     const lane = laneAt(index);
-    const listSize = <usize>resultMax << 2;
+    const listSize = <usize>maxResults << 2;
     lane.working = lists + <usize>(3 * index) * listSize;
     lane.out = lane.working + listSize;
     lane.leaves = lane.out + listSize;
     retire(index);
-    if (nextX(lane) && advanceLane(index, lane, lane.bucket, DESCENDING)) busy++;
+    if (nextX(lane) && advanceLane(index, lane, lane.bucket, DESCENDING)) busyLaneCount++;
   }
-  while (busy > 0) {
+  while (busyLaneCount > 0) {
     const ambiguous = anyWeighted() ? chooseWeighted() : chooseEqual();
     for (let index = 0; index < LANE_COUNT; index++) {
       const view = at(laneView, index);
@@ -110,7 +110,7 @@ export function map(xCount: i32): void {
       const chosen = (ambiguous >> index) & 1
         ? chooseExactly(lane.bucket, lane.x, lane.r, positionOf(lane))
         : at(item, at(firstRow, view) + at(winner, index));
-      if (!advanceLane(index, lane, chosen, typeOf(chosen))) busy--;
+      if (!advanceLane(index, lane, chosen, typeOf(chosen))) busyLaneCount--;
     }
   }
 }
@@ -184,10 +184,10 @@ function positionOf(lane: Lane): i32 {
 
 /** Starts the lane on the next x that needs a bucket choice. Returns false if there is none. */
 function nextX(lane: Lane): bool {
-  while (started < count) {
-    lane.x = at(xs, started);
-    lane.result = results + ((<usize>started * <usize>resultMax) << 2);
-    started++;
+  while (startedCount < count) {
+    lane.x = at(xs, startedCount);
+    lane.result = results + ((<usize>startedCount * <usize>maxResults) << 2);
+    startedCount++;
     lane.emitted = 0;
     lane.workingCount = 0;
     lane.step = changetype<Step>(program);

@@ -12,7 +12,7 @@ export const STEP_FIRSTN: i32 = 2;
 export const STEP_INDEP: i32 = 3;
 export const STEP_END: i32 = 4;
 
-/** A rule step with its effective settings, as encoded by simd-program.ts. */
+/** A rule step with its effective settings, as encoded by simd-kernel.ts. */
 @unmanaged
 export class Step {
   kind: i32;
@@ -34,7 +34,7 @@ export class Lane {
   emitted: i32;
   step: Step;
 
-  /** Working set and output lists, of `resultMax` entries each. */
+  /** Working set and output lists, of `maxResults` entries each. */
   working: usize;
   out: usize;
   leaves: usize;

@@ -5,9 +5,9 @@ import { Lane, put, Step, STEP_EMIT, STEP_END, STEP_FIRSTN, STEP_TAKE } from "./
 import { at, typeOf } from "./map";
 
 /** Maximum IDs per mapping, set by simd-kernel.ts. */
-export let resultMax: i32 = 0;
+export let maxResults: i32 = 0;
 
-/** Padding that fills a short mapping up to `resultMax` entries. */
+/** Padding that fills a short mapping up to `maxResults` entries. */
 const VACANT: i32 = 0x7ffffffe;
 
 /** Executes steps until a bucket choice is needed. Returns false if the rule has finished. */
@@ -15,7 +15,7 @@ export function execute(lane: Lane): bool {
   while (true) {
     const step = lane.step;
     if (step.kind == STEP_END) {
-      while (lane.emitted < resultMax) put(lane.result, lane.emitted++, VACANT);
+      while (lane.emitted < maxResults) put(lane.result, lane.emitted++, VACANT);
       return false;
     }
     if (step.kind == STEP_TAKE) {
@@ -40,7 +40,7 @@ function beginRoot(lane: Lane): bool {
   if (step.replicas <= 0) return false;
   while (++lane.root < lane.workingCount) {
     if (typeOf(at(lane.working, lane.root)) <= 0) continue;
-    lane.end = min(step.replicas, resultMax - lane.start);
+    lane.end = min(step.replicas, maxResults - lane.start);
     const started = step.kind == STEP_FIRSTN ? beginFirstn(lane) : beginIndep(lane);
     if (started) return true;
     lane.start += filled(lane);
@@ -83,7 +83,7 @@ function advance(lane: Lane): void {
 }
 
 function emit(lane: Lane): void {
-  for (let i = 0; i < lane.workingCount && lane.emitted < resultMax; i++) {
+  for (let i = 0; i < lane.workingCount && lane.emitted < maxResults; i++) {
     put(lane.result, lane.emitted++, at(lane.working, i));
   }
   lane.workingCount = 0;

@@ -1,5 +1,5 @@
 /**
- * Access control lists: the stored form, canned ACLs, grantees and grant evaluation. Grants to
+ * Access control lists: the stored form, canned ACLs, grant evaluation and the XML form. Grants to
  * groups are sorted before grants to users, as in S3, because some clients rely on that order.
  */
 import {
@@ -12,7 +12,18 @@ import {
   union,
 } from "../../../cluster/wire/codec.ts";
 import type { User } from "../../users/user.ts";
-import { S3Error } from "../s3-error.ts";
+import { invalidArgument, S3_ERRORS, S3Error } from "../s3-error.ts";
+import {
+  checkChildren,
+  childrenNamed,
+  malformedXml,
+  optionalChild,
+  readXml,
+  requiredChild,
+  requiredText,
+  type XmlElement,
+} from "../xml/xml-reader.ts";
+import { fieldsXml, type XmlNode } from "../xml/xml-writer.ts";
 
 export const PERMISSIONS = ["READ", "WRITE", "READ_ACP", "WRITE_ACP", "FULL_CONTROL"] as const;
 export type Permission = (typeof PERMISSIONS)[number];
@@ -51,16 +62,16 @@ const grant = record({
   }),
   permission: oneOf(...PERMISSIONS),
 });
-const stored = record({ owner: str, grants: optional(list(grant, { max: MAX_GRANTS })) });
+const compactAcl = record({ owner: str, grants: optional(list(grant, { max: MAX_GRANTS })) });
 
 /** Nearly all ACLs are private, so those are stored as just the owner. */
 export const aclRecord: Codec<Acl> = {
-  encode: (out, acl) => stored.encode(out, isPrivate(acl) ? { owner: acl.owner } : acl),
+  encode: (out, acl) => compactAcl.encode(out, isPrivate(acl) ? { owner: acl.owner } : acl),
   decode(input) {
-    const { owner, grants } = stored.decode(input);
+    const { owner, grants } = compactAcl.decode(input);
     return grants === undefined ? privateAcl(owner) : { owner, grants };
   },
-  minEntrySize: stored.minEntrySize ?? 0,
+  minSize: compactAcl.minSize ?? 0,
 };
 
 export function grantTo(id: string, permission: Permission): Grant {
@@ -149,9 +160,7 @@ export interface Accounts {
 
 export function userGrantee(id: string, accounts: Accounts): Grantee {
   if (accounts.byId(id) !== undefined) return { type: "user", id };
-  throw new S3Error("InvalidArgument", "Invalid id", {
-    details: { ArgumentName: "CanonicalUser/ID", ArgumentValue: id },
-  });
+  throw invalidArgument("CanonicalUser/ID", id, "Invalid id");
 }
 
 /** Resolves the address to a user ID, because email addresses can change. */
@@ -168,12 +177,83 @@ const GROUPS: ReadonlyMap<string, Group> = new Map(
 export function groupGrantee(uri: string): Grantee {
   const group = GROUPS.get(uri);
   if (group !== undefined) return { type: "group", group };
-  throw new S3Error("InvalidArgument", "Invalid group uri", {
-    details: { ArgumentName: "Group/URI", ArgumentValue: uri },
-  });
+  throw invalidArgument("Group/URI", uri, "Invalid group uri");
 }
 
 export function createCheckedAcl(owner: string, grants: readonly Grant[]): Acl {
   if (grants.length <= MAX_GRANTS) return createAcl(owner, grants);
   throw new S3Error("InvalidArgument", `An ACL can have at most ${MAX_GRANTS} grants.`);
+}
+
+const XML_ROOT = "AccessControlPolicy";
+
+/** Invalid XML is reported as MalformedACLError instead of MalformedXML. */
+export function readAcl(body: string | Uint8Array, owner: string, accounts: Accounts): Acl {
+  try {
+    return parseAcl(readXml(body, XML_ROOT), owner, accounts);
+  } catch (cause) {
+    throw cause instanceof S3Error && cause.code === "MalformedXML" ? malformedAcl(cause) : cause;
+  }
+}
+
+function malformedAcl(cause: S3Error): S3Error {
+  const reason = cause.message.slice(S3_ERRORS.MalformedXML[1].length);
+  return new S3Error("MalformedACLError", S3_ERRORS.MalformedACLError[1] + reason, { cause });
+}
+
+function parseAcl(root: XmlElement, owner: string, accounts: Accounts): Acl {
+  checkChildren(root, "Owner", "AccessControlList");
+  const ownerElement = optionalChild(root, "Owner");
+  if (ownerElement !== undefined && requiredText(ownerElement, "ID") !== owner) {
+    throw new S3Error("AccessDenied", "The owner cannot be changed with an ACL.");
+  }
+  const list = requiredChild(root, "AccessControlList");
+  checkChildren(list, "Grant");
+  return createCheckedAcl(
+    owner,
+    childrenNamed(list, "Grant").map((grant) => parseGrant(grant, accounts)),
+  );
+}
+
+function parseGrant(grant: XmlElement, accounts: Accounts): Grant {
+  checkChildren(grant, "Grantee", "Permission");
+  const text = requiredText(grant, "Permission").trim();
+  const permission = PERMISSIONS.find((name) => name === text);
+  if (permission === undefined) throw malformedXml(`${text} is not a valid permission.`);
+  return { grantee: parseGrantee(requiredChild(grant, "Grantee"), accounts), permission };
+}
+
+function parseGrantee(grantee: XmlElement, accounts: Accounts): Grantee {
+  const type = grantee.attributes.get("xsi:type");
+  switch (type) {
+    case "CanonicalUser":
+      return userGrantee(requiredText(grantee, "ID"), accounts);
+    case "AmazonCustomerByEmail":
+      return emailGrantee(requiredText(grantee, "EmailAddress"), accounts);
+    case "Group":
+      return groupGrantee(requiredText(grantee, "URI"));
+    default:
+      throw malformedXml("The xsi:type of a Grantee is missing or not valid.");
+  }
+}
+
+export function aclXml({ owner, grants }: Acl, accounts: Accounts): XmlNode {
+  const grantList = grants.map((grant) => grantXml(grant, accounts));
+  return [XML_ROOT, fieldsXml({ Owner: userXml(owner, accounts), AccessControlList: grantList })];
+}
+
+const XSI = "http://www.w3.org/2001/XMLSchema-instance";
+
+function grantXml({ grantee, permission }: Grant, accounts: Accounts): XmlNode {
+  const [type, content]: [string, readonly XmlNode[]] =
+    grantee.type === "group"
+      ? ["Group", [["URI", GROUP_URIS[grantee.group]]]]
+      : ["CanonicalUser", userXml(grantee.id, accounts)];
+  const granteeXml: XmlNode = ["Grantee", content, { "xmlns:xsi": XSI, "xsi:type": type }];
+  return ["Grant", [granteeXml, ["Permission", permission]]];
+}
+
+/** DisplayName is omitted if the user has been removed. */
+function userXml(id: string, accounts: Accounts): readonly XmlNode[] {
+  return fieldsXml({ ID: id, DisplayName: accounts.byId(id)?.displayName });
 }

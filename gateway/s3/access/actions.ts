@@ -12,16 +12,22 @@ export interface ActionRule {
    */
   readonly owner: "bucket" | "object";
   /** The ACL permission that allows the action. Undefined if only a policy can grant it. */
-  readonly acl?: { readonly of: "bucket" | "object"; readonly permission: Permission };
+  readonly acl?: { readonly resource: "bucket" | "object"; readonly permission: Permission };
 }
 
 const BUCKET_OWNER: ActionRule = { owner: "bucket" };
 const OBJECT_OWNER: ActionRule = { owner: "object" };
-const LIST: ActionRule = { owner: "bucket", acl: { of: "bucket", permission: "READ" } };
-const WRITE: ActionRule = { owner: "bucket", acl: { of: "bucket", permission: "WRITE" } };
-const READ: ActionRule = { owner: "object", acl: { of: "object", permission: "READ" } };
-const READ_ACP: ActionRule = { owner: "object", acl: { of: "object", permission: "READ_ACP" } };
-const WRITE_ACP: ActionRule = { owner: "object", acl: { of: "object", permission: "WRITE_ACP" } };
+const LIST: ActionRule = { owner: "bucket", acl: { resource: "bucket", permission: "READ" } };
+const WRITE: ActionRule = { owner: "bucket", acl: { resource: "bucket", permission: "WRITE" } };
+const READ: ActionRule = { owner: "object", acl: { resource: "object", permission: "READ" } };
+const READ_ACP: ActionRule = {
+  owner: "object",
+  acl: { resource: "object", permission: "READ_ACP" },
+};
+const WRITE_ACP: ActionRule = {
+  owner: "object",
+  acl: { resource: "object", permission: "WRITE_ACP" },
+};
 
 /** The rule for each action. Unused actions are included so that policies written for AWS load. */
 export const ACTIONS = {
@@ -38,7 +44,7 @@ export const ACTIONS = {
   "s3:DeleteObjectVersionTagging": OBJECT_OWNER,
   "s3:GetAccelerateConfiguration": BUCKET_OWNER,
   "s3:GetAnalyticsConfiguration": BUCKET_OWNER,
-  "s3:GetBucketAcl": { owner: "bucket", acl: { of: "bucket", permission: "READ_ACP" } },
+  "s3:GetBucketAcl": { owner: "bucket", acl: { resource: "bucket", permission: "READ_ACP" } },
   "s3:GetBucketCORS": BUCKET_OWNER,
   // Clients call this first, and HeadBucket already shows the region to anyone who can list.
   "s3:GetBucketLocation": LIST,
@@ -80,7 +86,7 @@ export const ACTIONS = {
   "s3:ObjectOwnerOverrideToBucketOwner": BUCKET_OWNER,
   "s3:PutAccelerateConfiguration": BUCKET_OWNER,
   "s3:PutAnalyticsConfiguration": BUCKET_OWNER,
-  "s3:PutBucketAcl": { owner: "bucket", acl: { of: "bucket", permission: "WRITE_ACP" } },
+  "s3:PutBucketAcl": { owner: "bucket", acl: { resource: "bucket", permission: "WRITE_ACP" } },
   "s3:PutBucketCORS": BUCKET_OWNER,
   "s3:PutBucketLogging": BUCKET_OWNER,
   "s3:PutBucketNotification": BUCKET_OWNER,
@@ -206,7 +212,7 @@ const OPERATION_ACTIONS = {
   UploadPart: ["s3:PutObject"],
   UploadPartCopy: ["s3:PutObject"],
 } as const satisfies Readonly<
-  Partial<Record<Operation, readonly [action: S3Action, ofNamedVersion?: S3Action]>>
+  Partial<Record<Operation, readonly [action: S3Action, versionAction?: S3Action]>>
 >;
 
 export type AuthorizedOperation = keyof typeof OPERATION_ACTIONS;

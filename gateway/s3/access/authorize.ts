@@ -37,7 +37,7 @@ export type Verdict =
   | "allowed by policy"
   | "allowed as owner"
   | "allowed by ACL"
-  | "not allowed by anything";
+  | "denied by default";
 
 export function authorize(access: AccessRequest): void {
   if (!isAllowed(access)) throw accessDenied(access);
@@ -72,7 +72,7 @@ export function decide(access: AccessRequest): Verdict {
     return "allowed by policy";
   }
   if (isOwner) return "allowed as owner";
-  return isAllowedByAcl(access) ? "allowed by ACL" : "not allowed by anything";
+  return isAllowedByAcl(access) ? "allowed by ACL" : "denied by default";
 }
 
 /** Actions that a policy cannot deny to the owner, who needs them to recover from a lockout. */
@@ -102,7 +102,7 @@ function isResourceOwner({
 
 function isAllowedByAcl({ action, requester, bucket, objectAcl }: AccessRequest): boolean {
   const { acl: rule }: ActionRule = ACTIONS[action];
-  const acl = rule?.of === "bucket" ? bucket.acl : objectAcl;
+  const acl = rule?.resource === "bucket" ? bucket.acl : objectAcl;
   if (rule === undefined || acl === undefined) return false;
   return isGranted(effectiveAcl(acl, bucket), {
     permission: rule.permission,
@@ -148,10 +148,7 @@ export function authorizeMissing(access: AccessRequest): void {
   if (decide(access) === "denied by policy" || !isAllowed(listing)) throw accessDenied(access);
 }
 
-/**
- * Computes GetBucketPolicyStatus. A missing policy is not an error, because the ACL can also make a
- * bucket public.
- */
+/** Computes GetBucketPolicyStatus. An ACL can make a bucket public even without a policy. */
 export function isPublicBucket(bucket: BucketAccessSettings): boolean {
   const { acl, policy, publicAccessBlock } = bucket;
   const countsAcl = publicAccessBlock?.ignorePublicAcls !== true;

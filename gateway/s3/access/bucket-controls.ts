@@ -1,7 +1,4 @@
-/**
- * Two bucket settings that restrict ACLs and policies: object ownership and the public access
- * block.
- */
+/** The bucket settings that restrict ACLs and policies: ownership and public access block. */
 import { bool, oneOf, record, type TypeOf } from "../../../cluster/wire/codec.ts";
 import { S3Error } from "../s3-error.ts";
 import {
@@ -102,13 +99,6 @@ export function readPublicAccessBlock(body: XmlSource): PublicAccessBlock {
 }
 
 export function publicAccessBlockXml(block: PublicAccessBlock): XmlNode {
-  return [
-    BLOCK_ROOT,
-    [
-      [BLOCK_ELEMENTS.blockPublicAcls, String(block.blockPublicAcls)],
-      [BLOCK_ELEMENTS.ignorePublicAcls, String(block.ignorePublicAcls)],
-      [BLOCK_ELEMENTS.blockPublicPolicy, String(block.blockPublicPolicy)],
-      [BLOCK_ELEMENTS.restrictPublicBuckets, String(block.restrictPublicBuckets)],
-    ],
-  ];
+  const settings = Object.keys(BLOCK_ELEMENTS) as (keyof PublicAccessBlock)[];
+  return [BLOCK_ROOT, settings.map((name): XmlNode => [BLOCK_ELEMENTS[name], String(block[name])])];
 }

@@ -14,7 +14,7 @@ export interface SignatureInfo {
   readonly scheme: "v4" | "v2" | "anonymous";
   readonly via: "header" | "query" | "form";
   /** The signed request time. Undefined for anonymous requests. */
-  readonly signedMs: number | undefined;
+  readonly signedAtMs: number | undefined;
 }
 
 export interface RequestContext {
@@ -70,7 +70,7 @@ const KEYS: Readonly<Record<string, KeyValues>> = {
   "s3:prefix": parameter("prefix"),
   "s3:requestobjecttagkeys": (context) => [...requestTags(context).keys()],
   "s3:signatureage": ({ request: { signature, nowMs } }) =>
-    toValueList(signature.signedMs).map((signedMs) => String(nowMs - signedMs)),
+    toValueList(signature.signedAtMs).map((signedAtMs) => String(nowMs - signedAtMs)),
   "s3:signatureversion": ({ request }) => SIGNATURE_VERSIONS[request.signature.scheme],
   "s3:versionid": parameter("versionId"),
   "s3:x-amz-copy-source": (context) =>
@@ -155,10 +155,7 @@ function requestTags(context: ConditionContext): ReadonlyMap<string, string> {
 
 const PARSE_STEPS_PER_BYTE = 4;
 
-/**
- * Returns a header that the caller parses on every lookup, and charges the parsing to the policy
- * budget.
- */
+/** Returns a header that is parsed on every lookup, and charges the policy budget for it. */
 function headerToParse({ request, budget }: ConditionContext, name: string): string | undefined {
   const value = request.headers[name];
   budget?.spend((value?.length ?? 0) * PARSE_STEPS_PER_BYTE);

@@ -20,12 +20,12 @@ interface ValueMatcher {
   readonly isFixed: boolean;
 }
 
-interface Dialect {
+interface PolicySyntax {
   readonly hasVariables: boolean;
 }
 
 /** Compiles one policy value. Returns undefined if it is not valid for the operator. */
-type Operator = (value: string, dialect: Dialect) => ValueMatcher | undefined;
+type Operator = (value: string, syntax: PolicySyntax) => ValueMatcher | undefined;
 
 const equals: Operator = (value, { hasVariables }) => {
   const text = parsePolicyText(value, { hasWildcards: false, hasVariables });
@@ -121,11 +121,8 @@ const NEGATED_OPERATORS: ReadonlyMap<string, string> = new Map([
   ["DateNotEquals", "DateEquals"],
 ]);
 
-/**
- * Condition keys that make a statement non-public, by AWS's definition, if they are compared with
- * fixed values.
- */
-const NARROWING_KEYS = [
+/** AWS considers a statement non-public if it compares one of these keys with fixed values. */
+const NON_PUBLIC_KEYS = [
   "aws:principalaccount",
   "aws:principalarn",
   "aws:principalorgid",
@@ -145,14 +142,14 @@ const NARROWING_KEYS = [
 export interface Condition {
   holds(context: ConditionContext): boolean;
   /** Whether this condition makes a statement with Principal "*" non-public. */
-  readonly isNarrow: boolean;
+  readonly restrictsAccess: boolean;
 }
 
-export function parseConditions(value: unknown, dialect: Dialect): readonly Condition[] {
+export function parseConditions(value: unknown, syntax: PolicySyntax): readonly Condition[] {
   const conditions = value === undefined ? {} : asObject(value, "Condition");
   return Object.entries(conditions).flatMap(([operator, keys]) =>
     Object.entries(asObject(keys, operator)).map(([key, values]) =>
-      parseCondition({ operator, key, values: readValues(key, values) }, dialect),
+      parseCondition({ operator, key, values: readValues(key, values) }, syntax),
     ),
   );
 }
@@ -163,7 +160,7 @@ interface RawCondition {
   readonly values: readonly string[];
 }
 
-function parseCondition({ operator, key, values }: RawCondition, dialect: Dialect): Condition {
+function parseCondition({ operator, key, values }: RawCondition, syntax: PolicySyntax): Condition {
   const getRequestValues = conditionKey(key);
   if (getRequestValues === undefined)
     throw malformedPolicy(`Policy has an invalid condition key: ${key}`);
@@ -174,7 +171,7 @@ function parseCondition({ operator, key, values }: RawCondition, dialect: Dialec
   const matchers = parseMatchers(
     { operator, key, values },
     NEGATED_OPERATORS.get(name) ?? name,
-    dialect,
+    syntax,
   );
   // Without a set qualifier, a negated operator must hold for every value.
   const isForAll = set === undefined ? isNegated : set === "ForAllValues";
@@ -190,10 +187,10 @@ function parseCondition({ operator, key, values }: RawCondition, dialect: Dialec
       };
       return isForAll ? actual.every(passes) : actual.some(passes);
     },
-    isNarrow:
+    restrictsAccess:
       !holdsIfAbsent &&
       !isNegated &&
-      NARROWING_KEYS.includes(key.toLowerCase()) &&
+      NON_PUBLIC_KEYS.includes(key.toLowerCase()) &&
       matchers.every((matcher) => matcher.isFixed),
   };
 }
@@ -201,7 +198,7 @@ function parseCondition({ operator, key, values }: RawCondition, dialect: Dialec
 function parseMatchers(
   { operator, key, values }: RawCondition,
   name: string,
-  dialect: Dialect,
+  syntax: PolicySyntax,
 ): ValueMatcher[] {
   const parse = OPERATORS.get(name);
   if (parse === undefined) throw malformedPolicy(`Invalid Condition type: ${operator}`);
@@ -209,7 +206,7 @@ function parseMatchers(
     // The request value is normalized to have no leading slash.
     const expected =
       key.toLowerCase() === "s3:x-amz-copy-source" ? value.replace(/^\//, "") : value;
-    const matcher = parse(expected, dialect);
+    const matcher = parse(expected, syntax);
     if (matcher === undefined)
       throw malformedPolicy(`"${value}" is not a valid value for ${operator}.`);
     return matcher;
@@ -223,7 +220,7 @@ function nullCondition(getRequestValues: KeyValues, values: readonly string[]): 
   }
   return {
     holds: (context) => (getRequestValues(context).length === 0) === (expected === "true"),
-    isNarrow: false,
+    restrictsAccess: false,
   };
 }
 
@@ -252,38 +249,38 @@ export interface IpRange {
   readonly bits: number;
 }
 
-const BITS = 128;
-const MAPPED = 0xffffn << 32n;
-const MAPPED_BITS = 96;
+const IPV6_BITS = 128;
+const IPV4_MAPPED = 0xffffn << 32n;
+const IPV4_PREFIX_BITS = 96;
 
 export function parseIpRange(text: string): IpRange | undefined {
   const [address = "", size, ...more] = text.split("/");
   const start = parseIp(address);
   if (start === undefined || more.length > 0) return undefined;
   const isV4 = !address.includes(":");
-  const maxBits = isV4 ? BITS - MAPPED_BITS : BITS;
+  const maxBits = isV4 ? IPV6_BITS - IPV4_PREFIX_BITS : IPV6_BITS;
   if (size !== undefined && !/^\d{1,3}$/.test(size)) return undefined;
   const bits = size === undefined ? maxBits : Number(size);
   if (bits > maxBits) return undefined;
-  return { start, bits: isV4 ? MAPPED_BITS + bits : bits };
+  return { start, bits: isV4 ? IPV4_PREFIX_BITS + bits : bits };
 }
 
 export function isInRange(address: string, { start, bits }: IpRange): boolean {
   const ip = parseIp(address);
-  const hostBits = BigInt(BITS - bits);
+  const hostBits = BigInt(IPV6_BITS - bits);
   return ip !== undefined && ip >> hostBits === start >> hostBits;
 }
 
 /** AWS considers a range public if it is wider than /8 for IPv4 or /32 for IPv6. */
 export function isBroad({ start, bits }: IpRange): boolean {
-  const isV4 = bits >= MAPPED_BITS && start >> 32n === MAPPED >> 32n;
-  return bits < (isV4 ? MAPPED_BITS + 8 : 32);
+  const isV4 = bits >= IPV4_PREFIX_BITS && start >> 32n === IPV4_MAPPED >> 32n;
+  return bits < (isV4 ? IPV4_PREFIX_BITS + 8 : 32);
 }
 
 function parseIp(text: string): bigint | undefined {
   if (!text.includes(":")) {
     const v4 = parseV4(text);
-    return v4 === undefined ? undefined : MAPPED | v4;
+    return v4 === undefined ? undefined : IPV4_MAPPED | v4;
   }
   // Strip the zone ID, as in fe80::1%eth0.
   const [address = ""] = text.split("%", 1);

@@ -1,6 +1,4 @@
-/**
- * Strict parsing of policy JSON. Nothing may be dropped: an ignored condition can expose a bucket.
- */
+/** Strict parsing of policy JSON: a condition that is silently ignored can expose a bucket. */
 import { utf8Size } from "../../../cluster/base/bytes.ts";
 import { S3Error } from "../s3-error.ts";
 

@@ -151,9 +151,7 @@ function parseResource(text: string, { bucket, hasVariables }: ParseContext): Po
   return parsePolicyText(path, rules);
 }
 
-/**
- * Whether `path` can match the bucket, judging by the text before its first wildcard or variable.
- */
+/** Whether `path` can match the bucket, judging by the text before any wildcard or variable. */
 function canMatchBucket(path: string, bucket: string): boolean {
   const [start = ""] = path.split(/[/*?$]/, 1);
   const end = path.charAt(start.length);
@@ -167,7 +165,7 @@ function checkNames(value: JsonObject, field: string, ...names: readonly string[
 
 function isPublicStatement({ effect, principals, conditions }: Statement): boolean {
   const allowsEveryone = effect === "Allow" && isPublicPrincipal(principals.value);
-  return allowsEveryone && !conditions.some(({ isNarrow }) => isNarrow);
+  return allowsEveryone && !conditions.some(({ restrictsAccess }) => restrictsAccess);
 }
 
 export interface PolicyRequest extends ConditionContext {

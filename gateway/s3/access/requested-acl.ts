@@ -2,7 +2,7 @@
  * Determines the ACL that a request sets on a bucket or object, from its headers or body, subject
  * to the bucket's ownership controls and public access block.
  */
-import { S3Error } from "../s3-error.ts";
+import { invalidArgument, S3Error } from "../s3-error.ts";
 import {
   type Accounts,
   type Acl,
@@ -16,9 +16,9 @@ import {
   type Owners,
   type Permission,
   privateAcl,
+  readAcl,
   userGrantee,
 } from "./acl.ts";
-import { readAcl } from "./acl-xml.ts";
 import type { BucketAccessSettings } from "./authorize.ts";
 import { checkAclAllowsOwnership, type Ownership } from "./bucket-controls.ts";
 import type { BucketPolicy } from "./policy.ts";
@@ -26,7 +26,7 @@ import type { BucketPolicy } from "./policy.ts";
 type Headers = Readonly<Record<string, string | undefined>>;
 
 interface AclRequest {
-  readonly headers: Readonly<Record<string, string | undefined>>;
+  readonly headers: Headers;
   readonly accounts: Accounts;
 }
 
@@ -47,10 +47,7 @@ export interface NewObject extends AclRequest {
   readonly writerId: string | undefined;
 }
 
-/**
- * Returns the ACL of a new object, including a copy or a multipart upload. The ACL also records the
- * object's owner.
- */
+/** Returns the ACL, and so the owner, of a new object, copy or multipart upload. */
 export function newObjectAcl({ headers, accounts, bucket, writerId }: NewObject): Acl {
   const { ownership, acl: bucketAcl } = bucket;
   const bucketOwner = bucketAcl.owner;
@@ -154,9 +151,7 @@ export function aclFromHeaders(
 function parseCanned(name: string, owners: Owners): Acl {
   const acl = cannedAcl(name, owners);
   if (acl !== undefined) return acl;
-  throw new S3Error("InvalidArgument", "x-amz-acl is not a valid canned ACL.", {
-    details: { ArgumentName: "x-amz-acl", ArgumentValue: name },
-  });
+  throw invalidArgument("x-amz-acl", name, "x-amz-acl is not a valid canned ACL.");
 }
 
 /** One grantee in a list such as `id="a1b2", uri="http://..."`. The quotes are optional. */

@@ -45,36 +45,36 @@ export function hasWildcards(pattern: string): boolean {
 
 /** `pattern` is the output of `encodeWildcards`, possibly concatenated with literal text. */
 export function matchesWildcards(pattern: string, text: string, budget?: PolicyBudget): boolean {
-  let at = 0;
-  let next = 0;
-  let retryAt = 0;
-  let retryNext = -1;
-  while (at < text.length) {
-    const expected = pattern.charCodeAt(next);
+  let textAt = 0;
+  let patternAt = 0;
+  let retryTextAt = 0;
+  let retryPatternAt = -1;
+  while (textAt < text.length) {
+    const expected = pattern.charCodeAt(patternAt);
     if (expected === ANY_CODE) {
-      next += 1;
-      retryAt = at;
-      retryNext = next;
-    } else if (expected === text.charCodeAt(at)) {
-      at += 1;
-      next += 1;
+      patternAt += 1;
+      retryTextAt = textAt;
+      retryPatternAt = patternAt;
+    } else if (expected === text.charCodeAt(textAt)) {
+      textAt += 1;
+      patternAt += 1;
     } else if (expected === ONE_CODE) {
-      at += isSurrogatePair(text, at) ? 2 : 1;
-      next += 1;
-    } else if (retryNext >= 0) {
-      budget?.spend(next - retryNext + 1);
-      retryAt += 1;
-      at = retryAt;
-      next = retryNext;
+      textAt += isSurrogatePair(text, textAt) ? 2 : 1;
+      patternAt += 1;
+    } else if (retryPatternAt >= 0) {
+      budget?.spend(patternAt - retryPatternAt + 1);
+      retryTextAt += 1;
+      textAt = retryTextAt;
+      patternAt = retryPatternAt;
     } else {
       return false;
     }
   }
-  while (pattern.charCodeAt(next) === ANY_CODE) next += 1;
-  return next === pattern.length;
+  while (pattern.charCodeAt(patternAt) === ANY_CODE) patternAt += 1;
+  return patternAt === pattern.length;
 }
 
 /** Characters outside the BMP take two UTF-16 code units. */
-function isSurrogatePair(text: string, at: number): boolean {
-  return (text.codePointAt(at) ?? 0) > 0xffff;
+function isSurrogatePair(text: string, textAt: number): boolean {
+  return (text.codePointAt(textAt) ?? 0) > 0xffff;
 }

@@ -5,7 +5,7 @@
 import type { Secret } from "../../../cluster/config/config-value.ts";
 import type { HttpRequest, PublicUrl } from "../protocol/request.ts";
 import { parseBasic } from "../protocol/timestamp.ts";
-import { S3Error } from "../s3-error.ts";
+import { invalidArgument, S3Error } from "../s3-error.ts";
 import {
   inferPayloadHash,
   type PayloadMode,
@@ -33,7 +33,7 @@ export interface Identity {
   readonly scheme: "v4" | "v2" | "anonymous";
   readonly via: "header" | "query";
   /** The signed request time. Undefined for anonymous requests and SigV2 presigned URLs. */
-  readonly signedMs: number | undefined;
+  readonly signedAtMs: number | undefined;
   readonly body: PayloadMode;
   /**
    * The request headers, plus headers that a presigned URL carries in its query (see
@@ -129,25 +129,25 @@ export class Authenticator {
     });
     const signing = { key, scope, timestamp, seedSignature: signature };
     const body = parsePayloadMode(payload, headers, signing);
-    return { accessKey, scheme: "v4", via, signedMs: parseBasic(timestamp), body, headers };
+    return { accessKey, scheme: "v4", via, signedAtMs: parseBasic(timestamp), body, headers };
   }
 
   #verifyV2(received: SignedRequest, authorization: AuthorizationV2): Identity {
     const { context, request, parameters, via, headers } = received;
     const { method, rawPath } = request;
     const { hostBucket } = context;
-    const { accessKey, signedMs } = authorization;
+    const { accessKey, signedAtMs } = authorization;
     const resource = { method, rawPath, headers, parameters, hostBucket };
     verifyV2(resource, authorization, this.#getSecret(accessKey));
     const body = parsePayloadMode(inferPayloadHash(headers), headers, undefined);
-    return { accessKey, scheme: "v2", via, signedMs, body, headers };
+    return { accessKey, scheme: "v2", via, signedAtMs, body, headers };
   }
 }
 
 function anonymous(headers: Headers): Identity {
   const body = parsePayloadMode(inferPayloadHash(headers), headers, undefined);
-  const signedMs = undefined;
-  return { accessKey: undefined, scheme: "anonymous", via: "header", signedMs, body, headers };
+  const signedAtMs = undefined;
+  return { accessKey: undefined, scheme: "anonymous", via: "header", signedAtMs, body, headers };
 }
 
 function schemeInQuery(parameters: readonly QueryParameter[]): "v4" | "v2" | undefined {
@@ -159,10 +159,10 @@ function schemeInQuery(parameters: readonly QueryParameter[]): "v4" | "v2" | und
 }
 
 function unknownScheme(authorization: string): S3Error {
-  return new S3Error(
-    "InvalidArgument",
+  return invalidArgument(
+    "Authorization",
+    authorization,
     `The Authorization header must begin with ${ALGORITHM} or AWS.`,
-    { details: { ArgumentName: "Authorization", ArgumentValue: authorization } },
   );
 }
 

@@ -34,14 +34,14 @@ export class ChunkDecoder {
   #state: "size" | "data" | "data end" | "trailer" = "size";
   /** The partial line, or the trailer so far. */
   #text = "";
-  #chunkLeft = 0;
-  #bodyLeft: number;
+  #chunkRemaining = 0;
+  #bodyRemaining: number;
   #signature = "";
   #hash: Hash | undefined;
 
   constructor(payload: ChunkedPayload) {
     this.#payload = payload;
-    this.#bodyLeft = payload.decodedLength;
+    this.#bodyRemaining = payload.decodedLength;
     this.#signatures = payload.signing && new ChunkSignatures(payload.signing);
   }
 
@@ -51,7 +51,7 @@ export class ChunkDecoder {
     let from = 0;
     while (from < bytes.byteLength) {
       if (this.#state === "data") {
-        const slice = bytes.subarray(from, from + this.#chunkLeft);
+        const slice = bytes.subarray(from, from + this.#chunkRemaining);
         slices.push(slice);
         this.#readData(slice);
         from += slice.byteLength;
@@ -71,7 +71,7 @@ export class ChunkDecoder {
 
   /** Call at the end of the body. Returns the trailing headers, with lowercase names. */
   end(): ReadonlyMap<string, string> {
-    if (this.#state !== "trailer") throw incomplete("The final chunk is missing.");
+    if (this.#state !== "trailer") throw incompleteBody("The final chunk is missing.");
     const lines = this.#trailerLines();
     if (this.#payload.trailerNames === undefined) {
       if (lines.length > 0) throw malformedTrailer("The request did not declare a trailer.");
@@ -94,7 +94,7 @@ export class ChunkDecoder {
 
   #addText(bytes: Uint8Array, maxBytes: number): void {
     if (this.#text.length + bytes.byteLength > maxBytes) {
-      throw incomplete("A chunk header or the trailer is too long.");
+      throw incompleteBody("A chunk header or the trailer is too long.");
     }
     this.#text += Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString("latin1");
   }
@@ -103,25 +103,25 @@ export class ChunkDecoder {
     const line = this.#text;
     this.#text = "";
     if (this.#state === "data end") {
-      if (line !== "\r\n") throw incomplete("A chunk is longer than its declared size.");
+      if (line !== "\r\n") throw incompleteBody("A chunk is longer than its declared size.");
       this.#state = "size";
       return;
     }
     const [, digits, signature] = SIZE_LINE.exec(line) ?? [];
     if (digits === undefined || (signature === undefined) !== (this.#signatures === undefined)) {
-      throw incomplete("A chunk header is not valid.");
+      throw incompleteBody("A chunk header is not valid.");
     }
     this.#beginChunk(Number.parseInt(digits, 16), signature);
   }
 
   #beginChunk(size: number, signature = ""): void {
     const { decodedLength } = this.#payload;
-    if (size > this.#bodyLeft || (size === 0 && this.#bodyLeft > 0)) {
+    if (size > this.#bodyRemaining || (size === 0 && this.#bodyRemaining > 0)) {
       const comparison = size === 0 ? "less" : "more";
-      throw incomplete(`Received ${comparison} data than the declared ${decodedLength} bytes.`);
+      throw incompleteBody(`Received ${comparison} data than the declared ${decodedLength} bytes.`);
     }
-    this.#bodyLeft -= size;
-    this.#chunkLeft = size;
+    this.#bodyRemaining -= size;
+    this.#chunkRemaining = size;
     this.#signature = signature;
     this.#hash = this.#signatures && createHash("sha256");
     this.#state = "data";
@@ -130,9 +130,9 @@ export class ChunkDecoder {
 
   #readData(slice: Uint8Array): void {
     this.#hash?.update(slice);
-    this.#chunkLeft -= slice.byteLength;
-    assert(this.#chunkLeft >= 0, "a slice must not extend past the end of its chunk");
-    if (this.#chunkLeft === 0) this.#endChunk("data end");
+    this.#chunkRemaining -= slice.byteLength;
+    assert(this.#chunkRemaining >= 0, "a slice must not extend past the end of its chunk");
+    if (this.#chunkRemaining === 0) this.#endChunk("data end");
   }
 
   #endChunk(next: "data end" | "trailer"): void {
@@ -146,7 +146,8 @@ export class ChunkDecoder {
    */
   #trailerLines(): [name: string, value: string][] {
     const lines = this.#text.split("\n");
-    if (lines.pop() !== "" || lines.pop() !== "\r") throw incomplete("The final CRLF is missing.");
+    if (lines.pop() !== "" || lines.pop() !== "\r")
+      throw incompleteBody("The final CRLF is missing.");
     return lines
       .filter((line) => line !== "\r")
       .map((line) => {
@@ -164,8 +165,9 @@ function coalesceSmallSlices(slices: Uint8Array[]): Uint8Array[] {
   return size / slices.length >= MIN_SLICE_BYTES ? slices : [Buffer.concat(slices)];
 }
 
-function incomplete(reason: string): S3Error {
-  return new S3Error("IncompleteBody", `The request body is incomplete or malformed. ${reason}`);
+export function incompleteBody(reason: string, cause?: unknown): S3Error {
+  const message = `The request body is incomplete or malformed. ${reason}`;
+  return new S3Error("IncompleteBody", message, { cause });
 }
 
 function malformedTrailer(reason: string): S3Error {

@@ -1,5 +1,5 @@
 /** Interprets x-amz-content-sha256, which says how the request body is encoded and signed. */
-import { S3Error } from "../s3-error.ts";
+import { invalidArgument, S3Error } from "../s3-error.ts";
 import { ecdsaNotImplemented, type Headers } from "./signature-v4.ts";
 import type { CredentialScope } from "./signing-keys.ts";
 
@@ -55,10 +55,10 @@ export function parsePayloadMode(
     case "STREAMING-AWS4-ECDSA-P256-SHA256-PAYLOAD-TRAILER":
       throw ecdsaNotImplemented();
   }
-  throw new S3Error(
-    "InvalidArgument",
+  throw invalidArgument(
+    "x-amz-content-sha256",
+    payload,
     `x-amz-content-sha256 must be ${UNSIGNED_PAYLOAD}, one of the STREAMING values, or a valid sha256 value.`,
-    { details: { ArgumentName: "x-amz-content-sha256", ArgumentValue: payload } },
   );
 }
 
@@ -87,12 +87,10 @@ function chunkedPayload(
     );
   }
   if (!/^\d{1,15}$/.test(length)) {
-    throw new S3Error(
-      "InvalidArgument",
+    throw invalidArgument(
+      "x-amz-decoded-content-length",
+      length,
       "x-amz-decoded-content-length must be a non-negative integer.",
-      {
-        details: { ArgumentName: "x-amz-decoded-content-length", ArgumentValue: length },
-      },
     );
   }
   const names = (headers["x-amz-trailer"] ?? "").toLowerCase().split(",");

@@ -4,7 +4,7 @@
  */
 
 import { parseBasic, parseExtended } from "../protocol/timestamp.ts";
-import { S3Error } from "../s3-error.ts";
+import { invalidArgument, S3Error } from "../s3-error.ts";
 import { hmacSha1 } from "./signature-v2.ts";
 import { checkAlgorithm, parseCredential } from "./signature-v4.ts";
 import {
@@ -32,7 +32,7 @@ interface Condition {
 }
 
 interface Policy {
-  readonly expiresMs: number;
+  readonly expiresAtMs: number;
   readonly conditions: readonly Condition[];
   readonly sizes: SizeRange;
 }
@@ -43,8 +43,8 @@ const EXEMPT_PREFIXES = ["x-ignore-", "x-amz-checksum-"];
 
 /** `fields` must include the request's bucket. Returns the allowed file sizes. */
 export function checkPolicy(encoded: string, fields: FormFields, nowMs: number): SizeRange {
-  const { expiresMs, conditions, sizes } = parsePolicy(encoded);
-  if (expiresMs < nowMs) throw violation("Policy expired.");
+  const { expiresAtMs, conditions, sizes } = parsePolicy(encoded);
+  if (expiresAtMs < nowMs) throw violation("Policy expired.");
   for (const condition of conditions) {
     if (holds(condition, fields)) continue;
     const { operator, field, value } = condition;
@@ -91,14 +91,14 @@ function parsePolicy(encoded: string): Policy {
   }
   if (!isObject(document)) throw malformed("The policy must be a JSON object.");
   const { expiration, conditions } = document;
-  const expiresMs = typeof expiration === "string" ? parseExtended(expiration) : undefined;
-  if (expiresMs === undefined) {
+  const expiresAtMs = typeof expiration === "string" ? parseExtended(expiration) : undefined;
+  if (expiresAtMs === undefined) {
     throw malformed('The policy must have an expiration such as "2013-05-24T00:00:00Z".');
   }
   if (!Array.isArray(conditions)) throw malformed("The policy must have a list of conditions.");
   const ranges = conditions.filter(isRange).map(parseRange);
   return {
-    expiresMs,
+    expiresAtMs,
     conditions: conditions.filter((condition) => !isRange(condition)).map(parseCondition),
     sizes: {
       min: Math.max(ANY_SIZE.min, ...ranges.map(({ min }) => min)),
@@ -163,9 +163,7 @@ function malformed(reason: string, cause?: unknown): S3Error {
 }
 
 export interface PostForm {
-  /**
-   * The fields before the file, with lowercase names and with ${filename} substituted in the key.
-   */
+  /** The fields before the file. Names are lowercase, and ${filename} has been substituted. */
   readonly fields: FormFields;
   /** The bucket in the request URL. It overrides a "bucket" field. */
   readonly bucket: string;
@@ -178,7 +176,7 @@ export interface FormIdentity {
   readonly scheme: "v4" | "v2" | "anonymous";
   readonly via: "form";
   /** From x-amz-date, which the signed policy covers. Undefined for SigV2. */
-  readonly signedMs: number | undefined;
+  readonly signedAtMs: number | undefined;
   /** The allowed file sizes, for `checkFileSize`. */
   readonly sizes: SizeRange;
 }
@@ -194,19 +192,21 @@ export function authenticateForm(
 ): FormIdentity {
   const isV4 = FIELDS_V4.some((name) => fields.has(name));
   if (!isV4 && !FIELDS_V2.some((name) => fields.has(name))) {
-    const [accessKey, signedMs] = [undefined, undefined];
-    return { accessKey, scheme: "anonymous", via: "form", signedMs, sizes: ANY_SIZE };
+    const [accessKey, signedAtMs] = [undefined, undefined];
+    return { accessKey, scheme: "anonymous", via: "form", signedAtMs, sizes: ANY_SIZE };
   }
-  const [policy = "", ...others] = requireFields(fields, [
+  const [policy = "", ...values] = requireFields(fields, [
     "policy",
     ...(isV4 ? FIELDS_V4 : FIELDS_V2),
   ]);
-  const accessKey = isV4
-    ? checkV4(policy, others, getSecret, keys)
-    : checkV2(policy, others, getSecret);
+  const signPolicy = isV4 ? signPolicyV4 : signPolicyV2;
+  const { accessKey, signature, expected } = signPolicy(policy, values, getSecret, keys);
+  if (!isSameSignature(signature, expected)) {
+    throw signatureDoesNotMatch({ accessKey, signature, stringToSign: policy });
+  }
   const sizes = checkPolicy(policy, new Map([...fields, ["bucket", bucket]]), nowMs);
-  const signedMs = isV4 ? parseBasic(fields.get("x-amz-date") ?? "") : undefined;
-  return { accessKey, scheme: isV4 ? "v4" : "v2", via: "form", signedMs, sizes };
+  const signedAtMs = isV4 ? parseBasic(fields.get("x-amz-date") ?? "") : undefined;
+  return { accessKey, scheme: isV4 ? "v4" : "v2", via: "form", signedAtMs, sizes };
 }
 
 function requireFields(fields: FormFields, names: readonly string[]): string[] {
@@ -214,48 +214,29 @@ function requireFields(fields: FormFields, names: readonly string[]): string[] {
     const value = fields.get(name);
     if (value !== undefined) return value;
     const message = `Bucket POST must contain a field named '${name}'. If it is specified, please check the order of the fields.`;
-    const details = { ArgumentName: name, ArgumentValue: "" };
-    throw new S3Error("InvalidArgument", message, { details });
+    throw invalidArgument(name, "", message);
   });
 }
 
-function checkV4(
+/** Returns the form's access key and signature, and the signature that it should have. */
+function signPolicyV4(
   policy: string,
   [algorithm = "", credential = "", , signature = ""]: readonly string[],
   getSecret: (accessKey: string) => string,
   keys: SigningKeys,
-): string {
+) {
   const invalid = (reason: string) =>
     new S3Error("InvalidArgument", `The form signature is not valid; ${reason}`);
   checkAlgorithm(algorithm, invalid);
   const { accessKey, scope } = parseCredential(credential, invalid);
   const key = keys.getOrDerive(getSecret(accessKey), scope);
-  checkSignature({ accessKey, signature, policy, computed: hmacHex(key, policy) });
-  return accessKey;
+  return { accessKey, signature, expected: hmacHex(key, policy) };
 }
 
-function checkV2(
+function signPolicyV2(
   policy: string,
   [accessKey = "", signature = ""]: readonly string[],
   getSecret: (accessKey: string) => string,
-): string {
-  checkSignature({
-    accessKey,
-    signature,
-    policy,
-    computed: hmacSha1(getSecret(accessKey), policy),
-  });
-  return accessKey;
-}
-
-interface SignedPolicy {
-  readonly accessKey: string;
-  readonly signature: string;
-  readonly policy: string;
-  readonly computed: string;
-}
-
-function checkSignature({ accessKey, signature, policy, computed }: SignedPolicy): void {
-  if (isSameSignature(signature, computed)) return;
-  throw signatureDoesNotMatch({ accessKey, signature, stringToSign: policy });
+) {
+  return { accessKey, signature, expected: hmacSha1(getSecret(accessKey), policy) };
 }

@@ -1,6 +1,6 @@
 /** AWS Signature Version 2, for old clients. It signs only some query parameters. */
 import { createHmac } from "node:crypto";
-import { S3Error } from "../s3-error.ts";
+import { invalidArgument, S3Error } from "../s3-error.ts";
 import {
   checkExpiry,
   type Headers,
@@ -19,12 +19,10 @@ export interface AuthorizationV2 {
    */
   readonly date: string;
   /** Undefined for presigned URLs. */
-  readonly signedMs: number | undefined;
+  readonly signedAtMs: number | undefined;
 }
 
-/**
- * The signed query parameters. Any other parameter can be added to a URL without invalidating it.
- */
+/** The signed query parameters. Adding any other parameter leaves the signature valid. */
 const SUBRESOURCES = new Set([
   ...["accelerate", "acl", "analytics", "attributes", "cors", "defaultObjectAcl", "delete"],
   ...["encryption", "intelligent-tiering", "inventory", "legal-hold", "lifecycle", "location"],
@@ -40,19 +38,19 @@ const SUBRESOURCES = new Set([
 export function parseHeaderV2(headers: Headers, text: string, nowMs: number): AuthorizationV2 {
   const colon = text.lastIndexOf(":");
   if (colon < 1 || colon === text.length - 1) {
-    throw new S3Error(
-      "InvalidArgument",
+    throw invalidArgument(
+      "Authorization",
+      `AWS ${text}`,
       "AWS authorization header is invalid. Expected AwsAccessKeyId:signature",
-      { details: { ArgumentName: "Authorization", ArgumentValue: `AWS ${text}` } },
     );
   }
-  const signedMs = requestTime(headers, nowMs);
+  const signedAtMs = requestTime(headers, nowMs);
   const { date = "", "x-amz-date": amazonDate } = headers;
   return {
     accessKey: text.slice(0, colon),
     signature: text.slice(colon + 1),
     date: amazonDate === undefined ? date : "",
-    signedMs,
+    signedAtMs,
   };
 }
 
@@ -71,7 +69,7 @@ export function parseQueryV2(
     );
   }
   checkExpiry(Number(date) * 1000, nowMs);
-  return { accessKey, signature, date, signedMs: undefined };
+  return { accessKey, signature, date, signedAtMs: undefined };
 }
 
 export interface ResourceV2 {

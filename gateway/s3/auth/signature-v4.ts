@@ -48,9 +48,7 @@ export interface AuthorizationV4 extends Credential {
 
 export type Headers = Readonly<Record<string, string | undefined>>;
 
-/**
- * Parses and checks everything but the signature. `text` is the header after the algorithm name.
- */
+/** Checks everything but the signature. `text` is the header after the algorithm name. */
 export function parseHeaderV4(headers: Headers, text: string, nowMs: number): AuthorizationV4 {
   const invalid = (reason: string) =>
     new S3Error("AuthorizationHeaderMalformed", `The authorization header is malformed; ${reason}`);
@@ -67,17 +65,14 @@ export function parseHeaderV4(headers: Headers, text: string, nowMs: number): Au
   const { accessKey, scope } = parseCredential(partOf("Credential"), invalid);
   const signedHeaders = partOf("SignedHeaders").toLowerCase().split(";");
   const signature = partOf("Signature");
-  const requestMs = requestTime(headers, nowMs);
+  const signedAtMs = requestTime(headers, nowMs);
   const { "x-amz-date": amazonDate = "" } = headers;
-  const timestamp = isBasic(amazonDate) ? amazonDate : formatBasic(requestMs);
+  const timestamp = isBasic(amazonDate) ? amazonDate : formatBasic(signedAtMs);
   checkScopeDate(scope, timestamp, invalid);
   return { accessKey, scope, signedHeaders, signature, timestamp };
 }
 
-/**
- * Parses a presigned URL. An invalid expiry is AccessDenied, as ceph/s3-tests expects; AWS returns
- * 400.
- */
+/** Parses a presigned URL. An invalid expiry is a 403, as ceph/s3-tests expects (AWS: 400). */
 export function parseQueryV4(
   parameters: readonly QueryParameter[],
   nowMs: number,
@@ -97,8 +92,8 @@ export function parseQueryV4(
   checkAlgorithm(required("X-Amz-Algorithm"), invalid);
   const { accessKey, scope } = parseCredential(required("X-Amz-Credential"), invalid);
   const timestamp = required("X-Amz-Date");
-  const signedMs = parseBasic(timestamp);
-  if (signedMs === undefined)
+  const signedAtMs = parseBasic(timestamp);
+  if (signedAtMs === undefined)
     throw invalid('X-Amz-Date must be in the ISO 8601 basic format, such as "20130524T000000Z".');
   checkScopeDate(scope, timestamp, invalid);
   const expires = required("X-Amz-Expires");
@@ -109,7 +104,12 @@ export function parseQueryV4(
       "AccessDenied",
     );
   }
-  checkValidity({ signedMs, expiresS, nowMs });
+  if (signedAtMs > nowMs + MAX_SKEW_MS) {
+    throw new S3Error("AccessDenied", "Request is not valid yet", {
+      details: { "X-Amz-Date": formatExtended(signedAtMs), ServerTime: formatExtended(nowMs) },
+    });
+  }
+  checkExpiry(signedAtMs + expiresS * 1000, nowMs, { "X-Amz-Expires": String(expiresS) });
   const signedHeaders = required("X-Amz-SignedHeaders").toLowerCase().split(";");
   return { accessKey, scope, signedHeaders, signature: required("X-Amz-Signature"), timestamp };
 }
@@ -146,19 +146,17 @@ function checkScopeDate(
   throw invalid("the Credential date does not match the request date.");
 }
 
-/**
- * Returns the time of a header-signed request. Throws unless it is within 15 minutes of `nowMs`.
- */
+/** Returns the time of a header-signed request, which must be within 15 minutes of `nowMs`. */
 export function requestTime(headers: Headers, nowMs: number): number {
   const { date = "", "x-amz-date": text = date } = headers;
-  const requestMs = parseRequestTime(text.trim());
-  if (requestMs === undefined || requestMs < 0) {
+  const signedAtMs = parseRequestTime(text.trim());
+  if (signedAtMs === undefined || signedAtMs < 0) {
     throw new S3Error(
       "AccessDenied",
       "AWS authentication requires a valid Date or x-amz-date header",
     );
   }
-  if (Math.abs(requestMs - nowMs) <= MAX_SKEW_MS) return requestMs;
+  if (Math.abs(signedAtMs - nowMs) <= MAX_SKEW_MS) return signedAtMs;
   // SDKs use these details to correct their clock offset.
   throw new S3Error("RequestTimeTooSkewed", undefined, {
     details: {
@@ -169,29 +167,18 @@ export function requestTime(headers: Headers, nowMs: number): number {
   });
 }
 
-interface Validity {
-  readonly signedMs: number;
-  readonly expiresS: number;
-  readonly nowMs: number;
-}
-
-function checkValidity({ signedMs, expiresS, nowMs }: Validity): void {
-  if (signedMs > nowMs + MAX_SKEW_MS) {
-    throw new S3Error("AccessDenied", "Request is not valid yet", {
-      details: { "X-Amz-Date": formatExtended(signedMs), ServerTime: formatExtended(nowMs) },
-    });
-  }
-  checkExpiry(signedMs + expiresS * 1000, nowMs, { "X-Amz-Expires": String(expiresS) });
-}
-
 export function checkExpiry(
-  expiresMs: number,
+  expiresAtMs: number,
   nowMs: number,
   details: Readonly<Record<string, string>> = {},
 ): void {
-  if (nowMs <= expiresMs) return;
+  if (nowMs <= expiresAtMs) return;
   throw new S3Error("AccessDenied", "Request has expired", {
-    details: { ...details, Expires: formatExtended(expiresMs), ServerTime: formatExtended(nowMs) },
+    details: {
+      ...details,
+      Expires: formatExtended(expiresAtMs),
+      ServerTime: formatExtended(nowMs),
+    },
   });
 }
 
@@ -214,9 +201,7 @@ export interface Verification {
   readonly publicUrls: readonly PublicUrl[];
 }
 
-/**
- * Returns the signing key, which also signs the chunks of the body. Throws SignatureDoesNotMatch.
- */
+/** Returns the signing key, which also signs body chunks. Throws SignatureDoesNotMatch. */
 export function verifyV4(
   received: ReceivedRequest,
   authorization: AuthorizationV4,
@@ -237,10 +222,7 @@ export function verifyV4(
   throw signatureDoesNotMatch({ accessKey, signature, stringToSign: "", ...first });
 }
 
-/**
- * Yields the request as received, then variants that undo the changes made by known proxies and
- * HTTP libraries.
- */
+/** Yields the request as received, then variants that undo changes by proxies and libraries. */
 function* requestVariants(
   headers: Headers,
   publicUrls: readonly PublicUrl[],

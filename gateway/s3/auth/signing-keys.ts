@@ -65,8 +65,8 @@ export function sha256Hex(text: string): string {
 export const EMPTY_SHA256 = sha256Hex("");
 
 /** Compares in constant time. */
-export function isSameSignature(given: string, computed: string): boolean {
-  const [left, right] = [Buffer.from(given), Buffer.from(computed)];
+export function isSameSignature(provided: string, expected: string): boolean {
+  const [left, right] = [Buffer.from(provided), Buffer.from(expected)];
   return left.byteLength === right.byteLength && timingSafeEqual(left, right);
 }
 

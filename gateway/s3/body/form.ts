@@ -50,15 +50,14 @@ export function readForm(source: Readable, contentType: string, clock: Clock): P
       file.on("error", (cause) => file.destroy(malformed(cause)));
       resolve({ fields, filename: filename ? toWellFormed(filename) : undefined, file });
     });
-    parser.on("error", (cause: unknown) => {
-      fail(malformed(cause));
-    });
+    parser.on("error", (cause: unknown) => fail(malformed(cause)));
     parser.on("finish", () => {
       const message = "POST requires exactly one file upload per request.";
       fail(new S3Error("InvalidArgument", message, { details: { ArgumentName: "file" } }));
     });
     // pipe() does not propagate a disconnect of the source.
-    source.on("error", ignore).on("close", () => {
+    source.on("error", () => {});
+    source.on("close", () => {
       if (source.readableEnded) return;
       fail(new S3Error("IncompleteBody"));
       startedFile?.destroy();
@@ -66,8 +65,6 @@ export function readForm(source: Readable, contentType: string, clock: Clock): P
     source.pipe(parser);
   });
 }
-
-function ignore(): void {}
 
 function createParser(contentType: string): InstanceType<typeof Busboy> {
   try {

@@ -5,9 +5,10 @@
 
 import type { Readable } from "node:stream";
 import { assert, assertDefined } from "../../../cluster/base/assert.ts";
+import { concatBytes } from "../../../cluster/base/bytes.ts";
 import type { Clock, Timer } from "../../../cluster/base/clock.ts";
 import type { ChecksumAlgorithm } from "../../service/object-metadata.ts";
-import { ChunkDecoder } from "../auth/chunked-body.ts";
+import { ChunkDecoder, incompleteBody } from "../auth/chunked-body.ts";
 import type { PayloadMode } from "../auth/payload-mode.ts";
 import type { HttpRequest } from "../protocol/request.ts";
 import { S3Error } from "../s3-error.ts";
@@ -16,9 +17,11 @@ import {
   checksumHeaderName,
   type DeclaredChecksum,
   type DeclaredDigests,
+  type Hash,
   type ObjectChecksum,
-} from "./checksum-headers.ts";
-import { type Hash, startHash } from "./checksums.ts";
+  readDeclaredDigests,
+  startHash,
+} from "./checksums.ts";
 
 export interface UploadBodyOptions {
   readonly payload: PayloadMode;
@@ -28,10 +31,7 @@ export interface UploadBodyOptions {
   /** A longer body fails with EntityTooLarge. */
   readonly maxBytes: number;
   readonly clock: Clock;
-  /**
-   * A body times out if the client sends no data for this long. Detection can take up to twice as
-   * long.
-   */
+  /** The body times out if no data arrives for this long. Detection can take twice as long. */
   readonly stallTimeoutMs?: number;
 }
 
@@ -128,7 +128,7 @@ export class UploadBody {
     this.#size += chunk.byteLength;
     if (this.#size > maxBytes) throw tooLarge(this.#size, maxBytes);
     if (length !== undefined && this.#size > length) {
-      throw incomplete(`Received more than the declared ${length} bytes.`);
+      throw incompleteBody(`Received more than the declared ${length} bytes.`);
     }
     this.#digests.update(chunk);
     this.#queue.add(chunk);
@@ -137,18 +137,18 @@ export class UploadBody {
   readonly #onEnd = (): void => {
     const { length = this.#size } = this.#options;
     if (this.#size === length) this.#close("ended");
-    else this.#fail(incomplete(`Received ${this.#size} bytes instead of ${length}.`));
+    else this.#fail(incompleteBody(`Received ${this.#size} bytes instead of ${length}.`));
   };
 
   readonly #onClose = (cause?: unknown): void => {
-    this.#fail(incomplete("The connection was closed.", cause));
+    this.#fail(incompleteBody("The connection was closed.", cause));
   };
 
   #fail(error: unknown): void {
     this.#failure = error;
     this.#close("failed");
     // Without a listener, a later error event would crash the process.
-    this.#source.on("error", ignore);
+    this.#source.on("error", () => {});
   }
 
   #close(state: "ended" | "failed"): void {
@@ -175,8 +175,6 @@ export class UploadBody {
   }
 }
 
-function ignore(): void {}
-
 /** Returns the decoded length of the body, or undefined for Transfer-Encoding: chunked. */
 export function uploadLength(
   headers: HttpRequest["headers"],
@@ -192,12 +190,6 @@ export function uploadLength(
 function tooLarge(size: number, maxBytes: number): S3Error {
   return new S3Error("EntityTooLarge", undefined, {
     details: { ProposedSize: String(size), MaxSizeAllowed: String(maxBytes) },
-  });
-}
-
-function incomplete(reason: string, cause?: unknown): S3Error {
-  return new S3Error("IncompleteBody", `The request body is incomplete or malformed. ${reason}`, {
-    cause,
   });
 }
 
@@ -299,17 +291,81 @@ export class ChunkQueue {
 
   /** Removes and returns up to `maxSize` bytes. */
   take(maxSize: number): Uint8Array[] {
-    const taken = this.#chunks;
+    const chunks = this.#chunks;
     let excess = this.#size - maxSize;
     this.#chunks = [];
     this.#size = Math.max(0, excess);
     while (excess > 0) {
-      const last = taken.pop() as Uint8Array;
+      const last = chunks.pop() as Uint8Array;
       const cut = Math.max(0, last.byteLength - excess);
-      if (cut > 0) taken.push(last.subarray(0, cut));
+      if (cut > 0) chunks.push(last.subarray(0, cut));
       this.#chunks.unshift(last.subarray(cut));
       excess -= last.byteLength;
     }
-    return taken;
+    return chunks;
   }
+}
+
+/** Time limit for a whole document. The stall timeout alone lets a client trickle it for days. */
+export const DOCUMENT_TIMEOUT_MS = 60_000;
+
+/** Unit of budget accounting. A document shorter than one block is not counted. */
+const BLOCK_BYTES = 32 << 10;
+
+/** Memory available to the documents that a gateway is receiving. */
+export interface DocumentBudget {
+  freeBytes: number;
+}
+
+/** Anonymous requests have a separate budget, so that they cannot starve signed ones. */
+export class DocumentBudgets {
+  readonly anonymous: DocumentBudget = { freeBytes: 16 << 20 };
+  readonly signed: DocumentBudget = { freeBytes: 128 << 20 };
+}
+
+export interface DocumentOptions {
+  readonly headers: HttpRequest["headers"];
+  readonly payload: PayloadMode;
+  readonly maxBytes: number;
+  readonly budget: DocumentBudget;
+  readonly clock: Clock;
+}
+
+/** Reads a small XML or JSON body into memory. Throws SlowDown if the budget is exhausted. */
+export async function readDocument(
+  source: Readable,
+  { headers, payload, maxBytes, budget, clock }: DocumentOptions,
+): Promise<Uint8Array> {
+  const body = new UploadBody(source, {
+    payload,
+    length: undefined,
+    declared: readDeclaredDigests(headers, payload),
+    maxBytes: Number.POSITIVE_INFINITY,
+    clock,
+  });
+  const timer = clock.after(DOCUMENT_TIMEOUT_MS, () => body.abandon(new S3Error("RequestTimeout")));
+  const blocks: Uint8Array[] = [];
+  let reservedBytes = 0;
+  try {
+    for (;;) {
+      const block = concatBytes(
+        ...(await body.next(Math.min(BLOCK_BYTES, maxBytes + 1 - reservedBytes))),
+      );
+      if (reservedBytes + block.byteLength > maxBytes)
+        throw new S3Error("MaxMessageLengthExceeded");
+      blocks.push(block);
+      if (block.byteLength < BLOCK_BYTES) break;
+      if (budget.freeBytes < BLOCK_BYTES) throw new S3Error("SlowDown");
+      budget.freeBytes -= BLOCK_BYTES;
+      reservedBytes += BLOCK_BYTES;
+    }
+  } catch (error) {
+    body.abandon();
+    throw error;
+  } finally {
+    timer.cancel();
+    budget.freeBytes += reservedBytes;
+  }
+  await body.finish();
+  return concatBytes(...blocks);
 }

@@ -5,7 +5,7 @@ import { decodeUtf8 } from "../../../cluster/base/bytes.ts";
 import { type Codec, encode } from "../../../cluster/wire/codec.ts";
 import type { BucketSetting } from "../../store/bucket-record.ts";
 import { type Bucket, readSetting } from "../../store/buckets.ts";
-import { aclXml } from "../access/acl-xml.ts";
+import { aclXml } from "../access/acl.ts";
 import { effectiveAcl, isPublicBucket } from "../access/authorize.ts";
 import {
   checkAclAllowsOwnership,

@@ -19,7 +19,7 @@ import {
 } from "../access/authorize.ts";
 import type { RequestContext } from "../access/condition-keys.ts";
 import type { Identity } from "../auth/authenticator.ts";
-import { readDocument } from "../body/read-document.ts";
+import { readDocument } from "../body/upload-body.ts";
 import { encodeUri, findPublicUrl, type HttpRequest, type PublicUrl } from "../protocol/request.ts";
 import type { Route } from "../protocol/route.ts";
 import { S3Error } from "../s3-error.ts";
@@ -134,9 +134,10 @@ export class ApiCall implements CommitGuard {
 
   /** Throws if the access key was revoked, or its user suspended, since the request arrived. */
   checkAccessKey(): void {
-    const [before, now] = [this.#signer, this.#lookUpSigner()];
+    const [original, current] = [this.#signer, this.#lookUpSigner()];
     const isSame =
-      now?.user.id === before?.user.id && now?.secretKey.reveal() === before?.secretKey.reveal();
+      current?.user.id === original?.user.id &&
+      current?.secretKey.reveal() === original?.secretKey.reveal();
     if (!isSame) throw new S3Error("InvalidAccessKeyId");
   }
 

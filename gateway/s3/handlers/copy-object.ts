@@ -2,8 +2,7 @@
 import type { ChecksumAlgorithm } from "../../service/object-metadata.ts";
 import type { OpenRange } from "../../service/object-service.ts";
 import { checkExpectedOwner } from "../access/authorize.ts";
-import { invalidValue, type ObjectChecksum, parseAlgorithm } from "../body/checksum-headers.ts";
-import { startHash } from "../body/checksums.ts";
+import { invalidValue, type ObjectChecksum, parseAlgorithm, startHash } from "../body/checksums.ts";
 import {
   checkCopyConditions,
   readWriteCondition,
@@ -42,8 +41,9 @@ async function copyToObject(
   const bucket = await call.authorizeBucket({ tags: tagMap(tags) });
   const settings = readObjectSettings(call, bucket, tags);
   const isSelf = source.bucket.id === bucket.id && source.key === key;
-  const changes = replacesHeaders || replacesTags || headers["x-amz-storage-class"] !== undefined;
-  if (isSelf && source.isCurrent && !changes) throw illegalCopy();
+  const hasChanges =
+    replacesHeaders || replacesTags || headers["x-amz-storage-class"] !== undefined;
+  if (isSelf && source.isCurrent && !hasChanges) throw illegalCopy();
   const { summary } = source.version;
   if (summary.size > MAX_UPLOAD_BYTES) {
     throw new S3Error(
@@ -51,32 +51,29 @@ async function copyToObject(
       `The specified copy source is larger than the maximum allowable size for a copy source: ${MAX_UPLOAD_BYTES}`,
     );
   }
-  const computed = startChecksum(checksumToCompute(call, source));
+  const checksummer = startChecksum(checksumToCompute(call, source));
   // A copy is a single-part object, so clients expect its ETag to be the MD5 of its data.
   const md5 = summary.etag.includes("-") ? startHash("MD5") : undefined;
-  const hashes = [computed, md5].filter((hash) => hash !== undefined);
+  const hashes = [checksummer, md5].filter((hash) => hash !== undefined);
   const body = open({ offset: 0, length: summary.size }, hashes);
-  const { written, version, modifiedMs } = await gateway.objects.put(call, key, body, () => ({
+  const { newVersion, version, modifiedAtMs } = await gateway.objects.put(call, key, body, () => ({
     size: summary.size,
     etag: md5?.digest().toString("hex") ?? summary.etag,
     metadata: {
       headers: replacesHeaders ? settings.headers : source.metadata.headers,
-      checksum: computed?.finish() ?? source.metadata.checksum,
+      checksum: checksummer?.finish() ?? source.metadata.checksum,
     },
     condition: toIndexCondition(readWriteCondition(call.options.request)),
     ...encodeSettings(call, bucket, settings),
   }));
-  const copied = { etag: written.etag, modifiedMs, checksum: written.metadata.checksum };
+  const copied = { etag: newVersion.etag, modifiedAtMs, checksum: newVersion.metadata.checksum };
   return xmlResponse(copiedXml("CopyObjectResult", copied), {
     ...newVersionHeader(version),
     ...sourceVersionHeader(source),
   });
 }
 
-/**
- * Returns the source's tags. Copying them lets the requester read them, so a Deny of
- * GetObjectTagging forbids the copy.
- */
+/** Returns the source's tags. A copy discloses them, so GetObjectTagging must not be denied. */
 function copiedTags(call: ApiCall, { bucket, key, versionId, tags }: FoundObject): Tags {
   const action = versionId === undefined ? "s3:GetObjectTagging" : "s3:GetObjectVersionTagging";
   if (tags.length > 0) call.checkNotDenied(bucket, action, { key, objectTags: () => tagMap(tags) });
@@ -94,8 +91,12 @@ export async function findCopySource(call: ApiCall): Promise<FoundObject> {
     rejectDeleteMarker,
   );
 
-  const { summary, modifiedMs } = source.version;
-  checkCopyConditions(call.headers, { etag: summary.etag, modifiedMs, nowMs: call.options.nowMs });
+  const { summary, modifiedAtMs } = source.version;
+  checkCopyConditions(call.headers, {
+    etag: summary.etag,
+    modifiedAtMs,
+    nowMs: call.options.nowMs,
+  });
   return source;
 }
 

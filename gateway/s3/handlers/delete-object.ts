@@ -18,7 +18,7 @@ export async function deleteObject(call: ApiCall): Promise<S3Response> {
   await call.authorizeBucket();
   const condition = toIndexCondition(readDeleteCondition(call.options.request));
   const { bucket, version } = await call.gateway.objects.delete(call, key, (current) => ({
-    which: parseVersionId(versionId),
+    selector: parseVersionId(versionId),
     condition,
     owner: call.options.user?.id ?? current.owner,
   }));
@@ -47,10 +47,10 @@ async function deleteOne(call: ApiCall, object: ObjectToDelete): Promise<Deletio
       // Evaluating a policy can take milliseconds, so each key gets its own event-loop turn.
       if (bucket.settings.has("policy")) await call.nextTurn();
       call.authorize(bucket, action, { key });
-      const which = tryParseVersionId(versionId);
-      if (which === undefined) throw new S3Error("NoSuchVersion");
+      const selector = tryParseVersionId(versionId);
+      if (selector === undefined) throw new S3Error("NoSuchVersion");
       const owner = call.options.user?.id ?? bucket.owner;
-      return { which, condition: toIndexCondition(condition), owner };
+      return { selector, condition: toIndexCondition(condition), owner };
     });
     const deleteMarker = version?.isDeleteMarker ? formatVersionId(version) : undefined;
     return { key, versionId, outcome: deleteMarker === undefined ? {} : { deleteMarker } };

@@ -6,10 +6,10 @@ import type { VersionContent } from "../../service/object-service.ts";
 import type { Bucket } from "../../store/buckets.ts";
 import type { Acl } from "../access/acl.ts";
 import type { S3Action } from "../access/actions.ts";
-import { formatVersionId, parseVersionId } from "../protocol/names.ts";
+import { formatVersionId, parseVersionId, type VersionIdFields } from "../protocol/names.ts";
 import { storedTags, type Tags, tagMap } from "../protocol/tagging.ts";
 import { S3Error } from "../s3-error.ts";
-import type { ApiCall } from "./call.ts";
+import type { ApiCall, Headers } from "./call.ts";
 import { storedAcl } from "./stored-settings.ts";
 
 export interface ObjectRef {
@@ -23,6 +23,12 @@ export interface FoundObject extends ObjectRef, VersionContent {
   readonly isCurrent: boolean;
   readonly acl: Acl;
   readonly tags: Tags;
+}
+
+/** Looks up the version that the request addresses, and authorizes the request's action on it. */
+export async function findTarget(call: ApiCall): Promise<FoundObject> {
+  const { key, versionId, action } = call;
+  return await findObject(call, { bucket: await call.bucket(), key, versionId }, action);
 }
 
 /** Throws the appropriate S3 error if the version does not exist or `action` is not allowed. */
@@ -74,10 +80,7 @@ function deleteMarkerError(
   action: S3Action,
   version: IndexedVersion,
 ): S3Error {
-  const marker = {
-    "x-amz-delete-marker": "true",
-    "x-amz-version-id": formatVersionId(version),
-  };
+  const marker = { "x-amz-delete-marker": "true", "x-amz-version-id": formatVersionId(version) };
   if (versionId === undefined && action.startsWith("s3:Get")) {
     return new S3Error("NoSuchKey", undefined, { details: { Key: key }, headers: marker });
   }
@@ -88,16 +91,14 @@ function deleteMarkerError(
 }
 
 /** The version header for a write. It is omitted for the null version. */
-export function newVersionHeader(
-  version: Parameters<typeof formatVersionId>[0],
-): Readonly<Record<string, string>> {
+export function newVersionHeader(version: VersionIdFields): Headers {
   return version.isNull ? {} : { "x-amz-version-id": formatVersionId(version) };
 }
 
 /** The version header for a read. It is omitted if versioning was never enabled. */
 export function versionHeader(
   { versioning }: Pick<Bucket, "versioning">,
-  version: Parameters<typeof formatVersionId>[0],
-): Readonly<Record<string, string>> {
+  version: VersionIdFields,
+): Headers {
   return versioning === "off" ? {} : { "x-amz-version-id": formatVersionId(version) };
 }

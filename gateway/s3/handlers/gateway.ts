@@ -9,7 +9,7 @@ import type { User } from "../../users/user.ts";
 import type { KeyHolder } from "../../users/user-directory.ts";
 import type { Accounts } from "../access/acl.ts";
 import type { Authenticator } from "../auth/authenticator.ts";
-import type { DocumentBudgets } from "../body/read-document.ts";
+import type { DocumentBudgets } from "../body/upload-body.ts";
 import type { PublicUrl } from "../protocol/request.ts";
 import type { XmlParseQueue } from "../xml/xml-reader.ts";
 
@@ -23,7 +23,7 @@ export interface CompletedRequest {
   readonly operation: string;
   readonly status: number;
   /** Time until the response started. */
-  readonly ms: number;
+  readonly latencyMs: number;
 }
 
 /** A response whose body failed after its status had been sent. */

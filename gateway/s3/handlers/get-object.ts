@@ -1,7 +1,7 @@
 /** GetObject, HeadObject and GetObjectAttributes. */
 import type { ObjectData, Segment } from "../../../cluster/client/class/bucket-index/index-rows.ts";
 import type { ByteRange } from "../../store/stripes.ts";
-import { checksumHeaders, wantsChecksum } from "../body/checksum-headers.ts";
+import { checksumHeaders, wantsChecksum } from "../body/checksums.ts";
 import {
   checkReadConditions,
   contentRange,
@@ -17,12 +17,12 @@ import { formatHttpDate } from "../protocol/timestamp.ts";
 import { rejectUnsupportedHeaders } from "../protocol/unimplemented.ts";
 import { S3Error } from "../s3-error.ts";
 import { type ApiCall, type Headers, type S3Response, xmlResponse } from "./call.ts";
-import { type FoundObject, findObject, versionHeader } from "./find-object.ts";
+import { type FoundObject, findTarget, versionHeader } from "./find-object.ts";
 import { expirationHeaders } from "./stored-settings.ts";
 
 export async function getObject(call: ApiCall): Promise<S3Response> {
-  const { selected, body } = await call.gateway.objects.read(() => prepareRead(call));
-  return { body, ...selected.response };
+  const { selection, body } = await call.gateway.objects.read(() => prepareRead(call));
+  return { body, ...selection.response };
 }
 
 export async function headObject(call: ApiCall): Promise<S3Response> {
@@ -31,8 +31,7 @@ export async function headObject(call: ApiCall): Promise<S3Response> {
 
 /** Rejects encryption headers only after the lookup, so that 403 and 404 take precedence. */
 async function findReadable(call: ApiCall): Promise<FoundObject> {
-  const { key, versionId, action } = call;
-  const object = await findObject(call, { bucket: await call.bucket(), key, versionId }, action);
+  const object = await findTarget(call);
   rejectUnsupportedHeaders(call.options.request);
   return object;
 }
@@ -45,12 +44,13 @@ interface PreparedRead {
 
 async function prepareRead(call: ApiCall): Promise<PreparedRead> {
   const { headers } = call;
+  const { range: rangeHeader } = headers;
   const object = await findReadable(call);
-  const { summary, modifiedMs } = object.version;
-  const validators = { etag: summary.etag, modifiedMs };
+  const { summary, modifiedAtMs } = object.version;
+  const validators = { etag: summary.etag, modifiedAtMs };
   checkReadConditions(headers, { nowMs: call.options.nowMs, ...validators });
   const part = findPart(call, object);
-  const requestedRange = matchesIfRange(headers, validators) ? rangeHeader(call) : undefined;
+  const requestedRange = matchesIfRange(headers, validators) ? rangeHeader : undefined;
   const range = part?.range ?? readRange(requestedRange, summary.size);
   const { first, last } = range ?? { first: 0, last: summary.size - 1 };
   // A range that covers the whole object also gets the checksum.
@@ -78,20 +78,18 @@ async function prepareRead(call: ApiCall): Promise<PreparedRead> {
   return { response, data: object.data, range: { offset: first, length: last + 1 - first } };
 }
 
-function rangeHeader({ headers: { range } }: ApiCall): string | undefined {
-  return range;
-}
-
 function objectHeaders(object: FoundObject): Headers {
   const { bucket, version, tags, key, isCurrent } = object;
-  const { summary, modifiedMs } = version;
+  const { summary, modifiedAtMs } = version;
   return {
     etag: quoteEtag(summary.etag),
-    "last-modified": formatHttpDate(modifiedMs),
+    "last-modified": formatHttpDate(modifiedAtMs),
     ...versionHeader(bucket, version),
     ...(summary.storageClass === STANDARD ? {} : { "x-amz-storage-class": summary.storageClass }),
     ...(tags.length === 0 ? {} : { "x-amz-tagging-count": String(tags.length) }),
-    ...(isCurrent ? expirationHeaders(bucket, { key, size: summary.size, tags, modifiedMs }) : {}),
+    ...(isCurrent
+      ? expirationHeaders(bucket, { key, size: summary.size, tags, modifiedAtMs })
+      : {}),
   };
 }
 
@@ -103,9 +101,10 @@ interface PartRange {
 /** Resolves the partNumber parameter. An object that was not a multipart upload has one part. */
 function findPart(call: ApiCall, object: FoundObject): PartRange | undefined {
   const { data, version } = object;
+  const { range: rangeHeader } = call.headers;
   const number = readPartNumber(call.query);
   if (number === undefined) return undefined;
-  if (rangeHeader(call) !== undefined) {
+  if (rangeHeader !== undefined) {
     throw new S3Error(
       "InvalidRequest",
       "Cannot specify both Range header and partNumber query parameter",
@@ -144,7 +143,7 @@ function partsOf(data: FoundObject["data"]): readonly Segment[] {
 export async function getObjectAttributes(call: ApiCall): Promise<S3Response> {
   const request = readAttributesRequest(call.options.request);
   const object = await findReadable(call);
-  const { summary, modifiedMs } = object.version;
+  const { summary, modifiedAtMs } = object.version;
   const { checksum, upload } = object.metadata;
   const parts = partsOf(object.data);
   const listed = parts
@@ -169,7 +168,7 @@ export async function getObjectAttributes(call: ApiCall): Promise<S3Response> {
           },
   };
   return xmlResponse(attributesXml(request, attributes), {
-    "last-modified": formatHttpDate(modifiedMs),
+    "last-modified": formatHttpDate(modifiedAtMs),
     ...versionHeader(object.bucket, object.version),
   });
 }

@@ -12,8 +12,8 @@ import {
 import type { IndexedVersion } from "../../../cluster/client/class/bucket-index/index-rows.ts";
 import { decodeListedItems } from "../../../cluster/client/class/bucket-index/listed-items.ts";
 import { CHECKSUM_ALGORITHMS, CHECKSUM_TYPES } from "../../service/object-metadata.ts";
+import { collectPages } from "../../store/bucket-index.ts";
 import type { Bucket } from "../../store/buckets.ts";
-import { collectPages } from "../../store/listing.ts";
 import { isIndexError } from "../../store/operation.ts";
 import {
   type Cursor,
@@ -47,16 +47,12 @@ export async function listObjects(call: ApiCall): Promise<S3Response> {
   const entries: ListedObject[] = [];
   const commonPrefixes: string[] = [];
   for (const item of items) {
-    if (item.type === "group") commonPrefixes.push(item.prefix);
+    if (item.type === "commonPrefix") commonPrefixes.push(item.prefix);
     else entries.push(toListedObject(item.key, item, users));
   }
   const last = isComplete ? undefined : items.at(-1);
   return xmlResponse(
-    objectsXml(bucket.name, query, {
-      entries,
-      commonPrefixes,
-      next: last && cursorOf(last),
-    }),
+    objectsXml(bucket.name, query, { entries, commonPrefixes, next: last && cursorOf(last) }),
   );
 }
 
@@ -72,13 +68,13 @@ export async function listObjectVersions(call: ApiCall): Promise<S3Response> {
   const entries: ListedVersion[] = [];
   const commonPrefixes: string[] = [];
   for (const item of items) {
-    if (item.type === "group") commonPrefixes.push(item.prefix);
+    if (item.type === "commonPrefix") commonPrefixes.push(item.prefix);
     else entries.push(toListedVersion(item, users));
   }
   const last = isComplete ? undefined : items.at(-1);
   const next = last && {
     ...cursorOf(last),
-    versionId: last.type === "group" ? undefined : formatVersionId(last.version),
+    versionId: last.type === "commonPrefix" ? undefined : formatVersionId(last.version),
   };
   return xmlResponse(versionsXml(bucket.name, query, { entries, commonPrefixes, next }));
 }
@@ -94,12 +90,12 @@ async function positionAfterVersionCursor(
 ): Promise<IndexPosition | undefined> {
   if (cursor?.versionId === undefined) return positionAfter(cursor);
   const { key, versionId } = cursor;
-  const which = parseVersionId(versionId);
-  if (which.type === "sequence") return positionAfterVersion(key, which.sequence);
+  const selector = parseVersionId(versionId);
+  if (selector.type === "sequence") return positionAfterVersion(key, selector.sequence);
   // Only the index knows the position of the null version. If that version has been deleted,
   // restart at the key: repeating some versions is better than skipping them.
   const found = await bucket.index
-    .callByKey(indexClass.get, key, { which })
+    .callByKey(indexClass.get, key, { selector })
     .catch((error: unknown) => {
       if (!isIndexError(error, "NO_VERSION")) throw error;
       return undefined;
@@ -110,11 +106,11 @@ async function positionAfterVersionCursor(
 }
 
 type Item =
-  | { readonly type: "group"; readonly prefix: string }
+  | { readonly type: "commonPrefix"; readonly prefix: string }
   | { readonly type: "object" | "version"; readonly key: string };
 
 function cursorOf(item: Item): Cursor {
-  if (item.type === "group") return { key: item.prefix, isCommonPrefix: true };
+  if (item.type === "commonPrefix") return { key: item.prefix, isCommonPrefix: true };
   return { key: item.key, isCommonPrefix: false };
 }
 
@@ -131,13 +127,13 @@ const LISTED_CHECKSUMS: ReadonlyMap<string, ListedObject["checksum"]> = new Map(
 
 function toListedObject(
   key: string,
-  { summary, modifiedMs }: Pick<IndexedVersion, "summary" | "modifiedMs">,
+  { summary, modifiedAtMs }: Pick<IndexedVersion, "summary" | "modifiedAtMs">,
   users: Users,
 ): ListedObject {
   const { etag, size, storageClass, owner: id, checksum } = summary;
   return {
     key,
-    modifiedMs,
+    modifiedAtMs,
     etag,
     size,
     storageClass,
@@ -151,8 +147,14 @@ function toListedVersion(
   users: Users,
 ): ListedVersion {
   const identity = { versionId: formatVersionId(version), isLatest: isCurrent };
-  const { isDeleteMarker, modifiedMs, summary } = version;
+  const { isDeleteMarker, modifiedAtMs, summary } = version;
   if (!isDeleteMarker)
     return { ...identity, ...toListedObject(key, version, users), isDeleteMarker };
-  return { ...identity, key, modifiedMs, owner: lookUpOwner(summary.owner, users), isDeleteMarker };
+  return {
+    ...identity,
+    key,
+    modifiedAtMs,
+    owner: lookUpOwner(summary.owner, users),
+    isDeleteMarker,
+  };
 }

@@ -21,20 +21,17 @@ import {
   uploadMetadata,
 } from "../../service/object-metadata.ts";
 import { isServiceError, ServiceError } from "../../service-error.ts";
+import { collectPages } from "../../store/bucket-index.ts";
 import type { Bucket } from "../../store/buckets.ts";
-import { collectPages } from "../../store/listing.ts";
 import { toServiceError } from "../../store/operation.ts";
 import { checkNotBlocked } from "../access/requested-acl.ts";
 import {
   checkObjectChecksum,
   checksumHeaders,
   combinePartChecksums,
-  partDigests,
-  readDeclaredDigests,
   readUploadChecksum,
-} from "../body/checksum-headers.ts";
-import { startHash } from "../body/checksums.ts";
-import { UploadBody, uploadLength } from "../body/upload-body.ts";
+  startHash,
+} from "../body/checksums.ts";
 import {
   quoteEtag,
   readCopyRange,
@@ -51,7 +48,9 @@ import {
   initiatedXml,
   readCompletedParts,
   readPartNumber,
+  type StoredObject,
 } from "../protocol/multipart.ts";
+import type { VersionIdFields } from "../protocol/names.ts";
 import { storedTags } from "../protocol/tagging.ts";
 import { rejectUnsupportedHeaders } from "../protocol/unimplemented.ts";
 import { S3Error } from "../s3-error.ts";
@@ -60,7 +59,7 @@ import { type ApiCall, NO_CONTENT, type S3Response, xmlResponse } from "./call.t
 import { findCopySource, sourceVersionHeader, startChecksum } from "./copy-object.ts";
 import { newVersionHeader } from "./find-object.ts";
 import { lookUpOwner } from "./list-objects.ts";
-import { MAX_UPLOAD_BYTES, readObjectSettings } from "./put-object.ts";
+import { MAX_UPLOAD_BYTES, openBody, readObjectSettings } from "./put-object.ts";
 import { getAccessSettings, storedAcl } from "./stored-settings.ts";
 
 /** Minimum size of every part except the last. */
@@ -69,7 +68,7 @@ const MIN_PART_BYTES = 5 << 20;
 interface FoundUpload {
   readonly bucket: Bucket;
   readonly id: string;
-  readonly started: StartedUpload;
+  readonly record: StartedUpload;
   readonly metadata: UploadMetadata;
 }
 
@@ -106,41 +105,33 @@ async function findUpload(call: ApiCall): Promise<FoundUpload> {
     call.authorize(bucket, call.action);
     throw new ServiceError("UPLOAD_NOT_FOUND", "The upload ID is too long.");
   }
-  const { upload: started } = await bucket.index
+  const { upload: record } = await bucket.index
     .callByKey(indexClass.getUpload, call.key, { upload: id })
     .catch((error: unknown) => {
       call.authorize(bucket, call.action);
       throw toServiceError(error, call.key);
     });
-  const metadata = decode(uploadMetadata, started.details.metadata);
+  const metadata = decode(uploadMetadata, record.details.metadata);
   await call.authorizeBucket({ uploaderId: metadata.initiator });
-  return { bucket, id, started, metadata };
+  return { bucket, id, record, metadata };
 }
 
 export async function uploadPart(call: ApiCall): Promise<S3Response> {
   rejectUnsupportedHeaders(call.options.request);
-  const { headers, gateway, key } = call;
-  const { identity, body: source } = call.options;
+  const { gateway, key } = call;
   const number = requirePartNumber(call);
   const upload = await findUpload(call);
-  const length = uploadLength(headers, identity.body);
-  const body = new UploadBody(source, {
-    payload: identity.body,
-    length,
-    declared: partDigests(readDeclaredDigests(headers, identity.body), upload.metadata.checksum),
-    maxBytes: MAX_UPLOAD_BYTES,
-    clock: gateway.clock,
-  });
-  const { written } = await gateway.objects.putPart(
+  const body = openBody(call, upload.metadata.checksum);
+  const { newPart } = await gateway.objects.putPart(
     call,
     { key, upload: upload.id, number },
-    { source: body, size: length },
+    body,
     async () => {
-      const { md5: etag, checksum } = await body.finish();
+      const { md5: etag, checksum } = await body.source.finish();
       return { etag, checksum };
     },
   );
-  const { etag, checksum } = written;
+  const { etag, checksum } = newPart;
   return { status: 200, headers: { etag: quoteEtag(etag), ...checksumHeaders(checksum) } };
 }
 
@@ -165,14 +156,14 @@ export async function uploadPartCopy(call: ApiCall): Promise<S3Response> {
       const range = { offset: first, length: last + 1 - first };
       if (range.length > MAX_UPLOAD_BYTES) throw new S3Error("EntityTooLarge");
       const md5 = startHash("MD5");
-      const computed = startChecksum(upload.metadata.checksum?.algorithm);
-      const { written, modifiedMs } = await gateway.objects.putPart(
+      const checksummer = startChecksum(upload.metadata.checksum?.algorithm);
+      const { newPart, modifiedAtMs } = await gateway.objects.putPart(
         call,
         { key, upload: upload.id, number },
-        open(range, computed === undefined ? [md5] : [md5, computed]),
-        () => ({ etag: md5.digest().toString("hex"), checksum: computed?.finish() }),
+        open(range, checksummer === undefined ? [md5] : [md5, checksummer]),
+        () => ({ etag: md5.digest().toString("hex"), checksum: checksummer?.finish() }),
       );
-      const result = copiedXml("CopyPartResult", { ...written, modifiedMs });
+      const result = copiedXml("CopyPartResult", { ...newPart, modifiedAtMs });
       return xmlResponse(result, sourceVersionHeader(source));
     },
   );
@@ -184,14 +175,14 @@ export async function listParts(call: ApiCall): Promise<S3Response> {
   const { bucket, id } = upload;
   const input = { upload: id, after: query.after, limit: query.limit };
   const { parts, isComplete } = await bucket.index.callByKey(indexClass.listParts, call.key, input);
-  const listed = parts.map(({ number, uploaded: { part, modifiedMs } }) => ({
+  const listed = parts.map(({ number, uploaded: { part, modifiedAtMs } }) => ({
     number,
-    modifiedMs,
+    modifiedAtMs,
     etag: part.etag,
     size: part.size,
     checksum: decode(partChecksum, part.checksum),
   }));
-  const listedUpload = toListedUpload(call, { key: call.key, upload: id, started: upload.started });
+  const listedUpload = toListedUpload(call, { key: call.key, upload: id, record: upload.record });
   return xmlResponse(
     partsXml(bucket.name, listedUpload, query, { parts: listed, isTruncated: !isComplete }),
   );
@@ -200,19 +191,19 @@ export async function listParts(call: ApiCall): Promise<S3Response> {
 interface UploadItem {
   readonly key: string;
   readonly upload: string;
-  readonly started: StartedUpload;
+  readonly record: StartedUpload;
 }
 
 function toListedUpload({ gateway: { users } }: ApiCall, item: UploadItem): ListedUpload {
-  const { key, upload: uploadId, started } = item;
-  const { checksum, initiator } = decode(uploadMetadata, started.details.metadata);
+  const { key, upload: uploadId, record } = item;
+  const { checksum, initiator } = decode(uploadMetadata, record.details.metadata);
   return {
     key,
     uploadId,
     initiator: lookUpOwner(initiator, users),
-    owner: lookUpOwner(started.owner, users),
-    storageClass: started.storageClass,
-    initiatedMs: started.createdMs,
+    owner: lookUpOwner(record.owner, users),
+    storageClass: record.storageClass,
+    initiatedAtMs: record.createdMs,
     ...(checksum && { checksum }),
   };
 }
@@ -228,12 +219,14 @@ export async function listMultipartUploads(call: ApiCall): Promise<S3Response> {
   const entries = items.flatMap((item) =>
     item.type === "upload" ? [toListedUpload(call, item)] : [],
   );
-  const commonPrefixes = items.flatMap((item) => (item.type === "group" ? [item.prefix] : []));
+  const commonPrefixes = items.flatMap((item) =>
+    item.type === "commonPrefix" ? [item.prefix] : [],
+  );
   const last = isComplete ? undefined : items.at(-1);
   const next = last && {
-    key: last.type === "group" ? last.prefix : last.key,
-    isCommonPrefix: last.type === "group",
-    uploadId: last.type === "group" ? undefined : last.upload,
+    key: last.type === "commonPrefix" ? last.prefix : last.key,
+    isCommonPrefix: last.type === "commonPrefix",
+    uploadId: last.type === "commonPrefix" ? undefined : last.upload,
   };
   return xmlResponse(uploadsXml(bucket.name, query, { entries, commonPrefixes, next }));
 }
@@ -262,7 +255,7 @@ export async function completeMultipartUpload(call: ApiCall): Promise<S3Response
   });
   // This may be a retry of a request that has already completed the upload.
   if (found === undefined) return await respondIfCompleted(call);
-  const { bucket, id, started, metadata } = found;
+  const { bucket, id, record, metadata } = found;
   const parts = matchParts(requested, await listAllParts(call, found));
   const size = parts.reduce((sum, { part }) => sum + part.size, 0);
   checkObjectSize(call.headers, size);
@@ -275,7 +268,7 @@ export async function completeMultipartUpload(call: ApiCall): Promise<S3Response
     );
   checkObjectChecksum(call.headers, checksum);
   const etag = multipartEtag(parts.map(({ part }) => part.etag));
-  const acl = decode(storedAcl, started.details.acl);
+  const acl = decode(storedAcl, record.details.acl);
   const manifest = {
     upload: id,
     parts: parts.map(({ number, part }) => ({ number, stripes: part.stripes })),
@@ -283,14 +276,14 @@ export async function completeMultipartUpload(call: ApiCall): Promise<S3Response
   const version = await call.gateway.objects.completeUpload(call, call.key, manifest, {
     size,
     etag,
-    storageClass: started.storageClass,
+    storageClass: record.storageClass,
     metadata: { headers: metadata.headers, checksum, upload: { id, checksums } },
-    tags: started.details.tags,
+    tags: record.details.tags,
     condition: toIndexCondition(readWriteCondition(call.options.request)),
     resolveAcl(current) {
       // Public ACLs may have been blocked since the upload was initiated.
       checkNotBlocked(acl, getAccessSettings(current));
-      return { owner: acl.owner, acl: started.details.acl };
+      return { owner: acl.owner, acl: record.details.acl };
     },
   });
   return completedResponse(call, bucket, { etag, checksum }, version);
@@ -317,8 +310,8 @@ async function respondIfCompleted(call: ApiCall): Promise<S3Response> {
 function completedResponse(
   call: ApiCall,
   bucket: Bucket,
-  { etag, checksum }: Pick<Parameters<typeof completedXml>[0], "etag" | "checksum">,
-  version: Parameters<typeof newVersionHeader>[0],
+  { etag, checksum }: Pick<StoredObject, "etag" | "checksum">,
+  version: VersionIdFields,
 ): S3Response {
   const { key } = call;
   const location = call.objectUrl({ bucket: bucket.name, key });

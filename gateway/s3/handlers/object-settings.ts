@@ -2,7 +2,7 @@
 
 import { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
-import { aclXml } from "../access/acl-xml.ts";
+import { aclXml } from "../access/acl.ts";
 import { effectiveAcl } from "../access/authorize.ts";
 import { resolveAclUpdate } from "../access/requested-acl.ts";
 import {
@@ -13,13 +13,8 @@ import {
   tagMap,
 } from "../protocol/tagging.ts";
 import { type ApiCall, type S3Response, xmlResponse } from "./call.ts";
-import { type FoundObject, findObject, versionHeader } from "./find-object.ts";
+import { type FoundObject, findObject, findTarget, versionHeader } from "./find-object.ts";
 import { getAccessSettings, storedAcl } from "./stored-settings.ts";
-
-async function findTarget(call: ApiCall): Promise<FoundObject> {
-  const { key, versionId, action } = call;
-  return await findObject(call, { bucket: await call.bucket(), key, versionId }, action);
-}
 
 export async function getObjectAcl(call: ApiCall): Promise<S3Response> {
   const { bucket, acl, version } = await findTarget(call);

@@ -1,7 +1,7 @@
 /** PostObject: browser-based upload. The signature and object metadata are form fields. */
 
 import { checkFileSize, type FormIdentity } from "../auth/post-policy.ts";
-import { checksumHeaders, readDeclaredDigests } from "../body/checksum-headers.ts";
+import { checksumHeaders, readDeclaredDigests } from "../body/checksums.ts";
 import { readForm } from "../body/form.ts";
 import { UploadBody } from "../body/upload-body.ts";
 import { quoteEtag } from "../protocol/conditions.ts";
@@ -11,7 +11,7 @@ import { asHeaderValue } from "../protocol/object-headers.ts";
 import { encodeUri } from "../protocol/request.ts";
 import { MAX_OBJECT_TAGS, readTagging, tagMap } from "../protocol/tagging.ts";
 import { rejectUnsupportedHeaders } from "../protocol/unimplemented.ts";
-import { S3Error } from "../s3-error.ts";
+import { invalidArgument } from "../s3-error.ts";
 import { ApiCall, type Headers, type S3Response, xmlResponse } from "./call.ts";
 import { newVersionHeader } from "./find-object.ts";
 import { encodeSettings, MAX_UPLOAD_BYTES, readObjectSettings } from "./put-object.ts";
@@ -47,7 +47,7 @@ export async function postObject(original: ApiCall): Promise<S3Response> {
     clock: gateway.clock,
   });
   const file = { source: body, size: undefined };
-  const { written, version } = await gateway.objects.put(call, key, file, async () => {
+  const { newVersion, version } = await gateway.objects.put(call, key, file, async () => {
     const { size, md5: etag, checksum } = await body.finish();
     checkFileSize(size, sizes);
     const metadata = { headers: settings.headers, checksum };
@@ -59,7 +59,7 @@ export async function postObject(original: ApiCall): Promise<S3Response> {
       ...encodeSettings(call, bucket, settings),
     };
   });
-  const { etag, metadata } = written;
+  const { etag, metadata } = newVersion;
   const headers = {
     etag: quoteEtag(etag),
     ...checksumHeaders(metadata.checksum),
@@ -72,21 +72,16 @@ function readKeyField(fields: ReadonlyMap<string, string>, filename = FILENAME):
   // A replacer function, because "$" in the file name is special in a replacement string.
   const key = fields.get("key")?.replaceAll(FILENAME, () => filename) ?? "";
   if (key === "") {
-    const details = { ArgumentName: "key", ArgumentValue: "" };
-    throw new S3Error("InvalidArgument", "Bucket POST must contain a field named 'key'.", {
-      details,
-    });
+    throw invalidArgument("key", "", "Bucket POST must contain a field named 'key'.");
   }
   checkKey(key);
   return key;
 }
 
-/**
- * Builds an equivalent call in which the form fields are headers and the form's signer is the user.
- */
+/** Builds an equivalent call, with the form fields as headers and the form's signer as user. */
 function callFromForm(
   { gateway, options }: ApiCall,
-  { accessKey, scheme, via, signedMs }: FormIdentity,
+  { accessKey, scheme, via, signedAtMs }: FormIdentity,
   { fields, key }: { readonly fields: ReadonlyMap<string, string>; readonly key: string },
 ): ApiCall {
   const user = accessKey === undefined ? undefined : gateway.users.byAccessKey(accessKey)?.user;
@@ -99,7 +94,7 @@ function callFromForm(
     ...options,
     request: { ...options.request, headers: { ...headers, ...clientHeaders } },
     route: { ...options.route, key },
-    identity: { accessKey, scheme, via, signedMs, body: UNSIGNED },
+    identity: { accessKey, scheme, via, signedAtMs, body: UNSIGNED },
     user,
   });
 }

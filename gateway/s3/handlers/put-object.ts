@@ -5,7 +5,12 @@ import type { NewVersion } from "../../service/object-service.ts";
 import type { Bucket } from "../../store/buckets.ts";
 import type { Acl } from "../access/acl.ts";
 import { newObjectAcl } from "../access/requested-acl.ts";
-import { checksumHeaders, readDeclaredDigests } from "../body/checksum-headers.ts";
+import {
+  checksumHeaders,
+  partDigests,
+  readDeclaredDigests,
+  type UploadChecksum,
+} from "../body/checksums.ts";
 import { UploadBody, uploadLength } from "../body/upload-body.ts";
 import { quoteEtag, readWriteCondition, toIndexCondition } from "../protocol/conditions.ts";
 import { readStorageClass, selectStoredHeaders } from "../protocol/object-headers.ts";
@@ -22,35 +27,41 @@ export const MAX_UPLOAD_BYTES = 5 * 2 ** 30;
 export async function putObject(call: ApiCall): Promise<S3Response> {
   rejectUnsupportedHeaders(call.options.request);
   const bucket = await call.authorizeBucket();
-  const { headers, key, gateway } = call;
-  const { identity, body: source } = call.options;
+  const { key, gateway } = call;
   const settings = readObjectSettings(call, bucket);
   const condition = toIndexCondition(readWriteCondition(call.options.request));
-  const length = uploadLength(headers, identity.body);
-  const body = new UploadBody(source, {
-    payload: identity.body,
-    length,
-    declared: readDeclaredDigests(headers, identity.body),
-    maxBytes: MAX_UPLOAD_BYTES,
-    clock: gateway.clock,
-  });
+  const body = openBody(call);
   const describe = async (): Promise<NewVersion> => {
-    const { size, md5: etag, checksum } = await body.finish();
+    const { size, md5: etag, checksum } = await body.source.finish();
     const metadata = { headers: settings.headers, checksum };
     return { size, etag, metadata, condition, ...encodeSettings(call, bucket, settings) };
   };
-  const stored = await gateway.objects.put(call, key, { source: body, size: length }, describe);
-  const { size, etag, metadata } = stored.written;
-  const { version, modifiedMs } = stored;
+  const stored = await gateway.objects.put(call, key, body, describe);
+  const { size, etag, metadata } = stored.newVersion;
+  const { version, modifiedAtMs } = stored;
   return {
     status: 200,
     headers: {
       etag: quoteEtag(etag),
       ...checksumHeaders(metadata.checksum),
       ...newVersionHeader(version),
-      ...expirationHeaders(bucket, { key, size, tags: settings.tags, modifiedMs }),
+      ...expirationHeaders(bucket, { key, size, tags: settings.tags, modifiedAtMs }),
     },
   };
+}
+
+/** Opens the request body. For a part, `uploadChecksum` is the checksum type of its upload. */
+export function openBody({ headers, options, gateway }: ApiCall, uploadChecksum?: UploadChecksum) {
+  const payload = options.identity.body;
+  const length = uploadLength(headers, payload);
+  const source = new UploadBody(options.body, {
+    payload,
+    length,
+    declared: partDigests(readDeclaredDigests(headers, payload), uploadChecksum),
+    maxBytes: MAX_UPLOAD_BYTES,
+    clock: gateway.clock,
+  });
+  return { source, size: length };
 }
 
 export interface ObjectSettings {
@@ -92,7 +103,7 @@ export function readObjectSettings(
 /** Converts the settings of a new object to the form in which the object service commits them. */
 export function encodeSettings(
   call: ApiCall,
-  authorized: Bucket,
+  authorizedBucket: Bucket,
   { acl, tags, storageClass }: ObjectSettings,
 ): Pick<NewVersion, "storageClass" | "tags" | "resolveAcl"> {
   return {
@@ -100,8 +111,9 @@ export function encodeSettings(
     tags: encode(storedTags, tags),
     resolveAcl(current) {
       // The ACL depends on the bucket's settings, so compute it again if they have been reloaded.
-      const checked = current === authorized ? acl : readObjectSettings(call, current, tags).acl;
-      return { owner: checked.owner, acl: encode(storedAcl, checked) };
+      const currentAcl =
+        current === authorizedBucket ? acl : readObjectSettings(call, current, tags).acl;
+      return { owner: currentAcl.owner, acl: encode(storedAcl, currentAcl) };
     },
   };
 }

@@ -4,12 +4,12 @@ import { decodeUtf8 } from "../../../cluster/base/bytes.ts";
 
 import { versioned } from "../../../cluster/wire/versioned.ts";
 
-import { type Bucket, readSetting } from "../../store/buckets.ts";
+import { type Bucket, cachePerBucket, readSetting } from "../../store/buckets.ts";
 import { aclRecord } from "../access/acl.ts";
 import type { BucketAccessSettings } from "../access/authorize.ts";
 import { ownershipRecord, publicAccessBlockRecord } from "../access/bucket-controls.ts";
 import { parseBucketPolicy } from "../access/policy.ts";
-import { type CorsRule, corsRules } from "../protocol/cors.ts";
+import { corsRules } from "../protocol/cors.ts";
 import {
   expirationHeader,
   getLifecycleRules,
@@ -30,32 +30,20 @@ export function expirationHeaders(bucket: Bucket, object: LifecycleObject): Reco
   return expiration === undefined ? {} : { "x-amz-expiration": expiration };
 }
 
-const ACCESS_CACHE = new WeakMap<Bucket, BucketAccessSettings>();
-
-const CORS_CACHE = new WeakMap<Bucket, readonly CorsRule[]>();
-
-export function getAccessSettings(bucket: Bucket): BucketAccessSettings {
-  const cached = ACCESS_CACHE.get(bucket);
-  if (cached !== undefined) return cached;
+export const getAccessSettings = cachePerBucket((bucket): BucketAccessSettings => {
   const { name, tenant, settings } = bucket;
   const acl = readSetting(bucket, "acl", storedAcl);
   assert(acl !== undefined, `bucket ${name} must have an ACL`);
   const policy = settings.get("policy");
-  const access: BucketAccessSettings = {
+  return {
     name,
     acl,
     policy: policy && parseBucketPolicy(decodeUtf8(policy), { name, tenant }),
     publicAccessBlock: readSetting(bucket, "publicAccessBlock", storedPublicAccessBlock),
     ownership: readSetting(bucket, "ownership", storedOwnership),
   };
-  ACCESS_CACHE.set(bucket, access);
-  return access;
-}
+});
 
-export function getCorsRules(bucket: Bucket): readonly CorsRule[] {
-  const cached = CORS_CACHE.get(bucket);
-  if (cached !== undefined) return cached;
-  const rules = readSetting(bucket, "cors", storedCors) ?? [];
-  CORS_CACHE.set(bucket, rules);
-  return rules;
-}
+export const getCorsRules = cachePerBucket(
+  (bucket) => readSetting(bucket, "cors", storedCors) ?? [],
+);

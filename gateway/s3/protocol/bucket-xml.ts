@@ -1,8 +1,5 @@
-/**
- * XML bodies of CreateBucket, ListBuckets, bucket location and versioning, and RGW's usage report.
- */
+/** XML of CreateBucket, ListBuckets, bucket location and versioning, and RGW's usage report. */
 
-import { oneOf, type TypeOf } from "../../../cluster/wire/codec.ts";
 import { S3Error } from "../s3-error.ts";
 import {
   checkChildren,
@@ -11,7 +8,7 @@ import {
   optionalText,
   readXml,
 } from "../xml/xml-reader.ts";
-import { optionalNode, type XmlNode } from "../xml/xml-writer.ts";
+import { fieldsXml, optionalNode, type XmlNode } from "../xml/xml-writer.ts";
 import { type Cursor, encodeToken } from "./listing-query.ts";
 import { type Owner, ownerXml } from "./listing-xml.ts";
 import { MAX_BUCKET_TAGS, readTag, type Tags, validateTags } from "./tagging.ts";
@@ -43,13 +40,7 @@ export function bucketsXml({ owner, buckets, isTruncated, prefix }: BucketsPage)
 }
 
 function bucketXml({ name, createdMs }: ListedBucket): XmlNode {
-  return [
-    "Bucket",
-    [
-      ["Name", name],
-      ["CreationDate", formatIsoTime(createdMs)],
-    ],
-  ];
+  return ["Bucket", fieldsXml({ Name: name, CreationDate: formatIsoTime(createdMs) })];
 }
 
 export interface UserUsage {
@@ -109,8 +100,7 @@ export function locationXml(region: string): XmlNode {
 }
 
 /** Once enabled, versioning can be suspended but not turned off. */
-const versioningRecord = oneOf("Enabled", "Suspended");
-export type Versioning = TypeOf<typeof versioningRecord>;
+export type Versioning = "Enabled" | "Suspended";
 
 export function readVersioning(body: string | Uint8Array): Versioning {
   const root = readXml(body, "VersioningConfiguration");

@@ -10,7 +10,7 @@ import {
   type IndexCondition,
   MAX_ETAGS,
 } from "../../../cluster/client/class/bucket-index/index-class.ts";
-import { S3Error } from "../s3-error.ts";
+import { invalidArgument, S3Error } from "../s3-error.ts";
 import type { HttpRequest } from "./request.ts";
 import { formatHttpDate, parseTime } from "./timestamp.ts";
 
@@ -38,7 +38,7 @@ export function matchesEtag(condition: EtagCondition, etag: string): boolean {
 export interface Validators {
   /** Without quotes. */
   readonly etag: string;
-  readonly modifiedMs: number;
+  readonly modifiedAtMs: number;
 }
 
 /** The object's validators and the current time. */
@@ -54,8 +54,8 @@ export function checkReadConditions(headers: Headers, current: ValidatorsAtTime)
   const failure = evaluateConditions(headers, "", current);
   if (failure === "changed") throw new S3Error("PreconditionFailed");
   if (failure === "unchanged") {
-    const { etag, modifiedMs } = current;
-    const validators = { etag: quoteEtag(etag), "last-modified": formatHttpDate(modifiedMs) };
+    const { etag, modifiedAtMs } = current;
+    const validators = { etag: quoteEtag(etag), "last-modified": formatHttpDate(modifiedAtMs) };
     throw new S3Error("NotModified", undefined, { headers: validators });
   }
 }
@@ -68,11 +68,11 @@ export function checkCopyConditions(headers: Headers, source: ValidatorsAtTime):
 }
 
 /** Returns false if an If-Range header does not match, in which case Range must be ignored. */
-export function matchesIfRange(headers: Headers, { etag, modifiedMs }: Validators): boolean {
+export function matchesIfRange(headers: Headers, { etag, modifiedAtMs }: Validators): boolean {
   const { "if-range": header } = headers;
   if (header === undefined) return true;
   const time = parseTime(header);
-  return time === undefined ? header === quoteEtag(etag) : time === truncateToSeconds(modifiedMs);
+  return time === undefined ? header === quoteEtag(etag) : time === truncateToSeconds(modifiedAtMs);
 }
 
 function evaluateConditions(
@@ -81,18 +81,18 @@ function evaluateConditions(
   current: ValidatorsAtTime,
 ): Failure | undefined {
   const [match, noneMatch] = [headers[`${prefix}if-match`], headers[`${prefix}if-none-match`]];
-  const modifiedMs = truncateToSeconds(current.modifiedMs);
+  const modifiedAtMs = truncateToSeconds(current.modifiedAtMs);
   // RFC 9110 requires invalid dates to be ignored. Every comparison with NaN is false.
-  const since = (name: string) => parseTime(headers[`${prefix}${name}`] ?? "") ?? Number.NaN;
+  const dateOf = (name: string) => parseTime(headers[`${prefix}${name}`] ?? "") ?? Number.NaN;
   // Like S3, ignore a future If-Modified-Since: a client with a fast clock would keep stale data.
-  const maxSinceMs = Math.max(current.nowMs, modifiedMs);
-  const isUnmodified = (sinceMs: number) => modifiedMs <= sinceMs && sinceMs <= maxSinceMs;
+  const latestValidMs = Math.max(current.nowMs, modifiedAtMs);
+  const isUnmodified = (dateMs: number) => modifiedAtMs <= dateMs && dateMs <= latestValidMs;
   if (match !== undefined) {
     if (!matchesEtag(readEtags(match), current.etag)) return "changed";
-  } else if (modifiedMs > since("if-unmodified-since")) return "changed";
+  } else if (modifiedAtMs > dateOf("if-unmodified-since")) return "changed";
   if (noneMatch !== undefined) {
     if (matchesEtag(readEtags(noneMatch), current.etag)) return "unchanged";
-  } else if (isUnmodified(since("if-modified-since"))) return "unchanged";
+  } else if (isUnmodified(dateOf("if-modified-since"))) return "unchanged";
   return undefined;
 }
 
@@ -108,7 +108,7 @@ export interface WriteCondition {
 
 export interface DeleteCondition {
   readonly ifMatch?: EtagCondition;
-  readonly modifiedMs?: number;
+  readonly modifiedAtMs?: number;
   readonly size?: number;
 }
 
@@ -142,13 +142,13 @@ export function parseDeleteCondition({
   modified,
   size,
 }: DeleteConditionTexts): DeleteCondition {
-  const modifiedMs = modified === undefined ? undefined : parseTime(modified);
-  if (modified !== undefined && (modifiedMs === undefined || modifiedMs < 0))
+  const modifiedAtMs = modified === undefined ? undefined : parseTime(modified);
+  if (modified !== undefined && (modifiedAtMs === undefined || modifiedAtMs < 0))
     throw invalidCondition(modified);
   if (size !== undefined && !/^\d{1,15}$/.test(size)) throw invalidCondition(size);
   return {
     ...(etag === undefined ? {} : { ifMatch: readBoundedEtags(etag) }),
-    ...(modifiedMs === undefined ? {} : { modifiedMs }),
+    ...(modifiedAtMs === undefined ? {} : { modifiedAtMs }),
     ...(size === undefined ? {} : { size: Number(size) }),
   };
 }
@@ -157,10 +157,10 @@ export function parseDeleteCondition({
 export function toIndexCondition(
   condition: WriteCondition & DeleteCondition,
 ): IndexCondition | undefined {
-  const { ifMatch, ifNoneMatch, modifiedMs, size } = condition;
-  if ((ifMatch ?? ifNoneMatch ?? modifiedMs ?? size) === undefined) return undefined;
+  const { ifMatch, ifNoneMatch, modifiedAtMs, size } = condition;
+  if ((ifMatch ?? ifNoneMatch ?? modifiedAtMs ?? size) === undefined) return undefined;
   const convert = (etags?: EtagCondition) => etags && (etags === "*" ? {} : { etags });
-  return { ifMatch: convert(ifMatch), ifNoneMatch: convert(ifNoneMatch), modifiedMs, size };
+  return { ifMatch: convert(ifMatch), ifNoneMatch: convert(ifNoneMatch), modifiedAtMs, size };
 }
 
 function readBoundedEtags(text: string): EtagCondition {
@@ -201,10 +201,10 @@ export function readCopyRange(header: string | undefined, size: number): HttpRan
   const [, from, to] = /^bytes=(\d+)-(\d+)$/.exec(header) ?? [];
   const [first, last] = [Number(from), Number(to)];
   if (!(first <= last)) {
-    throw new S3Error(
-      "InvalidArgument",
+    throw invalidArgument(
+      "x-amz-copy-source-range",
+      header,
       "The x-amz-copy-source-range value must be of the form bytes=first-last where first and last are the zero-based offsets of the first and last bytes to copy",
-      { details: { ArgumentName: "x-amz-copy-source-range", ArgumentValue: header } },
     );
   }
   if (last >= size) throw invalidRange(header, size);

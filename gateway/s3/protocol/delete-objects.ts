@@ -11,7 +11,7 @@ import {
   type XmlElement,
   type XmlSource,
 } from "../xml/xml-reader.ts";
-import { optionalNode, type XmlNode } from "../xml/xml-writer.ts";
+import { fieldsXml, optionalNode, type XmlNode } from "../xml/xml-writer.ts";
 import { type DeleteCondition, parseDeleteCondition } from "./conditions.ts";
 import { MAX_KEY_BYTES } from "./names.ts";
 
@@ -81,13 +81,7 @@ function deletionXml({ key, versionId, outcome }: Deletion): XmlNode {
   if (outcome instanceof S3Error) {
     return ["Error", [...object, ["Code", outcome.code], ["Message", outcome.message]]];
   }
-  const { deleteMarker } = outcome;
-  const marker: readonly XmlNode[] =
-    deleteMarker === undefined
-      ? []
-      : [
-          ["DeleteMarker", "true"],
-          ["DeleteMarkerVersionId", deleteMarker],
-        ];
+  if (outcome.deleteMarker === undefined) return ["Deleted", object];
+  const marker = fieldsXml({ DeleteMarker: "true", DeleteMarkerVersionId: outcome.deleteMarker });
   return ["Deleted", [...object, ...marker]];
 }

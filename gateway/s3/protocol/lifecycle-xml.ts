@@ -29,20 +29,20 @@ export function readLifecycle(body: XmlSource): readonly LifecycleRule[] {
     throw malformedXml(`The configuration must have between 1 and ${MAX_LIFECYCLE_RULES} rules.`);
   }
   const ids = elements.map((element) => optionalText(element, "ID") || undefined);
-  const taken = new Set(ids.filter((id) => id !== undefined));
-  if (taken.size < ids.filter((id) => id !== undefined).length) {
+  const usedIds = new Set(ids.filter((id) => id !== undefined));
+  if (usedIds.size < ids.filter((id) => id !== undefined).length) {
     throw invalid("Rule ID must be unique. Found same ID for more than one rule");
   }
   return elements.map((element, index) =>
-    readRule(element, ids[index] ?? generateId(taken, index + 1)),
+    readRule(element, ids[index] ?? generateId(usedIds, index + 1)),
   );
 }
 
 /** Generates an ID for a rule that has none. */
-function generateId(taken: Set<string>, from: number): string {
+function generateId(usedIds: Set<string>, from: number): string {
   let number = from;
-  while (taken.has(`rule-${number}`)) number += 1;
-  taken.add(`rule-${number}`);
+  while (usedIds.has(`rule-${number}`)) number += 1;
+  usedIds.add(`rule-${number}`);
   return `rule-${number}`;
 }
 
@@ -62,11 +62,11 @@ function readRule(rule: XmlElement, id: string): LifecycleRule {
   if ((prefix === undefined) === (filter === undefined)) {
     throw malformedXml("A Rule must have exactly one of Filter and Prefix.");
   }
-  const read: LifecycleRule = {
+  const parsed: LifecycleRule = {
     id,
     isEnabled: status === "Enabled",
     filter: filter === undefined ? { prefix, tags: [] } : readFilter(filter),
-    hasOldForm: filter === undefined,
+    hasLegacyPrefix: filter === undefined,
     ...readExpiration(optionalChild(rule, "Expiration")),
     ...readNoncurrent(optionalChild(rule, "NoncurrentVersionExpiration")),
     abortDays: readAbort(optionalChild(rule, "AbortIncompleteMultipartUpload")),
@@ -75,8 +75,8 @@ function readRule(rule: XmlElement, id: string): LifecycleRule {
   if (!ACTIONS.some((name) => optionalChild(rule, name) !== undefined)) {
     throw new S3Error("InvalidRequest", "At least one action needs to be specified in a rule.");
   }
-  checkFilterAllowed(read);
-  return read;
+  checkFilterAllowed(parsed);
+  return parsed;
 }
 
 /**
@@ -110,7 +110,7 @@ function longestPrefix(prefixes: readonly string[]): string | undefined {
   throw invalid("The filter has conflicting prefixes.");
 }
 
-type Expiration = Pick<LifecycleRule, "expirationDays" | "expirationMs" | "removesDeleteMarkers">;
+type Expiration = Pick<LifecycleRule, "expirationDays" | "expiresAtMs" | "removesDeleteMarkers">;
 
 function readExpiration(element: XmlElement | undefined): Expiration {
   if (element === undefined) return { removesDeleteMarkers: false };
@@ -124,21 +124,22 @@ function readExpiration(element: XmlElement | undefined): Expiration {
   }
   return {
     expirationDays: days === undefined ? undefined : readDays(days, "'Days' for Expiration"),
-    expirationMs: date === undefined ? undefined : readDate(date),
+    expiresAtMs: date === undefined ? undefined : readDate(date),
     removesDeleteMarkers,
   };
 }
 
 function readNoncurrent(
   element: XmlElement | undefined,
-): Pick<LifecycleRule, "noncurrentDays" | "noncurrentKept"> {
+): Pick<LifecycleRule, "noncurrentDays" | "retainedVersions"> {
   if (element === undefined) return {};
   checkChildren(element, "NoncurrentDays", "NewerNoncurrentVersions");
   const days = "'NoncurrentDays' for NoncurrentVersionExpiration";
-  const kept = optionalText(element, "NewerNoncurrentVersions");
+  const retained = optionalText(element, "NewerNoncurrentVersions");
   return {
     noncurrentDays: readDays(requiredText(element, "NoncurrentDays"), days),
-    noncurrentKept: kept === undefined ? undefined : readInteger(kept, "NewerNoncurrentVersions"),
+    retainedVersions:
+      retained === undefined ? undefined : readInteger(retained, "NewerNoncurrentVersions"),
   };
 }
 
@@ -203,20 +204,20 @@ export function lifecycleXml(rules: readonly LifecycleRule[]): XmlNode {
 }
 
 function ruleXml(rule: LifecycleRule): XmlNode {
-  const { expirationDays, expirationMs, removesDeleteMarkers, noncurrentDays } = rule;
+  const { expirationDays, expiresAtMs, removesDeleteMarkers, noncurrentDays } = rule;
   const expiration = [
     ...optionalNode("Days", expirationDays),
-    ...optionalNode("Date", expirationMs === undefined ? undefined : formatIsoTime(expirationMs)),
+    ...optionalNode("Date", expiresAtMs === undefined ? undefined : formatIsoTime(expiresAtMs)),
     ...optionalNode("ExpiredObjectDeleteMarker", removesDeleteMarkers ? "true" : undefined),
   ];
   const noncurrent = [
     ...optionalNode("NoncurrentDays", noncurrentDays),
-    ...optionalNode("NewerNoncurrentVersions", rule.noncurrentKept),
+    ...optionalNode("NewerNoncurrentVersions", rule.retainedVersions),
   ];
   const abort = optionalNode("DaysAfterInitiation", rule.abortDays);
   const content: readonly XmlNode[] = [
     ["ID", rule.id],
-    rule.hasOldForm ? ["Prefix", rule.filter.prefix ?? ""] : filterXml(rule.filter),
+    rule.hasLegacyPrefix ? ["Prefix", rule.filter.prefix ?? ""] : filterXml(rule.filter),
     ["Status", rule.isEnabled ? "Enabled" : "Disabled"],
     ...optionalNode("Expiration", unlessEmpty(expiration)),
     ...optionalNode("NoncurrentVersionExpiration", unlessEmpty(noncurrent)),

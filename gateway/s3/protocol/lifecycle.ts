@@ -10,7 +10,7 @@ import {
   u53,
 } from "../../../cluster/wire/codec.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
-import { type Bucket, readSetting } from "../../store/buckets.ts";
+import { cachePerBucket, readSetting } from "../../store/buckets.ts";
 import { encodeUri } from "./request.ts";
 import { type Tags, tagList } from "./tagging.ts";
 import { DAY_MS, formatHttpDate } from "./timestamp.ts";
@@ -31,29 +31,23 @@ const lifecycleRule = record({
   isEnabled: bool,
   filter: lifecycleFilter,
   /** The rule has the deprecated top-level Prefix instead of a Filter, and is returned that way. */
-  hasOldForm: bool,
-  /** At most one of `expirationDays`, `expirationMs` and `removesDeleteMarkers` is set. */
+  hasLegacyPrefix: bool,
+  /** At most one of `expirationDays`, `expiresAtMs` and `removesDeleteMarkers` is set. */
   expirationDays: optional(u53),
-  expirationMs: optional(u53),
+  expiresAtMs: optional(u53),
   removesDeleteMarkers: bool,
   noncurrentDays: optional(u53),
   /** NewerNoncurrentVersions: how many noncurrent versions to retain regardless of age. */
-  noncurrentKept: optional(u53),
+  retainedVersions: optional(u53),
   abortDays: optional(u53),
 });
 export type LifecycleRule = TypeOf<typeof lifecycleRule>;
 export const lifecycleRules = list(lifecycleRule, { max: MAX_LIFECYCLE_RULES });
 export const storedLifecycle = versioned(1, lifecycleRules);
 
-const RULES_CACHE = new WeakMap<Bucket, readonly LifecycleRule[]>();
-
-export function getLifecycleRules(bucket: Bucket): readonly LifecycleRule[] {
-  const cached = RULES_CACHE.get(bucket);
-  if (cached !== undefined) return cached;
-  const rules = readSetting(bucket, "lifecycle", storedLifecycle) ?? [];
-  RULES_CACHE.set(bucket, rules);
-  return rules;
-}
+export const getLifecycleRules = cachePerBucket(
+  (bucket) => readSetting(bucket, "lifecycle", storedLifecycle) ?? [],
+);
 
 export interface LifecycleClock {
   readonly nowMs: number;
@@ -65,7 +59,7 @@ export interface LifecycleObject {
   readonly key: string;
   readonly size: number;
   readonly tags: Tags;
-  readonly modifiedMs: number;
+  readonly modifiedAtMs: number;
 }
 
 export interface LifecycleVersion extends LifecycleObject {
@@ -73,12 +67,12 @@ export interface LifecycleVersion extends LifecycleObject {
   /** Undefined for the current version. */
   readonly noncurrent?: {
     /** When the version became noncurrent. */
-    readonly sinceMs: number;
+    readonly replacedAtMs: number;
     /** Number of newer noncurrent versions of the key. */
     readonly newerCount: number;
   };
   /** True if this is the key's only version. */
-  readonly isOnly: boolean;
+  readonly isOnlyVersion: boolean;
 }
 
 export function isVersionExpired(
@@ -87,37 +81,39 @@ export function isVersionExpired(
   clock: LifecycleClock,
 ): boolean {
   const matching = rules.filter((rule) => rule.isEnabled && matchesFilter(rule.filter, version));
-  const { noncurrent, isDeleteMarker, isOnly, modifiedMs } = version;
+  const { noncurrent, isDeleteMarker, isOnlyVersion, modifiedAtMs } = version;
   if (noncurrent !== undefined) {
     return matching.some(
-      ({ noncurrentDays, noncurrentKept = 0 }) =>
-        noncurrent.newerCount >= noncurrentKept &&
-        hasElapsed(noncurrent.sinceMs, noncurrentDays, clock),
+      ({ noncurrentDays, retainedVersions = 0 }) =>
+        noncurrent.newerCount >= retainedVersions &&
+        hasElapsed(noncurrent.replacedAtMs, noncurrentDays, clock),
     );
   }
   // Removing a delete marker that has older versions would make the object visible again.
-  if (isDeleteMarker && !isOnly) return false;
+  if (isDeleteMarker && !isOnlyVersion) return false;
   return matching.some(
-    ({ expirationDays, expirationMs = Infinity, removesDeleteMarkers }) =>
+    ({ expirationDays, expiresAtMs = Infinity, removesDeleteMarkers }) =>
       (isDeleteMarker && removesDeleteMarkers) ||
-      expirationMs <= clock.nowMs ||
-      hasElapsed(modifiedMs, expirationDays, clock),
+      expiresAtMs <= clock.nowMs ||
+      hasElapsed(modifiedAtMs, expirationDays, clock),
   );
 }
 
 export interface LifecycleUpload {
   readonly key: string;
-  readonly initiatedMs: number;
+  readonly initiatedAtMs: number;
 }
 
 export function isUploadExpired(
   rules: readonly LifecycleRule[],
-  { key, initiatedMs }: LifecycleUpload,
+  { key, initiatedAtMs }: LifecycleUpload,
   clock: LifecycleClock,
 ): boolean {
   return rules.some(
     ({ isEnabled, filter, abortDays }) =>
-      isEnabled && key.startsWith(filter.prefix ?? "") && hasElapsed(initiatedMs, abortDays, clock),
+      isEnabled &&
+      key.startsWith(filter.prefix ?? "") &&
+      hasElapsed(initiatedAtMs, abortDays, clock),
   );
 }
 
@@ -129,17 +125,17 @@ export function expirationHeader(
   rules: readonly LifecycleRule[],
   object: LifecycleObject,
 ): string | undefined {
-  const expirations = rules.flatMap(({ id, isEnabled, filter, expirationDays, expirationMs }) => {
+  const expirations = rules.flatMap(({ id, isEnabled, filter, expirationDays, expiresAtMs }) => {
     if (!isEnabled || !matchesFilter(filter, { ...object, isDeleteMarker: false })) return [];
-    const ms =
+    const atMs =
       expirationDays === undefined
-        ? expirationMs
-        : expiryTime(object.modifiedMs, expirationDays, DAY_MS);
-    return ms === undefined ? [] : [{ id, ms }];
+        ? expiresAtMs
+        : expiryTime(object.modifiedAtMs, expirationDays, DAY_MS);
+    return atMs === undefined ? [] : [{ id, atMs }];
   });
-  const [first] = expirations.toSorted((left, right) => left.ms - right.ms);
+  const [first] = expirations.toSorted((left, right) => left.atMs - right.atMs);
   if (first === undefined) return undefined;
-  return `expiry-date="${formatHttpDate(first.ms)}", rule-id="${encodeUri(first.id)}"`;
+  return `expiry-date="${formatHttpDate(first.atMs)}", rule-id="${encodeUri(first.id)}"`;
 }
 
 type FilterInput = Pick<LifecycleVersion, "key" | "size" | "tags" | "isDeleteMarker">;
@@ -158,12 +154,12 @@ function matchesFilter(
   );
 }
 
-function hasElapsed(sinceMs: number, days: number | undefined, { nowMs, dayMs }: LifecycleClock) {
-  return days !== undefined && expiryTime(sinceMs, days, dayMs) <= nowMs;
+function hasElapsed(startAtMs: number, days: number | undefined, { nowMs, dayMs }: LifecycleClock) {
+  return days !== undefined && expiryTime(startAtMs, days, dayMs) <= nowMs;
 }
 
 /** Like S3, rounds up to the next midnight UTC. The shortened days of tests are not rounded. */
-function expiryTime(sinceMs: number, days: number, dayMs: number): number {
-  const end = sinceMs + days * dayMs;
+function expiryTime(startAtMs: number, days: number, dayMs: number): number {
+  const end = startAtMs + days * dayMs;
   return dayMs === DAY_MS ? (Math.floor(end / DAY_MS) + 1) * DAY_MS : end;
 }

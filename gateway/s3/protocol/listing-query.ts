@@ -4,7 +4,7 @@
  */
 
 import { MAX_PARTS } from "../../../cluster/client/class/bucket-index/index-rows.ts";
-import { S3Error } from "../s3-error.ts";
+import { invalidArgument, S3Error } from "../s3-error.ts";
 import { checkKeySize } from "./names.ts";
 import type { Query } from "./request.ts";
 
@@ -14,9 +14,7 @@ const MAX_INT32 = 2 ** 31 - 1;
 
 /** The last item of the previous page. */
 export interface Cursor {
-  /**
-   * A key or a common prefix. After a common prefix, the listing skips all keys that start with it.
-   */
+  /** A key or a common prefix. The listing skips all keys under a common prefix. */
   readonly key: string;
   readonly isCommonPrefix: boolean;
 }
@@ -27,9 +25,7 @@ interface Listing<After> {
   readonly delimiter: string;
   /** The requested maximum, which the response echoes. */
   readonly max: number;
-  /**
-   * The effective maximum, at most 1,000. A limit of 0 gives an empty page that is not truncated.
-   */
+  /** The effective maximum, at most 1,000. Zero gives an empty page that is not truncated. */
   readonly limit: number;
   readonly isUrlEncoded: boolean;
   readonly after: After | undefined;
@@ -190,8 +186,8 @@ function markerToCursor(
 ): Cursor | undefined {
   if (!marker) return undefined;
   checkKeySize(marker);
-  const isCommonPrefixed = delimiter !== "" && marker.startsWith(prefix);
-  const end = isCommonPrefixed ? marker.indexOf(delimiter, prefix.length) : -1;
+  const canBeInCommonPrefix = delimiter !== "" && marker.startsWith(prefix);
+  const end = canBeInCommonPrefix ? marker.indexOf(delimiter, prefix.length) : -1;
   if (end < 0) return { key: marker, isCommonPrefix: false };
   return { key: marker.slice(0, end + delimiter.length), isCommonPrefix: true };
 }
@@ -215,6 +211,5 @@ function decodeToken(token: string): Cursor {
 }
 
 function invalidParameter(query: Query, name: string, reason: string): S3Error {
-  const details = { ArgumentName: name, ArgumentValue: query.get(name) ?? "" };
-  return new S3Error("InvalidArgument", reason, { details });
+  return invalidArgument(name, query.get(name) ?? "", reason);
 }

@@ -1,12 +1,10 @@
-/**
- * XML of listing responses. Elements are in the same order as on AWS, because some clients rely on
- * it.
- */
+/** XML of listing responses. Some clients rely on the elements being in AWS's order. */
 
 import {
   element,
   elementsOf,
   escapeXml,
+  fieldsXml,
   optionalNode,
   type XmlContent,
   type XmlElements,
@@ -41,7 +39,7 @@ export interface Page<Entry, Next> {
 
 export interface ListedObject {
   readonly key: string;
-  readonly modifiedMs: number;
+  readonly modifiedAtMs: number;
   readonly etag: string;
   readonly size: number;
   readonly storageClass: string;
@@ -54,46 +52,46 @@ export function objectsXml(
   query: ObjectsQuery,
   { entries, commonPrefixes, next }: Page<ListedObject, Cursor>,
 ): XmlNode {
-  const text = encoder(query);
+  const encode = keyEncoder(query);
   const { version, start, token, delimiter, withOwner } = query;
   const position =
     version === 1
       ? [
-          ...optionalNode("Marker", text(start ?? "")),
+          ...optionalNode("Marker", encode(start ?? "")),
           // Without a delimiter, clients use the last key as the next marker.
-          ...optionalNode("NextMarker", next && delimiter !== "" ? text(next.key) : undefined),
+          ...optionalNode("NextMarker", next && delimiter !== "" ? encode(next.key) : undefined),
         ]
       : [
           ...optionalNode("ContinuationToken", token),
           ...optionalNode("NextContinuationToken", next && encodeToken(next)),
-          ...optionalNode("StartAfter", start === undefined ? undefined : text(start)),
+          ...optionalNode("StartAfter", start === undefined ? undefined : encode(start)),
           ...optionalNode("KeyCount", entries.length + commonPrefixes.length),
         ];
   const content: XmlContent = [
     ["Name", bucket],
     // boto3 requests URL encoding by default, but does not decode Prefix in version 1.
-    ["Prefix", version === 1 ? query.prefix : text(query.prefix)],
+    ["Prefix", version === 1 ? query.prefix : encode(query.prefix)],
     ...position,
     ["MaxKeys", String(query.max)],
-    ...optionalNode("Delimiter", text(delimiter) || undefined),
+    ...optionalNode("Delimiter", encode(delimiter) || undefined),
     ...optionalNode("EncodingType", query.isUrlEncoded ? "url" : undefined),
     ["IsTruncated", String(next !== undefined)],
-    elementsOf(entries, (object) => contentsXml(object, text, withOwner)),
-    commonPrefixesXml(commonPrefixes, text),
+    elementsOf(entries, (object) => contentsXml(object, encode, withOwner)),
+    commonPrefixesXml(commonPrefixes, encode),
   ];
   return ["ListBucketResult", content];
 }
 
-function contentsXml(object: ListedObject, text: Encoder, withOwner: boolean): string {
-  return `<Contents>${element("Key", text(object.key))}${objectXml(object, withOwner)}</Contents>`;
+function contentsXml(object: ListedObject, encode: Encoder, withOwner: boolean): string {
+  return `<Contents>${element("Key", encode(object.key))}${objectXml(object, withOwner)}</Contents>`;
 }
 
 /** Written as a string for speed. Values that cannot contain markup are not escaped. */
 function objectXml(object: ListedObject, withOwner: boolean): string {
-  const { modifiedMs, etag, checksum, size, owner, storageClass } = object;
+  const { modifiedAtMs, etag, checksum, size, owner, storageClass } = object;
   const { algorithm, type } = checksum ?? {};
   return (
-    `<LastModified>${formatIsoTime(modifiedMs)}</LastModified><ETag>&quot;${escapeXml(etag)}&quot;</ETag>` +
+    `<LastModified>${formatIsoTime(modifiedAtMs)}</LastModified><ETag>&quot;${escapeXml(etag)}&quot;</ETag>` +
     (algorithm === undefined ? "" : `<ChecksumAlgorithm>${algorithm}</ChecksumAlgorithm>`) +
     (type === undefined ? "" : `<ChecksumType>${type}</ChecksumType>`) +
     `<Size>${size}</Size>${withOwner ? ownerText(owner) : ""}` +
@@ -113,7 +111,7 @@ interface VersionIdentity {
 export type ListedVersion = VersionIdentity &
   (
     | (ListedObject & { readonly isDeleteMarker: false })
-    | (Pick<ListedObject, "key" | "modifiedMs" | "owner"> & { readonly isDeleteMarker: true })
+    | (Pick<ListedObject, "key" | "modifiedAtMs" | "owner"> & { readonly isDeleteMarker: true })
   );
 
 export function versionsXml(
@@ -121,31 +119,31 @@ export function versionsXml(
   query: VersionsQuery,
   { entries, commonPrefixes, next }: Page<ListedVersion, VersionCursor>,
 ): XmlNode {
-  const text = encoder(query);
+  const encode = keyEncoder(query);
   const content: XmlContent = [
     ["Name", bucket],
-    ["Prefix", text(query.prefix)],
-    ["KeyMarker", text(query.keyMarker)],
+    ["Prefix", encode(query.prefix)],
+    ["KeyMarker", encode(query.keyMarker)],
     ["VersionIdMarker", query.versionIdMarker],
-    ...optionalNode("NextKeyMarker", next && text(next.key)),
+    ...optionalNode("NextKeyMarker", next && encode(next.key)),
     ...optionalNode("NextVersionIdMarker", next?.versionId),
     ["MaxKeys", String(query.max)],
-    ...optionalNode("Delimiter", text(query.delimiter) || undefined),
+    ...optionalNode("Delimiter", encode(query.delimiter) || undefined),
     ...optionalNode("EncodingType", query.isUrlEncoded ? "url" : undefined),
     ["IsTruncated", String(next !== undefined)],
-    elementsOf(entries, (version) => versionXml(version, text)),
-    commonPrefixesXml(commonPrefixes, text),
+    elementsOf(entries, (version) => versionXml(version, encode)),
+    commonPrefixesXml(commonPrefixes, encode),
   ];
   return ["ListVersionsResult", content];
 }
 
-function versionXml(version: ListedVersion, text: Encoder): string {
+function versionXml(version: ListedVersion, encode: Encoder): string {
   const identity =
-    element("Key", text(version.key)) +
+    element("Key", encode(version.key)) +
     element("VersionId", version.versionId) +
     `<IsLatest>${version.isLatest}</IsLatest>`;
   if (!version.isDeleteMarker) return `<Version>${identity}${objectXml(version, true)}</Version>`;
-  const modified = `<LastModified>${formatIsoTime(version.modifiedMs)}</LastModified>`;
+  const modified = `<LastModified>${formatIsoTime(version.modifiedAtMs)}</LastModified>`;
   return `<DeleteMarker>${identity}${modified}${ownerText(version.owner)}</DeleteMarker>`;
 }
 
@@ -155,7 +153,7 @@ export interface ListedUpload {
   readonly initiator: Owner;
   readonly owner: Owner;
   readonly storageClass: string;
-  readonly initiatedMs: number;
+  readonly initiatedAtMs: number;
   readonly checksum?: Pick<XmlChecksum, "algorithm" | "type">;
 }
 
@@ -164,25 +162,24 @@ export function uploadsXml(
   query: UploadsQuery,
   { entries, commonPrefixes, next }: Page<ListedUpload, UploadCursor>,
 ): XmlNode {
-  const text = encoder(query);
+  const encode = keyEncoder(query);
+  const uploads = entries.map((upload): XmlNode => {
+    const identity = fieldsXml({ Key: encode(upload.key), UploadId: upload.uploadId });
+    return ["Upload", [...identity, ...uploadXml(upload)]];
+  });
   const content: XmlContent = [
     ["Bucket", bucket],
-    ["KeyMarker", text(query.keyMarker)],
+    ["KeyMarker", encode(query.keyMarker)],
     ["UploadIdMarker", query.uploadIdMarker],
-    ["NextKeyMarker", text(next?.key ?? "")],
+    ["NextKeyMarker", encode(next?.key ?? "")],
     ["NextUploadIdMarker", next?.uploadId ?? ""],
-    ...optionalNode("Delimiter", text(query.delimiter) || undefined),
-    ["Prefix", text(query.prefix)],
+    ...optionalNode("Delimiter", encode(query.delimiter) || undefined),
+    ["Prefix", encode(query.prefix)],
     ["MaxUploads", String(query.limit)],
     ...optionalNode("EncodingType", query.isUrlEncoded ? "url" : undefined),
     ["IsTruncated", String(next !== undefined)],
-    ...entries.map(
-      (upload): XmlNode => [
-        "Upload",
-        [["Key", text(upload.key)], ["UploadId", upload.uploadId], ...uploadXml(upload)],
-      ],
-    ),
-    commonPrefixesXml(commonPrefixes, text),
+    ...uploads,
+    commonPrefixesXml(commonPrefixes, encode),
   ];
   return ["ListMultipartUploadsResult", content];
 }
@@ -193,7 +190,7 @@ function uploadXml(upload: Omit<ListedUpload, "key" | "uploadId">): readonly Xml
     ownerXml("Initiator", upload.initiator),
     ownerXml("Owner", upload.owner),
     ["StorageClass", upload.storageClass],
-    ["Initiated", formatIsoTime(upload.initiatedMs)],
+    ["Initiated", formatIsoTime(upload.initiatedAtMs)],
     ...optionalNode("ChecksumAlgorithm", upload.checksum?.algorithm),
     ...optionalNode("ChecksumType", upload.checksum?.type),
   ];
@@ -201,7 +198,7 @@ function uploadXml(upload: Omit<ListedUpload, "key" | "uploadId">): readonly Xml
 
 export interface ListedPart {
   readonly number: number;
-  readonly modifiedMs: number;
+  readonly modifiedAtMs: number;
   readonly etag: string;
   readonly size: number;
   readonly checksum: XmlChecksum | undefined;
@@ -232,10 +229,10 @@ export function partsXml(
   return ["ListPartsResult", content];
 }
 
-function partXml({ number, modifiedMs, etag, size, checksum }: ListedPart): XmlNode {
+function partXml({ number, modifiedAtMs, etag, size, checksum }: ListedPart): XmlNode {
   const content: readonly XmlNode[] = [
     ["PartNumber", String(number)],
-    ["LastModified", formatIsoTime(modifiedMs)],
+    ["LastModified", formatIsoTime(modifiedAtMs)],
     ["ETag", quoteEtag(etag)],
     ["Size", String(size)],
     ...checksumXml(checksum),
@@ -245,23 +242,17 @@ function partXml({ number, modifiedMs, etag, size, checksum }: ListedPart): XmlN
 
 type Encoder = (text: string) => string;
 
-function encoder({ isUrlEncoded }: { readonly isUrlEncoded: boolean }): Encoder {
+function keyEncoder({ isUrlEncoded }: { readonly isUrlEncoded: boolean }): Encoder {
   return isUrlEncoded ? encodeUri : (text) => text;
 }
 
-function commonPrefixesXml(commonPrefixes: readonly string[], text: Encoder): XmlElements {
+function commonPrefixesXml(commonPrefixes: readonly string[], encode: Encoder): XmlElements {
   return elementsOf(
     commonPrefixes,
-    (group) => `<CommonPrefixes>${element("Prefix", text(group))}</CommonPrefixes>`,
+    (prefix) => `<CommonPrefixes>${element("Prefix", encode(prefix))}</CommonPrefixes>`,
   );
 }
 
 export function ownerXml(name: string, { id, displayName }: Owner): XmlNode {
-  return [
-    name,
-    [
-      ["ID", id],
-      ["DisplayName", displayName],
-    ],
-  ];
+  return [name, fieldsXml({ ID: id, DisplayName: displayName })];
 }

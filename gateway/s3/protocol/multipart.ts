@@ -6,7 +6,7 @@ import {
   type ChecksumAlgorithm,
   type ChecksumType,
 } from "../../service/object-metadata.ts";
-import { S3Error } from "../s3-error.ts";
+import { invalidArgument, S3Error } from "../s3-error.ts";
 import {
   checkChildren,
   childrenNamed,
@@ -17,7 +17,7 @@ import {
   type XmlElement,
   type XmlSource,
 } from "../xml/xml-reader.ts";
-import { optionalNode, type XmlNode } from "../xml/xml-writer.ts";
+import { fieldsXml, optionalNode, type XmlNode } from "../xml/xml-writer.ts";
 import { quoteEtag, unquoteEtag } from "./conditions.ts";
 import type { HttpRequest, Query } from "./request.ts";
 import { formatIsoTime } from "./timestamp.ts";
@@ -29,8 +29,7 @@ export function readPartNumber(query: Query): number | undefined {
   const number = /^\d{1,5}$/.test(text) ? Number(text) : 0;
   if (number >= 1 && number <= MAX_PARTS) return number;
   const message = `Part number must be an integer between 1 and ${MAX_PARTS}, inclusive`;
-  const details = { ArgumentName: "partNumber", ArgumentValue: text };
-  throw new S3Error("InvalidArgument", message, { details });
+  throw invalidArgument("partNumber", text, message);
 }
 
 /** A checksum as an XML element such as <ChecksumCRC32>. */
@@ -112,11 +111,7 @@ export interface UploadAddress {
 
 export function initiatedXml(upload: UploadAddress & { readonly uploadId: string }): XmlNode {
   const { bucket, key, uploadId } = upload;
-  const content: readonly XmlNode[] = [
-    ["Bucket", bucket],
-    ["Key", key],
-    ["UploadId", uploadId],
-  ];
+  const content = fieldsXml({ Bucket: bucket, Key: key, UploadId: uploadId });
   return ["InitiateMultipartUploadResult", content];
 }
 
@@ -127,47 +122,29 @@ export interface StoredObject extends UploadAddress {
   readonly checksum: XmlChecksum | undefined;
 }
 
-export function completedXml({ location, bucket, key, etag, checksum }: StoredObject): XmlNode {
-  const content: readonly XmlNode[] = [
-    ["Location", location],
-    ["Bucket", bucket],
-    ["Key", key],
-    ["ETag", quoteEtag(etag)],
-    ...checksumXml(checksum),
-  ];
-  return ["CompleteMultipartUploadResult", content];
+export function completedXml(object: StoredObject): XmlNode {
+  return ["CompleteMultipartUploadResult", [...storedXml(object), ...checksumXml(object.checksum)]];
 }
 
 /** The PostObject response for success_action_status=201. */
-export function postedXml({
-  location,
-  bucket,
-  key,
-  etag,
-}: Omit<StoredObject, "checksum">): XmlNode {
-  const content: readonly XmlNode[] = [
-    ["Location", location],
-    ["Bucket", bucket],
-    ["Key", key],
-    ["ETag", quoteEtag(etag)],
-  ];
-  return ["PostResponse", content];
+export function postedXml(object: Omit<StoredObject, "checksum">): XmlNode {
+  return ["PostResponse", storedXml(object)];
+}
+
+function storedXml({ location, bucket, key, etag }: Omit<StoredObject, "checksum">): XmlNode[] {
+  return fieldsXml({ Location: location, Bucket: bucket, Key: key, ETag: quoteEtag(etag) });
 }
 
 export interface CopyResult {
   readonly etag: string;
-  readonly modifiedMs: number;
+  readonly modifiedAtMs: number;
   readonly checksum: XmlChecksum | undefined;
 }
 
 export function copiedXml(
   root: "CopyObjectResult" | "CopyPartResult",
-  { etag, modifiedMs, checksum }: CopyResult,
+  { etag, modifiedAtMs, checksum }: CopyResult,
 ): XmlNode {
-  const content: readonly XmlNode[] = [
-    ["LastModified", formatIsoTime(modifiedMs)],
-    ["ETag", quoteEtag(etag)],
-    ...checksumXml(checksum),
-  ];
-  return [root, content];
+  const fields = fieldsXml({ LastModified: formatIsoTime(modifiedAtMs), ETag: quoteEtag(etag) });
+  return [root, [...fields, ...checksumXml(checksum)]];
 }

@@ -11,15 +11,13 @@ import type {
   VersionRef,
   VersionSelector,
 } from "../../../cluster/client/class/bucket-index/index-class.ts";
-import { S3Error } from "../s3-error.ts";
+import { invalidArgument, S3Error } from "../s3-error.ts";
 import { decodeForm, decodeUri, invalidUri } from "./request.ts";
 
 const BUCKET_NAME =
   /^(?=.{3,63}$)[a-z0-9](?:[a-z0-9-]*[a-z0-9])?(?:\.[a-z0-9](?:[a-z0-9-]*[a-z0-9])?)*$/;
 const IP_ADDRESS = /^\d+\.\d+\.\d+\.\d+$/;
-/**
- * Bucket names that SDKs treat as access point aliases or special bucket types and route elsewhere.
- */
+/** Names that SDKs treat as access point aliases or special buckets and route elsewhere. */
 const RESERVED_BUCKET_NAME = /^(?:xn--|sthree-)|(?:-s3alias|--ol-s3|\.mrap|--x-s3|--table-s3)$/;
 
 export interface BucketAddress {
@@ -82,19 +80,14 @@ export function readCopySource(header: string): CopySource {
   const path = queryStart < 0 ? header : header.slice(0, queryStart);
   const versionId =
     queryStart < 0 ? undefined : decodeUri(header.slice(queryStart + VERSION_ID_PARAMETER.length));
-  if (versionId === "") throw invalidSource("Version id cannot be the empty string.", header);
+  const invalid = (message: string) => invalidArgument("x-amz-copy-source", header, message);
+  if (versionId === "") throw invalid("Version id cannot be the empty string.");
   const [, bucket, key] = /^\/?([^/]+)\/(.+)$/s.exec(decodeForm(path)) ?? [];
   if (bucket === undefined || key === undefined) {
-    const message = "Copy Source must mention the source bucket and key: sourcebucket/sourcekey";
-    throw invalidSource(message, header);
+    throw invalid("Copy Source must mention the source bucket and key: sourcebucket/sourcekey");
   }
   checkKey(key);
   return { ...readBucketAddress(bucket), key, versionId };
-}
-
-function invalidSource(message: string, value: string): S3Error {
-  const details = { ArgumentName: "x-amz-copy-source", ArgumentValue: value };
-  return new S3Error("InvalidArgument", message, { details });
 }
 
 /** Parses x-amz-metadata-directive or x-amz-tagging-directive. Returns true for REPLACE. */
@@ -108,22 +101,20 @@ export function isReplacing(directive: string | undefined): boolean {
 
 const VERSION_ID_LENGTH = 16;
 
-export function formatVersionId({ sequence, isNull }: Omit<VersionRef, "isDeleteMarker">): string {
+export type VersionIdFields = Omit<VersionRef, "isDeleteMarker">;
+
+export function formatVersionId({ sequence, isNull }: VersionIdFields): string {
   return isNull ? "null" : sequence.toString(16).padStart(VERSION_ID_LENGTH, "0");
 }
 
 /** Throws InvalidArgument if the ID is malformed. */
 export function parseVersionId(versionId: string | undefined): VersionSelector {
-  const which = tryParseVersionId(versionId);
-  if (which !== undefined) return which;
-  throw new S3Error("InvalidArgument", "Invalid version id specified", {
-    details: { ArgumentName: "versionId", ArgumentValue: versionId ?? "" },
-  });
+  const selector = tryParseVersionId(versionId);
+  if (selector !== undefined) return selector;
+  throw invalidArgument("versionId", versionId ?? "", "Invalid version id specified");
 }
 
-/**
- * An undefined `versionId` selects the current version. Returns undefined if the ID is malformed.
- */
+/** An undefined `versionId` selects the current version. Returns undefined if malformed. */
 export function tryParseVersionId(versionId: string | undefined): VersionSelector | undefined {
   if (versionId === undefined) return { type: "current" };
   if (versionId === "null") return { type: "null" };

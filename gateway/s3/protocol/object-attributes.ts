@@ -1,7 +1,7 @@
 /** Request headers and response XML of GetObjectAttributes. */
 
-import { S3Error } from "../s3-error.ts";
-import type { XmlNode } from "../xml/xml-writer.ts";
+import { invalidArgument } from "../s3-error.ts";
+import { fieldsXml, type XmlNode } from "../xml/xml-writer.ts";
 import { type PartsQuery, readPartsQuery } from "./listing-query.ts";
 import type { ListedPart } from "./listing-xml.ts";
 import { checksumXml, type XmlChecksum } from "./multipart.ts";
@@ -25,13 +25,9 @@ export function readAttributesRequest({ headers }: HttpRequest): AttributesReque
   const requested = names.split(",").map((name) => name.trim());
   const unknown = requested.find((name) => !ATTRIBUTES.some((attribute) => attribute === name));
   if (unknown !== undefined) {
-    const details = { ArgumentName: "x-amz-object-attributes", ArgumentValue: unknown };
-    throw new S3Error("InvalidArgument", "Invalid attribute name specified.", { details });
+    throw invalidArgument("x-amz-object-attributes", unknown, "Invalid attribute name specified.");
   }
-  const parts = new Map([
-    ["max-parts", max],
-    ["part-number-marker", after],
-  ]);
+  const parts = new Map(Object.entries({ "max-parts": max, "part-number-marker": after }));
   return {
     attributes: ATTRIBUTES.filter((attribute) => requested.includes(attribute)),
     parts: readPartsQuery(parts),
@@ -89,12 +85,8 @@ function partsXml(
     ["MaxParts", String(limit)],
     ["IsTruncated", String(isTruncated)],
     ...listed.map((part): XmlNode => {
-      const content: readonly XmlNode[] = [
-        ["PartNumber", String(part.number)],
-        ["Size", String(part.size)],
-        ...checksumXml(part.checksum),
-      ];
-      return ["Part", content];
+      const fields = fieldsXml({ PartNumber: part.number, Size: part.size });
+      return ["Part", [...fields, ...checksumXml(part.checksum)]];
     }),
   ];
 }

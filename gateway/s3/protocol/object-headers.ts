@@ -22,9 +22,7 @@ const STORED_HEADERS: readonly string[] = [
   REDIRECT,
 ];
 
-/**
- * Storage classes with immediate access. The others need RestoreObject, which is not implemented.
- */
+/** Storage classes with immediate access. The others would need RestoreObject. */
 const STORAGE_CLASSES: readonly string[] = [
   "STANDARD",
   "REDUCED_REDUNDANCY",
@@ -115,14 +113,14 @@ export interface ReadRequest {
 
 /** Returns the stored headers with the query's response-* overrides applied. */
 export function responseHeadersFor(stored: ObjectHeaders, { query, isAnonymous }: ReadRequest) {
-  const returned: Record<string, string> = {};
-  let missing = 0;
+  const headers: Record<string, string> = {};
+  let invalidCount = 0;
   for (const [name, value] of Object.entries(stored)) {
     // Earlier Kelp releases stored metadata without validating it.
-    if (!isValidHeader(name, value)) missing += 1;
-    else returned[name] = value;
+    if (!isValidHeader(name, value)) invalidCount += 1;
+    else headers[name] = value;
   }
-  if (missing > 0) returned["x-amz-missing-meta"] = String(missing);
+  if (invalidCount > 0) headers["x-amz-missing-meta"] = String(invalidCount);
   for (const name of OVERRIDES) {
     const value = query.get(`response-${name}`);
     if (value === undefined) continue;
@@ -131,9 +129,9 @@ export function responseHeadersFor(stored: ObjectHeaders, { query, isAnonymous }
       const reason = "Request specific response headers cannot be used for anonymous GET requests.";
       throw new S3Error("InvalidRequest", reason);
     }
-    returned[name] = checkOverride(name, asHeaderValue(value));
+    headers[name] = checkOverride(name, asHeaderValue(value));
   }
-  return returned;
+  return headers;
 }
 
 function checkOverride(name: string, value: string): string {

@@ -1,9 +1,6 @@
-/**
- * Maps an HTTP request to an S3 operation, bucket and key. It checks neither existence nor
- * permissions.
- */
+/** Maps an HTTP request to an S3 operation, bucket and key, without any lookup. */
 
-import { S3Error } from "../s3-error.ts";
+import { invalidArgument, S3Error } from "../s3-error.ts";
 import { type BucketAddress, checkKey, readBucketAddress } from "./names.ts";
 import { decodeUri, type HttpRequest, invalidUri, type Query, readQuery } from "./request.ts";
 
@@ -26,10 +23,7 @@ const BUCKET = {
     DELETE: "DeleteBucket",
   },
   abac: { GET: "GetBucketAbac", PUT: "PutBucketAbac" },
-  accelerate: {
-    GET: "GetBucketAccelerateConfiguration",
-    PUT: "PutBucketAccelerateConfiguration",
-  },
+  accelerate: { GET: "GetBucketAccelerateConfiguration", PUT: "PutBucketAccelerateConfiguration" },
   acl: { GET: "GetBucketAcl", PUT: "PutBucketAcl" },
   analytics: {
     GET: "GetBucketAnalyticsConfiguration",
@@ -109,12 +103,7 @@ const BUCKET = {
 } as const;
 
 const OBJECT = {
-  "": {
-    GET: "GetObject",
-    HEAD: "HeadObject",
-    PUT: "PutObject",
-    DELETE: "DeleteObject",
-  },
+  "": { GET: "GetObject", HEAD: "HeadObject", PUT: "PutObject", DELETE: "DeleteObject" },
   acl: { GET: "GetObjectAcl", PUT: "PutObjectAcl" },
   /** An RGW extension. */
   append: { PUT: "AppendObject" },
@@ -187,13 +176,11 @@ export function routeRequest(request: HttpRequest, domains: readonly string[]): 
   };
 }
 
-/**
- * Returns the undecoded bucket and path. Uses only Host, because X-Forwarded-Host is not signed.
- */
+/** Returns the undecoded bucket and path. Ignores X-Forwarded-Host, which is not signed. */
 function splitAddress({ rawPath, headers }: HttpRequest, domains: readonly string[]) {
   if (!rawPath.startsWith("/")) throw invalidUri();
-  const { host: sent = "" } = headers;
-  const host = sent.toLowerCase().replace(/:\d*$/, "");
+  const { host: hostHeader = "" } = headers;
+  const host = hostHeader.toLowerCase().replace(/:\d*$/, "");
   const path = rawPath.slice(1);
   // Domains can be nested; the longest match wins.
   const matching = domains.filter((domain) => host === domain || host.endsWith(`.${domain}`));
@@ -223,7 +210,8 @@ function selectOperation({ method, headers }: HttpRequest, level: Level, query: 
     case "ListObjects":
       return query.get("list-type") === "2" ? "ListObjectsV2" : operation;
     case "PutObject":
-      if (query.has("partNumber")) throw conflict(["partNumber"], "partNumber requires uploadId.");
+      if (query.has("partNumber"))
+        throw invalidArgument("ResourceType", "partNumber", "partNumber requires uploadId.");
       return isCopy(headers, query) ? "CopyObject" : operation;
     case "UploadPart":
       return isCopy(headers, query) ? "UploadPartCopy" : operation;
@@ -247,16 +235,11 @@ function isCopy(headers: HttpRequest["headers"], query: Query): boolean {
 
 /** Unknown parameters are ignored, because SDKs add their own. Two subresources are an error. */
 function findSubresource(query: Query): string {
-  const named = [...query.keys()].filter((name) => name !== "" && SUBRESOURCES.has(name)).sort();
-  if (named.length > 1) {
-    throw conflict(named, `Conflicting query string parameters: ${named.join(", ")}`);
-  }
-  return named[0] ?? "";
-}
-
-function conflict([first = ""]: readonly string[], message: string): S3Error {
-  const details = { ArgumentName: "ResourceType", ArgumentValue: first };
-  return new S3Error("InvalidArgument", message, { details });
+  const names = [...query.keys()].filter((name) => name !== "" && SUBRESOURCES.has(name)).sort();
+  const [first = ""] = names;
+  if (names.length <= 1) return first;
+  const message = `Conflicting query string parameters: ${names.join(", ")}`;
+  throw invalidArgument("ResourceType", first, message);
 }
 
 function checkForm(contentType = ""): void {

@@ -1,7 +1,4 @@
-/**
- * Bucket and object tags: XML, the x-amz-tagging header and the stored form. Tags are sorted by
- * key.
- */
+/** Bucket and object tags, sorted by key: XML, the x-amz-tagging header and the stored form. */
 
 import { list, record, str, type TypeOf } from "../../../cluster/wire/codec.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
@@ -15,7 +12,7 @@ import {
   type XmlElement,
   type XmlSource,
 } from "../xml/xml-reader.ts";
-import type { XmlNode } from "../xml/xml-writer.ts";
+import { fieldsXml, type XmlNode } from "../xml/xml-writer.ts";
 import { formFields } from "./request.ts";
 
 export const MAX_BUCKET_TAGS = 50;
@@ -88,13 +85,7 @@ export function taggingXml(tags: Tags): XmlNode {
 }
 
 export function tagXml({ key, value }: Tag): XmlNode {
-  return [
-    "Tag",
-    [
-      ["Key", key],
-      ["Value", value],
-    ],
-  ];
+  return ["Tag", fieldsXml({ Key: key, Value: value })];
 }
 
 export function tagMap(tags: Tags): ReadonlyMap<string, string> {

@@ -23,9 +23,7 @@ export function writeXml(node: XmlNode): string {
   return text;
 }
 
-/**
- * Text is encoded in batches of this length. Flattening a string of thousands of pieces is slow.
- */
+/** Text is encoded in batches of this length, because flattening a long string rope is slow. */
 const ENCODE_BATCH_LENGTH = 16 << 10;
 
 /** Like `writeXml`, but returns UTF-8 and is faster for long documents. */
@@ -54,6 +52,11 @@ export function optionalNode(
 ): readonly XmlNode[] {
   if (content === undefined) return [];
   return [[name, typeof content === "number" ? String(content) : content]];
+}
+
+/** Returns one element per property, in order, and omits undefined ones. */
+export function fieldsXml(fields: Readonly<Record<string, XmlContent | number | undefined>>) {
+  return Object.entries(fields).flatMap(([name, content]) => optionalNode(name, content));
 }
 
 /** For long lists, where building tuples would be several times slower. */

@@ -7,7 +7,8 @@
 
 import { hasSameContent } from "../../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { type PgTable, pgEntries, updatePgTable } from "../../../cluster/map/pg-table.ts";
+import type { PgId } from "../../../cluster/map/pg-id.ts";
+import { withoutPgEntries } from "../../../cluster/map/pg-table.ts";
 import { validateMap } from "../../../cluster/map/validate.ts";
 import type { Command, CommandName, CommandOf } from "../../../cluster/message/command.ts";
 import { rejected } from "../edit/edit.ts";
@@ -53,24 +54,12 @@ import { undoEpoch } from "./undo-epoch.ts";
  * the size is lowered.
  */
 export function dropOversizedMappings(map: OsdMap): OsdMap {
-  const pgUpmap = dropOversized(map, map.pgUpmap);
-  const pgTemp = dropOversized(map, map.pgTemp);
+  const isOversized = (osds: readonly number[], { pool }: PgId): boolean =>
+    osds.length > (map.poolSettings.get(pool)?.size ?? 0);
+  const pgUpmap = withoutPgEntries(map.pgUpmap, isOversized);
+  const pgTemp = withoutPgEntries(map.pgTemp, isOversized);
   if (pgUpmap === map.pgUpmap && pgTemp === map.pgTemp) return map;
   return { ...map, pgUpmap, pgTemp };
-}
-
-function dropOversized<T extends { readonly length: number }>(
-  { poolSettings }: OsdMap,
-  table: PgTable<T>,
-): PgTable<T> {
-  const oversized = [...pgEntries(table)].filter(
-    ([{ pool }, osds]) => osds.length > (poolSettings.get(pool)?.size ?? 0),
-  );
-  if (oversized.length === 0) return table;
-  return updatePgTable(
-    table,
-    oversized.map(([pg]) => [pg, undefined]),
-  );
 }
 
 type Handler<Name extends CommandName> = (
@@ -132,7 +121,7 @@ export function applyCommand(
   // The table guarantees that the handler matches the command type.
   const handler = HANDLERS[command.type] as Handler<CommandName>;
   const result = handler(pending, command, context);
-  if (result.type === "refused" || result.map === pending) return result;
+  if (result.type === "rejected" || result.map === pending) return result;
   const map = dropOversizedMappings(result.map);
   const problems = findNewProblems(pending, map);
   if (problems.length > 0)

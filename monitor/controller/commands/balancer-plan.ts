@@ -10,19 +10,18 @@ import type { OsdId } from "../../../cluster/base/ids.ts";
 import { plural } from "../../../cluster/base/plural.ts";
 import { hasSameContent } from "../../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
+import { placementOf, placementPoolOf } from "../../../cluster/map/osd-map-placement.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
 import { pgEntry, updatePgTable } from "../../../cluster/map/pg-table.ts";
 import type { UpmapPair } from "../../../cluster/map/placement.ts";
 import { isOsd } from "../../../cluster/map/placement.ts";
-import { placementPool } from "../../../cluster/map/pool-info.ts";
 import { type Edit, edit } from "../edit/edit.ts";
 
 export function applyBalancerPlan(pending: OsdMap, baseMap: OsdMap, changes: UpmapChanges): Edit {
   const { set, remove, removeFull } = changes;
   const plannedCount = set.length + remove.length + removeFull.length;
   if (plannedCount === 0) return edit(pending, "balancer: no changes needed");
-  const isCurrent = makePlanCheck(pending, baseMap);
+  const isCurrent = buildIsCurrent(pending, baseMap);
   const toRemoval = (pg: PgId): readonly [PgId, undefined] => [pg, undefined];
   const items = [...set, ...remove.map(toRemoval)].filter(([pg, pairs]) =>
     isCurrent(pg, pairs ?? []),
@@ -42,7 +41,7 @@ export function applyBalancerPlan(pending: OsdMap, baseMap: OsdMap, changes: Upm
 }
 
 /** Returns a test for whether the plan's inputs for a PG are equal in both maps. */
-function makePlanCheck(
+function buildIsCurrent(
   pending: OsdMap,
   base: OsdMap,
 ): (pg: PgId, pairs: readonly UpmapPair[]) => boolean {
@@ -78,11 +77,8 @@ const PLAN_INPUTS = [
   "pgUpmapItems",
 ] as const satisfies readonly (keyof OsdMap)[];
 
-function poolKey({ pools, poolSettings }: OsdMap, { pool }: PgId): string | undefined {
-  const info = pools.get(pool);
-  const settings = poolSettings.get(pool);
-  if (info === undefined || settings === undefined) return undefined;
-  return JSON.stringify(placementPool(pool, info, settings));
+function poolKey(map: OsdMap, { pool }: PgId): string | undefined {
+  return JSON.stringify(placementPoolOf(map, pool));
 }
 
 function upmapKey({ pgUpmap, pgUpmapItems }: OsdMap, pg: PgId): string {

@@ -3,8 +3,7 @@
 import { decodeUtf8 } from "../../../cluster/base/bytes.ts";
 import { type OsdId, poolId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { ruleIdOf } from "../../../cluster/map/pool.ts";
-import { placementPool } from "../../../cluster/map/pool-info.ts";
+import { poolRuleIdOf } from "../../../cluster/map/osd-map-placement.ts";
 import type { CommandOf } from "../../../cluster/message/command.ts";
 import { decodeBinary } from "../../../crush/format/binary.ts";
 import { compileText } from "../../../crush/format/text.ts";
@@ -23,7 +22,7 @@ import { edit, type Rejection, rejected } from "../edit/edit.ts";
 import type { CommandResult } from "./command-context.ts";
 import { editCrush } from "./crush-tree.ts";
 import { formatChoices, formatList, isOrAre, isRejection, osdNames } from "./format.ts";
-import { findBucket } from "./lookup.ts";
+import { findBucket, rejectUnknownRule } from "./lookup.ts";
 import { MAX_OSD_ID } from "./osd-lifecycle.ts";
 
 export function crushCreateRule(
@@ -35,10 +34,8 @@ export function crushCreateRule(
   if (isRejection(bucket)) return bucket;
   const types = [...crush.typeNames.values()];
   if (!types.includes(failureDomain)) {
-    return rejected(
-      "NOT_FOUND",
-      `CRUSH type "${failureDomain}" does not exist${formatChoices("types", types)}`,
-    );
+    const choices = formatChoices("types", types);
+    return rejected("NOT_FOUND", `CRUSH type "${failureDomain}" does not exist${choices}`);
   }
   const classes = [...crush.classNames.values()];
   if (deviceClass !== undefined && !classes.includes(deviceClass)) {
@@ -62,11 +59,7 @@ export function crushCreateRule(
         );
   }
   const description = `created rule "${name}"`;
-  return editCrush(pending, {
-    description,
-    unchanged: description,
-    change: (map) => addRule(map, rule),
-  });
+  return editCrush(pending, (map) => addRule(map, rule), description);
 }
 
 export function crushRemoveRule(
@@ -75,34 +68,16 @@ export function crushRemoveRule(
 ): CommandResult {
   const { crush } = pending;
   const id = findIdByName(crush.ruleNames, name);
-  if (id === undefined) {
-    const names = [...crush.ruleNames.values()];
-    return rejected(
-      "NOT_FOUND",
-      `CRUSH rule "${name}" does not exist${formatChoices("rules", names)}`,
-    );
-  }
-  const users = poolsUsingRule(pending, id);
+  if (id === undefined) return rejectUnknownRule(crush, name);
+  const users = [...pending.poolSettings]
+    .filter(([pool]) => poolRuleIdOf(pending, pool) === id)
+    .map(([, settings]) => settings.name);
   if (users.length > 0) {
     const pools = `${users.length === 1 ? "pool" : "pools"} ${formatList(users)}`;
     return rejected("IN_USE", `rule "${name}" is used by ${pools}; assign another rule first`);
   }
   const description = `removed rule "${name}"`;
-  return editCrush(pending, {
-    description,
-    unchanged: description,
-    change: (map) => removeRule(map, name),
-  });
-}
-
-/** Names of the pools that use this rule. */
-function poolsUsingRule({ crush, pools, poolSettings }: OsdMap, ruleId: number): string[] {
-  return [...poolSettings].flatMap(([id, settings]) => {
-    const info = pools.get(id);
-    const usesRule =
-      info !== undefined && ruleIdOf(crush, placementPool(id, info, settings)) === ruleId;
-    return usesRule ? [settings.name] : [];
-  });
+  return editCrush(pending, (map) => removeRule(map, name), description);
 }
 
 /** Whether the existing rule equals the one that would be created. */
@@ -133,16 +108,15 @@ export function crushSetDeviceClass(
     const hint = `remove it first with "kelp crush rm-device-class"`;
     return rejected("IN_USE", `osd.${osd} already has class "${current}"; ${hint}`);
   }
-  return editCrush(pending, {
-    description: `set device class of ${osdNames(osds)} to "${deviceClass}"`,
-    unchanged: `${osdNames(osds)} ${isOrAre(osds.length)} already in class "${deviceClass}"`,
-    // Use a single edit, because each edit rebuilds the shadow trees.
-    change: (map) =>
-      editMap(map, ({ draft: edited }) => {
-        requireValidName(deviceClass);
-        for (const osd of osds) edited.itemClasses.set(osd, edited.getOrCreateClassId(deviceClass));
-      }),
-  });
+  const description = `set device class of ${osdNames(osds)} to "${deviceClass}"`;
+  const noOp = `${osdNames(osds)} ${isOrAre(osds.length)} already in class "${deviceClass}"`;
+  // Use a single edit, because each edit rebuilds the shadow trees.
+  const change = (map: CrushMap): CrushMap =>
+    editMap(map, ({ draft }) => {
+      requireValidName(deviceClass);
+      for (const osd of osds) draft.itemClasses.set(osd, draft.getOrCreateClassId(deviceClass));
+    });
+  return editCrush(pending, change, description, noOp);
 }
 
 export function crushRemoveDeviceClass(
@@ -151,14 +125,13 @@ export function crushRemoveDeviceClass(
 ): CommandResult {
   const error = checkDevices(pending, osds);
   if (error !== undefined) return error;
-  return editCrush(pending, {
-    description: `removed device class of ${osdNames(osds)}`,
-    unchanged: `${osdNames(osds)} ${isOrAre(osds.length)} not in any device class`,
-    change: (map) =>
-      editMap(map, ({ draft: edited }) => {
-        for (const osd of osds) edited.itemClasses.delete(osd);
-      }),
-  });
+  const description = `removed device class of ${osdNames(osds)}`;
+  const noOp = `${osdNames(osds)} ${isOrAre(osds.length)} not in any device class`;
+  const change = (map: CrushMap): CrushMap =>
+    editMap(map, ({ draft }) => {
+      for (const osd of osds) draft.itemClasses.delete(osd);
+    });
+  return editCrush(pending, change, description, noOp);
 }
 
 function checkDevices({ crush }: OsdMap, osds: readonly OsdId[]): Rejection | undefined {
@@ -180,37 +153,25 @@ export function crushTunables(
     const choices = formatChoices("profiles", [...TUNABLES_PROFILES.keys()]);
     return rejected("NOT_FOUND", `unknown tunables profile "${profile}"${choices}`);
   }
-  return editCrush(pending, {
-    description: `set CRUSH tunables to ${profile}`,
-    unchanged: `CRUSH tunables are already ${profile}`,
-    change: (map) => ({ ...map, tunables: { ...map.tunables, ...tunables } }),
-  });
+  const description = `set CRUSH tunables to ${profile}`;
+  const noOp = `CRUSH tunables are already ${profile}`;
+  const change = (map: CrushMap) => ({ ...map, tunables: { ...map.tunables, ...tunables } });
+  return editCrush(pending, change, description, noOp);
 }
 
 export function crushSetMap(pending: OsdMap, { map }: CommandOf<"crushSetMap">): CommandResult {
-  return editCrush(pending, {
-    description: "replaced the CRUSH map",
-    unchanged: "the CRUSH map is unchanged",
-    change: () => {
-      const crush = readMap(map);
-      requireUsable(pending, crush);
-      return crush;
-    },
-  });
+  const change = (): CrushMap => checkCompatible(pending, readMap(map));
+  return editCrush(pending, change, "replaced the CRUSH map", "the CRUSH map is unchanged");
 }
 
 function readMap(map: Uint8Array): CrushMap {
   // Empty text would compile to an empty map, but an empty file is almost surely a mistake.
   if (map.byteLength === 0) throw new CrushError("MALFORMED", "the CRUSH map file is empty");
-  if (isBinary(map)) return decodeBinary(map);
+  // The binary magic number starts with two zero bytes, which text never does.
+  if (map[0] === 0 && map[1] === 0) return decodeBinary(map);
   const text = decodeText(map);
   if (text !== undefined) return compileText(text);
   throw new CrushError("MALFORMED", "the CRUSH map is neither binary nor UTF-8 text");
-}
-
-/** The binary magic number starts with two zero bytes, which text never does. */
-function isBinary(map: Uint8Array): boolean {
-  return map[0] === 0 && map[1] === 0;
 }
 
 /** Returns undefined for invalid UTF-8. */
@@ -224,7 +185,7 @@ function decodeText(map: Uint8Array): string | undefined {
 }
 
 /** Rejects a valid CRUSH map that does not fit this cluster. */
-function requireUsable({ pools }: OsdMap, crush: CrushMap): void {
+function checkCompatible({ pools }: OsdMap, crush: CrushMap): CrushMap {
   if (crush.maxDevices > MAX_OSD_ID + 1) {
     const limit = `the maximum OSD ID is ${MAX_OSD_ID}`;
     throw new CrushError(
@@ -236,4 +197,5 @@ function requireUsable({ pools }: OsdMap, crush: CrushMap): void {
     if (key === DEFAULT_CHOOSE_ARGS || (key >= 0 && pools.has(poolId(key)))) continue;
     throw new CrushError("UNKNOWN", `the CRUSH map has choose_args for nonexistent pool ${key}`);
   }
+  return crush;
 }

@@ -19,6 +19,7 @@ import { itemWeightsOf } from "../../../crush/map/make-bucket.ts";
 import { findIdByName } from "../../../crush/map/map-draft.ts";
 import type { CrushMap } from "../../../crush/map/types.ts";
 import { formatWeight, MAX_DEVICE_WEIGHT, WEIGHT_ONE } from "../../../crush/map/weight.ts";
+import { itemNameOf } from "../edit/crush-ancestry.ts";
 import {
   type EditResult,
   edit,
@@ -28,7 +29,7 @@ import {
 } from "../edit/edit.ts";
 import type { CommandResult } from "./command-context.ts";
 import { formatChoices, isRejection } from "./format.ts";
-import { findBucket, findItem, findOsd, itemName, parentsOf } from "./lookup.ts";
+import { findBucket, findItem, findOsd, parentsOf } from "./lookup.ts";
 
 const REJECTION_BY_CRUSH_ERROR: Partial<Record<CrushErrorCode, RejectionCode>> = {
   UNKNOWN: "NOT_FOUND",
@@ -36,21 +37,19 @@ const REJECTION_BY_CRUSH_ERROR: Partial<Record<CrushErrorCode, RejectionCode>> =
   IN_USE: "IN_USE",
 };
 
-export interface CrushChange {
-  readonly description: string;
-  /** The result message if the change has no effect. */
-  readonly unchanged: string;
-  change(crush: CrushMap): CrushMap;
-}
-
-/** Runs a CRUSH edit as a command, turning CRUSH errors into rejections. */
+/**
+ * Runs a CRUSH edit as a command, turning CRUSH errors into rejections. `noOpDescription` is the
+ * result message if the edit has no effect.
+ */
 export function editCrush(
   pending: OsdMap,
-  { description, unchanged, change }: CrushChange,
+  change: (crush: CrushMap) => CrushMap,
+  description: string,
+  noOpDescription = description,
 ): EditResult {
   try {
     const map = { ...pending, crush: change(pending.crush) };
-    return hasSameContent(pending, map) ? edit(pending, unchanged) : edit(map, description);
+    return hasSameContent(pending, map) ? edit(pending, noOpDescription) : edit(map, description);
   } catch (error) {
     if (!(error instanceof CrushError)) throw error;
     return rejected(REJECTION_BY_CRUSH_ERROR[error.code] ?? "INVALID", error.message);
@@ -81,22 +80,18 @@ export function crushAddBucket(
     }
   }
   const bucket = { name, type: bucketType, ...(parent !== undefined && { parent }) };
-  return editCrush(pending, {
-    description,
-    unchanged: description,
-    change: (map) => addBucket(map, bucket),
-  });
+  return editCrush(pending, (map) => addBucket(map, bucket), description);
 }
 
 /** The OSD must exist in the OSD map. A device that was unlinked is linked again. */
 export function crushAdd(
   pending: OsdMap,
-  { osd, weight: given, parent, deviceClass }: CommandOf<"crushAdd">,
+  { osd, weight: requestedWeight, parent, deviceClass }: CommandOf<"crushAdd">,
 ): CommandResult {
   const { crush } = pending;
   const state = findOsd(pending, osd);
   if (isRejection(state)) return state;
-  const weight = parseDeviceWeight(given);
+  const weight = parseDeviceWeight(requestedWeight);
   if (typeof weight !== "number") return weight;
   const parentBucket = findBucket(crush, parent);
   if (isRejection(parentBucket)) return parentBucket;
@@ -105,22 +100,18 @@ export function crushAdd(
   if (name === undefined) {
     const device = { id: osd, name: `osd.${osd}`, weight, parent };
     const deviceWithClass = deviceClass === undefined ? device : { ...device, deviceClass };
-    return editCrush(pending, {
-      description,
-      unchanged: description,
-      change: (map) => addDevice(map, deviceWithClass),
-    });
+    return editCrush(pending, (map) => addDevice(map, deviceWithClass), description);
   }
   const [currentParent] = parentsOf(crush, osd);
   if (currentParent === undefined) {
     const relink = (map: CrushMap): CrushMap =>
       reweightItem(moveItem(map, { item: name, parent }), { item: name, weight });
-    return editCrush(pending, { description, unchanged: description, change: relink });
+    return editCrush(pending, relink, description);
   }
   if (currentParent.id === parentBucket.id && deviceWeight(crush, osd) === weight) {
     return edit(pending, `osd.${osd} is already in "${parent}" with that weight`);
   }
-  const where = itemName(crush, currentParent.id);
+  const where = itemNameOf(crush, currentParent.id);
   return rejected("EXISTS", `osd.${osd} is already in "${where}"; move or reweight it instead`);
 }
 
@@ -130,11 +121,9 @@ export function crushMove(
 ): CommandResult {
   const error = checkItemExists(pending.crush, item) ?? checkBucketExists(pending.crush, parent);
   if (error !== undefined) return error;
-  return editCrush(pending, {
-    description: `moved "${item}" to "${parent}"`,
-    unchanged: `"${item}" is already in "${parent}"`,
-    change: (map) => moveItem(map, { item, parent }),
-  });
+  const description = `moved "${item}" to "${parent}"`;
+  const noOp = `"${item}" is already in "${parent}"`;
+  return editCrush(pending, (map) => moveItem(map, { item, parent }), description, noOp);
 }
 
 export function crushLink(
@@ -148,11 +137,7 @@ export function crushLink(
   if (isRejection(parentBucket)) return parentBucket;
   if (parentBucket.items.includes(id)) return edit(pending, `"${item}" is already in "${parent}"`);
   const description = `linked "${item}" into "${parent}"`;
-  return editCrush(pending, {
-    description,
-    unchanged: description,
-    change: (map) => linkItem(map, { item, parent }),
-  });
+  return editCrush(pending, (map) => linkItem(map, { item, parent }), description);
 }
 
 export function crushUnlink(
@@ -166,22 +151,14 @@ export function crushUnlink(
   if (isRejection(parentBucket)) return parentBucket;
   if (!parentBucket.items.includes(id)) return edit(pending, `"${item}" is not in "${parent}"`);
   const description = `unlinked "${item}" from "${parent}"`;
-  return editCrush(pending, {
-    description,
-    unchanged: description,
-    change: (map) => unlinkItem(map, { item, parent }),
-  });
+  return editCrush(pending, (map) => unlinkItem(map, { item, parent }), description);
 }
 
 export function crushRemove(pending: OsdMap, { item }: CommandOf<"crushRemove">): CommandResult {
   const error = checkItemExists(pending.crush, item);
   if (error !== undefined) return error;
   const description = `removed "${item}" from the CRUSH map`;
-  return editCrush(pending, {
-    description,
-    unchanged: description,
-    change: (map) => removeItem(map, item),
-  });
+  return editCrush(pending, (map) => removeItem(map, item), description);
 }
 
 export function crushRename(
@@ -192,11 +169,7 @@ export function crushRename(
   if (error !== undefined) return error;
   if (from === to) return edit(pending, `bucket "${from}" already has that name`);
   const description = `renamed bucket "${from}" to "${to}"`;
-  return editCrush(pending, {
-    description,
-    unchanged: description,
-    change: (map) => renameItem(map, { from, to }),
-  });
+  return editCrush(pending, (map) => renameItem(map, { from, to }), description);
 }
 
 export function crushSwap(
@@ -205,26 +178,22 @@ export function crushSwap(
 ): CommandResult {
   const error = checkBucketExists(pending.crush, first) ?? checkBucketExists(pending.crush, second);
   if (error !== undefined) return error;
-  return editCrush(pending, {
-    description: `swapped buckets "${first}" and "${second}"`,
-    unchanged: `"${first}" and "${second}" have the same contents`,
-    change: (map) => swapBuckets(map, { first, second }),
-  });
+  const description = `swapped buckets "${first}" and "${second}"`;
+  const noOp = `"${first}" and "${second}" have the same contents`;
+  return editCrush(pending, (map) => swapBuckets(map, { first, second }), description, noOp);
 }
 
 export function crushReweight(
   pending: OsdMap,
-  { item, weight: given }: CommandOf<"crushReweight">,
+  { item, weight: requestedWeight }: CommandOf<"crushReweight">,
 ): CommandResult {
   const error = checkItemExists(pending.crush, item);
   if (error !== undefined) return error;
-  const weight = parseDeviceWeight(given);
+  const weight = parseDeviceWeight(requestedWeight);
   if (typeof weight !== "number") return weight;
-  return editCrush(pending, {
-    description: `set CRUSH weight of "${item}" to ${formatWeight(weight)}`,
-    unchanged: `"${item}" already has CRUSH weight ${formatWeight(weight)}`,
-    change: (map) => reweightItem(map, { item, weight }),
-  });
+  const description = `set CRUSH weight of "${item}" to ${formatWeight(weight)}`;
+  const noOp = `"${item}" already has CRUSH weight ${formatWeight(weight)}`;
+  return editCrush(pending, (map) => reweightItem(map, { item, weight }), description, noOp);
 }
 
 function checkItemExists(crush: CrushMap, name: string): Rejection | undefined {
@@ -238,11 +207,11 @@ function checkBucketExists(crush: CrushMap, name: string): Rejection | undefined
 }
 
 /** Converts to 16.16 fixed point as Ceph's CLI does: through a 32-bit float, truncating. */
-function parseDeviceWeight(given: number): number | Rejection {
-  const weight = Math.trunc(Math.fround(given) * WEIGHT_ONE);
+function parseDeviceWeight(requestedWeight: number): number | Rejection {
+  const weight = Math.trunc(Math.fround(requestedWeight) * WEIGHT_ONE);
   if (weight >= 0 && weight <= MAX_DEVICE_WEIGHT) return weight;
   const max = MAX_DEVICE_WEIGHT / WEIGHT_ONE;
-  return rejected("INVALID", `CRUSH weight must be between 0 and ${max}, got ${given}`);
+  return rejected("INVALID", `CRUSH weight must be between 0 and ${max}, got ${requestedWeight}`);
 }
 
 function deviceWeight(crush: CrushMap, device: number): number | undefined {

@@ -19,8 +19,8 @@ export function flagUnset(pending: OsdMap, { flags }: CommandOf<"flagUnset">): C
   const removed = [...new Set(flags)].filter((flag) => pending.flags.has(flag));
   if (removed.length === 0)
     return edit(pending, `${flags.join(", ")} ${isOrAre(flags.length)} not set`);
-  const kept = [...pending.flags].filter((flag) => !removed.includes(flag));
-  return edit({ ...pending, flags: new Set(kept) }, `unset ${removed.join(", ")}`);
+  const remainingFlags = [...pending.flags].filter((flag) => !removed.includes(flag));
+  return edit({ ...pending, flags: new Set(remainingFlags) }, `unset ${removed.join(", ")}`);
 }
 
 function rejectEmptyFlags(): CommandResult {

@@ -31,5 +31,5 @@ export function rejectUnconfirmed(warning: string): Rejection {
 }
 
 export function isRejection(value: object): value is Rejection {
-  return "type" in value && value.type === "refused";
+  return "type" in value && value.type === "rejected";
 }

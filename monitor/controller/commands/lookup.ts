@@ -1,10 +1,12 @@
 /** Looks up the OSDs and CRUSH items that a command names. */
+
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import type { OsdInfo, OsdReweight } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { shadowIdsOf } from "../../../crush/map/classes.ts";
 import { findIdByName } from "../../../crush/map/map-draft.ts";
 import { bucketOf, type CrushBucket, type CrushMap } from "../../../crush/map/types.ts";
+import { itemNameOf } from "../edit/crush-ancestry.ts";
 import { type Rejection, rejected } from "../edit/edit.ts";
 import { formatChoices, isRejection } from "./format.ts";
 
@@ -18,11 +20,8 @@ export function findOsd(map: OsdMap, osd: OsdId): OsdState | Rejection {
   const reweight = map.reweights.get(osd);
   if (info !== undefined && reweight !== undefined) return { info, reweight };
   const ids = [...map.osds.keys()].sort((left, right) => left - right);
-  const choices = formatChoices(
-    "OSDs",
-    ids.map((id) => `osd.${id}`),
-  );
-  return rejected("NOT_FOUND", `osd.${osd} does not exist${choices}`);
+  const names = ids.map((id) => `osd.${id}`);
+  return rejected("NOT_FOUND", `osd.${osd} does not exist${formatChoices("OSDs", names)}`);
 }
 
 /** Removes duplicates. Fails if the list is empty or an OSD does not exist. */
@@ -75,8 +74,9 @@ export function parentsOf(crush: CrushMap, item: number): CrushBucket[] {
     .filter(({ id, items }) => items.includes(item) && !shadowIds.has(id));
 }
 
-export function itemName(crush: CrushMap, id: number): string {
-  return crush.itemNames.get(id) ?? (id < 0 ? `bucket ${id}` : `osd.${id}`);
+export function rejectUnknownRule(crush: CrushMap, name: string): Rejection {
+  const choices = formatChoices("rules", [...crush.ruleNames.values()]);
+  return rejected("NOT_FOUND", `CRUSH rule "${name}" does not exist${choices}`);
 }
 
 function bucketNames(crush: CrushMap): string[] {
@@ -84,5 +84,5 @@ function bucketNames(crush: CrushMap): string[] {
   return crush.buckets
     .filter((bucket) => bucket !== undefined)
     .filter(({ id }) => !shadowIds.has(id))
-    .map(({ id }) => itemName(crush, id));
+    .map(({ id }) => itemNameOf(crush, id));
 }

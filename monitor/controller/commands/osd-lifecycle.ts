@@ -5,7 +5,8 @@
  * (invariant C6). Irreversible commands require confirmation, and the prompt says whether data is
  * at risk.
  */
-import { type OsdId, osdId } from "../../../cluster/base/ids.ts";
+
+import type { OsdId } from "../../../cluster/base/ids.ts";
 import { nextEpoch } from "../../../cluster/map/incremental.ts";
 import {
   DEFAULT_REWEIGHT,
@@ -15,11 +16,12 @@ import {
 } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
-import { type PgTable, pgEntries, updatePgTable } from "../../../cluster/map/pg-table.ts";
+import { pgEntries, updatePgTable, withoutPgEntries } from "../../../cluster/map/pg-table.ts";
 import type { UpmapPair } from "../../../cluster/map/placement.ts";
 import type { CommandOf } from "../../../cluster/message/command.ts";
 import { removeItem } from "../../../crush/map/builder.ts";
 import { edit, type Rejection, rejected } from "../edit/edit.ts";
+import { findFreeOsdId } from "../edit/osd-edits.ts";
 import type { CommandContext, CommandResult } from "./command-context.ts";
 import { editCrush } from "./crush-tree.ts";
 import { isRejection, rejectUnconfirmed } from "./format.ts";
@@ -44,7 +46,7 @@ export function osdNew(pending: OsdMap, { uuid, osd }: CommandOf<"osdNew">): Com
     }
     return rejected("MISMATCH", `UUID ${uuid} belongs to osd.${owner}, not osd.${osd}`);
   }
-  const id = osd ?? findFreeId(pending);
+  const id = osd ?? findFreeOsdId(pending);
   if (id > MAX_OSD_ID) {
     return rejected("INVALID", `OSD ID must be between 0 and ${MAX_OSD_ID}, got ${id}`);
   }
@@ -70,7 +72,7 @@ export function osdDestroy(
   if (isRejection(state)) return state;
   const { info, reweight } = state;
   if (info.destroyed) return edit(pending, `osd.${osd} is already destroyed`);
-  if (!confirm) return requireConfirmation(pending, { osd, context, action: "destroyed" });
+  if (!confirm) return requireConfirmation(pending, osd, "destroyed", context);
   const destroyed: OsdInfo = {
     ...info,
     uuid: "",
@@ -96,18 +98,14 @@ export function osdPurge(
 ): CommandResult {
   const state = findDownOsd(pending, osd, "purged");
   if (isRejection(state)) return state;
-  if (!confirm) return requireConfirmation(pending, { osd, context, action: "purged" });
+  if (!confirm) return requireConfirmation(pending, osd, "purged", context);
   const name = pending.crush.itemNames.get(osd);
   const description = `purged osd.${osd}`;
-  const removed =
+  const result =
     name === undefined
       ? edit(pending, description)
-      : editCrush(pending, {
-          description,
-          unchanged: description,
-          change: (crush) => removeItem(crush, name),
-        });
-  return isRejection(removed) ? removed : edit(withoutOsd(removed.map, osd), description);
+      : editCrush(pending, (crush) => removeItem(crush, name), description);
+  return isRejection(result) ? result : edit(withoutOsd(result.map, osd), description);
 }
 
 export function osdLost(
@@ -122,7 +120,7 @@ export function osdLost(
     return rejected("INVALID", `osd.${osd} has never been up, so it cannot be marked lost`);
   }
   if (info.lostAt >= info.downAt) return edit(pending, `osd.${osd} is already marked lost`);
-  if (!confirm) return requireConfirmation(pending, { osd, context, action: "marked lost" });
+  if (!confirm) return requireConfirmation(pending, osd, "marked lost", context);
   const lost = { info: { ...info, lostAt: info.downAt }, reweight };
   return edit(withOsdStates(pending, new Map([[osd, lost]])), `osd.${osd} marked lost`);
 }
@@ -139,25 +137,15 @@ function findDownOsd(pending: OsdMap, osd: OsdId, action: string): OsdState | Re
   return state;
 }
 
-interface ConfirmationSubject {
-  readonly osd: OsdId;
-  readonly context: CommandContext;
-  readonly action: string;
-}
-
 function requireConfirmation(
   pending: OsdMap,
-  { osd, context, action }: ConfirmationSubject,
+  osd: OsdId,
+  action: string,
+  context: CommandContext,
 ): Rejection {
   const risk = findDestroyRisk(pending, [osd], context.stats);
   const safety = risk === undefined ? "no data depends on it" : `this is not safe: ${risk}`;
   return rejectUnconfirmed(`osd.${osd} would be ${action}, which cannot be undone; ${safety}`);
-}
-
-function findFreeId({ osds }: OsdMap): OsdId {
-  let id = 0;
-  while (osds.has(osdId(id))) id += 1;
-  return osdId(id);
 }
 
 function resultWithOsd(map: OsdMap, description: string, osd: OsdId): CommandResult {
@@ -174,10 +162,10 @@ export function withoutOsd(map: OsdMap, osd: OsdId): OsdMap {
     ...map,
     osds,
     reweights,
-    pgUpmap: dropEntries(map.pgUpmap, (list) => list.includes(osd)),
+    pgUpmap: withoutPgEntries(map.pgUpmap, (list) => list.includes(osd)),
     pgUpmapItems: withoutUpmapItems(map, osd),
-    pgTemp: dropEntries(map.pgTemp, (list) => list.includes(osd)),
-    primaryTemp: dropEntries(map.primaryTemp, (primary) => primary === osd),
+    pgTemp: withoutPgEntries(map.pgTemp, (list) => list.includes(osd)),
+    primaryTemp: withoutPgEntries(map.primaryTemp, (primary) => primary === osd),
   };
 }
 
@@ -185,17 +173,9 @@ export function withoutOsd(map: OsdMap, osd: OsdId): OsdMap {
 function withoutUpmapItems({ pgUpmapItems }: OsdMap, osd: OsdId): OsdMap["pgUpmapItems"] {
   const changes: [PgId, readonly UpmapPair[] | undefined][] = [];
   for (const [pg, items] of pgEntries(pgUpmapItems)) {
-    const kept = items.filter(({ from, to }) => from !== osd && to !== osd);
-    if (kept.length < items.length) changes.push([pg, kept.length > 0 ? kept : undefined]);
+    const otherItems = items.filter(({ from, to }) => from !== osd && to !== osd);
+    if (otherItems.length < items.length)
+      changes.push([pg, otherItems.length > 0 ? otherItems : undefined]);
   }
   return changes.length === 0 ? pgUpmapItems : updatePgTable(pgUpmapItems, changes);
-}
-
-function dropEntries<T>(table: PgTable<T>, shouldDrop: (value: T) => boolean): PgTable<T> {
-  const dropped = [...pgEntries(table)].filter(([, value]) => shouldDrop(value));
-  if (dropped.length === 0) return table;
-  return updatePgTable(
-    table,
-    dropped.map(([pg]) => [pg, undefined]),
-  );
 }

@@ -35,17 +35,17 @@ function updateOsds(
   return edit(pending, describeUnchanged(`${osdNames([...found.keys()])} ${isOrAre(found.size)}`));
 }
 
-function markMessages(mark: string): Omit<OsdUpdate, "apply"> {
+function describeMarking(state: string): Omit<OsdUpdate, "apply"> {
   return {
-    describe: (names) => `${names} marked ${mark}`,
-    describeUnchanged: (subjectAndVerb) => `${subjectAndVerb} already ${mark}`,
+    describe: (names) => `${names} marked ${state}`,
+    describeUnchanged: (subjectAndVerb) => `${subjectAndVerb} already ${state}`,
   };
 }
 
 /** Restores the reweight from before an automatic mark-out, or else sets it to 1. */
 export function osdIn(pending: OsdMap, { osds }: CommandOf<"osdIn">): CommandResult {
   return updateOsds(pending, osds, {
-    ...markMessages("in"),
+    ...describeMarking("in"),
     apply(state) {
       const { info, reweight } = state;
       return reweight.weight > 0 ? state : withWeight(state, info.weightBeforeOut ?? WEIGHT_ONE);
@@ -56,7 +56,7 @@ export function osdIn(pending: OsdMap, { osds }: CommandOf<"osdIn">): CommandRes
 /** Unlike an automatic mark-out, this is not reverted when the OSD boots. */
 export function osdOut(pending: OsdMap, { osds }: CommandOf<"osdOut">): CommandResult {
   return updateOsds(pending, osds, {
-    ...markMessages("out"),
+    ...describeMarking("out"),
     apply: (state) => withWeight(state, 0),
   });
 }
@@ -64,7 +64,7 @@ export function osdOut(pending: OsdMap, { osds }: CommandOf<"osdOut">): CommandR
 export function osdDown(pending: OsdMap, { osds }: CommandOf<"osdDown">): CommandResult {
   const pendingEpoch = nextEpoch(pending);
   return updateOsds(pending, osds, {
-    ...markMessages("down"),
+    ...describeMarking("down"),
     apply(state, osd) {
       const { info } = state;
       if (!info.up) return state;
@@ -79,13 +79,13 @@ export function osdDown(pending: OsdMap, { osds }: CommandOf<"osdDown">): Comman
 
 export function osdReweight(
   pending: OsdMap,
-  { osd, weight: given }: CommandOf<"osdReweight">,
+  { osd, weight: fraction }: CommandOf<"osdReweight">,
 ): CommandResult {
-  const weight = parseFraction(given, "weight");
+  const weight = parseFraction(fraction, "weight");
   if (typeof weight !== "number") return weight;
   return updateOsds(pending, [osd], {
-    describe: (name) => `reweighted ${name} to ${given}`,
-    describeUnchanged: (subjectAndVerb) => `${subjectAndVerb} already reweighted to ${given}`,
+    describe: (name) => `reweighted ${name} to ${fraction}`,
+    describeUnchanged: (subjectAndVerb) => `${subjectAndVerb} already reweighted to ${fraction}`,
     apply: (state) => withWeight(state, weight),
   });
 }
@@ -107,7 +107,9 @@ export function osdPrimaryAffinity(
   });
 }
 
-/** Also clears `weightBeforeOut` and `isNew`, so that a boot does not override the operator. */
+/**
+ * Also clears `weightBeforeOut` and `isNew`, so that a boot does not override the operator's value.
+ */
 function withWeight(state: OsdState, weight: number): OsdState {
   const { info, reweight } = state;
   const isOperatorManaged = info.weightBeforeOut === undefined && !info.isNew;

@@ -51,11 +51,11 @@ export function findDestroyRisk(
   const targets = new Set(osds);
   const reports = collectCurrentReports(pending, osds, stats);
   if (typeof reports === "string") return reports;
-  const holding = reports.filter(({ up, acting }) =>
+  const hostedPgs = reports.filter(({ up, acting }) =>
     [...up, ...acting].some((osd) => targets.has(osd)),
   );
-  if (holding.length > 0)
-    return `${pgNames(holding)} ${isOrAre(holding.length)} on ${osdNames(osds)}`;
+  if (hostedPgs.length > 0)
+    return `${pgNames(hostedPgs)} ${isOrAre(hostedPgs.length)} on ${osdNames(osds)}`;
   // A remapped or recovering PG may still need a stray copy on these OSDs.
   const unclean = reports.filter(
     ({ state }) => !isInState(state, "active") || !isInState(state, "clean"),
@@ -98,12 +98,13 @@ function collectCurrentReports(
   osds: readonly OsdId[],
   stats: PgReports,
 ): readonly PgReport[] | string {
-  const since = Math.max(stats.remappedAt, ...osds.map((osd) => lastChangeOf(pending, osd)));
+  const minEpoch = Math.max(stats.remappedAt, ...osds.map((osd) => lastChangeOf(pending, osd)));
   const reports: PgReport[] = [];
   for (const report of stats.reports()) {
     const { pg, state, epoch } = report;
     const exists = pg.seed < (pending.pools.get(pg.pool)?.pgNum ?? 0);
-    if (exists && state !== 0 && !isInState(state, "stale") && epoch >= since) reports.push(report);
+    if (exists && state !== 0 && !isInState(state, "stale") && epoch >= minEpoch)
+      reports.push(report);
   }
   const pgCount = [...pending.pools.values()].reduce((sum, { pgNum }) => sum + pgNum, 0);
   if (reports.length >= pgCount) return reports;

@@ -5,6 +5,7 @@
  * remove it again.
  */
 
+import { hasWeights, poolConstraints } from "../../../cluster/balancer/upmap-changes.ts";
 import { nextEpoch } from "../../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
@@ -12,7 +13,7 @@ import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
 import { isInState } from "../../../cluster/map/pg-state.ts";
 import { type PgTable, pgEntry, updatePgTable } from "../../../cluster/map/pg-table.ts";
 import { isOsd, type OsdOrNone } from "../../../cluster/map/placement.ts";
-import { analyzeRule, satisfiesRule } from "../../../cluster/map/rule-constraints.ts";
+import { satisfiesRule } from "../../../cluster/map/rule-constraints.ts";
 import type { CommandOf } from "../../../cluster/message/command.ts";
 import { edit, type Rejection, rejected } from "../edit/edit.ts";
 import type { CommandContext, CommandResult } from "./command-context.ts";
@@ -137,21 +138,12 @@ function checkMapping(
     }
   }
   const placement = placementOf(pending);
-  const { osds, crush } = placement.map;
   const ruleId = placement.ruleIdOf(pg.pool);
-  const size = pending.poolSettings.get(pg.pool)?.size;
-  const reweights = osds.map(({ weight }) => weight);
-  const constraints =
-    ruleId === undefined || size === undefined
-      ? undefined
-      : analyzeRule(crush.map, ruleId, { size, reweights });
+  const constraints = poolConstraints(placement, pg.pool);
   // If the rule cannot be analyzed, trust the operator.
   if (ruleId === undefined || constraints === undefined) return undefined;
-  const hasWeights = mapping.every(
-    (osd, position) => !isOsd(osd) || (constraints.blockAt[position]?.weights[osd] ?? 0) > 0,
-  );
-  if (satisfiesRule(constraints, mapping) && hasWeights) return undefined;
-  const rule = crush.map.ruleNames.get(ruleId) ?? ruleId;
+  if (satisfiesRule(constraints, mapping) && hasWeights(constraints, mapping)) return undefined;
+  const rule = pending.crush.ruleNames.get(ruleId) ?? ruleId;
   return rejected(
     "INVALID",
     `rule "${rule}" does not allow PG ${formatPgId(pg)} on ${formatMapping(mapping)}: the OSDs are ` +

@@ -32,7 +32,10 @@ function checkGatewayPool(before: OsdMap, after: OsdMap, pool: PoolId): string |
   return `pool "${old.name}" holds S3 data: ${effect}`;
 }
 
-/** A pool that is already short of OSDs may be edited as long as the shortage does not worsen. */
+/**
+ * A pool whose PGs already map to fewer than min_size OSDs may be edited, unless the edit lowers
+ * that count.
+ */
 function checkPlacement(before: OsdMap, after: OsdMap, pool: PoolId): string | undefined {
   const settings = after.poolSettings.get(pool);
   if (settings === undefined) return undefined;

@@ -4,6 +4,7 @@
  * Pool IDs are never reused. The PGs of a new pool are listed in the map's `creating` table. An OSD
  * may create an empty PG only if it is listed there (invariant C7).
  */
+
 import { type PoolId, poolId } from "../../../cluster/base/ids.ts";
 import { plural } from "../../../cluster/base/plural.ts";
 import { nextEpoch } from "../../../cluster/map/incremental.ts";
@@ -18,6 +19,7 @@ import { STRING_HASH } from "../../../crush/mapper/hash.ts";
 import { edit, type Rejection, rejected } from "../edit/edit.ts";
 import type { CommandContext, CommandResult } from "./command-context.ts";
 import { formatChoices, isRejection, rejectUnconfirmed } from "./format.ts";
+import { rejectUnknownRule } from "./lookup.ts";
 
 const MAX_POOL_NAME_LENGTH = 128;
 
@@ -65,13 +67,7 @@ export function findRuleset(
 ): number | Rejection {
   const id = findIdByName(crush.ruleNames, name);
   const rule = id === undefined ? undefined : crush.rules[id];
-  if (rule === undefined) {
-    const names = [...crush.ruleNames.values()];
-    return rejected(
-      "NOT_FOUND",
-      `CRUSH rule "${name}" does not exist${formatChoices("rules", names)}`,
-    );
-  }
+  if (rule === undefined) return rejectUnknownRule(crush, name);
   const { ruleset } = rule;
   if (ruleIdOf(crush, { ...pool, rule: ruleset }) === id) return ruleset;
   const { minSize, maxSize } = rule;
@@ -92,10 +88,6 @@ export function findFirstRuleset(
   return crush.rules.find(
     (rule) => rule !== undefined && ruleIdOf(crush, { ...pool, rule: rule.ruleset }) !== undefined,
   )?.ruleset;
-}
-
-export function toPlacementPool({ id, info, settings }: Pool): PlacementPool {
-  return placementPool(id, info, settings);
 }
 
 /** Half the size, rounded up, as in Ceph. */
@@ -122,7 +114,7 @@ export function poolCreate(
     checkPoolName(pending, name) ??
     checkApplication(application) ??
     checkSize(size, confirm) ??
-    checkPgNum(pending, { pgNum, size, pgsPerOsdMax: config.pgsPerOsdMax });
+    checkPgNum(pending, pgNum, size, config.pgsPerOsdMax);
   if (error !== undefined) return error;
   const id = poolId(pending.poolIdMax + 1);
   const created = nextEpoch(pending);
@@ -181,15 +173,11 @@ export function pgsPerOsd(map: OsdMap, extra = 0): number {
   return replicas / Math.max(inCount, MIN_OSD_COUNT);
 }
 
-interface PgNumRequest {
-  readonly pgNum: number;
-  readonly size: number;
-  readonly pgsPerOsdMax: number;
-}
-
 function checkPgNum(
   pending: OsdMap,
-  { pgNum, size, pgsPerOsdMax }: PgNumRequest,
+  pgNum: number,
+  size: number,
+  pgsPerOsdMax: number,
 ): Rejection | undefined {
   if (pgNum < 1 || pgNum > MAX_PG_NUM) {
     return rejected("INVALID", `pg_num must be between 1 and ${MAX_PG_NUM}, got ${pgNum}`);
@@ -237,8 +225,8 @@ export function poolSet(
 ): CommandResult {
   const pool = findPool(pending, command.name);
   if (isRejection(pool)) return pool;
-  const given = SETTABLE.filter((field) => command[field] !== undefined);
-  if (given.length === 0) {
+  const fields = SETTABLE.filter((field) => command[field] !== undefined);
+  if (fields.length === 0) {
     return rejected(
       "INVALID",
       `no setting specified; settings: ${SETTABLE.map(settingName).join(", ")}`,
@@ -251,7 +239,9 @@ export function poolSet(
     const problem = `size ${settings.size} would mean ${Math.ceil(pgsPerOsd(map))} PGs per OSD`;
     return rejected("INVALID", `${problem} (max ${config.pgsPerOsdMax})`);
   }
-  const values = given.map((field) => `${settingName(field)} ${String(command[field])}`).join(", ");
+  const values = fields
+    .map((field) => `${settingName(field)} ${String(command[field])}`)
+    .join(", ");
   return isSameSettings(settings, pool.settings)
     ? edit(pending, `pool "${command.name}" already has ${values}`)
     : edit(map, `set ${values} on pool "${command.name}"`);
@@ -285,7 +275,10 @@ function settingsAfter(pending: OsdMap, pool: Pool, command: PoolSet): PoolSetti
   const rule =
     command.rule === undefined
       ? current.rule
-      : findRuleset(pending.crush, command.rule, { ...toPlacementPool(pool), size });
+      : findRuleset(pending.crush, command.rule, {
+          ...placementPool(pool.id, pool.info, current),
+          size,
+        });
   if (typeof rule !== "number") return rule;
   const minSize = command.minSize ?? minSizeAfter(current, size);
   return { ...current, size, minSize, rule, application, nodelete, quotaBytes, quotaObjects };

@@ -32,7 +32,7 @@ export function undoEpoch(
   }
   const result = tryUndo(pending, undoRows);
   const conflicts =
-    result.type === "refused" ? result.conflicts : findNewOversizedUpmaps(pending, result.map);
+    result.type === "rejected" ? result.conflicts : findNewOversizedUpmaps(pending, result.map);
   if (result.type === "undone" && conflicts.length === 0) {
     return edit(result.map, `undid epoch ${epoch}`);
   }
@@ -59,6 +59,6 @@ function tryUndo(pending: OsdMap, undoRows: UndoRows): UndoResult {
   } catch (error) {
     if (!(error instanceof CodecError)) throw error;
     const conflicts = [`it was written by a different version of Kelp (${error.message})`];
-    return { type: "refused", conflicts };
+    return { type: "rejected", conflicts };
   }
 }

@@ -45,7 +45,7 @@ import {
   finishPublication,
   startPublication,
 } from "./pending-map.ts";
-import { proposeEdit } from "./propose-edit.ts";
+import { proposeEdit, sendResponse } from "./propose-edit.ts";
 import { RecentRequests } from "./recent-requests.ts";
 
 /** Only this many of the current leader's most recent epochs can be undone. */
@@ -138,7 +138,7 @@ function handleLeaderEvent(
       break;
     case "trimmed":
       leader.isTrimming = false;
-      leader.oldest = event.oldest;
+      leader.oldestEpoch = event.oldestEpoch;
       break;
     case "timerFired":
       leader.isWakeScheduled = false;
@@ -151,14 +151,14 @@ function handleLeaderEvent(
 
 function onElected(
   state: ControllerState,
-  { map, requests, oldest, mutes }: ControllerEvent & { type: "elected" },
+  { map, requests, oldestEpoch, mutes }: ControllerEvent & { type: "elected" },
   nowMs: number,
 ): void {
   assert(state.leader === undefined, "an elected event must not arrive while already leading");
   const recent = new RecentRequests();
   for (const { ids, epoch } of requests) recent.add(ids, epoch);
   const leader: LeaderState = {
-    sinceMs: nowMs,
+    electedAtMs: nowMs,
     pipeline: createPipeline(map),
     membership: createMembership(state.settings),
     pgs: createPgStats(),
@@ -172,13 +172,13 @@ function onElected(
     mutes,
     jobAlerts: [],
     health: NO_HEALTH,
-    heldRequests: [],
-    oldest,
+    deferredHealthRequests: [],
+    oldestEpoch,
     isTrimming: false,
     isBalancing: false,
-    lastBalanceMs: nowMs,
-    nextPeriodicMs: nowMs,
-    nextTrimMs: nowMs,
+    lastBalanceAtMs: nowMs,
+    nextPeriodicAtMs: nowMs,
+    nextTrimAtMs: nowMs,
     isWakeScheduled: false,
   };
   syncPgStats(leader.pgs, map, nowMs);
@@ -197,11 +197,9 @@ function onDeposed(state: ControllerState): void {
   state.monitors = [];
   if (leader === undefined) return;
   state.leader = undefined;
-  const waiting = [...leader.boots.values(), ...leader.heldRequests];
+  const waiting = [...leader.boots.values(), ...leader.deferredHealthRequests];
   const callIds = [...abandonUnpublished(leader.pipeline), ...waiting.map(({ callId }) => callId)];
-  for (const callId of callIds) {
-    state.out.push({ type: "respond", callId, message: { type: "notController" } });
-  }
+  for (const callId of callIds) sendResponse(state, callId, { type: "notController" });
 }
 
 function onMonitorsPolled(
@@ -214,7 +212,7 @@ function onMonitorsPolled(
   state.isAwaitingMonitors = false;
   if (leader === undefined || !isFirstPoll) return;
   updateHealth(state, leader, summarizePgs(leader.pgs, leader.pipeline.published), nowMs);
-  for (const request of leader.heldRequests.splice(0)) onRequest(state, request, nowMs);
+  for (const request of leader.deferredHealthRequests.splice(0)) onRequest(state, request, nowMs);
 }
 
 function onRequest(
@@ -224,26 +222,24 @@ function onRequest(
 ): void {
   const { leader } = state;
   if (leader === undefined) {
-    state.out.push({ type: "respond", callId, message: { type: "notController" } });
+    sendResponse(state, callId, { type: "notController" });
     return;
   }
   const request = { from, message, callId };
   if (state.isAwaitingMonitors && HEALTH_REQUESTS.includes(message.type)) {
-    leader.heldRequests.push({ type: "request", ...request });
+    leader.deferredHealthRequests.push({ type: "request", ...request });
     return;
   }
   if (handleOsdRequest(state, leader, request, nowMs)) return;
   if (handleOperatorRequest(state, leader, request, nowMs)) return;
   const reason = `the controller does not handle ${message.type} messages`;
-  const rejection = { type: "refused", code: "INVALID", message: reason } as const;
-  state.out.push({ type: "respond", callId, message: rejection });
+  sendResponse(state, callId, { type: "rejected", code: "INVALID", message: reason });
 }
 
 function onPublished(state: ControllerState, leader: LeaderState, nowMs: number): void {
   const before = leader.pipeline.published;
-  for (const { callId, response } of finishPublication(leader.pipeline)) {
-    state.out.push({ type: "respond", callId, message: response });
-  }
+  for (const { callId, response } of finishPublication(leader.pipeline))
+    sendResponse(state, callId, response);
   const after = leader.pipeline.published;
   const { logLines = [], wallMs = 0 } = leader.publishing ?? {};
   leader.publishing = undefined;
@@ -262,13 +258,8 @@ function onBalanced(
   leader.isBalancing = false;
   if (changes === undefined) return;
   const author = `${state.name} balancer`;
-  proposeEdit(
-    state,
-    leader,
-    (pending) => applyBalancerPlan(pending, base, changes),
-    { author },
-    nowMs,
-  );
+  const makeEdit = (pending: OsdMap): Edit => applyBalancerPlan(pending, base, changes);
+  proposeEdit(state, leader, makeEdit, { author }, nowMs);
 }
 
 /** Retries deferred boots, then publishes the pending map or schedules a wakeup to do so. */
@@ -288,15 +279,14 @@ function publish(state: ControllerState, leader: LeaderState, nowMs: number): vo
   const wallMs = Math.max(0, Math.floor(nowMs + state.wallOffsetMs));
   const writer = { controller: state.name, wallMs };
   const { publication, completions } = startPublication(leader.pipeline, writer, nowMs);
-  for (const { callId, response } of completions)
-    state.out.push({ type: "respond", callId, message: response });
+  for (const { callId, response } of completions) sendResponse(state, callId, response);
   if (publication === undefined) return;
   const { record, undoRows, map, logLines } = publication;
   leader.requests.add(record.requests, record.epoch);
   leader.undoRowsByEpoch.set(record.epoch, undoRows);
-  for (const oldest of leader.undoRowsByEpoch.keys()) {
+  for (const epoch of leader.undoRowsByEpoch.keys()) {
     if (leader.undoRowsByEpoch.size <= MAX_UNDOABLE_EPOCHS) break;
-    leader.undoRowsByEpoch.delete(oldest);
+    leader.undoRowsByEpoch.delete(epoch);
   }
   leader.publishing = { logLines, wallMs };
   state.out.push({ type: "publish", map, record, undoRows });

@@ -51,8 +51,8 @@ export type LeaderEvent =
       readonly base: OsdMap;
       readonly changes: UpmapChanges | undefined;
     }
-  /** `oldest` is the oldest epoch still stored. */
-  | { readonly type: "trimmed"; readonly oldest: Epoch }
+  /** `oldestEpoch` is the oldest epoch still stored. */
+  | { readonly type: "trimmed"; readonly oldestEpoch: Epoch }
   /** The timer of a `wake` effect fired. */
   | { readonly type: "timerFired" }
   | Tick;
@@ -64,7 +64,7 @@ export type ControllerEvent =
       readonly map: OsdMap;
       /** The request IDs in the stored history, oldest first. */
       readonly requests: readonly { readonly ids: readonly string[]; readonly epoch: Epoch }[];
-      readonly oldest: Epoch;
+      readonly oldestEpoch: Epoch;
       readonly mutes: readonly Mute[];
     }
   | { readonly type: "deposed" }
@@ -92,7 +92,7 @@ export type CoordinatorEffect =
       readonly record: EpochRecord;
       readonly undoRows: UndoRows;
     }
-  /** Deletes the epochs before `below`. */
+  /** Deletes the epochs older than `below`. */
   | { readonly type: "trim"; readonly below: Epoch }
   | { readonly type: "storeMutes"; readonly mutes: readonly Mute[] }
   | {
@@ -120,15 +120,15 @@ export interface PendingBoot {
   readonly from: PeerName;
   readonly message: BootMessage;
   readonly callId: number;
-  readonly sinceMs: number;
+  readonly receivedAtMs: number;
   /** The earliest time for the next attempt, even if a new epoch is published. */
   notBeforeMs: number;
-  triedMs: number;
+  lastTriedAtMs: number;
 }
 
 /** State that exists only while this controller is the leader. */
 export interface LeaderState {
-  readonly sinceMs: number;
+  readonly electedAtMs: number;
   readonly pipeline: MapPipeline<ControllerMessage>;
   readonly membership: Membership;
   readonly pgs: PgStatsTable;
@@ -140,22 +140,22 @@ export interface LeaderState {
   /** Cluster log lines to write once the in-flight epoch is committed. */
   publishing: { readonly logLines: readonly string[]; readonly wallMs: number } | undefined;
   readonly boots: Map<OsdId, PendingBoot>;
-  /** The base map against which the deferred boots were last retried. */
+  /** The published or in-flight map that was current when the deferred boots were last retried. */
   bootRetryBase: OsdMap | undefined;
   mutes: readonly Mute[];
   jobAlerts: readonly JobAlert[];
   health: HealthReport;
   /** Requests waiting for the first monitor poll. Bounded by MAX_OUTSTANDING_REQUESTS. */
-  readonly heldRequests: (ControllerEvent & { readonly type: "request" })[];
-  /** The oldest epoch still stored. */
-  oldest: Epoch;
+  readonly deferredHealthRequests: (ControllerEvent & { readonly type: "request" })[];
+  /** The oldest epoch whose incremental is still stored. */
+  oldestEpoch: Epoch;
   isTrimming: boolean;
   isBalancing: boolean;
   /** When the balancer interval last elapsed. Initially the time of the election. */
-  lastBalanceMs: number;
+  lastBalanceAtMs: number;
   /** When the once-a-second tasks (health, quotas, balancing, trimming) run next. */
-  nextPeriodicMs: number;
-  nextTrimMs: number;
+  nextPeriodicAtMs: number;
+  nextTrimAtMs: number;
   isWakeScheduled: boolean;
 }
 

@@ -34,21 +34,15 @@ export function controllerTick(
   if (lateMs > 0) recordStall(leader.membership, lateMs);
   tickPgStats(leader.pgs, { lateMs }, nowMs);
   proposeDownsAndOuts(state, leader, nowMs);
-  for (const osd of startProbes(leader.membership, pendingViewOf(leader).base, nowMs)) {
-    const info = pendingViewOf(leader).base.osds.get(osd);
-    if (info !== undefined) {
-      const { heartbeatAddress: address, nonce } = info;
-      state.out.push({
-        type: "probe",
-        osd,
-        address,
-        nonce,
-        epoch: pendingViewOf(leader).base.epoch,
-      });
-    }
+  const { base } = pendingViewOf(leader);
+  for (const osd of startProbes(leader.membership, base, nowMs)) {
+    const info = base.osds.get(osd);
+    if (info === undefined) continue;
+    const { heartbeatAddress: address, nonce } = info;
+    state.out.push({ type: "probe", osd, address, nonce, epoch: base.epoch });
   }
-  if (nowMs < leader.nextPeriodicMs) return;
-  leader.nextPeriodicMs = nowMs + PERIODIC_INTERVAL_MS;
+  if (nowMs < leader.nextPeriodicAtMs) return;
+  leader.nextPeriodicAtMs = nowMs + PERIODIC_INTERVAL_MS;
   runPeriodicTasks(state, leader, nowMs);
 }
 
@@ -69,12 +63,12 @@ function runPeriodicTasks(state: ControllerState, leader: LeaderState, nowMs: nu
   tickProgress(leader.progress, summary, nowMs);
   const quotaFlagChanges = findQuotaFlagChanges(published, summary);
   if (quotaFlagChanges.length > 0) {
-    const make = (pending: OsdMap) =>
+    const makeEdit = (pending: OsdMap) =>
       edit(
         withQuotaFull(pending, quotaFlagChanges),
         `updated the quota status of ${plural(quotaFlagChanges.length, "pool")}`,
       );
-    proposeEdit(state, leader, make, { author: state.name }, nowMs);
+    proposeEdit(state, leader, makeEdit, { author: state.name }, nowMs);
   }
   updateHealth(state, leader, summary, nowMs);
   maybeBalance(state, leader, summary, nowMs);
@@ -101,8 +95,8 @@ function maybeBalance(
   nowMs: number,
 ): void {
   if (settings.balancer === "off" || leader.isBalancing) return;
-  if (nowMs - leader.lastBalanceMs < settings.balancerInterval) return;
-  leader.lastBalanceMs = nowMs;
+  if (nowMs - leader.lastBalanceAtMs < settings.balancerInterval) return;
+  leader.lastBalanceAtMs = nowMs;
   const { published } = leader.pipeline;
   const { misplaced, degraded } = summary.sums;
   const isBusy = summary.copies > 0 && misplaced / summary.copies >= settings.maxMisplacedRatio;
@@ -114,13 +108,13 @@ function maybeBalance(
 
 /** Keeps every epoch that a PG may need (invariant C7), and the last `epochsKept` epochs. */
 function maybeTrim({ settings, out }: ControllerState, leader: LeaderState, nowMs: number): void {
-  if (leader.isTrimming || nowMs < leader.nextTrimMs) return;
-  leader.nextTrimMs = nowMs + TRIM_INTERVAL_MS;
+  if (leader.isTrimming || nowMs < leader.nextTrimAtMs) return;
+  leader.nextTrimAtMs = nowMs + TRIM_INTERVAL_MS;
   const { published } = leader.pipeline;
   const minEpoch = findMinRequiredEpoch(leader.pgs, published);
   if (minEpoch === undefined) return;
   const below = Math.min(minEpoch, published.epoch - settings.epochsKept);
-  if (below - leader.oldest < MIN_TRIM_EPOCHS) return;
+  if (below - leader.oldestEpoch < MIN_TRIM_EPOCHS) return;
   leader.isTrimming = true;
   out.push({ type: "trim", below: epoch(below) });
 }

@@ -52,10 +52,10 @@ function keepReplicaChecks(
   before: HealthReport,
 ): readonly HealthCheck[] {
   const codes = new Set(current.map(({ code }) => code));
-  const kept = before.checks.filter(
+  const retainedChecks = before.checks.filter(
     ({ code }) => REPLICA_CHECKS.includes(code) && !codes.has(code),
   );
-  return sortChecks([...current, ...kept]);
+  return sortChecks([...current, ...retainedChecks]);
 }
 
 /**
@@ -81,13 +81,13 @@ function buildHealthInput(
     pgStats: leader.pgs,
     pgs,
     osdStats: leader.osds,
-    // Pass the newest map. Failure detection has already observed the in-flight map, and would
-    // misread the OSD states of an older map as reboots.
+    // Pass the in-flight map if there is one. Failure detection has already processed it, and would
+    // mistake the OSD states of the older, published map for reboots.
     membership: membershipHealth(leader.membership, baseMapOf(leader.pipeline), nowMs),
     monitors,
     pgNumRecommendations: recommendPgNum(leader.osds, map, pgs),
     jobAlerts: leader.jobAlerts,
-    epochsKept: map.epoch - leader.oldest,
+    epochsKept: map.epoch - leader.oldestEpoch,
     minRequiredEpoch: findMinRequiredEpoch(leader.pgs, map),
     poolSizeDefault: settings.poolDefaultSize,
   };
@@ -99,10 +99,10 @@ interface LogLine {
 }
 
 function* describeChanges(before: HealthReport, after: HealthReport): Generator<LogLine> {
-  const known = new Map(before.checks.map((check) => [check.code, check]));
+  const previousChecks = new Map(before.checks.map((check) => [check.code, check]));
   for (const check of after.checks) {
-    const previous = known.get(check.code);
-    known.delete(check.code);
+    const previous = previousChecks.get(check.code);
+    previousChecks.delete(check.code);
     if (previous === undefined)
       yield {
         level: levelOf(check),
@@ -115,7 +115,7 @@ function* describeChanges(before: HealthReport, after: HealthReport): Generator<
       };
     }
   }
-  for (const { code, summary } of known.values()) {
+  for (const { code, summary } of previousChecks.values()) {
     yield { level: "info", text: `${HEALTH_CHECK_PREFIX}cleared: ${code} (was: ${summary})` };
   }
   if (before.status !== after.status && after.status === "HEALTH_OK") {

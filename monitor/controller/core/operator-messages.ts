@@ -1,6 +1,9 @@
 /** Handles operator requests: commands, mutes and read-only queries. */
-import type { PeerName } from "../../../cluster/base/ids.ts";
-import type { ControllerMessage } from "../../../cluster/message/controller.ts";
+import type { Epoch } from "../../../cluster/base/ids.ts";
+import type {
+  ControllerMessage,
+  ControllerMessageOf,
+} from "../../../cluster/message/controller.ts";
 import {
   type ClusterStatus,
   type HealthReport,
@@ -25,15 +28,10 @@ import { listProgressEvents } from "../stats/progress.ts";
 import type { ControllerState, LeaderState } from "./controller-state.ts";
 import type { ControllerRequest } from "./osd-messages.ts";
 import { attachToPendingRequest } from "./pending-map.ts";
-import { proposeEdit, sendRejection } from "./propose-edit.ts";
+import { proposeEdit, sendRejection, sendResponse } from "./propose-edit.ts";
 
 /** Maximum length of an unknown health code quoted in an error message. */
 const MAX_SHOWN_CODE_LENGTH = 64;
-
-type MessageOf<Type extends ControllerMessage["type"]> = Extract<
-  ControllerMessage,
-  { readonly type: Type }
->;
 
 /** Returns false if the message is not an operator request. */
 export function handleOperatorRequest(
@@ -53,7 +51,7 @@ export function handleOperatorRequest(
     default: {
       const response = handleQuery(state, leader, message, nowMs);
       if (response === undefined) return false;
-      state.out.push({ type: "respond", callId, message: response });
+      sendResponse(state, callId, response);
       return true;
     }
   }
@@ -67,13 +65,13 @@ function handleCommand(
     from,
     message,
     callId,
-  }: { readonly from: PeerName; readonly message: MessageOf<"command">; readonly callId: number },
+  }: ControllerRequest & { readonly message: ControllerMessageOf<"command"> },
   nowMs: number,
 ): void {
   const { requestId, author, command, force = false } = message;
-  const duplicateResponse = (epoch: number): ControllerMessage => ({
+  const duplicateResponse = (epoch: Epoch): ControllerMessage => ({
     type: "commandDone",
-    epoch: epoch as MessageOf<"commandDone">["epoch"],
+    epoch,
     text: `already applied in epoch ${epoch}`,
   });
   const isInProgress = attachToPendingRequest(leader.pipeline, requestId, {
@@ -83,7 +81,7 @@ function handleCommand(
   if (isInProgress) return;
   const appliedEpoch = leader.requests.epochOf(requestId);
   if (appliedEpoch !== undefined) {
-    state.out.push({ type: "respond", callId, message: duplicateResponse(appliedEpoch) });
+    sendResponse(state, callId, duplicateResponse(appliedEpoch));
     return;
   }
   proposeEdit(
@@ -131,47 +129,39 @@ function* listPgReports({ pgs, pipeline }: LeaderState, nowMs: number): Generato
 function handleMute(
   state: ControllerState,
   leader: LeaderState,
-  message: MessageOf<"mute" | "unmute">,
+  message: ControllerMessageOf<"mute" | "unmute">,
   callId: number,
   nowMs: number,
 ): void {
   const { code } = message;
   if (message.type === "mute" && !Object.hasOwn(HEALTH_CODES, code)) {
     const problem = `unknown health check ${JSON.stringify(code.slice(0, MAX_SHOWN_CODE_LENGTH))}`;
-    sendRejection(
-      state,
-      callId,
-      rejected("NOT_FOUND", `${problem}; "kelp health" lists the current checks`),
-    );
+    const hint = `"kelp health" lists the current checks`;
+    sendRejection(state, callId, rejected("NOT_FOUND", `${problem}; ${hint}`));
     return;
   }
   const wallMs = Math.max(0, Math.floor(nowMs + state.wallOffsetMs));
+  const durationMs = message.type === "mute" ? message.durationMs : undefined;
+  const untilWallMs = durationMs === undefined ? undefined : wallMs + durationMs;
   const mutes =
     message.type === "unmute"
       ? withoutMute(leader.mutes, code)
       : withMute(
           leader.mutes,
-          {
-            code,
-            isSticky: message.isSticky,
-            untilWallMs: message.durationMs === undefined ? undefined : wallMs + message.durationMs,
-          },
+          { code, isSticky: message.isSticky, untilWallMs },
           leader.health.checks,
         );
   if (mutes === undefined) {
-    sendRejection(
-      state,
-      callId,
-      rejected("IN_USE", "too many checks are muted; unmute some first"),
-    );
+    const reason = "too many checks are muted; unmute some first";
+    sendRejection(state, callId, rejected("IN_USE", reason));
     return;
   }
   leader.mutes = mutes;
   // Recompute health on the next tick, so that the mute shows immediately.
-  leader.nextPeriodicMs = nowMs;
+  leader.nextPeriodicAtMs = nowMs;
   state.out.push({ type: "storeMutes", mutes });
   const health = buildHealthReport(leader.health.checks, mutes);
-  state.out.push({ type: "respond", callId, message: { type: "health", health } });
+  sendResponse(state, callId, { type: "health", health });
 }
 
 function handleQuery(
@@ -191,7 +181,7 @@ function handleQuery(
         osdStats: osds,
         monitors: state.monitors,
         clusterId: state.clusterId,
-        controller: { name: state.name, electedMs: leader.sinceMs },
+        controller: { name: state.name, electedAtMs: leader.electedAtMs },
         health: leader.health,
         progress: listProgressEvents(progress, nowMs),
       });
@@ -222,7 +212,7 @@ function handleQuery(
 export interface StatusInput
   extends Pick<HealthInput, "map" | "nowMs" | "pgs" | "osdStats" | "monitors"> {
   readonly clusterId: string;
-  readonly controller: { readonly name: string; readonly electedMs: number };
+  readonly controller: { readonly name: string; readonly electedAtMs: number };
   readonly health: HealthReport;
   readonly progress: readonly ProgressEvent[];
 }
@@ -230,9 +220,9 @@ export interface StatusInput
 export function buildStatus(input: StatusInput): ClusterStatus {
   const { map, nowMs, pgs, osdStats, controller } = input;
   const { objects, bytes, degraded, misplaced, unfound } = pgs.sums;
-  const ago = (sinceMs: number): number => Math.max(0, Math.floor(nowMs - sinceMs));
-  const agoIfKnown = (sinceMs: number | undefined): number | undefined =>
-    sinceMs === undefined ? undefined : ago(sinceMs);
+  const ago = (atMs: number): number => Math.max(0, Math.floor(nowMs - atMs));
+  const agoIfKnown = (atMs: number | undefined): number | undefined =>
+    atMs === undefined ? undefined : ago(atMs);
   // Most common state first.
   const pgStates = [...pgs.states]
     .map(([state, count]) => ({ state, count }))
@@ -243,13 +233,13 @@ export function buildStatus(input: StatusInput): ClusterStatus {
     epoch: map.epoch,
     health: input.health,
     monitors: input.monitors,
-    controller: { name: controller.name, electedAgoMs: ago(controller.electedMs) },
+    controller: { name: controller.name, electedAgoMs: ago(controller.electedAtMs) },
     osds: {
       count: map.osds.size,
       up: osdStats.up,
       in: osdStats.in,
-      upChangedAgoMs: agoIfKnown(osdStats.upChangedMs),
-      inChangedAgoMs: agoIfKnown(osdStats.inChangedMs),
+      upChangedAgoMs: agoIfKnown(osdStats.upChangedAtMs),
+      inChangedAgoMs: agoIfKnown(osdStats.inChangedAtMs),
     },
     poolCount: map.pools.size,
     pgCount: pgs.pgCount,

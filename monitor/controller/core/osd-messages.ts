@@ -1,7 +1,10 @@
 /** Handles requests from OSDs. The OSD ID in a request must match the authenticated peer. */
 
 import type { PeerName } from "../../../cluster/base/ids.ts";
-import type { ControllerMessage } from "../../../cluster/message/controller.ts";
+import type {
+  ControllerMessage,
+  ControllerMessageOf,
+} from "../../../cluster/message/controller.ts";
 import { edit, type Rejection, rejected } from "../edit/edit.ts";
 import { handleBootRequest, handleOsdCreate } from "../membership/boot.ts";
 import {
@@ -22,7 +25,13 @@ import { recordPgStats } from "../stats/pg-stats.ts";
 import { updateRemainingWork } from "../stats/progress.ts";
 import type { ControllerState, LeaderState, PendingBoot } from "./controller-state.ts";
 import { hasCapacity, pendingMapOf, propose } from "./pending-map.ts";
-import { acknowledgment, pendingViewOf, proposeEdit, sendRejection } from "./propose-edit.ts";
+import {
+  acknowledgment,
+  pendingViewOf,
+  proposeEdit,
+  sendRejection,
+  sendResponse,
+} from "./propose-edit.ts";
 
 /**
  * Maximum time that a boot request stays deferred. By then the OSD has timed out and sent a new
@@ -41,11 +50,6 @@ export interface ControllerRequest {
   /** Matches the response to this request. */
   readonly callId: number;
 }
-
-type MessageOf<Type extends ControllerMessage["type"]> = Extract<
-  ControllerMessage,
-  { readonly type: Type }
->;
 
 /** Returns false if the message is not an OSD request. */
 export function handleOsdRequest(
@@ -99,12 +103,12 @@ export function retryBoots(state: ControllerState, leader: LeaderState, nowMs: n
   const isNewBase = base !== leader.bootRetryBase;
   leader.bootRetryBase = base;
   for (const [osd, pendingBoot] of leader.boots) {
-    if (nowMs - pendingBoot.sinceMs > MAX_BOOT_WAIT_MS) {
+    if (nowMs - pendingBoot.receivedAtMs > MAX_BOOT_WAIT_MS) {
       leader.boots.delete(osd);
       sendRejection(state, pendingBoot.callId, rejected("LATER", `osd.${osd} cannot boot yet`));
       continue;
     }
-    const isDue = isNewBase || nowMs - pendingBoot.triedMs >= BOOT_RETRY_MS;
+    const isDue = isNewBase || nowMs - pendingBoot.lastTriedAtMs >= BOOT_RETRY_MS;
     if (isDue && nowMs >= pendingBoot.notBeforeMs) tryBoot(state, leader, pendingBoot, nowMs);
   }
 }
@@ -118,7 +122,7 @@ function checkSender(state: ControllerState, from: PeerName, osd: number, callId
 function handleFailureReport(
   state: ControllerState,
   leader: LeaderState,
-  message: MessageOf<"failure" | "alive">,
+  message: ControllerMessageOf<"failure" | "alive">,
   callId: number,
   nowMs: number,
 ): void {
@@ -128,17 +132,12 @@ function handleFailureReport(
       ? handleFailure(leader.membership, base, message, nowMs)
       : handleAlive(leader.membership, base, message, nowMs);
   if (rejection !== undefined) sendRejection(state, callId, rejection);
-  else
-    state.out.push({
-      type: "respond",
-      callId,
-      message: acknowledgment(leader.pipeline.published.epoch),
-    });
+  else sendResponse(state, callId, acknowledgment(leader.pipeline.published.epoch));
 }
 
 function editOsdState(
   leader: LeaderState,
-  message: MessageOf<"upThru" | "pgTemp" | "pgsCreated" | "stopping">,
+  message: ControllerMessageOf<"upThru" | "pgTemp" | "pgsCreated" | "stopping">,
 ) {
   const { pending } = pendingViewOf(leader);
   switch (message.type) {
@@ -158,7 +157,7 @@ function editOsdState(
 function handleBoot(
   state: ControllerState,
   leader: LeaderState,
-  { from, message, callId }: ControllerRequest & { readonly message: MessageOf<"boot"> },
+  { from, message, callId }: ControllerRequest & { readonly message: ControllerMessageOf<"boot"> },
   nowMs: number,
 ): void {
   const epochRejection = checkOsdEpoch(leader, message);
@@ -171,7 +170,14 @@ function handleBoot(
     const reason = `superseded by a newer boot request from osd.${message.osd}`;
     sendRejection(state, earlier.callId, rejected("LATER", reason));
   }
-  const pendingBoot = { from, message, callId, sinceMs: nowMs, notBeforeMs: nowMs, triedMs: nowMs };
+  const pendingBoot = {
+    from,
+    message,
+    callId,
+    receivedAtMs: nowMs,
+    notBeforeMs: nowMs,
+    lastTriedAtMs: nowMs,
+  };
   leader.boots.set(message.osd, pendingBoot);
   tryBoot(state, leader, pendingBoot, nowMs);
 }
@@ -179,7 +185,7 @@ function handleBoot(
 /** Rejects a boot from an OSD with a newer map, because this controller may have been deposed. */
 function checkOsdEpoch(
   leader: LeaderState,
-  { osd, epoch }: MessageOf<"boot">,
+  { osd, epoch }: ControllerMessageOf<"boot">,
 ): Rejection | undefined {
   const { base } = pendingViewOf(leader);
   if (epoch <= base.epoch) return undefined;
@@ -206,8 +212,8 @@ function tryBoot(
     proposeEdit(state, leader, () => result, { author: from, callId }, nowMs);
     return;
   }
-  pendingBoot.triedMs = nowMs;
-  pendingBoot.notBeforeMs = result.retryMs ?? nowMs;
+  pendingBoot.lastTriedAtMs = nowMs;
+  pendingBoot.notBeforeMs = result.retryAtMs ?? nowMs;
   if (result.prerequisite === undefined) return;
   const { map, description } = result.prerequisite;
   propose(leader.pipeline, edit(map, description), { author: from }, nowMs);
@@ -216,27 +222,25 @@ function tryBoot(
 function handleStats(
   state: ControllerState,
   leader: LeaderState,
-  { from, message, callId }: ControllerRequest & { readonly message: MessageOf<"stats"> },
+  { from, message, callId }: ControllerRequest & { readonly message: ControllerMessageOf<"stats"> },
   nowMs: number,
 ): void {
   const { published } = leader.pipeline;
-  const { type, ...rest } = recordPgStats(leader.pgs, published, message, nowMs);
-  if (type !== "recorded") {
-    const reason =
-      type === "ahead" ? "its map is newer than the controller's" : "it is not up in the map";
-    sendRejection(
-      state,
-      callId,
-      rejected(type === "ahead" ? "LATER" : "MISMATCH", `osd.${message.osd}: ${reason}`),
-    );
+  const result = recordPgStats(leader.pgs, published, message, nowMs);
+  if (result.type !== "recorded") {
+    const rejection =
+      result.type === "ahead"
+        ? rejected("LATER", `osd.${message.osd}: its map is newer than the controller's`)
+        : rejected("MISMATCH", `osd.${message.osd}: it is not up in the map`);
+    sendRejection(state, callId, rejection);
     return;
   }
   recordStatsMessage(leader.membership, message.osd, nowMs);
-  if ("work" in rest) updateRemainingWork(leader.progress, rest.work, nowMs);
+  updateRemainingWork(leader.progress, result.work, nowMs);
   recordOsdStat(leader.osds, published, message, nowMs);
   const fullness = handleFullness(pendingMapOf(leader.pipeline), message);
   if (fullness.type === "edit") {
     proposeEdit(state, leader, () => fullness, { author: from }, nowMs);
   }
-  state.out.push({ type: "respond", callId, message: acknowledgment(published.epoch) });
+  sendResponse(state, callId, acknowledgment(published.epoch));
 }

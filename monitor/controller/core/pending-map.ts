@@ -17,7 +17,7 @@ import type { Edit } from "../edit/edit.ts";
 /** Edits within this time of the first one share an epoch. */
 export const BATCH_WINDOW_MS = 2;
 
-/** The author and description of one edit, recorded in the epoch's history. */
+/** The author and description (`what`) of one edit, recorded in the epoch's history. */
 export interface Cause {
   readonly author: string;
   readonly what: string;
@@ -42,7 +42,7 @@ interface PendingEpoch<Reply> {
   readonly logLines: string[];
   readonly requests: string[];
   readonly waiters: Waiter<Reply>[];
-  readonly sinceMs: number;
+  readonly openedAtMs: number;
 }
 
 interface InFlightEpoch<Reply> {
@@ -106,7 +106,7 @@ export function propose<Reply>(
     logLines: [],
     requests: [],
     waiters: [],
-    sinceMs: nowMs,
+    openedAtMs: nowMs,
   };
   assert(
     pending.causes.length < MAX_REQUESTS_PER_EPOCH,
@@ -114,7 +114,8 @@ export function propose<Reply>(
   );
   pending.map = edit.map;
   pending.causes.push({ author, what: edit.description });
-  // Only operator commands have a request ID. Other descriptions already name the daemon.
+  // Name the author only for operator commands, which are the edits with a request ID. The
+  // descriptions of other edits already name the OSD.
   const suffix = requestId === undefined ? "" : `, by ${author}`;
   if (edit.isRoutine !== true) pending.logLines.push(`${edit.description}${suffix}`);
   if (requestId !== undefined) pending.requests.push(requestId);
@@ -153,7 +154,7 @@ export function startPublication<Reply>(
 ): { readonly publication?: Publication; readonly completions: readonly Completion<Reply>[] } {
   const { published, inFlight, pending } = pipeline;
   if (pending === undefined || inFlight !== undefined) return { completions: [] };
-  if (nowMs - pending.sinceMs < BATCH_WINDOW_MS && hasCapacity(pipeline))
+  if (nowMs - pending.openedAtMs < BATCH_WINDOW_MS && hasCapacity(pipeline))
     return { completions: [] };
   pipeline.pending = undefined;
   const edited = diffMaps(published, pending.map);

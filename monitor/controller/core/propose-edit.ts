@@ -18,20 +18,23 @@ export function pendingViewOf({ pipeline }: LeaderState): PendingView {
   return { base: baseMapOf(pipeline), pending: pendingMapOf(pipeline) };
 }
 
-/** A rejection is sent at once; success waits for the epoch to be published. */
+/**
+ * Applies `makeEdit` to the pending map. A rejection is sent immediately; a success response waits
+ * until the epoch is published.
+ */
 export function proposeEdit<Result extends EditResult>(
   state: ControllerState,
   leader: LeaderState,
-  make: (pending: OsdMap) => Result,
+  makeEdit: (pending: OsdMap) => Result,
   { author, requestId, callId }: Requester,
   nowMs: number,
   respond: (epoch: Epoch, result: Result & Edit) => ControllerMessage = acknowledgment,
 ): void {
   const { pipeline } = leader;
   const result: EditResult = hasCapacity(pipeline)
-    ? make(pendingMapOf(pipeline))
+    ? makeEdit(pendingMapOf(pipeline))
     : rejected("LATER", "too many changes are pending; try again");
-  if (result.type === "refused") {
+  if (result.type === "rejected") {
     if (callId !== undefined) sendRejection(state, callId, result);
     return;
   }
@@ -42,8 +45,16 @@ export function proposeEdit<Result extends EditResult>(
     ...(callId !== undefined && { waiter: { callId, respond: respondAt } }),
   };
   for (const completion of propose(pipeline, result, proposal, nowMs)) {
-    state.out.push({ type: "respond", callId: completion.callId, message: completion.response });
+    sendResponse(state, completion.callId, completion.response);
   }
+}
+
+export function sendResponse(
+  state: ControllerState,
+  callId: number,
+  message: ControllerMessage,
+): void {
+  state.out.push({ type: "respond", callId, message });
 }
 
 export function sendRejection(
@@ -51,9 +62,9 @@ export function sendRejection(
   callId: number,
   { code, message }: Rejection,
 ): void {
-  state.out.push({ type: "respond", callId, message: { type: "refused", code, message } });
+  sendResponse(state, callId, { type: "rejected", code, message });
 }
 
 export function acknowledgment(epoch: Epoch): ControllerMessage {
-  return { type: "taken", epoch };
+  return { type: "ack", epoch };
 }

@@ -29,8 +29,4 @@ export class RecentRequests {
   epochOf(request: string): Epoch | undefined {
     return this.#epochs.get(request);
   }
-
-  clear(): void {
-    this.#epochs.clear();
-  }
 }

@@ -34,11 +34,6 @@ import type { ControllerEvent, CoordinatorEffect } from "../core/controller-stat
 import { formatMutes, type Mute, parseMutes } from "../health/mutes.ts";
 import type { Registration } from "../membership/membership.ts";
 
-type EffectOf<Type extends CoordinatorEffect["type"]> = Extract<
-  CoordinatorEffect,
-  { readonly type: Type }
->;
-
 export interface TermOptions {
   readonly client: ZooKeeperClient;
   readonly check: MultiOp;
@@ -66,7 +61,7 @@ export class ControllerTerm {
   readonly #fence: LeaderTerm;
   #resources: TermResources | undefined;
   /** The newest mutes that still have to be written. */
-  #mutes: readonly Mute[] | undefined;
+  #unwrittenMutes: readonly Mute[] | undefined;
   #isStoringMutes = false;
 
   constructor(options: TermOptions) {
@@ -98,7 +93,7 @@ export class ControllerTerm {
         this.#trim(effect.below).catch((error: unknown) => this.#handleError(error));
         return;
       case "storeMutes":
-        this.#mutes = effect.mutes;
+        this.#unwrittenMutes = effect.mutes;
         this.#storeMutes().catch((error: unknown) => this.#handleError(error));
         return;
       case "event": {
@@ -116,7 +111,7 @@ export class ControllerTerm {
       await client.sync(PATHS.mapEpoch);
       return await readNewestMap(client);
     });
-    const { requests, oldest } = await withRetries(client, () =>
+    const { requests, oldestEpoch } = await withRetries(client, () =>
       this.#readHistory(newest.map.epoch),
     );
     const mutes = await withRetries(client, () => this.#readMutes());
@@ -128,7 +123,7 @@ export class ControllerTerm {
       log,
       ...(checkpointEpochs !== undefined && { checkpointEpochs }),
     });
-    this.#submit({ type: "elected", map: newest.map, requests, oldest, mutes });
+    this.#submit({ type: "elected", map: newest.map, requests, oldestEpoch, mutes });
     log.info(`elected as the active controller at epoch ${newest.map.epoch}`);
     this.#resources = {
       publisher,
@@ -142,23 +137,23 @@ export class ControllerTerm {
   /** Loads the request IDs of recent epochs, to deduplicate retries (invariant C2). */
   async #readHistory(newest: Epoch): Promise<{
     requests: { ids: readonly string[]; epoch: Epoch }[];
-    oldest: Epoch;
+    oldestEpoch: Epoch;
   }> {
     const { client } = this.#options;
     const requests: { ids: readonly string[]; epoch: Epoch }[] = [];
     const { children } = await client.getChildren(PATHS.mapInc);
-    const oldest = children.length === 0 ? newest : Math.min(...children.map(Number));
+    const oldestEpoch = children.length === 0 ? newest : Math.min(...children.map(Number));
     const from = epoch(Math.max(0, newest - HISTORY_EPOCHS));
     for await (const record of readHistory(client, { from, to: newest })) {
       requests.push({ ids: record.requests, epoch: record.epoch });
     }
-    return { requests, oldest: epoch(oldest) };
+    return { requests, oldestEpoch: epoch(oldestEpoch) };
   }
 
   #watchRegistrations(): RegistrationWatch {
     const { client, log } = this.#options;
     let isListed = false;
-    const watch: RegistrationWatch = new RegistrationWatch({
+    return new RegistrationWatch({
       client,
       kind: "osd",
       log,
@@ -177,7 +172,6 @@ export class ControllerTerm {
       },
       onFailure: (error) => this.#handleError(error),
     });
-    return watch;
   }
 
   #watchGateways(): RegistrationWatch {
@@ -217,7 +211,7 @@ export class ControllerTerm {
 
   async #publish(
     publisher: MapPublisher,
-    { map, record, undoRows }: EffectOf<"publish">,
+    { map, record, undoRows }: CoordinatorEffect & { readonly type: "publish" },
   ): Promise<void> {
     const undo = { epoch: map.epoch, undoRows };
     const outcome = await publisher.publish({ map, record, undo });
@@ -228,7 +222,7 @@ export class ControllerTerm {
   async #trim(below: Epoch): Promise<void> {
     const outcome = await trimMap(this.#fence, below);
     if (outcome.type === "deposed") this.#notifyLost();
-    else this.#submit({ type: "trimmed", oldest: outcome.floor });
+    else this.#submit({ type: "trimmed", oldestEpoch: outcome.oldestEpoch });
   }
 
   async #readMutes(): Promise<readonly Mute[]> {
@@ -247,8 +241,8 @@ export class ControllerTerm {
   async #storeMutes(): Promise<void> {
     if (this.#isStoringMutes) return;
     this.#isStoringMutes = true;
-    for (let mutes = this.#mutes; mutes !== undefined; mutes = this.#mutes) {
-      this.#mutes = undefined;
+    for (let mutes = this.#unwrittenMutes; mutes !== undefined; mutes = this.#unwrittenMutes) {
+      this.#unwrittenMutes = undefined;
       const data = Buffer.from(formatMutes(mutes));
       const op = { type: "setData", path: PATHS.mutes, data, version: ANY_VERSION } as const;
       // The write is idempotent, so it can simply be retried.

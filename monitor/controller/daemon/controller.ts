@@ -179,7 +179,7 @@ export class Controller {
     const check = this.#election.check();
     const path = this.#election.ownPath;
     if (check === undefined || path === undefined) return;
-    // A reconnect with the same znode continues the same term.
+    // After a reconnect with the same election znode, the current term continues.
     if (this.#term?.path === path) return;
     this.#endTerm();
     const { client, acl, log, fail, checkpointEpochs } = this.#options;
@@ -192,7 +192,7 @@ export class Controller {
       onLost: () => {
         if (this.#term?.term !== term) return;
         this.#endTerm();
-        // If the znode still exists, no other candidate can win, so start a new term.
+        // If the election znode still exists, no other candidate can win, so start a new term.
         this.#options.clock.after(TERM_RETRY_MS, () => this.#startTerm());
       },
       fail,

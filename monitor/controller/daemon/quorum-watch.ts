@@ -24,7 +24,7 @@ export class QuorumWatch {
   readonly #options: QuorumWatchOptions;
   #timer: Timer | undefined;
   #isStopped = false;
-  #wasDiscarded = false;
+  #wasLastPollDiscarded = false;
 
   constructor(options: QuorumWatchOptions) {
     this.#options = options;
@@ -42,11 +42,12 @@ export class QuorumWatch {
     const monitors = await Promise.all(servers.map((server) => this.#query(server)));
     if (this.#isStopped) return;
     const endMs = clock.nowMs();
-    // If this process was paused, its queries time out, and monitors that were paused with it need
-    // a moment to renew their leases. Discard such a poll, but never two polls in a row.
+    // If this process was paused (for example, the machine slept), its queries time out, and
+    // monitors that were paused with it need time to renew their leases. Discard the result of a
+    // late poll, but never twice in a row.
     const lateMs = Math.max(startMs - dueMs, endMs - startMs - POLL_TIMEOUT_MS);
-    this.#wasDiscarded = lateMs > STALL_THRESHOLD_MS && !this.#wasDiscarded;
-    if (!this.#wasDiscarded) onStatus(monitors);
+    this.#wasLastPollDiscarded = lateMs > STALL_THRESHOLD_MS && !this.#wasLastPollDiscarded;
+    if (!this.#wasLastPollDiscarded) onStatus(monitors);
     this.#timer = clock.after(POLL_INTERVAL_MS, () => void this.#poll(endMs + POLL_INTERVAL_MS));
   }
 

@@ -1,8 +1,8 @@
 /** Queries about the CRUSH hierarchy: an OSD's host, and whether a whole subtree is down. */
 
 import type { OsdId } from "../../../cluster/base/ids.ts";
-import type { OsdInfo } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
+import { shadowIdsOf } from "../../../crush/map/classes.ts";
 import { bucketOf, type CrushMap } from "../../../crush/map/types.ts";
 
 const HOST = "host";
@@ -14,6 +14,10 @@ export function parentsOf(crush: CrushMap, item: number): readonly number[] {
   const cached = parents.get(crush) ?? buildParentIndex(crush);
   parents.set(crush, cached);
   return cached.get(item) ?? [];
+}
+
+export function itemNameOf(crush: CrushMap, item: number): string {
+  return crush.itemNames.get(item) ?? (item >= 0 ? `osd.${item}` : `bucket ${item}`);
 }
 
 /** The OSD's host bucket, or the host name it reported if it has none. */
@@ -29,7 +33,7 @@ export function hostOf({ crush, osds }: OsdMap, osd: OsdId): string {
  * Returns a predicate for whether an OSD is under a bucket of type `limit` or higher whose OSDs are
  * all down.
  */
-export function makeDownSubtreeTest(map: OsdMap, limit: string): (osd: OsdId) => boolean {
+export function buildDownSubtreePredicate(map: OsdMap, limit: string): (osd: OsdId) => boolean {
   const { crush } = map;
   let limitType = Number.POSITIVE_INFINITY;
   for (const [type, name] of crush.typeNames) if (name === limit) limitType = type;
@@ -59,18 +63,14 @@ function ancestorsOf(crush: CrushMap, item: number): Set<number> {
 function isSubtreeDown({ crush, osds }: OsdMap, top: number): boolean {
   const below = new Set([top]);
   for (const id of below) {
-    if (id >= 0 && isUp(osds.get(id as OsdId))) return false;
+    if (id >= 0 && osds.get(id as OsdId)?.up === true) return false;
     for (const item of bucketOf(crush, id)?.items ?? []) below.add(item);
   }
   return true;
 }
 
-function isUp(info: OsdInfo | undefined): boolean {
-  return info?.up ?? false;
-}
-
 function buildParentIndex(crush: CrushMap): ReadonlyMap<number, readonly number[]> {
-  const shadows = new Set([...crush.classBuckets.values()].flatMap((ids) => [...ids.values()]));
+  const shadows = shadowIdsOf(crush);
   const found = new Map<number, number[]>();
   for (const bucket of crush.buckets) {
     if (bucket === undefined || shadows.has(bucket.id)) continue;

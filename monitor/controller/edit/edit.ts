@@ -31,7 +31,7 @@ const REJECTION_CODES = {
 export type RejectionCode = keyof typeof REJECTION_CODES;
 
 export interface Rejection {
-  readonly type: "refused";
+  readonly type: "rejected";
   readonly code: RejectionCode;
   /** Says what failed and what to do. */
   readonly message: string;
@@ -48,5 +48,5 @@ export function routineEdit(map: OsdMap, description: string): Edit {
 }
 
 export function rejected(code: RejectionCode, message: string): Rejection {
-  return { type: "refused", code, message };
+  return { type: "rejected", code, message };
 }

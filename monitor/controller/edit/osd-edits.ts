@@ -1,6 +1,6 @@
 /** Helpers for editing OSD state. An OSD goes up or down at most once per epoch (invariant C5). */
 import { assert, assertDefined } from "../../../cluster/base/assert.ts";
-import type { OsdId } from "../../../cluster/base/ids.ts";
+import { type OsdId, osdId } from "../../../cluster/base/ids.ts";
 import { nextEpoch } from "../../../cluster/map/incremental.ts";
 import type { OsdInfo, OsdReweight } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
@@ -20,14 +20,20 @@ export interface Deferral {
   /** An edit that must be published before the retry. */
   readonly prerequisite: { readonly map: OsdMap; readonly description: string } | undefined;
   /** The earliest retry time. Undefined means after the next publish. */
-  readonly retryMs: number | undefined;
+  readonly retryAtMs: number | undefined;
 }
 
 export function deferred(
   reason: string,
-  when: Partial<Pick<Deferral, "prerequisite" | "retryMs">> = {},
+  when: Partial<Pick<Deferral, "prerequisite" | "retryAtMs">> = {},
 ): Deferral {
-  return { type: "deferred", reason, prerequisite: when.prerequisite, retryMs: when.retryMs };
+  return { type: "deferred", reason, prerequisite: when.prerequisite, retryAtMs: when.retryAtMs };
+}
+
+export function findFreeOsdId({ osds }: OsdMap): OsdId {
+  let id = 0;
+  while (osds.has(osdId(id))) id += 1;
+  return osdId(id);
 }
 
 export type OsdChange = readonly [OsdId, Partial<OsdInfo>];

@@ -248,8 +248,8 @@ export interface Finding {
 
 export function healthCheck(code: HealthCode, finding: Finding): HealthCheck {
   const { summary, count, details, detailCount = details.length } = finding;
-  const shown = details.slice(0, MAX_HEALTH_DETAILS);
-  const more = detailCount - shown.length;
-  const all = more > 0 ? [...shown, `and ${more} more`] : shown;
+  const listedDetails = details.slice(0, MAX_HEALTH_DETAILS);
+  const omittedCount = detailCount - listedDetails.length;
+  const all = omittedCount > 0 ? [...listedDetails, `and ${omittedCount} more`] : listedDetails;
   return { code, ...HEALTH_CODES[code], summary, count, details: all, isMuted: false };
 }

@@ -6,8 +6,8 @@ import { plural } from "../../../cluster/base/plural.ts";
 import type { Fullness } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { type HealthCheck, MAX_HEALTH_DETAILS } from "../../../cluster/message/query.ts";
-import { shadowIdsOf } from "../../../crush/map/classes.ts";
 import { bucketOf, type CrushMap } from "../../../crush/map/types.ts";
+import { itemNameOf, parentsOf } from "../edit/crush-ancestry.ts";
 import { ratio } from "../stats/osd-df.ts";
 import { isOsdIn } from "../stats/osd-stats.ts";
 import { findSilentOsds } from "../stats/pg-stats.ts";
@@ -37,11 +37,11 @@ export function* osdChecks(input: HealthInput): Generator<HealthCheck> {
 function* downChecks({ map }: HealthInput): Generator<HealthCheck> {
   const down = findDownOsds(map);
   if (down.length === 0) return;
-  const shown = down.slice(0, MAX_HEALTH_DETAILS);
+  const listedOsds = down.slice(0, MAX_HEALTH_DETAILS);
   yield healthCheck("OSD_DOWN", {
     summary: `${plural(down.length, "osd")} down`,
     count: down.length,
-    details: shown.map((osd) => `osd.${osd}${locationSuffix(map, osd)} is down`),
+    details: listedOsds.map((osd) => `osd.${osd}${locationSuffix(map, osd)} is down`),
     detailCount: down.length,
   });
   const subtrees = findDownSubtrees(map, down);
@@ -167,8 +167,8 @@ function* slowChecks({ map, osdStats, pgStats }: HealthInput): Generator<HealthC
 
 function* clockChecks({ map, osdStats, wallOffsetMs }: HealthInput): Generator<HealthCheck> {
   const details: string[] = [];
-  for (const [osd, { stat, reportedMs }] of osdStats.entries) {
-    const skewMs = stat.wallMs - (reportedMs + wallOffsetMs);
+  for (const [osd, { stat, reportedAtMs }] of osdStats.entries) {
+    const skewMs = stat.wallMs - (reportedAtMs + wallOffsetMs);
     if (Math.abs(skewMs) <= MAX_CLOCK_SKEW_MS || map.osds.get(osd)?.up !== true) continue;
     const direction = skewMs > 0 ? "ahead of" : "behind";
     details.push(`osd.${osd} is ${seconds(Math.abs(skewMs))} s ${direction} the controller`);
@@ -185,26 +185,9 @@ function seconds(ms: number): number {
   return Math.floor(ms / 1000);
 }
 
-const parentsByMap = new WeakMap<CrushMap, ReadonlyMap<number, number>>();
-
-/** Maps each item to its first parent, ignoring shadow trees. */
-function parentsOf(map: CrushMap): ReadonlyMap<number, number> {
-  const known = parentsByMap.get(map);
-  if (known !== undefined) return known;
-  const shadows = shadowIdsOf(map);
-  const parents = new Map<number, number>();
-  for (const bucket of map.buckets) {
-    if (bucket === undefined || shadows.has(bucket.id)) continue;
-    for (const item of bucket.items) if (!parents.has(item)) parents.set(item, bucket.id);
-  }
-  parentsByMap.set(map, parents);
-  return parents;
-}
-
-/** The item's ancestor buckets, from its parent up to the root. */
+/** The item's ancestor buckets up to the root, following each item's first parent. */
 function* ancestorsOf(map: CrushMap, item: number): Generator<number> {
-  const parents = parentsOf(map);
-  for (let at = parents.get(item); at !== undefined; at = parents.get(at)) yield at;
+  for (let [id] = parentsOf(map, item); id !== undefined; [id] = parentsOf(map, id)) yield id;
 }
 
 /**
@@ -222,10 +205,6 @@ export function typeNameOf(map: CrushMap, bucket: number): string {
   return map.typeNames.get(type) ?? `type ${type}`;
 }
 
-export function itemNameOf(map: CrushMap, item: number): string {
-  return map.itemNames.get(item) ?? (item >= 0 ? `osd.${item}` : `bucket ${item}`);
-}
-
 export interface DownSubtree {
   readonly bucket: number;
   readonly osds: readonly OsdId[];
@@ -234,20 +213,20 @@ export interface DownSubtree {
 /** The highest buckets that contain an OSD from `down` and no OSD that is up. */
 export function findDownSubtrees(map: OsdMap, down: readonly OsdId[]): DownSubtree[] {
   const { crush, osds } = map;
-  const alive = new Set<number>();
+  const bucketsWithUpOsd = new Set<number>();
   for (const [osd, { up }] of osds) {
     if (!up) continue;
     for (const bucket of ancestorsOf(crush, osd)) {
       // This bucket and its ancestors were already visited for another OSD.
-      if (alive.has(bucket)) break;
-      alive.add(bucket);
+      if (bucketsWithUpOsd.has(bucket)) break;
+      bucketsWithUpOsd.add(bucket);
     }
   }
   const found = new Map<number, OsdId[]>();
   for (const osd of down) {
     let highest: number | undefined;
     for (const bucket of ancestorsOf(crush, osd)) {
-      if (alive.has(bucket)) break;
+      if (bucketsWithUpOsd.has(bucket)) break;
       highest = bucket;
     }
     if (highest === undefined) continue;

@@ -4,6 +4,7 @@ import { formatPgId } from "../../../cluster/map/pg-id.ts";
 import {
   formatPgState,
   isInState,
+  type PgState,
   type PgStateName,
   pgState,
 } from "../../../cluster/map/pg-state.ts";
@@ -20,7 +21,6 @@ import type { HealthInput } from "./health-input.ts";
 
 /** How long a PG must be in a transient state, such as peering, before it raises a check. */
 export const STUCK_MS = 15_000;
-const OPTIONS = { exampleCount: MAX_HEALTH_DETAILS };
 
 export function* pgChecks(input: HealthInput): Generator<HealthCheck> {
   yield* availabilityChecks(input);
@@ -39,15 +39,15 @@ export function* pgChecks(input: HealthInput): Generator<HealthCheck> {
   yield* stateChecks(input, "PG_BACKFILL_FULL", lowSpace("backfill"), ["backfill_toofull"]);
   const { objects, unfound, misplaced, scrubErrors } = pgs.sums;
   if (unfound > 0) {
-    const summary = `${formatFraction(unfound, objects)} objects unfound (${formatPercent(unfound, objects)})`;
-    const { details, detailCount } = findDetails(input, {
-      any: { anyOf: pgState("recovery_unfound", "backfill_unfound") },
-    });
+    const summary = formatObjects(unfound, objects, "unfound");
+    const { details, detailCount } = findDetails(
+      input,
+      pgState("recovery_unfound", "backfill_unfound"),
+    );
     yield healthCheck("OBJECT_UNFOUND", { summary, count: unfound, details, detailCount });
   }
   if (misplaced > 0) {
-    const { copies } = pgs;
-    const summary = `${formatFraction(misplaced, copies)} objects misplaced (${formatPercent(misplaced, copies)})`;
+    const summary = formatObjects(misplaced, pgs.copies, "misplaced");
     yield healthCheck("OBJECT_MISPLACED", { summary, count: misplaced, details: [] });
   }
   if (scrubErrors > 0) {
@@ -57,7 +57,7 @@ export function* pgChecks(input: HealthInput): Generator<HealthCheck> {
 }
 
 function* availabilityChecks({ pgStats, map, nowMs }: HealthInput): Generator<HealthCheck> {
-  const stuck = { sinceMs: STUCK_MS } as const;
+  const stuck = { minDurationMs: STUCK_MS } as const;
   const searches = {
     inactive: { stuckState: "inactive", ...stuck },
     // These three states do not resolve by themselves, so they count immediately.
@@ -68,7 +68,7 @@ function* availabilityChecks({ pgStats, map, nowMs }: HealthInput): Generator<He
     stale: { stuckState: "stale", ...stuck },
     unknown: { stuckState: "inactive", isUnknown: true, ...stuck },
   } satisfies Record<string, PgSearch>;
-  const { count, counts, examples } = findPgs(pgStats, map, searches, OPTIONS, nowMs);
+  const { count, counts, examples } = findPgs(pgStats, map, searches, MAX_HEALTH_DETAILS, nowMs);
   if (count === 0) return;
   const parts = Object.entries(counts).flatMap(([name, found]) =>
     found === 0 ? [] : [`${plural(found, "pg")} ${name}`],
@@ -87,14 +87,9 @@ function* degradedChecks(input: HealthInput): Generator<HealthCheck> {
   const count = countPgsInState(pgs, "degraded");
   if (degraded === 0 && count === 0) return;
   const parts: string[] = [];
-  if (degraded > 0) {
-    const { copies } = pgs;
-    parts.push(
-      `${formatFraction(degraded, copies)} objects degraded (${formatPercent(degraded, copies)})`,
-    );
-  }
+  if (degraded > 0) parts.push(formatObjects(degraded, pgs.copies, "degraded"));
   if (count > 0) parts.push(`${plural(count, "pg")} degraded`);
-  const { details, detailCount } = findDetails(input, { any: { anyOf: pgState("degraded") } });
+  const { details, detailCount } = findDetails(input, pgState("degraded"));
   yield healthCheck("PG_DEGRADED", {
     summary: `Degraded data redundancy: ${parts.join(", ")}`,
     count: Math.max(degraded, count),
@@ -115,16 +110,17 @@ function* stateChecks(
     return count === 0 ? [] : [`${plural(count, "pg")} ${name}`];
   });
   if (parts.length === 0) return;
-  const { details, detailCount } = findDetails(input, { any: { anyOf: pgState(...names) } });
+  const { details, detailCount } = findDetails(input, pgState(...names));
   const summary = `${prefix}: ${parts.join(", ")}`;
   yield healthCheck(code, { summary, count: detailCount, details, detailCount });
 }
 
 function findDetails(
   { pgStats, map, nowMs }: HealthInput,
-  searches: Readonly<Record<string, PgSearch>>,
+  anyOf: PgState,
 ): { details: string[]; detailCount: number } {
-  const { count, examples } = findPgs(pgStats, map, searches, OPTIONS, nowMs);
+  const searches = { any: { anyOf } };
+  const { count, examples } = findPgs(pgStats, map, searches, MAX_HEALTH_DETAILS, nowMs);
   return { details: examples.map(stateDetail), detailCount: count };
 }
 
@@ -138,8 +134,8 @@ function stuckDetail(row: PgRow): string {
   const isDownOrIncomplete = isInState(state, "down") || isInState(state, "incomplete");
   const stuckState = troubleMs.inactive === undefined ? "stale" : "inactive";
   if (isDownOrIncomplete) return stateDetail(row);
-  const since = formatDuration(troubleMs[stuckState] ?? 0);
-  return `pg ${formatPgId(pg)} is stuck ${stuckState} for ${since}, current state ${formatPgState(state)}, last acting ${formatOsds(acting)}`;
+  const duration = formatDuration(troubleMs[stuckState] ?? 0);
+  return `pg ${formatPgId(pg)} is stuck ${stuckState} for ${duration}, current state ${formatPgState(state)}, last acting ${formatOsds(acting)}`;
 }
 
 function formatOsds(osds: readonly number[]): string {
@@ -153,10 +149,7 @@ function formatDuration(ms: number): string {
   return minutes < 120 ? `${minutes}m` : `${Math.floor(minutes / 60)}h`;
 }
 
-function formatFraction(part: number, total: number): string {
-  return `${part}/${total}`;
-}
-
-function formatPercent(part: number, total: number): string {
-  return `${((100 * part) / Math.max(total, 1)).toFixed(3)}%`;
+/** For example "7/21 objects degraded (33.333%)". */
+function formatObjects(count: number, total: number, state: string): string {
+  return `${count}/${total} objects ${state} (${((100 * count) / Math.max(total, 1)).toFixed(3)}%)`;
 }

@@ -4,6 +4,7 @@ import type { PoolId } from "../../../cluster/base/ids.ts";
 import { plural } from "../../../cluster/base/plural.ts";
 import type { PoolSettings } from "../../../cluster/map/pool-info.ts";
 import type { HealthCheck } from "../../../cluster/message/query.ts";
+import type { PgNumRecommendation } from "../stats/pg-num-recommendation.ts";
 import { osdFractions, quotaRatioOf } from "../stats/pool-df.ts";
 import { type HealthCode, healthCheck } from "./health-codes.ts";
 import type { HealthInput } from "./health-input.ts";
@@ -35,28 +36,24 @@ export function* poolChecks(input: HealthInput): Generator<HealthCheck> {
     input,
     "POOL_TOO_FEW_PGS",
     "with too few placement groups",
-    (id, { name }) => {
-      const { pgNum, target, exceedsThreshold } = input.pgNumRecommendations.get(id) ?? {};
-      if (pgNum === undefined || target === undefined) return undefined;
-      return exceedsThreshold === true && target > pgNum
-        ? `pool '${name}' has ${pgNum} placement groups, should have ${target}`
-        : undefined;
-    },
+    pgNumDetail(input, ({ pgNum, target }) => target > pgNum),
   );
+  // Excess PGs are harmless while the OSDs are below their target PG count.
   yield* perPoolCheck(
     input,
     "POOL_TOO_MANY_PGS",
     "with too many placement groups",
-    (id, { name }) => {
-      const { pgNum, target, exceedsThreshold, isRootOverTarget } =
-        input.pgNumRecommendations.get(id) ?? {};
-      if (pgNum === undefined || target === undefined) return undefined;
-      // Excess PGs are harmless while the OSDs are below their target PG count.
-      return exceedsThreshold === true && isRootOverTarget === true && target < pgNum
-        ? `pool '${name}' has ${pgNum} placement groups, should have ${target}`
-        : undefined;
-    },
+    pgNumDetail(input, ({ pgNum, target, isRootOverTarget }) => isRootOverTarget && target < pgNum),
   );
+}
+
+/** Describes a pool whose pg_num is far from its recommendation and satisfies `matches`. */
+function pgNumDetail(input: HealthInput, matches: (advice: PgNumRecommendation) => boolean) {
+  return (id: PoolId, { name }: PoolSettings): string | undefined => {
+    const advice = input.pgNumRecommendations.get(id);
+    if (advice === undefined || !advice.exceedsThreshold || !matches(advice)) return undefined;
+    return `pool '${name}' has ${advice.pgNum} placement groups, should have ${advice.target}`;
+  };
 }
 
 function* fullChecks(input: HealthInput): Generator<HealthCheck> {

@@ -4,25 +4,16 @@
  */
 import { plural } from "../../../cluster/base/plural.ts";
 import { JOB_HEALTH_CODES, type JobHealthCode } from "../../../cluster/message/job-report.ts";
-import {
-  HEALTH_STATUSES,
-  type HealthCheck,
-  type HealthReport,
-} from "../../../cluster/message/query.ts";
+import { HEALTH_STATUSES, type HealthCheck } from "../../../cluster/message/query.ts";
 import { HEALTH_CODES, healthCheck } from "./health-codes.ts";
 import type { HealthInput } from "./health-input.ts";
 import { osdChecks } from "./health-osd.ts";
 import { pgChecks } from "./health-pg.ts";
 import { poolChecks } from "./health-pool.ts";
-import { buildHealthReport, type Mute } from "./mutes.ts";
 
 const MAX_EPOCHS_KEPT = 10_000;
 
 const ORDER = Object.keys(HEALTH_CODES);
-
-export function computeHealth(input: HealthInput, mutes: readonly Mute[]): HealthReport {
-  return buildHealthReport(healthChecks(input), mutes);
-}
 
 export function healthChecks(input: HealthInput): HealthCheck[] {
   return sortChecks([

@@ -54,7 +54,7 @@ export function expireMutes(
   checks: readonly HealthCheck[],
   wallMs: number,
 ): readonly Mute[] {
-  const kept = mutes.flatMap((mute) => {
+  const activeMutes = mutes.flatMap((mute) => {
     if (mute.untilWallMs !== undefined && wallMs >= mute.untilWallMs) return [];
     if (mute.isSticky) return [mute];
     const check = checks.find(({ code }) => code === mute.code);
@@ -65,8 +65,9 @@ export function expireMutes(
     const isSame = check.count === mute.count && check.severity === mute.severity;
     return [isSame ? mute : { ...mute, count: check.count, severity: check.severity }];
   });
-  const isSame = kept.length === mutes.length && kept.every((mute, at) => mute === mutes[at]);
-  return isSame ? mutes : kept;
+  const isSame =
+    activeMutes.length === mutes.length && activeMutes.every((mute, at) => mute === mutes[at]);
+  return isSame ? mutes : activeMutes;
 }
 
 /** Muted checks are listed but do not affect the overall status. */

@@ -5,13 +5,15 @@
  * incarnation is still up, it is marked down in a separate epoch first (invariant C5). A first boot
  * marks the OSD in, as does a boot after an automatic mark-out.
  */
+
 import { assert, assertDefined } from "../../../cluster/base/assert.ts";
-import { epoch, type OsdId, osdId } from "../../../cluster/base/ids.ts";
+import { epoch, type OsdId } from "../../../cluster/base/ids.ts";
 import { nextEpoch } from "../../../cluster/map/incremental.ts";
 import { DEFAULT_REWEIGHT, NEW_OSD, type OsdInfo } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { BootMessage, OSD_REPORTS } from "../../../cluster/message/osd-report.ts";
 import type { TypeOf } from "../../../cluster/wire/codec.ts";
+import type { CrushMap } from "../../../crush/map/types.ts";
 import { WEIGHT_ONE } from "../../../crush/map/weight.ts";
 import { hasLocation, isUnderHost, placeOsd } from "../edit/crush-location.ts";
 import { type Edit, type EditResult, edit, type Rejection, rejected } from "../edit/edit.ts";
@@ -20,6 +22,7 @@ import {
   type Deferral,
   deferred,
   downFields,
+  findFreeOsdId,
   type PendingView,
   withOsds,
   withReweights,
@@ -44,14 +47,14 @@ export function handleBootRequest(
   recordContact(state, adjustedMs);
   const info = assertDefined(pending.osds.get(boot.osd), `osd.${boot.osd}`);
   if (info.up && info.nonce === boot.nonce) return edit(pending, `osd.${boot.osd} is already up`);
-  const postponement =
+  const deferral =
     findBootDeferral(state, view, boot, adjustedMs) ??
     checkReadmission(state, view, boot, adjustedMs);
-  if (postponement !== undefined) return postponement;
-  const located = updateLocation(pending, boot, info, state.options.crushUpdateOnStart);
-  if (located.type === "refused") return located;
+  if (deferral !== undefined) return deferral;
+  const crush = updateLocation(pending, boot, info, state.options.crushUpdateOnStart);
+  if ("code" in crush) return crush;
   recordWrongMarkDown(state, boot, info, adjustedMs);
-  return buildBootEdit(located.map, boot, info);
+  return buildBootEdit({ ...pending, crush }, boot, info);
 }
 
 /** Checks that the store belongs to this OSD ID (invariant C6). */
@@ -107,10 +110,8 @@ function findBootDeferral(
   if (endMs === undefined) return undefined;
   const seconds = Math.ceil((endMs - adjustedMs) / 1000);
   const reason = `osd.${osd} is flapping and must wait ${seconds} s`;
-  return deferred(reason, { retryMs: endMs + state.stallTotalMs });
+  return deferred(reason, { retryAtMs: endMs + state.stallTotalMs });
 }
-
-type LocationUpdate = { readonly type: "placed"; readonly map: OsdMap } | Rejection;
 
 /**
  * If the OSD cannot be moved, it keeps its old location. If it has none, the boot fails, because
@@ -121,14 +122,14 @@ function updateLocation(
   boot: BootMessage,
   info: OsdInfo,
   updateOnStart: boolean,
-): LocationUpdate {
-  if (!updateOnStart) return { type: "placed", map: pending };
+): CrushMap | Rejection {
+  if (!updateOnStart) return pending.crush;
   const { osd, host, deviceClass, bytes } = boot;
   const isHostNew = info.host !== "" && info.host !== host;
   const wouldMove =
     isHostNew && hasLocation(pending.crush, osd) && !isUnderHost(pending.crush, osd, host);
-  // The controller cannot tell a forgotten --host from a replacement disk in another machine. A
-  // wrong guess in either direction can put two replicas on one machine.
+  // A replacement store reports a different host. Either the operator forgot --host, or the disk
+  // really is in another machine. A wrong guess can put two replicas on one machine.
   if (wouldMove && isFirstBoot(boot, info)) {
     return rejected(
       "MISMATCH",
@@ -137,13 +138,8 @@ function updateLocation(
     );
   }
   const location = placeOsd(pending.crush, { osd, host, deviceClass, bytes, isHostNew });
-  if (location.type === "placed") {
-    return {
-      type: "placed",
-      map: location.crush === pending.crush ? pending : { ...pending, crush: location.crush },
-    };
-  }
-  if (hasLocation(pending.crush, osd)) return { type: "placed", map: pending };
+  if (location.type === "placed") return location.crush;
+  if (hasLocation(pending.crush, osd)) return pending.crush;
   return rejected("INVALID", `osd.${osd} cannot be placed in CRUSH: ${location.reason}`);
 }
 
@@ -159,10 +155,10 @@ function recordWrongMarkDown(
   info: OsdInfo,
   adjustedMs: number,
 ): void {
-  const wasMarkedFailed = state.markedFailed.get(osd) === info.upFrom;
+  const wasMarkedFailed = state.failedIncarnations.get(osd) === info.upFrom;
   if (!wasWronglyDown || info.nonce !== nonce || !wasMarkedFailed) return;
-  // Only once, since the boot request may be retried.
-  state.markedFailed.delete(osd);
+  // Lengthen the grace period only once, even if the boot request is retried.
+  state.failedIncarnations.delete(osd);
   lengthenGrace(state.graces, osd, state.options, adjustedMs);
 }
 
@@ -174,25 +170,21 @@ function buildBootEdit(pending: OsdMap, boot: BootMessage, info: OsdInfo): EditR
   const isIn = weight > 0;
   const wantsIn = !isIn && (isNewStore || info.isNew || info.weightBeforeOut !== undefined);
   const marksIn = wantsIn && !pending.flags.has("noin");
-  const booted = withOsds(pending, [
-    [
-      osd,
-      {
-        ...(isNewStore ? { uuid, born: next, upThru: epoch(0) } : {}),
-        ...cleanIntervalOf(boot, info, isNewStore),
-        nonce,
-        up: true,
-        address,
-        heartbeatAddress,
-        host,
-        version,
-        upFrom: next,
-        destroyed: false,
-        isNew: false,
-        weightBeforeOut: isIn || marksIn ? undefined : info.weightBeforeOut,
-      },
-    ],
-  ]);
+  const fields: Partial<OsdInfo> = {
+    ...(isNewStore ? { uuid, born: next, upThru: epoch(0) } : {}),
+    ...cleanIntervalOf(boot, info, isNewStore),
+    nonce,
+    up: true,
+    address,
+    heartbeatAddress,
+    host,
+    version,
+    upFrom: next,
+    destroyed: false,
+    isNew: false,
+    weightBeforeOut: isIn || marksIn ? undefined : info.weightBeforeOut,
+  };
+  const booted = withOsds(pending, [[osd, fields]]);
   const map = marksIn ? withReweights(booted, [[osd, info.weightBeforeOut ?? WEIGHT_ONE]]) : booted;
   assert(
     map.osds.get(osd)?.uuid === uuid,
@@ -239,7 +231,7 @@ export function handleOsdCreate(
     const limit = `the cluster has reached the maximum of ${MAX_OSDS_IN_MAP} OSDs`;
     return rejected("IN_USE", `${limit}; purge unused OSDs first`);
   }
-  const osd = lowestFreeId(pending);
+  const osd = findFreeOsdId(pending);
   const map: OsdMap = {
     ...pending,
     osds: new Map(pending.osds).set(osd, { ...NEW_OSD, uuid, host }),
@@ -247,12 +239,6 @@ export function handleOsdCreate(
     reweights: new Map(pending.reweights).set(osd, { ...DEFAULT_REWEIGHT, weight: 0 }),
   };
   return { ...edit(map, `created osd.${osd} on ${host}`), osd };
-}
-
-function lowestFreeId({ osds }: OsdMap): OsdId {
-  let id = 0;
-  while (osds.has(osdId(id))) id += 1;
-  return osdId(id);
 }
 
 /** Maximum length of a string that an OSD can put into the map. */

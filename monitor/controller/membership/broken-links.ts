@@ -1,10 +1,10 @@
 /**
  * Gray failures: OSDs that are running but cannot reach each other (invariant C4).
  *
- * A report about a running OSD shows that a link is broken, not which end is at fault: an OSD with
- * a broken network reports all its peers. The controller therefore collects reports for CONFIRM_MS
- * and then marks down as few OSDs as possible such that every broken link has one end down. Stalled
- * and dead OSDs are handled in mark-down.ts.
+ * A failure report about a running OSD shows that a link is broken, but not which end is at fault:
+ * an OSD with a broken network reports all its peers as failed. The controller therefore collects
+ * reports for CONFIRM_MS, then marks down the fewest OSDs such that every broken link has one end
+ * down. Stalled and dead OSDs are handled in mark-down.ts.
  */
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
@@ -26,7 +26,7 @@ const CONFIRM_HEARTBEAT_MS = 2_000;
 const MAX_NAMED_PEERS = 4;
 
 export interface BrokenLink extends Link {
-  /** Undefined if the report was relayed by `to`. */
+  /** Undefined if the report came from `to`, which does not know the failing port. */
   readonly port: FailedCheck["port"] | undefined;
 }
 
@@ -88,15 +88,15 @@ function isOnGatewayHost({ gateways }: Membership, map: OsdMap, osd: OsdId): boo
 }
 
 /**
- * Records as stalled each OSD that responds neither to the controller nor to peers on several
- * hosts. It may merely be busy.
+ * Marks an OSD as stalled if it sends no statistics to the controller and misses heartbeats from
+ * peers on at least two hosts. Such an OSD may be overloaded rather than partitioned.
  */
 function recordStalledOsds(state: Membership, map: OsdMap, adjustedMs: number): void {
   for (const [osd, reports] of state.reports) {
     if (isResponsive(state, osd, adjustedMs)) continue;
     const silent = [...reports].filter(([, { kind }]) => kind === "silent");
     const hosts = new Set(silent.map(([reporter]) => hostOf(map, reporter)));
-    if (hosts.size >= 2) state.stalledMs.set(osd, adjustedMs);
+    if (hosts.size >= 2) state.lastStalledAtMs.set(osd, adjustedMs);
   }
 }
 
@@ -105,23 +105,26 @@ function* listReportedLinks(
   map: OsdMap,
   adjustedMs: number,
 ): Generator<ReportedLink> {
-  const { reports, probes, stalledMs, options } = state;
+  const { reports, probes, lastStalledAtMs, options } = state;
   // An OSD that was stalled gets a full grace period to reconnect before its links count.
   const isEligible = (osd: OsdId): boolean =>
     map.osds.get(osd)?.up === true &&
-    adjustedMs - (stalledMs.get(osd) ?? Number.NEGATIVE_INFINITY) >= options.heartbeatGrace;
+    adjustedMs - (lastStalledAtMs.get(osd) ?? Number.NEGATIVE_INFINITY) >= options.heartbeatGrace;
   for (const [osd, byReporter] of reports) {
     if (!isEligible(osd)) continue;
     // Reports of missed heartbeats count only once the controller has observed the OSD itself:
     // either it receives the OSD's statistics, or its own probe has failed.
     const isObserved =
       isResponsive(state, osd, adjustedMs) || probeStatusOf(probes, osd, adjustedMs) !== undefined;
-    for (const [reporter, { kind, sinceMs, firstReportedMs, lastReportedMs }] of byReporter) {
+    for (const [
+      reporter,
+      { kind, lastContactAtMs, firstReportedAtMs, lastReportedAtMs },
+    ] of byReporter) {
       const link = linkOf({ reporter, osd, kind });
-      if (!isEligible(reporter) || adjustedMs - lastReportedMs > REPORT_FRESH_MS) continue;
+      if (!isEligible(reporter) || adjustedMs - lastReportedAtMs > REPORT_FRESH_MS) continue;
       if (link.port === "heartbeat" && !isObserved) continue;
       const reportedForMs =
-        lastReportedMs - Math.max(firstReportedMs, sinceMs + options.heartbeatGrace);
+        lastReportedAtMs - Math.max(firstReportedAtMs, lastContactAtMs + options.heartbeatGrace);
       const confirmMs = link.port === "heartbeat" ? CONFIRM_HEARTBEAT_MS : CONFIRM_MS;
       yield { isConfirmed: reportedForMs >= confirmMs, ...link };
     }
@@ -147,8 +150,8 @@ export interface CoverOptions {
   /** Breaks ties: an OSD that cannot reach the controller either is marked down first. */
   readonly isResponsive: (osd: OsdId) => boolean;
   /**
-   * Breaks remaining ties: an OSD on a gateway's host stays up. The gateway shares that host's
-   * broken link, so it could not reach the OSD at the other end.
+   * Breaks remaining ties: an OSD on a gateway's host stays up. The broken link affects the gateway
+   * too, so the gateway could not reach the other OSD if that one stayed up instead.
    */
   readonly isOnGatewayHost: (osd: OsdId) => boolean;
 }

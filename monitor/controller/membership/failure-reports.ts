@@ -26,12 +26,12 @@ export type AliveMessage = TypeOf<typeof OSD_REPORTS.alive.body>;
 
 export interface FailureReport {
   readonly kind: FailureMessage["kind"];
-  /** The reporter's last contact with the target. */
-  readonly sinceMs: number;
+  /** When the reporter last received a heartbeat response from the target. */
+  readonly lastContactAtMs: number;
   /** When the current series of repeated reports began. */
-  readonly firstReportedMs: number;
+  readonly firstReportedAtMs: number;
   /** When the report was last received. */
-  readonly lastReportedMs: number;
+  readonly lastReportedAtMs: number;
 }
 
 /** Failure reports, keyed by the reported OSD and then by the reporter. */
@@ -49,12 +49,12 @@ export function addReport(
   const byReporter = reports.get(osd) ?? new Map<OsdId, FailureReport>();
   if (byReporter.size >= MAX_REPORTERS && !byReporter.has(reporter)) return undefined;
   const previous = byReporter.get(reporter);
-  const isRepeated = previous !== undefined && nowMs - previous.lastReportedMs <= REPORT_FRESH_MS;
+  const isRepeated = previous !== undefined && nowMs - previous.lastReportedAtMs <= REPORT_FRESH_MS;
   byReporter.set(reporter, {
     kind,
-    sinceMs: nowMs - Math.min(silentMs, MAX_SILENT_MS),
-    firstReportedMs: isRepeated ? previous.firstReportedMs : nowMs,
-    lastReportedMs: nowMs,
+    lastContactAtMs: nowMs - Math.min(silentMs, MAX_SILENT_MS),
+    firstReportedAtMs: isRepeated ? previous.firstReportedAtMs : nowMs,
+    lastReportedAtMs: nowMs,
   });
   reports.set(osd, byReporter);
   return undefined;
@@ -66,14 +66,14 @@ export function cancelReport(
   message: AliveMessage,
 ): Rejection | undefined {
   const problem = checkReport(map, message);
-  if (problem === undefined) dropReport(reports, message.osd, message);
+  if (problem === undefined) dropReport(reports, message.osd, message.reporter);
   return problem;
 }
 
 export function expireReports(reports: FailureReports, nowMs: number): void {
   for (const [target, byReporter] of [...reports]) {
-    for (const [reporter, { lastReportedMs }] of [...byReporter]) {
-      if (nowMs - lastReportedMs > REPORT_EXPIRY_MS) dropReport(reports, target, { reporter });
+    for (const [reporter, { lastReportedAtMs }] of [...byReporter]) {
+      if (nowMs - lastReportedAtMs > REPORT_EXPIRY_MS) dropReport(reports, target, reporter);
     }
   }
 }
@@ -81,14 +81,10 @@ export function expireReports(reports: FailureReports, nowMs: number): void {
 /** Drops the reports about an OSD, and those that it sent, when its incarnation has ended. */
 export function dropReportsOf(reports: FailureReports, osd: OsdId): void {
   reports.delete(osd);
-  for (const target of [...reports.keys()]) dropReport(reports, target, { reporter: osd });
+  for (const target of [...reports.keys()]) dropReport(reports, target, osd);
 }
 
-function dropReport(
-  reports: FailureReports,
-  target: OsdId,
-  { reporter }: { readonly reporter: OsdId },
-): void {
+function dropReport(reports: FailureReports, target: OsdId, reporter: OsdId): void {
   const byReporter = reports.get(target);
   byReporter?.delete(reporter);
   if (byReporter?.size === 0) reports.delete(target);

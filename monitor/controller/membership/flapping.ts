@@ -14,7 +14,7 @@ const MAX_DELAY_MS = 600_000;
 
 interface FlapHistory {
   /** The times of the most recent mark-downs. */
-  readonly downsMs: readonly number[];
+  readonly downTimesMs: readonly number[];
   /** 0 if the OSD is not flapping. */
   readonly delayMs: number;
 }
@@ -23,34 +23,30 @@ export type Flaps = Map<OsdId, FlapHistory>;
 
 type FlapOptions = Pick<MembershipOptions, "markdownCountMax" | "markdownPeriod">;
 
-const NOT_FLAPPING: FlapHistory = { downsMs: [], delayMs: 0 };
-
-export interface DownEvent {
-  readonly osd: OsdId;
-  readonly upForMs: number;
-}
+const NOT_FLAPPING: FlapHistory = { downTimesMs: [], delayMs: 0 };
 
 export function recordDown(
   flaps: Flaps,
-  { osd, upForMs }: DownEvent,
+  osd: OsdId,
+  upForMs: number,
   options: FlapOptions,
   nowMs: number,
 ): void {
   const { markdownCountMax, markdownPeriod } = options;
-  const { downsMs, delayMs } =
+  const { downTimesMs, delayMs } =
     upForMs >= markdownPeriod ? NOT_FLAPPING : (flaps.get(osd) ?? NOT_FLAPPING);
-  const recent = [...downsMs, nowMs].filter((downMs) => nowMs - downMs < markdownPeriod);
+  const recent = [...downTimesMs, nowMs].filter((downMs) => nowMs - downMs < markdownPeriod);
   const isFlapping = delayMs > 0 || recent.length > markdownCountMax;
   const next = delayMs === 0 ? INITIAL_DELAY_MS : 2 * delayMs;
   flaps.set(osd, {
-    downsMs: recent.slice(-markdownCountMax - 1),
+    downTimesMs: recent.slice(-markdownCountMax - 1),
     delayMs: isFlapping ? Math.min(next, MAX_DELAY_MS) : 0,
   });
 }
 
 /** The earliest time at which the OSD may boot, or undefined if it may boot now. */
 export function bootDelayEnd(flaps: Flaps, osd: OsdId, nowMs: number): number | undefined {
-  const { downsMs, delayMs } = flaps.get(osd) ?? NOT_FLAPPING;
-  const endMs = (downsMs.at(-1) ?? 0) + delayMs;
+  const { downTimesMs, delayMs } = flaps.get(osd) ?? NOT_FLAPPING;
+  const endMs = (downTimesMs.at(-1) ?? 0) + delayMs;
   return delayMs > 0 && nowMs < endMs ? endMs : undefined;
 }

@@ -17,7 +17,7 @@ import type { Absence } from "./sessions.ts";
 /** Maximum reporters named in a log line, so that it fits 80 columns. */
 const MAX_NAMED_REPORTERS = 2;
 
-export interface PeerReport extends Pick<FailureReport, "kind" | "sinceMs"> {
+export interface PeerReport extends Pick<FailureReport, "kind" | "lastContactAtMs"> {
   readonly osd: OsdId;
   readonly host: string;
 }
@@ -42,18 +42,18 @@ export function decideDown(
   nowMs: number,
 ): string | undefined {
   const { absence, graceMs } = evidence;
-  const reports = evidence.reports.filter(({ kind, sinceMs }) => {
-    return kind === "refused" || nowMs - sinceMs >= graceMs;
+  const reports = evidence.reports.filter(({ kind, lastContactAtMs }) => {
+    return kind === "refused" || nowMs - lastContactAtMs >= graceMs;
   });
   const probe = effectiveProbe(evidence);
   const isAbsenceExpired =
     absence !== undefined &&
     !evidence.isCoordinatorSuspect &&
-    nowMs - absence.sinceMs >= absenceInterval;
+    nowMs - absence.startedAtMs >= absenceInterval;
   const isCorroborated = absence !== undefined && (reports.length > 0 || probe !== undefined);
   if (hasTwoReporters(reports, evidence)) return describeReports(reports, nowMs);
   if (isCorroborated) return `${describeFailure(reports, probe, nowMs)}, no session`;
-  return isAbsenceExpired ? `no session for ${seconds(nowMs - absence.sinceMs)}` : undefined;
+  return isAbsenceExpired ? `no session for ${seconds(nowMs - absence.startedAtMs)}` : undefined;
 }
 
 /**
@@ -95,7 +95,7 @@ function describeReports(reports: readonly PeerReport[], nowMs: number): string 
   const parts: string[] = [];
   if (refused.length > 0) parts.push(`connection refused ${reportedBy(refused)}`);
   if (silent.length > 0) {
-    const shortestMs = Math.min(...silent.map(({ sinceMs }) => nowMs - sinceMs));
+    const shortestMs = Math.min(...silent.map(({ lastContactAtMs }) => nowMs - lastContactAtMs));
     parts.push(`no heartbeat for ${seconds(shortestMs)} ${reportedBy(silent)}`);
   }
   return parts.join(", ");

@@ -7,7 +7,7 @@
  */
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { makeDownSubtreeTest } from "../edit/crush-ancestry.ts";
+import { buildDownSubtreePredicate } from "../edit/crush-ancestry.ts";
 import { type Edit, edit } from "../edit/edit.ts";
 import { withOsds, withReweights } from "../edit/osd-edits.ts";
 import type { MembershipOptions } from "./membership-options.ts";
@@ -51,15 +51,13 @@ export function decideOuts(
 ): OutDecision {
   const { downOutInterval: intervalMs, downOutSubtreeLimit } = options;
   const overdue = downOsds
-    .filter(({ osd, downForMs }) => {
-      return intervalMs > 0 && downForMs >= intervalMs && isDownAndIn(pending, osd);
-    })
+    .filter(({ osd, downForMs }) => downForMs >= intervalMs && isDownAndIn(pending, osd))
     .sort((left, right) => right.downForMs - left.downForMs || left.osd - right.osd);
-  if (overdue.length === 0) return NO_OUTS;
+  if (intervalMs <= 0 || overdue.length === 0) return NO_OUTS;
   if (pending.flags.has("noout")) {
     return { ...NO_OUTS, blocked: { ...NONE_BLOCKED, noout: overdue.map(({ osd }) => osd) } };
   }
-  const isInDownSubtree = makeDownSubtreeTest(pending, downOutSubtreeLimit);
+  const isInDownSubtree = buildDownSubtreePredicate(pending, downOutSubtreeLimit);
   const subtree: OsdId[] = [];
   const eligible: OsdId[] = [];
   for (const { osd, unblockedForMs } of overdue) {

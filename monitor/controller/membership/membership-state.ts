@@ -1,10 +1,10 @@
 /**
  * The controller's in-memory state about OSD liveness. It starts empty after every election. An
- * incarnation is one period in which an OSD is up. Each operation first calls `observeMap` with the
- * newest map, which drops the state of ended incarnations.
+ * incarnation is one period in which an OSD is up, identified by its up_from epoch. Each operation
+ * first calls `observeMap` with the newest map, which drops the state of ended incarnations.
  *
- * All times use an adjusted clock that excludes the time in which the controller itself was
- * stalled, so a stall postpones every deadline (invariant R6).
+ * All times (`adjustedMs`) are on a clock that stops while the controller itself is stalled, so a
+ * stall postpones every deadline (invariant R6).
  */
 import type { Epoch, OsdId } from "../../../cluster/base/ids.ts";
 import type { OsdInfo } from "../../../cluster/map/osd-info.ts";
@@ -16,7 +16,9 @@ import type { MembershipOptions } from "./membership-options.ts";
 import type { Probes } from "./probes.ts";
 import { createSessions, detectBursts, type Sessions, updateAbsence } from "./sessions.ts";
 
-/** For how long after a message from any OSD the controller assumes that it is not partitioned. */
+/**
+ * For this long after a message from any OSD, the controller assumes that it is not partitioned.
+ */
 const CONTACT_TIMEOUT_MS = 10_000;
 /**
  * An OSD counts as responsive for this long after sending statistics, which it does every second.
@@ -32,11 +34,9 @@ interface UnreachableOsd {
   readonly reason: string;
   /** The peers with which its connectivity check fails. Empty during the readmission backoff. */
   readonly peers: readonly OsdId[];
-  /**
-   * The times of the first and the latest boot request that was rejected because of these peers.
-   */
-  readonly sinceMs: number;
-  readonly seenMs: number;
+  /** When the first and the latest boot request were rejected because of these peers. */
+  readonly firstRejectedAtMs: number;
+  readonly lastRejectedAtMs: number;
   /** Whether the failure has lasted long enough to raise a health check. */
   readonly isConfirmed: boolean;
 }
@@ -48,11 +48,11 @@ interface ReadmissionBackoff {
   readonly untilMs: number;
 }
 
-/** An OSD's state in the last observed map. */
+/** An OSD's state in the last observed map, and when that state was first observed. */
 interface Incarnation {
   readonly isUp: boolean;
   readonly upFrom: Epoch;
-  readonly sinceMs: number;
+  readonly observedAtMs: number;
 }
 
 export interface Membership {
@@ -72,21 +72,21 @@ export interface Membership {
   readonly graces: Graces;
   readonly flaps: Flaps;
   /** The up_from of incarnations that shut down cleanly. They do not count as flapping. */
-  readonly stopped: Map<OsdId, Epoch>;
+  readonly stoppedIncarnations: Map<OsdId, Epoch>;
   /** The up_from of incarnations that were marked down as failed, perhaps wrongly. */
-  readonly markedFailed: Map<OsdId, Epoch>;
+  readonly failedIncarnations: Map<OsdId, Epoch>;
   /** When the subtree limit last blocked each OSD's mark-out. */
-  readonly subtreeBlockedMs: Map<OsdId, number>;
+  readonly subtreeBlockedAtMs: Map<OsdId, number>;
   /** When each OSD last sent statistics. */
-  readonly statsMs: Map<OsdId, number>;
+  readonly lastStatsAtMs: Map<OsdId, number>;
   /** When each OSD last appeared to be stalled. */
-  readonly stalledMs: Map<OsdId, number>;
+  readonly lastStalledAtMs: Map<OsdId, number>;
   readonly unreachable: Map<OsdId, UnreachableOsd>;
   readonly backoffs: Map<OsdId, ReadmissionBackoff>;
   /** Where the registered gateways run. */
   gateways: readonly Pick<OsdInfo, "host" | "address">[];
   /** When the controller last received a message from any OSD. */
-  lastContactMs: number | undefined;
+  lastContactAtMs: number | undefined;
 }
 
 export function createMembership(options: MembershipOptions): Membership {
@@ -102,15 +102,15 @@ export function createMembership(options: MembershipOptions): Membership {
     probes: new Map(),
     graces: new Map(),
     flaps: new Map(),
-    stopped: new Map(),
-    markedFailed: new Map(),
-    subtreeBlockedMs: new Map(),
-    statsMs: new Map(),
-    stalledMs: new Map(),
+    stoppedIncarnations: new Map(),
+    failedIncarnations: new Map(),
+    subtreeBlockedAtMs: new Map(),
+    lastStatsAtMs: new Map(),
+    lastStalledAtMs: new Map(),
     unreachable: new Map(),
     backoffs: new Map(),
     gateways: [],
-    lastContactMs: undefined,
+    lastContactAtMs: undefined,
   };
 }
 
@@ -122,8 +122,8 @@ export function adjustedTime({ stallTotalMs }: Membership, nowMs: number): numbe
 /** Synchronizes the state with `map`, which must be the newest published or in-flight map. */
 export function observeMap(state: Membership, map: OsdMap, adjustedMs: number): void {
   expireReports(state.reports, adjustedMs);
-  for (const [osd, { seenMs }] of state.unreachable) {
-    if (adjustedMs - seenMs > UNREACHABLE_EXPIRY_MS) state.unreachable.delete(osd);
+  for (const [osd, { lastRejectedAtMs }] of state.unreachable) {
+    if (adjustedMs - lastRejectedAtMs > UNREACHABLE_EXPIRY_MS) state.unreachable.delete(osd);
   }
   if (state.observedOsds !== map.osds) {
     state.observedOsds = map.osds;
@@ -146,20 +146,20 @@ export function observeMap(state: Membership, map: OsdMap, adjustedMs: number): 
 }
 
 export function recordContact(state: Membership, adjustedMs: number): void {
-  state.lastContactMs = adjustedMs;
+  state.lastContactAtMs = adjustedMs;
 }
 
-export function hasOsdContact({ lastContactMs }: Membership, adjustedMs: number): boolean {
-  return lastContactMs !== undefined && adjustedMs - lastContactMs <= CONTACT_TIMEOUT_MS;
+export function hasOsdContact({ lastContactAtMs }: Membership, adjustedMs: number): boolean {
+  return lastContactAtMs !== undefined && adjustedMs - lastContactAtMs <= CONTACT_TIMEOUT_MS;
 }
 
 /** Whether the OSD is known to be running, whatever its peers report. */
 export function isResponsive(
-  { statsMs, options }: Membership,
+  { lastStatsAtMs, options }: Membership,
   osd: OsdId,
   adjustedMs: number,
 ): boolean {
-  const silentMs = adjustedMs - (statsMs.get(osd) ?? Number.NEGATIVE_INFINITY);
+  const silentMs = adjustedMs - (lastStatsAtMs.get(osd) ?? Number.NEGATIVE_INFINITY);
   return silentMs < Math.min(RESPONSIVE_MS, options.heartbeatGrace);
 }
 
@@ -167,17 +167,12 @@ function observeOsd(state: Membership, osd: OsdId, info: OsdInfo, adjustedMs: nu
   const previous = state.incarnations.get(osd);
   const { up: isUp, upFrom } = info;
   if (previous?.isUp === isUp && previous.upFrom === upFrom) return;
-  if (previous?.isUp === true && state.stopped.get(osd) !== previous.upFrom) {
-    recordDown(
-      state.flaps,
-      { osd, upForMs: adjustedMs - previous.sinceMs },
-      state.options,
-      adjustedMs,
-    );
+  if (previous?.isUp === true && state.stoppedIncarnations.get(osd) !== previous.upFrom) {
+    recordDown(state.flaps, osd, adjustedMs - previous.observedAtMs, state.options, adjustedMs);
   }
   if (previous !== undefined) dropIncarnation(state, osd);
   if (isUp) state.unreachable.delete(osd);
-  state.incarnations.set(osd, { isUp, upFrom, sinceMs: adjustedMs });
+  state.incarnations.set(osd, { isUp, upFrom, observedAtMs: adjustedMs });
   state.dirty.add(osd);
 }
 
@@ -187,9 +182,9 @@ function dropIncarnation(state: Membership, osd: OsdId): void {
   state.probes.delete(osd);
   // The next incarnation gets its own session timer.
   state.sessions.absences.delete(osd);
-  state.subtreeBlockedMs.delete(osd);
-  state.statsMs.delete(osd);
-  state.stalledMs.delete(osd);
+  state.subtreeBlockedAtMs.delete(osd);
+  state.lastStatsAtMs.delete(osd);
+  state.lastStalledAtMs.delete(osd);
 }
 
 function dropPurged(state: Membership, { osds }: OsdMap): void {
@@ -197,7 +192,11 @@ function dropPurged(state: Membership, { osds }: OsdMap): void {
     if (osds.has(osd)) continue;
     dropIncarnation(state, osd);
     for (const table of [state.incarnations, state.graces, state.flaps]) table.delete(osd);
-    for (const table of [state.stopped, state.markedFailed, state.subtreeBlockedMs])
+    for (const table of [
+      state.stoppedIncarnations,
+      state.failedIncarnations,
+      state.subtreeBlockedAtMs,
+    ])
       table.delete(osd);
     for (const table of [state.unreachable, state.backoffs]) table.delete(osd);
   }

@@ -112,7 +112,7 @@ export function recordOsdMessage(state: Membership, nowMs: number): void {
 
 export function recordStatsMessage(state: Membership, osd: OsdId, nowMs: number): void {
   recordOsdMessage(state, nowMs);
-  state.statsMs.set(osd, adjustedTime(state, nowMs));
+  state.lastStatsAtMs.set(osd, adjustedTime(state, nowMs));
 }
 
 export function handleProbeResult(
@@ -153,14 +153,14 @@ export function decideDownsAndOuts(state: Membership, view: PendingView, nowMs: 
   observeMap(state, view.base, adjustedMs);
   const downs = decideDowns(state, view, adjustedMs);
   const outs = evaluateMarkOuts(state, downs?.map ?? view.pending, adjustedMs);
-  for (const osd of outs.blocked.subtree) state.subtreeBlockedMs.set(osd, adjustedMs);
+  for (const osd of outs.blocked.subtree) state.subtreeBlockedAtMs.set(osd, adjustedMs);
   return [downs, outs.edit].filter((due) => due !== undefined);
 }
 
 export interface MembershipHealth {
-  /** Many OSDs lost their sessions at once, and `absent` of them still have none. */
+  /** Many OSDs lost their sessions at once, and `absentCount` of them still have no session. */
   readonly isCoordinatorSuspect: boolean;
-  readonly absent: number;
+  readonly absentCount: number;
   /** OSDs whose boot is being delayed. */
   readonly flapping: readonly OsdId[];
   /** Running OSDs that are kept down because of broken links. */
@@ -176,10 +176,10 @@ export function membershipHealth(state: Membership, map: OsdMap, nowMs: number):
   const { noout, ratio, subtree } = evaluateMarkOuts(state, map, adjustedMs).blocked;
   const withReason = (osds: readonly OsdId[], reason: string) =>
     osds.map((osd) => ({ osd, reason }));
-  const absent = countBurstAbsences(state.sessions);
+  const absentCount = countBurstAbsences(state.sessions);
   return {
-    isCoordinatorSuspect: absent > 0,
-    absent,
+    isCoordinatorSuspect: absentCount > 0,
+    absentCount,
     flapping: [...state.flaps.keys()].filter((osd) => {
       return (
         map.osds.get(osd)?.up === false && bootDelayEnd(state.flaps, osd, adjustedMs) !== undefined
@@ -207,11 +207,7 @@ function decideDowns(
 ): Edit | undefined {
   if (pending.flags.has("nodown")) return undefined;
   const isCoordinatorSuspect = countBurstAbsences(state.sessions) > 0;
-  const context = {
-    base,
-    isCoordinatorSuspect,
-    hasOsdContact: hasOsdContact(state, adjustedMs),
-  };
+  const context = { base, isCoordinatorSuspect, hasOsdContact: hasOsdContact(state, adjustedMs) };
   const changes: OsdChange[] = [];
   const descriptions: string[] = [];
   for (const osd of listSuspects(state)) {
@@ -221,7 +217,7 @@ function decideDowns(
     if (reason === undefined) continue;
     changes.push([osd, downFields(pending)]);
     descriptions.push(`osd.${osd} marked down: ${reason}`);
-    state.markedFailed.set(osd, info.upFrom);
+    state.failedIncarnations.set(osd, info.upFrom);
   }
   const remaining = changes.length === 0 ? pending : withOsds(pending, changes);
   for (const [osd, reason] of findUnreachable(state, remaining, adjustedMs)) {
@@ -257,7 +253,7 @@ function findDownReason(
   const evidence = {
     absence: sessions.absences.get(osd),
     isCoordinatorSuspect,
-    // The other reports are about an OSD that is still running; broken-links.ts handles those.
+    // Other kinds of reports concern an OSD that is still running; broken-links.ts handles those.
     reports: peerReports.filter(
       ({ kind }) => kind === "refused" || (kind === "silent" && !isRunning),
     ),
@@ -281,9 +277,13 @@ function isOneHostLeft(map: OsdMap, excluded: OsdId): boolean {
 function evaluateMarkOuts(state: Membership, pending: OsdMap, adjustedMs: number): OutDecision {
   const downOsds = [...state.incarnations]
     .filter(([, { isUp }]) => !isUp)
-    .map(([osd, { sinceMs }]) => {
-      const blockedMs = state.subtreeBlockedMs.get(osd) ?? Number.NEGATIVE_INFINITY;
-      return { osd, downForMs: adjustedMs - sinceMs, unblockedForMs: adjustedMs - blockedMs };
+    .map(([osd, { observedAtMs }]) => {
+      const blockedAtMs = state.subtreeBlockedAtMs.get(osd) ?? Number.NEGATIVE_INFINITY;
+      return {
+        osd,
+        downForMs: adjustedMs - observedAtMs,
+        unblockedForMs: adjustedMs - blockedAtMs,
+      };
     });
   return decideOuts(pending, downOsds, state.options);
 }

@@ -11,6 +11,7 @@ import { FULLNESS, type Fullness } from "../../../cluster/map/osd-info.ts";
 import type { FullRatios, OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
+import { isSameList } from "../../../cluster/map/pg-interval.ts";
 import { pgEntry, updatePgTable } from "../../../cluster/map/pg-table.ts";
 import type { OsdOrNone } from "../../../cluster/map/placement.ts";
 import type { OSD_REPORTS, OsdStat } from "../../../cluster/message/osd-report.ts";
@@ -80,8 +81,11 @@ export function handlePgTemp({ base, pending }: PendingView, message: PgTempMess
   const changes: (readonly [PgId, OsdList | undefined])[] = [];
   for (const { pg, osds } of entries) {
     if (!isValidPgTemp(pending, pg, osds)) continue;
-    const list = osds.length === 0 || isUpSet(base, pg, osds) ? undefined : osds;
-    if (!isSameList(pgEntry(pending.pgTemp, pg), list)) changes.push([pg, list]);
+    // Compare with the base map's up set, because the sender cannot know the pending map. If the
+    // pending map changes the up set, the PG peers again anyway.
+    const isRemoval = osds.length === 0 || isSameList(placementOf(base).pgToUp(pg).osds, osds);
+    const list = isRemoval ? undefined : osds;
+    if (pgEntry(pending.pgTemp, pg)?.join() !== list?.join()) changes.push([pg, list]);
   }
   const map =
     changes.length === 0 ? pending : { ...pending, pgTemp: updatePgTable(pending.pgTemp, changes) };
@@ -118,7 +122,7 @@ export function handleStopping(
   if (pending.flags.has("nodown")) {
     return rejected("FORBIDDEN", `cannot mark osd.${osd} down while nodown is set`);
   }
-  if (info !== undefined) state.stopped.set(osd, info.upFrom);
+  if (info !== undefined) state.stoppedIncarnations.set(osd, info.upFrom);
   return edit(
     withOsds(pending, [[osd, downFields(pending)]]),
     `osd.${osd} marked down: clean shutdown`,
@@ -156,17 +160,4 @@ function isValidPgTemp(
   // Only erasure-coded pools may have holes.
   const named = pool.type === "erasure" ? list.filter((osd) => osd !== NONE) : list;
   return new Set(named).size === named.length && named.every((osd) => osds.has(osd as OsdId));
-}
-
-/**
- * Whether `list` equals the PG's up set in the base map. The sender cannot know the pending map,
- * and if that changes the up set, the PG peers again anyway.
- */
-function isUpSet(base: OsdMap, pg: PgId, list: readonly OsdOrNone[]): boolean {
-  return isSameList(placementOf(base).pgToUp(pg).osds, list);
-}
-
-function isSameList(left: OsdList | undefined, right: OsdList | undefined): boolean {
-  if (left === undefined || right === undefined) return left === right;
-  return left.length === right.length && left.every((osd, index) => osd === right[index]);
 }

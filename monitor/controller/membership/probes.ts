@@ -18,7 +18,7 @@ interface Probe {
   /** Undefined if no probe is in flight. */
   inFlightSinceMs: number | undefined;
   /** When the last probe was sent. */
-  sentMs: number;
+  sentAtMs: number;
   isRefused: boolean;
   /** When the first of the consecutive probes that timed out was sent. */
   failingSinceMs: number | undefined;
@@ -40,14 +40,14 @@ export function startDueProbes(
     if (!suspects.has(osd)) probes.delete(osd);
     else if (isInFlight(probe, nowMs)) inFlightCount += 1;
   }
-  const due: { readonly osd: OsdId; readonly sentMs: number }[] = [];
+  const due: { readonly osd: OsdId; readonly sentAtMs: number }[] = [];
   for (const osd of suspects) {
     const probe = probes.get(osd);
-    const sentMs = probe?.sentMs ?? Number.NEGATIVE_INFINITY;
+    const sentAtMs = probe?.sentAtMs ?? Number.NEGATIVE_INFINITY;
     if (probe !== undefined && isInFlight(probe, nowMs)) continue;
-    if (nowMs - sentMs >= PROBE_INTERVAL_MS) due.push({ osd, sentMs });
+    if (nowMs - sentAtMs >= PROBE_INTERVAL_MS) due.push({ osd, sentAtMs });
   }
-  due.sort((left, right) => left.sentMs - right.sentMs || left.osd - right.osd);
+  due.sort((left, right) => left.sentAtMs - right.sentAtMs || left.osd - right.osd);
   const started = due
     .slice(0, Math.max(0, MAX_PROBES_IN_FLIGHT - inFlightCount))
     .map(({ osd }) => osd);
@@ -83,12 +83,6 @@ function isInFlight({ inFlightSinceMs }: Probe, nowMs: number): boolean {
 }
 
 function startProbe(probes: Probes, osd: OsdId, nowMs: number): void {
-  const existing = probes.get(osd);
-  if (existing === undefined) {
-    const fresh = { isRefused: false, failingSinceMs: undefined };
-    probes.set(osd, { ...fresh, inFlightSinceMs: nowMs, sentMs: nowMs });
-  } else {
-    existing.inFlightSinceMs = nowMs;
-    existing.sentMs = nowMs;
-  }
+  const previous = probes.get(osd) ?? { isRefused: false, failingSinceMs: undefined };
+  probes.set(osd, { ...previous, inFlightSinceMs: nowMs, sentAtMs: nowMs });
 }

@@ -36,7 +36,7 @@ export function recordUnreachable(
   const previous = backoffs.get(osd);
   if (incarnation === undefined || previous?.upFrom === incarnation.upFrom) return;
   const isRepeat =
-    previous !== undefined && adjustedMs - incarnation.sinceMs < options.markdownPeriod;
+    previous !== undefined && adjustedMs - incarnation.observedAtMs < options.markdownPeriod;
   const delayMs = Math.min(
     Math.max(FIRST_DELAY_MS, isRepeat ? 2 * previous.delayMs : 0),
     options.readmissionDelayMax,
@@ -45,8 +45,8 @@ export function recordUnreachable(
   unreachable.set(osd, {
     reason,
     peers: [],
-    sinceMs: adjustedMs,
-    seenMs: adjustedMs,
+    firstRejectedAtMs: adjustedMs,
+    lastRejectedAtMs: adjustedMs,
     isConfirmed: true,
   });
 }
@@ -64,8 +64,8 @@ export function checkReadmission(
   const { osd, wasWronglyDown } = boot;
   const { pending } = view;
   if (pending.flags.has("nodown")) return undefined;
-  // After a power loss the map still shows dead peers as up. Failed checks against them must not
-  // delay a restarted OSD.
+  // After a power loss the map still shows dead peers as up. For a restarted OSD, a failed check
+  // therefore counts only if the peer is known to be running.
   const failed = boot.failedChecks.filter(
     ({ peer }) =>
       pending.osds.get(peer)?.up === true &&
@@ -83,19 +83,29 @@ export function checkReadmission(
       : "reachable again, waiting for the readmission delay";
   const peers = isBackingOff ? [] : failed.map(({ peer }) => peer);
   const previous = state.unreachable.get(osd);
-  const sinceMs = previous?.peers.join() === peers.join() ? previous.sinceMs : adjustedMs;
-  const isConfirmed = previous?.isConfirmed || adjustedMs - sinceMs >= state.options.heartbeatGrace;
-  state.unreachable.set(osd, { reason, peers, sinceMs, seenMs: adjustedMs, isConfirmed });
+  const firstRejectedAtMs =
+    previous?.peers.join() === peers.join() ? previous.firstRejectedAtMs : adjustedMs;
+  const isConfirmed =
+    previous?.isConfirmed || adjustedMs - firstRejectedAtMs >= state.options.heartbeatGrace;
+  state.unreachable.set(osd, {
+    reason,
+    peers,
+    firstRejectedAtMs,
+    lastRejectedAtMs: adjustedMs,
+    isConfirmed,
+  });
   // The OSD was partitioned rather than slow, so its grace period must not grow.
-  if (isConfirmed) state.markedFailed.delete(osd);
+  if (isConfirmed) state.failedIncarnations.delete(osd);
   return markBlockingPeersDown(state, view, peers, adjustedMs) ?? rejected("LATER", reason);
 }
 
 /**
- * Prevents an OSD with a broken network that booted first from locking out all healthy OSDs.
- * `blockers` are the up peers with which a booting OSD's connectivity check fails. They are marked
- * down if they share one host, and the OSDs that they alone keep from booting either outnumber them
- * or are on at least two other hosts.
+ * Handles the case where the OSD with the broken network is the one that is up, so healthy OSDs
+ * fail their connectivity checks against it and cannot boot.
+ *
+ * `blockers` are the up peers with which the booting OSD's check failed. They are marked down if
+ * they are all on one host, and the OSDs that are blocked only by them either outnumber them or
+ * span at least two other hosts.
  */
 function markBlockingPeersDown(
   state: Membership,
@@ -109,7 +119,10 @@ function markBlockingPeersDown(
   const graces = blockers.map((osd) => graceOf(state.graces, osd, state.options, adjustedMs));
   const waiting = [...state.unreachable]
     .filter(([, { peers }]) => peers.length > 0 && peers.every((peer) => blockers.includes(peer)))
-    .filter(([, { sinceMs, seenMs }]) => seenMs - sinceMs >= Math.max(...graces) + CONFIRM_MS)
+    .filter(
+      ([, { firstRejectedAtMs, lastRejectedAtMs }]) =>
+        lastRejectedAtMs - firstRejectedAtMs >= Math.max(...graces) + CONFIRM_MS,
+    )
     .map(([osd]) => osd);
   const otherHosts = countHosts(pending, [...waiting, ...blockers]) - 1;
   if (waiting.length <= blockers.length && otherHosts < 2) return undefined;

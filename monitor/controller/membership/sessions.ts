@@ -16,14 +16,14 @@ const BURST_FRACTION = 1 / 4;
 
 /** A period in which an OSD is up in the map but has no session. */
 export interface Absence {
-  readonly sinceMs: number;
+  readonly startedAtMs: number;
   readonly isInBurst: boolean;
 }
 
 export interface Sessions {
   /** Whether the registrations have been read since the election. Until then no OSD is absent. */
   isLoaded: boolean;
-  /** The nonce of each registered process. */
+  /** The nonce in each OSD's registration znode. */
   readonly registered: Map<OsdId, number>;
   /** Contains only OSDs that are up. */
   readonly absences: Map<OsdId, Absence>;
@@ -46,7 +46,7 @@ export function updateAbsence(
   if (!isLoaded || upNonce === undefined || registered.get(osd) === upNonce) {
     absences.delete(osd);
   } else if (!absences.has(osd)) {
-    absences.set(osd, { sinceMs: nowMs, isInBurst: false });
+    absences.set(osd, { startedAtMs: nowMs, isInBurst: false });
     losses.set(osd, nowMs);
   }
 }
@@ -60,8 +60,8 @@ export interface BurstOptions {
 export function detectBursts(sessions: Sessions, options: BurstOptions, nowMs: number): void {
   const { absences, losses } = sessions;
   let lostAndDown = 0;
-  for (const [osd, lostMs] of losses) {
-    if (nowMs - lostMs > BURST_WINDOW_MS) losses.delete(osd);
+  for (const [osd, lostAtMs] of losses) {
+    if (nowMs - lostAtMs > BURST_WINDOW_MS) losses.delete(osd);
     else if (!options.isUp(osd)) lostAndDown += 1;
   }
   const wereUp = options.upCount + lostAndDown;

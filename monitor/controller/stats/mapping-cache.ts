@@ -9,12 +9,11 @@
 import { assert } from "../../../cluster/base/assert.ts";
 import { type OsdId, osdId, type PoolId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
+import { placementOf, placementPoolOf } from "../../../cluster/map/osd-map-placement.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
 import { type PgTable, pgEntry } from "../../../cluster/map/pg-table.ts";
 import { isOsd } from "../../../cluster/map/placement.ts";
 import type { PlacementPool } from "../../../cluster/map/pool.ts";
-import { placementPool } from "../../../cluster/map/pool-info.ts";
 import { NONE } from "../../../crush/map/types.ts";
 
 interface PoolCache {
@@ -37,13 +36,7 @@ export interface MappingCache {
 }
 
 export function createMappingCache(): MappingCache {
-  return {
-    map: undefined,
-    pools: new Map(),
-    pgCounts: new Map(),
-    dirtyCount: 0,
-    cursor: 0,
-  };
+  return { map: undefined, pools: new Map(), pgCounts: new Map(), dirtyCount: 0, cursor: 0 };
 }
 
 /** Must be called with every published map, in order. */
@@ -53,12 +46,12 @@ export function syncMappings(cache: MappingCache, map: OsdMap): void {
   cache.map = map;
   syncPools(cache, map);
   if (before === undefined) return;
-  const flipped = findFlippedOsds(before, map);
-  if (flipped === "all" || before.crush !== map.crush || before.reweights !== map.reweights) {
+  const changedOsds = findUpDownChanges(before, map);
+  if (changedOsds === "all" || before.crush !== map.crush || before.reweights !== map.reweights) {
     for (const pool of cache.pools.values()) invalidatePool(cache, pool);
     return;
   }
-  if (flipped.size > 0) invalidateOsds(cache, map, flipped);
+  if (changedOsds.size > 0) invalidateOsds(cache, map, changedOsds);
   invalidateChanged(cache, before.pgUpmap, map.pgUpmap);
   invalidateChanged(cache, before.pgUpmapItems, map.pgUpmapItems);
   invalidateChanged(cache, before.pgTemp, map.pgTemp);
@@ -176,14 +169,14 @@ function addCount({ pgCounts }: MappingCache, osd: number, change: number): void
 
 function syncPools(cache: MappingCache, map: OsdMap): void {
   for (const [id, cached] of cache.pools) {
-    const pool = poolOf(map, id);
+    const pool = placementPoolOf(map, id);
     if (pool !== undefined && isSamePool(cached.pool, pool)) continue;
     for (const osd of cached.mapped) addCount(cache, osd, -1);
     for (const isCached of cached.isCached) cache.dirtyCount -= 1 - isCached;
     cache.pools.delete(id);
   }
   for (const id of map.pools.keys()) {
-    const pool = poolOf(map, id);
+    const pool = placementPoolOf(map, id);
     if (pool === undefined || cache.pools.has(id)) continue;
     const { pgNum, size } = pool;
     cache.pools.set(id, {
@@ -196,30 +189,22 @@ function syncPools(cache: MappingCache, map: OsdMap): void {
   }
 }
 
-function poolOf({ pools, poolSettings }: OsdMap, id: PoolId): PlacementPool | undefined {
-  const info = pools.get(id);
-  const settings = poolSettings.get(id);
-  return info === undefined || settings === undefined
-    ? undefined
-    : placementPool(id, info, settings);
-}
-
 function isSamePool(left: PlacementPool, right: PlacementPool): boolean {
   const names = Object.keys(left) as (keyof PlacementPool)[];
   return names.every((name) => left[name] === right[name]);
 }
 
 /** The OSDs that went up or down, or "all" if OSDs were added or removed. */
-function findFlippedOsds(before: OsdMap, after: OsdMap): ReadonlySet<number> | "all" {
-  const flipped = new Set<number>();
-  if (before.osds === after.osds) return flipped;
+function findUpDownChanges(before: OsdMap, after: OsdMap): ReadonlySet<number> | "all" {
+  const changedOsds = new Set<number>();
+  if (before.osds === after.osds) return changedOsds;
   if (before.osds.size !== after.osds.size) return "all";
   for (const [id, { up }] of after.osds) {
     const cached = before.osds.get(id);
     if (cached === undefined) return "all";
-    if (cached.up !== up) flipped.add(id);
+    if (cached.up !== up) changedOsds.add(id);
   }
-  return flipped;
+  return changedOsds;
 }
 
 function invalidateOsds(cache: MappingCache, map: OsdMap, osds: ReadonlySet<number>): void {

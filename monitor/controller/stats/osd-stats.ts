@@ -29,13 +29,13 @@ type Mutable<T> = { -readonly [K in keyof T]: T[K] };
 interface Sample {
   readonly fromMs: number;
   untilMs: number;
-  readonly done: Mutable<IoRates>;
+  readonly counts: Mutable<IoRates>;
 }
 
 export interface OsdEntry {
   readonly nonce: number;
   readonly stat: OsdStat;
-  readonly reportedMs: number;
+  readonly reportedAtMs: number;
   readonly samples: readonly Sample[];
 }
 
@@ -45,8 +45,8 @@ export interface OsdStatsTable {
   up: number;
   in: number;
   /** When an OSD last went up or down, and in or out. Undefined if none has since the election. */
-  upChangedMs: number | undefined;
-  inChangedMs: number | undefined;
+  upChangedAtMs: number | undefined;
+  inChangedAtMs: number | undefined;
 }
 
 export function createOsdStats(): OsdStatsTable {
@@ -55,8 +55,8 @@ export function createOsdStats(): OsdStatsTable {
     entries: new Map(),
     up: 0,
     in: 0,
-    upChangedMs: undefined,
-    inChangedMs: undefined,
+    upChangedAtMs: undefined,
+    inChangedAtMs: undefined,
   };
 }
 
@@ -86,7 +86,7 @@ export function recordOsdStat(
   if (info?.up !== true || info.nonce !== nonce) return false;
   const previous = stats.entries.get(osd);
   const samples = previous === undefined ? [] : withSample(previous, stat, nowMs);
-  stats.entries.set(osd, { nonce, stat, reportedMs: nowMs, samples });
+  stats.entries.set(osd, { nonce, stat, reportedAtMs: nowMs, samples });
   return true;
 }
 
@@ -97,15 +97,15 @@ export function ratesOf({ samples }: OsdEntry, nowMs: number): IoRates {
   const [first] = recent;
   if (first === undefined) return rates;
   const seconds = Math.max(nowMs - first.fromMs, MIN_SAMPLE_MS) / 1000;
-  for (const { done } of recent)
-    for (const name of RATE_FIELDS) rates[name] += done[name] / seconds;
+  for (const { counts } of recent)
+    for (const name of RATE_FIELDS) rates[name] += counts[name] / seconds;
   return rates;
 }
 
 export function clusterRates(stats: OsdStatsTable, nowMs: number): IoRates {
   const sum = noRates();
   for (const entry of stats.entries.values()) {
-    if (nowMs - entry.reportedMs >= RATE_WINDOW_MS) continue;
+    if (nowMs - entry.reportedAtMs >= RATE_WINDOW_MS) continue;
     const rates = ratesOf(entry, nowMs);
     for (const name of RATE_FIELDS) sum[name] += rates[name];
   }
@@ -137,7 +137,7 @@ export function groupByDisk(stats: OsdStatsTable, osds: Iterable<OsdId>): Disk[]
     const disk = disks.get(id) ?? { osds: [], newest: entry };
     disks.set(id, disk);
     disk.osds.push(osd);
-    if (entry.reportedMs > disk.newest.reportedMs) disk.newest = entry;
+    if (entry.reportedAtMs > disk.newest.reportedAtMs) disk.newest = entry;
   }
   return [...disks.values()];
 }
@@ -152,17 +152,17 @@ export function capacityOf(disks: readonly Disk[]): Capacity {
   return { totalBytes, usedBytes };
 }
 
-function withSample({ samples, reportedMs }: OsdEntry, stat: OsdStat, nowMs: number): Sample[] {
-  const kept = samples.filter(({ untilMs }) => nowMs - untilMs < RATE_WINDOW_MS);
-  const last = kept.at(-1);
+function withSample({ samples, reportedAtMs }: OsdEntry, stat: OsdStat, nowMs: number): Sample[] {
+  const recentSamples = samples.filter(({ untilMs }) => nowMs - untilMs < RATE_WINDOW_MS);
+  const last = recentSamples.at(-1);
   if (last !== undefined && nowMs - last.fromMs < MIN_SAMPLE_MS) {
-    for (const name of RATE_FIELDS) last.done[name] += stat[name];
+    for (const name of RATE_FIELDS) last.counts[name] += stat[name];
     last.untilMs = nowMs;
-    return kept;
+    return recentSamples;
   }
-  const done = noRates();
-  for (const name of RATE_FIELDS) done[name] = stat[name];
-  return [...kept, { fromMs: reportedMs, untilMs: nowMs, done }];
+  const counts = noRates();
+  for (const name of RATE_FIELDS) counts[name] = stat[name];
+  return [...recentSamples, { fromMs: reportedAtMs, untilMs: nowMs, counts }];
 }
 
 export function noRates(): Mutable<IoRates> {
@@ -199,8 +199,8 @@ function countOsds(
     hasUpChanged ||= up;
     hasInChanged ||= isOsdIn(before, osd);
   }
-  if (hasUpChanged) stats.upChangedMs = nowMs;
-  if (hasInChanged) stats.inChangedMs = nowMs;
+  if (hasUpChanged) stats.upChangedAtMs = nowMs;
+  if (hasInChanged) stats.inChangedAtMs = nowMs;
 }
 
 export function isOsdIn({ osds, reweights }: OsdMap, osd: OsdId): boolean {

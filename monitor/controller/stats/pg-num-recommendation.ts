@@ -3,10 +3,10 @@
  * CRUSH root, divided among its pools by usage and rounded to a power of two. The result is never
  * applied, because pg_num is fixed at pool creation.
  */
+
 import type { OsdId, PoolId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { ruleIdOf } from "../../../cluster/map/pool.ts";
-import { placementPool } from "../../../cluster/map/pool-info.ts";
+import { poolRuleIdOf } from "../../../cluster/map/osd-map-placement.ts";
 import { OPCODE } from "../../../crush/map/types.ts";
 import { ratio } from "./osd-df.ts";
 import type { OsdStatsTable } from "./osd-stats.ts";
@@ -43,10 +43,10 @@ export function recommendPgNum(
     let replicas = 0;
     for (const { pgNum, size } of members) replicas += pgNum * size;
     const isRootOverTarget = replicas > osds.size * PGS_PER_OSD;
-    for (const { id, pgNum, factor } of members) {
-      const usage = ratio((pools.get(id)?.sums.bytes ?? 0) * factor, capacity);
-      const wanted = (usage * osds.size * PGS_PER_OSD) / factor;
-      const target = Math.max(nearestPowerOfTwo(wanted), MIN_PG_NUM);
+    for (const { id, pgNum, rawPerStoredByte } of members) {
+      const usage = ratio((pools.get(id)?.sums.bytes ?? 0) * rawPerStoredByte, capacity);
+      const idealPgNum = (usage * osds.size * PGS_PER_OSD) / rawPerStoredByte;
+      const target = Math.max(nearestPowerOfTwo(idealPgNum), MIN_PG_NUM);
       const exceedsThreshold =
         target > pgNum * THRESHOLD_FACTOR || target < pgNum / THRESHOLD_FACTOR;
       recommendations.set(id, { pgNum, target, ratio: usage, exceedsThreshold, isRootOverTarget });
@@ -67,7 +67,7 @@ interface RootPool {
   readonly id: PoolId;
   readonly pgNum: number;
   readonly size: number;
-  readonly factor: number;
+  readonly rawPerStoredByte: number;
 }
 
 /** Groups pools by the first bucket that their rule takes. Shadow roots count separately. */
@@ -76,14 +76,14 @@ function groupPoolsByRoot(map: OsdMap): Map<number, RootPool[]> {
   for (const [id, settings] of map.poolSettings) {
     const info = map.pools.get(id);
     if (info === undefined) continue;
-    const ruleId = ruleIdOf(map.crush, placementPool(id, info, settings));
+    const ruleId = poolRuleIdOf(map, id);
     const steps = ruleId === undefined ? [] : (map.crush.rules[ruleId]?.steps ?? []);
     const root = steps.find(({ op }) => op === OPCODE.take)?.arg1;
     if (root === undefined) continue;
     const members = roots.get(root) ?? [];
     roots.set(root, members);
-    const factor = rawFactor(info, settings);
-    members.push({ id, pgNum: info.pgNum, size: settings.size, factor });
+    const rawPerStoredByte = rawFactor(info, settings);
+    members.push({ id, pgNum: info.pgNum, size: settings.size, rawPerStoredByte });
   }
   return roots;
 }

@@ -51,7 +51,7 @@ export function listPgPage(
     const pool = poolStatsOf(stats, id);
     for (let seed = after?.pool === id ? after.seed + 1 : 0; seed < pool.pgNum; seed++) {
       if (!matchesFilter(stats, map, filter, pool, seed, nowMs)) continue;
-      // There is one more match than fits, so there is a next page.
+      // Another PG matches but the page is full, so there is a next page.
       if (rows.length === max) return { rows, next: last };
       last = { pool: id, seed };
       rows.push(buildPgRow(map, pool, seed, nowMs));
@@ -68,7 +68,7 @@ export interface PgSearch {
   readonly isUnknown?: true;
   readonly stuckState?: StuckState;
   /** Minimum time in that stuck state. */
-  readonly sinceMs?: number;
+  readonly minDurationMs?: number;
 }
 
 export interface SearchResult<Name extends string> {
@@ -76,10 +76,6 @@ export interface SearchResult<Name extends string> {
   readonly count: number;
   readonly counts: Readonly<Record<Name, number>>;
   readonly examples: readonly PgRow[];
-}
-
-export interface FindOptions {
-  readonly exampleCount: number;
 }
 
 /**
@@ -90,11 +86,11 @@ export function findPgs<const Name extends string>(
   stats: PgStatsTable,
   map: OsdMap,
   searches: Readonly<Record<Name, PgSearch>>,
-  { exampleCount }: FindOptions,
+  exampleCount: number,
   nowMs: number,
 ): SearchResult<Name> {
   const named = Object.entries<PgSearch>(searches);
-  const hasMinDuration = named.some(([, { sinceMs = 0 }]) => sinceMs > 0);
+  const hasMinDuration = named.some(([, { minDurationMs = 0 }]) => minDurationMs > 0);
   const counts = named.map(() => 0);
   const examples: PgRow[] = [];
   let count = 0;
@@ -151,11 +147,11 @@ function matchesState(state: PgState, { anyOf, isUnknown, stuckState }: PgSearch
 function isStuckLongEnough(
   pool: PoolPgStats,
   seed: number,
-  { stuckState, sinceMs = 0 }: PgSearch,
+  { stuckState, minDurationMs = 0 }: PgSearch,
   nowMs: number,
 ): boolean {
-  if (stuckState === undefined || sinceMs === 0) return true;
-  return nowMs - (pool.stuckSinceMs[stuckState][seed] as number) >= sinceMs;
+  if (stuckState === undefined || minDurationMs === 0) return true;
+  return nowMs - (pool.stuckSinceMs[stuckState][seed] as number) >= minDurationMs;
 }
 
 function matchesFilter(
@@ -170,8 +166,8 @@ function matchesFilter(
   if (unknown && state !== 0) return false;
   if ((state & states) >>> 0 !== states) return false;
   if (stuck !== undefined) {
-    const since = pool.stuckSinceMs[stuck.trouble][seed] as number;
-    if (!(nowMs - since >= stuck.sinceMs)) return false;
+    const since = pool.stuckSinceMs[stuck.state][seed] as number;
+    if (!(nowMs - since >= stuck.minDurationMs)) return false;
   }
   if (osd === undefined) return true;
   const pg = { pool: pool.pool, seed };

@@ -43,7 +43,7 @@ const MAPPINGS_PER_TICK = 500;
 interface Reporter {
   readonly nonce: number;
   /** The time of the last report, or when the OSD was first seen up. */
-  reportedMs: number;
+  reportedAtMs: number;
   isSilent: boolean;
 }
 
@@ -55,7 +55,7 @@ export interface PgStatsTable {
   remappedAt: Epoch;
   /** All up OSDs, whether they have reported or not. */
   readonly reporters: Map<OsdId, Reporter>;
-  silenceCheckedMs: number;
+  silenceCheckedAtMs: number;
 }
 
 /** The number of degraded and misplaced replicas in an accepted PG report. */
@@ -77,7 +77,7 @@ export function createPgStats(): PgStatsTable {
     cache: createMappingCache(),
     remappedAt: epoch(0),
     reporters: new Map(),
-    silenceCheckedMs: Number.NEGATIVE_INFINITY,
+    silenceCheckedAtMs: Number.NEGATIVE_INFINITY,
   };
 }
 
@@ -132,14 +132,15 @@ export function tickPgStats(
   { lateMs }: { readonly lateMs: number },
   nowMs: number,
 ): void {
-  for (const reporter of lateMs > 0 ? stats.reporters.values() : []) reporter.reportedMs += lateMs;
+  for (const reporter of lateMs > 0 ? stats.reporters.values() : [])
+    reporter.reportedAtMs += lateMs;
   refreshMappings(stats.cache, MAPPINGS_PER_TICK);
-  if (nowMs - stats.silenceCheckedMs < TIMEOUT_CHECK_MS) return;
-  stats.silenceCheckedMs = nowMs;
+  if (nowMs - stats.silenceCheckedAtMs < TIMEOUT_CHECK_MS) return;
+  stats.silenceCheckedAtMs = nowMs;
   const silent = new Set<number>();
   const newlySilent = new Set<number>();
   for (const [osd, reporter] of stats.reporters) {
-    if (nowMs - reporter.reportedMs < REPORT_TIMEOUT_MS) continue;
+    if (nowMs - reporter.reportedAtMs < REPORT_TIMEOUT_MS) continue;
     silent.add(osd);
     if (!reporter.isSilent) newlySilent.add(osd);
     reporter.isSilent = true;
@@ -241,7 +242,7 @@ export function findMinRequiredEpoch(stats: PgStatsTable, map: OsdMap): Epoch | 
 function touchReporter(stats: PgStatsTable, osd: OsdId, nowMs: number): void {
   const existing = stats.reporters.get(osd);
   assert(existing !== undefined, `osd.${osd} is not a known reporter`);
-  existing.reportedMs = Math.max(existing.reportedMs, nowMs);
+  existing.reportedAtMs = Math.max(existing.reportedAtMs, nowMs);
   if (!existing.isSilent) return;
   existing.isSilent = false;
   for (const pool of stats.pools.values())
@@ -276,7 +277,7 @@ function syncReporters(stats: PgStatsTable, { osds }: OsdMap, nowMs: number): vo
   }
   for (const [osd, { up, nonce }] of osds) {
     if (!up || stats.reporters.has(osd)) continue;
-    stats.reporters.set(osd, { nonce, reportedMs: nowMs, isSilent: false });
+    stats.reporters.set(osd, { nonce, reportedAtMs: nowMs, isSilent: false });
   }
   if (endedOsds.size === 0) return;
   for (const pool of stats.pools.values()) {

@@ -1,8 +1,9 @@
 /** Pool usage and available space, computed as in `ceph df`. */
+
 import type { OsdId, PoolId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { ruleIdOf } from "../../../cluster/map/pool.ts";
-import { type PoolInfo, type PoolSettings, placementPool } from "../../../cluster/map/pool-info.ts";
+import { poolRuleIdOf } from "../../../cluster/map/osd-map-placement.ts";
+import type { PoolInfo, PoolSettings } from "../../../cluster/map/pool-info.ts";
 import { analyzeRule } from "../../../cluster/map/rule-constraints.ts";
 import { MAX_LISTED_POOLS, type PoolDfRow } from "../../../cluster/message/query.ts";
 import type { CrushMap } from "../../../crush/map/types.ts";
@@ -124,11 +125,9 @@ const fractionCache = new WeakMap<CrushMap, CachedFractions>();
 
 /** The fraction of the pool's data that each eligible OSD is expected to hold. */
 export function osdFractions(map: OsdMap, pool: PoolId): ReadonlyMap<OsdId, number> {
-  const info = map.pools.get(pool);
   const settings = map.poolSettings.get(pool);
-  if (info === undefined || settings === undefined) return new Map();
-  const ruleId = ruleIdOf(map.crush, placementPool(pool, info, settings));
-  if (ruleId === undefined) return new Map();
+  const ruleId = poolRuleIdOf(map, pool);
+  if (settings === undefined || ruleId === undefined) return new Map();
   const known = fractionCache.get(map.crush);
   const cached =
     known?.reweights === map.reweights ? known : { reweights: map.reweights, byRule: new Map() };

@@ -44,7 +44,7 @@ export interface PoolPgStats {
    * PG, unknown or creating.
    */
   readonly states: Uint32Array;
-  readonly reported: Uint32Array;
+  readonly reportedStates: Uint32Array;
   readonly isReported: Uint8Array;
   /** Whether the map lists the PG as creating. */
   readonly isCreating: Uint8Array;
@@ -69,17 +69,17 @@ export function createPoolPgStats(pool: PoolId, pgNum: number, nowMs: number): P
     pool,
     pgNum,
     states: new Uint32Array(pgNum),
-    reported: new Uint32Array(pgNum),
+    reportedStates: new Uint32Array(pgNum),
     isReported: new Uint8Array(pgNum),
     isCreating: new Uint8Array(pgNum),
     reporters: new Int32Array(pgNum).fill(NO_REPORTER),
     epochs: column(),
     sequences: column(),
     lastCleans: column(),
-    columns: bySummedField(column),
-    stuckSinceMs: byStuckState(since),
+    columns: recordOf(SUMMED_FIELDS, column),
+    stuckSinceMs: recordOf(STUCK_STATES, since),
     counts: new Map(pgNum === 0 ? [] : [[UNKNOWN, pgNum]]),
-    sums: bySummedField(() => 0),
+    sums: recordOf(SUMMED_FIELDS, () => 0),
     reportedCount: 0,
   };
 }
@@ -97,8 +97,10 @@ export function isNewer(
   sequence: number,
 ): boolean {
   if (stats.isReported[seed] === 0) return true;
-  const known = stats.epochs[seed] as number;
-  return epoch > known || (epoch === known && sequence > (stats.sequences[seed] as number));
+  const storedEpoch = stats.epochs[seed] as number;
+  return (
+    epoch > storedEpoch || (epoch === storedEpoch && sequence > (stats.sequences[seed] as number))
+  );
 }
 
 export interface PgUpdate {
@@ -125,7 +127,7 @@ export function updatePg(
     stats.sums[name] += stat[name] - (column[seed] as number);
     column[seed] = stat[name];
   }
-  stats.reported[seed] = stat.state;
+  stats.reportedStates[seed] = stat.state;
   setState(stats, seed, stat.state, nowMs);
 }
 
@@ -151,7 +153,7 @@ export function markPgsStale(
     const reporter = stats.reporters[seed] as number;
     if (reporter === NO_REPORTER || !matches(seed, reporter)) continue;
     stats.reporters[seed] = NO_REPORTER;
-    setState(stats, seed, (stats.reported[seed] as number) | STALE, nowMs);
+    setState(stats, seed, (stats.reportedStates[seed] as number) | STALE, nowMs);
   }
 }
 
@@ -165,14 +167,14 @@ export function setStaleByReporter(
   for (let seed = 0; seed < stats.pgNum; seed++) {
     const reporter = stats.reporters[seed] as number;
     if (reporter === NO_REPORTER || !matches(reporter)) continue;
-    const reported = stats.reported[seed] as number;
+    const reported = stats.reportedStates[seed] as number;
     setState(stats, seed, isStale ? reported | STALE : reported, nowMs);
   }
 }
 
-function setState(stats: PoolPgStats, seed: number, given: PgState, nowMs: number): void {
+function setState(stats: PoolPgStats, seed: number, signedState: PgState, nowMs: number): void {
   // Bit operations yield signed integers, but the column is unsigned.
-  const state = given >>> 0;
+  const state = signedState >>> 0;
   const before = stats.states[seed] as number;
   if (before === state) return;
   stats.states[seed] = state;
@@ -188,13 +190,6 @@ function setState(stats: PoolPgStats, seed: number, given: PgState, nowMs: numbe
   }
 }
 
-function bySummedField<T>(make: () => T): Record<SummedField, T> {
-  return Object.fromEntries(SUMMED_FIELDS.map((name) => [name, make()])) as Record<SummedField, T>;
-}
-
-function byStuckState<T>(make: (stuckState: StuckState) => T): Record<StuckState, T> {
-  return Object.fromEntries(STUCK_STATES.map((name) => [name, make(name)])) as Record<
-    StuckState,
-    T
-  >;
+function recordOf<K extends string, V>(keys: readonly K[], create: (key: K) => V): Record<K, V> {
+  return Object.fromEntries(keys.map((key) => [key, create(key)])) as Record<K, V>;
 }

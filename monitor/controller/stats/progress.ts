@@ -12,13 +12,119 @@ import type { Epoch, OsdId, PoolId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { MAX_PROGRESS_EVENTS, type ProgressEvent } from "../../../cluster/message/query.ts";
 import { countPgsInState, type PgSummary, type RemainingWork } from "./pg-stats.ts";
-import {
-  changeRemaining,
-  createTracker,
-  sampleTracker,
-  type Tracker,
-  trackerStatus,
-} from "./progress-tracker.ts";
+
+const SAMPLE_MS = 1_000;
+/** Time constant of the rate's moving average. PGs finish in bursts. */
+const SMOOTHING_MS = 15_000;
+/** After a stall of this length, the rate estimate starts over. */
+const STALL_MS = 30_000;
+/** No estimate is given until there has been progress for this long. */
+export const ETA_AFTER_MS = 3_000;
+const MAX_ETA_MS = 365 * 24 * 3_600_000;
+
+/** The total, remaining work and rate of one progress event, from which its end is estimated. */
+export interface Tracker {
+  readonly startedAtMs: number;
+  total: number;
+  remaining: number;
+  /** How much `total` has grown because more work was discovered after the initial estimate. */
+  grown: number;
+  perSecond: number;
+  /**
+   * The times of the first and the latest progress. Undefined during the initial wait for peering,
+   * and after a stall.
+   */
+  activePeriod: { readonly startedAtMs: number; lastProgressAtMs: number } | undefined;
+  sampledAtMs: number;
+  doneAtLastSample: number;
+  /**
+   * When the remaining work reached 0. Undefined while work remains, or if there has been none yet.
+   */
+  finishedAtMs: number | undefined;
+}
+
+export function createTracker(nowMs: number): Tracker {
+  return {
+    startedAtMs: nowMs,
+    total: 0,
+    remaining: 0,
+    grown: 0,
+    perSecond: 0,
+    activePeriod: undefined,
+    sampledAtMs: nowMs,
+    doneAtLastSample: 0,
+    finishedAtMs: undefined,
+  };
+}
+
+/**
+ * Adds `change` to the remaining work. Work found before any progress is part of the initial total,
+ * unless `isGrowth` is set.
+ */
+export function changeRemaining(
+  tracker: Tracker,
+  change: number,
+  { isGrowth }: { readonly isGrowth: boolean },
+  nowMs: number,
+): void {
+  if (change > 0) {
+    if (isGrowth || tracker.total > tracker.remaining) tracker.grown += change;
+    tracker.total += change;
+  }
+  // Absurdly large reports can make the sums inexact, so clamp instead of asserting.
+  tracker.remaining = Math.max(0, tracker.remaining + change);
+  if (tracker.remaining > 0) tracker.finishedAtMs = undefined;
+  else if (tracker.total > 0) tracker.finishedAtMs ??= nowMs;
+}
+
+/** Call this on every tick. */
+export function sampleTracker(tracker: Tracker, nowMs: number): void {
+  const elapsedMs = nowMs - tracker.sampledAtMs;
+  if (elapsedMs < SAMPLE_MS) return;
+  const done = tracker.total - tracker.remaining;
+  if (done > tracker.doneAtLastSample) {
+    tracker.activePeriod ??= { startedAtMs: tracker.sampledAtMs, lastProgressAtMs: nowMs };
+    tracker.activePeriod.lastProgressAtMs = nowMs;
+  } else if (
+    tracker.activePeriod !== undefined &&
+    nowMs - tracker.activePeriod.lastProgressAtMs >= STALL_MS
+  ) {
+    tracker.activePeriod = undefined;
+    tracker.perSecond = 0;
+  }
+  if (tracker.activePeriod !== undefined) {
+    const latest = ((done - tracker.doneAtLastSample) * 1000) / elapsedMs;
+    tracker.perSecond += smoothingWeight(elapsedMs) * (latest - tracker.perSecond);
+  }
+  tracker.sampledAtMs = nowMs;
+  tracker.doneAtLastSample = done;
+}
+
+export function trackerStatus(
+  tracker: Tracker,
+): Pick<ProgressEvent, "done" | "total" | "grown" | "fraction" | "perSecond" | "etaMs"> {
+  const { activePeriod, sampledAtMs, total, remaining, grown } = tracker;
+  const done = total - remaining;
+  // Correct the bias of a moving average that starts at 0.
+  const progressDurationMs =
+    activePeriod === undefined ? 0 : sampledAtMs - activePeriod.startedAtMs;
+  const weight = smoothingWeight(progressDurationMs);
+  const perSecond = weight > 0 ? tracker.perSecond / weight : 0;
+  const hasEstimate = remaining > 0 && progressDurationMs >= ETA_AFTER_MS && perSecond > 0;
+  const etaMs = hasEstimate ? Math.round((1000 * remaining) / perSecond) : undefined;
+  return {
+    done,
+    total,
+    grown,
+    fraction: total === 0 ? 0 : done / total,
+    perSecond,
+    etaMs: etaMs === undefined || etaMs > MAX_ETA_MS ? undefined : etaMs,
+  };
+}
+
+function smoothingWeight(elapsedMs: number): number {
+  return 1 - Math.exp(-elapsedMs / SMOOTHING_MS);
+}
 
 const MAX_NAMED_OSDS = 3;
 
@@ -107,7 +213,7 @@ export const GLOBAL_TITLE = "Global Recovery Event";
 
 /** The internal state of an active progress event. */
 interface Task {
-  readonly number: number;
+  readonly id: number;
   /** The epoch that opened the task. */
   readonly epoch: Epoch;
   /**
@@ -125,8 +231,8 @@ interface PgWork {
 
 interface FinishedEvent {
   readonly event: ProgressEvent;
-  readonly startedMs: number;
-  readonly finishedMs: number;
+  readonly startedAtMs: number;
+  readonly finishedAtMs: number;
 }
 
 export interface Progress {
@@ -134,13 +240,13 @@ export interface Progress {
   /** The outstanding work of each PG that belongs to a task. */
   readonly work: Map<PoolId, Map<number, PgWork>>;
   /** The global event, which counts all unclean PGs. */
-  global: { readonly number: number; readonly tracker: Tracker } | undefined;
+  global: { readonly id: number; readonly tracker: Tracker } | undefined;
   finished: FinishedEvent[];
-  nextNumber: number;
+  nextId: number;
 }
 
 export function createProgress(): Progress {
-  return { tasks: [], work: new Map(), global: undefined, finished: [], nextNumber: 1 };
+  return { tasks: [], work: new Map(), global: undefined, finished: [], nextId: 1 };
 }
 
 export interface MapTransition {
@@ -166,7 +272,7 @@ export function syncProgress(
     return;
   }
   if (progress.tasks.length >= MAX_ACTIVE_EVENTS) evictTask(progress);
-  progress.tasks.push({ number: progress.nextNumber++, epoch: after.epoch, title, tracker });
+  progress.tasks.push({ id: progress.nextId++, epoch: after.epoch, title, tracker });
 }
 
 /** Updates the remaining work of each event from the result of `recordPgStats`. */
@@ -193,39 +299,39 @@ export function updateRemainingWork(
 export function tickProgress(progress: Progress, summary: PgSummary, nowMs: number): void {
   updateGlobal(progress, summary, nowMs);
   for (const task of [...progress.tasks]) {
-    const { tracker, number, title = "" } = task;
+    const { tracker, id, title = "" } = task;
     sampleTracker(tracker, nowMs);
     // Keep a hidden task while an older event is open. Otherwise its PGs would be attributed to the
     // older event.
     const mustKeepHidden = task.title === undefined && task !== progress.tasks[0];
     const shouldRemove =
       tracker.total === 0
-        ? !mustKeepHidden && nowMs - tracker.startedMs >= OPEN_TIMEOUT_MS
+        ? !mustKeepHidden && nowMs - tracker.startedAtMs >= OPEN_TIMEOUT_MS
         : finishIfIdle(
             progress,
-            eventOf({ number, title, unit: "copies" }, tracker, nowMs),
+            eventOf({ id, title, unit: "copies" }, tracker, nowMs),
             tracker,
             nowMs,
           );
     if (shouldRemove) progress.tasks.splice(progress.tasks.indexOf(task), 1);
   }
-  const isRecent = ({ finishedMs }: FinishedEvent): boolean =>
-    nowMs - finishedMs < FINISHED_KEPT_MS;
+  const isRecent = ({ finishedAtMs }: FinishedEvent): boolean =>
+    nowMs - finishedAtMs < FINISHED_KEPT_MS;
   if (!progress.finished.every(isRecent)) progress.finished = progress.finished.filter(isRecent);
 }
 
 /** Active events, oldest first, followed by finished events, newest first. */
 export function listProgressEvents(progress: Progress, nowMs: number): ProgressEvent[] {
-  const events = progress.tasks.flatMap(({ number, title, tracker }) =>
+  const events = progress.tasks.flatMap(({ id, title, tracker }) =>
     title === undefined || tracker.total === 0
       ? []
-      : [eventOf({ number, title, unit: "copies" }, tracker, nowMs)],
+      : [eventOf({ id, title, unit: "copies" }, tracker, nowMs)],
   );
   const { global } = progress;
   if (global !== undefined) events.push(globalEvent(global, nowMs));
-  for (const { event, startedMs, finishedMs } of progress.finished.toReversed()) {
-    const finishedAgoMs = ago(finishedMs, nowMs);
-    events.push({ ...event, startedAgoMs: ago(startedMs, nowMs), finishedAgoMs });
+  for (const { event, startedAtMs, finishedAtMs } of progress.finished.toReversed()) {
+    const finishedAgoMs = ago(finishedAtMs, nowMs);
+    events.push({ ...event, startedAgoMs: ago(startedAtMs, nowMs), finishedAgoMs });
   }
   assert(
     events.length <= MAX_PROGRESS_EVENTS,
@@ -239,7 +345,7 @@ function findOpenTask(progress: Progress, epoch: number, nowMs: number): Task | 
   if (task?.title === undefined) return undefined;
   const { tracker } = task;
   // Work that starts this late has some other cause.
-  const isOpen = tracker.remaining > 0 || nowMs - tracker.startedMs < OPEN_TIMEOUT_MS;
+  const isOpen = tracker.remaining > 0 || nowMs - tracker.startedAtMs < OPEN_TIMEOUT_MS;
   return isOpen ? task : undefined;
 }
 
@@ -249,7 +355,7 @@ function updateGlobal(progress: Progress, summary: PgSummary, nowMs: number): vo
   const unclean = summary.pgCount - countPgsInState(summary, "clean");
   if (progress.global === undefined) {
     if (unclean === 0) return;
-    progress.global = { number: progress.nextNumber++, tracker: createTracker(nowMs) };
+    progress.global = { id: progress.nextId++, tracker: createTracker(nowMs) };
   }
   const { global } = progress;
   const { tracker } = global;
@@ -261,27 +367,23 @@ function updateGlobal(progress: Progress, summary: PgSummary, nowMs: number): vo
 }
 
 function globalEvent(
-  { number, tracker }: { readonly number: number; readonly tracker: Tracker },
+  { id, tracker }: { readonly id: number; readonly tracker: Tracker },
   nowMs: number,
 ): ProgressEvent {
-  return eventOf({ number, title: GLOBAL_TITLE, unit: "pgs" }, tracker, nowMs);
+  return eventOf({ id, title: GLOBAL_TITLE, unit: "pgs" }, tracker, nowMs);
 }
 
-interface EventName {
-  readonly number: number;
+interface EventHeader {
+  readonly id: number;
   readonly title: string;
   readonly unit: ProgressEvent["unit"];
 }
 
-function eventOf(
-  { number, title, unit }: EventName,
-  tracker: Tracker,
-  nowMs: number,
-): ProgressEvent {
+function eventOf({ id, title, unit }: EventHeader, tracker: Tracker, nowMs: number): ProgressEvent {
   return {
-    id: `${number}`,
+    id: `${id}`,
     title,
-    startedAgoMs: ago(tracker.startedMs, nowMs),
+    startedAgoMs: ago(tracker.startedAtMs, nowMs),
     finishedAgoMs: undefined,
     unit,
     ...trackerStatus(tracker),
@@ -302,9 +404,9 @@ function finishIfIdle(
   tracker: Tracker,
   nowMs: number,
 ): boolean {
-  const { idleMs: finishedMs, startedMs } = tracker;
-  if (finishedMs === undefined || nowMs - finishedMs < FINISH_DELAY_MS) return false;
-  progress.finished.push({ event, startedMs, finishedMs });
+  const { finishedAtMs, startedAtMs } = tracker;
+  if (finishedAtMs === undefined || nowMs - finishedAtMs < FINISH_DELAY_MS) return false;
+  progress.finished.push({ event, startedAtMs, finishedAtMs });
   if (progress.finished.length > MAX_FINISHED_EVENTS) progress.finished.shift();
   return true;
 }

@@ -16,7 +16,7 @@ import { uploadMethods } from "./uploads.ts";
 
 export const expirationMethods = {
   async expireVersion(context, { sequence, role, tags, owner, ...request }) {
-    checkClocks(context, request.gatewayMs);
+    checkClocks(context, request.gatewayTimeMs);
     const rows = openForMutation(context, request);
     const versions = await KeyVersions.read(rows);
     const version = await versions.find({ type: "sequence", sequence });
@@ -37,14 +37,14 @@ export const expirationMethods = {
   },
 
   expireUpload(context, input) {
-    checkClocks(context, input.gatewayMs);
+    checkClocks(context, input.gatewayTimeMs);
     return uploadMethods.abortUpload(context, input);
   },
 } satisfies Partial<MethodsOf<typeof indexClass>>;
 
 /** Rejects a gateway with clock skew: a clock that runs ahead would expire objects early. */
-function checkClocks(context: MethodContext, gatewayMs: number): void {
-  const skewMs = gatewayMs - context.wallMs;
+function checkClocks(context: MethodContext, gatewayTimeMs: number): void {
+  const skewMs = gatewayTimeMs - context.wallMs;
   if (Math.abs(skewMs) <= MAX_CLOCK_SKEW_MS) return;
   const seconds = Math.round(Math.abs(skewMs) / 1_000);
   failWith(context, "CLOCK_SKEW", `the gateway is ${seconds} s ${skewMs > 0 ? "ahead" : "behind"}`);

@@ -31,7 +31,7 @@ export const gcMethods = {
   async oldIntents(context, { bucket, ageMs, ...range }) {
     const { rows, cursor } = await readPage(openShard(context, bucket), "i", range);
     const isOld = ({ value }: { readonly value: Uint8Array }) =>
-      decode(intentRow, value).sinceMs + ageMs <= context.wallMs;
+      decode(intentRow, value).renewedAtMs + ageMs <= context.wallMs;
     return { intents: rows.filter(isOld).map(({ key }) => key), cursor };
   },
 
@@ -58,8 +58,8 @@ export const gcMethods = {
   async oldDeletes(context, { bucket, ageMs, ...range }) {
     const { rows, cursor } = await readPage(openShard(context, bucket), "x", range);
     const deletes = rows.flatMap(({ key, value }) => {
-      const { stripes, sinceMs, bytes } = decode(deferredRow, value);
-      return sinceMs + ageMs <= context.wallMs ? [{ row: key, stripes, bytes }] : [];
+      const { stripes, queuedAtMs, bytes } = decode(deferredRow, value);
+      return queuedAtMs + ageMs <= context.wallMs ? [{ row: key, stripes, bytes }] : [];
     });
     return { deletes, cursor };
   },
@@ -82,9 +82,9 @@ export const gcMethods = {
       if (!needsSecondPass) continue;
       // Queue the second pass under a new key, so that a concurrent collector that is finishing the
       // first pass does not remove it.
-      const sinceMs = context.wallMs + SECOND_PASS_DELAY_MS;
+      const queuedAtMs = context.wallMs + SECOND_PASS_DELAY_MS;
       const rows = new KeyRows(shard, positionOfKey(keyOfRow(row)));
-      deferDelete(rows, stripes, { needsSecondPass: false, sinceMs, bytes: 0 });
+      deferDelete(rows, stripes, { needsSecondPass: false, queuedAtMs, bytes: 0 });
     }
     shard.save();
     return {};

@@ -1,6 +1,6 @@
 /**
  * Scans the rows (omap entries) of one kind in key order for a listing, rolling keys up into common
- * prefixes ("groups"). The scan seeks past a large group but reads through small ones, which is
+ * prefixes. The scan seeks past a large group of keys but reads through small ones, which is
  * cheaper than a seek for each.
  */
 import { compareBytes, decodeUtf8, utf8 } from "../../../cluster/base/bytes.ts";
@@ -15,6 +15,7 @@ import {
   rangeOfKind,
 } from "../../../cluster/client/class/bucket-index/index-keys.ts";
 import type { OmapEntry } from "../../../cluster/message/osd-op.ts";
+import { compareEnds } from "../../store/position.ts";
 import type { Shard } from "./shard.ts";
 
 /** Maximum rows scanned per operation. The listing continues on the next page. */
@@ -39,7 +40,7 @@ export interface ListQuery {
 }
 
 export type ScanItem =
-  | { readonly type: "group"; readonly prefix: string }
+  | { readonly type: "commonPrefix"; readonly prefix: string }
   | { readonly type: "row"; readonly row: OmapEntry }
   /** The scan reached its limit for one operation. Resume at `end`. */
   | { readonly type: "pause"; readonly end: IndexPosition };
@@ -52,12 +53,13 @@ export async function* scanKeys(
   /** Rows that match are skipped. A common prefix that has only such rows is not listed. */
   isHidden: (value: Uint8Array) => boolean = () => false,
 ): AsyncGenerator<readonly ScanItem[]> {
-  const until = minPosition(header.to, positionAfterPrefix(prefix));
+  const prefixEnd = positionAfterPrefix(prefix);
+  const until = compareEnds(header.to, prefixEnd) < 0 ? header.to : prefixEnd;
   const bounds = rangeOfKind(kind, { from: maxPosition(start, positionOfPrefix(prefix)), until });
   const findCommonPrefix = createCommonPrefixFinder(prefix, delimiter);
   let { from } = bounds;
-  let wanted = limit + 1;
-  let readRows = delimiter === "" ? Math.min(wanted, MAX_READ_ROWS) : INITIAL_READ_ROWS;
+  let remainingItems = limit + 1;
+  let readRows = delimiter === "" ? Math.min(remainingItems, MAX_READ_ROWS) : INITIAL_READ_ROWS;
   let uploadBytes = 0;
   for (let scanned = 0; scanned < MAX_SCANNED_ROWS && uploadBytes < MAX_UPLOAD_PAGE_BYTES; ) {
     if (kind === "m") readRows = Math.min(readRows, MAX_UPLOAD_READ_ROWS);
@@ -72,7 +74,7 @@ export async function* scanKeys(
         items.push({ type: "row", row });
         continue;
       }
-      items.push({ type: "group", prefix: group });
+      items.push({ type: "commonPrefix", prefix: group });
       const end = positionAfterPrefix(group);
       // No key can sort after this common prefix.
       if (end === undefined) return yield items;
@@ -83,13 +85,15 @@ export async function* scanKeys(
     if (last === undefined || page.isComplete) return;
     scanned += page.rows.length;
     if (kind === "m") for (const { value } of page.rows) uploadBytes += value.byteLength;
-    wanted = Math.max(1, wanted - items.length);
+    remainingItems = Math.max(1, remainingItems - items.length);
     const isInGroup = groupEnd !== undefined && compareBytes(last.key, groupEnd) < 0;
     from = isInGroup && groupEnd !== undefined ? groupEnd : afterRow(last.key);
     // Assume that the next rows yield items at the same rate as the last ones.
-    const expected = Math.ceil((wanted * page.rows.length) / items.length);
-    const isLarge = isInGroup && items.length === 1;
-    readRows = isLarge ? MIN_READ_ROWS : Math.max(MIN_READ_ROWS, Math.min(expected, MAX_READ_ROWS));
+    const expectedRows = Math.ceil((remainingItems * page.rows.length) / items.length);
+    const isLargeGroup = isInGroup && items.length === 1;
+    readRows = isLargeGroup
+      ? MIN_READ_ROWS
+      : Math.max(MIN_READ_ROWS, Math.min(expectedRows, MAX_READ_ROWS));
   }
   yield [{ type: "pause", end: positionOfRow(from) }];
 }
@@ -111,13 +115,4 @@ function createCommonPrefixFinder(
 
 function maxPosition(left: IndexPosition, right: IndexPosition): IndexPosition {
   return compareBytes(left, right) > 0 ? left : right;
-}
-
-/** Undefined means unbounded. */
-function minPosition(
-  left: IndexPosition | undefined,
-  right: IndexPosition | undefined,
-): IndexPosition | undefined {
-  if (left === undefined || right === undefined) return left ?? right;
-  return compareBytes(left, right) < 0 ? left : right;
 }

@@ -72,10 +72,10 @@ export class KeyVersions {
     return (await this.#rows.shard.context.getRange(range)).rows.length === count;
   }
 
-  async find(which: VersionSelector): Promise<IndexedVersion | undefined> {
+  async find(selector: VersionSelector): Promise<IndexedVersion | undefined> {
     const { current } = this;
-    if (which.type === "current") return current;
-    const sequence = which.type === "null" ? this.#nullSequence() : which.sequence;
+    if (selector.type === "current") return current;
+    const sequence = selector.type === "null" ? this.#nullSequence() : selector.sequence;
     if (sequence === undefined) return undefined;
     if (sequence === current?.sequence) return current;
     return await this.#rows.read(noncurrentRow, "v", noncurrentSuffix(sequence));
@@ -103,7 +103,7 @@ export class KeyVersions {
     const version: IndexedVersion = {
       summary,
       sequence,
-      modifiedMs: shard.timestampOf(mutation),
+      modifiedAtMs: shard.timestampOf(mutation),
       isNull,
       isDeleteMarker: stored === undefined,
       isStriped: stored?.data.type === "striped",
@@ -228,10 +228,10 @@ function maxStripeBytes(stripes: readonly Stripes[]): number {
 export function deferDelete(
   rows: KeyRows,
   stripes: readonly Stripes[],
-  { needsSecondPass = false, sinceMs = rows.shard.wallMs, bytes = maxStripeBytes(stripes) } = {},
+  { needsSecondPass = false, queuedAtMs = rows.shard.wallMs, bytes = maxStripeBytes(stripes) } = {},
 ): void {
   const { shard } = rows;
-  const deferred = { stripes, sinceMs, needsSecondPass, bytes };
+  const deferred = { stripes, queuedAtMs, needsSecondPass, bytes };
   const key = rows.rowKey("x", sequenceSuffix(shard.nextSequence()));
   shard.setRow(key, encode(deferredRow, deferred), 0);
 }

@@ -46,7 +46,7 @@ const STRING_FIELD_COUNT = 4;
  * The row starts with:
  *
  *   | u8 1 | u53 size | str etag, owner, storageClass, checksum |
- *   | u53 sequence | u53 modifiedMs | bool isNull | bool isDeleteMarker |
+ *   | u53 sequence | u53 modifiedAtMs | bool isNull | bool isDeleteMarker |
  */
 export function sliceListedFields(entry: Uint8Array): Uint8Array {
   return entry.subarray(1, findEndOfListedFields(entry));
@@ -59,7 +59,7 @@ export function isDeleteMarker(entry: Uint8Array): boolean {
 function findEndOfListedFields(entry: Uint8Array): number {
   assert(entry[0] === ENTRY_VERSION, "unsupported encoding version of an index entry");
   let at = 1 + NUMBER_SIZE;
-  for (let text = 0; text < STRING_FIELD_COUNT; text++) {
+  for (let field = 0; field < STRING_FIELD_COUNT; field++) {
     const size =
       (entry[at] as number) |
       ((entry[at + 1] as number) << 8) |
@@ -72,19 +72,19 @@ function findEndOfListedFields(entry: Uint8Array): number {
 
 export const uploadRow = versioned(1, startedUpload);
 
-interface Group {
-  readonly type: "group";
+interface CommonPrefix {
+  readonly type: "commonPrefix";
   readonly prefix: string;
 }
 type Pause = Extract<ScanItem, { readonly type: "pause" }>;
 /** Listing items, in batches. */
-type ItemStream<Item> = AsyncGenerator<readonly (Item | Group | Pause)[]>;
+type ItemStream<Item> = AsyncGenerator<readonly (Item | CommonPrefix | Pause)[]>;
 
 interface UploadItem {
   readonly type: "upload";
   readonly key: string;
   readonly upload: string;
-  readonly started: StartedUpload;
+  readonly record: StartedUpload;
 }
 
 interface VersionItem {
@@ -115,7 +115,7 @@ async function collectPage<Item extends EncodedObject | VersionItem | UploadItem
   { from, limit }: ListQuery,
   stream: ItemStream<Item>,
 ) {
-  const items: (Item | Group)[] = [];
+  const items: (Item | CommonPrefix)[] = [];
   for await (const batch of stream) {
     for (const each of batch) {
       if (each.type === "pause") return { items, end: each.end, to, next };
@@ -131,10 +131,10 @@ async function collectPage<Item extends EncodedObject | VersionItem | UploadItem
 
 /** Returns the position at which the next page starts if this item ends a page. */
 function positionAfterItem(
-  item: Group | EncodedObject | VersionItem | UploadItem,
+  item: CommonPrefix | EncodedObject | VersionItem | UploadItem,
 ): IndexPosition | undefined {
   switch (item.type) {
-    case "group":
+    case "commonPrefix":
       return positionAfterPrefix(item.prefix);
     case "object":
       return positionAfterKey(decodeUtf8(item.key));
@@ -163,7 +163,7 @@ async function* scanVersions(shard: Shard, range: ListQuery): ItemStream<Version
   }
   const from = resumedKey === undefined ? range.from : positionAfterKey(resumedKey);
   for await (const batch of scanKeys(shard, "e", { ...range, from })) {
-    let items: (VersionItem | Group | Pause)[] = [];
+    let items: (VersionItem | CommonPrefix | Pause)[] = [];
     for (const item of batch) {
       if (item.type === "pause") {
         // The scan paused after a key whose noncurrent versions are already listed, so resume at
@@ -172,7 +172,7 @@ async function* scanVersions(shard: Shard, range: ListQuery): ItemStream<Version
         items.push(last === undefined ? item : { ...item, end: positionAfterKey(last) });
         continue;
       }
-      if (item.type === "group") {
+      if (item.type === "commonPrefix") {
         items.push(item);
         continue;
       }
@@ -219,11 +219,8 @@ async function* scanNoncurrent(
   const bounds = rangeOfKind("v", { from: start, until: positionAfterKey(key) });
   let { from } = bounds;
   for (;;) {
-    const { rows, isComplete } = await shard.context.getRange({
-      ...bounds,
-      from,
-      limit: MAX_PAGE_ITEMS,
-    });
+    const range = { ...bounds, from, limit: MAX_PAGE_ITEMS };
+    const { rows, isComplete } = await shard.context.getRange(range);
     yield rows.map(({ value }) => {
       const version = decode(noncurrentRow, value);
       return { type: "version", key, version, isCurrent: false };
@@ -240,7 +237,7 @@ async function* scanUploads(shard: Shard, range: ListQuery): ItemStream<UploadIt
       if (item.type !== "row") return item;
       const { key, value } = item.row;
       const upload = decodeUtf8(suffixOfRow(key));
-      return { type: "upload", key: keyOfRow(key), upload, started: decode(uploadRow, value) };
+      return { type: "upload", key: keyOfRow(key), upload, record: decode(uploadRow, value) };
     });
   }
 }

@@ -45,12 +45,12 @@ function checkRemoval(
 }
 
 function meetsCondition(
-  { ifMatch, modifiedMs, size }: IndexCondition,
+  { ifMatch, modifiedAtMs, size }: IndexCondition,
   target: IndexedVersion,
 ): boolean {
   return (
     (ifMatch === undefined || matchesEtag(ifMatch, target)) &&
-    (modifiedMs === undefined || toSeconds(modifiedMs) === toSeconds(target.modifiedMs)) &&
+    (modifiedAtMs === undefined || toSeconds(modifiedAtMs) === toSeconds(target.modifiedAtMs)) &&
     (size === undefined || size === target.summary.size)
   );
 }
@@ -70,10 +70,11 @@ function toSeconds(ms: number): number {
 export const intentRow = versioned(1, intent);
 
 export const objectMethods = {
-  async get(context, { which, ...request }) {
+  async get(context, { selector, ...request }) {
     const versions = await KeyVersions.read(openForKey(context, request));
-    const version = await versions.find(which);
-    if (version === undefined) return failWith(context, notFoundCode(which));
+    const version = await versions.find(selector);
+    if (version === undefined)
+      return failWith(context, selector.type === "current" ? "NO_KEY" : "NO_VERSION");
     const stored = await versions.details(version);
     return { version, isCurrent: version.sequence === versions.current?.sequence, stored };
   },
@@ -88,12 +89,12 @@ export const objectMethods = {
     return toWriteResult(rows.shard, version);
   },
 
-  async remove(context, { which, condition, owner, ...request }) {
+  async remove(context, { selector, condition, owner, ...request }) {
     const rows = openForMutation(context, request);
     const versions = await KeyVersions.read(rows);
-    const target = await versions.find(which);
+    const target = await versions.find(selector);
     checkRemoval(context, condition, target);
-    const addsMarker = which.type === "current" && rows.shard.header.versioning !== "off";
+    const addsMarker = selector.type === "current" && rows.shard.header.versioning !== "off";
     // A conditional delete of a missing object does not add a delete marker.
     if (target === undefined && (!addsMarker || condition !== undefined)) return {};
     let version = target;
@@ -125,12 +126,8 @@ export const objectMethods = {
   },
 } satisfies Partial<MethodsOf<typeof indexClass>>;
 
-function notFoundCode({ type }: { readonly type: string }): "NO_KEY" | "NO_VERSION" {
-  return type === "current" ? "NO_KEY" : "NO_VERSION";
-}
-
-export function toWriteResult({ isLarge }: Shard, version: IndexedVersion) {
-  return { version: toVersionRef(version), modifiedMs: version.modifiedMs, isLarge };
+export function toWriteResult({ needsSplit }: Shard, version: IndexedVersion) {
+  return { version: toVersionRef(version), modifiedAtMs: version.modifiedAtMs, needsSplit };
 }
 
 function toVersionRef({ sequence, isNull, isDeleteMarker }: IndexedVersion) {

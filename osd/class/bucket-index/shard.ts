@@ -61,11 +61,10 @@ export class Shard {
    * Returns a mutation's timestamp: the later of the OSD's and the gateway's clocks, so that one
    * slow clock cannot make lifecycle rules expire new data.
    */
-  timestampOf({ gatewayMs }: KeyMutation): number {
-    return Math.max(this.wallMs, gatewayMs);
+  timestampOf({ gatewayTimeMs }: KeyMutation): number {
+    return Math.max(this.wallMs, gatewayTimeMs);
   }
 
-  /** Whether the shard owns this position. */
   owns(position: IndexPosition): boolean {
     const { from, to } = this.header;
     return (
@@ -118,7 +117,7 @@ export class Shard {
   }
 
   /** Whether the shard should be split. The limits bound the duration of a split or a recovery. */
-  get isLarge(): boolean {
+  get needsSplit(): boolean {
     const { rows, rowBytes } = this.#counts;
     return rows > SPLIT_THRESHOLD_ROWS || rowBytes > SPLIT_THRESHOLD_BYTES;
   }

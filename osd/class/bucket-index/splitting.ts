@@ -41,20 +41,21 @@ const TAIL_DIVISOR = 16;
 const MAX_ROWS_TO_FREEZE = 64;
 
 export const splittingMethods = {
-  async beginSplit(context, { bucket, token, target, written }) {
+  async beginSplit(context, { bucket, token, target, triggerKey }) {
     const shard = openShard(context, bucket);
     const { state, split } = shard.header;
-    const isStale = split !== undefined && split.sinceMs + SPLIT_TIMEOUT_MS < context.wallMs;
+    const isStale =
+      split !== undefined && split.phaseStartedAtMs + SPLIT_TIMEOUT_MS < context.wallMs;
     if (state !== "open" || (split !== undefined && (!isStale || split.isFrozen))) {
       failWith(context, "BUSY");
     }
-    const tail = await findTailSplit(shard, positionOfKey(written));
+    const tail = await findTailSplit(shard, positionOfKey(triggerKey));
     const at = tail ?? (await findMedianKey(shard)) ?? failWith(context, "TOO_SMALL");
     // Sequential writes all hit the tail, so a brief freeze is cheaper than writing them twice.
     const isFrozen = tail !== undefined && (await hasFewRowsFrom(shard, at));
     shard.endSplit();
-    const { wallMs: sinceMs } = context;
-    shard.header.split = { token, at, target, isFrozen, sinceMs, changes: 0 };
+    const phaseStartedAtMs = context.wallMs;
+    shard.header.split = { token, at, target, isFrozen, phaseStartedAtMs, changes: 0 };
     shard.save();
     return { at, isFrozen };
   },
@@ -88,8 +89,8 @@ export const splittingMethods = {
     const values = await context.getRows(keys);
     return {
       rows: keys.map((key, index) => ({ key, value: values[index] })),
-      last: after + rows.length,
-      left: changes - after - rows.length,
+      lastChange: after + rows.length,
+      remaining: changes - after - rows.length,
     };
   },
 
@@ -112,7 +113,7 @@ export const splittingMethods = {
   freeze(context, { bucket, token }) {
     const shard = openShard(context, bucket);
     const split = requireSplit(shard, token);
-    shard.header.split = { ...split, isFrozen: true, sinceMs: context.wallMs };
+    shard.header.split = { ...split, isFrozen: true, phaseStartedAtMs: context.wallMs };
     shard.save();
     return {};
   },
@@ -191,11 +192,11 @@ async function findTailSplit(shard: Shard, position: IndexPosition) {
  * all kinds are counted, because one key can have many versions.
  */
 async function hasFewRowsFrom({ context, header }: Shard, at: IndexPosition): Promise<boolean> {
-  let left = MAX_ROWS_TO_FREEZE;
+  let remainingRows = MAX_ROWS_TO_FREEZE;
   for (const kind of ROW_KINDS) {
     const range = rangeOfKind(kind, { from: at, until: header.to });
-    left -= (await context.getRange({ ...range, limit: left + 1 })).rows.length;
-    if (left < 0) return false;
+    remainingRows -= (await context.getRange({ ...range, limit: remainingRows + 1 })).rows.length;
+    if (remainingRows < 0) return false;
   }
   return true;
 }
@@ -204,18 +205,15 @@ async function hasFewRowsFrom({ context, header }: Shard, at: IndexPosition): Pr
 async function findMedianKey({ context, header }: Shard) {
   const { from, to, counts } = header;
   const range = rangeOfKind("e", { from, until: to });
-  let left = Math.floor(counts.keys / 2);
+  let remainingKeys = Math.floor(counts.keys / 2);
   let start = range.from;
   for (;;) {
-    const page = await context.getRange({
-      ...range,
-      from: start,
-      limit: Math.min(left + 1, 1_000),
-    });
+    const limit = Math.min(remainingKeys + 1, PAGE_ROWS);
+    const page = await context.getRange({ ...range, from: start, limit });
     const last = page.rows.at(-1);
     if (last === undefined) return undefined;
-    left -= page.rows.length;
-    if (left < 0) return counts.keys < 2 ? undefined : positionOfKey(keyOfRow(last.key));
+    remainingKeys -= page.rows.length;
+    if (remainingKeys < 0) return counts.keys < 2 ? undefined : positionOfKey(keyOfRow(last.key));
     if (page.isComplete) return undefined;
     start = afterRow(last.key);
   }

@@ -76,12 +76,12 @@ export const uploadMethods = {
       countPart(rows.shard, replaced, -1);
       deferSegments(rows, [replaced.part]);
     }
-    const modifiedMs = rows.shard.timestampOf(request);
-    const stored = { part, modifiedMs, isCounted: true };
+    const modifiedAtMs = rows.shard.timestampOf(request);
+    const stored = { part, modifiedAtMs, isCounted: true };
     countPart(rows.shard, stored, 1);
     rows.shard.setRow(key, encode(partRow, stored), before?.byteLength ?? 0);
     rows.shard.save();
-    return { modifiedMs };
+    return { modifiedAtMs };
   },
 
   async listParts(context, { upload, after, limit, ...request }) {
@@ -121,10 +121,7 @@ export const uploadMethods = {
   async abortUpload(context, { upload, ...request }) {
     const rows = openForMutation(context, request);
     const parts = await removeUpload(rows, upload);
-    deferSegments(
-      rows,
-      parts.map(({ uploaded }) => uploaded.part),
-    );
+    deferParts(rows, parts);
     rows.shard.save();
     return {};
   },
@@ -137,10 +134,7 @@ export const uploadMethods = {
     for (const { key: row } of uploads) {
       const rows = new KeyRows(shard, positionOfKey(keyOfRow(row)));
       const parts = await removeUpload(rows, decodeUtf8(suffixOfRow(row)));
-      deferSegments(
-        rows,
-        parts.map(({ uploaded }) => uploaded.part),
-      );
+      deferParts(rows, parts);
       // Stop here: aborting a second large upload could exceed the limits of one operation.
       if (parts.length > MAX_SINGLE_REMOVALS) {
         shard.save();
@@ -154,6 +148,11 @@ export const uploadMethods = {
 
 export function countPart(shard: Shard, { part, isCounted }: StoredPart, by: 1 | -1): void {
   if (isCounted) shard.count({ bytes: by * part.size });
+}
+
+function deferParts(rows: KeyRows, parts: readonly PartRow[]): void {
+  const segments = parts.map(({ uploaded }) => uploaded.part);
+  deferSegments(rows, segments);
 }
 
 async function requireUpload(rows: KeyRows, upload: string): Promise<Uint8Array> {

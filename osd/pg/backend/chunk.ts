@@ -36,6 +36,12 @@ export async function findChunkEnd(
   return undefined;
 }
 
+/** Returns the range that contains only this object. */
+export function rangeOfObject({ object: name, hash }: ObjectRef): PositionRange {
+  const from = positionOf({ hash, name });
+  return { from, until: successorOf(from) };
+}
+
 export interface ScannedRange {
   readonly objects: readonly ScannedObject[];
   /** Exclusive end of the range covered. Undefined means the end of the pool. */

@@ -19,7 +19,7 @@ export class Interval {
   readonly since: Epoch;
   readonly mapping: PgMapping;
   readonly #clock: Clock;
-  readonly #startMs: number;
+  readonly #startedAtMs: number;
   readonly #endCallbacks = new Set<() => void>();
   /** Mirrors `signal.aborted`, which is too slow for the hot path. */
   #hasEnded = false;
@@ -29,11 +29,11 @@ export class Interval {
     this.since = since;
     this.mapping = mapping;
     this.#clock = clock;
-    this.#startMs = clock.nowMs();
+    this.#startedAtMs = clock.nowMs();
   }
 
   get ageMs(): number {
-    return this.#clock.nowMs() - this.#startMs;
+    return this.#clock.nowMs() - this.#startedAtMs;
   }
 
   /**

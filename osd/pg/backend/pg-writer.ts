@@ -14,7 +14,7 @@ import type { ObjectVersion } from "../../../cluster/message/object-version.ts";
 import { VERSION_ZERO } from "../../../cluster/message/object-version.ts";
 import type { ObjectKey, ObjectStore, OpenObject, Transaction } from "../../store/object-store.ts";
 import type { ObjectRef } from "../../types/log-entry.ts";
-import type { ObjectChange } from "../../types/object-change.ts";
+import { EMPTY_CHANGE, type ObjectChange } from "../../types/object-change.ts";
 import type { LocalPg } from "../state/local-pg.ts";
 
 type PgTransaction = Omit<Transaction, "sequencer">;
@@ -81,16 +81,10 @@ export class PgWriter {
   remove(objects: readonly ObjectRef[], rows: readonly Write[]): Promise<void> {
     const { pool } = this.#local.pg;
     const keys = objects.map(({ object, hash }) => ({ pool, hash, name: object }));
+    const removal = { change: removalChange(VERSION_ZERO), payload: EMPTY_BYTES };
     return this.apply(
       keys,
-      (opened) => ({
-        changes: opened.map((object) => ({
-          object,
-          change: removalChange(VERSION_ZERO),
-          payload: EMPTY_BYTES,
-        })),
-        rows,
-      }),
+      (opened) => ({ changes: opened.map((object) => ({ object, ...removal })), rows }),
       IGNORE_CORRUPTION,
     );
   }
@@ -161,15 +155,5 @@ export class PgWriter {
 }
 
 export function removalChange(version: ObjectVersion): ObjectChange {
-  return {
-    version,
-    exists: false,
-    isFresh: false,
-    keepBytes: 0,
-    size: 0,
-    writes: [],
-    attributes: [],
-    removedRanges: [],
-    rows: [],
-  };
+  return { version, ...EMPTY_CHANGE, exists: false };
 }

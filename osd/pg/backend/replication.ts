@@ -9,11 +9,13 @@
 import { assert, assertDefined } from "../../../cluster/base/assert.ts";
 import { concatBytes, EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
+import type { OsdMessageOf } from "../../message/peer-messages.ts";
 import type { OpenObject } from "../../store/object-store.ts";
 import type { LogEntry } from "../../types/log-entry.ts";
 import type { ObjectChange } from "../../types/object-change.ts";
 import type { LocalPg } from "../state/local-pg.ts";
 import { type Interval, IntervalEnded } from "./interval.ts";
+import { requestHeader } from "./pg-context.ts";
 import type { PgHost } from "./pg-host.ts";
 import type { PgPeer } from "./pg-peer.ts";
 
@@ -29,14 +31,7 @@ export interface ReplicatedWrite {
   readonly trimTo: number;
 }
 
-export interface ReplicaAck {
-  /** The peer has durably applied all writes up to this number. */
-  readonly number: number;
-  /** The peer has durably logged all writes up to this number, so they need no resending. */
-  readonly logged: number;
-  /** The peer received a write out of sequence. */
-  readonly isBehind: boolean;
-}
+export type ReplicaAck = Pick<OsdMessageOf<"replicated">, "appliedUpTo" | "loggedUpTo" | "hasGap">;
 
 /** Sends a PG's writes to one peer in order, with cumulative acks and go-back-N retransmission. */
 export class ReplicaStream {
@@ -47,7 +42,7 @@ export class ReplicaStream {
   /** Number of leading `#writes` that have been sent. */
   #sentCount = 0;
   #sentBytes = 0;
-  #progressMs = 0;
+  #lastProgressAtMs = 0;
 
   /** `deliver` returns false if the transport cannot accept the write now. */
   constructor(ackedNumber: number, deliver: (write: ReplicatedWrite) => boolean) {
@@ -61,14 +56,14 @@ export class ReplicaStream {
       previous === undefined || write.entry.version.number === previous + 1,
       "writes must be replicated in log order",
     );
-    if (this.#writes.length === 0) this.#progressMs = nowMs;
+    if (this.#writes.length === 0) this.#lastProgressAtMs = nowMs;
     this.#writes.push(write);
     this.#sendPending();
   }
 
-  handleAck({ number, logged, isBehind }: ReplicaAck, nowMs: number): void {
+  handleAck({ appliedUpTo, loggedUpTo, hasGap }: ReplicaAck, nowMs: number): void {
     let count = 0;
-    while ((this.#writes[count]?.entry.version.number ?? Number.POSITIVE_INFINITY) <= logged) {
+    while ((this.#writes[count]?.entry.version.number ?? Number.POSITIVE_INFINITY) <= loggedUpTo) {
       if (count < this.#sentCount) this.#sentBytes -= estimateSize(this.#writes[count]);
       count += 1;
     }
@@ -76,9 +71,9 @@ export class ReplicaStream {
     if (count > 0) {
       this.#writes = this.#writes.slice(count);
       this.#sentCount = Math.max(0, this.#sentCount - count);
-      this.#progressMs = nowMs;
+      this.#lastProgressAtMs = nowMs;
     }
-    this.ackedNumber = Math.max(this.ackedNumber, number);
+    this.ackedNumber = Math.max(this.ackedNumber, appliedUpTo);
     const isAllLogged = newest !== undefined && this.#writes.length === 0;
     if (isAllLogged && newest.entry.version.number > this.ackedNumber) {
       // The peer has logged the write but must repair its object first, and the only ack that
@@ -87,19 +82,19 @@ export class ReplicaStream {
       this.#sentCount = 1;
       this.#sentBytes += estimateSize(this.#writes[0]);
     }
-    if (isBehind) this.#rewind(nowMs);
+    if (hasGap) this.#rewind(nowMs);
     this.#sendPending();
   }
 
   tick(nowMs: number): void {
-    if (this.#writes.length > 0 && nowMs - this.#progressMs >= RESEND_MS) this.#rewind(nowMs);
+    if (this.#writes.length > 0 && nowMs - this.#lastProgressAtMs >= RESEND_MS) this.#rewind(nowMs);
     this.#sendPending();
   }
 
   #rewind(nowMs: number): void {
     this.#sentCount = 0;
     this.#sentBytes = 0;
-    this.#progressMs = nowMs;
+    this.#lastProgressAtMs = nowMs;
   }
 
   #sendPending(): void {
@@ -185,7 +180,7 @@ export class Replication {
     const bytes = payload.length === 0 ? EMPTY_BYTES : concatBytes(...payload);
     const rows = [this.#local.append(entry, nowMs)];
     const trimTo = this.#trimPoint();
-    rows.push(...this.#local.trimTo(trimTo, { nowMs }));
+    rows.push(...this.#local.trimTo(trimTo, nowMs));
     assert(
       this.#local.log.tail.number <= this.#committedNumber,
       "uncommitted log entries must not be trimmed",
@@ -195,15 +190,10 @@ export class Replication {
     for (const peer of this.#peers) {
       if (entry.isRemoval) peer.missing.delete(entry.object);
       const sendsData = peer.isBackfilled(entry) && !peer.missing.has(entry.object);
-      this.#streams.get(peer.osd)?.push(
-        {
-          entry,
-          change: sendsData ? change : undefined,
-          payload: sendsData ? bytes : EMPTY_BYTES,
-          trimTo,
-        },
-        nowMs,
-      );
+      const data = sendsData
+        ? { change, payload: bytes }
+        : { change: undefined, payload: EMPTY_BYTES };
+      this.#streams.get(peer.osd)?.push({ entry, trimTo, ...data }, nowMs);
     }
     this.#inFlight.set(entry.object, number);
     const changes = [{ object, change, payload: bytes }];
@@ -264,8 +254,11 @@ export class Replication {
   }
 
   #deliver(osd: OsdId, { entry, change, payload, trimTo }: ReplicatedWrite): boolean {
-    const { sender } = this.#host;
-    const header = { sender, pg: this.#local.pg, since: this.#interval.since };
+    const header = requestHeader({
+      host: this.#host,
+      local: this.#local,
+      interval: this.#interval,
+    });
     return this.#host.send(osd, { type: "replicate", ...header, entry, change, trimTo }, payload);
   }
 

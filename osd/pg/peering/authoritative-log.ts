@@ -10,6 +10,7 @@ import { assert, assertDefined } from "../../../cluster/base/assert.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import { membersOf, type PgMapping } from "../../../cluster/map/pg-interval.ts";
 import { compareVersions } from "../../../cluster/message/object-version.ts";
+import { compareEnds } from "../../store/position.ts";
 import type { PgInfo } from "../state/pg-info.ts";
 
 export type PgInfos = ReadonlyMap<OsdId, PgInfo>;
@@ -60,20 +61,12 @@ function isBetter(
 ): boolean {
   const byHead = compareVersions(info.lastUpdate, best.lastUpdate);
   if (byHead !== 0) return byHead > 0;
-  const byBackfill = compareLastBackfill(info.lastBackfill, best.lastBackfill);
+  const byBackfill = compareEnds(info.lastBackfill, best.lastBackfill);
   if (byBackfill !== 0) return byBackfill > 0;
   // A longer log lets more peers recover without backfill.
   const byTail = compareVersions(best.logTail, info.logTail);
   if (byTail !== 0) return byTail > 0;
   return osd === self && bestOsd !== self;
-}
-
-/** Undefined (complete) sorts after every position. */
-function compareLastBackfill(left: Uint8Array | undefined, right: Uint8Array | undefined): number {
-  if (left === undefined || right === undefined) {
-    return Number(left === undefined) - Number(right === undefined);
-  }
-  return Buffer.compare(left, right);
 }
 
 function canRecoverFromLog({ lastUpdate }: PgInfo, { logTail }: PgInfo): boolean {
@@ -135,15 +128,15 @@ export function chooseActing(
  * the PG would alternate between the two sets forever.
  */
 export function chooseFinalActing({ up, acting, size }: PgMapping): readonly OsdId[] | undefined {
-  const [wanted, current] = [membersOf(up), membersOf(acting)];
-  const padding = current.filter((osd) => !wanted.includes(osd)).slice(0, size - wanted.length);
-  if (wanted.length >= size || padding.length === 0) {
-    const isUpSet = current.every((osd, index) => osd === wanted[index]);
-    const isCurrent = isUpSet && current.length === wanted.length && up.primary === acting.primary;
+  const [upOsds, current] = [membersOf(up), membersOf(acting)];
+  const padding = current.filter((osd) => !upOsds.includes(osd)).slice(0, size - upOsds.length);
+  if (upOsds.length >= size || padding.length === 0) {
+    const isUpSet = current.every((osd, index) => osd === upOsds[index]);
+    const isCurrent = isUpSet && current.length === upOsds.length && up.primary === acting.primary;
     return isCurrent ? undefined : [];
   }
   const primary = up.primary ?? acting.primary;
-  const all = new Set([...(primary === undefined ? [] : [primary]), ...wanted, ...padding]);
+  const all = new Set([...(primary === undefined ? [] : [primary]), ...upOsds, ...padding]);
   const isCurrent = acting.primary === primary && current.length === all.size;
   return isCurrent ? undefined : [...all];
 }

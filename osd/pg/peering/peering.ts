@@ -19,8 +19,8 @@ import {
 } from "../../../cluster/message/object-version.ts";
 import type { LogEntry } from "../../types/log-entry.ts";
 import type { Interval } from "../backend/interval.ts";
+import { type PgContext, requestHeader } from "../backend/pg-context.ts";
 import type { PgHost } from "../backend/pg-host.ts";
-import type { PgWriter } from "../backend/pg-writer.ts";
 import type { Duplicate } from "../state/duplicates.ts";
 import type { LocalPg } from "../state/local-pg.ts";
 import type { AuthoritativeLog } from "../state/merge-log.ts";
@@ -37,13 +37,9 @@ import {
 /** How often blocked peering is retried when no new map arrives. */
 const RETRY_MS = 1_000;
 
-export interface PeeringContext {
-  readonly host: PgHost;
-  readonly local: LocalPg;
-  readonly writer: PgWriter;
-  readonly interval: Interval;
+export interface PeeringContext extends PgContext {
   /** Time left on the read lease that this OSD granted to an earlier primary (invariant O2). */
-  leaseLeftMs(): number;
+  leaseRemainingMs(): number;
   /**
    * OSDs to query in addition to the prior set, normally those that sent a notify. A PG that was
    * remapped before its first write has no past intervals, yet only its former OSDs are complete.
@@ -55,7 +51,7 @@ export interface PeeringResult {
   readonly choice: ActingChoice;
   readonly infos: ReadonlyMap<OsdId, PgInfo>;
   /** Local time by which the read leases of all earlier primaries have expired. */
-  readonly leasesEndMs: number;
+  readonly leasesExpireAtMs: number;
 }
 
 export type PeeringBlocker =
@@ -77,9 +73,9 @@ export async function runPeering(
     let collected = await collectInfos(context, onBlocked);
     let authoritativeOsd = findAuthoritativeOsd(collected.infos, host.self);
     if (authoritativeOsd === undefined) {
-      const { hasLost, down } = findLostOsds(priorSetInput(context));
-      if (!hasLost || down.size > 0) {
-        onBlocked(hasLost ? { type: "down", blockedBy: down } : { type: "incomplete" });
+      const { hasLostOsd, down } = findLostOsds(priorSetInput(context));
+      if (!hasLostOsd || down.size > 0) {
+        onBlocked(hasLostOsd ? { type: "down", blockedBy: down } : { type: "incomplete" });
         await waitForMap(context);
         continue;
       }
@@ -135,7 +131,7 @@ function priorSetInput({ host: { map }, local }: PeeringContext): PriorSetInput 
 
 interface CollectedInfos {
   readonly infos: Map<OsdId, PgInfo>;
-  readonly leasesEndMs: number;
+  readonly leasesExpireAtMs: number;
 }
 
 /** Collects the infos of the up set, the acting set and the prior set. */
@@ -143,30 +139,34 @@ async function collectInfos(
   context: PeeringContext,
   onBlocked: (blocker: PeeringBlocker | undefined) => void,
 ): Promise<CollectedInfos> {
-  const { host, local, writer, interval, leaseLeftMs, extraOsds = new Set() } = context;
+  const { host, local, writer, interval, extraOsds = new Set() } = context;
   await interval.waitFor(writer.flush());
   /** An undefined value means that the OSD does not have the PG. */
   const infos = new Map<OsdId, PgInfo | undefined>();
-  let leasesEndMs = host.clock.nowMs() + leaseLeftMs();
+  let leasesExpireAtMs = host.clock.nowMs() + context.leaseRemainingMs();
   for (;;) {
     const { history } = local.info;
-    const prior = buildPriorSet(priorSetInput(context));
+    const priorSet = buildPriorSet(priorSetInput(context));
     const { up, acting } = interval.mapping;
-    const probe = new Set([...membersOf(up), ...membersOf(acting), ...prior.probe, ...extraOsds]);
+    const probe = new Set([
+      ...membersOf(up),
+      ...membersOf(acting),
+      ...priorSet.probe,
+      ...extraOsds,
+    ]);
     probe.delete(host.self);
     const pending = [...probe].filter((osd) => !infos.has(osd));
     const responses = await Promise.all(
       pending.map(async (osd) => {
-        const { sender } = host;
-        const request = { type: "queryInfo", sender, pg: local.pg, since: interval.since } as const;
+        const request = { type: "queryInfo", ...requestHeader(context) } as const;
         return [osd, await host.call(interval, osd, request, "info")] as const;
       }),
     );
     let merged = history;
     for (const [osd, response] of responses) {
       if (response === undefined) continue;
-      const { info, leaseLeftMs: leftMs } = response.message;
-      leasesEndMs = Math.max(leasesEndMs, host.clock.nowMs() + leftMs);
+      const { info, leaseRemainingMs } = response.message;
+      leasesExpireAtMs = Math.max(leasesExpireAtMs, host.clock.nowMs() + leaseRemainingMs);
       infos.set(osd, info);
       if (info !== undefined) merged = mergeHistory(merged, info.history);
     }
@@ -174,28 +174,28 @@ async function collectInfos(
       merged.lastIntervalStarted > history.lastIntervalStarted ||
       merged.lastIntervalClean > history.lastIntervalClean;
     if (hasNewerHistory) local.updateInfo({ history: merged });
-    const isBlocked = prior.blockedBy.size > 0 && !hasNewerHistory;
+    const isBlocked = priorSet.blockedBy.size > 0 && !hasNewerHistory;
     if (isBlocked) {
-      onBlocked({ type: "down", blockedBy: prior.blockedBy });
-      await waitForMap({ host, interval });
+      onBlocked({ type: "down", blockedBy: priorSet.blockedBy });
+      await waitForMap(context);
       // The OSDs that responded may have restarted in the meantime.
       infos.clear();
       continue;
     }
     const hasAll = [...probe].every((osd) => infos.has(osd) || !isUp(host, osd));
     if (!hasAll || hasNewerHistory) continue;
-    assert(prior.blockedBy.size === 0, "peering must not proceed while a past interval blocks it");
+    assert(
+      priorSet.blockedBy.size === 0,
+      "peering must not proceed while a past interval blocks it",
+    );
     // While the PG is being created, an OSD without it counts as complete and empty.
     const isNew = pgEntry(host.map.creating, local.pg) !== undefined && local.log.head.number === 0;
     const peerInfos = [...infos].flatMap(([osd, info]) => {
       if (info !== undefined) return [[osd, info] as const];
       return isNew ? [[osd, EMPTY_PG_INFO] as const] : [];
     });
-    const all = new Map([[host.self, local.info], ...peerInfos]);
-    return {
-      infos: all,
-      leasesEndMs: haveOldPrimariesResponded(local, infos, host.self) ? 0 : leasesEndMs,
-    };
+    if (haveOldPrimariesResponded(local, infos, host.self)) leasesExpireAtMs = 0;
+    return { infos: new Map([[host.self, local.info], ...peerInfos]), leasesExpireAtMs };
   }
 }
 
@@ -222,11 +222,9 @@ export interface FetchedLog extends AuthoritativeLog {
  * Fetches a peer's log, in pages, from the newest entry that both logs share. Local entries after
  * that one are divergent. Returns undefined if the peer goes down.
  */
-export async function fetchLog(
-  { host, local, interval }: Pick<PeeringContext, "host" | "local" | "interval">,
-  from: OsdId,
-): Promise<FetchedLog | undefined> {
-  const header = { sender: host.sender, pg: local.pg, since: interval.since };
+export async function fetchLog(context: PgContext, from: OsdId): Promise<FetchedLog | undefined> {
+  const { host, local, interval } = context;
+  const header = requestHeader(context);
   let after: ObjectVersion = local.log.head;
   let base: ObjectVersion | undefined;
   const entries: LogEntry[] = [];
@@ -253,7 +251,7 @@ export async function fetchLog(
 
 /** Merges a fetched log and resolves when the result is durable. */
 export async function mergeFetchedLog(
-  { host, local, writer }: Pick<PeeringContext, "host" | "local" | "writer">,
+  { host, local, writer }: PgContext,
   log: FetchedLog,
 ): Promise<void> {
   const { rows, removed } = local.mergeLog(log, host.clock.nowMs());
@@ -277,9 +275,6 @@ function isUp({ map }: PgHost, osd: OsdId): boolean {
   return map.osds.get(osd)?.up === true;
 }
 
-async function waitForMap({
-  host,
-  interval,
-}: Pick<PeeringContext, "host" | "interval">): Promise<void> {
+async function waitForMap({ host, interval }: PgContext): Promise<void> {
   await interval.waitFor(host.waitForMap(RETRY_MS));
 }

@@ -15,27 +15,21 @@ import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { isSameVersion, type ObjectVersion } from "../../../cluster/message/object-version.ts";
 import type { ScannedObject } from "../../message/peer-messages.ts";
 import type { Position } from "../../store/object-store.ts";
-import { type PositionRange, positionOf, positionsOfPg } from "../../store/position.ts";
+import {
+  compareEnds,
+  type PositionRange,
+  positionOf,
+  positionsOfPg,
+} from "../../store/position.ts";
 import type { ObjectRef } from "../../types/log-entry.ts";
-import type { WriteBlocker } from "../backend/chunk.ts";
 import { findChunkEnd, MAX_CHUNK_BYTES, scan } from "../backend/chunk.ts";
-import type { Interval } from "../backend/interval.ts";
-import type { PgHost } from "../backend/pg-host.ts";
+import { requestHeader } from "../backend/pg-context.ts";
 import type { PgPeer } from "../backend/pg-peer.ts";
-import type { LocalPg } from "../state/local-pg.ts";
 import type { MissingObject } from "../state/missing-set.ts";
-import type { Recovery } from "./recovery.ts";
+import type { ActiveContext } from "./recovery.ts";
 
 /** Maximum missing objects per chunk. They fit in one message, even with the longest names. */
 const MAX_MISSING_PER_CHUNK = 256;
-
-export interface BackfillContext {
-  readonly host: PgHost;
-  readonly local: LocalPg;
-  readonly interval: Interval;
-  readonly gate: WriteBlocker;
-  readonly recovery: Recovery;
-}
 
 interface ChunkListing {
   readonly remote: readonly ScannedObject[];
@@ -43,9 +37,9 @@ interface ChunkListing {
 }
 
 export class Backfill {
-  readonly #context: BackfillContext;
+  readonly #context: ActiveContext;
 
-  constructor(context: BackfillContext) {
+  constructor(context: ActiveContext) {
     this.#context = context;
   }
 
@@ -68,7 +62,7 @@ export class Backfill {
   }
 
   async #backfillChunk(peer: PgPeer, lastBackfill: Position): Promise<boolean> {
-    const { host, local, interval, gate } = this.#context;
+    const { host, local, interval, writeBlocker } = this.#context;
     const pgNum = interval.mapping.pgNum;
     const all = positionsOfPg(local.pg, pgNum);
     const from = Buffer.compare(lastBackfill, all.from) > 0 ? lastBackfill : all.from;
@@ -76,7 +70,7 @@ export class Backfill {
     const range = { pool, from, until: all.until };
     const localEnd = (await findChunkEnd(host.store, range, MAX_CHUNK_BYTES)) ?? all.until;
     const until = limitByMissing(local.missing.within({ from, until: localEnd })) ?? localEnd;
-    const header = { sender: host.sender, pg: local.pg, since: interval.since };
+    const header = requestHeader(this.#context);
     const request = { type: "scan", ...header, from, until } as const;
     const response = await host.call(interval, peer.osd, request, "scanned");
     if (response === undefined) return false;
@@ -84,15 +78,15 @@ export class Backfill {
     const chunk = { from, until: chunkEnd };
     await host.admit("backfill", 0, interval.signal);
     interval.throwIfEnded();
-    return await gate.withWritesBlocked(chunk, async () => {
+    return await writeBlocker.withWritesBlocked(chunk, async () => {
       const missing = local.missing.within(chunk);
       const removed = await this.#reconcile(peer, chunk, { remote, missing });
       if (removed === undefined) return false;
-      const isLast = isSamePosition(chunkEnd, all.until);
+      const isLast = compareEnds(chunkEnd, all.until) === 0;
       const to = isLast ? undefined : chunkEnd;
       const progress = { type: "backfillProgress", ...header, to, removed, missing } as const;
       if ((await host.call(interval, peer.osd, progress, "done")) === undefined) return false;
-      for (const object of missing) peer.missing.set({ ...object, have: undefined, rows: [] });
+      for (const object of missing) peer.missing.set({ ...object, have: undefined, omapKeys: [] });
       assert(peer.lastBackfill === lastBackfill, "a target must be backfilled one chunk at a time");
       peer.lastBackfill = to;
       return true;
@@ -107,8 +101,8 @@ export class Backfill {
     chunk: PositionRange,
     { remote, missing }: ChunkListing,
   ): Promise<readonly ObjectRef[] | undefined> {
-    const { host, local, interval, gate } = this.#context;
-    assert(gate.isBlocking, "writes must be blocked while a chunk is backfilled");
+    const { host, local, interval, writeBlocker } = this.#context;
+    assert(writeBlocker.isBlocking, "writes must be blocked while a chunk is backfilled");
     const unfound = new Set(missing.map(({ object }) => object));
     const all = await scanAll({ store: host.store, local }, chunk);
     const localObjects = all.filter(({ name }) => !unfound.has(name));
@@ -164,12 +158,7 @@ async function scanAll(
   for (;;) {
     const page = await scan(context, { from: next, until });
     objects.push(...page.objects);
-    if (isSamePosition(page.until, until)) return objects;
+    if (compareEnds(page.until, until) === 0) return objects;
     next = page.until;
   }
-}
-
-function isSamePosition(left: Position | undefined, right: Position | undefined): boolean {
-  if (left === undefined || right === undefined) return left === right;
-  return Buffer.compare(left, right) === 0;
 }

@@ -1,6 +1,6 @@
 /**
  * Splits an object into recovery chunks for a push or pull (Ceph's build_push_op): data first, then
- * omap. The wire name of a chunk is `piece`, and `rows` are omap entries.
+ * omap.
  *
  * Each chunk is an ObjectChange for the receiver to apply, and the first one resets the object. If
  * the receiver has an older version and the changed omap keys are known, a single partial chunk
@@ -12,7 +12,7 @@ import { EMPTY_BYTES, successorOf } from "../../../cluster/base/bytes.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import type { RecoveryChunk, RecoveryCursor } from "../../message/peer-messages.ts";
 import type { ObjectHead, ObjectKey, ObjectStore, OpenObject } from "../../store/object-store.ts";
-import type { ObjectChange } from "../../types/object-change.ts";
+import { EMPTY_CHANGE, type ObjectChange } from "../../types/object-change.ts";
 
 /** Maximum data per chunk. Each chunk costs a sync, so most objects should fit in one. */
 const MAX_CHUNK_DATA_BYTES = 4 << 20;
@@ -20,13 +20,13 @@ const MAX_CHUNK_OMAP_ENTRIES = 1_000;
 const MAX_CHUNK_OMAP_BYTES = 1 << 20;
 
 export interface RecoveryChunkWithPayload {
-  readonly piece: RecoveryChunk;
+  readonly chunk: RecoveryChunk;
   readonly payload: Uint8Array;
 }
 
 export interface OmapDelta {
   /** The omap keys that changed since the receiver's version. */
-  readonly rows: readonly Uint8Array[];
+  readonly omapKeys: readonly Uint8Array[];
 }
 
 /** Opens an object, or returns undefined if it is corrupt. */
@@ -56,7 +56,7 @@ export async function buildRecoveryChunk(
     if (partial) return partial;
     return cursor.offset < head.size
       ? await buildDataChunk(store, object, head, cursor.offset)
-      : await buildOmapChunk(store, object, head, cursor.row);
+      : await buildOmapChunk(store, object, head, cursor.omapKey);
   } catch (error) {
     if (isClusterError(error, "STORE_CORRUPT")) return "corrupt";
     throw error;
@@ -82,9 +82,8 @@ async function buildDataChunk(
   // The last data chunk also carries the first omap page, so most objects need no further chunk.
   if (end < head.size) return toRecoveryChunk(object, change, { offset: end }, data);
   const omap = await buildOmapChunk(store, object, head, undefined);
-  if (omap === "corrupt") return omap;
-  const rows = { ...change, rows: omap.piece.change.rows };
-  return toRecoveryChunk(object, rows, omap.piece.next, data);
+  const { change: omapChange, next } = omap.chunk;
+  return toRecoveryChunk(object, { ...change, rows: omapChange.rows }, next, data);
 }
 
 async function buildOmapChunk(
@@ -92,7 +91,7 @@ async function buildOmapChunk(
   object: OpenObject,
   head: ObjectHead,
   from: Uint8Array | undefined,
-): Promise<RecoveryChunkWithPayload | "corrupt"> {
+): Promise<RecoveryChunkWithPayload> {
   const rows = await store.getRange(object, {
     from: from ?? EMPTY_BYTES,
     limit: MAX_CHUNK_OMAP_ENTRIES,
@@ -113,7 +112,7 @@ async function buildOmapChunk(
     size: head.size,
     rows: rows.slice(0, count),
   };
-  return toRecoveryChunk(object, change, next && { offset: head.size, row: next }, EMPTY_BYTES);
+  return toRecoveryChunk(object, change, next && { offset: head.size, omapKey: next }, EMPTY_BYTES);
 }
 
 /** Returns undefined if the changed omap entries do not fit in one chunk. */
@@ -121,29 +120,20 @@ async function buildPartialChunk(
   store: ObjectStore,
   object: OpenObject,
   head: ObjectHead,
-  { rows: keys }: OmapDelta,
+  { omapKeys }: OmapDelta,
 ): Promise<RecoveryChunkWithPayload | undefined> {
-  const values = await store.getRows(object, keys);
+  const values = await store.getRows(object, omapKeys);
   const bytes = values.reduce((sum, value) => sum + (value?.byteLength ?? 0), 0);
   if (bytes > MAX_CHUNK_OMAP_BYTES) return undefined;
-  const rows = keys.map((key, index) => ({ key, value: values[index] }));
+  const rows = omapKeys.map((key, index) => ({ key, value: values[index] }));
   const change = { ...baseChange(head, false), keepBytes: head.size, size: head.size, rows };
-  const { piece, payload } = toRecoveryChunk(object, change, undefined, EMPTY_BYTES);
-  return { piece: { ...piece, isPartial: true }, payload };
+  const { chunk, payload } = toRecoveryChunk(object, change, undefined, EMPTY_BYTES);
+  return { chunk: { ...chunk, isPartial: true }, payload };
 }
 
-function baseChange(head: ObjectHead, isFresh: boolean): ObjectChange {
-  return {
-    version: head.version,
-    exists: true,
-    isFresh,
-    keepBytes: 0,
-    size: 0,
-    writes: [],
-    attributes: Array.from(head.attributes, ([name, value]) => ({ name, value })),
-    removedRanges: [],
-    rows: [],
-  };
+function baseChange(head: ObjectHead, resetsObject: boolean): ObjectChange {
+  const attributes = Array.from(head.attributes, ([name, value]) => ({ name, value }));
+  return { ...EMPTY_CHANGE, version: head.version, resetsObject, attributes };
 }
 
 function toRecoveryChunk(
@@ -152,8 +142,8 @@ function toRecoveryChunk(
   next: RecoveryCursor | undefined,
   payload: Uint8Array,
 ): RecoveryChunkWithPayload {
-  const piece = { object: key.name, hash: key.hash, change, next, isPartial: false };
-  return { piece, payload };
+  const chunk = { object: key.name, hash: key.hash, change, next, isPartial: false };
+  return { chunk, payload };
 }
 
 /** Extends a partial chunk's change to remove the attributes that the new version no longer has. */

@@ -1,5 +1,5 @@
 /**
- * Applies the recovery chunks (`piece` on the wire) of pushed and pulled objects.
+ * Applies the recovery chunks of pushed and pulled objects.
  *
  * An object that fits in one chunk replaces the old version directly. A larger one is assembled in
  * a temporary object and then swapped in, so that neither a reader nor a crash can expose half an
@@ -9,7 +9,8 @@
 import type { Write } from "../../../cluster/kv/store.ts";
 import type { ObjectVersion } from "../../../cluster/message/object-version.ts";
 import { isSameVersion } from "../../../cluster/message/object-version.ts";
-import type { ObjectKey, ObjectStore, OpenObject } from "../../store/object-store.ts";
+import type { RecoveryChunk } from "../../message/peer-messages.ts";
+import type { Change, ObjectKey, ObjectStore, OpenObject } from "../../store/object-store.ts";
 import { IGNORE_CORRUPTION, type PgWriter } from "../backend/pg-writer.ts";
 import type { LocalPg } from "../state/local-pg.ts";
 import { type RecoveryChunkWithPayload, withoutOldAttributes } from "./push-builder.ts";
@@ -39,17 +40,17 @@ export class PushReceiver {
    * Versions other than `need` are rejected, because log merging could not roll them back.
    */
   async receive(
-    { piece, payload }: RecoveryChunkWithPayload,
-    need = this.#local.missing.get(piece.object)?.need,
+    { chunk, payload }: RecoveryChunkWithPayload,
+    need = this.#local.missing.get(chunk.object)?.need,
   ): Promise<PushResult> {
-    const { object: name, hash, change, next, isPartial } = piece;
+    const { object: name, hash, change, next, isPartial } = chunk;
     const key: ObjectKey = { pool: this.#local.pg.pool, hash, name };
     if (need !== undefined && !isSameVersion(need, change.version)) return "unexpected";
     const incoming = this.#incoming.get(name);
-    if (incoming === undefined || change.isFresh || isPartial) {
+    if (incoming === undefined || change.resetsObject || isPartial) {
       this.#drop(name);
-      if (next === undefined) return this.#applySingleChunk(key, piece, payload);
-      if (!change.isFresh) return "unexpected";
+      if (next === undefined) return this.#applySingleChunk(key, chunk, payload);
+      if (!change.resetsObject) return "unexpected";
       const temporary = this.#store.openTemporary(key);
       this.#incoming.set(name, { temporary, version: change.version });
       await this.#commit({ object: temporary, change, payload });
@@ -82,14 +83,14 @@ export class PushReceiver {
 
   async #applySingleChunk(
     key: ObjectKey,
-    { change, isPartial }: RecoveryChunkWithPayload["piece"],
+    { change, isPartial }: RecoveryChunk,
     payload: Uint8Array,
   ): Promise<PushResult> {
     // A partial chunk needs its base version, which may have been found corrupt since the chunk was
     // requested.
     const isApplicable = isPartial
       ? this.#local.missing.get(key.name)?.have !== undefined
-      : change.isFresh;
+      : change.resetsObject;
     if (!isApplicable) return "unexpected";
     let isCorrupt = false;
     await this.#writer.apply(
@@ -117,11 +118,7 @@ export class PushReceiver {
     return missing && isSameVersion(missing.need, version) ? this.#local.clearMissing(name) : [];
   }
 
-  #commit(change: {
-    object: OpenObject;
-    change: RecoveryChunkWithPayload["piece"]["change"];
-    payload: Uint8Array;
-  }) {
+  #commit(change: Change): Promise<void> {
     return this.#store.commit({ sequencer: `${this.#local.name} incoming`, changes: [change] });
   }
 

@@ -5,28 +5,23 @@
  * Callers hold the object's lock, so the object cannot change during a transfer. Recovery that a
  * client is waiting for bypasses the background scheduler.
  */
-import { successorOf } from "../../../cluster/base/bytes.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import { type ObjectVersion, VERSION_ZERO } from "../../../cluster/message/object-version.ts";
 import type { RecoveryCursor } from "../../message/peer-messages.ts";
-import { type PositionRange, positionOf } from "../../store/position.ts";
+import type { PositionRange } from "../../store/position.ts";
 import type { ObjectRef } from "../../types/log-entry.ts";
-import type { Interval } from "../backend/interval.ts";
+import { rangeOfObject, type WriteBlocker } from "../backend/chunk.ts";
 import type { ObjectLocks } from "../backend/object-locks.ts";
-import type { BackgroundWork, PgHost } from "../backend/pg-host.ts";
+import { type PgContext, requestHeader } from "../backend/pg-context.ts";
+import type { BackgroundWork } from "../backend/pg-host.ts";
 import type { PgPeer } from "../backend/pg-peer.ts";
-import { type PgWriter, removalChange } from "../backend/pg-writer.ts";
+import { removalChange } from "../backend/pg-writer.ts";
 import type { Replication } from "../backend/replication.ts";
-import type { LocalPg } from "../state/local-pg.ts";
 import type { MissingObject } from "../state/missing-set.ts";
 import { buildRecoveryChunk, openReadable } from "./push-builder.ts";
 import { PushReceiver } from "./push-receiver.ts";
 
-export interface RecoveryContext {
-  readonly host: PgHost;
-  readonly local: LocalPg;
-  readonly writer: PgWriter;
-  readonly interval: Interval;
+export interface RecoveryContext extends PgContext {
   readonly locks: ObjectLocks;
   readonly replication: Replication;
   readonly peers: readonly PgPeer[];
@@ -34,9 +29,17 @@ export interface RecoveryContext {
   readonly mightHaveUnfound: () => readonly OsdId[];
 }
 
+/** The state of an activated primary, shared by client operations, backfill and scrub. */
+export interface ActiveContext extends RecoveryContext {
+  readonly recovery: Recovery;
+  readonly writeBlocker: WriteBlocker;
+}
+
 /** Delay before retrying a failed push or pull. */
 const RETRY_MS = 100;
 
+/** The background work that needs an object recovered, or "client" if a client is waiting. */
+type RecoveryCause = BackgroundWork | "client";
 export type RecoveryOutcome = "recovered" | "unfound";
 
 export class Recovery {
@@ -71,10 +74,7 @@ export class Recovery {
   }
 
   /** Recovers the object on every member. The caller holds its lock. */
-  async recover(
-    object: ObjectRef,
-    kind: BackgroundWork | "client" = "client",
-  ): Promise<RecoveryOutcome> {
+  async recover(object: ObjectRef, kind: RecoveryCause = "client"): Promise<RecoveryOutcome> {
     const { object: name } = object;
     await this.#context.replication.untilObjectCommitted(name);
     const outcome = await this.#pullAndPush(object, kind);
@@ -84,13 +84,13 @@ export class Recovery {
   }
 
   /** Adds an object that is corrupt on the primary to the missing set. */
-  async markCorrupt(object: ObjectRef, known?: ObjectVersion): Promise<void> {
+  async markCorrupt(object: ObjectRef, knownVersion?: ObjectVersion): Promise<void> {
     const { local, host, writer, interval } = this.#context;
     if (local.missing.has(object.object)) return;
     // A listing reports version zero for a corrupt object. If no version is known, the object ends
     // up unfound.
-    const isKnown = known !== undefined && known.number > 0;
-    const newest = isKnown ? known : local.log.latestVersionOf(object.object);
+    const isKnown = knownVersion !== undefined && knownVersion.number > 0;
+    const newest = isKnown ? knownVersion : local.log.latestVersionOf(object.object);
     const need = newest ?? (await this.#findVersionOnPeers(object)) ?? VERSION_ZERO;
     interval.throwIfEnded();
     host.log.warn(`PG ${local.name}: local copy of ${object.object} is corrupt; repairing`);
@@ -104,10 +104,10 @@ export class Recovery {
     const { host, local, writer, peers, interval } = this.#context;
     await writer.remove([object], local.clearMissing(object.object));
     interval.throwIfEnded();
-    const change = { ...removalChange(VERSION_ZERO), isFresh: true };
-    const piece = { ...object, change, next: undefined, isPartial: false };
-    const header = { sender: host.sender, pg: local.pg, since: interval.since };
-    const push = { type: "push", ...header, at: local.log.head.number, piece } as const;
+    const change = { ...removalChange(VERSION_ZERO), resetsObject: true };
+    const chunk = { ...object, change, next: undefined, isPartial: false };
+    const header = requestHeader(this.#context);
+    const push = { type: "push", ...header, logPosition: local.log.head.number, chunk } as const;
     const responses = await Promise.all(
       peers.map(({ osd }) => host.call(interval, osd, push, "pushed")),
     );
@@ -127,7 +127,7 @@ export class Recovery {
     // The latest write removed the object.
     if (need === undefined) return;
     if (peer === undefined) await this.markCorrupt({ object, hash }, need);
-    else peer.missing.set({ object, hash, need, have: undefined, rows: [] });
+    else peer.missing.set({ object, hash, need, have: undefined, omapKeys: [] });
     const { missing } = peer ?? local;
     while (missing.has(object)) {
       const outcome = await this.#pullAndPush({ object, hash }, "client");
@@ -148,16 +148,18 @@ export class Recovery {
     // The local version is about to be replaced, so it can no longer be the base of a partial pull.
     await writer.write([local.markMissing({ object, hash }, need)]);
     interval.throwIfEnded();
-    const older = { object, hash, need: version, have: undefined, rows: [] };
+    const older = { object, hash, need: version, have: undefined, omapKeys: [] };
     return await this.#pullFrom(osd, older, "client");
   }
 
   /** Returns the version of the object that `osd` stores, if any. */
-  async queryVersion(osd: OsdId, { object, hash }: ObjectRef): Promise<ObjectVersion | undefined> {
-    const { host, local, interval } = this.#context;
-    const from = positionOf({ hash, name: object });
-    const header = { sender: host.sender, pg: local.pg, since: interval.since };
-    const request = { type: "scan", ...header, from, until: successorOf(from) } as const;
+  async queryVersion(osd: OsdId, object: ObjectRef): Promise<ObjectVersion | undefined> {
+    const { host, interval } = this.#context;
+    const request = {
+      type: "scan",
+      ...requestHeader(this.#context),
+      ...rangeOfObject(object),
+    } as const;
     const response = await host.call(interval, osd, request, "scanned");
     return response?.message.objects[0]?.version;
   }
@@ -213,11 +215,11 @@ export class Recovery {
   }
 
   /** Pushes the local object to a peer. The caller holds its lock or has blocked writes to it. */
-  async push(peer: PgPeer, object: ObjectRef, kind: BackgroundWork | "client"): Promise<boolean> {
+  async push(peer: PgPeer, object: ObjectRef, kind: RecoveryCause): Promise<boolean> {
     const { host, local, interval } = this.#context;
     const { store } = host;
     const missing = peer.missing.get(object.object);
-    let delta = missing?.have !== undefined ? { rows: missing.rows } : undefined;
+    let delta = missing?.have !== undefined ? { omapKeys: missing.omapKeys } : undefined;
     const key = { pool: local.pg.pool, hash: object.hash, name: object.object };
     const opened = await openReadable(store, key);
     if (opened === undefined) return false;
@@ -227,16 +229,21 @@ export class Recovery {
         const next = await buildRecoveryChunk(store, opened, cursor, delta);
         interval.throwIfEnded();
         if (next === "corrupt") return false;
-        const { piece, payload } = next;
+        const { chunk, payload } = next;
         if (kind !== "client") host.charge(kind, payload.byteLength);
-        const header = { sender: host.sender, pg: local.pg, since: interval.since };
-        const push = { type: "push", ...header, at: local.log.head.number, piece } as const;
+        const header = requestHeader(this.#context);
+        const push = {
+          type: "push",
+          ...header,
+          logPosition: local.log.head.number,
+          chunk,
+        } as const;
         const response = await host.call(interval, peer.osd, push, "pushed", payload);
         if (response === undefined) return false;
         const { result } = response.message;
         host.recordRecovery(result === "complete" ? 1 : 0, payload.byteLength);
         if (result === "complete") break;
-        cursor = result === "unexpected" ? undefined : piece.next;
+        cursor = result === "unexpected" ? undefined : chunk.next;
         if (result === "more") continue;
         // The peer rejects a full push until it has received the write that produced this version.
         if (delta === undefined) await interval.sleep(RETRY_MS);
@@ -249,7 +256,7 @@ export class Recovery {
     return true;
   }
 
-  async #recoverLocked(object: ObjectRef, kind: BackgroundWork | "client"): Promise<void> {
+  async #recoverLocked(object: ObjectRef, kind: RecoveryCause): Promise<void> {
     const { locks, interval } = this.#context;
     await locks.acquire(object.object, true);
     try {
@@ -264,7 +271,7 @@ export class Recovery {
    * Pulls the object if necessary and pushes it to the peers missing it. Concurrent calls share one
    * run.
    */
-  #pullAndPush(object: ObjectRef, kind: BackgroundWork | "client"): Promise<RecoveryOutcome> {
+  #pullAndPush(object: ObjectRef, kind: RecoveryCause): Promise<RecoveryOutcome> {
     const { object: name } = object;
     const known = this.#running.get(name);
     if (known !== undefined) return known;
@@ -273,10 +280,7 @@ export class Recovery {
     return running;
   }
 
-  async #runPullAndPush(
-    object: ObjectRef,
-    kind: BackgroundWork | "client",
-  ): Promise<RecoveryOutcome> {
+  async #runPullAndPush(object: ObjectRef, kind: RecoveryCause): Promise<RecoveryOutcome> {
     const { local, interval, peers } = this.#context;
     const { object: name } = object;
     for (;;) {
@@ -295,7 +299,7 @@ export class Recovery {
   }
 
   /** Pulls the needed version from the first OSD that has it. */
-  async #pull(missing: MissingObject, kind: BackgroundWork | "client"): Promise<boolean> {
+  async #pull(missing: MissingObject, kind: RecoveryCause): Promise<boolean> {
     const { peers, mightHaveUnfound } = this.#context;
     const holders = peers
       .filter((peer) => peer.isBackfilled(missing) && !peer.missing.has(missing.object))
@@ -308,28 +312,28 @@ export class Recovery {
 
   async #pullFrom(
     osd: OsdId,
-    { object, hash, need, have, rows }: MissingObject,
-    kind: BackgroundWork | "client",
+    { object, hash, need, have, omapKeys }: MissingObject,
+    kind: RecoveryCause,
   ): Promise<boolean> {
-    const { host, local, interval } = this.#context;
-    const header = { sender: host.sender, pg: local.pg, since: interval.since, object, hash, need };
+    const { host, interval } = this.#context;
+    const header = { ...requestHeader(this.#context), object, hash, need };
     let isPartial = have !== undefined;
     let cursor: RecoveryCursor | undefined;
     for (;;) {
-      const known = isPartial ? { have, rows } : { rows: [] };
+      const known = isPartial ? { have, omapKeys } : { omapKeys: [] };
       const pull = { type: "pull", ...header, ...known, cursor } as const;
       const response = await host.call(interval, osd, pull, "pulled");
-      const piece = response?.message.piece;
-      if (response === undefined || piece === undefined) return false;
+      const chunk = response?.message.chunk;
+      if (response === undefined || chunk === undefined) return false;
       const { payload } = response;
       if (kind !== "client") host.charge(kind, payload.byteLength);
       interval.throwIfEnded();
-      const result = await this.#receiver.receive({ piece, payload }, need);
+      const result = await this.#receiver.receive({ chunk, payload }, need);
       interval.throwIfEnded();
       host.recordRecovery(result === "complete" ? 1 : 0, payload.byteLength);
       if (result === "complete") return true;
       if (result === "unexpected") isPartial = false;
-      cursor = result === "unexpected" ? undefined : piece.next;
+      cursor = result === "unexpected" ? undefined : chunk.next;
     }
   }
 

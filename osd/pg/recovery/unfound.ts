@@ -5,28 +5,17 @@
  * all members agree, and an OSD that later returns with the lost version discards it.
  */
 import { assert } from "../../../cluster/base/assert.ts";
-import { EMPTY_BYTES, successorOf } from "../../../cluster/base/bytes.ts";
+import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
-import {
-  compareVersions,
-  type ObjectVersion,
-  VERSION_ZERO,
-} from "../../../cluster/message/object-version.ts";
+import { compareVersions, type ObjectVersion } from "../../../cluster/message/object-version.ts";
 import type { RecoveryCursor } from "../../message/peer-messages.ts";
 import type { OpenObject } from "../../store/object-store.ts";
-import { positionOf } from "../../store/position.ts";
 import type { ObjectRef } from "../../types/log-entry.ts";
-import type { ObjectChange } from "../../types/object-change.ts";
-import type { WriteBlocker } from "../backend/chunk.ts";
+import { rangeOfObject } from "../backend/chunk.ts";
 import { removalChange } from "../backend/pg-writer.ts";
 import type { MissingObject } from "../state/missing-set.ts";
 import { buildRecoveryChunk, openReadable } from "./push-builder.ts";
-import type { Recovery, RecoveryContext } from "./recovery.ts";
-
-export interface UnfoundContext extends RecoveryContext {
-  readonly recovery: Recovery;
-  readonly gate: WriteBlocker;
-}
+import type { ActiveContext } from "./recovery.ts";
 
 export interface LostCounts {
   readonly reverted: number;
@@ -34,10 +23,10 @@ export interface LostCounts {
 }
 
 export async function markUnfoundLost(
-  context: UnfoundContext,
+  context: ActiveContext,
   shouldRevert: boolean,
 ): Promise<LostCounts> {
-  const { recovery, locks, local, gate } = context;
+  const { recovery, locks, local, writeBlocker } = context;
   const counts = { reverted: 0, deleted: 0 };
   for (const name of [...recovery.unfound]) {
     await locks.acquire(name, true);
@@ -45,9 +34,7 @@ export async function markUnfoundLost(
       const missing = local.missing.get(name);
       if (missing === undefined) continue;
       // Keep scrub and backfill from comparing the object in the meantime.
-      const from = positionOf({ hash: missing.hash, name });
-      const range = { from, until: successorOf(from) };
-      const outcome = await gate.withWritesBlocked(range, () =>
+      const outcome = await writeBlocker.withWritesBlocked(rangeOfObject(missing), () =>
         markLost(context, missing, shouldRevert),
       );
       if (outcome !== undefined) counts[outcome] += 1;
@@ -60,22 +47,18 @@ export async function markUnfoundLost(
 
 /** Returns undefined if the object could be recovered after all. */
 async function markLost(
-  context: UnfoundContext,
+  context: ActiveContext,
   missing: MissingObject,
   shouldRevert: boolean,
 ): Promise<keyof LostCounts | undefined> {
-  const { recovery, locks, gate } = context;
+  const { recovery, locks, writeBlocker } = context;
   assert(
-    locks.isHeld(missing.object) && gate.isBlocking,
+    locks.isHeld(missing.object) && writeBlocker.isBlocking,
     "an object must be locked while it is marked lost",
   );
   if ((await recovery.recover(missing)) === "recovered") return undefined;
   const isReverted = shouldRevert && (await restoreOlderVersion(context, missing));
-  await logLostObject(
-    context,
-    missing,
-    isReverted ? unchangedContents : () => removalChange(VERSION_ZERO),
-  );
+  await logLostObject(context, missing, isReverted);
   recovery.unfound.delete(missing.object);
   await recovery.recover(missing);
   return isReverted ? "reverted" : "deleted";
@@ -88,7 +71,7 @@ interface SurvivingVersion {
 
 /** Puts the newest readable version on the primary. Returns false if there is none. */
 async function restoreOlderVersion(
-  context: UnfoundContext,
+  context: ActiveContext,
   missing: MissingObject,
 ): Promise<boolean> {
   const { host, interval, recovery } = context;
@@ -104,7 +87,7 @@ async function restoreOlderVersion(
 }
 
 async function isReadableLocally(
-  { host: { store }, local }: UnfoundContext,
+  { host: { store }, local }: ActiveContext,
   { object, hash }: ObjectRef,
 ): Promise<boolean> {
   const opened = await openReadable(store, { pool: local.pg.pool, hash, name: object });
@@ -114,7 +97,7 @@ async function isReadableLocally(
     do {
       const next = await buildRecoveryChunk(store, opened, cursor, undefined);
       if (next === "corrupt") return false;
-      cursor = next.piece.next;
+      cursor = next.chunk.next;
     } while (cursor !== undefined);
     return true;
   } finally {
@@ -124,13 +107,11 @@ async function isReadableLocally(
 
 /** Returns the versions of the object that any OSD still stores, newest first. */
 async function findSurvivingVersions(
-  context: UnfoundContext,
+  context: ActiveContext,
   object: ObjectRef,
 ): Promise<SurvivingVersion[]> {
   const { host, local, recovery, peers, mightHaveUnfound } = context;
-  const from = positionOf({ hash: object.hash, name: object.object });
-  const range = { from, until: successorOf(from) };
-  const stored = await host.store.list({ pool: local.pg.pool, ...range, limit: 1 });
+  const stored = await host.store.list({ pool: local.pg.pool, ...rangeOfObject(object), limit: 1 });
   const found: SurvivingVersion[] = stored.map(({ version }) => ({ osd: host.self, version }));
   for (const osd of new Set([...peers.map((peer) => peer.osd), ...mightHaveUnfound()])) {
     const version = await recovery.queryVersion(osd, object);
@@ -141,9 +122,9 @@ async function findSurvivingVersions(
 
 /** Logs and replicates the write that reverts or deletes the object. */
 async function logLostObject(
-  { host, local, interval, replication, peers }: UnfoundContext,
+  { host, local, interval, replication, peers }: ActiveContext,
   { object: name, hash, need }: MissingObject,
-  buildChange: (size: number) => ObjectChange,
+  isReverted: boolean,
 ): Promise<void> {
   const key = { pool: local.pg.pool, hash, name };
   const object: OpenObject =
@@ -152,7 +133,9 @@ async function logLostObject(
     interval.throwIfEnded();
     const { head } = object;
     const version = { epoch: host.map.epoch, number: local.log.head.number + 1 };
-    const change = { ...buildChange(head?.size ?? 0), version };
+    const size = isReverted ? (head?.size ?? 0) : 0;
+    // A revert keeps the restored contents and changes only the version.
+    const change = { ...removalChange(version), exists: isReverted, keepBytes: size, size };
     const entry = {
       version,
       // Record the lost version as the prior one, not the local version. If this entry becomes
@@ -163,22 +146,15 @@ async function logLostObject(
       isRemoval: !change.exists,
       request: undefined,
       results: [],
-      rows: undefined,
-      objects: change.exists ? 0 : -1,
-      bytes: 0,
+      omapKeys: undefined,
+      objectCountDelta: change.exists ? 0 : -1,
+      sizeDelta: 0,
     };
-    for (const peer of peers) {
-      if (change.exists) {
-        peer.missing.set({ object: name, hash, need: version, have: undefined, rows: [] });
-      }
+    for (const peer of isReverted ? peers : []) {
+      peer.missing.set({ object: name, hash, need: version, have: undefined, omapKeys: [] });
     }
     await replication.submit({ object, entry, change, payload: [EMPTY_BYTES] });
   } finally {
     object.close();
   }
-}
-
-/** A change that keeps the object's contents. */
-function unchangedContents(size: number): ObjectChange {
-  return { ...removalChange(VERSION_ZERO), exists: true, keepBytes: size, size };
 }

@@ -3,36 +3,23 @@
  * Keeps the result of the last scrub.
  */
 
-import type { Interval } from "../backend/interval.ts";
-import type { PgWriter } from "../backend/pg-writer.ts";
-import { Scrub, type ScrubContext, type ScrubResult } from "./scrub.ts";
-
-export interface ScrubOptions {
-  /** Also compare object data. */
-  readonly isDeep: boolean;
-  /** If the correct copy cannot be determined, use the primary's (`kelp pg repair`). */
-  readonly trustPrimary: boolean;
-}
-
-export interface ScrubSchedulerContext extends ScrubContext {
-  readonly writer: PgWriter;
-  readonly interval: Interval;
-}
+import type { ActiveContext } from "../recovery/recovery.ts";
+import { Scrub, type ScrubOptions, type ScrubResult } from "./scrub.ts";
 
 export class ScrubScheduler {
-  running: ScrubOptions | undefined;
-  last: ScrubResult | undefined;
-  readonly #context: ScrubSchedulerContext;
+  runningScrub: ScrubOptions | undefined;
+  lastResult: ScrubResult | undefined;
+  readonly #context: ActiveContext;
   readonly #scrub: Scrub;
   #requested: ScrubOptions | undefined;
 
-  constructor(context: ScrubSchedulerContext) {
+  constructor(context: ActiveContext) {
     this.#context = context;
     this.#scrub = new Scrub(context);
   }
 
   get errorCount(): number {
-    return this.last?.inconsistentCount ?? 0;
+    return this.lastResult?.inconsistentCount ?? 0;
   }
 
   /** Requests a scrub, which starts once the PG is clean. */
@@ -43,16 +30,16 @@ export class ScrubScheduler {
   /** Runs a scrub if one is requested or due. */
   async runDue(): Promise<void> {
     const { host, local, interval, peers } = this.#context;
-    if (local.info.scrubbed.shallowMs === 0) await this.#recordScrubTime({ isDeep: true });
+    if (local.info.lastScrub.shallowMs === 0) await this.#recordScrubTime({ isDeep: true });
     const options = this.#requested ?? this.#findDueScrub();
     if (options === undefined) return;
     const osds = peers.map(({ osd }) => osd);
     const release = await host.reserve(interval, local.pg, { kind: "scrub", osds });
     try {
-      this.running = options;
+      this.runningScrub = options;
       const result = await this.#scrub.run(options);
       if (result === undefined) return;
-      this.last = result;
+      this.lastResult = result;
       this.#requested = undefined;
       await this.#recordScrubTime(options);
       if (result.inconsistentCount === 0) return;
@@ -61,7 +48,7 @@ export class ScrubScheduler {
         `PG ${local.name}: ${summary}; run kelp pg inconsistent ${local.name} to list them`,
       );
     } finally {
-      this.running = undefined;
+      this.runningScrub = undefined;
       release();
     }
   }
@@ -70,16 +57,16 @@ export class ScrubScheduler {
   async #recordScrubTime({ isDeep }: Pick<ScrubOptions, "isDeep">): Promise<void> {
     const { host, local, writer } = this.#context;
     const nowMs = Math.max(1, Math.floor(host.clock.wallMs()));
-    const { deepMs } = local.info.scrubbed;
-    const scrubbed = { shallowMs: nowMs, deepMs: isDeep ? nowMs : deepMs };
-    await writer.updateInfo({ scrubbed });
+    const { deepMs } = local.info.lastScrub;
+    const lastScrub = { shallowMs: nowMs, deepMs: isDeep ? nowMs : deepMs };
+    await writer.updateInfo({ lastScrub });
   }
 
   #findDueScrub(): ScrubOptions | undefined {
     const { host, local } = this.#context;
     const { scrubInterval, deepScrubInterval } = host.settings;
     const { flags } = host.map;
-    const { shallowMs, deepMs } = local.info.scrubbed;
+    const { shallowMs, deepMs } = local.info.lastScrub;
     const nowMs = host.clock.wallMs();
     if (flags.has("noscrub")) return undefined;
     // A timestamp in the future, from a clock that was ahead, must not postpone scrubbing.

@@ -1,38 +1,41 @@
 /**
  * Scrub: compares a PG's objects across its members, one chunk at a time, with client writes to
- * that chunk blocked.
+ * that chunk blocked. Each member summarizes its objects in the chunk as a scrub map.
  *
  * Copies that are provably wrong are repaired automatically; other differences are reported as
  * inconsistent. A shallow scrub compares versions, sizes, attributes and omap. A deep scrub also
  * compares data.
  */
 import { assert } from "../../../cluster/base/assert.ts";
+import { EMPTY_BYTES, successorOf, utf8 } from "../../../cluster/base/bytes.ts";
+import { isClusterError } from "../../../cluster/base/error.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
+import {
+  formatVersion,
+  isSameVersion,
+  VERSION_ZERO,
+} from "../../../cluster/message/object-version.ts";
+import { xxh64, xxh64OfChunks } from "../../../cluster/wire/checksum.ts";
 import { MAX_SCAN_OBJECTS, type ScrubbedObject } from "../../message/peer-messages.ts";
-import type { ListedObject, Position } from "../../store/object-store.ts";
+import type { ListedObject, ObjectStore, OpenObject, Position } from "../../store/object-store.ts";
 import { type PositionRange, positionsOfPg } from "../../store/position.ts";
 import type { ObjectRef } from "../../types/log-entry.ts";
-import type { WriteBlocker } from "../backend/chunk.ts";
 import { findChunkEnd, MAX_CHUNK_BYTES } from "../backend/chunk.ts";
-import type { Interval } from "../backend/interval.ts";
+import { requestHeader } from "../backend/pg-context.ts";
 import type { PgHost } from "../backend/pg-host.ts";
-import type { PgPeer } from "../backend/pg-peer.ts";
-import type { Recovery } from "../recovery/recovery.ts";
+import type { ActiveContext } from "../recovery/recovery.ts";
 import type { LocalPg } from "../state/local-pg.ts";
-import { compareCopies, type ObjectCopies, scrubObject } from "./scrub-map.ts";
 
 /** Maximum inconsistent objects listed per PG. Further ones are only counted. */
 const MAX_LISTED_INCONSISTENT = 1_000;
 /** Maximum total size of the names in a scrub map, so that the map fits in one message. */
 const MAX_NAME_BYTES = 2 << 20;
 
-export interface ScrubContext {
-  readonly host: PgHost;
-  readonly local: LocalPg;
-  readonly interval: Interval;
-  readonly peers: readonly PgPeer[];
-  readonly recovery: Recovery;
-  readonly gate: WriteBlocker;
+export interface ScrubOptions {
+  /** Also compare object data. */
+  readonly isDeep: boolean;
+  /** If the correct copy cannot be determined, use the primary's (`kelp pg repair`). */
+  readonly trustPrimary: boolean;
 }
 
 export interface InconsistentObject {
@@ -48,17 +51,14 @@ export interface ScrubResult {
 }
 
 export class Scrub {
-  readonly #context: ScrubContext;
+  readonly #context: ActiveContext;
 
-  constructor(context: ScrubContext) {
+  constructor(context: ActiveContext) {
     this.#context = context;
   }
 
   /** Returns undefined if a member goes down during the scrub. */
-  async run(options: {
-    readonly isDeep: boolean;
-    readonly trustPrimary: boolean;
-  }): Promise<ScrubResult | undefined> {
+  async run(options: ScrubOptions): Promise<ScrubResult | undefined> {
     const { host, local, interval, peers } = this.#context;
     assert(
       peers.every((peer) => peer.isComplete),
@@ -88,12 +88,12 @@ export class Scrub {
 
   async #scrubChunk(
     chunk: PositionRange,
-    { isDeep, trustPrimary }: { readonly isDeep: boolean; readonly trustPrimary: boolean },
+    { isDeep, trustPrimary }: ScrubOptions,
   ): Promise<Omit<ScrubResult, "inconsistentCount"> | undefined> {
-    const { host, interval, gate } = this.#context;
+    const { host, interval, writeBlocker } = this.#context;
     await host.admit("scrub", 0, interval.signal);
     interval.throwIfEnded();
-    return await gate.withWritesBlocked(chunk, async () => {
+    return await writeBlocker.withWritesBlocked(chunk, async () => {
       const maps = await this.#collectMaps(chunk, isDeep);
       if (maps === undefined) return undefined;
       // Charge only the bytes actually read: small PGs hold far less than a full chunk.
@@ -120,9 +120,9 @@ export class Scrub {
     { from, until }: PositionRange,
     isDeep: boolean,
   ): Promise<Map<OsdId, Map<string, ScrubbedObject>> | undefined> {
-    const { host, local, interval, peers, gate } = this.#context;
-    assert(gate.isBlocking, "writes must be blocked while a chunk is scrubbed");
-    const header = { sender: host.sender, pg: local.pg, since: interval.since };
+    const { host, local, interval, peers, writeBlocker } = this.#context;
+    assert(writeBlocker.isBlocking, "writes must be blocked while a chunk is scrubbed");
+    const header = requestHeader(this.#context);
     const request = { type: "scrub", ...header, from, until, isDeep } as const;
     const own = buildScrubMap(host, local, { from, until }, isDeep);
     const others = peers.map(async ({ osd }) => {
@@ -154,7 +154,7 @@ export class Scrub {
     const need = good.version;
     for (const peer of peers) {
       if (authoritative.includes(peer.osd)) continue;
-      peer.missing.set({ ...object, need, have: undefined, rows: [] });
+      peer.missing.set({ ...object, need, have: undefined, omapKeys: [] });
     }
     if (!authoritative.includes(host.self)) await recovery.markCorrupt(object, need);
     interval.throwIfEnded();
@@ -170,12 +170,7 @@ export async function buildScrubMap(
   { from, until }: PositionRange,
   isDeep: boolean,
 ): Promise<ScrubbedObject[]> {
-  const listed: readonly ListedObject[] = await store.list({
-    pool,
-    from,
-    until,
-    limit: MAX_SCAN_OBJECTS,
-  });
+  const listed = await store.list({ pool, from, until, limit: MAX_SCAN_OBJECTS });
   const objects: ScrubbedObject[] = [];
   let bytes = 0;
   for (const each of listed) {
@@ -194,4 +189,114 @@ function totalSize(objects: ReadonlyMap<string, ScrubbedObject> | undefined): nu
   let size = 0;
   for (const object of objects?.values() ?? []) size += object.size;
   return size;
+}
+
+const READ_BYTES = 1 << 20;
+const OMAP_ENTRIES_PER_READ = 1_000;
+
+/** Summarizes one object. A deep scrub also reads and checksums its data. */
+export async function scrubObject(
+  store: ObjectStore,
+  { key, version: listed }: Pick<ListedObject, "key" | "version">,
+  isDeep: boolean,
+): Promise<ScrubbedObject> {
+  const { name, hash } = key;
+  const corrupt = {
+    name,
+    hash,
+    version: VERSION_ZERO,
+    size: 0,
+    metadataDigest: 0n,
+    isCorrupt: true,
+  };
+  // The listing found the stored metadata corrupt. `open` could hide that by using a cached copy.
+  if (isSameVersion(listed, VERSION_ZERO)) return corrupt;
+  try {
+    const object = await store.open(key);
+    try {
+      const { head } = object;
+      if (head === undefined) return corrupt;
+      const { version, size } = head;
+      const dataDigest = isDeep ? await computeDataDigest(store, object, size) : undefined;
+      if (dataDigest === "corrupt") return { ...corrupt, version, size };
+      const metadataDigest = await computeMetadataDigest(store, object);
+      return { name, hash, version, size, metadataDigest, dataDigest, isCorrupt: false };
+    } finally {
+      object.close();
+    }
+  } catch (error) {
+    if (isClusterError(error, "STORE_CORRUPT")) return corrupt;
+    throw error;
+  }
+}
+
+async function computeDataDigest(
+  store: ObjectStore,
+  object: OpenObject,
+  size: number,
+): Promise<bigint | "corrupt"> {
+  let digest = 0n;
+  for (let offset = 0; offset < size; offset += READ_BYTES) {
+    const bytes = await store.readStored(object, offset, Math.min(READ_BYTES, size - offset));
+    if (bytes === "corrupt") return "corrupt";
+    digest = combineDigests(digest, xxh64(bytes));
+  }
+  return digest;
+}
+
+/** Digest of the attributes, in any order, and the omap. */
+async function computeMetadataDigest(store: ObjectStore, object: OpenObject): Promise<bigint> {
+  let digest = 0n;
+  for (const [name, value] of object.head?.attributes ?? []) {
+    digest = BigInt.asUintN(64, digest + xxh64OfChunks([utf8(name), Uint8Array.of(0), value]));
+  }
+  let from: Uint8Array = EMPTY_BYTES;
+  for (;;) {
+    const rows = await store.getRange(object, { from, limit: OMAP_ENTRIES_PER_READ });
+    for (const { key, value } of rows) {
+      digest = combineDigests(digest, xxh64OfChunks([key, Uint8Array.of(0), value]));
+    }
+    const last = rows.at(-1);
+    if (rows.length < OMAP_ENTRIES_PER_READ || last === undefined) return digest;
+    from = successorOf(last.key);
+  }
+}
+
+function combineDigests(digest: bigint, next: bigint): bigint {
+  return BigInt.asUintN(64, digest * 0x9e37_79b9_7f4a_7c15n + next);
+}
+
+/** Each member's copy of one object; undefined if the member does not have it. */
+export type ObjectCopies = ReadonlyMap<OsdId, ScrubbedObject | undefined>;
+
+export type ScrubVerdict =
+  | { readonly type: "consistent" }
+  /**
+   * `authoritative` lists the OSDs with the correct state, which may be that the object is absent.
+   */
+  | { readonly type: "repairable"; readonly authoritative: readonly OsdId[] }
+  | { readonly type: "inconsistent" };
+
+/**
+ * Compares the copies of an object. A copy that fails its checksums is wrong. The others are
+ * correct if they all agree, or if they form a majority of the members.
+ */
+export function compareCopies(copies: ObjectCopies): ScrubVerdict {
+  const groups = new Map<string, OsdId[]>();
+  const corrupt: OsdId[] = [];
+  for (const [osd, copy] of copies) {
+    if (copy?.isCorrupt) corrupt.push(osd);
+    else groups.set(fingerprint(copy), [...(groups.get(fingerprint(copy)) ?? []), osd]);
+  }
+  if (corrupt.length === 0 && groups.size === 1) return { type: "consistent" };
+  const [largest = []] = [...groups.values()].sort((left, right) => right.length - left.length);
+  const isDecided = groups.size === 1 || largest.length * 2 > copies.size;
+  if (!isDecided || largest.length === 0) return { type: "inconsistent" };
+  return { type: "repairable", authoritative: largest };
+}
+
+function fingerprint(copy: ScrubbedObject | undefined): string {
+  if (copy === undefined) return "";
+  const { version, size, metadataDigest, dataDigest } = copy;
+  return `${formatVersion(version)} ${size} ${metadataDigest} ${dataDigest ?? ""}`;
 }

@@ -2,7 +2,7 @@
  * Results of requests whose log entries have been trimmed (Ceph's pg_log_dup_t), kept for as long
  * as the client may retry (invariant O4).
  *
- * Each request carries the client's lowest outstanding request number (`unanswered`). A result
+ * Each request carries the client's lowest outstanding sequence number (`oldestInFlight`). A result
  * expires once all requests up to and including its own have completed, or when the client has been
  * idle for a long time.
  */
@@ -30,8 +30,8 @@ export type Duplicate = TypeOf<typeof duplicate>;
 
 interface ClientState {
   /** The client has received the responses to all requests below this number. */
-  unanswered: number;
-  lastSeenMs: number;
+  oldestInFlight: number;
+  lastSeenAtMs: number;
 }
 
 export type RecordedResult = Pick<Duplicate, "version" | "isRemoval" | "results">;
@@ -52,7 +52,7 @@ export class DuplicateTable {
     return this.#results.values();
   }
 
-  get(request: Pick<RequestId, "client" | "number">): RecordedResult | undefined {
+  get(request: Pick<RequestId, "client" | "sequence">): RecordedResult | undefined {
     return this.#results.size === 0 ? undefined : this.#results.get(requestKey(request));
   }
 
@@ -62,31 +62,31 @@ export class DuplicateTable {
   }
 
   /** Records client activity and advances the client's lowest outstanding request number. */
-  noteRequest({ client, unanswered }: RequestId, nowMs: number): void {
-    const known = this.#clients.get(client);
-    if (known === undefined) this.#clients.set(client, { unanswered, lastSeenMs: nowMs });
+  noteRequest({ client, oldestInFlight }: RequestId, nowMs: number): void {
+    const state = this.#clients.get(client);
+    if (state === undefined) this.#clients.set(client, { oldestInFlight, lastSeenAtMs: nowMs });
     else {
-      known.unanswered = Math.max(known.unanswered, unanswered);
-      known.lastSeenMs = nowMs;
+      state.oldestInFlight = Math.max(state.oldestInFlight, oldestInFlight);
+      state.lastSeenAtMs = nowMs;
     }
   }
 
   /** Keeps the results of trimmed log entries whose requests may be retried, and returns them. */
   retain(entries: readonly LogEntry[]): Duplicate[] {
-    const kept: Duplicate[] = [];
+    const retainedResults: Duplicate[] = [];
     for (const { request, version, isRemoval, results } of entries) {
       if (request === undefined || this.#isObsolete(request)) continue;
       const result = { request, version, isRemoval, results };
       this.#results.set(requestKey(request), result);
-      kept.push(result);
+      retainedResults.push(result);
     }
-    return kept;
+    return retainedResults;
   }
 
   /** Removes and returns the results that are no longer needed or exceed the limit. */
   expire(nowMs: number): Duplicate[] {
-    for (const [name, { lastSeenMs }] of this.#clients) {
-      if (nowMs - lastSeenMs >= CLIENT_IDLE_TIMEOUT_MS) this.#clients.delete(name);
+    for (const [name, { lastSeenAtMs }] of this.#clients) {
+      if (nowMs - lastSeenAtMs >= CLIENT_IDLE_TIMEOUT_MS) this.#clients.delete(name);
     }
     const expired: Duplicate[] = [];
     for (const [key, result] of this.#results) {
@@ -102,17 +102,17 @@ export class DuplicateTable {
    * Whether the client has already received the response, in which case this request is a delayed
    * duplicate.
    */
-  isStaleRetry({ client, number }: Pick<RequestId, "client" | "number">): boolean {
-    const known = this.#clients.get(client);
-    return known !== undefined && number < known.unanswered;
+  isStaleRetry({ client, sequence }: Pick<RequestId, "client" | "sequence">): boolean {
+    const state = this.#clients.get(client);
+    return state !== undefined && sequence < state.oldestInFlight;
   }
 
-  #isObsolete({ client, number }: RequestId): boolean {
-    const known = this.#clients.get(client);
-    return known === undefined || number < known.unanswered;
+  #isObsolete({ client, sequence }: RequestId): boolean {
+    const state = this.#clients.get(client);
+    return state === undefined || sequence < state.oldestInFlight;
   }
 }
 
-function requestKey({ client, number }: Pick<RequestId, "client" | "number">): string {
-  return `${client} ${number}`;
+function requestKey({ client, sequence }: Pick<RequestId, "client" | "sequence">): string {
+  return `${client} ${sequence}`;
 }

@@ -1,6 +1,6 @@
 /**
- * The persistent state of a PG on one OSD, apart from its objects: info, log, missing set and dup
- * entries. Each item is stored as one key-value record ("row") in the object store.
+ * The persistent state of a PG on one OSD, apart from its objects: info, log, missing set and
+ * duplicate table. Each item is stored as one key-value record ("row") in the object store.
  *
  * Each mutator updates memory and returns the writes that persist the change. The caller must
  * commit them in the same transaction as the related object changes.
@@ -89,19 +89,19 @@ export class LocalPg {
     this.log.append(entry);
     if (entry.request !== undefined) this.duplicates.noteRequest(entry.request, nowMs);
     const { objects, bytes } = this.#info.counts;
-    const counts = { objects: objects + entry.objects, bytes: bytes + entry.bytes };
+    const counts = { objects: objects + entry.objectCountDelta, bytes: bytes + entry.sizeDelta };
     this.#info = { ...this.#info, counts };
     return this.#putEntry(entry);
   }
 
   /** Trims the log up to `number`, unless that would remove fewer than TRIM_STEP entries. */
-  trimTo(number: number, options: { readonly nowMs: number }): Write[] {
+  trimTo(number: number, nowMs: number): Write[] {
     if (number - this.log.tail.number < TRIM_STEP) return [];
     const trimmed = this.log.trimTo(number);
-    const kept = this.duplicates.retain(trimmed);
+    const retainedResults = this.duplicates.retain(trimmed);
     const rows: Write[] = trimmed.map(({ version }) => this.#deleteEntry(version.number));
-    for (const result of kept) rows.push(this.#putDuplicate(result));
-    for (const { request } of this.duplicates.expire(options.nowMs)) {
+    for (const result of retainedResults) rows.push(this.#putDuplicate(result));
+    for (const { request } of this.duplicates.expire(nowMs)) {
       rows.push({ type: "delete", key: this.#keys.duplicate(request) });
     }
     return [...rows, this.infoRow()];
@@ -113,15 +113,19 @@ export class LocalPg {
       Pick<PgInfo, "counts"> & { readonly duplicates: readonly Duplicate[] },
     nowMs: number,
   ): { readonly rows: Write[]; readonly removed: readonly ObjectRef[] } {
-    const { divergent, removed, touched } = mergeLog(this, authoritative, this.isBackfilled);
+    const { divergent, removed, affectedObjects } = mergeLog(
+      this,
+      authoritative,
+      this.isBackfilled,
+    );
     const rows: Write[] = divergent.map(({ version }) => this.#deleteEntry(version.number));
     for (const entry of authoritative.entries) rows.push(this.#putEntry(entry));
-    for (const object of touched) rows.push(this.#writeMissing(object));
+    for (const object of affectedObjects) rows.push(this.#writeMissing(object));
     for (const { request } of authoritative.entries) {
       if (request !== undefined) this.duplicates.noteRequest(request, nowMs);
     }
-    // Merge the dup entries instead of replacing them: the peer has none for log entries that only
-    // this OSD has trimmed.
+    // Merge the duplicate tables instead of replacing the local one, which alone has the results of
+    // log entries that only this OSD has trimmed.
     for (const result of authoritative.duplicates) {
       this.duplicates.add(result, nowMs);
       rows.push(this.#putDuplicate(result));
@@ -175,16 +179,13 @@ export class LocalPg {
 
   /** Marks an object as needing a full copy of version `need`. */
   markMissing(object: ObjectRef, need: ObjectVersion): Write {
-    this.missing.set({ ...object, need, have: undefined, rows: [] });
+    this.missing.set({ ...object, need, have: undefined, omapKeys: [] });
     return this.#writeMissing(object.object);
   }
 
   #putEntry(entry: LogEntry): Write {
-    return {
-      type: "put",
-      key: this.#keys.entry(entry.version.number),
-      value: encode(entryRow, entry),
-    };
+    const key = this.#keys.entry(entry.version.number);
+    return { type: "put", key, value: encode(entryRow, entry) };
   }
 
   #deleteEntry(number: number): Write {
@@ -260,8 +261,8 @@ class PgLoader {
       if (entry.request !== undefined) duplicates.noteRequest(entry.request, nowMs);
       // The info is not rewritten on every append, so add the deltas of newer entries.
       if (compareVersions(entry.version, info.lastUpdate) <= 0) continue;
-      objects += entry.objects;
-      bytes += entry.bytes;
+      objects += entry.objectCountDelta;
+      bytes += entry.sizeDelta;
     }
     const counted = { ...info, counts: { objects, bytes } };
     return new LocalPg(this.pg, { info: counted, log, missing: this.#missing, duplicates });

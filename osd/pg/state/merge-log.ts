@@ -16,7 +16,7 @@ export interface MergeResult {
   /** Objects to remove from the store. */
   readonly removed: readonly ObjectRef[];
   /** Objects whose missing-set entry may have changed. */
-  readonly touched: ReadonlySet<string>;
+  readonly affectedObjects: ReadonlySet<string>;
 }
 
 export interface AuthoritativeLog {
@@ -32,37 +32,33 @@ export function mergeLog(
   isBackfilled: (object: ObjectRef) => boolean,
 ): MergeResult {
   const removed = new Map<string, ObjectRef>();
-  const touched = new Set<string>();
+  const affectedObjects = new Set<string>();
   const divergent = log.rewindTo(base);
   for (const entry of divergent) {
     const { object, hash, prior } = entry;
     // The object's first divergent entry names the version to restore.
-    if (touched.has(object) || !isBackfilled(entry)) continue;
-    touched.add(object);
-    if (isZeroVersion(prior)) {
+    if (affectedObjects.has(object) || !isBackfilled(entry)) continue;
+    affectedObjects.add(object);
+    if (prior.number === VERSION_ZERO.number) {
       missing.delete(object);
       removed.set(object, { object, hash });
-    } else missing.set({ object, hash, need: prior, have: undefined, rows: [] });
+    } else missing.set({ object, hash, need: prior, have: undefined, omapKeys: [] });
   }
   for (const entry of entries) {
     log.append(entry);
     if (!isBackfilled(entry)) continue;
     const { object, hash } = entry;
-    touched.add(object);
+    affectedObjects.add(object);
     if (entry.isRemoval) {
       missing.delete(object);
       removed.set(object, { object, hash });
     } else missing.addEntry(entry);
   }
-  for (const object of touched) {
+  for (const object of affectedObjects) {
     assert(
       missing.has(object) || removed.has(object),
       "every affected object must be recovered or removed",
     );
   }
-  return { divergent, removed: [...removed.values()], touched };
-}
-
-function isZeroVersion(version: ObjectVersion): boolean {
-  return version.number === VERSION_ZERO.number;
+  return { divergent, removed: [...removed.values()], affectedObjects };
 }

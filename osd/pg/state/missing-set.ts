@@ -24,19 +24,15 @@ export const missingObject = record({
   need: objectVersion,
   /**
    * The locally stored version, which differs from `need` only in attributes and in the omap keys
-   * listed in `rows`. Undefined if a full copy is needed.
+   * listed in `omapKeys`. Undefined if a full copy is needed.
    */
   have: optional(objectVersion),
-  rows: list(bytes, { max: MAX_LOGGED_OMAP_KEYS }),
+  omapKeys: list(bytes, { max: MAX_LOGGED_OMAP_KEYS }),
 });
 export type MissingObject = TypeOf<typeof missingObject>;
 
 export class MissingSet {
   readonly #objects = new Map<string, MissingObject>();
-
-  constructor(objects: Iterable<MissingObject> = []) {
-    for (const object of objects) this.#objects.set(object.object, object);
-  }
 
   get size(): number {
     return this.#objects.size;
@@ -69,17 +65,17 @@ export class MissingSet {
   }
 
   /** Records a log entry that was not applied to its object. */
-  addEntry({ object, hash, version, prior, rows }: LogEntry): void {
+  addEntry({ object, hash, version, prior, omapKeys }: LogEntry): void {
     const known = this.#objects.get(object);
     const have = known === undefined ? prior : known.have;
-    const changed = known === undefined ? rows : mergeKeys(known.rows, rows);
+    const changed = known === undefined ? omapKeys : mergeKeys(known.omapKeys, omapKeys);
     const isPartial = have !== undefined && have.number > 0 && changed !== undefined;
     this.#objects.set(object, {
       object,
       hash,
       need: version,
       have: isPartial ? have : undefined,
-      rows: isPartial ? changed : [],
+      omapKeys: isPartial ? changed : [],
     });
   }
 }

@@ -48,16 +48,16 @@ export function addPastInterval(
   const relevant = intervals.filter(({ last }) => last >= lastIntervalClean);
   const hasSameStore = (osd: OsdId, { first }: PastInterval): boolean =>
     (osds.get(osd)?.born ?? 0) <= first;
-  const same = relevant.find(
+  const sameActing = relevant.find(
     (other) =>
       isSameActingSet(other, added) && other.acting.every((osd) => hasSameStore(osd, other)),
   );
-  const kept = relevant.filter((other) => other !== same);
-  kept.push({ ...added, first: same?.first ?? added.first });
+  const updatedIntervals = relevant.filter((other) => other !== sameActing);
+  updatedIntervals.push({ ...added, first: sameActing?.first ?? added.first });
   // Intervals before the last started one only help to locate unfound objects.
-  const excess = kept.length - PRUNE_THRESHOLD;
+  const excess = updatedIntervals.length - PRUNE_THRESHOLD;
   return enforceLimit(
-    kept.filter(({ last }, index) => index >= excess || last >= lastIntervalStarted),
+    updatedIntervals.filter(({ last }, index) => index >= excess || last >= lastIntervalStarted),
   );
 }
 
@@ -125,7 +125,7 @@ export function buildPriorSet({ map, history, intervals }: PriorSetInput): Prior
 
 export interface LostOsds {
   /** Whether an operator has marked any member of the past intervals lost. */
-  readonly hasLost: boolean;
+  readonly hasLostOsd: boolean;
   /** Members that are down but not lost. They may have more data than the OSDs that are up. */
   readonly down: ReadonlySet<OsdId>;
 }
@@ -133,15 +133,15 @@ export interface LostOsds {
 /** Used to decide whether an incomplete PG may continue with the data that is left. */
 export function findLostOsds({ map, intervals }: PriorSetInput): LostOsds {
   const down = new Set<OsdId>();
-  let hasLost = false;
+  let hasLostOsd = false;
   for (const interval of intervals) {
     for (const osd of interval.acting) {
       const state = classifyMember(map, osd, interval);
       if (state === "down") down.add(osd);
-      hasLost ||= state === "lost";
+      hasLostOsd ||= state === "lost";
     }
   }
-  return { hasLost, down };
+  return { hasLostOsd, down };
 }
 
 /**

@@ -57,8 +57,8 @@ export const pgInfo = record({
   pastIntervals: list(pastInterval, { max: MAX_PAST_INTERVALS }),
   /** Totals of the PG at `lastUpdate`, including objects that this OSD is missing. */
   counts: pgCounts,
-  /** Times of the last scrubs by the primary's wall clock; 0 for never. */
-  scrubbed: record({ shallowMs: u53, deepMs: u53 }),
+  /** Times of the last scrubs by the primary's wall clock; 0 for never. Shown by `pg query`. */
+  lastScrub: record({ shallowMs: u53, deepMs: u53 }),
   /** The pool's last known pg_num, needed to find the PG's objects after the pool is deleted. */
   pgNum: u32,
 });
@@ -77,7 +77,7 @@ export const EMPTY_PG_INFO: PgInfo = {
   sameIntervalSince: NEVER,
   pastIntervals: [],
   counts: { objects: 0, bytes: 0 },
-  scrubbed: { shallowMs: 0, deepMs: 0 },
+  lastScrub: { shallowMs: 0, deepMs: 0 },
   pgNum: 0,
 };
 

@@ -6,7 +6,7 @@
  *   kind 0  info
  *   kind 1  log entry       | u64 number
  *   kind 2  missing object  | name in UTF-8
- *   kind 3  duplicate       | client in UTF-8 | 0 | u64 number
+ *   kind 3  duplicate       | client in UTF-8 | 0 | u64 request sequence
  *
  * Integers are big-endian, so a scan returns log entries in order.
  */
@@ -52,28 +52,19 @@ export class PgKeys {
     return this.#key(PG_KEY_KINDS.missing, utf8(object));
   }
 
-  duplicate({ client, number }: RequestId): Uint8Array {
-    return this.#key(
-      PG_KEY_KINDS.duplicate,
-      concatBytes(utf8(client), Uint8Array.of(0), numberBytes(number)),
-    );
+  duplicate({ client, sequence }: RequestId): Uint8Array {
+    return this.#key(PG_KEY_KINDS.duplicate, utf8(client), Uint8Array.of(0), numberBytes(sequence));
   }
 
-  #key(kind: PgKeyKind, rest?: Uint8Array): Uint8Array {
-    const tail = rest ?? new Uint8Array(0);
-    return concatBytes(this.#prefix, Uint8Array.of(kind), tail);
+  #key(kind: PgKeyKind, ...suffix: readonly Uint8Array[]): Uint8Array {
+    return concatBytes(this.#prefix, Uint8Array.of(kind), ...suffix);
   }
 }
 
 /** Covers the metadata of all PGs. */
 export const ALL_PG_KEYS: KeyRange = prefixRange(Uint8Array.of(TAG));
 
-export interface ParsedPgKey {
-  readonly pg: PgId;
-  readonly kind: number;
-}
-
-export function parsePgKey(key: Uint8Array): ParsedPgKey {
+export function parsePgKey(key: Uint8Array): { readonly pg: PgId; readonly kind: number } {
   const view = Buffer.from(key.buffer, key.byteOffset, key.byteLength);
   const pool: PoolId = poolId(Number(view.readBigUInt64BE(1)));
   return { pg: { pool, seed: view.readUInt32BE(9) }, kind: view.readUInt8(PREFIX_SIZE - 1) };

@@ -16,7 +16,7 @@ import type { LogEntry, RequestId } from "../../types/log-entry.ts";
 export class PgLog {
   #tail: ObjectVersion;
   #entries: LogEntry[];
-  /** Entries indexed by client name and request number. */
+  /** Entries indexed by client name and request sequence number. */
   readonly #byRequest = new Map<string, Map<number, LogEntry>>();
 
   constructor(tail: ObjectVersion = VERSION_ZERO, entries: readonly LogEntry[] = []) {
@@ -47,14 +47,17 @@ export class PgLog {
     );
     this.#entries.push(entry);
     if (entry.request === undefined) return;
-    const { client, number } = entry.request;
-    const known = this.#byRequest.get(client);
-    if (known === undefined) this.#byRequest.set(client, new Map([[number, entry]]));
-    else known.set(number, entry);
+    const { client, sequence } = entry.request;
+    const clientEntries = this.#byRequest.get(client);
+    if (clientEntries === undefined) this.#byRequest.set(client, new Map([[sequence, entry]]));
+    else clientEntries.set(sequence, entry);
   }
 
-  findByRequest({ client, number }: Pick<RequestId, "client" | "number">): LogEntry | undefined {
-    return this.#byRequest.get(client)?.get(number);
+  findByRequest({
+    client,
+    sequence,
+  }: Pick<RequestId, "client" | "sequence">): LogEntry | undefined {
+    return this.#byRequest.get(client)?.get(sequence);
   }
 
   /** Returns the object's newest logged version, or undefined if it has no entry or was removed. */
@@ -72,7 +75,9 @@ export class PgLog {
 
   /** Whether `version` is an entry of the log or its tail. */
   contains(version: ObjectVersion): boolean {
-    return isSameVersion(version, this.#tail) || this.#has(version);
+    if (isSameVersion(version, this.#tail)) return true;
+    const entry = this.at(version.number);
+    return entry !== undefined && isSameVersion(entry.version, version);
   }
 
   /** Returns the newest version that is not after `version`, or undefined if the tail is newer. */
@@ -130,15 +135,10 @@ export class PgLog {
   #unindex(entries: readonly LogEntry[]): void {
     for (const entry of entries) {
       if (entry.request === undefined) continue;
-      const { client, number } = entry.request;
-      const known = this.#byRequest.get(client);
-      if (known?.get(number) === entry) known.delete(number);
-      if (known?.size === 0) this.#byRequest.delete(client);
+      const { client, sequence } = entry.request;
+      const clientEntries = this.#byRequest.get(client);
+      if (clientEntries?.get(sequence) === entry) clientEntries.delete(sequence);
+      if (clientEntries?.size === 0) this.#byRequest.delete(client);
     }
-  }
-
-  #has(version: ObjectVersion): boolean {
-    const entry = this.at(version.number);
-    return entry !== undefined && isSameVersion(entry.version, version);
   }
 }

@@ -1,8 +1,8 @@
 import { SaxesParser } from "saxes";
 import { describe, expect, test } from "vitest";
 import { pingFrame } from "../../../bench/load/frames.ts";
-import { countRemappedBytes } from "../../../bench/load/given-bytes.ts";
 import { CONNECTION_LOSS, LoadSession } from "../../../bench/load/load-session.ts";
+import { countRemappedBytes } from "../../../bench/load/local-kelp.ts";
 import { terminalSvg } from "../../../bench/load/terminal-svg.ts";
 
 describe("countRemappedBytes", () => {

@@ -43,26 +43,17 @@ describe("figures", () => {
   });
 });
 
-describe("verdicts", () => {
-  const measured = { what: "x", value: 10, unit: "x" };
-
-  test.each<[atLeast: number | undefined, verdict: string]>([
-    [10, "ok"],
-    [9.9, "ok"],
-    [10.1, "short"],
-    [undefined, ""],
-  ])("10 against a minimum of %s is %j", (atLeast, expected) => {
-    expect(verdict(atLeast === undefined ? measured : { ...measured, atLeast })).toBe(expected);
-  });
-});
-
 test.each([
-  [10, "ok"],
-  [9.9, "short"],
-])("10 against a maximum of %d is %s", (atMost, expected) => {
-  const measured = { what: "x", value: 10, unit: "ms", atMost };
-  expect(verdict(measured)).toBe(expected);
-  expect(table([measured])).toContain(`≤ ${atMost === 10 ? "10.0" : "9.90"}`);
+  [{ atLeast: 10 }, "ok", "10.0"],
+  [{ atLeast: 9.9 }, "ok", "9.90"],
+  [{ atLeast: 10.1 }, "short", "10.1"],
+  [{ atMost: 10 }, "ok", "≤ 10.0"],
+  [{ atMost: 9.9 }, "short", "≤ 9.90"],
+  [{}, "", ""],
+])("the verdict for 10 against the target %j is %j", (target, expected, targetText) => {
+  const measurement = { what: "x", value: 10, unit: "ms", ...target };
+  expect(verdict(measurement)).toBe(expected);
+  expect(table([measurement])).toContain(targetText);
 });
 
 describe("the table", () => {
@@ -76,14 +67,14 @@ describe("the table", () => {
         atLeast: 26_000,
         spread: [24_100, 26_000],
       },
-      { what: "echo, one to the other", value: 0.7, unit: "x" },
+      { what: "echo, Kelp / raw node:net", value: 0.7, unit: "x" },
     ];
     expect(`\n${table(measurements)}\n`).toBe(`
 what                          measured                   spread  target  verdict
 encode                            1.23  GB/s          1.10–1.30    1.00  ok
 echo 4 KiB, 64 in flight, 2
   processes, raw node:net        25.3k  requests/s  24.1k–26.0k   26.0k  short
-echo, one to the other           0.700  x
+echo, Kelp / raw node:net        0.700  x
 `);
   });
 
@@ -183,7 +174,7 @@ describe("compareRounds", () => {
       unit,
       kelp: { median: 30, spread: [10, 40] },
       peer: { median: 10, spread: [5, 10] },
-      times: { median, spread },
+      ratio: { median, spread },
     });
   });
 
@@ -205,7 +196,7 @@ describe("the peers document", () => {
     peer: "Ceph RGW",
     packages: ["radosgw", "ceph-osd"],
     version: "16.2.15",
-    setUp: "A gateway before three OSDs.",
+    setUp: "One gateway and three OSDs.",
     comparisons: [
       compareRounds({ what: "PUT 4 KiB", unit: "/s", rounds: [[1_000, 250]] }),
       compareRounds({ what: "PUT 4 KiB, CPU per request", unit: "ms", rounds: [[2, 1]] }),
@@ -234,7 +225,7 @@ describe("the peers document", () => {
   test("contains a table of ratios for each peer", () => {
     expect(text).toContain(`## Ceph RGW
 
-A gateway before three OSDs.
+One gateway and three OSDs.
 
 | | Kelp | Ceph RGW | ratio |
 |---|--:|--:|--:|

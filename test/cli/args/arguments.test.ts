@@ -1,8 +1,7 @@
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { InvalidArgumentError } from "commander";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { beforeAll, describe, expect, test } from "vitest";
 import { formatUnknownName, suggestNames } from "../../../cli/args/did-you-mean.ts";
 import { CommandError, describeFailure } from "../../../cli/args/errors.ts";
 import { readMapFile, toFileError } from "../../../cli/args/map-file.ts";
@@ -23,6 +22,7 @@ import type { Command } from "../../../cluster/message/command.ts";
 import { encodeBinary } from "../../../crush/format/binary.ts";
 import { printText } from "../../../crush/format/text-printer.ts";
 import { buildOsdMap } from "../../cluster/map/osd-map-fixture.ts";
+import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
 
 describe("argument parsers", () => {
   test.each<[(text: string) => unknown, string, unknown]>([
@@ -109,23 +109,23 @@ const MAP = buildOsdMap(
     ],
   },
 );
-const names = (command: Command): string | undefined => suggestNames(MAP, command);
+const suggest = (command: Command): string | undefined => suggestNames(MAP, command);
 
 describe("name suggestions", () => {
   test("come from the names that are valid for the field", () => {
     const confirm = true;
-    expect(names({ type: "poolDelete", name: "imagse", nameAgain: "imagse", confirm })).toBe(
+    expect(suggest({ type: "poolDelete", name: "imagse", nameAgain: "imagse", confirm })).toBe(
       "images",
     );
-    expect(names({ type: "crushMove", item: "hostt1", parent: "rack0" })).toBe("host1");
-    expect(names({ type: "poolRename", from: "rdb", to: "x" })).toBe("rbd");
-    expect(names({ type: "crushTunables", profile: "jewl" })).toBe("jewel");
+    expect(suggest({ type: "crushMove", item: "hostt1", parent: "rack0" })).toBe("host1");
+    expect(suggest({ type: "poolRename", from: "rdb", to: "x" })).toBe("rbd");
+    expect(suggest({ type: "crushTunables", profile: "jewl" })).toBe("jewel");
   });
 
   test("are omitted for existing names, new names and names with no close match", () => {
-    expect(names({ type: "poolRename", from: "quite-another", to: "rbd1" })).toBeUndefined();
-    expect(names({ type: "poolRename", from: "rbd", to: "imagse" })).toBeUndefined();
-    expect(names({ type: "osdIn", osds: [] })).toBeUndefined();
+    expect(suggest({ type: "poolRename", from: "quite-another", to: "rbd1" })).toBeUndefined();
+    expect(suggest({ type: "poolRename", from: "rbd", to: "imagse" })).toBeUndefined();
+    expect(suggest({ type: "osdIn", osds: [] })).toBeUndefined();
   });
 
   test("formatUnknownName lists the existing names", () => {
@@ -143,11 +143,7 @@ describe("name suggestions", () => {
 describe("readMapFile", () => {
   const MAP = buildMap({ racks: 1, hosts: 2, osds: 2, weights: "equal", domain: "host", seed: 1 });
 
-  let directory = "";
-  beforeAll(() => {
-    directory = mkdtempSync(join(tmpdir(), "kelp-map-"));
-  });
-  afterAll(() => rmSync(directory, { recursive: true }));
+  const directory = useTemporaryDirectory(beforeAll);
 
   function fileWith(content: string | Uint8Array): string {
     const file = join(directory, "map");
@@ -177,7 +173,7 @@ describe("readMapFile", () => {
   });
 
   test("does not disguise an internal error as a file error", () => {
-    const bug = new TypeError("no function");
+    const bug = new TypeError("x is not a function");
     expect(toFileError("map", bug)).toBe(bug);
   });
 });

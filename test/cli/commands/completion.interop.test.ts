@@ -1,9 +1,8 @@
 import { execFileSync } from "node:child_process";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { Argument, Command, Option } from "commander";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { beforeAll, describe, expect, test } from "vitest";
 import {
   type CommandNode,
   flattenCommands,
@@ -13,13 +12,10 @@ import {
 } from "../../../cli/commands/completion.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { interopTool } from "../../support/interop.ts";
+import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
 import { runInProcess, unwrap } from "../kelp-command.ts";
 
-let folder: string;
-beforeAll(() => {
-  folder = mkdtempSync(join(tmpdir(), "kelp-completion-"));
-});
-afterAll(() => rmSync(folder, { recursive: true }));
+const folder = useTemporaryDirectory(beforeAll);
 
 /** Returns the shell's completions for `line`. A stub `kelp` function lists two pools. */
 async function complete(shell: "bash" | "zsh" | "fish", line: string): Promise<string[]> {
@@ -34,16 +30,14 @@ async function complete(shell: "bash" | "zsh" | "fish", line: string): Promise<s
     .filter((word) => word !== "");
 }
 
-const splitWords = (line: string): string[] => line.split(" ");
+const quoteWords = (line: string): string => `'${line.replaceAll(" ", "' '")}'`;
 
 const DRIVER_SCRIPTS = {
   bash: (script: string, line: string): string => `
     kelp() { [[ "$*" == "pool ls" ]] && printf 'rbd\\nimages\\n'; }
     source '${script}'
-    COMP_WORDS=(${splitWords(line)
-      .map((word) => `'${word}'`)
-      .join(" ")})
-    COMP_CWORD=${splitWords(line).length - 1}
+    COMP_WORDS=(${quoteWords(line)})
+    COMP_CWORD=${line.split(" ").length - 1}
     _kelp
     printf '%s\\n' "\${COMPREPLY[@]}"`,
   zsh: (script: string, line: string): string => `
@@ -59,9 +53,7 @@ const DRIVER_SCRIPTS = {
       return 0
     }
     source '${script}'
-    words=(${splitWords(line)
-      .map((word) => `'${word}'`)
-      .join(" ")})
+    words=(${quoteWords(line)})
     CURRENT=\${#words}
     _kelp`,
   fish: (script: string, line: string): string => `

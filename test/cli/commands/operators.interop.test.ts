@@ -11,18 +11,15 @@ import { Daemon } from "../../support/cluster/daemon.ts";
 import { STUB_OSD_SCRIPT } from "../../support/cluster/test-cluster.ts";
 import { KELP_SCRIPT } from "../../support/kelp-script.ts";
 import { type RunResult, runKelp } from "../../support/run-kelp.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
 
 const SESSION = ["--session-timeout", "4s"];
 const TEST_MS = 300_000;
 const FOLLOW_MS = 30_000;
 
 eachServer({ name: "operators", size: 1, tools: [] }, (ensemble) => {
-  let directory = "";
+  const directory = useTemporaryDirectory(beforeEach);
   const daemons = new Map<string, Daemon>();
-  beforeEach(() => {
-    directory = temporaryDirectory();
-  });
   afterEach(async () => {
     await Promise.all([...daemons.values()].map((daemon) => daemon.kill("SIGKILL")));
     daemons.clear();

@@ -1,7 +1,6 @@
 import { afterEach, describe, expect, test } from "vitest";
 import { EXIT_CODE } from "../../../cli/args/errors.ts";
 import { withController } from "../../../cli/connect/controller.ts";
-import { resolveCluster } from "../../../cli/connect/coordinator.ts";
 import { epoch } from "../../../cluster/base/ids.ts";
 import { readHistory } from "../../../cluster/coordination/map-reader.ts";
 import { KelpCluster } from "../kelp-cluster.ts";
@@ -16,12 +15,12 @@ describe("a controller command", () => {
     await cluster.out("flag", "set", "noin");
     const output = await cluster.out("flag", "set", "noout");
     expect(output).toMatch(/^epoch \d+: set noout\n$/);
-    const of = epoch(Number.parseInt(output.slice("epoch ".length), 10));
+    const published = epoch(Number.parseInt(output.slice("epoch ".length), 10));
     expect(await cluster.json("flag", "set", "noout")).toEqual({
-      epoch: of,
+      epoch: published,
       text: "noout is already set",
     });
-    const range = { from: of, to: of };
+    const range = { from: published, to: published };
     for await (const { causes, requests } of readHistory(cluster.client, range)) {
       expect(causes).toEqual([{ author: expect.stringMatching(/^.+@.+$/), what: "set noout" }]);
       expect(requests).toEqual([expect.stringMatching(/^cli-[0-9a-f]{24}$/)]);
@@ -30,9 +29,9 @@ describe("a controller command", () => {
 
   test("exits with 3, the reason and a suggestion if it is rejected", async () => {
     cluster = await KelpCluster.start();
-    const refused = await cluster.run("osd", "out", "7");
-    expect(refused).toMatchObject({ out: "", exitCode: EXIT_CODE.refused });
-    expect(refused.err).toMatch(/^kelp: osd\.7 does not exist/);
+    const rejected = await cluster.run("osd", "out", "7");
+    expect(rejected).toMatchObject({ out: "", exitCode: EXIT_CODE.rejected });
+    expect(rejected.err).toMatch(/^kelp: osd\.7 does not exist/);
     await cluster.out("crush", "add-bucket", "row1", "row");
     const misspelled = await cluster.run("crush", "rename", "row11", "row2");
     expect(misspelled.err).toContain("\n  Did you mean row1?\n");
@@ -51,12 +50,8 @@ describe("a controller command", () => {
 
   test("reports an unexpected response type", async () => {
     cluster = await KelpCluster.start();
-    const location = resolveCluster({
-      coordinator: cluster.kelp.address,
-      keyFile: cluster.keyFile,
-    });
-    const result = withController(location, (pending) =>
-      pending.request({ type: "queryHealth" }, "status"),
+    const result = withController({}, (session) =>
+      session.request({ type: "queryHealth" }, "status"),
     );
     await expect(result).rejects.toThrow(
       /unexpected response health to queryHealth; .* different Kelp version/,

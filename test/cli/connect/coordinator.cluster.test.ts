@@ -1,3 +1,4 @@
+import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { Command } from "commander";
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
@@ -10,21 +11,15 @@ import {
 import { writeLayout } from "../../../cli/data-directory/data-directory.ts";
 import { newLayout } from "../../../cli/data-directory/layout.ts";
 import { createKeyFile } from "../../../cluster/coordination/key-file.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
 import { FakeFourLetterServer } from "../commands/monitor/fake-four-letter-server.ts";
-import { KelpCommand } from "../kelp-command.ts";
+import { FakeCoordinator, runInProcess } from "../kelp-command.ts";
 
-let kelp: KelpCommand;
-let directory: string;
-beforeEach(async () => {
-  kelp = await KelpCommand.start();
-  directory = temporaryDirectory();
-  vi.stubEnv("KELP_DIR", directory);
-});
-afterEach(async () => {
-  vi.unstubAllEnvs();
-  await kelp.stop();
-});
+const coordinator = FakeCoordinator.forEachTest();
+const directory = useTemporaryDirectory(beforeEach);
+const keyFile = join(directory, "key");
+beforeEach(() => void vi.stubEnv("KELP_DIR", directory));
+afterEach(() => void vi.unstubAllEnvs());
 
 async function flagsOf(...args: string[]): Promise<CoordinatorFlags> {
   let flags: CoordinatorFlags = {};
@@ -87,52 +82,58 @@ describe("resolveCluster", () => {
   });
 });
 
+const initCluster = () =>
+  runInProcess(["cluster", "init", "--coordinator", coordinator.address, "--key-file", keyFile]);
+
+test("cluster init creates no key if the coordinator is unreachable", async () => {
+  await coordinator.stop();
+  const err = expect.stringContaining("--coordinator host:port");
+  expect(await initCluster()).toMatchObject({ exitCode: 1, err });
+  expect(existsSync(keyFile)).toBe(false);
+});
+
 describe("withCluster", () => {
-  const keyFile = (): string => join(directory, "key");
+  const connect = () => withCluster({ coordinator: coordinator.address, keyFile }, async () => {});
 
   test("opens a session and closes it afterwards", async () => {
-    const flags = { coordinator: kelp.address, keyFile: keyFile() };
-    await kelp.run("cluster", "init", "--coordinator", kelp.address, "--key-file", keyFile());
-    const seen = await withCluster(flags, async ({ client, cluster }) => {
-      expect(kelp.server.sessionIds).toEqual([client.sessionId]);
+    const flags = { coordinator: coordinator.address, keyFile };
+    await initCluster();
+    const format = await withCluster(flags, async ({ client, cluster }) => {
+      expect(coordinator.server.sessionIds).toEqual([client.sessionId]);
       return cluster.format;
     });
-    expect(seen).toBe(1);
-    expect(kelp.server.sessionIds).toEqual([]);
+    expect(format).toBe(1);
+    expect(coordinator.server.sessionIds).toEqual([]);
   });
 
   test("suggests kelp cluster init if no cluster exists", async () => {
-    await createKeyFile(keyFile());
-    const flags = { coordinator: kelp.address, keyFile: keyFile() };
-    await expect(withCluster(flags, async () => {})).rejects.toThrow(
+    await createKeyFile(keyFile);
+    await expect(connect()).rejects.toThrow(
       /^no cluster exists at .*; create one with kelp cluster init$/,
     );
   });
 
   test("suggests waiting if kelp up has not created the cluster yet", async () => {
-    const port = Number(kelp.address.split(":")[1]);
+    const { port } = coordinator;
     const layout = newLayout("x", { monitors: 1 });
     await writeLayout(directory, { ...layout, ports: { ...layout.ports, "mon.1": port } });
-    await createKeyFile(join(directory, "key"));
+    await createKeyFile(keyFile);
     await expect(withCluster({}, async () => {})).rejects.toThrow(
       /; wait until kelp up reports that it is ready$/,
     );
   });
 
   test("reports a missing key file", async () => {
-    const flags = { coordinator: kelp.address, keyFile: keyFile() };
-    await expect(withCluster(flags, async () => {})).rejects.toMatchObject({
+    await expect(connect()).rejects.toMatchObject({
       code: "CONFIG_INVALID",
       message: expect.stringContaining("ENOENT"),
     });
   });
 
   test("reports an unreachable coordinator and names the option", async () => {
-    await createKeyFile(keyFile());
-    const { address } = kelp;
-    await kelp.stop();
-    const flags = { coordinator: address, keyFile: keyFile() };
-    await expect(withCluster(flags, async () => {})).rejects.toThrow(
+    await createKeyFile(keyFile);
+    await coordinator.stop();
+    await expect(connect()).rejects.toThrow(
       /cannot connect to a monitor or ZooKeeper at .*\n.*--coordinator host:port/,
     );
   }, 20_000);
@@ -146,8 +147,8 @@ describe("kelp status on a local cluster that does not accept sessions", () => {
     const layout = newLayout("x", {});
     const monitors = { "mon.1": Number(server.address.split(":")[1]), "mon.2": 1, "mon.3": 2 };
     await writeLayout(directory, { ...layout, ports: { ...layout.ports, ...monitors } });
-    await createKeyFile(join(directory, "key"));
-    const { err, exitCode } = await kelp.run("status", "--dir", directory);
+    await createKeyFile(keyFile);
+    const { err, exitCode } = await runInProcess(["status", "--dir", directory]);
     expect(exitCode).toBe(1);
     return err;
   }

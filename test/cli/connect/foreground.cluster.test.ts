@@ -1,13 +1,13 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { type Foreground, runInForeground } from "../../../cli/connect/foreground.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { compiledPath } from "../../support/kelp-script.ts";
 import { runInProcess } from "../kelp-command.ts";
 
 const EVENTS = ["SIGINT", "SIGTERM", "uncaughtException", "unhandledRejection", "disconnect"];
-const ABOUT = { name: "osd", label: "the OSD", level: "error" } as const;
+const DAEMON = { name: "osd", label: "the OSD", level: "error" } as const;
 
 let before: ReadonlyMap<string, readonly unknown[]> = new Map();
 const listeners = (event: string) => process.listeners(event as "SIGINT");
@@ -25,10 +25,18 @@ afterEach(() => {
   }
 });
 
+/** Runs a module in a child process with an IPC channel. The child is killed after the test. */
+function spawnModule(source: string) {
+  const args = ["--input-type=module", "--eval", source];
+  const child = spawn(process.execPath, args, { stdio: ["ignore", "ignore", "ignore", "ipc"] });
+  onTestFinished(() => void child.kill("SIGKILL"));
+  return child;
+}
+
 test("a failed start closes registered resources and rethrows", async () => {
   const closed: string[] = [];
   const problem = new ClusterError("STORE_LOCKED", "in use");
-  const started = runInForeground(ABOUT, async ({ shutdown }) => {
+  const started = runInForeground(DAEMON, async ({ shutdown }) => {
     const close = (): void => void closed.push("store");
     shutdown.register({ name: "store", phase: "close stores", close });
     throw problem;
@@ -42,15 +50,9 @@ test("a failed start closes registered resources and rethrows", async () => {
 test("the process exits after a failed start despite an open IPC channel", async () => {
   const source = `
     import { runInForeground } from ${JSON.stringify(compiledPath("cli/connect/foreground.js"))};
-    const start = async () => { throw new Error("no room"); };
-    await runInForeground(${JSON.stringify(ABOUT)}, start).catch(() => { process.exitCode = 7; });`;
-  const args = ["--input-type=module", "--eval", source];
-  const child = spawn(process.execPath, args, { stdio: ["ignore", "ignore", "ignore", "ipc"] });
-  try {
-    expect(await once(child, "exit")).toEqual([7, null]);
-  } finally {
-    child.kill("SIGKILL");
-  }
+    const start = async () => { throw new Error("disk full"); };
+    await runInForeground(${JSON.stringify(DAEMON)}, start).catch(() => { process.exitCode = 7; });`;
+  expect(await once(spawnModule(source), "exit")).toEqual([7, null]);
 });
 
 test("exits if the parent disconnected before startup", async () => {
@@ -58,21 +60,16 @@ test("exits if the parent disconnected before startup", async () => {
     await new Promise((resolve) => process.once("disconnect", resolve));
     const { runInForeground } = await import(${JSON.stringify(compiledPath("cli/connect/foreground.js"))});
     setTimeout(() => process.exit(7), 5_000);
-    await runInForeground(${JSON.stringify(ABOUT)}, async () => {});`;
-  const args = ["--input-type=module", "--eval", source];
-  const child = spawn(process.execPath, args, { stdio: ["ignore", "ignore", "ignore", "ipc"] });
-  try {
-    child.disconnect();
-    expect(await once(child, "exit")).toEqual([1, null]);
-  } finally {
-    child.kill("SIGKILL");
-  }
+    await runInForeground(${JSON.stringify(DAEMON)}, async () => {});`;
+  const child = spawnModule(source);
+  child.disconnect();
+  expect(await once(child, "exit")).toEqual([1, null]);
 });
 
 test("a fatal error prints the reason and exits without closing anything", async () => {
   const closed: string[] = [];
   let daemon: Foreground | undefined;
-  await runInForeground(ABOUT, async (foreground) => {
+  await runInForeground(DAEMON, async (foreground) => {
     const close = (): void => void closed.push("store");
     foreground.shutdown.register({ name: "store", phase: "close stores", close });
     daemon = foreground;
@@ -87,14 +84,14 @@ test("a fatal error prints the reason and exits without closing anything", async
 
 /** The key file is read after the address check, so this error means that the check passed. */
 const ACCEPTED = "cannot read the cluster key";
-const REFUSED = "is a loopback address";
+const REJECTED = "is a loopback address";
 
 test.each([
-  ["osd run", "192.0.2.1", REFUSED],
-  ["osd run --listen localhost:0", "127.0.0.1,192.0.2.1/storage", REFUSED],
-  ["osd run --listen [::1]:0", "[2001:db8::1]", REFUSED],
-  ["osd run --listen 192.0.2.4:0 --heartbeat-listen 127.0.0.2:0", "192.0.2.1", REFUSED],
-  ["controller --name a", "192.0.2.1", REFUSED],
+  ["osd run", "192.0.2.1", REJECTED],
+  ["osd run --listen localhost:0", "127.0.0.1,192.0.2.1/storage", REJECTED],
+  ["osd run --listen [::1]:0", "[2001:db8::1]", REJECTED],
+  ["osd run --listen 192.0.2.4:0 --heartbeat-listen 127.0.0.2:0", "192.0.2.1", REJECTED],
+  ["controller --name a", "192.0.2.1", REJECTED],
   ["osd run", "localhost,127.0.0.2,[::1]", ACCEPTED],
   ["osd run --listen 192.0.2.4:0", "192.0.2.1", ACCEPTED],
   ["osd run --advertise 127.0.0.1", "192.0.2.1", ACCEPTED],

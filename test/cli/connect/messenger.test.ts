@@ -28,9 +28,9 @@ test("uses a unique client name and needs the cluster key", async () => {
         { timeoutMs: 500 },
       );
     });
-    const [answered, refused] = await Promise.allSettled(pending);
-    expect(answered).toMatchObject({ value: { message: { type: "notController" } } });
-    expect(refused?.status).toBe("rejected");
+    const [accepted, denied] = await Promise.allSettled(pending);
+    expect(accepted).toMatchObject({ value: { message: { type: "notController" } } });
+    expect(denied?.status).toBe("rejected");
   } finally {
     await Promise.all([daemon, client, wrongKey].map((messenger) => messenger.close(0)));
   }

@@ -1,15 +1,12 @@
-import { afterEach, describe, expect, test } from "vitest";
+import { beforeAll, describe, expect, test } from "vitest";
 import { EXIT_CODE } from "../../../cli/args/errors.ts";
-import { resolveCluster } from "../../../cli/connect/coordinator.ts";
 import { withOsds } from "../../../cli/connect/osd-access.ts";
 import { KelpCluster } from "../kelp-cluster.ts";
 
-let cluster: KelpCluster;
-afterEach(() => cluster.stop());
+const cluster = KelpCluster.use(beforeAll);
 
 describe("withOsds", () => {
   test("exits with 75 and advice if no OSD responds in time", async () => {
-    cluster = await KelpCluster.start();
     await cluster.out("pool", "create", "data");
     const result = await cluster.run("object", "stat", "data", "photo", "--timeout", "300ms");
     expect(result).toMatchObject({ out: "", exitCode: EXIT_CODE.noResponse });
@@ -17,16 +14,11 @@ describe("withOsds", () => {
   });
 
   test("provides the current map and propagates errors from the callback", async () => {
-    cluster = await KelpCluster.start();
     await cluster.out("flag", "set", "noout");
-    const location = resolveCluster({
-      coordinator: cluster.kelp.address,
-      keyFile: cluster.keyFile,
+    expect(await withOsds({}, async ({ map }) => map.flags)).toContain("noout");
+    const failing = withOsds({}, async () => {
+      throw new RangeError("callback failed");
     });
-    expect(await withOsds(location, async ({ map }) => map.flags)).toContain("noout");
-    const failing = withOsds(location, async () => {
-      throw new RangeError("of the command itself");
-    });
-    await expect(failing).rejects.toThrow(new RangeError("of the command itself"));
+    await expect(failing).rejects.toThrow(new RangeError("callback failed"));
   });
 });

@@ -11,15 +11,10 @@ import {
 } from "../../../cli/data-directory/data-directory.ts";
 import { newLayout } from "../../../cli/data-directory/layout.ts";
 import { readMonitorConfig } from "../../../monitor/daemon/monitor-process.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
 
-let directory: string;
-beforeEach(() => {
-  directory = temporaryDirectory();
-});
-afterEach(() => {
-  vi.unstubAllEnvs();
-});
+const directory = useTemporaryDirectory(beforeEach);
+afterEach(() => void vi.unstubAllEnvs());
 
 test("the directory is --dir, then KELP_DIR, then .kelp", () => {
   vi.stubEnv("KELP_DIR", "/b");
@@ -44,11 +39,11 @@ test("a layout round-trips and produces monitor configurations", async () => {
 });
 
 test("detects that the directory was replaced", async () => {
-  const own = join(directory, "own");
-  await writeLayout(own, newLayout("x", {}));
-  const deleted = new Promise<void>((resolve) => onDirectoryRemoved(own, resolve));
-  await rm(own, { recursive: true });
-  await writeLayout(own, newLayout("y", {}));
+  const inner = join(directory, "own");
+  await writeLayout(inner, newLayout("x", {}));
+  const deleted = new Promise<void>((resolve) => onDirectoryRemoved(inner, resolve));
+  await rm(inner, { recursive: true });
+  await writeLayout(inner, newLayout("y", {}));
   await deleted;
 });
 
@@ -67,7 +62,7 @@ test("a corrupt cluster.json is an error", async () => {
 });
 
 test("never deletes or adopts unrelated files", async () => {
-  await writeFile(join(directory, "thesis.txt"), "all of it");
+  await writeFile(join(directory, "thesis.txt"), "content");
   await expect(createDirectory(directory)).rejects.toThrow(/thesis\.txt/);
   await writeLayout(directory, newLayout("x", {}));
   await mkdir(join(directory, "osd.0"));
@@ -84,7 +79,7 @@ test("creates the directory and accepts leftovers of an interrupted start", asyn
 
 test("reports file system errors as ordinary failures", async () => {
   const file = join(directory, "thesis.txt");
-  await writeFile(file, "all of it");
+  await writeFile(file, "content");
   const problem = {
     exitCode: 1,
     message: expect.stringContaining(`cannot use ${file}`),

@@ -60,16 +60,16 @@ describe("an existing cluster", () => {
     [{ osds: 3 }, /4 OSDs/],
     [{ monitors: 1 }, /3 monitors/],
     [{ hosts: 2 }, /4 hosts/],
-  ])("rejects %o", (wanted, why) => {
-    expect(findLayoutConflict(layout, wanted)).toMatch(why);
+  ])("rejects %o", (options, why) => {
+    expect(findLayoutConflict(layout, options)).toMatch(why);
   });
 
   test("accepts the options that created it", () => {
     expect(
       findLayoutConflict(layout, { osds: 4, monitors: 3, hosts: 4, gateways: 1 }),
     ).toBeUndefined();
-    const wanted = { osds: 2, hosts: 9 };
-    expect(findLayoutConflict(newLayout("x", wanted), wanted)).toBeUndefined();
+    const options = { osds: 2, hosts: 9 };
+    expect(findLayoutConflict(newLayout("x", options), options)).toBeUndefined();
   });
 });
 

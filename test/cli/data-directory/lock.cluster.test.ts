@@ -7,13 +7,10 @@ import { isDirectoryLocked, lockDirectory } from "../../../cli/data-directory/lo
 import { findRunningAgent } from "../../../cli/local-cluster/agent-client.ts";
 import { prepareDirectory } from "../../../cli/local-cluster/prepare-directory.ts";
 import { compiledPath } from "../../support/kelp-script.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
 
-let directory: string;
+const directory = useTemporaryDirectory(beforeEach);
 let holder: ChildProcess | undefined;
-beforeEach(() => {
-  directory = temporaryDirectory();
-});
 afterEach(() => {
   holder?.kill("SIGKILL");
 });

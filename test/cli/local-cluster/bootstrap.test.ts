@@ -10,28 +10,18 @@ import {
   deriveCoordinatorIdentity,
   openCoordinator,
 } from "../../../cluster/coordination/identity.ts";
-import { tcpNetwork } from "../../../cluster/net/tcp.ts";
-import { realClock } from "../../../cluster/runtime/real-clock.ts";
+import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { controllerConfig } from "../../../monitor/controller/daemon/controller-config.ts";
-import { KelpCommand } from "../kelp-command.ts";
+import { FakeCoordinator } from "../kelp-command.ts";
 
 const key = new Uint8Array(32).fill(7);
-let kelp: KelpCommand;
+const coordinator = FakeCoordinator.forEachTest();
 let client: ZooKeeperClient;
-beforeEach(async () => {
-  kelp = await KelpCommand.start();
-  client = openCoordinator({
-    coordinator: kelp.address,
-    key,
-    clock: realClock,
-    network: tcpNetwork,
-  });
+beforeEach(() => {
+  client = openCoordinator({ coordinator: coordinator.address, key, ...DEFAULT_MACHINE });
 });
-afterEach(async () => {
-  await client.close();
-  await kelp.stop();
-});
+afterEach(() => client.close());
 
 const INTERVAL = { who: "controller", name: "down-out-interval", text: "20s" };
 const BANDWIDTH = { who: "osd", name: "recovery-bandwidth-min", text: "16MiB" };
@@ -59,10 +49,10 @@ test("completes an interrupted initialization without overwriting settings", asy
   const { acl } = deriveCoordinatorIdentity(key);
   await initCluster(client, { id: "one", wallMs: 1, acl });
   const tables = { controller: controllerConfig };
-  const chosen = { who: "controller", name: "pool-default-size", text: "1" };
-  await setCentralConfig(client, tables, chosen);
+  const poolSize = { who: "controller", name: "pool-default-size", text: "1" };
+  await setCentralConfig(client, tables, poolSize);
   await bootstrapCluster(client, { id: "one", key, hostCount: 2 });
-  expect(await listCentralConfig(client)).toEqual([INTERVAL, chosen, BANDWIDTH]);
+  expect(await listCentralConfig(client)).toEqual([INTERVAL, poolSize, BANDWIDTH]);
 });
 
 test("reduces the pool size if there are fewer than three hosts", async () => {

@@ -2,12 +2,11 @@ import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { beforeEach, expect, test } from "vitest";
 import { startDetached } from "../../../cli/local-cluster/detached.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
 
-let directory: string;
+const directory = useTemporaryDirectory(beforeEach);
 let output: string[];
 beforeEach(() => {
-  directory = temporaryDirectory();
   output = [];
 });
 
@@ -19,36 +18,36 @@ function start(script: string) {
 
 test("relays messages until the child is ready, then leaves it running", async () => {
   const script = `
-    process.send({ type: "notice", text: "starts" });
+    process.send({ type: "notice", text: "starting" });
     process.send({ type: "ready", ready: { dir: process.pid } });
     process.on("disconnect", () => setTimeout(() => {}, 60_000));`;
   const pid = Number((await start(script)).dir);
-  expect(output).toEqual(["starts"]);
+  expect(output).toEqual(["starting"]);
   expect(process.kill(pid, 0)).toBe(true);
   process.kill(pid, "SIGKILL");
 });
 
 test("fails with the child's exit code and any output not yet relayed", async () => {
   const script = `
-    process.send({ type: "notice", text: "starts" });
-    console.error("kelp: starts\\nkelp: no room\\n  make some");
+    process.send({ type: "notice", text: "starting" });
+    console.error("kelp: starting\\nkelp: disk full\\n  free some space");
     process.disconnect();
     process.exitCode = 3;`;
   await start(script).catch(() => {});
   await expect(start(script)).rejects.toMatchObject({
     exitCode: 3,
-    message: "no room\n  make some",
+    message: "disk full\n  free some space",
   });
 });
 
 test("a clean exit before readiness is a failure", async () => {
-  const ended = { exitCode: 1, message: "the cluster exited before it was ready" };
-  await expect(start("process.disconnect()")).rejects.toMatchObject(ended);
+  const failure = { exitCode: 1, message: "the cluster exited before it was ready" };
+  await expect(start("process.disconnect()")).rejects.toMatchObject(failure);
 });
 
 test("reports a directory that cannot be created", async () => {
   const file = join(directory, "thesis.txt");
-  await writeFile(file, "all of it");
+  await writeFile(file, "content");
   const options = {
     command: [process.execPath],
     log: join(file, "up.log"),

@@ -1,29 +1,22 @@
-import { afterEach, beforeEach, expect, test } from "vitest";
+import { beforeAll, expect, test } from "vitest";
 import { newLayout } from "../../../cli/data-directory/layout.ts";
 import { LocalCluster, whyNotReady } from "../../../cli/local-cluster/local-cluster.ts";
 import { type PgStateName, pgState } from "../../../cluster/map/pg-state.ts";
 import { KelpCluster } from "../kelp-cluster.ts";
 
-let kelp: KelpCluster;
-beforeEach(async () => {
-  kelp = await KelpCluster.start();
-});
-afterEach(async () => {
-  await kelp.stop();
-});
+const kelp = KelpCluster.use(beforeAll, { osds: 3 });
 
 test("start resolves with the default user's key once all PGs are clean", async () => {
-  await kelp.bootOsds(3);
   await kelp.out("pool", "create", "data", "8");
   const layout = newLayout("x", { monitors: 1, osds: 3 });
-  const port = Number(kelp.kelp.address.split(":")[1]);
+  const { port, address } = kelp.coordinator;
   const started: string[] = [];
   const cluster = new LocalCluster({
     directory: "/d",
     layout: { ...layout, ports: { ...layout.ports, "mon.1": port } },
     key: kelp.key,
     supervisor: { run: ({ name }) => started.push(name), waitUntilReady: async () => "serves" },
-    agent: { register: (tree) => expect(tree.status).toBe("connected") },
+    agent: { register: (client) => expect(client.status).toBe("connected") },
     notify: (text) => expect.unreachable(text),
   });
   let isReady = false;
@@ -35,7 +28,7 @@ test("start resolves with the default user's key once all PGs are clean", async 
   expect(isReady).toBe(false);
   await kelp.reportStats();
   const { s3, zookeeper } = await starting;
-  expect([s3.endpoint, zookeeper]).toEqual(["http://127.0.0.1:9000", kelp.kelp.address]);
+  expect([s3.endpoint, zookeeper]).toEqual(["http://127.0.0.1:9000", address]);
   const { keys } = await kelp.json("user", "info", "default", "--secrets");
   expect(keys).toMatchObject([{ accessKey: s3.accessKey, secretKey: s3.secretKey }]);
   await cluster.close();

@@ -2,18 +2,15 @@ import { once } from "node:events";
 import { readFile, stat, writeFile } from "node:fs/promises";
 import { createServer } from "node:net";
 import { join } from "node:path";
-import { beforeEach, expect, test } from "vitest";
+import { beforeEach, expect, onTestFinished, test } from "vitest";
 import { readLayout } from "../../../cli/data-directory/data-directory.ts";
-import { Agent } from "../../../cli/local-cluster/agent.ts";
 import { findRunningAgent } from "../../../cli/local-cluster/agent-client.ts";
 import { prepareDirectory } from "../../../cli/local-cluster/prepare-directory.ts";
 import { readClusterKey } from "../../../cluster/coordination/key-file.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+import { startStubAgent } from "./stub-agent.ts";
 
-let directory: string;
-beforeEach(() => {
-  directory = temporaryDirectory();
-});
+const directory = useTemporaryDirectory(beforeEach);
 
 const notify = (text: string): never => expect.unreachable(text);
 
@@ -79,28 +76,14 @@ test("--fresh keeps unrelated files next to a cluster", async () => {
 test("does not modify a running cluster, even with --fresh", async () => {
   const layout = await prepareDirectory(directory, { port: 0 }, notify);
   expect(await findRunningAgent(directory)).toBeUndefined();
-  const agent = new Agent({
-    directory,
-    layout,
-    key: await readClusterKey(join(directory, "key")),
-    supervisor: {
-      run: () => {},
-      isRunning: () => false,
-      stop: async () => {},
-      kill: async () => {},
-      waitForStartup: async () => undefined,
-    },
-    notify,
-    shutdown: () => {},
-    fail: (error) => notify(String(error)),
-  });
-  await agent.listen();
+  const key = await readClusterKey(join(directory, "key"));
+  const agent = await startStubAgent({ directory, layout, key, notify });
+  onTestFinished(() => agent.close());
   expect(await findRunningAgent(directory)).toMatchObject({ pid: process.pid, uuid: layout.id });
   await expect(prepareDirectory(directory, { fresh: true }, notify)).rejects.toThrow(
     /is already running/,
   );
   expect(readLayout(directory)).toEqual(layout);
-  await agent.close();
 });
 
 test("does not modify a locked directory", async () => {

@@ -1,8 +1,8 @@
-import { describe, expect, test } from "vitest";
+import { beforeEach, describe, expect, test } from "vitest";
 import {
   createSupervision,
   isAnyRunning,
-  nextDueMs,
+  nextDeadlineMs,
   type SupervisionEvent,
   stepSupervision,
 } from "../../../cli/local-cluster/supervision.ts";
@@ -30,14 +30,18 @@ class Run {
 
   /** Advances the clock to the next deadline. */
   advance(): string[] {
-    this.nowMs = nextDueMs(this.state) ?? this.nowMs;
+    this.nowMs = nextDeadlineMs(this.state) ?? this.nowMs;
     return this.step({ type: "tick" });
   }
 }
 
+let run: Run;
+beforeEach(() => {
+  run = new Run();
+});
+
 describe("a daemon that exits unexpectedly", () => {
   test("is restarted immediately, with a message", () => {
-    const run = new Run();
     expect(run.start("osd.0")).toEqual(["start osd.0"]);
     expect(run.exit("osd.0", "SIGKILL")).toEqual([
       "osd.0 exited with SIGKILL; restarting",
@@ -46,7 +50,6 @@ describe("a daemon that exits unexpectedly", () => {
   });
 
   test("is restarted with exponential backoff if it keeps crashing", () => {
-    const run = new Run();
     run.start("osd.0");
     run.exit("osd.0");
     const pauses = Array.from({ length: 8 }, () => {
@@ -59,7 +62,6 @@ describe("a daemon that exits unexpectedly", () => {
   });
 
   test("is restarted immediately after a long run", () => {
-    const run = new Run();
     run.start("osd.0");
     for (let count = 0; count < 3; count++) {
       run.nowMs += 60_000;
@@ -70,16 +72,14 @@ describe("a daemon that exits unexpectedly", () => {
 
 describe("a daemon that an operator killed", () => {
   test("stays down until it is started again", () => {
-    const run = new Run();
     run.start("osd.0");
     expect(run.step({ type: "killed", name: "osd.0" })).toEqual(["SIGKILL osd.0"]);
     expect(run.exit("osd.0", "SIGKILL")).toEqual([]);
-    expect(nextDueMs(run.state)).toBeUndefined();
+    expect(nextDeadlineMs(run.state)).toBeUndefined();
     expect(run.start("osd.0")).toEqual(["start osd.0"]);
   });
 
   test("has its pending restart cancelled", () => {
-    const run = new Run();
     run.start("osd.0");
     run.exit("osd.0");
     run.exit("osd.0");
@@ -91,18 +91,16 @@ describe("a daemon that an operator killed", () => {
 
 describe("a daemon that an operator stopped", () => {
   test("gets SIGTERM regardless of the shutdown order and stays down until it is started again", () => {
-    const run = new Run();
     run.start("osd.0", 1);
     run.start("gateway.1", 2);
     expect(run.step({ type: "stopped", name: "osd.0" })).toEqual(["SIGTERM osd.0"]);
     expect(run.step({ type: "tick" })).toEqual([]);
     expect(run.exit("osd.0", "exit code 0")).toEqual([]);
-    expect(nextDueMs(run.state)).toBeUndefined();
+    expect(nextDeadlineMs(run.state)).toBeUndefined();
     expect(run.start("osd.0", 1)).toEqual(["start osd.0"]);
   });
 
   test("is killed if it ignores SIGTERM", () => {
-    const run = new Run();
     run.start("osd.0");
     run.step({ type: "stopped", name: "osd.0" });
     expect(run.advance()).toEqual(["SIGKILL osd.0"]);
@@ -112,7 +110,6 @@ describe("a daemon that an operator stopped", () => {
 
 describe("shutdown", () => {
   test("stops daemons one layer at a time, OSDs before monitors", () => {
-    const run = new Run();
     run.start("mon.1", 0);
     run.start("osd.0", 1);
     run.start("osd.1", 1);
@@ -125,7 +122,6 @@ describe("shutdown", () => {
   });
 
   test("kills daemons that ignore SIGTERM", () => {
-    const run = new Run();
     run.start("osd.0");
     run.step({ type: "closing" });
     expect(run.advance()).toEqual(["SIGKILL osd.0"]);
@@ -133,7 +129,6 @@ describe("shutdown", () => {
   });
 
   test("starts no more daemons", () => {
-    const run = new Run();
     run.step({ type: "closing" });
     expect(run.start("osd.0")).toEqual([]);
     expect(isAnyRunning(run.state)).toBe(false);

@@ -4,19 +4,18 @@ import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { Supervisor } from "../../../cli/local-cluster/supervisor.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
 
 /** A stub daemon that prints its PID and exits on SIGTERM or disconnect. */
 const PROGRAM = `
   process.on("disconnect", () => process.exit());
-  process.on("SIGTERM", () => { console.error("closes"); process.exit(); });
+  process.on("SIGTERM", () => { console.error("closing"); process.exit(); });
   console.log(process.argv[1] + " " + process.pid);`;
 
-let directory: string;
+const directory = useTemporaryDirectory(beforeEach);
 let output: string[];
 let supervisor: Supervisor;
 beforeEach(() => {
-  directory = temporaryDirectory();
   output = [];
   supervisor = new Supervisor({
     program: [process.execPath, "-e", PROGRAM],
@@ -25,9 +24,7 @@ beforeEach(() => {
     notify: (text) => output.push(text),
   });
 });
-afterEach(async () => {
-  await supervisor.close();
-});
+afterEach(() => supervisor.close());
 
 const DAEMON = { name: "osd.0", layer: 1, args: ["hello"] };
 
@@ -72,7 +69,7 @@ test("restarts a daemon after the log directory was deleted", async () => {
   process.kill(first, "SIGKILL");
   await expect.poll(() => output).toHaveLength(1);
   process.kill(await pidOf("osd.0"), "SIGTERM");
-  await expect.poll(logText).toMatch(/^closes\n/);
+  await expect.poll(logText).toMatch(/^closing\n/);
 });
 
 test("stop shuts a daemon down gracefully and does not restart it", async () => {
@@ -80,7 +77,7 @@ test("stop shuts a daemon down gracefully and does not restart it", async () => 
   await pidOf("osd.0");
   await supervisor.stop("osd.0");
   expect(supervisor.isRunning("osd.0")).toBe(false);
-  expect(await logText()).toMatch(/^closes\n.*"exited with exit code 0"/);
+  expect(await logText()).toMatch(/^closing\n.*"exited with exit code 0"/);
   expect(output).toEqual([]);
 });
 
@@ -89,7 +86,7 @@ test("close stops all daemons and captures their final log output", async () => 
   const pid = await pidOf("osd.0");
   await supervisor.close();
   expect(() => process.kill(pid, 0)).toThrow(/ESRCH/);
-  expect(await logText()).toMatch(/^closes\n/);
+  expect(await logText()).toMatch(/^closing\n/);
   expect(existsSync(join(directory, "log", "osd.0.log.1"))).toBe(false);
 });
 

@@ -74,7 +74,7 @@ describe("formatting", () => {
 });
 
 const COLUMNS = [{ title: "ID", align: "right" as const }, { title: "NAME" }, { title: "STATUS" }];
-const marked: Paint = (style, text) => `<${style}:${text}>`;
+const tagStyles: Paint = (style, text) => `<${style}:${text}>`;
 
 describe("formatTable", () => {
   test("sizes columns to their widest cell and omits trailing spaces", () => {
@@ -93,7 +93,7 @@ describe("formatTable", () => {
       [{ text: "x", style: "bad" as const }, { text: "1", style: "good" as const }, "end"],
       ["longer", "22", { text: "y", style: "faint" as const }],
     ];
-    expect(formatTable(columns, rows, { paint: marked })).toEqual([
+    expect(formatTable(columns, rows, { paint: tagStyles })).toEqual([
       "A        B  C\n",
       "<bad:x     >  <good: 1>  end\n",
       "longer  22  <faint:y>\n",
@@ -140,7 +140,7 @@ test("formatFields aligns names and values", () => {
     ["longer", { text: "2", style: "good" as const }],
     ["none", ""],
   ] as const;
-  expect(formatFields(fields, { paint: marked })).toEqual([
+  expect(formatFields(fields, { paint: tagStyles })).toEqual([
     "a       1\n",
     "longer  <good:2>\n",
     "none\n",
@@ -213,57 +213,50 @@ test("prints other bytes as a hex dump", () => {
 });
 
 describe("Progress", () => {
-  function recorder(terminal: Partial<ProgressOutput> = {}): {
-    text: string;
-    output: ProgressOutput;
-  } {
-    const recorded = {
+  function recorder(terminal: Partial<ProgressOutput> = {}) {
+    const screen = {
+      ...terminal,
       text: "",
-      output: {
-        ...terminal,
-        write(text: string) {
-          recorded.text += text;
-        },
-      },
+      write: (text: string): string => (screen.text += text),
     };
-    return recorded;
+    return screen;
   }
 
   describe("on a terminal", () => {
     test("redraws one line", () => {
-      const recorded = recorder({ isTTY: true, columns: 80 });
-      const progress = new Progress("bench", recorded.output);
+      const screen = recorder({ isTTY: true, columns: 80 });
+      const progress = new Progress("bench", screen);
       progress.show({ done: 0, total: 4, label: "first" });
       progress.show({ done: 3, total: 4, label: "last" });
-      expect(recorded.text).toBe(
+      expect(screen.text).toBe(
         "\r\x1b[2Kbench [------------------------]   0 %  first" +
           "\r\x1b[2Kbench [##################------]  75 %  last",
       );
     });
 
     test.each([20, 40, 80])("stays below %d columns", (columns) => {
-      const recorded = recorder({ isTTY: true, columns });
-      new Progress("bench", recorded.output).show({ done: 1, total: 1, label: "x".repeat(200) });
-      expect(recorded.text.slice("\r\x1b[2K".length).length).toBe(columns - 1);
+      const screen = recorder({ isTTY: true, columns });
+      new Progress("bench", screen).show({ done: 1, total: 1, label: "x".repeat(200) });
+      expect(screen.text.slice("\r\x1b[2K".length).length).toBe(columns - 1);
     });
   });
 
   describe("on a pipe", () => {
     test("prints one line for every 10%", () => {
-      const recorded = recorder();
-      const progress = new Progress("bench", recorded.output);
+      const screen = recorder();
+      const progress = new Progress("bench", screen);
       for (let done = 0; done < 1000; done++)
         progress.show({ done, total: 1000, label: `${done}` });
       progress.clear();
-      const lines = recorded.text.trimEnd().split("\n");
+      const lines = screen.text.trimEnd().split("\n");
       expect(lines).toHaveLength(10);
       expect(lines.slice(0, 2)).toEqual(["bench   0 %  0", "bench  10 %  100"]);
     });
 
     test("shows 100% if the total is zero", () => {
-      const recorded = recorder();
-      new Progress("bench", recorded.output).show({ done: 0, total: 0, label: "nothing" });
-      expect(recorded.text).toBe("bench 100 %  nothing\n");
+      const screen = recorder();
+      new Progress("bench", screen).show({ done: 0, total: 0, label: "nothing" });
+      expect(screen.text).toBe("bench 100 %  nothing\n");
     });
   });
 });

@@ -12,10 +12,10 @@ import {
   writeOut,
   writeOutAsync,
 } from "../../../cli/output/output.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
 
 let out = "";
-function listen(): void {
+function captureStdout(): void {
   out = "";
   vi.spyOn(process.stdout, "write").mockImplementation((chunk) => {
     out += chunk;
@@ -28,35 +28,35 @@ test("JSON is one line, with bigints as strings", async () => {
   expect(formatJsonLine({ a: 2n ** 60n, b: undefined, c: ["x\n"] })).toBe(
     '{"a":"1152921504606846976","c":["x\\n"]}\n',
   );
-  listen();
+  captureStdout();
   await printJson([1]);
   expect(out).toBe("[1]\n");
 });
 
-test("evaluates only the selected output format", async () => {
-  listen();
+test("prints JSON or formatted lines, and does not call the formatter for JSON", async () => {
+  captureStdout();
   const never = (): never => {
     throw new Error("must not be called");
   };
-  await print({ json: true }, { value: () => 1, lines: never });
-  await print({}, { value: never, lines: () => ["a\n", "b\n"] });
+  await print({ json: true }, 1, never);
+  await print({}, "a", (value) => [`${value}\n`, "b\n"]);
   expect(out).toBe("1\na\nb\n");
 });
 
 test("preserves the order of long output", async () => {
-  listen();
+  captureStdout();
   const lines = Array.from({ length: 1_234 }, (_, at) => `${at}\n`);
-  await print({}, { value: () => 0, lines: () => lines });
+  await print({}, 0, () => lines);
   expect(out).toBe(lines.join(""));
 });
 
 test("a pipe has no color and no width limit", () => {
-  const { maxWidth: widthMax, paint } = terminalOptions();
-  expect(widthMax).toBeUndefined();
+  const { maxWidth, paint } = terminalOptions();
+  expect(maxWidth).toBeUndefined();
   expect(paint("bad", "x")).toBe("x");
 });
 
-class Collected extends Writable {
+class CapturingStream extends Writable {
   text = "";
 
   override _write(chunk: Buffer, _encoding: string, done: () => void): void {
@@ -69,10 +69,7 @@ async function* asyncLines(count: number): AsyncGenerator<string> {
   for (let index = 0; index < count; index++) yield `line ${index}\n`;
 }
 
-let folder = "";
-beforeEach(() => {
-  folder = temporaryDirectory();
-});
+const folder = useTemporaryDirectory(beforeEach);
 
 describe("pageOut", () => {
   test.each([
@@ -80,13 +77,13 @@ describe("pageOut", () => {
     [true, { PAGER: "" }],
     [true, { PAGER: "cat" }],
   ])("bypasses the pager with isTerminal=%s and %j", async (isTerminal, env) => {
-    const output = new Collected();
+    const output = new CapturingStream();
     await pageOut(asyncLines(3), { isTerminal, env, output });
     expect(output.text).toBe("line 0\nline 1\nline 2\n");
   });
 
   test("runs $PAGER on a terminal and waits for it", async () => {
-    const output = new Collected();
+    const output = new CapturingStream();
     const file = join(folder, "paged");
     const env = { ...process.env, PAGER: `cat > '${file}'` };
     await pageOut(asyncLines(3), { isTerminal: true, env, output });
@@ -95,19 +92,26 @@ describe("pageOut", () => {
   });
 
   test("writes directly if no pager is installed", async () => {
-    const output = new Collected();
+    const output = new CapturingStream();
     await pageOut(asyncLines(1), { isTerminal: true, env: { PATH: folder }, output });
     expect(output.text).toBe("line 0\n");
   });
 
   test("stops when the user quits the pager", async () => {
     const env = { ...process.env, PAGER: "head -1 >/dev/null" };
-    await pageOut(asyncLines(10_000_000), { isTerminal: true, env, output: new Collected() });
+    await pageOut(asyncLines(10_000_000), { isTerminal: true, env, output: new CapturingStream() });
   });
 });
 
 function* lines(count: number): Generator<string> {
   for (let index = 0; index < count; index += 1) yield `line ${index}\n`;
+}
+
+/** Returns a stream on which every write fails with the given error code. */
+function failingStream(code: string): Writable {
+  const error = Object.assign(new Error(`write ${code}`), { code });
+  const output = new Writable({ highWaterMark: 1, write: (_chunk, _, done) => done(error) });
+  return output.on("error", () => {});
 }
 
 describe("writeOut", () => {
@@ -135,19 +139,12 @@ describe("writeOut", () => {
   });
 
   test("stops on EPIPE", async () => {
-    let taken = 0;
+    let producedCount = 0;
     function* endless(): Generator<string> {
-      for (; taken < 1e7; taken += 1) yield "x".repeat(1000);
+      for (; producedCount < 1e7; producedCount += 1) yield "x".repeat(1000);
     }
-    const output = new Writable({
-      highWaterMark: 1,
-      write(_chunk, _encoding, done) {
-        done(Object.assign(new Error("write EPIPE"), { code: "EPIPE" }));
-      },
-    });
-    output.on("error", () => {});
-    await writeOut(output, endless());
-    expect(taken).toBeLessThan(1000);
+    await writeOut(failingStream("EPIPE"), endless());
+    expect(producedCount).toBeLessThan(1000);
   });
 
   test("stops when the stream closes without an error", async () => {
@@ -160,32 +157,20 @@ describe("writeOut", () => {
   });
 
   test("rejects on other write errors", async () => {
-    const output = new Writable({
-      highWaterMark: 1,
-      write(_chunk, _encoding, done) {
-        done(new Error("no space"));
-      },
-    });
-    await expect(writeOut(output, lines(100_000))).rejects.toThrow("no space");
+    await expect(writeOut(failingStream("ENOSPC"), lines(100_000))).rejects.toThrow("ENOSPC");
   });
 });
 
 describe("writeOutAsync", () => {
   test("writes each chunk before requesting the next", async () => {
-    const seen: string[] = [];
-    const output = new Writable({
-      write(chunk: Buffer, _, done) {
-        seen.push(chunk.toString());
-        done();
-      },
-    });
-    async function* pieces(): AsyncGenerator<string> {
+    const output = new CapturingStream();
+    async function* chunks(): AsyncGenerator<string> {
       yield "a";
-      expect(seen).toEqual(["a"]);
+      expect(output.text).toBe("a");
       yield "b";
     }
-    await writeOutAsync(output, pieces());
-    expect(seen).toEqual(["a", "b"]);
+    await writeOutAsync(output, chunks());
+    expect(output.text).toBe("ab");
   });
 
   test("stops pulling chunks on EPIPE", async () => {
@@ -193,14 +178,7 @@ describe("writeOutAsync", () => {
     async function* endless(): AsyncGenerator<string> {
       for (; producedCount < 1e6; producedCount += 1) yield "x".repeat(1000);
     }
-    const output = new Writable({
-      highWaterMark: 1,
-      write(_chunk, _encoding, done) {
-        done(Object.assign(new Error("write EPIPE"), { code: "EPIPE" }));
-      },
-    });
-    output.on("error", () => {});
-    await writeOutAsync(output, endless());
+    await writeOutAsync(failingStream("EPIPE"), endless());
     expect(producedCount).toBeLessThan(1000);
   });
 });

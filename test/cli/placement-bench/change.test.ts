@@ -1,23 +1,12 @@
 import { describe, expect, test } from "vitest";
 import { type Change, generateChanges } from "../../../cli/placement-bench/change.ts";
 import { type Cluster, createCluster, FULL_WEIGHT } from "../../../cli/placement-bench/cluster.ts";
-import { buildMap, RULE_ID, type Topology } from "../../../cli/placement-bench/topology.ts";
 import { addRule, setDeviceClass } from "../../../crush/map/builder.ts";
 import { bucketOf } from "../../../crush/map/types.ts";
 import { findProblem } from "../../../crush/map/validate.ts";
+import { generateCluster } from "./topology-fixture.ts";
 
-const TOPOLOGY: Topology = {
-  racks: 2,
-  hosts: 3,
-  osds: 4,
-  weights: "uneven",
-  domain: "host",
-  seed: 3,
-};
-
-function cluster(topology: Partial<Topology> = {}): Cluster {
-  return createCluster(buildMap({ ...TOPOLOGY, ...topology }), { ruleId: RULE_ID, replicas: 2 });
-}
+const TOPOLOGY = { hosts: 3, osds: 4, weights: "uneven", seed: 3 } as const;
 
 function change(changes: readonly Change[], name: string): Change {
   const found = changes.find((each) => each.name === name);
@@ -31,7 +20,7 @@ function weightedDevices({ devices }: Cluster): string[] {
 }
 
 describe("changes", () => {
-  const before = cluster();
+  const before = generateCluster(TOPOLOGY);
   const changes = generateChanges(before, 1);
 
   test("cover every level of the hierarchy, from devices up", () => {
@@ -43,7 +32,8 @@ describe("changes", () => {
   });
 
   test("skip levels with a single item", () => {
-    const levels = generateChanges(cluster({ racks: 1, hosts: 2 }), 1).map(({ name }) => name);
+    const oneRack = generateCluster({ ...TOPOLOGY, racks: 1, hosts: 2 });
+    const levels = generateChanges(oneRack, 1).map(({ name }) => name);
     expect(levels.some((name) => name.startsWith("rack"))).toBe(false);
     expect(levels.some((name) => name.startsWith("host"))).toBe(true);
   });
@@ -62,17 +52,17 @@ describe("changes", () => {
   ])("to one %s affect %d devices", (level, count) => {
     const apply = (kind: string): Cluster => change(changes, `${level} ${kind}`).apply(before);
     const old = weightedDevices(before);
-    const kept = weightedDevices(apply("removed"));
-    const removedDevices = old.filter((device) => !kept.includes(device));
+    const remaining = weightedDevices(apply("removed"));
+    const removedDevices = old.filter((device) => !remaining.includes(device));
     expect(removedDevices).toHaveLength(count);
-    expect(weightedDevices(apply("marked out"))).toEqual(kept);
+    expect(weightedDevices(apply("marked out"))).toEqual(remaining);
 
     const more = weightedDevices(apply("added"));
     expect(more.slice(0, old.length)).toEqual(old);
     expect(more.slice(old.length).map(weightOf)).toEqual(removedDevices.map(weightOf));
 
     const halved = weightedDevices(apply("reweighted"));
-    expect(halved.filter((device) => old.includes(device))).toEqual(kept);
+    expect(halved.filter((device) => old.includes(device))).toEqual(remaining);
     for (const device of removedDevices) {
       expect(halved).toContain(`${device.split(":")[0]}:${weightOf(device) / 2}`);
     }
@@ -83,8 +73,8 @@ describe("changes", () => {
       const { map, devices, deviceWeights } = each.apply(before);
       expect(findProblem(map), each.name).toBeUndefined();
       if (each.kind === "marked out") continue;
-      const held = devices.reduce((sum, { weight }) => sum + weight, 0);
-      expect(bucketOf(map, idOfRoot(map.itemNames))?.weight, each.name).toBe(held);
+      const totalWeight = devices.reduce((sum, { weight }) => sum + weight, 0);
+      expect(bucketOf(map, idOfRoot(map.itemNames))?.weight, each.name).toBe(totalWeight);
       expect(deviceWeights.length).toBe(map.maxDevices);
       expect(deviceWeights.every((weight) => weight === FULL_WEIGHT)).toBe(true);
     }

@@ -17,12 +17,12 @@ import {
   mapRange,
 } from "../../../cli/placement-bench/mapping.ts";
 import { fairShares, optimalMovement } from "../../../cli/placement-bench/shares.ts";
-import { buildMap, RULE_ID, type Topology } from "../../../cli/placement-bench/topology.ts";
 import { compileText } from "../../../crush/format/text.ts";
 import { printText } from "../../../crush/format/text-printer.ts";
 import { CrushError } from "../../../crush/map/error.ts";
 import { NONE } from "../../../crush/map/types.ts";
 import { findProblem } from "../../../crush/map/validate.ts";
+import { generateCluster, generateMap } from "./topology-fixture.ts";
 
 const MAP = compileText(`
 tunable chooseleaf_stable 1
@@ -124,18 +124,11 @@ describe("the devices of a cluster", () => {
   });
 });
 
-const SMALL: Topology = {
-  racks: 2,
-  hosts: 3,
-  osds: 4,
-  weights: "equal",
-  domain: "host",
-  seed: 1,
-};
+const SMALL = { hosts: 3, osds: 4 };
 
 describe("a generated map", () => {
   test("is valid and round-trips through text", () => {
-    const map = buildMap(SMALL);
+    const map = generateMap(SMALL);
     expect(findProblem(map)).toBeUndefined();
     expect(printText(compileText(printText(map)))).toBe(printText(map));
   });
@@ -145,20 +138,17 @@ describe("a generated map", () => {
     ["host", 6],
     ["rack", 2],
   ] as const)("with failure domain %s has %d domains", (domain, count) => {
-    const { devices } = createCluster(buildMap({ ...SMALL, domain }), {
-      ruleId: RULE_ID,
-      replicas: 2,
-    });
+    const { devices } = generateCluster({ ...SMALL, domain });
     expect(devices.map(({ id }) => id)).toEqual([...Array(24).keys()]);
     expect(new Set(devices.map((device) => device.domain)).size).toBe(count);
   });
 
   test("derives uneven weights from the seed", () => {
     const text = (seed: number): string =>
-      printText(buildMap({ ...SMALL, weights: "uneven", seed }));
+      printText(generateMap({ ...SMALL, weights: "uneven", seed }));
     expect(text(5)).toBe(text(5));
     expect(text(5)).not.toBe(text(6));
-    expect(text(5)).not.toBe(printText(buildMap(SMALL)));
+    expect(text(5)).not.toBe(printText(generateMap(SMALL)));
   });
 });
 
@@ -199,13 +189,14 @@ describe("fair shares", () => {
         (list, replicas) => {
           const all = list.map((each, id) => ({ ...each, id }));
           const shares = fairShares(all, replicas);
-          const held = new Map<number, number>();
+          const sharesByDomain = new Map<number, number>();
           for (const { id, domain, weight } of all) {
-            if (weight > 0) held.set(domain, (held.get(domain) ?? 0) + (shares.get(id) ?? 0));
+            if (weight > 0)
+              sharesByDomain.set(domain, (sharesByDomain.get(domain) ?? 0) + (shares.get(id) ?? 0));
           }
-          const total = [...held.values()].reduce((sum, share) => sum + share, 0);
-          expect(total).toBeCloseTo(Math.min(replicas, held.size), 9);
-          for (const share of held.values()) expect(share).toBeLessThanOrEqual(1 + 1e-9);
+          const total = [...sharesByDomain.values()].reduce((sum, share) => sum + share, 0);
+          expect(total).toBeCloseTo(Math.min(replicas, sharesByDomain.size), 9);
+          for (const share of sharesByDomain.values()) expect(share).toBeLessThanOrEqual(1 + 1e-9);
         },
       ),
     );
@@ -216,7 +207,7 @@ describe("optimal movement", () => {
   const ten = devices(..."abcdefghij".split("").map((domain) => `${domain}1`));
   const shares = fairShares(ten, 3);
 
-  test.each<[change: string, after: Device[], least: number]>([
+  test.each<[change: string, after: Device[], expected: number]>([
     ["nothing changes", ten, 0],
     ["one of ten devices is removed", ten.slice(1), 1 / 10],
     ["one of ten is out", ten.map((d) => (d.id === 0 ? { ...d, weight: 0 } : d)), 1 / 10],
@@ -227,8 +218,8 @@ describe("optimal movement", () => {
       1 / 10 - 0.5 / 9.5,
     ],
     ["all weights double", ten.map((d) => ({ ...d, weight: 2 })), 0],
-  ])("when %s", (_, after, least) => {
-    expect(optimalMovement(shares, fairShares(after, 3))).toBeCloseTo(least, 12);
+  ])("when %s", (_, after, expected) => {
+    expect(optimalMovement(shares, fairShares(after, 3))).toBeCloseTo(expected, 12);
   });
 
   test("is zero if the remaining domains already hold every PG", () => {

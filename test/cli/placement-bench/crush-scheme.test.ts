@@ -12,22 +12,16 @@ import {
   mapRange,
   pgInputs,
 } from "../../../cli/placement-bench/mapping.ts";
-import { buildMap, RULE_ID, type Topology } from "../../../cli/placement-bench/topology.ts";
+import { RULE_ID } from "../../../cli/placement-bench/topology.ts";
 import { CrushError } from "../../../crush/map/error.ts";
 import { itemWeightsOf } from "../../../crush/map/make-bucket.ts";
 import { ALGORITHM, type Algorithm, type CrushMap } from "../../../crush/map/types.ts";
 import { findProblem } from "../../../crush/map/validate.ts";
 import { doRule } from "../../../crush/mapper/rule.ts";
+import { generateCluster, generateMap } from "./topology-fixture.ts";
 
-const TOPOLOGY: Topology = {
-  racks: 3,
-  hosts: 3,
-  osds: 3,
-  weights: "uneven",
-  domain: "host",
-  seed: 2,
-};
-const MAP = buildMap(TOPOLOGY);
+const TOPOLOGY = { racks: 3, hosts: 3, osds: 3, weights: "uneven", seed: 2 } as const;
+const MAP = generateMap(TOPOLOGY);
 const ALGORITHMS = Object.keys(ALGORITHM) as Algorithm[];
 
 function itemsOf({ buckets }: CrushMap): unknown[] {
@@ -70,25 +64,17 @@ test("adds the unmodified map as a scheme unless it is plain straw2", () => {
 });
 
 test("a tree bucket cannot hold more than 64 items", () => {
-  const wide = buildMap({ ...TOPOLOGY, hosts: 65 });
+  const wide = generateMap({ ...TOPOLOGY, hosts: 65 });
   const tree = crushSchemes(wide).find(({ name }) => name === "tree");
   expect(() => tree?.convertMap?.(wide)).toThrow(CrushError);
 });
 
-const EQUAL_MAP = buildMap({
-  racks: 2,
-  hosts: 3,
-  osds: 2,
-  weights: "equal",
-  domain: "host",
-  seed: 1,
-});
-const CLUSTER = createCluster(EQUAL_MAP, { ruleId: RULE_ID, replicas: 3 });
+const CLUSTER = generateCluster({ hosts: 3 }, 3);
 const POOL = { id: 7, pgCount: 400 };
 
 describe("the balancer", () => {
   test("starts from the scheme's mapping and reports the replicas it moves", () => {
-    const [straw2] = crushSchemes(EQUAL_MAP);
+    const [straw2] = crushSchemes(CLUSTER.map);
     const before = emptyMapping(POOL.pgCount, 3);
     const placement = straw2?.createPlacement(CLUSTER);
     expect(placement).toBeDefined();

@@ -12,18 +12,12 @@ import {
   updateSlots,
 } from "../../../cli/placement-bench/hash-schemes.ts";
 import type { Placement, Scheme } from "../../../cli/placement-bench/scheme.ts";
-import { buildMap, RULE_ID } from "../../../cli/placement-bench/topology.ts";
+import { RULE_ID } from "../../../cli/placement-bench/topology.ts";
+import { generateMap } from "./topology-fixture.ts";
 
 /** Builds a cluster for schemes that use only the device list. Its CRUSH map is a placeholder. */
 function flatCluster(devices: readonly Device[], replicas: number): Cluster {
-  const map = buildMap({
-    racks: 1,
-    hosts: 1,
-    osds: 1,
-    weights: "equal",
-    domain: "osd",
-    seed: 1,
-  });
+  const map = generateMap({ racks: 1, hosts: 1, osds: 1, domain: "osd" });
   const sorted = [...devices].sort((left, right) => left.id - right.id);
   return { map, ruleId: RULE_ID, replicas, deviceWeights: new Uint32Array(), devices: sorted };
 }
@@ -50,6 +44,11 @@ const devicesArbitrary: fc.Arbitrary<Device[]> = fc
 const weightedArbitrary = devicesArbitrary.filter((list) => list.some(({ weight }) => weight > 0));
 const replicasArbitrary = fc.integer({ min: 1, max: 4 });
 
+/** Checks a property for random device lists and replica counts. */
+function forAllClusters(check: (devices: Device[], replicas: number) => void): void {
+  fc.assert(fc.property(weightedArbitrary, replicasArbitrary, check));
+}
+
 function mapInputs(placement: Placement, replicas: number, count = X_COUNT): number[][] {
   const row = new Int32Array(replicas);
   return Array.from({ length: count }, (_, x) => [
@@ -59,48 +58,38 @@ function mapInputs(placement: Placement, replicas: number, count = X_COUNT): num
 
 function schemeSuite(scheme: Scheme): void {
   test("places replicas on weighted devices in distinct failure domains", () => {
-    fc.assert(
-      fc.property(weightedArbitrary, replicasArbitrary, (devices, replicas) => {
-        const byId = new Map(devices.map((device) => [device.id, device]));
-        for (const row of mapInputs(
-          scheme.createPlacement(flatCluster(devices, replicas)),
-          replicas,
-        )) {
-          expect(row.every((id) => (byId.get(id)?.weight ?? 0) > 0)).toBe(true);
-          expect(new Set(row.map((id) => byId.get(id)?.domain)).size).toBe(row.length);
-        }
-      }),
-    );
+    forAllClusters((devices, replicas) => {
+      const byId = new Map(devices.map((device) => [device.id, device]));
+      const placement = scheme.createPlacement(flatCluster(devices, replicas));
+      for (const row of mapInputs(placement, replicas)) {
+        expect(row.every((id) => (byId.get(id)?.weight ?? 0) > 0)).toBe(true);
+        expect(new Set(row.map((id) => byId.get(id)?.domain)).size).toBe(row.length);
+      }
+    });
   });
 
   test("is deterministic", () => {
-    fc.assert(
-      fc.property(weightedArbitrary, replicasArbitrary, (devices, replicas) => {
-        const cluster = flatCluster(devices, replicas);
-        const placement = scheme.createPlacement(cluster);
-        expect(mapInputs(placement, replicas)).toEqual(mapInputs(placement, replicas));
-        expect(mapInputs(placement.withCluster(cluster), replicas)).toEqual(
-          mapInputs(placement, replicas),
-        );
-      }),
-    );
+    forAllClusters((devices, replicas) => {
+      const cluster = flatCluster(devices, replicas);
+      const placement = scheme.createPlacement(cluster);
+      expect(mapInputs(placement, replicas)).toEqual(mapInputs(placement, replicas));
+      expect(mapInputs(placement.withCluster(cluster), replicas)).toEqual(
+        mapInputs(placement, replicas),
+      );
+    });
   });
 }
 
 function minimalMovementSuite(scheme: Scheme): void {
   test("places as many replicas as the failure domains allow", () => {
-    fc.assert(
-      fc.property(weightedArbitrary, replicasArbitrary, (devices, replicas) => {
-        const weighted = devices.filter(({ weight }) => weight > 0);
-        const domainCount = new Set(weighted.map(({ domain }) => domain)).size;
-        for (const row of mapInputs(
-          scheme.createPlacement(flatCluster(devices, replicas)),
-          replicas,
-        )) {
-          expect(row.length).toBe(Math.min(domainCount, replicas));
-        }
-      }),
-    );
+    forAllClusters((devices, replicas) => {
+      const weighted = devices.filter(({ weight }) => weight > 0);
+      const domainCount = new Set(weighted.map(({ domain }) => domain)).size;
+      const placement = scheme.createPlacement(flatCluster(devices, replicas));
+      for (const row of mapInputs(placement, replicas)) {
+        expect(row.length).toBe(Math.min(domainCount, replicas));
+      }
+    });
   });
 
   test("adding or removing devices moves no data between the other devices", () => {
@@ -123,30 +112,30 @@ function minimalMovementSuite(scheme: Scheme): void {
   });
 
   test("a device that gains weight only gains data", () => {
-    fc.assert(
-      fc.property(weightedArbitrary, replicasArbitrary, (devices, replicas) => {
-        const [first, ...rest] = devices as [Device, ...Device[]];
-        const light = scheme.createPlacement(flatCluster(devices, replicas));
-        const heavier = { ...first, weight: first.weight + 0x20000 };
-        const heavy = mapInputs(
-          light.withCluster(flatCluster([heavier, ...rest], replicas)),
-          replicas,
-        );
-        for (const [index, row] of mapInputs(light, replicas).entries()) {
-          const others = heavy[index]?.filter((id) => id !== first.id) ?? [];
-          expect(row).toEqual(expect.arrayContaining(others));
-          if (row.includes(first.id)) expect(heavy[index]).toContain(first.id);
-        }
-      }),
-    );
+    forAllClusters((devices, replicas) => {
+      const [first, ...rest] = devices as [Device, ...Device[]];
+      const light = scheme.createPlacement(flatCluster(devices, replicas));
+      const heavier = { ...first, weight: first.weight + 0x20000 };
+      const heavy = mapInputs(
+        light.withCluster(flatCluster([heavier, ...rest], replicas)),
+        replicas,
+      );
+      for (const [index, row] of mapInputs(light, replicas).entries()) {
+        const others = heavy[index]?.filter((id) => id !== first.id) ?? [];
+        expect(row).toEqual(expect.arrayContaining(others));
+        if (row.includes(first.id)) expect(heavy[index]).toContain(first.id);
+      }
+    });
   });
 }
 
 describe("the mix hash", () => {
   test("has no collisions", () => {
-    const args = Array.from({ length: 50_000 }, (_, word) => mix(word));
-    expect(new Set(args).size).toBe(args.length);
-    expect(args.every((word) => Number.isInteger(word) && word >= 0 && word < 2 ** 32)).toBe(true);
+    const hashes = Array.from({ length: 50_000 }, (_, word) => mix(word));
+    expect(new Set(hashes).size).toBe(hashes.length);
+    expect(hashes.every((word) => Number.isInteger(word) && word >= 0 && word < 2 ** 32)).toBe(
+      true,
+    );
   });
 
   test("flips about half of the output bits for each input bit", () => {
@@ -203,13 +192,13 @@ describe("jump", () => {
 
 describe("the slot list", () => {
   test.each<[change: string, devices: number[], slots: number[]]>([
-    ["is unchanged if the devices are", [0, 1, 2, 3], [0, 1, 2, 3]],
+    ["is unchanged for the same devices", [0, 1, 2, 3], [0, 1, 2, 3]],
     ["grows at the end", [0, 1, 2, 3, 9, 5], [0, 1, 2, 3, 9, 5]],
     ["fills a gap from the end", [0, 2, 3], [0, 3, 2]],
     ["shrinks at the end", [0, 1, 2], [0, 1, 2]],
     ["fills several gaps, the last one first", [2, 3], [2, 3]],
     ["is replaced", [7], [7]],
-    ["ends", [], []],
+    ["becomes empty", [], []],
   ])("%s", (_, devices, slots) => {
     expect(updateSlots([0, 1, 2, 3], devices)).toEqual(slots);
   });
@@ -324,13 +313,8 @@ describe("rendezvous hashing", () => {
   test("gives each device data in proportion to its weight", () => {
     const devices = [1, 2, 5].map((weight, id) => ({ id, weight, domain: -1 - id }));
     const counts = [0, 0, 0];
-    for (const [id = 0] of mapInputs(
-      rendezvousScheme.createPlacement(flatCluster(devices, 1)),
-      1,
-      16_000,
-    )) {
-      counts[id] = (counts[id] ?? 0) + 1;
-    }
+    const placement = rendezvousScheme.createPlacement(flatCluster(devices, 1));
+    for (const [id = 0] of mapInputs(placement, 1, 16_000)) counts[id] = (counts[id] ?? 0) + 1;
     // Four standard deviations of a binomial count are less than 250.
     for (const [id, share] of [2000, 4000, 10_000].entries()) {
       expect(Math.abs((counts[id] ?? 0) - share)).toBeLessThan(250);

@@ -1,6 +1,5 @@
 import { describe, expect, test } from "vitest";
 import { type Change, generateChanges } from "../../../cli/placement-bench/change.ts";
-import { createCluster } from "../../../cli/placement-bench/cluster.ts";
 import { rendezvousScheme } from "../../../cli/placement-bench/hash-schemes.ts";
 import {
   measurePlacement,
@@ -12,39 +11,28 @@ import {
 import type { SchemeResult } from "../../../cli/placement-bench/report.ts";
 import type { Placement, Scheme } from "../../../cli/placement-bench/scheme.ts";
 import { fairShares } from "../../../cli/placement-bench/shares.ts";
-import { buildMap, RULE_ID, type Topology } from "../../../cli/placement-bench/topology.ts";
+import type { Topology } from "../../../cli/placement-bench/topology.ts";
 import { CrushError } from "../../../crush/map/error.ts";
 import type { CrushMap } from "../../../crush/map/types.ts";
-
-const TOPOLOGY: Topology = {
-  racks: 2,
-  hosts: 2,
-  osds: 2,
-  weights: "equal",
-  domain: "host",
-  seed: 1,
-};
+import { generateCluster } from "./topology-fixture.ts";
 
 function measure(topology: Partial<Topology> = {}, seed = 1) {
-  const cluster = createCluster(buildMap({ ...TOPOLOGY, ...topology }), {
-    ruleId: RULE_ID,
-    replicas: 2,
-  });
+  const cluster = generateCluster(topology);
   let nowMs = 0;
   const steps: Step[] = [];
   const hooks = { nowMs: () => nowMs++, progress: (step: Step) => steps.push(step) };
-  const figures = measurePlacement({ cluster, pgCount: 900, seed }, hooks);
-  return { cluster, figures, steps };
+  const results = measurePlacement({ cluster, pgCount: 900, seed }, hooks);
+  return { cluster, results, steps };
 }
 
 describe("measurePlacement", () => {
-  const { figures, steps, cluster } = measure();
+  const { results, steps, cluster } = measure();
 
   test("measures every scheme", () => {
-    expect(figures.schemes.map(({ name }) => name)).toEqual(
+    expect(results.schemes.map(({ name }) => name)).toEqual(
       schemesFor(cluster).map(({ name }) => name),
     );
-    for (const { name, failure, missing, balance, mappingsPerSecond } of figures.schemes) {
+    for (const { name, failure, missing, balance, mappingsPerSecond } of results.schemes) {
       expect(failure, name).toBeUndefined();
       expect(missing, name).toBe(0);
       expect(balance?.min, name).toBeGreaterThan(0.5);
@@ -55,7 +43,7 @@ describe("measurePlacement", () => {
   });
 
   test("computes the optimal movement", () => {
-    const least = Object.fromEntries(figures.changes.map((each) => [each.name, each.least]));
+    const least = Object.fromEntries(results.changes.map((each) => [each.name, each.least]));
     // Four hosts of two OSDs, two replicas.
     expect(least["osd added"]).toBeCloseTo(1 / 9, 9);
     expect(least["osd removed"]).toBeCloseTo(1 / 8, 9);
@@ -69,8 +57,8 @@ describe("measurePlacement", () => {
   });
 
   test("finds hrw and ring close to optimal", () => {
-    for (const scheme of figures.schemes.filter(({ name }) => ["hrw", "ring"].includes(name))) {
-      for (const [index, { name, least }] of figures.changes.entries()) {
+    for (const scheme of results.schemes.filter(({ name }) => ["hrw", "ring"].includes(name))) {
+      for (const [index, { name, least }] of results.changes.entries()) {
         // With so few domains, sampling without replacement tracks uneven weights poorly.
         if (name.endsWith("reweighted")) continue;
         const ratio = (scheme.changes[index]?.moved ?? 0) / least;
@@ -81,7 +69,7 @@ describe("measurePlacement", () => {
   });
 
   test("omits changes that a scheme cannot represent", () => {
-    for (const { name, changes } of figures.schemes) {
+    for (const { name, changes } of results.schemes) {
       const unsupported = changes
         .filter(({ moved }) => moved === undefined)
         .map((each) => each.name);
@@ -95,7 +83,7 @@ describe("measurePlacement", () => {
   test("reports progress", () => {
     const { total } = steps[0] ?? { total: 0 };
     // The five CRUSH schemes have an extra balancer step.
-    expect(total).toBe(8 * (1 + figures.changes.length) + 5);
+    expect(total).toBe(8 * (1 + results.changes.length) + 5);
     expect(steps.map(({ done }) => done)).toEqual([...Array(total).keys()]);
     expect(steps.slice(0, 3).map(({ label }) => label)).toEqual([
       "straw2: mapping",
@@ -105,12 +93,12 @@ describe("measurePlacement", () => {
   });
 
   test("is deterministic for a seed", () => {
-    expect(measure().figures).toEqual(figures);
-    expect(measure({}, 2).figures.schemes).not.toEqual(figures.schemes);
+    expect(measure().results).toEqual(results);
+    expect(measure({}, 2).results.schemes).not.toEqual(results.schemes);
   });
 
   test("skips a scheme that cannot represent the cluster, with the reason", () => {
-    const { figures: wide, steps: wideSteps } = measure({ hosts: 65, osds: 1, racks: 1 });
+    const { results: wide, steps: wideSteps } = measure({ hosts: 65, osds: 1, racks: 1 });
     const tree = wide.schemes.find(({ name }) => name === "tree");
     expect(tree?.failure).toContain("exceed the limit of 64");
     expect(tree?.changes).toEqual([]);
@@ -119,15 +107,14 @@ describe("measurePlacement", () => {
   });
 
   test("counts unplaced replicas", () => {
-    const { figures: narrow } = measure({ racks: 1, hosts: 1, osds: 3 });
+    const { results: narrow } = measure({ racks: 1, hosts: 1, osds: 3 });
     for (const { name, missing } of narrow.schemes) expect(missing, name).toBe(900);
   });
 });
 
 // Tests SchemeBench with a fake scheme whose mappings and timings are known.
 
-const MAP = buildMap({ racks: 1, hosts: 4, osds: 1, weights: "equal", domain: "osd", seed: 1 });
-const CLUSTER = createCluster(MAP, { ruleId: RULE_ID, replicas: 1 });
+const CLUSTER = generateCluster({ racks: 1, hosts: 4, osds: 1, domain: "osd" }, 1);
 const EDIT_MS = 1000;
 const IDLE = { nowMs: () => 0, progress: () => undefined };
 
@@ -160,7 +147,7 @@ function bench(options: FakeSchemeOptions) {
   });
   const scheme: Scheme = {
     name: "known",
-    about: "",
+    description: "",
     ignoresWeights: options.ignoresWeights ?? false,
     ...(options.convertMap !== undefined && { convertMap: options.convertMap }),
     createPlacement: () => at(0),
@@ -169,7 +156,7 @@ function bench(options: FakeSchemeOptions) {
     change,
     cluster: CLUSTER,
     editMs: EDIT_MS,
-    least: 0.1,
+    optimalMovement: 0.1,
   }));
   const shares = fairShares(CLUSTER.devices, 1);
   const steps: string[] = [];
@@ -178,14 +165,14 @@ function bench(options: FakeSchemeOptions) {
   const fair = { shares, pgCount: 400, span: 1 };
   const measure = (measured = scheme, changed = changes) =>
     new SchemeBench(scenario, fair, changed, hooks).measure([measured])[0] as SchemeResult;
-  const slowly = ({ change }: PreparedChange, ms: number): Change => ({
+  const withDuration = ({ change }: PreparedChange, ms: number): Change => ({
     ...change,
     apply(cluster) {
       nowMs += ms;
       return cluster;
     },
   });
-  return { scheme, steps, measure, changes, slowly };
+  return { scheme, steps, measure, changes, withDuration };
 }
 
 describe("SchemeBench", () => {
@@ -215,18 +202,24 @@ describe("SchemeBench", () => {
 
   test("includes the map edit in the change time only for map-based schemes", () => {
     expect(bench({}).measure().changeMs).toBe(10);
-    const own = bench({ convertMap: (map) => map });
-    const slow = own.changes.map((prepared) => ({ ...prepared, change: own.slowly(prepared, 7) }));
-    expect(own.measure(own.scheme, slow).changeMs).toBe(10 + 7);
+    const mapBased = bench({ convertMap: (map) => map });
+    const slow = mapBased.changes.map((prepared) => ({
+      ...prepared,
+      change: mapBased.withDuration(prepared, 7),
+    }));
+    expect(mapBased.measure(mapBased.scheme, slow).changeMs).toBe(10 + 7);
   });
 
   test("uses the original map's edit time if the scheme's map rejects the edit", () => {
-    const own = bench({ convertMap: (map) => map });
+    const mapBased = bench({ convertMap: (map) => map });
     const apply = () => {
       throw new CrushError("WEIGHT", "items of a uniform bucket all weigh the same");
     };
-    const refused = own.changes.map((each) => ({ ...each, change: { ...each.change, apply } }));
-    expect(own.measure(own.scheme, refused).changeMs).toBe(10 + EDIT_MS);
+    const rejected = mapBased.changes.map((each) => ({
+      ...each,
+      change: { ...each.change, apply },
+    }));
+    expect(mapBased.measure(mapBased.scheme, rejected).changeMs).toBe(10 + EDIT_MS);
   });
 
   test("skips reweighting for schemes that ignore weights", () => {
@@ -249,8 +242,8 @@ describe("SchemeBench", () => {
     const convertMap = () => {
       throw new CrushError("LIMIT", "too large");
     };
-    const figures = measure({ ...scheme, convertMap });
-    expect(figures).toEqual({ name: "known", about: "", failure: "too large", changes: [] });
+    const results = measure({ ...scheme, convertMap });
+    expect(results).toEqual({ name: "known", about: "", failure: "too large", changes: [] });
     expect(steps).toEqual(["known: mapping"]);
   });
 

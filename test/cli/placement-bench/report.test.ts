@@ -7,23 +7,60 @@ import {
   rateMovement,
   tallestBar,
 } from "../../../cli/placement-bench/chart.ts";
-import { createCluster } from "../../../cli/placement-bench/cluster.ts";
 import { duration, figure, movementRatio, percent } from "../../../cli/placement-bench/figure.ts";
 import { formatHtmlReport } from "../../../cli/placement-bench/html-report.ts";
 import { measurePlacement } from "../../../cli/placement-bench/measure.ts";
 import {
   movementNoise,
+  type PlacementReport,
   type SchemeResult,
   summarizeRounds,
 } from "../../../cli/placement-bench/report.ts";
 import { median, spread } from "../../../cli/placement-bench/statistics.ts";
 import { formatPartialReport, formatReport } from "../../../cli/placement-bench/text-report.ts";
-import { buildMap, RULE_ID } from "../../../cli/placement-bench/topology.ts";
-import { sampleReport } from "./report-sample.ts";
+import { generateCluster } from "./topology-fixture.ts";
+
+/** Builds a small report with every optional section, using a fake clock. */
+function sampleReport(): PlacementReport {
+  const cluster = generateCluster({ hosts: 3, weights: "uneven" });
+  let nowMs = 0;
+  const hooks = { nowMs: () => nowMs++, progress: () => undefined };
+  const results = measurePlacement({ cluster, pgCount: 600, seed: 1 }, hooks);
+  return {
+    ...results,
+    cluster: "2 racks x 3 hosts x 2 osds, uneven weights",
+    domain: "host",
+    seed: 1,
+    schemes: [...results.schemes.map(withAllFields), SKIPPED_SCHEME],
+    peer: summarizeRounds("crushtool", [
+      { peerNs: 3200, scalarNs: 1600, simdNs: 800 },
+      { peerNs: 3300, scalarNs: 1500, simdNs: 800 },
+      { peerNs: 3100, scalarNs: 1700, simdNs: 800 },
+    ]),
+  };
+}
+
+function withAllFields(scheme: SchemeResult): SchemeResult {
+  if (scheme.balance === undefined || scheme.name !== "straw2") return scheme;
+  const balance = { ...scheme.balance, stddev: 0, min: 1, max: 1 };
+  return {
+    ...scheme,
+    simdMappingsPerSecond: 4_000_000,
+    missing: 12,
+    upmap: { balance, pgCount: 123, movedCount: 145, ms: 67 },
+  };
+}
+
+const SKIPPED_SCHEME: SchemeResult = {
+  name: "none",
+  about: "A scheme that supports no cluster.",
+  failure: "the cluster is too large for it",
+  changes: [],
+};
+
+const report = sampleReport();
 
 describe("movementNoise", () => {
-  const report = sampleReport();
-
   test("depends on the number of replicas that the smallest change moves", () => {
     const changes = [
       { name: "osd added", least: 0.01 },
@@ -54,12 +91,11 @@ test("computes speedups per round, not from the medians", () => {
 });
 
 test("omits SIMD results if the SIMD mapper did not run", () => {
-  const turns = ROUNDS.map(({ peerNs, scalarNs }) => ({ peerNs, scalarNs }));
-  expect(summarizeRounds("peer", turns)).not.toHaveProperty("simd");
+  const rounds = ROUNDS.map(({ peerNs, scalarNs }) => ({ peerNs, scalarNs }));
+  expect(summarizeRounds("peer", rounds)).not.toHaveProperty("simd");
 });
 
 describe("the text report", () => {
-  const report = sampleReport();
   const text = formatReport(report).join("");
 
   test("has a row for each scheme and each change", () => {
@@ -117,8 +153,7 @@ describe("the text report", () => {
 });
 
 test("prints each row as soon as it is measured, and never changes a printed line", () => {
-  const map = buildMap({ racks: 2, hosts: 2, osds: 2, weights: "equal", domain: "host", seed: 1 });
-  const cluster = createCluster(map, { ruleId: RULE_ID, replicas: 2 });
+  const cluster = generateCluster();
   const header = { cluster: "small", domain: "host", seed: 1 };
   let nowMs = 0;
   let stepCount = 0;
@@ -142,7 +177,6 @@ test("prints each row as soon as it is measured, and never changes a printed lin
 });
 
 describe("the HTML report", () => {
-  const report = sampleReport();
   const page = formatHtmlReport(report);
 
   test("is self-contained", () => {
@@ -180,13 +214,8 @@ describe("the HTML report", () => {
   });
 });
 
-const BALANCE = {
-  stddev: 1,
-  min: 0,
-  max: 2,
-  histogram: { span: 0.5, counts: [3, 5, 4, 9] },
-};
-const CHANCE = { mean: 10, stddev: 1, loadStddev: 0.1, min: 0.8, max: 1.2 };
+const BALANCE = { stddev: 1, min: 0, max: 2, histogram: { span: 0.5, counts: [3, 5, 4, 9] } };
+const BASELINE = { mean: 10, stddev: 1, loadStddev: 0.1, min: 0.8, max: 1.2 };
 
 function count(text: string, part: string): number {
   return text.split(part).length - 1;
@@ -200,7 +229,7 @@ function coordinates(svg: string): number[] {
 }
 
 describe("the balance chart", () => {
-  const chart = balanceChart(BALANCE, CHANCE, 8);
+  const chart = balanceChart(BALANCE, BASELINE, 8);
 
   test("has a bar for each non-empty bin and labels the axis", () => {
     expect(count(chart, '<rect class="bar"')).toBe(4);
@@ -217,10 +246,10 @@ describe("the balance chart", () => {
   test("scales to the tallest inner bar or the curve", () => {
     const scheme: SchemeResult = { name: "a", about: "", balance: BALANCE, changes: [] };
     const failed: SchemeResult = { name: "b", about: "", changes: [] };
-    expect(tallestBar([scheme, failed], { ...CHANCE, loadStddev: 1000 })).toBe(5);
+    expect(tallestBar([scheme, failed], { ...BASELINE, loadStddev: 1000 })).toBe(5);
     // 21 devices, bins of 25% and a stddev of 0.1: the curve peaks at about 21.
-    expect(tallestBar([scheme, failed], CHANCE)).toBeCloseTo(20.94, 2);
-    expect(tallestBar([], CHANCE)).toBe(1);
+    expect(tallestBar([scheme, failed], BASELINE)).toBeCloseTo(20.94, 2);
+    expect(tallestBar([], BASELINE)).toBe(1);
   });
 });
 
@@ -258,7 +287,6 @@ describe("the movement chart", () => {
 });
 
 test("all chart coordinates are finite", () => {
-  const report = sampleReport();
   const charts = report.schemes.flatMap((scheme) => [
     movementChart(scheme, report.changes),
     ...(scheme.balance === undefined ? [] : [balanceChart(scheme.balance, report.chance, 5)]),

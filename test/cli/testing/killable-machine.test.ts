@@ -55,7 +55,7 @@ test("no timer fires after kill", async () => {
   clock.after(1, () => fired.push("before"));
   clock.soon(() => fired.push("soon"));
   await machine.kill();
-  clock.after(1, () => fired.push("behind"));
+  clock.after(1, () => fired.push("after"));
   await new Promise<void>((resolve) => {
     DEFAULT_MACHINE.clock.after(10, resolve);
   });

@@ -1,4 +1,4 @@
-/** Failure cases of the in-process cluster. Normal use is covered by index.test.ts. */
+/** Failure cases of the in-process cluster. Normal use is covered by index.cluster.test.ts. */
 import { expect, test } from "vitest";
 import { LocalDaemons, whyNotClean } from "../../../cli/testing/local-daemons.ts";
 import { createMemoryStorage } from "../../../cli/testing/storage.ts";
@@ -74,11 +74,11 @@ const ONE_DOWN = withOsd(MAP, 2, { up: false });
 
 /** Builds an OSD that is primary for the given numbers of clean and unclean PGs. */
 function osd({ map = MAP, isUp = true, clean = 1, unclean = 0 } = {}) {
-  const leaders = [
+  const primaries = [
     ...Array(clean).fill({ isClean: true }),
     ...Array(unclean).fill({ isClean: false }),
   ];
-  const pgs = [{ primary: undefined }, ...leaders.map((leader) => ({ primary: leader }))];
+  const pgs = [{ primary: undefined }, ...primaries.map((primary) => ({ primary }))];
   return { map, isUp, pgs: pgs as unknown as PgRegistry };
 }
 

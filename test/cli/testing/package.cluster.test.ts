@@ -63,9 +63,7 @@ test("the vitest example type-checks", { timeout: TEST_TIMEOUT_MS }, async () =>
   await node("node_modules/typescript/bin/tsc", ...options, ...types, "invoices.test.ts");
 });
 
-test("the node:test example runs and exits", {
-  timeout: TEST_TIMEOUT_MS,
-}, async () => {
+test("the node:test example runs and exits", { timeout: TEST_TIMEOUT_MS }, async () => {
   const { stdout } = await node("--test-reporter=tap", "invoices.test.mjs");
   expect(stdout).toContain("# pass 1\n# fail 0");
 });

@@ -9,7 +9,13 @@ import { createPrng, randomPick } from "../../../cluster/base/prng.ts";
 import { Placement } from "../../../cluster/map/placement.ts";
 import { NONE } from "../../../crush/map/types.ts";
 import { buildPlacementMap, osdCountOf, pool, RULES, type Tree } from "../map/placement-fixture.ts";
-import { buildDistribution, buildTable, type DistributionOptions, mappingAt } from "./fixture.ts";
+import {
+  buildDistribution,
+  buildTable,
+  type DistributionOptions,
+  mappingAt,
+  pgs,
+} from "./fixture.ts";
 
 const HOSTS = { racks: 1, hosts: 4, osds: 1 };
 
@@ -20,47 +26,12 @@ function firstChain(options: DistributionOptions, range = 1): readonly number[] 
 describe("the next chain of replica moves", () => {
   test.each([
     // Columns: title, mappings on four single-OSD hosts, range, expected chain.
-    [
-      "is undefined if all OSDs are at their targets",
-      [
-        [0, 1],
-        [2, 3],
-      ],
-      1,
-      undefined,
-    ],
-    [
-      "goes from the fullest OSD to the emptiest",
-      [
-        [0, 1],
-        [0, 2],
-        [0, 1],
-        [0, 2],
-      ],
-      1,
-      [0, 3],
-    ],
-    [
-      "is undefined if all OSDs are in range",
-      [
-        [0, 1],
-        [0, 2],
-        [0, 1],
-        [0, 2],
-      ],
-      3,
-      undefined,
-    ],
+    ["is undefined if all OSDs are at their targets", pgs([0, 1], [2, 3]), 1, undefined],
+    ["goes from the fullest OSD to the emptiest", pgs([0, 1], [0, 2], [0, 1], [0, 2]), 1, [0, 3]],
+    ["is undefined if all OSDs are in range", pgs([0, 1], [0, 2], [0, 1], [0, 2]), 3, undefined],
     [
       "fills the emptiest OSD if no OSD is overfull",
-      [
-        [0, 1],
-        [0, 1],
-        [0, 2],
-        [1, 2],
-        [0, 2],
-        [1, 2],
-      ],
+      pgs([0, 1], [0, 1], [0, 2], [1, 2], [0, 2], [1, 2]),
       3,
       [0, 3],
     ],
@@ -69,59 +40,21 @@ describe("the next chain of replica moves", () => {
   });
 
   test("prefers removing an upmap item if the original CRUSH OSD is out of range", () => {
-    const raw = [
-      [1, 2],
-      [0, 2],
-      [0, 2],
-      [0, 1],
-    ];
-    const rows = [
-      [0, 2],
-      [0, 2],
-      [0, 2],
-      [0, 1],
-    ];
-    expect(firstChain({ tree: HOSTS, raw, upmapped: rows })).toEqual([0, 1]);
+    const raw = pgs([1, 2], [0, 2], [0, 2], [0, 1]);
+    const upmapped = pgs([0, 2], [0, 2], [0, 2], [0, 1]);
+    expect(firstChain({ tree: HOSTS, raw, upmapped })).toEqual([0, 1]);
   });
 
   test("does not move a slot back to an original CRUSH OSD that is in range", () => {
-    const raw = [
-      [1, 2],
-      [0, 1],
-      [0, 1],
-      [0, 3],
-    ];
-    const rows = [
-      [0, 2],
-      [0, 1],
-      [0, 1],
-      [0, 3],
-    ];
-    expect(firstChain({ tree: HOSTS, raw, upmapped: rows })).toEqual([0, 2]);
+    const raw = pgs([1, 2], [0, 1], [0, 1], [0, 3]);
+    const upmapped = pgs([0, 2], [0, 1], [0, 1], [0, 3]);
+    expect(firstChain({ tree: HOSTS, raw, upmapped })).toEqual([0, 2]);
   });
 
   test.each([
     // The fullest and the emptiest OSD both hold the only movable PG, so no direct move exists.
-    [
-      "from the fullest",
-      [
-        [0, 3],
-        [0, 1],
-        [0, 2],
-        [1, 2],
-      ],
-      [0, 1, 3],
-    ],
-    [
-      "to the emptiest",
-      [
-        [3, 0],
-        [3, 1],
-        [3, 2],
-        [1, 2],
-      ],
-      [3, 1, 0],
-    ],
+    ["from the fullest", pgs([0, 3], [0, 1], [0, 2], [1, 2]), [0, 1, 3]],
+    ["to the emptiest", pgs([3, 0], [3, 1], [3, 2], [1, 2]), [3, 1, 0]],
   ])("leads %s through another OSD if no direct move exists", (_, raw, chain) => {
     const distribution = buildDistribution({ tree: HOSTS, raw, pinned: [1, 2] });
     expect(new ChainSearch(distribution, 1).next()).toEqual(chain);
@@ -131,15 +64,8 @@ describe("the next chain of replica moves", () => {
 
   test("spreads an OSD's excess replicas within its rack if they cannot leave the rack", () => {
     const tree = { racks: 2, hosts: 1, osds: 2 };
-    const stuck = [
-      [0, NONE],
-      [0, NONE],
-      [1, NONE],
-      [1, NONE],
-      [1, NONE],
-      [1, NONE],
-    ];
-    const raw = [...stuck, [0, 2], [0, 3], [0, 2], [0, 3]];
+    const pinnedPgs = pgs([0, NONE], [0, NONE], [1, NONE], [1, NONE], [1, NONE], [1, NONE]);
+    const raw = [...pinnedPgs, [0, 2], [0, 3], [0, 2], [0, 3]];
     const distribution = buildDistribution({
       tree,
       steps: RULES.rack,
@@ -157,12 +83,7 @@ describe("the next chain of replica moves", () => {
   test("is not proposed again for an OSD that is skipped", () => {
     const distribution = buildDistribution({
       tree: HOSTS,
-      raw: [
-        [0, 1],
-        [0, 2],
-        [0, 1],
-        [0, 2],
-      ],
+      raw: pgs([0, 1], [0, 2], [0, 1], [0, 2]),
     });
     const search = new ChainSearch(distribution, 1);
     expect(search.next()).toEqual([0, 3]);
@@ -175,7 +96,7 @@ describe("the next chain of replica moves", () => {
 
 /** Three racks of two single-OSD hosts: 0 1 | 2 3 | 4 5. */
 const TREE = { racks: 3, hosts: 2, osds: 1 };
-const FULL = [0, 1, 2, 3];
+const MAPPING = [0, 1, 2, 3];
 
 function afterGroupMoves(options: Omit<DistributionOptions, "tree">, range = 1) {
   const distribution = buildDistribution({ tree: TREE, steps: RULES.twoByTwo, ...options });
@@ -187,7 +108,7 @@ function afterGroupMoves(options: Omit<DistributionOptions, "tree">, range = 1) 
 
 describe("a PG's replicas in one rack", () => {
   test("move together to a rack that the PG does not use", () => {
-    const distribution = afterGroupMoves({ raw: [FULL, FULL, FULL] });
+    const distribution = afterGroupMoves({ raw: [MAPPING, MAPPING, MAPPING] });
     expect([...distribution.deviations]).toEqual([0, 0, 0, 0, 0, 0]);
     const racks = [0, 1, 2].map((seed) =>
       mappingAt(distribution.table, seed).map((osd) => osd >> 1),
@@ -198,32 +119,34 @@ describe("a PG's replicas in one rack", () => {
   });
 
   test("move if only the emptiest OSDs are out of range", () => {
-    const distribution = afterGroupMoves({ raw: [FULL, FULL] });
+    const distribution = afterGroupMoves({ raw: [MAPPING, MAPPING] });
     expect(distribution.table.movedCount).toBe(2);
     expect(Math.max(...distribution.deviations.map(Math.abs))).toBeLessThan(1);
   });
 
   test("stay if all OSDs are within range of their targets", () => {
-    expect(afterGroupMoves({ raw: [FULL, FULL, FULL] }, 3).table.movedCount).toBe(0);
+    expect(afterGroupMoves({ raw: [MAPPING, MAPPING, MAPPING] }, 3).table.movedCount).toBe(0);
   });
 
   test("do not move if the PG is pinned", () => {
-    expect(afterGroupMoves({ raw: [FULL, FULL, FULL], pinned: [0, 1, 2] }).table.movedCount).toBe(
-      0,
-    );
+    expect(
+      afterGroupMoves({ raw: [MAPPING, MAPPING, MAPPING], pinned: [0, 1, 2] }).table.movedCount,
+    ).toBe(0);
   });
 
   test("do not move if one of their OSDs is ineligible", () => {
-    expect(afterGroupMoves({ raw: [FULL, FULL, FULL], excluded: [1, 3] }).table.movedCount).toBe(0);
+    expect(
+      afterGroupMoves({ raw: [MAPPING, MAPPING, MAPPING], excluded: [1, 3] }).table.movedCount,
+    ).toBe(0);
   });
 
   test("stay if the rule puts only one replica in each rack", () => {
     expect(afterGroupMoves({ steps: RULES.host, raw: [[0, 1]] }).table.movedCount).toBe(0);
   });
 
-  test("may return to their own raw OSDs, but not to those of other positions", () => {
-    const raw = [[0, 1, 4, 5], FULL];
-    const distribution = afterGroupMoves({ raw, upmapped: [FULL, FULL], pinned: [1] });
+  test("may return to the OSDs that CRUSH chose for them, but not to those of other positions", () => {
+    const raw = [[0, 1, 4, 5], MAPPING];
+    const distribution = afterGroupMoves({ raw, upmapped: [MAPPING, MAPPING], pinned: [1] });
     expect(mappingAt(distribution.table, 0)).toEqual([0, 1, 4, 5]);
     expect(distribution.table.changes()).toEqual([{ seed: 0, items: [] }]);
   });
@@ -233,16 +156,16 @@ describe("the move filter", () => {
   const TREE: Tree = { racks: 3, hosts: 3, osds: 2 };
   const OSDS = [...new Array(osdCountOf(TREE)).keys()];
 
-  function make(steps: readonly string[], size: number, pgNum = 12) {
+  function buildFilter(steps: readonly string[], size: number, pgNum = 12) {
     const map = buildPlacementMap(TREE, { steps, pools: [pool({ pgNum, size })] });
     const { osds } = new Placement(map).mapPool(poolId(1), "raw");
     const raw = Array.from({ length: pgNum }, (_, seed) => [
       ...osds.subarray(seed * size, (seed + 1) * size),
     ]);
-    const rows = buildTable({ tree: TREE, steps, raw });
-    const slots = new SlotIndex(rows, OSDS.length);
+    const table = buildTable({ tree: TREE, steps, raw });
+    const slots = new SlotIndex(table, OSDS.length);
     for (let slot = 0; slot < osds.length; slot++) slots.add(slot);
-    return { rows, slots, openings: new MoveFilter(rows, slots, OSDS) };
+    return { table, slots, filter: new MoveFilter(table, slots, OSDS) };
   }
 
   test("never rejects a possible move, even after other moves", () => {
@@ -250,9 +173,9 @@ describe("the move filter", () => {
     fc.assert(
       fc.property(rules, fc.integer({ min: 2, max: 3 }), fc.nat(), (steps, size, seed) => {
         const prng = createPrng(seed);
-        const { rows, slots, openings: filter } = make(steps, size);
+        const { table, slots, filter } = buildFilter(steps, size);
         const moves = (from: number, to: number): number[] =>
-          slots.slotsOn(from).filter((slot) => rows.canMove(slot, to));
+          slots.slotsOn(from).filter((slot) => table.canMove(slot, to));
         for (let round = 0; round < 8; round++) {
           const pairs = OSDS.flatMap((from) => OSDS.map((to) => ({ from, to })));
           const possible = pairs.filter(
@@ -263,7 +186,7 @@ describe("the move filter", () => {
           const slot = randomPick(prng, moves(from, to));
           filter.invalidate(slot);
           slots.remove(slot);
-          rows.move(slot, to);
+          table.move(slot, to);
           slots.add(slot);
           filter.invalidate(slot);
         }
@@ -273,17 +196,17 @@ describe("the move filter", () => {
   });
 
   test("rejects a move out of a rack that no slot can leave", () => {
-    const { openings: filter } = make(RULES.twoByTwo, 4, 100);
+    const { filter } = buildFilter(RULES.twoByTwo, 4, 100);
     expect(OSDS.filter((osd) => filter.mayMoveSlot(0, osd))).toEqual([0, 1, 2, 3, 4, 5]);
   });
 
   test("rejects a move to a rack that every PG already uses", () => {
-    const { openings: filter } = make(RULES.rack, 3, 100);
+    const { filter } = buildFilter(RULES.rack, 3, 100);
     expect(OSDS.filter((osd) => filter.mayMoveSlot(0, osd))).toEqual([0, 1, 2, 3, 4, 5]);
   });
 
   test("limits candidates to the rack only if the rule places several replicas there", () => {
-    expect(make(RULES.twoByTwo, 4).openings.neighborhoodOf(7)).toEqual([6, 7, 8, 9, 10, 11]);
-    expect(make(RULES.rack, 3).openings.neighborhoodOf(7)).toEqual(OSDS);
+    expect(buildFilter(RULES.twoByTwo, 4).filter.neighborhoodOf(7)).toEqual([6, 7, 8, 9, 10, 11]);
+    expect(buildFilter(RULES.rack, 3).filter.neighborhoodOf(7)).toEqual(OSDS);
   });
 });

@@ -19,20 +19,20 @@ export interface DistributionOptions {
   readonly surpluses?: readonly number[];
 }
 
-export function buildTable({
-  tree,
-  steps = RULES.host,
-  raw,
-  upmapped: table,
-  excluded,
-}: DistributionOptions): SlotTable {
-  const size = assertDefined(raw[0], "the first row").length;
+/** A list of mappings: the OSDs of each PG, in seed order. */
+export function pgs(...mappings: number[][]): number[][] {
+  return mappings;
+}
+
+export function buildTable(options: DistributionOptions): SlotTable {
+  const { tree, steps = RULES.host, raw, excluded } = options;
+  const size = assertDefined(raw[0], "the first mapping").length;
   const map = compileText(crushText(tree, steps));
   const reweights = Array.from({ length: osdCountOf(tree) }, (_, osd) =>
     excluded?.includes(osd) ? 0 : 1,
   );
   const constraints = assertDefined(analyzeRule(map, 0, { size, reweights }), "the constraints");
-  const upmapped = Int32Array.from((table ?? raw).flat());
+  const upmapped = Int32Array.from((options.upmapped ?? raw).flat());
   return new SlotTable({ constraints, size, raw: Int32Array.from(raw.flat()), upmapped });
 }
 

@@ -5,18 +5,13 @@ import { assertDefined } from "../../../cluster/base/assert.ts";
 import { analyzeRule } from "../../../cluster/map/rule-constraints.ts";
 import { compileText } from "../../../crush/format/text.ts";
 import { crushText, hostOf, osdCountOf, RULES, type Tree } from "../map/placement-fixture.ts";
-import { buildDistribution, mappingAt } from "./fixture.ts";
+import { buildDistribution, mappingAt, pgs } from "./fixture.ts";
 
 /** One OSD in each of four hosts. */
 const TREE = { racks: 1, hosts: 4, osds: 1 };
 
 describe("deviations", () => {
-  const raw = [
-    [0, 1],
-    [0, 2],
-    [0, 3],
-    [0, 1],
-  ];
+  const raw = pgs([0, 1], [0, 2], [0, 3], [0, 1]);
 
   test("are slot counts minus targets", () => {
     expect([...buildDistribution({ tree: TREE, raw }).deviations]).toEqual([2, 0, -1, -1]);
@@ -37,8 +32,11 @@ describe("deviations", () => {
   });
 
   test("bias fractional targets against the surplus from other pools", () => {
-    const six = raw.slice(0, 3);
-    const distribution = buildDistribution({ tree: TREE, raw: six, surpluses: [0, 0.3, -0.3, 9] });
+    const distribution = buildDistribution({
+      tree: TREE,
+      raw: raw.slice(0, 3),
+      surpluses: [0, 0.3, -0.3, 9],
+    });
     // Targets of 1.5 are biased to 1.2, 1.8 and nearly 1; counts are 3, 1, 1, 1.
     expect([...distribution.deviations]).toEqual(
       [1.5, -0.2, -0.8, -0.01].map((x) => expect.closeTo(x)),
@@ -62,21 +60,14 @@ describe("applying a chain of replica moves", () => {
     const distribution = buildDistribution({
       tree: racks,
       steps: RULES.rack,
-      raw: [
-        [0, 1],
-        [0, 2],
-      ],
+      raw: pgs([0, 1], [0, 2]),
     });
     expect(distribution.applyChain([0, 3])).toBe(true);
     expect([...distribution.deviations]).toEqual([0, 0, 0, 0]);
   });
 
   test("changes only the PG counts of the first and last OSD", () => {
-    const raw = [
-      [0, 1, 2],
-      [0, 1, 2],
-      [0, 1, 3],
-    ];
+    const raw = pgs([0, 1, 2], [0, 1, 2], [0, 1, 3]);
     const distribution = buildDistribution({ tree: racks, steps: RULES.rack, raw });
     expect(distribution.canMoveSlot(0, 3)).toBe(true);
     expect(distribution.applyChain([0, 3])).toBe(true);
@@ -85,10 +76,7 @@ describe("applying a chain of replica moves", () => {
   });
 
   test("does nothing if one step is impossible", () => {
-    const raw = [
-      [0, 1],
-      [0, 2],
-    ];
+    const raw = pgs([0, 1], [0, 2]);
     const distribution = buildDistribution({ tree: racks, steps: RULES.rack, raw, pinned: [1] });
     expect(distribution.canMoveSlot(2, 3)).toBe(false);
     // The move from osd.0 to osd.3 succeeds, but osd.2 has no replica that can move to osd.0.
@@ -98,36 +86,20 @@ describe("applying a chain of replica moves", () => {
   });
 
   test("picks the slot with the lowest move cost", () => {
-    const raw = [
-      [0, 1],
-      [0, 2],
-      [3, 1],
-    ];
-    const rows = [
-      [0, 1],
-      [0, 2],
-      [0, 1],
-    ];
-    const distribution = buildDistribution({ tree: racks, steps: RULES.rack, raw, upmapped: rows });
+    const raw = pgs([0, 1], [0, 2], [3, 1]);
+    const upmapped = pgs([0, 1], [0, 2], [0, 1]);
+    const distribution = buildDistribution({ tree: racks, steps: RULES.rack, raw, upmapped });
     expect(distribution.applyChain([0, 3])).toBe(true);
     expect(mappingAt(distribution.table, 2)).toEqual([3, 1]);
   });
 });
 
 describe("upmapped slots", () => {
-  const raw = [
-    [0, 1],
-    [0, 1],
-    [0, 2],
-  ];
-  const rows = [
-    [2, 1],
-    [0, 3],
-    [1, 2],
-  ];
+  const raw = pgs([0, 1], [0, 1], [0, 2]);
+  const upmapped = pgs([2, 1], [0, 3], [1, 2]);
 
   test("are found from both their current and their raw OSD", () => {
-    const distribution = buildDistribution({ tree: TREE, raw, upmapped: rows });
+    const distribution = buildDistribution({ tree: TREE, raw, upmapped });
     expect([0, 1, 2, 3].map((osd) => distribution.upmapRemovalTargets(osd))).toEqual([
       [],
       [0],
@@ -143,7 +115,7 @@ describe("upmapped slots", () => {
   });
 
   test("do not return to an ineligible OSD", () => {
-    const distribution = buildDistribution({ tree: TREE, raw, upmapped: rows, excluded: [0] });
+    const distribution = buildDistribution({ tree: TREE, raw, upmapped, excluded: [0] });
     expect(distribution.upmapRemovalTargets(2)).toEqual([]);
     expect(distribution.upmapRemovalSources(0)).toEqual([]);
   });
@@ -168,7 +140,7 @@ function targetsOf({ tree, steps, size, pgCount, positions = size * pgCount }: C
 
 describe("targets", () => {
   const tree = { racks: 1, hosts: 4, osds: 1 };
-  const weighing = (...weights: number[]) => ({
+  const withHostWeights = (...weights: number[]) => ({
     ...tree,
     weightOf: (o: number) => weights[o] ?? 0,
   });
@@ -183,11 +155,11 @@ describe("targets", () => {
     [[2, 1, 1, 0], 2, [12, 6, 6, 0]],
     [[9, 1, 0, 0], 3, [12, 12, 0, 0]],
   ])("for host weights %j and %d replicas are %j", (weights, size, targets) => {
-    const given = { tree: weighing(...weights), steps: RULES.host, size, pgCount: 12 };
+    const given = { tree: withHostWeights(...weights), steps: RULES.host, size, pgCount: 12 };
     expect(targetsOf(given)).toEqual(targets);
   });
 
-  test("of a rack are limited by the rule and by its hosts", () => {
+  test("of a rack are capped by the rule and by its number of hosts", () => {
     const racks = { racks: 3, hosts: 2, osds: 1 };
     const weightOf = (osd: number): number => [8, 8, 1, 1, 9, 0][osd] ?? 0;
     const given = { tree: { ...racks, weightOf }, steps: RULES.twoByTwo, size: 4, pgCount: 10 };
@@ -199,11 +171,11 @@ describe("targets", () => {
     fc.assert(
       fc.property(weights, fc.integer({ min: 1, max: 4 }), (given, size) => {
         fc.pre(given.some((weight) => weight > 0));
-        const two = { racks: 1, hosts: 4, osds: 2, weightOf: (osd: number) => given[osd] ?? 0 };
-        const targets = targetsOf({ tree: two, steps: RULES.host, size, pgCount: 100 });
+        const cluster = { racks: 1, hosts: 4, osds: 2, weightOf: (osd: number) => given[osd] ?? 0 };
+        const targets = targetsOf({ tree: cluster, steps: RULES.host, size, pgCount: 100 });
         const hosts = [0, 0, 0, 0];
         for (const [osd, target] of targets.entries()) {
-          hosts[hostOf(two, osd)] = (hosts[hostOf(two, osd)] ?? 0) + target;
+          hosts[hostOf(cluster, osd)] = (hosts[hostOf(cluster, osd)] ?? 0) + target;
         }
         const total = given.reduce((sum, weight) => sum + weight, 0);
         const used = new Set([...given.keys()].filter((osd) => given[osd]).map((osd) => osd >> 1));

@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { SlotIndex } from "../../../cluster/balancer/slot-table.ts";
 import { NONE } from "../../../crush/map/types.ts";
 import { RULES } from "../map/placement-fixture.ts";
-import { buildTable, mappingAt } from "./fixture.ts";
+import { buildTable, mappingAt, pgs } from "./fixture.ts";
 
 /** Hosts 0 1 | 2 3 in rack 0, 4 5 | 6 7 in rack 1, 8 9 | 10 11 in rack 2. */
 const TREE = { racks: 3, hosts: 2, osds: 2 };
@@ -30,11 +30,14 @@ describe("the valid targets of a slot", () => {
     [RULES.twoByTwo, [0, 2, 4], [0, 2, 4], 2, [5, 6, 7, 8, 9, 10, 11]],
     [PICK_ONE_THEN_TWO, [0, 4, 6], [0, 4, 6], 0, [1, 2, 3]],
     [PICK_ONE_THEN_TWO, [0, 4, 6], [0, 4, 6], 1, [1, 2, 3, 5, 8, 9, 10, 11]],
-  ])("%j: %j as %j, position %d: %j", (steps, raw, mapping, position, expected) => {
-    const table = buildTable({ tree: TREE, steps, raw: [raw], upmapped: [mapping] });
-    const osds = [...Array(12).keys()].filter((osd) => osd !== mapping[position]);
-    expect(osds.filter((osd) => table.canMove(position, osd))).toEqual(expected);
-  });
+  ])(
+    "for rule %j, raw %j, current %j and position %d are %j",
+    (steps, raw, mapping, position, expected) => {
+      const table = buildTable({ tree: TREE, steps, raw: [raw], upmapped: [mapping] });
+      const osds = [...Array(12).keys()].filter((osd) => osd !== mapping[position]);
+      expect(osds.filter((osd) => table.canMove(position, osd))).toEqual(expected);
+    },
+  );
 
   test("exclude OSDs with weight 0", () => {
     const table = buildTable({ tree: TREE, raw: [[0, 2, 4]], excluded: [7] });
@@ -53,7 +56,7 @@ describe("a PG is movable", () => {
     [[0, 2, 4], [0, 1, 4], false],
     [[0, 2, NONE], [0, 2, 4], false],
     [[0, 2, 4], [0, 2, NONE], false],
-  ])("%j as %j: %s", (raw, mapping, isMovable) => {
+  ])("with raw mapping %j and current mapping %j: %s", (raw, mapping, isMovable) => {
     expect(buildTable({ tree: TREE, raw: [raw], upmapped: [mapping] }).isMovable(0)).toBe(
       isMovable,
     );
@@ -61,49 +64,26 @@ describe("a PG is movable", () => {
 });
 
 describe("moves", () => {
-  const make = () =>
-    buildTable({
-      tree: TREE,
-      raw: [
-        [0, 2],
-        [4, 6],
-      ],
-      upmapped: [
-        [0, 2],
-        [8, 6],
-      ],
-    });
+  const createTable = () =>
+    buildTable({ tree: TREE, raw: pgs([0, 2], [4, 6]), upmapped: pgs([0, 2], [8, 6]) });
 
   test("are counted relative to the initial mapping, so moving back cancels them", () => {
-    const table = make();
-    const seen: [number, number][] = [];
-    for (const [slot, to] of [
-      [0, 10],
-      [1, 4],
-      [0, 11],
-      [2, 4],
-      [0, 0],
-      [1, 2],
-    ] as const) {
+    const table = createTable();
+    const countsAfterMove = (slot: number, to: number): number[] => {
       table.move(slot, to);
-      seen.push([table.movedCount, table.changedCount]);
-    }
-    expect(seen).toEqual([
-      [1, 1],
-      [2, 1],
-      [2, 1],
-      [3, 2],
-      [2, 2],
-      [1, 1],
-    ]);
-    expect([mappingAt(table, 0), mappingAt(table, 1)]).toEqual([
-      [0, 2],
-      [4, 6],
-    ]);
+      return [table.movedCount, table.changedCount];
+    };
+    expect(countsAfterMove(0, 10)).toEqual([1, 1]);
+    expect(countsAfterMove(1, 4)).toEqual([2, 1]);
+    expect(countsAfterMove(0, 11)).toEqual([2, 1]);
+    expect(countsAfterMove(2, 4)).toEqual([3, 2]);
+    expect(countsAfterMove(0, 0)).toEqual([2, 2]);
+    expect(countsAfterMove(1, 2)).toEqual([1, 1]);
+    expect([mappingAt(table, 0), mappingAt(table, 1)]).toEqual(pgs([0, 2], [4, 6]));
   });
 
   test("become upmap items relative to the raw mapping", () => {
-    const table = make();
+    const table = createTable();
     table.move(1, 10);
     table.move(2, 4);
     expect(table.changes()).toEqual([
@@ -113,7 +93,7 @@ describe("moves", () => {
   });
 
   test("are ranked by data movement, then upmap items, then changed PGs", () => {
-    const table = make();
+    const table = createTable();
     table.move(1, 10);
     const costs = [
       table.costOf(1, 2), // back to the initial OSD: one move and one item fewer
@@ -131,23 +111,11 @@ describe("moves", () => {
 const FOUR_HOSTS = { racks: 1, hosts: 4, osds: 1 };
 
 function slotsOf() {
-  const raw = [
-    [0, 1],
-    [0, 2],
-    [0, 3],
-  ];
-  const table = buildTable({
-    tree: FOUR_HOSTS,
-    raw,
-    upmapped: [
-      [0, 1],
-      [0, 2],
-      [2, 3],
-    ],
-  });
+  const raw = pgs([0, 1], [0, 2], [0, 3]);
+  const table = buildTable({ tree: FOUR_HOSTS, raw, upmapped: pgs([0, 1], [0, 2], [2, 3]) });
   const slots = new SlotIndex(table, 4);
   for (const slot of [0, 1, 2, 3, 4, 5]) slots.add(slot);
-  return { rows: table, slots };
+  return { table, slots };
 }
 
 describe("the slot index", () => {
@@ -162,7 +130,7 @@ describe("the slot index", () => {
   });
 
   test("follows a move and its reversal", () => {
-    const { rows: table, slots } = slotsOf();
+    const { table, slots } = slotsOf();
     const move = (slot: number, to: number): void => {
       slots.remove(slot);
       table.move(slot, to);
@@ -184,7 +152,7 @@ describe("the slot index", () => {
   });
 
   test("cannot remove a slot that was not added", () => {
-    const { rows: table } = slotsOf();
+    const { table } = slotsOf();
     expect(() => new SlotIndex(table, 4).remove(0)).toThrow("slot 0 is not indexed under osd.0");
   });
 });

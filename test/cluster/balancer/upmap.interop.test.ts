@@ -1,5 +1,5 @@
 /** Compares the balancer with Ceph's osdmaptool on the same maps. */
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { beforeAll, expect, test } from "vitest";
 import { balanceUpmaps } from "../../../cluster/balancer/upmap.ts";
 import { withUpmapChanges } from "../../../cluster/balancer/upmap-changes.ts";
 import { poolId } from "../../../cluster/base/ids.ts";
@@ -22,9 +22,7 @@ const PGS_PER_OSD = 16;
 let tool: Osdmaptool;
 beforeAll(() => {
   tool = new Osdmaptool();
-});
-afterAll(() => {
-  tool.close();
+  return () => tool.close();
 });
 
 function buildMap(tree: Tree, steps: readonly string[], out: number | undefined): PlacementMap {

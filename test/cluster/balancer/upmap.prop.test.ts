@@ -154,9 +154,9 @@ describe("every plan", () => {
       let moved = 0;
       for (const [seed, mapping] of listMappings(after, "upmap").entries()) {
         for (const [position, osd] of mapping.entries()) {
-          const was = before[seed]?.[position];
-          if (was !== osd) moved++;
-          expect([was === NONE, osd === NONE]).toEqual([osd === NONE, osd === NONE]);
+          const previous = before[seed]?.[position];
+          if (previous !== osd) moved++;
+          expect([previous === NONE, osd === NONE]).toEqual([osd === NONE, osd === NONE]);
         }
       }
       expect(moved).toBe(movedCount);
@@ -169,9 +169,9 @@ describe("every plan", () => {
       fc.pre(map.osds.every((_, osd) => tree.weightOf?.(osd) === 1));
       const squares = (given: PlacementMap): number =>
         countsOf(given, 1).reduce((sum, count) => sum + count * count, 0);
-      const [was, is] = [squares(cleaned(map)), squares(after)];
-      if (movedCount === 0) expect(is).toBe(was);
-      else expect(is).toBeLessThan(was);
+      const initial = squares(cleaned(map));
+      if (movedCount === 0) expect(squares(after)).toBe(initial);
+      else expect(squares(after)).toBeLessThan(initial);
     });
   });
 

@@ -30,11 +30,11 @@ function excessOf(counts: readonly number[]): number {
 
 describe("balancing equal OSDs", () => {
   test.each([
-    // what, tree, rule, replicas, PGs
+    // Columns: failure domain, tree, rule, pool size, PG count.
     ["hosts", { racks: 1, hosts: 10, osds: 10 }, RULES.host, 3, 3200],
     ["racks", { racks: 6, hosts: 2, osds: 4 }, RULES.rack, 3, 512],
     ["as many racks as replicas", { racks: 3, hosts: 4, osds: 4 }, RULES.rack, 3, 512],
-    ["OSDs alone", { racks: 1, hosts: 2, osds: 8 }, RULES.osd, 3, 256],
+    ["individual OSDs", { racks: 1, hosts: 2, osds: 8 }, RULES.osd, 3, 256],
   ] as const)("over %s needs the minimum number of moves", (_, tree, steps, size, pgNum) => {
     const map = buildPlacementMap(tree, { steps, pools: [pool({ pgNum, size })] });
     const plan = balanceUpmaps(map);
@@ -80,12 +80,12 @@ describe("balancing equal OSDs", () => {
 
 describe("balancing respects", () => {
   const tree: Tree = { racks: 1, hosts: 8, osds: 2 };
-  const one = { pools: [pool({ pgNum: 400, size: 3 })] };
+  const options = { pools: [pool({ pgNum: 400, size: 3 })] };
 
   test("CRUSH weights and reweights", () => {
     const weightOf = (osd: number): number => 1 + (osd % 4);
     const osd = (id: number): Partial<PlacementOsd> => (id < 4 ? { weight: WEIGHT_1 / 2 } : {});
-    const map = buildPlacementMap({ ...tree, weightOf }, { ...one, osd });
+    const map = buildPlacementMap({ ...tree, weightOf }, { ...options, osd });
     const weights = map.osds.map(({ weight }, id) => (weightOf(id) * weight) / WEIGHT_1);
     const total = weights.reduce((sum, weight) => sum + weight, 0);
     for (const [id, count] of countsOf(balanced(map), 1).entries()) {
@@ -96,10 +96,8 @@ describe("balancing respects", () => {
   test("device classes", () => {
     const classOf = (osd: number): string => (osd % 2 === 0 ? "ssd" : "hdd");
     const steps = ["take default class ssd", "chooseleaf firstn 0 type host", "emit"];
-    const counts = countsOf(
-      balanced(buildPlacementMap({ ...tree, classOf }, { ...one, steps })),
-      1,
-    );
+    const map = buildPlacementMap({ ...tree, classOf }, { ...options, steps });
+    const counts = countsOf(balanced(map), 1);
     expect(counts).toEqual(counts.map((_, osd) => (osd % 2 === 0 ? 150 : 0)));
   });
 
@@ -109,17 +107,15 @@ describe("balancing respects", () => {
       ...["take rack1", "chooseleaf firstn -1 type host", "emit"],
     ];
     const two = { racks: 2, hosts: 4, osds: 2 };
-    const counts = countsOf(balanced(buildPlacementMap(two, { ...one, steps })), 1);
+    const counts = countsOf(balanced(buildPlacementMap(two, { ...options, steps })), 1);
     expect(counts).toEqual([...new Array(8).fill(50), ...new Array(8).fill(100)]);
   });
 
-  test("the replica limit of a heavy host", () => {
+  test("that a heavy host can hold only one replica of each PG", () => {
     const weightOf = (osd: number): number => (osd < 2 ? 9 : 1);
     const small = { racks: 1, hosts: 4, osds: 2, weightOf };
-    const counts = countsOf(
-      balanced(buildPlacementMap(small, { pools: [pool({ pgNum: 120, size: 2 })] })),
-      1,
-    );
+    const map = buildPlacementMap(small, { pools: [pool({ pgNum: 120, size: 2 })] });
+    const counts = countsOf(balanced(map), 1);
     expect(counts).toEqual([60, 60, 20, 20, 20, 20, 20, 20]);
   });
 
@@ -135,13 +131,13 @@ describe("balancing respects", () => {
 
 describe("balancing does not change", () => {
   const tree: Tree = { racks: 1, hosts: 6, osds: 2 };
-  const one = { pools: [pool({ pgNum: 128 })] };
+  const options = { pools: [pool({ pgNum: 128 })] };
 
   test.each([
     ["an OSD that is down", { up: false }],
     ["an OSD that does not exist", { exists: false, up: false, weight: 0 }],
   ])("%s", (_, state) => {
-    const map = buildPlacementMap(tree, { ...one, osd: (id) => (id === 5 ? state : {}) });
+    const map = buildPlacementMap(tree, { ...options, osd: (id) => (id === 5 ? state : {}) });
     const { changes } = balanceUpmaps(map);
     const ids = changes.set.flatMap(([, items]) => items.flatMap(({ from, to }) => [from, to]));
     expect(ids).not.toContain(5);
@@ -150,7 +146,7 @@ describe("balancing does not change", () => {
   });
 
   test("a PG with a pg_upmap", () => {
-    const plain = buildPlacementMap(tree, one);
+    const plain = buildPlacementMap(tree, options);
     const pg = { pool: poolId(1), seed: 7 };
     const map = { ...plain, pgUpmap: pgTable([[pg, osdIds([0, 2, 4])]]) };
     const { changes } = balanceUpmaps(map);
@@ -175,7 +171,7 @@ describe("balancing does not change", () => {
   });
 
   test("a map without OSDs that take data", () => {
-    const map = buildPlacementMap(tree, { ...one, osd: () => ({ weight: 0 }) });
+    const map = buildPlacementMap(tree, { ...options, osd: () => ({ weight: 0 }) });
     expect(balanceUpmaps(map).movedCount).toBe(0);
   });
 });
@@ -183,9 +179,9 @@ describe("balancing does not change", () => {
 describe("the balancer's limit", () => {
   const tree: Tree = { racks: 1, hosts: 6, osds: 2 };
   const map = buildPlacementMap(tree, { pools: [pool({ pgNum: 256 })] });
-  const share = (3 * 256) / 12;
-  const farthest = (given: PlacementMap): number =>
-    Math.max(...countsOf(given, 1).map((count) => Math.abs(count - share)));
+  const targetCount = (3 * 256) / 12;
+  const maxDeviation = (given: PlacementMap): number =>
+    Math.max(...countsOf(given, 1).map((count) => Math.abs(count - targetCount)));
 
   test.each([1, 2, 5])(
     "of %d changed PGs is respected, and every move reduces the imbalance",
@@ -205,8 +201,8 @@ describe("the balancer's limit", () => {
 
   test("on deviation (range) decides when balancing stops", () => {
     const wide = balanceUpmaps(map, { range: 4 });
-    expect(farthest(map)).toBeGreaterThanOrEqual(4);
-    expect(farthest(withUpmapChanges(map, wide.changes))).toBe(3);
+    expect(maxDeviation(map)).toBeGreaterThanOrEqual(4);
+    expect(maxDeviation(withUpmapChanges(map, wide.changes))).toBe(3);
     expect(wide.movedCount).toBeLessThan(balanceUpmaps(map).movedCount);
   });
 
@@ -217,15 +213,15 @@ describe("the balancer's limit", () => {
 
 describe("existing upmaps", () => {
   const tree: Tree = { racks: 1, hosts: 6, osds: 2 };
-  const one = { pools: [pool({ pgNum: 128 })] };
+  const options = { pools: [pool({ pgNum: 128 })] };
 
   test("are removed in preference to adding new ones", () => {
-    const even = balanced(buildPlacementMap(tree, one));
+    const even = balanced(buildPlacementMap(tree, options));
     const items = even.pgUpmapItems.get(poolId(1));
     expect(items?.size).toBeGreaterThan(5);
     // Start from a balanced map and move one replica by hand.
     const seed = [...new Array(128).keys()].find((one) => !items?.has(one)) ?? -1;
-    const set = [[{ pool: poolId(1), seed }, away(even, seed)] as const];
+    const set = [[{ pool: poolId(1), seed }, moveToUnusedHost(even, seed)] as const];
     const uneven = withUpmapChanges(even, { set, remove: [], removeFull: [] });
     expect(excessOf(countsOf(uneven, 1))).toBe(1);
     const plan = balanceUpmaps(uneven);
@@ -238,7 +234,7 @@ describe("existing upmaps", () => {
   test("that are obsolete are removed regardless of limits", () => {
     const obsoletePg = { pool: poolId(1), seed: 999 };
     const map = {
-      ...buildPlacementMap(tree, one),
+      ...buildPlacementMap(tree, options),
       pgUpmapItems: pgTable([[obsoletePg, [{ from: osdId(0), to: osdId(1) }]]]),
     };
     const plan = balanceUpmaps(map, { maxChanges: 0 });
@@ -253,11 +249,11 @@ describe("existing upmaps", () => {
   }
 
   /** Moves the first replica of a PG to a host that it does not use. */
-  function away(map: PlacementMap, seed: number) {
-    const { osds: row } = new Placement(map).pgToRaw({ pool: poolId(1), seed });
-    const hosts = row.map((osd) => hostOf(tree, osd));
+  function moveToUnusedHost(map: PlacementMap, seed: number) {
+    const { osds } = new Placement(map).pgToRaw({ pool: poolId(1), seed });
+    const hosts = osds.map((osd) => hostOf(tree, osd));
     const to = [...new Array(12).keys()].find((osd) => !hosts.includes(hostOf(tree, osd)));
-    return [{ from: osdId(row[0] ?? -1), to: osdId(to ?? -1) }];
+    return [{ from: osdId(osds[0] ?? -1), to: osdId(to ?? -1) }];
   }
 });
 

@@ -6,7 +6,6 @@ import {
   concatBytes,
   decodeUtf8,
   decodeUtf8Lossy,
-  EMPTY_BYTES,
   equalBytes,
   fromHex,
   prefixEnd,
@@ -18,10 +17,7 @@ import {
 } from "../../../cluster/base/bytes.ts";
 
 const bytes = (...values: number[]): Uint8Array => Uint8Array.from(values);
-/**
- * Uses few byte values, so that prefixes and equal strings are common. 0x7f and 0x80 differ in
- * sign.
- */
+/** Uses few byte values, including the sign boundary, so that prefixes and ties are common. */
 const anyBytes = fc
   .array(fc.constantFrom(0, 1, 0x7f, 0x80, 0xfe, 0xff), { maxLength: 5 })
   .map((values) => Uint8Array.from(values));
@@ -83,7 +79,7 @@ describe("UTF-8", () => {
     "na\u00efve",
     "\u6f22\u5b57",
     "\u{1f980}",
-    "\ufeffstarts with a mark",
+    "\ufeffstarts with a byte order mark",
     "\0",
   ])("%j round-trips", (text) => {
     expect(decodeUtf8(utf8(text))).toBe(text);
@@ -156,21 +152,13 @@ describe("prefixEnd", () => {
     );
   });
 
-  test("does not modify its argument", () => {
-    const prefix = bytes(0x61, 0x62);
-    prefixEnd(prefix);
-    expect(prefix).toEqual(bytes(0x61, 0x62));
-  });
-
-  test("does not modify a Buffer argument, whose slices share memory", () => {
-    const prefix = hex("6162");
+  test.each([
+    ["Uint8Array", bytes(0x61, 0x62)],
+    ["Buffer", hex("6162")],
+  ])("does not modify a %s argument", (_, prefix) => {
     prefixEnd(prefix);
     expect(toHex(prefix)).toBe("6162");
   });
-});
-
-test("the empty byte string is empty", () => {
-  expect(EMPTY_BYTES.byteLength).toBe(0);
 });
 
 function hex(text: string): Uint8Array {

@@ -1,9 +1,14 @@
+import { execFile } from "node:child_process";
+import { pathToFileURL } from "node:url";
+import { promisify } from "node:util";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { AssertionError } from "../../../cluster/base/assert.ts";
 import { BoundedQueue } from "../../../cluster/base/bounded-queue.ts";
 import { Heap } from "../../../cluster/base/heap.ts";
+import { TransientMap } from "../../../cluster/base/transient-map.ts";
 import { Waiters } from "../../../cluster/base/waiters.ts";
+import { KELP_SCRIPT } from "../../support/kelp-script.ts";
 
 describe("BoundedQueue", () => {
   test("rejects a push when full and keeps its items", () => {
@@ -33,15 +38,15 @@ describe("BoundedQueue", () => {
   );
 
   test("behaves like a bounded array under random operations", () => {
-    const use = fc.oneof(
+    const operation = fc.oneof(
       { weight: 60, arbitrary: fc.constant("push") },
       { weight: 40, arbitrary: fc.constant("shift") },
       { weight: 10, arbitrary: fc.constant("peek") },
       { weight: 1, arbitrary: fc.constant("clear") },
     );
-    const uses = fc.array(use, { maxLength: 300, size: "max" });
+    const operations = fc.array(operation, { maxLength: 300, size: "max" });
     fc.assert(
-      fc.property(fc.integer({ min: 1, max: 70 }), uses, (capacity, steps) => {
+      fc.property(fc.integer({ min: 1, max: 70 }), operations, (capacity, steps) => {
         const queue = new BoundedQueue<number>(capacity);
         const model: number[] = [];
         for (const [item, step] of steps.entries()) {
@@ -76,9 +81,11 @@ describe("Heap", () => {
 
   test("behaves like a sorted list under random operations", () => {
     // A number means push, and undefined means pop.
-    const uses = fc.array(fc.option(fc.nat(20), { nil: undefined, freq: 2 }), { maxLength: 200 });
+    const operations = fc.array(fc.option(fc.nat(20), { nil: undefined, freq: 2 }), {
+      maxLength: 200,
+    });
     fc.assert(
-      fc.property(uses, (steps) => {
+      fc.property(operations, (steps) => {
         const heap = numbers();
         const model: number[] = [];
         for (const step of steps) {
@@ -120,4 +127,40 @@ describe("Waiters", () => {
     await waiters.wait(abort.signal);
     expect(waiters.count).toBe(0);
   });
+});
+
+test("TransientMap behaves like a Map, including iteration order", () => {
+  const change = fc.tuple(fc.constantFrom("set", "set", "delete", "clear"), fc.nat(7));
+  fc.assert(
+    fc.property(fc.array(change, { size: "medium" }), (changes) => {
+      const [map, model] = [new TransientMap<number, object>(), new Map<number, object>()];
+      for (const [index, [type, key]] of changes.entries()) {
+        if (type === "delete") expect(map.delete(key)).toBe(model.delete(key));
+        else for (const each of [map, model]) each[type](key, { index });
+        const [actual, expected] = [map, model].map((each) => {
+          return [each.size, each.has(key), each.get(key), [...each.keys()], [...each.values()]];
+        });
+        expect(actual).toEqual(expected);
+      }
+    }),
+  );
+});
+
+test("a minor GC frees the values deleted from a TransientMap", async () => {
+  const module = new URL("../cluster/base/transient-map.js", pathToFileURL(KELP_SCRIPT));
+  const script = `
+    import { TransientMap } from "${module}";
+    const map = new TransientMap();
+    gc();
+    gc();
+    for (let key = 0; key < 100; key++) {
+      map.set(key, new Uint8Array(100_000));
+      map.delete(key - 4);
+    }
+    gc({ type: "minor" });
+    console.log(String(process.memoryUsage().arrayBuffers));`;
+  const flags = ["--expose-gc", "--single-threaded-gc", "--input-type=module"];
+  const { stdout } = await promisify(execFile)(process.execPath, [...flags, "--eval", script]);
+  // Only four of the 100 values are still in the map.
+  expect(Number.parseInt(stdout, 10)).toBeLessThan(1_000_000);
 });

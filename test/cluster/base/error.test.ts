@@ -57,7 +57,9 @@ describe("combineErrors", () => {
 });
 
 test("assert throws its message on a false condition", () => {
-  expect(() => assert(false, "epochs only grow")).toThrow(new AssertionError("epochs only grow"));
+  expect(() => assert(false, "epoch must increase")).toThrow(
+    new AssertionError("epoch must increase"),
+  );
 });
 
 test.each([[0], [""], [false], [null]])("assertDefined accepts %j", (value) => {

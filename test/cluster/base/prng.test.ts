@@ -22,12 +22,12 @@ const times = <T>(count: number, draw: (index: number) => T): T[] =>
 
 /** Reference xoshiro128** on bigints, truncated to 32 bits after every operation. */
 function* referenceXoshiro(seed: readonly bigint[]): Generator<bigint> {
-  const cut = (value: bigint) => value & 0xffffffffn;
-  const rotate = (value: bigint, bits: bigint) => cut(value << bits) | (value >> (32n - bits));
+  const toU32 = (value: bigint) => value & 0xffffffffn;
+  const rotate = (value: bigint, bits: bigint) => toU32(value << bits) | (value >> (32n - bits));
   let [s0 = 0n, s1 = 0n, s2 = 0n, s3 = 0n] = seed;
   for (;;) {
-    yield cut(rotate(cut(s1 * 5n), 7n) * 9n);
-    const shifted = cut(s1 << 9n);
+    yield toU32(rotate(toU32(s1 * 5n), 7n) * 9n);
+    const shifted = toU32(s1 << 9n);
     s2 ^= s0;
     s3 ^= s1;
     s1 ^= s2;
@@ -89,7 +89,7 @@ function chiSquared(counts: readonly number[]): number {
   return counts.reduce((sum, count) => sum + (count - expected) ** 2 / expected, 0);
 }
 
-function countOf(cells: number, draws: number, draw: () => number): number[] {
+function histogram(cells: number, draws: number, draw: () => number): number[] {
   const counts = new Array<number>(cells).fill(0);
   for (let index = 0; index < draws; index++) {
     const cell = draw();
@@ -102,7 +102,7 @@ describe("randomInt", () => {
   // For n cells, the statistic rarely exceeds n - 1 + 4 sqrt(2n). The seeds are fixed.
   test.each([2, 3, 10, 100, 1000])("is uniform over %d values", (bound) => {
     const prng = createPrng(bound);
-    const counts = countOf(bound, 100 * bound, () => randomInt(prng, bound));
+    const counts = histogram(bound, 100 * bound, () => randomInt(prng, bound));
     expect(counts).toHaveLength(bound);
     expect(chiSquared(counts)).toBeLessThan(bound - 1 + 4 * Math.sqrt(2 * bound));
   });
@@ -110,14 +110,14 @@ describe("randomInt", () => {
   test("has no modulo bias", () => {
     const bound = 3 * 2 ** 30;
     const prng = createPrng(1);
-    const counts = countOf(3, 3000, () => Math.floor(randomInt(prng, bound) / 2 ** 30));
+    const counts = histogram(3, 3000, () => Math.floor(randomInt(prng, bound) / 2 ** 30));
     expect(chiSquared(counts)).toBeLessThan(14);
   });
 
   test("is uniform for bounds above 32 bits", () => {
     const bound = Number.MAX_SAFE_INTEGER;
     const prng = createPrng(1);
-    const counts = countOf(16, 1600, () => Math.floor((randomInt(prng, bound) / bound) * 16));
+    const counts = histogram(16, 1600, () => Math.floor((randomInt(prng, bound) / bound) * 16));
     expect(chiSquared(counts)).toBeLessThan(15 + 4 * Math.sqrt(32));
   });
 
@@ -145,7 +145,7 @@ test("randomFloat returns uniform multiples of 2^-53 in [0, 1)", () => {
   const values = times(10_000, () => randomFloat(prng));
   expect(values.every((value) => value >= 0 && value < 1)).toBe(true);
   expect(values.every((value) => Number.isInteger(value * 2 ** 53))).toBe(true);
-  const counts = countOf(100, values.length, () => Math.floor((values.pop() ?? 0) * 100));
+  const counts = histogram(100, values.length, () => Math.floor((values.pop() ?? 0) * 100));
   expect(chiSquared(counts)).toBeLessThan(99 + 4 * Math.sqrt(200));
 });
 
@@ -223,9 +223,9 @@ test("randomPick reaches every element and rejects an empty list", () => {
 
 test("randomShuffle makes all permutations equally likely", () => {
   const prng = createPrng(1);
-  const orders = ["abc", "acb", "bac", "bca", "cab", "cba"];
-  const counts = countOf(6, 6000, () =>
-    orders.indexOf(randomShuffle(prng, ["a", "b", "c"]).join("")),
+  const permutations = ["abc", "acb", "bac", "bca", "cab", "cba"];
+  const counts = histogram(6, 6000, () =>
+    permutations.indexOf(randomShuffle(prng, ["a", "b", "c"]).join("")),
   );
   expect(counts).toHaveLength(6);
   expect(chiSquared(counts)).toBeLessThan(5 + 4 * Math.sqrt(12));
@@ -253,8 +253,8 @@ test("drawing from a fork does not affect its parent", () => {
   const undisturbed = createPrng(1);
   const fork = forkPrng(parent);
   forkPrng(undisturbed);
-  const drawn = times(100, () => randomU32(fork));
-  const rest = times(100, () => randomU32(parent));
-  expect(rest).toEqual(times(100, () => randomU32(undisturbed)));
-  expect(new Set([...drawn, ...rest]).size).toBe(200);
+  const forkValues = times(100, () => randomU32(fork));
+  const parentValues = times(100, () => randomU32(parent));
+  expect(parentValues).toEqual(times(100, () => randomU32(undisturbed)));
+  expect(new Set([...forkValues, ...parentValues]).size).toBe(200);
 });

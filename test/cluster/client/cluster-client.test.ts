@@ -1,12 +1,111 @@
 import { beforeEach, describe, expect, test } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
-import { peerName, poolId } from "../../../cluster/base/ids.ts";
-import type { ClusterClient } from "../../../cluster/client/cluster-client.ts";
+import { osdId, peerName, poolId } from "../../../cluster/base/ids.ts";
+import { createPrng } from "../../../cluster/base/prng.ts";
+import { ClusterClient } from "../../../cluster/client/cluster-client.ts";
 import type { OperationResult } from "../../../cluster/client/pg-queue.ts";
 import { locate } from "../../../cluster/client/routing.ts";
-import { MAX_OPERATION_BYTES } from "../../../cluster/message/osd-op.ts";
-import { ClientFixture, POOL } from "./client-fixture.ts";
-import { withOsdUp } from "./fake-osds.ts";
+import type { OsdMap } from "../../../cluster/map/osd-map.ts";
+import {
+  type ClientMessage,
+  clientRegistry,
+  MAX_OPERATION_BYTES,
+} from "../../../cluster/message/osd-op.ts";
+import { NO_NETWORK_FAULTS } from "../../sim/engine/channel.ts";
+import { SimNetwork } from "../../sim/engine/network.ts";
+import { type Controller, MapFixture, publicationOf } from "../coordination/map-fixture.ts";
+import { buildOsdMap } from "../map/osd-map-fixture.ts";
+import { FakeCluster, handlerOf, POOL, withOsdUp } from "./fake-osds.ts";
+
+const OSD_COUNT = 3;
+const FIRST_MAP = buildOsdMap(
+  { racks: 1, hosts: OSD_COUNT, osds: 1 },
+  { pools: [{ pgNum: 8 }, { pgNum: 8 }] },
+);
+
+/** Cluster clients and fake OSDs on a simulated network, with a map published through ZooKeeper. */
+class ClientFixture {
+  readonly zookeeper: MapFixture;
+  readonly network: SimNetwork<ClientMessage>;
+  readonly failures: unknown[] = [];
+  readonly #controller: Controller;
+  #osds: FakeCluster | undefined;
+  #clientCount = 0;
+
+  private constructor(zookeeper: MapFixture, controller: Controller) {
+    this.zookeeper = zookeeper;
+    this.#controller = controller;
+    this.network = new SimNetwork({
+      scheduler: zookeeper.scheduler,
+      prng: createPrng(3),
+      registry: clientRegistry,
+      trace: { record: () => {} },
+      faults: NO_NETWORK_FAULTS,
+    });
+  }
+
+  static async start({ withMap = true } = {}): Promise<ClientFixture> {
+    const zookeeper = await MapFixture.start();
+    const fixture = new ClientFixture(zookeeper, await zookeeper.controller());
+    if (withMap) await fixture.publishFirst();
+    return fixture;
+  }
+
+  get osds(): FakeCluster {
+    if (this.#osds === undefined) throw new Error("no map has been published");
+    return this.#osds;
+  }
+
+  get map(): OsdMap {
+    return this.#controller.map;
+  }
+
+  client(): ClusterClient {
+    this.#clientCount += 1;
+    const name = peerName(`client.${this.#clientCount}`);
+    return new ClusterClient({
+      client: this.zookeeper.connect(),
+      clock: this.zookeeper.clock,
+      log: this.zookeeper.log,
+      attach: (handler) => this.network.attach(name, handler, this.zookeeper.clock),
+      onFailure: (error) => this.failures.push(error),
+    });
+  }
+
+  async publishFirst(): Promise<void> {
+    await this.publish(({ epoch, digest }) => ({ ...FIRST_MAP, epoch, digest }));
+  }
+
+  /** Publishes a map. OSDs get it immediately, and clients through their watch. */
+  async publish(edit: (map: OsdMap) => OsdMap): Promise<void> {
+    const publication = publicationOf(this.map, edit(this.map), "a test");
+    await this.zookeeper.until(this.#controller.publisher.publish(publication));
+    this.#controller.map = publication.map;
+    if (this.#osds === undefined) {
+      this.#osds = new FakeCluster(publication.map);
+      for (const { osd } of this.#osds.osds.values()) this.startOsd(osd);
+    }
+    this.#osds.add(publication.map);
+    for (const osd of this.#osds.osds.values()) osd.advanceTo(publication.map.epoch);
+  }
+
+  startOsd(id: number): void {
+    const osd = this.osds.osds.get(osdId(id));
+    if (osd === undefined) throw new Error(`osd.${id} does not exist`);
+    this.network.attach(peerName(`osd.${id}`), handlerOf(osd), this.zookeeper.clock);
+  }
+
+  /** Kills an OSD and marks it down a second later. */
+  async kill(id: number): Promise<void> {
+    this.network.detach(peerName(`osd.${id}`));
+    await this.zookeeper.advanceClock(1_000);
+    await this.publish((map) => withOsdUp(map, id, false));
+  }
+
+  until<T>(promise: Promise<T>, limitMs?: number): Promise<T> {
+    return this.zookeeper.until(promise, limitMs);
+  }
+}
 
 let fixture: ClientFixture;
 let client: ClusterClient;
@@ -16,9 +115,11 @@ beforeEach(async () => {
   await fixture.until(client.ready());
 });
 
-function append(object: string, text: string, to = client): Promise<OperationResult> {
+function append(object: string, text: string, viaClient = client): Promise<OperationResult> {
   const data = utf8(text);
-  return to.operate({ pool: POOL, object }, [{ type: "append", length: data.length }], { data });
+  return viaClient.operate({ pool: POOL, object }, [{ type: "append", length: data.length }], {
+    data,
+  });
 }
 
 async function textOf(object: string): Promise<string> {
@@ -49,7 +150,7 @@ describe("operations", () => {
     const early = await ClientFixture.start({ withMap: false });
     const waiting = early.client();
     const outcome = append("a", "x", waiting);
-    await early.tree.advanceClock(1_000);
+    await early.zookeeper.advanceClock(1_000);
     await early.publishFirst();
     expect(await early.until(outcome)).toMatchObject({ type: "done" });
   });
@@ -57,10 +158,10 @@ describe("operations", () => {
   test("are resent to a new primary and execute once", async () => {
     const osd = primaryOf("a");
     await fixture.until(append("a", "1"));
-    const during = [append("a", "2"), append("a", "3")];
+    const inFlight = [append("a", "2"), append("a", "3")];
     await fixture.kill(osd);
-    during.push(append("a", "4"));
-    await fixture.until(Promise.all(during));
+    inFlight.push(append("a", "4"));
+    await fixture.until(Promise.all(inFlight));
     expect(await textOf("a")).toBe("1234");
     fixture.startOsd(osd);
     await fixture.publish((map) => withOsdUp(map, osd, true));
@@ -73,7 +174,7 @@ describe("operations", () => {
     const outcomes: Promise<OperationResult>[] = [];
     for (let count = 0; count < 10; count++) {
       outcomes.push(append("a", `${count}`));
-      await fixture.tree.advanceClock(0.3);
+      await fixture.zookeeper.advanceClock(0.3);
       fixture.network.reset(peerName("client.1"), peer);
     }
     await fixture.until(Promise.all(outcomes));
@@ -82,9 +183,9 @@ describe("operations", () => {
 
   test("wait while the pause flag is set", async () => {
     await fixture.publish((map) => ({ ...map, flags: new Set(["pause"]) }));
-    await fixture.tree.advanceClock(1_000);
+    await fixture.zookeeper.advanceClock(1_000);
     const outcome = append("a", "x");
-    await fixture.tree.advanceClock(5_000);
+    await fixture.zookeeper.advanceClock(5_000);
     expect(fixture.osds.executed).toEqual([]);
     await fixture.publish((map) => ({ ...map, flags: new Set() }));
     expect(await fixture.until(outcome)).toMatchObject({ type: "done" });
@@ -127,7 +228,7 @@ describe("operations that cannot complete", () => {
     fixture.network.detach(peerName(`osd.${primaryOf("a")}`), "silence");
     const outcome = client.operate(at, steps, { signal });
     outcome.catch(() => {});
-    await fixture.tree.advanceClock(10);
+    await fixture.zookeeper.advanceClock(10);
     controller.abort();
     await expect(outcome).rejects.toMatchObject(cancelled);
   });
@@ -172,7 +273,7 @@ test("a paged listing returns each object once while PGs move", async () => {
 
 test("a missing map znode fails the client and ready()", async () => {
   const early = await ClientFixture.start({ withMap: false });
-  early.tree.server.nodes.delete("/kelp/map/epoch");
+  early.zookeeper.server.nodes.delete("/kelp/map/epoch");
   const waiting = early.client();
   await expect(early.until(waiting.ready())).rejects.toThrow();
   expect(early.failures).toHaveLength(1);

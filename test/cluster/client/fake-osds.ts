@@ -2,9 +2,11 @@
  * Fake OSDs that share one in-memory state, like replicas that never diverge. They handle epochs,
  * intervals and duplicate requests as real OSDs must (invariants O4 and O5).
  */
+
 import { concatBytes, EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
-import { type OsdId, osdId } from "../../../cluster/base/ids.ts";
-import type { OsdMap } from "../../../cluster/map/osd-map.ts";
+import { type OsdId, osdId, type PoolId, poolId } from "../../../cluster/base/ids.ts";
+import type { Request } from "../../../cluster/client/pg-queue.ts";
+import type { MapFlag, OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
 import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
 import { isSamePgMapping, pgMappingOf } from "../../../cluster/map/pg-interval.ts";
@@ -18,7 +20,7 @@ import type {
   StepResult,
 } from "../../../cluster/message/osd-op.ts";
 import type { TransportHandler } from "../../../cluster/net/transport.ts";
-import { published } from "../map/osd-map-fixture.ts";
+import { buildOsdMap, published } from "../map/osd-map-fixture.ts";
 
 export interface FakeRequest {
   readonly client: string;
@@ -46,13 +48,13 @@ class StepError extends Error {
 export class FakeCluster {
   /** Keyed by "pool/name". */
   readonly objects = new Map<string, FakeObject>();
-  /** Mutations in execution order, as "pool/name#number". */
+  /** Mutations in execution order, as "pool/name#sequence". */
   readonly executed: string[] = [];
   readonly osds = new Map<OsdId, FakeOsd>();
   readonly #maps: OsdMap[] = [];
   readonly #responses = new Map<string, Map<number, Response>>();
-  readonly #unanswered = new Map<string, number>();
-  readonly #since = new Map<string, number>();
+  readonly #oldestInFlight = new Map<string, number>();
+  readonly #intervalStarts = new Map<string, number>();
 
   constructor(map: OsdMap) {
     this.#maps.push(map);
@@ -82,53 +84,54 @@ export class FakeCluster {
   /** Returns the PG's same_interval_since at an epoch. */
   sameIntervalSince(pg: PgId, epoch: number): number {
     const key = `${formatPgId(pg)}@${epoch}`;
-    const known = this.#since.get(key);
+    const known = this.#intervalStarts.get(key);
     if (known !== undefined) return known;
     const mapping = pgMappingOf(this.mapOf(epoch), pg);
     const before = this.#maps[0]?.epoch === epoch ? undefined : this.mapOf(epoch - 1);
-    const isOld = before !== undefined && isSamePgMapping(pgMappingOf(before, pg), mapping);
-    const since = isOld ? this.sameIntervalSince(pg, epoch - 1) : epoch;
-    this.#since.set(key, since);
+    const isSameInterval =
+      before !== undefined && isSamePgMapping(pgMappingOf(before, pg), mapping);
+    const since = isSameInterval ? this.sameIntervalSince(pg, epoch - 1) : epoch;
+    this.#intervalStarts.set(key, since);
     return since;
   }
 
   operate(client: string, message: Operate, payload: Uint8Array): Response | undefined {
     const responses = this.#responses.get(client) ?? new Map<number, Response>();
     this.#responses.set(client, responses);
-    const unanswered = Math.max(message.unanswered, this.#unanswered.get(client) ?? 0);
-    this.#unanswered.set(client, unanswered);
-    for (const number of responses.keys()) if (number < unanswered) responses.delete(number);
+    const oldestInFlight = Math.max(message.oldestInFlight, this.#oldestInFlight.get(client) ?? 0);
+    this.#oldestInFlight.set(client, oldestInFlight);
+    for (const number of responses.keys()) if (number < oldestInFlight) responses.delete(number);
     // A stale request from a broken connection. The client is no longer waiting for it.
-    if (message.number < unanswered) return undefined;
-    const known = responses.get(message.number);
+    if (message.sequence < oldestInFlight) return undefined;
+    const known = responses.get(message.sequence);
     if (known !== undefined) return known;
     const response = this.#execute(message, payload);
-    if (response[0].type === "operated") responses.set(message.number, response);
+    if (response[0].type === "operationResult") responses.set(message.sequence, response);
     return response;
   }
 
   list(pg: PgId, cursor: Uint8Array | undefined, limit: number): ClientMessage {
-    const placed = placementOf(this.map).map.pools.get(pg.pool);
+    const pool = placementOf(this.map).map.pools.get(pg.pool);
     const names = [...this.objects.keys()]
       .filter((key) => key.startsWith(`${pg.pool}/`))
       .map((key) => key.slice(key.indexOf("/") + 1))
-      .filter((name) => placed !== undefined && objectToPg(placed, name).seed === pg.seed)
+      .filter((name) => pool !== undefined && objectToPg(pool, name).seed === pg.seed)
       .sort();
     const after = cursor === undefined ? "" : Buffer.from(cursor).toString();
-    const left = names.filter((name) => name > after);
-    const objects = left.slice(0, limit).map((name) => ({
+    const remaining = names.filter((name) => name > after);
+    const objects = remaining.slice(0, limit).map((name) => ({
       name,
       size: this.objects.get(`${pg.pool}/${name}`)?.data.byteLength ?? 0,
     }));
     const last = objects.at(-1)?.name ?? after;
     return {
-      type: "listed",
+      type: "objectList",
       objects,
-      cursor: left.length > limit ? new Uint8Array(Buffer.from(last)) : undefined,
+      cursor: remaining.length > limit ? new Uint8Array(Buffer.from(last)) : undefined,
     };
   }
 
-  #execute({ pg, epoch, object: name, number, steps }: Operate, payload: Uint8Array): Response {
+  #execute({ pg, epoch, object: name, sequence, steps }: Operate, payload: Uint8Array): Response {
     const key = `${pg.pool}/${name}`;
     const before = this.objects.get(key);
     const state = { object: before, payload, read: [] as Uint8Array[] };
@@ -141,13 +144,16 @@ export class FakeCluster {
     }
     let after = state.object;
     if (after !== before) {
-      this.executed.push(`${key}#${number}`);
+      this.executed.push(`${key}#${sequence}`);
       const version = { epoch, number: this.executed.length };
       after = after && { ...after, version };
       if (after === undefined) this.objects.delete(key);
       else this.objects.set(key, after);
     }
-    return [{ type: "operated", version: after?.version, results }, concatBytes(...state.read)];
+    return [
+      { type: "operationResult", version: after?.version, results },
+      concatBytes(...state.read),
+    ];
   }
 }
 
@@ -194,8 +200,7 @@ class FakeOsd {
     const cluster = this.#cluster;
     const map = cluster.mapOf(this.#epoch);
     const since = cluster.sameIntervalSince(pg, this.#epoch);
-    // Send retarget only in these cases: rejecting only some requests of an interval would reorder
-    // them.
+    // Retarget all requests of an interval or none: rejecting only some would reorder them.
     if (pgMappingOf(map, pg)?.acting.primary !== this.osd || epoch < since) {
       return [{ type: "retarget", epoch: map.epoch }, EMPTY_BYTES];
     }
@@ -235,9 +240,9 @@ function executeStep(step: ObjectStep, state: StepState): StepResult {
     if (!holds) throw new StepError(code);
   };
   const take = (length: number): Uint8Array => {
-    const taken = state.payload.subarray(0, length);
+    const bytes = state.payload.subarray(0, length);
     state.payload = state.payload.subarray(length);
-    return taken;
+    return bytes;
   };
   const write = (offset: number, bytes: Uint8Array): void => {
     const written = new Uint8Array(Math.max(data.byteLength, offset + bytes.byteLength));
@@ -286,4 +291,24 @@ export function withOsdUp(map: OsdMap, id: number, up: boolean): OsdMap {
   if (info === undefined || info.up === up) return map;
   const upFrom = up ? ((map.epoch + 1) as typeof info.upFrom) : info.upFrom;
   return { ...map, osds: new Map(map.osds).set(osd, { ...info, up, upFrom }) };
+}
+
+export const POOL: PoolId = poolId(1);
+export const MAP = buildOsdMap({ racks: 1, hosts: 3, osds: 1 }, { pools: [{ pgNum: 4, size: 2 }] });
+
+export function withFlags(map: OsdMap, ...flags: MapFlag[]): OsdMap {
+  return published(map, { ...map, flags: new Set(flags) });
+}
+
+export function withoutPool(map: OsdMap, pool = POOL): OsdMap {
+  const [pools, poolSettings] = [new Map(map.pools), new Map(map.poolSettings)];
+  pools.delete(pool);
+  poolSettings.delete(pool);
+  return published(map, { ...map, pools, poolSettings });
+}
+
+export function fakeRequest(overrides: Partial<Request> = {}): Request {
+  const defaults = { pool: POOL, object: "a", steps: [], payload: undefined, signal: undefined };
+  const deadlineMs = Number.POSITIVE_INFINITY;
+  return { ...defaults, bytes: 1, deadlineMs, resolve: () => {}, reject: () => {}, ...overrides };
 }

@@ -17,23 +17,23 @@ import {
   objectStep,
 } from "../../../cluster/message/osd-op.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
-import { FakeCluster } from "./fake-osds.ts";
-import { MAP, POOL } from "./object-maps.ts";
+import { FakeCluster, MAP, POOL } from "./fake-osds.ts";
 
 const ADDRESS: ObjectAddress = { pool: POOL, object: "a" };
 
 class Store implements ObjectOperator {
   readonly cluster = new FakeCluster(MAP);
-  #number = 0;
+  #sequence = 0;
 
   readonly operate: ObjectOperator["operate"] = async ({ object }, steps, { data } = {}) => {
-    this.#number += 1;
+    this.#sequence += 1;
     const payload = data instanceof Uint8Array ? data : Buffer.concat(data ?? []);
     const { epoch } = MAP;
-    const [number, unanswered, pg] = [this.#number, this.#number, { pool: POOL, seed: 0 }];
-    const message = { type: "operate", pg, epoch, object, number, unanswered, steps } as const;
+    const request = { pg: { pool: POOL, seed: 0 }, epoch, object, steps };
+    const sequence = this.#sequence;
+    const message = { type: "operate", ...request, sequence, oldestInFlight: sequence } as const;
     const [response, read] = this.cluster.operate("client.a", message, payload) ?? [];
-    if (response?.type === "operated" && read !== undefined) {
+    if (response?.type === "operationResult" && read !== undefined) {
       const { version, results } = response;
       return { type: "done", version, results, data: read };
     }
@@ -54,7 +54,7 @@ class Store implements ObjectOperator {
 describe("writeObject", () => {
   test("replaces the object in several chunks", async () => {
     const store = new Store();
-    await store.write("something longer than that");
+    await store.write("a longer previous content");
     const written: number[] = [];
     const chunks = ["one ", "two ", "three"].map((text) => Buffer.from(text));
     const result = await writeObject(store, ADDRESS, chunks, (bytes) => written.push(bytes));
@@ -179,6 +179,8 @@ describe("operation limits", () => {
   describe("rejects operations that would crash the encoder", () => {
     const LONE_SURROGATE = "\ud800";
     const EMPTY = new Uint8Array(0);
+    const validate = (object: string, ...steps: ObjectStep[]) =>
+      validateOperation(object, steps, measureOperation(steps, undefined));
     const keys = Array(MAX_OMAP_ENTRIES + 1).fill(EMPTY);
     const names = Array.from({ length: MAX_ATTRIBUTES + 1 }, (_, index) => `${index}`);
 
@@ -200,9 +202,7 @@ describe("operation limits", () => {
       ["an unpaired surrogate", { type: "call", class: LONE_SURROGATE, method: "m", input: EMPTY }],
     ])("a step with %s (%#)", (detail, step) => {
       expect(() => encode(objectStep, step)).toThrow();
-      expect(
-        validateOperation("a", [STAT, step], measureOperation([STAT, step], undefined)),
-      ).toEqual({
+      expect(validate("a", STAT, step)).toEqual({
         code: "INVALID",
         step: 1,
         detail: expect.stringContaining(detail),
@@ -210,12 +210,8 @@ describe("operation limits", () => {
     });
 
     test("an object name with an unpaired surrogate", () => {
-      expect(
-        validateOperation(`a${LONE_SURROGATE}`, [STAT], measureOperation([STAT], undefined))?.code,
-      ).toBe("INVALID");
-      expect(
-        validateOperation("a\u{1f41f}", [STAT], measureOperation([STAT], undefined)),
-      ).toBeUndefined();
+      expect(validate(`a${LONE_SURROGATE}`, STAT)?.code).toBe("INVALID");
+      expect(validate("a\u{1f41f}", STAT)).toBeUndefined();
     });
   });
 });

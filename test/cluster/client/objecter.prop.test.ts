@@ -6,24 +6,23 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
-import { type OsdId, osdId, poolId } from "../../../cluster/base/ids.ts";
+import { type OsdId, osdId } from "../../../cluster/base/ids.ts";
 import { OBJECTER_TICK_MS, Objecter } from "../../../cluster/client/objecter.ts";
 import type { Operation } from "../../../cluster/client/pg-queue.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { updatePgTable } from "../../../cluster/map/pg-table.ts";
 import type { ClientMessage, Operate } from "../../../cluster/message/osd-op.ts";
 import { buildOsdMap } from "../map/osd-map-fixture.ts";
-import { FakeCluster, withOsdUp } from "./fake-osds.ts";
+import { FakeCluster, fakeRequest, POOL, withOsdUp } from "./fake-osds.ts";
 
 const OSD_COUNT = 4;
-const POOL = poolId(1);
 const START = buildOsdMap(
   { racks: 1, hosts: OSD_COUNT, osds: 1 },
   { pools: [{ pgNum: 4, size: 2 }] },
 );
 const OBJECTS = ["a", "b", "c", "d", "e"];
 
-interface Sent {
+interface SentRequest {
   readonly operation: Operation;
   readonly attempt: number;
   readonly message: Operate;
@@ -31,15 +30,15 @@ interface Sent {
 
 /** The messages in flight between the client and one OSD, in order. */
 interface Connection {
-  readonly requests: Sent[];
-  readonly responses: { readonly sent: Sent; readonly message: ClientMessage }[];
+  readonly requests: SentRequest[];
+  readonly responses: { readonly sent: SentRequest; readonly message: ClientMessage }[];
   /** Requests that have neither completed nor failed. */
-  readonly open: Set<Sent>;
+  readonly open: Set<SentRequest>;
 }
 
 class Simulation {
   readonly cluster = new FakeCluster(START);
-  readonly calls: { readonly object: string; readonly number: number }[] = [];
+  readonly calls: { readonly object: string; readonly sequence: number }[] = [];
   readonly outcomes = new Map<number, string[]>();
   readonly objecter = new Objecter(1, (osd, message, operation) => {
     const sent = { operation, attempt: operation.attempt, message };
@@ -48,7 +47,7 @@ class Simulation {
   });
   readonly #connections = new Map<OsdId, Connection>();
   /** Requests from broken connections that their OSDs may still read. */
-  readonly #staleRequests: { readonly osd: OsdId; readonly requests: Sent[] }[] = [];
+  readonly #staleRequests: { readonly osd: OsdId; readonly requests: SentRequest[] }[] = [];
   #nowMs = 0;
 
   connectionTo(osd: OsdId): Connection {
@@ -64,19 +63,15 @@ class Simulation {
   call(object: string): void {
     const outcomes: string[] = [];
     const operation = this.objecter.operate({
-      pool: POOL,
-      object,
+      ...fakeRequest({ object, bytes: 1000 }),
       steps: [{ type: "append", length: 1 }],
       payload: Uint8Array.of(1),
-      bytes: 1000,
-      deadlineMs: Number.POSITIVE_INFINITY,
-      signal: undefined,
       resolve: (result) => outcomes.push(result.type),
       reject: (error) => outcomes.push(error.message),
     });
     if (operation === undefined) throw new Error("the call was rejected");
-    this.outcomes.set(operation.number, outcomes);
-    this.calls.push({ object, number: operation.number });
+    this.outcomes.set(operation.sequence, outcomes);
+    this.calls.push({ object, sequence: operation.sequence });
   }
 
   deliver(osd: OsdId, connection = this.connectionTo(osd)): void {
@@ -97,7 +92,7 @@ class Simulation {
     const connection = this.connectionTo(osd);
     this.#connections.delete(osd);
     this.#staleRequests.push({ osd, requests: connection.requests.slice(0, staleCount) });
-    const error = new ClusterError("CONNECTION_LOST", "cut");
+    const error = new ClusterError("CONNECTION_LOST", "connection reset");
     for (const { operation, attempt } of connection.open)
       this.objecter.onError(operation, attempt, error);
   }
@@ -114,12 +109,12 @@ class Simulation {
     this.objecter.tick(this.#nowMs);
   }
 
-  /** Gives the client the next epoch or, if `jumps` is set, the latest. */
-  advanceMap(jumps: boolean): void {
+  /** Gives the client the next epoch or, if `skipsEpochs` is set, the latest. */
+  advanceMap(skipsEpochs: boolean): void {
     const { epoch = 0 } = this.objecter.map ?? {};
     const newest = this.cluster.map;
     if (epoch === newest.epoch) return;
-    if (jumps || epoch === 0) this.objecter.onMap(newest, false);
+    if (skipsEpochs || epoch === 0) this.objecter.onMap(newest, false);
     else this.objecter.onMap(this.cluster.mapOf(epoch + 1), true);
   }
 
@@ -143,7 +138,7 @@ class Simulation {
     }
   }
 
-  #receive(osd: OsdId, sent: Sent, connection: Connection | undefined): void {
+  #receive(osd: OsdId, sent: SentRequest, connection: Connection | undefined): void {
     this.cluster.osds.get(osd)?.receive({
       client: "client.a",
       message: sent.message,
@@ -155,16 +150,8 @@ class Simulation {
 
 /** One step of a random schedule. A counterexample is printed as a list of these. */
 interface Event {
-  readonly what: string;
-  readonly run: (fixture: Simulation) => void;
-}
-
-function event(what: string, run: (fixture: Simulation) => void): Event {
-  return { what, run };
-}
-
-function edit(what: string, change: (map: OsdMap) => OsdMap): Event {
-  return event(`publish ${what}`, ({ cluster }) => void cluster.publish(change));
+  readonly label: string;
+  readonly run: (sim: Simulation) => void;
 }
 
 function split(map: OsdMap): OsdMap {
@@ -178,61 +165,45 @@ function withPrimary(map: OsdMap, seed: number, osd: OsdId): OsdMap {
   return { ...map, pgTemp: updatePgTable(map.pgTemp, [[{ pool: POOL, seed }, [osd]]]) };
 }
 
+/** An event with a random argument, chosen with the given weight. */
+function eventWith<T>(
+  weight: number,
+  label: string,
+  argument: fc.Arbitrary<T>,
+  run: (sim: Simulation, value: T) => void,
+): fc.WeightedArbitrary<Event> {
+  const arbitrary = argument.map((value) => ({
+    label: `${label} ${value}`,
+    run: (sim: Simulation) => run(sim, value),
+  }));
+  return { weight, arbitrary };
+}
+
+const none = fc.constant("");
 const anyOsd = fc.nat(OSD_COUNT - 1).map(osdId);
-const onOsd = (what: string, run: (fixture: Simulation, osd: OsdId) => void): fc.Arbitrary<Event> =>
-  anyOsd.map((osd) => event(`${what} osd.${osd}`, (fixture) => run(fixture, osd)));
 
 const anyEvent = fc.oneof(
-  {
-    weight: 8,
-    arbitrary: fc
-      .constantFrom(...OBJECTS)
-      .map((name) => event(`call ${name}`, (fixture) => fixture.call(name))),
-  },
-  { weight: 6, arbitrary: fc.constant(event("flush", ({ objecter }) => objecter.flush())) },
-  { weight: 8, arbitrary: onOsd("deliver to", (fixture, osd) => fixture.deliver(osd)) },
-  { weight: 8, arbitrary: onOsd("respond from", (fixture, osd) => fixture.respond(osd)) },
-  {
-    weight: 3,
-    arbitrary: fc
-      .boolean()
-      .map((jumps) => event(jumps ? "jump" : "follow", (fixture) => fixture.advanceMap(jumps))),
-  },
-  {
-    weight: 4,
-    arbitrary: onOsd("map to", ({ cluster }, osd) => cluster.osds.get(osd)?.advanceTo()),
-  },
-  {
-    weight: 2,
-    arbitrary: fc
-      .tuple(anyOsd, fc.nat(3))
-      .map(([osd, count]) =>
-        event(`cut osd.${osd} ${count}`, (fixture) => fixture.breakConnection(osd, count)),
-      ),
-  },
-  { weight: 2, arbitrary: fc.constant(event("echo", (fixture) => fixture.deliverStale())) },
-  { weight: 2, arbitrary: fc.constant(event("tick", (fixture) => fixture.tick())) },
-  {
-    weight: 3,
-    arbitrary: fc
-      .tuple(anyOsd, fc.boolean())
-      .map(([osd, up]) =>
-        edit(`osd.${osd} ${up ? "up" : "down"}`, (map) => withOsdUp(map, osd, up)),
-      ),
-  },
-  {
-    weight: 1,
-    arbitrary: fc
-      .tuple(fc.nat(3), anyOsd)
-      .map(([seed, osd]) => edit(`1.${seed} on osd.${osd}`, (map) => withPrimary(map, seed, osd))),
-  },
-  { weight: 1, arbitrary: fc.constant(edit("split", split)) },
-  {
-    weight: 1,
-    arbitrary: fc
-      .constantFrom([], ["pause" as const])
-      .map((flags) => edit(`flags ${flags}`, (map) => ({ ...map, flags: new Set(flags) }))),
-  },
+  eventWith(8, "operate on", fc.constantFrom(...OBJECTS), (sim, name) => sim.call(name)),
+  eventWith(6, "flush", none, ({ objecter }) => objecter.flush()),
+  eventWith(8, "deliver a request to OSD", anyOsd, (sim, osd) => sim.deliver(osd)),
+  eventWith(8, "deliver a response from OSD", anyOsd, (sim, osd) => sim.respond(osd)),
+  eventWith(3, "client gets a map, skipping:", fc.boolean(), (sim, skips) => sim.advanceMap(skips)),
+  eventWith(4, "next map for OSD", anyOsd, (sim, osd) => sim.cluster.osds.get(osd)?.advanceTo()),
+  eventWith(2, "break connection", fc.tuple(anyOsd, fc.nat(3)), (sim, [osd, staleCount]) =>
+    sim.breakConnection(osd, staleCount),
+  ),
+  eventWith(2, "deliver a stale request", none, (sim) => sim.deliverStale()),
+  eventWith(2, "tick", none, (sim) => sim.tick()),
+  eventWith(3, "set OSD up", fc.tuple(anyOsd, fc.boolean()), ({ cluster }, [osd, up]) =>
+    cluster.publish((map) => withOsdUp(map, osd, up)),
+  ),
+  eventWith(1, "set pg_temp", fc.tuple(fc.nat(3), anyOsd), ({ cluster }, [seed, osd]) =>
+    cluster.publish((map) => withPrimary(map, seed, osd)),
+  ),
+  eventWith(1, "split PGs", none, ({ cluster }) => cluster.publish(split)),
+  eventWith(1, "set flags", fc.constantFrom([], ["pause" as const]), ({ cluster }, flags) =>
+    cluster.publish((map) => ({ ...map, flags: new Set(flags) })),
+  ),
 );
 
 const { KELP_LONG } = process.env;
@@ -240,15 +211,15 @@ const { KELP_LONG } = process.env;
 test("under random faults, each operation executes and completes once, in order", () => {
   fc.assert(
     fc.property(fc.array(anyEvent, { maxLength: 120, size: "max" }), (events) => {
-      const fixture = new Simulation();
-      for (const { run } of events) run(fixture);
-      fixture.settle();
-      const { calls, outcomes, cluster } = fixture;
+      const sim = new Simulation();
+      for (const { run } of events) run(sim);
+      sim.settle();
+      const { calls, outcomes, cluster } = sim;
       expect([...outcomes.values()]).toEqual(calls.map(() => ["done"]));
       for (const object of OBJECTS) {
         const own = calls.filter((call) => call.object === object);
         const done = cluster.executed.filter((line) => line.startsWith(`1/${object}#`));
-        expect(done).toEqual(own.map(({ number }) => `1/${object}#${number}`));
+        expect(done).toEqual(own.map(({ sequence }) => `1/${object}#${sequence}`));
       }
     }),
     { numRuns: KELP_LONG ? 20_000 : 200 },

@@ -3,19 +3,26 @@ import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { epoch, osdId, poolId } from "../../../cluster/base/ids.ts";
 import { MAX_PENDING_OPERATIONS, Objecter } from "../../../cluster/client/objecter.ts";
-import type { Operation } from "../../../cluster/client/pg-queue.ts";
+import {
+  MAX_IN_FLIGHT_BYTES_PER_OSD,
+  MAX_IN_FLIGHT_PER_OSD,
+  MAX_IN_FLIGHT_PER_PG,
+  Operation,
+  OsdWindow,
+  PgQueue,
+  PgQueues,
+} from "../../../cluster/client/pg-queue.ts";
 import { locate } from "../../../cluster/client/routing.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { updatePgTable } from "../../../cluster/map/pg-table.ts";
 import type { ClientMessage, Operate } from "../../../cluster/message/osd-op.ts";
 import { published } from "../map/osd-map-fixture.ts";
-import { withOsdUp } from "./fake-osds.ts";
-import { flagged, MAP, POOL, withoutPool } from "./object-maps.ts";
+import { fakeRequest, MAP, POOL, withFlags, withOsdUp, withoutPool } from "./fake-osds.ts";
 
-const DONE = { type: "operated", version: undefined, results: [] } as const;
+const DONE = { type: "operationResult", version: undefined, results: [] } as const;
 const LOST = new ClusterError("CONNECTION_LOST", "connection reset");
 
-/** Sent requests as "osd.1 #3 e2": destination, request number and epoch. */
+/** Sent requests as "osd.1 #3 e2": destination, sequence number and epoch. */
 let sent: string[];
 let messages: Operate[];
 let outcomes: string[];
@@ -25,19 +32,13 @@ beforeEach(() => {
   [sent, messages, outcomes] = [[], [], []];
   objecter = new Objecter(1, (osd, message) => {
     messages.push(message);
-    sent.push(`osd.${osd} #${message.number} e${message.epoch}`);
+    sent.push(`osd.${osd} #${message.sequence} e${message.epoch}`);
   });
 });
 
-function call(object = "a", { pool = POOL, deadlineMs = 1e9 } = {}): Operation {
+function operate(object = "a", { pool = POOL, deadlineMs = 1e9 } = {}): Operation {
   const operation = objecter.operate({
-    pool,
-    object,
-    steps: [],
-    payload: undefined,
-    bytes: 1,
-    deadlineMs,
-    signal: undefined,
+    ...fakeRequest({ pool, object, deadlineMs }),
     resolve: ({ type }) => outcomes.push(type),
     reject: (error) => outcomes.push(error.message),
   });
@@ -49,6 +50,14 @@ function flush(): string[] {
   sent = [];
   objecter.flush();
   return sent;
+}
+
+/** Supplies the first map and sends one operation. */
+function sendFirst(): Operation {
+  objecter.onMap(MAP, false);
+  const operation = operate();
+  objecter.flush();
+  return operation;
 }
 
 function respond(
@@ -63,7 +72,7 @@ const primary = locate(MAP, POOL, "a")?.acting.primary;
 const other = [0, 1, 2].find((osd) => osd !== primary) ?? 0;
 
 /** Returns a map in which pg_temp makes `osd` the primary of object "a". */
-function moved(map: OsdMap, osd: number | undefined): OsdMap {
+function withPrimary(map: OsdMap, osd: number | undefined): OsdMap {
   const { pg } = locate(map, POOL, "a") ?? { pg: { pool: POOL, seed: 0 } };
   const acting = osd === undefined ? undefined : [osdId(osd)];
   return published(map, { ...map, pgTemp: updatePgTable(map.pgTemp, [[pg, acting]]) });
@@ -71,7 +80,7 @@ function moved(map: OsdMap, osd: number | undefined): OsdMap {
 
 describe("an operation", () => {
   test("waits for a map, goes to its PG's primary, and completes once", () => {
-    const operation = call();
+    const operation = operate();
     expect(flush()).toEqual([]);
     objecter.onMap(MAP, false);
     expect(objecter.needsFlush).toBe(true);
@@ -82,28 +91,28 @@ describe("an operation", () => {
     expect(objecter.isIdle).toBe(true);
   });
 
-  test("carries the lowest pending request number", () => {
+  test("carries the lowest pending sequence number", () => {
     objecter.onMap(MAP, false);
-    const [first, second, third] = [call(), call(), call()];
+    const [first, second, third] = [operate(), operate(), operate()];
     objecter.flush();
     respond(second);
-    call();
+    operate();
     objecter.flush();
     respond(first);
-    call();
+    operate();
     objecter.flush();
     respond(third);
-    call();
+    operate();
     objecter.flush();
-    expect(messages.map(({ unanswered }) => unanswered)).toEqual([1, 1, 1, 1, 3, 4]);
+    expect(messages.map(({ oldestInFlight }) => oldestInFlight)).toEqual([1, 1, 1, 1, 3, 4]);
   });
 
   test("is resent, along with later operations, at the first tick after its connection is lost", () => {
     objecter.onMap(MAP, false);
-    const [first, second] = [call(), call()];
+    const [first, second] = [operate(), operate()];
     objecter.flush();
     objecter.onError(first, 1, LOST);
-    call();
+    operate();
     expect(flush()).toEqual([]);
     objecter.onError(second, 1, LOST);
     objecter.tick(100);
@@ -111,9 +120,7 @@ describe("an operation", () => {
   });
 
   test("ignores a response to an earlier attempt", () => {
-    objecter.onMap(MAP, false);
-    const operation = call();
-    objecter.flush();
+    const operation = sendFirst();
     objecter.onError(operation, 1, LOST);
     objecter.tick(100);
     objecter.flush();
@@ -123,14 +130,12 @@ describe("an operation", () => {
     expect(outcomes).toEqual(["done"]);
   });
 
-  test("that gets a retarget response waits for the OSD's epoch, or for a tick if the client already has it", () => {
-    objecter.onMap(MAP, false);
-    const operation = call();
-    objecter.flush();
+  test("that gets a retarget response waits for a newer map, or for a tick if its map is current", () => {
+    const operation = sendFirst();
     respond(operation, { type: "retarget", epoch: epoch(2) });
     objecter.tick(100);
     expect(flush()).toEqual([]);
-    const next = moved(MAP, other);
+    const next = withPrimary(MAP, other);
     objecter.onMap(next, true);
     expect(flush()).toEqual([`osd.${other} #1 e2`]);
     respond(operation, { type: "retarget", epoch: epoch(2) });
@@ -140,14 +145,14 @@ describe("an operation", () => {
   });
 
   test("that times out reports the reason", () => {
-    const never = 'operation on "a" in pool 1 timed out; it was never sent';
-    call("a", { deadlineMs: 50 });
+    const unsentMessage = 'operation on "a" in pool 1 timed out; it was never sent';
+    operate("a", { deadlineMs: 50 });
     objecter.tick(100);
     expect(outcomes).toEqual([]);
     objecter.tick(200);
-    expect(outcomes.splice(0)).toEqual([`${never}: no cluster map received yet`]);
+    expect(outcomes.splice(0)).toEqual([`${unsentMessage}: no cluster map received yet`]);
     objecter.onMap(MAP, false);
-    const operation = call("a", { deadlineMs: 250 });
+    const operation = operate("a", { deadlineMs: 250 });
     objecter.flush();
     objecter.onError(operation, 1, LOST);
     objecter.tick(300);
@@ -155,57 +160,53 @@ describe("an operation", () => {
     expect(outcomes.splice(0)).toEqual([
       'operation on "a" in pool 1 timed out; its outcome is unknown: connection reset',
     ]);
-    objecter.onMap(flagged(MAP, "pause"), true);
-    call("a", { deadlineMs: 450 });
+    objecter.onMap(withFlags(MAP, "pause"), true);
+    operate("a", { deadlineMs: 450 });
     objecter.tick(500);
     objecter.tick(600);
-    expect(outcomes).toEqual([`${never}: client I/O is paused (the pause flag is set)`]);
+    expect(outcomes).toEqual([`${unsentMessage}: client I/O is paused (the pause flag is set)`]);
   });
 
   test("fails if the response lacks the data that it read", () => {
-    objecter.onMap(MAP, false);
-    const operation = call();
-    objecter.flush();
+    const operation = sendFirst();
     respond(operation, { ...DONE, results: [{ type: "data", length: 5 }] });
     expect(outcomes).toEqual([expect.stringContaining("was lost; read it again")]);
   });
 
   test("fails on a permanent error or an unexpected response", () => {
-    objecter.onMap(MAP, false);
-    const operation = call();
-    objecter.flush();
+    const operation = sendFirst();
     objecter.onError(operation, 1, new ClusterError("STORE_CORRUPT", "osd.1: corrupt"));
-    const strange = call();
+    const second = operate();
     objecter.flush();
-    respond(strange, { type: "retarget", epoch: epoch(0) });
+    respond(second, { type: "retarget", epoch: epoch(0) });
     objecter.tick(100);
     objecter.flush();
-    respond(strange, { type: "listed", objects: [], cursor: undefined });
-    expect(outcomes).toEqual(["osd.1: corrupt", "unexpected listed response from OSD"]);
+    respond(second, { type: "objectList", objects: [], cursor: undefined });
+    expect(outcomes).toEqual(["osd.1: corrupt", "unexpected objectList response from OSD"]);
   });
 });
 
 describe("a new map", () => {
   test("does not resend operations whose PG is unchanged", () => {
     objecter.onMap(MAP, false);
-    call();
+    operate();
     objecter.flush();
-    objecter.onMap(flagged(MAP, "noout"), true);
+    objecter.onMap(withFlags(MAP, "noout"), true);
     expect(flush()).toEqual([]);
   });
 
   test("resends a PG's operations if its mapping changed or epochs were skipped", () => {
     objecter.onMap(MAP, false);
-    call();
-    call();
+    operate();
+    operate();
     objecter.flush();
-    const away = moved(MAP, other);
+    const away = withPrimary(MAP, other);
     objecter.onMap(away, true);
     expect(flush()).toEqual([`osd.${other} #1 e2`, `osd.${other} #2 e2`]);
-    const back = moved(away, undefined);
+    const back = withPrimary(away, undefined);
     objecter.onMap(back, true);
     expect(flush()).toEqual([`osd.${primary} #1 e3`, `osd.${primary} #2 e3`]);
-    objecter.onMap(moved(moved(back, other), undefined), false);
+    objecter.onMap(withPrimary(withPrimary(back, other), undefined), false);
     expect(flush()).toEqual([`osd.${primary} #1 e5`, `osd.${primary} #2 e5`]);
   });
 
@@ -213,7 +214,7 @@ describe("a new map", () => {
     let map = MAP;
     for (const osd of [0, 1, 2]) map = published(map, withOsdUp(map, osd, false));
     objecter.onMap(map, false);
-    call();
+    operate();
     expect(flush()).toEqual([]);
     objecter.onMap(published(map, withOsdUp(map, 1, true)), true);
     expect(flush()).toEqual(["osd.1 #1 e5"]);
@@ -221,11 +222,11 @@ describe("a new map", () => {
 
   test("fails operations on a deleted pool and sends those that waited for a new one", () => {
     objecter.onMap(MAP, false);
-    call();
-    call("a", { pool: poolId(2) });
+    operate();
+    operate("a", { pool: poolId(2) });
     objecter.flush();
     objecter.onMap(withoutPool(MAP), true);
-    call();
+    operate();
     expect(outcomes).toEqual(["pool 1 was deleted", "pool 1 was deleted"]);
     const settings = MAP.poolSettings.get(POOL);
     const poolInfo = MAP.pools.get(POOL);
@@ -243,12 +244,123 @@ describe("a new map", () => {
 });
 
 test("rejects operations beyond the pending limit", () => {
-  for (let count = 0; count < MAX_PENDING_OPERATIONS; count++) call();
-  expect(call()).toBeUndefined();
+  for (let count = 0; count < MAX_PENDING_OPERATIONS; count++) operate();
+  expect(operate()).toBeUndefined();
   expect(outcomes).toEqual([
     "too many pending operations (10000); this one was not sent, retry later",
   ]);
-  objecter.failAll(new ClusterError("INTERRUPTED", "over"));
-  expect(new Set(outcomes.slice(1))).toEqual(new Set(["over"]));
+  objecter.failAll(new ClusterError("INTERRUPTED", "closed"));
+  expect(new Set(outcomes.slice(1))).toEqual(new Set(["closed"]));
   expect(objecter.isIdle).toBe(true);
+});
+
+describe("PG queues", () => {
+  let sequence: number;
+  let wakeCount: number;
+  let window: OsdWindow;
+  beforeEach(() => {
+    [sequence, wakeCount] = [0, 0];
+    window = new OsdWindow(osdId(1), () => {
+      wakeCount += 1;
+    });
+  });
+
+  function queueOf(seed: number): PgQueue {
+    return new PgQueue({ pg: { pool: POOL, seed }, mapping: undefined, window, stallReason: "" });
+  }
+
+  function push(queue: PgQueue, bytes = 1): Operation {
+    sequence += 1;
+    const operation = new Operation(sequence, fakeRequest({ bytes }));
+    queue.push(operation);
+    return operation;
+  }
+
+  /** Takes every operation that can be sent now, and returns their sequence numbers. */
+  function takeAll(): number[] {
+    const numbers: number[] = [];
+    for (let next = window.take(); next !== undefined; next = window.take())
+      numbers.push(next.sequence);
+    return numbers;
+  }
+
+  test("PGs are served round-robin", () => {
+    const [first, second] = [queueOf(0), queueOf(1)];
+    for (const queue of [first, first, first, second, second]) push(queue);
+    expect(takeAll()).toEqual([1, 4, 2, 5, 3]);
+  });
+
+  test("operations in flight are limited per PG and per OSD", () => {
+    const [slow, ...others] = Array.from({ length: 10 }, (_, seed) => queueOf(seed));
+    if (slow === undefined) throw new Error("no queue");
+    const operations = Array.from({ length: MAX_IN_FLIGHT_PER_PG + 1 }, () => push(slow));
+    expect(takeAll()).toHaveLength(MAX_IN_FLIGHT_PER_PG);
+    slow.remove(operations[5] as Operation);
+    expect(takeAll()).toEqual([MAX_IN_FLIGHT_PER_PG + 1]);
+    for (const queue of others)
+      for (let count = 0; count < MAX_IN_FLIGHT_PER_PG; count++) push(queue);
+    expect(takeAll()).toHaveLength(MAX_IN_FLIGHT_PER_OSD - MAX_IN_FLIGHT_PER_PG);
+    wakeCount = 0;
+    slow.remove(operations[6] as Operation);
+    expect(wakeCount).toBe(1);
+    expect(takeAll()).toHaveLength(1);
+  });
+
+  test("an operation larger than the in-flight byte limit is sent alone and is not overtaken", () => {
+    const queue = queueOf(0);
+    const small = push(queue);
+    const large = push(queue, MAX_IN_FLIGHT_BYTES_PER_OSD + 1);
+    push(queue);
+    expect(takeAll()).toEqual([1]);
+    queue.remove(small);
+    expect(takeAll()).toEqual([2]);
+    queue.remove(large);
+    expect(takeAll()).toEqual([3]);
+  });
+
+  test("after a pause, the remaining operations are resent from the front", () => {
+    const queue = queueOf(0);
+    const [, second] = [push(queue), push(queue)];
+    takeAll();
+    const last = push(queue);
+    queue.pause("tick", "lost");
+    push(queue);
+    expect(takeAll()).toEqual([]);
+    expect(queue.stallReason).toBe("lost");
+    queue.remove(second);
+    queue.remove(last);
+    queue.resume();
+    expect(takeAll()).toEqual([1, 4]);
+    queue.pause("map", "stale map");
+    queue.resume();
+    expect(takeAll()).toEqual([]);
+    expect(queue.drain().map((operation) => operation.sequence)).toEqual([1, 4]);
+    expect(queue.isEmpty).toBe(true);
+  });
+
+  test("an object maps to its PG's queue and its primary's in-flight window", () => {
+    const queues = new PgQueues(() => {});
+    expect(queues.queueFor(POOL, "a")?.window).toBeUndefined();
+    queues.onMap(MAP, false);
+    const queue = queues.queueFor(POOL, "a");
+    const { pg, acting } = locate(MAP, POOL, "a") ?? {};
+    expect(queue?.pg).toEqual(pg);
+    expect(queue?.window?.osd).toBe(acting?.primary);
+    expect(queues.queueFor(POOL, "a")).toBe(queue);
+  });
+
+  test("a deleted pool has no queue, and an unknown pool waits for a map", () => {
+    const queues = new PgQueues(() => {});
+    queues.onMap(withoutPool(MAP), false);
+    expect(queues.queueFor(POOL, "a")).toBeUndefined();
+    expect(queues.queueFor(poolId(2), "a")?.stallReason).toBe("pool does not exist in map epoch 2");
+  });
+
+  test("an empty queue is replaced with each new map", () => {
+    const queues = new PgQueues(() => {});
+    queues.onMap(MAP, false);
+    const queue = queues.queueFor(POOL, "a");
+    expect(queues.onMap(withFlags(MAP, "noout"), true)).toEqual([]);
+    expect(queues.queueFor(POOL, "a")).not.toBe(queue);
+  });
 });

@@ -1,5 +1,5 @@
 import fc from "fast-check";
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { epoch, osdId, type PeerName, peerName, poolId } from "../../../cluster/base/ids.ts";
 import {
@@ -17,8 +17,7 @@ import type { ClientMessage } from "../../../cluster/message/osd-op.ts";
 import { Scheduler } from "../../sim/engine/scheduler.ts";
 import { virtualClock } from "../../support/virtual-clock.ts";
 import { published } from "../map/osd-map-fixture.ts";
-import { withOsdUp } from "./fake-osds.ts";
-import { flagged, MAP, POOL } from "./object-maps.ts";
+import { MAP, POOL, withFlags, withOsdUp } from "./fake-osds.ts";
 
 test("keeps a route to each OSD in use for as long as it is up", () => {
   const routed: string[] = [];
@@ -38,16 +37,16 @@ test("keeps a route to each OSD in use for as long as it is up", () => {
 });
 
 const PG = { pool: POOL, seed: 3 };
-const server = (map: OsdMap): unknown => findPrimary(map, PG, pgMappingOf(map, PG));
+const primaryIn = (map: OsdMap): unknown => findPrimary(map, PG, pgMappingOf(map, PG));
 
 test("findPrimary returns no OSD if I/O is paused or the primary is down", () => {
-  expect(server(flagged(MAP, "pause"))).toEqual({
+  expect(primaryIn(withFlags(MAP, "pause"))).toEqual({
     osd: undefined,
     reason: "client I/O is paused (the pause flag is set)",
   });
   const down = withOsdUp(MAP, 1, false);
   const map = published(MAP, { ...down, primaryTemp: pgTable([[PG, osdId(1)]]) });
-  expect(server(map)).toEqual({
+  expect(primaryIn(map)).toEqual({
     osd: undefined,
     reason: "PG 1.3 has no primary that is up in epoch 2",
   });
@@ -70,66 +69,62 @@ test("locate returns undefined for an unknown pool", () => {
 });
 
 describe("PgRequester", () => {
-  const LISTED: ClientMessage = { type: "listed", objects: [], cursor: undefined };
+  const LISTED: ClientMessage = { type: "objectList", objects: [], cursor: undefined };
 
-  /** Sends a request to an OSD with scripted responses. Returns the outcome and the attempt count. */
-  async function runRequest(
-    ...responses: (ClientMessage | ClusterError)[]
-  ): Promise<[string, number]> {
+  /** Sends a request to an OSD that gives these responses in turn, and repeats the last one. */
+  function startRequest(...responses: (ClientMessage | ClusterError)[]) {
     const scheduler = new Scheduler();
-    let count = 0;
-    const request = async (from: PeerName) => {
-      const response = responses[Math.min(count, responses.length - 1)] ?? LISTED;
-      count += 1;
+    const request = vi.fn(async (from: PeerName) => {
+      const response = (responses.length > 1 ? responses.shift() : responses[0]) ?? LISTED;
       if (response instanceof ClusterError) throw response;
       return { from, message: response, payload: new Uint8Array(0) };
-    };
+    });
     const routes = new OsdRoutes({ route: () => {} });
     routes.onMap(MAP);
     const clock = virtualClock(scheduler);
     const requester = new PgRequester({ transport: { request }, routes, clock, map: () => MAP });
     const pg = { pool: POOL, seed: 0 };
-    const buildRequest = () =>
-      ({ type: "listObjects", pg, epoch: MAP.epoch, cursor: undefined, limit: 1 }) as const;
-    let outcome = "";
-    requester.request(pg, buildRequest, 1_000).then(
-      ({ type }) => {
-        outcome = type;
-      },
-      ({ message }: Error) => {
-        outcome = message;
-      },
-    );
-    await scheduler.run(() => outcome !== "", 10_000);
-    return [outcome, count];
+    const message = {
+      type: "listObjects",
+      pg,
+      epoch: MAP.epoch,
+      cursor: undefined,
+      limit: 1,
+    } as const;
+    const outcome = requester
+      .request(pg, () => message, 1_000)
+      .then(
+        ({ type }) => type,
+        (error: Error) => error.message,
+      );
+    return { scheduler, requester, request, outcome };
+  }
+
+  /** Returns the outcome and the number of attempts. */
+  async function runRequest(...responses: (ClientMessage | ClusterError)[]) {
+    const { scheduler, request, outcome } = startRequest(...responses);
+    await scheduler.run(() => false, 10_000);
+    return [await outcome, request.mock.calls.length];
   }
 
   test("close fails pending requests immediately", async () => {
-    const scheduler = new Scheduler();
-    const request = () => Promise.reject(new ClusterError("CONNECTION_LOST", "lost"));
-    const routes = new OsdRoutes({ route: () => {} });
-    routes.onMap(MAP);
-    const clock = virtualClock(scheduler);
-    const requester = new PgRequester({ transport: { request }, routes, clock, map: () => MAP });
-    const listing = { type: "listObjects", epoch: MAP.epoch, cursor: undefined, limit: 1 } as const;
-    const pg = { pool: POOL, seed: 0 };
-    const pending = requester.request(pg, () => ({ ...listing, pg }), 1_000);
-    const outcome = expect(pending).rejects.toThrow("closed");
+    const lost = new ClusterError("CONNECTION_LOST", "lost");
+    const { scheduler, requester, outcome } = startRequest(lost);
     await scheduler.run(() => scheduler.nowMs >= 10, 10);
     requester.close(new ClusterError("INTERRUPTED", "closed"));
-    await outcome;
+    expect(await outcome).toBe("closed");
     expect(scheduler.nowMs).toBeLessThan(100);
   });
 
   test("retries a request until the primary responds", async () => {
     const lost = new ClusterError("CONNECTION_LOST", "lost");
-    const elsewhere: ClientMessage = { type: "retarget", epoch: epoch(1) };
-    expect(await runRequest(lost, elsewhere, LISTED)).toEqual(["listed", 3]);
+    const retarget: ClientMessage = { type: "retarget", epoch: epoch(1) };
+    expect(await runRequest(lost, retarget, LISTED)).toEqual(["objectList", 3]);
   });
 
   test("gives up at the timeout or on a permanent error", async () => {
-    const silent = new ClusterError("UNREACHABLE", `${peerName("osd.1")} is unreachable`);
-    expect(await runRequest(silent)).toEqual([
+    const unreachable = new ClusterError("UNREACHABLE", `${peerName("osd.1")} is unreachable`);
+    expect(await runRequest(unreachable)).toEqual([
       "PG 1.0 did not respond within 1000 ms: osd.1 is unreachable",
       11,
     ]);

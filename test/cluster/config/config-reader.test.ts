@@ -23,8 +23,8 @@ const table = {
   downOutInterval: duration({ about, default: "10m" }),
 };
 
-function entry(source: Source, name: string, text: string, where = "here"): Entry {
-  return { source, name, text, where };
+function entry(source: Source, name: string, text: string, location = "here"): Entry {
+  return { source, name, text, location };
 }
 
 function read(entries: readonly Entry[]) {
@@ -46,7 +46,9 @@ describe("error messages", () => {
   ])("%j", (invalid, problem) => {
     const { layers, problems } = read([invalid]);
     expect(problems).toEqual([expect.stringMatching(problem)]);
-    expect([...layers.values()].map((own) => topLayer(own).source)).not.toContain(invalid.source);
+    expect([...layers.values()].map((keyLayers) => topLayer(keyLayers).source)).not.toContain(
+      invalid.source,
+    );
   });
 
   test("truncate long values", () => {
@@ -104,8 +106,8 @@ describe("suggestions", () => {
     ["si", undefined],
     ["level", undefined],
     ["something-else", undefined],
-  ])("for %s: %s", (name, meant) => {
-    expect(closestName(name, known)).toBe(meant);
+  ])("for %s: %s", (name, suggestion) => {
+    expect(closestName(name, known)).toBe(suggestion);
   });
 
   test("are skipped for very long names", () => {
@@ -130,17 +132,17 @@ test("editDistance matches the recursive definition", () => {
 
 test("every source records the location of its entries", () => {
   expect(flagEntries({ "log-level": "info" })).toEqual([
-    { source: "flag", name: "log-level", text: "info", where: "--log-level" },
+    { source: "flag", name: "log-level", text: "info", location: "--log-level" },
   ]);
   expect(environmentEntries({ KELP_LOG_LEVEL: "info" })).toEqual([
-    { source: "environment", name: "log-level", text: "info", where: "KELP_LOG_LEVEL" },
+    { source: "environment", name: "log-level", text: "info", location: "KELP_LOG_LEVEL" },
   ]);
   expect(centralEntries({ "log-level": "info" })).toEqual([
     {
       source: "central",
       name: "log-level",
       text: "info",
-      where: "central configuration, log-level",
+      location: "central configuration, log-level",
     },
   ]);
 });

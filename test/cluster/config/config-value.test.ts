@@ -77,8 +77,8 @@ describe("parsing", () => {
     ["boolean", "1", undefined],
     ["choice", "mclock", "mclock"],
     ["choice", "MCLOCK", undefined],
-  ])("%s %j is %j", (kind, written, value) => {
-    expect(kinds[kind].parse(written)).toEqual(value);
+  ])("%s %j is %j", (kind, text, value) => {
+    expect(kinds[kind].parse(text)).toEqual(value);
   });
 });
 
@@ -121,8 +121,8 @@ describe("format and parse round-trip", () => {
   test.each(cases)("%s", (_name, setting, values) => {
     fc.assert(
       fc.property(values, (value) => {
-        const written = formatValue(setting, value);
-        expect(setting.parse(written ?? "")).toEqual(Object.is(value, -0) ? 0 : value);
+        const text = formatValue(setting, value);
+        expect(setting.parse(text ?? "")).toEqual(Object.is(value, -0) ? 0 : value);
       }),
     );
   });

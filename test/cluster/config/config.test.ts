@@ -160,13 +160,13 @@ describe("central changes", () => {
     );
     const flags = fc.constantFrom({}, { size: "4" }, { queue: "fifo" });
     fc.assert(
-      fc.property(fc.array(entries, { minLength: 1 }), flags, (updates, fixed) => {
-        const config = loadConfig(table, { flags: fixed });
-        const started = config.values.queue;
+      fc.property(fc.array(entries, { minLength: 1 }), flags, (updates, fixedFlags) => {
+        const config = loadConfig(table, { flags: fixedFlags });
+        const initialQueue = config.values.queue;
         for (const update of updates) config.updateCentral(update);
-        const fresh = loadConfig(table, { flags: fixed });
+        const fresh = loadConfig(table, { flags: fixedFlags });
         fresh.updateCentral(updates.at(-1) ?? {});
-        expect(config.values).toEqual({ ...fresh.values, queue: started });
+        expect(config.values).toEqual({ ...fresh.values, queue: initialQueue });
       }),
     );
   });

@@ -7,25 +7,27 @@ import {
   MAX_EVENTS,
   readClusterLog,
 } from "../../../cluster/coordination/cluster-log.ts";
-import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { ACL, type Controller, MapFixture } from "./map-fixture.ts";
 
 let fixture: MapFixture;
 let controller: Controller;
 let writer: ClusterLogWriter;
+
+const writerOf = ({ term }: Controller) =>
+  new ClusterLogWriter({ ...term, acl: ACL, log: fixture.log });
 beforeEach(async () => {
   fixture = await MapFixture.start();
   controller = await fixture.controller();
   writer = writerOf(controller);
 });
 
-function writerOf({ client, election }: Controller): ClusterLogWriter {
-  const check = assertDefined(election.check(), "the leader's check");
-  return new ClusterLogWriter({ client, check, acl: ACL, log: fixture.log });
-}
-
 function append(text: string, to = writer): void {
   to.append({ wallMs: 1, level: "info", text });
+}
+
+async function appendAndFlush(text: string): Promise<void> {
+  append(text);
+  await fixture.until(writer.flushed());
 }
 
 async function appendMany(count: number, first = 1): Promise<void> {
@@ -36,31 +38,26 @@ async function appendMany(count: number, first = 1): Promise<void> {
   await fixture.until(writer.flushed());
 }
 
-async function newest(
-  count: number,
-  client: ZooKeeperClient = fixture.connect(),
-): Promise<string[]> {
-  const events = await fixture.until(readClusterLog(client, count));
+async function readNewest(count: number): Promise<string[]> {
+  const events = await fixture.until(readClusterLog(fixture.connect(), count));
   return events.map(({ number, text }) => `${number} ${text}`);
 }
 
 describe("the cluster log", () => {
   test("stores events in order, batched into znodes", async () => {
-    expect(await newest(5)).toEqual([]);
+    expect(await readNewest(5)).toEqual([]);
     append("a");
-    append("b");
-    await fixture.until(writer.flushed());
-    append("c");
-    await fixture.until(writer.flushed());
+    await appendAndFlush("b");
+    await appendAndFlush("c");
     expect(fixture.server.children("/kelp/event")).toEqual(["1.2", "3.1"]);
     expect(fixture.server.nodes.get("/kelp/event/1.2")?.acl).toEqual(ACL);
-    expect(await newest(5)).toEqual(["1 a", "2 b", "3 c"]);
-    expect(await newest(2)).toEqual(["2 b", "3 c"]);
+    expect(await readNewest(5)).toEqual(["1 a", "2 b", "3 c"]);
+    expect(await readNewest(2)).toEqual(["2 b", "3 c"]);
   });
 
   test("keeps the newest 1,000 events", async () => {
     await appendMany(2_350);
-    const all = await newest(10_000);
+    const all = await readNewest(10_000);
     expect(all.length).toBeLessThanOrEqual(MAX_EVENTS);
     expect(all.length).toBeGreaterThan(MAX_EVENTS - 100);
     expect(all.at(-1)).toBe("2350 event 2350");
@@ -68,29 +65,23 @@ describe("the cluster log", () => {
   });
 
   test.each(["losesRequest", "losesReply"] as const)(
-    "stores each event once despite the fault %s",
-    async (loses) => {
-      let left = 3;
-      fixture.server[loses] = ({ op }) => op === "multi" && left-- > 0;
-      for (const text of ["a", "b", "c"]) {
-        append(text);
-        await fixture.until(writer.flushed());
-      }
-      expect(await newest(9)).toEqual(["1 a", "2 b", "3 c"]);
+    "stores each event once despite lost connections (%s)",
+    async (fault) => {
+      fixture.server.loseNext(fault, "multi", 3);
+      for (const text of ["a", "b", "c"]) await appendAndFlush(text);
+      expect(await readNewest(9)).toEqual(["1 a", "2 b", "3 c"]);
     },
   );
 
   test("is not written by a deposed controller, and is continued by the next", async () => {
-    append("a");
-    await fixture.until(writer.flushed());
+    await appendAndFlush("a");
     await fixture.depose(controller);
     const second = await fixture.controller();
-    append("late");
-    await fixture.until(writer.flushed());
+    await appendAndFlush("late");
     const next = writerOf(second);
     append("b", next);
     await fixture.until(next.flushed());
-    expect(await newest(9)).toEqual(["1 a", "2 b"]);
+    expect(await readNewest(9)).toEqual(["1 a", "2 b"]);
   });
 
   test("drops the oldest events on overflow and logs a warning", async () => {
@@ -98,8 +89,8 @@ describe("the cluster log", () => {
     for (let index = 1; index <= MAX_EVENTS + 250; index++) append(`event ${index}`);
     fixture.networkOf(controller.client).open();
     await fixture.until(writer.flushed());
-    expect((await newest(1))[0]).toMatch(/event 1250$/);
-    expect(fixture.logged).toContainEqual(
+    expect((await readNewest(1))[0]).toMatch(/event 1250$/);
+    expect(fixture.logLines).toContainEqual(
       expect.stringMatching(/^warn: cluster log queue overflowed; dropped \d+ events/),
     );
   });
@@ -116,7 +107,7 @@ describe("the cluster log", () => {
     });
     await fixture.until(written);
     await fixture.until(writer.flushed());
-    const texts = (await newest(9_999)).map((line) => line.replace(/^\d+ /, ""));
+    const texts = (await readNewest(9_999)).map((line) => line.replace(/^\d+ /, ""));
     expect(texts.at(-1)).toBe("last");
     expect(texts.slice(-MAX_EVENTS + 100, -1)).toEqual(
       Array.from({ length: MAX_EVENTS - 101 }, (_, index) => `event ${index + 102}`),
@@ -126,12 +117,11 @@ describe("the cluster log", () => {
   test("accepts a fractional timestamp", async () => {
     writer.append({ wallMs: 1.5, level: "warn", text: "a" });
     await fixture.until(writer.flushed());
-    expect(await newest(1)).toEqual(["1 a"]);
+    expect(await readNewest(1)).toEqual(["1 a"]);
   });
 
   test("truncates long text to valid Unicode", async () => {
-    append(`${"x".repeat(499)}\u{1F600}`);
-    await fixture.until(writer.flushed());
+    await appendAndFlush(`${"x".repeat(499)}\u{1F600}`);
     const [event] = await fixture.until(readClusterLog(fixture.connect(), 1));
     expect(event?.text).toBe(`${"x".repeat(499)}\ufffd`);
   });
@@ -143,25 +133,19 @@ describe("the cluster log", () => {
     fixture.server.change(`/kelp/event/${oldest}`, undefined);
     fixture.server.change("/kelp/event/foreign", utf8("x"));
     await appendMany(300, 1_001);
-    expect((await newest(1))[0]).toBe("1300 event 1300");
+    expect((await readNewest(1))[0]).toBe("1300 event 1300");
   });
 
   test("skips undecodable batches", async () => {
-    append("a");
-    await fixture.until(writer.flushed());
-    append("b");
-    await fixture.until(writer.flushed());
+    await appendAndFlush("a");
+    await appendAndFlush("b");
     fixture.server.change("/kelp/event/1.1", utf8("?"));
-    expect(await newest(9)).toEqual(["2 b"]);
+    expect(await readNewest(9)).toEqual(["2 b"]);
   });
 });
 
 describe("a cluster log follower", () => {
-  function follow(from?: number): {
-    reported: string[];
-    client: ZooKeeperClient;
-    follower: ClusterLogFollower;
-  } {
+  function follow(from?: number) {
     const reported: string[] = [];
     const client = fixture.connect();
     const follower = new ClusterLogFollower({

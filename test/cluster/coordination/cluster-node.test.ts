@@ -1,5 +1,5 @@
 import fc from "fast-check";
-import { describe, expect, test } from "vitest";
+import { beforeEach, describe, expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { decodeUtf8, utf8 } from "../../../cluster/base/bytes.ts";
 import { epoch } from "../../../cluster/base/ids.ts";
@@ -12,8 +12,8 @@ import {
 } from "../../../cluster/coordination/cluster-node.ts";
 import { readNewestMap } from "../../../cluster/coordination/map-reader.ts";
 import {
+  checkpointChunkPath,
   checkpointPath,
-  checkpointPiecePath,
   chunkPath,
   configPath,
   DIRECTORIES,
@@ -28,37 +28,39 @@ import { EMPTY_MAP } from "../../../cluster/map/incremental.ts";
 import { Shutdown } from "../../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { nameOf, parentOf, validatePath } from "../../../cluster/zookeeper/protocol/path.ts";
+import { expectRejection } from "../../support/expect-rejection.ts";
 import { ADDRESSES } from "../zookeeper/client/client-fixture.ts";
 import { ACL, MapFixture } from "./map-fixture.ts";
+
+let fixture: MapFixture;
+let client: ZooKeeperClient;
+
+beforeEach(async () => {
+  fixture = new MapFixture();
+  await fixture.start(...ADDRESSES);
+  client = fixture.connect();
+});
 
 const FIRST = { id: "one", createdMs: 5, format: 1 };
 
 const init = (client: ZooKeeperClient, id = "one"): Promise<InitResult> =>
   initCluster(client, { id, wallMs: 5, acl: ACL });
 
-async function startEmpty(): Promise<{ fixture: MapFixture; client: ZooKeeperClient }> {
-  const fixture = new MapFixture();
-  await fixture.start(...ADDRESSES);
-  return { fixture, client: fixture.connect() };
-}
-
 describe("initCluster", () => {
   test("creates private znodes and the empty map", async () => {
-    const { fixture, client } = await startEmpty();
     expect(await fixture.until(readCluster(client))).toBeUndefined();
     expect(await fixture.until(init(client))).toEqual({ type: "created", cluster: FIRST });
     expect(await fixture.until(readCluster(client))).toEqual(FIRST);
-    const made = [...fixture.server.nodes].filter(([path]) => path !== "/");
-    expect(made.map(([path]) => path).toSorted()).toEqual(
+    const nodes = [...fixture.server.nodes].filter(([path]) => path !== "/");
+    expect(nodes.map(([path]) => path).toSorted()).toEqual(
       [...DIRECTORIES, PATHS.mapEpoch, PATHS.cluster].toSorted(),
     );
-    for (const [, { acl }] of made) expect(acl).toEqual(ACL);
+    for (const [, { acl }] of nodes) expect(acl).toEqual(ACL);
     const newest = await fixture.until(readNewestMap(client));
     expect(newest).toEqual({ map: EMPTY_MAP, version: 0, checkpoint: 0 });
   });
 
   test("leaves an existing cluster unchanged", async () => {
-    const { fixture, client } = await startEmpty();
     await fixture.until(init(client));
     const { zxid } = fixture.server;
     expect(await fixture.until(init(client, "two"))).toEqual({ type: "exists", cluster: FIRST });
@@ -68,7 +70,6 @@ describe("initCluster", () => {
   test.each([1, 2, 5, 9, DIRECTORIES.length, DIRECTORIES.length + 2])(
     "can be repeated after an interruption at create %i",
     async (number) => {
-      const { fixture, client } = await startEmpty();
       let creates = 0;
       fixture.server.losesRequest = ({ op }) => {
         if (op === "create2") creates += 1;
@@ -87,7 +88,6 @@ describe("initCluster", () => {
   test.each([1, 8, DIRECTORIES.length + 1, DIRECTORIES.length + 2])(
     "succeeds if the response to create %i is lost",
     async (number) => {
-      const { fixture, client } = await startEmpty();
       let creates = 0;
       fixture.server.losesReply = ({ op }) => {
         if (op === "create2") creates += 1;
@@ -98,7 +98,6 @@ describe("initCluster", () => {
   );
 
   test("has one winner when run concurrently", async () => {
-    const { fixture, client } = await startEmpty();
     const attempts = [init(client, "one"), init(fixture.connect(), "two")];
     const results = await fixture.until(Promise.all(attempts));
     expect(results.map(({ type }) => type).toSorted()).toEqual(["created", "exists"]);
@@ -106,9 +105,8 @@ describe("initCluster", () => {
   });
 });
 
-describe("configuration errors:", () => {
+describe("a configuration error is reported for", () => {
   test("a /kelp with an open ACL", async () => {
-    const { fixture, client } = await startEmpty();
     fixture.server.change("/kelp", utf8(""));
     await expect(fixture.until(init(client))).rejects.toMatchObject({
       code: "CONFIG_INVALID",
@@ -120,19 +118,15 @@ describe("configuration errors:", () => {
   });
 
   test("a chroot that does not exist", async () => {
-    const { fixture } = await startEmpty();
-    const client = fixture.client({ servers: `${ADDRESSES[0]}/none` });
-    await expect(fixture.until(init(client))).rejects.toMatchObject({
-      code: "CONFIG_INVALID",
-      message: expect.stringContaining("cannot create /kelp: the chroot"),
-    });
+    client = fixture.client({ servers: `${ADDRESSES[0]}/none` });
+    const result = fixture.until(init(client));
+    await expectRejection(result, "CONFIG_INVALID", "cannot create /kelp: the chroot");
   });
 
   test("a foreign or newer cluster record", async () => {
-    const { fixture, client } = await startEmpty();
     await fixture.until(init(client));
     const data = Uint8Array.from(
-      assertDefined(fixture.server.nodes.get(PATHS.cluster), "the node").data,
+      assertDefined(fixture.server.nodes.get(PATHS.cluster), "the cluster znode").data,
     );
     fixture.server.change(PATHS.cluster, utf8("{}"));
     await expect(fixture.until(readCluster(client))).rejects.toMatchObject({
@@ -146,19 +140,16 @@ describe("configuration errors:", () => {
   });
 });
 
-async function waiting() {
-  const fixture = new MapFixture();
-  await fixture.start(...ADDRESSES);
-  const client = fixture.connect();
+function startWaiting() {
   const warnings: string[] = [];
   const log = { ...SILENT_LOG, warn: (text: string) => void warnings.push(text) };
   const shutdown = new Shutdown(SILENT_LOG);
   const found = waitForCluster(client, { log, shutdown, clock: fixture.clock });
-  return { fixture, client, warnings, shutdown, found };
+  return { warnings, shutdown, found };
 }
 
 test("waitForCluster polls until the cluster exists, logging periodically", async () => {
-  const { fixture, client, warnings, found } = await waiting();
+  const { warnings, found } = startWaiting();
   await fixture.untilTrue(() => warnings.length === 2);
   await fixture.until(initCluster(client, { id: "one", wallMs: 5, acl: ACL }));
   expect(await fixture.until(found)).toMatchObject({ id: "one" });
@@ -166,7 +157,7 @@ test("waitForCluster polls until the cluster exists, logging periodically", asyn
 });
 
 test("waitForCluster rejects on shutdown", async () => {
-  const { fixture, warnings, shutdown, found } = await waiting();
+  const { warnings, shutdown, found } = startWaiting();
   const ended = expect(fixture.until(found)).rejects.toMatchObject({ code: "INTERRUPTED" });
   await shutdown.close();
   await ended;
@@ -176,7 +167,7 @@ test("waitForCluster rejects on shutdown", async () => {
 test("znode paths are stable", () => {
   expect([incPath(epoch(7)), undoPath(epoch(7))]).toEqual(["/kelp/map/inc/7", "/kelp/map/undo/7"]);
   expect(checkpointPath(epoch(7))).toBe("/kelp/map/full/7");
-  expect(checkpointPiecePath(epoch(7), 0)).toBe("/kelp/map/full/7/0");
+  expect(checkpointChunkPath(epoch(7), 0)).toBe("/kelp/map/full/7/0");
   expect(chunkPath("7-a-0")).toBe("/kelp/map/chunk/7-a-0");
   expect(configPath("osd.3")).toBe("/kelp/config/osd.3");
   expect(eventPath("1.2")).toBe("/kelp/event/1.2");
@@ -185,8 +176,8 @@ test("znode paths are stable", () => {
 test("DIRECTORIES has valid paths, with parents first", () => {
   for (const [index, path] of DIRECTORIES.entries()) {
     expect(validatePath(path)).toBeUndefined();
-    const above = parentOf(path);
-    if (above !== "/") expect(DIRECTORIES.slice(0, index)).toContain(above);
+    const parent = parentOf(path);
+    if (parent !== "/") expect(DIRECTORIES.slice(0, index)).toContain(parent);
   }
   const leaves: string[] = [PATHS.cluster, PATHS.mapEpoch];
   expect(Object.values(PATHS).toSorted()).toEqual([...DIRECTORIES, ...leaves].toSorted());
@@ -203,17 +194,16 @@ test("parseEpochName accepts only canonical epoch numbers", () => {
 });
 
 test("reads many znodes in path order, and reports missing ones", async () => {
-  const fixture = await MapFixture.start();
+  await fixture.until(init(client));
   const names = Array.from({ length: 100 }, (_, index) => `${index}`);
   for (const name of names) fixture.server.change(`/kelp/osd/${name}`, utf8(name));
-  const client = fixture.connect();
   const paths = names.toReversed().map((name) => `/kelp/osd/${name}`);
   const all = await fixture.until(readAllNodes(client, paths));
   expect(all?.map(decodeUtf8)).toEqual(names.toReversed());
   fixture.server.change("/kelp/osd/7", undefined);
   expect(await fixture.until(readAllNodes(client, paths))).toBeUndefined();
-  const any = await fixture.until(readExistingNodes(client, paths));
-  expect(any.flatMap((data, index) => (data === undefined ? [paths[index]] : []))).toEqual([
+  const existing = await fixture.until(readExistingNodes(client, paths));
+  expect(existing.flatMap((data, index) => (data === undefined ? [paths[index]] : []))).toEqual([
     "/kelp/osd/7",
   ]);
   expect(await fixture.until(readAllNodes(client, []))).toEqual([]);

@@ -54,7 +54,7 @@ describe("ControllerClient", () => {
     isDeposed = true;
     await fixture.until(first.election.stop());
     expect(await fixture.until(client.request(REQUEST))).toEqual(HEALTHY);
-    expect(senders).toEqual(["client.asker"]);
+    expect(senders).toEqual(["client.test"]);
   });
 
   test("fails over from a dead leader once it has left the election", async () => {
@@ -79,13 +79,13 @@ describe("ControllerClient", () => {
     const client = fixture.createClient();
     await fixture.until(client.request(REQUEST));
     isSilent = true;
-    const fromMs = fixture.clock.nowMs();
+    const startMs = fixture.clock.nowMs();
     const pending = client.request(REQUEST);
     pending.catch(() => {});
     await fixture.advanceClock(1_200);
     await fixture.until(first.election.stop());
     expect(await fixture.until(pending)).toEqual(HEALTHY);
-    expect(fixture.clock.nowMs() - fromMs).toBeLessThan(2_500);
+    expect(fixture.clock.nowMs() - startMs).toBeLessThan(2_500);
   });
 
   test("retries after an attempt times out", async () => {
@@ -94,9 +94,9 @@ describe("ControllerClient", () => {
       count += 1;
       return count === 1 ? new Promise(() => {}) : Promise.resolve(HEALTHY);
     });
-    const fromMs = fixture.clock.nowMs();
+    const startMs = fixture.clock.nowMs();
     expect(await fixture.until(fixture.createClient().request(REQUEST))).toEqual(HEALTHY);
-    expect(fixture.clock.nowMs() - fromMs).toBeGreaterThanOrEqual(5_000);
+    expect(fixture.clock.nowMs() - startMs).toBeGreaterThanOrEqual(5_000);
     expect(count).toBe(2);
   });
 
@@ -135,9 +135,9 @@ describe("ControllerClient errors", () => {
 
   test("are immediate if they are not transient", async () => {
     await fixture.candidate(A, () => Promise.reject(new ClusterError("STORE_FULL", "disk full")));
-    const fromMs = fixture.clock.nowMs();
+    const startMs = fixture.clock.nowMs();
     expect(await failure()).toMatchObject({ code: expect.not.stringMatching(/TIMEOUT/) });
-    expect(fixture.clock.nowMs() - fromMs).toBeLessThan(500);
+    expect(fixture.clock.nowMs() - startMs).toBeLessThan(500);
   });
 });
 

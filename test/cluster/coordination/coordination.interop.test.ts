@@ -18,14 +18,12 @@ import {
   readClusterLog,
 } from "../../../cluster/coordination/cluster-log.ts";
 import { initCluster, readCluster } from "../../../cluster/coordination/cluster-node.ts";
-import type { LeaderTerm } from "../../../cluster/coordination/guarded-write.ts";
 import {
   deriveCoordinatorIdentity,
   openCoordinator,
 } from "../../../cluster/coordination/identity.ts";
 import { MapPublisher } from "../../../cluster/coordination/map-publisher.ts";
 import {
-  type NewestMap,
   readEpochNode,
   readHistory,
   readNewestMap,
@@ -43,7 +41,9 @@ import { childPath } from "../../../cluster/zookeeper/protocol/path.ts";
 import { LeaderElection } from "../../../cluster/zookeeper/recipe/leader-election.ts";
 import { eachServer } from "../../interop/zookeeper/each-server.ts";
 import { InteractiveProcess } from "../../interop/zookeeper/interactive-process.ts";
+import { expectRejection } from "../../support/expect-rejection.ts";
 import { GatedNetwork } from "../../support/gated-network.ts";
+import { Recorder, rethrow } from "../zookeeper/interop-fixture.ts";
 import { ACL, changeHost, KEY, toggleNoout } from "./map-fixture.ts";
 
 const PYTHON = "/usr/bin/python3";
@@ -56,33 +56,10 @@ const KAZOO = {
 /** Few rounds, because the client's reconnect backoff grows. */
 const ROUNDS = 8;
 
-/** Records values and lets a test wait for a condition on them. */
-class Recorder<T> {
-  readonly all: T[] = [];
-  #wake: () => void = () => {};
-
-  readonly note = (one: T): void => {
-    this.all.push(one);
-    this.#wake();
-  };
-
-  async until(predicate: () => boolean): Promise<void> {
-    while (!predicate()) {
-      await new Promise<void>((resolve) => {
-        this.#wake = resolve;
-      });
-    }
-  }
-}
-
-const fail = (error: unknown): never => {
-  throw error;
-};
-
 eachServer({ name: "a cluster's tree", size: 3, tools: [KAZOO] }, (ensemble) => {
-  const open: { close(): Promise<unknown> }[] = [];
+  const resources: { close(): Promise<unknown> }[] = [];
   afterEach(async () => {
-    for (const one of open.splice(0).toReversed()) await one.close();
+    for (const one of resources.splice(0).toReversed()) await one.close();
   });
 
   function connect({
@@ -97,29 +74,21 @@ eachServer({ name: "a cluster's tree", size: 3, tools: [KAZOO] }, (ensemble) => 
       network,
       sessionTimeoutMs: 6_000,
     });
-    open.push(client);
+    resources.push(client);
     return client;
   }
 
-  interface Leader {
-    readonly client: ZooKeeperClient;
-    readonly election: LeaderElection;
-    readonly term: LeaderTerm;
-    readonly publisher: MapPublisher;
-    readonly newest: NewestMap;
-  }
-
-  async function lead(client: ZooKeeperClient, checkpointEpochs = 10): Promise<Leader> {
+  async function becomeLeader(client: ZooKeeperClient, checkpointEpochs = 10) {
     const roles = new Recorder<string>();
     const election = new LeaderElection({
       client,
       path: PATHS.controller,
       id: randomUUID(),
       address: utf8("here"),
-      onRole: roles.note,
+      onRole: roles.record,
     });
-    open.push({ close: () => election.stop() });
-    await roles.until(() => roles.all.at(-1) === "leading");
+    resources.push({ close: () => election.stop() });
+    await roles.untilLast("leading");
     const newest = await readNewestMap(client);
     const term = { client, check: assertDefined(election.check(), "the leader's check") };
     const options = { ...term, newest, acl: ACL, log: SILENT_LOG, checkpointEpochs };
@@ -127,7 +96,7 @@ eachServer({ name: "a cluster's tree", size: 3, tools: [KAZOO] }, (ensemble) => 
   }
 
   async function publish(
-    { publisher }: Leader,
+    { publisher }: { readonly publisher: MapPublisher },
     map: OsdMap,
     count: number,
     size = 0,
@@ -147,18 +116,16 @@ eachServer({ name: "a cluster's tree", size: 3, tools: [KAZOO] }, (ensemble) => 
   test("is initialized once, and is accessible only with its key", async () => {
     const client = connect();
     const id = randomUUID();
-    const made = await initCluster(client, { id, wallMs: 5, acl: ACL });
-    expect(made).toMatchObject({ type: "created", cluster: { id } });
+    const result = await initCluster(client, { id, wallMs: 5, acl: ACL });
+    expect(result).toMatchObject({ type: "created", cluster: { id } });
     const again = await initCluster(client, { id: randomUUID(), wallMs: 6, acl: ACL });
-    expect(again).toEqual({ type: "exists", cluster: made.cluster });
+    expect(again).toEqual({ type: "exists", cluster: result.cluster });
     const key = new Uint8Array(32).fill(9);
     const outsider = connect({ key });
-    await expect(readCluster(outsider)).rejects.toMatchObject({ code: "CONFIG_INVALID" });
+    await expectRejection(readCluster(outsider), "CONFIG_INVALID");
     const { acl } = deriveCoordinatorIdentity(key);
-    await expect(initCluster(outsider, { id, wallMs: 7, acl })).rejects.toMatchObject({
-      code: "CONFIG_INVALID",
-      message: expect.stringContaining("not accessible with this key"),
-    });
+    const attempt = initCluster(outsider, { id, wallMs: 7, acl });
+    await expectRejection(attempt, "CONFIG_INVALID", "not accessible with this key");
   });
 
   test("delivers every epoch to all subscribers, including large ones, and can be trimmed", async () => {
@@ -167,21 +134,21 @@ eachServer({ name: "a cluster's tree", size: 3, tools: [KAZOO] }, (ensemble) => 
       const subscription = new MapSubscription({
         client: connect(),
         log: SILENT_LOG,
-        onMap: (map) => reported.note(map.epoch),
-        onFailure: fail,
+        onMap: (map) => reported.record(map.epoch),
+        onFailure: rethrow,
       });
-      open.push({ close: () => subscription.stop() });
+      resources.push({ close: () => subscription.stop() });
       return { reported, subscription };
     });
     for (const { reported } of subscribers) await reported.until(() => reported.all.length > 0);
-    const first = await lead(connect());
+    const first = await becomeLeader(connect());
     const { client, term, publisher } = first;
     let map = await publish(first, first.newest.map, 25);
     map = await publish(first, map, 3, 1_500_000);
     map = await publish(first, map, 5);
     await publisher.idle();
     for (const { reported, subscription } of subscribers) {
-      await reported.until(() => reported.all.at(-1) === map.epoch);
+      await reported.untilLast(map.epoch);
       expect(subscription.map).toEqual(map);
       expect(reported.all).toEqual(Array.from({ length: map.epoch + 1 }, (_, index) => index));
     }
@@ -191,29 +158,29 @@ eachServer({ name: "a cluster's tree", size: 3, tools: [KAZOO] }, (ensemble) => 
 
     const outcome = await trimMap(term, map.epoch);
     expect(outcome).toMatchObject({ type: "trimmed" });
-    const kept: number[] = [];
+    const retainedEpochs: number[] = [];
     for await (const record of readHistory(client, { from: epoch(0), to: map.epoch }))
-      kept.push(record.epoch);
-    expect(kept.length).toBeLessThan(14);
-    expect(kept.at(-1)).toBe(map.epoch);
+      retainedEpochs.push(record.epoch);
+    expect(retainedEpochs.length).toBeLessThan(14);
+    expect(retainedEpochs.at(-1)).toBe(map.epoch);
     expect((await readNewestMap(connect())).map).toEqual(map);
     map = await publish(first, map, 1);
     expect((await readNewestMap(connect())).map).toEqual(map);
   });
 
   test("publishes each epoch once despite repeated connection loss", async () => {
-    const gate = new GatedNetwork(tcpNetwork);
-    const first = await lead(connect({ network: gate }));
+    const gatedNetwork = new GatedNetwork(tcpNetwork);
+    const first = await becomeLeader(connect({ network: gatedNetwork }));
     let { map } = first.newest;
     const before = await readEpochNode(first.client);
     for (let round = 0; round < ROUNDS; round++) {
-      const publication = changeHost(map, { osd: round % 7, host: `gate ${round}-` });
+      const publication = changeHost(map, { osd: round % 7, host: `round ${round}-` });
       const outcome = first.publisher.publish(publication);
       // Vary the timing, so that some requests have executed and others have not been sent.
       for (let turn = 0; turn < round * 3; turn++)
         await new Promise((resolve) => setImmediate(resolve));
-      gate.close();
-      gate.open();
+      gatedNetwork.close();
+      gatedNetwork.open();
       expect(await outcome).toBe("published");
       map = publication.map;
     }
@@ -224,15 +191,15 @@ eachServer({ name: "a cluster's tree", size: 3, tools: [KAZOO] }, (ensemble) => 
   });
 
   test("fences out a controller that was deposed during a partition", async () => {
-    const gate = new GatedNetwork(tcpNetwork);
-    const first = await lead(connect({ network: gate }));
-    gate.close();
+    const gatedNetwork = new GatedNetwork(tcpNetwork);
+    const first = await becomeLeader(connect({ network: gatedNetwork }));
+    gatedNetwork.close();
     const late = first.publisher.publish(changeHost(first.newest.map, { host: "late" }));
     const admin = connect();
-    await admin.delete(assertDefined(first.election.ownPath, "its node"));
-    const second = await lead(connect());
+    await admin.delete(assertDefined(first.election.ownPath, "the leader's election znode"));
+    const second = await becomeLeader(connect());
     const map = await publish(second, second.newest.map, 1);
-    gate.open();
+    gatedNetwork.open();
     expect(await late).toBe("deposed");
     const { client, term } = first;
     expect(await trimMap(term, map.epoch)).toEqual({ type: "deposed" });
@@ -250,10 +217,10 @@ eachServer({ name: "a cluster's tree", size: 3, tools: [KAZOO] }, (ensemble) => 
       table,
       config,
       log: SILENT_LOG,
-      onUpdate: updates.note,
-      onFailure: fail,
+      onUpdate: updates.record,
+      onFailure: rethrow,
     });
-    open.push({ close: () => watch.stop() });
+    resources.push({ close: () => watch.stop() });
     await updates.until(() => updates.all.length > 0);
     const admin = connect();
     await setCentralConfig(admin, { osd: table }, { who: "global", name: "grace", text: "6s" });
@@ -265,26 +232,26 @@ eachServer({ name: "a cluster's tree", size: 3, tools: [KAZOO] }, (ensemble) => 
   });
 
   test("lists daemons, and lets a restarted one replace its predecessor", async () => {
-    const seen = new Recorder<string>();
+    const changeLog = new Recorder<string>();
     const watch = new RegistrationWatch({
       client: connect(),
       kind: "osd",
       log: SILENT_LOG,
       onChange: (changes) => {
         for (const change of changes) {
-          seen.note(
+          changeLog.record(
             change.type === "removed" ? "removed" : `${change.type} ${change.daemon.nonce}`,
           );
         }
       },
-      onFailure: fail,
+      onFailure: rethrow,
     });
-    open.push({ close: () => watch.stop() });
+    resources.push({ close: () => watch.stop() });
     const daemon = { address: "127.0.0.1:1", host: "a", version: "1", uuid: "store" };
     const start = (
       nonce: number,
       network: GatedNetwork,
-      onFailure: (error: unknown) => void = fail,
+      onFailure: (error: unknown) => void = rethrow,
     ): void => {
       const registration = registerDaemon({
         client: connect({ network }),
@@ -293,17 +260,17 @@ eachServer({ name: "a cluster's tree", size: 3, tools: [KAZOO] }, (ensemble) => 
         daemon: { ...daemon, nonce },
         onFailure,
       });
-      open.push({ close: () => registration.stop() });
+      resources.push({ close: () => registration.stop() });
     };
-    const gate = new GatedNetwork(tcpNetwork);
+    const gatedNetwork = new GatedNetwork(tcpNetwork);
     // This registration fails when it reconnects, because its name has been taken.
-    start(1, gate, () => {});
-    await seen.until(() => seen.all.at(-1) === "added 1");
-    gate.close();
+    start(1, gatedNetwork, () => {});
+    await changeLog.untilLast("added 1");
+    gatedNetwork.close();
     start(2, new GatedNetwork(tcpNetwork));
-    await seen.until(() => / 2$/.test(seen.all.at(-1) ?? ""));
+    await changeLog.until(() => / 2$/.test(changeLog.all.at(-1) ?? ""));
     expect(watch.daemons.get("3")).toEqual({ ...daemon, nonce: 2 });
-    gate.open();
+    gatedNetwork.open();
   });
 
   test("keeps a cluster log that can be followed", async () => {
@@ -311,19 +278,19 @@ eachServer({ name: "a cluster's tree", size: 3, tools: [KAZOO] }, (ensemble) => 
     const follower = new ClusterLogFollower({
       client: connect(),
       from: 1,
-      onEvents: (some) => {
-        for (const { number, text } of some) events.note(`${number} ${text}`);
+      onEvents: (batch) => {
+        for (const { number, text } of batch) events.record(`${number} ${text}`);
       },
-      onFailure: fail,
+      onFailure: rethrow,
     });
-    open.push({ close: () => follower.stop() });
-    const { term, client } = await lead(connect());
+    resources.push({ close: () => follower.stop() });
+    const { term, client } = await becomeLeader(connect());
     const writer = new ClusterLogWriter({ ...term, acl: ACL, log: SILENT_LOG });
     for (let index = 1; index <= 1_250; index++) {
       writer.append({ wallMs: index, level: "info", text: `event ${index}` });
       if (index % 250 === 0) await writer.flushed();
     }
-    await events.until(() => events.all.length > 0 && events.all.at(-1) === "1250 event 1250");
+    await events.untilLast("1250 event 1250");
     const all = await readClusterLog(client, 5_000);
     expect(all.length).toBeLessThanOrEqual(1_000);
     expect(all.at(-1)).toMatchObject({ number: 1_250, text: "event 1250" });
@@ -337,27 +304,27 @@ eachServer({ name: "a cluster's tree", size: 3, tools: [KAZOO] }, (ensemble) => 
   }
 
   test("denies anonymous clients and other identities on every znode", async () => {
-    const { publisher, newest, client } = await lead(connect());
+    const { publisher, newest, client } = await becomeLeader(connect());
     await publisher.publish(changeHost(newest.map, { host: "large", size: 600_000 }));
     const daemon = { address: "127.0.0.1:1", nonce: 1, host: "a", version: "1", uuid: "u" };
     const registered = new Recorder<string>();
     for (const kind of ["osd", "gateway", "monitor", "agent"] as const) {
-      const onRegistered = (): void => registered.note(kind);
+      const onRegistered = (): void => registered.record(kind);
       const one = registerDaemon({
         client,
         kind,
         name: "x",
         daemon,
         onRegistered,
-        onFailure: fail,
+        onFailure: rethrow,
       });
-      open.push({ close: () => one.stop() });
+      resources.push({ close: () => one.stop() });
     }
     await registered.until(() => registered.all.length === 4);
     const count = await countPrivateNodes(client, PATHS.root);
     expect(count).toBeGreaterThan(50);
-    const script = new InteractiveProcess({ file: PYTHON, args: [SCRIPT] });
-    open.push({ close: () => script.stop() });
+    const script = new InteractiveProcess(PYTHON, [SCRIPT]);
+    resources.push({ close: () => script.stop() });
     script.send(ensemble().connectString);
     script.send(deriveCoordinatorIdentity(KEY).credentials.reveal());
     const output = await script.expectOutput(/^closed: .*$/m);

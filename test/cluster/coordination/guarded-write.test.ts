@@ -21,31 +21,25 @@ beforeEach(async () => {
   term = { client, check: { type: "check", path: "/kelp/controller/me", version: -1 } };
 });
 
-const written = (): boolean => fixture.server.nodes.get("/kelp/osd")?.version === 1;
+const isWritten = (): boolean => fixture.server.nodes.get("/kelp/osd")?.version === 1;
 const isDone = async (): Promise<boolean> => (await client.getData("/kelp/osd")).stat.version === 1;
 const write = (options: Partial<LeaderTerm> = {}): Promise<GuardedResult> =>
   fixture.until(guardedWrite({ ...term, ...options }, OPS, isDone), 120_000);
 
-/** Drops the connection at the next `times` multis, before or after executing them. */
-function lose(when: "losesRequest" | "losesReply", times: number): void {
-  let left = times;
-  fixture.server[when] = ({ op }) => op === "multi" && left-- > 0;
-}
-
 describe("a guarded write", () => {
   test("returns the results of its operations", async () => {
     expect(await write()).toMatchObject({ type: "done", results: [{ type: "setData" }] });
-    expect(written()).toBe(true);
+    expect(isWritten()).toBe(true);
   });
 
   test.each([1, 3])("is retried after %i lost requests", async (times) => {
-    lose("losesRequest", times);
+    fixture.server.loseNext("losesRequest", "multi", times);
     expect(await write()).toMatchObject({ type: "done" });
-    expect(written()).toBe(true);
+    expect(isWritten()).toBe(true);
   });
 
   test("is confirmed by reading back after a lost response, and is not repeated", async () => {
-    lose("losesReply", 1);
+    fixture.server.loseNext("losesReply", "multi", 1);
     expect(await write()).toEqual({ type: "done", results: undefined });
     expect(fixture.server.log.filter((line) => line === "multi")).toHaveLength(1);
   });
@@ -65,7 +59,7 @@ describe("a guarded write", () => {
   test("is not executed once the check fails", async () => {
     fixture.server.change("/kelp/controller/me", undefined);
     expect(await write()).toEqual({ type: "deposed" });
-    expect(written()).toBe(false);
+    expect(isWritten()).toBe(false);
   });
 
   test("that executed before the session expired is confirmed in the renewed session", async () => {
@@ -74,7 +68,7 @@ describe("a guarded write", () => {
       return op === "multi";
     };
     const result = guardedWrite(term, OPS, isDone);
-    await fixture.untilTrue(written);
+    await fixture.untilTrue(isWritten);
     await fixture.advanceClock(100);
     fixture.server.expire(client.sessionId);
     fixture.server.rejectsSessions = false;
@@ -92,7 +86,7 @@ describe("a guarded write", () => {
     fixture.server.losesRequest = () => false;
     fixture.server.rejectsSessions = false;
     expect(await fixture.until(result)).toEqual({ type: "deposed" });
-    expect(written()).toBe(false);
+    expect(isWritten()).toBe(false);
   });
 
   test("throws a server error with the index of the failed operation", async () => {
@@ -106,7 +100,7 @@ describe("a guarded write", () => {
     fixture.server.dropConnections();
     const result = guardedWrite(term, OPS, isDone);
     await fixture.advanceClock(45_000);
-    expect(written()).toBe(false);
+    expect(isWritten()).toBe(false);
     fixture.server.rejectsSessions = false;
     expect(await fixture.until(result)).toMatchObject({ type: "done" });
   });

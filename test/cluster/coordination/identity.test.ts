@@ -7,6 +7,7 @@ import { deriveCoordinatorIdentity } from "../../../cluster/coordination/identit
 import { createKeyFile, readClusterKey } from "../../../cluster/coordination/key-file.ts";
 import { CLUSTER_KEY_SIZE } from "../../../cluster/wire/handshake.ts";
 import { digestId } from "../../../cluster/zookeeper/protocol/acl.ts";
+import { expectRejection } from "../../support/expect-rejection.ts";
 import { temporaryDirectory } from "../../support/temporary-directory.ts";
 import { KEY, MapFixture } from "./map-fixture.ts";
 
@@ -43,9 +44,9 @@ test("the password is masked in inspect and JSON output", () => {
 
 test("a session authenticates before any request, on every connection", async () => {
   const fixture = await MapFixture.start();
-  const order: string[] = [];
+  const requests: string[] = [];
   fixture.server.losesRequest = ({ op }) => {
-    if (op !== "ping") order.push(op);
+    if (op !== "ping") requests.push(op);
     return false;
   };
   const client = fixture.connect();
@@ -57,7 +58,7 @@ test("a session authenticates before any request, on every connection", async ()
   fixture.server.expire(sessionId);
   await fixture.untilTrue(() => client.status === "connected" && client.sessionId !== sessionId);
   await fixture.until(client.exists("/kelp"));
-  expect(order).toEqual(["auth", "exists", "auth", "exists", "auth", "exists"]);
+  expect(requests).toEqual(["auth", "exists", "auth", "exists", "auth", "exists"]);
 });
 
 test("a session creates znodes with the private ACL", async () => {
@@ -95,10 +96,7 @@ describe("the key file", () => {
       ["is empty", ""],
     ])("rejects a file that %s, and says how to create a key", async (_, text) => {
       await writeFile(path, text, { mode: 0o600 });
-      await expect(readClusterKey(path)).rejects.toMatchObject({
-        code: "CONFIG_INVALID",
-        message: expect.stringContaining("openssl rand -hex 32"),
-      });
+      await expectRejection(readClusterKey(path), "CONFIG_INVALID", "openssl rand -hex 32");
     });
 
     test.each([0o640, 0o604, 0o660])(
@@ -106,18 +104,12 @@ describe("the key file", () => {
       async (mode) => {
         await writeFile(path, DIGITS, { mode: 0o600 });
         await chmod(path, mode);
-        await expect(readClusterKey(path)).rejects.toMatchObject({
-          code: "CONFIG_INVALID",
-          message: expect.stringContaining(`chmod 600 ${path}`),
-        });
+        await expectRejection(readClusterKey(path), "CONFIG_INVALID", `chmod 600 ${path}`);
       },
     );
 
     test("reports a missing file", async () => {
-      await expect(readClusterKey(path)).rejects.toMatchObject({
-        code: "CONFIG_INVALID",
-        message: expect.stringContaining("ENOENT"),
-      });
+      await expectRejection(readClusterKey(path), "CONFIG_INVALID", "ENOENT");
     });
   });
 
@@ -137,10 +129,7 @@ describe("the key file", () => {
 
     test("does not overwrite an existing file", async () => {
       await writeFile(path, "precious");
-      await expect(createKeyFile(path)).rejects.toMatchObject({
-        code: "CONFIG_INVALID",
-        message: expect.stringContaining("will not be overwritten"),
-      });
+      await expectRejection(createKeyFile(path), "CONFIG_INVALID", "will not be overwritten");
       expect(await readFile(path, "utf8")).toBe("precious");
       expect(await readdir(directory)).toEqual(["key"]);
     });
@@ -148,15 +137,13 @@ describe("the key file", () => {
     test("has one winner when run concurrently", async () => {
       const attempts = await Promise.allSettled([createKeyFile(path), createKeyFile(path)]);
       expect(attempts.map(({ status }) => status).toSorted()).toEqual(["fulfilled", "rejected"]);
-      const made = attempts.find((attempt) => attempt.status === "fulfilled")?.value;
-      expect(Buffer.from(made ?? []).equals(await readClusterKey(path))).toBe(true);
+      const winningKey = attempts.find((attempt) => attempt.status === "fulfilled")?.value;
+      expect(Buffer.from(winningKey ?? []).equals(await readClusterKey(path))).toBe(true);
     });
 
     test("reports why the file cannot be written", async () => {
-      await expect(createKeyFile(join(directory, "none", "key"))).rejects.toMatchObject({
-        code: "CONFIG_INVALID",
-        message: expect.stringContaining("ENOENT"),
-      });
+      const result = createKeyFile(join(directory, "none", "key"));
+      await expectRejection(result, "CONFIG_INVALID", "ENOENT");
     });
   });
 });

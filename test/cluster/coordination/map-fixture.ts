@@ -4,6 +4,7 @@ import { utf8 } from "../../../cluster/base/bytes.ts";
 import { osdId, peerName } from "../../../cluster/base/ids.ts";
 import { type Log, SILENT_LOG } from "../../../cluster/base/log.ts";
 import { initCluster } from "../../../cluster/coordination/cluster-node.ts";
+import type { LeaderTerm } from "../../../cluster/coordination/guarded-write.ts";
 import {
   deriveCoordinatorIdentity,
   openCoordinator,
@@ -58,6 +59,7 @@ export function toggleNoout(map: OsdMap): Publication {
 export interface Controller {
   readonly client: ZooKeeperClient;
   readonly election: LeaderElection;
+  readonly term: LeaderTerm;
   readonly publisher: MapPublisher;
   /** The last map that this controller knows of. */
   map: OsdMap;
@@ -70,14 +72,14 @@ interface ConnectOptions {
 
 export class MapFixture extends ClientFixture {
   /** Logged warnings and errors, such as "warn: ...". */
-  readonly logged: string[] = [];
+  readonly logLines: string[] = [];
   readonly log: Log = {
     ...SILENT_LOG,
-    error: (message) => this.logged.push(`error: ${message}`),
-    warn: (message) => this.logged.push(`warn: ${message}`),
+    error: (message) => this.logLines.push(`error: ${message}`),
+    warn: (message) => this.logLines.push(`warn: ${message}`),
   };
   readonly #clientNetworks = new Map<ZooKeeperClient, GatedNetwork>();
-  #count = 0;
+  #connectCount = 0;
 
   static async start(seed = 1): Promise<MapFixture> {
     const fixture = new MapFixture(seed, 10_000);
@@ -89,14 +91,14 @@ export class MapFixture extends ClientFixture {
   }
 
   connect({ key = KEY, renews = true }: ConnectOptions = {}): ZooKeeperClient {
-    this.#count += 1;
-    const network = new GatedNetwork(this.network.host(peerName(`client.t${this.#count}`)));
+    this.#connectCount += 1;
+    const network = new GatedNetwork(this.network.host(peerName(`client.t${this.#connectCount}`)));
     const client = openCoordinator({
       coordinator: ADDRESSES.join(","),
       key,
       clock: this.clock,
       network,
-      seed: this.#count,
+      seed: this.#connectCount,
       renews,
     });
     this.#clientNetworks.set(client, network);
@@ -105,7 +107,7 @@ export class MapFixture extends ClientFixture {
 
   /** Returns the client's network. Closing it partitions the client from all servers. */
   networkOf(client: ZooKeeperClient): GatedNetwork {
-    return assertDefined(this.#clientNetworks.get(client), "the client's gate");
+    return assertDefined(this.#clientNetworks.get(client), "the client's network");
   }
 
   /** Joins the election, waits to win it, and reads the map. */
@@ -114,22 +116,15 @@ export class MapFixture extends ClientFixture {
     const election = new LeaderElection({
       client,
       path: PATHS.controller,
-      id: `c${this.#count}`,
+      id: `c${this.#connectCount}`,
       address: utf8("here"),
       onRole: () => {},
     });
     await this.untilTrue(() => election.role === "leading");
     const newest = await this.until(readNewestMap(client));
-    const check = assertDefined(election.check(), "the leader's check");
-    const publisher = new MapPublisher({
-      client,
-      check,
-      newest,
-      acl: ACL,
-      log: this.log,
-      checkpointEpochs,
-    });
-    return { client, election, publisher, map: newest.map };
+    const term = { client, check: assertDefined(election.check(), "the leader's check") };
+    const options = { ...term, newest, acl: ACL, log: this.log, checkpointEpochs };
+    return { client, election, term, publisher: new MapPublisher(options), map: newest.map };
   }
 
   /** Expires the controller's session and takes it out of the election. */

@@ -1,6 +1,8 @@
 import { beforeEach, describe, expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
-import { epoch } from "../../../cluster/base/ids.ts";
+import { epoch, osdId } from "../../../cluster/base/ids.ts";
+import { readCheckpoint, writeCheckpoint } from "../../../cluster/coordination/checkpoint.ts";
+import { MAX_CHUNK_SIZE } from "../../../cluster/coordination/map-nodes.ts";
 import {
   readEpochNode,
   readHistory,
@@ -10,10 +12,13 @@ import {
 } from "../../../cluster/coordination/map-reader.ts";
 import { applyRecord } from "../../../cluster/map/epoch-record.ts";
 import { EMPTY_MAP } from "../../../cluster/map/incremental.ts";
+import { NEW_OSD } from "../../../cluster/map/osd-info.ts";
+import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
+import { expectRejection } from "../../support/expect-rejection.ts";
 import { ADDRESSES } from "../zookeeper/client/client-fixture.ts";
-import { type Controller, changeHost, MapFixture } from "./map-fixture.ts";
+import { ACL, type Controller, changeHost, MapFixture, publicationOf } from "./map-fixture.ts";
 
 let fixture: MapFixture;
 let controller: Controller;
@@ -24,7 +29,7 @@ beforeEach(async () => {
   client = fixture.connect();
 });
 
-function flip(path: string, offset: number): void {
+function flipBit(path: string, offset: number): void {
   const data = Uint8Array.from(assertDefined(fixture.server.nodes.get(path), path).data);
   const index = offset < 0 ? data.length + offset : offset;
   data[index] = (data[index] ?? 0) ^ 0x40;
@@ -48,12 +53,12 @@ describe("the newest map", () => {
 
   test("is read again from the start if a znode is missing", async () => {
     await fixture.publish(controller, 8);
-    const hidden = assertDefined(fixture.server.nodes.get("/kelp/map/inc/5"), "epoch 5");
+    const removedNode = assertDefined(fixture.server.nodes.get("/kelp/map/inc/5"), "epoch 5");
     fixture.server.nodes.delete("/kelp/map/inc/5");
     let reads = 0;
     fixture.server.losesRequest = ({ op, path }) => {
       if (op === "getData" && path === "/kelp/map/epoch" && ++reads === 2) {
-        fixture.server.nodes.set("/kelp/map/inc/5", hidden);
+        fixture.server.nodes.set("/kelp/map/inc/5", removedNode);
       }
       return false;
     };
@@ -64,33 +69,27 @@ describe("the newest map", () => {
   test("is reported as corrupt if an incremental stays missing", async () => {
     await fixture.publish(controller, 8);
     fixture.server.nodes.delete("/kelp/map/inc/5");
-    await expect(fixture.until(readNewestMap(client))).rejects.toMatchObject({
-      code: "MAP_CORRUPT",
-      message: expect.stringContaining("missing between checkpoint 1 and epoch 8"),
-    });
+    const result = fixture.until(readNewestMap(client));
+    await expectRejection(result, "MAP_CORRUPT", "missing between checkpoint 1 and epoch 8");
   });
 
   test.each([
-    ["an incremental's rows", "/kelp/map/inc/5", -40],
+    ["an incremental's map entries", "/kelp/map/inc/5", -40],
     ["an incremental's digest", "/kelp/map/inc/5", -3],
     ["the epoch znode's digest", "/kelp/map/epoch", 10],
     ["the epoch znode's version", "/kelp/map/epoch", 0],
-    ["a piece of the checkpoint", "/kelp/map/full/1/0", 20],
+    ["a chunk of the checkpoint", "/kelp/map/full/1/0", 20],
   ])("is reported as corrupt after a bit flip in %s", async (_, path, offset) => {
     await fixture.publish(controller, 8);
-    flip(path, offset);
-    await expect(fixture.until(readNewestMap(client))).rejects.toMatchObject({
-      code: "MAP_CORRUPT",
-    });
+    flipBit(path, offset);
+    await expectRejection(fixture.until(readNewestMap(client)), "MAP_CORRUPT");
   });
 
   test("cannot be read before the cluster is initialized", async () => {
     const other = new MapFixture();
     await other.start(...ADDRESSES);
-    await expect(other.until(readNewestMap(other.connect()))).rejects.toMatchObject({
-      code: "CONFIG_INVALID",
-      message: expect.stringContaining("kelp cluster init"),
-    });
+    const result = other.until(readNewestMap(other.connect()));
+    await expectRejection(result, "CONFIG_INVALID", "kelp cluster init");
   });
 });
 
@@ -115,8 +114,8 @@ describe("incrementals", () => {
     const node = await fixture.until(readEpochNode(client));
     const found: number[] = [];
     for (let after = epoch(3); after < 100; after = epoch(found.at(-1) ?? 0)) {
-      const some = await fixture.until(readIncrementals(client, { after, node }));
-      found.push(...assertDefined(some, "incrementals").map(({ record }) => record.epoch));
+      const batch = await fixture.until(readIncrementals(client, { after, node }));
+      found.push(...assertDefined(batch, "incrementals").map(({ record }) => record.epoch));
     }
     expect(found).toEqual(Array.from({ length: 97 }, (_, index) => index + 4));
   });
@@ -157,9 +156,71 @@ describe("history", () => {
     await fixture.publish(controller, 2);
     expect(await fixture.until(readUndo(client, epoch(2)))).toEqual({ epoch: 2, undoRows: [] });
     expect(await fixture.until(readUndo(client, epoch(3)))).toBeUndefined();
-    flip("/kelp/map/undo/2", 0);
-    await expect(fixture.until(readUndo(client, epoch(2)))).rejects.toMatchObject({
-      code: "MAP_CORRUPT",
-    });
+    flipBit("/kelp/map/undo/2", 0);
+    await expectRejection(fixture.until(readUndo(client, epoch(2))), "MAP_CORRUPT");
   });
+});
+
+/** Builds a map of `count` OSDs with host names of length `size`. */
+function largeMap(count: number, size: number): OsdMap {
+  const osds = new Map(
+    Array.from({ length: count }, (_, id) => [
+      osdId(id),
+      { ...NEW_OSD, host: String(id).padEnd(size, "x") },
+    ]),
+  );
+  return publicationOf(EMPTY_MAP, { ...EMPTY_MAP, osds }, "many").map;
+}
+
+const storeCheckpoint = (map: OsdMap): Promise<boolean> =>
+  fixture.until(writeCheckpoint(controller.term, map, ACL));
+const loadCheckpoint = (): Promise<OsdMap | undefined> =>
+  fixture.until(readCheckpoint(controller.client, epoch(1)));
+
+describe("a checkpoint", () => {
+  test.each([
+    ["of few map entries", 1, 10, 1],
+    ["of many map entries per chunk znode", 5_000, 150, 4],
+    ["of a map entry larger than a chunk znode", 1, 3 * MAX_CHUNK_SIZE, 4],
+  ])("%s round-trips", async (_, count, size, chunkCount) => {
+    const map = largeMap(count, size);
+    expect(await storeCheckpoint(map)).toBe(true);
+    expect(fixture.server.children("/kelp/map/full/1").length).toBeGreaterThanOrEqual(chunkCount);
+    expect(await loadCheckpoint()).toEqual(map);
+  });
+
+  test("that is missing or incomplete reads as undefined", async () => {
+    expect(await loadCheckpoint()).toBeUndefined();
+    let count = 0;
+    fixture.server.losesRequest = ({ op }) => {
+      if (op === "multi" && ++count === 3) fixture.server.expire(controller.client.sessionId);
+      return false;
+    };
+    expect(await storeCheckpoint(largeMap(1, 3 * MAX_CHUNK_SIZE))).toBe(false);
+    expect(fixture.server.children("/kelp/map/full/1").length).toBeGreaterThan(0);
+    expect(await loadCheckpoint()).toBeUndefined();
+  });
+
+  test("is written despite lost responses", async () => {
+    let count = 0;
+    fixture.server.losesReply = ({ op }) => op === "multi" && ++count % 2 === 0;
+    const map = largeMap(1, 2 * MAX_CHUNK_SIZE);
+    expect(await storeCheckpoint(map)).toBe(true);
+    expect(await loadCheckpoint()).toEqual(map);
+  });
+
+  test("reads as undefined if a chunk is missing", async () => {
+    await storeCheckpoint(largeMap(1, 2 * MAX_CHUNK_SIZE));
+    fixture.server.change("/kelp/map/full/1/1", undefined);
+    expect(await loadCheckpoint()).toBeUndefined();
+  });
+
+  test.each(["/kelp/map/full/1/0", "/kelp/map/full/1/1", "/kelp/map/full/1"])(
+    "with a flipped bit in %s is rejected",
+    async (path) => {
+      await storeCheckpoint(largeMap(1, 2 * MAX_CHUNK_SIZE));
+      flipBit(path, 5);
+      await expect(loadCheckpoint()).rejects.toMatchObject({ name: "CodecError" });
+    },
+  );
 });

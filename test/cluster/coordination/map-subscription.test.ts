@@ -1,17 +1,17 @@
 import fc from "fast-check";
 import { beforeEach, describe, expect, test } from "vitest";
-import { assertDefined } from "../../../cluster/base/assert.ts";
 import { epoch } from "../../../cluster/base/ids.ts";
-import { encodeRecord } from "../../../cluster/coordination/map-nodes.ts";
 import { decodeIncremental, type Incremental } from "../../../cluster/coordination/map-reader.ts";
 import {
+  IncrementalCache,
   MapSubscription,
   type MapSubscriptionOptions,
-  RecordWindow,
 } from "../../../cluster/coordination/map-subscription.ts";
 import { trimMap } from "../../../cluster/coordination/map-trimmer.ts";
+import { epochRecord } from "../../../cluster/map/epoch-record.ts";
 import { EMPTY_MAP } from "../../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
+import { encode } from "../../../cluster/wire/codec.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { type Controller, changeHost, MapFixture } from "./map-fixture.ts";
 
@@ -50,6 +50,12 @@ function subscribe(options: Partial<MapSubscriptionOptions> = {}): Subscriber {
 const waitForMap = (subscriber: Subscriber, map: OsdMap): Promise<void> =>
   fixture.untilTrue(() => subscriber.subscription.map?.digest === map.digest);
 
+/** Publishes `count` epochs and waits until the subscriber has the last one. */
+async function publishTo(subscriber: Subscriber, count: number): Promise<void> {
+  await fixture.publish(controller, count);
+  await waitForMap(subscriber, controller.map);
+}
+
 describe("a subscription", () => {
   test("reports the newest map, then every epoch in order", async () => {
     await fixture.publish(controller, 3);
@@ -68,19 +74,17 @@ describe("a subscription", () => {
     await fixture.publish(controller, 2);
     const known = controller.map;
     await fixture.publish(controller, 75);
-    const subscriber = subscribe({ known });
+    const subscriber = subscribe({ initialMap: known });
     await waitForMap(subscriber, controller.map);
     expect(subscriber.reported).toEqual(Array.from({ length: 75 }, (_, index) => `${index + 3}`));
   });
 
   test("reads only the epoch znode while up to date", async () => {
     const subscriber = subscribe();
-    await fixture.publish(controller, 1);
-    await waitForMap(subscriber, controller.map);
+    await publishTo(subscriber, 1);
     fixture.server.log.length = 0;
     for (let count = 0; count < 3; count++) {
-      await fixture.publish(controller, 1);
-      await waitForMap(subscriber, controller.map);
+      await publishTo(subscriber, 1);
     }
     expect(new Set(fixture.server.log.filter((line) => line.startsWith("get")))).toEqual(
       new Set(["getData /kelp/map/epoch"]),
@@ -91,26 +95,24 @@ describe("a subscription", () => {
     await fixture.publish(controller, 1);
     const known = controller.map;
     await fixture.publish(controller, 12);
-    const check = assertDefined(controller.election.check(), "the leader's check");
-    await fixture.until(trimMap({ client: controller.client, check }, epoch(13)));
-    const subscriber = subscribe({ known });
+    await fixture.until(trimMap(controller.term, epoch(13)));
+    const subscriber = subscribe({ initialMap: known });
     await waitForMap(subscriber, controller.map);
     expect(subscriber.reported).toEqual(["=13"]);
   });
 
   test("catches up after a disconnect and after session expiry", async () => {
     const subscriber = subscribe();
-    await fixture.publish(controller, 1);
-    await waitForMap(subscriber, controller.map);
-    const gate = fixture.networkOf(subscriber.client);
-    gate.close();
+    await publishTo(subscriber, 1);
+    const network = fixture.networkOf(subscriber.client);
+    network.close();
     await fixture.publish(controller, 3);
-    gate.open();
+    network.open();
     await waitForMap(subscriber, controller.map);
-    gate.close();
+    network.close();
     await fixture.publish(controller, 3);
     fixture.server.expire(subscriber.client.sessionId);
-    gate.open();
+    network.open();
     await waitForMap(subscriber, controller.map);
     expect(subscriber.reported.slice(-6)).toEqual(["2", "3", "4", "5", "6", "7"]);
     expect(subscriber.failures).toEqual([]);
@@ -119,12 +121,11 @@ describe("a subscription", () => {
   test("reloads once if its known map has the wrong digest", async () => {
     await fixture.publish(controller, 3);
     const known = { ...controller.map, digest: 1n };
-    const subscriber = subscribe({ known });
+    const subscriber = subscribe({ initialMap: known });
     await waitForMap(subscriber, controller.map);
-    await fixture.publish(controller, 1);
-    await waitForMap(subscriber, controller.map);
+    await publishTo(subscriber, 1);
     expect(subscriber.reported).toEqual(["=3", "4"]);
-    expect(fixture.logged).toEqual([expect.stringContaining("reloading the map")]);
+    expect(fixture.logLines).toEqual([expect.stringContaining("reloading the map")]);
   });
 
   test("fails with MAP_CORRUPT if an incremental is missing", async () => {
@@ -138,7 +139,7 @@ describe("a subscription", () => {
 
   test("fails with MAP_ROLLED_BACK if the coordinator is behind its known map", async () => {
     const { map } = changeHost(controller.map);
-    const subscriber = subscribe({ known: map });
+    const subscriber = subscribe({ initialMap: map });
     await fixture.untilTrue(() => subscriber.failures.length > 0);
     expect(subscriber.failures).toMatchObject([
       { code: "MAP_ROLLED_BACK", message: expect.stringContaining("ends at epoch 0") },
@@ -147,8 +148,7 @@ describe("a subscription", () => {
 
   test("reports nothing after stop", async () => {
     const subscriber = subscribe();
-    await fixture.publish(controller, 1);
-    await waitForMap(subscriber, controller.map);
+    await publishTo(subscriber, 1);
     await fixture.until(subscriber.subscription.stop());
     const reported = [...subscriber.reported];
     await fixture.publish(controller, 1);
@@ -160,18 +160,15 @@ describe("a subscription", () => {
 describe("incrementals from peers", () => {
   test("keep a subscriber up to date while it cannot reach the coordinator", async () => {
     const [ahead, behind] = [subscribe(), subscribe()];
-    await fixture.publish(controller, 1);
-    await waitForMap(ahead, controller.map);
+    await publishTo(ahead, 1);
     await waitForMap(behind, controller.map);
-    const gate = fixture.networkOf(behind.client);
-    gate.close();
-    await fixture.publish(controller, 4);
-    await waitForMap(ahead, controller.map);
+    const network = fixture.networkOf(behind.client);
+    network.close();
+    await publishTo(ahead, 4);
     behind.subscription.offer(ahead.subscription.recordsSince(epoch(1)));
     expect(behind.subscription.map).toEqual(controller.map);
-    gate.open();
-    await fixture.publish(controller, 1);
-    await waitForMap(behind, controller.map);
+    network.open();
+    await publishTo(behind, 1);
     expect(behind.reported.slice(-5)).toEqual(["2", "3", "4", "5", "6"]);
     expect(behind.subscription.recordsSince(epoch(1))).toEqual(
       ahead.subscription.recordsSince(epoch(1)),
@@ -187,28 +184,26 @@ describe("incrementals from peers", () => {
     await fixture.until(controller.publisher.publish(first));
     await waitForMap(subscriber, first.map);
     const { subscription } = subscriber;
-    subscription.offer([encodeRecord(first.record), encodeRecord(third.record)]);
+    subscription.offer([encode(epochRecord, first.record), encode(epochRecord, third.record)]);
     subscription.offer([Uint8Array.of(1, 2, 3)]);
-    subscription.offer([encodeRecord({ ...second.record, digest: 5n })]);
+    subscription.offer([encode(epochRecord, { ...second.record, digest: 5n })]);
     expect(subscription.map).toEqual(first.map);
-    expect(fixture.logged).toHaveLength(2);
-    subscription.offer([first, second].map(({ record }) => encodeRecord(record)));
+    expect(fixture.logLines).toHaveLength(2);
+    subscription.offer([first, second].map(({ record }) => encode(epochRecord, record)));
     expect(subscription.map).toEqual(second.map);
   });
 
   test("are ignored before the first map has been read", () => {
     const { subscription } = subscribe();
-    subscription.offer([encodeRecord(changeHost(controller.map).record)]);
+    subscription.offer([encode(epochRecord, changeHost(controller.map).record)]);
     expect(subscription.map).toBeUndefined();
     expect(subscription.recordsSince(epoch(0))).toEqual([]);
   });
 
-  test("are limited by the bounds and by the cached window", async () => {
-    const subscriber = subscribe({ windowBounds: { maxCount: 4, maxBytes: 1e6 } });
-    await fixture.publish(controller, 1);
-    await waitForMap(subscriber, controller.map);
-    await fixture.publish(controller, 8);
-    await waitForMap(subscriber, controller.map);
+  test("are limited by the bounds and by the cache", async () => {
+    const subscriber = subscribe({ cacheLimits: { maxCount: 4, maxBytes: 1e6 } });
+    await publishTo(subscriber, 1);
+    await publishTo(subscriber, 8);
     const { subscription } = subscriber;
     const count = (from: number, maxCount = 100): number =>
       subscription.recordsSince(epoch(from), { maxCount, maxBytes: 1e6 }).length;
@@ -225,14 +220,14 @@ test("a hundred subscribers all receive the newest map", async () => {
 });
 
 /** Builds an incremental with the given epoch and approximate size. */
-function incrementalAt(of: number, size: number): Incremental {
+function incrementalAt(at: number, size: number): Incremental {
   const { record } = changeHost(EMPTY_MAP, { size });
-  return decodeIncremental(encodeRecord({ ...record, epoch: epoch(of) }));
+  return decodeIncremental(encode(epochRecord, { ...record, epoch: epoch(at) }));
 }
 
 const NO_BOUNDS = { maxCount: 1e9, maxBytes: 1e9 };
 
-test("RecordWindow matches a reference list trimmed to its bounds", () => {
+test("IncrementalCache matches a reference list trimmed to its bounds", () => {
   const bounds = fc.record({
     maxCount: fc.integer({ min: 1, max: 8 }),
     maxBytes: fc.integer({ min: 0, max: 3000 }),
@@ -243,31 +238,32 @@ test("RecordWindow matches a reference list trimmed to its bounds", () => {
       fc.nat({ max: 25 }),
       bounds,
       bounds,
-      (sizes, after, own, wanted) => {
-        const window = new RecordWindow(own);
+      (sizes, after, cacheLimits, readLimits) => {
+        const cache = new IncrementalCache(cacheLimits);
         const all = sizes.map((size, index) => incrementalAt(index + 1, size));
-        for (const incremental of all) window.push(incremental);
-        let kept = all;
-        const bytesOf = (some: Incremental[]): number =>
-          some.reduce((sum, { bytes }) => sum + bytes.byteLength, 0);
-        while (kept.length > own.maxCount || bytesOf(kept) > own.maxBytes) kept = kept.slice(1);
-        expect(window.sizeBytes).toBe(bytesOf(kept));
-        const next = kept.findIndex(({ record }) => record.epoch === after + 1);
-        let found = next < 0 ? [] : kept.slice(next);
-        while (found.length > wanted.maxCount || bytesOf(found) > wanted.maxBytes)
+        for (const incremental of all) cache.push(incremental);
+        let retained = all;
+        const bytesOf = (incrementals: Incremental[]): number =>
+          incrementals.reduce((sum, { bytes }) => sum + bytes.byteLength, 0);
+        while (retained.length > cacheLimits.maxCount || bytesOf(retained) > cacheLimits.maxBytes)
+          retained = retained.slice(1);
+        expect(cache.sizeBytes).toBe(bytesOf(retained));
+        const next = retained.findIndex(({ record }) => record.epoch === after + 1);
+        let found = next < 0 ? [] : retained.slice(next);
+        while (found.length > readLimits.maxCount || bytesOf(found) > readLimits.maxBytes)
           found = found.slice(0, -1);
-        expect(window.since(epoch(after), wanted)).toEqual(found.map(({ bytes }) => bytes));
+        expect(cache.since(epoch(after), readLimits)).toEqual(found.map(({ bytes }) => bytes));
       },
     ),
   );
 });
 
-test("RecordWindow rejects gaps, except after clear", () => {
-  const window = new RecordWindow();
-  window.push(incrementalAt(5, 1));
-  expect(() => window.push(incrementalAt(7, 1))).toThrow("must be consecutive");
-  window.clear();
-  window.push(incrementalAt(7, 1));
-  expect(window.since(epoch(6), NO_BOUNDS)).toHaveLength(1);
-  expect(window.since(epoch(5), NO_BOUNDS)).toEqual([]);
+test("IncrementalCache rejects gaps, except after clear", () => {
+  const cache = new IncrementalCache();
+  cache.push(incrementalAt(5, 1));
+  expect(() => cache.push(incrementalAt(7, 1))).toThrow("must be consecutive");
+  cache.clear();
+  cache.push(incrementalAt(7, 1));
+  expect(cache.since(epoch(6), NO_BOUNDS)).toHaveLength(1);
+  expect(cache.since(epoch(5), NO_BOUNDS)).toEqual([]);
 });

@@ -1,5 +1,4 @@
 import { beforeEach, describe, expect, test } from "vitest";
-import { assertDefined } from "../../../cluster/base/assert.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { epoch } from "../../../cluster/base/ids.ts";
 import { readNewestMap } from "../../../cluster/coordination/map-reader.ts";
@@ -11,9 +10,8 @@ beforeEach(async () => {
   fixture = await MapFixture.start();
 });
 
-function trim({ client, election }: Controller, below: number): Promise<TrimOutcome> {
-  const check = assertDefined(election.check(), "the leader's check");
-  return fixture.until(trimMap({ client, check }, epoch(below)));
+function trim({ term }: Controller, below: number): Promise<TrimOutcome> {
+  return fixture.until(trimMap(term, epoch(below)));
 }
 
 const listEpochs = (path: string): number[] =>
@@ -21,12 +19,18 @@ const listEpochs = (path: string): number[] =>
     .children(path)
     .map(Number)
     .toSorted((left, right) => left - right);
-const from = (first: number, last: number): number[] =>
+const range = (first: number, last: number): number[] =>
   Array.from({ length: last - first + 1 }, (_, index) => first + index);
 
 async function expectReadable(expected: Controller): Promise<void> {
   const { map } = await fixture.until(readNewestMap(fixture.connect()));
   expect(map).toEqual(expected.map);
+}
+
+async function publishHistory(count: number, { checkpointEpochs = 5, size = 0 } = {}) {
+  const controller = await fixture.controller({ checkpointEpochs });
+  await fixture.publish(controller, count, size);
+  return controller;
 }
 
 describe("trimming", () => {
@@ -41,15 +45,14 @@ describe("trimming", () => {
   ])(
     "below %i keeps everything from checkpoint %i",
     async (below, oldestCheckpoint, first, checkpoints) => {
-      const controller = await fixture.controller({ checkpointEpochs: 5 });
-      await fixture.publish(controller, 18);
+      const controller = await publishHistory(18);
       expect(listEpochs("/kelp/map/full")).toEqual([1, 6, 11, 16]);
       expect(await trim(controller, below)).toMatchObject({
         type: "trimmed",
-        floor: oldestCheckpoint,
+        oldestEpoch: oldestCheckpoint,
       });
-      expect(listEpochs("/kelp/map/inc")).toEqual(from(first, 18));
-      expect(listEpochs("/kelp/map/undo")).toEqual(from(first, 18));
+      expect(listEpochs("/kelp/map/inc")).toEqual(range(first, 18));
+      expect(listEpochs("/kelp/map/undo")).toEqual(range(first, 18));
       expect(listEpochs("/kelp/map/full")).toEqual(checkpoints);
       await expectReadable(controller);
       await fixture.publish(controller, 1);
@@ -58,8 +61,7 @@ describe("trimming", () => {
   );
 
   test("deletes the chunks of trimmed epochs and failed attempts", async () => {
-    const controller = await fixture.controller({ checkpointEpochs: 2 });
-    await fixture.publish(controller, 4, 600_000);
+    const controller = await publishHistory(4, { checkpointEpochs: 2, size: 600_000 });
     const orphan = "/kelp/map/chunk/4-lost-0";
     fixture.server.change(orphan, utf8("x"));
     fixture.server.change("/kelp/map/chunk/5-soon-0", utf8("x"));
@@ -76,15 +78,9 @@ describe("trimming", () => {
   });
 
   test("deletes abandoned checkpoints, but not one that may be in progress", async () => {
-    const controller = await fixture.controller({ checkpointEpochs: 5 });
-    await fixture.publish(controller, 7);
-    for (const path of [
-      "/kelp/map/full/4",
-      "/kelp/map/full/4/0",
-      "/kelp/map/full/7",
-      "/kelp/map/full/7/0",
-    ]) {
-      fixture.server.change(path, utf8(""));
+    const controller = await publishHistory(7);
+    for (const name of ["4", "4/0", "7", "7/0"]) {
+      fixture.server.change(`/kelp/map/full/${name}`, utf8(""));
     }
     await trim(controller, 1);
     expect(listEpochs("/kelp/map/full")).toEqual([1, 6, 7]);
@@ -93,76 +89,71 @@ describe("trimming", () => {
   test("keeps everything while there is no checkpoint", async () => {
     const controller = await fixture.controller();
     await fixture.publish(controller, 1);
-    expect(await trim(controller, 2)).toMatchObject({ type: "trimmed", floor: 0, removed: 0 });
+    expect(await trim(controller, 2)).toMatchObject({
+      type: "trimmed",
+      oldestEpoch: 0,
+      deletedCount: 0,
+    });
     expect(listEpochs("/kelp/map/inc")).toEqual([1]);
   });
 
   test("works in batches, and is finished by the next controller if interrupted", async () => {
-    const controller = await fixture.controller({ checkpointEpochs: 100 });
-    await fixture.publish(controller, 205);
+    const controller = await publishHistory(205, { checkpointEpochs: 100 });
     let multis = 0;
     fixture.server.losesRequest = ({ op }) => {
       if (op === "multi" && ++multis === 2) fixture.server.expire(controller.client.sessionId);
       return false;
     };
     expect(await trim(controller, 202)).toEqual({ type: "deposed" });
-    const left = listEpochs("/kelp/map/inc");
-    expect(left.length).toBe(105);
+    expect(listEpochs("/kelp/map/inc")).toHaveLength(105);
     await fixture.until(controller.election.stop());
     const second = await fixture.controller();
     await expectReadable(second);
-    expect(await trim(second, 202)).toMatchObject({ type: "trimmed", floor: 201 });
+    expect(await trim(second, 202)).toMatchObject({ type: "trimmed", oldestEpoch: 201 });
     expect(multis).toBeGreaterThan(3);
-    expect(listEpochs("/kelp/map/inc")).toEqual(from(202, 205));
-    expect(listEpochs("/kelp/map/undo")).toEqual(from(202, 205));
+    expect(listEpochs("/kelp/map/inc")).toEqual(range(202, 205));
+    expect(listEpochs("/kelp/map/undo")).toEqual(range(202, 205));
     await expectReadable(second);
   });
 
   test.each(["losesRequest", "losesReply"] as const)(
-    "continues despite the fault %s",
-    async (loses) => {
-      const controller = await fixture.controller({ checkpointEpochs: 5 });
-      await fixture.publish(controller, 12);
-      let left = 2;
-      fixture.server[loses] = ({ op }) => op === "multi" && left-- > 0;
-      expect(await trim(controller, 12)).toMatchObject({ type: "trimmed", floor: 11 });
+    "continues despite lost connections (%s)",
+    async (fault) => {
+      const controller = await publishHistory(12);
+      fixture.server.loseNext(fault, "multi", 2);
+      expect(await trim(controller, 12)).toMatchObject({ type: "trimmed", oldestEpoch: 11 });
       expect(listEpochs("/kelp/map/inc")).toEqual([12]);
     },
   );
 
   test("tolerates znodes that were already deleted", async () => {
-    const controller = await fixture.controller({ checkpointEpochs: 5 });
-    await fixture.publish(controller, 12);
+    const controller = await publishHistory(12);
     let isFirst = true;
     fixture.server.losesRequest = ({ op }) => {
       if (op === "multi" && isFirst) fixture.server.change("/kelp/map/inc/3", undefined);
       if (op === "multi") isFirst = false;
       return false;
     };
-    expect(await trim(controller, 12)).toMatchObject({ type: "trimmed", floor: 11 });
+    expect(await trim(controller, 12)).toMatchObject({ type: "trimmed", oldestEpoch: 11 });
     expect(listEpochs("/kelp/map/inc")).toEqual([12]);
   });
 
   test("is fenced out for a deposed controller", async () => {
-    const first = await fixture.controller({ checkpointEpochs: 5 });
-    await fixture.publish(first, 12);
-    const check = assertDefined(first.election.check(), "the leader's check");
+    const first = await publishHistory(12);
     await fixture.depose(first);
     await fixture.controller();
-    const late = trimMap({ client: first.client, check }, epoch(12));
-    expect(await fixture.until(late)).toEqual({ type: "deposed" });
-    expect(listEpochs("/kelp/map/inc")).toEqual(from(1, 12));
+    expect(await trim(first, 12)).toEqual({ type: "deposed" });
+    expect(listEpochs("/kelp/map/inc")).toEqual(range(1, 12));
   });
 });
 
 test("readers get a valid map during concurrent publishing and trimming", async () => {
-  const controller = await fixture.controller({ checkpointEpochs: 3 });
-  await fixture.publish(controller, 1);
-  let isOver = false;
+  const controller = await publishHistory(1, { checkpointEpochs: 3 });
+  let isFinished = false;
   const reader = (async (): Promise<number> => {
     const client = fixture.connect();
     let reads = 0;
-    for (let last = 0; !isOver; reads++) {
+    for (let last = 0; !isFinished; reads++) {
       const { map } = await readNewestMap(client);
       expect(map.epoch).toBeGreaterThanOrEqual(last);
       last = map.epoch;
@@ -175,7 +166,7 @@ test("readers get a valid map during concurrent publishing and trimming", async 
     controller.map = publication.map;
     await trim(controller, controller.map.epoch);
   }
-  isOver = true;
+  isFinished = true;
   expect(await fixture.until(reader)).toBeGreaterThan(20);
   await expectReadable(controller);
 });

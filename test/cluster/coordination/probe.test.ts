@@ -17,28 +17,28 @@ describe("probe", () => {
   const SELF = peerName("osd.2");
 
   let fixture: ControllerFixture;
-  let handed: Uint8Array[];
+  let receivedRecords: Uint8Array[];
   beforeEach(async () => {
-    handed = [];
+    receivedRecords = [];
     fixture = await ControllerFixture.open();
   });
 
   /** Runs a probe, and returns its outcome and duration. */
-  async function probed(): Promise<{ outcome: ProbeOutcome; tookMs: number }> {
-    const fromMs = fixture.clock.nowMs();
+  async function runProbe(): Promise<{ outcome: ProbeOutcome; elapsedMs: number }> {
+    const startMs = fixture.clock.nowMs();
     const outcome = await fixture.until(
       probe({
         peer: PEER,
         address: addressOf(PEER),
         nonce: 5,
         epoch: epoch(3),
-        onResponse: ({ records }) => handed.push(...records),
+        onResponse: ({ records }) => receivedRecords.push(...records),
         network: fixture.host(SELF),
         clock: fixture.clock,
         transport: fixture.messenger(SELF),
       }),
     );
-    return { outcome, tookMs: fixture.clock.nowMs() - fromMs };
+    return { outcome, elapsedMs: fixture.clock.nowMs() - startMs };
   }
 
   async function listenWith(respond: () => Promise<ControllerMessage>): Promise<void> {
@@ -50,58 +50,58 @@ describe("probe", () => {
 
   test("a process that responds is alive", async () => {
     await listenWith(async () => ({ type: "probed", nonce: 5, records: [] }));
-    const { outcome, tookMs } = await probed();
+    const { outcome, elapsedMs } = await runProbe();
     expect(outcome).toBe("ok");
-    expect(tookMs).toBeLessThan(100);
+    expect(elapsedMs).toBeLessThan(100);
   });
 
   test("a response with another nonce counts as refused", async () => {
     await listenWith(async () => ({ type: "probed", nonce: 6, records: [] }));
-    expect((await probed()).outcome).toBe("refused");
+    expect((await runProbe()).outcome).toBe("refused");
   });
 
   test("passes on the map incrementals in the response", async () => {
     const records = [Uint8Array.of(4), Uint8Array.of(5)];
     await listenWith(async () => ({ type: "probed", nonce: 5, records }));
-    await probed();
-    expect(handed.map((bytes) => [...bytes])).toEqual([[4], [5]]);
+    await runProbe();
+    expect(receivedRecords.map((bytes) => [...bytes])).toEqual([[4], [5]]);
   });
 
   test("a closed port counts as refused", async () => {
-    expect((await probed()).outcome).toBe("refused");
+    expect((await runProbe()).outcome).toBe("refused");
   });
 
   test("stops redialing after a refused connection", async () => {
-    await probed();
-    let dialledCount = 0;
+    await runProbe();
+    let dialCount = 0;
     const count = (stream: ByteStream): void => {
-      dialledCount += 1;
+      dialCount += 1;
       stream.destroy();
     };
     await fixture.until(fixture.host(PEER).listen(addressOf(PEER), count));
     await fixture.advanceClock(20_000);
-    expect(dialledCount).toBe(0);
+    expect(dialCount).toBe(0);
   });
 
   test("a process that accepts connections but does not respond times out", async () => {
     await listenWith(() => new Promise(() => {}));
-    const { outcome, tookMs } = await probed();
+    const { outcome, elapsedMs } = await runProbe();
     expect(outcome).toBe("timeout");
-    expect(tookMs).toBeGreaterThanOrEqual(PROBE_TIMEOUT_MS);
-    expect(tookMs).toBeLessThanOrEqual(2 * PROBE_TIMEOUT_MS);
+    expect(elapsedMs).toBeGreaterThanOrEqual(PROBE_TIMEOUT_MS);
+    expect(elapsedMs).toBeLessThanOrEqual(2 * PROBE_TIMEOUT_MS);
   });
 
   test("an unexpected response type counts as a timeout", async () => {
     await listenWith(async () => ({ type: "notController" }));
-    expect((await probed()).outcome).toBe("timeout");
+    expect((await runProbe()).outcome).toBe("timeout");
   });
 
   test("an unreachable host is reported as a timeout within the time limit", async () => {
     await listenWith(async () => ({ type: "probed", nonce: 5, records: [] }));
     fixture.network.partition([[PEER], [SELF]], "symmetric");
-    const { outcome, tookMs } = await probed();
+    const { outcome, elapsedMs } = await runProbe();
     expect(outcome).toBe("timeout");
-    expect(tookMs).toBeLessThanOrEqual(2 * PROBE_TIMEOUT_MS + 1);
+    expect(elapsedMs).toBeLessThanOrEqual(2 * PROBE_TIMEOUT_MS + 1);
   });
 });
 

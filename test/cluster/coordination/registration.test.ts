@@ -7,16 +7,14 @@ import {
   RegistrationWatch,
   registerDaemon,
 } from "../../../cluster/coordination/registration.ts";
-import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
-import type { Registration } from "../../../cluster/zookeeper/recipe/service-registry.ts";
 import { ACL, MapFixture } from "./map-fixture.ts";
 
 let fixture: MapFixture;
-let seen: string[];
+let changeLog: string[];
 let failures: unknown[];
 beforeEach(async () => {
   fixture = await MapFixture.start();
-  seen = [];
+  changeLog = [];
   failures = [];
 });
 
@@ -28,13 +26,7 @@ const daemonOf = (nonce: number, uuid = "store"): RegisteredDaemon => ({
   uuid,
 });
 
-interface Daemon {
-  readonly client: ZooKeeperClient;
-  readonly registration: Registration;
-  readonly blockedBy: (string | undefined)[];
-}
-
-function register(name: string, daemon: RegisteredDaemon): Daemon {
+function register(name: string, daemon: RegisteredDaemon) {
   const client = fixture.connect();
   const blockedBy: (string | undefined)[] = [];
   const registration = registerDaemon({
@@ -59,26 +51,27 @@ function watch(): RegistrationWatch {
           ? `${change.name} removed`
           : `${change.name} ${change.type} ${change.daemon.nonce}`,
       );
-      seen.push(lines.join(", "));
+      changeLog.push(lines.join(", "));
     },
     onFailure: (error) => failures.push(error),
   });
 }
 
-const untilSeen = (line: string): Promise<void> => fixture.untilTrue(() => seen.at(-1) === line);
+const waitForChange = (line: string): Promise<void> =>
+  fixture.untilTrue(() => changeLog.at(-1) === line);
 
 describe("registrations", () => {
   test("report daemons that are added and removed", async () => {
     const watcher = watch();
-    await untilSeen("");
+    await waitForChange("");
     const first = register("1", daemonOf(1));
-    await untilSeen("1 added 1");
+    await waitForChange("1 added 1");
     register("2", daemonOf(2, "other"));
-    await untilSeen("2 added 2");
+    await waitForChange("2 added 2");
     expect([...watcher.daemons.keys()]).toEqual(["1", "2"]);
     expect(watcher.daemons.get("1")).toEqual(daemonOf(1));
     await fixture.until(first.registration.stop());
-    await untilSeen("1 removed");
+    await waitForChange("1 removed");
     expect(fixture.server.nodes.get("/kelp/osd/2")?.acl).toEqual(ACL);
     expect(failures).toEqual([]);
   });
@@ -86,22 +79,22 @@ describe("registrations", () => {
   test("report a daemon as removed on session expiry, and as added after renewal", async () => {
     watch();
     const { client } = register("1", daemonOf(1));
-    await untilSeen("1 added 1");
+    await waitForChange("1 added 1");
     fixture.networkOf(client).close();
     fixture.server.expire(client.sessionId);
-    await untilSeen("1 removed");
+    await waitForChange("1 removed");
     fixture.networkOf(client).open();
-    await untilSeen("1 added 1");
+    await waitForChange("1 added 1");
     expect(failures).toEqual([]);
   });
 
   test("skip and log undecodable entries", async () => {
     watch();
-    await untilSeen("");
+    await waitForChange("");
     fixture.server.change("/kelp/osd/9", utf8("?"));
     register("1", daemonOf(1));
-    await untilSeen("1 added 1");
-    expect(fixture.logged[0]).toContain("cannot decode the registration of osd.9");
+    await waitForChange("1 added 1");
+    expect(fixture.logLines[0]).toContain("cannot decode the registration of osd.9");
   });
 });
 
@@ -109,25 +102,25 @@ describe("a restarted daemon", () => {
   test("replaces its predecessor's znode before that session expires", async () => {
     watch();
     const before = register("1", daemonOf(1));
-    await untilSeen("1 added 1");
+    await waitForChange("1 added 1");
     fixture.networkOf(before.client).close();
     const after = register("1", daemonOf(2));
-    await fixture.untilTrue(() => seen.join().includes("2"));
+    await fixture.untilTrue(() => changeLog.join().includes("2"));
     expect(after.blockedBy).toEqual([]);
-    expect(seen.slice(2).join(", ")).toMatch(/^(1 changed 2|1 removed, 1 added 2)$/);
+    expect(changeLog.slice(2).join(", ")).toMatch(/^(1 changed 2|1 removed, 1 added 2)$/);
   });
 
   test("with a different store waits until the name is free", async () => {
     watch();
     const before = register("1", daemonOf(1));
-    await untilSeen("1 added 1");
+    await waitForChange("1 added 1");
     const after = register("1", daemonOf(2, "another store"));
     await fixture.advanceClock(30_000);
     expect(after.blockedBy).toEqual(["store"]);
-    expect(seen.at(-1)).toBe("1 added 1");
+    expect(changeLog.at(-1)).toBe("1 added 1");
     fixture.networkOf(before.client).close();
     fixture.server.expire(before.client.sessionId);
-    await untilSeen("1 added 2");
+    await waitForChange("1 added 2");
     expect(failures).toEqual([]);
   });
 

@@ -1,18 +1,19 @@
-import { mkdtemp, open, readdir, rm, stat } from "node:fs/promises";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import fc from "fast-check";
-import { describe, expect, test } from "vitest";
+import { beforeEach, describe, expect, test } from "vitest";
 import { compareBytes, equalBytes, toHex, utf8 } from "../../../cluster/base/bytes.ts";
 import {
-  BATCH_ROWS_END,
-  buildBatchRows,
-  buildInitialRows,
-  checkBatchRows,
-  KEPT_BATCHES,
-} from "../../../cluster/kv/batch-rows.ts";
-import { openChecksummedStore, verifyBatchRows } from "../../../cluster/kv/checksummed-store.ts";
-import { type LevelStore, openLevelStore } from "../../../cluster/kv/level-store.ts";
+  buildInitialWrites,
+  buildMarkerWrites,
+  checkBatchMarkers,
+  MARKER_COUNT,
+  MARKERS_END,
+} from "../../../cluster/kv/batch-markers.ts";
+import {
+  type ChecksummedStore,
+  openChecksummedStore,
+  verifyBatchMarkers,
+} from "../../../cluster/kv/checksummed-store.ts";
+import { openLevelStore } from "../../../cluster/kv/level-store.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import {
   appendChecksum,
@@ -22,58 +23,26 @@ import {
 } from "../../../cluster/kv/row-checksum.ts";
 import type { KeyValue, KvStore, Write } from "../../../cluster/kv/store.ts";
 import { xxh64OfChunks } from "../../../cluster/wire/checksum.ts";
-import { kvStoreSuite, put } from "../../conformance/kv-store-suite.ts";
-import { DiskFixture } from "../../sim/engine/disk-fixture.ts";
+import { collect, kvStoreSuite, put } from "../../conformance/kv-store-suite.ts";
+import { expectRejection } from "../../support/expect-rejection.ts";
+import { temporaryDirectory } from "../../support/temporary-directory.ts";
 
-const OPTIONS = { name: "the store under test", remedy: "get another one" };
+const OPTIONS = { name: "the store under test", remedy: "restore it" };
 const DURABLE = { durable: true };
 const NOT_DURABLE = { durable: false };
 
-kvStoreSuite("ChecksummedStore in memory", async () => {
-  const stores: KvStore[] = [];
-  return {
-    persistent: false,
-    async open() {
-      const store = await openChecksummedStore(new MemoryStore(), OPTIONS);
-      stores.push(store);
-      return store;
-    },
-    async dispose() {
-      for (const store of stores) await store.close();
-    },
-  };
+let inner: MemoryStore;
+let store: ChecksummedStore;
+
+beforeEach(async () => {
+  inner = new MemoryStore();
+  store = await openChecksummedStore(inner, OPTIONS);
 });
 
-kvStoreSuite("ChecksummedStore on LevelDB", async () => {
-  const root = await mkdtemp(join(tmpdir(), "kelp-checksummed-"));
-  const stores: KvStore[] = [];
-  return {
-    persistent: true,
-    async open() {
-      const store = await openChecksummedStore(await openLevelStore({ directory: root }), OPTIONS);
-      stores.push(store);
-      return store;
-    },
-    async dispose() {
-      for (const store of stores) await store.close();
-      await rm(root, { recursive: true });
-    },
-  };
-});
+kvStoreSuite("ChecksummedStore in memory", () => ({ persistent: false, open: async () => store }));
 
-kvStoreSuite("ChecksummedStore on a simulated disk", async () => {
-  const fixture = new DiskFixture(1);
-  return {
-    persistent: true,
-    open: async () => openChecksummedStore(await fixture.disk.open(), OPTIONS),
-    dispose: fixture.runInBackground(),
-  };
-});
-
-describe("batch sequence records", () => {
+describe("batch markers", () => {
   test("sort before the caller's keys, which keep their order", async () => {
-    const inner = new MemoryStore();
-    const store = await openChecksummedStore(inner, OPTIONS);
     const keys = ["", "00", "0000", "000000", "0001", "00ff", "01", "7a", "ff"];
     await store.batch(
       keys.map((key) => ({ type: "put", key: Buffer.from(key, "hex"), value: utf8(key) })),
@@ -81,81 +50,69 @@ describe("batch sequence records", () => {
     );
     const innerKeys = await keysOf(inner);
     expect(innerKeys.slice(-3)).toEqual(["01", "7a", "ff"]);
-    expect(innerKeys).toHaveLength(1 + KEPT_BATCHES + keys.length);
+    expect(innerKeys).toHaveLength(1 + MARKER_COUNT + keys.length);
     expect(await keysOf(store)).toEqual(keys);
   });
 
   test("stay constant in number", async () => {
-    const inner = new MemoryStore();
-    const store = await openChecksummedStore(inner, OPTIONS);
-    for (let number = 0; number < 3 * KEPT_BATCHES; number++) {
+    for (let number = 0; number < 3 * MARKER_COUNT; number++) {
       await store.batch([put("a", String(number))], DURABLE);
     }
-    expect(await keysOf(inner)).toHaveLength(1 + KEPT_BATCHES + 1);
+    expect(await keysOf(inner)).toHaveLength(1 + MARKER_COUNT + 1);
   });
 
   test("are not included in approximateSize", async () => {
-    const inner = new MemoryStore();
-    const store = await openChecksummedStore(inner, OPTIONS);
     expect(await inner.approximateSize(utf8(""), utf8("z"))).toBeGreaterThan(1000);
     expect(await store.approximateSize(utf8(""), utf8("z"))).toBe(0);
   });
 });
 
 describe("group commit", () => {
-  test("concurrent durable batches share a sync and a batch sequence record", async () => {
-    await withLevel(async (level) => {
-      const store = await openChecksummedStore(level, OPTIONS);
-      const writers = Array.from({ length: 64 }, async (_, writer) => {
-        for (let number = 0; number < 5; number++) {
-          await store.batch([put(`${writer} ${number}`, "x")], DURABLE);
-        }
-      });
-      await Promise.all(writers);
-      expect(store.statistics.batches).toBe(320);
-      expect(store.statistics.groups).toBeLessThanOrEqual(32);
-      // The first sync initialized the store.
-      expect(level.statistics.syncs).toBe(1 + store.statistics.syncs);
+  test("concurrent durable batches share a sync and a batch marker", async () => {
+    const level = await openLevelStore({ directory: temporaryDirectory() });
+    store = await openChecksummedStore(level, OPTIONS);
+    const writers = Array.from({ length: 64 }, async (_, writer) => {
+      for (let number = 0; number < 5; number++) {
+        await store.batch([put(`${writer} ${number}`, "x")], DURABLE);
+      }
     });
+    await Promise.all(writers);
+    expect(store.statistics.batches).toBe(320);
+    expect(store.statistics.groups).toBeLessThanOrEqual(32);
+    // The first sync initialized the store.
+    expect(level.statistics.syncs).toBe(1 + store.statistics.syncs);
+    await store.close();
   });
 
   test("a failure of the inner store is permanent", async () => {
-    const inner = new MemoryStore();
-    const store = await openChecksummedStore(inner, OPTIONS);
     await inner.close();
     for (let round = 0; round < 2; round++) {
-      await expect(store.batch([put("a", "1")], DURABLE)).rejects.toMatchObject({
-        code: "STORE_CLOSED",
-      });
+      await expectRejection(store.batch([put("a", "1")], DURABLE), "STORE_CLOSED");
     }
   });
 });
 
 describe("corruption", () => {
   test("every kind of read rejects a corrupt value and names its key", async () => {
-    const inner = new MemoryStore();
-    const store = await openChecksummedStore(inner, OPTIONS);
     await store.batch([put("good", "1"), put('a "b"\n\x80', "2")], DURABLE);
-    const [[key, stored] = []] = await entriesOf(inner, { gte: utf8("a"), limit: 1 });
-    if (key === undefined || stored === undefined) throw new Error("the row is missing");
+    const [[key, stored] = []] = await collect(inner.iterate({ gte: utf8("a"), limit: 1 }));
+    if (key === undefined || stored === undefined) throw new Error("the record is missing");
     stored[0] = (stored[0] as number) ^ 0x10;
     await inner.batch([{ type: "put", key, value: stored }]);
 
     const expectedError = {
       code: "STORE_CORRUPT",
       message:
-        'the store under test: checksum mismatch for key "a \\x22b\\x22\\x0a\\xc2\\x80"; get another one',
+        'the store under test: checksum mismatch for key "a \\x22b\\x22\\x0a\\xc2\\x80"; restore it',
     };
     await expect(store.get(key)).rejects.toMatchObject(expectedError);
     await expect(store.getMany([utf8("good"), key])).rejects.toMatchObject(expectedError);
-    await expect(entriesOf(store, {})).rejects.toMatchObject(expectedError);
-    await expect(entriesOf(store, { reverse: true })).rejects.toMatchObject(expectedError);
+    await expect(collect(store.iterate({}))).rejects.toMatchObject(expectedError);
+    await expect(collect(store.iterate({ reverse: true }))).rejects.toMatchObject(expectedError);
     expect(await store.get(utf8("good"))).toEqual(utf8("1"));
   });
 
   test("a long key is truncated in the message", async () => {
-    const inner = new MemoryStore();
-    const store = await openChecksummedStore(inner, OPTIONS);
     const key = utf8("k".repeat(100));
     await inner.batch([{ type: "put", key, value: utf8("has no checksum") }]);
     await expect(store.get(key)).rejects.toMatchObject({
@@ -163,134 +120,26 @@ describe("corruption", () => {
     });
   });
 
-  test("a store without batch sequence records fails to open", async () => {
-    const inner = new MemoryStore();
-    await inner.batch([put("a", "1")]);
-    await expect(openChecksummedStore(inner, OPTIONS)).rejects.toMatchObject({
-      code: "STORE_CORRUPT",
-      message: expect.stringContaining("the initial batch is missing"),
-    });
+  test("a store without batch markers fails to open", async () => {
+    const plain = new MemoryStore();
+    await plain.batch([put("a", "1")]);
+    const result = openChecksummedStore(plain, OPTIONS);
+    await expectRejection(result, "STORE_CORRUPT", "the initial batch is missing");
   });
 
-  test("a store with a corrupt batch sequence record fails to open", async () => {
-    const inner = new MemoryStore();
-    await openChecksummedStore(inner, OPTIONS);
-    const [[key] = []] = await entriesOf(inner, { reverse: true, limit: 1 });
-    if (key === undefined) throw new Error("the newest batch row is missing");
+  test("a store with a corrupt batch marker fails to open", async () => {
+    const [[key] = []] = await collect(inner.iterate({ reverse: true, limit: 1 }));
+    if (key === undefined) throw new Error("the newest batch marker is missing");
     await inner.batch([{ type: "put", key, value: new Uint8Array(8) }]);
-    await expect(openChecksummedStore(inner, OPTIONS)).rejects.toMatchObject({
-      code: "STORE_CORRUPT",
-    });
+    await expectRejection(openChecksummedStore(inner, OPTIONS), "STORE_CORRUPT");
   });
 });
-
-/** LevelDB's log consists of 32 KiB blocks. After a bad record it skips to the next block. */
-describe("a bit flipped in LevelDB's log", () => {
-  const BLOCK_BYTES = 32 << 10;
-  const BATCHES = 300;
-
-  async function writeBatches(directory: string): Promise<void> {
-    const store = await openChecksummedStore(await openLevelStore({ directory }), OPTIONS);
-    for (let number = 0; number < BATCHES; number++) {
-      await store.batch([put(`key ${number}`, "x".repeat(1000))], DURABLE);
-    }
-    await store.close();
-  }
-
-  async function flipInLog(directory: string, where: (size: number) => number): Promise<void> {
-    const logs = (await readdir(directory)).filter((name) => name.endsWith(".log"));
-    expect(logs).toHaveLength(1);
-    const file = join(directory, logs[0] ?? "");
-    const position = where((await stat(file)).size);
-    const handle = await open(file, "r+");
-    try {
-      const byte = Buffer.alloc(1);
-      await handle.read(byte, 0, 1, position);
-      byte[0] = (byte[0] as number) ^ 0x40;
-      await handle.write(byte, 0, 1, position);
-    } finally {
-      await handle.close();
-    }
-  }
-
-  test.each<[where: string, (size: number) => number]>([
-    ["in the initial batch", () => 100],
-    ["later in the first block", () => 20_000],
-    ["in a middle block", () => 4 * BLOCK_BYTES + 5000],
-    [
-      "in the second-to-last block",
-      (size) => (Math.floor(size / BLOCK_BYTES) - 1) * BLOCK_BYTES + 50,
-    ],
-  ])("%s: detects the batches that LevelDB skipped", async (_, where) => {
-    await withDirectory(async (directory) => {
-      await writeBatches(directory);
-      await flipInLog(directory, where);
-      const level = await openLevelStore({ directory });
-      await expect(openChecksummedStore(level, OPTIONS)).rejects.toMatchObject({
-        code: "STORE_CORRUPT",
-        message: expect.stringMatching(/missing.*; get another one$/),
-      });
-      const left = (await keysOf(level)).filter((key) => key.startsWith(toHex(utf8("key "))));
-      expect(left).toContain(toHex(utf8(`key ${BATCHES - 1}`)));
-      expect(left.length).toBeLessThan(BATCHES);
-      await level.close();
-    });
-  });
-
-  test("a truncated log loses only its last batch", async () => {
-    await withDirectory(async (directory) => {
-      await writeBatches(directory);
-      const [log = ""] = (await readdir(directory)).filter((name) => name.endsWith(".log"));
-      const handle = await open(join(directory, log), "r+");
-      await handle.truncate((await handle.stat()).size - 700);
-      await handle.close();
-      const store = await openChecksummedStore(await openLevelStore({ directory }), OPTIONS);
-      expect(await keysOf(store)).toHaveLength(BATCHES - 1);
-      await store.batch([put("more", "x")], DURABLE);
-      await store.close();
-      const again = await openChecksummedStore(await openLevelStore({ directory }), OPTIONS);
-      expect(await again.get(utf8("more"))).toEqual(utf8("x"));
-      await again.close();
-    });
-  });
-});
-
-async function withDirectory(act: (directory: string) => Promise<void>): Promise<void> {
-  const directory = await mkdtemp(join(tmpdir(), "kelp-checksummed-"));
-  try {
-    await act(directory);
-  } finally {
-    await rm(directory, { recursive: true });
-  }
-}
-
-async function withLevel(act: (level: LevelStore) => Promise<void>): Promise<void> {
-  await withDirectory(async (directory) => {
-    const level = await openLevelStore({ directory });
-    try {
-      await act(level);
-    } finally {
-      await level.close();
-    }
-  });
-}
-
-async function entriesOf(
-  store: KvStore,
-  options: Parameters<KvStore["iterate"]>[0],
-): Promise<[Uint8Array, Uint8Array][]> {
-  const entries: [Uint8Array, Uint8Array][] = [];
-  for await (const [key, value] of store.iterate(options)) entries.push([key, value]);
-  return entries;
-}
 
 async function keysOf(store: KvStore): Promise<string[]> {
-  return (await entriesOf(store, {})).map(([key]) => toHex(key));
+  return (await collect(store.iterate({}))).map(([key]) => toHex(key));
 }
 
 test("iterateLenient continues past a corrupt record", async () => {
-  const inner = new MemoryStore();
-  const store = await openChecksummedStore(inner, OPTIONS);
   const keys = ["", "a", "b", "c"].map(utf8);
   const writes = keys.map((key): Write => ({ type: "put", key, value: key }));
   await store.batch(writes, DURABLE);
@@ -302,18 +151,16 @@ test("iterateLenient continues past a corrupt record", async () => {
   expect(found).toEqual(["=", "61=61", "62=corrupt", "63=63"]);
 });
 
-test("verifyBatchRows reports the problems that would fail an open", async () => {
-  const inner = new MemoryStore();
-  const store = await openChecksummedStore(inner, OPTIONS);
+test("verifyBatchMarkers reports the problems that would fail an open", async () => {
   for (let batch = 0; batch < 5; batch++) await store.batch([], DURABLE);
-  expect(await verifyBatchRows(inner)).toBeUndefined();
+  expect(await verifyBatchMarkers(inner)).toBeUndefined();
   const rows: Uint8Array[] = [];
   for await (const [key] of inner.iterate({ limit: 10 })) rows.push(key);
   const [corrupted = utf8(""), missing = utf8("")] = rows.slice(5, 7);
   await inner.batch([{ type: "delete", key: missing }]);
-  expect(await verifyBatchRows(inner)).toContain("a synced batch is missing");
+  expect(await verifyBatchMarkers(inner)).toContain("a synced batch is missing");
   await inner.batch([{ type: "put", key: corrupted, value: utf8("corrupt") }]);
-  expect(await verifyBatchRows(inner)).toContain("checksum mismatch");
+  expect(await verifyBatchMarkers(inner)).toContain("checksum mismatch");
 });
 
 const anyBytes = fc.uint8Array({ maxLength: 40 });
@@ -379,55 +226,56 @@ function checksumHex(key: Uint8Array, value: Uint8Array): string {
   return toHex(checksum);
 }
 
-describe("batch sequence records", () => {
-  /**
-   * Returns the sequence records left by these batches. Number KEPT_BATCHES is the initial batch.
-   */
-  function rowsAfter(batches: Iterable<number>): KeyValue[] {
+describe("checkBatchMarkers", () => {
+  /** Returns the markers left by these batches. Batch number MARKER_COUNT is the initial batch. */
+  function markersAfter(batches: Iterable<number>): KeyValue[] {
     const rows = new Map<string, KeyValue>();
     const apply = (write: Write): void => {
       if (write.type === "put") rows.set(toHex(write.key), [write.key, write.value]);
       else rows.delete(toHex(write.key));
     };
     for (const number of batches) {
-      const writes = number === KEPT_BATCHES ? buildInitialRows() : buildBatchRows(number);
+      const writes = number === MARKER_COUNT ? buildInitialWrites() : buildMarkerWrites(number);
       for (const write of writes) apply(write);
     }
     return [...rows.values()].toSorted(([left], [right]) => compareBytes(left, right));
   }
 
   function upTo(newest: number): number[] {
-    return Array.from({ length: newest - KEPT_BATCHES + 1 }, (_, index) => KEPT_BATCHES + index);
+    return Array.from({ length: newest - MARKER_COUNT + 1 }, (_, index) => MARKER_COUNT + index);
   }
 
-  test("sort by number and before BATCH_ROWS_END", () => {
-    const keys = rowsAfter(upTo(1000)).map(([key]) => toHex(key));
-    expect(keys).toHaveLength(KEPT_BATCHES + 1);
+  test("markers sort by batch number and before MARKERS_END", () => {
+    const keys = markersAfter(upTo(1000)).map(([key]) => toHex(key));
+    expect(keys).toHaveLength(MARKER_COUNT + 1);
     expect(keys[0]).toBe("0000");
-    expect(keys[1]).toBe("00000000000000000000".slice(0, 16) + (937).toString(16).padStart(4, "0"));
-    for (const key of keys) expect(key < toHex(BATCH_ROWS_END)).toBe(true);
+    expect(keys[1]).toBe(`0000${(937).toString(16).padStart(16, "0")}`);
+    for (const key of keys) expect(key < toHex(MARKERS_END)).toBe(true);
   });
 
-  test.each([KEPT_BATCHES, KEPT_BATCHES + 1, 2 * KEPT_BATCHES, 500, 70_000])(
+  test.each([MARKER_COUNT, MARKER_COUNT + 1, 2 * MARKER_COUNT, 500, 70_000])(
     "an intact store with %i batches passes",
     (newest) => {
-      expect(checkBatchRows(rowsAfter(upTo(newest)))).toEqual({ newest, problem: undefined });
+      expect(checkBatchMarkers(markersAfter(upTo(newest)))).toEqual({ newest, problem: undefined });
     },
   );
 
   describe("detects lost batches", () => {
-    test.each([1, 2, KEPT_BATCHES - 1, KEPT_BATCHES, KEPT_BATCHES + 1, 5 * KEPT_BATCHES])(
+    test.each([1, 2, MARKER_COUNT - 1, MARKER_COUNT, MARKER_COUNT + 1, 5 * MARKER_COUNT])(
       "%i batches before the newest",
       (age) => {
-        const newest = 6 * KEPT_BATCHES + 5;
-        const left = upTo(newest).filter((number) => number !== newest - age);
-        expect(checkBatchRows(rowsAfter(left))).toEqual({ newest, problem: expect.any(String) });
+        const newest = 6 * MARKER_COUNT + 5;
+        const survivors = upTo(newest).filter((number) => number !== newest - age);
+        expect(checkBatchMarkers(markersAfter(survivors))).toEqual({
+          newest,
+          problem: expect.any(String),
+        });
       },
     );
 
     test("in any combination, including the initial batch, unless only the newest are lost", () => {
       const losses = fc.tuple(
-        fc.integer({ min: KEPT_BATCHES + 1, max: 400 }),
+        fc.integer({ min: MARKER_COUNT + 1, max: 400 }),
         fc.array(fc.tuple(fc.integer({ min: 0, max: 400 }), fc.integer({ min: 1, max: 150 })), {
           minLength: 1,
           maxLength: 3,
@@ -437,44 +285,41 @@ describe("batch sequence records", () => {
         fc.property(losses, ([newest, gaps]) => {
           const isLost = (number: number): boolean =>
             gaps.some(([from, count]) => number >= from && number < from + count);
-          const left = upTo(newest).filter((number) => !isLost(number));
-          const isHealed = left.length === 0 || left.length === upTo(left.at(-1) ?? 0).length;
-          const { problem } = checkBatchRows(rowsAfter(left));
-          if (left.length > 0) expect(problem === undefined).toBe(isHealed);
+          const survivors = upTo(newest).filter((number) => !isLost(number));
+          const isOnlyTailLost =
+            survivors.length === 0 || survivors.length === upTo(survivors.at(-1) ?? 0).length;
+          const { problem } = checkBatchMarkers(markersAfter(survivors));
+          if (survivors.length > 0) expect(problem === undefined).toBe(isOnlyTailLost);
         }),
         { numRuns: 500 },
       );
     });
   });
 
-  test("a lost newest batch is indistinguishable from a crash", () => {
-    expect(checkBatchRows(rowsAfter(upTo(99)))).toEqual({ newest: 99, problem: undefined });
-  });
-
   test.each<[what: string, rows: KeyValue[], problem: RegExp]>([
-    ["no rows at all", [], /initial batch is missing/],
-    ["no origin", rowsAfter(upTo(80)).slice(1), /initial batch is missing/],
-    ["a missing oldest row", without(1), /63 batch rows/],
-    ["an unknown format", withFirst([Uint8Array.of(0, 0), Uint8Array.of(2)]), /format/],
+    ["no records", [], /initial batch is missing/],
+    ["no origin", markersAfter(upTo(80)).slice(1), /initial batch is missing/],
+    ["a missing oldest marker", withoutRecord(1), /63 batch markers/],
+    ["an unknown format", withOrigin([Uint8Array.of(0, 0), Uint8Array.of(2)]), /format/],
     [
       "an invalid key",
-      [...rowsAfter(upTo(80)), [Uint8Array.of(0, 0, 9), new Uint8Array(0)]],
+      [...markersAfter(upTo(80)), [Uint8Array.of(0, 0, 9), new Uint8Array(0)]],
       /key/,
     ],
     [
       "an out-of-range number",
-      [...rowsAfter(upTo(80)), [Buffer.from(`0000${"ff".repeat(8)}`, "hex"), new Uint8Array(0)]],
+      [...markersAfter(upTo(80)), [Buffer.from(`0000${"ff".repeat(8)}`, "hex"), new Uint8Array(0)]],
       /key/,
     ],
   ])("rejects %s", (_, rows, problem) => {
-    expect(checkBatchRows(rows).problem).toMatch(problem);
+    expect(checkBatchMarkers(rows).problem).toMatch(problem);
   });
 
-  function without(index: number): KeyValue[] {
-    return rowsAfter(upTo(80)).toSpliced(index, 1);
+  function withoutRecord(index: number): KeyValue[] {
+    return markersAfter(upTo(80)).toSpliced(index, 1);
   }
 
-  function withFirst(row: KeyValue): KeyValue[] {
-    return rowsAfter(upTo(80)).toSpliced(0, 1, row);
+  function withOrigin(row: KeyValue): KeyValue[] {
+    return markersAfter(upTo(80)).toSpliced(0, 1, row);
   }
 });

@@ -2,6 +2,7 @@ import { chmod, mkdir, stat, writeFile } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import { beforeEach, describe, expect, test } from "vitest";
 import { createDirectory, syncDirectory } from "../../../cluster/kv/durable-directory.ts";
+import { expectRejection } from "../../support/expect-rejection.ts";
 import { temporaryDirectory } from "../../support/temporary-directory.ts";
 import { inodeOf, recordSyncs } from "./recorded-syncs.ts";
 
@@ -28,9 +29,8 @@ describe("durable directories", () => {
     ["nothing", [], ["..", ".", "a", "a/b"]],
     ["only the first directory", ["a"], [".", "a", "a/b"]],
     ["all", ["a", "a/b", "a/b/c"], ["a/b"]],
-  ])("syncs parents top-down when %s exists already", async (...row) => {
-    const [, present, synced] = row;
-    for (const each of present) await mkdir(join(root, each));
+  ])("syncs parents top-down when %s exists already", async (_, existing, synced) => {
+    for (const each of existing) await mkdir(join(root, each));
     const record = await recordSyncs();
     try {
       await createDirectory(join(root, "a/b/c"));
@@ -48,9 +48,7 @@ describe("durable directories", () => {
     await chmod(dirname(directory), 0o300);
     try {
       await createDirectory(directory);
-      await expect(createDirectory(join(root, "parent/new"))).rejects.toMatchObject({
-        code: "EACCES",
-      });
+      await expectRejection(createDirectory(join(root, "parent/new")), "EACCES");
     } finally {
       await chmod(dirname(directory), 0o700);
     }
@@ -58,8 +56,8 @@ describe("durable directories", () => {
 
   test("fails if a file is in the way or the directory to sync is missing", async () => {
     await writeFile(join(root, "file"), "");
-    await expect(createDirectory(join(root, "file"))).rejects.toMatchObject({ code: "EEXIST" });
-    await expect(createDirectory(join(root, "file/x"))).rejects.toMatchObject({ code: "ENOTDIR" });
-    await expect(syncDirectory(join(root, "none"))).rejects.toMatchObject({ code: "ENOENT" });
+    await expectRejection(createDirectory(join(root, "file")), "EEXIST");
+    await expectRejection(createDirectory(join(root, "file/x")), "ENOTDIR");
+    await expectRejection(syncDirectory(join(root, "none")), "ENOENT");
   });
 });

@@ -1,5 +1,6 @@
+import { setImmediate } from "node:timers/promises";
 import fc from "fast-check";
-import { describe, expect, test } from "vitest";
+import { beforeEach, describe, expect, test } from "vitest";
 import { AssertionError } from "../../../cluster/base/assert.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import {
@@ -9,18 +10,27 @@ import {
   MAX_PENDING_BYTES,
 } from "../../../cluster/kv/group-commit.ts";
 import type { Write } from "../../../cluster/kv/store.ts";
+import { expectRejection } from "../../support/expect-rejection.ts";
 
 describe("GroupCommit", () => {
+  let disk: ManualDisk;
+  let commit: GroupCommit;
+
+  beforeEach(() => {
+    disk = new ManualDisk();
+    commit = new GroupCommit(disk.write);
+  });
+
   test("batches submitted during a write form the next group, in order", async () => {
-    const disk = new SlowDisk();
-    const commit = new GroupCommit(disk.write);
-    const first = commit.submit(named("a"), true);
-    await disk.began(1);
-    const rest = [commit.submit(named("b", "c"), false), commit.submit(named("d"), true)];
+    const first = commit.submit(batchOfKeys("a"), true);
+    await disk.waitForGroup(1);
+    const rest = [
+      commit.submit(batchOfKeys("b", "c"), false),
+      commit.submit(batchOfKeys("d"), true),
+    ];
     disk.finish();
     await first;
-    await disk.began(2);
-    disk.finish();
+    await disk.complete(2);
     await Promise.all(rest);
     expect(disk.groups).toEqual([
       { keys: ["a"], sync: true },
@@ -30,11 +40,8 @@ describe("GroupCommit", () => {
   });
 
   test("batches submitted in the same tick share the first group", async () => {
-    const disk = new SlowDisk();
-    const commit = new GroupCommit(disk.write);
-    const all = Promise.all(["a", "b", "c"].map((key) => commit.submit(named(key), true)));
-    await disk.began(1);
-    disk.finish();
+    const all = Promise.all(["a", "b", "c"].map((key) => commit.submit(batchOfKeys(key), true)));
+    await disk.complete(1);
     await all;
     expect(commit.statistics).toEqual({ batches: 3, groups: 1, syncs: 1 });
   });
@@ -43,40 +50,32 @@ describe("GroupCommit", () => {
     ["none of its batches is durable", [false, false], false],
     ["the first is durable", [true, false], true],
     ["the last is durable", [false, true], true],
-  ])("if %s, a group syncs accordingly", async (_, durable, sync) => {
-    const disk = new SlowDisk();
-    const commit = new GroupCommit(disk.write);
-    const all = Promise.all(durable.map((each) => commit.submit(named("a"), each)));
-    await disk.began(1);
-    disk.finish();
+  ])("syncs a group only if it has a durable batch: %s", async (_, durable, sync) => {
+    const all = Promise.all(durable.map((each) => commit.submit(batchOfKeys("a"), each)));
+    await disk.complete(1);
     await all;
     expect(disk.groups.map((group) => group.sync)).toEqual([sync]);
     expect(commit.statistics.syncs).toBe(sync ? 1 : 0);
   });
 
   test("no batch settles before its group is written", async () => {
-    const disk = new SlowDisk();
-    const commit = new GroupCommit(disk.write);
     let settled = false;
-    const batch = commit.submit(named("a"), true).then(() => {
+    const batch = commit.submit(batchOfKeys("a"), true).then(() => {
       settled = true;
     });
-    await disk.began(1);
-    await turn();
+    await disk.waitForGroup(1);
+    await setImmediate();
     expect(settled).toBe(false);
     disk.finish();
     await batch;
   });
 
   test("a group stays within its size, except for a single batch that is larger", async () => {
-    const disk = new SlowDisk();
-    const commit = new GroupCommit(disk.write);
-    const half = sized("half", MAX_GROUP_BYTES / 2);
-    const large = sized("large", MAX_GROUP_BYTES * 2);
+    const half = batchOfSize("half", MAX_GROUP_BYTES / 2);
+    const large = batchOfSize("large", MAX_GROUP_BYTES * 2);
     const all = Promise.all([half, half, half, large, half].map((it) => commit.submit(it, true)));
     for (let group = 1; group <= 4; group++) {
-      await disk.began(group);
-      disk.finish();
+      await disk.complete(group);
     }
     await all;
     expect(disk.groups.map((group) => group.keys)).toEqual([
@@ -88,16 +87,14 @@ describe("GroupCommit", () => {
   });
 
   test("after a failed write, all batches fail with its error and are not written", async () => {
-    const disk = new SlowDisk();
-    const commit = new GroupCommit(disk.write);
     const error = new Error("the disk is gone");
-    const failing = outcome(commit.submit(named("a"), false));
-    await disk.began(1);
-    const queued = outcome(commit.submit(named("b"), true));
+    const failing = outcome(commit.submit(batchOfKeys("a"), false));
+    await disk.waitForGroup(1);
+    const queued = outcome(commit.submit(batchOfKeys("b"), true));
     disk.finish(error);
     expect(await failing).toBe(error);
     expect(await queued).toBe(error);
-    expect(await outcome(commit.submit(named("c"), true))).toBe(error);
+    expect(await outcome(commit.submit(batchOfKeys("c"), true))).toBe(error);
     expect(await outcome(commit.submit([], false))).toBe(error);
     await commit.idle();
     expect(disk.groups).toHaveLength(1);
@@ -105,62 +102,50 @@ describe("GroupCommit", () => {
   });
 
   test("rejects batches beyond the pending byte limit until earlier batches are written", async () => {
-    const disk = new SlowDisk();
-    const commit = new GroupCommit(disk.write);
-    const most = commit.submit(sized("most", MAX_PENDING_BYTES - 100), true);
-    await disk.began(1);
-    const refused = commit.submit(sized("refused", 200), true);
-    await expect(refused).rejects.toMatchObject({ code: "OVERLOADED" });
-    const small = commit.submit(sized("small", 100), true);
-    await expect(commit.submit(named("x"), true)).rejects.toMatchObject({ code: "OVERLOADED" });
+    const nearLimit = commit.submit(batchOfSize("most", MAX_PENDING_BYTES - 100), true);
+    await disk.waitForGroup(1);
+    const rejected = commit.submit(batchOfSize("refused", 200), true);
+    await expectRejection(rejected, "OVERLOADED");
+    const small = commit.submit(batchOfSize("small", 100), true);
+    await expectRejection(commit.submit(batchOfKeys("x"), true), "OVERLOADED");
     disk.finish();
-    await most;
-    await disk.began(2);
-    disk.finish();
+    await nearLimit;
+    await disk.complete(2);
     await small;
-    const later = commit.submit(sized("later", 200), true);
-    await disk.began(3);
-    disk.finish();
+    const later = commit.submit(batchOfSize("later", 200), true);
+    await disk.complete(3);
     await later;
     expect(disk.groups.flatMap(({ keys }) => keys)).toEqual(["most", "small", "later"]);
   });
 
   test("an oversized batch is an assertion failure and does not affect others", async () => {
-    const disk = new SlowDisk();
-    const commit = new GroupCommit(disk.write);
-    const tooLarge = [...sized("most", MAX_PENDING_BYTES), ...named("x")];
+    const tooLarge = [...batchOfSize("most", MAX_PENDING_BYTES), ...batchOfKeys("x")];
     expect(() => commit.submit(tooLarge, true)).toThrow(
       new AssertionError(
         `batch of ${MAX_PENDING_BYTES + 17} bytes exceeds the limit of ${MAX_PENDING_BYTES}; split it`,
       ),
     );
-    const largest = commit.submit(sized("most", MAX_PENDING_BYTES), true);
-    await disk.began(1);
-    disk.finish();
+    const largest = commit.submit(batchOfSize("most", MAX_PENDING_BYTES), true);
+    await disk.complete(1);
     await largest;
     expect(disk.groups.map(({ keys }) => keys)).toEqual([["most"]]);
   });
 
   test("rejects batches beyond the pending count limit, even empty ones", async () => {
-    const disk = new SlowDisk();
-    const commit = new GroupCommit(disk.write);
     const waiting = Array.from({ length: MAX_PENDING_BATCHES }, () => commit.submit([], false));
-    await expect(commit.submit([], false)).rejects.toMatchObject({ code: "OVERLOADED" });
-    await disk.began(1);
-    disk.finish();
+    await expectRejection(commit.submit([], false), "OVERLOADED");
+    await disk.complete(1);
     await Promise.all(waiting);
     expect(commit.statistics.batches).toBe(MAX_PENDING_BATCHES);
   });
 
   test("idle waits for all submitted batches", async () => {
-    const disk = new SlowDisk();
-    const commit = new GroupCommit(disk.write);
     await commit.idle();
     let done = 0;
-    for (const key of ["a", "b"]) void commit.submit(named(key), true).then(() => (done += 1));
+    for (const key of ["a", "b"])
+      void commit.submit(batchOfKeys(key), true).then(() => (done += 1));
     const idle = commit.idle();
-    await disk.began(1);
-    disk.finish();
+    await disk.complete(1);
     await idle;
     expect(done).toBe(2);
   });
@@ -169,25 +154,25 @@ describe("GroupCommit", () => {
     const anyBatch = fc.record({
       writes: fc.array(fc.integer({ min: 0, max: MAX_GROUP_BYTES / 2 }), { maxLength: 4 }),
       durable: fc.boolean(),
-      turns: fc.integer({ min: 0, max: 2 }),
+      delayTicks: fc.integer({ min: 0, max: 2 }),
     });
     const property = fc.asyncProperty(fc.array(anyBatch, { maxLength: 20 }), async (batches) => {
       const written: Write[] = [];
       const sizes: number[] = [];
-      const commit = new GroupCommit(async (writes) => {
-        await turn();
+      commit = new GroupCommit(async (writes) => {
+        await setImmediate();
         written.push(...writes);
         sizes.push(writes.length);
       });
       const submitted: Write[] = [];
       const settled: Promise<void>[] = [];
-      const ends = new Set([0]);
-      for (const { writes, durable, turns } of batches) {
-        const batch = writes.flatMap((bytes) => sized("key", bytes));
+      const batchEnds = new Set([0]);
+      for (const { writes, durable, delayTicks } of batches) {
+        const batch = writes.flatMap((bytes) => batchOfSize("key", bytes));
         submitted.push(...batch);
-        ends.add(submitted.length);
+        batchEnds.add(submitted.length);
         settled.push(commit.submit(batch, durable));
-        for (let count = 0; count < turns; count++) await turn();
+        for (let count = 0; count < delayTicks; count++) await setImmediate();
       }
       await Promise.all(settled);
       expect(written.length).toBe(submitted.length);
@@ -195,7 +180,7 @@ describe("GroupCommit", () => {
       let end = 0;
       for (const size of sizes) {
         end += size;
-        expect(ends.has(end)).toBe(true);
+        expect(batchEnds.has(end)).toBe(true);
       }
     });
     await fc.assert(property, { numRuns: 50 });
@@ -203,7 +188,7 @@ describe("GroupCommit", () => {
 });
 
 /** Records each group and completes it when the test calls `finish`. */
-class SlowDisk {
+class ManualDisk {
   readonly groups: { keys: string[]; sync: boolean }[] = [];
   #finish: ((error?: Error) => void) | undefined;
 
@@ -214,9 +199,15 @@ class SlowDisk {
     });
   };
 
-  async began(count: number): Promise<void> {
-    for (let tries = 0; tries < 100 && this.groups.length < count; tries++) await turn();
+  async waitForGroup(count: number): Promise<void> {
+    for (let tries = 0; tries < 100 && this.groups.length < count; tries++) await setImmediate();
     expect(this.groups).toHaveLength(count);
+  }
+
+  /** Waits for group number `count` to start, then completes it. */
+  async complete(count: number): Promise<void> {
+    await this.waitForGroup(count);
+    this.finish();
   }
 
   finish(error?: Error): void {
@@ -226,10 +217,6 @@ class SlowDisk {
   }
 }
 
-function turn(): Promise<void> {
-  return new Promise((resolve) => setImmediate(resolve));
-}
-
 function outcome(batch: Promise<void>): Promise<unknown> {
   return batch.then(
     () => "done",
@@ -237,14 +224,14 @@ function outcome(batch: Promise<void>): Promise<unknown> {
   );
 }
 
-function named(...keys: string[]): Write[] {
+function batchOfKeys(...keys: string[]): Write[] {
   return keys.map((key) => ({ type: "delete", key: utf8(key) }));
 }
 
 const ZEROS = new Uint8Array(MAX_PENDING_BYTES);
 
 /** Builds a batch whose `writeSize` is `bytes`, or the minimum if that is larger. */
-function sized(key: string, bytes: number): Write[] {
+function batchOfSize(key: string, bytes: number): Write[] {
   const overhead = key.length + 16;
   const value = ZEROS.subarray(0, Math.max(0, bytes - overhead));
   return [{ type: "put", key: utf8(key), value }];

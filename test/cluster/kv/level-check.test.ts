@@ -8,14 +8,10 @@ import { openChecksummedStore } from "../../../cluster/kv/checksummed-store.ts";
 import { checkFiles, listLiveTables, verifyLog } from "../../../cluster/kv/level-check.ts";
 import { readLogRecords } from "../../../cluster/kv/level-log.ts";
 import { openLevelStore } from "../../../cluster/kv/level-store.ts";
-import { LevelFiles } from "./level-files.ts";
-import { logFragment } from "./log-format.ts";
+import { expectRejection } from "../../support/expect-rejection.ts";
+import { LevelFiles, logFragment } from "./level-files.ts";
 
 let files: LevelFiles;
-beforeEach(async () => {
-  files = await LevelFiles.make(200);
-});
-afterEach(() => files.remove());
 
 async function corruptTable(): Promise<string> {
   const name = assertDefined((await files.tables())[0], "a table");
@@ -27,24 +23,25 @@ async function corruptTable(): Promise<string> {
 }
 
 describe.each(["all", "indexes"] as const)("checkFiles with depth %s", (depth) => {
+  beforeEach(async () => {
+    files = await LevelFiles.create(200);
+  });
+  afterEach(() => files.remove());
+
   test("accepts an intact store", async () => {
     await expect(checkFiles(files.directory, depth)).resolves.toBeUndefined();
   });
 
   test("names a corrupt table", async () => {
     const name = await corruptTable();
-    await expect(checkFiles(files.directory, depth)).rejects.toMatchObject({
-      code: "STORE_CORRUPT",
-      message: expect.stringContaining(`table ${name} is corrupt`),
-    });
+    const result = checkFiles(files.directory, depth);
+    await expectRejection(result, "STORE_CORRUPT", `table ${name} is corrupt`);
   });
 
   test("runs before LevelDB opens the store", async () => {
     await corruptTable();
     const { directory } = files;
-    await expect(openLevelStore({ directory, verifyFiles: depth })).rejects.toMatchObject({
-      code: "STORE_CORRUPT",
-    });
+    await expectRejection(openLevelStore({ directory, verifyFiles: depth }), "STORE_CORRUPT");
   });
 
   test("ignores a partial table that is not in the manifest", async () => {
@@ -62,9 +59,7 @@ describe.each(["all", "indexes"] as const)("checkFiles with depth %s", (depth) =
   test("rejects a truncated table", async () => {
     const name = assertDefined((await files.tables())[0], "a table");
     await truncate(files.path(name), 20);
-    await expect(checkFiles(files.directory, depth)).rejects.toMatchObject({
-      code: "STORE_CORRUPT",
-    });
+    await expectRejection(checkFiles(files.directory, depth), "STORE_CORRUPT");
   });
 });
 
@@ -74,14 +69,14 @@ describe("verifyLog", () => {
   let directory: string;
   let log: Uint8Array;
   /** Offset of each record's data. */
-  let starts: number[];
+  let recordOffsets: number[];
 
   /** Writes durable batches with one non-durable batch among them. */
   beforeAll(async () => {
     directory = await mkdtemp(join(tmpdir(), "kelp-checksummed-log-"));
     const store = await openChecksummedStore(await openLevelStore({ directory }), {
       name: "the store",
-      remedy: "do something",
+      remedy: "restore it",
     });
     for (let number = 0; number < DURABLE_COUNT; number++) {
       const value = utf8("value".repeat(20));
@@ -99,7 +94,7 @@ describe("verifyLog", () => {
     const records = [...readLogRecords(log)].map((record) =>
       assertDefined(record, "an intact record"),
     );
-    starts = records.map((record) => Buffer.from(log).indexOf(record));
+    recordOffsets = records.map((record) => Buffer.from(log).indexOf(record));
   });
   afterAll(() => rm(directory, { recursive: true }));
 
@@ -112,7 +107,7 @@ describe("verifyLog", () => {
   test("accepts an intact log", () => {
     expect(verifyLog(log)).toBeUndefined();
     // The initial batch, the durable batches and the non-durable one.
-    expect(starts).toHaveLength(1 + DURABLE_COUNT + 1);
+    expect(recordOffsets).toHaveLength(1 + DURABLE_COUNT + 1);
   });
 
   test("accepts a log truncated at any offset", () => {
@@ -122,22 +117,22 @@ describe("verifyLog", () => {
   });
 
   test("detects corruption in any batch but the last", () => {
-    const last = assertDefined(starts.at(-1), "the last record");
+    const last = assertDefined(recordOffsets.at(-1), "the last record");
     for (let at = 0; at < last - 7; at += 5)
       expect(verifyWithFlips(at), `${at}`).toMatch(/before batch/);
   });
 
   test("accepts a bad last batch, which a crash may have torn", () => {
-    const last = assertDefined(starts.at(-1), "the last record");
+    const last = assertDefined(recordOffsets.at(-1), "the last record");
     for (let at = last; at < log.byteLength; at += 5)
       expect(verifyWithFlips(at), `${at}`).toBeUndefined();
   });
 
   test("accepts a bad unsynced batch before an interrupted sync", () => {
     // The log ends with batch 5, the non-durable batch, and batch 6, whose sync was interrupted.
-    const end = assertDefined(starts[9], "the record after batch 6") - 7;
+    const end = assertDefined(recordOffsets[9], "the record after batch 6") - 7;
     const copy = log.slice(0, end);
-    const notSynced = assertDefined(starts[7], "the record that was not synced") + 20;
+    const notSynced = assertDefined(recordOffsets[7], "the record that was not synced") + 20;
     copy[notSynced] = (copy[notSynced] ?? 0) ^ 0x20;
     expect(verifyLog(copy)).toBeUndefined();
   });
@@ -146,29 +141,29 @@ describe("verifyLog", () => {
 let manifestFiles: LevelFiles;
 let manifest: Uint8Array;
 beforeAll(async () => {
-  manifestFiles = await LevelFiles.make(100);
+  manifestFiles = await LevelFiles.create(100);
   manifest = await manifestFiles.manifest();
 });
 afterAll(() => manifestFiles.remove());
 
 test("listLiveTables lists the tables that LevelDB keeps", async () => {
-  const kept = (await manifestFiles.tables()).map((name) => Number.parseInt(name, 10));
-  expect(kept.length).toBeGreaterThan(1);
-  expect([...(listLiveTables(manifest) ?? [])].sort()).toEqual(kept.sort());
+  const tableNumbers = (await manifestFiles.tables()).map((name) => Number.parseInt(name, 10));
+  expect(tableNumbers.length).toBeGreaterThan(1);
+  expect([...(listLiveTables(manifest) ?? [])].sort()).toEqual(tableNumbers.sort());
 });
 
-test("ignores a torn last record", () => {
-  const cut = manifest.subarray(0, manifest.byteLength - 3);
-  expect(listLiveTables(cut)).toBeDefined();
+test("listLiveTables ignores a torn last record", () => {
+  const truncated = manifest.subarray(0, manifest.byteLength - 3);
+  expect(listLiveTables(truncated)).toBeDefined();
 });
 
-test("returns undefined for a manifest that is corrupt before its end", () => {
+test("listLiveTables returns undefined for a manifest that is corrupt before its end", () => {
   const flipped = Uint8Array.from(manifest);
   flipped[10] = (flipped[10] ?? 0) ^ 0x40;
   expect(listLiveTables(flipped)).toBeUndefined();
 });
 
-test("joins a record that spans two blocks", () => {
+test("listLiveTables reassembles a record that spans two blocks", () => {
   // The comparator's name fills the first 32 KiB block and continues in the second.
   const record = Buffer.concat([
     Buffer.of(1, 0x90, 0x80, 0x02),

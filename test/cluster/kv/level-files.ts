@@ -1,10 +1,11 @@
-/** Real LevelDB directories for tests to inspect and corrupt. */
+/** Real LevelDB directories and log fragments for tests to inspect and corrupt. */
 import { mkdtemp, readdir, readFile, rm, stat } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { openLevelStore } from "../../../cluster/kv/level-store.ts";
+import { crc32c } from "../../../cluster/wire/crc.ts";
 
 export class LevelFiles {
   readonly directory: string;
@@ -13,10 +14,8 @@ export class LevelFiles {
     this.directory = directory;
   }
 
-  /**
-   * Creates a closed database with several tables and a log, by writing `count` keys three times.
-   */
-  static async make(count: number, options: { compression?: boolean } = {}): Promise<LevelFiles> {
+  /** Creates a closed database with several tables and a log by writing `count` keys 3 times. */
+  static async create(count: number, options: { compression?: boolean } = {}): Promise<LevelFiles> {
     const files = new LevelFiles(await mkdtemp(join(tmpdir(), "kelp-level-files-")));
     for (let round = 0; round < 3; round++) {
       const store = await openLevelStore({ directory: files.directory, ...options });
@@ -58,4 +57,16 @@ export class LevelFiles {
   async remove(): Promise<void> {
     await rm(this.directory, { recursive: true });
   }
+}
+
+const FRAGMENT_TYPES = { full: 1, first: 2, middle: 3, last: 4 } as const;
+
+/** Encodes a fragment in LevelDB's log format. */
+export function logFragment(type: keyof typeof FRAGMENT_TYPES, data: Uint8Array): Uint8Array {
+  const checked = Buffer.concat([Buffer.of(FRAGMENT_TYPES[type]), data]);
+  const header = Buffer.alloc(6);
+  const crc = crc32c(checked);
+  header.writeUInt32LE(((((crc >>> 15) | (crc << 17)) >>> 0) + 0xa282ead8) >>> 0, 0);
+  header.writeUInt16LE(data.byteLength, 4);
+  return Buffer.concat([header, checked]);
 }

@@ -39,12 +39,12 @@ async function killAfter(count: number, directory: string, from: number): Promis
   });
   const closed = once(writer, "close");
   const last = Array<number>(STREAMS).fill(-1);
-  let seen = 0;
+  let lineCount = 0;
   for await (const line of createInterface({ input: writer.stdout })) {
     const match = /^(\d+) (\d{1,8})$/.exec(line);
     if (match !== null) last[Number(match[1])] = Number(match[2]);
-    seen += 1;
-    if (seen === count) writer.kill("SIGKILL");
+    lineCount += 1;
+    if (lineCount === count) writer.kill("SIGKILL");
   }
   expect(await closed).toEqual([null, "SIGKILL"]);
   return last;

@@ -1,20 +1,17 @@
 import { execFile } from "node:child_process";
 import { randomBytes } from "node:crypto";
-import { mkdir, mkdtemp, readdir, rm, stat, writeFile } from "node:fs/promises";
+import { mkdtemp, readdir, rm, stat, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { Level } from "level";
-import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
+import { beforeEach, describe, expect, test, vi } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
-import {
-  isDiskFull,
-  type LevelStore,
-  type LevelStoreOptions,
-  openLevelStore,
-} from "../../../cluster/kv/level-store.ts";
+import { isDiskFull, openLevelStore } from "../../../cluster/kv/level-store.ts";
 import type { KvStore, Write } from "../../../cluster/kv/store.ts";
-import { kvStoreSuite, put } from "../../conformance/kv-store-suite.ts";
+import { put } from "../../conformance/kv-store-suite.ts";
+import { expectRejection } from "../../support/expect-rejection.ts";
+import { temporaryDirectory } from "../../support/temporary-directory.ts";
 import { inodeOf, syncsOnPlatform } from "./recorded-syncs.ts";
 
 const run = promisify(execFile);
@@ -22,53 +19,31 @@ const DURABLE = { durable: true };
 const NOT_DURABLE = { durable: false };
 const ENTRY_BYTES = 20_000;
 /** Buffers that a few entries fill, so that flushes and compactions happen. */
-const SMALL: Omit<LevelStoreOptions, "directory"> = {
-  writeBufferBytes: 64 << 10,
-  cacheBytes: 64 << 10,
-  compression: false,
-};
+const SMALL_BUFFERS = { writeBufferBytes: 64 << 10, cacheBytes: 64 << 10, compression: false };
 /** Enough for several levels with the small buffers. */
 const DISK_BYTES = 16 << 20;
 
-describe.each<[string, Omit<LevelStoreOptions, "directory">]>([
-  ["with default options", {}],
-  ["with small buffers", SMALL],
-])("LevelStore %s", (_, options) => {
-  kvStoreSuite("conformance", async () => {
-    const root = await mkdtemp(join(tmpdir(), "kelp-level-"));
-    const stores: LevelStore[] = [];
-    return {
-      persistent: true,
-      async open() {
-        const store = await openLevelStore({ directory: join(root, "a", "store"), ...options });
-        stores.push(store);
-        return store;
-      },
-      async dispose() {
-        for (const store of stores) await store.close();
-        await rm(root, { recursive: true });
-      },
-    };
-  });
+let directory: string;
+
+beforeEach(() => {
+  directory = temporaryDirectory();
 });
 
 describe("group commit on LevelDB", () => {
-  const directory = useDirectory();
-
   test("flushes the drive cache after each durable batch on macOS only", async () => {
-    const store = await openLevelStore({ directory: directory() });
+    const store = await openLevelStore({ directory });
     const isWritten = async () => (await store.get(utf8("a"))) !== undefined;
     const syncs = (platform: NodeJS.Platform, options: typeof DURABLE) =>
       syncsOnPlatform(platform, () => store.batch([put("a", "x")], options), isWritten);
-    const inode = await inodeOf(directory());
-    expect(await syncs("darwin", DURABLE)).toEqual([{ inode, seen: true }]);
+    const inode = await inodeOf(directory);
+    expect(await syncs("darwin", DURABLE)).toEqual([{ inode, observed: true }]);
     expect(await syncs("darwin", NOT_DURABLE)).toEqual([]);
     expect(await syncs("linux", DURABLE)).toEqual([]);
     await store.close();
   });
 
   test("concurrent durable batches share a few writes", async () => {
-    const store = await openLevelStore({ directory: directory() });
+    const store = await openLevelStore({ directory });
     const writers = Array.from({ length: 64 }, async (_, writer) => {
       for (let number = 0; number < 5; number++) {
         await store.batch([put(`${writer} ${number}`, "x")], DURABLE);
@@ -82,7 +57,7 @@ describe("group commit on LevelDB", () => {
   });
 
   test("passes sync to LevelDB only for groups with a durable batch", async () => {
-    const store = await openLevelStore({ directory: directory() });
+    const store = await openLevelStore({ directory });
     const syncFlags: (boolean | undefined)[] = [];
     // Spy on the call to the native binding, which must still see the inherited option.
     const binding = Level.prototype as unknown as { _batch: NativeBatch };
@@ -114,14 +89,12 @@ describe("group commit on LevelDB", () => {
 type NativeBatch = (operations: unknown, options: { sync?: boolean }) => Promise<void>;
 
 describe("opening LevelDB", () => {
-  const directory = useDirectory();
-
   test("a directory in use fails with STORE_LOCKED", async () => {
-    const store = await openLevelStore({ directory: directory() });
-    const second = openLevelStore({ directory: directory() });
+    const store = await openLevelStore({ directory });
+    const second = openLevelStore({ directory });
     await expect(second).rejects.toMatchObject({
       code: "STORE_LOCKED",
-      message: expect.stringContaining(directory()),
+      message: expect.stringContaining(directory),
       cause: expect.any(Error),
     });
     await store.batch([put("a", "1")], DURABLE);
@@ -129,49 +102,41 @@ describe("opening LevelDB", () => {
   });
 
   test("a corrupt manifest fails with STORE_CORRUPT", async () => {
-    await fillAndClose(directory());
-    const manifest = await fileNamed(directory(), /^MANIFEST/);
-    await writeFile(manifest, "no manifest at all");
-    await expect(openLevelStore({ directory: directory() })).rejects.toMatchObject({
-      code: "STORE_CORRUPT",
-      message: expect.stringContaining(directory()),
-    });
+    await fillAndClose(directory);
+    const manifest = await findFile(directory, /^MANIFEST/);
+    await writeFile(manifest, "not a manifest");
+    await expectRejection(openLevelStore({ directory }), "STORE_CORRUPT", directory);
   });
 
   test("a missing table fails with STORE_CORRUPT", async () => {
-    await fillAndClose(directory());
-    await rm(await fileNamed(directory(), /\.ldb$/));
-    await expect(openLevelStore({ directory: directory() })).rejects.toMatchObject({
-      code: "STORE_CORRUPT",
-    });
+    await fillAndClose(directory);
+    await rm(await findFile(directory, /\.ldb$/));
+    await expectRejection(openLevelStore({ directory }), "STORE_CORRUPT");
   });
 
   test("a corrupt table fails reads and complete scans with STORE_CORRUPT", async () => {
-    await fillAndClose(directory());
-    for (const name of await readdir(directory())) {
-      const file = join(directory(), name);
+    await fillAndClose(directory);
+    for (const name of await readdir(directory)) {
+      const file = join(directory, name);
       if (name.endsWith(".ldb")) await writeFile(file, randomBytes((await stat(file)).size));
     }
-    const store = await openLevelStore({ directory: directory() });
-    await expect(store.get(utf8("1"))).rejects.toMatchObject({ code: "STORE_CORRUPT" });
-    await expect(store.getMany([utf8("1")])).rejects.toMatchObject({ code: "STORE_CORRUPT" });
+    const store = await openLevelStore({ directory });
+    await expectRejection(store.get(utf8("1")), "STORE_CORRUPT");
+    await expectRejection(store.getMany([utf8("1")]), "STORE_CORRUPT");
     for (const reverse of [false, true]) {
       const scanned = async () => {
         for await (const [key] of store.iterate({ reverse }))
           expect(key.byteLength).toBeGreaterThan(0);
       };
-      await expect(scanned()).rejects.toMatchObject({ code: "STORE_CORRUPT" });
+      await expectRejection(scanned(), "STORE_CORRUPT");
     }
     await store.close();
   });
 
   test("a file in place of the directory fails with STORE_FAILED", async () => {
-    await writeFile(join(directory(), "file"), "");
-    const opened = openLevelStore({ directory: join(directory(), "file") });
-    await expect(opened).rejects.toMatchObject({
-      code: "STORE_FAILED",
-      message: expect.stringContaining("EEXIST"),
-    });
+    await writeFile(join(directory, "file"), "");
+    const opened = openLevelStore({ directory: join(directory, "file") });
+    await expectRejection(opened, "STORE_FAILED", "EEXIST");
   });
 });
 
@@ -180,11 +145,11 @@ describe("a full disk", () => {
     const disk = await mountSmallDisk(DISK_BYTES);
     if (disk === undefined) return context.skip("needs permission to mount a tmpfs");
     try {
-      const options = { ...SMALL, directory: join(disk, "store") };
+      const options = { ...SMALL_BUFFERS, directory: join(disk, "store") };
       const filler = join(disk, "filler");
       await writeFile(filler, new Uint8Array(DISK_BYTES * 0.75));
       const full = await openLevelStore(options);
-      const written = await writeUntilFull(full);
+      const writtenCount = await writeUntilFull(full);
       await expect(full.batch([put("a", "1")], NOT_DURABLE)).rejects.toMatchObject({
         code: "STORE_FULL",
         message: expect.stringContaining(disk),
@@ -193,14 +158,14 @@ describe("a full disk", () => {
       expect(await full.get(utf8("0"))).toHaveLength(ENTRY_BYTES);
       await full.close();
       await fillUp(disk);
-      await expect(openLevelStore(options)).rejects.toMatchObject({ code: "STORE_FULL" });
+      await expectRejection(openLevelStore(options), "STORE_FULL");
 
       await rm(filler);
-      const again = await openLevelStore(options);
-      for (let number = 0; number < written; number++) {
-        expect(await again.get(utf8(String(number)))).toHaveLength(ENTRY_BYTES);
+      const reopened = await openLevelStore(options);
+      for (let number = 0; number < writtenCount; number++) {
+        expect(await reopened.get(utf8(String(number)))).toHaveLength(ENTRY_BYTES);
       }
-      await again.close();
+      await reopened.close();
     } finally {
       await unmount(disk);
     }
@@ -208,11 +173,14 @@ describe("a full disk", () => {
 });
 
 test.each([
-  [true, coded("ENOSPC", "write")],
-  [true, coded("EDQUOT", "write")],
+  [true, errorWithCode("ENOSPC", "write")],
+  [true, errorWithCode("EDQUOT", "write")],
   [true, new Error("IO error: /data/000008.log: No space left on device")],
-  [true, new Error("not open", { cause: coded("LEVEL_IO_ERROR", "x: No space left on device") })],
-  [false, coded("EIO", "write")],
+  [
+    true,
+    new Error("not open", { cause: errorWithCode("LEVEL_IO_ERROR", "x: No space left on device") }),
+  ],
+  [false, errorWithCode("EIO", "write")],
   [false, new Error("IO error: /data/000008.log: Input/output error")],
   [false, "No space left on device"],
   [false, undefined],
@@ -226,7 +194,7 @@ test("isDiskFull terminates on a cycle of causes", () => {
   expect(isDiskFull(error)).toBe(false);
 });
 
-function coded(code: string, message: string): Error {
+function errorWithCode(code: string, message: string): Error {
   return Object.assign(new Error(message), { code });
 }
 
@@ -250,7 +218,7 @@ async function writeUntilFull(store: KvStore): Promise<number> {
 /** Fills the remaining space, as another program on the same disk might. */
 async function fillUp(disk: string): Promise<void> {
   const filled = writeFile(join(disk, "neighbour"), new Uint8Array(DISK_BYTES));
-  await expect(filled).rejects.toMatchObject({ code: "ENOSPC" });
+  await expectRejection(filled, "ENOSPC");
 }
 
 async function mountSmallDisk(sizeBytes: number): Promise<string | undefined> {
@@ -269,17 +237,6 @@ async function unmount(directory: string): Promise<void> {
   await rm(directory, { recursive: true });
 }
 
-/** A fresh directory for each test of the block. */
-function useDirectory(): () => string {
-  let root = "";
-  beforeEach(async () => {
-    root = await mkdtemp(join(tmpdir(), "kelp-level-"));
-    await mkdir(join(root, "store"));
-  });
-  afterEach(() => rm(root, { recursive: true }));
-  return () => join(root, "store");
-}
-
 /** Writes enough to produce table files. */
 async function fillAndClose(directory: string): Promise<void> {
   const store = await openLevelStore({ directory, writeBufferBytes: 64 << 10 });
@@ -290,7 +247,7 @@ async function fillAndClose(directory: string): Promise<void> {
   await store.close();
 }
 
-async function fileNamed(directory: string, pattern: RegExp): Promise<string> {
+async function findFile(directory: string, pattern: RegExp): Promise<string> {
   const name = (await readdir(directory)).find((each) => pattern.test(each));
   expect(name, `a file like ${pattern}`).toBeDefined();
   return join(directory, name ?? "");

@@ -5,7 +5,7 @@ import { vi } from "vitest";
 export interface Sync {
   readonly inode: number;
   /** The result of `observe` just before the sync. */
-  readonly seen: unknown;
+  readonly observed: unknown;
 }
 
 export interface SyncRecord {
@@ -15,15 +15,15 @@ export interface SyncRecord {
 
 export async function recordSyncs(observe?: () => Promise<unknown>): Promise<SyncRecord> {
   const handle = await open(".", "r");
-  const shared = Object.getPrototypeOf(handle) as FileHandle;
+  const prototype = Object.getPrototypeOf(handle) as FileHandle;
   await handle.close();
   const syncs: Sync[] = [];
-  const original = shared.sync;
-  const spy = vi.spyOn(shared, "sync").mockImplementation(async function (this: FileHandle) {
+  const original = prototype.sync;
+  const spy = vi.spyOn(prototype, "sync").mockImplementation(async function (this: FileHandle) {
     const { ino: inode } = await this.stat();
-    const seen = await observe?.();
+    const observed = await observe?.();
     await original.call(this);
-    syncs.push({ inode, seen });
+    syncs.push({ inode, observed });
   });
   return { syncs, stop: () => spy.mockRestore() };
 }

@@ -86,8 +86,8 @@ test("a map can be rebuilt from its encoded entries in any order", () => {
 
 test("withRows keeps the epoch and digest", () => {
   const rows = toIncremental(diffMaps(map, down(map, 3))?.changes ?? []);
-  const { epoch: of, digest } = map;
-  expect(withRows(map, rows)).toEqual({ ...down(map, 3), epoch: of, digest });
+
+  expect(withRows(map, rows)).toEqual({ ...down(map, 3), epoch: map.epoch, digest: map.digest });
   expect(withRows(map, [])).toBe(map);
 });
 
@@ -102,12 +102,7 @@ test("an entry of an unknown map section is rejected", () => {
 
 describe("in a map of 10,000 OSDs in two classes", () => {
   const large = buildOsdMap(
-    {
-      racks: 50,
-      hosts: 20,
-      osds: 10,
-      classOf: (osd) => (osd % 2 === 0 ? "hdd" : "ssd"),
-    },
+    { racks: 50, hosts: 20, osds: 10, classOf: (osd) => (osd % 2 === 0 ? "hdd" : "ssd") },
     { pools: [{ pgNum: 1024 }] },
   );
 
@@ -126,8 +121,8 @@ describe("in a map of 10,000 OSDs in two classes", () => {
     [
       "one OSD is marked out",
       (from) => {
-        const share = { weight: 0, primaryAffinity: 0x10000 };
-        return { ...from, reweights: new Map(from.reweights).set(osdId(5000), share) };
+        const reweight = { weight: 0, primaryAffinity: 0x10000 };
+        return { ...from, reweights: new Map(from.reweights).set(osdId(5000), reweight) };
       },
     ],
     [
@@ -155,8 +150,8 @@ describe("in a map of 10,000 OSDs in two classes", () => {
 
 describe("epoch records", () => {
   const map = buildOsdMap({ racks: 1, hosts: 3, osds: 1 });
-  const share = { weight: 0, primaryAffinity: 0x10000 };
-  const edit = diffMaps(map, { ...map, reweights: new Map(map.reweights).set(osdId(1), share) });
+  const reweight = { weight: 0, primaryAffinity: 0x10000 };
+  const edit = diffMaps(map, { ...map, reweights: new Map(map.reweights).set(osdId(1), reweight) });
   const changes = edit?.changes ?? [];
 
   const RECORD: EpochRecord = {

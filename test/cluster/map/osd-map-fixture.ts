@@ -1,5 +1,5 @@
 /** Builds complete OSD maps for the clusters of placement-fixture.ts, with all OSDs up and in. */
-import { epoch, osdId, type PoolId, poolId } from "../../../cluster/base/ids.ts";
+import { epoch, osdId, poolId } from "../../../cluster/base/ids.ts";
 import { diffMaps, EMPTY_MAP } from "../../../cluster/map/incremental.ts";
 import {
   DEFAULT_REWEIGHT,
@@ -43,7 +43,9 @@ export function buildOsdMap(tree: Tree, options: OsdMapOptions = {}): OsdMap {
       ...EMPTY_MAP,
       crush: compileText(crushText(tree, steps)),
       osds: new Map(ids.map((id) => [id, infoOf(tree, id, given.get(id))])),
-      reweights: new Map(ids.map((id) => [id, reweightOf(given.get(id))])),
+      reweights: new Map(
+        ids.map((id) => [id, withOverrides(DEFAULT_REWEIGHT, given.get(id) ?? {})]),
+      ),
       pools: new Map(built.map(({ id, info }) => [id, info])),
       poolSettings: new Map(built.map(({ id, settings }) => [id, settings])),
       poolIdMax: Math.max(0, ...built.map(({ id }) => id)),
@@ -71,20 +73,11 @@ function infoOf(tree: Tree, id: number, given: Partial<OsdInfo> = {}): OsdInfo {
     upThru: epoch(1),
     isNew: false,
   };
-  return pick(info, given);
+  return withOverrides(info, given);
 }
 
-function reweightOf(given: Partial<OsdReweight> = {}): OsdReweight {
-  return pick(DEFAULT_REWEIGHT, given);
-}
-
-interface BuiltPool {
-  readonly id: PoolId;
-  readonly info: PoolInfo;
-  readonly settings: PoolSettings;
-}
-
-function buildPool(given: PoolSpec, position: number): BuiltPool {
+/** `position` is the default pool ID. */
+export function buildPool(given: PoolSpec, position: number) {
   const { id = position, pgNum, type = "replicated" } = given;
   const info: PoolInfo = {
     created: epoch(1),
@@ -105,11 +98,15 @@ function buildPool(given: PoolSpec, position: number): BuiltPool {
     quotaBytes: 0,
     quotaObjects: 0,
   };
-  return { id: poolId(id), info: pick(info, given), settings: pick(settings, given) };
+  return {
+    id: poolId(id),
+    info: withOverrides(info, given),
+    settings: withOverrides(settings, given),
+  };
 }
 
 /** Overrides the fields of `defaults` that `given` has. */
-function pick<T extends object>(defaults: T, given: Partial<T>): T {
+function withOverrides<T extends object>(defaults: T, given: Partial<T>): T {
   const own = Object.entries(given).filter(([field]) => field in defaults);
   return { ...defaults, ...Object.fromEntries(own) };
 }

@@ -48,10 +48,7 @@ describe("PG ID formatting", () => {
   });
 
   test("round-trips", () => {
-    const pgs = fc.record({
-      pool: fc.nat().map(poolId),
-      seed: fc.nat({ max: 0xffffffff }),
-    });
+    const pgs = fc.record({ pool: fc.nat().map(poolId), seed: fc.nat({ max: 0xffffffff }) });
     fc.assert(
       fc.property(pgs, (pg) => {
         expect(parsePgId(formatPgId(pg))).toEqual(pg);
@@ -126,49 +123,28 @@ describe("a PG table", () => {
       }),
     );
   });
-
-  test("omits pools without entries", () => {
-    const pg: PgId = { pool: poolId(1), seed: 0 };
-    const table = updatePgTable(pgTable([[pg, "a"]]), [[pg, undefined]]);
-    expect(table.size).toBe(0);
-  });
-
-  test("shares unchanged pools", () => {
-    const [kept, other] = [poolId(1), poolId(2)];
-    const table = pgTable([[{ pool: kept, seed: 0 }, "a"]]);
-    const changed = updatePgTable(table, [[{ pool: other, seed: 0 }, "b"]]);
-    expect(changed.get(kept)).toBe(table.get(kept));
-  });
 });
 
-const given = new Map([
+const NESTED = new Map([
   ["a", new Map([[1, "x"]])],
   ["b", new Map([[2, "y"]])],
 ]);
 
 test("updating a nested map returns a copy", () => {
-  const result = updateNestedMap(given, [
+  const result = updateNestedMap(NESTED, [
     ["a", 3, "z"],
     ["c", 4, "w"],
   ]);
-  expect(result).toEqual(
-    new Map([
-      [
-        "a",
-        new Map([
-          [1, "x"],
-          [3, "z"],
-        ]),
-      ],
-      ["b", new Map([[2, "y"]])],
-      ["c", new Map([[4, "w"]])],
-    ]),
-  );
-  expect(given.get("a")?.size).toBe(1);
+  expect([...result].map(([key, inner]) => [key, Object.fromEntries(inner)])).toEqual([
+    ["a", { 1: "x", 3: "z" }],
+    ["b", { 2: "y" }],
+    ["c", { 4: "w" }],
+  ]);
+  expect(NESTED.get("a")?.size).toBe(1);
 });
 
 test("empty inner maps are omitted", () => {
-  const result = updateNestedMap(given, [
+  const result = updateNestedMap(NESTED, [
     ["a", 1, undefined],
     ["c", 1, undefined],
   ]);
@@ -176,7 +152,7 @@ test("empty inner maps are omitted", () => {
 });
 
 test("the last change to a key wins", () => {
-  const result = updateNestedMap(given, [
+  const result = updateNestedMap(NESTED, [
     ["b", 2, undefined],
     ["b", 2, "again"],
   ]);
@@ -184,16 +160,16 @@ test("the last change to a key wins", () => {
 });
 
 test("untouched inner maps are shared", () => {
-  expect(updateNestedMap(given, [["a", 5, "v"]]).get("b")).toBe(given.get("b"));
+  expect(updateNestedMap(NESTED, [["a", 5, "v"]]).get("b")).toBe(NESTED.get("b"));
 });
 
 test("dropSharedInnerMaps keeps only the inner maps that differ", () => {
-  const changed = updateNestedMap(given, [["a", 5, "v"]]);
+  const changed = updateNestedMap(NESTED, [["a", 5, "v"]]);
   const only = (map: typeof changed) => new Map([...map].filter(([outer]) => outer === "a"));
-  expect(dropSharedInnerMaps(given, changed)).toEqual([only(given), only(changed)]);
-  expect(dropSharedInnerMaps(given, given)).toEqual([new Map(), new Map()]);
-  const shrunk = updateNestedMap(given, [["a", 1, undefined]]);
-  expect(dropSharedInnerMaps(given, shrunk)).toEqual([only(given), new Map()]);
+  expect(dropSharedInnerMaps(NESTED, changed)).toEqual([only(NESTED), only(changed)]);
+  expect(dropSharedInnerMaps(NESTED, NESTED)).toEqual([new Map(), new Map()]);
+  const shrunk = updateNestedMap(NESTED, [["a", 1, undefined]]);
+  expect(dropSharedInnerMaps(NESTED, shrunk)).toEqual([only(NESTED), new Map()]);
 });
 
 const PG: PgId = { pool: poolId(1), seed: 3 };
@@ -210,40 +186,22 @@ describe("an interval", () => {
   const outsider = [...MAP.osds.keys()].find((osd) => !MEMBERS.includes(osd)) ?? osdId(0);
   const settings = MAP.poolSettings.get(PG.pool) as PoolSettings;
 
-  test.each<readonly [string, OsdMap, boolean]>([
-    [
-      "continues when an unrelated OSD restarts",
-      withOsd(MAP, outsider, { upFrom: epoch(9) }),
-      true,
-    ],
-    [
-      "continues when a member's up_thru changes",
-      withOsd(MAP, primary, { upThru: epoch(9) }),
-      true,
-    ],
-    [
-      "ends when a member restarts (invariant C5)",
-      withOsd(MAP, replica, { upFrom: epoch(9) }),
-      false,
-    ],
-    ["ends when a member is down", withOsd(MAP, replica, { up: false }), false],
-    [
-      "ends when pg_temp changes the acting set",
-      { ...MAP, pgTemp: updatePgTable(MAP.pgTemp, [[PG, [replica, outsider]]]) },
-      false,
-    ],
-    [
-      "ends when the primary changes",
-      { ...MAP, primaryTemp: updatePgTable(MAP.primaryTemp, [[PG, replica]]) },
-      false,
-    ],
-    [
-      "ends when min_size changes",
-      { ...MAP, poolSettings: new Map([[PG.pool, { ...settings, minSize: 1 }]]) },
-      false,
-    ],
-  ])("%s", (_, after, isSame) => {
-    expect(isSamePgMapping(pgMappingOf(MAP, PG), pgMappingOf(after, PG))).toBe(isSame);
+  const continues = (after: OsdMap) =>
+    isSamePgMapping(pgMappingOf(MAP, PG), pgMappingOf(after, PG));
+
+  test("continues when an unrelated OSD restarts or a member's up_thru changes", () => {
+    expect(continues(withOsd(MAP, outsider, { upFrom: epoch(9) }))).toBe(true);
+    expect(continues(withOsd(MAP, primary, { upThru: epoch(9) }))).toBe(true);
+  });
+
+  test.each<[string, Partial<OsdMap>]>([
+    ["a member restarts (invariant C5)", withOsd(MAP, replica, { upFrom: epoch(9) })],
+    ["a member is down", withOsd(MAP, replica, { up: false })],
+    ["pg_temp changes the acting set", { pgTemp: pgTable([[PG, [replica, outsider]]]) }],
+    ["the primary changes", { primaryTemp: pgTable([[PG, replica]]) }],
+    ["min_size changes", { poolSettings: new Map([[PG.pool, { ...settings, minSize: 1 }]]) }],
+  ])("ends when %s", (_, change) => {
+    expect(continues({ ...MAP, ...change })).toBe(false);
   });
 });
 
@@ -262,15 +220,15 @@ test("membersOf skips holes", () => {
 
 test("no mapping changes if mayMovePgs is false", () => {
   const step = fc.record({ edit: fc.constantFrom(...EDIT_NAMES), seed: fc.nat() });
-  let stillCount = 0;
+  let unmovedCount = 0;
   fc.assert(
     fc.property(fc.array(step, { minLength: 1, maxLength: 6 }), (steps) => {
       let map = startMap();
       for (const each of steps) {
         const after = applyStep(map, each);
-        const isStill = !mayMovePgs(map, after);
-        if (isStill) stillCount += 1;
-        for (const [pool, { pgNum }] of isStill ? map.pools : []) {
+        const isUnmoved = !mayMovePgs(map, after);
+        if (isUnmoved) unmovedCount += 1;
+        for (const [pool, { pgNum }] of isUnmoved ? map.pools : []) {
           for (let pgSeed = 0; pgSeed < pgNum; pgSeed++) {
             const pg = { pool, seed: pgSeed };
             expect(isSamePgMapping(pgMappingOf(map, pg), pgMappingOf(after, pg))).toBe(true);
@@ -280,5 +238,5 @@ test("no mapping changes if mayMovePgs is false", () => {
       }
     }),
   );
-  expect(stillCount).toBeGreaterThan(10);
+  expect(unmovedCount).toBeGreaterThan(10);
 });

@@ -1,5 +1,5 @@
 /** Compares placement with Ceph's osdmaptool on random maps, at every stage. */
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { beforeAll, expect, test } from "vitest";
 import { osdId, poolId } from "../../../cluster/base/ids.ts";
 import {
   createPrng,
@@ -28,9 +28,7 @@ const WEIGHT_1 = 0x10000;
 let tool: Osdmaptool;
 beforeAll(() => {
   tool = new Osdmaptool();
-});
-afterAll(() => {
-  tool.close();
+  return () => tool.close();
 });
 
 function randomMap(prng: Prng): PlacementMap {

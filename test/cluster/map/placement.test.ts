@@ -45,7 +45,7 @@ function rawOf(type: Type): [OsdId, OsdId, OsdId] {
   return osds as [OsdId, OsdId, OsdId];
 }
 
-function at<T>(value: T): PgTable<T> {
+function tableOf<T>(value: T): PgTable<T> {
   return pgTable([[PG, value]]);
 }
 
@@ -70,22 +70,19 @@ describe.each(["replicated", "erasure"] as const)("in a pool of type %s", (type)
   });
 
   test("upmap items replace their sources in order", () => {
-    const pgUpmapItems = at([
+    const pgUpmapItems = tableOf([
       { from: b, to: x },
       { from: x, to: y },
     ]);
-    expect(new Placement({ ...buildMap(type), pgUpmapItems }).pgToUpmap(PG).osds).toEqual([
-      a,
-      y,
-      c,
-    ]);
+    const placement = new Placement({ ...buildMap(type), pgUpmapItems });
+    expect(placement.pgToUpmap(PG).osds).toEqual([a, y, c]);
   });
 
   test.each([
     ["from an OSD outside the mapping", { from: x, to: y }],
     ["to an OSD already in the mapping", { from: a, to: c }],
   ])("an item %s does nothing", (_, item) => {
-    const placement = new Placement({ ...buildMap(type), pgUpmapItems: at([item]) });
+    const placement = new Placement({ ...buildMap(type), pgUpmapItems: tableOf([item]) });
     expect(placement.pgToUpmap(PG).osds).toEqual(raw);
   });
 
@@ -95,28 +92,31 @@ describe.each(["replicated", "erasure"] as const)("in a pool of type %s", (type)
       { from: a, to: x },
       { from: b, to: y },
     ];
-    const placement = new Placement({ ...map, pgUpmapItems: at(items) });
+    const placement = new Placement({ ...map, pgUpmapItems: tableOf(items) });
     expect(placement.pgToUpmap(PG).osds).toEqual([a, y, c]);
   });
 
   test("an item whose target OSD is not in the map applies, and the target counts as down", () => {
     const to = osdId(99);
-    const placement = new Placement({ ...buildMap(type), pgUpmapItems: at([{ from: a, to }]) });
+    const placement = new Placement({
+      ...buildMap(type),
+      pgUpmapItems: tableOf([{ from: a, to }]),
+    });
     expect(placement.pgToUpmap(PG).osds).toEqual([to, b, c]);
     expect(placement.pgToUp(PG).osds).toEqual(type === "replicated" ? [b, c] : [NONE, b, c]);
   });
 
   test("a pg_upmap replaces the mapping, and items apply on top", () => {
-    const pgUpmap = at([y, b, a]);
-    const pgUpmapItems = at([{ from: y, to: c }]);
+    const pgUpmap = tableOf([y, b, a]);
+    const pgUpmapItems = tableOf([{ from: y, to: c }]);
     const placement = new Placement({ ...buildMap(type), pgUpmap, pgUpmapItems });
     expect(placement.pgToUpmap(PG).osds).toEqual([c, b, a]);
   });
 
   test("a pg_upmap with an out OSD is ignored, along with the items", () => {
     const map = buildMap(type, (id) => (id === x ? { weight: 0 } : {}));
-    const pgUpmapItems = at([{ from: a, to: y }]);
-    const placement = new Placement({ ...map, pgUpmap: at([x, b, c]), pgUpmapItems });
+    const pgUpmapItems = tableOf([{ from: a, to: y }]);
+    const placement = new Placement({ ...map, pgUpmap: tableOf([x, b, c]), pgUpmapItems });
     expect(placement.pgToUpmap(PG).osds).toEqual(raw);
   });
 
@@ -160,7 +160,7 @@ describe.each(["replicated", "erasure"] as const)("in a pool of type %s", (type)
   test("pg_temp overrides the acting set, without down OSDs", () => {
     const map = {
       ...buildMap(type, (id) => (id === y ? { up: false } : {})),
-      pgTemp: at([y, x, c]),
+      pgTemp: tableOf([y, x, c]),
     };
     const osds = type === "replicated" ? [x, c] : [NONE, x, c];
     expect(new Placement(map).pgToActing(PG)).toEqual({ osds, primary: x });
@@ -168,19 +168,19 @@ describe.each(["replicated", "erasure"] as const)("in a pool of type %s", (type)
   });
 
   test("primary_temp sets the primary, even outside the acting set", () => {
-    const primaryTemp = at(y);
+    const primaryTemp = tableOf(y);
     const map = buildMap(type);
     expect(new Placement({ ...map, primaryTemp }).pgToActing(PG)).toEqual({
       osds: raw,
       primary: y,
     });
-    const pgTemp = at([x, c]);
+    const pgTemp = tableOf([x, c]);
     expect(new Placement({ ...map, primaryTemp, pgTemp }).pgToActing(PG).primary).toBe(y);
   });
 
   test("mapPool matches mapping each PG individually", () => {
     const down = buildMap(type, (id) => ({ up: id % 5 !== 0, primaryAffinity: (id % 3) * 0x7000 }));
-    const map = { ...down, pgUpmapItems: at([{ from: a, to: x }]), pgTemp: at([y, x]) };
+    const map = { ...down, pgUpmapItems: tableOf([{ from: a, to: x }]), pgTemp: tableOf([y, x]) };
     const placement = new Placement(map);
     const stages = {
       raw: placement.pgToRaw.bind(placement),
@@ -201,7 +201,7 @@ describe.each(["replicated", "erasure"] as const)("in a pool of type %s", (type)
 });
 
 test("an erasure-coded PG whose pg_temp has only holes has no primary", () => {
-  const map = { ...buildMap("erasure"), pgTemp: at([NONE, NONE] as const) };
+  const map = { ...buildMap("erasure"), pgTemp: tableOf([NONE, NONE] as const) };
   const noPrimary = { osds: [NONE, NONE], primary: undefined };
   expect(new Placement(map).pgToActing(PG)).toEqual(noPrimary);
 });

@@ -28,7 +28,7 @@ describe("stable_mod", () => {
     [27, 12, 11],
     [0xffffffff, 12, 7],
     [0xffffffff, 2 ** 31, 2 ** 31 - 1],
-  ])("of %d by %d is %d", (value, count, result) => {
+  ])("maps %d with count %d to %d", (value, count, result) => {
     expect(stableMod(value, count)).toBe(result);
   });
 

@@ -311,14 +311,14 @@ export const LIFECYCLE_EDITS = {
 
 /** Extreme edits, which may leave the map invalid. */
 const EXTREME_EDITS = {
-  crushStrange: (prng, map) => {
+  randomCrushMap: (prng, map) => {
     const { map: crush, chooseArgs } = randomMap(randomInt(prng, 2 ** 31));
     const sets = new Map(
       chooseArgs === undefined ? [] : [[randomBetween(prng, -1, 2), chooseArgs]],
     );
     return { ...map, crush: { ...crush, chooseArgs: sets } };
   },
-  everythingGone: (_, map) => ({
+  removeEverything: (_, map) => ({
     ...map,
     osds: new Map(),
     reweights: new Map(),

@@ -11,106 +11,39 @@ import { buildPlacementMap, crushText, pool, RULES, type Tree } from "./placemen
 
 /** OSDs 0 1 | 2 3 are hosts of rack 0, 4 5 | 6 7 of rack 1, 8 9 | 10 11 of rack 2. */
 const TREE: Tree = { racks: 3, hosts: 2, osds: 2 };
-const ALL = new Array(12).fill(1);
+const REWEIGHTS = new Array(12).fill(1);
 
 function constraintsOf(steps: readonly string[], size: number, tree: Tree = TREE) {
   const map = compileText(crushText(tree, steps));
-  return assertDefined(analyzeRule(map, 0, { size, reweights: ALL }), "the constraints");
+  return assertDefined(analyzeRule(map, 0, { size, reweights: REWEIGHTS }), "the constraints");
 }
 
 describe("analyzeRule", () => {
   test.each([
-    // Columns: steps, size, and per block its end and each level's [maxItems, maxPositions].
-    [RULES.osd, 3, [[3, [[3, 1]]]]],
-    [
-      RULES.host,
-      3,
-      [
-        [
-          3,
-          [
-            [3, 1],
-            [1, 1],
-          ],
-        ],
-      ],
-    ],
-    [
-      ["take default", "chooseleaf firstn -1 type host", "emit"],
-      4,
-      [
-        [
-          3,
-          [
-            [3, 1],
-            [1, 1],
-          ],
-        ],
-      ],
-    ],
-    [
-      RULES.twoByTwo,
-      4,
-      [
-        [
-          4,
-          [
-            [2, 2],
-            [2, 1],
-            [1, 1],
-          ],
-        ],
-      ],
-    ],
-    [
-      RULES.twoByTwo,
-      3,
-      [
-        [
-          3,
-          [
-            [2, 2],
-            [2, 1],
-            [1, 1],
-          ],
-        ],
-      ],
-    ],
+    // Columns: steps, size, and per block "end: maxItems/maxPositions of each level".
+    [RULES.osd, 3, ["3: 3/1"]],
+    [RULES.host, 3, ["3: 3/1 1/1"]],
+    [["take default", "chooseleaf firstn -1 type host", "emit"], 4, ["3: 3/1 1/1"]],
+    [RULES.twoByTwo, 4, ["4: 2/2 2/1 1/1"]],
+    [RULES.twoByTwo, 3, ["3: 2/2 2/1 1/1"]],
     [
       ["take default", "choose indep 0 type rack", "choose indep 2 type osd", "emit"],
       4,
-      [
-        [
-          4,
-          [
-            [4, 2],
-            [2, 1],
-          ],
-        ],
-      ],
+      ["4: 4/2 2/1"],
     ],
     [
       ["take rack0", "choose firstn 1 type osd", "emit", ...RULES.host],
       3,
-      [
-        [1, [[1, 1]]],
-        [
-          3,
-          [
-            [3, 1],
-            [1, 1],
-          ],
-        ],
-      ],
+      ["1: 1/1", "3: 3/1 1/1"],
     ],
-    [["set_choose_tries 10", ...RULES.osd], 2, [[2, [[2, 1]]]]],
-  ])("%j for size %d", (steps, size, expected) => {
+    [["set_choose_tries 10", ...RULES.osd], 2, ["2: 2/1"]],
+  ])("finds the levels of rule %j for size %d", (steps, size, expected) => {
     const { blocks, blockAt } = constraintsOf(steps, size);
-    const seen = blocks.map(({ end, levels }) => [
-      end,
-      levels.map(({ maxItems: itemsMax, maxPositions: positionsMax }) => [itemsMax, positionsMax]),
-    ]);
-    expect(seen).toEqual(expected);
+    const described = blocks.map(({ end, levels }) => {
+      const limits = levels.map(({ maxItems, maxPositions }) => `${maxItems}/${maxPositions}`);
+      return `${end}: ${limits.join(" ")}`;
+    });
+    expect(described).toEqual(expected);
     expect(blockAt.map((block) => blocks.indexOf(block))).toEqual(
       blocks.flatMap(({ start, end }, index) => new Array(end - start).fill(index)),
     );
@@ -118,30 +51,19 @@ describe("analyzeRule", () => {
 
   test.each([
     ["emits buckets", ["take default", "choose firstn 0 type host", "emit"]],
-    ["emits what it took", ["take osd.3", "emit"]],
+    ["emits the item it took without choosing", ["take osd.3", "emit"]],
     ["emits twice", ["take default", "choose firstn 1 type osd", "emit", "emit"]],
   ])("returns undefined for a rule that %s", (_, steps) => {
     const map = compileText(crushText(TREE, steps));
-    expect(analyzeRule(map, 0, { size: 3, reweights: ALL })).toBeUndefined();
+    expect(analyzeRule(map, 0, { size: 3, reweights: REWEIGHTS })).toBeUndefined();
   });
 
   test("finds each device's ancestor at every level", () => {
     const [block] = constraintsOf(RULES.twoByTwo, 4).blocks;
-    const devices = [...ALL.keys()];
+    const devices = [...REWEIGHTS.keys()];
     const groups = block?.levels.map(({ itemOf }) => [...groupByItem(itemOf, devices).values()]);
-    const hosts = [
-      [0, 1],
-      [2, 3],
-      [4, 5],
-      [6, 7],
-      [8, 9],
-      [10, 11],
-    ];
-    const racks = [
-      [0, 1, 2, 3],
-      [4, 5, 6, 7],
-      [8, 9, 10, 11],
-    ];
+    const hosts = [0, 2, 4, 6, 8, 10].map((first) => devices.slice(first, first + 2));
+    const racks = [0, 4, 8].map((first) => devices.slice(first, first + 4));
     expect(groups).toEqual([racks, hosts, devices.map((device) => [device])]);
   });
 
@@ -169,9 +91,9 @@ describe("analyzeRule", () => {
       item: "host0",
       parent: "rack1",
     });
-    const [block] = analyzeRule(twice, 0, { size: 2, reweights: ALL })?.blocks ?? [];
+    const [block] = analyzeRule(twice, 0, { size: 2, reweights: REWEIGHTS })?.blocks ?? [];
     expect([...(block?.weights ?? [])].map((weight) => weight > 0)).toEqual(
-      ALL.map((_, osd) => osd > 1),
+      REWEIGHTS.map((_, osd) => osd > 1),
     );
     expect(block?.levels[0]?.itemOf[0]).toBe(NONE);
   });
@@ -196,7 +118,7 @@ describe("satisfiesRule", () => {
     [["take rack0", "choose firstn 1 type osd", "emit", ...RULES.rack], [4, 0, 8], false],
     [["take rack0", "choose firstn 1 type osd", "emit", ...RULES.rack], [0, 2, 8], true],
     [["take rack0", "choose firstn 1 type osd", "emit", ...RULES.rack], [0, 0, 8], false],
-  ])("%j: %j %s", (steps, mapping, fits) => {
+  ])("for rule %j and OSDs %j is %s", (steps, mapping, fits) => {
     expect(satisfiesRule(constraintsOf(steps, mapping.length), mapping)).toBe(fits);
   });
 

@@ -30,7 +30,7 @@ const blocklist = section({
   write: (map, collection) => ({ ...map, blocklist: collection }),
 });
 
-const last = section({
+const lastId = section({
   id: 78,
   name: "last id",
   isUndoable: false,
@@ -39,26 +39,26 @@ const last = section({
   value: u53,
   read: (map) => map.poolIdMax,
   write: (map, poolIdMax) => ({ ...map, poolIdMax }),
-  format: () => "here",
+  format: () => "formatted",
 });
 
 const key = (text: string): Uint8Array => encode(str, text);
 const value = (number: number): Uint8Array => encode(u53, number);
-const blocking = (...entries: [string, number][]): OsdMap => ({
+const withBlocklist = (...entries: [string, number][]): OsdMap => ({
   ...EMPTY_MAP,
   blocklist: new Map(entries),
 });
 
 test("each map entry is encoded as a row with the section's ID", () => {
-  expect([...blocklist.rows(blocking(["a", 1], ["b", 2]))]).toEqual([
+  expect([...blocklist.rows(withBlocklist(["a", 1], ["b", 2]))]).toEqual([
     { section: 77, key: key("a"), value: value(1) },
     { section: 77, key: key("b"), value: value(2) },
   ]);
 });
 
 test("changes are exactly the added, removed and modified rows", () => {
-  const before = blocking(["same", 1], ["other", 2], ["gone", 3]);
-  const after = blocking(["same", 1], ["other", 5], ["new", 4]);
+  const before = withBlocklist(["same", 1], ["other", 2], ["gone", 3]);
+  const after = withBlocklist(["same", 1], ["other", 5], ["new", 4]);
   expect([...blocklist.changes(before, after)]).toEqual([
     { section: 77, key: key("other"), before: value(2), after: value(5) },
     { section: 77, key: key("new"), before: undefined, after: value(4) },
@@ -68,18 +68,18 @@ test("changes are exactly the added, removed and modified rows", () => {
 });
 
 test("applying rows returns a copy", () => {
-  const before = blocking(["a", 1], ["b", 2]);
+  const before = withBlocklist(["a", 1], ["b", 2]);
   const after = blocklist.apply(before, [
     { key: key("a"), value: undefined },
     { key: key("c"), value: value(3) },
   ]);
-  expect(after).toEqual(blocking(["b", 2], ["c", 3]));
-  expect(before).toEqual(blocking(["a", 1], ["b", 2]));
+  expect(after).toEqual(withBlocklist(["b", 2], ["c", 3]));
+  expect(before).toEqual(withBlocklist(["a", 1], ["b", 2]));
 });
 
 test("a row is found by its key", () => {
-  expect(blocklist.valueOf(blocking(["a", 1]), key("a"))).toEqual(value(1));
-  expect(blocklist.valueOf(blocking(["a", 1]), key("b"))).toBeUndefined();
+  expect(blocklist.valueOf(withBlocklist(["a", 1]), key("a"))).toEqual(value(1));
+  expect(blocklist.valueOf(withBlocklist(["a", 1]), key("b"))).toBeUndefined();
 });
 
 test.each([
@@ -95,13 +95,13 @@ test.each([
 
 test("a required value can be replaced but not deleted", () => {
   const none = new Uint8Array();
-  expect(last.apply(EMPTY_MAP, [{ key: none, value: value(6) }]).poolIdMax).toBe(6);
-  expect(() => last.apply(EMPTY_MAP, [{ key: none }])).toThrow("last id cannot be deleted");
+  expect(lastId.apply(EMPTY_MAP, [{ key: none, value: value(6) }]).poolIdMax).toBe(6);
+  expect(() => lastId.apply(EMPTY_MAP, [{ key: none }])).toThrow("last id cannot be deleted");
 });
 
 test("keys use the section's formatter, or String by default", () => {
   expect(blocklist.describe(key("10.0.0.1:0"))).toBe("10.0.0.1:0");
-  expect(last.describe(new Uint8Array())).toBe("here");
+  expect(lastId.describe(new Uint8Array())).toBe("formatted");
 });
 
 interface Case<C, K, V> {
@@ -219,10 +219,10 @@ test("only a single value cannot be deleted", () => {
 describe("the sections of the OSD map", () => {
   // Section IDs are part of the disk format.
   test("section IDs and their undoable flags never change", () => {
-    expect(SECTIONS.filter(({ isUndoable: isIntent }) => isIntent).map(({ id }) => id)).toEqual([
+    expect(SECTIONS.filter(({ isUndoable }) => isUndoable).map(({ id }) => id)).toEqual([
       2, 4, 6, 7, 8, 9, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41,
     ]);
-    expect(SECTIONS.filter(({ isUndoable: isIntent }) => !isIntent).map(({ id }) => id)).toEqual([
+    expect(SECTIONS.filter(({ isUndoable }) => !isUndoable).map(({ id }) => id)).toEqual([
       1, 3, 5, 10, 11, 12, 13,
     ]);
   });

@@ -54,8 +54,8 @@ function undoRowsBetween(before: OsdMap, changed: OsdMap): UndoRows {
 
 type Rows = ReadonlyMap<string, Row>;
 
-function rowsByKey(map: OsdMap, isWanted: (section: number) => boolean = () => true): Rows {
-  const rows = [...mapRows(map)].filter(({ section }) => isWanted(section));
+function rowsByKey(map: OsdMap, isIncluded: (section: number) => boolean = () => true): Rows {
+  const rows = [...mapRows(map)].filter(({ section }) => isIncluded(section));
   return new Map(rows.map((row) => [keyOf(row), row]));
 }
 
@@ -79,7 +79,7 @@ test("undoing a configuration change restores every map entry and every PG mappi
       const before = after(startMap(), steps);
       const changed = next(before, step);
       const result = undo(changed, undoRowsBetween(before, changed));
-      if (result.type === "refused") {
+      if (result.type === "rejected") {
         // The old map may have had an upmap to an OSD that was already purged.
         for (const conflict of result.conflicts) expect(conflict).toContain("no longer exists");
         return;
@@ -94,12 +94,12 @@ test("undoing a configuration change restores every map entry and every PG mappi
 
 test("undo never changes cluster state", () => {
   fc.assert(
-    fc.property(history, historyStep, history, (steps, step, since) => {
+    fc.property(history, historyStep, history, (steps, step, laterSteps) => {
       const before = after(startMap(), steps);
       const changed = next(before, step);
-      const now = after(changed, since);
+      const now = after(changed, laterSteps);
       const result = undo(now, undoRowsBetween(before, changed));
-      if (result.type === "refused") return;
+      if (result.type === "rejected") return;
       const isState = (section: number): boolean => !UNDOABLE_SECTIONS.has(section);
       expect(rowsByKey(result.map, isState)).toEqual(rowsByKey(now, isState));
       expect([...result.map.osds.keys()]).toEqual([...result.map.reweights.keys()]);
@@ -110,29 +110,29 @@ test("undo never changes cluster state", () => {
 });
 
 test("undo is rejected exactly if a map entry has changed since or the result would be invalid", () => {
-  const seen = { refused: 0, undone: 0 };
+  const counts = { rejected: 0, undone: 0 };
   fc.assert(
-    fc.property(history, historyStep, history, (steps, step, since) => {
+    fc.property(history, historyStep, history, (steps, step, laterSteps) => {
       const before = after(startMap(), steps);
       const changed = next(before, step);
-      const now = after(changed, since);
+      const now = after(changed, laterSteps);
       const edit = undoRowsBetween(before, changed);
       const result = undo(now, edit);
-      const wanted = modelUndo(now, edit);
-      seen[result.type] += 1;
-      expect(result.type).toBe(wanted === undefined ? "refused" : "undone");
-      if (result.type === "undone" && wanted !== undefined) {
-        expect(rowsByKey(result.map)).toEqual(rowsByKey(wanted));
+      const expected = modelUndo(now, edit);
+      counts[result.type] += 1;
+      expect(result.type).toBe(expected === undefined ? "rejected" : "undone");
+      if (result.type === "undone" && expected !== undefined) {
+        expect(rowsByKey(result.map)).toEqual(rowsByKey(expected));
         expect(validateMap(result.map)).toEqual([]);
       }
-      if (result.type === "refused") {
+      if (result.type === "rejected") {
         for (const conflict of result.conflicts) expect(conflict).toMatch(/^[a-zA-Z].* .*[^ ]$/);
         expect(result.conflicts).not.toEqual([]);
       }
     }),
     { numRuns: 500 },
   );
-  expect(Math.min(seen.refused, seen.undone)).toBeGreaterThan(10);
+  expect(Math.min(counts.rejected, counts.undone)).toBeGreaterThan(10);
 });
 
 /** The reference model: restores the old map entries, or returns undefined on a conflict. */

@@ -17,7 +17,7 @@ interface Change {
   readonly undoRows: UndoRows;
 }
 
-function make(before: OsdMap, change: (map: OsdMap) => OsdMap): Change {
+function publishChange(before: OsdMap, change: (map: OsdMap) => OsdMap): Change {
   const edit = diffMaps(before, change(before));
   return { after: edit?.map ?? before, undoRows: selectUndoRows(edit?.changes ?? []) };
 }
@@ -71,19 +71,19 @@ const upmapped = (from: OsdMap): OsdMap => ({
   pgUpmapItems: pgTable([[{ pool: POOL, seed: 5 }, [{ from: osdId(0), to: osdId(7) }]]]),
 });
 
-function rejection(now: OsdMap, undoRows: UndoRows): readonly string[] {
+function conflictsOf(now: OsdMap, undoRows: UndoRows): readonly string[] {
   const result = undo(now, undoRows);
-  return result.type === "refused" ? result.conflicts : [];
+  return result.type === "rejected" ? result.conflicts : [];
 }
 
 test("undo records contain configuration but no cluster state", () => {
-  const { undoRows } = make(map, (from) => down(3)(out(3)(from)));
+  const { undoRows } = publishChange(map, (from) => down(3)(out(3)(from)));
   expect(undoRows.map(({ section }) => section)).toEqual([2]);
-  expect(make(map, down(3)).undoRows).toEqual([]);
+  expect(publishChange(map, down(3)).undoRows).toEqual([]);
 });
 
 test("undo reverts configuration and keeps state changes from the same and later epochs", () => {
-  const { after, undoRows } = make(map, (from) => down(3)(out(3)(from)));
+  const { after, undoRows } = publishChange(map, (from) => down(3)(out(3)(from)));
   const now = published(after, down(4)(after));
   const result = undo(now, undoRows);
   expect(result).toEqual({ type: "undone", map: { ...now, reweights: map.reweights } });
@@ -94,7 +94,7 @@ test("an empty undo record changes nothing", () => {
 });
 
 test("unrelated later changes are kept", () => {
-  const { after, undoRows } = make(map, out(3));
+  const { after, undoRows } = publishChange(map, out(3));
   const now = published(after, out(4, 0x8000)(after));
   const result = undo(now, undoRows);
   const reweights = new Map(map.reweights).set(osdId(4), { ...DEFAULT_REWEIGHT, weight: 0x8000 });
@@ -102,16 +102,16 @@ test("unrelated later changes are kept", () => {
 });
 
 test("an epoch cannot be undone twice", () => {
-  const { after, undoRows } = make(map, out(3));
+  const { after, undoRows } = publishChange(map, out(3));
   const result = undo(after, undoRows);
   const back = result.type === "undone" ? published(after, result.map) : after;
-  expect(rejection(back, undoRows)).toEqual(["weight of osd 3 has changed since"]);
+  expect(conflictsOf(back, undoRows)).toEqual(["weight of osd 3 has changed since"]);
 });
 
 test("an undo can itself be undone", () => {
-  const { after, undoRows } = make(map, out(3));
+  const { after, undoRows } = publishChange(map, out(3));
   const result = undo(after, undoRows);
-  const again = make(after, () => (result.type === "undone" ? result.map : after));
+  const again = publishChange(after, () => (result.type === "undone" ? result.map : after));
   const twice = undo(again.after, again.undoRows);
   expect(twice.type === "undone" && twice.map.reweights).toEqual(after.reweights);
 });
@@ -147,27 +147,27 @@ test.each<[string, (map: OsdMap) => OsdMap, (map: OsdMap) => OsdMap, string[]]>(
     (now) => ({ ...now, crush: reweightItem(now.crush, { item: "osd.0", weight: 0x8000 }) }),
     ["CRUSH bucket -5 has changed since"],
   ],
-])("cannot undo %s", (_, change, since, conflicts) => {
+])("cannot undo %s", (_, change, laterChange, conflicts) => {
   const start = published(map, upmapped(map));
-  const { after, undoRows } = make(start, change);
-  const now = published(after, since(after));
-  expect(rejection(now, undoRows)).toEqual(conflicts);
+  const { after, undoRows } = publishChange(start, change);
+  const now = published(after, laterChange(after));
+  expect(conflictsOf(now, undoRows)).toEqual(conflicts);
 });
 
 test("cannot undo a pool creation", () => {
   const { pools, poolSettings } = buildOsdMap(TREE, { pools: [{ id: 2, pgNum: 4 }] });
-  const { after, undoRows } = make(map, (from) => ({
+  const { after, undoRows } = publishChange(map, (from) => ({
     ...from,
     pools: new Map([...from.pools, ...pools]),
     poolSettings: new Map([...from.poolSettings, ...poolSettings]),
     poolIdMax: 2,
   }));
-  expect(rejection(after, undoRows)).toEqual(["pool 2 has no settings"]);
+  expect(conflictsOf(after, undoRows)).toEqual(["pool 2 has no settings"]);
 });
 
 test("undoes many map entries at once", () => {
   const rows = Array.from({ length: 8 }, (_, seed) => [{ pool: POOL, seed }, [osdId(1)]] as const);
-  const { after, undoRows } = make(map, (from) => ({
+  const { after, undoRows } = publishChange(map, (from) => ({
     ...from,
     pgUpmap: updatePgTable(from.pgUpmap, rows),
   }));

@@ -28,8 +28,8 @@ test("operations and their errors round-trip", () => {
     pg: { pool: poolId(1), seed: 3 },
     epoch: epoch(7),
     object: "a",
-    number: 9,
-    unanswered: 8,
+    sequence: 9,
+    oldestInFlight: 8,
     steps: [
       { type: "compareRow", key: utf8("k"), value: undefined },
       { type: "setAttributes", attributes: new Map([["x", utf8("1")]]) },
@@ -43,7 +43,10 @@ test("operations and their errors round-trip", () => {
   }
 });
 
-const version = (of: number, number: number): ObjectVersion => ({ epoch: epoch(of), number });
+const version = (inEpoch: number, number: number): ObjectVersion => ({
+  epoch: epoch(inEpoch),
+  number,
+});
 
 test("versions are ordered by epoch, then by counter", () => {
   const sorted = [VERSION_ZERO, version(3, 8), version(3, 9), version(4, 8), version(12, 1)];

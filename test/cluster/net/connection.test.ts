@@ -1,10 +1,18 @@
-import { expect, test } from "vitest";
+import { beforeEach, expect, test } from "vitest";
+import { assertDefined } from "../../../cluster/base/assert.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { type PeerName, peerName } from "../../../cluster/base/ids.ts";
+import { Latch } from "../../../cluster/base/waiters.ts";
 import { HANDSHAKE_TIMEOUT_MS, MAX_OUTBOUND_BYTES } from "../../../cluster/net/connection.ts";
 import { IDLE_TIMEOUT_MS } from "../../../cluster/net/framed-stream.ts";
 import { MAX_CONCURRENT_REQUESTS, MAX_INBOUND_BYTES } from "../../../cluster/net/request-server.ts";
-import { encodeFrame, TRANSPORT_FRAMES } from "../../../cluster/wire/frame.ts";
+import type { ByteStream } from "../../../cluster/net/stream.ts";
+import {
+  encodeFrame,
+  type Frame,
+  FrameDecoder,
+  TRANSPORT_FRAMES,
+} from "../../../cluster/wire/frame.ts";
 import { HandshakeInitiator, SUPPORTED_PROTOCOL } from "../../../cluster/wire/handshake.ts";
 import {
   A,
@@ -15,41 +23,72 @@ import {
   note,
   noteRegistry,
 } from "./messenger-fixture.ts";
-import { RawPeer } from "./raw-peer.ts";
+
+let fixture: MessengerFixture;
+let a: Member;
+let b: Member;
+
+beforeEach(async () => {
+  fixture = new MessengerFixture();
+  ({ a, b } = await fixture.pair());
+});
 
 const NEVER = () => new Promise<never>(() => {});
 
-async function rawPeer(): Promise<{ fixture: MessengerFixture; b: Member; raw: RawPeer }> {
-  const fixture = new MessengerFixture();
-  const b = fixture.member(B);
-  await fixture.runUntilSettled(b.messenger.listen(B_ADDRESS));
-  const stream = await fixture.runUntilSettled(
-    fixture.network.host(A).connect(B_ADDRESS, new AbortController().signal),
-  );
-  if (typeof stream === "string") throw new Error(stream);
-  return { fixture, b, raw: new RawPeer(stream) };
+/** A peer driven frame by frame, for testing protocol violations. */
+class RawPeer {
+  readonly frames: Frame[] = [];
+  closeReason: string | undefined;
+  readonly #stream: ByteStream;
+
+  constructor(stream: ByteStream) {
+    this.#stream = stream;
+    const decoder = new FrameDecoder({ maxControlSize: 1 << 20, maxPayloadSize: 1 << 24 });
+    stream.start({
+      data: (chunk) => {
+        decoder.push(chunk);
+        for (let frame = decoder.next(); frame; frame = decoder.next()) this.frames.push(frame);
+      },
+      drain: () => {},
+      close: (reason) => {
+        this.closeReason = reason;
+      },
+    });
+  }
+
+  write(chunks: readonly Uint8Array[]): void {
+    if (this.closeReason === undefined) this.#stream.write(chunks);
+  }
+
+  /** Stops reading, like a hung process. */
+  pause(): void {
+    this.#stream.pause();
+  }
+
+  /** Removes and returns the oldest received frame of this type. */
+  take(type: number): Frame {
+    const frame = this.frames.find((each) => each.type === type);
+    this.frames.splice(0, this.frames.length, ...this.frames.filter((each) => each !== frame));
+    return assertDefined(frame, `a frame of type ${type}`);
+  }
 }
 
-async function authenticatedPeer(): Promise<{
-  fixture: MessengerFixture;
-  b: Member;
-  raw: RawPeer;
-}> {
-  const made = await rawPeer();
-  const handshake = new HandshakeInitiator(
-    {
-      name: A,
-      clusterKey: new Uint8Array(32).fill(1),
-      ...SUPPORTED_PROTOCOL,
-    },
-    new Uint8Array(32).fill(5),
-  );
-  made.raw.write(handshake.start());
+async function rawPeer(): Promise<RawPeer> {
+  const connecting = fixture.network.host(A).connect(B_ADDRESS, new AbortController().signal);
+  await fixture.runUntilSettled(connecting);
+  return new RawPeer(await connecting);
+}
+
+async function authenticatedPeer(): Promise<RawPeer> {
+  const raw = await rawPeer();
+  const identity = { name: A, clusterKey: new Uint8Array(32).fill(1), ...SUPPORTED_PROTOCOL };
+  const handshake = new HandshakeInitiator(identity, new Uint8Array(32).fill(5));
+  raw.write(handshake.start());
   for (const type of [TRANSPORT_FRAMES.CHALLENGE, TRANSPORT_FRAMES.WELCOME]) {
-    await made.fixture.advanceClock(10);
-    made.raw.write(handshake.receive(made.raw.take(type)).send);
+    await fixture.advanceClock(10);
+    raw.write(handshake.receive(raw.take(type)).send);
   }
-  return made;
+  return raw;
 }
 
 function noteFrame(text: string, correlation: number, flags = 0): Uint8Array[] {
@@ -58,7 +97,7 @@ function noteFrame(text: string, correlation: number, flags = 0): Uint8Array[] {
 }
 
 test("disconnects a peer that does not finish the handshake in time", async () => {
-  const { fixture, raw } = await rawPeer();
+  const raw = await rawPeer();
   await fixture.advanceClock(HANDSHAKE_TIMEOUT_MS - 100);
   expect(raw.closeReason).toBeUndefined();
   await fixture.advanceClock(200);
@@ -66,15 +105,15 @@ test("disconnects a peer that does not finish the handshake in time", async () =
 });
 
 test("a message before the handshake closes the connection unhandled", async () => {
-  const { fixture, b, raw } = await rawPeer();
-  raw.write(noteFrame("let me in", 0));
+  const raw = await rawPeer();
+  raw.write(noteFrame("unauthenticated", 0));
   await fixture.advanceClock(10);
   expect(raw.closeReason).toBeDefined();
   expect(b.events).toEqual([]);
 });
 
 test("rejects an oversized frame before authentication", async () => {
-  const { fixture, raw } = await rawPeer();
+  const raw = await rawPeer();
   const header = { flags: 0, correlation: 0, timeoutMs: 0 };
   raw.write(
     encodeFrame(header, (out) => {
@@ -92,7 +131,7 @@ test.each([
   ["a handshake frame", () => encodeHeaderOnly(TRANSPORT_FRAMES.HELLO)],
   ["garbage", () => [new Uint8Array(48).fill(1)]],
 ])("%s after the handshake closes the connection", async (_, chunks) => {
-  const { fixture, b, raw } = await authenticatedPeer();
+  const raw = await authenticatedPeer();
   raw.write(chunks());
   await fixture.advanceClock(10);
   expect(raw.closeReason).toBeDefined();
@@ -100,7 +139,7 @@ test.each([
 });
 
 test("a duplicate correlation ID closes the connection", async () => {
-  const { fixture, b, raw } = await authenticatedPeer();
+  const raw = await authenticatedPeer();
   b.handleRequest = NEVER;
   raw.write([...noteFrame("x", 1), ...noteFrame("y", 1)]);
   await fixture.advanceClock(10);
@@ -108,7 +147,7 @@ test("a duplicate correlation ID closes the connection", async () => {
 });
 
 test("ignores a response to an unknown request", async () => {
-  const { fixture, raw } = await authenticatedPeer();
+  const raw = await authenticatedPeer();
   raw.write([...noteFrame("late", 99, 1), ...noteFrame("hello", 1)]);
   await fixture.advanceClock(10);
   expect(raw.closeReason).toBeUndefined();
@@ -116,27 +155,18 @@ test("ignores a response to an unknown request", async () => {
 });
 
 test("returns a handler's ClusterError with its code, message and peer", async () => {
-  const fixture = new MessengerFixture();
-  const { a } = await fixture.pair();
-  let error: unknown;
-  a.messenger.request(B, note("refuse")).catch((reason: unknown) => {
-    error = reason;
-  });
-  await fixture.advanceClock(10);
+  const request = a.messenger.request(B, note("fail"));
+  const error = await fixture.runUntilSettled(request.catch((reason: unknown) => reason));
   expect(error).toBeInstanceOf(ClusterError);
   expect(error).toMatchObject({ code: "STORE_FULL", message: "osd.2 (b:6800): disk full" });
 });
 
 test("cancelling rejects at once, aborts the remote handler and drops its response", async () => {
-  const fixture = new MessengerFixture();
-  const { a, b } = await fixture.pair();
   let signal: AbortSignal | undefined;
-  let finish = (): void => {};
+  const latch = new Latch();
   b.handleRequest = (_, context) => {
     signal = context.signal;
-    return new Promise((resolve) => {
-      finish = () => resolve(note("unwanted"));
-    });
+    return latch.released.then(() => note("unwanted"));
   };
   const controller = new AbortController();
   const request = a.messenger.request(B, note("x"), { signal: controller.signal });
@@ -146,14 +176,12 @@ test("cancelling rejects at once, aborts the remote handler and drops its respon
   expect(await fixture.runUntilSettled(request)).toBe("CANCELLED");
   await fixture.advanceClock(10);
   expect(signal?.aborted).toBe(true);
-  finish();
+  latch.release();
   await fixture.advanceClock(10);
   expect(a.events).toEqual(["connected osd.2"]);
 });
 
 test("propagates the caller's deadline to the handler", async () => {
-  const fixture = new MessengerFixture();
-  const { a, b } = await fixture.pair();
   let remainingMs = 0;
   b.handleRequest = async (_, context) => {
     remainingMs = context.deadlineMs - fixture.clock.nowMs();
@@ -165,8 +193,6 @@ test("propagates the caller's deadline to the handler", async () => {
 });
 
 test("a lost connection rejects requests and aborts their handlers", async () => {
-  const fixture = new MessengerFixture();
-  const { a, b } = await fixture.pair();
   let signal: AbortSignal | undefined;
   b.handleRequest = (_, context) => {
     signal = context.signal;
@@ -181,27 +207,27 @@ test("a lost connection rejects requests and aborts their handlers", async () =>
 });
 
 test("pauses reading when unfinished messages exceed the budget, and resumes later", async () => {
-  const fixture = new MessengerFixture();
-  const { a, b } = await fixture.pair();
-  const finish: (() => void)[] = [];
-  b.receive = () => new Promise((resolve) => finish.push(resolve));
+  fixture.faults.maxSegmentBytes = 64 << 10;
+  const resolvers: (() => void)[] = [];
+  b.receive = () => new Promise((resolve) => resolvers.push(resolve));
   const payload = new Uint8Array(4 << 20);
   const total = (2 * MAX_INBOUND_BYTES) / payload.byteLength;
   for (let count = 0; count < total; count++) {
     a.messenger.send(B, { ...note("big"), payload });
     await fixture.advanceClock(100);
   }
-  const handed = finish.length;
-  expect(handed).toBeLessThan(total);
-  expect(handed * payload.byteLength).toBeLessThanOrEqual(MAX_INBOUND_BYTES + payload.byteLength);
-  for (const each of finish) each();
+  const deliveredCount = resolvers.length;
+  expect(deliveredCount).toBeLessThan(total);
+  expect(deliveredCount * payload.byteLength).toBeLessThanOrEqual(
+    MAX_INBOUND_BYTES + payload.byteLength,
+  );
+  for (const each of resolvers) each();
   await fixture.advanceClock(1_000);
-  expect(finish.length).toBeGreaterThan(handed);
+  expect(resolvers.length).toBeGreaterThan(deliveredCount);
 });
 
 test("backpressure does not time out the connection", async () => {
-  const fixture = new MessengerFixture();
-  const { a, b } = await fixture.pair();
+  fixture.faults.maxSegmentBytes = 64 << 10;
   b.receive = NEVER;
   const payload = new Uint8Array(8 << 20);
   for (let count = 0; count < 6; count++) {
@@ -213,29 +239,30 @@ test("backpressure does not time out the connection", async () => {
 });
 
 test("bounds the memory for a peer that reads no responses, then disconnects it", async () => {
-  const { fixture, b, raw } = await authenticatedPeer();
-  let responded = 0;
+  const raw = await authenticatedPeer();
+  let responseCount = 0;
   const payload = new Uint8Array(1 << 20);
   b.handleRequest = async () => {
-    responded += 1;
-    return { ...note("much"), payload };
+    responseCount += 1;
+    return { ...note("large"), payload };
   };
   raw.pause();
   for (let correlation = 1; correlation <= 2_000; correlation++) {
-    raw.write(noteFrame("give me much", correlation));
+    raw.write(noteFrame("large response", correlation));
   }
   await fixture.advanceClock(1_000);
-  expect(responded).toBeGreaterThan(30);
-  expect(responded).toBeLessThanOrEqual(MAX_CONCURRENT_REQUESTS + 2 * (MAX_OUTBOUND_BYTES >> 20));
+  expect(responseCount).toBeGreaterThan(30);
+  expect(responseCount).toBeLessThanOrEqual(
+    MAX_CONCURRENT_REQUESTS + 2 * (MAX_OUTBOUND_BYTES >> 20),
+  );
   await fixture.advanceClock(IDLE_TIMEOUT_MS + 2_000);
   expect(b.events.at(-1)).toBe("lost osd.1");
 });
 
 test("two peers that saturate each other with requests do not deadlock", async () => {
-  const fixture = new MessengerFixture();
-  const { a, b } = await fixture.pair();
+  fixture.faults.maxSegmentBytes = 64 << 10;
   const payload = new Uint8Array(8 << 20);
-  for (const member of [a, b]) member.handleRequest = async () => ({ ...note("much"), payload });
+  for (const member of [a, b]) member.handleRequest = async () => ({ ...note("large"), payload });
   await fixture.request(a, B, "hello");
   // B has no route to A, so both directions share one connection.
   const sendRequest = (from: Member, to: PeerName) =>
@@ -248,8 +275,6 @@ test("two peers that saturate each other with requests do not deadlock", async (
 });
 
 test("truncates a long error message without splitting a surrogate pair", async () => {
-  const fixture = new MessengerFixture();
-  const { a, b } = await fixture.pair();
   b.handleRequest = async () => {
     throw new ClusterError("STORE_FAILED", `${"x".repeat(2047)}\u{1f4a5} and more`);
   };
@@ -258,12 +283,10 @@ test("truncates a long error message without splitting a surrogate pair", async 
 });
 
 test("peers with incompatible features cannot connect", async () => {
-  const fixture = new MessengerFixture();
-  const b = fixture.member(B, { features: ["erasure"], requiredFeatures: ["erasure"] });
-  const a = fixture.member(peerName("osd.3"));
-  await fixture.runUntilSettled(b.messenger.listen(B_ADDRESS));
-  a.messenger.route(B, B_ADDRESS);
-  expect(await fixture.request(a, B, "hello")).toBe("UNREACHABLE");
+  const name = peerName("osd.3");
+  const strictPeer = fixture.member(name, { features: ["erasure"], requiredFeatures: ["erasure"] });
+  a.messenger.route(name, await fixture.runUntilSettled(strictPeer.messenger.listen("c:6800")));
+  expect(await fixture.request(a, name, "hello")).toBe("UNREACHABLE");
 });
 
 function encodeHeaderOnly(type: number): Uint8Array[] {

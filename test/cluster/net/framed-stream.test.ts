@@ -38,8 +38,8 @@ function frameOf(type: number): Uint8Array {
   return chunks[0] as Uint8Array;
 }
 
-/** Timers fire late by the fraction `latenessShare` of their allowed slack. */
-function setUp({ latenessShare = 0 } = {}) {
+/** Timers fire late by the fraction `slackUsed` of their allowed slack. */
+function setUp({ slackUsed = 0, onFrame = (): void => {} } = {}) {
   const scheduler = new Scheduler();
   const clock = new Incarnation({
     scheduler,
@@ -49,109 +49,109 @@ function setUp({ latenessShare = 0 } = {}) {
     },
   });
   const after = clock.after.bind(clock);
-  clock.after = (delayMs, callback, slackMs = 0) =>
-    after(delayMs + slackMs * latenessShare, callback);
+  clock.after = (delayMs, callback, slackMs = 0) => after(delayMs + slackMs * slackUsed, callback);
   const stream = new FakeStream();
   const frames: Frame[] = [];
-  const closed: string[] = [];
+  const closeReasons: string[] = [];
   const framed = new FramedStream(stream, LIMITS, clock, {
     frame: (frame) => {
       frames.push(frame);
+      onFrame();
     },
     drained: () => {},
-    closed: (reason) => closed.push(reason),
+    closed: (reason) => closeReasons.push(reason),
   });
   framed.start();
-  const passMs = (ms: number) => scheduler.run(() => false, scheduler.nowMs + ms);
-  const arrive = (bytes: Uint8Array) => stream.handler?.data(bytes);
-  return { clock, stream, framed, frames, closed, passMs, arrive };
+  const advanceClock = (ms: number) => scheduler.run(() => false, scheduler.nowMs + ms);
+  const receive = (bytes: Uint8Array) => stream.handler?.data(bytes);
+  return { clock, stream, framed, frames, closeReasons, advanceClock, receive };
 }
 
 test("batches the frames of one event loop iteration into one write", async () => {
-  const { framed, stream, passMs } = setUp();
+  const { framed, stream, advanceClock } = setUp();
   framed.write([frameOf(300)]);
   framed.write([frameOf(301), frameOf(302)]);
   expect(stream.log).toEqual([]);
   expect(framed.queuedBytes).toBe(3 * 48);
-  await passMs(1);
+  await advanceClock(1);
   expect(stream.log).toEqual(["write 3"]);
   expect(framed.queuedBytes).toBe(0);
 });
 
 test("flushes early when many frames are pending", async () => {
-  const { framed, stream, passMs } = setUp();
+  const { framed, stream, advanceClock } = setUp();
   for (let count = 0; count < 10; count++) framed.write([frameOf(300)]);
   expect(stream.log).toEqual(["write 8"]);
-  await passMs(1);
+  await advanceClock(1);
   expect(stream.log).toEqual(["write 8", "write 2"]);
 });
 
 test("delivers frames individually and hides pings", () => {
-  const { frames, arrive } = setUp();
+  const { frames, receive } = setUp();
   const bytes = new Uint8Array([
     ...frameOf(300),
     ...frameOf(TRANSPORT_FRAMES.PING),
     ...frameOf(301),
   ]);
-  arrive(bytes.subarray(0, 60));
-  arrive(bytes.subarray(60));
+  receive(bytes.subarray(0, 60));
+  receive(bytes.subarray(60));
   expect(frames.map((frame) => frame.type)).toEqual([300, 301]);
 });
 
 test("sends keepalives when idle", async () => {
-  const { stream, arrive, passMs } = setUp();
+  const { stream, receive, advanceClock } = setUp();
   for (let count = 0; count < 20; count++) {
-    await passMs(KEEPALIVE_MS);
-    arrive(frameOf(TRANSPORT_FRAMES.PING));
+    await advanceClock(KEEPALIVE_MS);
+    receive(frameOf(TRANSPORT_FRAMES.PING));
     expect(stream.log.length).toBeGreaterThan(count);
   }
 });
 
 test("sends a keepalive in time even if timers use all their slack", async () => {
-  const { framed, stream, passMs } = setUp({ latenessShare: 1 });
+  const { framed, stream, advanceClock } = setUp({ slackUsed: 1 });
   // The next check is less than half a keepalive interval away.
-  await passMs(KEEPALIVE_MS + 10);
+  await advanceClock(KEEPALIVE_MS + 10);
   framed.write([frameOf(300)]);
-  await passMs(1);
+  await advanceClock(1);
   const sentCount = stream.log.length;
-  await passMs(KEEPALIVE_MS);
+  await advanceClock(KEEPALIVE_MS);
   expect(stream.log.length).toBe(sentCount + 1);
 });
 
 test("sends no keepalive while output is queued", async () => {
-  const { stream, arrive, passMs } = setUp();
+  const { stream, receive, advanceClock } = setUp();
   stream.queuedBytes = 10;
   for (let count = 0; count < 5; count++) {
-    await passMs(KEEPALIVE_MS);
-    arrive(frameOf(TRANSPORT_FRAMES.PING));
+    await advanceClock(KEEPALIVE_MS);
+    receive(frameOf(TRANSPORT_FRAMES.PING));
   }
   expect(stream.log).toEqual([]);
 });
 
 test("times out a silent peer", async () => {
-  const { closed, stream, passMs } = setUp();
-  await passMs(IDLE_TIMEOUT_MS - 10);
-  expect(closed).toEqual([]);
-  await passMs(KEEPALIVE_MS);
-  expect(closed).toEqual([`the peer sent nothing for ${IDLE_TIMEOUT_MS} ms`]);
+  const { closeReasons, stream, advanceClock } = setUp();
+  await advanceClock(IDLE_TIMEOUT_MS - 10);
+  expect(closeReasons).toEqual([]);
+  await advanceClock(KEEPALIVE_MS);
+  expect(closeReasons).toEqual([`the peer sent nothing for ${IDLE_TIMEOUT_MS} ms`]);
   expect(stream.log.at(-1)).toBe("destroy");
 });
 
 test("times out a silent peer even if timers use all their slack", async () => {
-  const { closed, passMs } = setUp({ latenessShare: 1 });
-  await passMs(IDLE_TIMEOUT_MS + KEEPALIVE_MS);
-  expect(closed.length).toBe(1);
+  const { closeReasons, advanceClock } = setUp({ slackUsed: 1 });
+  await advanceClock(IDLE_TIMEOUT_MS + KEEPALIVE_MS);
+  expect(closeReasons.length).toBe(1);
 });
 
 test("suspends the idle timeout while reading is paused, and restarts it afterwards", async () => {
-  const { framed, closed, stream, passMs } = setUp();
+  const { framed, closeReasons, stream, advanceClock } = setUp();
   framed.setReading(false);
-  await passMs(10 * IDLE_TIMEOUT_MS);
+  await advanceClock(10 * IDLE_TIMEOUT_MS);
   framed.setReading(true);
-  await passMs(IDLE_TIMEOUT_MS - 10);
-  expect(closed).toEqual([]);
-  await passMs(KEEPALIVE_MS);
-  expect(closed.length).toBe(1);
+  await advanceClock(IDLE_TIMEOUT_MS - 10);
+  expect(closeReasons).toEqual([]);
+  await advanceClock(KEEPALIVE_MS);
+  expect(closeReasons.length).toBe(1);
   expect(stream.log.filter((line) => line === "pause" || line === "resume")).toEqual([
     "pause",
     "resume",
@@ -159,87 +159,71 @@ test("suspends the idle timeout while reading is paused, and restarts it afterwa
 });
 
 test("while paused, times out a peer that consumes no output", async () => {
-  const { framed, closed, stream, passMs } = setUp();
+  const { framed, closeReasons, stream, advanceClock } = setUp();
   framed.setReading(false);
   framed.write([frameOf(300)]);
-  await passMs(1);
+  await advanceClock(1);
   stream.queuedBytes = 48;
-  await passMs(IDLE_TIMEOUT_MS - 100);
+  await advanceClock(IDLE_TIMEOUT_MS - 100);
   stream.queuedBytes = 40; // The peer made progress.
-  await passMs(IDLE_TIMEOUT_MS - 100);
-  expect(closed).toEqual([]);
-  await passMs(2 * KEEPALIVE_MS);
-  expect(closed).toEqual([`the peer read nothing for ${IDLE_TIMEOUT_MS} ms`]);
+  await advanceClock(IDLE_TIMEOUT_MS - 100);
+  expect(closeReasons).toEqual([]);
+  await advanceClock(2 * KEEPALIVE_MS);
+  expect(closeReasons).toEqual([`the peer read nothing for ${IDLE_TIMEOUT_MS} ms`]);
 });
 
 test("holds back buffered frames while paused", async () => {
-  const { framed, frames, arrive, passMs } = setUp();
+  const { framed, frames, receive, advanceClock } = setUp();
   framed.setReading(false);
-  arrive(new Uint8Array([...frameOf(300), ...frameOf(301)]));
-  await passMs(10);
+  receive(new Uint8Array([...frameOf(300), ...frameOf(301)]));
+  await advanceClock(10);
   expect(frames).toEqual([]);
   framed.setReading(true);
-  await passMs(10);
+  await advanceClock(10);
   expect(frames.map((frame) => frame.type)).toEqual([300, 301]);
 });
 
 test("ignores writes after end", async () => {
-  const { framed, stream, passMs } = setUp();
+  const { framed, stream, advanceClock } = setUp();
   framed.write([frameOf(300)]);
   framed.end();
   framed.write([frameOf(301)]);
   framed.end();
-  await passMs(10 * KEEPALIVE_MS);
+  await advanceClock(10 * KEEPALIVE_MS);
   expect(stream.log.filter((line) => line !== "destroy")).toEqual(["write 1", "end"]);
 });
 
 test("does not count a local stall against the peer", async () => {
-  const { clock, closed, arrive, passMs } = setUp();
-  await passMs(1_000);
+  const { clock, closeReasons, receive, advanceClock } = setUp();
+  await advanceClock(1_000);
   clock.stop();
-  await passMs(20_000);
+  await advanceClock(20_000);
   clock.resume();
-  await passMs(1_000);
-  expect(closed).toEqual([]);
-  arrive(frameOf(TRANSPORT_FRAMES.PING));
-  await passMs(IDLE_TIMEOUT_MS + KEEPALIVE_MS);
-  expect(closed.length).toBe(1);
+  await advanceClock(1_000);
+  expect(closeReasons).toEqual([]);
+  receive(frameOf(TRANSPORT_FRAMES.PING));
+  await advanceClock(IDLE_TIMEOUT_MS + KEEPALIVE_MS);
+  expect(closeReasons.length).toBe(1);
 });
 
 test("closes with a protocol error on garbage", () => {
-  const { closed, arrive } = setUp();
-  arrive(new Uint8Array(48));
-  expect(closed).toEqual([expect.stringMatching(/protocol error: bad magic number/)]);
+  const { closeReasons, receive } = setUp();
+  receive(new Uint8Array(48));
+  expect(closeReasons).toEqual([expect.stringMatching(/protocol error: bad magic number/)]);
 });
 
 test("close flushes pending frames and notifies once", () => {
-  const { framed, closed, stream } = setUp();
+  const { framed, closeReasons, stream } = setUp();
   framed.write([frameOf(300)]);
   framed.close("enough");
   framed.close("again");
   framed.write([frameOf(301)]);
   expect(stream.log).toEqual(["write 1", "destroy"]);
-  expect(closed).toEqual(["enough"]);
+  expect(closeReasons).toEqual(["enough"]);
 });
 
 test("delivers no more frames after the handler closes the stream", () => {
-  const scheduler = new Scheduler();
-  const clock = new Incarnation({
-    scheduler,
-    skew: { startMs: 0, driftPpm: 0, wallOffsetMs: 0 },
-    onError: () => {},
-  });
-  const stream = new FakeStream();
-  let count = 0;
-  const framed: FramedStream = new FramedStream(stream, LIMITS, clock, {
-    frame: () => {
-      count += 1;
-      framed.close("enough");
-    },
-    drained: () => {},
-    closed: () => {},
-  });
-  framed.start();
-  stream.handler?.data(new Uint8Array([...frameOf(300), ...frameOf(301)]));
-  expect(count).toBe(1);
+  const { framed, frames, receive } = setUp({ onFrame: (): void => framed.close("enough") });
+  receive(new Uint8Array([...frameOf(300), ...frameOf(301)]));
+  expect(frames).toHaveLength(1);
 });

@@ -36,10 +36,7 @@ export interface Member {
   readonly messenger: Messenger<Note>;
   /** Logged events, such as "note osd.1: text", "connected osd.1" and "lost osd.1". */
   readonly events: string[];
-  /**
-   * The request handler, which tests may replace. By default it upper-cases the text, and fails on
-   * "refuse".
-   */
+  /** The request handler; tests may replace it. It upper-cases the text, and fails on "fail". */
   handleRequest: (
     received: InboundMessage<Note>,
     context: RequestContext,
@@ -51,12 +48,13 @@ export class MessengerFixture {
   readonly scheduler = new Scheduler();
   readonly clock = virtualClock(this.scheduler);
   readonly network: SimStreamNetwork;
+  /** Small segments exercise reassembly. Tests that send a lot of data raise the size. */
+  readonly faults = { ...NO_STREAM_FAULTS, maxSegmentBytes: 1000 };
   readonly #prng = createPrng(7);
 
   constructor() {
-    const { scheduler } = this;
+    const { scheduler, faults } = this;
     const trace = { record: () => {} };
-    const faults = { ...NO_STREAM_FAULTS, maxSegmentBytes: 1000 };
     this.network = new SimStreamNetwork({ scheduler, prng: this.#prng, trace, faults });
   }
 
@@ -94,7 +92,7 @@ export class MessengerFixture {
         events.push(`note ${from}: ${message.text}`);
       },
       handleRequest: async ({ message }) => {
-        if (message.text === "refuse") throw new ClusterError("STORE_FULL", "disk full");
+        if (message.text === "fail") throw new ClusterError("STORE_FULL", "disk full");
         return note(message.text.toUpperCase());
       },
     };

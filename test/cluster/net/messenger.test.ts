@@ -1,7 +1,8 @@
 import { randomBytes } from "node:crypto";
-import { describe, expect, test } from "vitest";
+import { beforeEach, describe, expect, onTestFinished, test } from "vitest";
 import { type PeerName, peerName } from "../../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
+import { Latch } from "../../../cluster/base/waiters.ts";
 import { controllerRegistry } from "../../../cluster/message/controller.ts";
 import { KEEPALIVE_MS } from "../../../cluster/net/framed-stream.ts";
 import { MAX_UNAUTHENTICATED_CONNECTIONS } from "../../../cluster/net/messenger.ts";
@@ -14,24 +15,34 @@ import {
   payloadSize,
   type TransportHandler,
 } from "../../../cluster/net/transport.ts";
-import {
-  createDeferredMessenger,
-  type DeferredMessenger,
-} from "../../../cluster/runtime/deferred-messenger.ts";
+import { createDeferredMessenger } from "../../../cluster/runtime/deferred-messenger.ts";
 import type { MessageOf, Registry } from "../../../cluster/wire/registry.ts";
-import { A, B, B_ADDRESS, MessengerFixture, note, noteRegistry } from "./messenger-fixture.ts";
+import {
+  A,
+  B,
+  B_ADDRESS,
+  type Member,
+  MessengerFixture,
+  note,
+  noteRegistry,
+} from "./messenger-fixture.ts";
+
+let fixture: MessengerFixture;
+let a: Member;
+let b: Member;
+
+beforeEach(async () => {
+  fixture = new MessengerFixture();
+  ({ a, b } = await fixture.pair());
+});
 
 test("a request gets the peer's response", async () => {
-  const fixture = new MessengerFixture();
-  const { a, b } = await fixture.pair();
   expect(await fixture.request(a, B, "hello")).toBe("HELLO");
   expect(a.events).toEqual(["connected osd.2"]);
   expect(b.events).toEqual(["connected osd.1"]);
 });
 
 test("payloads arrive intact across chunk boundaries", async () => {
-  const fixture = new MessengerFixture();
-  const { a, b } = await fixture.pair();
   const parts = [new Uint8Array(30_000).fill(1), new Uint8Array(70_000).fill(2)];
   b.handleRequest = async ({ payload }) =>
     note(`${payload.length} ${payload[29_999]} ${payload[30_000]}`);
@@ -42,8 +53,6 @@ test("payloads arrive intact across chunk boundaries", async () => {
 });
 
 test("one-way messages arrive in order, including those sent before connecting", async () => {
-  const fixture = new MessengerFixture();
-  const { a, b } = await fixture.pair();
   for (const text of ["1", "2", "3"]) expect(a.messenger.send(B, note(text))).toBe(true);
   await fixture.advanceClock(10);
   for (const text of ["4", "5"]) expect(a.messenger.send(B, note(text))).toBe(true);
@@ -53,8 +62,6 @@ test("one-way messages arrive in order, including those sent before connecting",
 });
 
 test("a peer without a route is reached over its inbound connection", async () => {
-  const fixture = new MessengerFixture();
-  const { a, b } = await fixture.pair();
   expect(b.messenger.send(A, note("too early"))).toBe(false);
   expect(await fixture.request(b, A, "too early")).toBe("UNREACHABLE");
   await fixture.request(a, B, "hello");
@@ -64,26 +71,19 @@ test("a peer without a route is reached over its inbound connection", async () =
 });
 
 test("rejects a peer with a different cluster key before any handler runs", async () => {
-  const fixture = new MessengerFixture();
-  const b = fixture.member(B);
   const intruder = fixture.member(A, { clusterKey: new Uint8Array(32).fill(9) });
-  await fixture.runUntilSettled(b.messenger.listen(B_ADDRESS));
   intruder.messenger.route(B, B_ADDRESS);
-  expect(await fixture.request(intruder, B, "let me in")).toBe("UNREACHABLE");
+  expect(await fixture.request(intruder, B, "unauthenticated")).toBe("UNREACHABLE");
   expect([...b.events, ...intruder.events]).toEqual([]);
 });
 
 test("rejects a different peer at the expected address", async () => {
-  const fixture = new MessengerFixture();
-  const { a } = await fixture.pair();
   const other = peerName("osd.7");
   a.messenger.route(other, B_ADDRESS);
-  expect(await fixture.request(a, other, "are you osd.7?")).toBe("UNREACHABLE");
+  expect(await fixture.request(a, other, "wrong peer")).toBe("UNREACHABLE");
 });
 
 test("changing a route closes the old connection and uses the new address", async () => {
-  const fixture = new MessengerFixture();
-  const { a, b } = await fixture.pair();
   await fixture.request(a, B, "hello");
   const waiting = a.messenger.request(B, note("no response"));
   b.handleRequest = () => new Promise(() => {});
@@ -95,8 +95,6 @@ test("changing a route closes the old connection and uses the new address", asyn
 });
 
 test("a peer whose route was removed is unreachable", async () => {
-  const fixture = new MessengerFixture();
-  const { a } = await fixture.pair();
   await fixture.request(a, B, "hello");
   a.messenger.route(B, undefined);
   await fixture.advanceClock(10);
@@ -105,26 +103,19 @@ test("a peer whose route was removed is unreachable", async () => {
 });
 
 test("close finishes running requests and rejects new ones", async () => {
-  const fixture = new MessengerFixture();
-  const { a, b } = await fixture.pair();
-  let finish = (): void => {};
-  b.handleRequest = () =>
-    new Promise((resolve) => {
-      finish = () => resolve(note("in time"));
-    });
+  const latch = new Latch();
+  b.handleRequest = () => latch.released.then(() => note("in time"));
   const running = a.messenger.request(B, note("slow"));
   await fixture.advanceClock(10);
   const closed = b.messenger.close();
   expect(await fixture.request(a, B, "too late")).toBe("INTERRUPTED");
-  finish();
+  latch.release();
   expect(await fixture.runUntilSettled(running)).toMatchObject({ message: { text: "in time" } });
   expect(await fixture.runUntilSettled(closed)).toBeUndefined();
   expect(a.events.at(-1)).toBe("lost osd.2");
 });
 
 test("a running handler can still send requests during close", async () => {
-  const fixture = new MessengerFixture();
-  const { a, b } = await fixture.pair();
   const client = fixture.member(peerName("client.1"));
   await fixture.runUntilSettled(a.messenger.listen("a:6800"));
   client.messenger.route(A, "a:6800");
@@ -132,27 +123,22 @@ test("a running handler can still send requests during close", async () => {
     const response = await a.messenger.request(B, note(message.text));
     return note(`B said ${response.message.text}`);
   };
-  let finish = (): void => {};
-  b.handleRequest = () =>
-    new Promise((resolve) => {
-      finish = () => resolve(note("yes"));
-    });
+  const latch = new Latch();
+  b.handleRequest = () => latch.released.then(() => note("yes"));
   const pending = client.messenger.request(A, note("is B there?"));
   await fixture.advanceClock(50);
   const closed = a.messenger.close();
   await fixture.advanceClock(50);
-  finish();
+  latch.release();
   expect(await fixture.runUntilSettled(pending)).toMatchObject({ message: { text: "B said yes" } });
   expect(await fixture.runUntilSettled(closed)).toBeUndefined();
 });
 
 test("close flushes a large response, even if another request arrives", async () => {
-  const fixture = new MessengerFixture();
-  const { a, b } = await fixture.pair();
   await fixture.request(a, B, "hello");
   const payload = new Uint8Array(12 << 20);
   b.handleRequest = async () => ({ ...note("large"), payload });
-  const large = a.messenger.request(B, note("give me much"));
+  const large = a.messenger.request(B, note("large response"));
   await fixture.advanceClock(1);
   const closed = b.messenger.close();
   const late = fixture.runUntilSettled(a.messenger.request(B, note("too late")));
@@ -162,8 +148,6 @@ test("close flushes a large response, even if another request arrives", async ()
 });
 
 test("close does not wait for a handshake in progress", async () => {
-  const fixture = new MessengerFixture();
-  const { a } = await fixture.pair();
   a.messenger.send(B, note("x"));
   await fixture.advanceClock(0.6); // Connected, but the handshake is not complete.
   fixture.network.partition([[A], [B]], "symmetric");
@@ -176,16 +160,12 @@ test("close does not wait for a handshake in progress", async () => {
 });
 
 test("close is idempotent", async () => {
-  const fixture = new MessengerFixture();
-  const { a } = await fixture.pair();
   await fixture.request(a, B, "hello");
   const both = [a.messenger.close(), a.messenger.close()];
   expect(await fixture.runUntilSettled(Promise.all(both))).toEqual([undefined, undefined]);
 });
 
 test("idle unauthenticated connections do not lock out peers", async () => {
-  const fixture = new MessengerFixture();
-  const { a, b } = await fixture.pair();
   const intruder = fixture.network.host(peerName("client.bad"));
   const closed: number[] = [];
   for (let count = 0; count < MAX_UNAUTHENTICATED_CONNECTIONS + 50; count++) {
@@ -201,8 +181,6 @@ test("idle unauthenticated connections do not lock out peers", async () => {
 });
 
 test("an oversized message throws in the sender without affecting other requests", async () => {
-  const fixture = new MessengerFixture();
-  const { a } = await fixture.pair();
   await fixture.request(a, B, "hello");
   const other = a.messenger.request(B, note("small"));
   const payload = new Uint8Array((16 << 20) + 1);
@@ -218,8 +196,6 @@ test("an oversized message throws in the sender without affecting other requests
 test.each([0, -5, Number.NaN, Number.POSITIVE_INFINITY, 2 ** 33])(
   "a request timeout of %d ms fails an assertion",
   async (timeoutMs) => {
-    const fixture = new MessengerFixture();
-    const { a } = await fixture.pair();
     expect(() => a.messenger.request(B, note("x"), { timeoutMs })).toThrow(
       /request timeout must be/,
     );
@@ -227,8 +203,6 @@ test.each([0, -5, Number.NaN, Number.POSITIVE_INFINITY, 2 ** 33])(
 );
 
 test("close abandons a hung request after the grace period", async () => {
-  const fixture = new MessengerFixture();
-  const { a, b } = await fixture.pair();
   b.handleRequest = () => new Promise(() => {});
   const hanging = a.messenger.request(B, note("slow"));
   await fixture.advanceClock(10);
@@ -239,8 +213,6 @@ test("close abandons a hung request after the grace period", async () => {
 });
 
 test("an unexpected handler error terminates the process", async () => {
-  const fixture = new MessengerFixture();
-  const { a, b } = await fixture.pair();
   b.handleRequest = async () => {
     throw new TypeError("oops");
   };
@@ -250,12 +222,10 @@ test("an unexpected handler error terminates the process", async () => {
 });
 
 test("keepConnected receives keepalives from a peer that has paused reading", async () => {
-  const fixture = new MessengerFixture();
-  const { a, b } = await fixture.pair();
-  let started = 0;
+  let startedCount = 0;
   b.handleRequest = () =>
     new Promise(() => {
-      started += 1;
+      startedCount += 1;
     });
   expect(a.messenger.keepConnected(B)).toBeUndefined();
   for (let index = 0; index < 2 * MAX_CONCURRENT_REQUESTS; index++) {
@@ -265,12 +235,10 @@ test("keepConnected receives keepalives from a peer that has paused reading", as
     await fixture.advanceClock(1_000);
     expect(a.messenger.keepConnected(B)).toBeGreaterThan(fixture.scheduler.nowMs - KEEPALIVE_MS);
   }
-  expect(started).toBe(MAX_CONCURRENT_REQUESTS);
+  expect(startedCount).toBe(MAX_CONCURRENT_REQUESTS);
 });
 
 test("canConnect requires a handshake with the named peer and closes its connection", async () => {
-  const fixture = new MessengerFixture();
-  const { a, b } = await fixture.pair();
   expect(await fixture.runUntilSettled(a.messenger.canConnect(B, B_ADDRESS, 1_000))).toBe(true);
   await fixture.advanceClock(100);
   expect(b.messenger.send(A, note("no connection is left"))).toBe(false);
@@ -308,84 +276,70 @@ describe("a deferred messenger", () => {
 
   const KEY = new Uint8Array(randomBytes(32));
 
-  interface ObservedMessenger extends DeferredMessenger<Message> {
-    /** Resolves when the first message has been decoded. */
-    readonly arrival: Promise<void>;
-  }
-
-  function createMessenger(name: PeerName): ObservedMessenger {
+  /** `arrival` resolves when the first message has been decoded. */
+  function createMessenger(name: PeerName) {
     const fail = (error: unknown): never => {
       throw error;
     };
-    let arrived = (): void => {};
-    const arrival = new Promise<void>((resolve) => {
-      arrived = resolve;
-    });
+    const arrival = new Latch();
     const registry: Registry<Message> = {
       ...controllerRegistry,
       decode: (id, control) => {
-        arrived();
+        arrival.release();
         return controllerRegistry.decode(id, control);
       },
     };
-    const made = createDeferredMessenger({
+    const deferred = createDeferredMessenger({
       name,
       clusterKey: KEY,
       registry,
       log: SILENT_LOG,
       fail,
     });
-    return { ...made, arrival };
+    onTestFinished(() => deferred.messenger.close(0));
+    return { ...deferred, arrival: arrival.released };
   }
 
   test("a request that arrives before attach waits for the handler", async () => {
     const osd = peerName("osd.1");
     const [server, client] = [createMessenger(osd), createMessenger(peerName("client.a"))];
-    try {
-      client.messenger.route(osd, await server.messenger.listen("127.0.0.1:0"));
-      const request = () => client.messenger.request(osd, { message: { type: "queryStatus" } });
-      const first = request();
-      await server.arrival;
-      const seen: string[] = [];
-      const handler: TransportHandler<Message> = {
-        receive: () => {},
-        handleRequest: async ({ message }) => {
-          seen.push(message.type);
-          return { message: { type: "notController" } };
-        },
-      };
-      expect(server.attach(handler)).toBe(server.messenger);
-      expect((await first).message.type).toBe("notController");
-      expect((await request()).message.type).toBe("notController");
-      expect(seen).toEqual(["queryStatus", "queryStatus"]);
-    } finally {
-      await Promise.all([server.messenger.close(0), client.messenger.close(0)]);
-    }
+    client.messenger.route(osd, await server.messenger.listen("127.0.0.1:0"));
+    const request = () => client.messenger.request(osd, { message: { type: "queryStatus" } });
+    const first = request();
+    await server.arrival;
+    const requestTypes: string[] = [];
+    const handler: TransportHandler<Message> = {
+      receive: () => {},
+      handleRequest: async ({ message }) => {
+        requestTypes.push(message.type);
+        return { message: { type: "notController" } };
+      },
+    };
+    expect(server.attach(handler)).toBe(server.messenger);
+    expect((await first).message.type).toBe("notController");
+    expect((await request()).message.type).toBe("notController");
+    expect(requestTypes).toEqual(["queryStatus", "queryStatus"]);
   });
 
   test("one-way messages are handled once, before or after attach", async () => {
     const osd = peerName("osd.1");
     const [receiver, sender] = [createMessenger(osd), createMessenger(peerName("client.a"))];
-    try {
-      sender.messenger.route(osd, await receiver.messenger.listen("127.0.0.1:0"));
-      const send = () => sender.messenger.send(osd, { message: { type: "queryHealth" } });
-      let count = 0;
-      send();
-      await receiver.arrival;
-      const both = new Promise<void>((resolve) => {
-        receiver.attach({
-          receive: () => {
-            count += 1;
-            if (count === 1) send();
-            else resolve();
-          },
-          handleRequest: () => Promise.reject(new Error("unexpected request")),
-        });
+    sender.messenger.route(osd, await receiver.messenger.listen("127.0.0.1:0"));
+    const send = () => sender.messenger.send(osd, { message: { type: "queryHealth" } });
+    let count = 0;
+    send();
+    await receiver.arrival;
+    const both = new Promise<void>((resolve) => {
+      receiver.attach({
+        receive: () => {
+          count += 1;
+          if (count === 1) send();
+          else resolve();
+        },
+        handleRequest: () => Promise.reject(new Error("unexpected request")),
       });
-      await both;
-      expect(count).toBe(2);
-    } finally {
-      await Promise.all([receiver.messenger.close(0), sender.messenger.close(0)]);
-    }
+    });
+    await both;
+    expect(count).toBe(2);
   });
 });

@@ -1,17 +1,16 @@
-import { expect, test } from "vitest";
+import { beforeEach, expect, test } from "vitest";
 import { peerName } from "../../../cluster/base/ids.ts";
+import { Latch } from "../../../cluster/base/waiters.ts";
 import { MAX_OUTBOUND_BYTES } from "../../../cluster/net/connection.ts";
 import { A, B, B_ADDRESS, MessengerFixture, note } from "./messenger-fixture.ts";
 
-test("queued requests fail with UNREACHABLE when the dial fails", async () => {
-  const fixture = new MessengerFixture();
-  const a = fixture.member(A);
-  a.messenger.route(B, B_ADDRESS);
-  expect(await fixture.request(a, B, "ping")).toBe("UNREACHABLE");
+let fixture: MessengerFixture;
+
+beforeEach(() => {
+  fixture = new MessengerFixture();
 });
 
-test("redials until the peer is up", async () => {
-  const fixture = new MessengerFixture();
+test("fails queued requests with UNREACHABLE, and redials until the peer is up", async () => {
   const [a, b] = [fixture.member(A), fixture.member(B)];
   a.messenger.route(B, B_ADDRESS);
   expect(await fixture.request(a, B, "ping")).toBe("UNREACHABLE");
@@ -22,20 +21,12 @@ test("redials until the peer is up", async () => {
 });
 
 test("backs off exponentially, up to 5 s", async () => {
-  const fixture = new MessengerFixture();
-  const host = fixture.network.host(B);
-  const attempts: number[] = [];
-  await fixture.runUntilSettled(
-    host.listen(B_ADDRESS, (stream) => {
-      attempts.push(fixture.scheduler.nowMs);
-      stream.destroy();
-    }),
-  );
+  const attempts = await recordDials(B_ADDRESS);
   const a = fixture.member(A);
   a.messenger.route(B, B_ADDRESS);
   a.messenger.send(B, note("x"));
   await fixture.advanceClock(60_000);
-  const pauses = attempts.slice(1).map((atMs, index) => atMs - (attempts[index] ?? 0));
+  const pauses = intervalsOf(attempts);
   expect(pauses[0]).toBeLessThan(60);
   expect(Math.max(...pauses)).toBeLessThan(5_010);
   expect(pauses.at(-1)).toBeGreaterThan(2_500);
@@ -43,7 +34,6 @@ test("backs off exponentially, up to 5 s", async () => {
 });
 
 test("an inbound connection from the peer resets the backoff", async () => {
-  const fixture = new MessengerFixture();
   const [a, b] = [fixture.member(A), fixture.member(B)];
   a.messenger.route(B, B_ADDRESS);
   a.messenger.send(B, note("x"));
@@ -51,13 +41,12 @@ test("an inbound connection from the peer resets the backoff", async () => {
   await fixture.runUntilSettled(a.messenger.listen("a:6800"));
   await fixture.runUntilSettled(b.messenger.listen(B_ADDRESS));
   b.messenger.route(A, "a:6800");
-  await fixture.request(b, A, "I am back");
+  await fixture.request(b, A, "restarted");
   await fixture.advanceClock(20);
   expect(await fixture.request(a, B, "welcome", 20)).toBe("WELCOME");
 });
 
 test("reconnects after a lost connection", async () => {
-  const fixture = new MessengerFixture();
   const { a } = await fixture.pair();
   await fixture.request(a, B, "hello");
   fixture.network.reset(A, B);
@@ -67,7 +56,6 @@ test("reconnects after a lost connection", async () => {
 });
 
 test("a queued request can be cancelled or time out", async () => {
-  const fixture = new MessengerFixture();
   const { a } = await fixture.pair();
   fixture.network.partition([[A], [B]], "symmetric");
   const controller = new AbortController();
@@ -82,7 +70,6 @@ test("a queued request can be cancelled or time out", async () => {
 });
 
 test("time spent waiting for the connection counts against the deadline", async () => {
-  const fixture = new MessengerFixture();
   const { a, b } = await fixture.pair();
   b.handleRequest = () => new Promise(() => {});
   fixture.network.partition([[A], [B]], "symmetric");
@@ -94,7 +81,6 @@ test("time spent waiting for the connection counts against the deadline", async 
 });
 
 test("when the queue is full, requests fail with OVERLOADED and messages are dropped", async () => {
-  const fixture = new MessengerFixture();
   const { a } = await fixture.pair();
   fixture.network.partition([[A], [B]], "symmetric");
   const payload = new Uint8Array(7 << 20);
@@ -103,12 +89,11 @@ test("when the queue is full, requests fail with OVERLOADED and messages are dro
     expect(a.messenger.send(B, { ...note("fits"), payload })).toBe(true);
   }
   expect(a.messenger.send(B, { ...note("dropped"), payload })).toBe(false);
-  const refused = a.messenger.request(B, { ...note("refused"), payload });
-  expect(await fixture.runUntilSettled(refused)).toBe("OVERLOADED");
+  const rejectedRequest = a.messenger.request(B, { ...note("refused"), payload });
+  expect(await fixture.runUntilSettled(rejectedRequest)).toBe("OVERLOADED");
 });
 
 test("the queue limit counts messages as well as payloads", async () => {
-  const fixture = new MessengerFixture();
   const { a } = await fixture.pair();
   fixture.network.partition([[A], [B]], "symmetric");
   const text = "x".repeat(3 << 20);
@@ -117,10 +102,9 @@ test("the queue limit counts messages as well as payloads", async () => {
 });
 
 test("keeps backing off from a peer that accepts and then drops", async () => {
-  const fixture = new MessengerFixture();
   const { a, b } = await fixture.pair();
   a.messenger.send(B, note("x"));
-  for (let second = 0; second < 300; second++) {
+  for (let round = 0; round < 300; round++) {
     await fixture.advanceClock(100);
     fixture.network.reset(A, B);
   }
@@ -129,45 +113,28 @@ test("keeps backing off from a peer that accepts and then drops", async () => {
 });
 
 test("backoff is jittered", async () => {
-  const fixture = new MessengerFixture();
-  const atMs = new Map<string, number[]>();
-  for (const name of ["b1:1", "b2:1"]) {
-    const host = fixture.network.host(B);
-    atMs.set(name, []);
-    await fixture.runUntilSettled(
-      host.listen(name, (stream) => {
-        atMs.get(name)?.push(fixture.scheduler.nowMs);
-        stream.destroy();
-      }),
-    );
-  }
+  const [first, second] = [await recordDials("b1:1"), await recordDials("b2:1")];
   const a = fixture.member(A);
   a.messenger.route(peerName("osd.8"), "b1:1");
   a.messenger.route(peerName("osd.9"), "b2:1");
   for (const name of ["osd.8", "osd.9"]) a.messenger.send(peerName(name), note("x"));
   await fixture.advanceClock(20_000);
-  const pausesOf = (name: string): number[] => {
-    const times = atMs.get(name) ?? [];
-    return times.slice(1).map((time, index) => time - (times[index] ?? 0));
-  };
-  const differences = pausesOf("b1:1").map((ms, index) =>
-    Math.abs(ms - (pausesOf("b2:1")[index] ?? 0)),
+  const secondPauses = intervalsOf(second);
+  const differences = intervalsOf(first).map((ms, index) =>
+    Math.abs(ms - (secondPauses[index] ?? 0)),
   );
   expect(Math.max(...differences)).toBeGreaterThan(100);
 });
 
 test("with a full send queue, drops messages and queues requests until the connection drains", async () => {
-  const fixture = new MessengerFixture();
+  fixture.faults.maxSegmentBytes = 64 << 10;
   const { a, b } = await fixture.pair();
   await fixture.request(a, B, "hello");
-  let release = (): void => {};
-  const gate = new Promise<void>((resolve) => {
-    release = resolve;
-  });
+  const latch = new Latch();
   let received = 0;
   b.receive = () => {
     received += 1;
-    return gate;
+    return latch.released;
   };
   const payload = new Uint8Array(16 << 20);
   let sent = 0;
@@ -177,9 +144,26 @@ test("with a full send queue, drops messages and queues requests until the conne
     expect(sent).toBeLessThan(20);
   }
   expect(sent).toBeGreaterThanOrEqual(4); // The sender's budget plus the receiver's.
-  const held = a.messenger.request(B, note("held"), { timeoutMs: 50_000 });
+  const queuedRequest = a.messenger.request(B, note("queued"), { timeoutMs: 50_000 });
   await fixture.advanceClock(3_000);
-  release();
-  expect(await fixture.runUntilSettled(held)).toMatchObject({ message: { text: "HELD" } });
+  latch.release();
+  expect(await fixture.runUntilSettled(queuedRequest)).toMatchObject({
+    message: { text: "QUEUED" },
+  });
   expect(received).toBe(sent);
 });
+
+/** Listens at `address`, drops every connection, and records when each one arrived. */
+async function recordDials(address: string): Promise<number[]> {
+  const dialsAtMs: number[] = [];
+  const listening = fixture.network.host(B).listen(address, (stream) => {
+    dialsAtMs.push(fixture.scheduler.nowMs);
+    stream.destroy();
+  });
+  await fixture.runUntilSettled(listening);
+  return dialsAtMs;
+}
+
+function intervalsOf(timesMs: readonly number[]): number[] {
+  return timesMs.slice(1).map((atMs, index) => atMs - (timesMs[index] ?? 0));
+}

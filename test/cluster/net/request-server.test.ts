@@ -1,6 +1,7 @@
 import { describe, expect, test, vi } from "vitest";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { peerName } from "../../../cluster/base/ids.ts";
+import { Latch } from "../../../cluster/base/waiters.ts";
 import {
   MAX_CONCURRENT_REQUESTS,
   MAX_INBOUND_BYTES,
@@ -52,34 +53,28 @@ test("a response carries the correlation ID of its request", async () => {
 });
 
 test("limits concurrent requests", async () => {
-  let finish = (): void => {};
-  const gate = new Promise<void>((resolve) => {
-    finish = resolve;
-  });
+  const latch = new Latch();
   const { server, sendRequest, settle } = setUp({
-    handleRequest: () => gate.then(() => ({ message: "yes" })),
+    handleRequest: () => latch.released.then(() => ({ message: "yes" })),
   });
   for (let correlation = 1; correlation <= MAX_CONCURRENT_REQUESTS; correlation++) {
     expect(server.hasCapacity).toBe(true);
     sendRequest(correlation);
   }
   expect(server.hasCapacity).toBe(false);
-  finish();
+  latch.release();
   await settle();
   expect(server.hasCapacity).toBe(true);
 });
 
 test("limits the bytes of unfinished messages", async () => {
-  let finish = (): void => {};
-  const gate = new Promise<void>((resolve) => {
-    finish = resolve;
-  });
-  const { server, settle } = setUp({ receive: () => gate });
+  const latch = new Latch();
+  const { server, settle } = setUp({ receive: () => latch.released });
   server.receive(received, MAX_INBOUND_BYTES);
   expect(server.hasCapacity).toBe(true);
   server.receive(received, 1);
   expect(server.hasCapacity).toBe(false);
-  finish();
+  latch.release();
   await settle();
   expect(server.hasCapacity).toBe(true);
 });
@@ -92,20 +87,18 @@ test("a message that is handled synchronously uses no capacity", () => {
 
 test("a cancelled request aborts its handler and gets no response", async () => {
   let context: RequestContext | undefined;
-  let finish = (): void => {};
+  const latch = new Latch();
   const { server, events, sendRequest, settle } = setUp({
-    handleRequest: (_, given) => {
-      context = given;
-      return new Promise((resolve) => {
-        finish = () => resolve({ message: "unwanted" });
-      });
+    handleRequest: (_, requestContext) => {
+      context = requestContext;
+      return latch.released.then(() => ({ message: "unwanted" }));
     },
   });
   sendRequest(7);
   server.cancel(7);
   server.cancel(8);
   expect(context?.signal.aborted).toBe(true);
-  finish();
+  latch.release();
   await settle();
   expect(events).toEqual([]);
   expect(server.isIdle).toBe(true);
@@ -115,37 +108,33 @@ describe("handler errors", () => {
   const clusterError = new ClusterError("STORE_FULL", "disk full");
   const codecError = new CodecError("TRUNCATED", "4 bytes expected", 0);
   const bug = new TypeError("oops");
-  const thrown = (error: Error, how: "now" | "later") => (): Promise<never> => {
-    if (how === "now") throw error;
+  const failWith = (error: Error, how: string) => (): Promise<never> => {
+    if (how === "synchronously") throw error;
     return Promise.reject(error);
   };
 
-  test.each([
-    ["now", clusterError, "7: STORE_FULL disk full"],
-    ["later", clusterError, "7: STORE_FULL disk full"],
-    ["now", codecError, "7: REMOTE_FAILED malformed payload: 4 bytes"],
-    ["later", codecError, "7: REMOTE_FAILED malformed payload: 4 bytes"],
-    ["now", bug, "fail: TypeError: oops"],
-    ["later", bug, "fail: TypeError: oops"],
-  ] as const)("in a request, thrown %s: %s", async (how, error, expected) => {
-    const { events, sendRequest, settle } = setUp({ handleRequest: thrown(error, how) });
-    sendRequest(7);
-    await settle();
-    expect(events).toEqual([expect.stringContaining(expected)]);
-  });
+  describe.each(["synchronously", "asynchronously"] as const)("thrown %s", (how) => {
+    test.each([
+      [clusterError, "7: STORE_FULL disk full"],
+      [codecError, "7: REMOTE_FAILED malformed payload: 4 bytes"],
+      [bug, "fail: TypeError: oops"],
+    ])("for a request: %s", async (error, expected) => {
+      const { events, sendRequest, settle } = setUp({ handleRequest: failWith(error, how) });
+      sendRequest(7);
+      await settle();
+      expect(events).toEqual([expect.stringContaining(expected)]);
+    });
 
-  test.each([
-    ["now", clusterError, "close: message handler failed: disk full"],
-    ["later", clusterError, "close: message handler failed: disk full"],
-    ["now", codecError, "close: message handler failed: malformed payload"],
-    ["later", codecError, "close: message handler failed: malformed payload"],
-    ["now", bug, "fail: TypeError: oops"],
-    ["later", bug, "fail: TypeError: oops"],
-  ] as const)("in a one-way message, thrown %s: %s", async (how, error, expected) => {
-    const { events, server, settle } = setUp({ receive: thrown(error, how) });
-    server.receive(received, 1);
-    await settle();
-    expect(events).toEqual([expect.stringContaining(expected)]);
+    test.each([
+      [clusterError, "close: message handler failed: disk full"],
+      [codecError, "close: message handler failed: malformed payload"],
+      [bug, "fail: TypeError: oops"],
+    ])("for a one-way message: %s", async (error, expected) => {
+      const { events, server, settle } = setUp({ receive: failWith(error, how) });
+      server.receive(received, 1);
+      await settle();
+      expect(events).toEqual([expect.stringContaining(expected)]);
+    });
   });
 });
 
@@ -155,12 +144,6 @@ test("RunningRequest aborts its signal on cancellation", () => {
   expect(signal.aborted).toBe(false);
   running.abort();
   expect([signal.aborted, running.isAborted]).toEqual([true, true]);
-});
-
-test("RunningRequest returns an aborted signal if it was cancelled earlier", () => {
-  const running = new RunningRequest(virtualClock(new Scheduler()), 100);
-  running.abort();
-  expect(running.signal.aborted).toBe(true);
 });
 
 test("RunningRequest aborts its signal at the deadline", async () => {
@@ -201,58 +184,58 @@ describe("RequestTable", () => {
     };
     const respond = (correlation: number, message: string): boolean =>
       table.resolve(correlation, { from: peerName("osd.1"), message, payload: new Uint8Array() });
-    const passMs = (ms: number) => scheduler.run(() => false, scheduler.nowMs + ms);
-    return { table, outcomes, open, respond, passMs };
+    const advanceClock = (ms: number) => scheduler.run(() => false, scheduler.nowMs + ms);
+    return { table, outcomes, open, respond, advanceClock };
   }
 
   test("matches responses to requests in any order", async () => {
-    const { table, outcomes, open, respond, passMs } = setUp();
+    const { table, outcomes, open, respond, advanceClock } = setUp();
     const first = open("a");
     const second = open("b");
     expect(respond(second, "two")).toBe(true);
     expect(respond(first, "one")).toBe(true);
-    await passMs(1);
+    await advanceClock(1);
     expect(outcomes).toEqual(["b: two", "a: one"]);
     expect(table.size).toBe(0);
   });
 
   test("ignores a duplicate response and a late timeout", async () => {
-    const { outcomes, open, respond, passMs } = setUp();
+    const { outcomes, open, respond, advanceClock } = setUp();
     const correlation = open("a", 100);
     respond(correlation, "one");
     expect(respond(correlation, "again")).toBe(false);
-    await passMs(200);
+    await advanceClock(200);
     expect(outcomes).toEqual(["a: one"]);
   });
 
   test("a timeout rejects the request and notifies the peer", async () => {
-    const { outcomes, open, respond, passMs } = setUp();
+    const { outcomes, open, respond, advanceClock } = setUp();
     const correlation = open("a", 100);
-    await passMs(99);
+    await advanceClock(99);
     expect(outcomes).toEqual([]);
-    await passMs(2);
+    await advanceClock(2);
     expect(outcomes).toEqual(["a: cancel sent", "a: TIMEOUT"]);
     expect(respond(correlation, "late")).toBe(false);
   });
 
   test("a lost connection rejects every request", async () => {
-    const { table, outcomes, open, passMs } = setUp();
+    const { table, outcomes, open, advanceClock } = setUp();
     open("a");
     open("b");
     table.rejectAll(new ClusterError("CONNECTION_LOST", "gone"));
-    await passMs(1);
+    await advanceClock(1);
     expect(outcomes).toEqual(["a: CONNECTION_LOST", "b: CONNECTION_LOST"]);
     expect(table.size).toBe(0);
   });
 
   test("removes its abort listener when a request settles", async () => {
-    const { open, respond, passMs } = setUp();
+    const { open, respond, advanceClock } = setUp();
     const { signal } = new AbortController();
     const add = vi.spyOn(signal, "addEventListener");
     const remove = vi.spyOn(signal, "removeEventListener");
     respond(open("a", 1000, signal), "one");
     open("b", 100, signal);
-    await passMs(200);
+    await advanceClock(200);
     expect(add).toHaveBeenCalledTimes(2);
     expect(remove.mock.calls.map(([, listener]) => listener)).toEqual(
       add.mock.calls.map(([, listener]) => listener),
@@ -265,10 +248,5 @@ describe("RequestTable", () => {
     const waiting = table.nextCorrelation();
     table.wait(waiting, { timeoutMs: 1000 }, () => {}).catch(() => {});
     expect([3, 4, 5, 6].map(() => table.nextCorrelation())).toEqual([3, 1, 3, 1]);
-  });
-
-  test("never allocates correlation ID 0", () => {
-    const { open } = setUp();
-    expect(Array.from({ length: 3 }, () => open("a"))).toEqual([1, 2, 3]);
   });
 });

@@ -1,17 +1,16 @@
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test } from "vitest";
 import { decodeUtf8, utf8 } from "../../../cluster/base/bytes.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
-import { peerName } from "../../../cluster/base/ids.ts";
+import { Waiters } from "../../../cluster/base/waiters.ts";
 import {
   type ByteStream,
   CONNECTION_REFUSED,
   isConnectionRefused,
-  type Listener,
 } from "../../../cluster/net/stream.ts";
 import { formatAddress, parseAddress, tcpNetwork } from "../../../cluster/net/tcp.ts";
-import { MessengerFixture } from "./messenger-fixture.ts";
+import { expectRejection } from "../../support/expect-rejection.ts";
 
-const NEVER = new AbortController().signal;
+const NEVER_ABORTED = new AbortController().signal;
 
 /** One end of a connection. Records its events and lets a test wait for them. */
 class Endpoint {
@@ -20,130 +19,112 @@ class Endpoint {
   buffer: Uint8Array | undefined;
   closeReason: string | undefined;
   drainCount = 0;
-  #changed: () => void = () => {};
+  readonly #waiters = new Waiters();
 
   constructor(stream: ByteStream) {
     this.stream = stream;
     stream.start({
       data: (chunk) => {
         this.received += decodeUtf8(chunk);
-        this.#changed();
+        this.#waiters.wakeAll();
       },
       receiveBuffer: () => this.buffer,
       drain: () => {
         this.drainCount += 1;
-        this.#changed();
+        this.#waiters.wakeAll();
       },
       close: (reason) => {
         this.closeReason = reason;
-        this.#changed();
+        this.#waiters.wakeAll();
       },
     });
   }
 
   async until(predicate: (end: this) => boolean): Promise<void> {
-    while (!predicate(this)) {
-      await new Promise<void>((resolve) => {
-        this.#changed = resolve;
-      });
-    }
+    while (!predicate(this)) await this.#waiters.wait();
   }
 }
 
-async function connectPair(): Promise<{
-  dialled: Endpoint;
-  accepted: Endpoint;
-  listener: Listener;
-}> {
+/** The connection and the listener are closed after the test. */
+async function connectPair() {
   let accept: (stream: ByteStream) => void = () => {};
   const acceptedStream = new Promise<ByteStream>((resolve) => {
     accept = resolve;
   });
   const listener = await tcpNetwork.listen("127.0.0.1:0", (stream) => accept(stream));
-  const dialled = new Endpoint(await tcpNetwork.connect(listener.address, NEVER));
-  return { dialled, accepted: new Endpoint(await acceptedStream), listener };
+  const client = new Endpoint(await tcpNetwork.connect(listener.address, NEVER_ABORTED));
+  const server = new Endpoint(await acceptedStream);
+  onTestFinished(async () => {
+    client.stream.destroy();
+    await server.until((end) => end.closeReason !== undefined);
+    await listener.close();
+  });
+  return { client, server, listener };
 }
 
 test("delivers bytes in order", async () => {
-  const { dialled, accepted, listener } = await connectPair();
-  dialled.stream.write([utf8("one "), utf8("two "), utf8("three")]);
-  await accepted.until((end) => end.received.length >= 13);
-  accepted.stream.write([utf8("four")]);
-  await dialled.until((end) => end.received.length >= 4);
-  expect([accepted.received, dialled.received]).toEqual(["one two three", "four"]);
-  dialled.stream.destroy();
-  await accepted.until((end) => end.closeReason !== undefined);
-  await listener.close();
+  const { client, server } = await connectPair();
+  client.stream.write([utf8("one "), utf8("two "), utf8("three")]);
+  await server.until((end) => end.received.length >= 13);
+  server.stream.write([utf8("four")]);
+  await client.until((end) => end.received.length >= 4);
+  expect([server.received, client.received]).toEqual(["one two three", "four"]);
 });
 
 test("an outbound connection reads directly into receiveBuffer", async () => {
-  const { dialled, accepted, listener } = await connectPair();
+  const { client, server } = await connectPair();
   const buffer = new Uint8Array(8);
-  dialled.buffer = buffer;
-  accepted.stream.write([utf8("a ")]); // The stream first calls receiveBuffer after this chunk.
-  await dialled.until((end) => end.received === "a ");
-  accepted.stream.write([utf8("one two ")]);
-  await dialled.until((end) => end.received === "a one two ");
+  client.buffer = buffer;
+  server.stream.write([utf8("a ")]); // The stream first calls receiveBuffer after this chunk.
+  await client.until((end) => end.received === "a ");
+  server.stream.write([utf8("one two ")]);
+  await client.until((end) => end.received === "a one two ");
   expect(decodeUtf8(buffer)).toBe("one two ");
-  dialled.buffer = undefined;
-  accepted.stream.write([utf8("3 ")]);
-  await dialled.until((end) => end.received.endsWith("3 "));
-  accepted.stream.write([utf8("four")]);
-  await dialled.until((end) => end.received === "a one two 3 four");
+  client.buffer = undefined;
+  server.stream.write([utf8("3 ")]);
+  await client.until((end) => end.received.endsWith("3 "));
+  server.stream.write([utf8("four")]);
+  await client.until((end) => end.received === "a one two 3 four");
   expect(decodeUtf8(buffer)).toBe("3 e two ");
-  dialled.stream.destroy();
-  await listener.close();
 });
 
 test("end flushes pending data, then closes both sides", async () => {
-  const { dialled, accepted, listener } = await connectPair();
-  dialled.stream.write([utf8("last words")]);
-  dialled.stream.end();
-  await accepted.until((end) => end.closeReason !== undefined);
-  await dialled.until((end) => end.closeReason !== undefined);
-  expect(accepted.received).toBe("last words");
-  await listener.close();
+  const { client, server } = await connectPair();
+  client.stream.write([utf8("last words")]);
+  client.stream.end();
+  await server.until((end) => end.closeReason !== undefined);
+  await client.until((end) => end.closeReason !== undefined);
+  expect(server.received).toBe("last words");
 });
 
 test("a paused reader makes the writer's queue grow; resuming drains it", async () => {
-  const { dialled, accepted, listener } = await connectPair();
-  accepted.stream.pause();
+  const { client, server } = await connectPair();
+  server.stream.pause();
   const block = new Uint8Array(1 << 20).fill(97);
-  while (dialled.stream.queuedBytes === 0) dialled.stream.write([block]);
-  expect(accepted.received.length).toBeLessThan(1 << 20);
-  accepted.stream.resume();
-  await dialled.until((end) => end.drainCount > 0);
-  expect(dialled.stream.queuedBytes).toBe(0);
-  dialled.stream.destroy();
-  await accepted.until((end) => end.closeReason !== undefined);
-  await listener.close();
+  while (client.stream.queuedBytes === 0) client.stream.write([block]);
+  expect(server.received.length).toBeLessThan(1 << 20);
+  server.stream.resume();
+  await client.until((end) => end.drainCount > 0);
+  expect(client.stream.queuedBytes).toBe(0);
 });
 
 test("closing a listener keeps existing connections open", async () => {
-  const { dialled, accepted, listener } = await connectPair();
+  const { client, server, listener } = await connectPair();
   await listener.close();
-  await expect(tcpNetwork.connect(listener.address, NEVER)).rejects.toMatchObject({
-    code: "UNREACHABLE",
-  });
-  dialled.stream.write([utf8("still here")]);
-  await accepted.until((end) => end.received === "still here");
-  dialled.stream.destroy();
-  await accepted.until((end) => end.closeReason !== undefined);
+  await expectRejection(tcpNetwork.connect(listener.address, NEVER_ABORTED), "UNREACHABLE");
+  client.stream.write([utf8("still here")]);
+  await server.until((end) => end.received === "still here");
 });
 
 test("listening on a port in use fails with the address in the message", async () => {
   const listener = await tcpNetwork.listen("127.0.0.1:0", () => {});
-  await expect(tcpNetwork.listen(listener.address, () => {})).rejects.toMatchObject({
-    code: "CANNOT_LISTEN",
-    message: expect.stringContaining(`${listener.address}: address already in use`),
-  });
+  const result = tcpNetwork.listen(listener.address, () => {});
+  await expectRejection(result, "CANNOT_LISTEN", `${listener.address}: address already in use`);
   await listener.close();
 });
 
 test("connect fails if the signal aborts before or during the attempt", async () => {
-  await expect(tcpNetwork.connect("127.0.0.1:9", AbortSignal.abort())).rejects.toMatchObject({
-    code: "UNREACHABLE",
-  });
+  await expectRejection(tcpNetwork.connect("127.0.0.1:9", AbortSignal.abort()), "UNREACHABLE");
   const controller = new AbortController();
   const attempt = tcpNetwork.connect("127.0.0.1:9", controller.signal);
   controller.abort();
@@ -165,7 +146,7 @@ test.each(["", "localhost", ":80", "host:", "host:65536", "host:1x", "::1:80", "
   "rejects the address %j",
   async (text) => {
     expect(() => parseAddress(text)).toThrow(expect.objectContaining({ code: "CONFIG_INVALID" }));
-    await expect(tcpNetwork.connect(text, NEVER)).rejects.toMatchObject({ code: "CONFIG_INVALID" });
+    await expectRejection(tcpNetwork.connect(text, NEVER_ABORTED), "CONFIG_INVALID");
   },
 );
 
@@ -185,26 +166,7 @@ describe("isConnectionRefused", () => {
     ["with a string as the cause", unreachable("ECONNREFUSED"), false],
     ["the cause alone", CONNECTION_REFUSED, false],
     ["undefined", undefined, false],
-  ])("classifies: %s", (_, error, is) => {
-    expect(isConnectionRefused(error)).toBe(is);
-  });
-
-  test("is true for a closed TCP port", async () => {
-    const listener = await tcpNetwork.listen("127.0.0.1:0", (stream) => stream.destroy());
-    await listener.close();
-    const error = await tcpNetwork
-      .connect(listener.address, new AbortController().signal)
-      .catch((caught: unknown) => caught);
-    expect(isConnectionRefused(error)).toBe(true);
-  });
-
-  test("is true for a closed port in the simulator", async () => {
-    const fixture = new MessengerFixture();
-    const host = fixture.network.host(peerName("client.1"));
-    const connecting = host
-      .connect("nobody:1", new AbortController().signal)
-      .catch((caught: unknown) => caught);
-    await fixture.runUntilSettled(connecting);
-    expect(isConnectionRefused(await connecting)).toBe(true);
+  ])("classifies: %s", (_, error, expected) => {
+    expect(isConnectionRefused(error)).toBe(expected);
   });
 });

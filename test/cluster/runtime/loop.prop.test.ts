@@ -25,7 +25,7 @@ const action = fc.oneof(
 );
 
 /** Assigns names to generated effects, and records the writes that each must wait for. */
-class Ledger {
+class EffectModel {
   readonly requiredKeys = new Map<string, readonly string[]>();
   /** Effects outside any `then`, in the order of their events. */
   readonly immediate: string[] = [];
@@ -76,13 +76,13 @@ class Ledger {
 test("under any schedule, effects run once, in order, and only after their writes are durable", async () => {
   await fc.assert(
     fc.asyncProperty(fc.array(action, { maxLength: 60 }), async (actions) => {
-      const ledger = new Ledger();
+      const model = new EffectModel();
       const performed: string[] = [];
-      const early: string[] = [];
+      const performedEarly: string[] = [];
       const { loop, clock, store } = startedLoop({
         onPerform: (name) => {
-          const required = ledger.requiredKeys.get(name) ?? [];
-          if (!required.every((key) => store.durableKeys.has(key))) early.push(name);
+          const required = model.requiredKeys.get(name) ?? [];
+          if (!required.every((key) => store.durableKeys.has(key))) performedEarly.push(name);
           performed.push(name);
         },
       });
@@ -90,23 +90,23 @@ test("under any schedule, effects run once, in order, and only after their write
         if (next === "turn") {
           clock.turn();
           // Immediate effects never wait for the disk.
-          expect(performed).toEqual(expect.arrayContaining(ledger.immediate));
+          expect(performed).toEqual(expect.arrayContaining(model.immediate));
         } else if (next === "durable") {
           if (store.isBusy) await store.finish();
         } else if (next === "50 ms") {
           clock.advance(50);
           clock.fireTimers();
         } else {
-          expect(loop.submit(ledger.event(next))).toBe(true);
+          expect(loop.submit(model.event(next))).toBe(true);
         }
       }
       clock.turn();
       while (store.isBusy) await store.finish();
-      expect(early).toEqual([]);
-      expect([...performed].sort()).toEqual([...ledger.requiredKeys.keys()].sort());
-      expect(performed.filter((name) => ledger.immediate.includes(name))).toEqual(ledger.immediate);
-      expect(performed.filter((name) => ledger.afterOutermost.includes(name))).toEqual(
-        ledger.afterOutermost,
+      expect(performedEarly).toEqual([]);
+      expect([...performed].sort()).toEqual([...model.requiredKeys.keys()].sort());
+      expect(performed.filter((name) => model.immediate.includes(name))).toEqual(model.immediate);
+      expect(performed.filter((name) => model.afterOutermost.includes(name))).toEqual(
+        model.afterOutermost,
       );
     }),
     { numRuns: 300 },

@@ -10,27 +10,26 @@ import {
   startedLoop,
 } from "../../support/scripted-loop.ts";
 
+/** Advances time, then runs the timers that are due and the round that they schedule. */
+function elapse(clock: ScriptedLoop["clock"], durationMs: number): void {
+  clock.advance(durationMs);
+  clock.fireTimers();
+  clock.turn();
+}
+
 describe("effects and batches", () => {
   test("immediate effects run in the same round, concurrently with the write", async () => {
     const { run, store, takeTrace } = startedLoop();
-    expect(run(script("a", persist("k", say("later")), say("now")))).toEqual([
-      "a @0",
-      "batch k",
-      "now",
-    ]);
+    const trace = run(script("a", persist("k", say("later")), say("now")));
+    expect(trace).toEqual(["a @0", "batch k", "now"]);
     await store.finish();
     expect(takeTrace()).toEqual(["durable", "later"]);
   });
 
   test("effects of one round keep the order of their events", () => {
     const { run } = startedLoop();
-    expect(run(script("a", say("1"), say("2")), script("b", say("3")))).toEqual([
-      "a @0",
-      "b @0",
-      "1",
-      "2",
-      "3",
-    ]);
+    const trace = run(script("a", say("1"), say("2")), script("b", say("3")));
+    expect(trace).toEqual(["a @0", "b @0", "1", "2", "3"]);
   });
 
   test("rounds continue during a sync, and their writes form the next batch", async () => {
@@ -55,9 +54,7 @@ describe("effects and batches", () => {
     const { clock, store, takeTrace } = startedLoop({
       tickEffects: [say("now"), persist("k", say("later"))],
     });
-    clock.advance(50);
-    clock.fireTimers();
-    clock.turn();
+    elapse(clock, 50);
     expect(takeTrace()).toEqual(["tick 0 @50", "batch k", "now"]);
     await store.finish();
     expect(takeTrace()).toEqual(["durable", "later"]);
@@ -152,9 +149,7 @@ describe("a batch that fails", () => {
     loop.submit(script("c", say("4")));
     await store.fail(error);
     expect(clock.timerCount).toBe(0);
-    clock.advance(1000);
-    clock.fireTimers();
-    clock.turn();
+    elapse(clock, 1000);
     expect(failures).toEqual([error]);
     expect(takeTrace()).toEqual([]);
     expect(loop.submit(script("d", say("5")))).toBe(false);
@@ -199,9 +194,7 @@ describe("start and stop", () => {
     loop.submit(script("c", say("3")));
     loop.stop();
     expect(clock.timerCount).toBe(0);
-    clock.advance(1000);
-    clock.fireTimers();
-    clock.turn();
+    elapse(clock, 1000);
     await store.finish();
     expect(takeTrace()).toEqual(["durable"]);
     expect(store.isBusy).toBe(false);
@@ -210,12 +203,8 @@ describe("start and stop", () => {
 
   test("an effect that stops the loop is the last effect run in its round", () => {
     const { run } = startedLoop({ onPerform: stopAtFatal });
-    expect(run(script("a", say("1"), say("fatal"), say("2")), script("b", say("3")))).toEqual([
-      "a @0",
-      "b @0",
-      "1",
-      "fatal",
-    ]);
+    const trace = run(script("a", say("1"), say("fatal"), say("2")), script("b", say("3")));
+    expect(trace).toEqual(["a @0", "b @0", "1", "fatal"]);
   });
 
   test("an effect that stops the loop is the last effect run for its write batch", async () => {
@@ -364,9 +353,7 @@ describe("ticks", () => {
     expect(clock.latestMs).toBe(50 + 128);
     deadlineMs = 30;
     run(script("b"));
-    clock.advance(20);
-    clock.fireTimers();
-    clock.turn();
+    elapse(clock, 20);
     expect(takeTrace()).toEqual(["tick 0 @30"]);
     // A deadline in the past is ignored.
     expect(clock.latestMs).toBe(80 + 128);
@@ -374,11 +361,7 @@ describe("ticks", () => {
 
   test("fire every 50 ms on an idle loop", () => {
     const { clock, takeTrace } = startedLoop();
-    for (let ms = 0; ms < 200; ms++) {
-      clock.advance(1);
-      clock.fireTimers();
-      clock.turn();
-    }
+    for (let ms = 0; ms < 200; ms++) elapse(clock, 1);
     expect(takeTrace()).toEqual(["tick 0 @50", "tick 0 @100", "tick 0 @150", "tick 0 @200"]);
   });
 
@@ -390,19 +373,13 @@ describe("ticks", () => {
     [6050, ["tick 6000 @6050"]],
   ])("after a pause of %d ms: %j", (pausedMs, expected) => {
     const { clock, takeTrace } = startedLoop();
-    clock.advance(pausedMs);
-    clock.fireTimers();
-    clock.turn();
+    elapse(clock, pausedMs);
     expect(takeTrace()).toEqual(expected);
   });
 
   test("are not reported late within the timer's slack", () => {
     const { clock, takeTrace } = startedLoop({ tickSlackMs: 256 });
-    for (const ms of [50 + 256, 50 + 256 + 201]) {
-      clock.advance(ms);
-      clock.fireTimers();
-      clock.turn();
-    }
+    for (const ms of [50 + 256, 50 + 256 + 201]) elapse(clock, ms);
     expect(takeTrace()).toEqual(["tick 0 @306", "tick 457 @813"]);
   });
 
@@ -410,9 +387,7 @@ describe("ticks", () => {
     const { clock, takeTrace } = startedLoop();
     clock.advance(1000);
     for (const ms of [0, 49, 1]) {
-      clock.advance(ms);
-      clock.fireTimers();
-      clock.turn();
+      elapse(clock, ms);
       clock.fireTimers();
     }
     expect(takeTrace()).toEqual(["tick 950 @1000", "tick 0 @1050"]);
@@ -462,9 +437,7 @@ describe("ticks", () => {
     run(script("a", persist("k1")));
     const writes = Array.from({ length: 16 }, () => put("k2", 1 << 20));
     run(script("b", { type: "persist", writes, then: [] }));
-    clock.advance(60);
-    clock.fireTimers();
-    clock.turn();
+    elapse(clock, 60);
     expect(takeTrace()).toEqual([]);
     await store.finish();
     clock.fireTimers();

@@ -1,6 +1,5 @@
-import { afterEach, describe, expect, expectTypeOf, test } from "vitest";
+import { afterEach, beforeEach, describe, expect, expectTypeOf, test } from "vitest";
 import { AssertionError } from "../../../cluster/base/assert.ts";
-import { isClusterError } from "../../../cluster/base/error.ts";
 import { HttpPort } from "../../../cluster/runtime/http-port.ts";
 import {
   type Counter,
@@ -11,6 +10,7 @@ import {
   Metrics,
   OTHER,
 } from "../../../cluster/runtime/metrics.ts";
+import { expectRejection } from "../../support/expect-rejection.ts";
 
 const table = {
   operations: counter({
@@ -37,8 +37,13 @@ async function samples(metrics: Metrics): Promise<Record<string, number>> {
   );
 }
 
+let metrics: Metrics;
+
+beforeEach(() => {
+  metrics = new Metrics();
+});
+
 test("a scrape has the type, help and prefix that Prometheus expects", async () => {
-  const metrics = new Metrics();
   metrics.add(table).restarts.add(1);
   const { contentType, text } = await metrics.expose();
   expect(contentType).toBe("text/plain; version=0.0.4; charset=utf-8");
@@ -48,7 +53,6 @@ test("a scrape has the type, help and prefix that Prometheus expects", async () 
 });
 
 test("counters add up per combination of labels", async () => {
-  const metrics = new Metrics();
   const { operations, restarts } = metrics.add(table);
   restarts.add(1);
   restarts.add(2);
@@ -64,7 +68,6 @@ test("counters add up per combination of labels", async () => {
 });
 
 test("histograms count into every bucket at or above the value", async () => {
-  const metrics = new Metrics();
   const { latency } = metrics.add(table);
   for (const seconds of [0.005, 0.1, 0.5, 7]) latency.observe(seconds);
   expect(await samples(metrics)).toMatchObject({
@@ -78,7 +81,6 @@ test("histograms count into every bucket at or above the value", async () => {
 
 describe("gauges", () => {
   test("are read at every scrape", async () => {
-    const metrics = new Metrics();
     let epoch = 7;
     metrics.add(table).epoch.read((set) => set(epoch));
     expect(await samples(metrics)).toMatchObject({ kelp_map_epoch: 7 });
@@ -87,7 +89,6 @@ describe("gauges", () => {
   });
 
   test("drop series that are no longer set", async () => {
-    const metrics = new Metrics();
     const queues = new Map([
       ["osd.1", 10],
       ["osd.2", 20],
@@ -101,7 +102,6 @@ describe("gauges", () => {
   });
 
   test("expose the last value set for a series, not the sum", async () => {
-    const metrics = new Metrics();
     const { queue, epoch } = metrics.add(table);
     epoch.read((set) => {
       set(5);
@@ -118,7 +118,6 @@ describe("gauges", () => {
   });
 
   test("are not exposed until they are set", async () => {
-    const metrics = new Metrics();
     metrics.add({ epoch: table.epoch, queue: table.queue });
     expect(await samples(metrics)).toEqual({});
   });
@@ -127,18 +126,16 @@ describe("gauges", () => {
     [Number.NaN, "NaN"],
     [Number.POSITIVE_INFINITY, "+Inf"],
     [Number.NEGATIVE_INFINITY, "-Inf"],
-  ])("format %d as Prometheus does", async (value, spelt) => {
-    const metrics = new Metrics();
-    const help = "What is not a number is Nan";
+  ])("format %d as Prometheus does", async (value, formatted) => {
+    const help = "Help text that ends in Nan";
     const odd = gauge({ name: "odd", help, labels: ["of"] });
     metrics.add({ odd }).odd.read((set) => set(value, { of: "a Nan" }));
     const { text } = await metrics.expose();
     expect(text).toContain(`# HELP kelp_odd ${help}\n`);
-    expect(text).toContain(`\nkelp_odd{of="a Nan"} ${spelt}\n`);
+    expect(text).toContain(`\nkelp_odd{of="a Nan"} ${formatted}\n`);
   });
 
   test('sum the series beyond the limit under the label "other", separately for each scrape', async () => {
-    const metrics = new Metrics();
     let peers = ["a", "b", "c", "d"];
     metrics.add(table).queue.read((set) => {
       for (const peer of peers) set(10, { peer });
@@ -155,7 +152,6 @@ describe("gauges", () => {
 
 describe("client-controlled labels", () => {
   test("are limited in cardinality without losing counts", async () => {
-    const metrics = new Metrics();
     const { operations } = metrics.add(table);
     for (let index = 0; index < 1_000; index++) {
       operations.add(1, { operation: `op${index % 100}`, status: "ok" });
@@ -172,11 +168,10 @@ describe("client-controlled labels", () => {
   });
 
   test("are truncated", async () => {
-    const metrics = new Metrics();
     metrics.add(table).operations.add(1, { operation: "x".repeat(100_000), status: "ok" });
-    const cut = "x".repeat(MAX_LABEL_LENGTH);
+    const truncated = "x".repeat(MAX_LABEL_LENGTH);
     expect(await samples(metrics)).toHaveProperty([
-      `kelp_operations_total{operation="${cut}",status="ok"}`,
+      `kelp_operations_total{operation="${truncated}",status="ok"}`,
     ]);
   });
 });
@@ -191,13 +186,11 @@ test("two registries of one process share nothing", async () => {
 });
 
 test("rejects a duplicate metric name", () => {
-  const metrics = new Metrics();
   metrics.add(table);
   expect(() => metrics.add(table)).toThrow();
 });
 
 test("process metrics are opt-in", async () => {
-  const metrics = new Metrics();
   expect(await samples(metrics)).toEqual({});
   metrics.addProcessMetrics();
   expect(await samples(metrics)).toHaveProperty(["kelp_process_resident_memory_bytes"]);
@@ -213,15 +206,16 @@ describe("HttpPort", () => {
   const ports: HttpPort[] = [];
 
   async function start(whyNotReady: () => string | undefined = () => undefined) {
-    const metrics = new Metrics();
-    const { seen } = metrics.add({ seen: gauge({ name: "seen", help: "Number of scrapes." }) });
-    let collected = 0;
-    seen.read((set) => set(collected));
+    const { scrapes } = metrics.add({
+      scrapes: gauge({ name: "scrapes", help: "Number of scrapes." }),
+    });
+    let scrapeCount = 0;
+    scrapes.read((set) => set(scrapeCount));
     const port = new HttpPort({
       metrics,
       whyNotReady,
       collect: () => {
-        collected += 1;
+        scrapeCount += 1;
       },
       pages: { "/slow": () => ({ slowest: [] }) },
     });
@@ -245,15 +239,15 @@ describe("HttpPort", () => {
       200,
       expect.stringContaining("text/plain; version=0.0.4"),
     ]);
-    expect(text).toContain("kelp_seen 2");
+    expect(text).toContain("kelp_scrapes 2");
   });
 
   test("/healthz always succeeds, and /readyz reflects readiness", async () => {
-    let why: string | undefined = "there is no quorum";
-    const get = await start(() => why);
+    let reason: string | undefined = "there is no quorum";
+    const get = await start(() => reason);
     expect(await get("/healthz")).toMatchObject({ status: 200, text: "ok\n" });
     expect(await get("/readyz")).toMatchObject({ status: 503, text: "there is no quorum\n" });
-    why = undefined;
+    reason = undefined;
     expect(await get("/readyz")).toMatchObject({ status: 200, text: "ok\n" });
     expect(await get("/readyz", "HEAD")).toMatchObject({ status: 200, text: "" });
   });
@@ -276,17 +270,10 @@ describe("HttpPort", () => {
   });
 
   test("fails with CANNOT_LISTEN if the address is in use", async () => {
-    const first = new HttpPort({
-      metrics: new Metrics(),
-      whyNotReady: () => undefined,
-    });
+    const options = { metrics, whyNotReady: () => undefined };
+    const first = new HttpPort(options);
     ports.push(first);
     const address = await first.listen("127.0.0.1:0");
-    const second = new HttpPort({
-      metrics: new Metrics(),
-      whyNotReady: () => undefined,
-    });
-    const error = await second.listen(address).catch((cause: unknown) => cause);
-    expect(isClusterError(error, "CANNOT_LISTEN")).toBe(true);
+    await expectRejection(new HttpPort(options).listen(address), "CANNOT_LISTEN");
   });
 });

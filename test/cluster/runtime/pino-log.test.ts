@@ -1,4 +1,4 @@
-import { describe, expect, test } from "vitest";
+import { expect, test } from "vitest";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { createLog, LOG_LEVELS, type LogLevel } from "../../../cluster/runtime/pino-log.ts";
 
@@ -8,25 +8,25 @@ interface Line {
 }
 
 function capture(level: LogLevel = "debug") {
-  const written: string[] = [];
+  const rawLines: string[] = [];
   let flushCount = 0;
   const destination = {
     write: (line: string) => {
-      written.push(line);
+      rawLines.push(line);
     },
     flushSync: () => {
       flushCount += 1;
     },
   };
   const log = createLog({ name: "osd.3", level, destination });
-  const lines = (): Line[] => written.map((line) => JSON.parse(line));
-  return { log, written, lines, flushes: () => flushCount };
+  const lines = (): Line[] => rawLines.map((line) => JSON.parse(line));
+  return { log, rawLines, lines, flushes: () => flushCount };
 }
 
 test("a line is one JSON object with time, level, process, message and fields", () => {
-  const { log, written, lines } = capture();
+  const { log, rawLines, lines } = capture();
   log.warn("slow disk", { latencyMs: 812, pg: "1.2" });
-  expect(written).toEqual([expect.stringMatching(/^\{.*\}\n$/)]);
+  expect(rawLines).toEqual([expect.stringMatching(/^\{.*\}\n$/)]);
   expect(lines()[0]).toMatchObject({
     level: "warn",
     name: "osd.3",
@@ -38,40 +38,38 @@ test("a line is one JSON object with time, level, process, message and fields", 
   });
 });
 
-describe("the level", () => {
-  test.each(LOG_LEVELS)("%s passes messages that are at least as severe", (level) => {
-    const { log, lines } = capture(level);
-    for (const each of LOG_LEVELS) log[each](each);
-    expect(lines().map((line) => line.level)).toEqual(
-      LOG_LEVELS.slice(0, LOG_LEVELS.indexOf(level) + 1),
-    );
-  });
+test.each(LOG_LEVELS)("level %s passes messages that are at least as severe", (level) => {
+  const { log, lines } = capture(level);
+  for (const each of LOG_LEVELS) log[each](each);
+  expect(lines().map((line) => line.level)).toEqual(
+    LOG_LEVELS.slice(0, LOG_LEVELS.indexOf(level) + 1),
+  );
 });
 
 test("a child's fields appear once per line, and the innermost value wins", () => {
-  const { log, written, lines } = capture();
+  const { log, rawLines, lines } = capture();
   log.child({ pg: "1.2", peer: "osd.4" }).info("pushed", { peer: "osd.5" });
   expect(lines()[0]).toMatchObject({ pg: "1.2", peer: "osd.5" });
-  expect(written[0]?.split('"peer"')).toHaveLength(2);
+  expect(rawLines[0]?.split('"peer"')).toHaveLength(2);
 });
 
 test("fields cannot override the logger's own keys", () => {
-  const { log, written, lines } = capture();
+  const { log, rawLines, lines } = capture();
   log.info("real", { level: "error", time: "never", name: "osd.9", msg: "forged", pid: 1 });
   expect(lines()[0]).toMatchObject({ level: "info", name: "osd.3", msg: "real", msg_: "forged" });
   for (const name of ["level", "time", "name", "msg", "pid"]) {
-    expect(written[0]?.split(`"${name}":`)).toHaveLength(2);
+    expect(rawLines[0]?.split(`"${name}":`)).toHaveLength(2);
   }
 });
 
 test("redacts secrets in fields, child fields and error causes", () => {
-  const { log, written } = capture();
+  const { log, rawLines } = capture();
   const cause = Object.assign(new Error("refused"), { headers: { Authorization: "hunter2" } });
   const error = new ClusterError("UNREACHABLE", "no route to osd.4", { cause });
   const child = log.child({ session: { token: "hunter2" } });
   child.error("failed", { error, user: { name: "ada", secretKey: "hunter2" } });
-  expect(written.join()).not.toContain("hunter2");
-  expect(written.join()).toContain("ada");
+  expect(rawLines.join()).not.toContain("hunter2");
+  expect(rawLines.join()).toContain("ada");
 });
 
 test("an error is written with its code and causes", () => {
@@ -86,10 +84,10 @@ test("an error is written with its code and causes", () => {
 });
 
 test("a message is always one line of bounded length", () => {
-  const { log, written } = capture();
+  const { log, rawLines } = capture();
   log.info(`first\nsecond %s ${"x".repeat(1_000_000)}`, { value: 1 });
-  expect(written[0]?.indexOf("\n")).toBe((written[0]?.length ?? 0) - 1);
-  expect(written[0]?.length).toBeLessThan(5_000);
+  expect(rawLines[0]?.indexOf("\n")).toBe((rawLines[0]?.length ?? 0) - 1);
+  expect(rawLines[0]?.length).toBeLessThan(5_000);
 });
 
 test("flush reaches the destination and never throws", () => {

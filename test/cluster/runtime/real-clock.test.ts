@@ -1,4 +1,5 @@
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
+import { sleep } from "../../../cluster/base/clock.ts";
 import { afterMicrotasks } from "../../../cluster/runtime/after-microtasks.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 
@@ -12,7 +13,7 @@ describe("timers", () => {
     vi.useRealTimers();
   });
 
-  // The delay, a time that is too early, and the time by which it must fire.
+  // Columns: the delay, the last time at which it must not have fired, and the time it is due.
   test.each([
     [0, -1, 0],
     [1, 0, 1],
@@ -33,17 +34,17 @@ describe("timers", () => {
   });
 
   test("timers with slack are coalesced", () => {
-    const comeMs: number[] = [];
+    const firedAtMs: number[] = [];
     const startMs = realClock.nowMs();
     for (const delayMs of [50, 51, 52, 53, 54]) {
-      realClock.after(delayMs, () => comeMs.push(realClock.nowMs() - startMs), 100);
+      realClock.after(delayMs, () => firedAtMs.push(realClock.nowMs() - startMs), 100);
     }
     for (let ms = 0; ms < 200; ms++) vi.advanceTimersByTime(1);
-    expect(comeMs).toHaveLength(5);
-    expect(Math.min(...comeMs)).toBeGreaterThanOrEqual(50);
-    expect(Math.max(...comeMs)).toBeLessThanOrEqual(156);
+    expect(firedAtMs).toHaveLength(5);
+    expect(Math.min(...firedAtMs)).toBeGreaterThanOrEqual(50);
+    expect(Math.max(...firedAtMs)).toBeLessThanOrEqual(156);
     // Two wakeups if the first timer's aligned time is before the last timer is due.
-    expect(new Set(comeMs).size).toBeLessThanOrEqual(2);
+    expect(new Set(firedAtMs).size).toBeLessThanOrEqual(2);
   });
 
   test("an infinite delay never fires", () => {
@@ -70,9 +71,7 @@ describe("timers", () => {
 describe("real time", () => {
   test("nowMs advances by at least a timer's delay", async () => {
     const startMs = realClock.nowMs();
-    await new Promise<void>((resolve) => {
-      realClock.after(3, resolve);
-    });
+    await sleep(realClock, 3);
     expect(realClock.nowMs() - startMs).toBeGreaterThanOrEqual(3);
   });
 

@@ -12,7 +12,7 @@ const printLine = (line: string): void => {
   process.stdout.write(`${line}\n`);
 };
 
-const [how] = process.argv.slice(2);
+const [mode] = process.argv.slice(2);
 exitOnSignals({ shutdown, process, clock: realClock, log });
 for (const phase of [...PHASES].reverse()) {
   shutdown.register({ name: phase, phase, close: () => printLine(`closed ${phase}`) });
@@ -20,14 +20,18 @@ for (const phase of [...PHASES].reverse()) {
 shutdown.register({
   name: "store",
   phase: "close stores",
-  close: () => (how === "hang" ? new Promise(() => printLine("hanging")) : undefined),
+  close: () => (mode === "hang" ? new Promise(() => printLine("hanging")) : undefined),
 });
 // Keeps the process alive, as a server would.
-const alive = setInterval(() => {}, 1_000);
-shutdown.register({ name: "timer", phase: "stop accepting", close: () => clearInterval(alive) });
+const keepAliveTimer = setInterval(() => {}, 1_000);
+shutdown.register({
+  name: "timer",
+  phase: "stop accepting",
+  close: () => clearInterval(keepAliveTimer),
+});
 
 process.once("SIGUSR2", () => {
-  if (how === "throw") throw new Error("test exception");
+  if (mode === "throw") throw new Error("test exception");
   void Promise.reject(new Error("test rejection"));
 });
 printLine("ready");

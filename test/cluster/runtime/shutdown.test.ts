@@ -1,14 +1,16 @@
 import { type ChildProcess, spawn } from "node:child_process";
+import { EventEmitter } from "node:events";
+import { createInterface } from "node:readline";
+import { setImmediate } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
-import { afterEach, describe, expect, test } from "vitest";
-import { isClusterError } from "../../../cluster/base/error.ts";
+import { beforeEach, describe, expect, onTestFinished, test } from "vitest";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
+import { Latch } from "../../../cluster/base/waiters.ts";
 import {
   EXIT_BUG,
   EXIT_FAILED,
   exitOnSignals,
   type Phase,
-  type ProcessEvent,
   type ProcessLike,
   Shutdown,
 } from "../../../cluster/runtime/shutdown.ts";
@@ -16,7 +18,15 @@ import { Scheduler } from "../../sim/engine/scheduler.ts";
 import { virtualClock } from "../../support/virtual-clock.ts";
 
 describe("closing", () => {
-  const component = (name: string, phase: Phase, closed: string[]) => ({
+  let shutdown: Shutdown;
+  let closed: string[];
+
+  beforeEach(() => {
+    shutdown = new Shutdown(SILENT_LOG);
+    closed = [];
+  });
+
+  const component = (name: string, phase: Phase) => ({
     name,
     phase,
     close: async () => {
@@ -26,33 +36,27 @@ describe("closing", () => {
   });
 
   test("runs the phases in order, closing the newest component first", async () => {
-    const closed: string[] = [];
-    const shutdown = new Shutdown(SILENT_LOG);
-    shutdown.register(component("meta", "close stores", closed));
-    shutdown.register(component("extent", "close stores", closed));
-    shutdown.register(component("http", "stop accepting", closed));
-    shutdown.register(component("loop", "drain", closed));
-    shutdown.register(component("wire", "stop accepting", closed));
-    expect(shutdown.open).toEqual(["meta", "extent", "http", "loop", "wire"]);
+    shutdown.register(component("meta", "close stores"));
+    shutdown.register(component("extent", "close stores"));
+    shutdown.register(component("http", "stop accepting"));
+    shutdown.register(component("loop", "drain"));
+    shutdown.register(component("wire", "stop accepting"));
+    expect(shutdown.openComponents).toEqual(["meta", "extent", "http", "loop", "wire"]);
     await shutdown.close();
     expect(closed).toEqual(["wire", "http", "loop", "extent", "meta"]);
-    expect(shutdown.open).toEqual([]);
+    expect(shutdown.openComponents).toEqual([]);
   });
 
   test("is idempotent", async () => {
-    const closed: string[] = [];
-    const shutdown = new Shutdown(SILENT_LOG);
-    shutdown.register(component("store", "close stores", closed));
+    shutdown.register(component("store", "close stores"));
     await Promise.all([shutdown.close(), shutdown.close()]);
     await shutdown.close();
     expect(closed).toEqual(["store"]);
   });
 
   test("continues after a failure and reports all failures", async () => {
-    const closed: string[] = [];
-    const shutdown = new Shutdown(SILENT_LOG);
     const failures = [new Error("store"), new Error("loop")];
-    shutdown.register(component("first", "close stores", closed));
+    shutdown.register(component("first", "close stores"));
     shutdown.register({
       name: "store",
       phase: "close stores",
@@ -71,37 +75,18 @@ describe("closing", () => {
   });
 
   test("rejects later registrations", async () => {
-    const shutdown = new Shutdown(SILENT_LOG);
     await shutdown.close();
-    let thrown: unknown;
-    try {
-      shutdown.register(component("late", "close stores", []));
-    } catch (error) {
-      thrown = error;
-    }
-    expect(isClusterError(thrown, "INTERRUPTED")).toBe(true);
+    const register = () => shutdown.register(component("late", "close stores"));
+    expect(register).toThrow(expect.objectContaining({ code: "INTERRUPTED" }));
   });
 });
 
 /** Records exit codes instead of exiting. */
-class FakeProcess implements ProcessLike {
-  readonly listeners = new Map<ProcessEvent, (argument: unknown) => void>();
+class FakeProcess extends EventEmitter implements ProcessLike {
   readonly exits: number[] = [];
-
-  on(event: ProcessEvent, listener: (argument: unknown) => void): void {
-    this.listeners.set(event, listener);
-  }
-
-  off(event: ProcessEvent, listener: (argument: unknown) => void): void {
-    if (this.listeners.get(event) === listener) this.listeners.delete(event);
-  }
 
   exit(code: number): void {
     this.exits.push(code);
-  }
-
-  emit(event: ProcessEvent, argument?: unknown): void {
-    this.listeners.get(event)?.(argument);
   }
 }
 
@@ -129,12 +114,9 @@ function setUp() {
 
 /** A component that finishes closing when the test calls `finish`. */
 function slowComponent(name: string) {
-  let finish = (): void => {};
-  const closed = new Promise<void>((resolve) => {
-    finish = resolve;
-  });
-  const component = { name, phase: "close stores" as const, close: () => closed };
-  return { component, finish };
+  const latch = new Latch();
+  const component = { name, phase: "close stores" as const, close: () => latch.released };
+  return { component, finish: latch.release };
 }
 
 describe("a process", () => {
@@ -142,7 +124,7 @@ describe("a process", () => {
     const { process, shutdown } = setUp();
     process.emit(signal);
     await shutdown.close();
-    await settled();
+    await setImmediate();
     expect(process.exits).toEqual([0]);
   });
 
@@ -153,7 +135,7 @@ describe("a process", () => {
     const { process, shutdown } = setUp();
     shutdown.register(slowComponent("store").component);
     process.emit("SIGTERM");
-    await settled();
+    await setImmediate();
     expect(process.exits).toEqual([]);
     process.emit(second);
     expect(process.exits).toEqual([code]);
@@ -165,7 +147,7 @@ describe("a process", () => {
     shutdown.register(slowComponent("store").component);
     shutdown.register({ name: "http", phase: "stop accepting", close: () => {} });
     process.emit("SIGTERM");
-    await settled();
+    await setImmediate();
     await scheduler.run(() => false, 4_999);
     expect(process.exits).toEqual([]);
     await scheduler.run(() => false, 5_000);
@@ -180,7 +162,7 @@ describe("a process", () => {
     shutdown.register(component);
     process.emit("SIGTERM");
     finish();
-    await settled();
+    await setImmediate();
     await scheduler.run(() => false, 60_000);
     expect(process.exits).toEqual([0]);
   });
@@ -190,7 +172,7 @@ describe("a process", () => {
     const close = () => Promise.reject(new Error("disk"));
     shutdown.register({ name: "store", phase: "close stores", close });
     process.emit("SIGTERM");
-    await settled();
+    await setImmediate();
     expect(process.exits).toEqual([EXIT_FAILED]);
   });
 
@@ -201,7 +183,7 @@ describe("a process", () => {
       shutdown.register(slowComponent("store").component);
       process.emit(event, new Error("bug"));
       expect(process.exits).toEqual([EXIT_BUG]);
-      expect(shutdown.open).toEqual(["store"]);
+      expect(shutdown.openComponents).toEqual(["store"]);
       expect(lines).toEqual([expect.stringContaining("this is a bug")]);
       expect(flushed()).toBe(1);
     },
@@ -209,36 +191,25 @@ describe("a process", () => {
 
   test("has its handlers removed by the returned function", () => {
     const { process, stop } = setUp();
-    expect(process.listeners.size).toBe(4);
+    expect(process.eventNames()).toHaveLength(4);
     stop();
-    expect(process.listeners.size).toBe(0);
+    expect(process.eventNames()).toHaveLength(0);
   });
 });
 
 describe("a real process", () => {
-  const children = new Set<ChildProcess>();
-  afterEach(() => {
-    for (const child of children) child.kill("SIGKILL");
-    children.clear();
-  });
-
   /** Runs the child, calling `onLine` for each line of output. Resolves when it exits. */
-  function run(how: string, onLine: (line: string, child: ChildProcess) => void) {
+  function run(mode: string, onLine: (line: string, child: ChildProcess) => void) {
     const script = new URL(
       "../../../dist/test/cluster/runtime/shutdown-process.js",
       import.meta.url,
     );
-    const child = spawn(process.execPath, [fileURLToPath(script), how]);
-    children.add(child);
+    const child = spawn(process.execPath, [fileURLToPath(script), mode]);
+    onTestFinished(() => void child.kill("SIGKILL"));
     const lines: string[] = [];
-    let rest = "";
-    child.stdout.setEncoding("utf8").on("data", (chunk: string) => {
-      const parts = (rest + chunk).split("\n");
-      rest = parts.pop() ?? "";
-      for (const line of parts) {
-        lines.push(line);
-        onLine(line, child);
-      }
+    createInterface({ input: child.stdout }).on("line", (line) => {
+      lines.push(line);
+      onLine(line, child);
     });
     let log = "";
     child.stderr.setEncoding("utf8").on("data", (chunk: string) => {
@@ -274,8 +245,8 @@ describe("a real process", () => {
   test.each([
     ["throw", "test exception"],
     ["reject", "test rejection"],
-  ])("with a bug (%s) logs it with its stack and exits with 70", async (how, message) => {
-    const { code, log } = await run(how, (line, child) => {
+  ])("with a bug (%s) logs it with its stack and exits with 70", async (mode, message) => {
+    const { code, log } = await run(mode, (line, child) => {
       if (line === "ready") child.kill("SIGUSR2");
     });
     expect(code).toBe(EXIT_BUG);
@@ -285,10 +256,3 @@ describe("a real process", () => {
     });
   });
 });
-
-/** Waits for pending microtasks. */
-function settled(): Promise<void> {
-  return new Promise((resolve) => {
-    setImmediate(resolve);
-  });
-}

@@ -2,18 +2,21 @@
 import { afterEach, describe, expect, test } from "vitest";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import { WorkerPool } from "../../../cluster/runtime/worker-pool.ts";
-import type { Done, Task } from "./worker-task.ts";
+import { expectRejection } from "../../support/expect-rejection.ts";
+import type { Task, TaskResult } from "./worker-task.ts";
 
 const DIST = new URL("../../../dist/", import.meta.url);
 const ENTRY = new URL("cluster/runtime/worker-thread.js", DIST);
 
+const TASK_MODULE = "test/cluster/runtime/worker-task.js";
+
 describe("a worker pool", () => {
-  const pools: WorkerPool<Task, Done>[] = [];
+  const pools: WorkerPool<Task, TaskResult>[] = [];
   afterEach(() => Promise.all(pools.splice(0).map((pool) => pool.close())));
 
-  function start(threadCount: number, maxQueuedTasks = 10): WorkerPool<Task, Done> {
-    const module = new URL("test/cluster/runtime/worker-task.js", DIST);
-    const pool = new WorkerPool<Task, Done>({
+  function start(threadCount: number, maxQueuedTasks = 10, path = TASK_MODULE) {
+    const module = new URL(path, DIST);
+    const pool = new WorkerPool<Task, TaskResult>({
       module,
       threadCount,
       maxQueuedTasks,
@@ -23,54 +26,58 @@ describe("a worker pool", () => {
     return pool;
   }
 
-  const double = (value: number): Task => ({ what: "double", value });
+  const double = (value: number): Task => ({ type: "double", value });
   const newSharedFlag = () => new Int32Array(new SharedArrayBuffer(4));
-  const wait = (word: Int32Array): Task => ({ what: "wait", word });
-  const open = (word: Int32Array) => {
-    Atomics.store(word, 0, 1);
-    Atomics.notify(word, 0);
+  const wait = (flag: Int32Array): Task => ({ type: "wait", flag });
+  const setFlag = (flag: Int32Array) => {
+    Atomics.store(flag, 0, 1);
+    Atomics.notify(flag, 0);
   };
 
   test("returns each task's result", async () => {
     const pool = start(2);
     const values = [1, 2, 3, 4, 5, 6, 7];
-    const done = await Promise.all(values.map((value) => pool.run(double(value))));
-    expect(done.map(({ value }) => value)).toEqual([2, 4, 6, 8, 10, 12, 14]);
+    const results = await Promise.all(values.map((value) => pool.run(double(value))));
+    expect(results.map(({ value }) => value)).toEqual([2, 4, 6, 8, 10, 12, 14]);
   });
 
   test("runs tasks in parallel and queues the rest", async () => {
     const pool = start(2);
     const [first, second] = [newSharedFlag(), newSharedFlag()];
-    const held = [pool.run(wait(first)), pool.run(wait(second))];
+    const blockedTasks = [pool.run(wait(first)), pool.run(wait(second))];
     const third = pool.run(double(4));
-    open(second);
-    const free = await held[1];
-    expect(await third).toEqual({ value: 8, threadId: free?.threadId });
-    open(first);
-    expect((await held[0])?.threadId).not.toBe(free?.threadId);
+    setFlag(second);
+    const secondResult = await blockedTasks[1];
+    expect(await third).toEqual({ value: 8, threadId: secondResult?.threadId });
+    setFlag(first);
+    expect((await blockedTasks[0])?.threadId).not.toBe(secondResult?.threadId);
   });
 
   test("starts no more threads than tasks need", async () => {
     const pool = start(4);
-    const done = [await pool.run(double(1)), await pool.run(double(2)), await pool.run(double(3))];
-    expect(new Set(done.map(({ threadId }) => threadId)).size).toBe(1);
+    const results = [
+      await pool.run(double(1)),
+      await pool.run(double(2)),
+      await pool.run(double(3)),
+    ];
+    expect(new Set(results.map(({ threadId }) => threadId)).size).toBe(1);
   });
 
   test("rejects a task when the queue is full", async () => {
     const pool = start(1, 2);
-    const word = newSharedFlag();
-    const accepted = [pool.run(wait(word)), pool.run(double(1)), pool.run(double(2))];
+    const flag = newSharedFlag();
+    const accepted = [pool.run(wait(flag)), pool.run(double(1)), pool.run(double(2))];
     await expect(pool.run(double(3))).rejects.toSatisfy((error) =>
       isClusterError(error, "OVERLOADED"),
     );
-    open(word);
+    setFlag(flag);
     expect((await Promise.all(accepted)).map(({ value }) => value)).toEqual([1, 2, 4]);
   });
 
   test("rejects a task that throws, and reuses the thread", async () => {
     const pool = start(1);
     const { threadId } = await pool.run(double(1));
-    await expect(pool.run({ what: "throw" })).rejects.toMatchObject({
+    await expect(pool.run({ type: "throw" })).rejects.toMatchObject({
       code: "REMOTE_FAILED",
       message: "the task failed: this task always fails",
       cause: expect.any(RangeError),
@@ -81,51 +88,41 @@ describe("a worker pool", () => {
   test("rejects a task that kills its thread, and starts a new thread", async () => {
     const pool = start(1);
     const { threadId } = await pool.run(double(1));
-    const fatal = pool.run({ what: "exit" });
+    const fatal = pool.run({ type: "exit" });
     const next = pool.run(double(2));
     await expect(fatal).rejects.toMatchObject({
       code: "REMOTE_FAILED",
       message: "worker thread exited with code 3",
     });
-    const done = await next;
-    expect(done.value).toBe(4);
-    expect(done.threadId).not.toBe(threadId);
+    const result = await next;
+    expect(result.value).toBe(4);
+    expect(result.threadId).not.toBe(threadId);
   });
 
   test("rejects a task that cannot be cloned, and reuses the thread", async () => {
     const pool = start(1);
-    const odd = { what: "double", value: () => 1 } as unknown as Task;
-    await expect(pool.run(odd)).rejects.toMatchObject({ code: "REMOTE_FAILED" });
+    const uncloneable = { type: "double", value: () => 1 } as unknown as Task;
+    await expectRejection(pool.run(uncloneable), "REMOTE_FAILED");
     expect((await pool.run(double(2))).value).toBe(4);
   });
 
   test("rejects every task if the module does not exist", async () => {
-    const module = new URL("nowhere.js", DIST);
-    const pool = new WorkerPool<Task, Done>({
-      module,
-      threadCount: 1,
-      maxQueuedTasks: 2,
-      entry: ENTRY,
-    });
-    pools.push(pool);
+    const pool = start(1, 2, "nowhere.js");
     for (const task of [double(1), double(2)]) {
-      await expect(pool.run(task)).rejects.toMatchObject({
-        code: "REMOTE_FAILED",
-        message: expect.stringContaining("nowhere.js"),
-      });
+      await expectRejection(pool.run(task), "REMOTE_FAILED", "nowhere.js");
     }
   });
 
   describe("closing", () => {
     test("finishes the running task and rejects queued and later ones", async () => {
       const pool = start(1);
-      const word = newSharedFlag();
-      const running = pool.run(wait(word));
+      const flag = newSharedFlag();
+      const running = pool.run(wait(flag));
       const waiting = expect(pool.run(double(1))).rejects.toMatchObject({ code: "INTERRUPTED" });
       const closing = pool.close();
       await waiting;
-      await expect(pool.run(double(1))).rejects.toMatchObject({ code: "INTERRUPTED" });
-      open(word);
+      await expectRejection(pool.run(double(1)), "INTERRUPTED");
+      setFlag(flag);
       expect((await running).value).toBe(1);
       await closing;
     });

@@ -2,19 +2,19 @@
 import { threadId } from "node:worker_threads";
 
 export type Task =
-  | { readonly what: "double"; readonly value: number }
-  | { readonly what: "throw" }
-  | { readonly what: "exit" }
+  | { readonly type: "double"; readonly value: number }
+  | { readonly type: "throw" }
+  | { readonly type: "exit" }
   /** Waits until the shared integer is not 0. */
-  | { readonly what: "wait"; readonly word: Int32Array };
+  | { readonly type: "wait"; readonly flag: Int32Array };
 
-export interface Done {
+export interface TaskResult {
   readonly value: number;
   readonly threadId: number;
 }
 
-export function work(task: Task): Done {
-  switch (task.what) {
+export function work(task: Task): TaskResult {
+  switch (task.type) {
     case "double":
       return { value: 2 * task.value, threadId };
     case "throw":
@@ -22,7 +22,7 @@ export function work(task: Task): Done {
     case "exit":
       return process.exit(3);
     case "wait":
-      Atomics.wait(task.word, 0, 0);
-      return { value: Atomics.load(task.word, 0), threadId };
+      Atomics.wait(task.flag, 0, 0);
+      return { value: Atomics.load(task.flag, 0), threadId };
   }
 }

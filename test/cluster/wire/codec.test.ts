@@ -115,28 +115,16 @@ describe("codecs", () => {
 
 describe("malformed input", () => {
   const entries = record({ accept: record({ entries: list(record({ key: str }), { max: 9 }) }) });
+  const hugeList = list(u32, { max: 1 << 30 });
+  const stringMap = map(u32, str, { max: 9 });
   const cases: [string, Codec<unknown>, string, string, string, number][] = [
     ["too few bytes", record({ a: u8, b: u16 }), "0102", "TRUNCATED", "b", 1],
     ["too many bytes", record({ a: u8 }), "0102", "TRAILING", "", 1],
     ["a bad element", entries, "0100000002000000ff", "TRUNCATED", "accept.entries[0].key", 8],
     ["too many elements", list(u8, { max: 2 }), "03000000010203", "TOO_LARGE", "", 0],
     ["too many empty records", list(emptyRecord, { max: 2 }), "03000000", "TOO_LARGE", "", 0],
-    [
-      "a list count beyond the input",
-      list(u32, { max: 1 << 30 }),
-      "0000004000000000",
-      "TRUNCATED",
-      "",
-      0,
-    ],
-    [
-      "a map count beyond the input",
-      map(u32, str, { max: 9 }),
-      "02000000ffffffff00",
-      "TRUNCATED",
-      "",
-      0,
-    ],
+    ["a list count beyond the input", hugeList, "0000004000000000", "TRUNCATED", "", 0],
+    ["a map count beyond the input", stringMap, "02000000ffffffff00", "TRUNCATED", "", 0],
     ["a bad tuple", tuple(u8, bool), "0002", "OUT_OF_RANGE", "[1]", 1],
     ["a bad map value", map(u8, bool, { max: 9 }), "02000000000001ff", "OUT_OF_RANGE", "[1]", 7],
     ["a duplicate key", map(u8, bool, { max: 9 }), "0200000005010501", "DUPLICATE", "[1]", 7],
@@ -176,8 +164,8 @@ describe("invalid values and declarations fail an assertion", () => {
     ["a duplicate literal", () => oneOf("up", "up")],
     ["a numeric field name", () => record({ 1: u8 })],
     ["a field named __proto__", () => record({ ["__proto__"]: u8 })],
-    ["a duplicate variant ID", () => union({ a: member(1), b: member(1) })],
-    ["a variant ID above 255", () => union({ a: member(256) })],
+    ["a duplicate variant ID", () => union({ a: emptyVariant(1), b: emptyVariant(1) })],
+    ["a variant ID above 255", () => union({ a: emptyVariant(256) })],
   ];
   test.each(cases)("%s", (_what, act) => {
     expect(act).toThrow(AssertionError);
@@ -254,7 +242,7 @@ describe("any value", () => {
   });
 });
 
-function member(id: number): { id: number; body: Codec<object> } {
+function emptyVariant(id: number): { id: number; body: Codec<object> } {
   return { id, body: emptyRecord };
 }
 
@@ -273,8 +261,8 @@ describe("CodecError", () => {
   });
 
   test("without a path, reports the problem and offset", () => {
-    const error = new CodecError("BAD_MAGIC", "not ours", 0);
-    expect([error.path, error.message]).toEqual(["", "not ours (at byte 0)"]);
+    const error = new CodecError("BAD_MAGIC", "wrong magic number", 0);
+    expect([error.path, error.message]).toEqual(["", "wrong magic number (at byte 0)"]);
   });
 });
 
@@ -338,13 +326,10 @@ describe("a registry", () => {
 
   const body = versioned(1, record({ a: u8 }));
   test.each([
-    [
-      "that is reserved for the transport",
-      () => createRegistry({ a: { id: FIRST_MESSAGE_ID - 1, body } }),
-    ],
+    ["in the transport's range", () => createRegistry({ a: { id: FIRST_MESSAGE_ID - 1, body } })],
     ["of more than 16 bits", () => createRegistry({ a: { id: 0x10000, body } })],
     ["that is not an integer", () => createRegistry({ a: { id: 300.5, body } })],
-    ["twice", () => createRegistry({ a: { id: 300, body }, b: { id: 300, body } })],
+    ["that is used twice", () => createRegistry({ a: { id: 300, body }, b: { id: 300, body } })],
   ])("rejects an ID %s", (_what, create) => {
     expect(create).toThrow(AssertionError);
   });
@@ -363,7 +348,7 @@ const second = versioned(2, record({ name: str, size: u8 }), {
   previous: first,
   migrate: (old) => ({ ...old, size: 3 }),
 });
-/** Version 3 was never released. */
+/** Version 3 is deliberately undeclared. */
 const fourth = versioned(4, record({ label: str, size: u8 }), {
   previous: second,
   migrate: (old) => ({ label: old.name, size: old.size }),

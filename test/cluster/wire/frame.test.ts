@@ -4,21 +4,18 @@ import { EMPTY_BYTES, equalBytes, toHex } from "../../../cluster/base/bytes.ts";
 import { createPrng, randomBytes } from "../../../cluster/base/prng.ts";
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
 import { encodeFrame, type Frame, FrameDecoder, HEADER_SIZE } from "../../../cluster/wire/frame.ts";
+import type { Writer } from "../../../cluster/wire/writer.ts";
 
 const LIMITS = { maxControlSize: 1000, maxPayloadSize: 100_000 };
 const HEADER = { flags: 0x0203, correlation: 0x04050607, timeoutMs: 30_000 };
 
 /** Encodes a frame of type 0x0101 as one buffer. */
 function frameOf(control: Uint8Array, payload: Uint8Array = EMPTY_BYTES): Uint8Array {
-  const chunks = encodeFrame(
-    HEADER,
-    (out) => {
-      out.raw(control);
-      return 0x0101;
-    },
-    payload,
-  );
-  return Uint8Array.from(Buffer.concat(chunks));
+  const writeControl = (out: Writer): number => {
+    out.raw(control);
+    return 0x0101;
+  };
+  return Uint8Array.from(Buffer.concat(encodeFrame(HEADER, writeControl, payload)));
 }
 
 function decodeAll(chunks: readonly Uint8Array[], limits = LIMITS): Frame[] {
@@ -90,7 +87,7 @@ describe("encodeFrame", () => {
   });
 
   test("returns chunks that later frames do not overwrite", () => {
-    const frames = Array.from({ length: 100 }, (_, index) => frameBytes(index));
+    const frames = Array.from({ length: 100 }, (_, index) => payloadOf(index));
     const sent = frames.map((bytes) => encodeFrame(HEADER, () => 0x0101, bytes));
     const received = decodeAll(sent.flat());
     const same = received.map(({ payload }, index) =>
@@ -100,15 +97,11 @@ describe("encodeFrame", () => {
   });
 
   test("recovers after the control encoder throws", () => {
-    const fail = (): never => {
-      throw new RangeError("half way");
+    const fail = (out: Writer): never => {
+      out.u32(1);
+      throw new RangeError("encoder failed");
     };
-    expect(() =>
-      encodeFrame(HEADER, (out) => {
-        out.u32(1);
-        return fail();
-      }),
-    ).toThrow(RangeError);
+    expect(() => encodeFrame(HEADER, fail)).toThrow(RangeError);
     expect(decodeAll([frameOf(Uint8Array.of(5))])[0]?.control).toEqual(Uint8Array.of(5));
   });
 });
@@ -117,12 +110,7 @@ describe("FrameDecoder", () => {
   test("decodes an encoded frame", () => {
     const payload = Uint8Array.of(1, 2, 3);
     expect(decodeAll([frameOf(Uint8Array.of(9), payload)])).toEqual([
-      {
-        ...HEADER,
-        type: 0x0101,
-        control: Uint8Array.of(9),
-        payload,
-      },
+      { ...HEADER, type: 0x0101, control: Uint8Array.of(9), payload },
     ]);
   });
 
@@ -146,7 +134,7 @@ describe("FrameDecoder", () => {
     const stream = Buffer.concat([frameOf(Uint8Array.of(9), payload), frameOf(EMPTY_BYTES)]);
     const decoder = new FrameDecoder(LIMITS);
     let at = 0;
-    const arrive = (count: number): Frame | undefined => {
+    const receive = (count: number): Frame | undefined => {
       const chunk = stream.subarray(at, at + count);
       at += count;
       const buffer = decoder.receiveBuffer();
@@ -154,13 +142,13 @@ describe("FrameDecoder", () => {
       decoder.push(buffer?.subarray(0, count) ?? chunk);
       return decoder.next();
     };
-    expect([decoder.receiveBuffer(), arrive(1_000)]).toEqual([undefined, undefined]);
+    expect([decoder.receiveBuffer(), receive(1_000)]).toEqual([undefined, undefined]);
     const buffer = decoder.receiveBuffer();
-    expect(arrive(30_000)).toBeUndefined();
+    expect(receive(30_000)).toBeUndefined();
     expect(decoder.receiveBuffer()?.byteOffset).toBe((buffer?.byteOffset ?? 0) + 30_000);
-    expect(arrive(10_000)).toBeUndefined();
+    expect(receive(10_000)).toBeUndefined();
     expect(decoder.receiveBuffer()).toBeUndefined();
-    const frame = arrive(stream.byteLength - at);
+    const frame = receive(stream.byteLength - at);
     expect(frame?.payload.buffer).toBe(buffer?.buffer);
     expect(equalBytes(frame?.payload ?? EMPTY_BYTES, payload)).toBe(true);
     expect(decoder.next()?.payload).toBe(EMPTY_BYTES);
@@ -255,6 +243,6 @@ test("decodes a stream delivered one byte at a time", () => {
 });
 
 /** Returns payloads both above and below the single-chunk threshold. */
-function frameBytes(index: number): Uint8Array {
+function payloadOf(index: number): Uint8Array {
   return randomBytes(createPrng(index), (index * 199) % 4000);
 }

@@ -37,7 +37,6 @@ import {
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
 import { encodeFrame, type Frame, FrameDecoder, HEADER_SIZE } from "../../../cluster/wire/frame.ts";
 import {
-  HANDSHAKE_LIMITS,
   HandshakeAcceptor,
   HandshakeError,
   type HandshakeIdentity,
@@ -46,6 +45,7 @@ import {
 } from "../../../cluster/wire/handshake.ts";
 import { createRegistry } from "../../../cluster/wire/registry.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
+import { frameOf, nonce } from "./handshake-fixture.ts";
 
 const { KELP_LONG } = process.env;
 /** Fraction of the million inputs to run. */
@@ -67,7 +67,7 @@ const everything = record({
   kind: oneOf("a", "b", "c"),
   children: list(record({ key: str, value: optional(bytes) }), { max: 50 }),
   index: map(str, list(u8, { max: 100 }), { max: 50 }),
-  nothings: list(record({}), { max: 50 }),
+  emptyRecords: list(record({}), { max: 50 }),
   change: union({
     put: { id: 1, body: record({ key: str, size: u53 }) },
     clear: { id: 4, body: record({}) },
@@ -97,7 +97,7 @@ const VALUE: TypeOf<typeof everything> = {
     ["a", [1, 2]],
     ["b", []],
   ]),
-  nothings: [{}, {}],
+  emptyRecords: [{}, {}],
   change: { type: "put", key: "k", size: 5 },
 };
 
@@ -117,7 +117,7 @@ describe("fuzzing", () => {
     const tally = { frames: 0, messages: 0, errors: 0 };
     let largest = 0;
     for (let count = 0; count < FRAME_COUNT; count += BLOCK_COUNT) {
-      const streams = Array.from({ length: BLOCK_COUNT }, () => hostileStream(prng, frames));
+      const streams = Array.from({ length: BLOCK_COUNT }, () => corruptStream(prng, frames));
       const size = largestAllocation(() => {
         for (const stream of streams) readStream(stream, prng, tally);
       });
@@ -151,11 +151,11 @@ describe("fuzzing", () => {
   test(`${HANDSHAKE_COUNT} tampered handshakes, all of which fail`, () => {
     const prng = createPrng(3);
     const recorded = recordedHandshake();
-    let refused = 0;
+    let rejectedCount = 0;
     for (let count = 0; count < HANDSHAKE_COUNT; count++) {
-      if (attackHandshake(prng, recorded) === "refused") refused += 1;
+      if (tamperWithHandshake(prng, recorded) === "rejected") rejectedCount += 1;
     }
-    expect(refused).toBe(HANDSHAKE_COUNT);
+    expect(rejectedCount).toBe(HANDSHAKE_COUNT);
   });
 });
 
@@ -201,7 +201,7 @@ function validFrames(): Uint8Array[] {
   });
 }
 
-function hostileStream(prng: Prng, frames: readonly Uint8Array[]): Uint8Array {
+function corruptStream(prng: Prng, frames: readonly Uint8Array[]): Uint8Array {
   const frame = randomPick(prng, frames);
   switch (randomInt(prng, 8)) {
     case 0:
@@ -219,10 +219,7 @@ function hostileStream(prng: Prng, frames: readonly Uint8Array[]): Uint8Array {
   }
 }
 
-/**
- * Applies a random mutation: bit flips, a changed byte, truncation, deletion, insertion or
- * repetition.
- */
+/** Applies a random mutation: bit flips, a changed byte, or a removed or inserted range. */
 function mutate(prng: Prng, source: Uint8Array): Uint8Array {
   const result = source.slice();
   const at = randomInt(prng, source.byteLength);
@@ -320,7 +317,7 @@ function checkFrame(frame: Frame, tally: StreamTally): void {
   tally.messages += 1;
 }
 
-const MEMBER: HandshakeIdentity = {
+const IDENTITY: HandshakeIdentity = {
   name: peerName("osd.1"),
   clusterKey: new Uint8Array(32).fill(7),
   minVersion: 1,
@@ -329,27 +326,15 @@ const MEMBER: HandshakeIdentity = {
   requiredFeatures: ["a"],
 };
 
-function nonce(byte: number): Uint8Array {
-  return new Uint8Array(32).fill(byte);
-}
-
-function frameOf(chunks: readonly Uint8Array[]): Frame {
-  const decoder = new FrameDecoder(HANDSHAKE_LIMITS);
-  for (const chunk of chunks) decoder.push(chunk);
-  const frame = decoder.next();
-  if (frame === undefined) throw new RangeError("no frame");
-  return frame;
-}
-
 /** HELLO, CHALLENGE, PROOF and WELCOME of a handshake that succeeds. */
 function recordedHandshake(): Frame[] {
-  const left = new HandshakeInitiator(MEMBER, nonce(1));
-  const right = new HandshakeAcceptor(MEMBER, nonce(2));
-  const hello = frameOf(left.start());
-  const challenge = frameOf(right.receive(hello).send);
-  const proof = frameOf(left.receive(challenge).send);
-  const welcome = frameOf(right.receive(proof).send);
-  expect(left.receive(welcome).session?.peer).toBe("osd.1");
+  const initiator = new HandshakeInitiator(IDENTITY, nonce(1));
+  const acceptor = new HandshakeAcceptor(IDENTITY, nonce(2));
+  const hello = frameOf(initiator.start());
+  const challenge = frameOf(acceptor.receive(hello).send);
+  const proof = frameOf(initiator.receive(challenge).send);
+  const welcome = frameOf(acceptor.receive(proof).send);
+  expect(initiator.receive(welcome).session?.peer).toBe("osd.1");
   return [hello, challenge, proof, welcome];
 }
 
@@ -357,22 +342,22 @@ function recordedHandshake(): Frame[] {
  * Replays the recorded handshake with the same nonces and one message changed. If the receiver does
  * not notice, the other side must reject its reply.
  */
-function attackHandshake(prng: Prng, recorded: readonly Frame[]): "refused" | "accepted" {
+function tamperWithHandshake(prng: Prng, recorded: readonly Frame[]): "rejected" | "accepted" {
   const target = randomInt(prng, recorded.length);
   const changed = changedControl(prng, recorded[target]?.control ?? EMPTY_BYTES);
-  const carry = (index: number, chunks: readonly Uint8Array[]): Frame => {
+  const transmit = (index: number, chunks: readonly Uint8Array[]): Frame => {
     const frame = frameOf(chunks);
     return index === target ? { ...frame, control: changed } : frame;
   };
-  const left = new HandshakeInitiator(MEMBER, nonce(1));
-  const right = new HandshakeAcceptor(MEMBER, nonce(2));
+  const initiator = new HandshakeInitiator(IDENTITY, nonce(1));
+  const acceptor = new HandshakeAcceptor(IDENTITY, nonce(2));
   const last = resultOf(HandshakeError, (): HandshakeStep => {
-    const challenge = right.receive(carry(0, left.start()));
-    const proof = left.receive(carry(1, challenge.send));
-    const welcome = right.receive(carry(2, proof.send));
-    return left.receive(carry(3, welcome.send));
+    const challenge = acceptor.receive(transmit(0, initiator.start()));
+    const proof = initiator.receive(transmit(1, challenge.send));
+    const welcome = acceptor.receive(transmit(2, proof.send));
+    return initiator.receive(transmit(3, welcome.send));
   });
-  return last === undefined ? "refused" : "accepted";
+  return last === undefined ? "rejected" : "accepted";
 }
 
 function changedControl(prng: Prng, control: Uint8Array): Uint8Array {

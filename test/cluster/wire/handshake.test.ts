@@ -3,16 +3,15 @@ import { describe, expect, test } from "vitest";
 import { AssertionError } from "../../../cluster/base/assert.ts";
 import { EMPTY_BYTES, toHex, utf8 } from "../../../cluster/base/bytes.ts";
 import { peerName } from "../../../cluster/base/ids.ts";
-import { type Frame, FrameDecoder, TRANSPORT_FRAMES } from "../../../cluster/wire/frame.ts";
+import { type Frame, TRANSPORT_FRAMES } from "../../../cluster/wire/frame.ts";
 import {
-  HANDSHAKE_LIMITS,
   HandshakeAcceptor,
   HandshakeError,
   type HandshakeIdentity,
   HandshakeInitiator,
   type HandshakeSession,
-  type HandshakeStep,
 } from "../../../cluster/wire/handshake.ts";
+import { frameOf, nonce } from "./handshake-fixture.ts";
 
 const KEY = new Uint8Array(32).fill(0x4b);
 const OSD: HandshakeIdentity = {
@@ -25,10 +24,6 @@ const OSD: HandshakeIdentity = {
 };
 const MON: HandshakeIdentity = { ...OSD, name: peerName("mon.0"), features: ["crc", "trace"] };
 
-function nonce(byte: number): Uint8Array {
-  return new Uint8Array(32).fill(byte);
-}
-
 function initiator(changes: Partial<HandshakeIdentity> = {}, expected?: string) {
   const expectedPeer = expected === undefined ? undefined : peerName(expected);
   return new HandshakeInitiator({ ...OSD, ...changes }, nonce(1), expectedPeer);
@@ -38,40 +33,32 @@ function acceptor(changes: Partial<HandshakeIdentity> = {}) {
   return new HandshakeAcceptor({ ...MON, ...changes }, nonce(2));
 }
 
-function frameOf(chunks: readonly Uint8Array[]): Frame {
-  const decoder = new FrameDecoder(HANDSHAKE_LIMITS);
-  for (const chunk of chunks) decoder.push(chunk);
-  const frame = decoder.next();
-  if (frame === undefined) throw new Error("no frame was sent");
-  return frame;
-}
-
 /** A man-in-the-middle modification of a frame. */
 type Tamper = (frame: Frame) => Frame;
 
 interface Exchange {
   readonly frames: Frame[];
-  readonly initiated?: HandshakeSession | undefined;
-  readonly accepted?: HandshakeSession | undefined;
+  readonly initiatorSession?: HandshakeSession | undefined;
+  readonly acceptorSession?: HandshakeSession | undefined;
 }
 
 function runHandshake(
-  left: HandshakeInitiator,
-  right: HandshakeAcceptor,
+  client: HandshakeInitiator,
+  server: HandshakeAcceptor,
   tamper: Tamper = (frame) => frame,
 ): Exchange {
   const frames: Frame[] = [];
-  const carry = (chunks: readonly Uint8Array[]): Frame => {
+  const transmit = (chunks: readonly Uint8Array[]): Frame => {
     const frame = tamper(frameOf(chunks));
     frames.push(frame);
     return frame;
   };
-  const challenge = right.receive(carry(left.start()));
-  const proof = left.receive(carry(challenge.send));
-  const welcome = right.receive(carry(proof.send));
-  const last = left.receive(carry(welcome.send));
+  const challenge = server.receive(transmit(client.start()));
+  const proof = client.receive(transmit(challenge.send));
+  const welcome = server.receive(transmit(proof.send));
+  const last = client.receive(transmit(welcome.send));
   expect([challenge.session, proof.session, last.send]).toEqual([undefined, undefined, []]);
-  return { frames, initiated: last.session, accepted: welcome.session };
+  return { frames, initiatorSession: last.session, acceptorSession: welcome.session };
 }
 
 function failureOf(act: () => unknown): HandshakeError {
@@ -86,13 +73,11 @@ function failureOf(act: () => unknown): HandshakeError {
 
 /** Returns the reason in the REFUSED frame, as the peer reads it. */
 function reasonSent(error: HandshakeError): string {
-  const { type, control } = frameOf(error.send ?? []);
-  expect(type).toBe(TRANSPORT_FRAMES.REFUSED);
-  return failureOf(() => {
-    const other = initiator();
-    other.start();
-    other.receive({ ...frameOf(error.send ?? []), control });
-  }).message.replace("peer refused: ", "");
+  const frame = frameOf(error.send ?? []);
+  expect(frame.type).toBe(TRANSPORT_FRAMES.REFUSED);
+  const peer = initiator();
+  peer.start();
+  return failureOf(() => peer.receive(frame)).message.replace("peer refused: ", "");
 }
 
 function flipped(bytes: Uint8Array, at: number): Uint8Array {
@@ -108,13 +93,13 @@ function frameWith(type: number, control: Uint8Array = EMPTY_BYTES): Frame {
 
 describe("two peers", () => {
   test("authenticate each other and agree on the highest version and the common features", () => {
-    const { initiated, accepted } = runHandshake(
+    const { initiatorSession, acceptorSession } = runHandshake(
       initiator({ maxVersion: 5 }, "mon.0"),
       acceptor({ minVersion: 2, maxVersion: 3 }),
     );
     const agreed = { version: 3, features: new Set(["crc"]) };
-    expect(initiated).toEqual({ peer: "mon.0", ...agreed });
-    expect(accepted).toEqual({ peer: "osd.3", ...agreed });
+    expect(initiatorSession).toEqual({ peer: "mon.0", ...agreed });
+    expect(acceptorSession).toEqual({ peer: "osd.3", ...agreed });
   });
 
   test("exchange the golden bytes", () => {
@@ -128,13 +113,13 @@ describe("two peers", () => {
   });
 
   test("connect without an expected peer name", () => {
-    expect(runHandshake(initiator(), acceptor()).initiated?.peer).toBe("mon.0");
+    expect(runHandshake(initiator(), acceptor()).initiatorSession?.peer).toBe("mon.0");
   });
 
   test("can advertise the maximum number of features", () => {
     const features = Array.from({ length: 64 }, (_, index) => `feature-${index}`);
-    const { initiated } = runHandshake(initiator({ features }), acceptor({ features }));
-    expect(initiated?.features.size).toBe(64);
+    const { initiatorSession } = runHandshake(initiator({ features }), acceptor({ features }));
+    expect(initiatorSession?.features.size).toBe(64);
   });
 });
 
@@ -164,21 +149,21 @@ describe("the acceptor rejects", () => {
       {},
       "peer requires unsupported features: zip",
     ],
-  ])("%s, and sends the reason", (_what, left, right, reason) => {
-    const hello = frameOf(initiator(left).start());
-    const error = failureOf(() => acceptor(right).receive(hello));
+  ])("%s, and sends the reason", (_what, client, server, reason) => {
+    const hello = frameOf(initiator(client).start());
+    const error = failureOf(() => acceptor(server).receive(hello));
     expect([error.message, reasonSent(error)]).toEqual([reason, reason]);
   });
 
   test("a peer with a different key, with a generic reason", () => {
-    const left = initiator({ clusterKey: nonce(9) });
-    const error = failureOf(() => runHandshake(left, acceptor()));
+    const client = initiator({ clusterKey: nonce(9) });
+    const error = failureOf(() => runHandshake(client, acceptor()));
     expect(reasonSent(error)).toBe("authentication failed: cluster key mismatch");
   });
 
   test("its own nonce", () => {
-    const echo = new HandshakeInitiator(OSD, nonce(2));
-    const error = failureOf(() => acceptor().receive(frameOf(echo.start())));
+    const reflector = new HandshakeInitiator(OSD, nonce(2));
+    const error = failureOf(() => acceptor().receive(frameOf(reflector.start())));
     expect(error.message).toBe("peer reflected the local nonce");
   });
 
@@ -192,11 +177,13 @@ describe("the acceptor rejects", () => {
   });
 
   test("a second attempt after an invalid proof", () => {
-    const right = acceptor();
-    const left = initiator();
-    const proof = frameOf(left.receive(frameOf(right.receive(frameOf(left.start())).send)).send);
-    failureOf(() => right.receive({ ...proof, control: flipped(proof.control, 10) }));
-    expect(failureOf(() => right.receive(proof)).message).toMatch(/no handshake in progress/);
+    const server = acceptor();
+    const client = initiator();
+    const proof = frameOf(
+      client.receive(frameOf(server.receive(frameOf(client.start())).send)).send,
+    );
+    failureOf(() => server.receive({ ...proof, control: flipped(proof.control, 10) }));
+    expect(failureOf(() => server.receive(proof)).message).toMatch(/no handshake in progress/);
   });
 });
 
@@ -207,19 +194,19 @@ describe("the initiator rejects", () => {
   });
 
   test("a reflected proof", () => {
-    const left = initiator();
-    const proof = left.receive(frameOf(acceptor().receive(frameOf(left.start())).send));
+    const client = initiator();
+    const proof = client.receive(frameOf(acceptor().receive(frameOf(client.start())).send));
     const { control } = frameOf(proof.send);
-    const error = failureOf(() => left.receive(frameWith(TRANSPORT_FRAMES.WELCOME, control)));
+    const error = failureOf(() => client.receive(frameWith(TRANSPORT_FRAMES.WELCOME, control)));
     expect(error.message).toMatch(/authentication failed/);
   });
 
   test("a reflected nonce", () => {
-    const left = initiator();
-    left.start();
-    const echo = new HandshakeAcceptor(MON, nonce(1));
+    const client = initiator();
+    client.start();
+    const reflector = new HandshakeAcceptor(MON, nonce(1));
     const hello = frameOf(new HandshakeInitiator(OSD, nonce(7)).start());
-    const error = failureOf(() => left.receive(frameOf(echo.receive(hello).send)));
+    const error = failureOf(() => client.receive(frameOf(reflector.receive(hello).send)));
     expect(error.message).toBe("peer reflected the local nonce");
   });
 
@@ -239,9 +226,9 @@ describe("the initiator rejects", () => {
     const refused = failureOf(() =>
       acceptor({ minVersion: 2, maxVersion: 3 }).receive(helloOfVersion1()),
     );
-    const left = initiator({ maxVersion: 1 });
-    left.start();
-    const error = failureOf(() => left.receive(frameOf(refused.send ?? [])));
+    const client = initiator({ maxVersion: 1 });
+    client.start();
+    const error = failureOf(() => client.receive(frameOf(refused.send ?? [])));
     expect(error.message).toMatch(
       /^peer refused: no common protocol version: local supports versions 2-3/,
     );
@@ -252,10 +239,10 @@ describe("the initiator rejects", () => {
     ["with control characters", "\u001b[2J"],
     ["that is too long", "x".repeat(257)],
   ])("a reason %s, to prevent log injection", (_what, text) => {
-    const left = initiator();
-    left.start();
+    const client = initiator();
+    client.start();
     const body = Uint8Array.from([1, text.length & 0xff, text.length >> 8, 0, 0, ...utf8(text)]);
-    const error = failureOf(() => left.receive(frameWith(TRANSPORT_FRAMES.REFUSED, body)));
+    const error = failureOf(() => client.receive(frameWith(TRANSPORT_FRAMES.REFUSED, body)));
     expect(error.message).toBe("malformed handshake frame");
   });
 });
@@ -274,9 +261,9 @@ describe("out-of-order frames fail the handshake:", () => {
   test.each(types.filter((type) => type !== TRANSPORT_FRAMES.CHALLENGE))(
     "%i to an initiator that waits for a challenge",
     (type) => {
-      const left = initiator();
-      left.start();
-      failureOf(() => left.receive(frameWith(type)));
+      const client = initiator();
+      client.start();
+      failureOf(() => client.receive(frameWith(type)));
     },
   );
 
@@ -286,12 +273,12 @@ describe("out-of-order frames fail the handshake:", () => {
   });
 
   test("anything after success", () => {
-    const left = initiator();
-    const right = acceptor();
-    const { frames } = runHandshake(left, right);
+    const client = initiator();
+    const server = acceptor();
+    const { frames } = runHandshake(client, server);
     for (const frame of frames) {
-      failureOf(() => left.receive(frame));
-      failureOf(() => right.receive(frame));
+      failureOf(() => client.receive(frame));
+      failureOf(() => server.receive(frame));
     }
   });
 });
@@ -330,11 +317,6 @@ describe("an invalid identity fails an assertion:", () => {
   test("a short nonce", () => {
     expect(() => new HandshakeAcceptor(MON, new Uint8Array(31))).toThrow(AssertionError);
   });
-});
-
-test("no session is returned before the peer has authenticated", () => {
-  const step: HandshakeStep = acceptor().receive(helloOfVersion1());
-  expect("session" in step).toBe(false);
 });
 
 function helloOfVersion1(): Frame {

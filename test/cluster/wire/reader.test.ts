@@ -1,22 +1,11 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { fromHex, utf8 } from "../../../cluster/base/bytes.ts";
-import { CodecError } from "../../../cluster/wire/codec-error.ts";
 import { Reader } from "../../../cluster/wire/reader.ts";
 import { Writer } from "../../../cluster/wire/writer.ts";
 
 function readerOf(hex: string): Reader {
   return new Reader(fromHex(hex) ?? new Uint8Array());
-}
-
-function errorOf(read: () => unknown): CodecError | undefined {
-  try {
-    read();
-  } catch (error) {
-    if (error instanceof CodecError) return error;
-    throw error;
-  }
-  return undefined;
 }
 
 describe("Reader", () => {
@@ -27,8 +16,8 @@ describe("Reader", () => {
     ["i32", "feffffff", (input) => input.i32(), -2],
     ["i32be", "fffffffe", (input) => input.i32be(), -2],
     ["i64be", "8000000000000000", (input) => input.i64be(), -(2n ** 63n)],
-    ["a lossy text", "61ff62", (input) => input.lossyText(3), "a\ufffdb"],
-    ["a lossy text with a byte order mark", "efbbbf61", (input) => input.lossyText(4), "\ufeffa"],
+    ["invalid UTF-8 with lossyText", "61ff62", (input) => input.lossyText(3), "a\ufffdb"],
+    ["a byte order mark with lossyText", "efbbbf61", (input) => input.lossyText(4), "\ufeffa"],
     ["u53", "ffffffffffff1f00", (input) => input.u53(), 2 ** 53 - 1],
     ["u64", "0000000000000080", (input) => input.u64(), 2n ** 63n],
     ["i64", "0000000000000080", (input) => input.i64(), -(2n ** 63n)],
@@ -49,7 +38,7 @@ describe("Reader", () => {
     ["an empty u8", "", (input) => input.u8(), "TRUNCATED", 0],
     ["a short u32", "010203", (input) => input.u32(), "TRUNCATED", 0],
     ["a short i32be", "010203", (input) => input.i32be(), "TRUNCATED", 0],
-    ["a short lossy text", "61", (input) => input.lossyText(2), "TRUNCATED", 0],
+    ["truncated input to lossyText", "61", (input) => input.lossyText(2), "TRUNCATED", 0],
     ["a short u53", "0102030405", (input) => input.u53(), "TRUNCATED", 4],
     ["a short u64", "01020304050607", (input) => input.u64(), "TRUNCATED", 0],
     ["a u53 of 2^53", "0000000000002000", (input) => input.u53(), "OUT_OF_RANGE", 0],
@@ -62,8 +51,8 @@ describe("Reader", () => {
     ["a raw read past the end", "00", (input) => input.raw(2), "TRUNCATED", 0],
   ];
   test.each(invalidCases)("rejects %s", (_name, hex, read, code, offset) => {
-    const error = errorOf(() => read(readerOf(hex)));
-    expect([error?.code, error?.offset]).toEqual([code, offset]);
+    const error = expect.objectContaining({ name: "CodecError", code, offset });
+    expect(() => read(readerOf(hex))).toThrow(error);
   });
 
   test("tracks offsets relative to a view", () => {
@@ -71,7 +60,7 @@ describe("Reader", () => {
     expect(input.u8()).toBe(0x61);
     expect([input.offset, input.remaining]).toEqual([1, 2]);
     expect([...input.raw(2)]).toEqual([0x62, 0x63]);
-    expect(errorOf(() => input.u8())?.code).toBe("TRUNCATED");
+    expect(() => input.u8()).toThrow(expect.objectContaining({ code: "TRUNCATED" }));
   });
 
   test("returns bytes as a plain Uint8Array view, even of a Buffer", () => {

@@ -65,8 +65,8 @@ describe("Writer", () => {
     ["u64 2^64", (out) => out.u64(2n ** 64n)],
     ["u64 -1", (out) => out.u64(-1n)],
     ["i64 2^63", (out) => out.i64(2n ** 63n)],
-    ["half a surrogate pair", (out) => out.str("\ud834")],
-    ["half a pair in a long text", (out) => out.str(`${"x".repeat(100)}\udd1e`)],
+    ["an unpaired surrogate", (out) => out.str("\ud834")],
+    ["an unpaired surrogate in a long string", (out) => out.str(`${"x".repeat(100)}\udd1e`)],
   ];
   test.each(outOfRange)("fails an assertion on %s", (_name, write) => {
     expect(() => hexOf(write)).toThrow(AssertionError);
@@ -121,11 +121,11 @@ describe("Writer", () => {
   test("reset discards only unfinished output", () => {
     const out = new Writer();
     out.u16(1);
-    const kept = out.finish();
+    const finished = out.finish();
     out.u32(0xffffffff);
     out.reset();
     out.u8(2);
-    expect([toHex(kept), toHex(out.finish())]).toEqual(["0100", "02"]);
+    expect([toHex(finished), toHex(out.finish())]).toEqual(["0100", "02"]);
   });
 
   test("rewrites earlier positions, even after growing", () => {

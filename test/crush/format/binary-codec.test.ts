@@ -31,38 +31,28 @@ function read<T>(codec: BinaryCodec<T>, bytes: readonly number[]): T {
 const numbers = list(u32, u16, { minSize: 2, maxCount: 3 });
 
 describe("binary codecs", () => {
-  test.each<[string, BinaryCodec<never>, unknown, number[]]>([
-    ["u8", u8 as BinaryCodec<never>, 200, [200]],
-    ["u16", u16 as BinaryCodec<never>, 0x0102, [2, 1]],
-    ["u32", u32 as BinaryCodec<never>, 0xfffffffe, [0xfe, 0xff, 0xff, 0xff]],
-    ["s32", s32 as BinaryCodec<never>, -2, [0xfe, 0xff, 0xff, 0xff]],
-    ["s64", s64 as BinaryCodec<never>, -1, [255, 255, 255, 255, 255, 255, 255, 255]],
-    ["s64", s64 as BinaryCodec<never>, 2 ** 32 + 5, [5, 0, 0, 0, 1, 0, 0, 0]],
-    ["text", text as BinaryCodec<never>, "é", [2, 0, 0, 0, 0xc3, 0xa9]],
-    ["record", record({ a: u8, b: u16 }) as BinaryCodec<never>, { a: 1, b: 2 }, [1, 2, 0]],
-    ["row", fixedArray(u8, 2) as BinaryCodec<never>, [1, 2], [1, 2]],
-    ["list", numbers as BinaryCodec<never>, [7], [1, 0, 0, 0, 7, 0]],
+  test.each<[string, BinaryCodec<unknown>, unknown, number[]]>([
+    ["u8", u8, 200, [200]],
+    ["u16", u16, 0x0102, [2, 1]],
+    ["u32", u32, 0xfffffffe, [0xfe, 0xff, 0xff, 0xff]],
+    ["s32", s32, -2, [0xfe, 0xff, 0xff, 0xff]],
+    ["s64", s64, -1, [255, 255, 255, 255, 255, 255, 255, 255]],
+    ["s64", s64, 2 ** 32 + 5, [5, 0, 0, 0, 1, 0, 0, 0]],
+    ["text", text, "é", [2, 0, 0, 0, 0xc3, 0xa9]],
+    ["record", record({ a: u8, b: u16 }), { a: 1, b: 2 }, [1, 2, 0]],
+    ["fixedArray", fixedArray(u8, 2), [1, 2], [1, 2]],
+    ["list", numbers, [7], [1, 0, 0, 0, 7, 0]],
   ])("%s round-trips", (_, codec, value, bytes) => {
-    expect(encodeToBytes(codec, value as never)).toEqual(bytes);
+    expect(encodeToBytes(codec, value)).toEqual(bytes);
     expect(read(codec, bytes)).toEqual(value);
   });
 
   test("a table is written in ascending key order", () => {
     const codec = table(s32, u32);
-    const bytes = encodeToBytes(
-      codec,
-      new Map([
-        [1, 10],
-        [-1, 20],
-      ]),
-    );
+    const entries = new Map<number, number>().set(1, 10).set(-1, 20);
+    const bytes = encodeToBytes(codec, entries);
     expect(bytes).toEqual([2, 0, 0, 0, 255, 255, 255, 255, 20, 0, 0, 0, 1, 0, 0, 0, 10, 0, 0, 0]);
-    expect(read(codec, bytes)).toEqual(
-      new Map([
-        [-1, 20],
-        [1, 10],
-      ]),
-    );
+    expect(read(codec, bytes)).toEqual(entries);
   });
 
   test("a name is found after a 64-bit key from an old encoder", () => {
@@ -88,40 +78,30 @@ describe("binary codecs", () => {
 });
 
 describe("malformed input", () => {
-  test.each<[string, BinaryCodec<never>, number[], string]>([
-    [
-      "a truncated number",
-      u32 as BinaryCodec<never>,
-      [1, 2],
-      "at byte 0: a number takes 4 bytes, but only 2 are left",
-    ],
+  test.each<[string, BinaryCodec<unknown>, number[], string]>([
+    ["a truncated number", u32, [1, 2], "at byte 0: a number takes 4 bytes, but only 2 are left"],
     [
       "a truncated string",
-      text as BinaryCodec<never>,
+      text,
       [5, 0, 0, 0, 97],
       "at byte 4: a name takes 5 bytes, but only 1 are left",
     ],
-    [
-      "invalid UTF-8",
-      text as BinaryCodec<never>,
-      [1, 0, 0, 0, 0xff],
-      "at byte 4: a name is not UTF-8",
-    ],
+    ["invalid UTF-8", text, [1, 0, 0, 0, 0xff], "at byte 4: a name is not UTF-8"],
     [
       "a count beyond the input",
-      numbers as BinaryCodec<never>,
+      numbers,
       [255, 255, 255, 255],
       "at byte 4: a count of 4294967295 does not fit into the 0 bytes left",
     ],
     [
       "a count above the limit",
-      numbers as BinaryCodec<never>,
+      numbers,
       [4, 0, 0, 0, 1, 0, 1, 0, 1, 0, 1, 0],
       "at byte 4: a count of 4 exceeds the limit of 3",
     ],
     [
       "a number of more than 53 bits",
-      s64 as BinaryCodec<never>,
+      s64,
       [0, 0, 0, 0, 0, 0, 0, 127],
       "at byte 0: a 64-bit number has more than 53 bits",
     ],

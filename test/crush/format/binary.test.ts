@@ -1,31 +1,18 @@
-import { readdirSync, readFileSync } from "node:fs";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { bucketCodec, decodeBinary, encodeBinary } from "../../../crush/format/binary.ts";
 import { ByteReader, ByteWriter } from "../../../crush/format/binary-codec.ts";
 import { compileText } from "../../../crush/format/text.ts";
-import { printText } from "../../../crush/format/text-printer.ts";
 import { makeBucket } from "../../../crush/map/make-bucket.ts";
 import { LEGACY_TUNABLES } from "../../../crush/map/tunables.ts";
 import type { Algorithm, CrushBucket } from "../../../crush/map/types.ts";
-import { failureOf, mapTexts, SAMPLE } from "../map-texts.ts";
+import { ONE } from "../map-fixtures.ts";
+import { failureOf, goldenBinaries, mapTexts, SAMPLE } from "../map-texts.ts";
 
-const FOLDER = new URL("../../golden/crush/", import.meta.url);
 const ARGS = `${SAMPLE}choose_args 18446744073709551615 {
   { bucket_id -2 weight_set [ [ 1 2 ] [ 3 4 ] ] ids [ 8 9 ] } }
 choose_args 3 { { bucket_id -1 ids [ -7 -8 ] } { bucket_id -2 } }
 `;
-
-/**
- * Golden crushtool output. Maps with choose_args are excluded, because decoding drops some of them.
- */
-function goldenBinaries(): Uint8Array[] {
-  return readdirSync(FOLDER)
-    .filter((file) => file.startsWith("map-"))
-    .map((file) => JSON.parse(readFileSync(new URL(file, FOLDER), "utf8")))
-    .filter(({ binB64, features }) => binB64 !== undefined && features.chooseArgs.length === 0)
-    .map(({ binB64 }) => Buffer.from(binB64, "base64"));
-}
 
 describe("a binary map", () => {
   test("written by crushtool is re-encoded byte for byte", () => {
@@ -48,26 +35,14 @@ describe("a binary map", () => {
 
   test("keeps non-empty choose_args", () => {
     const { chooseArgs } = decodeBinary(encodeBinary(compileText(ARGS)));
-    expect(chooseArgs).toEqual(
-      new Map([
-        [
-          -1,
-          new Map([
-            [
-              -2,
-              {
-                weightSets: [
-                  [0x10000, 0x20000],
-                  [0x30000, 0x40000],
-                ],
-                ids: [8, 9],
-              },
-            ],
-          ]),
-        ],
-        [3, new Map([[-1, { weightSets: [], ids: [-7, -8] }]])],
-      ]),
-    );
+    const weightSets = [
+      [ONE, 2 * ONE],
+      [3 * ONE, 4 * ONE],
+    ];
+    expect([...chooseArgs]).toEqual([
+      [-1, new Map([[-2, { weightSets, ids: [8, 9] }]])],
+      [3, new Map([[-1, { weightSets: [], ids: [-7, -8] }]])],
+    ]);
   });
 
   test("drops the choose_args of non-straw2 buckets when decoded", () => {
@@ -101,7 +76,7 @@ describe("an invalid binary map", () => {
   const bytes = encodeBinary(compileText(ARGS));
 
   test.each([
-    ["nothing", new Uint8Array(0), "at byte 0: a number takes 4 bytes, but only 0 are left"],
+    ["empty input", new Uint8Array(0), "at byte 0: a number takes 4 bytes, but only 0 are left"],
     [
       "a bad magic number",
       new Uint8Array(1000),
@@ -151,31 +126,6 @@ describe("an invalid binary map", () => {
       }
     }
     expect(accepted).toBe(8);
-  });
-
-  test("a corrupted map is either rejected or usable", () => {
-    const golden = goldenBinaries().filter(({ length }) => length < 4000);
-    const corruption = fc.record({
-      map: fc.nat(golden.length - 1),
-      bytes: fc.array(fc.tuple(fc.nat(4000), fc.nat(255)), { minLength: 1, maxLength: 4 }),
-    });
-    fc.assert(
-      fc.property(corruption, ({ map, bytes: changes }) => {
-        const corrupted = Uint8Array.from(golden[map] ?? []);
-        for (const [at, byte] of changes) corrupted[at % corrupted.length] = byte;
-        try {
-          const decoded = decodeBinary(corrupted);
-          printText(decoded);
-          encodeBinary(decoded);
-        } catch (error) {
-          expect(error).toMatchObject({
-            name: "CrushError",
-            location: { offset: expect.any(Number) },
-          });
-        }
-      }),
-      { numRuns: 2000 },
-    );
   });
 });
 

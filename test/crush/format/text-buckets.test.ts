@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { compileText } from "../../../crush/format/text.ts";
 import { bucketOf, type CrushMap } from "../../../crush/map/types.ts";
-import { failureOf } from "../map-texts.ts";
+import { casesByCode, failureOf } from "../map-texts.ts";
 
 const HEAD = `device 0 osd.0
 device 1 osd.1
@@ -90,84 +90,48 @@ host b { alg straw2 item osd.1 }`),
 });
 
 describe("invalid buckets", () => {
-  test.each([
-    ["node a { alg straw2 }", "UNKNOWN", 'line 7, column 1: unknown type "node"'],
-    [
-      "osd a { alg straw2 }",
-      "MISPLACED",
-      'line 7, column 1: "osd" is the type of devices, not of buckets',
-    ],
-    [
-      "host a { alg straw3 }",
-      "UNKNOWN",
-      'line 7, column 14: unknown algorithm "straw3"; expected one of uniform, list, tree, straw, straw2',
-    ],
-    [
-      "host osd.0 { alg straw2 }",
-      "DUPLICATE",
-      'line 7, column 6: a device or bucket is already named "osd.0"',
-    ],
-    [
-      "host a { alg list } host a { alg list }",
-      "DUPLICATE",
-      'line 7, column 26: a device or bucket is already named "a"',
-    ],
-    [
-      "host a { id -1 alg list } host b { id -1 alg list }",
-      "DUPLICATE",
-      "line 7, column 39: bucket id -1 is already used",
-    ],
-    [
-      "host a { id -1 id -2 class x id -3 class x alg list }",
-      "DUPLICATE",
-      'line 7, column 42: an id for class "x" is already given',
-    ],
-    [
-      "host a { alg straw2 item osd.9 }",
-      "UNKNOWN",
-      'line 7, column 26: unknown device or bucket "osd.9"',
-    ],
-    [
-      "host a { alg straw2 item a }",
-      "LOOP",
-      'line 7, column 26: bucket "a" would contain itself through "a"',
-    ],
-    [
-      "host a { alg list item b } host b { alg list item a }",
-      "LOOP",
-      'line 7, column 24: the buckets "a" and "b" contain each other',
-    ],
-    [
-      "host a { alg list item b } host b { alg list item c } host c { alg list item a }",
-      "LOOP",
-      "would contain itself",
-    ],
-    [
-      "host a { alg straw2 item osd.0 weight -1 }",
-      "WEIGHT",
-      "line 7, column 39: weight -1 is negative",
-    ],
-    [
-      "host a { alg straw2 item osd.0 weight 101 }",
-      "WEIGHT",
-      "line 7, column 39: weight 101 exceeds the maximum of 100 for a device",
-    ],
-    [
-      "host a { alg uniform item osd.0 item osd.1 weight 2 }",
-      "WEIGHT",
-      "line 7, column 6: items of a uniform bucket must have equal weights, got 1.000 and 2.000",
-    ],
-    [
-      "host a { alg uniform item osd.0 weight 0 }",
-      "WEIGHT",
-      "line 7, column 6: items of a uniform bucket must not have weight 0",
-    ],
-    [
-      `host a { alg tree ${"item osd.0 ".repeat(65)} }`,
-      "LIMIT",
-      "line 7, column 6: 65 items exceed the limit of 64 for a tree bucket",
-    ],
-  ])("%s", (text, code, message) => {
+  const cases = casesByCode({
+    UNKNOWN: {
+      "node a { alg straw2 }": 'line 7, column 1: unknown type "node"',
+      "host a { alg straw3 }":
+        'line 7, column 14: unknown algorithm "straw3"; expected one of uniform, list, tree, straw, straw2',
+      "host a { alg straw2 item osd.9 }": 'line 7, column 26: unknown device or bucket "osd.9"',
+    },
+    MISPLACED: {
+      "osd a { alg straw2 }": 'line 7, column 1: "osd" is the type of devices, not of buckets',
+    },
+    DUPLICATE: {
+      "host osd.0 { alg straw2 }": 'line 7, column 6: a device or bucket is already named "osd.0"',
+      "host a { alg list } host a { alg list }":
+        'line 7, column 26: a device or bucket is already named "a"',
+      "host a { id -1 alg list } host b { id -1 alg list }":
+        "line 7, column 39: bucket id -1 is already used",
+      "host a { id -1 id -2 class x id -3 class x alg list }":
+        'line 7, column 42: an id for class "x" is already given',
+    },
+    LOOP: {
+      "host a { alg straw2 item a }":
+        'line 7, column 26: bucket "a" would contain itself through "a"',
+      "host a { alg list item b } host b { alg list item a }":
+        'line 7, column 24: the buckets "a" and "b" contain each other',
+      "host a { alg list item b } host b { alg list item c } host c { alg list item a }":
+        "would contain itself",
+    },
+    WEIGHT: {
+      "host a { alg straw2 item osd.0 weight -1 }": "line 7, column 39: weight -1 is negative",
+      "host a { alg straw2 item osd.0 weight 101 }":
+        "line 7, column 39: weight 101 exceeds the maximum of 100 for a device",
+      "host a { alg uniform item osd.0 item osd.1 weight 2 }":
+        "line 7, column 6: items of a uniform bucket must have equal weights, got 1.000 and 2.000",
+      "host a { alg uniform item osd.0 weight 0 }":
+        "line 7, column 6: items of a uniform bucket must not have weight 0",
+    },
+    LIMIT: {
+      [`host a { alg tree ${"item osd.0 ".repeat(65)} }`]:
+        "line 7, column 6: 65 items exceed the limit of 64 for a tree bucket",
+    },
+  });
+  test.each(cases)("%s", (text, code, message) => {
     const failure = failureOf(() => compileText(HEAD + text));
     expect(failure.code).toBe(code);
     expect(failure.message).toContain(message);

@@ -1,5 +1,4 @@
 import { createHash } from "node:crypto";
-import { readdirSync, readFileSync } from "node:fs";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { decodeBinary, encodeBinary } from "../../../crush/format/binary.ts";
@@ -8,9 +7,9 @@ import { printText, ruleLines } from "../../../crush/format/text-printer.ts";
 import { LEGACY_TUNABLES } from "../../../crush/map/tunables.ts";
 import { type CrushMap, DEFAULT_CHOOSE_ARGS } from "../../../crush/map/types.ts";
 import { formatWeight, nearestFloat, parseWeight } from "../../../crush/map/weight.ts";
-import { failureOf, mapTexts, SAMPLE } from "../map-texts.ts";
+import { ruleOf, step } from "../map-fixtures.ts";
+import { casesByCode, failureOf, mapTexts, readGoldenFiles, SAMPLE } from "../map-texts.ts";
 
-const FOLDER = new URL("../../golden/crush/", import.meta.url);
 const HEAD =
   "device 0 osd.0 class x\ntype 0 osd\ntype 1 host\nhost a { id -1 alg straw2 item osd.0 }\n";
 const RULE = "type replicated min_size 1 max_size 10";
@@ -18,8 +17,7 @@ const RULE = "type replicated min_size 1 max_size 10";
 describe("compileText", () => {
   test("matches crushtool byte for byte", () => {
     let checked = 0;
-    for (const file of readdirSync(FOLDER).filter((name) => name.endsWith(".json"))) {
-      const { mapText, binSha256 } = JSON.parse(readFileSync(new URL(file, FOLDER), "utf8"));
+    for (const { file, mapText, binSha256 } of readGoldenFiles(/\.json$/)) {
       if (mapText === undefined || typeof binSha256 !== "string") continue;
       const bytes = encodeBinary(compileText(mapText));
       expect(createHash("sha256").update(bytes).digest("hex"), file).toBe(binSha256);
@@ -67,9 +65,9 @@ describe("compileText", () => {
     ["4294967299", 3],
     ["2147483648", -2147483648],
     ["12", 12],
-  ])("truncates the choose_args key %s to %i", (key, cut) => {
+  ])("truncates the choose_args key %s to %i", (key, truncatedKey) => {
     const map = compileText(`${HEAD}choose_args ${key} { { bucket_id -1 ids [ 5 ] } }`);
-    expect([...map.chooseArgs.keys()]).toEqual([cut]);
+    expect([...map.chooseArgs.keys()]).toEqual([truncatedKey]);
   });
 
   test("merges several choose_args blocks for one bucket", () => {
@@ -114,55 +112,36 @@ describe("semantic errors", () => {
     expect(failure).toMatchObject({ code, message: expect.stringMatching(message) });
   });
 
-  test.each([
-    [
-      `rule r { id 0 ${RULE} step take b step emit }`,
-      "UNKNOWN",
-      /column 64: unknown device or bucket "b"/,
-    ],
-    [
-      `rule r { id 0 ${RULE} step take a class y step emit }`,
-      "UNKNOWN",
-      /column 72: unknown device class "y"/,
-    ],
-    [
-      `rule r { id 0 ${RULE} step take osd.0 class x step emit }`,
-      "MISPLACED",
-      /"osd.0" is a device; only buckets are taken by class/,
-    ],
-    [
-      `rule r { id 0 ${RULE} step choose firstn 1 type rack step emit }`,
-      "UNKNOWN",
-      /unknown type "rack"/,
-    ],
-    [
-      `rule r { id 0 ${RULE} step emit } rule s { id 0 ${RULE} step emit }`,
-      "DUPLICATE",
-      /rule 0 is already defined/,
-    ],
-    [
-      `rule r { id 0 ${RULE} step emit } rule r { id 1 ${RULE} step emit }`,
-      "DUPLICATE",
-      /a rule is already named "r"/,
-    ],
-    [
-      "choose_args 1 { } choose_args 4294967297 { }",
-      "DUPLICATE",
-      /choose_args 4294967297 is already defined/,
-    ],
-    ["choose_args 1 { { bucket_id -9 ids [ 1 ] } }", "UNKNOWN", /unknown bucket -9/],
-    [
-      "choose_args 1 { { bucket_id -1 ids [ ] } }",
-      "LIMIT",
-      /bucket -1 has 1 items; give a weight or id for each/,
-    ],
-    ["choose_args 1 { { bucket_id -1 weight_set [ [ 1 2 ] ] } }", "LIMIT", /bucket -1 has 1 items/],
-    [
-      "choose_args 1 { { bucket_id -1 weight_set [ [ -1 ] ] } }",
-      "WEIGHT",
-      /column 47: weight -1 is negative/,
-    ],
-  ])("%s", (line, code, message) => {
+  const cases = casesByCode({
+    UNKNOWN: {
+      [`rule r { id 0 ${RULE} step take b step emit }`]: /column 64: unknown device or bucket "b"/,
+      [`rule r { id 0 ${RULE} step take a class y step emit }`]:
+        /column 72: unknown device class "y"/,
+      [`rule r { id 0 ${RULE} step choose firstn 1 type rack step emit }`]: /unknown type "rack"/,
+      "choose_args 1 { { bucket_id -9 ids [ 1 ] } }": /unknown bucket -9/,
+    },
+    MISPLACED: {
+      [`rule r { id 0 ${RULE} step take osd.0 class x step emit }`]:
+        /"osd.0" is a device; only buckets are taken by class/,
+    },
+    DUPLICATE: {
+      [`rule r { id 0 ${RULE} step emit } rule s { id 0 ${RULE} step emit }`]:
+        /rule 0 is already defined/,
+      [`rule r { id 0 ${RULE} step emit } rule r { id 1 ${RULE} step emit }`]:
+        /a rule is already named "r"/,
+      "choose_args 1 { } choose_args 4294967297 { }": /choose_args 4294967297 is already defined/,
+    },
+    LIMIT: {
+      "choose_args 1 { { bucket_id -1 ids [ ] } }":
+        /bucket -1 has 1 items; give a weight or id for each/,
+      "choose_args 1 { { bucket_id -1 weight_set [ [ 1 2 ] ] } }": /bucket -1 has 1 items/,
+    },
+    WEIGHT: {
+      "choose_args 1 { { bucket_id -1 weight_set [ [ -1 ] ] } }":
+        /column 47: weight -1 is negative/,
+    },
+  });
+  test.each(cases)("%s", (line, code, message) => {
     const failure = failureOf(() => compileText(HEAD + line));
     expect(failure).toMatchObject({ code, message: expect.stringMatching(message) });
     expect(failure.message).toMatch(/^line 5, /);
@@ -180,7 +159,7 @@ describe("semantic errors", () => {
 
 describe("randomly edited text", () => {
   test("compiles or is rejected with a location", () => {
-    const pieces = [
+    const fragments = [
       "item",
       "}",
       "{",
@@ -195,7 +174,7 @@ describe("randomly edited text", () => {
     const edit = fc.record({
       at: fc.nat(SAMPLE.length),
       remove: fc.nat(20),
-      insert: fc.oneof(fc.constantFrom(...pieces), fc.string({ maxLength: 4 })),
+      insert: fc.oneof(fc.constantFrom(...fragments), fc.string({ maxLength: 4 })),
     });
     fc.assert(
       fc.property(fc.array(edit, { minLength: 1, maxLength: 3 }), (edits) => {
@@ -222,8 +201,7 @@ const SAMPLE_MAP = compileText(SAMPLE);
 describe("a printed map", () => {
   test("is byte for byte what crushtool prints", () => {
     let checked = 0;
-    for (const file of readdirSync(FOLDER).filter((name) => name.endsWith(".json"))) {
-      const { binB64, decompiledSha256 } = JSON.parse(readFileSync(new URL(file, FOLDER), "utf8"));
+    for (const { file, binB64, decompiledSha256 } of readGoldenFiles(/\.json$/)) {
       if (binB64 === undefined) continue;
       const text = printText(decodeBinary(Buffer.from(binB64, "base64")));
       expect(createHash("sha256").update(text).digest("hex"), file).toBe(decompiledSha256);
@@ -246,7 +224,8 @@ describe("a printed map", () => {
   });
 });
 
-describe("printing an incomplete or foreign map", () => {
+describe("printing a map with missing or unknown parts", () => {
+  const oddSteps = [step("noop"), { op: 77, arg1: 0, arg2: 0 }, step("take", 9), step("emit")];
   const changed: [what: string, map: CrushMap, part: string | RegExp][] = [
     ["a type", { ...SAMPLE_MAP, typeNames: new Map([[2, "root"]]) }, "\ntype1 a {\n"],
     ["the type of devices", { ...SAMPLE_MAP, typeNames: new Map() }, "# types\ntype 0 osd\n"],
@@ -260,23 +239,7 @@ describe("printing an incomplete or foreign map", () => {
     ],
     [
       "valid steps",
-      {
-        ...SAMPLE_MAP,
-        rules: [
-          {
-            ruleset: 0,
-            type: 1,
-            minSize: 1,
-            maxSize: 2,
-            steps: [
-              { op: 0, arg1: 0, arg2: 0 },
-              { op: 77, arg1: 0, arg2: 0 },
-              { op: 1, arg1: 9, arg2: 0 },
-              { op: 4, arg1: 0, arg2: 0 },
-            ],
-          },
-        ],
-      },
+      { ...SAMPLE_MAP, rules: [ruleOf(oddSteps)] },
       "\tstep noop\n\tstep take device9\n\tstep emit\n}",
     ],
   ];

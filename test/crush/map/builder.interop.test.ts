@@ -48,23 +48,24 @@ function cases(): [seed: number, Case][] {
     if (map === undefined || map.rules.length === 0 || map.chooseArgs.size > 0) continue;
     const buckets = map.buckets.filter((bucket) => bucket !== undefined);
     if (buckets.some(({ alg }) => alg !== "straw2")) continue;
-    const taken = map.rules
+    const takeSteps = map.rules
       .flatMap((rule) => rule?.steps ?? [])
       .filter(({ op }) => op === OPCODE.take);
-    const plain = buckets.filter(({ id }) => !map.itemNames.get(id)?.includes("~"));
-    const devices = plain.flatMap(({ items }) => items.filter((item) => item >= 0));
+    const originalBuckets = buckets.filter(({ id }) => !map.itemNames.get(id)?.includes("~"));
+    const devices = originalBuckets.flatMap(({ items }) => items.filter((item) => item >= 0));
     const classes = devices.map((device) => map.itemClasses.get(device));
     if ([...map.classNames.keys()].some((classId) => !classes.includes(classId))) continue;
-    const free = devices.filter((id) => !taken.some(({ arg1 }) => arg1 === id));
-    if (free.length === 0) continue;
-    const id = randomPick(prng, free);
-    const others = plain.filter(({ items }) => !items.includes(id));
+    const removableDevices = devices.filter((id) => !takeSteps.some(({ arg1 }) => arg1 === id));
+    if (removableDevices.length === 0) continue;
+    const id = randomPick(prng, removableDevices);
+    const others = originalBuckets.filter(({ items }) => !items.includes(id));
     if (others.length === 0) continue;
     const parent = randomPick(prng, others);
-    const nameOf = (item: number): string => assertDefined(map.itemNames.get(item), "the name");
+    const nameOf = (item: number): string =>
+      assertDefined(map.itemNames.get(item), "the item's name");
     const parentType = assertDefined(
       map.typeNames.get(bucketOf(map, parent.id)?.type ?? 0),
-      "its type",
+      "the parent's type",
     );
     found.push([seed, { map, device: nameOf(id), parent: nameOf(parent.id), parentType }]);
   }
@@ -84,8 +85,8 @@ function editWithCrushtool(map: CrushMap, args: readonly string[]): string {
 }
 
 interopTool({ command: "crushtool", debianPackage: "ceph-base" })("compared with crushtool", () => {
-  test.each(cases())("edits of the map from seed %i match", (_, given) => {
-    const { map, device, parent, parentType } = given;
+  test.each(cases())("edits of the map from seed %i match", (_, testCase) => {
+    const { map, device, parent, parentType } = testCase;
     const location = ["--loc", parentType, parent];
     expect(printText(reweightItem(map, { item: device, weight: 2.5 * WEIGHT_ONE }))).toBe(
       editWithCrushtool(map, ["--reweight-item", device, "2.5"]),

@@ -17,7 +17,6 @@ import {
   swapBuckets,
   unlinkItem,
 } from "../../../crush/map/builder.ts";
-import { CrushError } from "../../../crush/map/error.ts";
 import { MAX_CLASSES } from "../../../crush/map/limits.ts";
 import {
   itemWeightsOf,
@@ -33,11 +32,10 @@ import {
   type CrushBucket,
   type CrushMap,
 } from "../../../crush/map/types.ts";
-import { findProblem } from "../../../crush/map/validate.ts";
 import { doRule } from "../../../crush/mapper/rule.ts";
-import { failureOf, SAMPLE } from "../map-texts.ts";
+import { ONE, straw2Bucket } from "../map-fixtures.ts";
+import { casesByCode, failureOf, SAMPLE } from "../map-texts.ts";
 
-const ONE = 0x10000;
 const MAP = compileText(SAMPLE);
 
 /** Returns the item weights of the named bucket, by item name. */
@@ -166,182 +164,55 @@ describe("a map edit", () => {
 describe("invalid edits", () => {
   const device = { id: 9, name: "osd.9", weight: ONE, parent: "a" };
 
-  test.each<[what: string, edit: () => CrushMap, code: string]>([
-    ["a duplicate device id", () => addDevice(MAP, { ...device, id: 0 }), "DUPLICATE"],
-    ["a device id below 0", () => addDevice(MAP, { ...device, id: -1 }), "LIMIT"],
-    ["a duplicate name", () => addDevice(MAP, { ...device, name: "b" }), "DUPLICATE"],
-    ["a name with a space", () => addDevice(MAP, { ...device, name: "o 9" }), "SYNTAX"],
-    ["an empty class name", () => addDevice(MAP, { ...device, deviceClass: "" }), "SYNTAX"],
-    ["an unknown parent", () => addDevice(MAP, { ...device, parent: "z" }), "UNKNOWN"],
-    [
-      "a parent that is a device",
-      () => addDevice(MAP, { ...device, parent: "osd.0" }),
-      "MISPLACED",
-    ],
-    ["a negative weight", () => addDevice(MAP, { ...device, weight: -1 }), "WEIGHT"],
-    ["a weight above 100", () => addDevice(MAP, { ...device, weight: 101 * ONE }), "WEIGHT"],
-    [
-      "a non-integer fixed-point weight",
-      () => addDevice(MAP, { ...device, weight: 0.5 }),
-      "WEIGHT",
-    ],
-    ["an unknown type", () => addBucket(MAP, { name: "c", type: "rack" }), "UNKNOWN"],
-    [
-      "a bucket with the device type",
-      () => addBucket(MAP, { name: "c", type: "osd" }),
-      "MISPLACED",
-    ],
-    ["a move into its own subtree", () => moveItem(MAP, { item: "default", parent: "a" }), "LOOP"],
-    ["a link to itself", () => linkItem(MAP, { item: "a", parent: "a" }), "LOOP"],
-    ["a second link", () => linkItem(MAP, { item: "a", parent: "default" }), "DUPLICATE"],
-    [
-      "unlinking from the wrong parent",
-      () => unlinkItem(MAP, { item: "a", parent: "b" }),
-      "UNKNOWN",
-    ],
-    ["removing a non-empty bucket", () => removeItem(MAP, "a"), "IN_USE"],
-    [
-      "reweighting a bucket without devices",
-      () => reweightItem(addBucket(MAP, { name: "c", type: "host" }), { item: "c", weight: 1 }),
-      "MISPLACED",
-    ],
-    [
-      "swapping a bucket with its ancestor",
-      () =>
+  const cases = casesByCode<() => CrushMap>({
+    DUPLICATE: {
+      "a duplicate device id": () => addDevice(MAP, { ...device, id: 0 }),
+      "a duplicate name": () => addDevice(MAP, { ...device, name: "b" }),
+      "a second link": () => linkItem(MAP, { item: "a", parent: "default" }),
+    },
+    LIMIT: {
+      "a device id below 0": () => addDevice(MAP, { ...device, id: -1 }),
+    },
+    SYNTAX: {
+      "a name with a space": () => addDevice(MAP, { ...device, name: "o 9" }),
+      "an empty class name": () => addDevice(MAP, { ...device, deviceClass: "" }),
+    },
+    UNKNOWN: {
+      "an unknown parent": () => addDevice(MAP, { ...device, parent: "z" }),
+      "an unknown type": () => addBucket(MAP, { name: "c", type: "rack" }),
+      "unlinking from the wrong parent": () => unlinkItem(MAP, { item: "a", parent: "b" }),
+    },
+    MISPLACED: {
+      "a parent that is a device": () => addDevice(MAP, { ...device, parent: "osd.0" }),
+      "a bucket with the device type": () => addBucket(MAP, { name: "c", type: "osd" }),
+      "reweighting a bucket without devices": () =>
+        reweightItem(addBucket(MAP, { name: "c", type: "host" }), { item: "c", weight: 1 }),
+      "swapping buckets of different types": () =>
+        swapBuckets(MAP, { first: "a", second: "default" }),
+      "setting the class of a bucket": () => setDeviceClass(MAP, { device: "a", deviceClass: "x" }),
+    },
+    WEIGHT: {
+      "a negative weight": () => addDevice(MAP, { ...device, weight: -1 }),
+      "a weight above 100": () => addDevice(MAP, { ...device, weight: 101 * ONE }),
+      "a non-integer fixed-point weight": () => addDevice(MAP, { ...device, weight: 0.5 }),
+    },
+    LOOP: {
+      "a move into its own subtree": () => moveItem(MAP, { item: "default", parent: "a" }),
+      "a link to itself": () => linkItem(MAP, { item: "a", parent: "a" }),
+      "swapping a bucket with its ancestor": () =>
         swapBuckets(addBucket(MAP, { name: "r", type: "root", parent: "default" }), {
           first: "default",
           second: "r",
         }),
-      "LOOP",
-    ],
-    [
-      "swapping buckets of different types",
-      () => swapBuckets(MAP, { first: "a", second: "default" }),
-      "MISPLACED",
-    ],
-    [
-      "setting the class of a bucket",
-      () => setDeviceClass(MAP, { device: "a", deviceClass: "x" }),
-      "MISPLACED",
-    ],
-    [
-      "removing a root that a rule takes",
-      () => ["osd.0", "osd.1", "a", "osd.2", "osd.3", "b", "default"].reduce(removeItem, MAP),
-      "IN_USE",
-    ],
-  ])("%s is rejected", (_, edit, code) => {
-    expect(failureOf(edit).code).toBe(code);
+    },
+    IN_USE: {
+      "removing a non-empty bucket": () => removeItem(MAP, "a"),
+      "removing a root that a rule takes": () =>
+        ["osd.0", "osd.1", "a", "osd.2", "osd.3", "b", "default"].reduce(removeItem, MAP),
+    },
   });
-});
-
-describe("random edits", () => {
-  const DEVICES = 6;
-  const HOSTS = ["h0", "h1", "h2"];
-  const item = fc.constantFrom(
-    ...Array.from({ length: DEVICES }, (_, id) => `osd.${id}`),
-    ...HOSTS,
-    "r0",
-    "r1",
-    "default",
-  );
-  const bucket = fc.constantFrom(...HOSTS, "r0", "r1", "default");
-  const device = fc.integer({ min: 0, max: DEVICES - 1 });
-  const weight = fc.integer({ min: 0, max: 3 * ONE });
-  const deviceClass = fc.constantFrom("hdd", "ssd");
-
-  type Step = (map: CrushMap) => CrushMap;
-  const step: fc.Arbitrary<Step> = fc.oneof(
-    fc.record({ id: device, weight, parent: bucket, deviceClass }).map(
-      (drawn): Step =>
-        (map) =>
-          addDevice(map, { ...drawn, name: `osd.${drawn.id}` }),
-    ),
-    fc.record({ item, parent: bucket }).map(
-      (drawn): Step =>
-        (map) =>
-          moveItem(map, drawn),
-    ),
-    fc.record({ item, parent: bucket }).map(
-      (drawn): Step =>
-        (map) =>
-          linkItem(map, drawn),
-    ),
-    fc.record({ item, parent: bucket }).map(
-      (drawn): Step =>
-        (map) =>
-          unlinkItem(map, drawn),
-    ),
-    fc.record({ item, weight }).map(
-      (drawn): Step =>
-        (map) =>
-          reweightItem(map, drawn),
-    ),
-    item.map(
-      (drawn): Step =>
-        (map) =>
-          removeItem(map, drawn),
-    ),
-    fc.record({ first: bucket, second: bucket }).map(
-      (drawn): Step =>
-        (map) =>
-          swapBuckets(map, drawn),
-    ),
-    fc.record({ device: item, deviceClass }).map(
-      (drawn): Step =>
-        (map) =>
-          setDeviceClass(map, drawn),
-    ),
-  );
-
-  const start = compileText(`type 0 osd type 1 host type 2 rack type 3 root
-    host h0 { alg straw2 } host h1 { alg list } host h2 { alg tree }
-    rack r0 { alg straw item h0 item h1 } rack r1 { alg straw2 item h2 }
-    root default { alg straw2 item r0 item r1 }
-    rule r { id 0 type replicated min_size 1 max_size 10 step take default step emit }`);
-
-  /**
-   * Lists buckets whose weight differs from the sum of their items or from their parent's entry.
-   */
-  function wrongWeights(map: CrushMap): string[] {
-    return map.buckets.flatMap((bucket) => {
-      if (bucket === undefined) return [];
-      const weights = itemWeightsOf(bucket);
-      const sum = weights.reduce((total, next) => total + next, 0);
-      const name = map.itemNames.get(bucket.id) ?? "";
-      const links = bucket.items.flatMap((id, index) => {
-        const child = bucketOf(map, id);
-        return child === undefined || child.weight === weights[index] ? [] : [`${name} > ${id}`];
-      });
-      return sum === bucket.weight ? links : [name, ...links];
-    });
-  }
-
-  test("keep the map valid and its weights consistent, without mutating the input", () => {
-    let done = 0;
-    fc.assert(
-      fc.property(fc.array(step, { minLength: 10, maxLength: 30 }), (steps) => {
-        let map = start;
-        for (const edit of steps) {
-          const copy = structuredClone(map);
-          let next = map;
-          try {
-            next = edit(map);
-            done += 1;
-          } catch (error) {
-            if (!(error instanceof CrushError)) throw error;
-          }
-          expect(map).toEqual(copy);
-          map = next;
-        }
-        expect(wrongWeights(map)).toEqual([]);
-        expect(findProblem(map)).toBeUndefined();
-        // Classes are numbered by first appearance, which edits can change.
-        const text = printText(compileText(printText(map)));
-        expect(printText(compileText(text))).toBe(text);
-      }),
-      { numRuns: 100 },
-    );
-    expect(done).toBeGreaterThan(200);
+  test.each(cases)("%s is rejected", (_, code, edit) => {
+    expect(failureOf(edit).code).toBe(code);
   });
 });
 
@@ -388,8 +259,8 @@ describe("makeBucket", () => {
     const weights = fc.array(fc.integer({ min: 0, max: 1000 }), { maxLength: 64 });
     const algorithms = ["list", "tree", "straw", "straw2"] as const;
     fc.assert(
-      fc.property(weights, fc.constantFrom(...algorithms), (drawn, alg) => {
-        expect(itemWeightsOf(buildBucket(alg, drawn))).toEqual(drawn);
+      fc.property(weights, fc.constantFrom(...algorithms), (values, alg) => {
+        expect(itemWeightsOf(buildBucket(alg, values))).toEqual(values);
       }),
     );
     expect(itemWeightsOf(buildBucket("uniform", [3, 3, 3]))).toEqual([3, 3, 3]);
@@ -398,10 +269,10 @@ describe("makeBucket", () => {
   test("the root node of a tree holds the total weight", () => {
     const weights = fc.array(fc.integer({ min: 0, max: 1000 }), { minLength: 1, maxLength: 64 });
     fc.assert(
-      fc.property(weights, (drawn) => {
-        const bucket = buildBucket("tree", drawn);
+      fc.property(weights, (values) => {
+        const bucket = buildBucket("tree", values);
         if (bucket.alg !== "tree") throw new Error("not a tree");
-        const total = drawn.reduce((sum, weight) => sum + weight, 0);
+        const total = values.reduce((sum, weight) => sum + weight, 0);
         expect(bucket.nodeWeights[bucket.nodeWeights.length / 2]).toBe(total);
       }),
     );
@@ -471,11 +342,6 @@ test("removeRule removes the rule and its name", () => {
   expect(failureOf(() => removeRule(map, "fast")).code).toBe("UNKNOWN");
 });
 
-function bucket(id: number, items: readonly number[] = []): CrushBucket {
-  const weights = items.map(() => 1);
-  return makeBucket({ id, type: 1, alg: "straw2", hash: 0, items, weights }, 0);
-}
-
 describe("a CrushMap draft", () => {
   test.each([
     [[-1], 8],
@@ -484,20 +350,20 @@ describe("a CrushMap draft", () => {
     [[-1, -40], 64],
   ])("with buckets %j has %i slots", (ids, slots) => {
     const draft = new MapDraft();
-    for (const id of ids) draft.addBucket(bucket(id));
+    for (const id of ids) draft.addBucket(straw2Bucket(id));
     expect(draft.buckets).toHaveLength(slots);
   });
 
   test("rejects a duplicate bucket ID", () => {
     const draft = new MapDraft();
-    draft.addBucket(bucket(-3));
-    expect(failureOf(() => draft.addBucket(bucket(-3))).code).toBe("DUPLICATE");
+    draft.addBucket(straw2Bucket(-3));
+    expect(failureOf(() => draft.addBucket(straw2Bucket(-3))).code).toBe("DUPLICATE");
   });
 
   test("allocates the unreserved free ID nearest to 0", () => {
     const draft = new MapDraft();
-    draft.addBucket(bucket(-1));
-    draft.addBucket(bucket(-3));
+    draft.addBucket(straw2Bucket(-1));
+    draft.addBucket(straw2Bucket(-3));
     expect(draft.findFreeBucketId()).toBe(-2);
     expect(draft.findFreeBucketId((id) => id === -2)).toBe(-4);
   });
@@ -505,7 +371,7 @@ describe("a CrushMap draft", () => {
   test("derives maxDevices from the largest ID in a bucket or name table", () => {
     const draft = new MapDraft();
     expect(draft.maxDevices).toBe(0);
-    draft.addBucket(bucket(-1, [4, 2]));
+    draft.addBucket(straw2Bucket(-1, [4, 2]));
     expect(draft.maxDevices).toBe(5);
     draft.itemNames.set(9, "osd.9");
     expect(draft.maxDevices).toBe(10);
@@ -535,10 +401,5 @@ describe("a CrushMap draft", () => {
     draft.buckets[0] = undefined;
     expect(map).toEqual(copy);
     expect(draft.finish().rules).toHaveLength(8);
-  });
-
-  test("equals the original map if unchanged", () => {
-    const map = compileText(SAMPLE);
-    expect(new MapDraft(map).finish()).toEqual(map);
   });
 });

@@ -40,9 +40,9 @@ describe("a shadow tree", () => {
 
   test("uses the IDs given in the text, and reserves them", () => {
     const text = SAMPLE.replace("id -1\n", "id -1\n\tid -4 class ssd\n");
-    const given = compileText(text);
-    expect(resolveShadowId(given, { item: -1, className: "ssd" })).toBe(-4);
-    expect(resolveShadowId(given, { item: -2, className: "hdd" })).toBe(-5);
+    const withIds = compileText(text);
+    expect(resolveShadowId(withIds, { item: -1, className: "ssd" })).toBe(-4);
+    expect(resolveShadowId(withIds, { item: -2, className: "hdd" })).toBe(-5);
   });
 
   test("has its name and class", () => {
@@ -64,13 +64,13 @@ describe("a shadow tree", () => {
     expect(shadowOf(shared, -5, "x").items).toEqual(shadowOf(shared, -6, "x").items);
   });
 
-  test("is not built past a weighted uniform bucket, and neither are later shadow trees", () => {
-    const stopped =
+  test("is not built past a weighted uniform bucket, which also stops all later shadow trees", () => {
+    const partial =
       compileText(`device 0 osd.0 class x device 1 osd.1 class y type 1 host type 2 root
       host a { id -1 alg straw2 item osd.0 }
       host b { id -2 alg uniform item osd.0 item osd.1 }
       root r { id -3 alg straw2 item a item b } ${RULE}`);
-    expect(stopped.classBuckets).toEqual(new Map([[-1, new Map([[0, -4]])]]));
+    expect(partial.classBuckets).toEqual(new Map([[-1, new Map([[0, -4]])]]));
   });
 
   test("has the total weight of its devices", () => {
@@ -126,7 +126,7 @@ describe("shadow trees", () => {
       { item: -9, className: "ssd" },
       '"default~ssd" has no shadow bucket for class "ssd": uniform buckets do not support classes',
     ],
-  ])("resolveShadowId rejects %j", (wanted, message) => {
-    expect(failureOf(() => resolveShadowId(compileText(SAMPLE), wanted)).message).toBe(message);
+  ])("resolveShadowId rejects %j", (request, message) => {
+    expect(failureOf(() => resolveShadowId(compileText(SAMPLE), request)).message).toBe(message);
   });
 });

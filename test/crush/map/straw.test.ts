@@ -2,12 +2,11 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { MAX_BUCKET_ITEMS } from "../../../crush/map/make-bucket.ts";
 import { power, strawLengths } from "../../../crush/map/straw.ts";
-
-const ONE = 0x10000;
+import { ONE } from "../map-fixtures.ts";
 
 describe("straw lengths", () => {
   test.each<[about: string, version: number, weights: number[], straws: number[]]>([
-    ["of nothing", 1, [], []],
+    ["of an empty bucket", 1, [], []],
     ["of one item", 1, [ONE], [ONE]],
     ["of equal items, version 0", 0, [ONE, ONE, ONE], [ONE, ONE, ONE]],
     ["of equal items, version 1", 1, [ONE, ONE, ONE], [ONE, ONE, ONE]],

@@ -1,27 +1,10 @@
 import { describe, expect, test } from "vitest";
-import { makeBucket } from "../../../crush/map/make-bucket.ts";
-import {
-  OPTIMAL_TUNABLES,
-  TUNABLES_PROFILES,
-  type TunablesProfile,
-} from "../../../crush/map/tunables.ts";
-import { bucketOf, type CrushMap, chooseArgsFor, NONE } from "../../../crush/map/types.ts";
+import { TUNABLES_PROFILES, type TunablesProfile } from "../../../crush/map/tunables.ts";
+import { bucketOf, chooseArgsFor, NONE } from "../../../crush/map/types.ts";
+import { mapOf, straw2Bucket } from "../map-fixtures.ts";
 
-const host = makeBucket({ id: -2, type: 1, alg: "straw2", hash: 0, items: [], weights: [] }, 1);
-const none = new Map();
-const map: CrushMap = {
-  buckets: [undefined, host],
-  rules: [],
-  maxDevices: 3,
-  tunables: OPTIMAL_TUNABLES,
-  typeNames: none,
-  itemNames: none,
-  ruleNames: none,
-  classNames: none,
-  itemClasses: none,
-  classBuckets: none,
-  chooseArgs: none,
-};
+const host = straw2Bucket(-2);
+const map = mapOf({ buckets: [undefined, host], maxDevices: 3 });
 
 test("bucketOf returns undefined for devices and empty slots", () => {
   expect(bucketOf(map, -2)).toBe(host);

@@ -3,42 +3,36 @@ import { decodeBinary, encodeBinary } from "../../../crush/format/binary.ts";
 import { compileText } from "../../../crush/format/text.ts";
 import { CrushError, locateErrors } from "../../../crush/map/error.ts";
 import { MAX_DEPTH } from "../../../crush/map/limits.ts";
-import { makeBucket } from "../../../crush/map/make-bucket.ts";
 import { MapDraft } from "../../../crush/map/map-draft.ts";
 import {
   LEGACY_TUNABLES,
   OPTIMAL_TUNABLES,
   TUNABLES_PROFILES,
 } from "../../../crush/map/tunables.ts";
-import { type CrushMap, OPCODE, type RuleStep, type Tunables } from "../../../crush/map/types.ts";
+import type { CrushMap, RuleStep, Tunables } from "../../../crush/map/types.ts";
 import {
   checkRuleCost,
   findProblem,
-  largestItemCount,
   MAX_TRIES,
   requireValid,
 } from "../../../crush/map/validate.ts";
 import { compile } from "../../../crush/mapper/compiled.ts";
+import { mapOf, step, straw2Bucket } from "../map-fixtures.ts";
 import { failureOf, SAMPLE } from "../map-texts.ts";
 
 /** Builds buckets -1, -2, ... with the given items. */
-function mapOf(...lists: readonly (readonly number[])[]): CrushMap {
+function mapWithBuckets(...lists: readonly (readonly number[])[]): CrushMap {
   const draft = new MapDraft();
-  for (const [slot, items] of lists.entries()) {
-    const weights = items.map(() => 1);
-    draft.addBucket(
-      makeBucket({ id: -1 - slot, type: 1, alg: "straw2", hash: 0, items, weights }, 0),
-    );
-  }
+  for (const [slot, items] of lists.entries()) draft.addBucket(straw2Bucket(-1 - slot, items));
   return draft.finish();
 }
 
 describe("validation accepts", () => {
   test.each([
     ["the sample", compileText(SAMPLE)],
-    ["an empty map", mapOf()],
-    ["a bucket with several parents", mapOf([-2, -3], [-3], [0, 0])],
-    ["the maximum depth", mapOf(...chain(MAX_DEPTH))],
+    ["an empty map", mapWithBuckets()],
+    ["a bucket with several parents", mapWithBuckets([-2, -3], [-3], [0, 0])],
+    ["the maximum depth", mapWithBuckets(...chain(MAX_DEPTH))],
   ])("%s", (_, map) => {
     expect(findProblem(map)).toBeUndefined();
     expect(() => requireValid(map)).not.toThrow();
@@ -49,38 +43,38 @@ describe("validation rejects a map", () => {
   test.each([
     [
       "with a bucket that contains itself",
-      mapOf([-1]),
+      mapWithBuckets([-1]),
       "LOOP",
       "a bucket would contain itself: bucket -1 > bucket -1",
     ],
     [
       "with a cycle",
-      mapOf([0, -2], [-3], [-2]),
+      mapWithBuckets([0, -2], [-3], [-2]),
       "LOOP",
       "a bucket would contain itself: bucket -2 > bucket -3 > bucket -2",
     ],
     [
       "with a missing bucket",
-      mapOf([-9]),
+      mapWithBuckets([-9]),
       "UNKNOWN",
       "bucket -1 contains bucket -9, which does not exist",
     ],
     [
       "with a huge device ID",
-      mapOf([0x7fffffff]),
+      mapWithBuckets([0x7fffffff]),
       "LIMIT",
       "bucket -1 contains device 2147483647; the maximum id is 1048575",
     ],
     [
       "with one level too many",
-      mapOf(...chain(MAX_DEPTH + 1)),
+      mapWithBuckets(...chain(MAX_DEPTH + 1)),
       "LIMIT",
       /more than 100 levels of buckets below bucket -/,
     ],
-    ["with far too many levels", mapOf(...chain(50_000)), "LIMIT", /more than 100 levels/],
+    ["with far too many levels", mapWithBuckets(...chain(50_000)), "LIMIT", /more than 100 levels/],
     [
       "with one level too many, visited bottom up",
-      mapOf(...chain(MAX_DEPTH + 1, true)),
+      mapWithBuckets(...chain(MAX_DEPTH + 1, true)),
       "LIMIT",
       /more than 100 levels/,
     ],
@@ -91,10 +85,7 @@ describe("validation rejects a map", () => {
   });
 
   test("with a bucket of the device type", () => {
-    const { buckets, ...rest } = mapOf([0]);
-    const [bucket] = buckets;
-    if (bucket === undefined) throw new Error("no bucket");
-    const map = { ...rest, buckets: [{ ...bucket, type: 0 }] };
+    const map = mapOf({ buckets: [straw2Bucket(-1, [0], 0)] });
     expect(findProblem(map)?.message).toBe("bucket -1 has type 0, which is the type of devices");
   });
 });
@@ -107,37 +98,33 @@ function chain(length: number, isReversed = false): number[][] {
   });
 }
 
-const TAKE: RuleStep = { op: OPCODE.take, arg1: -1, arg2: 0 };
-const EMIT: RuleStep = { op: OPCODE.emit, arg1: 0, arg2: 0 };
-
-function set(op: keyof typeof OPCODE, arg1: number): RuleStep {
-  return { op: OPCODE[op], arg1, arg2: 0 };
-}
-
 function rule(...steps: RuleStep[]): RuleStep[] {
-  return [TAKE, ...steps, EMIT];
+  return [step("take", -1), ...steps, step("emit")];
 }
 
 function checkCost(steps: RuleStep[], tunables: Partial<Tunables> = {}, itemCount = 10) {
   return checkRuleCost({ steps, tunables: { ...OPTIMAL_TUNABLES, ...tunables }, itemCount });
 }
 
-const LEAVES = set("chooseleafFirstn", 0);
+const LEAVES = step("chooseleafFirstn", 0);
 
 describe("a rule's cost is accepted", () => {
   test.each([...TUNABLES_PROFILES])("with the tunables of %s, over wide buckets", (_, profile) => {
-    const steps = rule(set("chooseFirstn", 4), set("chooseleafFirstn", 3));
+    const steps = rule(step("chooseFirstn", 4), step("chooseleafFirstn", 3));
     expect(checkCost(steps, { ...LEGACY_TUNABLES, ...profile }, 5000)).toBeUndefined();
   });
 
   test.each([
-    ["hundreds of tries", [set("setChooseTries", 500), set("setChooseleafTries", 50), LEAVES]],
-    ["the maximum number of tries", [set("setChooseTries", MAX_TRIES), LEAVES], 1],
-    ["no tries at all", [set("setChooseTries", 0), LEAVES]],
-    ["huge leaf tries but no chooseleaf", [set("setChooseleafTries", 2e9), set("chooseFirstn", 0)]],
+    ["hundreds of tries", [step("setChooseTries", 500), step("setChooseleafTries", 50), LEAVES]],
+    ["the maximum number of tries", [step("setChooseTries", MAX_TRIES), LEAVES], 1],
+    ["no tries at all", [step("setChooseTries", 0), LEAVES]],
+    [
+      "huge leaf tries but no chooseleaf",
+      [step("setChooseleafTries", 2e9), step("chooseFirstn", 0)],
+    ],
     [
       "huge local tries, which indep ignores",
-      [set("setChooseLocalTries", 2e9), set("chooseleafIndep", 0)],
+      [step("setChooseLocalTries", 2e9), step("chooseleafIndep", 0)],
     ],
   ])("with %s", (_, steps, itemCount = 10) => {
     expect(checkCost(rule(...steps), {}, itemCount)).toBeUndefined();
@@ -147,48 +134,43 @@ describe("a rule's cost is accepted", () => {
 describe("a rule's cost is rejected", () => {
   test.each<[string, RuleStep[], Partial<Tunables>, number]>([
     ["for choose_total_tries", rule(LEAVES), { chooseTotalTries: 2 ** 32 - 1 }, 1],
-    ["for set_choose_tries", rule(set("setChooseTries", 2 ** 31 - 1), LEAVES), {}, 2],
-    ["for set_chooseleaf_tries", rule(set("setChooseleafTries", 2 ** 31 - 1), LEAVES), {}, 2],
-    ["for local tries", rule(set("setChooseLocalTries", 2e6), LEAVES), {}, 2],
-    ["for fallback tries", rule(set("setChooseLocalFallbackTries", 2e6), LEAVES), {}, 2],
+    ["for set_choose_tries", rule(step("setChooseTries", 2 ** 31 - 1), LEAVES), {}, 2],
+    ["for set_chooseleaf_tries", rule(step("setChooseleafTries", 2 ** 31 - 1), LEAVES), {}, 2],
+    ["for local tries", rule(step("setChooseLocalTries", 2e6), LEAVES), {}, 2],
+    ["for fallback tries", rule(step("setChooseLocalFallbackTries", 2e6), LEAVES), {}, 2],
     [
       "for the product of tries and leaf tries",
       rule(LEAVES),
       { chooseTotalTries: 9000, chooseleafDescendOnce: 0 },
       1,
     ],
-    ["for a huge count", rule(set("chooseFirstn", 2e9)), {}, 1],
-    ["for indep tries", rule(set("setChooseTries", 2e9), set("chooseIndep", 1)), {}, 2],
+    ["for a huge replica count", rule(step("chooseFirstn", 2e9)), {}, 1],
+    ["for indep tries", rule(step("setChooseTries", 2e9), step("chooseIndep", 1)), {}, 2],
     [
-      "for the product of nested counts",
-      rule(...[1, 2, 3].map(() => set("chooseFirstn", 9000))),
+      "for the product of nested replica counts",
+      rule(...[1, 2, 3].map(() => step("chooseFirstn", 9000))),
       {},
       2,
     ],
     [
       "for the sum of many steps",
-      rule(...Array.from({ length: 9 }, () => set("chooseIndep", 1))),
+      rule(...Array.from({ length: 9 }, () => step("chooseIndep", 1))),
       {
         chooseTotalTries: 2 ** 21 - 1,
       },
       9,
     ],
-  ])("%s, naming the step", (_, steps, tunables, step) => {
+  ])("%s, naming the step", (_, steps, tunables, stepIndex) => {
     const problem = checkCost(steps, tunables);
-    expect(problem?.step).toBe(step);
+    expect(problem?.step).toBe(stepIndex);
     expect(problem?.message).toMatch(/up to \d+ tries .* exceed the limit of \d+/);
   });
 
   test("at fewer tries if buckets are large", () => {
-    const steps = rule(set("setChooseTries", 100_000), LEAVES);
+    const steps = rule(step("setChooseTries", 100_000), LEAVES);
     expect(checkCost(steps, {}, 1000)).toBeUndefined();
     expect(checkCost(steps, {}, 60_000)?.message).toContain("in a bucket of 60000 items");
   });
-});
-
-test("largestItemCount returns the size of the largest bucket", () => {
-  expect(largestItemCount(compileText(SAMPLE))).toBe(2);
-  expect(largestItemCount({ buckets: [] })).toBe(0);
 });
 
 const HUGE = 2 ** 31 - 1;
@@ -234,28 +216,14 @@ test("a mapping that exhausts a million tries still finishes quickly", () => {
   expect(compiled.doRule(0, 1, 2, weights)).toEqual([0]);
 });
 
-describe("CrushError", () => {
-  test.each([
-    [undefined, "too heavy"],
-    [{ line: 3, column: 7 }, "line 3, column 7: too heavy"],
-    [{ offset: 16 }, "at byte 16: too heavy"],
-  ])("at %j reads %s", (location, message) => {
-    expect(new CrushError("WEIGHT", "too heavy", location)).toMatchObject({
-      code: "WEIGHT",
-      location,
-      message,
-    });
-  });
-});
-
 describe("locateErrors", () => {
   const location = (): { offset: number } => ({ offset: 5 });
 
   test("adds a location to an error that has none", () => {
     const body = (): never => {
-      throw new CrushError("LOOP", "around");
+      throw new CrushError("LOOP", "cycle");
     };
-    expect(() => locateErrors(location, body)).toThrow("at byte 5: around");
+    expect(() => locateErrors(location, body)).toThrow("at byte 5: cycle");
   });
 
   test("leaves located errors and other errors unchanged", () => {

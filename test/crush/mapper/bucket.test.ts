@@ -5,8 +5,8 @@ import { ALGORITHM, type Algorithm, type CrushBucket, NONE } from "../../../crus
 import { chooseByPermutation, chooseItem, permutationStep } from "../../../crush/mapper/bucket.ts";
 import { hash3, hash4 } from "../../../crush/mapper/hash.ts";
 import { LN } from "../../../crush/mapper/ln-table.ts";
+import { ONE } from "../map-fixtures.ts";
 
-const ONE = 0x10000;
 const ALGORITHMS = Object.keys(ALGORITHM) as Algorithm[];
 
 function bucketOf(
@@ -55,13 +55,12 @@ describe("every algorithm", () => {
     expect(new Set(measureShares(bucket, 50).keys())).toEqual(new Set([item]));
   });
 
-  test.each([
-    ["list", 0],
-    ["straw", 0],
-    ["straw2", 0],
-  ] as const)("%s chooses its first item if all weights are 0", (alg, item) => {
-    expect(new Set(measureShares(bucketOf(alg, [0, 0, 0]), 50).keys())).toEqual(new Set([item]));
-  });
+  test.each(["list", "straw", "straw2"] as const)(
+    "%s chooses its first item if all weights are 0",
+    (alg) => {
+      expect(new Set(measureShares(bucketOf(alg, [0, 0, 0]), 50).keys())).toEqual(new Set([0]));
+    },
+  );
 
   test("a tree that selects past its items returns NONE", () => {
     expect(chooseItem(bucketOf("tree", [0, 0, 0]), 1, 0)).toBe(NONE);
@@ -145,11 +144,11 @@ function reference(bucket: CrushBucket, x: number, r: number): number | undefine
   switch (bucket.alg) {
     case "list": {
       const { itemWeights, sumWeights } = bucket;
-      const taken = items.findLastIndex((item, i) => {
+      const chosenIndex = items.findLastIndex((item, i) => {
         const scaled = (low16(hash4(x, item, r, id)) * BigInt(sumWeights[i] ?? 0)) >> 16n;
         return scaled < BigInt(itemWeights[i] ?? 0);
       });
-      return items[Math.max(taken, 0)];
+      return items[Math.max(chosenIndex, 0)];
     }
     case "tree": {
       const weightOf = (node: number) => BigInt(bucket.nodeWeights[node] ?? 0);

@@ -1,7 +1,9 @@
+import { spawnSync } from "node:child_process";
+import { fileURLToPath } from "node:url";
 import fc from "fast-check";
 import { afterEach, describe, expect, test, vi } from "vitest";
+import { assertDefined } from "../../../cluster/base/assert.ts";
 import { createPrng, randomU32 } from "../../../cluster/base/prng.ts";
-import { OPCODE } from "../../../crush/map/types.ts";
 import { compile } from "../../../crush/mapper/compiled.ts";
 import { LN_STEP } from "../../../crush/mapper/ln-table.ts";
 import { doRule } from "../../../crush/mapper/rule.ts";
@@ -12,11 +14,11 @@ import {
   simdMapper,
   VACANT,
 } from "../../../crush/simd/simd.ts";
-import { flatMap } from "../flat-map.ts";
+import { loadKernel, simdProgram } from "../../../crush/simd/simd-kernel.ts";
+import { flatMap, ONE, ruleOf, step } from "../map-fixtures.ts";
 import { randomCluster } from "../random-cluster.ts";
 import { type RandomMap, randomMap } from "../random-map.ts";
 
-const ONE = 0x10000;
 const { KELP_LONG } = process.env;
 
 /** Compares the SIMD and scalar mappers on each supported rule. Returns the inputs compared. */
@@ -26,8 +28,8 @@ function compare(input: RandomMap, seed: number, xCount: number): number {
   const prng = createPrng(seed);
   let compared = 0;
   for (const ruleId of map.rules.keys()) {
-    const resultMax = 1 + ((seed + ruleId) % 6);
-    const request: BulkRequest = { map, chooseArgs, ruleId, resultMax, deviceWeights };
+    const maxResults = 1 + ((seed + ruleId) % 6);
+    const request: BulkRequest = { map, chooseArgs, ruleId, maxResults, deviceWeights };
     const simd = simdMapper(request, compiled);
     if (simd === undefined) continue;
     const xs = Int32Array.from({ length: xCount }, () => randomU32(prng));
@@ -56,20 +58,20 @@ describe("the SIMD kernel", () => {
   // Large buckets have frequent near ties, which exercise the fallback to JavaScript.
   test.each([
     ["equal weights", 5001, () => ONE],
-    ["equal weights, more than can be ranked", 33_000, () => ONE],
+    ["equal weights and more than MAX_EQUAL_ROWS rows", 33_000, () => ONE],
     ["equal weights that make draws tie", 701, () => 900 * ONE],
     ["the largest weight for which ranks are exact", 71, () => LN_STEP],
     ["nearly equal weights", 2001, (i: number) => 30 * ONE + (i % 3)],
     ["weights that differ", 2001, (i: number) => (1 + (i % 7)) * ONE],
-    ["weights of 1 among the largest", 701, (i: number) => (i % 2 === 0 ? 1 : 0x7fffffff)],
+    ["a mix of minimum and maximum weights", 701, (i: number) => (i % 2 === 0 ? 1 : 0x7fffffff)],
     ["some weights of 0", 2001, (i: number) => (i % 3) * ONE],
-    ["weights read as negative", 71, (i: number) => (i % 3) * 0x70000000],
+    ["weights that are negative as signed integers", 71, (i: number) => (i % 3) * 0x70000000],
     ["a single item", 1, () => ONE],
-    ["three items, which make two pairs", 3, () => ONE],
+    ["an odd row count that needs padding", 3, () => ONE],
   ])("matches the scalar mapper with %s on %i items", (_what, count, weightOf) => {
     const map = flatMap(Array.from({ length: count }, (_, i) => weightOf(i)));
     const deviceWeights = new Uint32Array(count).fill(ONE);
-    const request = { map, ruleId: 0, resultMax: 3, deviceWeights };
+    const request = { map, ruleId: 0, maxResults: 3, deviceWeights };
     const compiled = compile(map);
     const xCount = Math.ceil(200_000 / (count + 50));
     expect(simdMapper(request, compiled)?.mapRange(0, xCount)).toEqual(
@@ -95,28 +97,28 @@ describe("the SIMD kernel", () => {
 describe("a bulk mapper", () => {
   const map = flatMap([ONE, ONE, 0, ONE, ONE]);
   const deviceWeights = new Uint32Array([ONE, 0, ONE, ONE / 2, ONE]);
-  const request: BulkRequest = { map, ruleId: 0, resultMax: 4, deviceWeights };
+  const request: BulkRequest = { map, ruleId: 0, maxResults: 4, deviceWeights };
 
-  const alone = (x: number) => {
+  const expectedFor = (x: number) => {
     const ids = doRule(map, 0, x, 4, deviceWeights);
     return [...ids, ...new Array<number>(4 - ids.length).fill(VACANT)];
   };
 
   describe.each([
-    ["vectors", () => simdMapper(request, compile(map))],
-    ["scalars", () => scalarMapper(request, compile(map))],
-  ])("on %s", (_how, mapper) => {
+    ["SIMD", () => simdMapper(request, compile(map))],
+    ["scalar", () => scalarMapper(request, compile(map))],
+  ])("using the %s mapper", (_how, mapper) => {
     test.each([0, 1, 7, 8, 9, 2048, 2049, 5000])(
       "maps a range of %i inputs like doRule",
       (count) => {
-        const expected = Array.from({ length: count }, (_, i) => alone(100 + i)).flat();
+        const expected = Array.from({ length: count }, (_, i) => expectedFor(100 + i)).flat();
         expect([...(mapper()?.mapRange(100, count) ?? [])]).toEqual(expected);
       },
     );
 
     test("maps any 32-bit x, signed or not, in the order given", () => {
       const xs = [0xffff_ffff, -1, 0x8000_0000, 5, 0, 5];
-      expect([...(mapper()?.mapMany(xs) ?? [])]).toEqual(xs.flatMap(alone));
+      expect([...(mapper()?.mapMany(xs) ?? [])]).toEqual(xs.flatMap(expectedFor));
     });
 
     test("is repeatable", () => {
@@ -126,27 +128,25 @@ describe("a bulk mapper", () => {
   });
 
   test("returns only VACANT for an unknown rule", () => {
-    const nothing = bulkMapper({ ...request, ruleId: 7 }).mapRange(0, 2);
-    expect([...nothing]).toEqual(new Array(8).fill(VACANT));
+    const results = bulkMapper({ ...request, ruleId: 7 }).mapRange(0, 2);
+    expect([...results]).toEqual(new Array(8).fill(VACANT));
   });
 
-  test.each([0, -1, 1025])("uses the scalar mapper for a resultMax of %i", (resultMax) => {
-    expect(simdMapper({ ...request, resultMax }, compile(map))).toBeUndefined();
-    const { length } = bulkMapper({ ...request, resultMax }).mapRange(0, 2);
-    expect(length).toBe(2 * Math.max(resultMax, 0));
+  test.each([0, -1, 1025])("uses the scalar mapper for a maxResults of %i", (maxResults) => {
+    expect(simdMapper({ ...request, maxResults }, compile(map))).toBeUndefined();
+    const { length } = bulkMapper({ ...request, maxResults }).mapRange(0, 2);
+    expect(length).toBe(2 * Math.max(maxResults, 0));
   });
 
   test("uses the scalar mapper for a rule with local retries", () => {
-    const local = { op: OPCODE.setChooseLocalTries, arg1: 2, arg2: 0 };
-    const [rule] = map.rules;
-    const steps = [local, ...(rule?.steps ?? [])];
-    const retrying = { ...request, map: { ...map, rules: [{ ...rule, steps } as never] } };
+    const steps = [step("setChooseLocalTries", 2), ...(map.rules[0]?.steps ?? [])];
+    const retrying = { ...request, map: { ...map, rules: [ruleOf(steps)] } };
     expect(simdMapper(retrying, compile(retrying.map))).toBeUndefined();
     const mapped = [...bulkMapper(retrying).mapRange(0, 50)].filter((id) => id !== VACANT);
-    const alone = Array.from({ length: 50 }, (_, x) =>
+    const expected = Array.from({ length: 50 }, (_, x) =>
       doRule(retrying.map, 0, x, 4, deviceWeights),
     );
-    expect(mapped).toEqual(alone.flat());
+    expect(mapped).toEqual(expected.flat());
   });
 
   describe("in an engine without SIMD", () => {
@@ -158,9 +158,80 @@ describe("a bulk mapper", () => {
     test("falls back to the scalar mapper", async () => {
       vi.stubGlobal("WebAssembly", { validate: () => false });
       vi.resetModules();
-      const without = await import("../../../crush/simd/simd.ts");
-      expect(without.simdMapper(request, compile(map))).toBeUndefined();
-      expect([...without.bulkMapper(request).mapRange(0, 3)]).toEqual([0, 1, 2].flatMap(alone));
+      const simdModule = await import("../../../crush/simd/simd.ts");
+      expect(simdModule.simdMapper(request, compile(map))).toBeUndefined();
+      expect([...simdModule.bulkMapper(request).mapRange(0, 3)]).toEqual(
+        [0, 1, 2].flatMap(expectedFor),
+      );
     });
   });
+});
+
+const UNTOUCHED = 123456789;
+const XS = Int32Array.from({ length: 1000 }, (_, x) => x);
+
+function kernelOf(weights: readonly number[]) {
+  const map = flatMap(weights);
+  const compiled = compile(map);
+  const fallbackCalls: number[][] = [];
+  const { hierarchy } = compiled;
+  const choose = hierarchy.choose.bind(hierarchy);
+  hierarchy.choose = (...args) => {
+    fallbackCalls.push(args);
+    return choose(...args);
+  };
+  const maxResults = 2;
+  const task = {
+    compiled,
+    maxDevices: map.maxDevices,
+    deviceWeights: new Uint32Array(weights.length).fill(ONE),
+    program: assertDefined(
+      simdProgram(map, 0, maxResults, () => 1),
+      "the program",
+    ),
+    maxResults,
+    maxInputs: 1000,
+  };
+  return { kernel: assertDefined(loadKernel(task), "SIMD support in this engine"), fallbackCalls };
+}
+
+describe("a loaded kernel", () => {
+  test("writes only the requested range", () => {
+    const { kernel } = kernelOf([ONE, ONE, ONE]);
+    const results = new Int32Array(8).fill(UNTOUCHED);
+    kernel(Int32Array.of(7, 9), results.subarray(2, 6));
+    expect([0, 1, 6, 7].map((i) => results[i])).toEqual(new Array(4).fill(UNTOUCHED));
+    for (const id of results.subarray(2, 6)) expect([0, 1, 2]).toContain(id);
+  });
+
+  // The top two of 10 uniform draws are adjacent with a probability of about 10 * 2 / 65536.
+  test.each([
+    ["equal weights", [ONE, ONE, ONE, ONE, ONE, ONE, ONE, ONE, ONE]],
+    ["weights that differ", [ONE, 2 * ONE, ONE, 3 * ONE, ONE, ONE, ONE, 5 * ONE, ONE]],
+  ])("rarely falls back to JavaScript with %s", (_what, weights) => {
+    const { kernel, fallbackCalls } = kernelOf(weights);
+    kernel(XS, new Int32Array(2000));
+    expect(fallbackCalls.length).toBeLessThan(10);
+  });
+
+  // Larger weights give fewer distinct draws.
+  test("falls back to JavaScript on near ties", () => {
+    const { kernel, fallbackCalls } = kernelOf(
+      Array.from({ length: 500 }, (_, i) => 0x7fffffff - i),
+    );
+    kernel(XS, new Int32Array(2000));
+    expect(fallbackCalls.length).toBeGreaterThan(0);
+    for (const [bucket, , r, position] of fallbackCalls) {
+      expect(bucket).toBe(-1);
+      expect(r).toBeGreaterThanOrEqual(0);
+      expect([0, 1]).toContain(position);
+    }
+  });
+});
+
+test("the generated SIMD kernel is up to date", () => {
+  const script = fileURLToPath(new URL("../../../crush/simd/assembly/build.mjs", import.meta.url));
+  const { status, stderr } = spawnSync(process.execPath, [script, "--check"], { encoding: "utf8" });
+  expect(stderr).toBe("");
+  expect(status).toBe(0);
 });

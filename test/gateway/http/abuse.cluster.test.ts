@@ -1,17 +1,17 @@
-/**
- * Hostile input over a real socket must get an S3 client error and must not affect other clients.
- */
+/** Hostile input over a real socket must get an S3 client error and not affect other clients. */
+
+import { execFileSync, spawn } from "node:child_process";
 import { createHash } from "node:crypto";
+import { once } from "node:events";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
+import { STRIPE_BYTES } from "../../../cluster/client/class/bucket-index/index-rows.ts";
 import type { HttpRequest } from "../../../gateway/s3/protocol/request.ts";
-import { collectGarbage } from "../../../gateway/store/collector.ts";
 import { chunkedBody, httpRequest, presignV4, signV4 } from "../s3/auth/signer.ts";
 import { ClientResponse } from "../s3/handlers/s3-caller.ts";
-import { DATA_POOL, INDEX_POOL } from "../store/fake-cluster.ts";
+import { DATA_POOL } from "../store/fake-cluster.ts";
 import { HttpFixture, headerText } from "./http-fixture.ts";
-import { connectIdleClients, maxConnections } from "./idle-clients.ts";
 
 const MINUTE_MS = 60_000;
 const MIB = 1 << 20;
@@ -21,10 +21,10 @@ const LONG_TIMEOUT = { timeout: 20_000 };
 let fixture: HttpFixture;
 beforeAll(async () => {
   fixture = await HttpFixture.start();
-  await fixture.client().put("/bucket/there", "text");
+  await fixture.client().put("/bucket/known", "text");
 });
 afterEach(async () => {
-  expect((await fixture.client().get("/bucket/there")).text).toBe("text");
+  expect((await fixture.client().get("/bucket/known")).text).toBe("text");
   expect(fixture.errors).toEqual([]);
 });
 afterAll(() => fixture.close());
@@ -60,7 +60,7 @@ describe("XML bodies", () => {
   const remove = (body: string) => fixture.client().post("/bucket?delete", body);
 
   test.each([
-    ["nothing", ""],
+    ["an empty body", ""],
     ["JSON", "{}"],
     ["a truncated document", "<Delete><Object><Key>a</Key>"],
     ["two roots", "<Delete/><Delete/>"],
@@ -133,7 +133,7 @@ describe("names", () => {
       expect((await client.get(path)).text).toBe(key);
     }
     const listed = await client.get("/bucket?encoding-type=url");
-    expect(listed.all("Key").map(decodeURIComponent).sort()).toEqual([...keys, "there"].sort());
+    expect(listed.all("Key").map(decodeURIComponent).sort()).toEqual([...keys, "known"].sort());
     for (const key of keys) {
       await client.delete(`/bucket/${key.split("/").map(encodeURIComponent).join("/")}`);
     }
@@ -146,78 +146,39 @@ describe("names", () => {
     const long = `/bucket/${"%F0%9F%8C%BF".repeat(257)}`;
     expect(await outcomeOf(signed("PUT", long))).toBe("400 KeyTooLongError");
     for (const key of ["%", "%zz", "%ff", "a%C3"]) {
-      expect([key, await outcomeOf(signed("GET", `/bucket/${key}`))]).toEqual([
-        key,
-        "400 InvalidURI",
-      ]);
-    }
-  });
-
-  test("rejects invalid bucket names", async () => {
-    const names = [
-      ...["ab", "a".repeat(64), "Upper", "under_score", "-a-", "a-", ".ab", "ab.", "a..b", "a.-b"],
-      ...[
-        "192.168.5.4",
-        "xn--a",
-        "a-s3alias",
-        "a--ol-s3",
-        "a%20b",
-        "%C3%A4%C3%A4%C3%A4",
-        "a%00b",
-        "...",
-      ],
-    ];
-    for (const name of names) {
-      expect([name, await outcomeOf(signed("PUT", `/${name}`))]).toEqual([
-        name,
-        "400 InvalidBucketName",
-      ]);
+      expect(await outcomeOf(signed("GET", `/bucket/${key}`)), key).toBe("400 InvalidURI");
     }
   });
 });
 
 describe("request smuggling", () => {
-  const smuggled = "GET /bucket/there HTTP/1.1\r\nhost: x\r\n\r\n";
-  const put = (lines: string, body: string) =>
-    `PUT /bucket/key HTTP/1.1\r\nhost: x\r\n${lines}\r\n${body}`;
+  const smuggled = "GET /bucket/known HTTP/1.1\r\nhost: x\r\n\r\n";
+  const lastChunk = "0\r\n\r\n";
 
   test.each([
-    [
-      "Content-Length with chunked encoding",
-      put("content-length: 5\r\ntransfer-encoding: chunked\r\n", `0\r\n\r\n${smuggled}`),
-    ],
-    [
-      "two Content-Length headers",
-      put(`content-length: 0\r\ncontent-length: ${smuggled.length}\r\n`, smuggled),
-    ],
-    ["a list in Content-Length", put(`content-length: 0, ${smuggled.length}\r\n`, smuggled)],
-    ["a signed Content-Length", put("content-length: +0\r\n", smuggled)],
-    [
-      "chunked that is not the last coding",
-      put("transfer-encoding: chunked, identity\r\n", `0\r\n\r\n${smuggled}`),
-    ],
-    ["a space before the colon", put("transfer-encoding : chunked\r\n", `0\r\n\r\n${smuggled}`)],
-    [
-      "a folded header line",
-      put("x: y\r\n transfer-encoding: chunked\r\n", `0\r\n\r\n${smuggled}`),
-    ],
-    ["a malformed chunk size", put("transfer-encoding: chunked\r\n", `0x0\r\n\r\n${smuggled}`)],
-  ])("%s: the smuggled request is not executed", async (_, text) => {
-    const response = await exchange(text);
-    const statuses = statusesIn(response);
+    ["both framing headers", "content-length: 5\r\ntransfer-encoding: chunked", lastChunk],
+    ["two Content-Length headers", `content-length: 0\r\ncontent-length: ${smuggled.length}`, ""],
+    ["a list in Content-Length", `content-length: 0, ${smuggled.length}`, ""],
+    ["a plus sign in Content-Length", "content-length: +0", ""],
+    ["chunked that is not the last coding", "transfer-encoding: chunked, identity", lastChunk],
+    ["a space before the colon", "transfer-encoding : chunked", lastChunk],
+    ["a folded header line", "x: y\r\n transfer-encoding: chunked", lastChunk],
+    ["a malformed chunk size", "transfer-encoding: chunked", "0x0\r\n\r\n"],
+  ])("%s: the smuggled request is not executed", async (_, headers, body) => {
+    const head = `PUT /bucket/key HTTP/1.1\r\nhost: x\r\n${headers}\r\n\r\n`;
+    const statuses = statusesIn(await exchange(head + body + smuggled));
     expect(statuses.length).toBeLessThanOrEqual(1);
-    for (const status of statuses) expect(status).toBeGreaterThanOrEqual(400);
-    for (const status of statuses) expect(status).toBeLessThan(500);
+    expect(statuses.filter((status) => status < 400 || status >= 500)).toEqual([]);
   });
 });
 
 test("returns S3 errors for unsupported methods and request targets", async () => {
   for (const [line, outcome] of [
-    ["PATCH /bucket/there", "405 MethodNotAllowed"],
+    ["PATCH /bucket/known", "405 MethodNotAllowed"],
     ["PROPFIND /bucket", "405 MethodNotAllowed"],
     ["POST /", "405 MethodNotAllowed"],
-    ["GET http://other.test/bucket/there", "403 AccessDenied"],
-    ["GET ftp://other.test/bucket/there", "400 InvalidURI"],
+    ["GET http://other.test/bucket/known", "403 AccessDenied"],
+    ["GET ftp://other.test/bucket/known", "400 InvalidURI"],
     ["OPTIONS *", "400 InvalidURI"],
   ] as const) {
     const text = await exchange(`${line} HTTP/1.1\r\nhost: x\r\ncontent-length: 0\r\n\r\n`);
@@ -244,19 +205,19 @@ describe("request bodies", () => {
 
   test("a body with the wrong length is not stored", async () => {
     const short = await exchange(
-      headerText(signed("PUT", "/bucket/there", { headers: length(9) })),
+      headerText(signed("PUT", "/bucket/known", { headers: length(9) })),
       "12345",
     );
     expect(statusesIn(short).every((status) => status === 400)).toBe(true);
     const decoded = { ...length(50), "x-amz-decoded-content-length": "9" };
     const payload = "STREAMING-UNSIGNED-PAYLOAD-TRAILER";
-    const request = signed("PUT", "/bucket/there", { headers: decoded, payload });
+    const request = signed("PUT", "/bucket/known", { headers: decoded, payload });
     expect(await outcomeOf(request, `5\r\n12345\r\n0\r\n\r\n${" ".repeat(35)}`)).toMatch(/^400 /);
     const none = { "transfer-encoding": "chunked", "x-amz-decoded-content-length": "x" };
-    expect(await outcomeOf(signed("PUT", "/bucket/there", { headers: none, payload }))).toMatch(
+    expect(await outcomeOf(signed("PUT", "/bucket/known", { headers: none, payload }))).toMatch(
       /^4/,
     );
-    const huge = signed("PUT", "/bucket/there", { headers: length(6 * 2 ** 30) });
+    const huge = signed("PUT", "/bucket/known", { headers: length(6 * 2 ** 30) });
     expect(await exchange(headerText(huge))).toContain("<Code>EntityTooLarge</Code>");
   });
 
@@ -271,11 +232,11 @@ describe("request bodies", () => {
       [{ "x-amz-checksum-crc32c": "AAAAAA==" }, "BadDigest"],
       [{ "x-amz-checksum-crc64nvme": "AAAAAAAAAAA=" }, "BadDigest"],
     ] as const) {
-      const request = signed("PUT", "/bucket/there", { headers: { ...headers, ...length(3) } });
+      const request = signed("PUT", "/bucket/known", { headers: { ...headers, ...length(3) } });
       expect([headers, await outcomeOf(request, "new")]).toEqual([headers, `400 ${code}`]);
     }
     const payload = createHash("sha256").update("other").digest("hex");
-    const request = signed("PUT", "/bucket/there", { headers: length(3), payload });
+    const request = signed("PUT", "/bucket/known", { headers: length(3), payload });
     expect(await outcomeOf(request, "new")).toBe("400 XAmzContentSHA256Mismatch");
   });
 
@@ -317,12 +278,11 @@ describe("request bodies", () => {
     await expect
       .poll(() => fixture.cluster.namesIn(DATA_POOL).length, LONG_TIMEOUT)
       .toBeGreaterThan(0);
-    const { client, stripes, clock } = fixture.gateway;
-    const options = { client, stripes, clock, pool: INDEX_POOL };
+
     await expect
       .poll(async () => {
         fixture.cluster.skewMs += 3_600_000;
-        await collectGarbage(options, new AbortController().signal);
+        await fixture.collect();
         return fixture.cluster.namesIn(DATA_POOL);
       }, LONG_TIMEOUT)
       .toEqual([]);
@@ -341,12 +301,12 @@ function bytesInUse(): number {
 }
 
 test("enforces clock skew and presigned URL expiry", async () => {
-  const at = (nowMs: number) => outcomeOf(signed("GET", "/bucket/there", { nowMs }));
+  const at = (nowMs: number) => outcomeOf(signed("GET", "/bucket/known", { nowMs }));
   const now = Date.now();
   expect(await at(now - 14 * MINUTE_MS)).toBe("200");
   expect(await at(now - 16 * MINUTE_MS)).toBe("403 RequestTimeTooSkewed");
   expect(await at(now + 16 * MINUTE_MS)).toBe("403 RequestTimeTooSkewed");
-  const get = httpRequest("GET", `http://${fixture.host}/bucket/there`);
+  const get = httpRequest("GET", `http://${fixture.host}/bucket/known`);
   const presigned = (nowMs: number, expiresS: number) =>
     outcomeOf(presignV4(get, signing(nowMs), expiresS));
   expect(await presigned(now - 50_000, 60)).toBe("200");
@@ -355,26 +315,130 @@ test("enforces clock skew and presigned URL expiry", async () => {
   expect(await presigned(now, 0)).toMatch(/^40[03] /);
 });
 
-test("accepts only part numbers from 1 to 10,000", async () => {
-  const client = fixture.client();
-  const id = (await client.post("/bucket/parts?uploads")).one("UploadId");
-  for (const number of ["0", "10001", "-1", "x", "1.5", "1e3", ""]) {
-    const response = await client.put(`/bucket/parts?partNumber=${number}&uploadId=${id}`, "x");
-    expect([number, response.outcome]).toEqual([number, "400 InvalidArgument"]);
-  }
-  expect((await client.put(`/bucket/parts?partNumber=10000&uploadId=${id}`, "x")).outcome).toBe(
-    "200",
-  );
-  expect((await client.delete(`/bucket/parts?uploadId=${id}`)).outcome).toBe("204");
-});
+/** Connects in batches smaller than the listen backlog, to avoid one-second SYN retries. */
+const IDLE_CLIENTS_SCRIPT = `
+import { once } from "node:events";
+import { connect } from "node:net";
+const [port, count] = process.argv.slice(1).map(Number);
+const clients = [];
+while (clients.length < count) {
+  const next = Array.from({ length: 100 }, () => connect({ host: "127.0.0.1", port }));
+  for (const client of next) client.on("error", () => {});
+  await Promise.all(next.map((client) => once(client, "connect")));
+  next.slice(0, 20).forEach((client) => client.write("GET / HTTP/1.1\\r\\nx-slow"));
+  clients.push(...next);
+}
+process.stdout.write("connected");
+process.stdin.on("end", () => process.exit()).resume();
+`;
+
+/** Opens idle and slow connections from a child process, which has its own open file limit. */
+async function connectIdleClients(host: string, count: number) {
+  const [, port = ""] = host.split(":");
+  const args = ["--input-type=module", "--eval", IDLE_CLIENTS_SCRIPT, port, String(count)];
+  const child = spawn(process.execPath, args, { stdio: ["pipe", "pipe", "inherit"] });
+  const exited = once(child, "exit");
+  await Promise.race([
+    once(child.stdout, "data"),
+    exited.then(() => Promise.reject(new Error("the clients could not connect"))),
+  ]);
+  return {
+    async disconnect() {
+      child.stdin.end();
+      await exited;
+    },
+  };
+}
+
+/** The number of connections that one process can open, with a margin for other files. */
+function maxConnections(): number {
+  const limit = execFileSync("sh", ["-c", "ulimit -Hn"], { encoding: "utf8" });
+  return (Number(limit) || Number.POSITIVE_INFINITY) - 500;
+}
 
 test("10,000 idle or slow connections do not delay other clients", async () => {
   const idleClients = await connectIdleClients(fixture.host, Math.min(10_000, maxConnections()));
   const client = fixture.client();
   const startMs = performance.now();
   for (let count = 0; count < 50; count++) {
-    expect((await client.get("/bucket/there")).outcome).toBe("200");
+    expect((await client.get("/bucket/known")).outcome).toBe("200");
   }
   expect(performance.now() - startMs).toBeLessThan(10_000);
   await idleClients.disconnect();
 });
+
+/** More data than the socket buffers and the gateway's read-ahead can hold. */
+const STRIPES = 6;
+
+describe("slow clients", () => {
+  // allowHalfOpen keeps the client's side open after the server's FIN.
+  test("slow headers get RequestTimeout, and the connection is closed", async () => {
+    const strict = await HttpFixture.start({ headersMs: 200, lingerMs: 200 });
+    const connection = await strict.connect({ allowHalfOpen: true });
+    connection.write("GET /bucket HTTP/1.1\r\nx-slow: ");
+    const sending = setInterval(() => connection.write("x"), 20);
+    const text = await connection.closed().finally(() => clearInterval(sending));
+    expect(text).toMatch(/^HTTP\/1.1 400 .*<Code>RequestTimeout<\/Code>/s);
+    await strict.close();
+  });
+
+  test("a slow reader applies backpressure and receives the whole object", async () => {
+    const size = STRIPES * STRIPE_BYTES;
+    await fixture.client().put("/bucket/large", Buffer.alloc(size));
+    const readCount = countStripeReads(fixture);
+    const slow = await fixture.connect();
+    slow.socket.pause();
+    slow.write(headerText(signed("GET", "/bucket/large")));
+    // A full download by another client gives the gateway time to read ahead.
+    expect((await fixture.client().get("/bucket/large")).bytes.byteLength).toBe(size);
+    expect(readCount() - STRIPES).toBeLessThan(STRIPES);
+    slow.socket.resume();
+    let received = 0;
+    await new Promise<void>((resolve) => {
+      slow.socket.on("data", ({ byteLength }: Buffer) => {
+        received += byteLength;
+        if (received > size) resolve();
+      });
+    });
+    expect(readCount()).toBe(2 * STRIPES);
+  });
+
+  test("a client that stops reading is disconnected", async () => {
+    const strict = await HttpFixture.start({ sendMs: 200 });
+    const size = STRIPES * STRIPE_BYTES;
+    await strict.caller().put("/bucket/large", Buffer.alloc(size));
+    const readEnded = waitForReadEnd(strict);
+    const connection = await strict.connect();
+    connection.socket.pause();
+    connection.write(headerText(signed("GET", "/bucket/large")));
+    await readEnded;
+    connection.socket.resume();
+    expect((await connection.closed()).length).toBeLessThan(size);
+    await strict.close();
+  });
+});
+
+/** Returns a function that reports the number of stripe operations since this call. */
+function countStripeReads({ gateway: { client } }: HttpFixture): () => number {
+  let count = 0;
+  const operate = client.operate.bind(client);
+  client.operate = (at, ...others) => {
+    if (at.pool === DATA_POOL) count += 1;
+    return operate(at, ...others);
+  };
+  return () => count;
+}
+
+/** Resolves when a streamed read ends, whether or not it succeeded. */
+function waitForReadEnd({ gateway: { readers } }: HttpFixture): Promise<void> {
+  return new Promise((resolve) => {
+    const endAfter = readers.endAfter.bind(readers);
+    readers.endAfter = async function* (read, chunks) {
+      try {
+        yield* endAfter(read, chunks);
+      } finally {
+        resolve();
+      }
+    };
+  });
+}

@@ -7,7 +7,8 @@ import type { Log } from "../../../cluster/base/log.ts";
 import { Secret } from "../../../cluster/config/config-value.ts";
 import { respond } from "../../../gateway/http/respond.ts";
 import { Authenticator } from "../../../gateway/s3/auth/authenticator.ts";
-import { DocumentBudgets } from "../../../gateway/s3/body/read-document.ts";
+import { DocumentBudgets } from "../../../gateway/s3/body/upload-body.ts";
+import type { S3Response } from "../../../gateway/s3/handlers/call.ts";
 import type { Gateway } from "../../../gateway/s3/handlers/gateway.ts";
 import { XmlParseQueue } from "../../../gateway/s3/xml/xml-reader.ts";
 import { UploadBudget } from "../../../gateway/service/object-data.ts";
@@ -77,10 +78,7 @@ export function assembleGateway<Client extends OsdClient>({
   };
 }
 
-/**
- * Creates users from a map of name to tenant. A user's access key and secret key both equal its
- * name.
- */
+/** Creates users from a map of name to tenant. Access key and secret key equal the name. */
 export function createUserIndex(tenants: Readonly<Record<string, string>>): UserIndex {
   const users = new UserIndex();
   for (const [name, tenant] of Object.entries(tenants)) {
@@ -130,7 +128,7 @@ async function bufferResponse({
   status,
   headers = {},
   body = "",
-}: Awaited<ReturnType<typeof respond>>): Promise<RawResponse> {
+}: S3Response): Promise<RawResponse> {
   if (typeof body === "string" || body instanceof Uint8Array) {
     return { status, headers, bytes: Buffer.from(body as string) };
   }

@@ -1,8 +1,10 @@
 /** A gateway that listens on a port, for tests that need a real socket. */
+
 import { once } from "node:events";
 import { Agent, request as httpRequest, type IncomingMessage } from "node:http";
 import { connect, type Socket } from "node:net";
 import { buffer } from "node:stream/consumers";
+import { onTestFinished } from "vitest";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { S3Server, type Timeouts } from "../../../gateway/http/server.ts";
 import type { HttpRequest } from "../../../gateway/s3/protocol/request.ts";
@@ -37,30 +39,45 @@ export class HttpFixture extends GatewayFixture<typeof realClock> {
   client(name = "alice"): S3Caller {
     const credentials = name === "" ? undefined : { accessKey: name, secretKey: name };
     const { host } = this;
-    return new S3Caller({ host, credentials, wallMs: Date.now, send: (...of) => this.send(...of) });
+    return new S3Caller({
+      host,
+      credentials,
+      wallMs: Date.now,
+      send: (...args) => this.send(...args),
+    });
   }
 
-  async send(request: HttpRequest, body: Uint8Array): Promise<RawResponse> {
-    const [host = "", port = ""] = this.host.split(":");
-    const { method, rawPath, rawQuery, headers } = request;
-    const path = rawQuery === "" ? rawPath : `${rawPath}?${rawQuery}`;
-    const options = { host, port, method, path, headers, agent: this.#agent };
-    const sending = httpRequest(options);
-    // Node 24 also reports a reset during the response body here. Reading the body still fails.
-    sending.on("error", () => {});
-    sending.end(body);
-    const [response] = (await once(sending, "response")) as [IncomingMessage];
-    const { statusCode = 0 } = response;
-    const bytes = await buffer(response);
-    return { status: statusCode, headers: response.headers as RawResponse["headers"], bytes };
+  send(request: HttpRequest, body: Uint8Array): Promise<RawResponse> {
+    return sendHttp(this.host, request, body, this.#agent);
   }
 
   async connect(options: { readonly allowHalfOpen?: boolean } = {}): Promise<RawConnection> {
     const [host = "", port = ""] = this.host.split(":");
     const socket = connect({ host, port: Number(port), noDelay: true, ...options });
+    onTestFinished(() => void socket.destroy());
     await once(socket, "connect");
     return new RawConnection(socket);
   }
+}
+
+export async function sendHttp(
+  address: string,
+  request: HttpRequest,
+  body: Uint8Array,
+  agent?: Agent,
+): Promise<RawResponse> {
+  const [host = "", port = ""] = address.split(":");
+  const { method, rawPath, rawQuery, headers } = request;
+  const path = rawQuery === "" ? rawPath : `${rawPath}?${rawQuery}`;
+  const options = { host, port, method, path, headers, agent };
+  const sending = httpRequest(options);
+  // Node 24 also reports a reset during the response body here. Reading the body still fails.
+  sending.on("error", () => {});
+  sending.end(body);
+  const [response] = (await once(sending, "response")) as [IncomingMessage];
+  const { statusCode = 0 } = response;
+  const bytes = await buffer(response);
+  return { status: statusCode, headers: response.headers as RawResponse["headers"], bytes };
 }
 
 /** A connection for sending arbitrary bytes. */

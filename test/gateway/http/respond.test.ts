@@ -1,6 +1,8 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { STRIPE_BYTES } from "../../../cluster/client/class/bucket-index/index-rows.ts";
+import { Metrics } from "../../../cluster/runtime/metrics.ts";
+import { addGatewayMetrics } from "../../../gateway/daemon/gateway-metrics.ts";
 import { errorXml } from "../../../gateway/http/respond.ts";
 import { S3Error } from "../../../gateway/s3/s3-error.ts";
 import { httpRequest, signV4 } from "../s3/auth/signer.ts";
@@ -38,13 +40,13 @@ test("returns SlowDown for timeouts, and logs but does not disclose other errors
   const broken = {
     ...fixture.gateway,
     buckets: Object.assign(Object.create(fixture.gateway.buckets), {
-      get: () => Promise.reject(new ClusterError("REMOTE_FAILED", "secret words")),
+      get: () => Promise.reject(new ClusterError("REMOTE_FAILED", "secret detail")),
     }),
   };
   const failed = await fixture.caller("alice", broken).get("/bucket/key");
   expect(failed.outcome).toBe("500 InternalError");
   expect(failed.text).not.toContain("secret");
-  expect(fixture.errors.at(-1)).toContain("secret words");
+  expect(fixture.errors.at(-1)).toContain("secret detail");
 });
 
 test("authorizes unimplemented operations before responding to them", async () => {
@@ -72,7 +74,7 @@ test("error responses include the request ID", async () => {
 
 test("a gateway that has cached a deleted bucket returns NoSuchBucket for every operation", async () => {
   const fixture = await startBucket();
-  const other = fixture.caller("alice", fixture.startGateway());
+  const other = fixture.newGatewayCaller();
   await other.head("/bucket");
   await fixture.caller().delete("/bucket");
   for (const send of [
@@ -106,10 +108,7 @@ test("an upload whose commit timed out but took effect keeps its data", async ()
   const body = "x".repeat(100_000);
   fixture.gateway.client.dropResponseTo(([step]) => step?.type === "call" && step.method === "put");
   expect((await fixture.caller().put("/bucket/key", body)).status).toBe(503);
-  for (const _ of [1, 2]) {
-    fixture.clock.advance(3_600_000);
-    await fixture.collect();
-  }
+  await fixture.collectAfter(3_600_000, 2);
   expect((await fixture.caller().get("/bucket/key")).text).toBe(body);
 });
 
@@ -173,4 +172,23 @@ test("the error document has the code, message, details and request IDs", () => 
        <RequestId>r</RequestId><HostId>h</HostId>
      </Error>`,
   );
+});
+
+test("the metrics count each request and record its latency", async () => {
+  const metrics = new Metrics();
+  const observe = addGatewayMetrics(metrics);
+  observe({ operation: "PutObject", status: 200, latencyMs: 4 });
+  observe({ operation: "PutObject", status: 412, latencyMs: 4 });
+  const { text } = await metrics.expose();
+  expect(text).toContain('kelp_s3_requests_total{operation="PutObject",status="412"} 1\n');
+  expect(text).toContain('kelp_s3_request_seconds_bucket{le="0.005",operation="PutObject"} 2\n');
+  expect(text).toContain('kelp_s3_request_seconds_bucket{le="0.002",operation="PutObject"} 0\n');
+});
+
+test("the metrics count an aborted response without counting its request again", async () => {
+  const metrics = new Metrics();
+  addGatewayMetrics(metrics)({ operation: "GetObject", isAborted: true });
+  const { text } = await metrics.expose();
+  expect(text).toContain('kelp_s3_aborted_responses_total{operation="GetObject"} 1\n');
+  expect(text).not.toContain("kelp_s3_requests_total{");
 });

@@ -1,12 +1,12 @@
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { STRIPE_BYTES } from "../../../cluster/client/class/bucket-index/index-rows.ts";
+import { IncomingMessage } from "node:http";
+import { Socket } from "node:net";
+import fastify from "fastify";
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { listenAt, toHttpRequest } from "../../../gateway/http/listen.ts";
 import { chunkedBody, httpRequest, signV4 } from "../s3/auth/signer.ts";
-import { DATA_POOL } from "../store/fake-cluster.ts";
 import { HttpFixture, headerText } from "./http-fixture.ts";
 
 const ALICE = { accessKey: "alice", secretKey: "alice" };
-/** More data than the socket buffers and the gateway's read-ahead can hold. */
-const STRIPES = 6;
 
 let fixture: HttpFixture;
 beforeAll(async () => {
@@ -58,7 +58,6 @@ test("accepts an aws-chunked body inside HTTP chunks with different boundaries",
     connection.write("0\r\n\r\n");
   }
   expect(await connection.statuses(2)).toEqual([200, 403]);
-  connection.socket.destroy();
   expect(object.equals((await fixture.client().get("/bucket/chunked")).bytes)).toBe(true);
 });
 
@@ -81,7 +80,6 @@ test("sends 100 Continue before reading the body", async () => {
   expect(await connection.statuses(1)).toEqual([100]);
   connection.write("text");
   expect(await connection.statuses(2)).toEqual([100, 200]);
-  connection.socket.destroy();
 });
 
 test.each([4, 5_000_000])(
@@ -105,7 +103,6 @@ test("keeps the connection open after an error unless the unread body is large",
     const put = signed("PUT", "/none/key", length, "UNSIGNED-PAYLOAD");
     connection.write(headerText(put), Buffer.alloc(size), headerText(signed("GET", "/bucket")));
     expect(await connection.statuses(2)).toEqual(statuses);
-    connection.socket.destroy();
   }
 });
 
@@ -119,7 +116,6 @@ test("drains a partly read body so that the next request is served", async () =>
   const put = signed("PUT", "/bucket/key", headers, "STREAMING-AWS4-HMAC-SHA256-PAYLOAD");
   connection.write(headerText(put), body, headerText(signed("GET", "/bucket")));
   expect(await connection.statuses(2)).toEqual([400, 200]);
-  connection.socket.destroy();
 });
 
 test("executes pipelined requests in order", async () => {
@@ -133,7 +129,6 @@ test("executes pipelined requests in order", async () => {
   }
   const each = [200, 200, 204, 404];
   expect(await connection.statuses(12)).toEqual([...each, ...each, ...each]);
-  connection.socket.destroy();
 });
 
 test("disconnects a client that pipelines too many requests", async () => {
@@ -144,82 +139,7 @@ test("disconnects a client that pipelines too many requests", async () => {
   expect((await fixture.client().get("/")).outcome).toBe("200");
 });
 
-describe("slow clients", () => {
-  // allowHalfOpen keeps the client's side open after the server's FIN.
-  test("slow headers get RequestTimeout, and the connection is closed", async () => {
-    const strict = await HttpFixture.start({ headersMs: 200, lingerMs: 200 });
-    const connection = await strict.connect({ allowHalfOpen: true });
-    connection.write("GET /bucket HTTP/1.1\r\nx-slow: ");
-    const sending = setInterval(() => connection.write("x"), 20);
-    const text = await connection.closed().finally(() => clearInterval(sending));
-    expect(text).toMatch(/^HTTP\/1.1 400 .*<Code>RequestTimeout<\/Code>/s);
-    await strict.close();
-  });
-
-  test("a slow reader applies backpressure and receives the whole object", async () => {
-    const size = STRIPES * STRIPE_BYTES;
-    await fixture.client().put("/bucket/large", Buffer.alloc(size));
-    const readCount = countStripes(fixture);
-    const slow = await fixture.connect();
-    slow.socket.pause();
-    slow.write(headerText(signed("GET", "/bucket/large")));
-    // A full download by another client gives the gateway time to read ahead.
-    expect((await fixture.client().get("/bucket/large")).bytes.byteLength).toBe(size);
-    expect(readCount() - STRIPES).toBeLessThan(STRIPES);
-    slow.socket.resume();
-    let received = 0;
-    await new Promise<void>((resolve) => {
-      slow.socket.on("data", ({ byteLength }: Buffer) => {
-        received += byteLength;
-        if (received > size) resolve();
-      });
-    });
-    expect(readCount()).toBe(2 * STRIPES);
-    slow.socket.destroy();
-  });
-
-  test("a client that stops reading is disconnected", async () => {
-    const strict = await HttpFixture.start({ unreadMs: 200 });
-    const size = STRIPES * STRIPE_BYTES;
-    await strict.caller().put("/bucket/large", Buffer.alloc(size));
-    const readEnded = waitForReadEnd(strict);
-    const connection = await strict.connect();
-    connection.socket.pause();
-    connection.write(headerText(signed("GET", "/bucket/large")));
-    await readEnded;
-    connection.socket.resume();
-    expect((await connection.closed()).length).toBeLessThan(size);
-    await strict.close();
-  });
-});
-
-/** Returns a function that reports the number of stripe operations since this call. */
-function countStripes({ gateway: { client } }: HttpFixture): () => number {
-  let count = 0;
-  const operate = client.operate.bind(client);
-  client.operate = (at, ...others) => {
-    if (at.pool === DATA_POOL) count += 1;
-    return operate(at, ...others);
-  };
-  return () => count;
-}
-
-/** Resolves when a streamed read ends, whether or not it succeeded. */
-function waitForReadEnd({ gateway: { readers } }: HttpFixture): Promise<void> {
-  return new Promise((resolve) => {
-    const endAfter = readers.endAfter.bind(readers);
-    readers.endAfter = async function* (read, chunks) {
-      try {
-        yield* endAfter(read, chunks);
-      } finally {
-        resolve();
-      }
-    };
-  });
-}
-
-// This connection becomes idle only after shutdown has begun, and must not stay open for
-// keep-alive.
+// The connection becomes idle only during shutdown, and must not stay open for keep-alive.
 test("shutdown finishes requests in flight and then closes their connections", async () => {
   const stopping = await HttpFixture.start();
   await stopping.client().put("/bucket/key", Buffer.alloc(20_000_000, "x"));
@@ -244,5 +164,42 @@ test("requests pipelined behind a 503 get 503 at once, and later ones are served
   await connection.statuses(3);
   connection.write(request);
   expect(await connection.statuses(4)).toEqual([503, 503, 503, 404]);
-  connection.socket.destroy();
+});
+
+test("fails with CANNOT_LISTEN if the port is in use", async () => {
+  const [first, second] = [fastify(), fastify()];
+  const address = await listenAt(first, "127.0.0.1:0");
+  expect(address).toMatch(/^127\.0\.0\.1:[1-9]\d*$/);
+  await expect(listenAt(second, address)).rejects.toMatchObject({
+    code: "CANNOT_LISTEN",
+    message: expect.stringContaining(address),
+  });
+  await first.close();
+  await second.close();
+});
+
+test("keeps the path and query as sent", () => {
+  const message = new IncomingMessage(new Socket());
+  Object.assign(message, { method: "GET", headers: { host: "s3", "set-cookie": ["a", "b"] } });
+  expect(toHttpRequest(message, "/a%2Fb//?x=%20&y?")).toEqual({
+    method: "GET",
+    rawPath: "/a%2Fb//",
+    rawQuery: "x=%20&y?",
+    headers: { host: "s3", "set-cookie": "a, b" },
+    remoteAddress: "",
+  });
+  expect(toHttpRequest(message, "/").rawQuery).toBe("");
+  for (const [target, rawPath] of [
+    ["http://s3:80/a//b?c", "/a//b"],
+    ["HTTPS://s3", "/"],
+    ["*", "*"],
+  ] as const) {
+    expect(toHttpRequest(message, target)).toMatchObject({ rawPath });
+  }
+});
+
+test("a failed accept does not end the process", async () => {
+  await using app = fastify();
+  await listenAt(app, "127.0.0.1:0");
+  expect(() => app.server.emit("error", new Error("accept EMFILE"))).not.toThrow();
 });

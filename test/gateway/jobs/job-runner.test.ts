@@ -1,9 +1,15 @@
 import { expect, test } from "vitest";
-import { AssertionError } from "../../../cluster/base/assert.ts";
+import { AssertionError, assert } from "../../../cluster/base/assert.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
+import { jobReport } from "../../../cluster/message/job-report.ts";
+import { encode } from "../../../cluster/wire/codec.ts";
+import type { Stat } from "../../../cluster/zookeeper/protocol/records.ts";
+import { clockCheck } from "../../../gateway/jobs/clock-check.ts";
 import { type Job, JobRunner } from "../../../gateway/jobs/job-runner.ts";
+import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import { ADDRESSES, ClientFixture } from "../../cluster/zookeeper/client/client-fixture.ts";
+import { FakeClock } from "../store/fake-cluster.ts";
 
 async function start() {
   const fixture = new ClientFixture();
@@ -25,18 +31,18 @@ async function start() {
 
 test("only the elected gateway runs a job, and another takes over when it stops", async () => {
   const { fixture, startRunner } = await start();
-  const done: string[] = [];
-  const note = (name: string) => async () => void done.push(name);
-  const first = startRunner("a", note("a"));
+  const runs: string[] = [];
+  const recordRun = (name: string) => async () => void runs.push(name);
+  const first = startRunner("a", recordRun("a"));
   await fixture.advanceClock(2_500);
-  const second = startRunner("b", note("b"));
+  const second = startRunner("b", recordRun("b"));
   await fixture.advanceClock(2_000);
-  expect(new Set(done)).toEqual(new Set(["a"]));
-  expect(done.length).toBeGreaterThan(2);
+  expect(new Set(runs)).toEqual(new Set(["a"]));
+  expect(runs.length).toBeGreaterThan(2);
   await fixture.until(first.stop());
-  done.length = 0;
+  runs.length = 0;
   await fixture.advanceClock(3_000);
-  expect(new Set(done)).toEqual(new Set(["b"]));
+  expect(new Set(runs)).toEqual(new Set(["b"]));
   await fixture.until(second.stop());
 });
 
@@ -44,44 +50,44 @@ test("retries a job after an error; a failed assertion ends the process", async 
   const { fixture, startRunner, failures } = await start();
   const errors = [new ClusterError("TIMEOUT", "busy"), new AssertionError("wrong")];
   let runs = 0;
-  const running = startRunner("a", async () => {
+  const runner = startRunner("a", async () => {
     runs += 1;
     throw errors[runs - 1];
   });
   await fixture.advanceClock(5_000);
   expect([runs, failures]).toEqual([2, [errors[1]]]);
-  await fixture.until(running.stop());
+  await fixture.until(runner.stop());
 });
 
 test("stop aborts a running job and waits for it", async () => {
   const { fixture, startRunner } = await start();
   const events: string[] = [];
-  const running = startRunner(
+  const runner = startRunner(
     "a",
     (signal) =>
       new Promise((resolve) => {
-        events.push("begun");
+        events.push("started");
         signal.addEventListener("abort", () => {
-          events.push("told");
+          events.push("aborted");
           fixture.clock.after(100, resolve);
         });
       }),
   );
   await fixture.advanceClock(1_000);
-  await fixture.until(running.stop().then(() => events.push("stopped")));
-  expect(events).toEqual(["begun", "told", "stopped"]);
+  await fixture.until(runner.stop().then(() => events.push("stopped")));
+  expect(events).toEqual(["started", "aborted", "stopped"]);
 });
 
 test("stop does not hang on a job that ignores the abort signal", async () => {
   const { fixture, startRunner } = await start();
   let hasStarted = false;
-  const running = startRunner("a", () => {
+  const runner = startRunner("a", () => {
     hasStarted = true;
     return new Promise(() => {});
   });
   await fixture.advanceClock(1_000);
   expect(hasStarted).toBe(true);
-  await fixture.until(running.stop());
+  await fixture.until(runner.stop());
 });
 
 test("a job can run on every gateway, until that gateway stops", async () => {
@@ -94,4 +100,38 @@ test("a job can run on every gateway, until that gateway stops", async () => {
   ran.clear();
   await fixture.advanceClock(2_500);
   expect([...ran]).toEqual([]);
+});
+
+test("JobAlerts counts every alert but truncates the report to fit in a znode", () => {
+  const alerts = new JobAlerts();
+  for (let count = 0; count < 500; count++) alerts.raise("GC_FAILED", `x${"🌿".repeat(1_000)}`);
+  expect(alerts.all).toMatchObject([{ code: "GC_FAILED", count: 500 }]);
+  expect(encode(jobReport, { alerts: alerts.all }).byteLength).toBeLessThan(64 << 10);
+});
+
+test("JobAlerts catches errors, but not failed assertions", async () => {
+  const alerts = new JobAlerts();
+  await alerts.isolate("GC_FAILED", "shard 1", () => Promise.reject(new Error("corrupt")));
+  const broken = alerts.isolate("GC_FAILED", "shard 2", async () => assert(false, "invariant"));
+  await expect(broken).rejects.toThrow("invariant");
+  expect(alerts.all).toEqual([{ code: "GC_FAILED", count: 1, details: ["shard 1: corrupt"] }]);
+});
+
+test.each([
+  ["reports a fast clock", -90_000, 0, ["the gateway on h1 is 90 s ahead of the leading monitor"]],
+  ["reports a slow clock", 90_000, 0, ["the gateway on h1 is 90 s behind the leading monitor"]],
+  ["tolerates a minute", 60_000, 0, []],
+  ["does not mistake latency for skew", 90_000, 180_000, []],
+  ["does not mistake a failed request for skew", undefined, 0, []],
+])("the clock check %s", async (_, monitorOffsetMs, latencyMs, expected) => {
+  const clock = new FakeClock();
+  const setData = async () => {
+    if (monitorOffsetMs === undefined) throw new ClusterError("TIMEOUT", "no quorum");
+    const mtime = clock.wallMs() + monitorOffsetMs;
+    clock.advance(latencyMs);
+    return { mtime } as Stat;
+  };
+  const alerts = new JobAlerts();
+  await clockCheck({ setData }, clock, "h1").run(new AbortController().signal, alerts);
+  expect(alerts.all.flatMap(({ details }) => details)).toEqual(expected);
 });

@@ -3,15 +3,27 @@ import {
   DAY_MS,
   ENABLE_VERSIONING,
   type GatewayFixture,
-  presplitIndex,
   startBucket,
+  startShardedBucket,
 } from "../s3/handlers/gateway-fixture.ts";
 import type { S3Caller } from "../s3/handlers/s3-caller.ts";
 import { FakeClock } from "../store/fake-cluster.ts";
 
-const rules = (...some: readonly string[]) =>
-  `<LifecycleConfiguration>${some.map((rule) => `<Rule><Status>Enabled</Status>${rule}</Rule>`).join("")}</LifecycleConfiguration>`;
+const rules = (...bodies: readonly string[]) =>
+  `<LifecycleConfiguration>${bodies.map((rule) => `<Rule><Status>Enabled</Status>${rule}</Rule>`).join("")}</LifecycleConfiguration>`;
 const EXPIRES = "<Filter/><Expiration><Days>1</Days></Expiration>";
+
+const noncurrent = (more = "") =>
+  `<Filter/><NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays>${more}</NoncurrentVersionExpiration>`;
+const KEEPS_ONE = noncurrent("<NewerNoncurrentVersions>1</NewerNoncurrentVersions>");
+const REMOVES_MARKERS =
+  "<Filter/><Expiration><ExpiredObjectDeleteMarker>true</ExpiredObjectDeleteMarker></Expiration>";
+const ABORTS =
+  "<Filter/><AbortIncompleteMultipartUpload><DaysAfterInitiation>1</DaysAfterInitiation></AbortIncompleteMultipartUpload>";
+const EXPIRES_TAGGED = EXPIRES.replace(
+  "<Filter/>",
+  "<Filter><Tag><Key>keep</Key><Value>no</Value></Tag></Filter>",
+);
 
 /** Runs the job, by default on a new gateway, and expects no alerts. */
 async function run(fixture: GatewayFixture, gateway = fixture.startGateway()): Promise<void> {
@@ -19,8 +31,7 @@ async function run(fixture: GatewayFixture, gateway = fixture.startGateway()): P
 }
 
 test("expires old objects that match a rule, in every shard", async () => {
-  const fixture = await startBucket();
-  await presplitIndex(fixture, "k");
+  const fixture = await startShardedBucket("k");
   const alice = fixture.caller();
   const tagged = "<Tag><Key>keep</Key><Value>no</Value></Tag>";
   const expires = "<Expiration><Days>1</Days></Expiration>";
@@ -46,13 +57,7 @@ test("expires noncurrent versions, and then the lone delete marker", async () =>
   const fixture = await startBucket();
   const alice = fixture.caller();
   await alice.put("/bucket?versioning", ENABLE_VERSIONING);
-  await alice.put(
-    "/bucket?lifecycle",
-    rules(
-      "<Filter/><NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration>",
-      "<Filter/><Expiration><ExpiredObjectDeleteMarker>true</ExpiredObjectDeleteMarker></Expiration>",
-    ),
-  );
+  await alice.put("/bucket?lifecycle", rules(noncurrent(), REMOVES_MARKERS));
   for (const text of ["1", "2"]) await alice.put("/bucket/kept", text);
   await alice.put("/bucket/deleted", "1");
   fixture.clock.advance(5 * DAY_MS);
@@ -73,9 +78,7 @@ test("aborts only those multipart uploads that are old enough", async () => {
   const fixture = await startBucket();
   const alice = fixture.caller();
   const begin = async () => (await alice.post("/bucket/key?uploads")).one("UploadId");
-  const abort =
-    "<AbortIncompleteMultipartUpload><DaysAfterInitiation>1</DaysAfterInitiation></AbortIncompleteMultipartUpload>";
-  await alice.put("/bucket?lifecycle", rules(`<Filter/>${abort}`));
+  await alice.put("/bucket?lifecycle", rules(ABORTS));
   await begin();
   fixture.clock.advance(3 * DAY_MS);
   const young = await begin();
@@ -97,16 +100,6 @@ test("tolerates a bucket that is deleted during the run", async () => {
   expect((await alice.get("/")).all("Name")).toEqual([]);
 });
 
-const noncurrent = (more = "") =>
-  `<Filter/><NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays>${more}</NoncurrentVersionExpiration>`;
-const KEEPS_ONE = noncurrent("<NewerNoncurrentVersions>1</NewerNoncurrentVersions>");
-const ABORTS =
-  "<Filter/><AbortIncompleteMultipartUpload><DaysAfterInitiation>1</DaysAfterInitiation></AbortIncompleteMultipartUpload>";
-const EXPIRES_TAGGED = EXPIRES.replace(
-  "<Filter/>",
-  "<Filter><Tag><Key>keep</Key><Value>no</Value></Tag></Filter>",
-);
-
 /** `versions` holds the paths of the key's versions, oldest first. */
 type Change = (alice: S3Caller, versions: readonly string[]) => Promise<unknown>;
 const removeNewest: Change = (alice, versions) => alice.delete(versions.at(-1) ?? "");
@@ -126,8 +119,7 @@ test.each<[string, string, number, Change]>([
   ["the rules are deleted", EXPIRES, 1, (alice) => alice.delete("/bucket?lifecycle")],
   ["the rules are replaced", EXPIRES, 1, (alice) => alice.put("/bucket?lifecycle", rules(ABORTS))],
 ])("an expiration in flight has no effect if %s", async (_, rule, count, change) => {
-  const fixture = await startBucket();
-  await presplitIndex(fixture, "b");
+  const fixture = await startShardedBucket("b");
   const alice = fixture.caller();
   await alice.put("/bucket?versioning", ENABLE_VERSIONING);
   await alice.put("/bucket?lifecycle", rules(rule));
@@ -160,8 +152,7 @@ test("one run removes all noncurrent versions beyond those to retain", async () 
 
 /** Two shards with an object each, and an upload. All expire after a day. */
 async function startExpiring(writerOffsetMs = 0) {
-  const fixture = await startBucket();
-  await presplitIndex(fixture, "k");
+  const fixture = await startShardedBucket("k");
   const writer = fixture.caller("alice", skewedGateway(fixture, writerOffsetMs));
   await writer.put("/bucket?lifecycle", rules(EXPIRES, ABORTS));
   for (const key of ["a", "z"]) await writer.put(`/bucket/${key}`, key);
@@ -231,7 +222,7 @@ describe("clock skew", () => {
     expect(await remaining()).toEqual(["a", "upload"]);
   });
 
-  test("lifecycle pauses while the cluster reports it", async () => {
+  test("lifecycle pauses while the cluster reports CLOCK_SKEW", async () => {
     const { fixture, remaining } = await startExpiring();
     fixture.clock.advance(3 * DAY_MS);
     expect(await fixture.runLifecycle(fixture.gateway, async () => true)).toEqual([

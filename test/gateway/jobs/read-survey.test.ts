@@ -28,10 +28,7 @@ async function start() {
       await fixture.until(responder.enrolled());
       return { zookeeper, readers, responder };
     },
-    /**
-     * The fake server gives every znode an mtime of 0, so `mtime` is the age of every gateway's
-     * roster znode.
-     */
+    /** The fake server's znodes have an mtime of 0, so `mtime` is the age of each roster entry. */
     survey(mtime = 0) {
       const zookeeper = fixture.client({ servers: ADDRESSES[1] });
       const create = zookeeper.create.bind(zookeeper);

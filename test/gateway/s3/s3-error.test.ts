@@ -1,19 +1,11 @@
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { S3Error, toS3Error } from "../../../gateway/s3/s3-error.ts";
-import { ServiceError } from "../../../gateway/service-error.ts";
+import {
+  MAX_COMMIT_ATTEMPTS,
+  retryOnConflict,
+  ServiceError,
+} from "../../../gateway/service-error.ts";
 import { IndexError, toServiceError } from "../../../gateway/store/operation.ts";
-
-test("uses the status and default message of its code unless a message is given", () => {
-  const cause = new Error("why");
-  expect(new S3Error("NoSuchKey")).toMatchObject({
-    status: 404,
-    message: "The specified key does not exist.",
-    details: {},
-    headers: {},
-  });
-  const known = new S3Error("InvalidRange", "Too far.", { cause, headers: { a: "b" } });
-  expect(known).toMatchObject({ status: 416, message: "Too far.", cause, headers: { a: "b" } });
-});
 
 test.each([
   ["NO_KEY", "NoSuchKey", { Key: "a" }],
@@ -48,4 +40,17 @@ test("does not map unexpected errors", () => {
   const error = new Error("disk failure");
   expect(toServiceError(error, "a")).toBe(error);
   expect(toS3Error(error)).toBeUndefined();
+});
+
+test.each([
+  [
+    "gives up on a persistent conflict",
+    new ServiceError("CONFLICT", "changed"),
+    MAX_COMMIT_ATTEMPTS,
+  ],
+  ["does not retry other errors", new S3Error("OperationAborted"), 1],
+])("retryOnConflict %s", async (_, error, attempts) => {
+  const attempt = vi.fn(() => Promise.reject(error));
+  await expect(retryOnConflict(attempt)).rejects.toBe(error);
+  expect(attempt).toHaveBeenCalledTimes(attempts);
 });

@@ -1,3 +1,4 @@
+import fc from "fast-check";
 import { expect, test } from "vitest";
 import { createPrng, randomBytes } from "../../../cluster/base/prng.ts";
 import {
@@ -15,18 +16,23 @@ import {
   UploadBudget,
   withQuota,
 } from "../../../gateway/service/object-data.ts";
-import { readStripes } from "../../../gateway/store/stripes.ts";
+import {
+  mapToStripes,
+  readStripes,
+  removeStripes,
+  writeStripe,
+} from "../../../gateway/store/stripes.ts";
 import { EXTENT_BYTES } from "../../../osd/store/object-data.ts";
 import { setQuota, startBucket } from "../s3/handlers/gateway-fixture.ts";
-import { DATA_POOL } from "../store/fake-cluster.ts";
+import { DATA_POOL, FakeClient, FakeClock, FakeCluster } from "../store/fake-cluster.ts";
 
 /** A source of `size` zero bytes. */
 function zeros(size: number): ByteSource {
-  let left = size;
+  let remaining = size;
   return {
-    async next(wanted) {
-      const length = Math.min(left, wanted);
-      left -= length;
+    async next(maxSize) {
+      const length = Math.min(remaining, maxSize);
+      remaining -= length;
       return length === 0 ? [] : [Buffer.alloc(length)];
     },
   };
@@ -68,11 +74,13 @@ test("a body of unknown length is cut off as soon as it exceeds the quota", asyn
   const { write, fixture } = await start();
   setQuota(fixture, { bytesMax: STRIPE_BYTES + 10 });
   const exceeded = { code: "QUOTA_EXCEEDED" };
-  const object = withQuota(write, 1, (to) => storeBody(to, zeros(3 * STRIPE_BYTES), undefined));
+  const object = withQuota(write, 1, (pending) =>
+    storeBody(pending, zeros(3 * STRIPE_BYTES), undefined),
+  );
   await expect(object).rejects.toMatchObject(exceeded);
   expect(fixture.cluster.namesIn(DATA_POOL)).toHaveLength(1);
   const part = (size: number) =>
-    withQuota(write, 0, (to) => storeStripes(to, zeros(size), { size: undefined }));
+    withQuota(write, 0, (pending) => storeStripes(pending, zeros(size), { size: undefined }));
   expect(await part(STRIPE_BYTES)).toMatchObject({ size: STRIPE_BYTES });
   await expect(part(11)).rejects.toMatchObject(exceeded);
 });
@@ -136,18 +144,64 @@ test("writes smaller chunks when many uploads are active", async () => {
 });
 
 test("UploadBudget shrinks the chunk size as uploads are added", async () => {
-  const shares = new UploadBudget();
-  const sizes: number[] = [shares.chunkBytes];
-  const begin = async (left: number): Promise<void> => {
-    sizes.push(shares.chunkBytes);
-    if (left > 0) await shares.withUpload(() => begin(left - 1));
+  const budget = new UploadBudget();
+  const sizes: number[] = [budget.chunkBytes];
+  const begin = async (remaining: number): Promise<void> => {
+    sizes.push(budget.chunkBytes);
+    if (remaining > 0) await budget.withUpload(() => begin(remaining - 1));
   };
-  await shares.withUpload(() => begin(299));
+  await budget.withUpload(() => begin(299));
   const [alone, of64, of300] = [sizes[1], sizes[64], sizes[300]];
   expect([alone, of300]).toEqual([STRIPE_BYTES, MIN_CHUNK_BYTES]);
   expect(2 * 64 * (of64 ?? 0)).toBeLessThanOrEqual(64 << 20);
   // A partly written extent would have to be rewritten.
   for (const size of [...sizes, STRIPE_BYTES]) expect(size % EXTENT_BYTES).toBe(0);
-  await expect(shares.withUpload(() => Promise.reject(new Error("x")))).rejects.toThrow("x");
-  expect(shares.chunkBytes).toBe(sizes[0]);
+  await expect(budget.withUpload(() => Promise.reject(new Error("x")))).rejects.toThrow("x");
+  expect(budget.chunkBytes).toBe(sizes[0]);
+});
+
+test("maps a byte range to consecutive ranges that each lie in one stripe", () => {
+  const size = fc.oneof(
+    fc.integer({ min: 0, max: 20 }),
+    fc.integer({ min: 0, max: 3 * STRIPE_BYTES }),
+  );
+  fc.assert(
+    fc.property(fc.array(size, { maxLength: 5 }), fc.nat(), fc.nat(), (sizes, one, other) => {
+      const total = sizes.reduce((sum, each) => sum + each, 0);
+      const [offset, end] = [one % (total + 1), other % (total + 1)].sort((a, b) => a - b) as [
+        number,
+        number,
+      ];
+      const segments = sizes.map((each, index) => ({ stripes: `${index}`, size: each, part: 0 }));
+      let next = offset;
+      for (const chunk of mapToStripes(segments, { offset, length: end - offset })) {
+        const [segment = 0, stripe = 0] = chunk.object.split(".").map(Number);
+        const before = sizes.slice(0, segment).reduce((sum, each) => sum + each, 0);
+        expect(before + stripe * STRIPE_BYTES + chunk.offset).toBe(next);
+        expect(chunk.length).toBeGreaterThan(0);
+        expect(chunk.offset + chunk.length).toBeLessThanOrEqual(STRIPE_BYTES);
+        next += chunk.length;
+      }
+      expect(next).toBe(end);
+    }),
+  );
+});
+
+test("a missing or short stripe fails the read", async () => {
+  const client = new FakeClient(new FakeCluster(new FakeClock()));
+  const pool = { client, pool: DATA_POOL };
+  await writeStripe(pool, { id: "a", index: 0, offset: 0 }, [Buffer.from("fo")]);
+  await writeStripe(pool, { id: "a", index: 0, offset: 2 }, [Buffer.from("ur")]);
+  const read = async (size: number) => {
+    const found: string[] = [];
+    const segments = [{ stripes: "a", size, part: 0 }];
+    for await (const chunk of readStripes(pool, segments, { offset: 0, length: size })) {
+      found.push(Buffer.from(chunk).toString());
+    }
+    return found;
+  };
+  expect(await read(4)).toEqual(["four"]);
+  await expect(read(5)).rejects.toThrow("shorter than expected");
+  await removeStripes(pool, { id: "a", count: 2 });
+  await expect(read(4)).rejects.toThrow("NOT_FOUND");
 });

@@ -1,14 +1,13 @@
 import { describe, expect, test } from "vitest";
 import { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
 import { STRIPE_BYTES } from "../../../cluster/client/class/bucket-index/index-rows.ts";
-import { collectGarbage, collectUnpinned, measureUsage } from "../../../gateway/store/collector.ts";
+import { collectUnpinned, measureUsage } from "../../../gateway/store/collector.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import {
   DAY_MS,
   ENABLE_VERSIONING,
-  presplitIndex,
   startBucket,
-  startFixture,
+  startShardedBucket,
 } from "../s3/handlers/gateway-fixture.ts";
 import { DATA_POOL, INDEX_POOL } from "./fake-cluster.ts";
 
@@ -20,8 +19,8 @@ test("deletes only the stripes of overwritten, deleted and abandoned data", asyn
   const fixture = await startBucket();
   const alice = fixture.caller();
   const stripes = () => fixture.cluster.namesIn(DATA_POOL).length;
-  const kept = ["a", "b"];
-  for (const key of [...kept, "a"]) await alice.put(`/bucket/${key}`, LARGE);
+  const liveKeys = ["a", "b"];
+  for (const key of [...liveKeys, "a"]) await alice.put(`/bucket/${key}`, LARGE);
   await alice.put("/bucket/gone", Buffer.alloc(STRIPE_BYTES + 1));
   await alice.delete("/bucket/gone");
   await alice.put("/bucket/b", LARGE, { "if-none-match": "*" });
@@ -31,21 +30,17 @@ test("deletes only the stripes of overwritten, deleted and abandoned data", asyn
   expect(stripes()).toBe(9);
   await fixture.collect();
   expect(stripes()).toBe(9);
-  fixture.clock.advance(11 * MINUTE_MS);
-  await fixture.collect();
+  await fixture.collectAfter(11 * MINUTE_MS);
   // The stripes of the old version, the deleted object and the replaced part have been deleted. The
   // upload intent of the rejected PUT has not expired yet.
   expect(stripes()).toBe(5);
-  fixture.clock.advance(10 * MINUTE_MS);
-  await fixture.collect();
-  fixture.clock.advance(11 * MINUTE_MS);
-  await fixture.collect();
+  await fixture.collectAfter(10 * MINUTE_MS);
+  await fixture.collectAfter(11 * MINUTE_MS);
   expect(stripes()).toBe(4);
   await alice.delete(`/bucket/parts?uploadId=${id}`);
-  fixture.clock.advance(DAY_MS);
-  await fixture.collect();
+  await fixture.collectAfter(DAY_MS);
   expect(stripes()).toBe(2);
-  for (const key of kept)
+  for (const key of liveKeys)
     expect(LARGE.equals((await alice.get(`/bucket/${key}`)).bytes)).toBe(true);
 });
 
@@ -53,20 +48,17 @@ test("a second pass deletes stripes that were written after their intent was aba
   const fixture = await startBucket();
   const gateway = fixture.startGateway();
   // Crash after the intent has been recorded.
-  const died = gateway.client.pauseAfter(2);
+  const crashed = gateway.client.pauseAfter(2);
   void fixture.caller("alice", gateway).put("/bucket/key", LARGE);
-  await died;
-  fixture.clock.advance(21 * MINUTE_MS);
-  await fixture.collect();
-  fixture.clock.advance(11 * MINUTE_MS);
-  await fixture.collect();
+  await crashed;
+  await fixture.collectAfter(21 * MINUTE_MS);
+  await fixture.collectAfter(11 * MINUTE_MS);
   const name = "gateway1.00000000.0";
   const late = { pool: DATA_POOL, object: name };
   await fixture.gateway.client.operate(late, [{ type: "create", isExclusive: true }]);
   await fixture.collect();
   expect(fixture.cluster.namesIn(DATA_POOL)).toEqual([name]);
-  fixture.clock.advance(75 * MINUTE_MS);
-  await fixture.collect();
+  await fixture.collectAfter(75 * MINUTE_MS);
   expect(fixture.cluster.namesIn(DATA_POOL)).toEqual([]);
 });
 
@@ -76,8 +68,7 @@ test("an aborted upload with an empty part leaves no stripes", async () => {
   const id = (await alice.post("/bucket/key?uploads")).one("UploadId");
   await alice.put(`/bucket/key?partNumber=1&uploadId=${id}`, "");
   await alice.delete(`/bucket/key?uploadId=${id}`);
-  fixture.clock.advance(DAY_MS);
-  await fixture.collect();
+  await fixture.collectAfter(DAY_MS);
   expect(fixture.cluster.namesIn(DATA_POOL)).toEqual([]);
 });
 
@@ -92,7 +83,7 @@ test("removes all objects of a deleted bucket even if a stalled deletion resumes
   fixture.clock.advance(DAY_MS);
   expect((await fixture.caller().delete("/bucket")).outcome).toBe("204");
   await fixture.collect();
-  void late.client.pauseAfter(Number.POSITIVE_INFINITY);
+  late.client.resume();
   expect((await deleted).outcome).toBe("404 NoSuchBucket");
   await fixture.collect();
   expect(fixture.cluster.namesIn(INDEX_POOL)).toEqual(["buckets.alice"]);
@@ -106,16 +97,12 @@ test("removes all objects of a deleted bucket after a collector crash at any ste
   for (let count = 0; ; count++) {
     const fixture = await startBucket();
     expect((await fixture.caller().delete("/bucket")).outcome).toBe("204");
-    const { client, clock, stripes } = fixture.startGateway();
-    const died = client.pauseAfter(count).then(() => true);
-    const collecting = collectGarbage(
-      { client, clock, stripes, pool: INDEX_POOL },
-      new AbortController().signal,
-    );
-    const isDead = await Promise.race([died, collecting]);
+    const gateway = fixture.startGateway();
+    const crashed = gateway.client.pauseAfter(count).then(() => true);
+    const hasCrashed = await Promise.race([crashed, fixture.collect(gateway)]);
     await fixture.collect();
     expect([count, fixture.cluster.namesIn(INDEX_POOL)]).toEqual([count, ["buckets.alice"]]);
-    if (!isDead) return expect(count).toBeGreaterThan(5);
+    if (!hasCrashed) return expect(count).toBeGreaterThan(5);
   }
 });
 
@@ -124,21 +111,21 @@ test("removes the target of an abandoned split, even if its bucket is deleted", 
   const name = { tenant: "", name: "bucket" };
   const fixture = await startBucket("a", "b", "c", "d");
   const alice = fixture.caller();
-  for (const left of [2, 3]) {
+  for (const shardCount of [2, 3]) {
     const { client, buckets } = fixture.startGateway();
     const { index } = await buckets.get(name);
     // By then, the split has copied some index entries to the target shard.
-    const died = client.pauseAfter(4);
+    const crashed = client.pauseAfter(4);
     void index.split("a");
-    await died;
-    expect(shards()).toHaveLength(left);
+    await crashed;
+    expect(shards()).toHaveLength(shardCount);
     await fixture.collect();
-    expect(shards()).toHaveLength(left);
+    expect(shards()).toHaveLength(shardCount);
     fixture.clock.advance(DAY_MS);
     const again = await fixture.startGateway().buckets.get(name);
     await again.index.split("a");
     await fixture.collect();
-    expect(shards()).toHaveLength(left);
+    expect(shards()).toHaveLength(shardCount);
   }
   expect((await alice.get("/bucket")).all("Key")).toEqual(["a", "b", "c", "d"]);
   for (const key of ["a", "b", "c", "d"]) await alice.delete(`/bucket/${key}`);
@@ -154,32 +141,27 @@ test("recovers an interrupted split without any client write", async () => {
     await fixture.caller().delete("/bucket/d");
     const { client, buckets } = fixture.startGateway();
     const { index } = await buckets.get({ tenant: "", name: "bucket" });
-    const died = client.pauseAfter(count);
-    await Promise.race([index.split("a"), died]);
-    for (let day = 0; day < 3; day++) {
-      fixture.clock.advance(DAY_MS);
-      await fixture.collect();
-    }
+    const crashed = client.pauseAfter(count);
+    await Promise.race([index.split("a"), crashed]);
+    await fixture.collectAfter(DAY_MS, 3);
     expect([count, fixture.cluster.namesIn(DATA_POOL)]).toEqual([count, []]);
   }
 });
 
 test("never removes a live shard as an orphan, even if another shard is lost", async () => {
   for (let count = 1; count < 16; count++) {
-    const fixture = await startBucket();
-    await presplitIndex(fixture, "c");
+    const fixture = await startShardedBucket("c");
     // The overwrite leaves a deferred delete, which the shard cannot execute during a split.
     for (const key of ["c", "d", "f", "f"]) await fixture.caller().put(`/bucket/${key}`, LARGE);
     const { client, buckets } = fixture.startGateway();
     const { index, id } = await buckets.get({ tenant: "", name: "bucket" });
     // Cache the key's shard.
-    await index.callByKey(indexClass.get, "f", { which: { type: "current" } });
-    const died = client.pauseAfter(count);
-    await Promise.race([index.split("f"), died]);
+    await index.callByKey(indexClass.get, "f", { selector: { type: "current" } });
+    const crashed = client.pauseAfter(count);
+    await Promise.race([index.split("f"), crashed]);
     const first = { pool: INDEX_POOL, object: `index.${id}.0` };
     await fixture.gateway.client.operate(first, [{ type: "remove" }]);
-    fixture.clock.advance(DAY_MS);
-    await fixture.collect();
+    await fixture.collectAfter(DAY_MS);
     expect([count, fixture.cluster.namesIn(INDEX_POOL)]).toEqual([
       count,
       expect.arrayContaining([`index.${id}.1`]),
@@ -188,10 +170,8 @@ test("never removes a live shard as an orphan, even if another shard is lost", a
 });
 
 async function expectFullCleanup(...boundaries: readonly string[]): Promise<void> {
-  const fixture = startFixture();
+  const fixture = await startShardedBucket(...boundaries);
   const alice = fixture.caller();
-  await alice.put("/bucket");
-  await presplitIndex(fixture, ...boundaries);
   await alice.put("/bucket?versioning", ENABLE_VERSIONING);
   for (const key of ["a", "h", "z"]) {
     const { versionId } = await alice.put(`/bucket/${key}`, LARGE);
@@ -200,17 +180,14 @@ async function expectFullCleanup(...boundaries: readonly string[]): Promise<void
     await alice.put(`/bucket/${key}?partNumber=1&uploadId=${id}`, "part");
   }
   expect((await alice.delete("/bucket")).outcome).toBe("204");
-  for (let round = 0; round < 4; round++) {
-    fixture.clock.advance(DAY_MS);
-    await fixture.collect();
-  }
+  await fixture.collectAfter(DAY_MS, 4);
   expect(fixture.cluster.namesIn(DATA_POOL)).toEqual([]);
   expect(fixture.cluster.namesIn(INDEX_POOL)).toEqual(["buckets.alice"]);
 }
 
 test("a corrupt shard raises GC_FAILED and the other shards are still collected", async () => {
   const fixture = await startBucket();
-  const { client, clock, stripes } = fixture.gateway;
+  const { client } = fixture.gateway;
   const corrupt = ["index.a.a", "index.z.z"];
   for (const object of corrupt) {
     await client.operate({ pool: INDEX_POOL, object }, [
@@ -222,10 +199,7 @@ test("a corrupt shard raises GC_FAILED and the other shards are still collected"
   await fixture.caller().delete("/bucket/key");
   fixture.clock.advance(11 * MINUTE_MS);
   const alerts = new JobAlerts();
-  await collectGarbage(
-    { client, clock, stripes, alerts, pool: INDEX_POOL },
-    new AbortController().signal,
-  );
+  await fixture.collect(fixture.gateway, alerts);
   expect(fixture.cluster.namesIn(DATA_POOL)).toEqual([]);
   const details = expect.arrayContaining(corrupt.map((object) => expect.stringContaining(object)));
   expect(alerts.all).toEqual([{ code: "GC_FAILED", count: 2, details }]);
@@ -272,9 +246,9 @@ describe("collection without the grace period", () => {
   });
 
   test.each([
-    { refused: "its second stripe", accepted: 1 },
-    { refused: "its commit", accepted: 2 },
-  ])("deletes an upload after a full OSD rejected $refused", async ({ accepted }) => {
+    { operation: "its second stripe", stripesWritten: 1 },
+    { operation: "its commit", stripesWritten: 2 },
+  ])("deletes an upload after a full OSD rejected $operation", async ({ stripesWritten }) => {
     const { fixture, alice, options, findPinned, stripeCount } = await start();
     await collectUnpinned(options, findPinned);
     const before = stripeCount();
@@ -284,16 +258,17 @@ describe("collection without the grace period", () => {
       const grows = steps.some((step) =>
         step.type === "call" ? step.method === "put" : step.type === "writeFull",
       );
-      if (!grows || stripeCount() < before + accepted) return await operate(at, steps, settings);
+      if (!grows || stripeCount() < before + stripesWritten)
+        return await operate(at, steps, settings);
       return { type: "failed", failure: { code: "FULL", step: 0, detail: "osd.0 is full" } };
     };
     const { status } = await alice.put("/bucket/c", Buffer.alloc(STRIPE_BYTES + 1));
-    expect([status, stripeCount()]).toEqual([503, before + accepted]);
+    expect([status, stripeCount()]).toEqual([503, before + stripesWritten]);
     await collectUnpinned(options, findPinned);
     expect(stripeCount()).toBe(before);
   });
 
-  test("keeps garbage created after the gateways responded", async () => {
+  test("keeps garbage that was created after the pinned stripes were reported", async () => {
     const { alice, options, findPinned, stripeCount } = await start();
     await collectUnpinned(options, () => findPinned().finally(() => alice.delete("/bucket/b")));
     expect(stripeCount()).toBe(1);
@@ -304,4 +279,38 @@ describe("collection without the grace period", () => {
     await collectUnpinned(options, async () => undefined);
     expect(stripeCount()).toBe(2);
   });
+});
+
+test("keeps deleted data until a slow read has finished", async () => {
+  const fixture = await startBucket();
+  const alice = fixture.caller();
+  const bytes = Buffer.alloc(5 * STRIPE_BYTES, "0123456789");
+  await alice.put("/bucket/key", bytes);
+  const read: Uint8Array[] = [];
+  for await (const chunk of await fixture.read("/bucket/key")) {
+    read.push(chunk);
+    if (read.length === 1) await alice.delete("/bucket/key");
+    await fixture.collectAfter(MINUTE_MS, 15);
+  }
+  expect(Buffer.concat(read).equals(bytes)).toBe(true);
+  expect(fixture.cluster.namesIn(DATA_POOL)).toHaveLength(5);
+  await fixture.collectAfter(MINUTE_MS, 6);
+  expect(fixture.cluster.namesIn(DATA_POOL)).toEqual([]);
+});
+
+test("a closed read, or one older than a day, does not delay garbage collection", async () => {
+  const fixture = await startBucket();
+  const alice = fixture.caller();
+  for (const isClosed of [true, false]) {
+    await alice.put("/bucket/key", LARGE);
+    const reading = (await fixture.read("/bucket/key"))[Symbol.asyncIterator]();
+    await reading.next();
+    await fixture.collectAfter(MINUTE_MS, 7);
+    await alice.delete("/bucket/key");
+    if (isClosed) await reading.return?.();
+    await fixture.collectAfter(MINUTE_MS, 14);
+    expect(fixture.cluster.namesIn(DATA_POOL)).toHaveLength(isClosed ? 0 : 1);
+    if (!isClosed) await fixture.collectAfter(MINUTE_MS, 24 * 60);
+    expect(fixture.cluster.namesIn(DATA_POOL)).toEqual([]);
+  }
 });

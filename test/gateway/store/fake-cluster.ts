@@ -111,7 +111,7 @@ export class FakeClient implements Client {
 
   /**
    * Executes `count` more operations and blocks all later ones. Resolves when the first operation
-   * blocks. This simulates a gateway crash, or a pause if `pauseAfter` is called again later.
+   * blocks. This simulates a gateway crash, or a pause if `resume` is called later.
    */
   pauseAfter(count: number): Promise<void> {
     this.#remaining = count;
@@ -119,6 +119,10 @@ export class FakeClient implements Client {
     return new Promise((resolve) => {
       this.#onBlocked = resolve;
     });
+  }
+
+  resume(): void {
+    void this.pauseAfter(Number.POSITIVE_INFINITY);
   }
 
   /** Like `pauseAfter`, but starts counting at the next call of this class method. */

@@ -14,7 +14,7 @@ async function startCluster() {
   let map = MAP;
   const run = (command: Command) => {
     const result = applyCommand(map, command, makeContext({ settings, force: true }));
-    if (result.type === "refused") return result;
+    if (result.type === "rejected") return result;
     map = result.map;
     for (const wake of waiters.splice(0)) wake();
     return { type: "commandDone", epoch: epoch(1), text: "" } as const;
@@ -78,11 +78,11 @@ test("refuses to start after a pool is deleted, until the operator replaces it",
 test("does not mistake a stale map for a deleted pool", async () => {
   const { open, map } = await startCluster();
   await open();
-  let seen = MAP;
+  let clientMap = MAP;
   const nextMap = async (): Promise<void> => {
-    seen = map();
+    clientMap = map();
   };
-  expect(await open({ client: { ready: async () => seen, nextMap } })).toEqual(CREATED);
+  expect(await open({ client: { ready: async () => clientMap, nextMap } })).toEqual(CREATED);
 });
 
 test("reports why the controller refused to create a pool", async () => {

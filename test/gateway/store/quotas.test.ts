@@ -36,7 +36,7 @@ test("a bucket that is deleted while usage is being summed counts as empty", asy
     {
       async *listOwnedBy(owner) {
         yield* buckets.listOwnedBy(owner);
-        yield { tenant: "", name: "bucket2", id: "gone", createdMs: 0, state: "there" };
+        yield { tenant: "", name: "bucket2", id: "gone", createdMs: 0, state: "confirmed" };
       },
       get: (name) => buckets.get(name),
       usage: (bucket) => buckets.usage(bucket),

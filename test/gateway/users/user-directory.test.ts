@@ -10,8 +10,9 @@ import { MAX_JOURNAL_LENGTH } from "../../../gateway/users/user-journal.ts";
 import { UserSeal } from "../../../gateway/users/user-seal.ts";
 import { UserStore } from "../../../gateway/users/user-store.ts";
 import { KEY, MapFixture } from "../../cluster/coordination/map-fixture.ts";
+import { withCode } from "../s3/protocol/fixture.ts";
 
-const TRUST_MS = 60_000;
+const MAX_STALE_MS = 60_000;
 const seal = new UserSeal(KEY);
 
 let fixture: MapFixture;
@@ -31,7 +32,7 @@ beforeEach(async () => {
     client,
     seal,
     log: fixture.log,
-    maxStaleMs: TRUST_MS,
+    maxStaleMs: MAX_STALE_MS,
     onFailure,
   });
 });
@@ -58,9 +59,9 @@ describe("UserDirectory", () => {
     await fixture.until(directory.loaded());
     fixture.server.log.length = 0;
     await fixture.until(store.update("alice", (alice) => ({ ...alice, isSuspended: true })));
-    const revokedMs = fixture.clock.nowMs();
+    const revokedAtMs = fixture.clock.nowMs();
     await fixture.untilTrue(() => holder("alice") === undefined);
-    expect(fixture.clock.nowMs() - revokedMs).toBeLessThan(50);
+    expect(fixture.clock.nowMs() - revokedAtMs).toBeLessThan(50);
     await fixture.advanceClock(1_000);
     expect(fixture.server.log.filter((line) => line === "getData /kelp/user/bob")).toEqual([]);
     await fixture.until(store.remove("bob"));
@@ -70,14 +71,14 @@ describe("UserDirectory", () => {
 
   test("uses its cache for a limited time after disconnecting", async () => {
     await fixture.until(directory.loaded());
-    const lostMs = fixture.clock.nowMs();
+    const disconnectedAtMs = fixture.clock.nowMs();
     fixture.networkOf(client).close();
     await fixture.until(store.remove("alice"));
-    await fixture.advanceClock(TRUST_MS - 1_000);
-    expect(directory.staleSinceMs).toBeCloseTo(lostMs, -3);
+    await fixture.advanceClock(MAX_STALE_MS - 1_000);
+    expect(directory.staleSinceMs).toBeCloseTo(disconnectedAtMs, -3);
     expect(holder("alice")).toBe("alice");
     await fixture.advanceClock(2_000);
-    expect(() => holder("bob")).toThrow(expect.objectContaining({ code: "USER_CACHE_STALE" }));
+    expect(() => holder("bob")).toThrow(withCode("USER_CACHE_STALE"));
     fixture.networkOf(client).open();
     await fixture.untilTrue(() => directory.staleSinceMs === undefined);
     expect([holder("alice"), holder("bob")]).toEqual([undefined, "bob"]);
@@ -104,7 +105,7 @@ describe("UserDirectory", () => {
     await fixture.until(other.loaded());
     expect(other.byAccessKey("bob-key")?.user.isAdmin).toBe(true);
     expect(other.byAccessKey("alice-key")).toBeUndefined();
-    expect(fixture.logged).toEqual([
+    expect(fixture.logLines).toEqual([
       expect.stringMatching(/^error: the record of user alice is unreadable: /),
     ]);
   });
@@ -112,7 +113,7 @@ describe("UserDirectory", () => {
   test("becomes stale after it is stopped", async () => {
     await fixture.until(directory.loaded());
     await fixture.until(directory.stop());
-    await fixture.advanceClock(TRUST_MS + 1);
+    await fixture.advanceClock(MAX_STALE_MS + 1);
     expect(() => holder("bob")).toThrow();
   });
 });
@@ -158,14 +159,14 @@ test("UserIndex stays correct when keys and email addresses move between users",
         for (const name of NAMES) {
           expect(index.byId(`id-${name}`)).toBe(users.find((one) => one.name === name));
         }
-        for (const wanted of KEYS) {
+        for (const key of KEYS) {
           const holder = users.find(
             ({ keys, isSuspended }) =>
-              !isSuspended && keys.some(({ accessKey }) => accessKey === wanted),
+              !isSuspended && keys.some(({ accessKey }) => accessKey === key),
           );
-          const found = index.byAccessKey(wanted);
+          const found = index.byAccessKey(key);
           expect(found?.user).toBe(holder);
-          expect(found?.secretKey.reveal()).toBe(holder && wanted + holder.name);
+          expect(found?.secretKey.reveal()).toBe(holder && key + holder.name);
         }
       }
     }),

@@ -1,15 +1,20 @@
 import { randomBytes } from "node:crypto";
 import fc from "fast-check";
 import { beforeEach, describe, expect, test } from "vitest";
+import { utf8 } from "../../../cluster/base/bytes.ts";
 import { Secret } from "../../../cluster/config/config-value.ts";
 import { newUser, type User } from "../../../gateway/users/user.ts";
 import {
+  changedSince,
   decodeJournal,
   encodeJournal,
   MAX_JOURNAL_LENGTH,
+  readUserNames,
+  readUsers,
+  type UserJournal,
   withChange,
 } from "../../../gateway/users/user-journal.ts";
-import { UserSeal } from "../../../gateway/users/user-seal.ts";
+import { NONCE_SIZE, UserSeal } from "../../../gateway/users/user-seal.ts";
 import { UserStore } from "../../../gateway/users/user-store.ts";
 import { ACL, KEY, MapFixture } from "../../cluster/coordination/map-fixture.ts";
 
@@ -34,12 +39,7 @@ const withKey = (accessKey: string) => (user: User) => ({
 const alice = newUser({ name: "alice", createdMs: 1, id: "0123", email: "a@x", keys: [key("AK")] });
 const bob = newUser({ name: "bob", createdMs: 1 });
 const create = (user: User): Promise<User> => fixture.until(store.create(user));
-const listed = (): Promise<User[]> =>
-  fixture.until(
-    store.list((error) => {
-      throw error;
-    }),
-  );
+const listUsers = () => fixture.until(store.list((error) => expect.unreachable(error.message)));
 const revision = (): number =>
   decodeJournal(fixture.server.nodes.get("/kelp/user")?.data ?? new Uint8Array(0)).revision;
 
@@ -47,14 +47,14 @@ describe("UserStore", () => {
   test("creates, updates, finds and removes users by name or ID", async () => {
     await create(bob);
     await create(alice);
-    expect(await listed()).toEqual([alice, bob]);
+    expect(await listUsers()).toEqual([alice, bob]);
     const suspended = { ...alice, isSuspended: true };
     const suspend = (user: User): User => ({ ...user, isSuspended: true });
     expect(await fixture.until(store.update("0123", suspend))).toEqual(suspended);
     expect(await fixture.until(store.get("alice"))).toEqual(suspended);
     await fixture.until(store.remove("alice"));
     await expect(fixture.until(store.get("0123"))).rejects.toThrow("user 0123 not found");
-    expect(await listed()).toEqual([bob]);
+    expect(await listUsers()).toEqual([bob]);
     // The name, email address and access key are free again.
     await create({ ...alice, id: "4567" });
   });
@@ -64,17 +64,17 @@ describe("UserStore", () => {
     for (const successor of [alice, { ...bob, id: alice.id }]) {
       await fixture.until(store.remove(alice.id));
       await expect(create(successor)).rejects.toMatchObject({ code: "ID_RETIRED" });
-      expect(await listed()).toEqual([]);
+      expect(await listUsers()).toEqual([]);
       await fixture.until(store.create(successor, { reuseId: true }));
-      expect(await listed()).toEqual([successor]);
+      expect(await listUsers()).toEqual([successor]);
     }
   });
 
   test("restricts the ACL of every znode that it writes", async () => {
     await create(alice);
-    const below = [...fixture.server.nodes].filter(([path]) => path.startsWith("/kelp/user/"));
-    expect(below).toHaveLength(6);
-    for (const [, { acl }] of below) expect(acl).toEqual(ACL);
+    const userNodes = [...fixture.server.nodes].filter(([path]) => path.startsWith("/kelp/user/"));
+    expect(userNodes).toHaveLength(6);
+    for (const [, { acl }] of userNodes) expect(acl).toEqual(ACL);
   });
 
   test.each([
@@ -120,12 +120,12 @@ describe("lost requests and responses", () => {
 
   test("a delayed request is fenced off before the retry", async () => {
     await create(bob);
-    const late = fixture.server.nodes.get("/kelp/user")?.version;
+    const versionBefore = fixture.server.nodes.get("/kelp/user")?.version;
     let count = 0;
     fixture.server.losesRequest = ({ op }) => op === "multi" && count++ === 0;
     await fixture.until(store.update("bob", withKey("K1")));
-    // The revision increases once for the fencing write and once for the change.
-    expect(fixture.server.nodes.get("/kelp/user")?.version).toBe((late ?? 0) + 2);
+    // The znode version increases once for the fencing write and once for the change.
+    expect(fixture.server.nodes.get("/kelp/user")?.version).toBe((versionBefore ?? 0) + 2);
     expect(revision()).toBe(2);
   });
 
@@ -158,4 +158,37 @@ describe("lost requests and responses", () => {
     };
     await expect(create(bob)).rejects.toMatchObject({ code: "CONNECTION_LOST" });
   });
+});
+
+test("returns the users changed since any revision that the journal holds", () => {
+  const names = fc.array(fc.constantFrom("a", "b", "c"), { maxLength: MAX_JOURNAL_LENGTH + 20 });
+  fc.assert(
+    fc.property(names, fc.nat({ max: MAX_JOURNAL_LENGTH + 30 }), (changes, baseRevision) => {
+      let journal: UserJournal = decodeJournal(new Uint8Array(0));
+      for (const [token, name] of changes.entries()) {
+        journal = decodeJournal(encodeJournal(withChange(journal, { name, token })));
+      }
+      const isCovered =
+        baseRevision <= changes.length && changes.length - baseRevision <= MAX_JOURNAL_LENGTH;
+      const expected = isCovered ? [...new Set(changes.slice(baseRevision))] : undefined;
+      expect(changedSince(journal, baseRevision)).toEqual(expected);
+    }),
+  );
+});
+
+test("a missing or unreadable user does not prevent reading the others", async () => {
+  const source = { client: fixture.connect(), seal: new UserSeal(KEY) };
+  const alice = newUser({ name: "alice", createdMs: 1 });
+  const path = "/kelp/user/alice";
+  fixture.server.change(path, source.seal.seal(alice, { path, nonce: new Uint8Array(NONCE_SIZE) }));
+  fixture.server.change("/kelp/user/bob", utf8("x"));
+  expect(await fixture.until(readUserNames(source))).toEqual(["alice", "bob"]);
+  const codes: string[] = [];
+  const read = readUsers(source, ["alice", "bob", "carol"], ({ code }) => codes.push(code));
+  expect([...(await fixture.until(read))]).toEqual([
+    ["alice", alice],
+    ["bob", undefined],
+    ["carol", undefined],
+  ]);
+  expect(codes).toEqual(["UNREADABLE"]);
 });

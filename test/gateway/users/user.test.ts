@@ -1,7 +1,9 @@
 import { randomBytes } from "node:crypto";
+import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { Secret } from "../../../cluster/config/config-value.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
+import { CodecError } from "../../../cluster/wire/codec-error.ts";
 import {
   claimsOf,
   claimsWithout,
@@ -14,6 +16,7 @@ import {
   userRecord,
   validateUser,
 } from "../../../gateway/users/user.ts";
+import { NONCE_SIZE, UserSeal } from "../../../gateway/users/user-seal.ts";
 
 const makeUser = (fields: Partial<NewUser> = {}): User =>
   newUser({ name: "alice", createdMs: 5, ...fields });
@@ -42,16 +45,9 @@ test.each([
 ])(
   "name %s, ID %s and tenant %s give the ID %s",
   (name, id, tenant, expectedId, expectedTenant) => {
-    const user = makeUser({
-      name,
-      ...(id === undefined ? {} : { id }),
-      ...(tenant === undefined ? {} : { tenant }),
-    });
-    expect([user.id, user.tenant, validateUser(user)]).toEqual([
-      expectedId,
-      expectedTenant,
-      undefined,
-    ]);
+    const user = makeUser({ name, id, tenant });
+    expect(user).toMatchObject({ id: expectedId, tenant: expectedTenant });
+    expect(validateUser(user)).toBeUndefined();
   },
 );
 
@@ -88,8 +84,8 @@ test("generates valid keys unless they are given", () => {
     expect(accessKey).toMatch(/^[A-Z2-7]{20}$/);
     expect(secretKey.reveal()).toMatch(/^[a-z2-7]{40}$/);
   }
-  const given = createKeyPair({ accessKey: "AK", secretKey: "SK", createdMs: 1, randomBytes });
-  expect([given.accessKey, given.secretKey.reveal()]).toEqual(["AK", "SK"]);
+  const explicit = createKeyPair({ accessKey: "AK", secretKey: "SK", createdMs: 1, randomBytes });
+  expect([explicit.accessKey, explicit.secretKey.reveal()]).toEqual(["AK", "SK"]);
 });
 
 const keys = [{ accessKey: "AK", secretKey: new Secret("secretsecret"), createdMs: 1 }];
@@ -110,4 +106,51 @@ test("claimsWithout returns the claims that a change adds or releases", () => {
   expect(claimsWithout(alice, changed)).toEqual([{ kind: "accessKey", text: "AK" }]);
   expect(claimsWithout(changed, alice)).toEqual([]);
   expect(claimsWithout(alice, undefined)).toHaveLength(4);
+});
+
+const seal = new UserSeal(new Uint8Array(32).fill(1));
+const user = newUser({
+  name: "alice",
+  createdMs: 1,
+  email: "alice@example.com",
+  keys: [key("AKAKAK")],
+});
+const path = "/kelp/user/alice";
+const sealed = seal.seal(user, { path, nonce: new Uint8Array(NONCE_SIZE).fill(2) });
+
+test("sealing round-trips a user and reveals no plaintext", () => {
+  expect(seal.open(path, sealed)).toEqual(user);
+  const text = Buffer.from(sealed).toString("latin1");
+  for (const part of ["alice", "AKAKAK", "secretsecret"]) expect(text).not.toContain(part);
+});
+
+test("opening a sealed user rejects a wrong path, a wrong key and corrupt or truncated data", () => {
+  const open =
+    (at: string, data: Uint8Array, userSeal = seal) =>
+    () =>
+      userSeal.open(at, data);
+  expect(open("/kelp/user/bob", sealed)).toThrow(CodecError);
+  expect(open(path, sealed, new UserSeal(new Uint8Array(32).fill(3)))).toThrow(CodecError);
+  expect(open(path, new Uint8Array(0))).toThrow(CodecError);
+  fc.assert(
+    fc.property(
+      fc.nat({ max: sealed.length - 1 }),
+      fc.integer({ min: 1, max: 255 }),
+      (at, mask) => {
+        const damaged = Uint8Array.from(sealed);
+        damaged[at] = (damaged[at] ?? 0) ^ mask;
+        expect(open(path, damaged)).toThrow(CodecError);
+        expect(open(path, sealed.subarray(0, at))).toThrow(CodecError);
+      },
+    ),
+  );
+});
+
+test("claim znode names are deterministic and depend on the claim's kind and the cluster key", () => {
+  const claim = { kind: "email", text: "alice@example.com" } as const;
+  expect(seal.claimName(claim)).toMatch(/^[0-9a-f]{32}$/);
+  expect(seal.claimName(claim)).toBe(seal.claimName({ ...claim }));
+  expect(seal.claimName(claim)).not.toBe(seal.claimName({ ...claim, kind: "name" }));
+  const other = new UserSeal(new Uint8Array(32).fill(3));
+  expect(other.claimName(claim)).not.toBe(seal.claimName(claim));
 });

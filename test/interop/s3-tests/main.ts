@@ -5,6 +5,7 @@
  * of passing.tsv fails. Without TEST arguments it runs all tests that not-run.tsv does not list, and
  * records the results in outcomes.tsv.
  */
+
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
@@ -12,6 +13,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { parseArgs } from "node:util";
+import { TestCluster } from "../../support/cluster/test-cluster.ts";
 import {
   collectedTests,
   findRegressions,
@@ -21,7 +23,6 @@ import {
   skipReason,
   type TestTable,
 } from "./outcomes.ts";
-import { startSuiteCluster } from "./suite-cluster.ts";
 
 const { values, positionals } = parseArgs({
   options: { suite: { type: "string" } },
@@ -35,6 +36,54 @@ if (suite === undefined) {
 
 const folder = await mkdtemp(join(tmpdir(), "kelp-s3tests-"));
 const report = join(folder, "report.tsv");
+
+/** Must match the sections of suite.conf.in. */
+const USERS = [
+  {
+    name: "main",
+    id: "testid",
+    "display-name": "s3-tests main",
+    email: "tester@ceph.com",
+    "access-key": "0555b35654ad1656d804",
+    "secret-key": "h7GhxuBLTrlhVUyxSPUKUV8r/2EI4ngqJxD7iBdBYLhwluN30JaT3Q==",
+  },
+  {
+    name: "alt",
+    id: "56789abcdef0123456789abcdef0123456789abcdef0123456789abcdef01234",
+    "display-name": "s3-tests alt",
+    email: "alt@example.com",
+    "access-key": "NOPQRSTUVWXYZABCDEFG",
+    "secret-key": "nopqrstuvwxyzabcdefghijklmnabcdefghijklm",
+  },
+  {
+    name: "tenanted",
+    id: "9876543210abcdef0123456789abcdef0123456789abcdef0123456789abcdef",
+    tenant: "testx",
+    "display-name": "testx$tenanteduser",
+    email: "tenanteduser@example.com",
+    "access-key": "HIJKLMNOPQRSTUVWXYZA",
+    "secret-key": "opqrstuvwxyzabcdefghijklmnopqrstuvwxyzab",
+  },
+  {
+    name: "iam",
+    id: "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef",
+    "display-name": "youruseridhere",
+    email: "s3@example.com",
+    "access-key": "ABCDEFGHIJKLMNOPQRST",
+    "secret-key": "abcdefghijklmnopqrstuvwxyzabcdefghijklmn",
+  },
+] as const;
+
+/** Starts a gateway with a short lifecycle day, and creates the suite's users. */
+async function startSuiteCluster() {
+  const cluster = await TestCluster.start({ osds: 3 });
+  const { port } = await cluster.addGateway("--region", "default", "--lifecycle-day", "10s");
+  for (const { name, ...user } of USERS) {
+    const flags = Object.entries(user).flatMap(([flag, value]) => [`--${flag}`, value]);
+    await cluster.createUser(name, ...flags);
+  }
+  return { port: `${port}`, close: () => cluster.close() };
+}
 
 /** Runs pytest. With flags, returns its output; otherwise the output goes to the terminal. */
 async function runSuite(port: string, tests: readonly string[], ...flags: readonly string[]) {

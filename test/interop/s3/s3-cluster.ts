@@ -1,16 +1,14 @@
-/**
- * A cluster of real processes with one OSD and one gateway, and helpers that run S3 clients against
- * it.
- */
+/** A cluster of real processes with one OSD and one gateway, and helpers to run S3 clients. */
 
 import { execFile } from "node:child_process";
 import { randomBytes } from "node:crypto";
+import { readFileSync } from "node:fs";
 import { cp, mkdir, mkdtemp, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { expect } from "vitest";
+import { assertDefined } from "../../../cluster/base/assert.ts";
 import { TestCluster } from "../../support/cluster/test-cluster.ts";
-import { documentedSetup, type S3Access } from "./documented-setup.ts";
 
 const execute = promisify(execFile);
 /** Above every client's default multipart threshold. */
@@ -99,4 +97,22 @@ async function makeSamples(folder: string): Promise<void> {
   await writeFile(join(tree, "greeting.txt"), "hello\n");
   await writeFile(join(tree, "below", "it", "random"), randomBytes(1_000_000));
   await writeFile(join(tree, "with space", "naïve + 100%.txt"), "a name to be escaped\n");
+}
+
+const DOCUMENT = new URL("../../../docs/how-to/s3-clients.md", import.meta.url);
+
+interface S3Access {
+  readonly port: string;
+  readonly accessKey: string;
+  readonly secretKey: string;
+}
+
+/** Returns the first code block under the client's heading, with the real port and keys. */
+function documentedSetup(client: string, access: S3Access): string {
+  const section = readFileSync(DOCUMENT, "utf8").split(`\n## ${client}\n`)[1];
+  const block = /^```\w+\n(.*?)^```$/ms.exec(assertDefined(section, `a section on ${client}`))?.[1];
+  return assertDefined(block, `a block on ${client}`)
+    .replaceAll(/\b9000\b/g, access.port)
+    .replaceAll(/\bACCESS_KEY\b/g, access.accessKey)
+    .replaceAll(/\bSECRET_KEY\b/g, access.secretKey);
 }

@@ -1,22 +1,16 @@
 /** Tests of Apache ZooKeeper's Java and C command-line clients. */
-import { afterEach, expect, test } from "vitest";
+import { expect, test } from "vitest";
 import { eachServer } from "./each-server.ts";
-import { InteractiveProcess } from "./interactive-process.ts";
+import { type InteractiveProcess, startProgram } from "./interactive-process.ts";
 
 const ZK_CLI = "/usr/share/zookeeper/bin/zkCli.sh";
 const C_CLI = "/usr/lib/zookeeper/bin/cli_mt";
+const ZK_CLI_TOOL = { command: ZK_CLI, debianPackage: "zookeeper" };
+const C_CLI_TOOL = { command: C_CLI, debianPackage: "zookeeper-bin" };
 
-let program: InteractiveProcess | undefined;
-afterEach(() => program?.stop());
-
-function start(file: string, args: readonly string[]): InteractiveProcess {
-  program = new InteractiveProcess({ file, args });
-  return program;
-}
-
-eachServer({ name: "zkCli.sh", size: 1, tools: [tool(ZK_CLI, "zookeeper")] }, (ensemble) => {
+eachServer({ name: "zkCli.sh", size: 1, tools: [ZK_CLI_TOOL] }, (ensemble) => {
   const connect = async (): Promise<InteractiveProcess> => {
-    const cli = start(ZK_CLI, ["-server", ensemble().connectString, "-waitforconnection"]);
+    const cli = startProgram(ZK_CLI, ["-server", ensemble().connectString, "-waitforconnection"]);
     await cli.expectOutput(/Welcome to ZooKeeper!/);
     return cli;
   };
@@ -69,42 +63,32 @@ eachServer({ name: "zkCli.sh", size: 1, tools: [tool(ZK_CLI, "zookeeper")] }, (e
   });
 });
 
-eachServer(
-  { name: "the C client's cli", size: 1, tools: [tool(C_CLI, "zookeeper-bin")] },
-  (ensemble) => {
-    const connect = async (): Promise<InteractiveProcess> => {
-      // Without stdbuf, output to a pipe is block-buffered.
-      const cli = start("stdbuf", ["-oL", "-eL", C_CLI, ensemble().connectString]);
-      await cli.expectOutput(/Got a new session id: 0x[0-9a-f]+\n/);
-      return cli;
-    };
+eachServer({ name: "the C client's cli", size: 1, tools: [C_CLI_TOOL] }, (ensemble) => {
+  const connect = async (): Promise<InteractiveProcess> => {
+    // Without stdbuf, output to a pipe is block-buffered.
+    const cli = startProgram("stdbuf", ["-oL", "-eL", C_CLI, ensemble().connectString]);
+    await cli.expectOutput(/Got a new session id: 0x[0-9a-f]+\n/);
+    return cli;
+  };
 
-    test("creates, reads, changes, lists and deletes", async () => {
-      const cli = await connect();
-      await cli.run("create /c", /\[\/c\]: rc = 0\n\s+name = \/c\n/);
-      await cli.run("create +es /c/e-", /name = \/c\/e-0000000000\n/);
-      await cli.run(
-        "set /c data1",
-        /\/c: rc = 0 Stat:[\s\S]*version=1\s[\s\S]*ephemeralOwner = 0\n/,
-      );
-      await cli.run("get /c", /value_len = 5\ndata1\s[\s\S]*ephemeralOwner = 0\n/);
-      await cli.run("ls /c", /\/c: rc = 0\n\s+e-0000000000\n/);
-      await cli.run("delete /c", /\/c: rc = -111\n/);
-      await cli.run("delete /c/e-0000000000", /\/c\/e-0000000000: rc = 0\n/);
-      await cli.run("delete /c", /\/c: rc = 0\n/);
-      await cli.run("exists /c", /Error -101 for \/c\n/);
-      await cli.run("sync /", /\[\/\]: rc = 0\n/);
-    });
+  test("creates, reads, changes, lists and deletes", async () => {
+    const cli = await connect();
+    await cli.run("create /c", /\[\/c\]: rc = 0\n\s+name = \/c\n/);
+    await cli.run("create +es /c/e-", /name = \/c\/e-0000000000\n/);
+    await cli.run("set /c data1", /\/c: rc = 0 Stat:[\s\S]*version=1\s[\s\S]*ephemeralOwner = 0\n/);
+    await cli.run("get /c", /value_len = 5\ndata1\s[\s\S]*ephemeralOwner = 0\n/);
+    await cli.run("ls /c", /\/c: rc = 0\n\s+e-0000000000\n/);
+    await cli.run("delete /c", /\/c: rc = -111\n/);
+    await cli.run("delete /c/e-0000000000", /\/c\/e-0000000000: rc = 0\n/);
+    await cli.run("delete /c", /\/c: rc = 0\n/);
+    await cli.run("exists /c", /Error -101 for \/c\n/);
+    await cli.run("sync /", /\[\/\]: rc = 0\n/);
+  });
 
-    test("delivers watch events", async () => {
-      const cli = await connect();
-      await cli.run("create /cw", /name = \/cw\n/);
-      cli.send("wexists /cw");
-      await cli.run("set /cw x", /CHANGED_EVENT state = CONNECTED_STATE for path \/cw\n/);
-    });
-  },
-);
-
-function tool(command: string, debianPackage: string) {
-  return { command, debianPackage };
-}
+  test("delivers watch events", async () => {
+    const cli = await connect();
+    await cli.run("create /cw", /name = \/cw\n/);
+    cli.send("wexists /cw");
+    await cli.run("set /cw x", /CHANGED_EVENT state = CONNECTED_STATE for path \/cw\n/);
+  });
+});

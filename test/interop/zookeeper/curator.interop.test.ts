@@ -5,9 +5,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, test } from "vitest";
 import { eachServer } from "./each-server.ts";
-import { InteractiveProcess } from "./interactive-process.ts";
+import { expectDone, type InteractiveProcess, startProgram } from "./interactive-process.ts";
 
 const run = promisify(execFile);
 const SOURCE = fileURLToPath(new URL("CuratorScenarios.java", import.meta.url));
@@ -30,9 +30,6 @@ const TOOLS = [
   { command: join(JARS, "curator-recipes.jar"), debianPackage: "libcurator-recipes-java" },
 ];
 
-let program: InteractiveProcess | undefined;
-afterEach(() => program?.stop());
-
 eachServer({ name: "Curator", size: 3, tools: TOOLS }, (ensemble) => {
   let classes = "";
   beforeAll(async () => {
@@ -43,31 +40,23 @@ eachServer({ name: "Curator", size: 3, tools: TOOLS }, (ensemble) => {
 
   const start = (scenario: string): InteractiveProcess => {
     const classPath = [classes, ...CLASS_PATH].join(":");
-    const quiet = ["-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-XX:TieredStopAtLevel=1"];
-    program = new InteractiveProcess({
-      file: "java",
-      args: [...quiet, "-cp", classPath, "CuratorScenarios", scenario, ensemble().connectString],
-    });
-    return program;
+    const jvmFlags = ["-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-XX:TieredStopAtLevel=1"];
+    const args = ["-cp", classPath, "CuratorScenarios", scenario, ensemble().connectString];
+    return startProgram("java", [...jvmFlags, ...args]);
   };
 
-  const finish = async (running: InteractiveProcess): Promise<void> => {
-    await running.expectOutput(/^done$/m);
-    expect(await running.waitForExit()).toBe(0);
-  };
-
-  test("InterProcessMutex", () => finish(start("mutex")));
-  test("LeaderLatch", () => finish(start("latch")));
-  test("PersistentNode", () => finish(start("persistent-node")));
+  test("InterProcessMutex", () => expectDone(start("mutex")));
+  test("LeaderLatch", () => expectDone(start("latch")));
+  test("PersistentNode", () => expectDone(start("persistent-node")));
 
   test("CuratorCache survives a leader restart", async () => {
-    const running = start("cache");
-    await running.expectOutput(/^filled$/m);
+    const program = start("cache");
+    await program.expectOutput(/^filled$/m);
     const leader = await ensemble().leader();
     await leader.kill();
     leader.start();
     await leader.untilServing();
-    running.send("restarted");
-    await finish(running);
+    program.send("restarted");
+    await expectDone(program);
   });
 });

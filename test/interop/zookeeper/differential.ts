@@ -11,8 +11,8 @@ import { runScript, type Target } from "./script-run.ts";
 import { shrinkScript } from "./shrink.ts";
 import {
   compareTranscripts,
-  type Disagreement,
-  printDisagreement,
+  type Difference,
+  printDifference,
   type Transcript,
 } from "./transcript.ts";
 
@@ -21,7 +21,7 @@ const MAX_TRIALS = 400;
 export interface Counterexample {
   readonly seed: number;
   readonly script: Script;
-  readonly disagreement: Disagreement;
+  readonly difference: Difference;
   /** Human-readable report. */
   readonly text: string;
 }
@@ -60,38 +60,38 @@ export class Differential {
     if (!(await fails(prefix))) {
       return this.#counterexample(seed, prefix, { ...found, isFlaky: true });
     }
-    const small = await shrinkScript(prefix, { fails, maxTrials });
-    const shown = await this.run(small, tamper);
-    return shown === undefined
+    const shrunk = await shrinkScript(prefix, { fails, maxTrials });
+    const shrunkDifference = await this.run(shrunk, tamper);
+    return shrunkDifference === undefined
       ? this.#counterexample(seed, prefix, { ...found, isFlaky: true })
-      : this.#counterexample(seed, small, { ...shown, isFlaky: false });
+      : this.#counterexample(seed, shrunk, { ...shrunkDifference, isFlaky: false });
   }
 
   /** Returns the first difference, if any. */
-  async run(script: Script, tamper: CheckOptions["tamper"]): Promise<Disagreement | undefined> {
+  async run(script: Script, tamper: CheckOptions["tamper"]): Promise<Difference | undefined> {
     this.#runCount += 1;
     const { reference, subject } = this.#options;
-    const [expected, got] = await Promise.all([
+    const [expected, actual] = await Promise.all([
       runScript(reference, script, this.#runCount),
       runScript(subject, script, this.#runCount),
     ]);
-    return compareTranscripts(expected, tamper?.(got) ?? got);
+    return compareTranscripts(expected, tamper?.(actual) ?? actual);
   }
 
   #counterexample(
     seed: number,
     script: Script,
-    { isFlaky, ...disagreement }: Disagreement & { readonly isFlaky: boolean },
+    { isFlaky, ...difference }: Difference & { readonly isFlaky: boolean },
   ): Counterexample {
     const { reference, subject } = this.#options;
     const remark = isFlaky ? " (not reproducible on every run)" : "";
     const location =
-      disagreement.step < script.length ? `in step ${disagreement.step + 1}` : "in the final tree";
+      difference.step < script.length ? `in step ${difference.step + 1}` : "in the final tree";
     const text = [
       `seed ${seed}: ${subject.name} differs from ${reference.name} ${location}${remark}`,
       printScript(script),
-      printDisagreement(disagreement),
+      printDifference(difference),
     ].join("\n");
-    return { seed, script, disagreement, text };
+    return { seed, script, difference, text };
   }
 }

@@ -19,7 +19,13 @@ import { type Acl, digestId, OPEN_ACL, PERMS } from "../../../cluster/zookeeper/
 import type { MultiOp } from "../../../cluster/zookeeper/protocol/multi-records.ts";
 import { CREATE_FLAGS, OPCODES } from "../../../cluster/zookeeper/protocol/records.ts";
 import { SUPER_CREDENTIALS } from "../../support/cluster/server-kind.ts";
-import { LAST_SEEN, ROOT_MARK, type Script, type ScriptRequest, type Step } from "./script.ts";
+import {
+  LAST_SEEN_ZXID,
+  ROOT_PLACEHOLDER,
+  type Script,
+  type ScriptRequest,
+  type Step,
+} from "./script.ts";
 
 const NAMES = ["a", "b", "c"];
 const CREDENTIALS = ["ann:1", "bob:2"];
@@ -38,15 +44,15 @@ export function generateScript(seed: number, stepCount: number): Script {
 
 function generateStep(prng: Prng, session: number): Step {
   const roll = randomInt(prng, 100);
-  if (roll < 2) return { act: "close", session };
-  if (roll < 3) return { act: "intrude", session };
+  if (roll < 2) return { type: "close", session };
+  if (roll < 3) return { type: "wrongPassword", session };
   if (roll < 7) {
     const requests = randomChance(prng, 0.6) ? [setWatches2(prng)] : [];
-    return { act: "reconnect", session, requests };
+    return { type: "reconnect", session, requests };
   }
-  if (roll < 14) return { act: "send", session, requests: [pick(prng, UNORDERED_REQUESTS)] };
+  if (roll < 14) return { type: "send", session, requests: [pick(prng, UNORDERED_REQUESTS)] };
   const count = randomChance(prng, 0.7) ? 1 : randomBetween(prng, 2, MAX_BURST);
-  return { act: "send", session, requests: generateBurst(prng, count) };
+  return { type: "send", session, requests: generateBurst(prng, count) };
 }
 
 /**
@@ -67,13 +73,13 @@ function generateBurst(prng: Prng, count: number): ScriptRequest[] {
 type Choice<T> = readonly (readonly [weight: number, draw: Generator<T>])[];
 
 function pick<T>(prng: Prng, choice: Choice<T>): T {
-  let left = randomInt(
+  let remainingWeight = randomInt(
     prng,
     choice.reduce((sum, [weight]) => sum + weight, 0),
   );
   for (const [weight, draw] of choice) {
-    left -= weight;
-    if (left < 0) return draw(prng);
+    remainingWeight -= weight;
+    if (remainingWeight < 0) return draw(prng);
   }
   throw new Error("random value exceeds the total weight");
 }
@@ -96,23 +102,23 @@ const BAD_PATHS = [
 const anyPath: Generator<string> = (prng) => {
   const depth = randomPick(prng, [1, 1, 1, 2, 2, 3]);
   const names = Array.from({ length: depth }, () => randomPick(prng, NAMES));
-  return `${ROOT_MARK}/${names.join("/")}`;
+  return `${ROOT_PLACEHOLDER}/${names.join("/")}`;
 };
 
 const path: Generator<string> = (prng) =>
   pick<string>(prng, [
     [94, anyPath],
-    [3, () => ROOT_MARK],
+    [3, () => ROOT_PLACEHOLDER],
     [1, (each) => randomPick(each, ["/", "/zookeeper", "/zookeeper/quota"])],
     [2, (each) => randomPick(each, BAD_PATHS)],
   ]);
 
 /** Paths for writes, which exclude the root and the system znodes. */
-const changedPath: Generator<string> = (prng) =>
+const writePath: Generator<string> = (prng) =>
   pick<string>(prng, [
     [97, anyPath],
     [2, (each) => randomPick(each, BAD_PATHS)],
-    [1, () => ROOT_MARK],
+    [1, () => ROOT_PLACEHOLDER],
   ]);
 
 const version: Generator<number> = (prng) =>
@@ -174,7 +180,7 @@ const PLAIN_FLAGS: Choice<number> = [
 ];
 
 const createBody = (prng: Prng) => ({
-  path: changedPath(prng),
+  path: writePath(prng),
   data: data(prng),
   acl: acl(prng),
   flags: pick(prng, PLAIN_FLAGS),
@@ -204,12 +210,12 @@ const MULTI_OPS: Choice<MultiOp> = [
   [3, (prng) => ({ type: "create2", ...createBody(prng) })],
   [1, (prng) => ({ type: "createContainer", ...containerBody(prng) })],
   [1, (prng) => ({ type: "createTTL", ...ttlBody(prng) })],
-  [4, (prng) => ({ type: "delete", path: changedPath(prng), version: version(prng) })],
+  [4, (prng) => ({ type: "delete", path: writePath(prng), version: version(prng) })],
   [
     5,
     (prng) => ({
       type: "setData",
-      path: changedPath(prng),
+      path: writePath(prng),
       data: data(prng),
       version: version(prng),
     }),
@@ -222,19 +228,20 @@ const READ_OPS: Choice<MultiOp> = [
   [1, (prng) => ({ type: "getChildren", path: path(prng), watch: false })],
 ];
 
-function several<T>(prng: Prng, draw: Generator<T>): T[] {
+function randomList<T>(prng: Prng, draw: Generator<T>): T[] {
   return Array.from({ length: randomInt(prng, MAX_MULTI_OPS + 1) }, () => draw(prng));
 }
 
 const watched = (prng: Prng) => ({ path: path(prng), watch: randomChance(prng, 0.6) });
-const versioned = (prng: Prng) => ({ path: changedPath(prng), version: version(prng) });
+const versioned = (prng: Prng) => ({ path: writePath(prng), version: version(prng) });
 const watchType = (prng: Prng): number => randomPick(prng, [1, 2, 3, 3, 0, 4, 5, 6]);
 /**
  * Valid paths only: Apache ZooKeeper's error for an invalid one depends on whether any session has
  * a recursive watch.
  */
-const watchPath = (prng: Prng): string => (randomChance(prng, 0.95) ? anyPath(prng) : ROOT_MARK);
-const somePaths = (prng: Prng): string[] => several(prng, anyPath);
+const watchPath = (prng: Prng): string =>
+  randomChance(prng, 0.95) ? anyPath(prng) : ROOT_PLACEHOLDER;
+const randomPaths = (prng: Prng): string[] => randomList(prng, anyPath);
 
 const REQUESTS: Choice<ScriptRequest> = [
   [14, (prng) => ({ op: "create", body: createBody(prng) })],
@@ -249,10 +256,10 @@ const REQUESTS: Choice<ScriptRequest> = [
   [4, (prng) => ({ op: "getChildren2", body: watched(prng) })],
   [3, (prng) => ({ op: "getACL", body: { path: path(prng) } })],
   [4, (prng) => ({ op: "setACL", body: { ...versioned(prng), acl: acl(prng) } })],
-  [8, (prng) => ({ op: "multi", body: several(prng, (each) => pick(each, MULTI_OPS)) })],
-  [3, (prng) => ({ op: "multiRead", body: several(prng, (each) => pick(each, READ_OPS)) })],
+  [8, (prng) => ({ op: "multi", body: randomList(prng, (each) => pick(each, MULTI_OPS)) })],
+  [3, (prng) => ({ op: "multiRead", body: randomList(prng, (each) => pick(each, READ_OPS)) })],
   // Apache ZooKeeper never responds to a successful check outside a multi.
-  [1, (prng) => ({ op: "check", body: { path: changedPath(prng), version: IMPOSSIBLE_VERSION } })],
+  [1, (prng) => ({ op: "check", body: { path: writePath(prng), version: IMPOSSIBLE_VERSION } })],
   [
     5,
     (prng) => ({
@@ -269,20 +276,18 @@ const REQUESTS: Choice<ScriptRequest> = [
   [1, (prng) => ({ op: "sync", body: { path: anyPath(prng) } })],
   [1, () => ({ op: "ping", body: {} })],
   [1, (prng) => setWatches2(prng)],
-  [1, (prng) => setWatches1(prng)],
+  [1, (prng) => ({ op: "setWatches", body: watchLists(prng) })],
 ];
 
-const relativeZxid: Generator<number> = (prng) => randomPick(prng, [LAST_SEEN, LAST_SEEN, 0]);
+const relativeZxid: Generator<number> = (prng) =>
+  randomPick(prng, [LAST_SEEN_ZXID, LAST_SEEN_ZXID, 0]);
 
-function setWatches1(prng: Prng): ScriptRequest {
+function watchLists(prng: Prng) {
   return {
-    op: "setWatches",
-    body: {
-      relativeZxid: relativeZxid(prng),
-      dataWatches: somePaths(prng),
-      existWatches: somePaths(prng),
-      childWatches: somePaths(prng),
-    },
+    relativeZxid: relativeZxid(prng),
+    dataWatches: randomPaths(prng),
+    existWatches: randomPaths(prng),
+    childWatches: randomPaths(prng),
   };
 }
 
@@ -290,12 +295,9 @@ function setWatches2(prng: Prng): ScriptRequest {
   return {
     op: "setWatches2",
     body: {
-      relativeZxid: relativeZxid(prng),
-      dataWatches: somePaths(prng),
-      existWatches: somePaths(prng),
-      childWatches: somePaths(prng),
-      persistentWatches: somePaths(prng),
-      persistentRecursiveWatches: somePaths(prng),
+      ...watchLists(prng),
+      persistentWatches: randomPaths(prng),
+      persistentRecursiveWatches: randomPaths(prng),
     },
   };
 }

@@ -1,13 +1,8 @@
 /** Drives an interactive program through its standard input and output, like expect(1). */
+
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
-
-export interface ProgramOptions {
-  readonly file: string;
-  readonly args: readonly string[];
-  readonly env?: Readonly<Record<string, string>>;
-  readonly cwd?: string;
-}
+import { expect, onTestFinished } from "vitest";
 
 const TIMEOUT_MS = 20_000;
 
@@ -18,12 +13,8 @@ export class InteractiveProcess {
   #hasEnded = false;
   #wake: () => void = () => {};
 
-  constructor({ file, args, env, cwd }: ProgramOptions) {
-    const child = spawn(file, args, {
-      stdio: ["pipe", "pipe", "pipe"],
-      env: { ...process.env, ...env },
-      ...(cwd !== undefined && { cwd }),
-    });
+  constructor(file: string, args: readonly string[]) {
+    const child = spawn(file, args, { stdio: ["pipe", "pipe", "pipe"] });
     this.#child = child;
     for (const stream of [child.stdout, child.stderr]) {
       stream.on("data", (chunk: Buffer) => this.#append(chunk.toString()));
@@ -45,7 +36,7 @@ export class InteractiveProcess {
 
   /** Consumes and returns output up to the end of the next match. */
   async expectOutput(pattern: RegExp): Promise<string> {
-    const endMs = performance.now() + TIMEOUT_MS;
+    const deadlineMs = performance.now() + TIMEOUT_MS;
     for (;;) {
       const found = pattern.exec(this.#output);
       if (found !== null) {
@@ -54,11 +45,11 @@ export class InteractiveProcess {
         this.#output = this.#output.slice(end);
         return output;
       }
-      const leftMs = endMs - performance.now();
-      if (this.#hasEnded || leftMs <= 0) {
+      const remainingMs = deadlineMs - performance.now();
+      if (this.#hasEnded || remainingMs <= 0) {
         throw new Error(`expected output matching ${pattern}, got: ${this.#output}`);
       }
-      await this.#waitForOutput(leftMs);
+      await this.#waitForOutput(remainingMs);
     }
   }
 
@@ -94,4 +85,17 @@ export class InteractiveProcess {
       };
     });
   }
+}
+
+/** Starts a program that is killed when the current test ends. */
+export function startProgram(file: string, args: readonly string[]): InteractiveProcess {
+  const program = new InteractiveProcess(file, args);
+  onTestFinished(() => program.stop());
+  return program;
+}
+
+/** Waits for a scenario script to print "done" and exit successfully. */
+export async function expectDone(program: InteractiveProcess): Promise<void> {
+  await program.expectOutput(/^done$/m);
+  expect(await program.waitForExit()).toBe(0);
 }

@@ -1,9 +1,9 @@
 /** Tests of the Python client kazoo and its recipes against a three-server ensemble. */
 import { fileURLToPath } from "node:url";
-import { afterEach, expect, test } from "vitest";
+import { test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { eachServer } from "./each-server.ts";
-import { InteractiveProcess } from "./interactive-process.ts";
+import { expectDone, type InteractiveProcess, startProgram } from "./interactive-process.ts";
 
 const SCRIPT = fileURLToPath(new URL("kazoo-scenarios.py", import.meta.url));
 /** Debian's Python packages are installed for this interpreter, which may not be first in PATH. */
@@ -13,32 +13,21 @@ const KAZOO = {
   debianPackage: "python3-kazoo",
 };
 
-let program: InteractiveProcess | undefined;
-afterEach(() => program?.stop());
-
 eachServer({ name: "kazoo", size: 3, tools: [KAZOO] }, (ensemble) => {
-  const start = (scenario: string): InteractiveProcess => {
-    program = new InteractiveProcess({
-      file: PYTHON,
-      args: [SCRIPT, scenario, ensemble().connectString],
-    });
-    return program;
-  };
+  const start = (scenario: string): InteractiveProcess =>
+    startProgram(PYTHON, [SCRIPT, scenario, ensemble().connectString]);
 
   test.each(["locks", "election", "party", "watchers", "transactions"])("%s", async (scenario) => {
-    const running = start(scenario);
-    await running.expectOutput(/^done$/m);
-    expect(await running.waitForExit()).toBe(0);
+    await expectDone(start(scenario));
   });
 
   test("a session survives the loss of its server", async () => {
-    const running = start("reconnect");
-    const output = await running.expectOutput(/^connected to \d+$/m);
+    const program = start("reconnect");
+    const output = await program.expectOutput(/^connected to \d+$/m);
     const port = Number(/connected to (\d+)$/.exec(output)?.[1]);
     const victim = ensemble().members.find((member) => member.port === port);
     await assertDefined(victim, `the server on port ${port}`).kill();
-    running.send("killed");
-    await running.expectOutput(/^done$/m);
-    expect(await running.waitForExit()).toBe(0);
+    program.send("killed");
+    await expectDone(program);
   });
 });

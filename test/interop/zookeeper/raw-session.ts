@@ -34,14 +34,14 @@ export interface SessionCredentials {
 export interface ConnectOptions {
   readonly port: number;
   /** Omit to create a new session. */
-  readonly ticket?: SessionCredentials;
+  readonly credentials?: SessionCredentials;
   readonly lastZxidSeen?: number;
   readonly timeoutMs?: number;
   /**
    * Ping at this interval while a response is outstanding. An Apache ZooKeeper ensemble
    * occasionally holds a request until the next one arrives.
    */
-  readonly nudgeMs?: number;
+  readonly pingIntervalMs?: number;
 }
 
 export interface RawRequest {
@@ -97,7 +97,7 @@ export class RawSession {
   /** Packets received since the last `takeArrivals`. */
   readonly #arrivals: Arrival[] = [];
   readonly #socket: Socket;
-  readonly #nudgeMs: number | undefined;
+  readonly #pingIntervalMs: number | undefined;
   readonly #decoder = new PacketDecoder(MAX_PACKET_BYTES);
   readonly #encoder = new PacketEncoder();
   readonly #pending: { readonly xid: number; readonly request: RawRequest }[] = [];
@@ -105,12 +105,12 @@ export class RawSession {
   #nextXid = 1;
   #lastZxid = 0;
   #isClosed = false;
-  #isRefused = false;
+  #willClose = false;
 
-  constructor(socket: Socket, nudgeMs: number | undefined) {
+  constructor(socket: Socket, pingIntervalMs: number | undefined) {
     this.#socket = socket;
-    this.#nudgeMs = nudgeMs;
-    socket.on("data", (chunk) => this.#take(chunk));
+    this.#pingIntervalMs = pingIntervalMs;
+    socket.on("data", (chunk) => this.#onData(chunk));
     socket.on("error", () => {});
     socket.on("close", () => {
       this.#isClosed = true;
@@ -124,8 +124,8 @@ export class RawSession {
   }
 
   /** The server rejected an unknown operation and is about to close the connection. */
-  get isRefused(): boolean {
-    return this.#isRefused;
+  get willClose(): boolean {
+    return this.#willClose;
   }
 
   /** The highest zxid received on this connection. */
@@ -133,7 +133,7 @@ export class RawSession {
     return this.#lastZxid;
   }
 
-  get ticket(): SessionCredentials {
+  get credentials(): SessionCredentials {
     const { sessionId: id, passwd } = assertDefined(this.connectResponse, "the session");
     return { id, password: passwd ?? NO_PASSWORD };
   }
@@ -156,14 +156,15 @@ export class RawSession {
   async waitForResponses(): Promise<void> {
     const isDone = (): boolean => this.#pending.length === 0 || this.#isClosed;
     if (isDone()) return;
-    const nudge = (): void => {
+    const ping = (): void => {
       if (!this.#isClosed) this.send([HARNESS_PING]);
     };
-    const nudges = this.#nudgeMs === undefined ? undefined : setInterval(nudge, this.#nudgeMs);
+    const pingTimer =
+      this.#pingIntervalMs === undefined ? undefined : setInterval(ping, this.#pingIntervalMs);
     try {
       await this.#until(isDone, "a response");
     } finally {
-      clearInterval(nudges);
+      clearInterval(pingTimer);
     }
   }
 
@@ -186,7 +187,7 @@ export class RawSession {
   }
 
   begin({
-    ticket,
+    credentials,
     lastZxidSeen = 0,
     timeoutMs = SESSION_TIMEOUT_MS,
   }: ConnectOptions): Promise<void> {
@@ -195,8 +196,8 @@ export class RawSession {
         protocolVersion: PROTOCOL_VERSION,
         lastZxidSeen,
         timeOut: timeoutMs,
-        sessionId: ticket?.id ?? NO_SESSION,
-        passwd: ticket?.password ?? NO_PASSWORD,
+        sessionId: credentials?.id ?? NO_SESSION,
+        passwd: credentials?.password ?? NO_PASSWORD,
         readOnly: false,
       }),
     );
@@ -205,24 +206,24 @@ export class RawSession {
     return this.#until(() => this.connectResponse !== undefined || this.#isClosed, "a session");
   }
 
-  #take(chunk: Uint8Array): void {
+  #onData(chunk: Uint8Array): void {
     this.#decoder.push(chunk);
     for (let packet = this.#decoder.next(); packet !== undefined; packet = this.#decoder.next()) {
       const input = new Reader(packet);
       if (this.connectResponse === undefined) this.connectResponse = connectResponse.decode(input);
-      else this.#arrivals.push(this.#arrival(input));
+      else this.#arrivals.push(this.#decodeArrival(input));
     }
     this.#wake();
   }
 
-  #arrival(input: Reader): Arrival {
+  #decodeArrival(input: Reader): Arrival {
     const { xid, zxid, err } = replyHeader.decode(input);
     if (xid === XIDS.notification) {
       const event = watcherEvent.decode(input);
       return { kind: "event", ...event, headerZxid: zxid, headerErr: err };
     }
     this.#lastZxid = Math.max(this.#lastZxid, zxid);
-    if (err === ERRORS.UNIMPLEMENTED && zxid === UNKNOWN_ZXID) this.#isRefused = true;
+    if (err === ERRORS.UNIMPLEMENTED && zxid === UNKNOWN_ZXID) this.#willClose = true;
     const index = this.#pending.findIndex((sent) => sent.xid === xid);
     const [matched] = index < 0 ? [] : this.#pending.splice(index, 1);
     // The socket does not reuse its chunks, so this view can be kept.
@@ -268,7 +269,7 @@ export async function connectRaw(options: ConnectOptions): Promise<RawSession> {
     socket.once("connect", resolve);
     socket.once("error", reject);
   });
-  const session = new RawSession(socket, options.nudgeMs);
+  const session = new RawSession(socket, options.pingIntervalMs);
   await session.begin(options);
   return session;
 }

@@ -33,26 +33,26 @@ import {
   type SessionCredentials,
 } from "./raw-session.ts";
 import { type Script, type Step, toRaw } from "./script.ts";
-import { Normaliser, type Transcript } from "./transcript.ts";
+import { Normalizer, type Transcript } from "./transcript.ts";
 
 export interface Target {
   readonly name: string;
   /** Client ports. Sessions are spread over them. */
   readonly ports: readonly number[];
   /** See ConnectOptions. Never set for Kelp, where a held request must count as a difference. */
-  readonly nudgeMs?: number;
+  readonly pingIntervalMs?: number;
 }
 
-const NUDGE_MS = 500;
+const PING_INTERVAL_MS = 500;
 
 export function targetOf({ kind, members }: Ensemble): Target {
   const ports = members.map(({ port }) => port);
-  return { name: kind.name, ports, ...(kind !== KELP && { nudgeMs: NUDGE_MS }) };
+  return { name: kind.name, ports, ...(kind !== KELP && { pingIntervalMs: PING_INTERVAL_MS }) };
 }
 
-interface ScriptSession {
-  readonly number: number;
-  readonly ticket: SessionCredentials;
+interface ScriptClient {
+  readonly index: number;
+  readonly credentials: SessionCredentials;
   readonly port: number;
   raw: RawSession;
 }
@@ -79,7 +79,7 @@ export async function runScript(
   const transcript: string[][] = [];
   try {
     for (const step of script) transcript.push(await run.step(step));
-    transcript.push(await run.tree());
+    transcript.push(await run.dumpTree());
     return transcript;
   } finally {
     await run.end();
@@ -90,8 +90,8 @@ class Run {
   readonly #target: Target;
   readonly #control: RawSession;
   readonly #root: string;
-  readonly #normaliser: Normaliser;
-  readonly #slots = new Map<number, ScriptSession>();
+  readonly #normalizer: Normalizer;
+  readonly #clients = new Map<number, ScriptClient>();
   #sessionCount = 0;
   /** The highest zxid seen by any session, including closed ones. */
   #newestZxid = 0;
@@ -104,39 +104,39 @@ class Run {
     this.#target = target;
     this.#control = options.control;
     this.#root = options.root;
-    this.#normaliser = new Normaliser(options);
+    this.#normalizer = new Normalizer(options);
   }
 
   async step(step: Step): Promise<string[]> {
     this.#lines = [];
-    const slot = await this.#ready(step.session);
-    if (step.act === "send") {
-      slot.raw.send(this.#requestsOf(step, slot));
-      await slot.raw.waitForResponses();
-      if (slot.raw.isRefused) await slot.raw.closed();
-    } else if (step.act === "reconnect") {
-      await this.#reconnect(slot);
-      if (step.requests.length > 0) slot.raw.send(this.#requestsOf(step, slot));
-      await slot.raw.waitForResponses();
-    } else if (step.act === "intrude") {
-      await this.#intrude(slot);
+    const client = await this.#connectedSession(step.session);
+    if (step.type === "send") {
+      client.raw.send(this.#requestsOf(step, client));
+      await client.raw.waitForResponses();
+      if (client.raw.willClose) await client.raw.closed();
+    } else if (step.type === "reconnect") {
+      await this.#reconnect(client);
+      if (step.requests.length > 0) client.raw.send(this.#requestsOf(step, client));
+      await client.raw.waitForResponses();
+    } else if (step.type === "wrongPassword") {
+      await this.#tryWrongPassword(client);
     } else {
-      await this.#close(step.session, slot);
+      await this.#close(step.session, client);
     }
-    await this.#collectArrivals(step.act === "close");
+    await this.#collectArrivals(step.type === "close");
     return this.#lines;
   }
 
   /** Dumps all znodes as the superuser. */
-  async tree(): Promise<string[]> {
+  async dumpTree(): Promise<string[]> {
     this.#lines = [];
     const secret = encode(authPacket, { type: 0, scheme: "digest", auth: utf8(SUPER_CREDENTIALS) });
     await call(this.#control, { type: OPCODES.auth, body: secret });
-    for (const path of SYSTEM_NODES) await this.#node(path);
+    for (const path of SYSTEM_NODES) await this.#dumpZnode(path);
     const paths = [this.#root];
     for (let path = paths.pop(); path !== undefined; path = paths.pop()) {
       const parent = path;
-      const children = await this.#node(parent);
+      const children = await this.#dumpZnode(parent);
       paths.push(...children.toSorted().map((name) => childPath(parent, name)));
     }
     return this.#lines;
@@ -144,128 +144,113 @@ class Run {
 
   async end(): Promise<void> {
     // Reconnect to close the session; otherwise it would expire during a later run.
-    for (const slot of this.#slots.values()) if (slot.raw.isClosed) await this.#reconnect(slot);
-    for (const raw of [...[...this.#slots.values()].map((slot) => slot.raw), this.#control]) {
+    for (const client of this.#clients.values())
+      if (client.raw.isClosed) await this.#reconnect(client);
+    for (const raw of [...[...this.#clients.values()].map((client) => client.raw), this.#control]) {
       if (raw.isClosed) continue;
       raw.send([CLOSE]);
       await raw.closed();
     }
   }
 
-  #requestsOf(step: Step & { act: "send" | "reconnect" }, slot: ScriptSession): RawRequest[] {
-    return step.requests.map((request) => toRaw(request, this.#root, slot.raw.lastZxid));
+  #requestsOf(step: Step & { type: "send" | "reconnect" }, client: ScriptClient): RawRequest[] {
+    return step.requests.map((request) => toRaw(request, this.#root, client.raw.lastZxid));
   }
 
-  async #ready(session: number): Promise<ScriptSession> {
-    const slot = this.#slots.get(session);
-    if (slot === undefined) return this.#open(session);
-    if (!slot.raw.isClosed) return slot;
-    await this.#reconnect(slot);
-    return slot.raw.isClosed ? this.#open(session) : slot;
+  async #connectedSession(session: number): Promise<ScriptClient> {
+    const client = this.#clients.get(session);
+    if (client === undefined) return this.#open(session);
+    if (!client.raw.isClosed) return client;
+    await this.#reconnect(client);
+    return client.raw.isClosed ? this.#open(session) : client;
   }
 
-  async #open(session: number): Promise<ScriptSession> {
+  async #open(session: number): Promise<ScriptClient> {
     const { ports } = this.#target;
     const port = assertDefined(ports[session % ports.length], "a port");
     const raw = await connectTo(this.#target, { port });
     if (raw.connectResponse === undefined)
       throw new Error(`${this.#target.name} refused the session`);
     this.#sessionCount += 1;
-    this.#normaliser.nameSession(raw.ticket.id, `session ${session + 1} (${this.#sessionCount})`);
-    const slot = { number: session, ticket: raw.ticket, port, raw };
-    this.#slots.set(session, slot);
-    this.#note(session, `began: ${describeConnectResponse(raw.connectResponse)}`);
-    return slot;
+    const name = `session ${session + 1} (${this.#sessionCount})`;
+    this.#normalizer.nameSession(raw.credentials.id, name);
+    const client = { index: session, credentials: raw.credentials, port, raw };
+    this.#clients.set(session, client);
+    this.#record(session, `began: ${describeConnectResponse(raw.connectResponse)}`);
+    return client;
   }
 
-  async #reconnect(slot: ScriptSession): Promise<void> {
-    const { port, ticket, raw } = slot;
+  async #reconnect(client: ScriptClient): Promise<void> {
+    const { port, credentials, raw } = client;
     await raw.drop();
-    slot.raw = await connectTo(this.#target, {
-      port,
-      ticket,
-      lastZxidSeen: raw.lastZxid,
-    });
-    this.#note(
-      slot.number,
-      `reconnected: ${describeConnectResponse(slot.raw.connectResponse, ticket)}`,
-    );
+    client.raw = await connectTo(this.#target, { port, credentials, lastZxidSeen: raw.lastZxid });
+    const response = describeConnectResponse(client.raw.connectResponse, credentials);
+    this.#record(client.index, `reconnected: ${response}`);
   }
 
   /**
    * Tries to attach to the session with a wrong password. Whether the legitimate connection
    * survives is not compared: Apache ZooKeeper closes it before checking the password.
    */
-  async #intrude(slot: ScriptSession): Promise<void> {
-    const { port, ticket, raw } = slot;
+  async #tryWrongPassword(client: ScriptClient): Promise<void> {
+    const { port, credentials } = client;
     const intruder = await connectTo(this.#target, {
       port,
-      ticket: { id: ticket.id, password: ticket.password.map((byte) => byte ^ 1) },
+      credentials: { id: credentials.id, password: credentials.password.map((byte) => byte ^ 1) },
     });
-    this.#note(
-      slot.number,
-      `intruder: ${describeConnectResponse(intruder.connectResponse, ticket)}`,
-    );
+    const response = describeConnectResponse(intruder.connectResponse, credentials);
+    this.#record(client.index, `intruder: ${response}`);
     await intruder.closed();
-    await raw.drop();
-    slot.raw = await connectTo(this.#target, {
-      port,
-      ticket,
-      lastZxidSeen: raw.lastZxid,
-    });
-    this.#note(
-      slot.number,
-      `reconnected: ${describeConnectResponse(slot.raw.connectResponse, ticket)}`,
-    );
+    await this.#reconnect(client);
   }
 
-  async #close(session: number, slot: ScriptSession): Promise<void> {
-    slot.raw.send([CLOSE]);
-    await slot.raw.closed();
-    this.#newestZxid = Math.max(this.#newestZxid, slot.raw.lastZxid);
-    this.#noteArrivals(session, slot.raw.takeArrivals(), true);
-    this.#slots.delete(session);
+  async #close(session: number, client: ScriptClient): Promise<void> {
+    client.raw.send([CLOSE]);
+    await client.raw.closed();
+    this.#newestZxid = Math.max(this.#newestZxid, client.raw.lastZxid);
+    this.#recordArrivals(session, client.raw.takeArrivals(), true);
+    this.#clients.delete(session);
   }
 
   /** Waits for all servers to catch up and records what each session received. */
   async #collectArrivals(endsSession: boolean): Promise<void> {
-    const slots = [...this.#slots].toSorted(([left], [right]) => left - right);
-    const sessions = [this.#control, ...slots.map(([, { raw }]) => raw)];
+    const clients = [...this.#clients].toSorted(([left], [right]) => left - right);
+    const sessions = [this.#control, ...clients.map(([, { raw }]) => raw)];
     this.#newestZxid = Math.max(this.#newestZxid, ...sessions.map(({ lastZxid }) => lastZxid));
     await Promise.all(sessions.map((raw) => pingUntil(raw, this.#newestZxid)));
     this.#control.takeArrivals();
-    for (const [session, { raw }] of slots) {
+    for (const [session, { raw }] of clients) {
       const arrivals = raw.takeArrivals().filter((arrival) => !isOwnPing(arrival));
-      this.#noteArrivals(session, arrivals, endsSession);
+      this.#recordArrivals(session, arrivals, endsSession);
     }
   }
 
   /**
    * A closing session's ephemeral znodes may be deleted in any order, so those events are sorted.
    */
-  #noteArrivals(session: number, arrivals: readonly Arrival[], endsSession: boolean): void {
+  #recordArrivals(session: number, arrivals: readonly Arrival[], endsSession: boolean): void {
     const isBurst = arrivals.filter(({ kind }) => kind === "reply").length > 1;
     const events: string[] = [];
     const flush = (): void => {
-      for (const line of events.splice(0).toSorted()) this.#note(session, line);
+      for (const line of events.splice(0).toSorted()) this.#record(session, line);
     };
     for (const arrival of arrivals) {
-      const line = this.#normaliser.line(arrival, isBurst);
+      const line = this.#normalizer.line(arrival, isBurst);
       if (endsSession && arrival.kind === "event") {
         events.push(line);
       } else {
         flush();
-        this.#note(session, line);
+        this.#record(session, line);
       }
     }
     flush();
   }
 
-  #note(session: number, line: string): void {
+  #record(session: number, line: string): void {
     this.#lines.push(`session ${session + 1}: ${line}`);
   }
 
-  async #node(path: string): Promise<string[]> {
+  async #dumpZnode(path: string): Promise<string[]> {
     const body = encode(getDataRequest, { path, watch: false });
     const requests = [
       OPCODES.getData,
@@ -278,9 +263,9 @@ class Run {
     await this.#control.waitForResponses();
     const arrivals = this.#control.takeArrivals().filter((arrival) => !isOwnPing(arrival));
     const names = arrivals.at(-1);
-    const shown = this.#normaliser.path(path);
+    const shownPath = this.#normalizer.path(path);
     for (const arrival of arrivals.slice(0, -1)) {
-      this.#lines.push(`${shown}: ${this.#normaliser.line(arrival)}`);
+      this.#lines.push(`${shownPath}: ${this.#normalizer.line(arrival)}`);
     }
     if (names?.kind !== "reply" || names.err !== 0) return [];
     return [...decode(getChildrenResponse, names.body).children];
@@ -288,10 +273,10 @@ class Run {
 }
 
 async function pingUntil(raw: RawSession, zxid: number): Promise<void> {
-  const endMs = performance.now() + CATCH_UP_TIMEOUT_MS;
+  const deadlineMs = performance.now() + CATCH_UP_TIMEOUT_MS;
   do {
     if (raw.isClosed) return;
-    if (performance.now() > endMs) {
+    if (performance.now() > deadlineMs) {
       throw new Error(`a server is stuck at zxid ${raw.lastZxid} while another is at ${zxid}`);
     }
     raw.send([HARNESS_PING]);
@@ -303,8 +288,8 @@ function isOwnPing(arrival: Arrival): boolean {
   return arrival.kind === "reply" && arrival.request === HARNESS_PING;
 }
 
-function connectTo({ nudgeMs }: Target, options: ConnectOptions): Promise<RawSession> {
-  return connectRaw({ ...options, ...(nudgeMs !== undefined && { nudgeMs }) });
+function connectTo({ pingIntervalMs }: Target, options: ConnectOptions): Promise<RawSession> {
+  return connectRaw({ ...options, ...(pingIntervalMs !== undefined && { pingIntervalMs }) });
 }
 
 async function call(session: RawSession, request: RawRequest): Promise<RawReply> {
@@ -320,11 +305,11 @@ async function call(session: RawSession, request: RawRequest): Promise<RawReply>
 
 function describeConnectResponse(
   response: ConnectResponse | undefined,
-  ticket?: SessionCredentials,
+  credentials?: SessionCredentials,
 ): string {
   if (response === undefined) return "closed without a response";
   const { protocolVersion, timeOut, sessionId, passwd, readOnly } = response;
-  const id = sessionId === 0n ? "none" : sessionId === ticket?.id ? "the same" : "a new one";
+  const id = sessionId === 0n ? "none" : sessionId === credentials?.id ? "the same" : "a new one";
   const password = passwd?.every((byte) => byte === 0) === true ? "zeros" : "given";
   return [
     `version ${protocolVersion}, timeout ${timeOut} ms, session ${id}`,

@@ -11,7 +11,7 @@ import {
 import type { RawRequest } from "./raw-session.ts";
 
 /** Stands for the last zxid that the session has seen. */
-export const LAST_SEEN = Number.MAX_SAFE_INTEGER;
+export const LAST_SEEN_ZXID = Number.MAX_SAFE_INTEGER;
 
 type Typed = {
   [N in OperationName]: { readonly op: N; readonly body: RequestOf<N> };
@@ -24,21 +24,21 @@ export type ScriptRequest =
 
 export type Step =
   /** Pipelines the requests and waits for all responses. */
-  | { readonly act: "send"; readonly session: number; readonly requests: readonly ScriptRequest[] }
+  | { readonly type: "send"; readonly session: number; readonly requests: readonly ScriptRequest[] }
   /** Closes the session. */
-  | { readonly act: "close"; readonly session: number }
+  | { readonly type: "close"; readonly session: number }
   /** Reconnects the session and sends the requests first. */
   | {
-      readonly act: "reconnect";
+      readonly type: "reconnect";
       readonly session: number;
       readonly requests: readonly ScriptRequest[];
     }
   /** Tries to attach to the session with a wrong password. */
-  | { readonly act: "intrude"; readonly session: number };
+  | { readonly type: "wrongPassword"; readonly session: number };
 
 export type Script = readonly Step[];
 
-export const ROOT_MARK = "~";
+export const ROOT_PLACEHOLDER = "~";
 
 /** Encodes a request, substituting the run's root for ~. */
 export function toRaw(request: ScriptRequest, root: string, lastZxid: number): RawRequest {
@@ -50,11 +50,12 @@ export function toRaw(request: ScriptRequest, root: string, lastZxid: number): R
   return { type: code, body: encode(codec as never, resolved.body as never) as Uint8Array };
 }
 
-/** Replaces ~ at the start of every string, and LAST_SEEN, at any depth. */
+/** Replaces ~ at the start of every string, and LAST_SEEN_ZXID, at any depth. */
 function substitute<T>(value: T, root: string, lastZxid: number): T {
   const visit = (part: unknown): unknown => {
-    if (typeof part === "string") return part.startsWith(ROOT_MARK) ? root + part.slice(1) : part;
-    if (part === LAST_SEEN) return lastZxid;
+    if (typeof part === "string")
+      return part.startsWith(ROOT_PLACEHOLDER) ? root + part.slice(1) : part;
+    if (part === LAST_SEEN_ZXID) return lastZxid;
     if (Array.isArray(part)) return part.map(visit);
     if (part instanceof Uint8Array || typeof part !== "object" || part === null) return part;
     return Object.fromEntries(Object.entries(part).map(([name, each]) => [name, visit(each)]));
@@ -69,10 +70,10 @@ export function printScript(script: Script): string {
 
 function printStep(step: Step, index: number): string {
   const head = `${String(index + 1).padStart(3)}. session ${step.session + 1} `;
-  if (step.act === "close") return `${head}closes`;
-  if (step.act === "intrude") return `${head}is attached with a wrong password`;
+  if (step.type === "close") return `${head}closes`;
+  if (step.type === "wrongPassword") return `${head}is attached with a wrong password`;
   const lines = step.requests.map((request) => printRequest(request));
-  if (step.act === "reconnect") {
+  if (step.type === "reconnect") {
     return [`${head}reconnects`, ...lines].join(`\n${" ".repeat(7)}`);
   }
   return `${head}${lines.join(`\n${" ".repeat(head.length)}`)}`;
@@ -87,7 +88,7 @@ export function printValue(value: unknown): string {
   if (typeof value === "bigint") return String(value);
   if (value instanceof Uint8Array) return printData(value);
   if (Array.isArray(value)) return `[${value.map(printValue).join(", ")}]`;
-  if (value === LAST_SEEN) return "last seen";
+  if (value === LAST_SEEN_ZXID) return "last seen";
   if (typeof value !== "object" || value === null) return JSON.stringify(value) ?? "null";
   const fields = Object.entries(value).map(([name, each]) => `${name}: ${printValue(each)}`);
   return fields.length === 0 ? "" : `{ ${fields.join(", ")} }`;

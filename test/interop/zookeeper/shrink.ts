@@ -14,7 +14,7 @@ export interface ShrinkOptions {
 export async function shrinkScript(script: Script, options: ShrinkOptions): Promise<Script> {
   let best = script;
   let trialsLeft = options.maxTrials;
-  const accepts = async (candidate: Script): Promise<boolean> => {
+  const tryCandidate = async (candidate: Script): Promise<boolean> => {
     if (trialsLeft === 0) return false;
     trialsLeft -= 1;
     if (!(await options.fails(candidate))) return false;
@@ -24,28 +24,25 @@ export async function shrinkScript(script: Script, options: ShrinkOptions): Prom
   let size: number;
   do {
     size = measure(best);
-    for (let part = best.length >> 1; part >= 1; part >>= 1)
-      await dropParts(() => best, part, accepts);
-    await dropRequests(() => best, accepts);
+    for (let rangeSize = best.length >> 1; rangeSize >= 1; rangeSize >>= 1) {
+      // Work backwards, because later steps depend on earlier ones.
+      for (let from = best.length - rangeSize; from >= 0; from -= rangeSize) {
+        await tryCandidate(best.toSpliced(from, rangeSize));
+      }
+    }
+    await dropRequests(() => best, tryCandidate);
   } while (measure(best) < size && trialsLeft > 0);
   return best;
 }
 
-type Accepts = (candidate: Script) => Promise<boolean>;
+type TryCandidate = (candidate: Script) => Promise<boolean>;
 
-/** Works backwards, because later steps depend on earlier ones. */
-async function dropParts(best: () => Script, part: number, accepts: Accepts): Promise<void> {
-  for (let from = best().length - part; from >= 0; from -= part) {
-    await accepts(best().toSpliced(from, part));
-  }
-}
-
-async function dropRequests(best: () => Script, accepts: Accepts): Promise<void> {
+async function dropRequests(best: () => Script, tryCandidate: TryCandidate): Promise<void> {
   for (let index = best().length - 1; index >= 0; index--) {
     let smaller = smallerSteps(best()[index]);
     for (let at = 0; at < smaller.length; ) {
       const candidate = smaller[at];
-      if (candidate !== undefined && (await accepts(best().with(index, candidate)))) {
+      if (candidate !== undefined && (await tryCandidate(best().with(index, candidate)))) {
         smaller = smallerSteps(best()[index]);
         at = 0;
       } else {
@@ -58,8 +55,9 @@ async function dropRequests(best: () => Script, accepts: Accepts): Promise<void>
 function smallerSteps(step: Step | undefined): Step[] {
   if (step === undefined || !("requests" in step)) return [];
   const { requests } = step;
-  const least = step.act === "send" ? 1 : 0;
-  const without = requests.length > least ? requests.map((_, at) => requests.toSpliced(at, 1)) : [];
+  const minRequests = step.type === "send" ? 1 : 0;
+  const without =
+    requests.length > minRequests ? requests.map((_, at) => requests.toSpliced(at, 1)) : [];
   const within = requests.flatMap((request, at) =>
     smallerRequests(request).map((smaller) => requests.with(at, smaller)),
   );

@@ -1,5 +1,5 @@
 /**
- * Normalised record of a server's responses to a script. Timestamps are omitted, zxids are relative
+ * Normalized record of a server's responses to a script. Timestamps are omitted, zxids are relative
  * to the start of the run, sessions and paths use the script's names, and unordered lists are
  * sorted.
  *
@@ -12,16 +12,16 @@ import { OPERATIONS } from "../../../cluster/zookeeper/client/operations.ts";
 import { errorName } from "../../../cluster/zookeeper/protocol/errors.ts";
 import { eventTypeOf, opName } from "../../../cluster/zookeeper/protocol/records.ts";
 import type { Arrival, RawReply } from "./raw-session.ts";
-import { printValue, ROOT_MARK } from "./script.ts";
+import { printValue, ROOT_PLACEHOLDER } from "./script.ts";
 
 /** Lines per step, each prefixed with its session. */
 export type Transcript = readonly (readonly string[])[];
 
-export interface Disagreement {
+export interface Difference {
   /** Step index. One past the last step denotes the final tree. */
   readonly step: number;
   readonly expected: readonly string[];
-  readonly got: readonly string[];
+  readonly actual: readonly string[];
 }
 
 const SHOWN_LINES = 8;
@@ -42,30 +42,33 @@ const TAKES_ZXID: ReadonlySet<string> = new Set([
 /** Returns undefined if the transcripts are equal. */
 export function compareTranscripts(
   expected: Transcript,
-  got: Transcript,
-): Disagreement | undefined {
-  for (let step = 0; step < Math.max(expected.length, got.length); step++) {
+  actual: Transcript,
+): Difference | undefined {
+  for (let step = 0; step < Math.max(expected.length, actual.length); step++) {
     const left = expected[step] ?? [];
-    const right = got[step] ?? [];
+    const right = actual[step] ?? [];
     if (left.length !== right.length || left.some((line, index) => line !== right[index])) {
-      return { step, expected: left, got: right };
+      return { step, expected: left, actual: right };
     }
   }
   return undefined;
 }
 
 /** Formats both sides of the step. For a long step, shows only the differing lines. */
-export function printDisagreement({ expected, got }: Disagreement): string {
+export function printDifference({ expected, actual }: Difference): string {
   const side = (lines: readonly string[], others: readonly string[]): string[] => {
-    const own = lines.filter((line) => !others.includes(line));
-    const isShown = (line: string): boolean => lines.length <= SHOWN_LINES || own.includes(line);
-    return lines.filter(isShown).map((line) => (own.includes(line) ? ` * ${line}` : `   ${line}`));
+    const uniqueLines = lines.filter((line) => !others.includes(line));
+    const isShown = (line: string): boolean =>
+      lines.length <= SHOWN_LINES || uniqueLines.includes(line);
+    return lines
+      .filter(isShown)
+      .map((line) => (uniqueLines.includes(line) ? ` * ${line}` : `   ${line}`));
   };
-  return ["expected:", ...side(expected, got), "got:", ...side(got, expected)].join("\n");
+  return ["expected:", ...side(expected, actual), "got:", ...side(actual, expected)].join("\n");
 }
 
 /** Maps one run's paths, zxids and session ids to server-independent names. */
-export class Normaliser {
+export class Normalizer {
   readonly #root: string;
   readonly #baseZxid: number;
   readonly #sessions = new Map<bigint, string>();
@@ -92,9 +95,9 @@ export class Normaliser {
     const type = request?.type ?? Number.NaN;
     const name = opName(type) ?? `type ${type}`;
     const outcome = err === 0 ? "ok" : (errorName(err) ?? String(err));
-    const shown = body.byteLength === 0 ? "" : ` ${this.#body(name, body)}`;
-    const isOpen = isBurst && !TAKES_ZXID.has(name);
-    return `reply ${xid} to ${name}: ${outcome} zxid ${isOpen ? "any" : this.#zxid(zxid)}${shown}`;
+    const bodyText = body.byteLength === 0 ? "" : ` ${this.#body(name, body)}`;
+    const zxidText = isBurst && !TAKES_ZXID.has(name) ? "any" : this.#zxid(zxid);
+    return `reply ${xid} to ${name}: ${outcome} zxid ${zxidText}${bodyText}`;
   }
 
   #body(name: string, body: Uint8Array): string {
@@ -129,7 +132,7 @@ export class Normaliser {
   }
 
   path(text: string): string {
-    return text.startsWith(this.#root) ? ROOT_MARK + text.slice(this.#root.length) : text;
+    return text.startsWith(this.#root) ? ROOT_PLACEHOLDER + text.slice(this.#root.length) : text;
   }
 
   /** 0 and -1 mean "none". Other zxids are shown relative to the start of the run. */

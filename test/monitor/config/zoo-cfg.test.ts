@@ -112,14 +112,14 @@ test("accepts settings with and without the zookeeper. prefix", () => {
 });
 
 test("parses kelp.* settings, and falls back to metricsProvider.httpPort", () => {
-  const own = parse(
+  const cfg = parse(
     "kelp.clusterKeyFile=/key",
     "kelp.dataDir=/fast",
     "kelp.httpPort=7000",
     "kelp.reapIntervalMs=1500",
   );
-  expect(own).toMatchObject({ clusterKeyFile: "/key", storeDir: "/fast", reapIntervalMs: 1_500 });
-  expect(own.http).toEqual({ host: "0.0.0.0", port: 7000 });
+  expect(cfg).toMatchObject({ clusterKeyFile: "/key", storeDir: "/fast", reapIntervalMs: 1_500 });
+  expect(cfg.http).toEqual({ host: "0.0.0.0", port: 7000 });
   expect(parse("metricsProvider.httpPort=7001").http).toEqual({ host: "0.0.0.0", port: 7001 });
 });
 
@@ -202,19 +202,23 @@ describe("warnings", () => {
 });
 
 describe("identifyMember", () => {
-  const at = (cfg: ZooCfg, text: string | undefined) => identifyMember(cfg, { path: "myid", text });
+  const identify = (cfg: ZooCfg, text: string | undefined) =>
+    identifyMember(cfg, { path: "myid", text });
 
   test("takes the client address from the server line or clientPort", () => {
-    expect(at(parse(...ENSEMBLE), "2\n")).toEqual({
+    expect(identify(parse(...ENSEMBLE), "2\n")).toEqual({
       id: 2,
       client: { host: "0.0.0.0", port: 2182 },
     });
     const plain = parse("clientPort=5", "server.1=a:1:2", "server.2=a:3:4");
-    expect(at(plain, "1")).toEqual({ id: 1, client: { host: "0.0.0.0", port: 5 } });
+    expect(identify(plain, "1")).toEqual({ id: 1, client: { host: "0.0.0.0", port: 5 } });
   });
 
   test("needs no myid for a standalone monitor", () => {
-    expect(at(parse("clientPort=5"), undefined)).toMatchObject({ id: 0, client: { port: 5 } });
+    expect(identify(parse("clientPort=5"), undefined)).toMatchObject({
+      id: 0,
+      client: { port: 5 },
+    });
   });
 
   test.each([
@@ -230,7 +234,9 @@ describe("identifyMember", () => {
     [["server.1=a:1:2"], "1", /no client port/],
     [[], undefined, /no client port/],
   ])("rejects %j with myid %j", (lines, myid, problem) => {
-    expect(problemsOf(() => at(parse(...lines), myid))).toEqual([expect.stringMatching(problem)]);
+    expect(problemsOf(() => identify(parse(...lines), myid))).toEqual([
+      expect.stringMatching(problem),
+    ]);
   });
 });
 
@@ -267,8 +273,8 @@ describe("the embedded controller", () => {
   const key = "kelp.clusterKeyFile=/key";
 
   test("is enabled only if its address is configured", () => {
-    const here = ["kelp.controllerAddress=10.0.0.1", "kelp.controllerPort=6789"];
-    expect(parse(key, ...here).controller).toEqual({ host: "10.0.0.1", port: 6789 });
+    const addressLines = ["kelp.controllerAddress=10.0.0.1", "kelp.controllerPort=6789"];
+    expect(parse(key, ...addressLines).controller).toEqual({ host: "10.0.0.1", port: 6789 });
     expect(parse(key).controller).toBeUndefined();
   });
 
@@ -346,10 +352,7 @@ test("parses any text, with positions inside it", () => {
   fc.assert(
     fc.property(fc.string({ unit: fc.constantFrom(..."a=:\\ \n\t#!u0".split("")) }), (text) => {
       const lines = text.split(/\r\n|\r|\n/);
-      for (const { position, valuePosition } of readEntries({
-        path: "p",
-        text,
-      })) {
+      for (const { position, valuePosition } of readEntries({ path: "p", text })) {
         for (const { line, column } of [position, valuePosition]) {
           const length = lines[line - 1]?.length ?? -1;
           expect(column).toBeGreaterThan(0);
@@ -415,7 +418,7 @@ describe("server lines", () => {
     expect(line).toMatchObject({ id: 1, text });
   });
 
-  const wrong: [text: string, offset: number, part: string][] = [
+  const invalidLines: [text: string, offset: number, part: string][] = [
     ["zoo1", 0, "two ports"],
     ["zoo1:2888", 0, "two ports"],
     ["zoo1:2888:3888:participant:x", 0, "two ports"],
@@ -432,7 +435,7 @@ describe("server lines", () => {
     ["a:1:2;1;2", 0, '";"'],
     ["", 0, "no host"],
   ];
-  test.each(wrong)("rejects %s", (text, offset, part) => {
+  test.each(invalidLines)("rejects %s", (text, offset, part) => {
     const line = parseServer(1, text);
     expect(line).toMatchObject({ offset, problem: expect.stringContaining(part) });
   });

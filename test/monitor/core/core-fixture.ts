@@ -1,8 +1,12 @@
 /** Fixture for a single monitor core. The test supplies the peers' messages. */
+
 import { expect } from "vitest";
-import type { Persist, Tick } from "../../../cluster/runtime/core.ts";
+import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
+import type { Tick } from "../../../cluster/runtime/core.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
-import { connectRequest } from "../../../cluster/zookeeper/protocol/records.ts";
+import { OPERATIONS } from "../../../cluster/zookeeper/client/operations.ts";
+import { OPEN_ACL } from "../../../cluster/zookeeper/protocol/acl.ts";
+import { OPCODES, XIDS } from "../../../cluster/zookeeper/protocol/records.ts";
 import { REAP_INTERVAL_MS } from "../../../monitor/config/zoo-cfg-keys.ts";
 import { decodeEntries } from "../../../monitor/core/forwarding.ts";
 import { createMonitor, stepMonitor } from "../../../monitor/core/monitor-core.ts";
@@ -13,20 +17,18 @@ import type {
   SessionMessage,
 } from "../../../monitor/core/monitor-state.ts";
 import { TreeStateMachine } from "../../../monitor/core/tree-state-machine.ts";
-import { type ConsensusMessage, createConsensus } from "../../../monitor/paxos/state.ts";
+import type { ConsensusMessage } from "../../../monitor/paxos/state.ts";
 import { createReplica } from "../../../monitor/replica/replica.ts";
-import type { Entry } from "../../../monitor/tree/batch.ts";
+import type { Entry, EntryOf } from "../../../monitor/tree/batch.ts";
 import { DEFAULT_SETTINGS } from "../../../monitor/tree/settings.ts";
 import { createServer } from "../../../monitor/zookeeper/server-state.ts";
 import { SessionTracker } from "../../../monitor/zookeeper/session-tracker.ts";
-import { rawPacket } from "../zookeeper/server-fixture.ts";
+import { createMember, heartbeat, hello } from "../paxos/builders.ts";
+import { connectPacket, rawPacket } from "../zookeeper/server-fixture.ts";
 
 export const QUORUM_LEASE_MS = 1_000;
 export const TIMEOUT_MS = 4_000;
-export const SYNC_OP = 9;
-export const CREATE_OP = 1;
 const PASSWORD = new Uint8Array(16).fill(7);
-const EMPTY = new Uint8Array(0);
 
 /** Member 1 of the given ensemble. Its writes become durable immediately. */
 export class CoreFixture {
@@ -35,19 +37,11 @@ export class CoreFixture {
   nowMs = 1_000;
 
   constructor(members: readonly number[], reapIntervalMs = REAP_INTERVAL_MS) {
-    const machine = new TreeStateMachine();
-    const consensus = createConsensus({
-      self: 1,
-      members,
-      incarnation: 11,
-      seed: 1,
-      newEnsembleId: 5,
-      recovered: { identity: undefined, promise: undefined, entries: [], applied: 0 },
-      nowMs: this.nowMs,
-    });
+    const stateMachine = new TreeStateMachine();
+    const consensus = createMember(members, {}, this.nowMs);
     const replica = createReplica({
       consensus,
-      stateMachine: machine,
+      stateMachine,
       generation: 0,
       nextGeneration: 1,
       wallOffsetMs: 0,
@@ -55,8 +49,8 @@ export class CoreFixture {
     });
     const server = createServer(
       {
-        server: 77,
-        tree: machine.tree,
+        serverId: 77,
+        tree: stateMachine.tree,
         minSessionTimeoutMs: 3 * QUORUM_LEASE_MS,
         maxSessionTimeoutMs: 60_000,
         commandWhitelist: new Set(),
@@ -65,13 +59,13 @@ export class CoreFixture {
     );
     this.state = createMonitor({
       replica,
-      stateMachine: machine,
+      stateMachine,
       server,
       tracker: new SessionTracker(),
       settings: { ...DEFAULT_SETTINGS, extendedTypes: true },
       quorumLeaseMs: QUORUM_LEASE_MS,
       reapIntervalMs,
-      syncSeed: 2_000,
+      syncIdSeed: 2_000,
       nowMs: this.nowMs,
     });
   }
@@ -84,8 +78,11 @@ export class CoreFixture {
     } else {
       const { consensus } = core.state.replica;
       consensus.memberState = "acceptor";
-      consensus.ensembleId = 5;
-      for (const node of consensus.others) core.hello(node);
+      consensus.ensembleId = 9;
+      for (const node of consensus.others) {
+        const fields = { members, incarnation: 100 + node, peerIncarnation: 7, helloSeq: 0 };
+        core.receive(node, hello(fields));
+      }
       core.accept(1, []);
       core.heartbeat(1);
     }
@@ -95,55 +92,30 @@ export class CoreFixture {
   }
 
   step(event: MonitorEvent | Tick): void {
-    let todo: (MonitorEffect | Persist<MonitorEffect>)[] = stepMonitor(
-      this.state,
-      event,
-      this.nowMs,
-    );
-    for (let effect = todo.shift(); effect !== undefined; effect = todo.shift()) {
-      if (effect.type === "persist") todo = [...effect.then, ...todo];
-      else if (effect.type === "durable") todo.push(...stepMonitor(this.state, effect, this.nowMs));
+    let queue = stepMonitor(this.state, event, this.nowMs);
+    for (let effect = queue.shift(); effect !== undefined; effect = queue.shift()) {
+      if (effect.type === "persist") queue = [...effect.then, ...queue];
+      else if (effect.type === "durable")
+        queue.push(...stepMonitor(this.state, effect, this.nowMs));
       else if (effect.type === "flushSoon") {
-        todo.push(...stepMonitor(this.state, { type: "flush" }, this.nowMs));
+        queue.push(...stepMonitor(this.state, { type: "flush" }, this.nowMs));
       } else this.effects.push(effect);
     }
   }
 
   advanceClock(ms: number, lateMs = 0): void {
-    for (let passed = 0; passed < ms; passed += 50) {
+    for (let elapsedMs = 0; elapsedMs < ms; elapsedMs += 50) {
       this.nowMs += 50;
       this.step({ type: "tick", lateMs });
     }
   }
 
   receive(from: number, message: ConsensusMessage): void {
-    this.step({ type: "received", from, message, payload: EMPTY });
+    this.step({ type: "received", from, message, payload: EMPTY_BYTES });
   }
 
-  receiveSession(from: number, message: SessionMessage, payload: Uint8Array = EMPTY): void {
+  receiveSession(from: number, message: SessionMessage, payload: Uint8Array = EMPTY_BYTES): void {
     this.step({ type: "sessionMessage", from, message, payload });
-  }
-
-  hello(node: number): void {
-    this.step({
-      type: "received",
-      from: node,
-      payload: EMPTY,
-      message: {
-        type: "hello",
-        members: this.state.replica.consensus.members,
-        incarnation: 100 + node,
-        replyTo: 0,
-        peerIncarnation: 11,
-        helloSeq: 0,
-        memberState: "acceptor",
-        ensembleId: 5,
-        promise: { round: 0, node: 0 },
-        last: 0,
-        commit: 0,
-        isLeader: false,
-      } as never,
-    });
   }
 
   /** Delivers the leader's batch for `slot`, already chosen. */
@@ -153,50 +125,37 @@ export class CoreFixture {
     const message = {
       type: "accept",
       round,
-      prev: slot - 1,
+      prevSlot: slot - 1,
       commit: slot,
       sizes: [value.byteLength],
     } as const;
     this.step({ type: "received", from, message, payload: value });
   }
 
-  heartbeat(commit: number, { round = 1, from = 2, backed: hasQuorum = true } = {}): void {
-    const message = {
-      type: "heartbeat",
-      round,
-      sequence: 1,
-      incarnation: 11,
-      commit,
-      quorumAgeMs: 0,
-      echoMs: hasQuorum ? this.nowMs : Number.NEGATIVE_INFINITY,
-      slot: 0,
-      digest: 0,
-    } as const;
-    this.step({ type: "received", from, message, payload: EMPTY });
+  /** Delivers the leader's heartbeat. Without `hasQuorum`, it does not renew the quorum lease. */
+  heartbeat(commit: number, { round = 1, from = 2, hasQuorum = true } = {}): void {
+    const lastAckAtMs = hasQuorum ? this.nowMs : Number.NEGATIVE_INFINITY;
+    this.receive(from, heartbeat(round, { incarnation: 7, commit, lastAckAtMs }));
   }
 
   connect(client: number): void {
     this.step({ type: "clientOpened", client, address: "10.0.0.1:5", password: PASSWORD });
-    const packet = encode(connectRequest, {
-      protocolVersion: 0,
-      lastZxidSeen: 0,
-      timeOut: TIMEOUT_MS,
-      sessionId: 0n,
-      passwd: new Uint8Array(16),
-      readOnly: false,
-    });
+    const packet = connectPacket({ timeOut: TIMEOUT_MS });
     this.step({ type: "clientPackets", client, packets: [packet] });
   }
 
-  request(client: number, xid: number, op: number, body: Uint8Array = EMPTY): void {
+  request(client: number, xid: number, op: number, body: Uint8Array = EMPTY_BYTES): void {
     this.step({ type: "clientPackets", client, packets: [rawPacket(xid, op, body)] });
+  }
+
+  ping(client: number): void {
+    this.request(client, XIDS.ping, OPCODES.ping);
   }
 
   takeEffects(): string[] {
     return this.effects.splice(0).map((effect) => {
-      if (effect.type === "sendSessionMessage") return `${effect.message.type} -> ${effect.to}`;
-      if (effect.type === "send") return `${effect.message.type} -> ${effect.to}`;
-      return effect.type;
+      const isSend = effect.type === "send" || effect.type === "sendSessionMessage";
+      return isSend ? `${effect.message.type} -> ${effect.to}` : effect.type;
     });
   }
 
@@ -211,13 +170,30 @@ export class CoreFixture {
 export function withSession(): CoreFixture {
   const core = CoreFixture.serving([1, 2, 3]);
   core.connect(1);
-  const forwarded = core.sent("forward").flatMap(({ payload }) => decodeEntries(payload ?? EMPTY));
+  const forwarded = core
+    .sent("forward")
+    .flatMap(({ payload }) => decodeEntries(payload ?? EMPTY_BYTES));
   core.accept(2, forwarded);
   core.effects.length = 0;
   return core;
 }
 
-export const CREATE_BODY = Buffer.from(
-  "\0\0\0\u0002/a\0\0\0\0\0\0\0\u0001\0\0\0\u001f\0\0\0\u0005world\0\0\0\u0006anyone\0\0\0\0",
-  "latin1",
-);
+export const CREATE_A = { path: "/a", data: EMPTY_BYTES, acl: OPEN_ACL, flags: 0 };
+export const CREATE_BODY = encode(OPERATIONS.create.request, CREATE_A);
+export const SYNC_BODY = encode(OPERATIONS.sync.request, { path: "/" });
+
+/** An entry from another server that creates a session. */
+export function createSession(connection: number): EntryOf<"createSession"> {
+  return {
+    type: "createSession",
+    serverId: 9,
+    connection,
+    timeoutMs: TIMEOUT_MS,
+    password: PASSWORD,
+  };
+}
+
+export function attachSession(session: number, connection: number): Entry {
+  const from = { serverId: 0, connection: 0 };
+  return { ...createSession(connection), type: "attachSession", session, from };
+}

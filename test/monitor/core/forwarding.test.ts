@@ -20,16 +20,17 @@ import {
 } from "../../../monitor/message/limits.ts";
 import { type Entry, identityBytes, MAX_ENCODED_ENTRIES } from "../../../monitor/tree/batch.ts";
 import { DEFAULT_SETTINGS } from "../../../monitor/tree/settings.ts";
+import { attachSession, createSession } from "./core-fixture.ts";
 
 function request(sequence: number, size: number): Entry {
   const identities = [{ scheme: "ip", id: "10.0.0.1" }];
-  const source = { session: 1, server: 2, connection: 3 };
+  const source = { session: 1, serverId: 2, connection: 3 };
   return { type: "request", ...source, sequence, identities, op: 1, body: new Uint8Array(size) };
 }
 
 const EXPIRE: Entry = { type: "expireSession", session: 9 };
 
-function many(count: number, id: string) {
+function repeatIdentity(count: number, id: string) {
   return Array.from({ length: count }, () => ({ scheme: "digest", id }));
 }
 
@@ -54,7 +55,7 @@ describe("forwarded entries", () => {
   );
 
   test.each<[string, Entry]>([
-    ["identities", { ...request(1, 0), identities: many(256, "\u6f22") } as Entry],
+    ["identities", { ...request(1, 0), identities: repeatIdentity(256, "\u6f22") } as Entry],
     ["a path", { type: "reap", path: `/${"\u00ef".repeat(5_000)}`, kind: "ttl" }],
     [
       "settings",
@@ -62,9 +63,9 @@ describe("forwarded entries", () => {
     ],
     ["no variable fields", { type: "expireSession", session: 2 ** 52 }],
   ])("are no larger than estimated, with %s", (_what, entry) => {
-    const counted = entryBytes(entry);
-    expect(encodeEntries([entry]).byteLength).toBeLessThanOrEqual(counted);
-    expect(counted).toBeLessThan(encodeEntries([entry]).byteLength + 200);
+    const estimatedBytes = entryBytes(entry);
+    expect(encodeEntries([entry]).byteLength).toBeLessThanOrEqual(estimatedBytes);
+    expect(estimatedBytes).toBeLessThan(encodeEntries([entry]).byteLength + 200);
   });
 
   test("fit into a batch and a message at the maximum request and identity sizes", () => {
@@ -104,30 +105,17 @@ describe("forwarded entries", () => {
   });
 });
 
-const requestEntry = (connection: number, sequence: number): Entry => ({
-  type: "request",
-  session: 1,
-  server: 7,
+const requestEntry = (connection: number, sequence: number) => ({
+  ...request(sequence, 0),
   connection,
-  sequence,
-  identities: [],
-  op: 1,
-  body: new Uint8Array(0),
-});
-const creation = (connection: number): Entry => ({
-  type: "createSession",
-  server: 7,
-  connection,
-  timeoutMs: 4_000,
-  password: new Uint8Array(16),
 });
 
 test("an entry counts as submitted until it is applied", () => {
   const submitted = new Map();
-  const entries = [requestEntry(1, 2), creation(1)];
+  const entries = [requestEntry(1, 2), createSession(1)];
   for (const entry of entries) markSubmitted(submitted, entry);
   for (const entry of entries) expect(isSubmitted(submitted, entry)).toBe(true);
-  for (const other of [requestEntry(1, 3), requestEntry(2, 2), creation(2)]) {
+  for (const other of [requestEntry(1, 3), requestEntry(2, 2), createSession(2)]) {
     expect(isSubmitted(submitted, other)).toBe(false);
   }
   for (const entry of entries) unmarkSubmitted(submitted, entry);
@@ -143,20 +131,16 @@ test("entries that the leader originates are not deduplicated", () => {
 
 test("a session is reattaching from submission until apply", () => {
   const submitted = new Map();
-  const attachment = (session: number, connection: number): Entry => ({
-    type: "attachSession",
-    session,
-    server: 7,
-    connection,
-    timeoutMs: 4_000,
-    password: new Uint8Array(16),
-    from: { server: 0, connection: 0 },
-  });
-  for (const entry of [requestEntry(1, 1), attachment(5, 2), attachment(5, 3), attachment(6, 4)]) {
+  for (const entry of [
+    requestEntry(1, 1),
+    attachSession(5, 2),
+    attachSession(5, 3),
+    attachSession(6, 4),
+  ]) {
     markSubmitted(submitted, entry);
   }
-  unmarkSubmitted(submitted, attachment(5, 2));
-  unmarkSubmitted(submitted, attachment(6, 4));
+  unmarkSubmitted(submitted, attachSession(5, 2));
+  unmarkSubmitted(submitted, attachSession(6, 4));
   const reattaching = reattachingSessions(submitted);
   expect([1, 5, 6].filter((session) => reattaching.has(session))).toEqual([5]);
 });

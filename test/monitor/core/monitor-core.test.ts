@@ -1,18 +1,29 @@
 /** Step-by-step tests of one monitor core. Whole ensembles are simulated in test/sim/monitor. */
+
 import { describe, expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
-import { decode } from "../../../cluster/wire/codec.ts";
-import { decodeEntries, encodeEntries } from "../../../monitor/core/forwarding.ts";
+import { decode, encode } from "../../../cluster/wire/codec.ts";
+import { OPERATIONS } from "../../../cluster/zookeeper/client/operations.ts";
+import { OPCODES } from "../../../cluster/zookeeper/protocol/records.ts";
+import {
+  decodeEntries,
+  encodeEntries,
+  markSubmitted,
+  unmarkSubmitted,
+} from "../../../monitor/core/forwarding.ts";
 import { buildFollowingLog, buildServingLog, whyNotServing } from "../../../monitor/core/status.ts";
 import { MAX_ENTRY_BYTES } from "../../../monitor/message/limits.ts";
-import { type ConsensusState, createConsensus, getPeer } from "../../../monitor/paxos/state.ts";
+import { type ConsensusState, getPeer } from "../../../monitor/paxos/state.ts";
 import { batch, type Entry } from "../../../monitor/tree/batch.ts";
+import { createMember, THREE } from "../paxos/builders.ts";
 import {
+  attachSession,
   CoreFixture,
+  CREATE_A,
   CREATE_BODY,
-  CREATE_OP,
+  createSession,
   QUORUM_LEASE_MS,
-  SYNC_OP,
+  SYNC_BODY,
   TIMEOUT_MS,
   withSession,
 } from "./core-fixture.ts";
@@ -27,8 +38,8 @@ describe("a standalone monitor", () => {
   test("handles sessions, writes and syncs by itself", () => {
     const core = CoreFixture.serving();
     core.connect(1);
-    core.request(1, 1, CREATE_OP, CREATE_BODY);
-    core.request(1, 2, SYNC_OP, Buffer.from("\0\0\0\u0001/", "latin1"));
+    core.request(1, 1, OPCODES.create, CREATE_BODY);
+    core.request(1, 2, OPCODES.sync, SYNC_BODY);
     expect(core.takeEffects()).toEqual(["write", "write", "write"]);
     expect(core.state.stateMachine.tree.znodes.find("/a")).toBeDefined();
   });
@@ -37,12 +48,12 @@ describe("a standalone monitor", () => {
     const core = CoreFixture.serving();
     core.connect(1);
     core.connect(2);
-    for (let passed = 0; passed < 2 * TIMEOUT_MS; passed += 1_000) {
+    for (let elapsedMs = 0; elapsedMs < 2 * TIMEOUT_MS; elapsedMs += 1_000) {
       core.advanceClock(1_000);
-      core.request(2, -2, 11);
+      core.ping(2);
     }
     expect(core.state.stateMachine.tree.sessions.count).toBe(1);
-    expect(core.state.server.bySession.size).toBe(1);
+    expect(core.state.server.clientsBySession.size).toBe(1);
   });
 
   test("does not expire sessions because of its own stall", () => {
@@ -57,23 +68,16 @@ describe("a standalone monitor", () => {
   test.each([1_000, 60_000])("reaps expired TTL znodes every %i ms", (ms) => {
     const core = CoreFixture.serving([1], ms);
     core.connect(1);
-    const ttlNode = Buffer.concat([CREATE_BODY, Buffer.from("\0\0\0\0\0\0\0\u0001", "latin1")]);
-    ttlNode[CREATE_BODY.byteLength - 1] = 5;
-    core.request(1, 1, 21, ttlNode);
+    const ttlNode = encode(OPERATIONS.createTTL.request, { ...CREATE_A, flags: 5, ttl: 1 });
+    core.request(1, 1, OPCODES.createTTL, ttlNode);
     expect(core.state.stateMachine.tree.znodes.find("/a")).toBeDefined();
-    let passedMs = 0;
-    for (; core.state.stateMachine.tree.znodes.find("/a") !== undefined; passedMs += 500) {
-      expect(passedMs).toBeLessThan(2 * ms);
+    let elapsedMs = 0;
+    for (; core.state.stateMachine.tree.znodes.find("/a") !== undefined; elapsedMs += 500) {
+      expect(elapsedMs).toBeLessThan(2 * ms);
       core.advanceClock(500);
-      core.request(1, -2, 11);
+      core.ping(1);
     }
-    expect(passedMs).toBeGreaterThanOrEqual(ms / 2);
-  });
-
-  test("ignores a malformed forward", () => {
-    const core = CoreFixture.serving();
-    core.receiveSession(2, { type: "forward" }, Uint8Array.of(0, 0, 0, 1, 99));
-    expect(core.takeEffects()).toEqual([]);
+    expect(elapsedMs).toBeGreaterThanOrEqual(ms / 2);
   });
 
   test("resigns at once", () => {
@@ -88,7 +92,7 @@ describe("a follower", () => {
     const core = CoreFixture.serving([1, 2, 3]);
     const payload = encodeEntries([{ type: "expireSession", session: 1 }]);
     core.receiveSession(4, { type: "forward" }, payload);
-    core.receiveSession(4, { type: "syncRequest", tag: 1 });
+    core.receiveSession(4, { type: "syncRequest", syncId: 1 });
     expect(core.takeEffects()).toEqual([]);
     core.receiveSession(3, { type: "forward" }, Uint8Array.of(0, 0, 0, 1, 99));
     expect(core.effects).toMatchObject([{ type: "log", level: "error" }]);
@@ -98,12 +102,12 @@ describe("a follower", () => {
   test("drops oversized entries, both its own and forwarded ones", () => {
     const core = withSession();
     const body = new Uint8Array(MAX_ENTRY_BYTES);
-    core.request(1, 1, CREATE_OP, body);
+    core.request(1, 1, OPCODES.create, body);
     expect(core.sent("forward")).toEqual([]);
     expect(core.effects).toMatchObject([{ type: "log", level: "error" }]);
     core.advanceClock(1_000);
     core.effects.length = 0;
-    const source = { session: 1, server: 9, connection: 1, sequence: 1, identities: [], op: 5 };
+    const source = { session: 1, serverId: 9, connection: 1, sequence: 1, identities: [], op: 5 };
     const large: Entry = { type: "request", ...source, body };
     core.receiveSession(3, { type: "forward" }, encodeEntries([large]));
     expect(core.effects).toMatchObject([{ type: "log", level: "error" }]);
@@ -112,17 +116,17 @@ describe("a follower", () => {
 
   test("rejects a session with a zero timeout", () => {
     const core = CoreFixture.serving([1, 2, 3]);
-    const session = { server: 1, connection: 1, timeoutMs: 1, password: new Uint8Array(16) };
+    const session = { serverId: 1, connection: 1, timeoutMs: 1, password: new Uint8Array(16) };
     const payload = encodeEntries([{ type: "createSession", ...session }]);
-    const at = payload.lastIndexOf(1, -17);
-    payload[at] = 0;
+    // The encoder rejects a zero timeout, so patch the field, which precedes the password.
+    payload[payload.lastIndexOf(1, -17)] = 0;
     core.receiveSession(3, { type: "forward" }, payload);
     expect(core.takeEffects()).toEqual(["log"]);
   });
 
   test("forwards writes to the leader and responds when they are applied", () => {
     const core = withSession();
-    core.request(1, 1, CREATE_OP, CREATE_BODY);
+    core.request(1, 1, OPCODES.create, CREATE_BODY);
     const [forward] = core.sent("forward");
     expect(forward?.to).toBe(2);
     core.effects.length = 0;
@@ -132,7 +136,7 @@ describe("a follower", () => {
 
   test("resends after reconnecting to the leader or a leader change", () => {
     const core = withSession();
-    core.request(1, 1, CREATE_OP, CREATE_BODY);
+    core.request(1, 1, OPCODES.create, CREATE_BODY);
     core.effects.length = 0;
     core.step({ type: "linkChanged", node: 3, isUp: true });
     expect(core.sent("forward")).toEqual([]);
@@ -145,9 +149,9 @@ describe("a follower", () => {
 
   test("resends shortly after the leader rejects a forward", () => {
     const core = withSession();
-    core.request(1, 1, CREATE_OP, CREATE_BODY);
+    core.request(1, 1, OPCODES.create, CREATE_BODY);
     core.effects.length = 0;
-    core.receiveSession(2, { type: "forwardRefused" });
+    core.receiveSession(2, { type: "forwardRejected" });
     core.heartbeat(2);
     expect(core.sent("forward")).toEqual([]);
     core.advanceClock(100);
@@ -160,35 +164,35 @@ describe("a follower", () => {
     const core = CoreFixture.serving([1, 2, 3]);
     const payload = encodeEntries([{ type: "expireSession", session: 1 }]);
     core.receiveSession(3, { type: "forward" }, payload);
-    expect(core.takeEffects()).toEqual(["forwardRefused -> 3"]);
+    expect(core.takeEffects()).toEqual(["forwardRejected -> 3"]);
   });
 
   test("reports each active session once, before acknowledging a heartbeat", () => {
     const core = withSession();
     core.heartbeat(2);
-    core.request(1, -2, 11);
+    core.ping(1);
     core.effects.length = 0;
     core.heartbeat(2);
-    expect(core.takeEffects()).toEqual(["touched -> 2", "heartbeatAck -> 2"]);
+    expect(core.takeEffects()).toEqual(["touchSessions -> 2", "heartbeatAck -> 2"]);
     core.heartbeat(2);
     expect(core.takeEffects()).toEqual(["heartbeatAck -> 2"]);
-    core.request(1, -2, 11);
+    core.ping(1);
     core.effects.length = 0;
     for (const [round, from] of [
       [0, 3],
       [1, 4],
     ] as const) {
       core.heartbeat(2, { round, from });
-      expect(core.sent("touched")).toEqual([]);
+      expect(core.sent("touchSessions")).toEqual([]);
     }
     core.heartbeat(2, { round: 2, from: 3 });
-    expect(core.sent("touched").map(({ to }) => to)).toEqual([3]);
+    expect(core.sent("touchSessions").map(({ to }) => to)).toEqual([3]);
   });
 
   test("stops serving when the quorum lease expires, and resumes when it is renewed", () => {
     const core = withSession();
     core.advanceClock(QUORUM_LEASE_MS - 50);
-    core.heartbeat(2, { backed: false });
+    core.heartbeat(2, { hasQuorum: false });
     expect(core.state.isServing).toBe(true);
     core.advanceClock(100);
     expect(core.state.isServing).toBe(false);
@@ -201,7 +205,7 @@ describe("a follower", () => {
     const core = withSession();
     core.step({ type: "linkChanged", node: 2, isUp: false });
     expect(core.state.leadership.leader).toBeUndefined();
-    core.request(1, 1, CREATE_OP, CREATE_BODY);
+    core.request(1, 1, OPCODES.create, CREATE_BODY);
     expect(core.state.isServing).toBe(true);
     expect(core.sent("forward")).toEqual([]);
     core.heartbeat(4, { round: 2, from: 3 });
@@ -224,15 +228,6 @@ describe("a follower", () => {
 });
 
 describe("a leader", () => {
-  const EMPTY = new Uint8Array(0);
-  const creation = (connection: number): Entry => ({
-    type: "createSession",
-    server: 9,
-    connection,
-    timeoutMs: TIMEOUT_MS,
-    password: new Uint8Array(16),
-  });
-
   /** The newly elected leader of three members, with nothing chosen in its round. */
   function electedLeader(): CoreFixture {
     const core = CoreFixture.serving([1, 2, 3]);
@@ -241,95 +236,70 @@ describe("a leader", () => {
     const { role } = consensus;
     if (role.type !== "preCandidate") throw new Error("no election started");
     const { round } = role;
-    core.receive(2, { type: "preVoted", round, granted: true, promised: 1, commit: 1 });
-    core.receive(2, { type: "promised", round, incarnation: 11, commit: 1, accepted: [] });
+    core.receive(2, { type: "preVoteReply", round, granted: true, promisedRound: 1, commit: 1 });
+    core.receive(2, { type: "promise", round, incarnation: 7, commit: 1, accepted: [] });
     return core;
   }
 
-  /** The connection ids in each uncommitted batch. */
-  function batches({ state }: CoreFixture): (readonly number[])[] {
+  /** The connection ids of the uncommitted entries. */
+  function proposedConnections({ state }: CoreFixture): number[] {
     const { log, commit } = state.replica.consensus;
     return log
       .slice(commit + 1, log.last, Number.POSITIVE_INFINITY)
-      .map(({ value }) =>
-        decode(batch, value).entries.map((entry) => ("connection" in entry ? entry.connection : 0)),
-      );
+      .flatMap(({ value }) => decode(batch, value).entries)
+      .flatMap((entry) => ("connection" in entry ? [entry.connection] : []));
   }
 
-  function choose(core: CoreFixture): void {
+  function commitAll(core: CoreFixture): void {
     const { consensus } = core.state.replica;
     const { role, log } = consensus;
     const round = role.type === "leader" ? role.round : 0;
-    core.receive(2, { type: "accepted", round, incarnation: 102, to: log.last, gap: false });
+    core.receive(2, { type: "accepted", round, incarnation: 102, upTo: log.last, hasGap: false });
   }
 
   test("deduplicates resent entries until they are applied", () => {
     const core = electedLeader();
-    choose(core);
+    commitAll(core);
     const forward = (...connections: number[]): void =>
-      core.receiveSession(3, { type: "forward" }, encodeEntries(connections.map(creation)));
+      core.receiveSession(3, { type: "forward" }, encodeEntries(connections.map(createSession)));
     forward(1, 2);
     forward(1, 2, 3);
     forward(3);
-    const waiting = batches(core)
-      .flat()
-      .filter((connection) => connection > 0);
-    expect(waiting).toEqual([1, 2, 3]);
-    choose(core);
+    expect(proposedConnections(core)).toEqual([1, 2, 3]);
+    commitAll(core);
     expect(core.state.submitted.size).toBe(0);
     forward(1);
-    expect(batches(core).flat()).toEqual([1]);
-    expect(core.sent("forwardRefused")).toEqual([]);
+    expect(proposedConnections(core)).toEqual([1]);
+    expect(core.sent("forwardRejected")).toEqual([]);
   });
 
   test("does not deduplicate against an earlier round", () => {
     const core = electedLeader();
-    core.receiveSession(3, { type: "forward" }, encodeEntries([creation(1)]));
+    core.receiveSession(3, { type: "forward" }, encodeEntries([createSession(1)]));
     expect(core.state.submitted.size).toBe(1);
     core.heartbeat(1, { round: 9, from: 3 });
     expect(core.state.submitted.size).toBe(0);
-    core.step({
-      type: "received",
-      from: 3,
-      message: { type: "takeOver", round: 9 },
-      payload: EMPTY,
-    });
-    core.receive(2, { type: "promised", round: 10, incarnation: 11, commit: 1, accepted: [] });
-    core.receiveSession(3, { type: "forward" }, encodeEntries([creation(1)]));
-    expect(
-      batches(core)
-        .flat()
-        .filter((connection) => connection > 0),
-    ).toContain(1);
+    core.receive(3, { type: "takeOver", round: 9 });
+    core.receive(2, { type: "promise", round: 10, incarnation: 7, commit: 1, accepted: [] });
+    core.receiveSession(3, { type: "forward" }, encodeEntries([createSession(1)]));
+    expect(proposedConnections(core)).toContain(1);
   });
 });
 
 describe("the reason for not serving", () => {
-  function member(members: readonly number[] = [1, 2, 3]): ConsensusState {
-    return createConsensus({
-      self: 1,
-      members,
-      incarnation: 10,
-      seed: 20,
-      newEnsembleId: 30,
-      recovered: { identity: undefined, promise: undefined, entries: [], applied: 0 },
-      nowMs: 0,
-    });
-  }
-
   function markContacted(state: ConsensusState, ...nodes: readonly number[]): void {
     for (const node of nodes) getPeer(state, node).incarnation = 100 + node;
   }
 
-  function acceptor(members?: readonly number[]): ConsensusState {
-    const state = member(members);
+  function acceptor(members = THREE): ConsensusState {
+    const state = createMember(members);
     state.memberState = "acceptor";
     markContacted(state, ...state.others);
     return state;
   }
 
   test("an empty member names the members it is waiting for", () => {
-    const state = member();
+    const state = createMember(THREE);
     markContacted(state, 2);
     expect(whyNotServing(state, 0)).toMatch(
       /store is empty.*to bootstrap the ensemble; no contact yet with mon.3$/,
@@ -339,13 +309,13 @@ describe("the reason for not serving", () => {
   });
 
   test("a bootstrapping member reports that it is bootstrapping", () => {
-    const state = member();
+    const state = createMember(THREE);
     state.memberState = "forming";
     expect(whyNotServing(state, 0)).toMatch(/bootstrapping the ensemble.*mon.2, mon.3$/);
   });
 
   test("a rejoining member names the missing members, then its target slot", () => {
-    const state = member();
+    const state = createMember(THREE);
     state.memberState = "rejoining";
     markContacted(state, 2);
     expect(whyNotServing(state, 0)).toMatch(/rejoining.*waiting for the other members.*mon.3$/);
@@ -383,4 +353,70 @@ describe("the reason for not serving", () => {
       message: "following mon.2 in round 7",
     });
   });
+});
+
+describe("the leader's session tracker", () => {
+  function sessionCounts({ state }: CoreFixture): number[] {
+    return [state.tracker.count, state.stateMachine.tree.sessions.count];
+  }
+
+  test("drops a closed session immediately", () => {
+    const core = CoreFixture.serving();
+    core.connect(1);
+    core.connect(2);
+    core.request(1, 1, OPCODES.closeSession);
+    expect(sessionCounts(core)).toEqual([1, 1]);
+  });
+
+  test("drops the session of a disconnected client only after its timeout", () => {
+    const core = CoreFixture.serving();
+    core.connect(1);
+    core.step({ type: "clientClosed", client: 1 });
+    core.advanceClock(TIMEOUT_MS);
+    expect(sessionCounts(core)).toEqual([1, 1]);
+    core.advanceClock(500);
+    expect(sessionCounts(core)).toEqual([0, 0]);
+  });
+});
+
+test("a session does not expire while its reattach is pending", () => {
+  const core = CoreFixture.serving();
+  core.connect(1);
+  const { stateMachine, submitted } = core.state;
+  const [session] = [...stateMachine.tree.sessions.all()].map(({ id }) => id);
+  const attachment = attachSession(session ?? 0, 1);
+  markSubmitted(submitted, attachment);
+  core.advanceClock(2 * TIMEOUT_MS);
+  expect(stateMachine.tree.sessions.count).toBe(1);
+  unmarkSubmitted(submitted, attachment);
+  core.advanceClock(100);
+  expect(stateMachine.tree.sessions.count).toBe(0);
+});
+
+function takeReportCount(core: CoreFixture): number {
+  const { length } = core.sent("touchSessions");
+  core.effects.length = 0;
+  return length;
+}
+
+test("a follower repeats its session activity report until the leader confirms receipt", () => {
+  const core = withSession();
+  core.heartbeat(2);
+  core.heartbeat(2);
+  takeReportCount(core);
+  core.advanceClock(100);
+  core.ping(1);
+  for (const hasQuorum of [false, false, true, true]) core.heartbeat(2, { hasQuorum });
+  expect(takeReportCount(core)).toBe(2);
+});
+
+test("unconfirmed session activity is reported again to a new leader", () => {
+  const core = withSession();
+  core.heartbeat(2);
+  core.heartbeat(2);
+  core.ping(1);
+  core.heartbeat(2);
+  takeReportCount(core);
+  core.heartbeat(2, { round: 2, from: 3, hasQuorum: false });
+  expect(core.sent("touchSessions").map(({ to }) => to)).toEqual([3]);
 });

@@ -9,10 +9,9 @@ import { toHex, utf8 } from "../../../cluster/base/bytes.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
 import { Reader } from "../../../cluster/wire/reader.ts";
 import { OPERATIONS, type OperationName } from "../../../cluster/zookeeper/client/operations.ts";
-import { digestId } from "../../../cluster/zookeeper/protocol/acl.ts";
+import { digestId, OPEN_ACL } from "../../../cluster/zookeeper/protocol/acl.ts";
 import {
   type ConnectResponse,
-  connectRequest,
   connectResponse,
   OPCODES,
   replyHeader,
@@ -22,7 +21,7 @@ import {
 import { Ensemble, type Member } from "../../support/cluster/ensemble.ts";
 import { APACHE, APACHE_TOOL } from "../../support/cluster/server-kind.ts";
 import { interopTool } from "../../support/interop.ts";
-import { OPEN_ACL, rawPacket } from "../zookeeper/server-fixture.ts";
+import { connectPacket, rawPacket } from "../zookeeper/server-fixture.ts";
 import { RawClient } from "./raw-client.ts";
 import { type SingleMonitor, startSingleMonitor } from "./single-monitor.ts";
 
@@ -69,7 +68,7 @@ async function endSession(
 ): Promise<void> {
   if (sessionId === 0n) return;
   const client = new RawClient(address);
-  client.send(encode(connectRequest, { ...REQUEST, sessionId, passwd }));
+  client.send(connectPacket({ sessionId, passwd }));
   const found = decode(connectResponse, await client.packet());
   if (found.sessionId !== 0n) client.send(rawPacket(1, OPCODES.closeSession, empty));
   await client.closed();
@@ -120,12 +119,12 @@ function describeConnect({
 function describeReply(packet: Uint8Array, op: number, base: number): string {
   const input = new Reader(packet);
   const { xid, zxid, err } = replyHeader.decode(input);
-  const shown = zxid > 0 ? `+${zxid - base}` : String(zxid);
+  const zxidText = zxid > 0 ? `+${zxid - base}` : String(zxid);
   const body = input.raw(input.remaining);
   const hasStat = WITH_STAT.has(op) && err === 0 && xid !== -1 && body.byteLength >= STAT_SIZE;
-  if (!hasStat) return `${xid} ${shown} ${err} ${toHex(body)}`;
+  if (!hasStat) return `${xid} ${zxidText} ${err} ${toHex(body)}`;
   const at = body.byteLength - STAT_SIZE;
-  return `${xid} ${shown} ${err} ${toHex(body.subarray(0, at))} ${describeStat(decode(stat, body.subarray(at)))}`;
+  return `${xid} ${zxidText} ${err} ${toHex(body.subarray(0, at))} ${describeStat(decode(stat, body.subarray(at)))}`;
 }
 
 function describeStat(found: Stat): string {
@@ -136,7 +135,7 @@ function describeStat(found: Stat): string {
 
 const data = utf8("x");
 /** An ACL that lets the creator read the znode only after authenticating. */
-const HIDDEN = [
+const PRIVATE_ACL = [
   { perms: 29, id: { scheme: "digest", id: digestId("a:b") } },
   { perms: 14, id: { scheme: "world", id: "anyone" } },
 ];
@@ -150,7 +149,7 @@ const int = (value: number): Uint8Array => {
 
 const bytes = (hex: string): Uint8Array => Buffer.from(hex.replaceAll(" ", ""), "hex");
 const NULL = "ffffffff";
-const ANYONE = "00000001 0000001f 00000005 776f726c64 00000006 616e796f6e65";
+const OPEN_ACL_HEX = "00000001 0000001f 00000005 776f726c64 00000006 616e796f6e65";
 
 const CASES: [what: string, steps: Step[]][] = [
   [
@@ -215,9 +214,9 @@ const CASES: [what: string, steps: Step[]][] = [
     "watches on znodes that the client may not read",
     [
       step("exists", { path: "/r", watch: true }),
-      step("create", { ...node("/r"), acl: HIDDEN }),
+      step("create", { ...node("/r"), acl: PRIVATE_ACL }),
       step("addWatch", { path: "/r", mode: 1 }),
-      step("create", { ...node("/r/c"), acl: HIDDEN }),
+      step("create", { ...node("/r/c"), acl: PRIVATE_ACL }),
       step("exists", { path: "/r", watch: true }),
       step("getChildren", { path: "/", watch: true }),
       step("setData", { path: "/r", data, version: -1 }),
@@ -290,14 +289,14 @@ const CASES: [what: string, steps: Step[]][] = [
   [
     "null paths",
     [
-      raw(OPCODES.create, bytes(`${NULL} ${NULL} ${ANYONE} 00000000`)),
-      raw(OPCODES.createContainer, bytes(`${NULL} ${NULL} ${ANYONE} 00000004`)),
+      raw(OPCODES.create, bytes(`${NULL} ${NULL} ${OPEN_ACL_HEX} 00000000`)),
+      raw(OPCODES.createContainer, bytes(`${NULL} ${NULL} ${OPEN_ACL_HEX} 00000004`)),
       raw(OPCODES.delete, bytes(`${NULL} ffffffff`)),
       raw(OPCODES.exists, bytes(`${NULL} 01`)),
       raw(OPCODES.getData, bytes(`${NULL} 00`)),
       raw(OPCODES.setData, bytes(`${NULL} ${NULL} ffffffff`)),
       raw(OPCODES.getACL, bytes(NULL)),
-      raw(OPCODES.setACL, bytes(`${NULL} ${ANYONE} ffffffff`)),
+      raw(OPCODES.setACL, bytes(`${NULL} ${OPEN_ACL_HEX} ffffffff`)),
       raw(OPCODES.getChildren, bytes(`${NULL} 00`)),
       raw(OPCODES.getChildren2, bytes(`${NULL} 00`)),
       raw(OPCODES.sync, bytes(NULL)),
@@ -372,10 +371,10 @@ function linesOf(step: Step): number {
 }
 
 /** Describes the server's response to a connect request. */
-async function handshake(address: string, request: unknown): Promise<string> {
+async function handshake(address: string, request: object): Promise<string> {
   const client = new RawClient(address);
   try {
-    client.send(encode(connectRequest, request as never));
+    client.send(connectPacket(request));
     const connected = decode(connectResponse, await client.packet());
     await endSession(address, connected);
     return describeConnect(connected);
@@ -386,15 +385,7 @@ async function handshake(address: string, request: unknown): Promise<string> {
   }
 }
 
-const REQUEST = {
-  protocolVersion: 0,
-  lastZxidSeen: 0,
-  timeOut: 10_000,
-  sessionId: 0n,
-  passwd: new Uint8Array(16),
-  readOnly: false,
-};
-const HANDSHAKES: [what: string, change: object][] = [
+const HANDSHAKES: [what: string, request: object][] = [
   ["a normal request", {}],
   ["a client older than 3.4", { readOnly: undefined }],
   ["a client that allows read-only servers", { readOnly: true }],
@@ -434,27 +425,26 @@ interopTool(APACHE_TOOL)("compared with Apache ZooKeeper 3.8", () => {
     await Promise.all([ensemble?.close(), kelp?.close()]);
   });
 
-  test.each(HANDSHAKES)("handshake: %s", async (_, change) => {
-    const request = { ...REQUEST, ...change };
+  test.each(HANDSHAKES)("handshake: %s", async (_, request) => {
     expect(await handshake(kelp.address, request)).toBe(await handshake(apache.address, request));
   });
 
   test.each(CASES)("%s", async (_, steps) => {
-    const theirs = await transcript(apache.address, steps);
-    expect(theirs).toHaveLength(1 + steps.reduce((sum, step) => sum + linesOf(step), 0));
-    expect(await transcript(kelp.address, steps)).toEqual(theirs);
+    const apacheOutput = await transcript(apache.address, steps);
+    expect(apacheOutput).toHaveLength(1 + steps.reduce((sum, step) => sum + linesOf(step), 0));
+    expect(await transcript(kelp.address, steps)).toEqual(apacheOutput);
   });
 
   test("four-letter commands print the same lines, apart from values", async () => {
     for (const command of ["srvr", "conf", "isro", "ruok", "wchs", "crst", "srst", "dirs"]) {
-      const [own, theirs] = await Promise.all(
+      const [kelpOutput, apacheOutput] = await Promise.all(
         [kelp, apache].map(async ({ address }) => {
           return (await sendCommand(address, command))
             .replaceAll(/version: .*/g, "version")
             .replaceAll(/\/[\w/.-]+|0x\w+|-?\d[\d.]*/g, "N");
         }),
       );
-      expect(own, command).toBe(theirs);
+      expect(kelpOutput, command).toBe(apacheOutput);
     }
   });
 });

@@ -1,4 +1,4 @@
-import { afterEach, describe, expect, test, vi } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import {
   deriveCoordinatorIdentity,
@@ -7,7 +7,7 @@ import {
 import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { existsRequest, OPCODES } from "../../../cluster/zookeeper/protocol/records.ts";
-import { type ClientPort, PROVISIONAL_TIMEOUT_MS } from "../../../monitor/daemon/client-port.ts";
+import { PROVISIONAL_TIMEOUT_MS } from "../../../monitor/daemon/client-port.ts";
 import { Scheduler } from "../../sim/engine/scheduler.ts";
 import { virtualClock } from "../../support/virtual-clock.ts";
 import { rawPacket } from "../zookeeper/server-fixture.ts";
@@ -18,71 +18,64 @@ import {
   startSingleMonitor,
 } from "./single-monitor.ts";
 
-const running: { monitor?: SingleMonitor; clients: RawClient[] } = { clients: [] };
-
 async function start(options: SingleMonitorOptions = {}): Promise<SingleMonitor> {
-  running.monitor = await startSingleMonitor(options);
-  return running.monitor;
+  const monitor = await startSingleMonitor(options);
+  onTestFinished(() => monitor.close());
+  return monitor;
 }
 
 function client({ address }: SingleMonitor): RawClient {
-  const made = new RawClient(address);
-  running.clients.push(made);
-  return made;
+  const rawClient = new RawClient(address);
+  onTestFinished(() => void rawClient.socket.destroy());
+  return rawClient;
 }
 
 async function until(condition: () => boolean): Promise<void> {
   while (!condition()) await new Promise((resolve) => setImmediate(resolve));
 }
 
-afterEach(async () => {
-  for (const { socket } of running.clients.splice(0)) socket.destroy();
-  await running.monitor?.close();
-});
-
 const exists = (xid: number, path: string): Uint8Array =>
   rawPacket(xid, OPCODES.exists, encode(existsRequest, { path, watch: false }));
 const xidOf = (packet: Uint8Array): number => Buffer.from(packet).readInt32BE(0);
 
 test("packets split at any byte are answered in order", async () => {
-  const one = client(await start());
-  const [connected] = [await one.connect()];
-  expect(connected.byteLength).toBe(37);
-  const all = [1, 2, 3].map((xid) => {
+  const first = client(await start());
+  expect((await first.connect()).byteLength).toBe(37);
+  const frames = [1, 2, 3].map((xid) => {
     const body = exists(xid, "/");
     const size = Buffer.alloc(4);
     size.writeInt32BE(body.byteLength);
     return Buffer.concat([size, body]);
   });
-  for (const byte of Buffer.concat(all)) one.socket.write(Uint8Array.of(byte));
-  for (const xid of [1, 2, 3]) expect(xidOf(await one.packet())).toBe(xid);
+  for (const byte of Buffer.concat(frames)) first.socket.write(Uint8Array.of(byte));
+  for (const xid of [1, 2, 3]) expect(xidOf(await first.packet())).toBe(xid);
 });
 
 describe("four-letter commands", () => {
   test("are answered, and the connection is closed", async () => {
-    const one = client(await start());
-    one.socket.write("ruok");
-    await one.closed();
-    expect(one.text).toBe("imok");
+    const first = client(await start());
+    first.socket.write("ruok");
+    await first.closed();
+    expect(first.text).toBe("imok");
   });
 
   test("are answered after the client half-closes", async () => {
     const monitor = await start();
     for (const command of ["srvr", "mntr", "envi", "stat"]) {
-      const one = client(monitor);
-      one.socket.end(command);
-      await one.closed();
-      expect(one.text.length).toBeGreaterThan(20);
+      const first = client(monitor);
+      first.socket.end(command);
+      await first.closed();
+      expect(first.text.length).toBeGreaterThan(20);
     }
     await until(() => monitor.port.connectionCount === 0);
   });
 
   test("are not recognized after the handshake", async () => {
-    const one = client(await start());
-    await one.connect();
-    one.socket.write("ruok");
-    await one.closed();
-    expect(one.text).not.toContain("imok");
+    const first = client(await start());
+    await first.connect();
+    first.socket.write("ruok");
+    await first.closed();
+    expect(first.text).not.toContain("imok");
   });
 });
 
@@ -104,14 +97,15 @@ describe("packet lengths", () => {
   });
 
   test("packets received before an invalid length are still processed", async () => {
-    const one = client(await start());
-    await one.connect();
+    const monitor = await start();
+    const first = client(monitor);
+    await first.connect();
     const packet = exists(7, "/");
     const bytes = Buffer.concat([Buffer.alloc(4), packet, Buffer.from([0x7f, 0, 0, 0])]);
     bytes.writeInt32BE(packet.byteLength);
-    one.socket.write(bytes);
-    await one.closed();
-    await until(() => running.monitor?.server.counts.received === 2);
+    first.socket.write(bytes);
+    await first.closed();
+    await until(() => monitor.server.counts.packetsReceived === 2);
   });
 });
 
@@ -122,27 +116,30 @@ test("a large partial packet over the global limit closes its connection", async
     packet.writeInt32BE(900_000);
     return packet;
   };
-  const [one, two, small] = [client(monitor), client(monitor), client(monitor)];
-  await Promise.all([one, two, small].map((each) => each.connect()));
+  const [first, second, small] = [client(monitor), client(monitor), client(monitor)];
+  await Promise.all([first, second, small].map((each) => each.connect()));
   small.socket.write(part(10));
-  for (const large of [one, two]) large.socket.write(part(800_000));
-  const left = await Promise.race([one.closed().then(() => two), two.closed().then(() => one)]);
+  for (const large of [first, second]) large.socket.write(part(800_000));
+  const survivor = await Promise.race([
+    first.closed().then(() => second),
+    second.closed().then(() => first),
+  ]);
   expect(monitor.logs.at(-1)).toContain("too many large packets are being received at once");
   expect(monitor.port.connectionCount).toBe(2);
-  left.socket.write(Buffer.alloc(100_000));
-  await until(() => monitor.server.counts.received === 4);
+  survivor.socket.write(Buffer.alloc(100_000));
+  await until(() => monitor.server.counts.packetsReceived === 4);
 });
 
 describe("the number of connections", () => {
   test("is bounded per address", async () => {
     const monitor = await start({ port: { maxConnectionsPerAddress: 2 } });
-    const [one, two] = [client(monitor), client(monitor)];
-    await Promise.all([one.connect(), two.connect()]);
-    const three = client(monitor);
-    await three.closed();
+    const [first, second] = [client(monitor), client(monitor)];
+    await Promise.all([first.connect(), second.connect()]);
+    const third = client(monitor);
+    await third.closed();
     expect(monitor.port.rejectedCount).toBe(1);
     expect(monitor.logs.at(-1)).toContain("maxClientCnxns");
-    one.socket.destroy();
+    first.socket.destroy();
     await until(() => monitor.port.connectionCount === 1);
     await client(monitor).connect();
   });
@@ -157,20 +154,20 @@ describe("the number of connections", () => {
 
 test("a full event queue pauses connections without losing requests", async () => {
   const monitor = await start({ queueCapacity: 2 });
-  const all = Array.from({ length: 20 }, () => client(monitor));
-  await Promise.all(all.map((one) => one.connect()));
-  for (const one of all) {
-    for (let xid = 1; xid <= 50; xid++) one.send(exists(xid, "/"));
+  const clients = Array.from({ length: 20 }, () => client(monitor));
+  await Promise.all(clients.map((each) => each.connect()));
+  for (const each of clients) {
+    for (let xid = 1; xid <= 50; xid++) each.send(exists(xid, "/"));
   }
-  for (const one of all) {
-    for (let xid = 1; xid <= 50; xid++) expect(xidOf(await one.packet())).toBe(xid);
+  for (const each of clients) {
+    for (let xid = 1; xid <= 50; xid++) expect(xidOf(await each.packet())).toBe(xid);
   }
 });
 
 test("responses to a client that does not read are paused", async () => {
   const monitor = await start({ limits: { pauseOutputBytes: 200_000 } });
-  const [slow, fine] = [client(monitor), client(monitor)];
-  await Promise.all([slow.connect(), fine.connect()]);
+  const [slow, healthy] = [client(monitor), client(monitor)];
+  await Promise.all([slow.connect(), healthy.connect()]);
   slow.socket.pause();
   const path = "/".padEnd(50_000, "x");
   const sync = rawPacket(1, OPCODES.sync, exists(0, path).subarray(8));
@@ -178,8 +175,8 @@ test("responses to a client that does not read are paused", async () => {
   for (let count = 0; count < COUNT; count++) slow.send(sync);
   await until(() => [...monitor.server.clients.values()].some(({ isPaused }) => isPaused));
   expect(monitor.server.unsentBytes).toBeLessThan(1_000_000);
-  fine.send(exists(1, "/"));
-  expect(xidOf(await fine.packet())).toBe(1);
+  healthy.send(exists(1, "/"));
+  expect(xidOf(await healthy.packet())).toBe(1);
   slow.socket.resume();
   for (let count = 0; count < COUNT; count++) {
     expect((await slow.packet()).byteLength).toBe(16 + 4 + path.length);
@@ -188,13 +185,13 @@ test("responses to a client that does not read are paused", async () => {
 
 test("a reset connection is released, and closing the port closes all connections", async () => {
   const monitor = await start();
-  const [one, two] = [client(monitor), client(monitor)];
-  await Promise.all([one.connect(), two.connect()]);
-  one.socket.resetAndDestroy();
-  const port: ClientPort = monitor.port;
+  const [first, second] = [client(monitor), client(monitor)];
+  await Promise.all([first.connect(), second.connect()]);
+  first.socket.resetAndDestroy();
+  const { port } = monitor;
   await until(() => port.connectionCount === 1 && monitor.server.clients.size === 1);
   await monitor.close();
-  await two.closed();
+  await second.closed();
   expect(port.connectionCount).toBe(0);
 });
 

@@ -179,7 +179,7 @@ describe("a running monitor", () => {
   test("releases its ports and store on shutdown", async () => {
     const { port } = await run();
     await shutdown.close();
-    expect(shutdown.open).toEqual([]);
+    expect(shutdown.openComponents).toEqual([]);
     const refused = new Promise((resolve) => {
       createConnection(port, "127.0.0.1").once("error", resolve);
     });

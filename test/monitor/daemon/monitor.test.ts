@@ -1,4 +1,5 @@
 /** Tests of the Monitor class: startup, peer messages and shutdown. */
+
 import { describe, expect, test } from "vitest";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { peerName } from "../../../cluster/base/ids.ts";
@@ -10,14 +11,8 @@ import type { MonitorMessage } from "../../../monitor/message/registry.ts";
 import { encodeSnapshotChunk } from "../../../monitor/message/registry.ts";
 import { DEFAULT_SETTINGS } from "../../../monitor/tree/settings.ts";
 import { Scheduler } from "../../sim/engine/scheduler.ts";
-
-interface MonitorFixture {
-  readonly monitor: Monitor;
-  readonly handler: TransportHandler<MonitorMessage>;
-  readonly sent: { to: string; type: string }[];
-  readonly failures: unknown[];
-  run(ms: number): Promise<void>;
-}
+import { virtualClock } from "../../support/virtual-clock.ts";
+import { hello } from "../paxos/builders.ts";
 
 const CONTEXT = { signal: new AbortController().signal, deadlineMs: 0 };
 const EMPTY = new Uint8Array(0);
@@ -26,17 +21,12 @@ async function start(
   members: readonly number[],
   store = new MemoryStore(),
   scheduler = new Scheduler(),
-): Promise<MonitorFixture> {
+) {
   const sent: { to: string; type: string }[] = [];
   const failures: unknown[] = [];
   let handler: TransportHandler<MonitorMessage> | undefined;
   let random = 0;
-  const clock = {
-    nowMs: () => scheduler.nowMs,
-    wallMs: () => scheduler.nowMs + 1_700_000_000_000,
-    after: (delayMs: number, callback: () => void) => scheduler.after(delayMs, callback),
-    soon: (callback: () => void) => void scheduler.after(0, callback),
-  };
+  const clock = virtualClock(scheduler);
   const monitor = await Monitor.start({
     self: 1,
     members,
@@ -47,8 +37,8 @@ async function start(
       random += 1;
       return random;
     },
-    attach: (given) => {
-      handler = given;
+    attach: (attachedHandler) => {
+      handler = attachedHandler;
       return {
         self: monitorName(1),
         route: () => {},
@@ -84,21 +74,8 @@ describe("a monitor's peer name", () => {
   });
 });
 
-/** A hello from a member of an existing ensemble. */
-const HELLO = {
-  type: "hello",
-  members: [1, 2, 3],
-  incarnation: 5,
-  replyTo: 0,
-  helloSeq: 1,
-  peerIncarnation: 0,
-  memberState: "acceptor",
-  ensembleId: 9,
-  promise: { round: 1, node: 2 },
-  last: 7,
-  commit: 7,
-  isLeader: true,
-} as const;
+/** A hello from the leader of an existing ensemble. */
+const HELLO = hello({ promise: { round: 1, node: 2 }, last: 7, commit: 7, isLeader: true });
 
 describe("Monitor", () => {
   test("serves when standalone, and recovers its state after a restart", async () => {
@@ -109,11 +86,11 @@ describe("Monitor", () => {
     expect(monitor.whyNotServing).toBeUndefined();
     const { epoch } = monitor.state.stateMachine.tree;
     await Promise.all([monitor.close(), run(2_000)]);
-    const again = await start([1], store, scheduler);
-    expect(again.monitor.state.stateMachine.tree.epoch).toBe(epoch);
-    await again.run(2_000);
-    expect(again.monitor.state.stateMachine.tree.epoch).toBeGreaterThan(epoch);
-    expect([...failures, ...again.failures]).toEqual([]);
+    const restarted = await start([1], store, scheduler);
+    expect(restarted.monitor.state.stateMachine.tree.epoch).toBe(epoch);
+    await restarted.run(2_000);
+    expect(restarted.monitor.state.stateMachine.tree.epoch).toBeGreaterThan(epoch);
+    expect([...failures, ...restarted.failures]).toEqual([]);
   });
 
   test("refuses to restart with other members than it joined with", async () => {
@@ -140,23 +117,23 @@ describe("Monitor", () => {
   test("ignores messages from peers that are not monitors", async () => {
     const { monitor, handler, run } = await start([1]);
     await run(2_000);
-    const before = monitor.state.replica.consensus.leaderContactMs;
-    const message = { type: "touched", sessions: [1] } as const;
+    const before = monitor.state.replica.consensus.leaderContactAtMs;
+    const message = { type: "touchSessions", sessions: [1] } as const;
     expect(handler.receive({ from: peerName("osd.3"), message, payload: EMPTY })).toBeUndefined();
     await run(100);
-    expect(monitor.state.replica.consensus.leaderContactMs).toBe(before);
+    expect(monitor.state.replica.consensus.leaderContactAtMs).toBe(before);
   });
 
   test("handles only snapshot requests, and only from monitors", async () => {
     const { handler } = await start([1, 2, 3]);
-    const touched = { message: { type: "touched", sessions: [] }, payload: EMPTY } as const;
+    const touched = { message: { type: "touchSessions", sessions: [] }, payload: EMPTY } as const;
     await expect(
       handler.handleRequest({ ...touched, from: monitorName(2) }, CONTEXT),
-    ).rejects.toThrow("unsupported request type touched");
-    const message = { type: "rows", transfer: 1, index: 0, isLast: false } as const;
+    ).rejects.toThrow("unsupported request type touchSessions");
+    const message = { type: "snapshotChunk", transfer: 1, index: 0, isLast: false } as const;
     const fromOsd = { message, payload: EMPTY, from: peerName("osd.1") };
     await expect(handler.handleRequest(fromOsd, CONTEXT)).rejects.toThrow(
-      "unsupported request type rows",
+      "unsupported request type snapshotChunk",
     );
   });
 
@@ -164,7 +141,7 @@ describe("Monitor", () => {
     const { handler, run } = await start([1, 2, 3]);
     void handler.receive({ from: monitorName(2), message: HELLO, payload: EMPTY });
     const chunk = (index: number) => ({
-      message: { type: "rows", transfer: 4, index, isLast: false } as const,
+      message: { type: "snapshotChunk", transfer: 4, index, isLast: false } as const,
       payload: encodeSnapshotChunk([]),
       from: monitorName(2),
     });
@@ -181,7 +158,7 @@ describe("Monitor", () => {
     const { handler, run, failures } = await start([1, 2, 3]);
     void handler.receive({ from: monitorName(2), message: HELLO, payload: EMPTY });
     const entries = [{ round: 1, size: 1 }];
-    const message = { type: "chosen", prev: 0, commit: 1, entries } as const;
+    const message = { type: "chosen", prevSlot: 0, commit: 1, entries } as const;
     void handler.receive({ from: monitorName(2), message, payload: Uint8Array.of(3) });
     await run(100);
     expect(failures).toHaveLength(1);

@@ -42,12 +42,12 @@ test("an unresolvable name matches no address", async () => {
 });
 
 /** A fake network whose incoming connections the test triggers. */
-function scripted(has: (host: string) => Promise<boolean>, clock = FROZEN_CLOCK) {
+function createFakeNetwork(has: (host: string) => Promise<boolean>, clock = FROZEN_CLOCK) {
   const accepted: ByteStream[] = [];
-  const refused: string[] = [];
+  const rejected: string[] = [];
   const warnings: unknown[] = [];
   let accept: ((stream: ByteStream) => void) | undefined;
-  const network: StreamNetwork = {
+  const inner: StreamNetwork = {
     connect: () => Promise.reject(new Error("unexpected connect")),
     listen: (address, handler) => {
       accept = handler;
@@ -55,43 +55,45 @@ function scripted(has: (host: string) => Promise<boolean>, clock = FROZEN_CLOCK)
     },
   };
   const log: Log = { ...SILENT_LOG, warn: (_, fields) => warnings.push(fields) };
-  const guarded = restrictToKnownHosts(network, { known: { has }, log, clock });
-  const come = async (remoteAddress: string): Promise<void> => {
-    const stream = { remoteAddress, destroy: () => refused.push(remoteAddress) };
+  const network = restrictToKnownHosts(inner, { knownHosts: { has }, log, clock });
+  const connectFrom = async (remoteAddress: string): Promise<void> => {
+    const stream = { remoteAddress, destroy: () => rejected.push(remoteAddress) };
     accept?.(stream as unknown as ByteStream);
     await new Promise(setImmediate);
   };
-  return { guarded, come, accepted, refused, warnings };
+  return { network, connectFrom, accepted, rejected, warnings };
 }
 
 test("accepts a member's connection, and closes and logs any other", async () => {
-  const { guarded, come, accepted, refused, warnings } = scripted((host) =>
+  const { network, connectFrom, accepted, rejected, warnings } = createFakeNetwork((host) =>
     Promise.resolve(host === "10.0.0.1"),
   );
-  await guarded.listen("0.0.0.0:1", (stream) => accepted.push(stream));
-  await come("10.0.0.1:5000");
-  await come("10.0.0.2:5000");
+  await network.listen("0.0.0.0:1", (stream) => accepted.push(stream));
+  await connectFrom("10.0.0.1:5000");
+  await connectFrom("10.0.0.2:5000");
   expect(accepted.map(({ remoteAddress }) => remoteAddress)).toEqual(["10.0.0.1:5000"]);
-  expect(refused).toEqual(["10.0.0.2:5000"]);
+  expect(rejected).toEqual(["10.0.0.2:5000"]);
   expect(warnings).toEqual([{ host: "10.0.0.2", notLogged: 0 }]);
 });
 
 test("rejects a connection if the lookup fails", async () => {
-  const { guarded, come, accepted, refused } = scripted(() => Promise.reject(new Error("no DNS")));
-  await guarded.listen("0.0.0.0:1", (stream) => accepted.push(stream));
-  await come("10.0.0.1:5000");
-  expect({ accepted, refused }).toEqual({ accepted: [], refused: ["10.0.0.1:5000"] });
+  const { network, connectFrom, accepted, rejected } = createFakeNetwork(() =>
+    Promise.reject(new Error("no DNS")),
+  );
+  await network.listen("0.0.0.0:1", (stream) => accepted.push(stream));
+  await connectFrom("10.0.0.1:5000");
+  expect({ accepted, rejected }).toEqual({ accepted: [], rejected: ["10.0.0.1:5000"] });
 });
 
 test("rate-limits the rejection warnings", async () => {
   let nowMs = 0;
-  const { guarded, come, warnings } = scripted(() => Promise.resolve(false), {
+  const { network, connectFrom, warnings } = createFakeNetwork(() => Promise.resolve(false), {
     nowMs: () => nowMs,
   });
-  await guarded.listen("0.0.0.0:1", () => {});
-  for (let count = 0; count < 10; count++) await come("10.0.0.2:5000");
+  await network.listen("0.0.0.0:1", () => {});
+  for (let count = 0; count < 10; count++) await connectFrom("10.0.0.2:5000");
   nowMs += 1_000;
-  await come("10.0.0.3:5000");
+  await connectFrom("10.0.0.3:5000");
   expect(warnings).toEqual([
     { host: "10.0.0.2", notLogged: 0 },
     { host: "10.0.0.3", notLogged: 9 },

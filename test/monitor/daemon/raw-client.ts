@@ -1,13 +1,12 @@
 /** A raw socket client that buffers its input and waits for complete packets. */
+
 import { connect, type Socket } from "node:net";
 import { parseAddress } from "../../../cluster/net/tcp.ts";
-import { encode } from "../../../cluster/wire/codec.ts";
 import { PacketDecoder } from "../../../cluster/zookeeper/protocol/packets.ts";
-import { connectRequest } from "../../../cluster/zookeeper/protocol/records.ts";
+import { connectPacket } from "../zookeeper/server-fixture.ts";
 
 export class RawClient {
   readonly socket: Socket;
-  readonly packets: Uint8Array[] = [];
   text = "";
   isClosed = false;
   readonly #decoder = new PacketDecoder(1 << 26);
@@ -36,16 +35,7 @@ export class RawClient {
   }
 
   connect(): Promise<Uint8Array> {
-    this.send(
-      encode(connectRequest, {
-        protocolVersion: 0,
-        lastZxidSeen: 0,
-        timeOut: 10_000,
-        sessionId: 0n,
-        passwd: new Uint8Array(16),
-        readOnly: false,
-      }),
-    );
+    this.send(connectPacket());
     return this.packet();
   }
 
@@ -55,15 +45,15 @@ export class RawClient {
       const packet = this.#decoder.next();
       if (packet !== undefined) return packet;
       if (this.isClosed) throw new Error("the connection is closed");
-      await this.#change();
+      await this.#waitForChange();
     }
   }
 
   async closed(): Promise<void> {
-    while (!this.isClosed) await this.#change();
+    while (!this.isClosed) await this.#waitForChange();
   }
 
-  #change(): Promise<void> {
+  #waitForChange(): Promise<void> {
     return new Promise((resolve) => {
       this.#wake = resolve;
     });

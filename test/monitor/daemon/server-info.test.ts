@@ -1,12 +1,10 @@
-import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
+import { mkdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { beforeEach, describe, expect, test } from "vitest";
 import { Metrics } from "../../../cluster/runtime/metrics.ts";
+import { OPEN_ACL } from "../../../cluster/zookeeper/protocol/acl.ts";
 import { parseZooCfg } from "../../../monitor/config/zoo-cfg.ts";
-import { createMonitor } from "../../../monitor/core/monitor-core.ts";
 import type { MonitorState } from "../../../monitor/core/monitor-state.ts";
-import { TreeStateMachine } from "../../../monitor/core/tree-state-machine.ts";
 import {
   capConnections,
   RESERVED_FILE_DESCRIPTORS,
@@ -14,91 +12,29 @@ import {
 } from "../../../monitor/daemon/client-port.ts";
 import { ServerInfoCollector } from "../../../monitor/daemon/server-info.ts";
 import { addServerMetrics } from "../../../monitor/daemon/server-metrics.ts";
-import { createConsensus } from "../../../monitor/paxos/state.ts";
-import { createReplica } from "../../../monitor/replica/replica.ts";
-import { DEFAULT_SETTINGS } from "../../../monitor/tree/settings.ts";
-import { createServer } from "../../../monitor/zookeeper/server-state.ts";
-import { SessionTracker } from "../../../monitor/zookeeper/session-tracker.ts";
+import { becomeLeader } from "../../../monitor/paxos/leader.ts";
+import { type LeaderRole, progressOf } from "../../../monitor/paxos/state.ts";
+import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { CoreFixture } from "../core/core-fixture.ts";
 import { runCommand } from "../zookeeper/command-helpers.ts";
-import { OPEN_ACL, ServerFixture } from "../zookeeper/server-fixture.ts";
-
-function monitor(members: readonly number[]): MonitorState {
-  const machine = new TreeStateMachine();
-  const consensus = createConsensus({
-    self: 1,
-    members,
-    incarnation: 10,
-    seed: 20,
-    newEnsembleId: 30,
-    recovered: { identity: undefined, promise: undefined, entries: [], applied: 0 },
-    nowMs: 0,
-  });
-  const replica = createReplica({
-    consensus,
-    stateMachine: machine,
-    generation: 0,
-    nextGeneration: 1,
-    wallOffsetMs: 0,
-    nowMs: 0,
-  });
-  const options = {
-    server: 1,
-    tree: machine.tree,
-    minSessionTimeoutMs: 4_000,
-    maxSessionTimeoutMs: 40_000,
-    commandWhitelist: new Set(["*"]),
-  };
-  return createMonitor({
-    replica,
-    stateMachine: machine,
-    server: createServer(options, 0),
-    tracker: new SessionTracker(),
-    settings: DEFAULT_SETTINGS,
-    quorumLeaseMs: 1_000,
-    reapIntervalMs: 60_000,
-    syncSeed: 1,
-    nowMs: 0,
-  });
-}
+import { ServerFixture } from "../zookeeper/server-fixture.ts";
 
 /** Makes the monitor the leader of `round`, with followers at the given match slots. */
 function makeLeader(state: MonitorState, round: number, matches: readonly number[]): void {
-  const followers = matches.map((match, index) => {
-    const progress = {
-      match,
-      next: match + 1,
-      lastProgressMs: 0,
-      resendMs: 300,
-      rewoundMs: 0,
-      rewoundTo: 0,
-      sentCommit: 0,
-      echoMs: 0,
-    };
-    return [index + 2, progress] as const;
-  });
-  state.replica.consensus.role = {
-    type: "leader",
-    round,
-    quorumCheckFromMs: 0,
-    durableTo: 0,
-    followers: new Map(followers),
-    sequence: 0,
-    heartbeats: [],
-    heartbeatDueMs: 0,
-    confirmedSequence: 0,
-    quorumConfirmedMs: 0,
-  };
+  const { consensus } = state.replica;
+  becomeLeader(consensus, { round, preparedAtMs: 0, values: [new Uint8Array(10)] }, 0, []);
+  const role = consensus.role as LeaderRole;
+  for (const [index, match] of matches.entries()) progressOf(role, index + 2).match = match;
   state.leaderEpoch = round;
 }
 
 describe("server info", () => {
   let directory: string;
   let nowMs: number;
-  beforeEach(async () => {
+  beforeEach(() => {
     nowMs = 1_000;
-    directory = await mkdtemp(join(tmpdir(), "kelp-server-info-"));
+    directory = temporaryDirectory();
   });
-  afterEach(() => rm(directory, { recursive: true }));
 
   function createCollector(state: MonitorState): ServerInfoCollector {
     const text = `dataDir=/nowhere\nkelp.dataDir=${directory}\nclientPort=2181`;
@@ -115,7 +51,7 @@ describe("server info", () => {
   }
 
   test("starts the version with the emulated ZooKeeper version", () => {
-    expect(createCollector(monitor([1])).collect()).toMatchObject({
+    expect(createCollector(new CoreFixture([1]).state).collect()).toMatchObject({
       version: expect.stringMatching(/^3\.8\.0-kelp-1\.2\.3, built on /),
       memberId: 1,
       maxOpenFiles: 1_024,
@@ -125,16 +61,15 @@ describe("server info", () => {
   });
 
   test("reports the mode as standalone, leader or follower", () => {
-    expect(createCollector(monitor([1])).collect().mode).toBe("standalone");
-    const state = monitor([1, 2, 3]);
+    expect(createCollector(new CoreFixture([1]).state).collect().mode).toBe("standalone");
+    const state = new CoreFixture([1, 2, 3]).state;
     expect(createCollector(state).collect()).toMatchObject({ mode: "follower", leader: undefined });
     makeLeader(state, 4, [0, 0]);
     expect(createCollector(state).collect().mode).toBe("leader");
   });
 
   test("counts followers and synced followers", () => {
-    const state = monitor([1, 2, 3]);
-    state.replica.consensus.log.put(1, { round: 4, value: new Uint8Array(10) });
+    const state = new CoreFixture([1, 2, 3]).state;
     makeLeader(state, 4, [1, 0]);
     expect(createCollector(state).collect().leader).toMatchObject({
       followerCount: 1,
@@ -143,19 +78,19 @@ describe("server info", () => {
   });
 
   test("restarts the leader uptime with each round", () => {
-    const state = monitor([1, 2, 3]);
+    const state = new CoreFixture([1, 2, 3]).state;
     const collector = createCollector(state);
     makeLeader(state, 4, []);
-    expect(collector.collect().leader?.sinceMs).toBe(1_000);
+    expect(collector.collect().leader?.electedAtMs).toBe(1_000);
     nowMs = 2_000;
-    expect(collector.collect().leader?.sinceMs).toBe(1_000);
+    expect(collector.collect().leader?.electedAtMs).toBe(1_000);
     makeLeader(state, 5, []);
-    expect(collector.collect().leader?.sinceMs).toBe(2_000);
+    expect(collector.collect().leader?.electedAtMs).toBe(2_000);
   });
 
   test("samples disk usage and open files periodically", async () => {
     await writeFile(join(directory, "file"), "12345");
-    const collector = createCollector(monitor([1]));
+    const collector = createCollector(new CoreFixture([1]).state);
     expect(collector.collect().dataBytes).toBe(0);
     await expect.poll(() => collector.collect().dataBytes).toBe(5);
     expect(collector.collect().openFileCount).toBeGreaterThan(0);
@@ -166,7 +101,7 @@ describe("server info", () => {
   });
 
   test("reports size 0 for a missing directory", async () => {
-    const collector = createCollector(monitor([1]));
+    const collector = createCollector(new CoreFixture([1]).state);
     await rm(directory, { recursive: true });
     collector.collect();
     await expect.poll(() => collector.collect().openFileCount).toBeGreaterThan(0);
@@ -213,26 +148,22 @@ describe("server metrics", () => {
 });
 
 describe("the open file limit", () => {
-  let directory: string;
-  beforeEach(async () => {
-    directory = await mkdtemp(join(tmpdir(), "kelp-open-files-"));
-  });
-  afterEach(() => rm(directory, { recursive: true }));
-
-  const HEAD = "Limit                     Soft Limit           Hard Limit           Units     \n";
-  const BEFORE = "Max processes             31                   31                   processes \n";
+  const HEADER_LINE =
+    "Limit                     Soft Limit           Hard Limit           Units     \n";
+  const PROCESSES_LINE =
+    "Max processes             31                   31                   processes \n";
 
   test.each([
     ["1024                 4096                 files     \n", 1024],
     ["unlimited            unlimited            files     \n", undefined],
   ] as const)("reads the soft open file limit: %s", async (limits, expected) => {
-    const path = join(directory, "limits");
-    await writeFile(path, `${HEAD}${BEFORE}Max open files            ${limits}`);
+    const path = join(temporaryDirectory(), "limits");
+    await writeFile(path, `${HEADER_LINE}${PROCESSES_LINE}Max open files            ${limits}`);
     expect(await readMaxOpenFiles(path)).toBe(expected);
   });
 
   test("reports no limit if the limits file is missing", async () => {
-    expect(await readMaxOpenFiles(join(directory, "none"))).toBeUndefined();
+    expect(await readMaxOpenFiles(join(temporaryDirectory(), "none"))).toBeUndefined();
   });
 
   test.each([

@@ -2,6 +2,7 @@
  * A standalone server without Paxos or persistence: the server core in a real loop behind a real
  * port. Forwarded entries are applied in the same step.
  */
+
 import { randomBytes } from "node:crypto";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
@@ -14,7 +15,6 @@ import { ClientPort, type ClientPortOptions } from "../../../monitor/daemon/clie
 import type { Entry } from "../../../monitor/tree/batch.ts";
 import { applyBatch, applyEntry, createTree } from "../../../monitor/tree/tree.ts";
 import { onEntryApplied } from "../../../monitor/zookeeper/applied.ts";
-import type { ServerInfo } from "../../../monitor/zookeeper/four-letter-commands.ts";
 import { type ServerEvent, stepServer } from "../../../monitor/zookeeper/server-core.ts";
 import type { ClientEffect, ServerEffect } from "../../../monitor/zookeeper/server-state.ts";
 import {
@@ -22,12 +22,14 @@ import {
   type ServerLimits,
   type ServerState,
 } from "../../../monitor/zookeeper/server-state.ts";
+import { serverInfo } from "../zookeeper/command-helpers.ts";
+
+const CFG = parseZooCfg({ path: "zoo.cfg", text: "dataDir=/data\ntickTime=2000\nclientPort=2181" });
 
 export interface SingleMonitorOptions {
   readonly limits?: Partial<ServerLimits>;
   readonly port?: Partial<ClientPortOptions>;
   readonly queueCapacity?: number;
-  readonly address?: string;
 }
 
 export interface SingleMonitor {
@@ -45,7 +47,7 @@ export async function startSingleMonitor(
   const tree = createTree();
   const server = createServer(
     {
-      server: 1,
+      serverId: 1,
       tree,
       minSessionTimeoutMs: 4_000,
       maxSessionTimeoutMs: 40_000,
@@ -65,16 +67,16 @@ export async function startSingleMonitor(
     return stepServer(server, { type: "applied" }, nowMs);
   };
   const step = (_: ServerState, event: ServerEvent | Tick, nowMs: number): ClientEffect[] => {
-    const done: ClientEffect[] = [];
-    const todo = [...stepServer(server, event, nowMs)];
-    for (let effect = todo.shift(); effect !== undefined; effect = todo.shift()) {
-      if (effect.type === "forward") todo.push(...apply(effect.entries, nowMs));
+    const clientEffects: ClientEffect[] = [];
+    const queue = [...stepServer(server, event, nowMs)];
+    for (let effect = queue.shift(); effect !== undefined; effect = queue.shift()) {
+      if (effect.type === "forward") queue.push(...apply(effect.entries, nowMs));
       else if (effect.type === "sync") {
-        todo.push(...stepServer(server, { type: "syncDone", tag: effect.tag }, nowMs));
+        queue.push(...stepServer(server, { type: "syncDone", syncId: effect.syncId }, nowMs));
       } else if (effect.type === "log") logs.push(effect.message);
-      else done.push(effect);
+      else clientEffects.push(effect);
     }
-    return done;
+    return clientEffects;
   };
   const loop = new Loop<ServerState, ServerEvent, ClientEffect>({
     state: server,
@@ -96,12 +98,17 @@ export async function startSingleMonitor(
     maxConnections: 0,
     submit: (event) => loop.submit(event),
     waitForCapacity: () => loop.waitForCapacity(),
-    serverInfo: () => fakeServerInfo(port.rejectedCount),
+    serverInfo: () =>
+      serverInfo({
+        cfg: CFG,
+        wallMs: Math.floor(clock.wallMs()),
+        rejectedCount: port.rejectedCount,
+      }),
     randomBytes,
     ...options.port,
   });
   loop.start();
-  const address = await port.listen(options.address ?? "127.0.0.1:0");
+  const address = await port.listen("127.0.0.1:0");
   return {
     address,
     port,
@@ -111,29 +118,5 @@ export async function startSingleMonitor(
       await port.close();
       loop.stop();
     },
-  };
-}
-
-function fakeServerInfo(rejectedCount = 0): ServerInfo {
-  const cfg = parseZooCfg({
-    path: "zoo.cfg",
-    text: "dataDir=/data\ntickTime=2000\nclientPort=2181",
-  });
-  return {
-    version: "3.8.0-kelp-0.1.0, built on 2026-11-25 10:00 UTC",
-    mode: "standalone",
-    wallMs: Math.floor(realClock.wallMs()),
-    environment: [
-      ["zookeeper.version", "3.8.0-kelp-0.1.0, built on 2026-11-25 10:00 UTC"],
-      ["host.name", "localhost"],
-    ],
-    cfg,
-    memberId: 0,
-    client: { host: "0.0.0.0", port: 2181 },
-    dataBytes: 10,
-    logBytes: 20,
-    openFileCount: 30,
-    maxOpenFiles: 40,
-    rejectedCount,
   };
 }

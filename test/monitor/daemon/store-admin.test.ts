@@ -10,9 +10,9 @@ import { DEFAULT_SETTINGS } from "../../../monitor/tree/settings.ts";
 import { temporaryDirectory } from "../../support/temporary-directory.ts";
 
 /** Version 1 record of mon.3, an acceptor. */
-const V1 = readIdentity(Buffer.from("0102010000000000000300000002", "hex"));
+const V1_IDENTITY = readIdentity(Buffer.from("0102010000000000000300000002", "hex"));
 const CONFIG = utf8("server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\nversion=0");
-const MEMBER = { ...V1, members: [1, 2, 3] };
+const MEMBER = { ...V1_IDENTITY, members: [1, 2, 3] };
 
 /** Returns the identity that was written, if any. */
 async function verify(identity: Identity | undefined, members: number[], forceStandalone = false) {
@@ -24,12 +24,12 @@ async function verify(identity: Identity | undefined, members: number[], forceSt
 }
 
 test("a version 1 store takes its members from /zookeeper/config", async () => {
-  await expect(verify(V1, [3])).rejects.toThrow("members 1, 2, 3, but zoo.cfg lists 3");
-  expect(await verify(V1, [1, 2, 3])).toEqual(MEMBER);
+  await expect(verify(V1_IDENTITY, [3])).rejects.toThrow("members 1, 2, 3, but zoo.cfg lists 3");
+  expect(await verify(V1_IDENTITY, [1, 2, 3])).toEqual(MEMBER);
 });
 
 test("--force-standalone records the monitor as the only member", async () => {
-  expect(await verify(MEMBER, [3], true)).toEqual({ ...V1, members: [3] });
+  expect(await verify(MEMBER, [3], true)).toEqual({ ...V1_IDENTITY, members: [3] });
 });
 
 test.each<[string, Identity | undefined, number[]]>([
@@ -52,12 +52,12 @@ test("setting a store aside renames its directory and keeps all its data", async
   const put = { type: "put", key: Uint8Array.of(1), value: Uint8Array.of(2) } as const;
   await store.batch([put], { durable: true });
   await store.close();
-  const aside = await setStoreAside(`${directory}/`);
-  expect(aside).toBe(`${directory}.set-aside-1`);
+  const newPath = await setStoreAside(`${directory}/`);
+  expect(newPath).toBe(`${directory}.set-aside-1`);
   expect(await readdir(parent)).toEqual(["kelp.set-aside-1"]);
-  const again = await openLevelStore({ directory: `${directory}.set-aside-1` });
-  expect([...((await again.get(Uint8Array.of(1))) ?? [])]).toEqual([2]);
-  await again.close();
+  const reopened = await openLevelStore({ directory: `${directory}.set-aside-1` });
+  expect([...((await reopened.get(Uint8Array.of(1))) ?? [])]).toEqual([2]);
+  await reopened.close();
 });
 
 test("setting aside does not overwrite an earlier store", async () => {
@@ -81,6 +81,6 @@ test("a store in use is not set aside", async () => {
 test("a corrupt store can be set aside", async () => {
   await mkdir(directory);
   await writeFile(join(directory, "CURRENT"), "nonsense");
-  const aside = await setStoreAside(directory);
-  expect(await readFile(join(aside ?? "", "CURRENT"), "utf8")).toBe("nonsense");
+  const newPath = await setStoreAside(directory);
+  expect(await readFile(join(newPath ?? "", "CURRENT"), "utf8")).toBe("nonsense");
 });

@@ -1,6 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import type { ConsensusMessage, NodeId } from "../../../monitor/paxos/state.ts";
+import { heartbeat } from "./builders.ts";
 import { type ScriptedEnsemble, withLeader } from "./scripted-ensemble.ts";
 
 /** Delivers a message to member 3. Returns its responses before and after its disk syncs. */
@@ -16,16 +17,21 @@ function deliverTo3(
   const takeResponses = () =>
     cluster
       .lose({ from: 3 })
-      .map((flight) => flight.message)
+      .map((envelope) => envelope.message)
       .filter(({ type }) => type !== "hello");
   const beforeSync = takeResponses();
   cluster.sync(3);
   const afterSync = takeResponses();
-  return { atOnce: beforeSync, durably: afterSync };
+  return { beforeSync, afterSync };
 }
 
-function accept(round: number, prev: number, commit: number, ...sizes: number[]): ConsensusMessage {
-  return { type: "accept", round, prev, commit, sizes };
+function accept(
+  round: number,
+  prevSlot: number,
+  commit: number,
+  ...sizes: number[]
+): ConsensusMessage {
+  return { type: "accept", round, prevSlot, commit, sizes };
 }
 
 function prepare(round: number, commit: number): ConsensusMessage {
@@ -33,7 +39,7 @@ function prepare(round: number, commit: number): ConsensusMessage {
 }
 
 describe("an acceptor that promised round 5 to member 2", () => {
-  function promised(): ScriptedEnsemble {
+  function withPromise(): ScriptedEnsemble {
     const cluster = withLeader();
     deliverTo3(cluster, 2, prepare(5, 1));
     expect(cluster.state(3).promise).toEqual({ round: 5, node: 2 });
@@ -46,96 +52,73 @@ describe("an acceptor that promised round 5 to member 2", () => {
     ["a prepare of round 4", 1, prepare(4, 1), []],
     ["a prepare of round 5 from another member", 1, prepare(5, 1), []],
   ])("refuses %s", (_what, from, message, values) => {
-    const cluster = promised();
-    const before = cluster.logOf(3);
-    const { atOnce: beforeSync, durably: afterSync } = deliverTo3(
-      cluster,
-      from,
-      message,
-      ...values,
-    );
+    const cluster = withPromise();
+    const logBefore = cluster.logOf(3);
+    const { beforeSync, afterSync } = deliverTo3(cluster, from, message, ...values);
     const { round } = message as { round: number };
-    expect(beforeSync).toEqual([{ type: "refused", round, promised: 5, commit: 1 }]);
+    expect(beforeSync).toEqual([{ type: "nack", round, promisedRound: 5, commit: 1 }]);
     expect(afterSync).toEqual([]);
-    expect(cluster.logOf(3)).toEqual(before);
+    expect(cluster.logOf(3)).toEqual(logBefore);
     expect(cluster.state(3).promise).toEqual({ round: 5, node: 2 });
   });
 
   test("repeats the promise to the same candidate", () => {
-    const { durably: afterSync } = deliverTo3(promised(), 2, prepare(5, 1));
+    const { afterSync } = deliverTo3(withPromise(), 2, prepare(5, 1));
     expect(afterSync).toEqual([
-      { type: "promised", round: 5, incarnation: 77, commit: 1, accepted: [] },
+      { type: "promise", round: 5, incarnation: 77, commit: 1, accepted: [] },
     ]);
   });
 
   test("promises a higher round to another candidate", () => {
-    const cluster = promised();
-    expect(deliverTo3(cluster, 1, prepare(6, 1)).durably).toMatchObject([
-      { type: "promised", round: 6 },
+    const cluster = withPromise();
+    expect(deliverTo3(cluster, 1, prepare(6, 1)).afterSync).toMatchObject([
+      { type: "promise", round: 6 },
     ]);
     expect(cluster.state(3).promise).toEqual({ round: 6, node: 1 });
   });
 
   test("accepts values in round 5", () => {
-    const cluster = promised();
-    const { atOnce: beforeSync, durably: afterSync } = deliverTo3(
-      cluster,
-      2,
-      accept(5, 1, 1, 1),
-      "x",
-    );
+    const cluster = withPromise();
+    const { beforeSync, afterSync } = deliverTo3(cluster, 2, accept(5, 1, 1, 1), "x");
     expect(beforeSync).toEqual([]);
-    expect(afterSync).toMatchObject([{ type: "accepted", round: 5, to: 2, gap: false }]);
+    expect(afterSync).toMatchObject([{ type: "accepted", round: 5, upTo: 2, hasGap: false }]);
   });
 
   test("does not promise, and does not crash, if the promise would exceed the message limit", () => {
-    const cluster = promised();
+    const cluster = withPromise();
     const { log } = cluster.state(3);
     for (const slot of [2, 3]) log.put(slot, { round: 5, value: new Uint8Array(9 << 20) });
-    expect(deliverTo3(cluster, 1, prepare(6, 1))).toEqual({ atOnce: [], durably: [] });
+    expect(deliverTo3(cluster, 1, prepare(6, 1))).toEqual({ beforeSync: [], afterSync: [] });
     expect(cluster.state(3).promise).toEqual({ round: 5, node: 2 });
     log.put(3, { round: 5, value: new Uint8Array(6 << 20) });
-    expect(deliverTo3(cluster, 1, prepare(7, 1)).durably).toMatchObject([
-      { type: "promised", round: 7 },
+    expect(deliverTo3(cluster, 1, prepare(7, 1)).afterSync).toMatchObject([
+      { type: "promise", round: 7 },
     ]);
   });
 
   test("keeps the promise across a restart", () => {
-    const cluster = promised();
+    const cluster = withPromise();
     cluster.restart(3);
     expect(cluster.state(3).promise).toEqual({ round: 5, node: 2 });
   });
 
   test("sends no promise before it is durable, so a crash may lose it", () => {
     const cluster = withLeader();
-    cluster.deliverMessage({ from: 2, to: 3, message: prepare(5, 1), payload: new Uint8Array(0) });
-    expect(cluster.pending({ type: "promised" })).toEqual([]);
+    cluster.deliverMessage({ from: 2, to: 3, message: prepare(5, 1) });
+    expect(cluster.pending({ type: "promise" })).toEqual([]);
     cluster.restart(3);
     expect(cluster.state(3).promise.round).toBe(1);
   });
 });
 
-function heartbeat(round: number, more: Partial<ConsensusMessage & { type: "heartbeat" }> = {}) {
-  const rest = {
-    sequence: 1,
-    incarnation: 0,
-    commit: 0,
-    quorumAgeMs: 0,
-    echoMs: 0,
-    slot: 0,
-    digest: 0,
-  };
-  return { type: "heartbeat", round, ...rest, ...more } as const;
-}
-
 describe("an acceptor", () => {
   test("promises all entries accepted after the candidate's commit index", () => {
     const cluster = withLeader();
     deliverTo3(cluster, 1, accept(1, 1, 1, 1, 2), "x", "yy");
-    const { durably: afterSync } = deliverTo3(cluster, 2, prepare(4, 1));
+    const { afterSync } = deliverTo3(cluster, 2, prepare(4, 1));
     expect(afterSync).toEqual([
       {
-        type: "promised",
+        type: "promise",
         round: 4,
         incarnation: 77,
         commit: 1,
@@ -149,26 +132,26 @@ describe("an acceptor", () => {
 
   test("refuses a candidate whose commit index is behind", () => {
     const cluster = withLeader();
-    const { atOnce: beforeSync } = deliverTo3(cluster, 2, prepare(4, 0));
-    expect(beforeSync).toEqual([{ type: "refused", round: 4, promised: 1, commit: 1 }]);
+    const { beforeSync } = deliverTo3(cluster, 2, prepare(4, 0));
+    expect(beforeSync).toEqual([{ type: "nack", round: 4, promisedRound: 1, commit: 1 }]);
     expect(cluster.state(3).promise.round).toBe(1);
   });
 
   test("reports a gap and accepts nothing after it", () => {
     const cluster = withLeader();
-    const { durably: afterSync } = deliverTo3(cluster, 1, accept(1, 2, 1, 1), "z");
-    expect(afterSync).toMatchObject([{ type: "accepted", to: 1, gap: true }]);
+    const { afterSync } = deliverTo3(cluster, 1, accept(1, 2, 1, 1), "z");
+    expect(afterSync).toMatchObject([{ type: "accepted", upTo: 1, hasGap: true }]);
     expect(cluster.logOf(3)).toHaveLength(1);
   });
 
   test("handles overlapping and duplicate accepts idempotently", () => {
     const cluster = withLeader();
     deliverTo3(cluster, 1, accept(1, 1, 1, 1), "x");
-    expect(deliverTo3(cluster, 1, accept(1, 1, 1, 1, 1), "x", "y").durably).toMatchObject([
-      { to: 3 },
+    expect(deliverTo3(cluster, 1, accept(1, 1, 1, 1, 1), "x", "y").afterSync).toMatchObject([
+      { upTo: 3 },
     ]);
-    expect(deliverTo3(cluster, 1, accept(1, 1, 1, 1, 1), "x", "y").durably).toMatchObject([
-      { to: 3 },
+    expect(deliverTo3(cluster, 1, accept(1, 1, 1, 1, 1), "x", "y").afterSync).toMatchObject([
+      { upTo: 3 },
     ]);
     expect(cluster.logOf(3).slice(1)).toEqual(["x@1", "y@1"]);
   });
@@ -176,8 +159,8 @@ describe("an acceptor", () => {
   test("accepts a new round's values only from the commit index onwards", () => {
     const cluster = withLeader();
     deliverTo3(cluster, 1, accept(1, 1, 1, 1, 1), "x", "y");
-    const { durably: afterSync } = deliverTo3(cluster, 2, accept(2, 3, 1, 1), "z");
-    expect(afterSync).toMatchObject([{ round: 2, to: 1, gap: true }]);
+    const { afterSync } = deliverTo3(cluster, 2, accept(2, 3, 1, 1), "z");
+    expect(afterSync).toMatchObject([{ round: 2, upTo: 1, hasGap: true }]);
   });
 
   test("advances the commit index only over values accepted from the current leader", () => {
@@ -193,8 +176,8 @@ describe("an acceptor", () => {
   test("ignores an accept whose sizes do not match its payload", () => {
     const cluster = withLeader();
     expect(deliverTo3(cluster, 1, accept(1, 1, 1, 9), "short")).toEqual({
-      atOnce: [],
-      durably: [],
+      beforeSync: [],
+      afterSync: [],
     });
     expect(cluster.logOf(3)).toHaveLength(1);
   });
@@ -204,19 +187,19 @@ describe("an acceptor", () => {
     cluster.advanceClock(3_000);
     cluster.tick(3);
     cluster.deliver({ type: "preVote", to: 2 });
-    cluster.deliver({ type: "preVoted" });
+    cluster.deliver({ type: "preVoteReply" });
     cluster.sync(3);
     expect(cluster.state(3).role).toMatchObject({ type: "candidate", round: 2 });
-    expect(deliverTo3(cluster, 1, heartbeat(2)).atOnce).toMatchObject([
+    expect(deliverTo3(cluster, 1, heartbeat(2)).beforeSync).toMatchObject([
       { type: "heartbeatAck", round: 2 },
     ]);
     expect(cluster.state(3).role.type).toBe("follower");
     expect(cluster.state(3).promise).toEqual({ round: 2, node: 1 });
-    expect(deliverTo3(cluster, 1, accept(2, 1, 1, 1), "x").durably).toMatchObject([
-      { round: 2, to: 2 },
+    expect(deliverTo3(cluster, 1, accept(2, 1, 1, 1), "x").afterSync).toMatchObject([
+      { round: 2, upTo: 2 },
     ]);
-    expect(deliverTo3(cluster, 2, prepare(2, 1)).atOnce).toMatchObject([
-      { type: "refused", promised: 2 },
+    expect(deliverTo3(cluster, 2, prepare(2, 1)).beforeSync).toMatchObject([
+      { type: "nack", promisedRound: 2 },
     ]);
   });
 });
@@ -234,7 +217,7 @@ describe("a non-acceptor", () => {
     cluster.tick(3);
     cluster.deliverAll();
     expect(cluster.state(3).memberState).toBe("rejoining");
-    const { atOnce: beforeSync, durably: afterSync } = deliverTo3(cluster, 1, message, ...values);
+    const { beforeSync, afterSync } = deliverTo3(cluster, 1, message, ...values);
     const types = [...beforeSync, ...afterSync].map(({ type }) => type);
     expect(types).toEqual([]);
   });
@@ -245,19 +228,12 @@ describe("a follower's quorum confirmation time", () => {
     const cluster = withLeader();
     const state = cluster.state(3);
     const nowMs = cluster.clockOf(3);
-    state.quorumConfirmedMs = nowMs - 500;
-    deliverTo3(
-      cluster,
-      1,
-      heartbeat(1, { incarnation: state.incarnation, echoMs: nowMs - 90, quorumAgeMs: 110 }),
-    );
-    expect(state.quorumConfirmedMs).toBe(nowMs - 200);
-    deliverTo3(
-      cluster,
-      1,
-      heartbeat(1, { incarnation: state.incarnation, echoMs: nowMs - 90, quorumAgeMs: 400 }),
-    );
-    expect(state.quorumConfirmedMs).toBe(nowMs - 200);
+    state.quorumConfirmedAtMs = nowMs - 500;
+    const echo = { incarnation: state.incarnation, lastAckAtMs: nowMs - 90 };
+    deliverTo3(cluster, 1, heartbeat(1, { ...echo, quorumAgeMs: 110 }));
+    expect(state.quorumConfirmedAtMs).toBe(nowMs - 200);
+    deliverTo3(cluster, 1, heartbeat(1, { ...echo, quorumAgeMs: 400 }));
+    expect(state.quorumConfirmedAtMs).toBe(nowMs - 200);
   });
 
   test("ignores echoes of a previous incarnation's clock", () => {
@@ -266,10 +242,10 @@ describe("a follower's quorum confirmation time", () => {
     const previousMs = cluster.clockOf(3);
     cluster.restart(3);
     expect(cluster.clockOf(3)).toBeLessThan(previousMs);
-    deliverTo3(cluster, 1, heartbeat(1, { incarnation: previous, echoMs: previousMs }));
-    expect(cluster.state(3).quorumConfirmedMs).toBe(Number.NEGATIVE_INFINITY);
+    deliverTo3(cluster, 1, heartbeat(1, { incarnation: previous, lastAckAtMs: previousMs }));
+    expect(cluster.state(3).quorumConfirmedAtMs).toBe(Number.NEGATIVE_INFINITY);
     cluster.heartbeats(4);
-    expect(cluster.state(3).quorumConfirmedMs).toBeGreaterThan(cluster.clockOf(3) - 1_000);
+    expect(cluster.state(3).quorumConfirmedAtMs).toBeGreaterThan(cluster.clockOf(3) - 1_000);
     expect(cluster.violations).toEqual([]);
   });
 });

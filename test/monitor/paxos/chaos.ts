@@ -46,8 +46,8 @@ class Chaos {
   readonly #lossChance: number;
   readonly #duplicateChance: number;
   readonly #inOrderChance: number;
-  #wiped: NodeId | undefined;
-  #proposed = 0;
+  #wipedMember: NodeId | undefined;
+  #proposalCount = 0;
 
   constructor(prng: Prng, cluster: ScriptedEnsemble, options: ChaosOptions) {
     this.#prng = prng;
@@ -66,10 +66,14 @@ class Chaos {
     else if (choice < 800) cluster.sync(node, 1 + randomInt(this.#prng, 3));
     else if (choice < 900) this.#advanceClock(node);
     else if (choice < 955) this.#propose();
-    else if (choice < 970) cluster.checkpoint(node, this.#someSlot(node));
+    else if (choice < 970) cluster.checkpoint(node, this.#pickCheckpointSlot(node));
     else if (choice < 980) this.#endTransfer(node);
     else if (choice < 990)
-      cluster.step(node, { type: "linkChanged", node: this.#other(node), isUp: choice < 985 });
+      cluster.step(node, {
+        type: "linkChanged",
+        node: this.#pickOtherMember(node),
+        isUp: choice < 985,
+      });
     else if (choice < 992) this.#resign();
     else this.#crashOrRestart(node);
   }
@@ -122,10 +126,10 @@ class Chaos {
     if (messages.length === 0) return;
     const isNext = randomChance(this.#prng, this.#inOrderChance);
     const index = isNext ? 0 : randomInt(this.#prng, messages.length);
-    const flight = messages[index];
-    if (flight === undefined) return;
+    const envelope = messages[index];
+    if (envelope === undefined) return;
     if (!randomChance(this.#prng, this.#duplicateChance)) messages.splice(index, 1);
-    if (!randomChance(this.#prng, this.#lossChance)) cluster.deliverMessage(flight);
+    if (!randomChance(this.#prng, this.#lossChance)) cluster.deliverMessage(envelope);
   }
 
   #advanceClock(node: NodeId): void {
@@ -141,8 +145,8 @@ class Chaos {
   }
 
   #proposeAt(node: NodeId): void {
-    this.#proposed += 1;
-    this.#ensemble.propose(node, `value ${this.#proposed} of ${node}`);
+    this.#proposalCount += 1;
+    this.#ensemble.propose(node, `value ${this.#proposalCount} of ${node}`);
   }
 
   #resign(): void {
@@ -150,7 +154,7 @@ class Chaos {
     if (leader !== undefined && this.#ensemble.isUp(leader)) this.#ensemble.resign(leader);
   }
 
-  #someSlot(node: NodeId): number {
+  #pickCheckpointSlot(node: NodeId): number {
     const { commit, log } = this.#ensemble.state(node);
     return Math.max(log.first - 1, commit - randomInt(this.#prng, 3));
   }
@@ -169,7 +173,7 @@ class Chaos {
       return;
     }
     if (this.#options.losesDisks && this.#mayLoseDisk() && randomChance(this.#prng, 0.5)) {
-      this.#wiped = node;
+      this.#wipedMember = node;
       cluster.wipe(node);
       return;
     }
@@ -181,15 +185,16 @@ class Chaos {
    * Another disk may be lost only once the previously wiped member is durably an acceptor again.
    */
   #mayLoseDisk(): boolean {
-    if (this.#wiped === undefined) return true;
-    const { memberState } = this.#ensemble.state(this.#wiped);
-    const isUp = this.#ensemble.isUp(this.#wiped);
-    const isDone = isUp && memberState === "acceptor" && this.#ensemble.isSynced(this.#wiped);
-    if (isDone) this.#wiped = undefined;
-    return isDone;
+    if (this.#wipedMember === undefined) return true;
+    const { memberState } = this.#ensemble.state(this.#wipedMember);
+    const isUp = this.#ensemble.isUp(this.#wipedMember);
+    const hasRejoined =
+      isUp && memberState === "acceptor" && this.#ensemble.isSynced(this.#wipedMember);
+    if (hasRejoined) this.#wipedMember = undefined;
+    return hasRejoined;
   }
 
-  #other(node: NodeId): NodeId {
+  #pickOtherMember(node: NodeId): NodeId {
     return randomPick(
       this.#prng,
       this.#options.members.filter((member) => member !== node),

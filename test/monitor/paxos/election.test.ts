@@ -1,10 +1,8 @@
 import { describe, expect, test } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
-import type { ConsensusMessage, NodeId } from "../../../monitor/paxos/state.ts";
+import type { ConsensusMessage, MessageOf, NodeId } from "../../../monitor/paxos/state.ts";
+import { FIVE, heartbeat, THREE } from "./builders.ts";
 import { ScriptedEnsemble, withLeader } from "./scripted-ensemble.ts";
-
-const THREE = [1, 2, 3];
-const FIVE = [1, 2, 3, 4, 5];
 
 /** The leader of round 1, member 1, has crashed. All members have commit index 1. */
 function withoutLeader(members: readonly NodeId[] = THREE): ScriptedEnsemble {
@@ -19,33 +17,31 @@ function withoutLeader(members: readonly NodeId[] = THREE): ScriptedEnsemble {
 function runPreVote(cluster: ScriptedEnsemble, node: NodeId): void {
   cluster.tick(node);
   cluster.deliver({ type: "preVote" });
-  cluster.deliver({ type: "preVoted", to: node });
+  cluster.deliver({ type: "preVoteReply", to: node });
 }
 
-function deliverPromise(
-  cluster: ScriptedEnsemble,
-  to: NodeId,
-  from: NodeId,
-  entries: readonly (readonly [string, number])[],
-): void {
+/** Member 2 has sent its prepares for `round`. */
+function withCandidate(members?: readonly NodeId[]) {
+  const cluster = withoutLeader(members);
+  runPreVote(cluster, 2);
+  cluster.sync(2);
+  return { cluster, round: cluster.state(2).promise.round };
+}
+
+/** Delivers a promise that reports accepted entries, each written as `text@round`. */
+function deliverPromise(cluster: ScriptedEnsemble, to: NodeId, from: NodeId, texts: string[]) {
+  const entries = texts.map((text) => text.split("@") as [string, string]);
   const { role, incarnation } = cluster.state(to);
   if (role.type !== "candidate") throw new Error(`member ${to} is a ${role.type}`);
-  const accepted = entries.map(([text, round]) => ({ round, size: utf8(text).byteLength }));
+  const accepted = entries.map(([text, round]) => ({ round: Number(round), size: text.length }));
   const { round, preparedCommit: commit } = role;
-  const payload = new Uint8Array(Buffer.concat(entries.map(([text]) => utf8(text))));
-  const message: ConsensusMessage = { type: "promised", round, incarnation, commit, accepted };
+  const payload = utf8(entries.map(([text]) => text).join(""));
+  const message: ConsensusMessage = { type: "promise", round, incarnation, commit, accepted };
   cluster.deliverMessage({ from, to, message, payload });
 }
 
 describe("a pre-vote", () => {
-  test.each<
-    [
-      string,
-      Partial<ConsensusMessage & { type: "preVote" }>,
-      (cluster: ScriptedEnsemble) => void,
-      boolean,
-    ]
-  >([
+  test.each<[string, Partial<MessageOf<"preVote">>, (cluster: ScriptedEnsemble) => void, boolean]>([
     ["is granted to an up-to-date candidate when there is no leader", {}, () => {}, true],
     ["is denied for a round that is already promised", { round: 1 }, () => {}, false],
     ["is denied to a candidate that is behind", { commit: 0 }, () => {}, false],
@@ -54,25 +50,15 @@ describe("a pre-vote", () => {
     const cluster = withoutLeader();
     prepare(cluster);
     const message = { type: "preVote", round: 2, commit: 1, ...changes } as const;
-    cluster.deliverMessage({ from: 2, to: 3, message, payload: new Uint8Array(0) });
-    expect(cluster.lose({ from: 3 }).map((flight) => flight.message)).toEqual([
-      { type: "preVoted", round: message.round, granted, promised: 1, commit: 1 },
+    cluster.deliverMessage({ from: 2, to: 3, message });
+    expect(cluster.lose({ from: 3 }).map((envelope) => envelope.message)).toEqual([
+      { type: "preVoteReply", round: message.round, granted, promisedRound: 1, commit: 1 },
     ]);
     expect(cluster.state(3).promise.round).toBe(1);
   });
 
   function deliverHeartbeat(cluster: ScriptedEnsemble): void {
-    const rest = {
-      sequence: 9,
-      incarnation: 0,
-      commit: 1,
-      quorumAgeMs: 0,
-      echoMs: 0,
-      slot: 0,
-      digest: 0,
-    };
-    const message = { type: "heartbeat", round: 1, ...rest } as const;
-    cluster.deliverMessage({ from: 1, to: 3, message, payload: new Uint8Array(0) });
+    cluster.deliverMessage({ from: 1, to: 3, message: heartbeat(1, { sequence: 9, commit: 1 }) });
     cluster.lose();
   }
 
@@ -102,39 +88,28 @@ describe("a candidate", () => {
     cluster.deliverMessage({
       from: 3,
       to: 2,
-      message: { type: "preVoted", round: 1, granted: false, promised: 7, commit: 1 },
-      payload: new Uint8Array(0),
+      message: { type: "preVoteReply", round: 1, granted: false, promisedRound: 7, commit: 1 },
     });
     runPreVote(cluster, 2);
     expect(cluster.state(2).promise).toEqual({ round: 8, node: 2 });
   });
 
-  test.each<[string, NodeId[], [string, number][][], string[]]>([
+  test.each<[string, NodeId[], string[][], string[]]>([
     ["recovers nothing if no value was accepted", THREE, [[]], []],
-    ["recovers a value that another member accepted", THREE, [[["x", 1]]], ["x"]],
-    ["recovers the value of the highest round", FIVE, [[["x", 3]], [["y", 4]]], ["y"]],
-    ["recovers it regardless of the order of promises", FIVE, [[["y", 4]], [["x", 3]]], ["y"]],
+    ["recovers a value that another member accepted", THREE, [["x@1"]], ["x"]],
+    ["recovers the value of the highest round", FIVE, [["x@3"], ["y@4"]], ["y"]],
+    ["ignores the order of the promises", FIVE, [["y@4"], ["x@3"]], ["y"]],
     [
       "picks the highest round per slot",
       FIVE,
       [
-        [
-          ["a", 4],
-          ["b", 2],
-        ],
-        [
-          ["c", 3],
-          ["d", 3],
-          ["e", 1],
-        ],
+        ["a@4", "b@2"],
+        ["c@3", "d@3", "e@1"],
       ],
       ["a", "d", "e"],
     ],
   ])("%s", (_what, members, promises, expected) => {
-    const cluster = withoutLeader(members);
-    runPreVote(cluster, 2);
-    cluster.sync(2);
-    const { round } = cluster.state(2).promise;
+    const { cluster, round } = withCandidate(members);
     for (const [index, entries] of promises.entries())
       deliverPromise(cluster, 2, 3 + index, entries);
     expect(cluster.state(2).role.type).toBe("leader");
@@ -150,55 +125,40 @@ describe("a candidate", () => {
     expect(cluster.state(2).role.type).toBe("leader");
   });
 
-  test.each<[string, Partial<ConsensusMessage & { type: "promised" }>]>([
+  test.each<[string, Partial<ConsensusMessage & { type: "promise" }>]>([
     ["for another round", { round: 1 }],
     ["made to its previous incarnation", { incarnation: 1 }],
     ["with a different commit index", { commit: 0 }],
     ["whose sizes do not match its payload", { accepted: [{ round: 1, size: 5 }] }],
   ])("does not count a promise %s", (_what, changes) => {
-    const cluster = withoutLeader();
-    runPreVote(cluster, 2);
-    cluster.sync(2);
-    const { promise, incarnation } = cluster.state(2);
-    const good = {
-      type: "promised",
-      round: promise.round,
-      incarnation,
-      commit: 1,
-      accepted: [],
-    } as const;
-    const payload = new Uint8Array(0);
-    cluster.deliverMessage({ from: 3, to: 2, message: { ...good, ...changes }, payload });
+    const { cluster, round } = withCandidate();
+    const { incarnation } = cluster.state(2);
+    const validPromise = { type: "promise", round, incarnation, commit: 1, accepted: [] } as const;
+    cluster.deliverMessage({ from: 3, to: 2, message: { ...validPromise, ...changes } });
     expect(cluster.state(2).role.type).toBe("candidate");
-    cluster.deliverMessage({ from: 3, to: 2, message: good, payload });
+    cluster.deliverMessage({ from: 3, to: 2, message: validPromise });
     expect(cluster.state(2).role.type).toBe("leader");
   });
 
   test("steps down on a higher promise, and fetches from a member that is ahead", () => {
-    for (const [refusal, fetches] of [
-      [{ promised: 9, commit: 1 }, 0],
-      [{ promised: 1, commit: 4 }, 1],
+    for (const [nack, fetches] of [
+      [{ promisedRound: 9, commit: 1 }, 0],
+      [{ promisedRound: 1, commit: 4 }, 1],
     ] as const) {
-      const cluster = withoutLeader();
-      runPreVote(cluster, 2);
-      cluster.sync(2);
-      const { round } = cluster.state(2).promise;
-      const message = { type: "refused", round, ...refusal } as const;
-      cluster.deliverMessage({ from: 3, to: 2, message, payload: new Uint8Array(0) });
+      const { cluster, round } = withCandidate();
+      const message = { type: "nack", round, ...nack } as const;
+      cluster.deliverMessage({ from: 3, to: 2, message });
       expect(cluster.state(2).role.type).toBe("follower");
       expect(cluster.pending({ type: "fetch" })).toHaveLength(fetches);
     }
   });
 
   test("can still win after a refusal caused by a rival in the same round", () => {
-    const cluster = withoutLeader(FIVE);
-    runPreVote(cluster, 2);
-    cluster.sync(2);
-    const { round } = cluster.state(2).promise;
-    const message = { type: "refused", round, promised: round, commit: 1 } as const;
-    cluster.deliverMessage({ from: 3, to: 2, message, payload: new Uint8Array(0) });
+    const { cluster, round } = withCandidate(FIVE);
+    const message = { type: "nack", round, promisedRound: round, commit: 1 } as const;
+    cluster.deliverMessage({ from: 3, to: 2, message });
     expect(cluster.state(2).role.type).toBe("candidate");
-    expect(cluster.state(2).electionDueMs - cluster.clockOf(2)).toBeLessThan(300);
+    expect(cluster.state(2).electionDueAtMs - cluster.clockOf(2)).toBeLessThan(300);
     for (const node of [4, 5]) deliverPromise(cluster, 2, node, []);
     expect(cluster.state(2).role.type).toBe("leader");
   });
@@ -206,9 +166,7 @@ describe("a candidate", () => {
   test("that installs a snapshot before its own promise is durable still recovers its accepted values", () => {
     // Member 2 holds slots 2 to 4 of round 1. A snapshot at slot 3 arrives between its prepare and
     // its sync.
-    const cluster = ScriptedEnsemble.formed(THREE);
-    cluster.elect(1);
-    cluster.heartbeats(2);
+    const cluster = withLeader();
     for (const text of ["a", "b", "c"]) cluster.propose(1, text);
     cluster.deliver({ type: "accept", to: 2 });
     cluster.sync(2);
@@ -216,12 +174,7 @@ describe("a candidate", () => {
     cluster.deliver({ type: "accepted", to: 1 });
     expect(cluster.state(1).commit).toBe(4);
     cluster.checkpoint(1, 3);
-    cluster.step(1, {
-      type: "received",
-      from: 2,
-      message: { type: "fetch", from: 2, want: 0 },
-      payload: new Uint8Array(0),
-    });
+    cluster.deliverMessage({ from: 2, to: 1, message: { type: "fetch", from: 2, wantedSlot: 0 } });
     cluster.sync(1);
     expect(cluster.transfersOf(1)).toEqual([2]);
     cluster.lose();
@@ -242,20 +195,18 @@ describe("a candidate", () => {
 
 describe("leader failure detection", () => {
   test("starts an election early when the connection breaks, lowest id first", () => {
-    const cluster = ScriptedEnsemble.formed(THREE);
-    cluster.elect(1);
-    cluster.heartbeats(2);
+    const cluster = withLeader();
     cluster.crash(1);
     for (const node of [2, 3]) cluster.step(node, { type: "linkChanged", node: 1, isUp: false });
-    const due = [2, 3].map((node) => cluster.state(node).electionDueMs - cluster.clockOf(node));
-    expect(due[0]).toBeLessThan(due[1] ?? 0);
-    expect(due[1]).toBeLessThan(100);
+    const delaysMs = [2, 3].map(
+      (node) => cluster.state(node).electionDueAtMs - cluster.clockOf(node),
+    );
+    expect(delaysMs[0]).toBeLessThan(delaysMs[1] ?? 0);
+    expect(delaysMs[1]).toBeLessThan(100);
   });
 
   test("does not blame the leader for the follower's own stall", () => {
-    const cluster = ScriptedEnsemble.formed(THREE);
-    cluster.elect(1);
-    cluster.heartbeats(2);
+    const cluster = withLeader();
     cluster.advanceClock(6_000);
     cluster.tick(3, 5_900);
     expect(cluster.state(3).role.type).toBe("follower");
@@ -265,9 +216,7 @@ describe("leader failure detection", () => {
 
 describe("leadership transfer", () => {
   test("elects an up-to-date follower without waiting for a timeout", () => {
-    const cluster = ScriptedEnsemble.formed(THREE);
-    cluster.elect(1);
-    cluster.heartbeats(2);
+    const cluster = withLeader();
     expect(cluster.resign(1)).toBe(true);
     cluster.deliverAll();
     expect(cluster.state(1).role.type).toBe("follower");
@@ -286,11 +235,9 @@ describe("leadership transfer", () => {
     ["from an older round", 0, 1],
     ["from a member that is not the leader", 1, 3],
   ])("is ignored %s", (_what, round, from) => {
-    const cluster = ScriptedEnsemble.formed(THREE);
-    cluster.elect(1);
-    cluster.heartbeats(2);
+    const cluster = withLeader();
     const message = { type: "takeOver", round } as const;
-    cluster.deliverMessage({ from, to: 2, message, payload: new Uint8Array(0) });
+    cluster.deliverMessage({ from, to: 2, message });
     expect(cluster.state(2).role.type).toBe("follower");
   });
 });

@@ -1,33 +1,21 @@
 import { describe, expect, test } from "vitest";
 import { isInSameEnsemble } from "../../../monitor/paxos/formation.ts";
-import type { ConsensusMessage, NodeId } from "../../../monitor/paxos/state.ts";
+import type { MessageOf, NodeId } from "../../../monitor/paxos/state.ts";
+import { FIVE, THREE } from "./builders.ts";
 import { ScriptedEnsemble } from "./scripted-ensemble.ts";
 
-const THREE = [1, 2, 3];
-const FIVE = [1, 2, 3, 4, 5];
-const EMPTY = new Uint8Array(0);
-
-type Hello = ConsensusMessage & { type: "hello" };
+type Hello = MessageOf<"hello">;
 
 function memberStates(cluster: ScriptedEnsemble): string[] {
   return cluster.members.map((node) => cluster.state(node).memberState);
 }
 
 function run(cluster: ScriptedEnsemble, ms: number): void {
-  for (let passed = 0; passed < ms; passed += 50) {
+  for (let elapsedMs = 0; elapsedMs < ms; elapsedMs += 50) {
     cluster.advanceClock(50);
     cluster.tickAll();
     cluster.deliverAll();
   }
-}
-
-function deliver(
-  cluster: ScriptedEnsemble,
-  to: NodeId,
-  from: NodeId,
-  message: ConsensusMessage,
-): void {
-  cluster.deliverMessage({ from, to, message, payload: EMPTY });
 }
 
 function helloOf(
@@ -37,13 +25,13 @@ function helloOf(
   changes: Partial<Hello> = {},
 ): Hello {
   const { incarnation, memberState, ensembleId, promise, log, commit } = cluster.state(from);
-  const known = cluster.state(to).incarnation;
+  const receiverIncarnation = cluster.state(to).incarnation;
   return {
     type: "hello",
     incarnation,
-    replyTo: known,
+    replyTo: receiverIncarnation,
     helloSeq: cluster.state(to).lastHelloSeq,
-    peerIncarnation: known,
+    peerIncarnation: receiverIncarnation,
     memberState,
     ensembleId,
     promise,
@@ -56,7 +44,7 @@ function helloOf(
 }
 
 describe("bootstrap", () => {
-  test("forms an ensemble with the lowest member's id when all members are empty", () => {
+  test("uses the ensemble id that the lowest member picked", () => {
     const cluster = ScriptedEnsemble.formed(THREE);
     const { newEnsembleId } = cluster.state(1);
     expect(THREE.map((node) => cluster.state(node).ensembleId)).toEqual(
@@ -71,24 +59,24 @@ describe("bootstrap", () => {
     expect(memberStates(cluster)).toEqual(["acceptor"]);
   });
 
-  test.each([1, 2, 3])("waits while member %i is down", (away) => {
+  test.each([1, 2, 3])("waits while member %i is down", (downMember) => {
     const cluster = new ScriptedEnsemble(THREE);
-    cluster.crash(away);
-    cluster.partition(away);
+    cluster.crash(downMember);
+    cluster.partition(downMember);
     run(cluster, 3_000);
     expect(memberStates(cluster)).not.toContain("acceptor");
-    cluster.restart(away);
-    cluster.reconnect(away);
+    cluster.restart(downMember);
+    cluster.reconnect(downMember);
     run(cluster, 3_000);
     expect(memberStates(cluster)).toEqual(Array(3).fill("acceptor"));
   });
 
-  test.each([1, 3])("proceeds without excluded member %i, which later rejoins", (away) => {
-    const cluster = new ScriptedEnsemble(THREE, [away]);
-    cluster.crash(away);
-    cluster.partition(away);
+  test.each([1, 3])("proceeds without excluded member %i, which later rejoins", (downMember) => {
+    const cluster = new ScriptedEnsemble(THREE, [downMember]);
+    cluster.crash(downMember);
+    cluster.partition(downMember);
     run(cluster, 3_000);
-    const present = THREE.filter((node) => node !== away);
+    const present = THREE.filter((node) => node !== downMember);
     expect(present.map((node) => cluster.state(node).memberState)).toEqual([
       "acceptor",
       "acceptor",
@@ -96,14 +84,14 @@ describe("bootstrap", () => {
     const leader = present.find((node) => cluster.state(node).role.type === "leader") ?? 0;
     const slot = cluster.propose(leader, "before the join");
     run(cluster, 1_000);
-    cluster.restart(away);
-    cluster.reconnect(away);
+    cluster.restart(downMember);
+    cluster.reconnect(downMember);
     cluster.advanceClock(50);
     cluster.tickAll();
-    expect(cluster.state(away).memberState).not.toBe("acceptor");
+    expect(cluster.state(downMember).memberState).not.toBe("acceptor");
     run(cluster, 3_000);
     expect(memberStates(cluster)).toEqual(Array(3).fill("acceptor"));
-    expect(cluster.state(away).commit).toBeGreaterThanOrEqual(slot);
+    expect(cluster.state(downMember).commit).toBeGreaterThanOrEqual(slot);
     expect(cluster.violations).toEqual([]);
   });
 
@@ -121,34 +109,31 @@ describe("bootstrap", () => {
 
   test("accepts a form message only from the lowest member and for the current incarnation", () => {
     const cluster = new ScriptedEnsemble(THREE);
-    deliver(cluster, 2, 1, {
-      type: "form",
-      ensembleId: 5,
-      incarnation: cluster.state(2).incarnation + 1,
-    });
-    deliver(cluster, 2, 3, {
+    const form = {
       type: "form",
       ensembleId: 5,
       incarnation: cluster.state(2).incarnation,
+    } as const;
+    cluster.deliverMessage({
+      from: 1,
+      to: 2,
+      message: { ...form, incarnation: form.incarnation + 1 },
     });
+    cluster.deliverMessage({ from: 3, to: 2, message: form });
     expect(cluster.state(2).memberState).toBe("empty");
-    deliver(cluster, 2, 1, {
-      type: "form",
-      ensembleId: 5,
-      incarnation: cluster.state(2).incarnation,
-    });
+    cluster.deliverMessage({ from: 1, to: 2, message: form });
     expect(cluster.state(2)).toMatchObject({ memberState: "forming", ensembleId: 5 });
   });
 
   test("never moves an acceptor to another ensemble", () => {
     const cluster = ScriptedEnsemble.formed(THREE);
-    const { ensembleId } = cluster.state(2);
-    deliver(cluster, 2, 1, {
-      type: "form",
-      ensembleId: 5,
-      incarnation: cluster.state(2).incarnation,
+    const { ensembleId, incarnation } = cluster.state(2);
+    cluster.deliverMessage({
+      from: 1,
+      to: 2,
+      message: { type: "form", ensembleId: 5, incarnation },
     });
-    deliver(cluster, 2, 3, helloOf(cluster, 3, 2, { ensembleId: 5 }));
+    cluster.deliverMessage({ from: 3, to: 2, message: helloOf(cluster, 3, 2, { ensembleId: 5 }) });
     expect(cluster.state(2)).toMatchObject({ memberState: "acceptor", ensembleId });
   });
 
@@ -161,14 +146,18 @@ describe("bootstrap", () => {
       helloSeq: 99,
     };
     cluster.crash(3);
-    deliver(
-      cluster,
-      2,
-      3,
-      helloOf(otherEnsemble, 3, 2, { ...foreign, replyTo: cluster.state(2).incarnation }),
-    );
+    const replyTo = cluster.state(2).incarnation;
+    cluster.deliverMessage({
+      from: 3,
+      to: 2,
+      message: helloOf(otherEnsemble, 3, 2, { ...foreign, replyTo }),
+    });
     cluster.lose();
-    deliver(cluster, 2, 3, { type: "prepare", round: 9, incarnation: 1, commit: 9 });
+    cluster.deliverMessage({
+      from: 3,
+      to: 2,
+      message: { type: "prepare", round: 9, incarnation: 1, commit: 9 },
+    });
     expect(cluster.state(2).promise.round).toBe(0);
     cluster.sync(2);
     const types = cluster.lose({ from: 2 }).map(({ message }) => message.type);
@@ -235,13 +224,9 @@ describe("a member that lost its disk", () => {
     const cluster = withWipedMember();
     cluster.tick(3);
     for (const node of THREE) cluster.sync(node);
-    deliver(cluster, 3, 2, helloOf(cluster, 2, 3, { helloSeq: 1 }));
-    deliver(
-      cluster,
-      3,
-      2,
-      helloOf(cluster, 2, 3, { replyTo: 0, peerIncarnation: 0, last: 1, commit: 0 }),
-    );
+    cluster.deliverMessage({ from: 2, to: 3, message: helloOf(cluster, 2, 3, { helloSeq: 1 }) });
+    const staleFields = { replyTo: 0, peerIncarnation: 0, last: 1, commit: 0 };
+    cluster.deliverMessage({ from: 2, to: 3, message: helloOf(cluster, 2, 3, staleFields) });
     expect(cluster.state(3).peers.get(2)).toMatchObject({
       last: 4,
       commit: 4,
@@ -274,7 +259,7 @@ describe("a member that lost its disk", () => {
         helloSeq: 1,
         ensembleId,
       };
-      deliver(cluster, 3, from, helloOf(cluster, from, 3, stale));
+      cluster.deliverMessage({ from, to: 3, message: helloOf(cluster, from, 3, stale) });
     }
     expect(cluster.state(3).memberState).toBe("rejoining");
   });
@@ -291,8 +276,8 @@ describe("incarnations", () => {
     cluster.deliverAll();
     const { incarnation } = cluster.state(3);
     expect(cluster.state(1).peers.get(3)?.incarnation).toBe(incarnation);
-    deliver(cluster, 1, 3, oldRequest);
-    deliver(cluster, 1, 3, oldResponse);
+    cluster.deliverMessage({ from: 3, to: 1, message: oldRequest });
+    cluster.deliverMessage({ from: 3, to: 1, message: oldResponse });
     expect(cluster.state(1).peers.get(3)?.incarnation).toBe(incarnation);
     cluster.deliverAll();
     expect(cluster.state(1).peers.get(3)?.incarnation).toBe(incarnation);

@@ -1,9 +1,7 @@
 import { describe, expect, test } from "vitest";
 import type { ConsensusMessage, NodeId } from "../../../monitor/paxos/state.ts";
+import { THREE } from "./builders.ts";
 import { ScriptedEnsemble, withLeader } from "./scripted-ensemble.ts";
-
-const THREE = [1, 2, 3];
-const EMPTY = new Uint8Array(0);
 
 function progress(cluster: ScriptedEnsemble, node: NodeId) {
   const { role } = cluster.state(1);
@@ -41,11 +39,11 @@ describe("committing a slot", () => {
       cluster.advanceClock(1_300);
       cluster.tick(3);
       cluster.deliver({ type: "preVote" });
-      cluster.deliver({ type: "preVoted" });
+      cluster.deliver({ type: "preVoteReply" });
       cluster.sync(3);
       cluster.deliver({ type: "prepare" });
       cluster.sync(2);
-      cluster.deliver({ type: "promised" });
+      cluster.deliver({ type: "promise" });
     }
     const { round } = cluster.state(3).promise;
     expect(cluster.logOf(3)[1]).toBe(`x@${round}`);
@@ -78,8 +76,8 @@ describe("a leader", () => {
   test("pipelines accepts without waiting for acknowledgements", () => {
     const cluster = withLeader();
     for (const text of ["a", "b", "c"]) cluster.propose(1, text);
-    const accepts = cluster.pending({ type: "accept", to: 2 }).map((flight) => flight.message);
-    expect(accepts).toMatchObject([{ prev: 1 }, { prev: 2 }, { prev: 3 }]);
+    const accepts = cluster.pending({ type: "accept", to: 2 }).map((envelope) => envelope.message);
+    expect(accepts).toMatchObject([{ prevSlot: 1 }, { prevSlot: 2 }, { prevSlot: 3 }]);
   });
 
   test("rewinds only once for repeated reports of a gap", () => {
@@ -87,11 +85,13 @@ describe("a leader", () => {
     for (const text of ["a", "b", "c", "d"]) cluster.propose(1, text);
     const [, ...rest] = cluster.lose({ type: "accept", to: 2 });
     cluster.lose({ type: "accept", to: 3 });
-    for (const flight of rest) cluster.deliverMessage(flight);
+    for (const envelope of rest) cluster.deliverMessage(envelope);
     cluster.sync(2);
     expect(cluster.deliver({ type: "accepted", from: 2 })).toBe(3);
-    const again = cluster.pending({ type: "accept", to: 2 }).map((flight) => flight.message);
-    expect(again).toMatchObject([{ prev: 1, sizes: [1, 1, 1, 1] }]);
+    const resentAccepts = cluster
+      .pending({ type: "accept", to: 2 })
+      .map((envelope) => envelope.message);
+    expect(resentAccepts).toMatchObject([{ prevSlot: 1, sizes: [1, 1, 1, 1] }]);
   });
 
   test("resends unacknowledged entries", () => {
@@ -107,16 +107,16 @@ describe("a leader", () => {
   });
 
   /**
-   * Runs for `forMs` with member 2's disk stalled, and returns the times at which it was sent
+   * Runs for `durationMs` with member 2's disk stalled, and returns the times at which it was sent
    * accepts.
    */
-  function resendTimes(cluster: ScriptedEnsemble, forMs: number): number[] {
-    const beganMs = cluster.nowMs;
-    const sent: number[] = [];
-    while (cluster.nowMs - beganMs < forMs) {
+  function resendTimes(cluster: ScriptedEnsemble, durationMs: number): number[] {
+    const startedAtMs = cluster.nowMs;
+    const times: number[] = [];
+    while (cluster.nowMs - startedAtMs < durationMs) {
       cluster.advanceClock(50);
       cluster.tick(1);
-      if (cluster.deliver({ type: "accept", to: 2 }) > 0) sent.push(cluster.nowMs - beganMs);
+      if (cluster.deliver({ type: "accept", to: 2 }) > 0) times.push(cluster.nowMs - startedAtMs);
       for (let hop = 0; hop < 3; hop++) {
         cluster.sync(1);
         cluster.sync(3);
@@ -126,15 +126,15 @@ describe("a leader", () => {
       }
       cluster.deliver({ type: "accept", to: 2 });
     }
-    return sent;
+    return times;
   }
 
   test("backs off exponentially, up to a limit, when resending to a slow follower", () => {
     const cluster = withLeader();
     cluster.propose(1, "a");
     cluster.deliver({ type: "accept", to: 2 });
-    const sentMs = resendTimes(cluster, 20_000);
-    const pausesMs = sentMs.map((ms, index) => ms - (sentMs[index - 1] ?? 0));
+    const times = resendTimes(cluster, 20_000);
+    const pausesMs = times.map((ms, index) => ms - (times[index - 1] ?? 0));
     expect(pausesMs).toEqual([300, 600, 1_200, 2_400, 4_800, 4_800, 4_800]);
   });
 
@@ -180,21 +180,10 @@ describe("a leader", () => {
     expect(largest).toBe(1_024);
   });
 
-  test("steps down after an election timeout without a quorum of heartbeat acknowledgements", () => {
+  test.each([0, 3_000])("steps down after the quorum timeout, not counting a %i ms stall", (ms) => {
     const cluster = withLeader();
-    cluster.partition(2, 3);
-    cluster.advanceClock(550);
-    cluster.tick(1);
-    expect(cluster.state(1).role.type).toBe("leader");
-    cluster.advanceClock(200);
-    cluster.tick(1);
-    expect(cluster.state(1).role.type).toBe("follower");
-  });
-
-  test("does not count its own stall towards the quorum timeout", () => {
-    const cluster = withLeader();
-    cluster.advanceClock(3_000);
-    cluster.tick(1, 2_950);
+    cluster.advanceClock(ms);
+    if (ms > 0) cluster.tick(1, ms - 50);
     expect(cluster.state(1).role.type).toBe("leader");
     cluster.partition(2, 3);
     cluster.advanceClock(550);
@@ -210,15 +199,18 @@ describe("a leader", () => {
     cluster.advanceClock(2_000);
     cluster.tick(2);
     cluster.deliver({ type: "preVote" });
-    cluster.deliver({ type: "preVoted" });
-    const preparedMs = cluster.clockOf(2);
+    cluster.deliver({ type: "preVoteReply" });
+    const preparedAtMs = cluster.clockOf(2);
     cluster.sync(2);
     cluster.deliver({ type: "prepare" });
     cluster.sync(1);
     cluster.sync(3);
     cluster.advanceClock(500);
-    cluster.deliver({ type: "promised" });
-    expect(cluster.state(2).role).toMatchObject({ type: "leader", quorumConfirmedMs: preparedMs });
+    cluster.deliver({ type: "promise" });
+    expect(cluster.state(2).role).toMatchObject({
+      type: "leader",
+      quorumConfirmedAtMs: preparedAtMs,
+    });
     cluster.advanceClock(300);
     cluster.tick(2);
     expect(cluster.state(2).role.type).toBe("leader");
@@ -226,10 +218,10 @@ describe("a leader", () => {
 
   test("confirms its leadership only with a heartbeat sent after the confirmation request", () => {
     const cluster = withLeader();
-    const before = cluster.lose({ type: "heartbeatAck" });
+    const earlierAcks = cluster.lose({ type: "heartbeatAck" });
     const sequence = cluster.requestConfirmation(1);
     const role = cluster.state(1).role;
-    for (const ack of before) cluster.deliverMessage(ack);
+    for (const ack of earlierAcks) cluster.deliverMessage(ack);
     expect(role).toMatchObject({ type: "leader", confirmedSequence: sequence - 1 });
     cluster.deliver({ type: "heartbeat", to: 3 });
     cluster.deliver({ type: "heartbeatAck" });
@@ -244,10 +236,16 @@ describe("a leader", () => {
     const cluster = withLeader();
     const sequence = cluster.requestConfirmation(1);
     const { incarnation } = cluster.state(3);
-    const good = { type: "heartbeatAck", round: 1, incarnation, sequence, sentMs: 0 } as const;
-    cluster.deliverMessage({ from: 3, to: 1, message: { ...good, ...changes }, payload: EMPTY });
+    const validAck = {
+      type: "heartbeatAck",
+      round: 1,
+      incarnation,
+      sequence,
+      sentAtMs: 0,
+    } as const;
+    cluster.deliverMessage({ from: 3, to: 1, message: { ...validAck, ...changes } });
     expect(cluster.state(1).role).not.toMatchObject({ confirmedSequence: sequence });
-    cluster.deliverMessage({ from: 3, to: 1, message: good, payload: EMPTY });
+    cluster.deliverMessage({ from: 3, to: 1, message: validAck });
     expect(cluster.state(1).role).toMatchObject({ confirmedSequence: sequence });
   });
 

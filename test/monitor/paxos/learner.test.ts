@@ -11,22 +11,13 @@ import {
   startTransfer,
   trimLog,
 } from "../../../monitor/paxos/learner.ts";
-import {
-  type ConsensusMessage,
-  type ConsensusState,
-  createConsensus,
-  type Effects,
-} from "../../../monitor/paxos/state.ts";
-import { ScriptedEnsemble } from "./scripted-ensemble.ts";
-
-const THREE = [1, 2, 3];
-const EMPTY = new Uint8Array(0);
+import type { ConsensusMessage, ConsensusState, Effects } from "../../../monitor/paxos/state.ts";
+import { createMember, THREE } from "./builders.ts";
+import { ScriptedEnsemble, withLeader } from "./scripted-ensemble.ts";
 
 /** Slots 1 to 4 are chosen, but member 3 has only slot 1. */
-function behind(): ScriptedEnsemble {
-  const cluster = ScriptedEnsemble.formed(THREE);
-  cluster.elect(1);
-  cluster.heartbeats(2);
+function withLaggingMember(): ScriptedEnsemble {
+  const cluster = withLeader();
   cluster.partition(3);
   for (const text of ["a", "b", "c"]) cluster.propose(1, text);
   cluster.deliverAll();
@@ -35,41 +26,48 @@ function behind(): ScriptedEnsemble {
   return cluster;
 }
 
-function chosen(prev: number, commit: number, texts: string[], round = 1) {
+function chosen(prevSlot: number, commit: number, texts: string[], round = 1) {
   const entries = texts.map((text) => ({ round, size: utf8(text).byteLength }));
-  const message: ConsensusMessage = { type: "chosen", prev, commit, entries };
+  const message: ConsensusMessage = { type: "chosen", prevSlot, commit, entries };
   return { from: 2, to: 3, message, payload: new Uint8Array(Buffer.from(texts.join(""))) };
 }
 
-function fetch(cluster: ScriptedEnsemble, from: number, want = 0): ConsensusMessage[] {
-  const message: ConsensusMessage = { type: "fetch", from, want };
-  cluster.deliverMessage({ from: 3, to: 1, message, payload: EMPTY });
-  return cluster.lose({ from: 1, to: 3 }).map((flight) => flight.message);
+/** Makes member 3 accept one value per character, from slot 2 onwards. */
+function deliverAccept(cluster: ScriptedEnsemble, values: string): void {
+  const sizes = Array(values.length).fill(1);
+  const message = { type: "accept", round: 1, prevSlot: 1, commit: 1, sizes } as const;
+  cluster.deliverMessage({ from: 1, to: 3, message, payload: utf8(values) });
+}
+
+function fetch(cluster: ScriptedEnsemble, from: number, wantedSlot = 0): ConsensusMessage[] {
+  const message: ConsensusMessage = { type: "fetch", from, wantedSlot };
+  cluster.deliverMessage({ from: 3, to: 1, message });
+  return cluster.lose({ from: 1, to: 3 }).map((envelope) => envelope.message);
 }
 
 describe("serving a fetch", () => {
   test("sends chosen entries and the commit index", () => {
-    expect(fetch(behind(), 2)).toEqual([
-      { type: "chosen", prev: 1, commit: 4, entries: Array(3).fill({ round: 1, size: 1 }) },
+    expect(fetch(withLaggingMember(), 2)).toEqual([
+      { type: "chosen", prevSlot: 1, commit: 4, entries: Array(3).fill({ round: 1, size: 1 }) },
     ]);
   });
 
   test("sends nothing if the requester is up to date", () => {
-    expect(fetch(behind(), 5)).toEqual([]);
+    expect(fetch(withLaggingMember(), 5)).toEqual([]);
   });
 
   test("starts one snapshot transfer if the log is trimmed", () => {
-    const cluster = behind();
+    const cluster = withLaggingMember();
     cluster.checkpoint(1, 3);
     expect(fetch(cluster, 2)).toEqual([]);
     expect(fetch(cluster, 2)).toEqual([]);
     cluster.sync(1);
     expect(cluster.transfersOf(1)).toEqual([3]);
-    expect(fetch(cluster, 4)).toMatchObject([{ type: "chosen", prev: 3 }]);
+    expect(fetch(cluster, 4)).toMatchObject([{ type: "chosen", prevSlot: 3 }]);
   });
 
   test("records the highest wanted slot", () => {
-    const cluster = behind();
+    const cluster = withLaggingMember();
     fetch(cluster, 5, 9);
     fetch(cluster, 5, 7);
     expect(cluster.state(1).wantedSlot).toBe(9);
@@ -78,11 +76,11 @@ describe("serving a fetch", () => {
 
 describe("receiving chosen entries", () => {
   test("commits and persists them, and fetches the rest", () => {
-    const cluster = behind();
+    const cluster = withLaggingMember();
     cluster.deliverMessage(chosen(1, 4, ["a", "b"]));
     expect(cluster.state(3).commit).toBe(3);
     expect(cluster.pending({ type: "fetch", from: 3 }).map(({ message }) => message)).toEqual([
-      { type: "fetch", from: 4, want: 0 },
+      { type: "fetch", from: 4, wantedSlot: 0 },
     ]);
     cluster.sync(3);
     cluster.restart(3);
@@ -90,7 +88,7 @@ describe("receiving chosen entries", () => {
   });
 
   test("is idempotent", () => {
-    const cluster = behind();
+    const cluster = withLaggingMember();
     cluster.deliverMessage(chosen(1, 3, ["a", "b"]));
     cluster.deliverMessage(chosen(0, 4, ["leader 1", "a", "b", "c"]));
     cluster.deliverMessage(chosen(1, 3, ["a", "b"]));
@@ -100,33 +98,25 @@ describe("receiving chosen entries", () => {
 
   test.each<[string, ReturnType<typeof chosen>]>([
     ["that leave a gap", chosen(2, 4, ["b", "c"])],
-    ["whose sizes do not match the payload", { ...chosen(1, 4, ["a"]), payload: EMPTY }],
-  ])("ignores entries %s", (_what, flight) => {
-    const cluster = behind();
-    cluster.deliverMessage(flight);
+    ["whose sizes do not match the payload", { ...chosen(1, 4, ["a"]), payload: new Uint8Array() }],
+  ])("ignores entries %s", (_what, envelope) => {
+    const cluster = withLaggingMember();
+    cluster.deliverMessage(envelope);
     expect(cluster.state(3).commit).toBe(1);
     expect(cluster.logOf(3)).toHaveLength(1);
   });
 
   test("overwrites a value accepted in a lower round", () => {
-    const cluster = behind();
-    const accept: ConsensusMessage = {
-      type: "accept",
-      round: 1,
-      prev: 1,
-      commit: 1,
-      sizes: [1, 1],
-    };
-    cluster.deliverMessage({ from: 1, to: 3, message: accept, payload: utf8("xy") });
+    const cluster = withLaggingMember();
+    deliverAccept(cluster, "xy");
     cluster.deliverMessage(chosen(1, 2, ["a"], 2));
     expect(cluster.logOf(3)).toEqual(["leader 1@1", "a@2", "y@1"]);
     expect(cluster.state(3).commit).toBe(2);
   });
 
   test("fails an assertion on a different value from the same round", () => {
-    const cluster = behind();
-    const accept: ConsensusMessage = { type: "accept", round: 1, prev: 1, commit: 1, sizes: [1] };
-    cluster.deliverMessage({ from: 1, to: 3, message: accept, payload: utf8("x") });
+    const cluster = withLaggingMember();
+    deliverAccept(cluster, "x");
     expect(() => cluster.deliverMessage(chosen(1, 2, ["a"]))).toThrow(AssertionError);
   });
 });
@@ -149,8 +139,8 @@ describe("a delayed fetch", () => {
       const cluster = deposeLeader();
       if (response === "a snapshot") cluster.checkpoint(3);
       // Member 1 sent this request before it was elected.
-      const message = { type: "fetch", from: 1, want: 0 } as const;
-      cluster.deliverMessage({ from: 1, to: 3, message, payload: EMPTY });
+      const message = { type: "fetch", from: 1, wantedSlot: 0 } as const;
+      cluster.deliverMessage({ from: 1, to: 3, message });
       cluster.sync(3);
       if (response === "a snapshot") cluster.endTransfer(3, 2);
       else expect(cluster.deliver({ type: "chosen", to: 1 })).toBe(1);
@@ -161,12 +151,11 @@ describe("a delayed fetch", () => {
   );
 
   test("makes a candidate restart its election", () => {
-    const cluster = behind();
+    const cluster = withLaggingMember();
     cluster.deliverMessage({
       from: 1,
       to: 3,
       message: { type: "takeOver", round: 1 },
-      payload: EMPTY,
     });
     cluster.deliverMessage(chosen(1, 4, ["a", "b"]));
     cluster.tick(3);
@@ -176,65 +165,46 @@ describe("a delayed fetch", () => {
 
 describe("installing a snapshot", () => {
   test("drops the entries that it covers and keeps the rest", () => {
-    const cluster = behind();
-    const accept: ConsensusMessage = {
-      type: "accept",
-      round: 1,
-      prev: 1,
-      commit: 1,
-      sizes: [1, 1, 1],
-    };
-    cluster.deliverMessage({ from: 1, to: 3, message: accept, payload: utf8("abc") });
+    const cluster = withLaggingMember();
+    deliverAccept(cluster, "abc");
     const state = cluster.state(3);
     const deletes = installSnapshot(state, 3).map(({ key }) => toHex(key));
     expect(deletes).toEqual([1, 2, 3].map((slot) => `636c000000000000000${slot}`));
     expect([state.log.first, state.log.last, state.commit]).toEqual([4, 4, 3]);
-    expect(state.accepting.to).toBe(4);
+    expect(state.accepting.upTo).toBe(4);
   });
 
   test("restarts the log if the snapshot is beyond its end", () => {
-    const cluster = behind();
+    const cluster = withLaggingMember();
     const state = cluster.state(3);
     installSnapshot(state, 9);
     expect([state.log.first, state.log.last, state.commit]).toEqual([10, 9, 9]);
-    expect(state.accepting.to).toBe(9);
+    expect(state.accepting.upTo).toBe(9);
   });
 
   test("fails an assertion if the snapshot is not ahead", () => {
-    expect(() => installSnapshot(behind().state(3), 1)).toThrow(AssertionError);
+    expect(() => installSnapshot(withLaggingMember().state(3), 1)).toThrow(AssertionError);
   });
 });
 
 describe("trimming the log", () => {
   test("deletes each entry once", () => {
-    const { log } = behind().state(1);
-    const state = behind().state(1);
-    expect(log.first).toBe(1);
+    const state = withLaggingMember().state(1);
+    expect(state.log.first).toBe(1);
     expect(trimLog(state, 2)).toHaveLength(2);
     expect(trimLog(state, 2)).toEqual([]);
     expect([state.log.first, state.log.last]).toEqual([3, 4]);
   });
 
   test("fails an assertion beyond the commit index", () => {
-    expect(() => trimLog(behind().state(3), 2)).toThrow(AssertionError);
+    expect(() => trimLog(withLaggingMember().state(3), 2)).toThrow(AssertionError);
   });
 });
 
 const NOW_MS = 5_000;
 const NOTHING_PINNED = Number.POSITIVE_INFINITY;
 
-function member(snapshotSlot: number): ConsensusState {
-  const options = { self: 1, members: [1, 2, 3], incarnation: 7, seed: 1, newEnsembleId: 9 };
-  const recovered = {
-    identity: undefined,
-    promise: undefined,
-    entries: [],
-    applied: snapshotSlot,
-  };
-  return createConsensus({ ...options, recovered, nowMs: NOW_MS });
-}
-
-function started(state: ConsensusState, node: number): Parameters<Effects["push"]> {
+function start(state: ConsensusState, node: number): Parameters<Effects["push"]> {
   const out: Parameters<Effects["push"]> = [];
   startTransfer(state, node, out);
   return out;
@@ -246,19 +216,19 @@ function end(state: ConsensusState, node: number, slot: number | undefined): voi
 
 describe("a snapshot transfer", () => {
   test("starts once, after earlier writes are durable", () => {
-    const state = member(40);
+    const state = createMember(THREE, { applied: 40 }, NOW_MS);
     const transfer = { type: "persist", writes: [], then: [{ type: "transfer", node: 2 }] };
-    expect(started(state, 2)).toEqual([transfer]);
-    expect(started(state, 2)).toEqual([]);
+    expect(start(state, 2)).toEqual([transfer]);
+    expect(start(state, 2)).toEqual([]);
     expect([isTransferring(state, 2), isTransferring(state, 3)]).toEqual([true, false]);
   });
 
   test("pins the log until shortly after it ends", () => {
-    const state = member(40);
+    const state = createMember(THREE, { applied: 40 }, NOW_MS);
     expect(firstPinnedSlot(state)).toBe(NOTHING_PINNED);
-    started(state, 2);
+    start(state, 2);
     state.snapshotSlot = 90;
-    started(state, 3);
+    start(state, 3);
     expect(firstPinnedSlot(state)).toBe(41);
     expireTransfers(state, NOW_MS + 10 * LOG_PIN_MS);
     expect(firstPinnedSlot(state)).toBe(41);
@@ -271,8 +241,8 @@ describe("a snapshot transfer", () => {
   });
 
   test("releases the log after a failure, and is retried at a later slot", () => {
-    const state = member(40);
-    started(state, 2);
+    const state = createMember(THREE, { applied: 40 }, NOW_MS);
+    start(state, 2);
     end(state, 2, undefined);
     expect(isTransferring(state, 2)).toBe(true);
     expireTransfers(state, NOW_MS + 499);
@@ -280,16 +250,16 @@ describe("a snapshot transfer", () => {
     expireTransfers(state, NOW_MS + 500);
     expect([isTransferring(state, 2), firstPinnedSlot(state)]).toEqual([false, NOTHING_PINNED]);
     state.snapshotSlot = 60;
-    started(state, 2);
+    start(state, 2);
     expect(firstPinnedSlot(state)).toBe(61);
   });
 
   test("can start while an earlier one still pins the log", () => {
-    const state = member(40);
-    started(state, 2);
+    const state = createMember(THREE, { applied: 40 }, NOW_MS);
+    start(state, 2);
     end(state, 2, 40);
     state.snapshotSlot = 60;
-    expect(started(state, 2)).toHaveLength(1);
+    expect(start(state, 2)).toHaveLength(1);
     expect([isTransferring(state, 2), firstPinnedSlot(state)]).toEqual([true, 61]);
   });
 });

@@ -186,11 +186,12 @@ describe("the on-disk Paxos records", () => {
 
   test("round-trip the identity and the promise", () => {
     const identity = { ensembleId: 9, node: 255, memberState: "rejoining" } as const;
-    const stored = identityWrite(identity);
-    const promised = promiseWrite({ round: 8, node: 2 });
-    if (stored.type !== "put" || promised.type !== "put") throw new Error("expected two puts");
-    expect(readIdentity(stored.value)).toEqual(identity);
-    expect(readPromise(promised.value)).toEqual({ round: 8, node: 2 });
+    const storedIdentity = identityWrite(identity);
+    const storedPromise = promiseWrite({ round: 8, node: 2 });
+    if (storedIdentity.type !== "put" || storedPromise.type !== "put")
+      throw new Error("expected two puts");
+    expect(readIdentity(storedIdentity.value)).toEqual(identity);
+    expect(readPromise(storedPromise.value)).toEqual({ round: 8, node: 2 });
   });
 
   test("round-trip log entries within the log's key range", () => {

@@ -1,10 +1,9 @@
 import { describe, expect, test } from "vitest";
+import { FIVE, THREE } from "./builders.ts";
 import { type ChaosOptions, runChaos } from "./chaos.ts";
 
 const RUNS = 150;
 const STEPS = 1_200;
-const THREE = [1, 2, 3];
-const FIVE = [1, 2, 3, 4, 5];
 /** Printed in the test title, for reproduction. */
 const RANDOM_SEED = Math.floor(Math.random() * 2 ** 32);
 

@@ -1,9 +1,6 @@
 import { describe, expect, test } from "vitest";
-import type { ConsensusMessage } from "../../../monitor/paxos/state.ts";
+import { hello, THREE } from "./builders.ts";
 import { ScriptedEnsemble } from "./scripted-ensemble.ts";
-
-const THREE = [1, 2, 3];
-const EMPTY = new Uint8Array(0);
 
 describe("an ensemble", () => {
   test.each([[[1]], [[1, 2]], [THREE], [[1, 2, 3, 4, 5]]])(
@@ -60,7 +57,7 @@ describe("an ensemble", () => {
     cluster.tick(1);
     cluster.tick(2);
     cluster.deliver({ type: "preVote", to: 3 });
-    cluster.deliver({ type: "preVoted" });
+    cluster.deliver({ type: "preVoteReply" });
     cluster.lose({ type: "preVote" });
     cluster.deliverAll();
     cluster.heartbeats(10);
@@ -73,44 +70,26 @@ describe("an ensemble", () => {
 describe("a node that is not a configured member", () => {
   const NON_MEMBER = 9;
 
-  function hello(ensembleId: number): ConsensusMessage {
-    return {
-      type: "hello",
-      members: [1, 2, 3],
-      incarnation: 5,
-      replyTo: 0,
-      helloSeq: 1,
-      peerIncarnation: 0,
-      memberState: "acceptor",
-      ensembleId,
-      promise: { round: 0, node: 0 },
-      last: 0,
-      commit: 0,
-      isLeader: false,
-    };
-  }
-
   test("cannot vote or depose the leader", () => {
     const cluster = ScriptedEnsemble.formed(THREE);
     cluster.elect(1);
-    const { ensembleId = 0 } = cluster.state(1);
-    const { commit } = cluster.state(1);
+    const { ensembleId, commit } = cluster.state(1);
     const from = NON_MEMBER;
     cluster.step(1, { type: "linkChanged", node: NON_MEMBER, isUp: true });
-    cluster.deliverMessage({ from, to: 1, message: hello(ensembleId), payload: EMPTY });
+    cluster.deliverMessage({ from, to: 1, message: hello({ ensembleId }) });
     cluster.propose(1, "x");
     cluster.sync(1);
     const accepted = {
       type: "accepted",
       round: 1,
       incarnation: 5,
-      to: commit + 1,
-      gap: false,
+      upTo: commit + 1,
+      hasGap: false,
     } as const;
-    cluster.deliverMessage({ from, to: 1, message: accepted, payload: EMPTY });
+    cluster.deliverMessage({ from, to: 1, message: accepted });
     const sequence = cluster.requestConfirmation(1);
-    const ack = { type: "heartbeatAck", round: 1, incarnation: 5, sequence, sentMs: 0 } as const;
-    cluster.deliverMessage({ from, to: 1, message: ack, payload: EMPTY });
+    const ack = { type: "heartbeatAck", round: 1, incarnation: 5, sequence, sentAtMs: 0 } as const;
+    cluster.deliverMessage({ from, to: 1, message: ack });
     expect(cluster.state(1).commit).toBe(commit);
     expect(cluster.state(1).role).toMatchObject({ type: "leader" });
     expect(cluster.state(1).role).not.toMatchObject({ confirmedSequence: sequence });

@@ -7,7 +7,7 @@
  * across members.
  */
 import { assert, assertDefined } from "../../../cluster/base/assert.ts";
-import { decodeUtf8, toHex, utf8 } from "../../../cluster/base/bytes.ts";
+import { decodeUtf8, EMPTY_BYTES, toHex, utf8 } from "../../../cluster/base/bytes.ts";
 import type { Write } from "../../../cluster/kv/store.ts";
 import type { Persist, Tick } from "../../../cluster/runtime/core.ts";
 import {
@@ -27,6 +27,7 @@ import {
   type ConsensusState,
   createConsensus,
   type NodeId,
+  type RecoveredConsensus,
 } from "../../../monitor/paxos/state.ts";
 
 const LOG_PREFIX = "636c";
@@ -36,7 +37,7 @@ export interface InFlightMessage {
   readonly from: NodeId;
   readonly to: NodeId;
   readonly message: ConsensusMessage;
-  readonly payload: Uint8Array;
+  readonly payload?: Uint8Array;
 }
 
 /** Selects messages by type, sender and receiver. */
@@ -50,14 +51,15 @@ interface Host {
   state: ConsensusState;
   isUp: boolean;
   /** Offset of this incarnation's clock from the test's clock. */
-  clockMs: number;
+  clockOffsetMs: number;
   disk: Map<string, Write & { type: "put" }>;
   snapshotSlot: number;
   /** Unsynced writes, oldest first. */
   persists: (Persist<ConsensusEffect> & { readonly snapshotSlot?: number })[];
   /** Receivers of this member's pending snapshot transfers. */
   transfers: NodeId[];
-  seen: number;
+  /** Chosen values up to this slot have been compared with those of the other members. */
+  checkedSlot: number;
 }
 
 export class ScriptedEnsemble {
@@ -98,7 +100,7 @@ export class ScriptedEnsemble {
   }
 
   clockOf(node: NodeId): number {
-    return this.nowMs + this.#host(node).clockMs;
+    return this.nowMs + this.#host(node).clockOffsetMs;
   }
 
   isUp(node: NodeId): boolean {
@@ -126,28 +128,28 @@ export class ScriptedEnsemble {
   /** Returns the matching messages in send order, without removing them. */
   pending({ type, from, to }: MessageFilter = {}): InFlightMessage[] {
     return this.inFlight.filter(
-      (flight) =>
-        (type === undefined || flight.message.type === type) &&
-        (from === undefined || flight.from === from) &&
-        (to === undefined || flight.to === to),
+      (envelope) =>
+        (type === undefined || envelope.message.type === type) &&
+        (from === undefined || envelope.from === from) &&
+        (to === undefined || envelope.to === to),
     );
   }
 
   /** Delivers the matching messages and returns their number. */
   deliver(filter: MessageFilter = {}): number {
-    const taken = this.lose(filter);
-    for (const flight of taken) this.deliverMessage(flight);
-    return taken.length;
+    const messages = this.lose(filter);
+    for (const envelope of messages) this.deliverMessage(envelope);
+    return messages.length;
   }
 
   /** Delivers a message without removing it from `inFlight`. */
-  deliverMessage({ from, to, message, payload }: InFlightMessage): void {
+  deliverMessage({ from, to, message, payload = EMPTY_BYTES }: InFlightMessage): void {
     this.step(to, { type: "received", from, message, payload });
   }
 
   lose(filter: MessageFilter = {}): InFlightMessage[] {
     const lost = this.pending(filter);
-    for (const flight of lost) this.inFlight.splice(this.inFlight.indexOf(flight), 1);
+    for (const envelope of lost) this.inFlight.splice(this.inFlight.indexOf(envelope), 1);
     return lost;
   }
 
@@ -258,9 +260,9 @@ export class ScriptedEnsemble {
 
   resign(node: NodeId): boolean {
     const out: (ConsensusEffect | Persist<ConsensusEffect>)[] = [];
-    const isDone = resign(this.state(node), this.clockOf(node), out);
+    const hasResigned = resign(this.state(node), this.clockOf(node), out);
     this.#perform(node, out);
-    return isDone;
+    return hasResigned;
   }
 
   requestConfirmation(node: NodeId): number {
@@ -300,7 +302,7 @@ export class ScriptedEnsemble {
     const target = this.#host(to);
     if (slot !== undefined && target.isUp && canInstallSnapshot(target.state, slot)) {
       const writes = installSnapshot(target.state, slot);
-      target.seen = slot;
+      target.checkedSlot = slot;
       target.persists.push({ type: "persist", writes, then: [], snapshotSlot: slot });
     }
     this.step(from, { type: "transferEnded", node: to, slot });
@@ -321,7 +323,7 @@ export class ScriptedEnsemble {
     this.#incarnations += 1;
     const incarnation = this.#incarnations;
     // Later incarnations have earlier clocks, as a monotonic clock restarts with its process.
-    const clockMs = 1_000_000 - incarnation * 7_919;
+    const clockOffsetMs = 1_000_000 - incarnation * 7_919;
     const state = createConsensus({
       self: node,
       members: this.members,
@@ -329,18 +331,18 @@ export class ScriptedEnsemble {
       seed: incarnation,
       newEnsembleId: 70_000 + incarnation,
       absent: this.#absent.includes(node) ? [] : this.#absent,
-      recovered: recovered(old),
-      nowMs: this.nowMs + clockMs,
+      recovered: recoverState(old),
+      nowMs: this.nowMs + clockOffsetMs,
     });
     this.#hosts.set(node, {
       state,
       isUp: true,
-      clockMs,
+      clockOffsetMs,
       disk: old?.disk ?? new Map(),
       snapshotSlot: old?.snapshotSlot ?? 0,
       persists: [],
       transfers: [],
-      seen: state.commit,
+      checkedSlot: state.commit,
     });
   }
 
@@ -372,25 +374,27 @@ export class ScriptedEnsemble {
   }
 
   #check(node: NodeId, host: Host): void {
-    const { log, commit, quorumConfirmedMs } = host.state;
-    for (; host.seen < commit; host.seen++) {
-      const slot = host.seen + 1;
+    const { log, commit, quorumConfirmedAtMs } = host.state;
+    for (; host.checkedSlot < commit; host.checkedSlot++) {
+      const slot = host.checkedSlot + 1;
       const text = decodeUtf8(
         assertDefined(log.entry(slot), `slot ${slot} of member ${node}`).value,
       );
-      const known = this.chosen.get(slot);
-      if (known === undefined) this.chosen.set(slot, text);
-      else if (known !== text) {
-        this.violations.push(`slot ${slot}: member ${node} has ${text}, where ${known} was chosen`);
+      const chosenText = this.chosen.get(slot);
+      if (chosenText === undefined) this.chosen.set(slot, text);
+      else if (chosenText !== text) {
+        this.violations.push(
+          `slot ${slot}: member ${node} has ${text}, where ${chosenText} was chosen`,
+        );
       }
     }
-    if (quorumConfirmedMs > this.clockOf(node)) {
+    if (quorumConfirmedAtMs > this.clockOf(node)) {
       this.violations.push(`member ${node} has a quorum confirmation time in the future`);
     }
   }
 }
 
-function recovered(host: Host | undefined): Parameters<typeof createConsensus>[0]["recovered"] {
+function recoverState(host: Host | undefined): RecoveredConsensus {
   const disk: Host["disk"] = host?.disk ?? new Map();
   const identity = disk.get(toHex(IDENTITY_KEY));
   const promise = disk.get(toHex(PROMISE_KEY));

@@ -2,30 +2,8 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { AssertionError } from "../../../cluster/base/assert.ts";
 import { toHex, utf8 } from "../../../cluster/base/bytes.ts";
-import {
-  createConsensus,
-  type RecoveredConsensus,
-  splitPayload,
-} from "../../../monitor/paxos/state.ts";
-
-const NOTHING: RecoveredConsensus = {
-  identity: undefined,
-  promise: undefined,
-  entries: [],
-  applied: 0,
-};
-
-function create(recovered: Partial<RecoveredConsensus> = {}, members = [3, 1, 2]) {
-  return createConsensus({
-    self: 2,
-    members,
-    incarnation: 7,
-    seed: 1,
-    newEnsembleId: 9,
-    recovered: { ...NOTHING, ...recovered },
-    nowMs: 0,
-  });
-}
+import { type RecoveredConsensus, splitPayload } from "../../../monitor/paxos/state.ts";
+import { createMember, THREE } from "./builders.ts";
 
 function entries(...slots: number[]): RecoveredConsensus["entries"] {
   return slots.map((slot) => ({ slot, entry: { round: 1, value: utf8(`${slot}`) } }));
@@ -33,7 +11,11 @@ function entries(...slots: number[]): RecoveredConsensus["entries"] {
 
 describe("createConsensus", () => {
   test("sorts the members", () => {
-    expect(create()).toMatchObject({ members: [1, 2, 3], others: [3, 1], majority: 2 });
+    expect(createMember([3, 1, 2])).toMatchObject({
+      members: [1, 2, 3],
+      others: [3, 2],
+      majority: 2,
+    });
   });
 
   test.each([
@@ -44,28 +26,33 @@ describe("createConsensus", () => {
     [5, 3],
     [7, 4],
   ])("gives %i members a quorum of %i", (count, majority) => {
-    const members = Array.from({ length: count }, (_, index) => index + 2);
-    expect(create({}, members).majority).toBe(majority);
+    const members = Array.from({ length: count }, (_, index) => index + 1);
+    expect(createMember(members).majority).toBe(majority);
   });
 
-  test.each([[[1, 3]], [[1, 2, 2]]])("rejects the members %j", (members) => {
-    expect(() => create({}, members)).toThrow(AssertionError);
+  test.each([[[2, 3]], [[1, 2, 2]]])("rejects the members %j", (members) => {
+    expect(() => createMember(members)).toThrow(AssertionError);
   });
 
   test("starts as an empty follower on an empty disk", () => {
-    const state = create();
+    const state = createMember(THREE);
     expect(state).toMatchObject({ memberState: "empty", ensembleId: undefined, commit: 0 });
     expect(state.role.type).toBe("follower");
     expect(state.promise.round).toBe(0);
   });
 
   test("restores the disk state and commits up to the snapshot", () => {
-    const identity = { ensembleId: 5, node: 2, memberState: "acceptor" } as const;
+    const identity = { ensembleId: 5, node: 1, memberState: "acceptor" } as const;
     const promise = { round: 4, node: 3 };
-    const state = create({ identity, promise, entries: entries(2, 3, 4, 5), applied: 3 });
+    const state = createMember(THREE, {
+      identity,
+      promise,
+      entries: entries(2, 3, 4, 5),
+      applied: 3,
+    });
     expect(state).toMatchObject({ memberState: "acceptor", ensembleId: 5, promise, commit: 3 });
     expect([state.log.first, state.log.last]).toEqual([2, 5]);
-    expect(state.accepting).toEqual({ round: 0, to: 3 });
+    expect(state.accepting).toEqual({ round: 0, upTo: 3 });
   });
 
   test.each<[string, RecoveredConsensus["entries"], number, [number, number]]>([
@@ -74,12 +61,14 @@ describe("createConsensus", () => {
     ["a log that ends before the snapshot", entries(1, 2), 5, [6, 5]],
     ["a log that starts right after the snapshot", entries(4, 5), 3, [4, 5]],
   ])("recovers %s", (_what, found, applied, expected) => {
-    const { log } = create({ entries: found, applied });
+    const { log } = createMember(THREE, { entries: found, applied });
     expect([log.first, log.last]).toEqual(expected);
   });
 
   test("rejects a gap between the snapshot and the log", () => {
-    expect(() => create({ entries: entries(5, 6), applied: 3 })).toThrow(AssertionError);
+    expect(() => createMember(THREE, { entries: entries(5, 6), applied: 3 })).toThrow(
+      AssertionError,
+    );
   });
 });
 

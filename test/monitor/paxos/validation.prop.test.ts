@@ -23,11 +23,11 @@ const entries = fc.array(fc.record({ round: numbers, size: fc.nat(3) }), { maxLe
 const memberState = fc.constantFrom("empty", "forming", "rejoining", "acceptor");
 const promise = fc.record({ round: numbers, node: fc.nat(4) });
 const incarnations = fc.constantFrom(0, 1_001, 1_002, 1_003, 1_004, 2 ** 53 - 1);
-const is = <Type extends string>(type: Type) => fc.constant(type);
+const literal = <Type extends string>(type: Type) => fc.constant(type);
 
 const messages = fc.oneof(
   fc.record({
-    type: is("hello"),
+    type: literal("hello"),
     members: fc.constantFrom([1, 2, 3], [1, 2]),
     incarnation: incarnations,
     replyTo: incarnations,
@@ -40,66 +40,73 @@ const messages = fc.oneof(
     commit: numbers,
     isLeader: fc.boolean(),
   }),
-  fc.record({ type: is("form"), ensembleId: numbers, incarnation: incarnations }),
-  fc.record({ type: is("preVote"), round: numbers, commit: numbers }),
+  fc.record({ type: literal("form"), ensembleId: numbers, incarnation: incarnations }),
+  fc.record({ type: literal("preVote"), round: numbers, commit: numbers }),
   fc.record({
-    type: is("preVoted"),
+    type: literal("preVoteReply"),
     round: numbers,
     granted: fc.boolean(),
-    promised: numbers,
+    promisedRound: numbers,
     commit: numbers,
   }),
-  fc.record({ type: is("prepare"), round: numbers, incarnation: incarnations, commit: numbers }),
   fc.record({
-    type: is("promised"),
+    type: literal("prepare"),
+    round: numbers,
+    incarnation: incarnations,
+    commit: numbers,
+  }),
+  fc.record({
+    type: literal("promise"),
     round: numbers,
     incarnation: incarnations,
     commit: numbers,
     accepted: entries,
   }),
-  fc.record({ type: is("refused"), round: numbers, promised: numbers, commit: numbers }),
-  fc.record({ type: is("accept"), round: numbers, prev: numbers, commit: numbers, sizes }),
+  fc.record({ type: literal("nack"), round: numbers, promisedRound: numbers, commit: numbers }),
+  fc.record({ type: literal("accept"), round: numbers, prevSlot: numbers, commit: numbers, sizes }),
   fc.record({
-    type: is("accepted"),
+    type: literal("accepted"),
     round: numbers,
     incarnation: incarnations,
-    to: numbers,
-    gap: fc.boolean(),
+    upTo: numbers,
+    hasGap: fc.boolean(),
   }),
   fc.record({
-    type: is("heartbeat"),
+    type: literal("heartbeat"),
     round: numbers,
     sequence: numbers,
     incarnation: incarnations,
     commit: numbers,
     quorumAgeMs: times,
-    echoMs: times,
+    lastAckAtMs: times,
     slot: numbers,
     digest: numbers,
   }),
   fc.record({
-    type: is("heartbeatAck"),
+    type: literal("heartbeatAck"),
     round: numbers,
     incarnation: incarnations,
     sequence: numbers,
-    sentMs: times,
+    sentAtMs: times,
   }),
-  fc.record({ type: is("fetch"), from: numbers, want: numbers }),
-  fc.record({ type: is("chosen"), prev: numbers, commit: numbers, entries }),
-  fc.record({ type: is("takeOver"), round: numbers }),
+  fc.record({ type: literal("fetch"), from: numbers, wantedSlot: numbers }),
+  fc.record({ type: literal("chosen"), prevSlot: numbers, commit: numbers, entries }),
+  fc.record({ type: literal("takeOver"), round: numbers }),
 ) satisfies fc.Arbitrary<ConsensusMessage>;
 
-/** A payload of the size that the message declares, plus `off` bytes. */
-function payloadOf(message: ConsensusMessage, off: number): Uint8Array {
-  const all =
+/** A payload of the size that the message declares, plus `extraBytes`. */
+function payloadOf(message: ConsensusMessage, extraBytes: number): Uint8Array {
+  const values =
     message.type === "accept"
       ? message.sizes
-      : message.type === "promised"
+      : message.type === "promise"
         ? message.accepted.map(({ size }) => size)
         : message.type === "chosen"
           ? message.entries.map(({ size }) => size)
           : [];
-  return new Uint8Array(Math.max(0, all.reduce((sum, size) => sum + size, 0) + off)).fill(120);
+  return new Uint8Array(Math.max(0, values.reduce((sum, size) => sum + size, 0) + extraBytes)).fill(
+    120,
+  );
 }
 
 const SETUPS: readonly [string, () => ScriptedEnsemble][] = [
@@ -126,22 +133,27 @@ function rejoining(): ScriptedEnsemble {
   return cluster;
 }
 
-describe.each(SETUPS)("%s", (_what, make) => {
+describe.each(SETUPS)("%s", (_what, createEnsemble) => {
   test("survives arbitrary messages", () => {
     const delivery = fc.record({
       from: fc.constantFrom(2, 3, 4),
       message: messages,
-      off: fc.constantFrom(0, 0, 0, 1, -1),
+      extraBytes: fc.constantFrom(0, 0, 0, 1, -1),
       ms: fc.constantFrom(0, 50, 700),
     });
     let cleanRuns = 0;
     fc.assert(
-      fc.property(fc.array(delivery, { minLength: 1, maxLength: 12 }), (all) => {
-        const cluster = make();
+      fc.property(fc.array(delivery, { minLength: 1, maxLength: 12 }), (values) => {
+        const cluster = createEnsemble();
         try {
-          for (const { from, message, off, ms } of all) {
+          for (const { from, message, extraBytes, ms } of values) {
             cluster.advanceClock(ms);
-            cluster.deliverMessage({ from, to: 1, message, payload: payloadOf(message, off) });
+            cluster.deliverMessage({
+              from,
+              to: 1,
+              message,
+              payload: payloadOf(message, extraBytes),
+            });
             cluster.tick(1);
             cluster.sync(1);
           }
@@ -149,7 +161,7 @@ describe.each(SETUPS)("%s", (_what, make) => {
         } catch (error) {
           if (!SAFETY_VIOLATION.test(String(error))) throw error;
         }
-        expect(Number.isNaN(cluster.state(1).quorumConfirmedMs)).toBe(false);
+        expect(Number.isNaN(cluster.state(1).quorumConfirmedAtMs)).toBe(false);
         expect(cluster.inFlight.length).toBeLessThan(1_000);
       }),
       { numRuns: RUNS / SETUPS.length },

@@ -2,62 +2,44 @@ import { describe, expect, test } from "vitest";
 import { type ConsensusMessage, type LogEffect, MAX_ROUND } from "../../../monitor/paxos/state.ts";
 import { logInvalidMessage, validateMessage } from "../../../monitor/paxos/validation.ts";
 import { MAX_EPOCH } from "../../../monitor/tree/batch.ts";
+import { heartbeat, hello } from "./builders.ts";
 import { withLeader } from "./scripted-ensemble.ts";
 
 const HUGE = 2 ** 53 - 1;
 
-const HELLO: ConsensusMessage = {
-  type: "hello",
-  members: [1, 2, 3],
-  incarnation: 5,
-  replyTo: 0,
-  helloSeq: 1,
-  peerIncarnation: 0,
-  memberState: "acceptor",
-  ensembleId: 9,
-  promise: { round: 1, node: 2 },
-  last: 3,
-  commit: 3,
-  isLeader: false,
-};
-const HEARTBEAT: ConsensusMessage = {
-  type: "heartbeat",
-  round: 1,
-  sequence: 1,
-  incarnation: 0,
+const HELLO = hello({ promise: { round: 1, node: 2 }, last: 3, commit: 3 });
+const HEARTBEAT = heartbeat(1, {
   commit: 1,
   quorumAgeMs: 5,
-  echoMs: Number.NEGATIVE_INFINITY,
-  slot: 0,
-  digest: 0,
-};
+  lastAckAtMs: Number.NEGATIVE_INFINITY,
+});
 const ACCEPTED: ConsensusMessage = {
   type: "accepted",
   round: 1,
   incarnation: 5,
-  to: 1,
-  gap: false,
+  upTo: 1,
+  hasGap: false,
 };
-const CHOSEN: ConsensusMessage = { type: "chosen", prev: 0, commit: 1, entries: [] };
+const CHOSEN: ConsensusMessage = { type: "chosen", prevSlot: 0, commit: 1, entries: [] };
 const VALUES = new Uint8Array(3);
 
 describe("validateMessage", () => {
-  const own: Partial<ConsensusMessage> = { incarnation: -1 };
+  const ownIncarnation: Partial<ConsensusMessage> = { incarnation: -1 };
 
   test.each<[ConsensusMessage, Partial<ConsensusMessage>]>([
     [HELLO, {}],
     [HELLO, { memberState: "empty", ensembleId: undefined }],
     [{ type: "preVote", round: MAX_ROUND, commit: 0 }, {}],
-    [{ type: "accept", round: 1, prev: 7, commit: 9, sizes: [2, 0, 1] }, {}],
+    [{ type: "accept", round: 1, prevSlot: 7, commit: 9, sizes: [2, 0, 1] }, {}],
     [CHOSEN, { entries: [{ round: 1, size: 3 }] }],
-    [ACCEPTED, { to: 1 }],
-    [ACCEPTED, { round: 7, to: HUGE }],
+    [ACCEPTED, { upTo: 1 }],
+    [ACCEPTED, { round: 7, upTo: HUGE }],
     [HEARTBEAT, {}],
-    [HEARTBEAT, { echoMs: Number.POSITIVE_INFINITY }],
-    [HEARTBEAT, own],
-    [HEARTBEAT, { ...own, echoMs: 0, quorumAgeMs: 0 }],
-    [{ type: "heartbeatAck", round: 1, incarnation: 5, sequence: 1, sentMs: 7.5 }, {}],
-    [{ type: "fetch", from: 1, want: 1_000 }, {}],
+    [HEARTBEAT, { lastAckAtMs: Number.POSITIVE_INFINITY }],
+    [HEARTBEAT, ownIncarnation],
+    [HEARTBEAT, { ...ownIncarnation, lastAckAtMs: 0, quorumAgeMs: 0 }],
+    [{ type: "heartbeatAck", round: 1, incarnation: 5, sequence: 1, sentAtMs: 7.5 }, {}],
+    [{ type: "fetch", from: 1, wantedSlot: 1_000 }, {}],
   ])("accepts %j with %j", (message, changes) => {
     expect(validate(message, changes)).toBeUndefined();
   });
@@ -70,16 +52,16 @@ describe("validateMessage", () => {
     [HELLO, { memberState: "empty" }, "empty contradicts ensemble id 9"],
     [{ type: "preVote", round: MAX_ROUND + 1, commit: 0 }, {}, "round 2097152"],
     [
-      { type: "preVoted", round: 1, granted: true, promised: HUGE, commit: 0 },
+      { type: "preVoteReply", round: 1, granted: true, promisedRound: HUGE, commit: 0 },
       {},
       "promised round",
     ],
     [{ type: "prepare", round: HUGE, incarnation: 5, commit: 0 }, {}, "round"],
-    [{ type: "refused", round: 1, promised: HUGE, commit: 0 }, {}, "promised round"],
+    [{ type: "nack", round: 1, promisedRound: HUGE, commit: 0 }, {}, "promised round"],
     [{ type: "takeOver", round: HUGE }, {}, "round"],
     [
       {
-        type: "promised",
+        type: "promise",
         round: 1,
         incarnation: 5,
         commit: 0,
@@ -89,29 +71,29 @@ describe("validateMessage", () => {
       "entry round",
     ],
     [
-      { type: "accept", round: 1, prev: HUGE, commit: 0, sizes: [3] },
+      { type: "accept", round: 1, prevSlot: HUGE, commit: 0, sizes: [3] },
       {},
       `slot ${HUGE} is out of range`,
     ],
     [
-      { type: "accept", round: 1, prev: 1, commit: 0, sizes: [4] },
+      { type: "accept", round: 1, prevSlot: 1, commit: 0, sizes: [4] },
       {},
       "sizes total 4 bytes, but the payload has 3",
     ],
     [CHOSEN, { entries: [{ round: 1, size: 2 }] }, "sizes total 2 bytes, but the payload has 3"],
     [CHOSEN, {}, "sizes total 0 bytes, but the payload has 3"],
-    [ACCEPTED, { to: 2 }, "beyond the last slot 1"],
-    [HEARTBEAT, { ...own, echoMs: HUGE }, "invalid timing"],
-    [HEARTBEAT, { ...own, quorumAgeMs: -1 }, "invalid timing"],
-    [HEARTBEAT, { ...own, quorumAgeMs: Number.NaN }, "invalid timing"],
-    [HEARTBEAT, { ...own, echoMs: Number.NaN }, "invalid timing"],
+    [ACCEPTED, { upTo: 2 }, "beyond the last slot 1"],
+    [HEARTBEAT, { ...ownIncarnation, lastAckAtMs: HUGE }, "invalid timing"],
+    [HEARTBEAT, { ...ownIncarnation, quorumAgeMs: -1 }, "invalid timing"],
+    [HEARTBEAT, { ...ownIncarnation, quorumAgeMs: Number.NaN }, "invalid timing"],
+    [HEARTBEAT, { ...ownIncarnation, lastAckAtMs: Number.NaN }, "invalid timing"],
     [
-      { type: "heartbeatAck", round: 1, incarnation: 5, sequence: 1, sentMs: Number.NaN },
+      { type: "heartbeatAck", round: 1, incarnation: 5, sequence: 1, sentAtMs: Number.NaN },
       {},
       "send time NaN",
     ],
-    [{ type: "fetch", from: 0, want: 0 }, {}, "slot 0"],
-    [{ type: "fetch", from: 1, want: HUGE }, {}, "wanted slot"],
+    [{ type: "fetch", from: 0, wantedSlot: 0 }, {}, "slot 0"],
+    [{ type: "fetch", from: 1, wantedSlot: HUGE }, {}, "wanted slot"],
   ])("rejects %j with %j", (message, changes, what) => {
     expect(validate(message, changes)).toContain(what);
   });
@@ -121,8 +103,8 @@ describe("validateMessage", () => {
     const state = withLeader().state(1);
     const message = { ...base, ...changes } as ConsensusMessage;
     const isOwn = message.type === "heartbeat" && message.incarnation < 0;
-    const seen = isOwn ? { ...message, incarnation: state.incarnation } : message;
-    return validateMessage(state, { message: seen, payload: VALUES }, 2_000_000);
+    const delivered = isOwn ? { ...message, incarnation: state.incarnation } : message;
+    return validateMessage(state, { message: delivered, payload: VALUES }, 2_000_000);
   }
 });
 
@@ -144,14 +126,14 @@ test("invalid messages are logged at most once a second", () => {
 
 test("an invalid message does not change the state", () => {
   const cluster = withLeader();
-  const before = structuredClone({ ...cluster.state(1), log: undefined, errorLogDueMs: 0 });
+  const before = structuredClone({ ...cluster.state(1), log: undefined, errorLogDueAtMs: 0 });
   const message = {
     type: "accepted",
     round: 1,
     incarnation: cluster.state(2).incarnation,
-    to: 99,
-    gap: false,
+    upTo: 99,
+    hasGap: false,
   };
   cluster.deliverMessage({ from: 2, to: 1, message: message as ConsensusMessage, payload: VALUES });
-  expect({ ...cluster.state(1), log: undefined, errorLogDueMs: 0 }).toEqual(before);
+  expect({ ...cluster.state(1), log: undefined, errorLogDueAtMs: 0 }).toEqual(before);
 });

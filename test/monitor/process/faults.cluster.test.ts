@@ -7,32 +7,42 @@ import { randomBytes } from "node:crypto";
 import { cp, rm, writeFile } from "node:fs/promises";
 import { connect } from "node:net";
 import { join } from "node:path";
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
+import {
+  afterAll,
+  afterEach,
+  beforeAll,
+  beforeEach,
+  describe,
+  expect,
+  onTestFinished,
+  test,
+} from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { Ensemble, type Member } from "../../support/cluster/ensemble.ts";
 import { flipBit, largestFile } from "../../support/corrupt-file.ts";
 import { canMountTmpfs, SmallDisk } from "./small-disk.ts";
+import { expectStartFailure } from "./start-failure.ts";
 
-const TEST_TIMEOUT_MS = 60_000;
+const START_TIMEOUT_MS = 60_000;
 const MEGABYTE = 1 << 20;
 
 let ensemble: Ensemble;
 beforeAll(async () => {
   ensemble = await Ensemble.start({ size: 3 });
-}, TEST_TIMEOUT_MS);
+}, START_TIMEOUT_MS);
 afterAll(() => ensemble.close());
 
 /** Each test starts with three serving members and closes its sessions. */
-beforeEach(() => ensemble.start(), TEST_TIMEOUT_MS);
+beforeEach(() => ensemble.start(), START_TIMEOUT_MS);
 afterEach(() => ensemble.closeClients());
 
-let lastName = 0;
+let pathCount = 0;
 /** A path unique to this test. */
 function freshPath(): string {
-  lastName += 1;
-  return `/fault-${lastName}`;
+  pathCount += 1;
+  return `/fault-${pathCount}`;
 }
 
 /** Creates `count` znodes sequentially and returns the last path. */
@@ -56,23 +66,26 @@ async function writeMegabytes(client: ZooKeeperClient, count: number): Promise<s
 /** Checks that the member has all the paths and forms a quorum with just one other member. */
 async function expectVotingMember(
   member: Member,
-  { paths, among = ensemble }: { paths: readonly string[]; among?: Ensemble },
+  { paths, cluster = ensemble }: { paths: readonly string[]; cluster?: Ensemble },
 ): Promise<void> {
-  const own = among.client([member]);
-  await own.sync();
-  for (const path of paths) expect(await own.exists(path), path).toBeDefined();
-  const [partner, third] = among.members.filter((other) => other !== member);
+  const local = cluster.client([member]);
+  await local.sync();
+  for (const path of paths) expect(await local.exists(path), path).toBeDefined();
+  const [partner, third] = cluster.members.filter((other) => other !== member);
   await assertDefined(third, "a third member").kill("SIGKILL");
   await assertDefined(partner, "a second member").untilServing();
-  const byTwo = await write(among.client([assertDefined(partner, "a second member")]), 1);
-  await own.sync();
-  expect(await own.exists(byTwo)).toBeDefined();
+  const pathWrittenByTwo = await write(
+    cluster.client([assertDefined(partner, "a second member")]),
+    1,
+  );
+  await local.sync();
+  expect(await local.exists(pathWrittenByTwo)).toBeDefined();
 }
 
 describe("a member with a corrupt store", () => {
   test.each([".log", ".ldb"] as const)(
     "refuses a flipped byte in a %s file, and `kelp monitor rejoin` brings it back",
-    async (ending) => {
+    async (extension) => {
       const client = ensemble.client();
       const paths = [await write(client, 60)];
       const [corrupted] = (await ensemble.roles()).followers;
@@ -82,12 +95,10 @@ describe("a member with a corrupt store", () => {
       await corrupted.untilServing();
       paths.push(await write(client, 60));
       await corrupted.kill("SIGKILL");
-      const { path, size } = await largestFile(corrupted.storeDir, ending);
+      const { path, size } = await largestFile(corrupted.storeDir, extension);
       await flipBit(path, Math.floor(size / 2));
 
-      corrupted.start();
-      const { code, stderr } = await corrupted.daemon.waitForExit();
-      expect(code).toBe(1);
+      const stderr = await expectStartFailure(corrupted);
       expect(stderr).toContain("run `kelp monitor rejoin`");
       paths.push(await write(client, 10));
 
@@ -99,7 +110,6 @@ describe("a member with a corrupt store", () => {
       expect(corrupted.daemon.stderr).toContain("the store is empty but the ensemble exists");
       await expectVotingMember(corrupted, { paths });
     },
-    TEST_TIMEOUT_MS,
   );
 
   test("is not set aside while it is running", async () => {
@@ -111,159 +121,120 @@ describe("a member with a corrupt store", () => {
 });
 
 describe("a member that was down for a long time", () => {
-  test(
-    "receives a snapshot when the log has been trimmed",
-    async () => {
-      const client = ensemble.client();
-      const paths = [await write(client, 5)];
-      const [late] = (await ensemble.roles()).followers;
-      await late.kill("SIGTERM");
-      // More than the members' log retention.
-      paths.push(await writeMegabytes(client, 24), await write(client, 5));
-      late.start();
-      await late.untilServing();
-      await late.untilLogged(/installed snapshot at slot \d+/);
-      await expectVotingMember(late, { paths });
-    },
-    TEST_TIMEOUT_MS,
-  );
+  test("receives a snapshot when the log has been trimmed", async () => {
+    const client = ensemble.client();
+    const paths = [await write(client, 5)];
+    const [late] = (await ensemble.roles()).followers;
+    await late.kill("SIGTERM");
+    // More than the members' log retention.
+    paths.push(await writeMegabytes(client, 24), await write(client, 5));
+    late.start();
+    await late.untilServing();
+    await late.untilLogged(/installed snapshot at slot \d+/);
+    await expectVotingMember(late, { paths });
+  });
 });
 
 describe("a member with the wrong data directory", () => {
-  test(
-    "refuses another ensemble's store, and `kelp monitor rejoin` fixes it",
-    async () => {
-      const member = ensemble.member(3);
-      await member.kill("SIGTERM");
-      await rm(member.storeDir, { recursive: true });
-      const elsewhere = await Ensemble.create({ size: 3 });
-      try {
-        const foreign = elsewhere.member(3);
-        await elsewhere.start();
-        await elsewhere.client().create("/from-elsewhere");
-        await foreign.kill("SIGTERM");
-        await cp(foreign.storeDir, member.storeDir, { recursive: true });
-      } finally {
-        await elsewhere.close();
-      }
-      member.start();
-      const { code, stderr } = await member.daemon.waitForExit();
-      expect(code).toBe(1);
-      expect(stderr).toContain(
-        "kelp: this store belongs to a different ensemble than members 1, 2",
-      );
-      const meanwhile = await write(ensemble.client([ensemble.member(1)]), 1);
-      expect(await member.rejoin()).toMatchObject({ code: 0 });
-      member.start();
-      await member.untilServing();
-      const client = ensemble.client([member]);
-      await client.sync();
-      expect(await client.exists("/from-elsewhere")).toBeUndefined();
-      expect(await client.exists(meanwhile)).toBeDefined();
-    },
-    TEST_TIMEOUT_MS,
-  );
+  test("refuses another ensemble's store, and `kelp monitor rejoin` fixes it", async () => {
+    const member = ensemble.member(3);
+    await member.kill("SIGTERM");
+    await rm(member.storeDir, { recursive: true });
+    const otherEnsemble = await Ensemble.create({ size: 3 });
+    try {
+      const foreign = otherEnsemble.member(3);
+      await otherEnsemble.start();
+      await otherEnsemble.client().create("/from-elsewhere");
+      await foreign.kill("SIGTERM");
+      await cp(foreign.storeDir, member.storeDir, { recursive: true });
+    } finally {
+      await otherEnsemble.close();
+    }
+    const stderr = await expectStartFailure(member);
+    expect(stderr).toContain("kelp: this store belongs to a different ensemble than members 1, 2");
+    const pathWrittenMeanwhile = await write(ensemble.client([ensemble.member(1)]), 1);
+    expect(await member.rejoin()).toMatchObject({ code: 0 });
+    member.start();
+    await member.untilServing();
+    const client = ensemble.client([member]);
+    await client.sync();
+    expect(await client.exists("/from-elsewhere")).toBeUndefined();
+    expect(await client.exists(pathWrittenMeanwhile)).toBeDefined();
+  });
 
-  test(
-    "refuses a copy of another member's store",
-    async () => {
-      const [first, third] = [ensemble.member(1), ensemble.member(3)];
-      await first.kill("SIGTERM");
-      await third.kill("SIGTERM");
-      await rm(third.storeDir, { recursive: true });
-      await cp(first.storeDir, third.storeDir, { recursive: true });
-      third.start();
-      const { code, stderr } = await third.daemon.waitForExit();
-      expect(code).toBe(1);
-      expect(stderr).toContain("the store was written by mon.1, but this is mon.3");
-      expect(await third.rejoin()).toMatchObject({ code: 0 });
-    },
-    TEST_TIMEOUT_MS,
-  );
+  test("refuses a copy of another member's store", async () => {
+    const [first, third] = [ensemble.member(1), ensemble.member(3)];
+    await first.kill("SIGTERM");
+    await third.kill("SIGTERM");
+    await rm(third.storeDir, { recursive: true });
+    await cp(first.storeDir, third.storeDir, { recursive: true });
+    const stderr = await expectStartFailure(third);
+    expect(stderr).toContain("the store was written by mon.1, but this is mon.3");
+    expect(await third.rejoin()).toMatchObject({ code: 0 });
+  });
 });
 
 describe("the peer port", () => {
-  test(
-    "rejects a member with the wrong key until the key is corrected",
-    async () => {
-      const own = await Ensemble.create({ size: 3 });
-      try {
-        const keys = { right: join(own.directory, "right"), wrong: join(own.directory, "wrong") };
-        for (const path of Object.values(keys)) {
-          await writeFile(path, `${randomBytes(32).toString("hex")}\n`, { mode: 0o600 });
-        }
-        for (const member of own.members) await member.addLine(`kelp.clusterKeyFile=${keys.right}`);
-        await own.start();
-        const last = own.member(3);
-        expect(last.daemon.stderr).not.toContain("peers are identified only by their addresses");
-        await last.kill("SIGTERM");
-        await last.addLine(`kelp.clusterKeyFile=${keys.wrong}`);
-        last.start();
-        await last.untilLogged("not serving clients: no leader");
-        await own.member(1).untilLogged("refused a connection");
-        await own.client([own.member(1)]).create("/meanwhile");
-        await last.kill("SIGTERM");
-        await last.addLine(`kelp.clusterKeyFile=${keys.right}`);
-        last.start();
-        await last.untilServing();
-      } finally {
-        await own.close();
-      }
-    },
-    TEST_TIMEOUT_MS,
-  );
+  test("rejects a member with the wrong key until the key is corrected", async () => {
+    const local = await Ensemble.create({ size: 3 });
+    onTestFinished(() => local.close());
+    const keys = { right: join(local.directory, "right"), wrong: join(local.directory, "wrong") };
+    for (const path of Object.values(keys)) {
+      await writeFile(path, `${randomBytes(32).toString("hex")}\n`, { mode: 0o600 });
+    }
+    for (const member of local.members) await member.addLine(`kelp.clusterKeyFile=${keys.right}`);
+    await local.start();
+    const last = local.member(3);
+    expect(last.daemon.stderr).not.toContain("peers are identified only by their addresses");
+    await last.kill("SIGTERM");
+    await last.addLine(`kelp.clusterKeyFile=${keys.wrong}`);
+    last.start();
+    await last.untilLogged("not serving clients: no leader");
+    await local.member(1).untilLogged("refused a connection");
+    await local.client([local.member(1)]).create("/meanwhile");
+    await last.kill("SIGTERM");
+    await last.addLine(`kelp.clusterKeyFile=${keys.right}`);
+    last.start();
+    await last.untilServing();
+  });
 
-  test(
-    "rejects unknown addresses and foreign protocols",
-    async () => {
-      const member = ensemble.member(1);
-      expect(member.daemon.stderr).toContain("peers are identified only by their addresses");
-      await sendRaw(member.peerPort, { from: "127.0.0.2", text: "KLP1" });
-      await member.untilLogged("rejected a peer connection from an address that is not a member's");
-      await sendRaw(member.peerPort, {
-        from: "127.0.0.1",
-        text: "GET / HTTP/1.0\r\n\r\n".padEnd(2_000),
-      });
-      await member.untilLogged(/"refused a connection"/);
-      await write(ensemble.client([member]), 1);
-    },
-    TEST_TIMEOUT_MS,
-  );
+  test("rejects unknown addresses and foreign protocols", async () => {
+    const member = ensemble.member(1);
+    expect(member.daemon.stderr).toContain("peers are identified only by their addresses");
+    await sendRaw(member.peerPort, { from: "127.0.0.2", text: "KLP1" });
+    await member.untilLogged("rejected a peer connection from an address that is not a member's");
+    await sendRaw(member.peerPort, {
+      from: "127.0.0.1",
+      text: "GET / HTTP/1.0\r\n\r\n".padEnd(2_000),
+    });
+    await member.untilLogged(/"refused a connection"/);
+    await write(ensemble.client([member]), 1);
+  });
 });
 
 describe.skipIf(!canMountTmpfs())("a member whose disk is full (needs root)", () => {
-  test(
-    "exits with an explanation while the others continue, and recovers once there is space",
-    async () => {
-      const disk = SmallDisk.mount(64 * MEGABYTE);
-      const own = await Ensemble.create({ size: 3, dataDirs: new Map([[3, disk.directory]]) });
-      try {
-        await own.start();
-        const full = own.member(3);
-        const client = own.client([own.member(1), own.member(2)]);
-        const paths = [await write(client, 20)];
-        disk.fill();
-        const [ended] = await Promise.all([full.daemon.waitForExit(), writeMegabytes(client, 8)]);
-        expect(ended.code).toBe(1);
-        expect(ended.stderr).toMatch(/kelp: cannot write .*the disk is full; free space/);
-        paths.push(await write(client, 20));
+  test("exits with an explanation while the others continue, and recovers once there is space", async () => {
+    const disk = SmallDisk.mount(64 * MEGABYTE);
+    onTestFinished(() => disk.unmount());
+    const local = await Ensemble.create({ size: 3, dataDirs: new Map([[3, disk.directory]]) });
+    onTestFinished(() => local.close());
+    await local.start();
+    const full = local.member(3);
+    const client = local.client([local.member(1), local.member(2)]);
+    const paths = [await write(client, 20)];
+    disk.fill();
+    const [exit] = await Promise.all([full.daemon.waitForExit(), writeMegabytes(client, 8)]);
+    expect(exit.code).toBe(1);
+    expect(exit.stderr).toMatch(/kelp: cannot write .*the disk is full; free space/);
+    paths.push(await write(client, 20));
 
-        full.start();
-        const again = await full.daemon.waitForExit();
-        expect(again.code).toBe(1);
-        expect(again.stderr).toContain("the disk is full; free space");
+    expect(await expectStartFailure(full)).toContain("the disk is full; free space");
 
-        disk.free();
-        full.start();
-        await full.untilServing();
-        await expectVotingMember(full, { paths, among: own });
-      } finally {
-        await own.close();
-        disk.unmount();
-      }
-    },
-    TEST_TIMEOUT_MS,
-  );
+    disk.free();
+    full.start();
+    await full.untilServing();
+    await expectVotingMember(full, { paths, cluster: local });
+  });
 });
 
 /** Resolves when the server has closed the connection. */

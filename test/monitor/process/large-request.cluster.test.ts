@@ -4,12 +4,12 @@
  */
 
 import { rm } from "node:fs/promises";
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test } from "vitest";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import { MAX_REQUEST_BYTES } from "../../../monitor/message/limits.ts";
 import { Ensemble, type Member } from "../../support/cluster/ensemble.ts";
+import { expectStartFailure } from "./start-failure.ts";
 
-const TEST_TIMEOUT_MS = 90_000;
 const PATHS = ["/a", "/b", "/c", "/d"];
 /** The client's limit includes the length prefix. */
 const CLIENT = { maxRequestSize: MAX_REQUEST_BYTES + 4 };
@@ -43,49 +43,37 @@ async function expectAll(ensemble: Ensemble, member: Member): Promise<void> {
   await client.close();
 }
 
-test(
-  "maximum-size requests are forwarded, survive a restart of all members, and reach a wiped member",
-  async () => {
-    const settings = { "jute.maxbuffer": MAX_REQUEST_BYTES };
-    const ensemble = await Ensemble.start({ size: 3, settings });
-    try {
-      const { followers } = await ensemble.roles();
-      const [, wiped] = followers;
-      const client = ensemble.client([followers[0]], CLIENT);
-      for (const path of PATHS) await client.create(path);
-      const set = (path: string, index: number) =>
-        withRetries(() => client.setData(path, dataOf(index)));
-      await Promise.all(PATHS.map(set));
-      const larger = new Uint8Array(MAX_REQUEST_BYTES - SET_DATA_OVERHEAD + 1);
-      await expect(client.setData("/a", larger)).rejects.toThrow("bytes");
+test("maximum-size requests are forwarded, survive a restart of all members, and reach a wiped member", async () => {
+  const settings = { "jute.maxbuffer": MAX_REQUEST_BYTES };
+  const ensemble = await Ensemble.start({ size: 3, settings });
+  onTestFinished(() => ensemble.close());
+  const { followers } = await ensemble.roles();
+  const [, wiped] = followers;
+  const client = ensemble.client([followers[0]], CLIENT);
+  for (const path of PATHS) await client.create(path);
+  const set = (path: string, index: number) =>
+    withRetries(() => client.setData(path, dataOf(index)));
+  await Promise.all(PATHS.map(set));
+  const larger = new Uint8Array(MAX_REQUEST_BYTES - SET_DATA_OVERHEAD + 1);
+  await expect(client.setData("/a", larger)).rejects.toThrow("bytes");
 
-      await Promise.all(ensemble.members.map((member) => member.kill("SIGKILL")));
-      await ensemble.start();
-      for (const member of ensemble.members) await expectAll(ensemble, member);
+  await Promise.all(ensemble.members.map((member) => member.kill("SIGKILL")));
+  await ensemble.start();
+  for (const member of ensemble.members) await expectAll(ensemble, member);
 
-      await wiped.kill("SIGKILL");
-      await rm(wiped.storeDir, { recursive: true });
-      await ensemble.start();
-      await expectAll(ensemble, wiped);
-    } finally {
-      await ensemble.close();
-    }
-  },
-  TEST_TIMEOUT_MS,
-);
+  await wiped.kill("SIGKILL");
+  await rm(wiped.storeDir, { recursive: true });
+  await ensemble.start();
+  await expectAll(ensemble, wiped);
+});
 
 test("a larger jute.maxbuffer is rejected", async () => {
   const ensemble = await Ensemble.create({
     size: 1,
     settings: { "jute.maxbuffer": MAX_REQUEST_BYTES + 1 },
   });
-  try {
-    const member = ensemble.member(1);
-    member.start();
-    const { code, stderr } = await member.daemon.waitForExit();
-    expect(code).toBe(1);
-    expect(stderr).toContain("a request has to fit into one message between monitors");
-  } finally {
-    await ensemble.close();
-  }
+  onTestFinished(() => ensemble.close());
+  const member = ensemble.member(1);
+  const stderr = await expectStartFailure(member);
+  expect(stderr).toContain("a request has to fit into one message between monitors");
 });

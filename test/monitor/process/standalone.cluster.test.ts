@@ -5,22 +5,23 @@ import { once } from "node:events";
 import { rm, truncate, writeFile } from "node:fs/promises";
 import { connect } from "node:net";
 import { join } from "node:path";
-import { afterEach, describe, expect, test } from "vitest";
+import { afterEach, describe, expect, onTestFinished, test } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { Ensemble, type Member, servingDeadlineMs } from "../../support/cluster/ensemble.ts";
 import { flipBit, largestFile } from "../../support/corrupt-file.ts";
+import { expectStartFailure } from "./start-failure.ts";
 
 let ensemble: Ensemble;
 afterEach(() => ensemble.close());
 
-async function single(): Promise<Member> {
+async function createStandalone(): Promise<Member> {
   ensemble = await Ensemble.create({ size: 1 });
   return ensemble.member(1);
 }
 
 /** Runs and kills the monitor twice, so that its store has both a LevelDB table and a log. */
 async function withTableAndLog(): Promise<Member> {
-  const member = await single();
+  const member = await createStandalone();
   for (const run of [0, 1]) {
     await ensemble.start();
     const client = ensemble.client();
@@ -37,7 +38,7 @@ async function withTableAndLog(): Promise<Member> {
 
 describe("a standalone monitor", () => {
   test("needs no more than a data directory and a client port", async () => {
-    const member = await single();
+    const member = await createStandalone();
     await rm(join(member.dataDir, "myid"));
     const deadlineMs = await servingDeadlineMs();
     member.start();
@@ -52,15 +53,15 @@ describe("a standalone monitor", () => {
   test.each(["SIGTERM", "SIGKILL"] as const)(
     "keeps its data and sessions through %s",
     async (signal) => {
-      const member = await single();
+      const member = await createStandalone();
       await ensemble.start();
       const client = ensemble.client();
       await client.create("/kept", utf8("data"));
       await client.create("/ephemeral", utf8(""), { mode: "EPHEMERAL" });
       const session = client.sessionId;
       await member.kill(signal);
-      const ended = await member.daemon.waitForExit();
-      expect(ended).toMatchObject(signal === "SIGTERM" ? { code: 0 } : { signal });
+      const exit = await member.daemon.waitForExit();
+      expect(exit).toMatchObject(signal === "SIGTERM" ? { code: 0 } : { signal });
       const deadlineMs = await servingDeadlineMs();
       member.start();
       await member.untilServing(deadlineMs);
@@ -73,45 +74,34 @@ describe("a standalone monitor", () => {
   );
 
   test("refuses a directory in use, without disturbing its owner", async () => {
-    const member = await single();
+    const member = await createStandalone();
     await ensemble.start();
-    const { configFile } = member;
     await ensemble.client().create("/before");
     const second = await Ensemble.create({ size: 1, dataDirs: new Map([[1, member.dataDir]]) });
-    try {
-      second.member(1).start();
-      const { code, stderr } = await second.member(1).daemon.waitForExit();
-      expect(code).toBe(1);
-      expect(stderr).toContain(`kelp: cannot open the store in ${member.storeDir}`);
-      expect(stderr).toContain("the data directory is in use by another process");
-      expect(configFile).not.toBe(second.member(1).configFile);
-    } finally {
-      await second.close();
-    }
+    onTestFinished(() => second.close());
+    const stderr = await expectStartFailure(second.member(1));
+    expect(stderr).toContain(`kelp: cannot open the store in ${member.storeDir}`);
+    expect(stderr).toContain("the data directory is in use by another process");
+    expect(member.configFile).not.toBe(second.member(1).configFile);
     await ensemble.client().create("/after");
   });
 
   test("refuses a client port that another process uses", async () => {
-    const member = await single();
+    const member = await createStandalone();
     await ensemble.start();
     const second = await Ensemble.create({ size: 1 });
-    try {
-      await writeFile(
-        second.member(1).configFile,
-        `dataDir=${second.member(1).dataDir}\nclientPort=${member.port}\nclientPortAddress=127.0.0.1\n`,
-      );
-      second.member(1).start();
-      const { code, stderr } = await second.member(1).daemon.waitForExit();
-      expect(code).toBe(1);
-      expect(stderr).toContain(`cannot listen on ${member.address}: address already in use`);
-    } finally {
-      await second.close();
-    }
+    onTestFinished(() => second.close());
+    await writeFile(
+      second.member(1).configFile,
+      `dataDir=${second.member(1).dataDir}\nclientPort=${member.port}\nclientPortAddress=127.0.0.1\n`,
+    );
+    const stderr = await expectStartFailure(second.member(1));
+    expect(stderr).toContain(`cannot listen on ${member.address}: address already in use`);
   });
 });
 
 test("a standalone monitor reserves file descriptors for its store", async () => {
-  const member = await single();
+  const member = await createStandalone();
   await member.addLine("maxClientCnxns=0");
   member.start({ maxOpenFiles: 200 });
   await member.untilServing();
@@ -154,9 +144,9 @@ describe("corruption in a standalone monitor's store", () => {
 
   test.each([".log", ".ldb"] as const)(
     "a flipped byte in a %s file is fatal and suggests a remedy",
-    async (ending) => {
+    async (extension) => {
       const member = await withTableAndLog();
-      const { path, size } = await largestFile(member.storeDir, ending);
+      const { path, size } = await largestFile(member.storeDir, extension);
       await flipBit(path, Math.floor(size / 2));
       member.start();
       const { code, stdout, stderr } = await member.daemon.waitForExit();
@@ -177,7 +167,7 @@ describe("an invalid configuration", () => {
     ["a misspelt kelp.* setting", "kelp.htpPort=80", "did you mean kelp.httpPort?"],
     ["a server line", "server.1=here", "4:10: server.1"],
   ])("%s is rejected with line and column", async (_, line, message) => {
-    const member = await single();
+    const member = await createStandalone();
     await member.writeConfig([line]);
     member.start();
     const { code, stdout, stderr } = await member.daemon.waitForExit();
@@ -187,11 +177,9 @@ describe("an invalid configuration", () => {
   });
 
   test("an unreadable file is rejected with the reason", async () => {
-    const member = await single();
+    const member = await createStandalone();
     await rm(member.configFile);
-    member.start();
-    const { code, stderr } = await member.daemon.waitForExit();
-    expect(code).toBe(1);
+    const stderr = await expectStartFailure(member);
     expect(stderr).toContain("cannot read the configuration: ENOENT");
     expect(stderr).toContain(member.configFile);
   });

@@ -2,9 +2,11 @@
  * Fixture for a single replica. The test supplies peer messages and decides when writes become
  * durable.
  */
-import { concatBytes, toHex } from "../../../cluster/base/bytes.ts";
+
+import { concatBytes, EMPTY_BYTES, toHex } from "../../../cluster/base/bytes.ts";
+import type { KeyValue } from "../../../cluster/kv/store.ts";
 import type { Persist } from "../../../cluster/runtime/core.ts";
-import { createConsensus, type RecoveredConsensus } from "../../../monitor/paxos/state.ts";
+import type { ConsensusMessage } from "../../../monitor/paxos/state.ts";
 import {
   createReplica,
   isLeader,
@@ -15,34 +17,33 @@ import {
   submitEntry,
 } from "../../../monitor/replica/replica.ts";
 import type { BatchHeader, DecodeFailure } from "../../../monitor/replica/state-machine.ts";
+import type { Entry } from "../../sim/paxos/ledger.ts";
 import { Ledger } from "../../sim/paxos/ledger.ts";
-import type { Entry } from "../../sim/paxos/messages.ts";
+import { createMember, hello } from "../paxos/builders.ts";
 
 const ENTRY_BYTES = 12;
-const ACCEPTOR: RecoveredConsensus = {
-  identity: { ensembleId: 5, node: 1, memberState: "acceptor" },
+const ACCEPTOR = {
+  identity: { ensembleId: 9, node: 1, memberState: "acceptor" },
   promise: { round: 1, node: 2 },
-  entries: [],
-  applied: 0,
-};
+} as const;
 
 type Effect = ReplicaEffect | Persist<ReplicaEffect>;
 
 /** A ledger that fails to decode chosen slots on demand, and can pad its batches. */
 class FaultyLedger extends Ledger {
-  readonly unreadable = new Map<number, DecodeFailure>();
+  readonly decodeFailures = new Map<number, DecodeFailure>();
   /** Padding bytes appended to each non-empty batch. */
-  filler = 0;
+  paddingBytes = 0;
 
   override encode(header: BatchHeader, entries: readonly Entry[]): Uint8Array {
     const value = super.encode(header, entries);
-    return entries.length === 0 ? value : concatBytes(value, new Uint8Array(this.filler));
+    return entries.length === 0 ? value : concatBytes(value, new Uint8Array(this.paddingBytes));
   }
 
   override apply(slot: number, value: Uint8Array): DecodeFailure | undefined {
-    const isFilled = value.byteLength > this.filler && this.filler > 0;
-    const batch = isFilled ? value.subarray(0, value.byteLength - this.filler) : value;
-    return this.unreadable.get(slot) ?? super.apply(slot, batch);
+    const isPadded = value.byteLength > this.paddingBytes && this.paddingBytes > 0;
+    const batch = isPadded ? value.subarray(0, value.byteLength - this.paddingBytes) : value;
+    return this.decodeFailures.get(slot) ?? super.apply(slot, batch);
   }
 }
 
@@ -53,19 +54,11 @@ export class ReplicaFixture {
   readonly effects: ReplicaEffect[] = [];
   nowMs = 1_000;
 
-  constructor(members: readonly number[], recovered: RecoveredConsensus = ACCEPTOR) {
-    const consensus = createConsensus({
-      self: 1,
-      members,
-      incarnation: 7,
-      seed: 1,
-      newEnsembleId: 9,
-      recovered,
-      nowMs: this.nowMs,
-    });
-    const { ledger: machine, nowMs } = this;
+  constructor(members: readonly number[]) {
+    const { ledger, nowMs } = this;
+    const consensus = createMember(members, ACCEPTOR, nowMs);
     const options = { generation: 0, nextGeneration: 1, wallOffsetMs: 0, nowMs };
-    this.replica = createReplica({ consensus, stateMachine: machine, ...options });
+    this.replica = createReplica({ consensus, stateMachine: ledger, ...options });
   }
 
   /** The leader of a single-member ensemble. */
@@ -80,35 +73,18 @@ export class ReplicaFixture {
   /** A follower that has received a hello from its leader, member 2. */
   static following(): ReplicaFixture {
     const fixture = new ReplicaFixture([1, 2, 3]);
-    const promise = { round: 1, node: 2 };
-    const hello = {
-      type: "hello",
-      members: [1, 2, 3],
-      incarnation: 5,
-      replyTo: 0,
-      helloSeq: 1,
-      peerIncarnation: 0,
-    } as const;
-    const rest = {
-      memberState: "acceptor",
-      ensembleId: 5,
-      promise,
-      last: 0,
-      commit: 0,
-      isLeader: true,
-    } as const;
-    fixture.step({
-      type: "received",
-      from: 2,
-      message: { ...hello, ...rest },
-      payload: new Uint8Array(0),
-    });
+    fixture.receive(hello({ promise: ACCEPTOR.promise, isLeader: true }));
     fixture.syncAll();
     return fixture;
   }
 
   step(event: ReplicaEvent | { type: "tick"; lateMs: number }): void {
     this.perform(stepReplica(this.replica, event, this.nowMs));
+  }
+
+  /** Delivers a message from member 2. */
+  receive(message: ConsensusMessage, payload = EMPTY_BYTES): void {
+    this.step({ type: "received", from: 2, message, payload });
   }
 
   tick(ms = 0): void {
@@ -132,6 +108,12 @@ export class ReplicaFixture {
     while (this.persists.length > 0) this.sync();
   }
 
+  /** Proposes the submitted entries and makes them durable. */
+  flushAndSync(): void {
+    this.step({ type: "flush" });
+    this.syncAll();
+  }
+
   perform(effects: readonly Effect[]): void {
     for (const effect of effects) {
       if (effect.type === "persist") this.persists.push(effect);
@@ -145,11 +127,10 @@ export class ReplicaFixture {
   }
 
   /** Delivers an accept from member 2, the leader of round 1. */
-  accept(prev: number, commit: number, values: readonly Uint8Array[]): void {
+  accept(prevSlot: number, commit: number, values: readonly Uint8Array[]): void {
     const sizes = values.map(({ byteLength }) => byteLength);
-    const message = { type: "accept", round: 1, prev, commit, sizes } as const;
-    const payload = new Uint8Array(Buffer.concat(values));
-    this.step({ type: "received", from: 2, message, payload });
+    const message = { type: "accept", round: 1, prevSlot, commit, sizes } as const;
+    this.receive(message, new Uint8Array(Buffer.concat(values)));
   }
 
   batch(epoch: number, index: number, ...requests: number[]): Uint8Array {
@@ -160,4 +141,14 @@ export class ReplicaFixture {
   keysOf(persist: Persist<ReplicaEffect> | undefined): string[] {
     return (persist?.writes ?? []).map(({ type, key }) => `${type} ${toHex(key)}`);
   }
+}
+
+/** The records of a ledger's snapshot at `slot`, with `count` entries. */
+export function ledgerSnapshot(slot: number, count: number): KeyValue[] {
+  const ledger = new Ledger({ applied: () => {}, skipped: () => {} });
+  const entries = Array.from({ length: count }, (_, index) => ({ session: 1, request: index + 1 }));
+  ledger.apply(1, ledger.encode({ epoch: 1, index: 0, wallMs: 0 }, entries));
+  return ledger
+    .takeCheckpoint(slot)
+    .flatMap((write) => (write.type === "put" ? [[write.key, write.value] as const] : []));
 }

@@ -11,6 +11,7 @@ import {
   MAX_PINNED_LOG,
   MAX_TRIM_SLOTS,
 } from "../../../monitor/replica/replica.ts";
+import { heartbeat } from "../paxos/builders.ts";
 import { ReplicaFixture } from "./replica-fixture.ts";
 
 describe("a leader", () => {
@@ -18,8 +19,7 @@ describe("a leader", () => {
     const fixture = ReplicaFixture.leading();
     expect(fixture.replica).toMatchObject({ applied: 1, index: 1 });
     fixture.submit(1);
-    fixture.step({ type: "flush" });
-    fixture.syncAll();
+    fixture.flushAndSync();
     expect(fixture.replica).toMatchObject({ applied: 2, index: 2 });
     expect(fixture.ledger.entries).toEqual([{ session: 1, request: 1 }]);
   });
@@ -28,8 +28,7 @@ describe("a leader", () => {
     const fixture = ReplicaFixture.leading();
     for (let request = 1; request <= 5; request++) expect(fixture.submit(request)).toBe(true);
     expect(fixture.count("flushSoon")).toBe(1);
-    fixture.step({ type: "flush" });
-    fixture.syncAll();
+    fixture.flushAndSync();
     expect(fixture.replica.applied).toBe(2);
     expect(fixture.ledger.entries).toHaveLength(5);
   });
@@ -54,8 +53,7 @@ describe("a leader", () => {
   test("splits a batch at the entry limit", () => {
     const fixture = ReplicaFixture.leading();
     for (let request = 1; request <= MAX_BATCH_ENTRIES + 1; request++) fixture.submit(request, 1);
-    fixture.step({ type: "flush" });
-    fixture.syncAll();
+    fixture.flushAndSync();
     expect(fixture.replica.applied).toBe(3);
   });
 
@@ -65,8 +63,7 @@ describe("a leader", () => {
     for (let request = 1; request <= 8; request++)
       expect(fixture.submit(request, eighth)).toBe(true);
     expect(fixture.submit(9, 1)).toBe(false);
-    fixture.step({ type: "flush" });
-    fixture.syncAll();
+    fixture.flushAndSync();
     expect(fixture.ledger.entries).toHaveLength(8);
     expect(fixture.submit(9, 1)).toBe(true);
   });
@@ -84,7 +81,7 @@ describe("a leader", () => {
     "keeps the bytes in flight small enough for one promise message, with %s entries",
     (_what, bytes) => {
       const fixture = ReplicaFixture.leading();
-      fixture.ledger.filler = bytes;
+      fixture.ledger.paddingBytes = bytes;
       for (let request = 1; request <= 6; request++) fixture.submit(request, bytes);
       fixture.step({ type: "flush" });
       const { log, commit } = fixture.replica.consensus;
@@ -95,7 +92,7 @@ describe("a leader", () => {
       expect(inFlight).toBeGreaterThanOrEqual(bytes);
       expect(inFlight).toBeLessThanOrEqual(Math.max(MAX_BYTES_IN_FLIGHT, bytes + 100));
       fixture.syncAll();
-      expect(fixture.ledger.latest.get(1)).toBe(6);
+      expect(fixture.ledger.lastRequests.get(1)).toBe(6);
     },
   );
 
@@ -110,8 +107,7 @@ describe("applied state", () => {
   test("is checkpointed with its slot after a delay", () => {
     const fixture = ReplicaFixture.leading();
     fixture.submit(1);
-    fixture.step({ type: "flush" });
-    fixture.syncAll();
+    fixture.flushAndSync();
     expect(fixture.replica.consensus.snapshotSlot).toBe(0);
     fixture.tick(150);
     expect(fixture.replica.consensus.snapshotSlot).toBe(2);
@@ -127,15 +123,10 @@ describe("applied state", () => {
 
   test("is checkpointed at once when the log would no longer fit into a promise message", () => {
     const fixture = ReplicaFixture.following();
-    const { ledger } = fixture;
-    const large = Array.from({ length: 9_000 }, (_, index) => ({ session: 2, request: index + 1 }));
-    const value = ledger.encode({ epoch: 1, index: 0, wallMs: 0 }, large);
-    const count = Math.ceil((4 << 20) / value.byteLength);
-    fixture.accept(0, 0, [value]);
-    for (let slot = 2; slot <= count; slot++) {
-      fixture.accept(slot - 1, slot - 1, [
-        ledger.encode({ epoch: 1, index: slot - 1, wallMs: 0 }, large),
-      ]);
+    fixture.ledger.paddingBytes = 108_000;
+    const count = Math.ceil((4 << 20) / fixture.batch(1, 0, 1).byteLength);
+    for (let slot = 1; slot <= count; slot++) {
+      fixture.accept(slot - 1, slot - 1, [fixture.batch(1, slot - 1, slot)]);
       expect(fixture.replica.bytesSinceCheckpoint).toBeLessThanOrEqual(4 << 20);
     }
     fixture.accept(count, count, []);
@@ -157,17 +148,14 @@ describe("applied state", () => {
     const fixture = ReplicaFixture.following();
     const accept = (slot: number) =>
       fixture.accept(slot - 1, slot, [fixture.batch(1, slot - 1, slot)]);
-    const beat = (slot: number, digest: number) => {
-      const rest = { incarnation: 7, commit: slot, quorumAgeMs: 0, echoMs: 0, slot, digest };
-      const message = { type: "heartbeat", round: 1, sequence: slot, ...rest } as const;
-      fixture.step({ type: "received", from: 2, message, payload: new Uint8Array(0) });
-    };
+    const sendDigest = (slot: number, digest: number) =>
+      fixture.receive(heartbeat(1, { sequence: slot, incarnation: 7, commit: slot, slot, digest }));
     accept(1);
-    beat(1, fixture.ledger.digest());
+    sendDigest(1, fixture.ledger.digest());
     accept(2);
     expect(fixture.count("fatal")).toBe(0);
     // The mismatch is detected even if no further slot is applied.
-    beat(2, fixture.ledger.digest() + 1);
+    sendDigest(2, fixture.ledger.digest() + 1);
     expect(fixture.count("fatal")).toBe(1);
   });
 });
@@ -175,7 +163,7 @@ describe("applied state", () => {
 describe("a chosen value that cannot be decoded", () => {
   test("is logged and skipped", () => {
     const fixture = ReplicaFixture.following();
-    fixture.ledger.unreadable.set(2, { isNewer: false, reason: "rubbish" });
+    fixture.ledger.decodeFailures.set(2, { isNewer: false, reason: "rubbish" });
     fixture.accept(0, 3, [fixture.batch(1, 0, 1), Uint8Array.of(9), fixture.batch(1, 1, 2)]);
     expect(fixture.replica).toMatchObject({ applied: 3 });
     expect(fixture.ledger.entries).toHaveLength(2);
@@ -189,21 +177,19 @@ describe("a chosen value that cannot be decoded", () => {
   test("makes the leader start a new round", () => {
     const fixture = ReplicaFixture.leading();
     const { epoch } = fixture.replica;
-    fixture.ledger.unreadable.set(2, { isNewer: false, reason: "rubbish" });
+    fixture.ledger.decodeFailures.set(2, { isNewer: false, reason: "rubbish" });
     fixture.submit(1);
-    fixture.step({ type: "flush" });
-    fixture.syncAll();
+    fixture.flushAndSync();
     expect(isLeader(fixture.replica)).toBe(true);
     expect(fixture.replica.epoch).toBeGreaterThan(epoch);
     fixture.submit(2);
-    fixture.step({ type: "flush" });
-    fixture.syncAll();
+    fixture.flushAndSync();
     expect(fixture.ledger.entries).toEqual([{ session: 1, request: 2 }]);
   });
 
   test("stops the member, once, if a newer version wrote it", () => {
     const fixture = ReplicaFixture.following();
-    fixture.ledger.unreadable.set(2, { isNewer: true, reason: "version 2" });
+    fixture.ledger.decodeFailures.set(2, { isNewer: true, reason: "version 2" });
     fixture.accept(0, 3, [fixture.batch(1, 0, 1), Uint8Array.of(2), fixture.batch(1, 1, 2)]);
     fixture.accept(3, 4, [fixture.batch(1, 2, 3)]);
     fixture.tick(200);
@@ -218,10 +204,9 @@ describe("a chosen value that cannot be decoded", () => {
 describe("log retention", () => {
   /** Applies `count` batches of about 120 KB each, then checkpoints. */
   function write(fixture: ReplicaFixture, from: number, count: number): void {
-    const entries = Array.from({ length: 9_900 }, (_, at) => ({ session: 2, request: at + 1 }));
+    fixture.ledger.paddingBytes = 120_000;
     for (let slot = from; slot < from + count; slot++) {
-      const value = fixture.ledger.encode({ epoch: 1, index: slot - 1, wallMs: 0 }, entries);
-      fixture.accept(slot - 1, slot - 1, [value]);
+      fixture.accept(slot - 1, slot - 1, [fixture.batch(1, slot - 1, slot)]);
     }
     fixture.accept(from + count - 1, from + count - 1, []);
     fixture.tick(150);
@@ -242,8 +227,7 @@ describe("log retention", () => {
     const fixture = ReplicaFixture.following();
     write(fixture, 1, 200);
     const { log } = fixture.replica.consensus;
-    const fetch = { type: "fetch", from: 1, want: 0 } as const;
-    fixture.step({ type: "received", from: 2, message: fetch, payload: new Uint8Array(0) });
+    fixture.receive({ type: "fetch", from: 1, wantedSlot: 0 });
     expect(fixture.count("transfer")).toBe(0);
     fixture.syncAll();
     expect(fixture.count("transfer")).toBe(1);
@@ -260,7 +244,7 @@ describe("log retention", () => {
 });
 
 const MIB = 1 << 20;
-const NOTHING_PINNED = Number.POSITIVE_INFINITY;
+const UNPINNED = Number.POSITIVE_INFINITY;
 
 function logOf(first: number, count: number, bytes: number): Log {
   const log = new Log(first);
@@ -272,30 +256,12 @@ function logOf(first: number, count: number, bytes: number): Log {
 describe("findTrimPoint", () => {
   // Columns: title, first slot, count, bytes each, applied, slots kept, pinned from, expected.
   test.each<[string, number, number, number, number, number, number, number]>([
-    ["trims nothing from a short log", 1, 10, 100, 10, 20, NOTHING_PINNED, 0],
-    ["keeps the configured number of slots", 1, 30, 100, 30, 20, NOTHING_PINNED, 10],
-    ["never trims beyond the snapshot", 1, 30, 100, 5, 20, NOTHING_PINNED, 5],
-    ["keeps the configured number of bytes", 5, 20, MIB, 24, 2_000, NOTHING_PINNED, 8],
-    [
-      "never trims beyond the snapshot, even over the byte limit",
-      5,
-      20,
-      MIB,
-      6,
-      2_000,
-      NOTHING_PINNED,
-      6,
-    ],
-    [
-      "trims everything if each entry exceeds the byte limit",
-      1,
-      3,
-      17 * MIB,
-      3,
-      2_000,
-      NOTHING_PINNED,
-      3,
-    ],
+    ["trims nothing from a short log", 1, 10, 100, 10, 20, UNPINNED, 0],
+    ["keeps the configured number of slots", 1, 30, 100, 30, 20, UNPINNED, 10],
+    ["never trims beyond the snapshot", 1, 30, 100, 5, 20, UNPINNED, 5],
+    ["keeps the configured number of bytes", 5, 20, MIB, 24, 2_000, UNPINNED, 8],
+    ["stops at the snapshot even over the byte limit", 5, 20, MIB, 6, 2_000, UNPINNED, 6],
+    ["trims all entries if each is too large", 1, 3, 17 * MIB, 3, 2_000, UNPINNED, 3],
     ["stops at the slot pinned by a transfer", 1, 30, MIB, 30, 5, 8, 7],
     ["trims nothing if the whole log is pinned", 4, 30, MIB, 30, 5, 4, 3],
     ["trims pinned entries over the pin limit", 1, 70, MIB, 70, 5, 1, 6],
@@ -306,7 +272,7 @@ describe("findTrimPoint", () => {
 
   test("trims a limited number of slots at a time", () => {
     const log = logOf(11, MAX_TRIM_SLOTS + 100, 0);
-    const options = { applied: log.last, slotsKept: 0, pinnedFrom: NOTHING_PINNED };
+    const options = { applied: log.last, slotsKept: 0, pinnedFrom: UNPINNED };
     expect(findTrimPoint(log, options)).toBe(10 + MAX_TRIM_SLOTS);
   });
 

@@ -14,24 +14,9 @@ import {
   sendSnapshot,
 } from "../../../monitor/replica/snapshot-transfer.ts";
 import { GENERATION_KEY, snapshotRange, snapshotWrite } from "../../../monitor/replica/storage.ts";
-import { Ledger } from "../../sim/paxos/ledger.ts";
-import { ReplicaFixture } from "./replica-fixture.ts";
+import { ledgerSnapshot, ReplicaFixture } from "./replica-fixture.ts";
 
 describe("a received snapshot", () => {
-  /** A snapshot at `slot` with `count` entries. */
-  function snapshotAt(slot: number, count: number): KeyValue[] {
-    const ledger = new Ledger({ applied: () => {}, skipped: () => {} });
-    const entries = Array.from({ length: count }, (_, index) => ({
-      session: 1,
-      request: index + 1,
-    }));
-    ledger.apply(1, ledger.encode({ epoch: 1, index: 0, wallMs: 0 }, entries));
-    return ledger.takeCheckpoint(slot).map((write) => {
-      if (write.type !== "put") throw new Error("expected a put");
-      return [write.key, write.value];
-    });
-  }
-
   interface Chunk {
     readonly records: readonly KeyValue[];
     readonly index: number;
@@ -42,25 +27,25 @@ describe("a received snapshot", () => {
 
   function receive(
     fixture: ReplicaFixture,
-    { from = 2, transfer = 3, ...part }: Chunk,
+    { from = 2, transfer = 3, ...chunk }: Chunk,
   ): boolean | undefined {
-    const call = fixture.effects.length + 1;
-    const { records, ...rest } = part;
+    const callId = fixture.effects.length + 1;
+    const { records, ...rest } = chunk;
     const payload = encodeSnapshotChunk(records);
-    fixture.step({ type: "snapshotChunk", from, transfer, callId: call, payload, ...rest });
+    fixture.step({ type: "snapshotChunk", from, transfer, callId, payload, ...rest });
     fixture.syncAll();
-    const taken = fixture.effects.findLast((effect) => effect.type === "ackSnapshotChunk");
-    return taken?.type === "ackSnapshotChunk" && taken.callId === call ? taken.ok : undefined;
+    const ack = fixture.effects.findLast((effect) => effect.type === "ackSnapshotChunk");
+    return ack?.type === "ackSnapshotChunk" && ack.callId === callId ? ack.ok : undefined;
   }
 
   test("replaces the state in the same batch as its last chunk", () => {
     const fixture = ReplicaFixture.following();
-    const records = snapshotAt(9, 3);
+    const records = ledgerSnapshot(9, 3);
     expect(receive(fixture, { records: records.slice(0, 2), index: 0, isLast: false })).toBe(true);
     expect(fixture.replica.applied).toBe(0);
     const payload = encodeSnapshotChunk(records.slice(2));
-    const part = { from: 2, transfer: 3, index: 1, payload, isLast: true, callId: 99 };
-    fixture.step({ type: "snapshotChunk", ...part });
+    const chunk = { from: 2, transfer: 3, index: 1, payload, isLast: true, callId: 99 };
+    fixture.step({ type: "snapshotChunk", ...chunk });
     const keys = fixture.persists.map((persist) => fixture.keysOf(persist));
     const last = assertDefined(
       keys.find((each) => each.includes(`put ${toHex(GENERATION_KEY)}`)),
@@ -68,11 +53,7 @@ describe("a received snapshot", () => {
     );
     expect(last.filter((key) => key.startsWith("put 7200000001"))).toHaveLength(2);
     fixture.syncAll();
-    expect(fixture.replica).toMatchObject({
-      applied: 9,
-      generation: 1,
-      nextGeneration: 2,
-    });
+    expect(fixture.replica).toMatchObject({ applied: 9, generation: 1, nextGeneration: 2 });
     expect(fixture.replica.consensus).toMatchObject({ commit: 9, snapshotSlot: 9 });
     expect(fixture.ledger.entries).toHaveLength(3);
     expect(fixture.effects).toContainEqual({ type: "deleteSnapshot", generation: 0 });
@@ -85,23 +66,23 @@ describe("a received snapshot", () => {
     ["comes from another member", { from: 3 }],
   ])("is not installed if a chunk %s", (_what, changes) => {
     const fixture = ReplicaFixture.following();
-    const records = snapshotAt(9, 3);
+    const records = ledgerSnapshot(9, 3);
     receive(fixture, { records: records.slice(0, 1), index: 0, isLast: false });
-    const isTaken = receive(fixture, {
+    const isAccepted = receive(fixture, {
       records: records.slice(1),
       index: 1,
       isLast: true,
       ...changes,
     });
     // Chunk 0 restarts the transfer, discarding the earlier chunks.
-    expect(isTaken).toBe(changes.index === 0);
+    expect(isAccepted).toBe(changes.index === 0);
     expect(fixture.replica.applied).toBe(0);
     expect(fixture.ledger.entries).toEqual([]);
   });
 
   test("restarts in a new generation and deletes the abandoned one", () => {
     const fixture = ReplicaFixture.following();
-    const records = snapshotAt(9, 3);
+    const records = ledgerSnapshot(9, 3);
     receive(fixture, { records: records.slice(0, 2), index: 0, isLast: false });
     expect(receive(fixture, { records, index: 0, isLast: true, transfer: 4 })).toBe(true);
     expect(fixture.effects).toContainEqual({ type: "deleteSnapshot", generation: 1 });
@@ -111,14 +92,14 @@ describe("a received snapshot", () => {
   test.each<[string, KeyValue]>([
     ["malformed", [utf8("z"), Uint8Array.of(1)]],
     ["truncated", [utf8("t"), Uint8Array.of(0, 0, 0)]],
-  ])("is discarded, and its sender logged, if a record is %s", (_what, bad) => {
+  ])("is discarded, and its sender logged, if a record is %s", (_what, invalidRecord) => {
     const fixture = ReplicaFixture.following();
-    const records = snapshotAt(9, 3);
+    const records = ledgerSnapshot(9, 3);
     receive(fixture, { records: records.slice(0, 1), index: 0, isLast: false });
-    expect(receive(fixture, { records: [bad], index: 1, isLast: false })).toBe(false);
+    expect(receive(fixture, { records: [invalidRecord], index: 1, isLast: false })).toBe(false);
     expect(fixture.effects).toContainEqual({ type: "deleteSnapshot", generation: 1 });
-    const [logged] = fixture.effects.filter(({ type }) => type === "log");
-    expect(logged).toMatchObject({
+    const [logEffect] = fixture.effects.filter(({ type }) => type === "log");
+    expect(logEffect).toMatchObject({
       level: "error",
       message: expect.stringContaining("invalid message from mon.2"),
     });
@@ -130,7 +111,7 @@ describe("a received snapshot", () => {
   });
 
   test("is rejected from a non-member or a member of an unknown ensemble", () => {
-    const records = snapshotAt(9, 3);
+    const records = ledgerSnapshot(9, 3);
     for (const from of [3, 4]) {
       const fixture = ReplicaFixture.following();
       expect(receive(fixture, { records, index: 0, isLast: true, from })).toBe(false);
@@ -141,10 +122,10 @@ describe("a received snapshot", () => {
   test("is discarded if the log caught up first", () => {
     const fixture = ReplicaFixture.following();
     const values = [1, 2, 3].map((slot) => fixture.batch(1, slot - 1, slot));
-    receive(fixture, { records: snapshotAt(2, 1).slice(0, 1), index: 0, isLast: false });
+    receive(fixture, { records: ledgerSnapshot(2, 1).slice(0, 1), index: 0, isLast: false });
     fixture.accept(0, 3, values);
     expect(fixture.replica.applied).toBe(3);
-    receive(fixture, { records: snapshotAt(2, 1).slice(1), index: 1, isLast: true });
+    receive(fixture, { records: ledgerSnapshot(2, 1).slice(1), index: 1, isLast: true });
     expect(fixture.replica).toMatchObject({ applied: 3, generation: 0 });
     expect(fixture.ledger.entries).toHaveLength(3);
     expect(fixture.effects).toContainEqual({ type: "deleteSnapshot", generation: 1 });
@@ -168,7 +149,7 @@ async function send(
     snapshotWrite(5, { type: "delete", key: utf8("other") }),
   ]);
   await store.batch([snapshotWrite(5, { type: "put", key: utf8("other"), value: utf8("x") })]);
-  const parts: SentChunk[] = [];
+  const chunks: SentChunk[] = [];
   const errors: string[] = [];
   let inFlight = 0;
   const transport: Transport<SnapshotChunkMessage | boolean> = {
@@ -184,7 +165,7 @@ async function send(
       expect(inFlight).toBe(1);
       const records = decodeSnapshotChunk(payload instanceof Uint8Array ? payload : EMPTY_BYTES);
       const chunk = { ...message, records };
-      parts.push(chunk);
+      chunks.push(chunk);
       await Promise.resolve();
       const ok = respond(chunk);
       inFlight -= 1;
@@ -192,18 +173,17 @@ async function send(
     },
   };
   const options = { store, range: snapshotRange(4), transport, peer: PEER, transfer: 8 };
-  const isTaken = (message: SnapshotChunkMessage | boolean) => message === true;
   const isSent = await sendSnapshot<SnapshotChunkMessage | boolean>({
     ...options,
     message: (chunk) => chunk,
-    isAccepted: isTaken,
+    isAccepted: (response) => response === true,
     log: { ...SILENT_LOG, error: (message) => errors.push(message) },
   });
-  return { isSent, parts, errors };
+  return { isSent, chunks, errors };
 }
 
-function keysOf(parts: readonly SentChunk[]): string[] {
-  return parts.flatMap(({ records }) => records.map(([key]) => decodeUtf8(key)));
+function keysOf(chunks: readonly SentChunk[]): string[] {
+  return chunks.flatMap(({ records }) => records.map(([key]) => decodeUtf8(key)));
 }
 
 function manyRecords(count: number, valueBytes: number): (readonly [string, string])[] {
@@ -215,34 +195,34 @@ function manyRecords(count: number, valueBytes: number): (readonly [string, stri
 
 describe("sending a snapshot", () => {
   test("sends one generation, without the key prefix", async () => {
-    const { isSent, parts } = await send([
+    const { isSent, chunks } = await send([
       ["a", "1"],
       ["b", "2"],
     ]);
     expect(isSent).toBe(true);
-    expect(keysOf(parts)).toEqual(["a", "b"]);
-    expect(parts).toMatchObject([{ transfer: 8, index: 0, isLast: true }]);
+    expect(keysOf(chunks)).toEqual(["a", "b"]);
+    expect(chunks).toMatchObject([{ transfer: 8, index: 0, isLast: true }]);
   });
 
   test("sends one empty final chunk for an empty snapshot", async () => {
-    const { isSent, parts } = await send([]);
+    const { isSent, chunks } = await send([]);
     expect(isSent).toBe(true);
-    expect(parts).toMatchObject([{ index: 0, records: [], isLast: true }]);
+    expect(chunks).toMatchObject([{ index: 0, records: [], isLast: true }]);
   });
 
   test.each([
     ["large", manyRecords(20, 100_000)],
     ["many", manyRecords(10_000, 1)],
   ])("splits %s records into chunks, one in flight at a time", async (_what, records) => {
-    const { isSent, parts } = await send(records);
+    const { isSent, chunks } = await send(records);
     expect(isSent).toBe(true);
-    expect(parts.length).toBeGreaterThan(2);
-    expect(keysOf(parts)).toEqual(records.map(([key]) => key));
-    expect(parts.map(({ index }) => index)).toEqual(parts.map((_, index) => index));
-    expect(parts.map(({ isLast }) => isLast)).toEqual(
-      parts.map((_, at) => at === parts.length - 1),
+    expect(chunks.length).toBeGreaterThan(2);
+    expect(keysOf(chunks)).toEqual(records.map(([key]) => key));
+    expect(chunks.map(({ index }) => index)).toEqual(chunks.map((_, index) => index));
+    expect(chunks.map(({ isLast }) => isLast)).toEqual(
+      chunks.map((_, at) => at === chunks.length - 1),
     );
-    for (const chunk of parts) {
+    for (const chunk of chunks) {
       const bytes = chunk.records.reduce((sum, [key, value]) => sum + key.length + value.length, 0);
       expect(bytes).toBeLessThan(512 << 10);
       expect(chunk.records.length).toBeLessThanOrEqual(4_096);
@@ -256,22 +236,22 @@ describe("sending a snapshot", () => {
       ["b", large],
       ["c", "1"],
     ] as const;
-    const { isSent, parts } = await send(records);
-    expect([isSent, keysOf(parts)]).toEqual([true, ["a", "b", "c"]]);
+    const { isSent, chunks } = await send(records);
+    expect([isSent, keysOf(chunks)]).toEqual([true, ["a", "b", "c"]]);
   });
 
   test("fails and logs an error if a record exceeds the message limit", async () => {
-    const { isSent, parts, errors } = await send([["a", "v".repeat(16 << 20)]]);
-    expect([isSent, parts]).toEqual([false, []]);
+    const { isSent, chunks, errors } = await send([["a", "v".repeat(16 << 20)]]);
+    expect([isSent, chunks]).toEqual([false, []]);
     expect(errors).toEqual([
       expect.stringMatching(/^cannot send a snapshot to mon.2: a record of 167\d+ bytes/),
     ]);
   });
 
   test("stops at the first rejected chunk", async () => {
-    const { isSent, parts } = await send(manyRecords(10_000, 1), ({ index }) => index < 1);
+    const { isSent, chunks } = await send(manyRecords(10_000, 1), ({ index }) => index < 1);
     expect(isSent).toBe(false);
-    expect(parts).toHaveLength(2);
+    expect(chunks).toHaveLength(2);
   });
 
   test.each<ClusterErrorCode>(["CONNECTION_LOST", "UNREACHABLE", "TIMEOUT", "REMOTE_FAILED"])(

@@ -14,6 +14,7 @@ import {
   snapshotWrite,
 } from "../../../monitor/replica/storage.ts";
 import { Ledger } from "../../sim/paxos/ledger.ts";
+import { ledgerSnapshot } from "./replica-fixture.ts";
 
 const generations = fc.nat(0xffff_ffff);
 const keys = fc.uint8Array({ maxLength: 20 });
@@ -65,16 +66,11 @@ describe("snapshot keys", () => {
   });
 });
 
-function newLedger(): Ledger {
-  return new Ledger({ applied: () => {}, skipped: () => {} });
-}
-
 /** A ledger snapshot at `slot`, stored in the given generation. */
 function snapshotWrites(generation: number, slot: number, count: number): Write[] {
-  const ledger = newLedger();
-  const entries = Array.from({ length: count }, (_, index) => ({ session: 1, request: index + 1 }));
-  ledger.apply(1, ledger.encode({ epoch: 1, index: 0, wallMs: 0 }, entries));
-  return ledger.takeCheckpoint(slot).map((write) => snapshotWrite(generation, write));
+  return ledgerSnapshot(slot, count).map(([key, value]) =>
+    snapshotWrite(generation, { type: "put", key, value }),
+  );
 }
 
 function entry(slot: number): Write {
@@ -84,14 +80,14 @@ function entry(slot: number): Write {
 async function recover(...writes: Write[]) {
   const store = new MemoryStore();
   await store.batch(writes);
-  const ledger = newLedger();
-  return { ledger, found: await recoverReplica(store, ledger) };
+  const ledger = new Ledger({ applied: () => {}, skipped: () => {} });
+  return { ledger, recovered: await recoverReplica(store, ledger) };
 }
 
 describe("recovery", () => {
   test("finds nothing on an empty disk", async () => {
-    const { ledger, found } = await recover();
-    expect(found).toEqual({
+    const { ledger, recovered } = await recover();
+    expect(recovered).toEqual({
       consensus: { identity: undefined, promise: undefined, entries: [], applied: 0 },
       generation: 0,
       nextGeneration: 1,
@@ -102,38 +98,38 @@ describe("recovery", () => {
 
   test("restores the identity, promise, log and snapshot", async () => {
     const identity = { ensembleId: 4, node: 2, memberState: "acceptor" } as const;
-    const { ledger, found } = await recover(
+    const { ledger, recovered } = await recover(
       identityWrite(identity),
       promiseWrite({ round: 6, node: 3 }),
       ...[255, 256, 257].map(entry),
       ...snapshotWrites(0, 255, 2),
     );
-    expect(found.consensus).toMatchObject({
+    expect(recovered.consensus).toMatchObject({
       identity,
       promise: { round: 6, node: 3 },
       applied: 255,
     });
-    expect(found.consensus.entries.map(({ slot }) => slot)).toEqual([255, 256, 257]);
+    expect(recovered.consensus.entries.map(({ slot }) => slot)).toEqual([255, 256, 257]);
     expect(ledger.entries).toHaveLength(2);
   });
 
   test("loads the current generation and lists the stale ones", async () => {
-    const { ledger, found } = await recover(
+    const { ledger, recovered } = await recover(
       generationWrite(3),
       ...snapshotWrites(1, 9, 1),
       ...snapshotWrites(3, 5, 4),
       ...snapshotWrites(7, 8, 2),
     );
     expect(ledger.entries).toHaveLength(4);
-    expect(found).toMatchObject({ generation: 3, nextGeneration: 8, staleGenerations: [1, 7] });
-    expect(found.consensus.applied).toBe(5);
+    expect(recovered).toMatchObject({ generation: 3, nextGeneration: 8, staleGenerations: [1, 7] });
+    expect(recovered.consensus.applied).toBe(5);
   });
 
   test("ignores an unfinished snapshot transfer", async () => {
-    const { ledger, found } = await recover(...snapshotWrites(1, 9, 3));
+    const { ledger, recovered } = await recover(...snapshotWrites(1, 9, 3));
     expect(ledger.entries).toEqual([]);
-    expect(found.consensus.applied).toBe(0);
-    expect(found.staleGenerations).toEqual([1]);
+    expect(recovered.consensus.applied).toBe(0);
+    expect(recovered.staleGenerations).toEqual([1]);
   });
 
   test("rejects a log with a gap and suggests rejoining", async () => {

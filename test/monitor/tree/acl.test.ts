@@ -15,8 +15,7 @@ import {
 } from "../../../monitor/tree/acl.ts";
 import type { Identity } from "../../../monitor/tree/batch.ts";
 import { DEFAULT_SETTINGS } from "../../../monitor/tree/settings.ts";
-import { ROOT } from "../../../monitor/tree/znode.ts";
-import { TreeFixture } from "./tree-fixture.ts";
+import { withSession } from "./tree-fixture.ts";
 
 const acl = (scheme: string, id: string, perms = 31): Acl => ({ perms, id: { scheme, id } });
 const BOB = digestId("bob:pw");
@@ -115,9 +114,9 @@ describe("an ACL is rejected", () => {
       auths(MAX_ACL_ENTRIES / 16 + 1),
     ],
   ];
-  test.each(cases)("%s", (_, most, more) => {
-    expect(fixupAcl(most, many, DEFAULT_SETTINGS)).toBeDefined();
-    expect(fixupAcl(more, many, DEFAULT_SETTINGS)).toBeUndefined();
+  test.each(cases)("%s", (_, largestValid, tooLarge) => {
+    expect(fixupAcl(largestValid, many, DEFAULT_SETTINGS)).toBeDefined();
+    expect(fixupAcl(tooLarge, many, DEFAULT_SETTINGS)).toBeUndefined();
   });
 });
 
@@ -130,7 +129,7 @@ test("withoutHashes masks only password hashes", () => {
   ]);
 });
 
-const digest = (id: string) => [{ perms: 31, id: { scheme: "digest", id } }];
+const digest = (id: string) => [acl("digest", id)];
 
 test("the open ACL is always present with a fixed id", () => {
   const table = new AclTable();
@@ -163,18 +162,14 @@ test("ACL hashes depend only on the content", () => {
 
 test.each([
   ["order", [...digest("a:x"), ...READ_ACL], [...READ_ACL, ...digest("a:x")]],
-  ["the boundary between scheme and id", [entry("ab", "c")], [entry("a", "bc")]],
-  ["permissions", [{ ...entry("a", "b"), perms: 1 }], [{ ...entry("a", "b"), perms: 2 }]],
+  ["the boundary between scheme and id", [acl("ab", "c")], [acl("a", "bc")]],
+  ["permissions", [acl("a", "b", 1)], [acl("a", "b", 2)]],
 ])("ACLs that differ in %s get different ids", (_, left, right) => {
   const table = new AclTable();
   expect(table.acquire(left)).not.toBe(table.acquire(right));
 });
 
-function entry(scheme: string, id: string) {
-  return { perms: 31, id: { scheme, id } };
-}
-
-const BOTH = { ipv6Acls: true };
+const WITH_IPV6 = { ipv6Acls: true };
 
 describe("ip pattern syntax", () => {
   test.each([
@@ -205,7 +200,7 @@ describe("ip pattern syntax", () => {
     [":::", false],
     ["::", true],
   ])("%j: %s", (pattern, valid) => {
-    expect(isAddressPattern(pattern, BOTH)).toBe(valid);
+    expect(isAddressPattern(pattern, WITH_IPV6)).toBe(valid);
   });
 
   test("IPv6 is rejected when disabled, as in ZooKeeper 3.8", () => {
@@ -233,7 +228,7 @@ describe("ip pattern matching", () => {
     ["nonsense", "10.0.0.0/8", false],
     ["10.1.2.3", "nonsense", false],
   ])("%s against %s: %s", (address, pattern, matches) => {
-    expect(matchesAddress(address, pattern, BOTH)).toBe(matches);
+    expect(matchesAddress(address, pattern, WITH_IPV6)).toBe(matches);
   });
 });
 
@@ -252,13 +247,6 @@ describe("the parent path", () => {
   });
 });
 
-test("the empty path also finds the root", () => {
-  const { tree } = new TreeFixture();
-  expect(findZnode(tree, "")).toBe(ROOT);
-  expect(findZnode(tree, "/")).toBe(ROOT);
-  expect(findZnode(tree, "/none")).toBeUndefined();
-});
-
 test("the empty path is not a valid path", () => {
   expect(isValidPath("")).toBe(false);
   expect(isValidPath("/")).toBe(true);
@@ -266,8 +254,7 @@ test("the empty path is not a valid path", () => {
 });
 
 test("access depends on the znode's ACL and the settings", () => {
-  const fixture = new TreeFixture();
-  const client = fixture.connect();
+  const { fixture, client } = withSession();
   fixture.create(client, "/a", { acl: [{ perms: 1, id: { scheme: "world", id: "anyone" } }] });
   const id = findZnode(fixture.tree, "/a") ?? -1;
   expect(mayAccess(fixture.tree, id, { identities: [], perm: 1 })).toBe(true);

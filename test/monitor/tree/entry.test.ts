@@ -14,14 +14,18 @@ import {
 import type { ConnectionRef } from "../../../monitor/tree/session-table.ts";
 import { DEFAULT_SETTINGS, isSameSettings, treeSettings } from "../../../monitor/tree/settings.ts";
 import { computeDigest } from "../../../monitor/tree/tree.ts";
-import { type Client, createFields, errorNameOf, TreeFixture } from "./tree-fixture.ts";
+import {
+  type Client,
+  createFields,
+  errorNameOf,
+  TreeFixture,
+  withSession,
+} from "./tree-fixture.ts";
 
 const EMPTY = new Uint8Array(0);
+const ZERO_PASSWORD = new Uint8Array(16);
 
-const connectionOf = ({ server, connection }: ConnectionRef): ConnectionRef => ({
-  server,
-  connection,
-});
+const connectionOf = ({ serverId, connection }: ConnectionRef) => ({ serverId, connection });
 
 /** The entry that attaches the client's session to its current connection. */
 function attachmentOf(
@@ -29,16 +33,15 @@ function attachmentOf(
   client: Client,
   from: ConnectionRef,
 ): EntryOf<"attachSession"> {
-  const { session, server, connection } = client;
+  const { session, serverId, connection } = client;
   const { password } = assertDefined(fixture.tree.sessions.find(session), "its session");
-  const connectionRef = { server, connection };
+  const connectionRef = { serverId, connection };
   return { type: "attachSession", session, ...connectionRef, timeoutMs: 20_000, password, from };
 }
 
 describe("requests are applied once and in order", () => {
-  function twice() {
-    const fixture = new TreeFixture();
-    const client = fixture.connect();
+  function withRequest() {
+    const { fixture, client } = withSession();
     const request = fixture.requestOf(client, "create", {
       ...createFields({ flags: 2 }),
       path: "/n",
@@ -47,12 +50,12 @@ describe("requests are applied once and in order", () => {
   }
 
   test("a duplicate is ignored and consumes no zxid", () => {
-    const { fixture, client, request } = twice();
-    expect(fixture.entry(request)).toMatchObject({ kind: "done" });
+    const { fixture, client, request } = withRequest();
+    expect(fixture.entry(request)).toMatchObject({ kind: "applied" });
     const [digest, { zxid }] = [computeDigest(fixture.tree), fixture];
-    const again = fixture.entry(request);
-    expect(again).toEqual({
-      kind: "repeat",
+    const duplicate = fixture.entry(request);
+    expect(duplicate).toEqual({
+      kind: "duplicate",
       zxid,
       error: 0,
       session: client.session,
@@ -64,20 +67,20 @@ describe("requests are applied once and in order", () => {
   });
 
   test("a request whose predecessor is missing is skipped until resent in order", () => {
-    const { fixture, client, request } = twice();
+    const { fixture, client, request } = withRequest();
     const next = fixture.requestOf(client, "delete", { path: "/n0000000000", version: -1 });
-    expect(fixture.entry(next)).toMatchObject({ kind: "skip", zxid: fixture.zxid });
-    expect(fixture.entry(request)).toMatchObject({ kind: "done", error: 0 });
-    expect(fixture.entry(next)).toMatchObject({ kind: "done", error: 0 });
-    expect(fixture.entry(request)).toMatchObject({ kind: "repeat" });
+    expect(fixture.entry(next)).toMatchObject({ kind: "skipped", zxid: fixture.zxid });
+    expect(fixture.entry(request)).toMatchObject({ kind: "applied", error: 0 });
+    expect(fixture.entry(next)).toMatchObject({ kind: "applied", error: 0 });
+    expect(fixture.entry(request)).toMatchObject({ kind: "duplicate" });
   });
 
   test("a failed request is also deduplicated", () => {
-    const { fixture, client } = twice();
+    const { fixture, client } = withRequest();
     client.sequence = 0;
-    const bad = fixture.requestOf(client, "delete", { path: "/none", version: -1 });
-    expect(fixture.entry(bad).error).toBe(-101);
-    expect(fixture.entry(bad)).toMatchObject({ kind: "repeat" });
+    const failingRequest = fixture.requestOf(client, "delete", { path: "/none", version: -1 });
+    expect(fixture.entry(failingRequest).error).toBe(-101);
+    expect(fixture.entry(failingRequest)).toMatchObject({ kind: "duplicate" });
   });
 });
 
@@ -94,14 +97,13 @@ describe("sessions", () => {
     const { session, connection } = fixture.connect();
     const { zxid } = fixture;
     const password = new Uint8Array(16);
-    const entry: Entry = { type: "createSession", server: 7, connection, timeoutMs: 5, password };
-    expect(fixture.entry(entry)).toMatchObject({ kind: "done", error: 0, session, zxid });
+    const entry: Entry = { type: "createSession", serverId: 7, connection, timeoutMs: 5, password };
+    expect(fixture.entry(entry)).toMatchObject({ kind: "applied", error: 0, session, zxid });
     expect(fixture.tree.sessions.count).toBe(1);
   });
 
   test("reattach with their password, after which the old connection gets SESSIONMOVED", () => {
-    const fixture = new TreeFixture();
-    const client = fixture.connect();
+    const { fixture, client } = withSession();
     fixture.create(client, "/a");
     const old = { ...client };
     const { zxid } = fixture;
@@ -119,47 +121,55 @@ describe("sessions", () => {
     const fixture = new TreeFixture();
     const { session } = fixture.connect();
     const [digest, { zxid }] = [computeDigest(fixture.tree), fixture];
-    const connectionRef = { session, server: 9, connection: 9, timeoutMs: 5, password: EMPTY16 };
-    const from = { server: 7, connection: 1 };
+    const connectionRef = {
+      session,
+      serverId: 9,
+      connection: 9,
+      timeoutMs: 5,
+      password: ZERO_PASSWORD,
+    };
+    const from = { serverId: 7, connection: 1 };
     const outcome = fixture.entry({ type: "attachSession", ...connectionRef, from, ...fields });
     expect(errorNameOf(outcome.error)).toBe(error);
     expect(outcome.zxid).toBe(zxid);
-    expect(fixture.tree.sessions.find(session)).toMatchObject({ server: 7 });
+    expect(fixture.tree.sessions.find(session)).toMatchObject({ serverId: 7 });
     expect(computeDigest(fixture.tree)).not.toBe(digest);
   });
 
   test("keep their request sequence on a duplicate attach", () => {
-    const fixture = new TreeFixture();
-    const client = fixture.connect();
+    const { fixture, client } = withSession();
     const from = connectionOf(client);
     fixture.move(client);
     const attach = attachmentOf(fixture, client, from);
     const create = fixture.rawRequest(client, OPCODES.delete, EMPTY);
-    expect(fixture.entry(create).kind).toBe("done");
-    expect(fixture.entry(attach)).toMatchObject({ kind: "done", error: 0 });
-    expect(fixture.entry(create).kind).toBe("repeat");
+    expect(fixture.entry(create).kind).toBe("applied");
+    expect(fixture.entry(attach)).toMatchObject({ kind: "applied", error: 0 });
+    expect(fixture.entry(create).kind).toBe("duplicate");
   });
 
   function withStaleAttach() {
-    const fixture = new TreeFixture();
-    const client = fixture.connect();
+    const { fixture, client } = withSession();
     const first = connectionOf(client);
     fixture.move(client);
-    const late = attachmentOf(fixture, client, first);
+    const staleAttach = attachmentOf(fixture, client, first);
     const create = fixture.requestOf(client, "create", {
       ...createFields({ flags: 2 }),
       path: "/n",
     });
     fixture.entry(create);
     fixture.move(client);
-    return { fixture, client, late, create };
+    return { fixture, client, staleAttach, create };
   }
 
   test("are not moved back by a stale attach", () => {
-    const { fixture, client, late, create } = withStaleAttach();
+    const { fixture, client, staleAttach, create } = withStaleAttach();
     const connectionRef = connectionOf(client);
     const { zxid } = fixture;
-    expect(fixture.entry(late)).toMatchObject({ kind: "skip", zxid, session: client.session });
+    expect(fixture.entry(staleAttach)).toMatchObject({
+      kind: "skipped",
+      zxid,
+      session: client.session,
+    });
     expect(fixture.tree.sessions.find(client.session)).toMatchObject(connectionRef);
     expect(errorNameOf(fixture.entry(create).error)).toBe("SESSIONMOVED");
     expect(fixture.children(client, "/")).toHaveLength(2);
@@ -199,8 +209,7 @@ describe("sessions", () => {
 
 describe("zxids", () => {
   test("are consumed by failed writes too", () => {
-    const fixture = new TreeFixture();
-    const client = fixture.connect();
+    const { fixture, client } = withSession();
     const { zxid } = fixture;
     expect(fixture.delete(client, "/none").outcome.zxid).toBe(zxid + 1);
     expect(fixture.entry({ type: "expireSession", session: 77 }).zxid).toBe(zxid + 2);
@@ -214,30 +223,28 @@ describe("zxids", () => {
   });
 });
 
-const EMPTY16 = new Uint8Array(16);
-
 describe("batch encoding", () => {
   const password = new Uint8Array(16).fill(9);
   const ENTRIES: Entry[] = [
     {
       type: "request",
       session: 2 ** 52,
-      server: 2 ** 53 - 1,
+      serverId: 2 ** 53 - 1,
       connection: 2 ** 32 - 1,
       sequence: 1,
       identities: [{ scheme: "ip", id: "::1" }],
       op: -11,
       body: Uint8Array.of(1, 2, 3),
     },
-    { type: "createSession", server: 1, connection: 2, timeoutMs: 4000, password },
+    { type: "createSession", serverId: 1, connection: 2, timeoutMs: 4000, password },
     {
       type: "attachSession",
       session: 5,
-      server: 1,
+      serverId: 1,
       connection: 3,
       timeoutMs: 4000,
       password,
-      from: { server: 9, connection: 2 },
+      from: { serverId: 9, connection: 2 },
     },
     { type: "expireSession", session: 5 },
     { type: "reap", path: "/c", kind: "container" },
@@ -246,8 +253,13 @@ describe("batch encoding", () => {
   ];
 
   test("every entry type round-trips", () => {
-    const made: Batch = { epoch: MAX_EPOCH, index: 3, wallMs: 1_700_000_000_000, entries: ENTRIES };
-    expect(decode(batch, encode(batch, made))).toEqual(made);
+    const original: Batch = {
+      epoch: MAX_EPOCH,
+      index: 3,
+      wallMs: 1_700_000_000_000,
+      entries: ENTRIES,
+    };
+    expect(decode(batch, encode(batch, original))).toEqual(original);
   });
 
   test.each([
@@ -257,16 +269,16 @@ describe("batch encoding", () => {
       { entries: [{ ...ENTRIES[1], password: new Uint8Array(15) }] },
     ],
   ])("a batch with %s cannot be encoded", (_, fields) => {
-    const made = { epoch: 1, index: 0, wallMs: 0, ...fields } as Batch;
-    expect(() => encode(batch, made)).toThrow();
+    const original = { epoch: 1, index: 0, wallMs: 0, ...fields } as Batch;
+    expect(() => encode(batch, original)).toThrow();
   });
 
   test("corrupt bytes throw only CodecError", () => {
-    const good = encode(batch, { epoch: 1, index: 0, wallMs: 5, entries: ENTRIES });
-    const change = fc.record({ at: fc.nat(good.byteLength - 1), byte: fc.nat(255) });
+    const validBytes = encode(batch, { epoch: 1, index: 0, wallMs: 5, entries: ENTRIES });
+    const change = fc.record({ at: fc.nat(validBytes.byteLength - 1), byte: fc.nat(255) });
     fc.assert(
-      fc.property(change, fc.nat(good.byteLength), ({ at, byte }, size) => {
-        const bytes = Uint8Array.from(good.subarray(0, size));
+      fc.property(change, fc.nat(validBytes.byteLength), ({ at, byte }, size) => {
+        const bytes = Uint8Array.from(validBytes.subarray(0, size));
         if (at < size) bytes[at] = byte;
         try {
           decode(batch, bytes);

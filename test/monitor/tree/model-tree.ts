@@ -33,7 +33,7 @@ export class ModelTree {
 
   constructor() {
     for (const path of ["/", "/zookeeper", "/zookeeper/quota", "/zookeeper/config"]) {
-      this.nodes.set(path, blank(0, 0, undefined));
+      this.nodes.set(path, newZnode(0, 0, undefined));
     }
   }
 
@@ -73,13 +73,15 @@ export class ModelTree {
   }
 
   closeSession(session: number, zxid: number): void {
-    const own = [...this.nodes].filter(([, { owner }]) => owner === session).map(([path]) => path);
-    for (const path of own) this.#remove(path, zxid);
+    const ephemerals = [...this.nodes]
+      .filter(([, { owner }]) => owner === session)
+      .map(([path]) => path);
+    for (const path of ephemerals) this.#remove(path, zxid);
   }
 
   /** The tree as clients see it, without aversion. */
   visible(): Record<string, unknown> {
-    const shown = [...this.nodes].map(([path, node]) => {
+    const entries = [...this.nodes].map(([path, node]) => {
       const { data, creations, removals, owner, ...fields } = node;
       const numChildren = this.children(path).length;
       const system = path === "/" ? 1 : path === "/zookeeper" ? 2 : 0;
@@ -93,7 +95,7 @@ export class ModelTree {
       };
       return [path, stat] as const;
     });
-    return Object.fromEntries(shown);
+    return Object.fromEntries(entries);
   }
 
   #applyOne(
@@ -132,7 +134,7 @@ export class ModelTree {
     if (typeof parent.owner === "number") return "NOCHILDRENFOREPHEMERALS";
     const isEphemeral = (flags === 1 || flags === 3) && name !== "createContainer";
     const owner = name === "createContainer" ? "container" : isEphemeral ? session : undefined;
-    this.nodes.set(fullPath, { ...blank(zxid, wallMs, owner), data });
+    this.nodes.set(fullPath, { ...newZnode(zxid, wallMs, owner), data });
     parent.creations += 1;
     parent.pzxid = zxid;
     return { path: fullPath };
@@ -147,7 +149,7 @@ export class ModelTree {
   }
 }
 
-function blank(zxid: number, wallMs: number, owner: ModelZnode["owner"]): ModelZnode {
+function newZnode(zxid: number, wallMs: number, owner: ModelZnode["owner"]): ModelZnode {
   const times = { ctime: wallMs, mtime: wallMs };
   const zxids = { czxid: zxid, mzxid: zxid, pzxid: zxid };
   return { data: "", ...zxids, ...times, version: 0, creations: 0, removals: 0, owner };

@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import type { MultiOp } from "../../../cluster/zookeeper/protocol/multi-records.ts";
 import { computeDigest } from "../../../monitor/tree/tree.ts";
 import { ACL } from "../../../monitor/tree/znode.ts";
-import { createFields, TreeFixture } from "./tree-fixture.ts";
+import { createFields, withSession } from "./tree-fixture.ts";
 
 const create = (path: string, flags = 0): MultiOp => ({
   type: "create",
@@ -20,17 +20,16 @@ const set = (path: string, version = -1): MultiOp => ({
 });
 
 function populated(settings = {}) {
-  const fixture = new TreeFixture({ settings });
-  const client = fixture.connect();
+  const { fixture, client } = withSession({ settings });
   fixture.create(client, "/a");
-  return { fixture, client, multi: (...parts: MultiOp[]) => fixture.write(client, "multi", parts) };
+  return { fixture, client, multi: (...ops: MultiOp[]) => fixture.write(client, "multi", ops) };
 }
 
 test("all operations apply in one transaction, each seeing the previous ones", () => {
   const { fixture, client, multi } = populated();
   const before = fixture.zxid;
-  const parts = [create("/b"), create("/b/c"), set("/b/c", 0), check("/b/c", 1), remove("/a", 0)];
-  const { response, outcome } = multi(...parts);
+  const ops = [create("/b"), create("/b/c"), set("/b/c", 0), check("/b/c", 1), remove("/a", 0)];
+  const { response, outcome } = multi(...ops);
   expect(response?.map(({ type }) => type)).toEqual([
     "create",
     "create",
@@ -55,13 +54,13 @@ test("all operations apply in one transaction, each seeing the previous ones", (
 test("a failed multi replies OK with per-operation errors", () => {
   const { fixture, client, multi } = populated();
   const before = fixture.stat(client, "/a");
-  const parts = [set("/a"), create("/b"), check("/none"), create("/c"), remove("/none")];
-  const { error, response, outcome } = multi(...parts);
+  const ops = [set("/a"), create("/b"), check("/none"), create("/c"), remove("/none")];
+  const { error, response, outcome } = multi(...ops);
   expect(error).toBe("OK");
   expect(response).toEqual([0, 0, -101, -2, -2].map((err) => ({ type: "error", err })));
   expect(outcome.triggers).toEqual([]);
   expect(fixture.stat(client, "/a")).toEqual(before);
-  expect(fixture.read(client, "exists", { path: "/b", watch: false }).name).toBe("NONODE");
+  expect(fixture.read(client, "exists", { path: "/b", watch: false }).errorName).toBe("NONODE");
   expect(fixture.zxid, "still consumes a zxid").toBe(outcome.zxid);
 });
 
@@ -72,22 +71,30 @@ test("an empty multi succeeds", () => {
 
 describe("creates inside a multi", () => {
   test.each([
-    ["create2 returns no Stat", { ...create("/x"), type: "create2" }, "create", 0n],
-    ["the flags select a container", create("/x", 4), "create2", 1n],
+    ["create2 returns no Stat", { ...create("/x"), type: "create2" }, "create", "plain"],
+    ["the flags select a container", create("/x", 4), "create2", "container"],
     [
       "createContainer without the flags",
       { ...create("/x"), type: "createContainer" },
       "create",
-      0n,
+      "plain",
     ],
-    ["createTTL without the flags", { ...create("/x"), type: "createTTL", ttl: 5 }, "create", 0n],
-    ["createTTL", { ...create("/x", 5), type: "createTTL", ttl: 5 }, "create2", 2n],
-  ])("%s", (_, part, result, made) => {
+    [
+      "createTTL without the flags",
+      { ...create("/x"), type: "createTTL", ttl: 5 },
+      "create",
+      "plain",
+    ],
+    ["createTTL", { ...create("/x", 5), type: "createTTL", ttl: 5 }, "create2", "ttl"],
+  ])("%s", (_, op, result, kind) => {
     const { fixture, multi } = populated({ extendedTypes: true });
-    const { response } = multi(part as MultiOp);
+    const { response } = multi(op as MultiOp);
     expect(response?.[0]?.type).toBe(result);
     const { containers, ttls } = fixture.tree;
-    expect(BigInt(containers.size + 2 * ttls.size)).toBe(made);
+    expect([containers.size, ttls.size]).toEqual([
+      Number(kind === "container"),
+      Number(kind === "ttl"),
+    ]);
   });
 
   test("sequential numbers advance within the multi", () => {
@@ -107,10 +114,10 @@ describe("a malformed multi", () => {
     ["a read", [read]],
     ["a read among writes", [create("/b"), read]],
     ["a TTL flag without a TTL", [create("/b"), create("/c", 5)]],
-  ])("%s", (_, parts) => {
+  ])("%s", (_, ops) => {
     const { fixture, client, multi } = populated({ extendedTypes: true });
-    expect(multi(...parts).error).toBe("MARSHALLINGERROR");
-    expect(fixture.read(client, "exists", { path: "/b", watch: false }).name).toBe("NONODE");
+    expect(multi(...ops).error).toBe("MARSHALLINGERROR");
+    expect(fixture.read(client, "exists", { path: "/b", watch: false }).errorName).toBe("NONODE");
   });
 
   test("is not detected after an earlier failure", () => {
@@ -140,31 +147,31 @@ describe("the ACL budget of a multi", () => {
       client.identities.push({ scheme: "digest", id: `${at}:${"x".repeat(1_000)}` });
     }
     const acl = [{ perms: 31, id: { scheme: "auth", id: "" } }];
-    const parts = (count: number): MultiOp[] =>
+    const ops = (count: number): MultiOp[] =>
       Array.from({ length: count }, (_, at) => ({
         type: "create",
         ...createFields({ flags: 0 }),
         acl,
         path: `/n${at}`,
       }));
-    return { fixture, client, multi, parts };
+    return { fixture, client, multi, ops };
   }
 
   test("limits the expansion of auth", () => {
-    const { fixture, multi, parts } = withManyIdentities();
-    expect(multi(...parts(1)).response?.map(({ type }) => type)).toEqual(["create"]);
+    const { fixture, multi, ops } = withManyIdentities();
+    expect(multi(...ops(1)).response?.map(({ type }) => type)).toEqual(["create"]);
     const { count } = fixture.tree.znodes;
-    const refused = multi(...parts(6).slice(1));
-    expect(refused.response?.map((result) => "err" in result && result.err)).toEqual([
+    const rejected = multi(...ops(6).slice(1));
+    expect(rejected.response?.map((result) => "err" in result && result.err)).toEqual([
       0, -114, -2, -2, -2,
     ]);
     expect(fixture.tree.znodes.count).toBe(count);
   });
 
   test("always allows explicitly listed ACLs", () => {
-    const { fixture, multi, parts, client } = withManyIdentities();
+    const { fixture, multi, ops, client } = withManyIdentities();
     const acl = client.identities.slice(1).map((id) => ({ perms: 31, id }));
-    const explicit = parts(20).map((part) => ({ ...part, acl }) as MultiOp);
+    const explicit = ops(20).map((op) => ({ ...op, acl }) as MultiOp);
     expect(multi(...explicit).response?.map(({ type }) => type)).toEqual(Array(20).fill("create"));
     expect(
       fixture.tree.acls.get(fixture.tree.znodes.int(fixture.tree.znodes.find("/n0") ?? 0, ACL))

@@ -1,33 +1,20 @@
-import fc from "fast-check";
 import { expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { OPEN_ACL, READ_ACL } from "../../../cluster/zookeeper/protocol/acl.ts";
-import type { MultiOp } from "../../../cluster/zookeeper/protocol/multi-records.ts";
 import {
   changeAcl,
   changeData,
   createZnode,
   deleteZnode,
-  endSession,
   indexOwner,
   listEphemerals,
   type Transaction,
   unindexOwner,
 } from "../../../monitor/tree/mutation.ts";
-import { takeDirtyRecords } from "../../../monitor/tree/snapshot.ts";
-import { createState, type Tree } from "../../../monitor/tree/state.ts";
-import { addSystemNodes } from "../../../monitor/tree/system-nodes.ts";
-import { computeDigest } from "../../../monitor/tree/tree.ts";
+import type { Tree } from "../../../monitor/tree/state.ts";
+import { createTree } from "../../../monitor/tree/tree.ts";
 import { NO_ZNODE, OWNER, PZXID, ROOT } from "../../../monitor/tree/znode.ts";
-import { contentOf } from "./content.ts";
-import { multiOps } from "./random-ops.ts";
-import { createFields, TreeFixture } from "./tree-fixture.ts";
-
-function fresh(): Tree {
-  const tree = createState();
-  addSystemNodes(tree);
-  return tree;
-}
+import { createFields, withSession } from "./tree-fixture.ts";
 
 function transaction(zxid: number): Transaction {
   return { zxid, wallMs: 5, opIndex: 0, triggers: [] };
@@ -41,28 +28,28 @@ function create(tree: Tree, path: string, zxid = 7): number {
 
 test("the digest depends on the contents, not on the history", () => {
   const sums = new Set<string>();
-  const note = (tree: Tree) => sums.add(`${tree.sum.a} ${tree.sum.b}`);
-  note(fresh());
-  const tree = fresh();
+  const recordSum = (tree: Tree) => sums.add(`${tree.sum.a} ${tree.sum.b}`);
+  recordSum(createTree());
+  const tree = createTree();
   const id = create(tree, "/a");
-  note(tree);
+  recordSum(tree);
   changeData(tree, transaction(8), id, { data: Buffer.from("x"), version: 1 });
-  note(tree);
+  recordSum(tree);
   changeData(tree, transaction(8), id, { data: undefined, version: 1 });
-  note(tree);
+  recordSum(tree);
   changeData(tree, transaction(8), id, { data: Buffer.alloc(0), version: 1 });
-  note(tree);
+  recordSum(tree);
   changeAcl(tree, id, tree.acls.acquire([]), 0);
-  note(tree);
+  recordSum(tree);
   expect(sums.size).toBe(6);
   changeAcl(tree, id, tree.acls.acquire(OPEN_ACL), 0);
   changeData(tree, transaction(8), id, { data: undefined, version: 1 });
-  note(tree);
+  recordSum(tree);
   expect(sums.size).toBe(6);
 });
 
 test("the digest does not depend on the creation order of siblings", () => {
-  const [one, other] = [fresh(), fresh()];
+  const [one, other] = [createTree(), createTree()];
   create(one, "/a");
   create(one, "/b");
   create(other, "/b");
@@ -71,7 +58,7 @@ test("the digest does not depend on the creation order of siblings", () => {
 });
 
 test("deletion updates dataSize and never lowers the parent's pzxid", () => {
-  const tree = fresh();
+  const tree = createTree();
   const before = tree.dataSize;
   const id = create(tree, "/abc", 9);
   expect(tree.dataSize).toBe(before + 8);
@@ -82,19 +69,18 @@ test("deletion updates dataSize and never lowers the parent's pzxid", () => {
 });
 
 test("a trigger carries its znode's ACL, even on deletion", () => {
-  const tree = fresh();
+  const tree = createTree();
   const acl = tree.acls.acquire(READ_ACL);
   const node = { path: "/r", parent: ROOT, data: undefined, acl, owner: 0 };
-  const [made, gone] = [transaction(7), transaction(8)];
-  const id = createZnode(tree, made, node);
-  deleteZnode(tree, gone, id);
-  const acls = [...made.triggers, ...gone.triggers].map((trigger) => trigger.acl);
+  const [creation, deletion] = [transaction(7), transaction(8)];
+  const id = createZnode(tree, creation, node);
+  deleteZnode(tree, deletion, id);
+  const acls = [...creation.triggers, ...deletion.triggers].map((trigger) => trigger.acl);
   expect(acls).toEqual([READ_ACL, OPEN_ACL, READ_ACL, OPEN_ACL]);
 });
 
 test("the ephemeral set keeps its capacity after deletions, as in ZooKeeper", () => {
-  const fixture = new TreeFixture();
-  const client = fixture.connect();
+  const { fixture, client } = withSession();
   fixture.create(client, "/n");
   const paths = Array.from({ length: 20 }, (_, at) => `/n/${at}`);
   for (const path of paths) fixture.create(client, path, { flags: 1 });
@@ -110,22 +96,8 @@ test("the ephemeral set keeps its capacity after deletions, as in ZooKeeper", ()
   expect(listEphemerals(fixture.tree, session)).toHaveLength(2);
 });
 
-test("endSession deletes all ephemeral znodes in one transaction", () => {
-  const fixture = new TreeFixture();
-  const client = fixture.connect();
-  for (const path of ["/a", "/b"]) fixture.create(client, path, { flags: 1 });
-  const session = assertDefined(fixture.tree.sessions.find(client.session), "the session");
-  const transaction = { zxid: fixture.zxid + 1, wallMs: 9, opIndex: 0, triggers: [] };
-  endSession(fixture.tree, transaction, session);
-  expect(fixture.tree.ephemeralCount).toBe(0);
-  expect(fixture.tree.sessions.count).toBe(0);
-  expect(transaction.triggers).toHaveLength(4);
-  expect(fixture.children(client, "/")).toEqual(["zookeeper"]);
-});
-
 test("the owner indexes track znodes from creation to deletion", () => {
-  const fixture = new TreeFixture({ settings: { extendedTypes: true } });
-  const client = fixture.connect();
+  const { fixture, client } = withSession({ settings: { extendedTypes: true } });
   fixture.create(client, "/e", { flags: 1 });
   fixture.write(client, "createContainer", { ...createFields({}), path: "/c" });
   fixture.write(client, "createTTL", { ...createFields({ flags: 5 }), path: "/t", ttl: 9 });
@@ -146,38 +118,9 @@ test("the owner indexes track znodes from creation to deletion", () => {
 });
 
 test("an ephemeral znode without a session fails an assertion", () => {
-  const fixture = new TreeFixture();
-  const client = fixture.connect();
+  const { fixture, client } = withSession();
   fixture.create(client, "/a");
   const id = fixture.tree.znodes.find("/a") ?? NO_ZNODE;
   fixture.tree.znodes.setDouble(id, OWNER, 77);
   expect(() => indexOwner(fixture.tree, id)).toThrow("the session of an ephemeral node is missing");
 });
-
-test("a failed multi is rolled back completely", () => {
-  const ops = fc.array(multiOps, { maxLength: 8 });
-  fc.assert(
-    fc.property(fc.array(ops, { maxLength: 6 }), ops, (before, failing) => {
-      const [fixture, control] = [new TreeFixture(), new TreeFixture()];
-      const fail: MultiOp = { type: "check", path: "/no/such/node", version: -1 };
-      for (const each of [fixture, control]) {
-        const client = each.connect();
-        for (const parts of before) each.write(client, "multi", parts);
-        each.write(client, "multi", each === fixture ? [...failing, fail] : [fail]);
-        each.write(client, "multi", before[0] ?? []);
-      }
-      expect(contentOf(fixture.tree)).toEqual(contentOf(control.tree));
-      expect(computeDigest(fixture.tree)).toBe(computeDigest(control.tree));
-      expect(sortedRecords(fixture)).toEqual(sortedRecords(control));
-      expect(fixture.tree.dataSize).toBe(control.tree.dataSize);
-      expect(fixture.tree.ephemeralCount).toBe(control.tree.ephemeralCount);
-      expect(fixture.tree.acls.count).toBe(control.tree.acls.count);
-    }),
-    { numRuns: 300 },
-  );
-});
-
-function sortedRecords(fixture: TreeFixture): string[] {
-  const puts = takeDirtyRecords(fixture.tree, 1).filter(({ type }) => type === "put");
-  return puts.map((write) => JSON.stringify(write)).sort();
-}

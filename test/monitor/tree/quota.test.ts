@@ -6,8 +6,7 @@ import { usedBytes } from "../../../monitor/tree/quota.ts";
 import { metaRecord, takeDirtyRecords } from "../../../monitor/tree/snapshot.ts";
 import { applyBatch, computeDigest, createTree } from "../../../monitor/tree/tree.ts";
 import { MAX_ZNODES } from "../../../monitor/tree/znode.ts";
-import { SnapshotStore } from "./snapshot-store.ts";
-import { type Client, createFields, TreeFixture } from "./tree-fixture.ts";
+import { type Client, createFields, SnapshotStore, TreeFixture } from "./tree-fixture.ts";
 
 const QUOTA = { maxBytes: 20_000, clusterDigest: "kelp:right" };
 const LARGE_ACL = [{ perms: 31, id: { scheme: "digest", id: `a:${"x".repeat(1_000)}` } }];

@@ -53,21 +53,7 @@ export const multiOps: fc.Arbitrary<MultiOp> = fc.oneof(
   remove.map((fields): MultiOp => ({ type: "check", ...fields })),
 );
 
-export type RandomWrite = {
-  [N in
-    | "create"
-    | "create2"
-    | "createContainer"
-    | "createTTL"
-    | "delete"
-    | "setData"
-    | "setACL"
-    | "check"
-    | "multi"]: {
-    readonly name: N;
-    readonly fields: RequestOf<N>;
-  };
-}[
+type WriteName =
   | "create"
   | "create2"
   | "createContainer"
@@ -76,7 +62,11 @@ export type RandomWrite = {
   | "setData"
   | "setACL"
   | "check"
-  | "multi"];
+  | "multi";
+
+export type RandomWrite = {
+  [N in WriteName]: { readonly name: N; readonly fields: RequestOf<N> };
+}[WriteName];
 
 const ttl = fc.constantFrom(1, 50, 1_000_000, 0, 2 ** 40);
 

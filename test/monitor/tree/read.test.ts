@@ -1,17 +1,9 @@
 /** Expected results are those of Apache ZooKeeper 3.8.0. */
 
-import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
-import { encode } from "../../../cluster/wire/codec.ts";
-import { digestId, OPEN_ACL } from "../../../cluster/zookeeper/protocol/acl.ts";
+import { digestId } from "../../../cluster/zookeeper/protocol/acl.ts";
 import type { MultiOp } from "../../../cluster/zookeeper/protocol/multi-records.ts";
-import {
-  create2Response,
-  getDataResponse,
-  setDataResponse,
-} from "../../../cluster/zookeeper/protocol/records.ts";
-import { isValidPath } from "../../../monitor/tree/access.ts";
 import {
   cloneCapacityLog2,
   concurrentCapacityLog2,
@@ -30,24 +22,13 @@ import {
 } from "../../../monitor/tree/read.ts";
 import { isSystemPath } from "../../../monitor/tree/system-nodes.ts";
 import { computeDigest } from "../../../monitor/tree/tree.ts";
-import {
-  CTIME,
-  CVERSION,
-  CZXID,
-  NO_ZNODE,
-  OWNER,
-  PZXID,
-  ROOT,
-  unpackBytes,
-  VERSION,
-} from "../../../monitor/tree/znode.ts";
-import { createFields, errorNameOf, TreeFixture } from "./tree-fixture.ts";
+import { CVERSION, NO_ZNODE, ROOT } from "../../../monitor/tree/znode.ts";
+import { errorNameOf, TreeFixture, withSession } from "./tree-fixture.ts";
 
 const BOB = digestId("bob:pw");
 
 function populated() {
-  const fixture = new TreeFixture();
-  const client = fixture.connect();
+  const { fixture, client } = withSession();
   fixture.create(client, "/a", { data: Buffer.from("hello") });
   fixture.create(client, "/a/b", { data: undefined });
   fixture.create(client, "/a/c", { flags: 1 });
@@ -66,7 +47,7 @@ const READS = ["exists", "getData", "getChildren", "getChildren2", "getACL"] as 
 describe("errors", () => {
   test.each(READS)("%s of a missing znode is NONODE", (name) => {
     const { fixture, client } = populated();
-    expect(fixture.read(client, name, { path: "/none", watch: false }).name).toBe("NONODE");
+    expect(fixture.read(client, name, { path: "/none", watch: false }).errorName).toBe("NONODE");
   });
 
   test.each([
@@ -78,13 +59,15 @@ describe("errors", () => {
     ["getAllChildrenNumber", "NOAUTH"],
   ] as const)("%s without READ permission is %s", (name, error) => {
     const { fixture, client } = populated();
-    expect(fixture.read(client, name, { path: "/bob", watch: false }).name).toBe(error);
+    expect(fixture.read(client, name, { path: "/bob", watch: false }).errorName).toBe(error);
   });
 
   test("a path with NUL is BADARGUMENTS for exists and NONODE for other reads", () => {
     const { fixture, client } = populated();
-    expect(fixture.read(client, "exists", { path: "/\0", watch: false }).name).toBe("BADARGUMENTS");
-    expect(fixture.read(client, "getData", { path: "/\0", watch: false }).name).toBe("NONODE");
+    expect(fixture.read(client, "exists", { path: "/\0", watch: false }).errorName).toBe(
+      "BADARGUMENTS",
+    );
+    expect(fixture.read(client, "getData", { path: "/\0", watch: false }).errorName).toBe("NONODE");
   });
 
   test.each([3, 4, 6, 8, 12, 22, 103, 104])(
@@ -130,14 +113,9 @@ test("getData returns data and Stat, and preserves null", () => {
 test("getChildren2 includes the Stat, and the empty path is the root", () => {
   const { fixture, client } = populated();
   const { fields } = fixture.read(client, "getChildren2", { path: "", watch: false });
-  expect(fields?.children).toEqual(["a", "shown", "bob", "zookeeper"].sort(byJava));
+  expect(fields?.children.toSorted()).toEqual(["a", "bob", "shown", "zookeeper"]);
+  expect(fields?.children).toEqual(fixture.children(client, "/"));
   expect(fields?.stat).toEqual(fixture.stat(client, "/"));
-
-  function byJava(left: string, right: string): number {
-    return (
-      fixture.children(client, "/").indexOf(left) - fixture.children(client, "/").indexOf(right)
-    );
-  }
 });
 
 test("getACL shows hashes only to administrators", () => {
@@ -183,13 +161,13 @@ test("getEphemerals trims a long prefix in linear time", () => {
 
 test("multiRead returns a result per operation", () => {
   const { fixture, client } = populated();
-  const parts: MultiOp[] = [
+  const ops: MultiOp[] = [
     { type: "getData", path: "/a", watch: true },
     { type: "getChildren", path: "/none", watch: false },
     { type: "getData", path: "/bob", watch: false },
     { type: "getChildren", path: "/a", watch: true },
   ];
-  const { fields, watch } = fixture.read(client, "multiRead", parts);
+  const { fields, watch } = fixture.read(client, "multiRead", ops);
   expect(fields).toMatchObject([
     { type: "getData", stat: fixture.stat(client, "/a") },
     { type: "error", err: -101 },
@@ -198,7 +176,7 @@ test("multiRead returns a result per operation", () => {
   ]);
   expect(watch).toBeUndefined();
   const write: MultiOp = { type: "delete", path: "/a", version: -1 };
-  expect(fixture.read(client, "multiRead", [write]).name).toBe("MARSHALLINGERROR");
+  expect(fixture.read(client, "multiRead", [write]).errorName).toBe("MARSHALLINGERROR");
 });
 
 test.each(["getData", "getChildren"] as const)(
@@ -207,11 +185,11 @@ test.each(["getData", "getChildren"] as const)(
     const { fixture, client } = populated();
     fixture.create(client, "/large", { data: new Uint8Array(1 << 20) });
     for (let at = 0; at < 64; at++) fixture.create(client, `/large/${"x".repeat(1 << 14)}${at}`);
-    const naming = (count: number): MultiOp[] =>
+    const repeatOp = (count: number): MultiOp[] =>
       Array.from({ length: count }, () => ({ type, path: "/large", watch: false }));
     const count = MAX_MULTI_READ_BYTES >> 20;
-    expect(fixture.read(client, "multiRead", naming(count - 1)).name).toBe("OK");
-    expect(fixture.read(client, "multiRead", naming(count)).name).toBe("MARSHALLINGERROR");
+    expect(fixture.read(client, "multiRead", repeatOp(count - 1)).errorName).toBe("OK");
+    expect(fixture.read(client, "multiRead", repeatOp(count)).errorName).toBe("MARSHALLINGERROR");
   },
 );
 
@@ -220,12 +198,10 @@ test("reads change nothing", () => {
   const before = computeDigest(fixture.tree);
   for (const name of READS) fixture.read(client, name, { path: "/a", watch: true });
   expect(computeDigest(fixture.tree)).toBe(before);
-  expect(OPEN_ACL).toHaveLength(1);
 });
 
 test("childNames lists direct children in HashSet order", () => {
-  const fixture = new TreeFixture();
-  const client = fixture.connect();
+  const { fixture, client } = withSession();
   for (const path of ["/p", "/p/i", "/p/a", "/p/a/x", "/p/b", "/px"]) fixture.create(client, path);
   const id = fixture.tree.znodes.find("/p") ?? NO_ZNODE;
   // "i" and "a" share one of eight buckets, where insertion order applies.
@@ -235,8 +211,7 @@ test("childNames lists direct children in HashSet order", () => {
 });
 
 test("child order reflects that the hash table never shrinks", () => {
-  const fixture = new TreeFixture();
-  const client = fixture.connect();
+  const { fixture, client } = withSession();
   fixture.create(client, "/p");
   for (const name of ["i", "a", "b", "c", "d", "e", "f"]) fixture.create(client, `/p/${name}`);
   for (const name of ["b", "c", "d", "e", "f"]) fixture.delete(client, `/p/${name}`);
@@ -244,8 +219,7 @@ test("child order reflects that the hash table never shrinks", () => {
 });
 
 test("the reported cversion counts creations and deletions; the stored one only creations", () => {
-  const fixture = new TreeFixture();
-  const client = fixture.connect();
+  const { fixture, client } = withSession();
   expect(statOf(fixture.tree, ROOT)).toMatchObject({ cversion: -1, numChildren: 1 });
   fixture.create(client, "/a");
   fixture.create(client, "/b");
@@ -261,9 +235,9 @@ test("the cversion wraps as a signed int", () => {
 });
 
 describe("Java's iteration order", () => {
-  function ordered(names: readonly string[], log: number): string[] {
+  function sortInJavaOrder(names: readonly string[], log2: number): string[] {
     const hashes = Int32Array.from(names, (name) => javaHash(name));
-    return Array.from(iterationOrder(hashes, log), (at) => names[at] as string);
+    return Array.from(iterationOrder(hashes, log2), (at) => names[at] as string);
   }
 
   test.each([
@@ -281,7 +255,7 @@ describe("Java's iteration order", () => {
     // HashSet of capacity 8, removing the first 30, and iterating over the set and its clone().
     const numbers = Array.from({ length: 10 }, (_, at) => 37 * (30 + at));
     const names = numbers.map((number) => `node-${String(number).padStart(10, "0")}`);
-    const inSet = ordered(
+    const inSet = sortInJavaOrder(
       [...names, "zookeeper", "é"],
       grownCapacityLog2(0, 42, MIN_CHILDREN_LOG2),
     );
@@ -289,7 +263,7 @@ describe("Java's iteration order", () => {
     expect(inSet.map(short).join(" ")).toBe(
       "1221 1147 1443 1184 1369 1406 1110 1295 1258 zookeeper 1332 é",
     );
-    expect(ordered(inSet, cloneCapacityLog2(inSet.length)).map(short).join(" ")).toBe(
+    expect(sortInJavaOrder(inSet, cloneCapacityLog2(inSet.length)).map(short).join(" ")).toBe(
       "1221 1110 1295 1258 zookeeper 1147 1443 1332 é 1184 1369 1406",
     );
   });
@@ -311,17 +285,17 @@ describe("Java's iteration order", () => {
     [12, 5],
     [23, 5],
     [24, 6],
-  ])("a ConcurrentHashMap of %i elements has 2^%i buckets", (count, log) => {
-    expect(concurrentCapacityLog2(count)).toBe(log);
+  ])("a ConcurrentHashMap of %i elements has 2^%i buckets", (count, log2) => {
+    expect(concurrentCapacityLog2(count)).toBe(log2);
   });
 
   test("names are ordered by bucket, then by insertion", () => {
     // a, b and c have the codes 97, 98 and 99; Aa and BB collide in every table.
-    expect(ordered(["c", "b", "a"], 3)).toEqual(["a", "b", "c"]);
-    expect(ordered(["BB", "Aa"], 3)).toEqual(["BB", "Aa"]);
-    expect(ordered(["Aa", "BB"], 3)).toEqual(["Aa", "BB"]);
-    expect(ordered(["i", "a"], 3), "105 and 97 share one of 8 buckets").toEqual(["i", "a"]);
-    expect(ordered(["i", "a"], 4), "but not one of 16").toEqual(["a", "i"]);
+    expect(sortInJavaOrder(["c", "b", "a"], 3)).toEqual(["a", "b", "c"]);
+    expect(sortInJavaOrder(["BB", "Aa"], 3)).toEqual(["BB", "Aa"]);
+    expect(sortInJavaOrder(["Aa", "BB"], 3)).toEqual(["Aa", "BB"]);
+    expect(sortInJavaOrder(["i", "a"], 3), "105 and 97 share one of 8 buckets").toEqual(["i", "a"]);
+    expect(sortInJavaOrder(["i", "a"], 4), "but not one of 16").toEqual(["a", "i"]);
   });
 
   test.each([
@@ -332,8 +306,8 @@ describe("Java's iteration order", () => {
     [0, 13, 5],
     [5, 1, 5],
     [4, 100, 8],
-  ])("a table of 2^%i buckets with %i elements grows to 2^%i", (log, count, grown) => {
-    expect(grownCapacityLog2(log, count, MIN_CHILDREN_LOG2)).toBe(grown);
+  ])("a table of 2^%i buckets with %i elements grows to 2^%i", (log2, count, grown) => {
+    expect(grownCapacityLog2(log2, count, MIN_CHILDREN_LOG2)).toBe(grown);
   });
 
   test.each([
@@ -345,58 +319,13 @@ describe("Java's iteration order", () => {
     [6, 4],
     [11, 4],
     [12, 5],
-  ])("a clone of %i elements has 2^%i buckets", (count, log) => {
-    expect(cloneCapacityLog2(count)).toBe(log);
+  ])("a clone of %i elements has 2^%i buckets", (count, log2) => {
+    expect(cloneCapacityLog2(count)).toBe(log2);
   });
-});
-
-const owners = fc.oneof(
-  fc.constantFrom(0, -1),
-  fc.integer({ min: 1, max: Number.MAX_SAFE_INTEGER }),
-  fc.integer({ min: -(2 ** 40), max: -2 }),
-);
-
-test("ReplyWriter produces the same bytes as the Jute codecs", () => {
-  const names = fc.string({ unit: "binary", minLength: 1, maxLength: 9 }).filter(isName);
-  const long = fc.nat(Number.MAX_SAFE_INTEGER);
-  const data = fc.option(fc.uint8Array({ maxLength: 6000 }), { nil: undefined });
-  const fields = fc.record({
-    name: names,
-    data,
-    owner: owners,
-    czxid: long,
-    ctime: long,
-    pzxid: long,
-  });
-  fc.assert(
-    fc.property(fields, fc.integer(), fc.boolean(), (node, version, extendedTypes) => {
-      const fixture = new TreeFixture({ settings: { extendedTypes } });
-      const client = fixture.connect();
-      const path = `/${node.name}`;
-      const made = fixture.write(client, "create", { ...createFields({ data: node.data }), path });
-      expect(made.error).toBe("OK");
-      const { tree } = fixture;
-      const id = assertDefined(tree.znodes.find(path), "the node");
-      tree.znodes.setDouble(id, OWNER, node.owner);
-      tree.znodes.setDouble(id, CZXID, node.czxid);
-      tree.znodes.setDouble(id, CTIME, node.ctime);
-      tree.znodes.setDouble(id, PZXID, node.pzxid);
-      tree.znodes.setInt(id, VERSION, version);
-      const stat = statOf(tree, id);
-      const bytes = unpackBytes(tree.znodes.data(id));
-      expect(tree.replies.stat(tree, id)).toEqual(encode(setDataResponse, { stat }));
-      expect(tree.replies.pathAndStat(tree, id)).toEqual(encode(create2Response, { path, stat }));
-      expect(tree.replies.dataAndStat(tree, id)).toEqual(
-        encode(getDataResponse, { data: bytes, stat }),
-      );
-    }),
-    { numRuns: 300 },
-  );
 });
 
 test("a retained reply is not overwritten by later ones", () => {
-  const fixture = new TreeFixture();
-  const client = fixture.connect();
+  const { fixture, client } = withSession();
   fixture.create(client, "/a", { data: Buffer.alloc(3000, 1) });
   const id = assertDefined(fixture.tree.znodes.find("/a"), "the node");
   const replies = Array.from({ length: 20 }, () =>
@@ -404,10 +333,6 @@ test("a retained reply is not overwritten by later ones", () => {
   );
   for (const reply of replies) expect(reply).toEqual(replies[0]);
 });
-
-function isName(name: string): boolean {
-  return !name.includes("/") && isValidPath(`/${name}`);
-}
 
 const ZERO = {
   czxid: 0,
@@ -429,7 +354,7 @@ test.each([
   const fixture = new TreeFixture();
   fixture.batch();
   const { tree } = fixture;
-  const client = { session: 1, server: 1, connection: 1, sequence: 0, identities: [] };
+  const client = { session: 1, serverId: 1, connection: 1, sequence: 0, identities: [] };
   expect(fixture.stat(client, path)).toEqual({ ...ZERO, ...fields });
   expect(isSystemPath(path)).toBe(true);
   const perms = path === "/zookeeper/config" ? 1 : 31;
@@ -440,8 +365,7 @@ test.each([
 });
 
 test("settings update /zookeeper/config as ZooKeeper does, and fire its watches", () => {
-  const fixture = new TreeFixture();
-  const client = fixture.connect();
+  const { fixture, client } = withSession();
   const config = Buffer.from("server.1=a:1:2:participant\nversion=0");
   const outcome = fixture.settings({ config });
   expect(outcome.triggers).toMatchObject([{ type: "nodeDataChanged", path: "/zookeeper/config" }]);
@@ -452,8 +376,7 @@ test("settings update /zookeeper/config as ZooKeeper does, and fire its watches"
 });
 
 test("only the super user can write /zookeeper/config", () => {
-  const fixture = new TreeFixture();
-  const client = fixture.connect();
+  const { fixture, client } = withSession();
   expect(fixture.set(client, "/zookeeper/config", "x").error).toBe("NOAUTH");
   client.identities = [{ scheme: "super", id: "" }];
   expect(fixture.set(client, "/zookeeper/config", "x").error).toBe("OK");

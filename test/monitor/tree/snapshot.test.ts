@@ -13,8 +13,7 @@ import {
   znodeKey,
 } from "../../../monitor/tree/snapshot.ts";
 import { computeDigest } from "../../../monitor/tree/tree.ts";
-import { SnapshotStore } from "./snapshot-store.ts";
-import { TreeFixture } from "./tree-fixture.ts";
+import { SnapshotStore, TreeFixture, withSession } from "./tree-fixture.ts";
 
 function formatWrites(writes: readonly Write[]): string[] {
   return writes.map(({ type, key }) => {
@@ -62,8 +61,7 @@ test("a checkpoint writes only changed records and the meta record", () => {
 });
 
 test("a recreated znode is put, and an ended session is deleted", () => {
-  const fixture = new TreeFixture();
-  const client = fixture.connect();
+  const { fixture, client } = withSession();
   fixture.create(client, "/a");
   takeDirtyRecords(fixture.tree, 1);
   fixture.delete(client, "/a");
@@ -75,8 +73,7 @@ test("a recreated znode is put, and an ended session is deleted", () => {
 });
 
 test("the meta record holds the log position and the digest", () => {
-  const fixture = new TreeFixture();
-  const client = fixture.connect();
+  const { fixture, client } = withSession();
   fixture.create(client, "/a");
   const write = takeDirtyRecords(fixture.tree, 77).at(-1);
   const value = write?.type === "put" ? write.value : new Uint8Array(0);
@@ -89,9 +86,8 @@ test("the meta record holds the log position and the digest", () => {
   });
 });
 
-function saved(): KeyValue[] {
-  const fixture = new TreeFixture();
-  const client = fixture.connect();
+function savedRecords(): KeyValue[] {
+  const { fixture, client } = withSession();
   fixture.create(client, "/a", { data: Buffer.from("x") });
   fixture.create(client, "/a/e", { flags: 1 });
   const records = new SnapshotStore();
@@ -105,7 +101,7 @@ function load(records: readonly KeyValue[]) {
   return loader.finish();
 }
 
-function reason(work: () => unknown): string {
+function corruptionMessage(work: () => unknown): string {
   try {
     work();
     return "no error";
@@ -119,19 +115,19 @@ test("an empty snapshot loads no tree", () => {
 });
 
 test("a snapshot restores the tree and its applied slot", () => {
-  const loaded = load(saved());
+  const loaded = load(savedRecords());
   expect(loaded?.appliedSlot).toBe(3);
   expect(loaded?.tree.ephemeralCount).toBe(1);
 });
 
 describe("an invalid snapshot is rejected", () => {
   const hasKey = (key: Uint8Array) => (record: KeyValue) => Buffer.compare(record[0], key) === 0;
-  const without = (key: Uint8Array) => saved().filter((record) => !hasKey(key)(record));
-  const changed = (key: Uint8Array, value: Uint8Array) =>
-    saved().map((record): KeyValue => (hasKey(key)(record) ? [key, value] : record));
-  const storedAt = (key: Uint8Array) => saved().find(hasKey(key))?.[1] ?? new Uint8Array(0);
+  const without = (key: Uint8Array) => savedRecords().filter((record) => !hasKey(key)(record));
+  const withValue = (key: Uint8Array, value: Uint8Array) =>
+    savedRecords().map((record): KeyValue => (hasKey(key)(record) ? [key, value] : record));
+  const storedAt = (key: Uint8Array) => savedRecords().find(hasKey(key))?.[1] ?? new Uint8Array(0);
   const session = 2 ** 32 + 1;
-  const future = { ...decode(metaRecord, storedAt(META_KEY)), rulesVersion: 99 };
+  const newerMeta = { ...decode(metaRecord, storedAt(META_KEY)), rulesVersion: 99 };
 
   test.each<[string, () => readonly KeyValue[], string]>([
     ["the meta record is missing", () => without(META_KEY), "has no meta record"],
@@ -140,27 +136,27 @@ describe("an invalid snapshot is rejected", () => {
     ["a session is missing", () => without(sessionKey(session)), "an unknown session"],
     [
       "a record is truncated",
-      () => changed(znodeKey("/a"), storedAt(znodeKey("/a")).subarray(0, 9)),
+      () => withValue(znodeKey("/a"), storedAt(znodeKey("/a")).subarray(0, 9)),
       "cannot be decoded",
     ],
     [
       "a record is duplicated",
-      () => [...saved(), ...saved().slice(-1)],
+      () => [...savedRecords(), ...savedRecords().slice(-1)],
       "a duplicate or out of order",
     ],
     [
       "records are out of order",
-      () => saved().toSpliced(0, 2, ...saved().slice(0, 2).reverse()),
+      () => savedRecords().toSpliced(0, 2, ...savedRecords().slice(0, 2).reverse()),
       "a duplicate or out of order",
     ],
     [
       "a key is unknown",
-      () => [...saved(), [Uint8Array.of(0x7b), new Uint8Array(0)]],
+      () => [...savedRecords(), [Uint8Array.of(0x7b), new Uint8Array(0)]],
       "unknown key",
     ],
     [
       "a path is not UTF-8",
-      () => [...saved(), [Uint8Array.of(0x7a, 0xff), storedAt(znodeKey("/a"))]],
+      () => [...savedRecords(), [Uint8Array.of(0x7a, 0xff), storedAt(znodeKey("/a"))]],
       "cannot be decoded",
     ],
     [
@@ -170,7 +166,7 @@ describe("an invalid snapshot is rejected", () => {
     ],
     [
       "the rules version is newer",
-      () => changed(META_KEY, encode(metaRecord, future)),
+      () => withValue(META_KEY, encode(metaRecord, newerMeta)),
       "upgrade Kelp",
     ],
     [
@@ -178,11 +174,11 @@ describe("an invalid snapshot is rejected", () => {
       () => {
         const value = Uint8Array.from(storedAt(znodeKey("/a")));
         value[1] = 0x55;
-        return changed(znodeKey("/a"), value);
+        return withValue(znodeKey("/a"), value);
       },
       "does not match its digest",
     ],
   ])("%s", (_, records, message) => {
-    expect(reason(() => load(records()))).toContain(message);
+    expect(corruptionMessage(() => load(records()))).toContain(message);
   });
 });

@@ -1,5 +1,7 @@
 /** Fixture: a tree with client sessions, applying one request per batch. */
 import { assert, assertDefined } from "../../../cluster/base/assert.ts";
+import { compareBytes, fromHex, toHex } from "../../../cluster/base/bytes.ts";
+import type { KeyValue, Write } from "../../../cluster/kv/store.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
 import {
   OPERATIONS,
@@ -10,22 +12,32 @@ import {
 import { type Acl, OPEN_ACL } from "../../../cluster/zookeeper/protocol/acl.ts";
 import { type ErrorName, errorName } from "../../../cluster/zookeeper/protocol/errors.ts";
 import type { Stat } from "../../../cluster/zookeeper/protocol/records.ts";
-import type {
-  BatchOutcome,
-  Entry,
-  EntryOf,
-  Identity,
-  Outcome,
+import {
+  type BatchOutcome,
+  batch as batchCodec,
+  type Entry,
+  type EntryOf,
+  type Identity,
+  type Outcome,
 } from "../../../monitor/tree/batch.ts";
-import { batch as batchCodec } from "../../../monitor/tree/batch.ts";
-import { type ReadOutcome, read } from "../../../monitor/tree/read.ts";
+import { listEphemerals } from "../../../monitor/tree/mutation.ts";
+import { childNames, type ReadOutcome, read, statOf } from "../../../monitor/tree/read.ts";
 import { DEFAULT_SETTINGS, type TreeSettings } from "../../../monitor/tree/settings.ts";
+import { type LoadedTree, TreeLoader } from "../../../monitor/tree/snapshot.ts";
 import { lastZxid, type Tree } from "../../../monitor/tree/state.ts";
 import { applyBatch, createTree } from "../../../monitor/tree/tree.ts";
+import {
+  ACL,
+  OP_INDEX,
+  OWNER,
+  ROOT,
+  unpackBytes,
+  type ZnodeId,
+} from "../../../monitor/tree/znode.ts";
 
 export interface Client {
   readonly session: number;
-  readonly server: number;
+  readonly serverId: number;
   connection: number;
   sequence: number;
   identities: Identity[];
@@ -37,6 +49,10 @@ export interface WriteResult<Response> {
   readonly outcome: Outcome;
 }
 
+interface TreeFixtureOptions {
+  readonly settings?: Partial<TreeSettings>;
+}
+
 export class TreeFixture {
   readonly tree: Tree;
   wallMs = 1_000_000;
@@ -46,7 +62,7 @@ export class TreeFixture {
   readonly log: { readonly bytes: Uint8Array; readonly outcome: BatchOutcome }[] = [];
   #connections = 0;
 
-  constructor(options: { settings?: Partial<TreeSettings> } = {}) {
+  constructor(options: TreeFixtureOptions = {}) {
     this.tree = createTree();
     if (options.settings !== undefined) this.settings(options.settings);
   }
@@ -78,14 +94,14 @@ export class TreeFixture {
     const password = new Uint8Array(16).fill(connection);
     const outcome = this.entry({
       type: "createSession",
-      server: 7,
+      serverId: 7,
       connection,
       timeoutMs,
       password,
     });
     const session = assertDefined(outcome.session, "the new session");
     const identities = [{ scheme: "ip", id: "127.0.0.1" }];
-    return { session, server: 7, connection, sequence: 0, identities };
+    return { session, serverId: 7, connection, sequence: 0, identities };
   }
 
   /** Reattaches the session to a new connection. */
@@ -93,11 +109,11 @@ export class TreeFixture {
     this.#connections += 1;
     const session = this.tree.sessions.find(client.session);
     const password = session?.password ?? new Uint8Array(16);
-    const from = { server: client.server, connection: client.connection };
+    const from = { serverId: client.serverId, connection: client.connection };
     client.connection = this.#connections;
     client.sequence = 0;
-    const { server, connection } = client;
-    const connectionRef = { session: client.session, server, connection };
+    const { serverId, connection } = client;
+    const connectionRef = { session: client.session, serverId, connection };
     return this.entry({
       type: "attachSession",
       ...connectionRef,
@@ -119,8 +135,8 @@ export class TreeFixture {
 
   rawRequest(client: Client, op: number, body: Uint8Array): EntryOf<"request"> {
     client.sequence += 1;
-    const { session, server, connection, sequence, identities } = client;
-    return { type: "request", session, server, connection, sequence, identities, op, body };
+    const { session, serverId, connection, sequence, identities } = client;
+    return { type: "request", session, serverId, connection, sequence, identities, op, body };
   }
 
   write<N extends OperationName>(
@@ -129,46 +145,32 @@ export class TreeFixture {
     fields: RequestOf<N>,
   ): WriteResult<ResponseOf<N>> {
     const outcome = this.entry(this.requestOf(client, name, fields));
-    return decodeResult(name, outcome);
+    const response = decodeResponse(name, outcome.response);
+    return { error: errorNameOf(outcome.error), response, outcome };
   }
 
   read<N extends OperationName>(
     client: Client,
     name: N,
     fields: RequestOf<N>,
-  ): ReadOutcome & { name: ErrorName; fields: ResponseOf<N> | undefined } {
-    const { code, request, response } = OPERATIONS[name];
+  ): ReadOutcome & { errorName: ErrorName; fields: ResponseOf<N> | undefined } {
+    const { code, request } = OPERATIONS[name];
     const body = encode(request as Parameters<typeof encode<RequestOf<N>>>[0], fields);
     const { identities, session } = client;
     const outcome = read(this.tree, { op: code, body, identities, session });
-    return {
-      ...outcome,
-      name: errorNameOf(outcome.error),
-      fields:
-        outcome.response === undefined
-          ? undefined
-          : (decode(response as Parameters<typeof decode>[0], outcome.response) as ResponseOf<N>),
-    };
+    const response = decodeResponse(name, outcome.response);
+    return { ...outcome, errorName: errorNameOf(outcome.error), fields: response };
   }
 
-  create(
-    client: Client,
-    path: string,
-    options: CreateOptions = {},
-  ): WriteResult<ResponseOf<"create">> {
+  create(client: Client, path: string, options: CreateOptions = {}) {
     return this.write(client, "create", { ...createFields(options), path });
   }
 
-  set(
-    client: Client,
-    path: string,
-    text: string,
-    version = -1,
-  ): WriteResult<ResponseOf<"setData">> {
+  set(client: Client, path: string, text: string, version = -1) {
     return this.write(client, "setData", { path, data: Buffer.from(text), version });
   }
 
-  delete(client: Client, path: string, version = -1): WriteResult<ResponseOf<"delete">> {
+  delete(client: Client, path: string, version = -1) {
     return this.write(client, "delete", { path, version });
   }
 
@@ -187,6 +189,12 @@ export class TreeFixture {
   }
 }
 
+/** A tree with one client session. */
+export function withSession(options: TreeFixtureOptions = {}) {
+  const fixture = new TreeFixture(options);
+  return { fixture, client: fixture.connect() };
+}
+
 export interface CreateOptions {
   readonly data?: Uint8Array | undefined;
   readonly acl?: readonly Acl[];
@@ -197,19 +205,60 @@ export function createFields({ data, acl = OPEN_ACL, flags = 0 }: CreateOptions)
   return { data, acl, flags };
 }
 
-function decodeResult<N extends OperationName>(
-  name: N,
-  outcome: Outcome,
-): WriteResult<ResponseOf<N>> {
+function decodeResponse<N extends OperationName>(name: N, response: Uint8Array | undefined) {
   const codec = OPERATIONS[name].response as Parameters<typeof decode>[0];
-  const { response } = outcome;
-  return {
-    error: errorNameOf(outcome.error),
-    response: response === undefined ? undefined : (decode(codec, response) as ResponseOf<N>),
-    outcome,
-  };
+  return response === undefined ? undefined : (decode(codec, response) as ResponseOf<N>);
 }
 
 export function errorNameOf(code: number): ErrorName {
   return assertDefined(errorName(code), `the name of the error ${code}`);
+}
+
+/** The full contents of a tree as plain values, for comparison. */
+export function contentOf(tree: Tree) {
+  const { znodes, acls, sessions } = tree;
+  const nodes: Record<string, unknown> = {};
+  const visit = (id: ZnodeId): void => {
+    const data = unpackBytes(znodes.data(id));
+    nodes[znodes.pathOf(id)] = {
+      ...statOf(tree, id),
+      data: data === undefined ? null : Buffer.from(data).toString("hex"),
+      acl: acls.get(znodes.int(id, ACL)).list,
+      owner: znodes.double(id, OWNER),
+      opIndex: znodes.int(id, OP_INDEX),
+      children: childNames(tree, id),
+      childrenByAge: [...znodes.children(id)].map((child) => znodes.pathOf(child)),
+    };
+    for (const child of znodes.children(id)) visit(child);
+  };
+  visit(ROOT);
+  const sessionList = [...sessions.all()].map((session) => ({
+    ...session,
+    ephemerals: listEphemerals(tree, session).map((id) => znodes.pathOf(id)),
+  }));
+  return { nodes, sessions: sessionList.sort((a, b) => a.id - b.id), zxid: lastZxid(tree) };
+}
+
+/** An in-memory store of a tree's snapshot records. */
+export class SnapshotStore {
+  readonly #records = new Map<string, Uint8Array>();
+
+  write(writes: readonly Write[]): void {
+    for (const write of writes) {
+      if (write.type === "delete") this.#records.delete(toHex(write.key));
+      else this.#records.set(toHex(write.key), Uint8Array.from(write.value));
+    }
+  }
+
+  entries(): KeyValue[] {
+    return [...this.#records]
+      .map(([key, value]): KeyValue => [assertDefined(fromHex(key), "a key"), value])
+      .sort(([left], [right]) => compareBytes(left, right));
+  }
+
+  load(): LoadedTree {
+    const loader = new TreeLoader();
+    for (const record of this.entries()) loader.add(record);
+    return assertDefined(loader.finish(), "the loaded tree");
+  }
 }

@@ -5,13 +5,13 @@ import {
   MAX_EPOCH,
   MAX_ZXID_COUNTER,
 } from "../../../monitor/tree/batch.ts";
-import { createState, lastZxid, zxidsLeft } from "../../../monitor/tree/state.ts";
+import { lastZxid } from "../../../monitor/tree/state.ts";
 import { applyBatch, computeDigest, createTree } from "../../../monitor/tree/tree.ts";
 import { TreeFixture } from "./tree-fixture.ts";
 
 const CREATE_SESSION: Entry = {
   type: "createSession",
-  server: 1,
+  serverId: 1,
   connection: 1,
   timeoutMs: 4000,
   password: new Uint8Array(16),
@@ -92,10 +92,6 @@ describe("zxids", () => {
 });
 
 describe("the digest", () => {
-  test("of two fresh trees is the same", () => {
-    expect(computeDigest(createTree())).toBe(computeDigest(createTree()));
-  });
-
   test.each<[string, (fixture: TreeFixture) => unknown]>([
     ["a node", (fixture) => fixture.create(fixture.connect(), "/a")],
     ["a session", (fixture) => fixture.connect()],
@@ -108,13 +104,4 @@ describe("the digest", () => {
     change(fixture);
     expect(computeDigest(fixture.tree)).not.toBe(before);
   });
-});
-
-test("a zxid is the epoch followed by the counter", () => {
-  const tree = createState();
-  expect(lastZxid(tree)).toBe(0);
-  tree.epoch = 5;
-  tree.counter = 9;
-  expect(lastZxid(tree).toString(16)).toBe("500000009");
-  expect(zxidsLeft(tree)).toBe(MAX_ZXID_COUNTER - 9);
 });

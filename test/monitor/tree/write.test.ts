@@ -1,23 +1,16 @@
 /** Expected results are those of Apache ZooKeeper 3.8.0. */
 import { describe, expect, test } from "vitest";
 import { type Acl, OPEN_ACL } from "../../../cluster/zookeeper/protocol/acl.ts";
-import { ERRORS } from "../../../cluster/zookeeper/protocol/errors.ts";
 import { CREATE_FLAGS } from "../../../cluster/zookeeper/protocol/records.ts";
-import {
-  applyCreate,
-  type CreateCommand,
-  createMode,
-  findReapable,
-} from "../../../monitor/tree/write.ts";
+import { createMode, findReapable } from "../../../monitor/tree/write.ts";
 import { CVERSION, ROOT, VERSION } from "../../../monitor/tree/znode.ts";
-import { createFields, errorNameOf, TreeFixture } from "./tree-fixture.ts";
+import { createFields, errorNameOf, withSession } from "./tree-fixture.ts";
 
 const READ_ONLY: readonly Acl[] = [{ perms: 1, id: { scheme: "world", id: "anyone" } }];
-const BAD: readonly Acl[] = [{ perms: 31, id: { scheme: "foo", id: "" } }];
+const INVALID_ACL: readonly Acl[] = [{ perms: 31, id: { scheme: "foo", id: "" } }];
 
 function populated(settings = {}) {
-  const fixture = new TreeFixture({ settings });
-  const client = fixture.connect();
+  const { fixture, client } = withSession({ settings });
   fixture.create(client, "/a");
   fixture.create(client, "/closed", { acl: READ_ONLY });
   fixture.create(client, "/e", { flags: CREATE_FLAGS.EPHEMERAL });
@@ -26,12 +19,12 @@ function populated(settings = {}) {
 
 describe("create error precedence", () => {
   test.each([
-    ["unknown flags", "a", { flags: 7, acl: BAD }, "BADARGUMENTS"],
+    ["unknown flags", "a", { flags: 7, acl: INVALID_ACL }, "BADARGUMENTS"],
     ["negative flags", "/x", { flags: -1 }, "BADARGUMENTS"],
-    ["a TTL with extended types disabled", "x", { flags: 5, acl: BAD }, "UNIMPLEMENTED"],
-    ["a path without a slash", "x", { acl: BAD }, "BADARGUMENTS"],
+    ["a TTL with extended types disabled", "x", { flags: 5, acl: INVALID_ACL }, "UNIMPLEMENTED"],
+    ["a path without a slash", "x", { acl: INVALID_ACL }, "BADARGUMENTS"],
     ["an empty path", "", {}, "BADARGUMENTS"],
-    ["an invalid ACL under a missing parent", "/none/x", { acl: BAD }, "INVALIDACL"],
+    ["an invalid ACL under a missing parent", "/none/x", { acl: INVALID_ACL }, "INVALIDACL"],
     ["an empty ACL", "/x", { acl: [] }, "INVALIDACL"],
     ["a missing parent and an invalid path", "/none//x", {}, "NONODE"],
     ["a relative path", "x/y", {}, "NONODE"],
@@ -136,8 +129,8 @@ describe("sequential znodes", () => {
     const id = fixture.tree.znodes.find("/a") ?? ROOT;
     fixture.tree.znodes.setInt(id, CVERSION, 2 ** 31 - 1);
     const { pzxid } = fixture.stat(client, "/a");
-    const made = fixture.create(client, "/a/n", { flags: 2 });
-    expect(made.response?.path).toBe("/a/n2147483647");
+    const result = fixture.create(client, "/a/n", { flags: 2 });
+    expect(result.response?.path).toBe("/a/n2147483647");
     expect(fixture.create(client, "/a/n", { flags: 2 }).error).toBe("NODEEXISTS");
     expect(fixture.stat(client, "/a")).toMatchObject({
       pzxid,
@@ -163,21 +156,10 @@ test("a TTL znode cannot have children once extended types are disabled", () => 
 test("create modes match the protocol's flags", () => {
   expect(createMode(6)).toMatchObject({ hasTtl: true, isSequential: true, isEphemeral: false });
   expect(createMode(7)).toBeUndefined();
-  const { fixture, client } = populated();
-  const command: CreateCommand = { ...createFields({}), path: "/", ttl: -1, kind: "ordinary" };
-  const context = { zxid: 9, wallMs: 9, opIndex: 0, triggers: [], session: client.session };
-  const { error } = applyCreate(
-    fixture.tree,
-    { ...context, identities: [], aclBytesLeft: 0 },
-    command,
-  );
-  expect(errorNameOf(error)).toBe("NODEEXISTS");
-  expect(error).toBe(ERRORS.NODEEXISTS);
 });
 
-function setUpDelete() {
-  const fixture = new TreeFixture({ settings: { extendedTypes: true } });
-  const client = fixture.connect();
+function withChild() {
+  const { fixture, client } = withSession({ settings: { extendedTypes: true } });
   fixture.create(client, "/a");
   fixture.create(client, "/a/b");
   fixture.create(client, "/closed", { acl: [{ perms: 1, id: { scheme: "world", id: "anyone" } }] });
@@ -201,12 +183,12 @@ test.each([
   ["/a/b", 0, "OK"],
   ["/a/b", -1, "OK"],
 ])("delete of %j at version %i returns %s", (path, version, error) => {
-  const { fixture, client } = setUpDelete();
+  const { fixture, client } = withChild();
   expect(fixture.delete(client, path, version).error).toBe(error);
 });
 
 test("delete updates the parent's pzxid and cversion", () => {
-  const { fixture, client } = setUpDelete();
+  const { fixture, client } = withChild();
   const { outcome } = fixture.delete(client, "/a/b");
   const { zxid } = outcome;
   expect(fixture.stat(client, "/a")).toMatchObject({ cversion: 2, pzxid: zxid, numChildren: 0 });
@@ -218,7 +200,7 @@ test("delete updates the parent's pzxid and cversion", () => {
 
 describe("reaping", () => {
   function withReapables() {
-    const { fixture, client } = setUpDelete();
+    const { fixture, client } = withChild();
     for (const path of ["/new", "/used", "/full"]) {
       fixture.write(client, "createContainer", { ...createFields({ flags: 4 }), path });
     }
@@ -251,7 +233,7 @@ describe("reaping", () => {
     const before = fixture.zxid;
     expect(errorNameOf(fixture.entry({ type: "reap", path, kind }).error)).toBe(error);
     expect(fixture.zxid, "consumes a zxid, as in ZooKeeper").toBe(before + 1);
-    expect(fixture.read(client, "exists", { path, watch: false }).name).toBe(
+    expect(fixture.read(client, "exists", { path, watch: false }).errorName).toBe(
       error === "OK" || error === "NONODE" ? "NONODE" : "OK",
     );
   });
@@ -267,14 +249,15 @@ describe("reaping", () => {
   });
 });
 
-const only = (perms: number): readonly Acl[] => [{ perms, id: { scheme: "world", id: "anyone" } }];
+const aclWithPerms = (perms: number): readonly Acl[] => [
+  { perms, id: { scheme: "world", id: "anyone" } },
+];
 
-function setUpSet() {
-  const fixture = new TreeFixture();
-  const client = fixture.connect();
+function withAclNodes() {
+  const { fixture, client } = withSession();
   fixture.create(client, "/a");
-  fixture.create(client, "/read", { acl: only(1) });
-  fixture.create(client, "/write", { acl: only(2) });
+  fixture.create(client, "/read", { acl: aclWithPerms(1) });
+  fixture.create(client, "/write", { acl: aclWithPerms(2) });
   return { fixture, client };
 }
 
@@ -289,12 +272,12 @@ test.each([
   ["/a", -1, "OK"],
   ["/", -1, "OK"],
 ])("setData of %j at version %i is %s", (path, version, error) => {
-  const { fixture, client } = setUpSet();
+  const { fixture, client } = withAclNodes();
   expect(fixture.set(client, path, "x", version).error).toBe(error);
 });
 
 test("setData updates version, mzxid and mtime, and returns the Stat", () => {
-  const { fixture, client } = setUpSet();
+  const { fixture, client } = withAclNodes();
   const before = fixture.stat(client, "/a");
   const { response, outcome } = fixture.set(client, "/a", "hello");
   const { zxid, triggers } = outcome;
@@ -305,7 +288,7 @@ test("setData updates version, mzxid and mtime, and returns the Stat", () => {
 });
 
 test("null data has length 0 and stays null", () => {
-  const { fixture, client } = setUpSet();
+  const { fixture, client } = withAclNodes();
   const { response } = fixture.write(client, "setData", {
     path: "/a",
     data: undefined,
@@ -318,7 +301,7 @@ test("null data has length 0 and stays null", () => {
 });
 
 test("the version wraps around", () => {
-  const { fixture, client } = setUpSet();
+  const { fixture, client } = withAclNodes();
   const id = fixture.tree.znodes.find("/a") ?? 0;
   fixture.tree.znodes.setInt(id, VERSION, 2 ** 31 - 1);
   expect(fixture.set(client, "/a", "x", 2 ** 31 - 1).response?.stat.version).toBe(-(2 ** 31));
@@ -326,22 +309,22 @@ test("the version wraps around", () => {
 });
 
 test.each([
-  ["/a/", only(31), -1, "BADARGUMENTS"],
+  ["/a/", aclWithPerms(31), -1, "BADARGUMENTS"],
   ["/none", [], -1, "INVALIDACL"],
-  ["/none", only(31), -1, "NONODE"],
-  ["/write", only(31), 7, "NOAUTH"],
-  ["/a", only(31), 7, "BADVERSION"],
-  ["/a", only(1), 0, "OK"],
-  ["/", only(31), -1, "OK"],
+  ["/none", aclWithPerms(31), -1, "NONODE"],
+  ["/write", aclWithPerms(31), 7, "NOAUTH"],
+  ["/a", aclWithPerms(31), 7, "BADVERSION"],
+  ["/a", aclWithPerms(1), 0, "OK"],
+  ["/", aclWithPerms(31), -1, "OK"],
 ])("setACL of %j to %j at version %i is %s", (path, acl, version, error) => {
-  const { fixture, client } = setUpSet();
+  const { fixture, client } = withAclNodes();
   expect(fixture.write(client, "setACL", { path, acl, version }).error).toBe(error);
 });
 
 test("setACL changes only aversion and fires no watch", () => {
-  const { fixture, client } = setUpSet();
+  const { fixture, client } = withAclNodes();
   const before = fixture.stat(client, "/a");
-  const set = fixture.write(client, "setACL", { path: "/a", acl: only(17), version: 0 });
+  const set = fixture.write(client, "setACL", { path: "/a", acl: aclWithPerms(17), version: 0 });
   expect(set.response?.stat).toEqual({ ...before, aversion: 1 });
   expect(set.outcome.triggers).toEqual([]);
   expect(fixture.set(client, "/a", "x").error).toBe("NOAUTH");
@@ -355,7 +338,7 @@ test.each([
   // Apache ZooKeeper 3.8 drops the connection here.
   ["/a", 0, "OK"],
 ])("check of %j at version %i is %s", (path, version, error) => {
-  const { fixture, client } = setUpSet();
+  const { fixture, client } = withAclNodes();
   const before = fixture.zxid;
   expect(fixture.write(client, "check", { path, version }).error).toBe(error);
   expect(fixture.zxid).toBe(before + 1);

@@ -92,7 +92,7 @@ test("restoring an image restores links and data", () => {
   const id = table.allocate("/a");
   table.link(id, root);
   table.setData(id, "before");
-  const images = [table.image(root), table.image(id)];
+  const images = [table.saveImage(root), table.saveImage(id)];
   table.setData(id, "after");
   table.setInt(id, VERSION, 3);
   table.unlink(id);
@@ -141,9 +141,9 @@ test.each([
   [CONTAINER_OWNER, "container", 0n],
   [ttlOwner(1), "ttl", 0n],
   [ttlOwner(MAX_TTL), "ttl", 0n],
-])("owner %i has kind %s and ephemeralOwner %s", (owner, kind, shown) => {
+])("owner %i has kind %s and ephemeralOwner %s", (owner, kind, ephemeralOwner) => {
   expect(ownerKind(owner)).toBe(kind);
-  expect(statOwner(owner, EXTENDED)).toBe(shown);
+  expect(statOwner(owner, EXTENDED)).toBe(ephemeralOwner);
   expect(isEphemeral(owner, EXTENDED)).toBe(kind === "session");
 });
 
@@ -193,9 +193,9 @@ describe("the tree digest", () => {
   test("the sum is order-independent, and subtraction undoes addition", () => {
     const numbers = fc.array(fc.maxSafeInteger(), { maxLength: 20 });
     fc.assert(
-      fc.property(numbers, numbers, (kept, gone) => {
-        const hashes = kept.map((value) => hashOf((hasher) => hasher.number(value)));
-        const removed = gone.map((value) => hashOf((hasher) => hasher.number(value)));
+      fc.property(numbers, numbers, (remaining, deleted) => {
+        const hashes = remaining.map((value) => hashOf((hasher) => hasher.number(value)));
+        const removed = deleted.map((value) => hashOf((hasher) => hasher.number(value)));
         const [one, other] = [
           { a: 0, b: 0 },
           { a: 0, b: 0 },
@@ -232,11 +232,11 @@ describe("the tree digest", () => {
   });
 
   test("100,000 consecutive numbers do not collide", () => {
-    const seen = new Set<bigint>();
+    const digests = new Set<bigint>();
     for (let value = 0; value < 100_000; value++) {
-      seen.add(toDigest(hashOf((hasher) => hasher.number(value))));
+      digests.add(toDigest(hashOf((hasher) => hasher.number(value))));
     }
-    expect(seen.size).toBe(100_000);
+    expect(digests.size).toBe(100_000);
   });
 
   test("hashing bytes equals hashing their words, at any alignment", () => {
@@ -267,9 +267,9 @@ describe("SessionTable", () => {
     return {
       id,
       password: new Uint8Array(16),
-      creator: { server: 1, connection: id },
+      creator: { serverId: 1, connection: id },
       timeoutMs: 4000,
-      server: 1,
+      serverId: 1,
       connection: id,
       lastSequence: 0,
       ephemeralsLog2: 0,
@@ -280,25 +280,27 @@ describe("SessionTable", () => {
 
   test("a session is found by id and by creator until it is removed", () => {
     const { table } = createTable();
-    const made = session(5);
-    table.add(made);
-    expect(table.find(5)).toBe(made);
-    expect(table.findByCreator({ server: 1, connection: 5 })).toBe(made);
-    table.move(made, { server: 2, connection: 9 }, 8000);
-    expect(table.findByCreator({ server: 1, connection: 5 }), "also after moving").toBe(made);
-    table.remove(made);
-    expect([table.find(5), table.findByCreator({ server: 1, connection: 5 }), table.count]).toEqual(
-      [undefined, undefined, 0],
-    );
+    const added = session(5);
+    table.add(added);
+    expect(table.find(5)).toBe(added);
+    expect(table.findByCreator({ serverId: 1, connection: 5 })).toBe(added);
+    table.move(added, { serverId: 2, connection: 9 }, 8000);
+    expect(table.findByCreator({ serverId: 1, connection: 5 }), "also after moving").toBe(added);
+    table.remove(added);
+    expect([
+      table.find(5),
+      table.findByCreator({ serverId: 1, connection: 5 }),
+      table.count,
+    ]).toEqual([undefined, undefined, 0]);
   });
 
   test("moving a session resets its sequence", () => {
     const { table } = createTable();
-    const made = session(5);
-    table.add(made);
-    table.setLastSequence(made, 17);
-    table.move(made, { server: 2, connection: 9 }, 8000);
-    expect(made).toMatchObject({ server: 2, connection: 9, lastSequence: 0, timeoutMs: 8000 });
+    const added = session(5);
+    table.add(added);
+    table.setLastSequence(added, 17);
+    table.move(added, { serverId: 2, connection: 9 }, 8000);
+    expect(added).toMatchObject({ serverId: 2, connection: 9, lastSequence: 0, timeoutMs: 8000 });
   });
 
   test("the digest depends only on the current sessions", () => {
@@ -319,22 +321,22 @@ describe("SessionTable", () => {
 
   test("takeDirty returns each changed or removed session once", () => {
     const { table } = createTable();
-    const [kept, gone] = [session(5), session(6)];
-    for (const each of [kept, gone]) table.add(each);
+    const [remaining, deleted] = [session(5), session(6)];
+    for (const each of [remaining, deleted]) table.add(each);
     table.takeDirty();
-    table.setLastSequence(kept, 1);
-    table.setLastSequence(kept, 2);
-    table.remove(gone);
+    table.setLastSequence(remaining, 1);
+    table.setLastSequence(remaining, 2);
+    table.remove(deleted);
     expect(table.takeDirty()).toEqual([5, 6]);
     expect(table.takeDirty()).toEqual([]);
   });
 
   test("a session with ephemeral znodes cannot be removed", () => {
     const { table } = createTable();
-    const made = session(5);
-    table.add(made);
-    table.addEphemeral(made, 3);
-    expect(made.ephemeralsLog2).toBe(4);
-    expect(() => table.remove(made)).toThrow("still owns ephemeral znodes");
+    const added = session(5);
+    table.add(added);
+    table.addEphemeral(added, 3);
+    expect(added.ephemeralsLog2).toBe(4);
+    expect(() => table.remove(added)).toThrow("still owns ephemeral znodes");
   });
 });

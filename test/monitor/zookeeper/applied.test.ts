@@ -1,9 +1,9 @@
 import { describe, expect, test } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
-import { digestId } from "../../../cluster/zookeeper/protocol/acl.ts";
-import { OPEN_ACL, ServerFixture, type TestClient } from "./server-fixture.ts";
+import { digestId, OPEN_ACL } from "../../../cluster/zookeeper/protocol/acl.ts";
+import { ServerFixture, type TestClient, withClient } from "./server-fixture.ts";
 
-const make = (client: TestClient, path: string, flags = 0) =>
+const createPacket = (client: TestClient, path: string, flags = 0) =>
   client.packet("create", { path, data: undefined, acl: OPEN_ACL, flags });
 
 describe("watch events and responses of one batch", () => {
@@ -11,9 +11,9 @@ describe("watch events and responses of one batch", () => {
     const fixture = new ServerFixture();
     const [one, two] = [fixture.session(), fixture.session()];
     one.request("addWatch", { path: "/", mode: 1 });
-    one.send(make(one, "/a"));
-    two.send(make(two, "/b"));
-    one.send(make(one, "/c"));
+    one.send(createPacket(one, "/a"));
+    two.send(createPacket(two, "/b"));
+    one.send(createPacket(one, "/c"));
     fixture.apply(fixture.forwarded.splice(0));
     expect(one.take()).toEqual([
       "1:0",
@@ -26,8 +26,7 @@ describe("watch events and responses of one batch", () => {
   });
 
   test("a multi's events precede its response", () => {
-    const fixture = new ServerFixture();
-    const client = fixture.session();
+    const { fixture, client } = withClient();
     client.request("getChildren", { path: "/", watch: true });
     client.request("multi", [
       { type: "create", path: "/a", data: undefined, acl: OPEN_ACL, flags: 0 },
@@ -41,7 +40,7 @@ describe("watch events and responses of one batch", () => {
 test("session expiry fires watches on its ephemeral znodes", () => {
   const fixture = new ServerFixture();
   const [owner, watcher] = [fixture.session(), fixture.session()];
-  owner.send(make(owner, "/e", 1));
+  owner.send(createPacket(owner, "/e", 1));
   fixture.commit();
   watcher.request("getData", { path: "/e", watch: true });
   watcher.request("getChildren", { path: "/", watch: true });
@@ -55,14 +54,14 @@ test("requests from another server's clients are not answered here", () => {
   const watcher = fixture.session();
   watcher.request("exists", { path: "/a", watch: true });
   watcher.take();
-  const remote = { server: 5, connection: watcher.id };
+  const remote = { serverId: 5, connection: watcher.id };
   const password = new Uint8Array(16);
   fixture.apply([{ type: "createSession", ...remote, timeoutMs: 5000, password }]);
   const session = fixture.zxid;
-  watcher.send(make(watcher, "/x"));
-  const [own] = fixture.forwarded;
-  if (own?.type !== "request") throw new Error("no write was forwarded");
-  const { body } = own;
+  watcher.send(createPacket(watcher, "/x"));
+  const [forwardedWrite] = fixture.forwarded;
+  if (forwardedWrite?.type !== "request") throw new Error("no write was forwarded");
+  const { body } = forwardedWrite;
   fixture.apply([
     { type: "request", session, ...remote, sequence: 1, identities: [], op: 1, body },
     { type: "request", session, ...remote, sequence: 2, identities: [], op: -11, body },
@@ -73,12 +72,11 @@ test("requests from another server's clients are not answered here", () => {
 });
 
 test("a request applied twice is answered once", () => {
-  const fixture = new ServerFixture();
-  const client = fixture.session();
-  client.send(make(client, "/a"));
-  const sent = fixture.forwarded.splice(0);
-  fixture.apply(sent);
-  fixture.apply(sent);
+  const { fixture, client } = withClient();
+  client.send(createPacket(client, "/a"));
+  const entries = fixture.forwarded.splice(0);
+  fixture.apply(entries);
+  fixture.apply(entries);
   expect([client.take(), client.state]).toEqual([["1:0"], "open"]);
 });
 

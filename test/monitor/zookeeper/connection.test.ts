@@ -1,5 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { toHex } from "../../../cluster/base/bytes.ts";
+import { OPEN_ACL } from "../../../cluster/zookeeper/protocol/acl.ts";
 import {
   encodeEvent,
   flushOutputs,
@@ -8,19 +9,17 @@ import {
   writeReply,
 } from "../../../monitor/zookeeper/output.ts";
 import { takeTouchedSessions } from "../../../monitor/zookeeper/server-core.ts";
-import { OPEN_ACL, ServerFixture, type TestClient } from "./server-fixture.ts";
+import { ServerFixture, type TestClient, withClient } from "./server-fixture.ts";
 
-const sized = (size: number) => ({
-  path: "/a",
-  data: new Uint8Array(size),
-  acl: [],
-  flags: 0,
-});
+/** Sends one create request per data size, all in one read. */
+function sendCreates(client: TestClient, ...sizes: number[]): void {
+  const create = (size: number) => ({ path: "/a", data: new Uint8Array(size), acl: [], flags: 0 });
+  client.send(...sizes.map((size) => client.packet("create", create(size))));
+}
 
 test("pending requests are limited by bytes, but one is always allowed", () => {
-  const fixture = new ServerFixture({ limits: { requestBytesPerConnection: 5_000 } });
-  const client = fixture.session();
-  client.send(...[9_000, 10, 10].map((size) => client.packet("create", sized(size))));
+  const { fixture, client } = withClient({ limits: { requestBytesPerConnection: 5_000 } });
+  sendCreates(client, 9_000, 10, 10);
   expect([fixture.forwarded.length, client.isPaused]).toEqual([1, true]);
   fixture.apply(fixture.forwarded.splice(0));
   expect([fixture.forwarded.length, client.isPaused]).toEqual([2, false]);
@@ -29,8 +28,8 @@ test("pending requests are limited by bytes, but one is always allowed", () => {
 test("closing a connection releases its share of the request limit", () => {
   const fixture = new ServerFixture({ limits: { requests: 2 } });
   const [one, two] = [fixture.session(), fixture.session()];
-  one.send(...[1, 2].map((size) => one.packet("create", sized(size))));
-  two.send(...[1, 2].map((size) => two.packet("create", sized(size))));
+  sendCreates(one, 1, 2);
+  sendCreates(two, 1, 2);
   expect([fixture.forwarded.length, two.isPaused, fixture.server.outstanding]).toEqual([
     3,
     true,
@@ -47,15 +46,13 @@ test("closing a connection releases its share of the request limit", () => {
 test("backlogged clients are resumed round-robin, a limited number per step", () => {
   const fixture = new ServerFixture({ limits: { requests: 1 } });
   const clients = Array.from({ length: 600 }, () => fixture.session());
-  for (const client of clients) {
-    client.send(...[1, 2].map((size) => client.packet("create", sized(size))));
-  }
-  expect(fixture.server.backlogged.size).toBe(600);
+  for (const client of clients) sendCreates(client, 1, 2);
+  expect(fixture.server.backloggedClients.size).toBe(600);
   fixture.apply(fixture.forwarded.splice(0));
-  expect(fixture.server.backlogged.size).toBe(600 - 256);
+  expect(fixture.server.backloggedClients.size).toBe(600 - 256);
   fixture.tick(50);
   fixture.tick(50);
-  expect(fixture.server.backlogged.size).toBe(0);
+  expect(fixture.server.backloggedClients.size).toBe(0);
   fixture.commit();
   expect(clients.every((client) => client.take().length === 2 && !client.isPaused)).toBe(true);
 });
@@ -67,7 +64,7 @@ function withPausedClient(limits = {}) {
   const large = { path: "/a", data: new Uint8Array(2_000), acl: OPEN_ACL, flags: 0 };
   client.send(client.packet("create", large));
   fixture.commit();
-  fixture.step({ type: "clientDrained", client: client.id, queuedBytes: 0 });
+  client.drain();
   const reads = Array.from({ length: 10 }, () =>
     client.packet("getData", { path: "/a", watch: false }),
   );
@@ -82,7 +79,7 @@ test("a paused client stays alive while it reads its responses", () => {
   for (const queuedBytes of [1_500, 1_200, 0, 1_500, 0]) {
     fixture.tick(4_000);
     expect(takeTouchedSessions(fixture.server)).toEqual([]);
-    fixture.step({ type: "clientDrained", client: client.id, queuedBytes });
+    client.drain(queuedBytes);
     expect(takeTouchedSessions(fixture.server)).toEqual([Number(client.session)]);
   }
   expect(client.state).toBe("open");
@@ -97,7 +94,7 @@ test("a paused client that reads nothing times out", () => {
 test("processing a client's backlog counts as session activity", () => {
   const fixture = new ServerFixture({ limits: { requestsPerConnection: 1 } });
   const client = fixture.session({ timeOut: 5_000 });
-  client.send(...[1, 2, 3].map((size) => client.packet("create", sized(size))));
+  sendCreates(client, 1, 2, 3);
   takeTouchedSessions(fixture.server);
   for (const expected of [[Number(client.session)], [Number(client.session)], []]) {
     fixture.tick(4_000);
@@ -107,21 +104,21 @@ test("processing a client's backlog counts as session activity", () => {
 });
 
 describe("the global request memory limit", () => {
-  function full(limits = {}) {
+  function withFullMemory(limits = {}) {
     const fixture = new ServerFixture({ limits: { requestBytes: 20_000, ...limits } });
     const clients = Array.from({ length: 4 }, () => fixture.session({ timeOut: 5_000 }));
     const [one, two, idle, late] = clients as [TestClient, TestClient, TestClient, TestClient];
-    one.send(one.packet("create", sized(9_000)));
+    sendCreates(one, 9_000);
     expect(clients.map(({ isPaused }) => isPaused)).toEqual([false, false, false, false]);
-    two.send(...[9_000, 9_000, 10].map((size) => two.packet("create", sized(size))));
+    sendCreates(two, 9_000, 9_000, 10);
     return { fixture, clients, one, two, idle, late };
   }
 
   test("pauses all connections, and resumes them at half the limit", () => {
-    const { fixture, clients, late } = full();
+    const { fixture, clients, late } = withFullMemory();
     expect(clients.map(({ isPaused }) => isPaused)).toEqual([true, true, true, true]);
     // A packet read just before the pause is kept in the backlog.
-    late.send(late.packet("create", sized(10)));
+    sendCreates(late, 10);
     expect([fixture.forwarded.length, fixture.server.isThrottled]).toEqual([3, true]);
     fixture.apply(fixture.forwarded.splice(0, 1));
     expect([fixture.forwarded.length, fixture.server.isThrottled]).toEqual([4, true]);
@@ -134,7 +131,7 @@ describe("the global request memory limit", () => {
   });
 
   test("does not let paused sessions expire", () => {
-    const { fixture, clients, idle } = full();
+    const { fixture, clients, idle } = withFullMemory();
     for (let second = 0; second < 9; second++) {
       takeTouchedSessions(fixture.server);
       fixture.tick(1_000);
@@ -148,7 +145,7 @@ describe("the global request memory limit", () => {
   });
 
   test("is released by a closing connection", () => {
-    const { fixture, one, two } = full();
+    const { fixture, one, two } = withFullMemory();
     two.close();
     expect([fixture.server.isThrottled, one.isPaused]).toEqual([false, false]);
     one.close();
@@ -158,42 +155,39 @@ describe("the global request memory limit", () => {
   test("closes a client that holds memory without reading its responses", () => {
     const { fixture, client } = withPausedClient({ requestBytes: 8_000 });
     const other = fixture.session();
-    other.send(...[9_000].map((size) => other.packet("create", sized(size))));
+    sendCreates(other, 9_000);
     fixture.tick(1_000);
     expect([client.state, other.state]).toEqual(["destroyed", "open"]);
   });
 });
 
 test("closing a connection drops its watches and requests but keeps its session", () => {
-  const fixture = new ServerFixture();
-  const client = fixture.session();
+  const { fixture, client } = withClient();
   client.request("exists", { path: "/a", watch: true });
   client.request("create", { path: "/a", data: undefined, acl: [], flags: 0 });
   client.close();
-  const { clients, bySession, watches, outstanding } = fixture.server;
-  expect([clients.size, bySession.size, watches.size, outstanding]).toEqual([0, 0, 0, 0]);
+  const { clients, clientsBySession, watches, outstanding } = fixture.server;
+  expect([clients.size, clientsBySession.size, watches.size, outstanding]).toEqual([0, 0, 0, 0]);
   expect(fixture.tree.sessions.count).toBe(1);
   fixture.commit();
   expect(client.take()).toEqual(["1:-101"]);
 });
 
 test("output is sent before the connection closes", () => {
-  const fixture = new ServerFixture();
-  const client = fixture.session();
+  const { fixture, client } = withClient();
   client.request("closeSession", {});
-  const seen: string[] = [];
-  const hear = client.receive.bind(client);
+  const statesAtReceive: string[] = [];
+  const receive = client.receive.bind(client);
   client.receive = (chunks) => {
-    seen.push(client.state);
-    hear(chunks);
+    statesAtReceive.push(client.state);
+    receive(chunks);
   };
   fixture.commit();
-  expect([seen, client.state, client.take()]).toEqual([["open"], "ended", ["1:0"]]);
+  expect([statesAtReceive, client.state, client.take()]).toEqual([["open"], "ended", ["1:0"]]);
 });
 
 test("closing a connection is logged once", () => {
-  const fixture = new ServerFixture();
-  const client = fixture.session();
+  const { fixture, client } = withClient();
   fixture.logs = [];
   client.send(new Uint8Array(3));
   client.send(new Uint8Array(3));
@@ -216,19 +210,21 @@ describe("connection output", () => {
     );
   });
 
-  function written(sizes: readonly number[]): { fixture: ServerFixture; chunks: Uint8Array[] } {
-    const fixture = new ServerFixture();
-    const client = fixture.session();
+  function writeReplies(sizes: readonly number[]): {
+    fixture: ServerFixture;
+    chunks: Uint8Array[];
+  } {
+    const { fixture, client } = withClient();
     const state = fixture.server;
-    const inner = state.clients.get(client.id);
-    if (inner === undefined) throw new Error("the client is missing");
+    const serverClient = state.clients.get(client.id);
+    if (serverClient === undefined) throw new Error("the client is missing");
     const event = encodeEvent("nodeCreated", "/e");
     for (const [index, size] of sizes.entries()) {
       const response = size < 0 ? undefined : new Uint8Array(size).fill(index);
-      writeReply(state, inner, { xid: index, zxid: 0x1_0000_0005, error: -4, response });
+      writeReply(state, serverClient, { xid: index, zxid: 0x1_0000_0005, error: -4, response });
     }
-    writeEvent(state, inner, event);
-    writeReply(state, inner, { xid: -2, zxid: -1, error: 0, response: undefined });
+    writeEvent(state, serverClient, event);
+    writeReply(state, serverClient, { xid: -2, zxid: -1, error: 0, response: undefined });
     flushOutputs(state);
     const write = state.effects.find((effect) => effect.type === "write");
     if (write?.type !== "write") throw new Error("nothing was written");
@@ -243,11 +239,11 @@ describe("connection output", () => {
   }
 
   test("small replies share a chunk, and an event is shared, not copied", () => {
-    expect(written([-1, 0, 10, 300]).chunks).toHaveLength(3);
+    expect(writeReplies([-1, 0, 10, 300]).chunks).toHaveLength(3);
   });
 
   test("large bodies are sent without copying", () => {
-    const { chunks } = written([1 << 20, 5]);
+    const { chunks } = writeReplies([1 << 20, 5]);
     expect(chunks.map((chunk) => chunk.byteLength)).toEqual([20, 1 << 20, 25, 34, 20]);
   });
 

@@ -8,7 +8,7 @@ import {
   formatUserName,
   splitAddress,
 } from "../../../monitor/zookeeper/credentials.ts";
-import { ServerFixture } from "./server-fixture.ts";
+import { withClient } from "./server-fixture.ts";
 
 describe("addresses are formatted as in Java", () => {
   test.each([
@@ -37,14 +37,14 @@ test.each([
 describe("credentials", () => {
   const client = { address: "10.0.0.1:5", identities: [addressIdentity("10.0.0.1:5")] };
   const SUPER = digestId("super:test");
-  const tried = (scheme: string, auth: string | undefined, from = client) => {
+  const identitiesAfter = (scheme: string, auth: string | undefined, from = client) => {
     const bytes = auth === undefined ? undefined : utf8(auth);
     const found = authenticate(from, { scheme, auth: bytes }, SUPER);
     return found?.map(({ scheme: kind, id }) => `${kind}|${id}`);
   };
 
   test("a digest adds an identity, and the super digest adds two", () => {
-    const added = (auth: string) => new Set(tried("digest", auth));
+    const added = (auth: string) => new Set(identitiesAfter("digest", auth));
     expect(added("a:b")).toEqual(new Set(["ip|10.0.0.1", `digest|${digestId("a:b")}`]));
     expect(added("super:test")).toEqual(new Set(["ip|10.0.0.1", `digest|${SUPER}`, "super|"]));
   });
@@ -67,7 +67,7 @@ describe("credentials", () => {
   });
 
   test("the ip scheme adds nothing new", () => {
-    expect(tried("ip", "whatever")).toEqual(["ip|10.0.0.1"]);
+    expect(identitiesAfter("ip", "whatever")).toEqual(["ip|10.0.0.1"]);
   });
 
   test.each([
@@ -76,7 +76,7 @@ describe("credentials", () => {
     ["sasl", "x"],
     ["digest", undefined],
   ])("%s is rejected", (scheme, auth) => {
-    expect(tried(scheme, auth)).toBeUndefined();
+    expect(identitiesAfter(scheme, auth)).toBeUndefined();
   });
 
   test("the number of identities per connection is limited", () => {
@@ -89,7 +89,7 @@ describe("credentials", () => {
       count += 1;
     }
     expect(count).toBe(255);
-    expect(tried("digest", "u1:p", from)).toHaveLength(255);
+    expect(identitiesAfter("digest", "u1:p", from)).toHaveLength(255);
   });
 
   test("the size of a connection's identities is limited", () => {
@@ -97,9 +97,9 @@ describe("credentials", () => {
     const identities = authenticate(client, { scheme: "digest", auth: utf8(`${large}:p`) }, "");
     expect(identities).toHaveLength(2);
     const from = { ...client, identities: [...(identities ?? [])] };
-    expect(tried("digest", `${large}2:p`, from)).toBeUndefined();
-    expect(tried("digest", `${large}:p`, from)).toHaveLength(2);
-    expect(tried("digest", "small:p", from)).toHaveLength(3);
+    expect(identitiesAfter("digest", `${large}2:p`, from)).toBeUndefined();
+    expect(identitiesAfter("digest", `${large}:p`, from)).toHaveLength(2);
+    expect(identitiesAfter("digest", "small:p", from)).toHaveLength(3);
   });
 
   test("whoAmI shows users, not hashes", () => {
@@ -113,8 +113,7 @@ describe("auth packets", () => {
   const acl = [{ perms: 31, id: { scheme: "digest", id: digestId("a:b") } }];
 
   test("apply to later requests at once, and are answered in order", () => {
-    const fixture = new ServerFixture();
-    const client = fixture.session();
+    const { fixture, client } = withClient();
     client.send(
       client.packet("create", { path: "/a", data: undefined, acl, flags: 0 }),
       client.packet("getData", { path: "/a", watch: false }),
@@ -127,13 +126,12 @@ describe("auth packets", () => {
   });
 
   test("that fail get AUTHFAILED and close the connection", () => {
-    const fixture = new ServerFixture();
-    const client = fixture.session();
+    const { fixture, client } = withClient();
     client.send(
       client.packet("auth", { type: 0, scheme: "world", auth: utf8("x") }, -4),
       client.packet("getData", { path: "/", watch: false }),
     );
     expect([client.take(), client.state]).toEqual([[`-4:${ERRORS.AUTHFAILED}`], "ended"]);
-    expect(fixture.server.counts.authFailed).toBe(1);
+    expect(fixture.server.counts.authFailures).toBe(1);
   });
 });

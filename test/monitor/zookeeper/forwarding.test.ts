@@ -1,9 +1,10 @@
 import { describe, expect, test } from "vitest";
+import { OPEN_ACL } from "../../../cluster/zookeeper/protocol/acl.ts";
 import {
   MIN_RESEND_INTERVAL_MS,
   RESEND_TIMEOUT_MS,
 } from "../../../monitor/zookeeper/forwarding.ts";
-import { connectionOf, OPEN_ACL, ServerFixture, type TestClient } from "./server-fixture.ts";
+import { connectionOf, ServerFixture, type TestClient, withClient } from "./server-fixture.ts";
 
 const LIMITS = { forwardedBytes: 10_000 };
 
@@ -14,78 +15,70 @@ function createSized(client: TestClient, ...sizes: number[]): void {
 }
 
 /** Each forwarded write as `connection.sequence`. */
-const sent = ({ forwarded }: ServerFixture): string[] =>
+const forwardedWrites = ({ forwarded }: ServerFixture): string[] =>
   forwarded.map((entry) =>
     entry.type === "request" ? `${entry.connection}.${entry.sequence}` : entry.type,
   );
 
-function withClients<Count extends number>(count: Count) {
+/** The clients' connection ids count from 1. */
+function withClients(count: number) {
   const fixture = new ServerFixture({ limits: LIMITS });
-  const clients = Array.from({ length: count }, () => fixture.session());
-  const names = (text: string): string =>
-    text.replace(/^\d+/, (at) => `${clients[Number(at) - 1]?.id}`);
-  return {
-    fixture,
-    clients,
-    sent: () => sent(fixture),
-    named: (list: string[]) => list.map(names),
-  };
+  return { fixture, clients: Array.from({ length: count }, () => fixture.session()) };
 }
 
 test("bytes in flight are limited, and each completed write releases more", () => {
-  const { fixture, clients, sent, named } = withClients(1);
-  createSized(clients[0] as TestClient, 4_000, 4_000, 4_000, 10);
-  expect(sent()).toEqual(named(["1.1", "1.2"]));
+  const { fixture, client } = withClient({ limits: LIMITS });
+  createSized(client, 4_000, 4_000, 4_000, 10);
+  expect(forwardedWrites(fixture)).toEqual(["1.1", "1.2"]);
   fixture.apply(fixture.forwarded.splice(0, 1));
-  expect(sent()).toEqual(named(["1.2", "1.3", "1.4"]));
+  expect(forwardedWrites(fixture)).toEqual(["1.2", "1.3", "1.4"]);
   fixture.commit();
-  expect([clients[0]?.take().length, fixture.server.forwardedBytes]).toEqual([4, 0]);
+  expect([client.take().length, fixture.server.forwardedBytes]).toEqual([4, 0]);
 });
 
 test("a write larger than the limit is sent alone", () => {
-  const { fixture, clients, sent, named } = withClients(1);
-  createSized(clients[0] as TestClient, 20_000, 10);
-  expect(sent()).toEqual(named(["1.1"]));
+  const { fixture, client } = withClient({ limits: LIMITS });
+  createSized(client, 20_000, 10);
+  expect(forwardedWrites(fixture)).toEqual(["1.1"]);
   fixture.apply(fixture.forwarded.splice(0));
-  expect(sent()).toEqual(named(["1.2"]));
+  expect(forwardedWrites(fixture)).toEqual(["1.2"]);
 });
 
 test("connections are served round-robin, so a large write does not starve", () => {
-  const { fixture, clients, sent, named } = withClients(3);
+  const { fixture, clients } = withClients(3);
   const [one, two, three] = clients as [TestClient, TestClient, TestClient];
   createSized(one, 4_000, 4_000);
   createSized(two, 9_000, 10);
   createSized(three, 10, 10);
-  expect(sent()).toEqual(named(["1.1", "1.2"]));
+  expect(forwardedWrites(fixture)).toEqual(["1.1", "1.2"]);
   fixture.apply(fixture.forwarded.splice(0, 1));
-  expect(sent()).toEqual(named(["1.2"]));
+  expect(forwardedWrites(fixture)).toEqual(["1.2"]);
   fixture.apply(fixture.forwarded.splice(0));
-  expect(sent()).toEqual(named(["2.1", "2.2", "3.1"]));
+  expect(forwardedWrites(fixture)).toEqual(["2.1", "2.2", "3.1"]);
   createSized(one, 10);
   fixture.apply(fixture.forwarded.splice(0));
-  expect(sent()).toEqual(named(["3.2", "1.3"]));
+  expect(forwardedWrites(fixture)).toEqual(["3.2", "1.3"]);
 });
 
 test("a throttled write also waits for an earlier sync", () => {
-  const { fixture, clients, sent, named } = withClients(1);
-  const [client] = clients as [TestClient];
+  const { fixture, client } = withClient({ limits: LIMITS });
   createSized(client, 9_000);
   client.request("sync", { path: "/" });
   createSized(client, 4_000);
   fixture.apply(fixture.forwarded.splice(0));
-  expect(sent()).toEqual([]);
+  expect(forwardedWrites(fixture)).toEqual([]);
   fixture.finishSyncs();
-  expect(sent()).toEqual(named(["1.2"]));
+  expect(forwardedWrites(fixture)).toEqual(["1.2"]);
 });
 
 test("closing a connection frees capacity for the others", () => {
-  const { fixture, clients, sent, named } = withClients(2);
+  const { fixture, clients } = withClients(2);
   const [one, two] = clients as [TestClient, TestClient];
   createSized(one, 9_000, 9_000);
   createSized(two, 9_000);
   fixture.forwarded = [];
   one.close();
-  expect(sent()).toEqual(named(["2.1"]));
+  expect(forwardedWrites(fixture)).toEqual(["2.1"]);
   expect([fixture.server.throttledWriters.size, fixture.server.forwardedBytes > 9_000]).toEqual([
     0,
     true,
@@ -95,11 +88,11 @@ test("closing a connection frees capacity for the others", () => {
 });
 
 test("a leader change resends only the writes in flight", () => {
-  const { fixture, clients, sent, named } = withClients(1);
-  createSized(clients[0] as TestClient, 9_000, 9_000);
+  const { fixture, client } = withClient({ limits: LIMITS });
+  createSized(client, 9_000, 9_000);
   fixture.forwarded = [];
   fixture.step({ type: "leaderChanged" });
-  expect(sent()).toEqual(named(["1.1"]));
+  expect(forwardedWrites(fixture)).toEqual(["1.1"]);
 });
 
 function create(client: TestClient, ...paths: string[]): void {
@@ -113,21 +106,19 @@ const sequences = (fixture: ServerFixture): number[] =>
 
 describe("after a leader change", () => {
   test("pending writes are resent in order and applied once", () => {
-    const fixture = new ServerFixture();
-    const client = fixture.session();
+    const { fixture, client } = withClient();
     create(client, "/a", "/b");
-    const sent = fixture.forwarded.splice(0);
+    const originals = fixture.forwarded.splice(0);
     fixture.step({ type: "leaderChanged" });
     expect(sequences(fixture)).toEqual([1, 2]);
-    fixture.apply([...sent.slice(0, 1), ...fixture.forwarded.splice(0), ...sent]);
+    fixture.apply([...originals.slice(0, 1), ...fixture.forwarded.splice(0), ...originals]);
     expect(client.take()).toEqual(["1:0", "2:0"]);
     expect(client.state).toBe("open");
     expect(fixture.tree.znodes.count).toBe(6);
   });
 
   test("completed writes are not resent", () => {
-    const fixture = new ServerFixture();
-    const client = fixture.session();
+    const { fixture, client } = withClient();
     create(client, "/a");
     fixture.commit();
     fixture.step({ type: "leaderChanged" });
@@ -145,8 +136,7 @@ describe("after a leader change", () => {
   });
 
   test("a pending sync is requested again", () => {
-    const fixture = new ServerFixture();
-    const client = fixture.session();
+    const { fixture, client } = withClient();
     client.request("sync", { path: "/" });
     fixture.syncs = [];
     fixture.step({ type: "leaderChanged" });
@@ -171,18 +161,17 @@ describe("after a leader change", () => {
     expect(fixture.syncs).toEqual([1, 2]);
     const isSynced = (client: TestClient): boolean => client.take().includes("2:0");
     fixture.step({ type: "leaderChanged" });
-    fixture.step({ type: "syncDone", tag: 2 });
+    fixture.step({ type: "syncDone", syncId: 2 });
     const early = clients.filter(isSynced);
     expect(early.length).toBeLessThan(clients.length);
-    fixture.step({ type: "syncDone", tag: 3 });
+    fixture.step({ type: "syncDone", syncId: 3 });
     expect(clients.filter(isSynced)).toHaveLength(clients.length - early.length);
   });
 });
 
 describe("after a lost request", () => {
   test("the skipped requests are resent, starting with the lost one", () => {
-    const fixture = new ServerFixture();
-    const client = fixture.session();
+    const { fixture, client } = withClient();
     create(client, "/a", "/b", "/c");
     fixture.apply(fixture.forwarded.splice(0).slice(1));
     expect(client.take()).toEqual([]);
@@ -192,8 +181,7 @@ describe("after a lost request", () => {
   });
 
   test("resends caused by skipped requests are rate-limited", () => {
-    const fixture = new ServerFixture();
-    const client = fixture.session();
+    const { fixture, client } = withClient();
     create(client, "/a", "/b", "/c");
     const [, second, third] = fixture.forwarded.splice(0);
     if (second === undefined || third === undefined)
@@ -213,8 +201,7 @@ describe("after a lost request", () => {
 });
 
 test("a request whose result was missed closes the connection", () => {
-  const fixture = new ServerFixture();
-  const client = fixture.session();
+  const { fixture, client } = withClient();
   create(client, "/a");
   const session = fixture.tree.sessions.find(Number(client.session));
   if (session === undefined) throw new Error("the session is missing");
@@ -225,12 +212,11 @@ test("a request whose result was missed closes the connection", () => {
 });
 
 test("a write whose session has moved closes the connection without a response", () => {
-  const fixture = new ServerFixture();
-  const client = fixture.session();
+  const { fixture, client } = withClient();
   create(client, "/a");
   const session = Number(client.session);
   const password = new Uint8Array(16).fill(client.id);
-  const remote = { server: 5, connection: 1, timeoutMs: 5000 };
+  const remote = { serverId: 5, connection: 1, timeoutMs: 5000 };
   fixture.apply([
     { type: "attachSession", session, ...remote, password, from: connectionOf(client) },
     ...fixture.forwarded.splice(0),
@@ -242,8 +228,7 @@ describe("a request that times out", () => {
   const SCAN_MS = 1_000;
 
   test("is resent periodically until it completes", () => {
-    const fixture = new ServerFixture();
-    const client = fixture.session();
+    const { fixture, client } = withClient();
     create(client, "/a", "/b");
     fixture.forwarded = [];
     fixture.tick(RESEND_TIMEOUT_MS - 1);
@@ -262,8 +247,7 @@ describe("a request that times out", () => {
   });
 
   test("is not resent while the client is getting other responses", () => {
-    const fixture = new ServerFixture();
-    const client = fixture.session();
+    const { fixture, client } = withClient();
     create(client, "/a", "/b");
     const [first, second] = fixture.forwarded.splice(0);
     if (first === undefined || second === undefined)

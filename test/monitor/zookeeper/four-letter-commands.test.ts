@@ -1,5 +1,6 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
+import { OPEN_ACL } from "../../../cluster/zookeeper/protocol/acl.ts";
 import {
   CommandOutput,
   collectMntrValues,
@@ -15,9 +16,17 @@ import {
   resetLatency,
 } from "../../../monitor/zookeeper/server-state.ts";
 import { ENSEMBLE, runCommand, serverInfo } from "./command-helpers.ts";
-import { OPEN_ACL, ServerFixture } from "./server-fixture.ts";
+import { ServerFixture, withClient } from "./server-fixture.ts";
 
 const NOT_SERVING = "This ZooKeeper instance is not currently serving requests\n";
+const LEADER = {
+  electedAtMs: 0,
+  followerCount: 2,
+  syncedFollowerCount: 2,
+  pendingSyncCount: 0,
+  deadlines: [],
+  proposalSizes: { last: 9, min: 1, max: 99 },
+};
 const lines = (...all: string[]): string => all.map((line) => `${line}\n`).join("");
 
 test("a command is recognized in place of the packet length", () => {
@@ -57,9 +66,8 @@ test("without a quorum, only commands that describe the server process respond",
   expect(runCommand(fixture, "envi")).toContain("Environment:\n");
 });
 
-test("srvr and stat", () => {
-  const fixture = new ServerFixture();
-  const client = fixture.session();
+test("srvr prints a summary, and stat adds the clients", () => {
+  const { fixture, client } = withClient();
   client.request("exists", { path: "/", watch: false });
   client.request("sync", { path: "/" });
   const summary = [
@@ -74,15 +82,7 @@ test("srvr and stat", () => {
     "Proposal sizes last/min/max: 9/1/99",
   ];
   const version = "Zookeeper version: 3.8.0-kelp-0.1.0, built on 2026-11-25 10:00 UTC";
-  const leader = {
-    sinceMs: 0,
-    followerCount: 2,
-    syncedFollowerCount: 2,
-    pendingSyncCount: 0,
-    deadlines: [],
-    proposalSizes: { last: 9, min: 1, max: 99 },
-  };
-  expect(runCommand(fixture, "srvr", serverInfo({ mode: "leader", leader }))).toBe(
+  expect(runCommand(fixture, "srvr", serverInfo({ mode: "leader", leader: LEADER }))).toBe(
     lines(version, ...summary),
   );
   expect(runCommand(fixture, "stat")).toBe(
@@ -139,7 +139,7 @@ test("conf of a standalone server and of an ensemble member", () => {
   );
 });
 
-test("dirs, isro, gtmk, stmk, hash and envi", () => {
+test("dirs, isro, gtmk, stmk, hash and envi print ZooKeeper's formats", () => {
   const fixture = new ServerFixture();
   expect(runCommand(fixture, "dirs")).toBe(lines("datadir_size: 10", "logdir_size: 20"));
   expect(runCommand(fixture, "isro")).toBe("rw");
@@ -155,8 +155,7 @@ test("dirs, isro, gtmk, stmk, hash and envi", () => {
 });
 
 test("srst and crst reset the statistics", () => {
-  const fixture = new ServerFixture();
-  const client = fixture.session();
+  const { fixture, client } = withClient();
   client.request("exists", { path: "/", watch: false });
   expect(runCommand(fixture, "srst")).toBe("Server stats reset.\n");
   expect(runCommand(fixture, "srvr")).toContain("Received: 1\nSent: 1\n");
@@ -244,14 +243,7 @@ describe("dump", () => {
       { session: 0x1_0000_0001, deadlineMs: 2_003 },
       { session: 0x1_0000_0002, deadlineMs: 2_003 },
     ];
-    const leader = {
-      sinceMs: 0,
-      followerCount: 2,
-      syncedFollowerCount: 2,
-      pendingSyncCount: 0,
-      deadlines,
-      proposalSizes: { last: -1, min: -1, max: -1 },
-    };
+    const leader = { ...LEADER, deadlines };
     expect(runCommand(busyServer(), "dump", serverInfo({ mode, leader }))).toBe(
       lines(
         "SessionTracker dump:",
@@ -272,8 +264,7 @@ test("addresses are formatted as in Java", () => {
 });
 
 test("mntr prints one line per value, with ZooKeeper's key names", () => {
-  const fixture = new ServerFixture();
-  const client = fixture.session();
+  const { fixture, client } = withClient();
   client.request("create", { path: "/e", data: new Uint8Array(3), acl: OPEN_ACL, flags: 1 });
   fixture.nowMs += 8;
   fixture.commit();
@@ -313,18 +304,9 @@ test("mntr prints one line per value, with ZooKeeper's key names", () => {
 
 test("mntr reports the peer state, and follower counts on the leader", () => {
   const fixture = new ServerFixture();
-  const leader = {
-    sinceMs: 400,
-    followerCount: 2,
-    syncedFollowerCount: 1,
-    pendingSyncCount: 3,
-    deadlines: [],
-    proposalSizes: { last: 1, min: 1, max: 2 },
-  };
-  const given = serverInfo({ mode: "leader", leader }, ...ENSEMBLE);
-  const values = Object.fromEntries(
-    collectMntrValues(fixture.server, { info: given, nowMs: 1000 }),
-  );
+  const leader = { ...LEADER, electedAtMs: 400, syncedFollowerCount: 1, pendingSyncCount: 3 };
+  const info = serverInfo({ mode: "leader", leader }, ...ENSEMBLE);
+  const values = Object.fromEntries(collectMntrValues(fixture.server, { info, nowMs: 1000 }));
   expect(values).toMatchObject({
     peer_state: "leading - broadcast",
     quorum_size: 3,
@@ -376,9 +358,9 @@ describe("Java number and date formats", () => {
 
   test("javaDate agrees with Date", () => {
     expect(javaDate(1_795_601_887_000)).toBe("Wed Nov 25 10:18:07 UTC 2026");
-    const withoutDate = fc.integer({ min: -1e12, max: 4e12 });
+    const times = fc.integer({ min: -1e12, max: 4e12 });
     fc.assert(
-      fc.property(withoutDate, (wallMs) => {
+      fc.property(times, (wallMs) => {
         const [weekday, day, month, year, time] = new Date(wallMs)
           .toUTCString()
           .replace(",", "")

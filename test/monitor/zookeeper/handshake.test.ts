@@ -1,8 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
-import { encode } from "../../../cluster/wire/codec.ts";
-import { connectRequest } from "../../../cluster/zookeeper/protocol/records.ts";
-import { connectionOf, ServerFixture, type TestClient } from "./server-fixture.ts";
+import { connectionOf, connectPacket, ServerFixture, type TestClient } from "./server-fixture.ts";
 
 const passwordOf = ({ id }: TestClient): Uint8Array => new Uint8Array(16).fill(id);
 
@@ -29,14 +27,7 @@ describe("a new session", () => {
   test("is confirmed only once applied, and then its queued packets are processed", () => {
     const fixture = new ServerFixture();
     const client = fixture.open();
-    const connect = encode(connectRequest, {
-      protocolVersion: 0,
-      lastZxidSeen: 0,
-      timeOut: 5000,
-      sessionId: 0n,
-      passwd: new Uint8Array(16),
-      readOnly: false,
-    });
+    const connect = connectPacket({ timeOut: 5000 });
     client.send(connect, client.packet("exists", { path: "/", watch: false }));
     client.request("ping", {}, -2);
     expect([client.connected, client.isPaused]).toEqual([undefined, true]);
@@ -55,26 +46,29 @@ describe("a new session", () => {
 describe("reattaching a session", () => {
   test("moves it to the new connection and closes the old one", () => {
     const fixture = new ServerFixture();
-    const before = fixture.session();
-    const after = fixture.session({ sessionId: before.session, passwd: passwordOf(before) });
-    expect(after.connected).toMatchObject({
-      sessionId: before.session,
-      passwd: passwordOf(before),
+    const oldClient = fixture.session();
+    const newClient = fixture.session({
+      sessionId: oldClient.session,
+      passwd: passwordOf(oldClient),
+    });
+    expect(newClient.connected).toMatchObject({
+      sessionId: oldClient.session,
+      passwd: passwordOf(oldClient),
       timeOut: 10_000,
     });
-    expect([before.state, after.state]).toEqual(["destroyed", "open"]);
-    before.close();
-    after.request("create", { path: "/a", data: undefined, acl: [], flags: 0 });
+    expect([oldClient.state, newClient.state]).toEqual(["destroyed", "open"]);
+    oldClient.close();
+    newClient.request("create", { path: "/a", data: undefined, acl: [], flags: 0 });
     fixture.commit();
-    expect(after.take()).toEqual(["1:-114"]);
+    expect(newClient.take()).toEqual(["1:-114"]);
   });
 
   test("fails with a wrong password and leaves the session alone", () => {
     const fixture = new ServerFixture();
-    const before = fixture.session();
-    const thief = fixture.session({ sessionId: before.session, passwd: new Uint8Array(16) });
-    expect(thief.connected).toMatchObject({ sessionId: 0n, timeOut: 0 });
-    expect([before.state, thief.state]).toEqual(["open", "ended"]);
+    const oldClient = fixture.session();
+    const intruder = fixture.session({ sessionId: oldClient.session, passwd: new Uint8Array(16) });
+    expect(intruder.connected).toMatchObject({ sessionId: 0n, timeOut: 0 });
+    expect([oldClient.state, intruder.state]).toEqual(["open", "ended"]);
   });
 
   test.each([
@@ -95,44 +89,55 @@ describe("reattaching a session", () => {
 
   test("is not undone by a delayed earlier attach", () => {
     const fixture = new ServerFixture();
-    const before = fixture.session();
-    const late = fixture.open();
-    late.connect({ sessionId: before.session, passwd: passwordOf(before) });
+    const oldClient = fixture.session();
+    const slowClient = fixture.open();
+    slowClient.connect({ sessionId: oldClient.session, passwd: passwordOf(oldClient) });
     const attachment = fixture.forwarded.splice(0);
-    late.close();
-    const now = fixture.session({ sessionId: before.session, passwd: passwordOf(before) });
+    slowClient.close();
+    const newClient = fixture.session({
+      sessionId: oldClient.session,
+      passwd: passwordOf(oldClient),
+    });
     fixture.apply(attachment);
-    expect([now.state, fixture.forwarded]).toEqual(["open", []]);
-    now.request("create", { path: "/a", data: undefined, acl: [], flags: 0 });
+    expect([newClient.state, fixture.forwarded]).toEqual(["open", []]);
+    newClient.request("create", { path: "/a", data: undefined, acl: [], flags: 0 });
     fixture.commit();
-    expect(now.take()).toEqual(["1:-114"]);
+    expect(newClient.take()).toEqual(["1:-114"]);
   });
 
   test("is retried if this member's view of the session was stale", () => {
     const fixture = new ServerFixture();
-    const before = fixture.session();
+    const oldClient = fixture.session();
     const client = fixture.open();
-    client.connect({ sessionId: before.session, passwd: passwordOf(before) });
+    client.connect({ sessionId: oldClient.session, passwd: passwordOf(oldClient) });
     const [attachment] = fixture.forwarded;
-    const session = Number(before.session);
-    const remote = { server: 5, connection: 1, timeoutMs: 5_000, password: passwordOf(before) };
-    fixture.apply([{ type: "attachSession", session, ...remote, from: connectionOf(before) }]);
+    const session = Number(oldClient.session);
+    const remote = {
+      serverId: 5,
+      connection: 1,
+      timeoutMs: 5_000,
+      password: passwordOf(oldClient),
+    };
+    fixture.apply([{ type: "attachSession", session, ...remote, from: connectionOf(oldClient) }]);
     // A duplicate of the skipped entry causes no second retry.
     fixture.apply([
       ...fixture.forwarded.splice(0),
       assertDefined(attachment, "the forwarded entry"),
     ]);
-    expect(fixture.forwarded).toMatchObject([{ from: { server: 5, connection: 1 } }]);
+    expect(fixture.forwarded).toMatchObject([{ from: { serverId: 5, connection: 1 } }]);
     fixture.commit();
-    expect([client.state, client.connected?.sessionId]).toEqual(["open", before.session]);
+    expect([client.state, client.connected?.sessionId]).toEqual(["open", oldClient.session]);
   });
 
   test("fails after it has expired", () => {
     const fixture = new ServerFixture();
-    const before = fixture.session();
-    fixture.apply([{ type: "expireSession", session: Number(before.session) }]);
-    const after = fixture.session({ sessionId: before.session, passwd: passwordOf(before) });
-    expect([after.connected?.sessionId, after.state]).toEqual([0n, "ended"]);
+    const oldClient = fixture.session();
+    fixture.apply([{ type: "expireSession", session: Number(oldClient.session) }]);
+    const newClient = fixture.session({
+      sessionId: oldClient.session,
+      passwd: passwordOf(oldClient),
+    });
+    expect([newClient.connected?.sessionId, newClient.state]).toEqual([0n, "ended"]);
   });
 });
 
@@ -142,8 +147,8 @@ test("a client that has seen a later zxid than this server is disconnected", () 
   client.connect({ lastZxidSeen: fixture.zxid + 1 });
   expect([client.connected, client.state]).toEqual([undefined, "destroyed"]);
   expect(fixture.logs.at(-1)).toContain("must try another");
-  const level = fixture.session({ lastZxidSeen: fixture.zxid });
-  expect(level.state).toBe("open");
+  const upToDate = fixture.session({ lastZxidSeen: fixture.zxid });
+  expect(upToDate.state).toBe("open");
 });
 
 test("a first packet that is not a connect request closes the connection", () => {
@@ -159,7 +164,7 @@ test("a connection that closes during the handshake is not bound to its session"
   client.connect();
   client.close();
   fixture.commit();
-  expect([client.connected, fixture.server.bySession.size]).toEqual([undefined, 0]);
+  expect([client.connected, fixture.server.clientsBySession.size]).toEqual([undefined, 0]);
   expect(fixture.tree.sessions.count).toBe(1);
 });
 

@@ -1,5 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { decode } from "../../../cluster/wire/codec.ts";
+import { OPEN_ACL } from "../../../cluster/zookeeper/protocol/acl.ts";
 import { ERRORS } from "../../../cluster/zookeeper/protocol/errors.ts";
 import {
   errorResponse,
@@ -7,13 +8,12 @@ import {
   syncResponse,
   whoAmIResponse,
 } from "../../../cluster/zookeeper/protocol/records.ts";
-import { OPEN_ACL, rawPacket, ServerFixture, type TestClient } from "./server-fixture.ts";
+import { rawPacket, ServerFixture, type TestClient, withClient } from "./server-fixture.ts";
 
 const { MARSHALLINGERROR, NOWATCHER, OK } = ERRORS;
 
 test("a malformed body returns MARSHALLINGERROR and keeps the connection open", () => {
-  const fixture = new ServerFixture();
-  const client = fixture.session();
+  const { fixture, client } = withClient();
   const ops = [3, 4, 6, 8, 9, 12, 16, 17, 18, 22, 101, 103, 104, 105, 106];
   for (const op of ops) client.send(rawPacket(op, op, new Uint8Array([0, 0])));
   fixture.finishSyncs();
@@ -23,9 +23,8 @@ test("a malformed body returns MARSHALLINGERROR and keeps the connection open", 
 });
 
 describe("explicit watch operations", () => {
-  const steps = (calls: [op: "addWatch" | "removeWatches" | "checkWatches", type: number][]) => {
-    const fixture = new ServerFixture();
-    const client = fixture.session();
+  const errorsOf = (calls: [op: "addWatch" | "removeWatches" | "checkWatches", type: number][]) => {
+    const { client } = withClient();
     return calls.map(([op, type]) => {
       if (op === "addWatch") client.request(op, { path: "/a", mode: type });
       else client.request(op, { path: "/a", type });
@@ -35,7 +34,7 @@ describe("explicit watch operations", () => {
 
   test("add, check and remove a watch", () => {
     expect(
-      steps([
+      errorsOf([
         ["checkWatches", 3],
         ["addWatch", 0],
         ["checkWatches", 1],
@@ -48,13 +47,13 @@ describe("explicit watch operations", () => {
   });
 
   test("reject an unknown mode or type", () => {
-    const bad: [op: "addWatch" | "removeWatches" | "checkWatches", type: number][] = [
+    const invalidCalls: [op: "addWatch" | "removeWatches" | "checkWatches", type: number][] = [
       ["addWatch", 2],
       ["addWatch", -1],
       ["removeWatches", 0],
       ["checkWatches", 4],
     ];
-    expect(steps(bad)).toEqual(new Array(4).fill(MARSHALLINGERROR));
+    expect(errorsOf(invalidCalls)).toEqual(new Array(4).fill(MARSHALLINGERROR));
   });
 
   test("addWatch returns an error record of 0", () => {
@@ -65,12 +64,11 @@ describe("explicit watch operations", () => {
 });
 
 test("a read whose watch exceeds the limit fails with THROTTLEDOP", () => {
-  const fixture = new ServerFixture({ limits: { watchBytesPerConnection: 65_000 } });
-  const client = fixture.session();
+  const { client } = withClient({ limits: { watchBytesPerConnection: 65_000 } });
   const path = "/".padEnd(900, "x");
   for (let count = 0; count < 70; count++) {
     client.request("exists", { path: path + count, watch: true });
-    fixture.step({ type: "clientDrained", client: client.id, queuedBytes: 0 });
+    client.drain();
   }
   const replies = client.take();
   expect(replies[0]).toBe(`1:${ERRORS.NONODE}`);
@@ -78,16 +76,14 @@ test("a read whose watch exceeds the limit fails with THROTTLEDOP", () => {
 });
 
 test("a SASL request gets a null token", () => {
-  const fixture = new ServerFixture();
-  const client = fixture.session();
+  const { client } = withClient();
   client.request("sasl", { token: new Uint8Array([1]) });
   expect(client.lastReply()).toMatchObject({ zxid: 0, err: OK });
   expect(Buffer.from(client.lastReply().body).toString("hex")).toBe("ffffffff");
 });
 
 test("whoAmI returns the address, and sync returns the path", () => {
-  const fixture = new ServerFixture();
-  const client = fixture.session();
+  const { fixture, client } = withClient();
   client.request("whoAmI", {});
   expect(decode(whoAmIResponse, client.lastReply().body)).toEqual({
     clientInfo: [{ authScheme: "ip", user: "10.0.0.1" }],
@@ -98,8 +94,7 @@ test("whoAmI returns the address, and sync returns the path", () => {
 });
 
 test("a reply header carries the tree's latest zxid", () => {
-  const fixture = new ServerFixture();
-  const client = fixture.session();
+  const { fixture, client } = withClient();
   fixture.session();
   client.request("ping", {}, -2);
   expect(client.lastReply().zxid).toBe(fixture.zxid);
@@ -108,8 +103,7 @@ test("a reply header carries the tree's latest zxid", () => {
 describe("a null path", () => {
   const NULL = Buffer.from("ffffffff", "hex");
   const sendRaw = (op: number, body: Uint8Array) => {
-    const fixture = new ServerFixture();
-    const client = fixture.session();
+    const { fixture, client } = withClient();
     client.send(rawPacket(1, op, body));
     fixture.finishSyncs();
     return client.lastReply();
@@ -160,7 +154,7 @@ describe("a null path", () => {
   });
 });
 
-const NONE = {
+const NO_WATCHES = {
   dataWatches: [],
   existWatches: [],
   childWatches: [],
@@ -206,7 +200,7 @@ describe("setWatches sends missed events before its reply", () => {
   test.each(cases)("%s at %s after %j", (kind, path, changes, event) => {
     const { fixture, relativeZxid } = afterChanges(...changes);
     const client = fixture.session();
-    client.request("setWatches2", { ...NONE, relativeZxid, [kind]: [path] }, -8);
+    client.request("setWatches2", { ...NO_WATCHES, relativeZxid, [kind]: [path] }, -8);
     expect(client.take()).toEqual(event === undefined ? ["-8:0"] : [`${path} ${event}`, "-8:0"]);
     expect(fixture.server.watches.size).toBe(event === undefined ? 1 : 0);
   });
@@ -231,7 +225,7 @@ test("setWatches2 restores persistent watches without replaying changes", () => 
   client.request(
     "setWatches2",
     {
-      ...NONE,
+      ...NO_WATCHES,
       relativeZxid,
       persistentWatches: ["/a"],
       persistentRecursiveWatches: ["/a/b"],
@@ -244,11 +238,10 @@ test("setWatches2 restores persistent watches without replaying changes", () => 
 });
 
 test("a client whose watches exceed the limit is closed rather than left with some missing", () => {
-  const fixture = new ServerFixture({ limits: { watchBytesPerConnection: 65_000 } });
-  const client = fixture.session();
+  const { fixture, client } = withClient({ limits: { watchBytesPerConnection: 65_000 } });
   const path = "/".padEnd(900, "x");
   const existWatches = Array.from({ length: 70 }, (_, index) => path + index);
-  client.request("setWatches2", { ...NONE, relativeZxid: 1, existWatches }, -8);
+  client.request("setWatches2", { ...NO_WATCHES, relativeZxid: 1, existWatches }, -8);
   expect(client.lastReply().zxid).toBe(1);
   expect([client.take(), client.state]).toEqual([["-8:-127"], "ended"]);
   expect(fixture.server.watches.size).toBe(0);

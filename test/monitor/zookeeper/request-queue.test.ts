@@ -1,6 +1,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { OPERATIONS } from "../../../cluster/zookeeper/client/operations.ts";
+import { OPEN_ACL } from "../../../cluster/zookeeper/protocol/acl.ts";
 import { ERRORS } from "../../../cluster/zookeeper/protocol/errors.ts";
 import { OPCODES } from "../../../cluster/zookeeper/protocol/records.ts";
 import {
@@ -11,7 +12,7 @@ import {
   RequestQueue,
   routeOf,
 } from "../../../monitor/zookeeper/request-queue.ts";
-import { OPEN_ACL, ServerFixture, type TestClient } from "./server-fixture.ts";
+import { type TestClient, withClient } from "./server-fixture.ts";
 
 const request = (kind: RequestKind, sequence: number, size = 0): PendingRequest => ({
   kind,
@@ -19,7 +20,7 @@ const request = (kind: RequestKind, sequence: number, size = 0): PendingRequest 
   op: 1,
   body: new Uint8Array(size),
   identities: [],
-  receivedMs: 0,
+  receivedAtMs: 0,
   sequence,
   zxid: undefined,
   error: ERRORS.OK,
@@ -62,9 +63,9 @@ test("writes behind a sync are not eligible for forwarding", () => {
   const all = (["write", "local", "write", "sync", "write"] as const).map((kind, index) =>
     request(kind, index + 1),
   );
-  for (const one of all) queue.push(one);
+  for (const pending of all) queue.push(pending);
   expect(queue.heldWrites().map(({ sequence }) => sequence)).toEqual([1, 3]);
-  for (const one of queue.heldWrites()) queue.markForwarded(one);
+  for (const pending of queue.heldWrites()) queue.markForwarded(pending);
   expect([queue.heldWrites(), queue.forwardedCount]).toEqual([[], 2]);
   expect(queue.forwardedWrites().map(({ sequence }) => sequence)).toEqual([1, 3]);
   queue.shift();
@@ -79,17 +80,17 @@ test("the queue behaves like an array", () => {
     fc.property(fc.array(fc.integer({ min: 0, max: 5 }), { maxLength: 600 }), (calls) => {
       const queue = new RequestQueue();
       let model: PendingRequest[] = [];
-      let made = 0;
+      let pushCount = 0;
       for (const call of calls) {
         if (call >= 3) {
-          made += 1;
-          const one = request(call === 3 ? "write" : "local", made);
-          queue.push(one);
-          model.push(one);
+          pushCount += 1;
+          const pending = request(call === 3 ? "write" : "local", pushCount);
+          queue.push(pending);
+          model.push(pending);
         } else if (call >= 1) {
           queue.shift();
           model.shift();
-        } else if (made % 97 === 0) {
+        } else if (pushCount % 97 === 0) {
           queue.clear();
           model = [];
         }
@@ -114,9 +115,11 @@ function exists(client: TestClient, path: string): Uint8Array {
   return client.packet("exists", { path, watch: false });
 }
 
+const countAll = (client: TestClient) => client.packet("getAllChildrenNumber", { path: "/a" });
+
 const EXPENSIVE_READS: readonly (readonly [string, (client: TestClient) => Uint8Array])[] = [
   ["getEphemerals", (client) => client.packet("getEphemerals", { prefixPath: "/none" })],
-  ["getAllChildrenNumber", (client) => client.packet("getAllChildrenNumber", { path: "/a" })],
+  ["getAllChildrenNumber", countAll],
   [
     "multiRead",
     (client) => {
@@ -132,8 +135,7 @@ const EXPENSIVE_READS: readonly (readonly [string, (client: TestClient) => Uint8
 
 /** A client with ephemeral znodes under /a. Its next xid is 12. */
 function populated() {
-  const fixture = new ServerFixture(LIMITS);
-  const client = fixture.session();
+  const { fixture, client } = withClient(LIMITS);
   client.send(create(client, "/a"));
   for (let at = 0; at < NODES; at++) client.send(create(client, `/a/${at}`, EPHEMERAL));
   fixture.commit();
@@ -156,10 +158,15 @@ test.each(EXPENSIVE_READS)("%s is limited by the visit budget per tick", (_, exp
 
 test("throttled clients are served round-robin", () => {
   const { fixture, client } = populated();
-  const expensiveRead = () => client.packet("getAllChildrenNumber", { path: "/a" });
   const other = fixture.session();
-  client.send(expensiveRead(), expensiveRead(), expensiveRead(), expensiveRead(), expensiveRead());
-  other.send(other.packet("getAllChildrenNumber", { path: "/a" }));
+  client.send(
+    countAll(client),
+    countAll(client),
+    countAll(client),
+    countAll(client),
+    countAll(client),
+  );
+  other.send(countAll(other));
   fixture.tick(50);
   fixture.tick(50);
   expect(client.take()).toHaveLength(5);
@@ -168,8 +175,7 @@ test("throttled clients are served round-robin", () => {
 
 test("a write behind a throttled read is held until the read has run", () => {
   const { fixture, client } = populated();
-  const expensiveRead = () => client.packet("getAllChildrenNumber", { path: "/a" });
-  client.send(create(client, "/b"), expensiveRead(), expensiveRead(), expensiveRead());
+  client.send(create(client, "/b"), countAll(client), countAll(client), countAll(client));
   client.send(exists(client, "/c"), create(client, "/c"), exists(client, "/c"));
   expect(fixture.forwarded).toHaveLength(1);
   fixture.commit();
@@ -183,16 +189,15 @@ test("a write behind a throttled read is held until the read has run", () => {
 
 test("a closed client is removed from the throttled readers", () => {
   const { fixture, client } = populated();
-  const expensiveRead = () => client.packet("getAllChildrenNumber", { path: "/a" });
-  client.send(expensiveRead(), expensiveRead(), expensiveRead());
+  client.send(countAll(client), countAll(client), countAll(client));
   client.close();
   fixture.tick(50);
   expect([fixture.server.throttledReaders.size, fixture.server.outstanding]).toEqual([0, 0]);
 });
 
 test("every operation of Kelp's client has a route", () => {
-  const lost = Object.entries(OPERATIONS).filter(([, { code }]) => routeOf(code) === undefined);
-  expect(lost).toEqual([]);
+  const unrouted = Object.entries(OPERATIONS).filter(([, { code }]) => routeOf(code) === undefined);
+  expect(unrouted).toEqual([]);
 });
 
 test.each([

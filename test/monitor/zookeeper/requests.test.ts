@@ -1,8 +1,9 @@
 import { describe, expect, test } from "vitest";
 import { encode } from "../../../cluster/wire/codec.ts";
+import { OPEN_ACL } from "../../../cluster/zookeeper/protocol/acl.ts";
 import { ERRORS } from "../../../cluster/zookeeper/protocol/errors.ts";
 import { createRequest, OPCODES } from "../../../cluster/zookeeper/protocol/records.ts";
-import { OPEN_ACL, rawPacket, SERVER, ServerFixture } from "./server-fixture.ts";
+import { rawPacket, SERVER, ServerFixture, withClient } from "./server-fixture.ts";
 
 const body = encode(createRequest, {
   path: "/a",
@@ -12,13 +13,12 @@ const body = encode(createRequest, {
 });
 
 test("a write is forwarded verbatim with the client's identities", () => {
-  const fixture = new ServerFixture();
-  const client = fixture.session();
+  const { fixture, client } = withClient();
   client.send(rawPacket(9, OPCODES.create2, body), rawPacket(10, OPCODES.create, body));
   const common = {
     type: "request",
     session: Number(client.session),
-    server: SERVER,
+    serverId: SERVER,
     connection: client.id,
     identities: [{ scheme: "ip", id: "10.0.0.1" }],
   };
@@ -34,8 +34,7 @@ test("a write is forwarded verbatim with the client's identities", () => {
 });
 
 test("malformed writes fail through the log, as in ZooKeeper", () => {
-  const fixture = new ServerFixture();
-  const client = fixture.session();
+  const { fixture, client } = withClient();
   const before = fixture.zxid;
   const writes = [1, 2, 5, 7, 13, 14, 15, 19, 21];
   client.send(...writes.map((op) => rawPacket(op, op, new Uint8Array(1))));
@@ -49,8 +48,7 @@ describe("forbidden operations fail through the log, as in ZooKeeper", () => {
     ["deleteContainer", OPCODES.deleteContainer, ERRORS.BADARGUMENTS],
     ["createSession", OPCODES.createSession, ERRORS.MARSHALLINGERROR],
   ])("%s", (_, op, error) => {
-    const fixture = new ServerFixture();
-    const client = fixture.session();
+    const { fixture, client } = withClient();
     const before = fixture.zxid;
     client.send(rawPacket(1, op, new Uint8Array(4)));
     fixture.commit();
@@ -60,8 +58,7 @@ describe("forbidden operations fail through the log, as in ZooKeeper", () => {
   const change = { joiningServers: undefined, leavingServers: "9", newMembers: undefined };
 
   test("reconfig when it is disabled", () => {
-    const fixture = new ServerFixture();
-    const client = fixture.session();
+    const { fixture, client } = withClient();
     const before = fixture.zxid;
     client.request("reconfig", { ...change, curConfigId: -1 });
     expect(client.take()).toEqual([]);
@@ -71,11 +68,10 @@ describe("forbidden operations fail through the log, as in ZooKeeper", () => {
   });
 
   test("except a malformed reconfig, which consumes no zxid", () => {
-    const fixture = new ServerFixture();
-    const client = fixture.session();
+    const { fixture, client } = withClient();
     const before = fixture.zxid;
-    const cut = new Uint8Array(2);
-    client.send(rawPacket(1, OPCODES.create, body), rawPacket(2, OPCODES.reconfig, cut));
+    const truncated = new Uint8Array(2);
+    client.send(rawPacket(1, OPCODES.create, body), rawPacket(2, OPCODES.reconfig, truncated));
     expect([client.take(), fixture.forwarded.length]).toEqual([[], 1]);
     fixture.commit();
     expect(client.lastReply()).toMatchObject({ zxid: before + 1, err: ERRORS.MARSHALLINGERROR });
@@ -100,8 +96,7 @@ describe("the connection is closed on", () => {
 });
 
 test("latency is measured from a request's arrival to its response", () => {
-  const fixture = new ServerFixture();
-  const client = fixture.session();
+  const { fixture, client } = withClient();
   client.request("exists", { path: "/", watch: false });
   client.send(rawPacket(2, OPCODES.create, body));
   fixture.nowMs += 30;

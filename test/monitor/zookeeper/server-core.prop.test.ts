@@ -3,20 +3,22 @@
  * client must still observe ZooKeeper's ordering and watch guarantees, which are checked against a
  * per-client model.
  */
+
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { createPrng, type Prng, randomInt } from "../../../cluster/base/prng.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
+import { OPEN_ACL } from "../../../cluster/zookeeper/protocol/acl.ts";
 import { getDataResponse, setDataResponse } from "../../../cluster/zookeeper/protocol/records.ts";
 import type { Entry } from "../../../monitor/tree/batch.ts";
-import { OPEN_ACL, type Received, ServerFixture, type TestClient } from "./server-fixture.ts";
+import { type Received, ServerFixture, type TestClient } from "./server-fixture.ts";
 
 const NODES = ["/a", "/b", "/c"];
 const CLIENTS = 4;
 
 interface SentRequest {
   readonly xid: number;
-  readonly what: "set" | "get" | "ping" | "sync";
+  readonly kind: "set" | "get" | "ping" | "sync";
   readonly path: string;
   readonly watch: boolean;
 }
@@ -26,24 +28,23 @@ interface ClientModel {
   readonly password: Uint8Array;
   pending: SentRequest[];
   /** The latest mzxid observed for each path. */
-  readonly seen: Map<string, number>;
+  readonly latestMzxids: Map<string, number>;
   /** Watched paths, with their mzxid when the watch was set. */
   readonly watching: Map<string, number>;
   /** The latest zxid in a reply header. */
   lastZxid: number;
-  done: number;
 }
 
 /** Takes the forwarded entries, randomly duplicating or dropping some. */
-function disturb(fixture: ServerFixture, prng: Prng): Entry[] {
-  const taken = fixture.forwarded.splice(0);
-  const fate = randomInt(prng, 6);
-  if (fate === 0) return [...taken, ...taken];
-  if (fate !== 1) return taken;
+function takeWithFaults(fixture: ServerFixture, prng: Prng): Entry[] {
+  const entries = fixture.forwarded.splice(0);
+  const roll = randomInt(prng, 6);
+  if (roll === 0) return [...entries, ...entries];
+  if (roll !== 1) return entries;
   // The leader fails and loses a suffix. The server resends to its successor.
-  const kept = taken.slice(0, randomInt(prng, taken.length + 1));
+  const survivors = entries.slice(0, randomInt(prng, entries.length + 1));
   fixture.step({ type: "leaderChanged" });
-  return kept;
+  return survivors;
 }
 
 function start(fixture: ServerFixture): ClientModel[] {
@@ -57,10 +58,9 @@ function start(fixture: ServerFixture): ClientModel[] {
       client,
       password: new Uint8Array(16).fill(client.id),
       pending: [],
-      seen: new Map(),
+      latestMzxids: new Map(),
       watching: new Map(),
       lastZxid: 0,
-      done: 0,
     };
   });
 }
@@ -70,17 +70,17 @@ function sendRandomRequests(model: ClientModel, prng: Prng): void {
   const packets: Uint8Array[] = [];
   for (let count = 1 + randomInt(prng, 4); count > 0; count--) {
     const path = NODES[randomInt(prng, NODES.length)] as string;
-    const what = (["set", "get", "get", "ping", "sync"] as const)[randomInt(prng, 5)] ?? "get";
+    const kind = (["set", "get", "get", "ping", "sync"] as const)[randomInt(prng, 5)] ?? "get";
     const xid = client.nextXid();
     const watch = randomInt(prng, 2) === 0;
-    model.pending.push({ xid, what, path, watch });
-    if (what === "set") {
+    model.pending.push({ xid, kind, path, watch });
+    if (kind === "set") {
       const data = new Uint8Array(8);
       new DataView(data.buffer).setUint32(0, client.id);
       new DataView(data.buffer).setUint32(4, xid);
       packets.push(client.packet("setData", { path, data, version: -1 }, xid));
-    } else if (what === "get") packets.push(client.packet("getData", { path, watch }, xid));
-    else if (what === "ping") packets.push(client.packet("ping", {}, xid));
+    } else if (kind === "get") packets.push(client.packet("getData", { path, watch }, xid));
+    else if (kind === "ping") packets.push(client.packet("ping", {}, xid));
     else packets.push(client.packet("sync", { path }, xid));
   }
   client.send(...packets);
@@ -88,9 +88,9 @@ function sendRandomRequests(model: ClientModel, prng: Prng): void {
 
 /** Checks the received packets against the pending requests, in order. */
 function check(fixture: ServerFixture, model: ClientModel): void {
-  for (const one of model.client.received.splice(0)) {
-    if (one.kind === "event") checkEvent(model, one.path, one.type);
-    else checkReply(fixture, model, one);
+  for (const packet of model.client.received.splice(0)) {
+    if (packet.kind === "event") checkEvent(model, packet.path, packet.type);
+    else checkReply(fixture, model, packet);
   }
 }
 
@@ -110,12 +110,11 @@ function checkReply(
   expect(reply.err).toBe(0);
   expect(reply.zxid, "zxids are monotonic").toBeGreaterThanOrEqual(model.lastZxid);
   model.lastZxid = reply.zxid;
-  model.done += 1;
-  if (request?.what === "set") {
+  if (request?.kind === "set") {
     observe(model, request.path, decode(setDataResponse, reply.body).stat.mzxid);
     return;
   }
-  if (request?.what !== "get") return;
+  if (request?.kind !== "get") return;
   const { data, stat } = decode(getDataResponse, reply.body);
   observe(model, request.path, stat.mzxid);
   if (
@@ -131,9 +130,9 @@ function checkReply(
 
 /** Records an observed change. Any watch on the path must have fired already. */
 function observe(model: ClientModel, path: string, mzxid: number): void {
-  const known = model.seen.get(path) ?? 0;
-  expect(mzxid, "reads are monotonic").toBeGreaterThanOrEqual(known);
-  model.seen.set(path, mzxid);
+  const previousMzxid = model.latestMzxids.get(path) ?? 0;
+  expect(mzxid, "reads are monotonic").toBeGreaterThanOrEqual(previousMzxid);
+  model.latestMzxids.set(path, mzxid);
   const watchedAt = model.watching.get(path);
   if (watchedAt === undefined) return;
   expect(mzxid, "the watch event precedes the response that shows the change").toBe(watchedAt);
@@ -156,7 +155,8 @@ function reconnect(fixture: ServerFixture, model: ClientModel): void {
   next.request("setWatches", { relativeZxid, dataWatches, existWatches: [], childWatches: [] }, -8);
   const received = next.received.splice(0);
   expect(received.pop()).toMatchObject({ xid: -8, err: 0 });
-  for (const one of received) if (one.kind === "event") checkEvent(model, one.path, one.type);
+  for (const packet of received)
+    if (packet.kind === "event") checkEvent(model, packet.path, packet.type);
 }
 
 test("ordering and watch guarantees hold under lost and duplicated entries", () => {
@@ -169,10 +169,10 @@ test("ordering and watch guarantees hold under lost and duplicated entries", () 
       const models = start(fixture);
       for (let round = 0; round < 60; round++) {
         const model = models[randomInt(prng, models.length)] as ClientModel;
-        const dice = randomInt(prng, 12);
-        if (dice < 7) sendRandomRequests(model, prng);
-        else if (dice < 10) fixture.apply(disturb(fixture, prng));
-        else if (dice === 10) fixture.finishSyncs();
+        const roll = randomInt(prng, 12);
+        if (roll < 7) sendRandomRequests(model, prng);
+        else if (roll < 10) fixture.apply(takeWithFaults(fixture, prng));
+        else if (roll === 10) fixture.finishSyncs();
         else reconnect(fixture, model);
         fixture.tick(40);
         for (const each of models) check(fixture, each);
@@ -193,7 +193,7 @@ test("ordering and watch guarantees hold under lost and duplicated entries", () 
         }
       }
       expect(fixture.server.outstanding).toBe(0);
-      expect(fixture.server.backlogged.size).toBe(0);
+      expect(fixture.server.backloggedClients.size).toBe(0);
     }),
     { numRuns: 150 },
   );

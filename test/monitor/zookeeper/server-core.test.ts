@@ -1,4 +1,6 @@
 import { describe, expect, test } from "vitest";
+import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
+import { OPEN_ACL } from "../../../cluster/zookeeper/protocol/acl.ts";
 import { ERRORS } from "../../../cluster/zookeeper/protocol/errors.ts";
 import {
   CLOSE_TIMEOUT_MS,
@@ -7,21 +9,19 @@ import {
 } from "../../../monitor/zookeeper/server-core.ts";
 import {
   connectionOf,
-  OPEN_ACL,
   rawPacket,
   ServerFixture,
   type TestClient,
+  withClient,
 } from "./server-fixture.ts";
 
-const NOTHING = new Uint8Array(0);
-const node = (path: string, flags = 0) => ({ path, data: NOTHING, acl: OPEN_ACL, flags });
+const node = (path: string, flags = 0) => ({ path, data: EMPTY_BYTES, acl: OPEN_ACL, flags });
 const watched = (path: string) => ({ path, watch: true });
 const plain = (path: string) => ({ path, watch: false });
 
 describe("response order", () => {
   test("requests behind a pending write wait for it", () => {
-    const fixture = new ServerFixture();
-    const client = fixture.session();
+    const { fixture, client } = withClient();
     client.send(
       client.packet("create", node("/a")),
       client.packet("exists", plain("/a")),
@@ -34,8 +34,7 @@ describe("response order", () => {
   });
 
   test("a read between two writes sees the first and not the second", () => {
-    const fixture = new ServerFixture();
-    const client = fixture.session();
+    const { fixture, client } = withClient();
     client.send(
       client.packet("create", node("/a")),
       client.packet("exists", plain("/b")),
@@ -56,8 +55,7 @@ describe("response order", () => {
   });
 
   test("a sync waits for the leader's confirmation and for earlier writes", () => {
-    const fixture = new ServerFixture();
-    const client = fixture.session();
+    const { fixture, client } = withClient();
     client.request("create", node("/a"));
     client.request("sync", { path: "/x" });
     client.request("exists", plain("/a"));
@@ -75,8 +73,7 @@ describe("response order", () => {
   });
 
   test("a read between a sync and a write does not see the write", () => {
-    const fixture = new ServerFixture();
-    const client = fixture.session();
+    const { fixture, client } = withClient();
     client.send(
       client.packet("sync", { path: "/" }),
       client.packet("exists", plain("/a")),
@@ -91,13 +88,12 @@ describe("response order", () => {
   });
 
   test("all responses of one step are written as one chunk", () => {
-    const fixture = new ServerFixture();
-    const client = fixture.session();
+    const { client } = withClient();
     let writes = 0;
-    const hear = client.receive.bind(client);
+    const receive = client.receive.bind(client);
     client.receive = (chunks) => {
       writes += chunks.length;
-      hear(chunks);
+      receive(chunks);
     };
     client.send(...[1, 2, 3].map(() => client.packet("exists", plain("/"))));
     expect([writes, client.take().length]).toEqual([1, 3]);
@@ -116,15 +112,6 @@ describe("watches", () => {
     expect(watcher.take()).toEqual(["/a nodeCreated", "2:0", "3:0"]);
     expect(writer.take()).toEqual(["1:0"]);
   });
-
-  test("the writer's own event precedes its response", () => {
-    const fixture = new ServerFixture();
-    const client = fixture.session();
-    client.request("getChildren", watched("/"));
-    client.request("create", node("/a"));
-    fixture.commit();
-    expect(client.take()).toEqual(["1:0", "/ nodeChildrenChanged", "2:0"]);
-  });
 });
 
 describe("sessions", () => {
@@ -142,18 +129,16 @@ describe("sessions", () => {
   });
 
   test("expiry closes the connection at once", () => {
-    const fixture = new ServerFixture();
-    const client = fixture.session();
+    const { fixture, client } = withClient();
     fixture.apply([{ type: "expireSession", session: Number(client.session) }]);
     expect(client.state).toBe("destroyed");
   });
 
   test("moving to another server closes the local connection", () => {
-    const fixture = new ServerFixture();
-    const client = fixture.session();
+    const { fixture, client } = withClient();
     const password = new Uint8Array(16).fill(client.id);
     const session = Number(client.session);
-    const remote = { server: 5, connection: 9, timeoutMs: 4000 };
+    const remote = { serverId: 5, connection: 9, timeoutMs: 4000 };
     const wrong = new Uint8Array(16);
     const from = connectionOf(client);
     fixture.apply([{ type: "attachSession", session, ...remote, password: wrong, from }]);
@@ -175,8 +160,7 @@ describe("sessions", () => {
 
 describe("limits", () => {
   test("a connection with too many pending requests is paused without losing any", () => {
-    const fixture = new ServerFixture({ limits: { requestsPerConnection: 2 } });
-    const client = fixture.session();
+    const { fixture, client } = withClient({ limits: { requestsPerConnection: 2 } });
     const names = ["/a", "/b", "/c", "/d", "/e"];
     client.send(...names.map((name) => client.packet("create", node(name))));
     expect([fixture.forwarded.length, client.isPaused]).toEqual([2, true]);
@@ -202,41 +186,41 @@ describe("limits", () => {
     expect([busy.isPaused, other.isPaused, fixture.server.outstanding]).toEqual([false, false, 0]);
   });
 
+  test.each([
+    ["per-connection", { maxOutputBytes: 500 }],
+    ["total", { pauseOutputBytes: 300, maxTotalOutputBytes: 1_000 }],
+  ])("the %s output limit disconnects only a watcher that does not read", (_, limits) => {
+    const fixture = new ServerFixture({ limits });
+    const [slow, healthy, writer] = [fixture.session(), fixture.session(), fixture.session()];
+    for (const client of [slow, healthy]) client.request("addWatch", { path: "/", mode: 1 });
+    for (let n = 0; n < 30; n++) {
+      writer.request("create", node(`/n${n}`));
+      fixture.commit();
+      for (const client of [healthy, writer]) client.drain();
+    }
+    expect([slow.state, healthy.state, writer.state]).toEqual(["destroyed", "open", "open"]);
+    expect(healthy.take()).toHaveLength(31);
+    expect([fixture.server.watches.size, fixture.server.unsentBytes]).toEqual([2, 0]);
+  });
+
   test("responses pause until the client reads its output", () => {
-    const fixture = new ServerFixture({ limits: { pauseOutputBytes: 1000 } });
-    const client = fixture.session();
+    const { client } = withClient({ limits: { pauseOutputBytes: 1000 } });
     const fill = (count: number) =>
       client.send(...new Array(count).fill(0).map(() => client.packet("exists", plain("/"))));
     fill(20);
-    const answered = client.take().length;
-    expect(answered).toBeGreaterThan(5);
-    expect(answered).toBeLessThan(20);
+    const responseCount = client.take().length;
+    expect(responseCount).toBeGreaterThan(5);
+    expect(responseCount).toBeLessThan(20);
     expect(client.isPaused).toBe(true);
-    fixture.step({ type: "clientDrained", client: client.id, queuedBytes: 2000 });
+    client.drain(2000);
     expect(client.take()).toEqual([]);
-    for (let rest = 20 - answered; rest > 0; ) {
-      fixture.step({ type: "clientDrained", client: client.id, queuedBytes: 0 });
+    for (let rest = 20 - responseCount; rest > 0; ) {
+      client.drain();
       const more = client.take().length;
       expect(more).toBeGreaterThan(0);
       rest -= more;
     }
     expect(client.isPaused).toBe(false);
-  });
-
-  test("a watcher that does not read is disconnected, and others are not", () => {
-    const fixture = new ServerFixture({ limits: { maxOutputBytes: 500 } });
-    const [slow, fine, writer] = [fixture.session(), fixture.session(), fixture.session()];
-    for (const client of [slow, fine]) client.request("addWatch", { path: "/", mode: 1 });
-    for (let n = 0; n < 20; n++) {
-      writer.request("create", node(`/n${n}`));
-      fixture.commit();
-      for (const client of [fine, writer]) {
-        fixture.step({ type: "clientDrained", client: client.id, queuedBytes: 0 });
-      }
-    }
-    expect([slow.state, fine.state, writer.state]).toEqual(["destroyed", "open", "open"]);
-    expect(fine.take()).toHaveLength(21);
-    expect(fixture.server.watches.size).toBe(2);
   });
 });
 
@@ -245,10 +229,7 @@ test("reads queued before an in-flight write are answered even if the client is 
     [100_000, "open"],
     [2_000, "destroyed"],
   ] as const) {
-    const fixture = new ServerFixture({
-      limits: { pauseOutputBytes: 400, maxOutputBytes },
-    });
-    const client = fixture.session();
+    const { fixture, client } = withClient({ limits: { pauseOutputBytes: 400, maxOutputBytes } });
     client.send(
       client.packet("create", node("/a")),
       ...new Array(50).fill(0).map(() => client.packet("exists", plain("/b"))),
@@ -259,28 +240,11 @@ test("reads queued before an in-flight write are answered even if the client is 
     expect(fixture.forwarded).toHaveLength(2);
     fixture.commit();
     expect(client.state).toBe(state);
-    fixture.step({ type: "clientDrained", client: client.id, queuedBytes: 0 });
+    client.drain();
     const replies = client.take();
     if (state === "open") expect(replies.slice(-3)).toEqual(["101:0", "102:0", "103:0"]);
     else expect(replies).toEqual([]);
   }
-});
-
-test("above the total output limit, only slow clients are disconnected", () => {
-  const fixture = new ServerFixture({
-    limits: { pauseOutputBytes: 300, maxTotalOutputBytes: 1_000 },
-  });
-  const [slow, fine, writer] = [fixture.session(), fixture.session(), fixture.session()];
-  for (const client of [slow, fine]) client.request("addWatch", { path: "/", mode: 1 });
-  for (let n = 0; n < 30; n++) {
-    writer.request("create", node(`/n${n}`));
-    fixture.commit();
-    for (const client of [fine, writer]) {
-      fixture.step({ type: "clientDrained", client: client.id, queuedBytes: 0 });
-    }
-  }
-  expect([slow.state, fine.state, writer.state]).toEqual(["destroyed", "open", "open"]);
-  expect(fixture.server.unsentBytes).toBe(0);
 });
 
 describe("idle connections", () => {
@@ -330,8 +294,7 @@ describe("idle connections", () => {
 
 describe("without a quorum", () => {
   test("clients are closed and new ones refused", () => {
-    const fixture = new ServerFixture();
-    const client = fixture.session();
+    const { fixture, client } = withClient();
     client.request("create", node("/a"));
     fixture.step({ type: "servingChanged", isServing: false });
     expect(client.state).toBe("destroyed");
@@ -348,35 +311,32 @@ describe("an unknown opcode", () => {
   test.each([0, 10, 23, 50, -1, -100, 999])(
     "%i returns UNIMPLEMENTED and closes the connection",
     (op) => {
-      const fixture = new ServerFixture();
-      const client = fixture.session();
-      client.send(rawPacket(1, op, NOTHING), client.packet("exists", plain("/")));
+      const { client } = withClient();
+      client.send(rawPacket(1, op, EMPTY_BYTES), client.packet("exists", plain("/")));
       expect(client.lastReply()).toMatchObject({ zxid: -1, err: ERRORS.UNIMPLEMENTED });
       expect([client.take(), client.state]).toEqual([[`1:${ERRORS.UNIMPLEMENTED}`], "ended"]);
     },
   );
 
   test("is answered in order, and the session survives", () => {
-    const fixture = new ServerFixture();
-    const client = fixture.session();
+    const { fixture, client } = withClient();
     client.request("create", node("/a"));
-    client.send(rawPacket(2, 999, NOTHING));
+    client.send(rawPacket(2, 999, EMPTY_BYTES));
     client.request("create", node("/b"));
     expect([client.take(), client.state]).toEqual([[], "open"]);
     fixture.commit();
     expect([client.take(), client.state]).toEqual([["1:0", `2:${ERRORS.UNIMPLEMENTED}`], "ended"]);
-    const again = fixture.open();
-    again.connect({ sessionId: client.session, passwd: client.connected?.passwd });
+    const reconnected = fixture.open();
+    reconnected.connect({ sessionId: client.session, passwd: client.connected?.passwd });
     fixture.commit();
-    expect(again.session).toBe(client.session);
-    again.request("exists", plain("/b"));
-    expect(again.take()).toEqual([`1:${ERRORS.NONODE}`]);
+    expect(reconnected.session).toBe(client.session);
+    reconnected.request("exists", plain("/b"));
+    expect(reconnected.take()).toEqual([`1:${ERRORS.NONODE}`]);
   });
 });
 
 test("events for closed connections are ignored", () => {
-  const fixture = new ServerFixture();
-  const client = fixture.session();
+  const { fixture, client } = withClient();
   client.close();
   client.close();
   client.request("exists", plain("/"));

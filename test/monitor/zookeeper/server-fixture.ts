@@ -9,6 +9,7 @@ import { Writer } from "../../../cluster/wire/writer.ts";
 import { OPERATIONS, type OperationName } from "../../../cluster/zookeeper/client/operations.ts";
 import { PacketDecoder } from "../../../cluster/zookeeper/protocol/packets.ts";
 import {
+  type ConnectRequest,
   type ConnectResponse,
   connectRequest,
   connectResponse,
@@ -33,7 +34,6 @@ import {
 } from "../../../monitor/zookeeper/server-state.ts";
 
 export const SERVER = 77;
-export const OPEN_ACL = [{ perms: 31, id: { scheme: "world", id: "anyone" } }];
 
 export type Received =
   | {
@@ -91,19 +91,9 @@ export class TestClient {
     this.received.push({ kind: "reply", xid, zxid, err, body: input.raw(input.remaining) });
   }
 
-  connect(options: Partial<TypeOf<typeof connectRequest>> = {}): void {
+  connect(options: Partial<ConnectRequest> = {}): void {
     this.connected = undefined;
-    this.send(
-      encode(connectRequest, {
-        protocolVersion: 0,
-        lastZxidSeen: 0,
-        timeOut: 10_000,
-        sessionId: 0n,
-        passwd: new Uint8Array(16),
-        readOnly: false,
-        ...options,
-      }),
-    );
+    this.send(connectPacket(options));
   }
 
   send(...packets: Uint8Array[]): void {
@@ -141,18 +131,37 @@ export class TestClient {
   take(): string[] {
     return this.received
       .splice(0)
-      .map((one) => (one.kind === "event" ? `${one.path} ${one.type}` : `${one.xid}:${one.err}`));
+      .map((packet) =>
+        packet.kind === "event" ? `${packet.path} ${packet.type}` : `${packet.xid}:${packet.err}`,
+      );
   }
 
   lastReply(): Extract<Received, { kind: "reply" }> {
-    const reply = this.received.findLast((one) => one.kind === "reply");
+    const reply = this.received.findLast((packet) => packet.kind === "reply");
     if (reply?.kind !== "reply") throw new Error("no reply was received");
     return reply;
+  }
+
+  /** Reports that the socket has sent all but `queuedBytes` of the output. */
+  drain(queuedBytes = 0): void {
+    this.fixture.step({ type: "clientDrained", client: this.id, queuedBytes });
   }
 
   close(): void {
     this.fixture.step({ type: "clientClosed", client: this.id });
   }
+}
+
+export function connectPacket(options: Partial<ConnectRequest> = {}): Uint8Array {
+  return encode(connectRequest, {
+    protocolVersion: 0,
+    lastZxidSeen: 0,
+    timeOut: 10_000,
+    sessionId: 0n,
+    passwd: new Uint8Array(16),
+    readOnly: false,
+    ...options,
+  });
 }
 
 export function rawPacket(xid: number, type: number, body: Uint8Array): Uint8Array {
@@ -170,7 +179,7 @@ export interface ServerFixtureOptions {
 
 /** The client's connection as log entries identify it. */
 export function connectionOf({ id }: TestClient): ConnectionRef {
-  return { server: SERVER, connection: id };
+  return { serverId: SERVER, connection: id };
 }
 
 export class ServerFixture {
@@ -188,7 +197,7 @@ export class ServerFixture {
   constructor(options: ServerFixtureOptions = {}) {
     this.server = createServer(
       {
-        server: SERVER,
+        serverId: SERVER,
         tree: this.tree,
         minSessionTimeoutMs: 4_000,
         maxSessionTimeoutMs: 40_000,
@@ -215,7 +224,7 @@ export class ServerFixture {
   }
 
   /** Opens a connection and completes its handshake. */
-  session(options: Partial<TypeOf<typeof connectRequest>> = {}): TestClient {
+  session(options: Partial<ConnectRequest> = {}): TestClient {
     const client = this.open();
     client.connect(options);
     this.commit();
@@ -226,8 +235,8 @@ export class ServerFixture {
     this.perform(stepServer(this.server, event, this.nowMs));
   }
 
-  tick(passedMs: number, lateMs = 0): void {
-    this.nowMs += passedMs;
+  tick(elapsedMs: number, lateMs = 0): void {
+    this.nowMs += elapsedMs;
     this.step({ type: "tick", lateMs });
   }
 
@@ -253,7 +262,7 @@ export class ServerFixture {
   }
 
   finishSyncs(): void {
-    for (const tag of this.syncs.splice(0)) this.step({ type: "syncDone", tag });
+    for (const syncId of this.syncs.splice(0)) this.step({ type: "syncDone", syncId });
   }
 
   perform(effects: readonly ServerEffect[]): void {
@@ -263,7 +272,7 @@ export class ServerFixture {
           this.forwarded.push(...effect.entries);
           break;
         case "sync":
-          this.syncs.push(effect.tag);
+          this.syncs.push(effect.syncId);
           break;
         case "log":
           this.logs.push(effect.message);
@@ -286,4 +295,10 @@ export class ServerFixture {
   #client(id: number): TestClient {
     return assertDefined(this.clients.get(id), `client ${id}`);
   }
+}
+
+/** A serving server with one client that has a session. */
+export function withClient(options: ServerFixtureOptions = {}) {
+  const fixture = new ServerFixture(options);
+  return { fixture, client: fixture.session() };
 }

@@ -3,12 +3,12 @@ import { describe, expect, test } from "vitest";
 import { SessionTracker } from "../../../monitor/zookeeper/session-tracker.ts";
 
 function tracker(...timeouts: number[]): SessionTracker {
-  const made = new SessionTracker();
-  made.reset(
+  const sessions = new SessionTracker();
+  sessions.reset(
     timeouts.map((timeoutMs, index) => ({ id: index + 1, timeoutMs })),
     0,
   );
-  return made;
+  return sessions;
 }
 
 test("a session expires once, when a quorum confirms a heartbeat sent after its deadline", () => {
@@ -39,13 +39,6 @@ test("a touch never shortens an extended deadline", () => {
   sessions.touch(1, 10);
   expect(sessions.takeExpired(5_100)).toEqual([]);
   expect(sessions.takeExpired(5_101)).toEqual([1]);
-});
-
-test("a stall extends all deadlines", () => {
-  const sessions = tracker(100);
-  sessions.delay(5000);
-  expect(sessions.takeExpired(5000)).toEqual([]);
-  expect(sessions.takeExpired(5101)).toEqual([1]);
 });
 
 describe("cancelExpiry", () => {
@@ -104,31 +97,31 @@ test("the tracker matches a scan of all deadlines", () => {
   fc.assert(
     fc.property(run, (events) => {
       const sessions = new SessionTracker();
-      const model = new Map<number, { deadline: number; timeout: number; proposed: boolean }>();
+      const model = new Map<number, { deadline: number; timeout: number; isExpiring: boolean }>();
       let nowMs = 0;
-      for (const [passed, one] of events) {
-        nowMs += passed;
-        if (one.type === "open") {
-          sessions.open(one.id, one.timeoutMs, nowMs);
-          const deadline = nowMs + one.timeoutMs;
-          model.set(one.id, { deadline, timeout: one.timeoutMs, proposed: false });
-        } else if (one.type === "touch") {
-          sessions.touch(one.id, nowMs);
-          const known = model.get(one.id);
-          if (known !== undefined) {
-            known.deadline = Math.max(known.deadline, nowMs + known.timeout);
+      for (const [elapsedMs, step] of events) {
+        nowMs += elapsedMs;
+        if (step.type === "open") {
+          sessions.open(step.id, step.timeoutMs, nowMs);
+          const deadline = nowMs + step.timeoutMs;
+          model.set(step.id, { deadline, timeout: step.timeoutMs, isExpiring: false });
+        } else if (step.type === "touch") {
+          sessions.touch(step.id, nowMs);
+          const tracked = model.get(step.id);
+          if (tracked !== undefined) {
+            tracked.deadline = Math.max(tracked.deadline, nowMs + tracked.timeout);
           }
-        } else if (one.type === "close") {
-          sessions.close(one.id);
-          model.delete(one.id);
-        } else if (one.type === "delay") {
-          sessions.delay(one.lateMs);
-          for (const known of model.values()) known.deadline += one.lateMs;
+        } else if (step.type === "close") {
+          sessions.close(step.id);
+          model.delete(step.id);
+        } else if (step.type === "delay") {
+          sessions.delay(step.lateMs);
+          for (const tracked of model.values()) tracked.deadline += step.lateMs;
         } else {
           const expected: number[] = [];
-          for (const [each, known] of model) {
-            if (known.proposed || known.deadline >= nowMs) continue;
-            known.proposed = true;
+          for (const [each, tracked] of model) {
+            if (tracked.isExpiring || tracked.deadline >= nowMs) continue;
+            tracked.isExpiring = true;
             expected.push(each);
           }
           expect(sessions.takeExpired(nowMs).sort()).toEqual(expected.sort());

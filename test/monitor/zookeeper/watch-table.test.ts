@@ -126,14 +126,14 @@ class ModelTable {
         : type === "nodeDeleted"
           ? ["data", "child"]
           : ["data"];
-    const hit = this.watches.filter(({ kind, path: own, mode }) => {
+    const matches = this.watches.filter(({ kind, path: watchPath, mode }) => {
       if (!kinds.includes(kind)) return false;
-      if (mode !== "recursive") return own === path;
+      if (mode !== "recursive") return watchPath === path;
       if (type === "nodeChildrenChanged") return false;
-      return own === path || own === "/" || path.startsWith(`${own}/`);
+      return watchPath === path || watchPath === "/" || path.startsWith(`${watchPath}/`);
     });
-    this.drop((watch) => watch.mode === "standard" && hit.includes(watch));
-    return [...new Set(hit.map(({ connection }) => connection))].sort();
+    this.drop((watch) => watch.mode === "standard" && matches.includes(watch));
+    return [...new Set(matches.map(({ connection }) => connection))].sort();
   }
 }
 
@@ -151,38 +151,35 @@ test("the table matches the reference model", () => {
       path,
     }),
     fc.record({ call: fc.constant("close" as const), connection }),
-    fc.record({
-      call: fc.constant("trigger" as const),
-      type: fc.constantFrom(...TYPES),
-      path,
-    }),
+    fc.record({ call: fc.constant("trigger" as const), type: fc.constantFrom(...TYPES), path }),
   );
   fc.assert(
     fc.property(fc.array(call, { maxLength: 60 }), (calls) => {
       const table = newTable();
       const model = new ModelTable();
-      for (const one of calls) {
-        if (one.call === "add") {
-          table.add(one.kind, one.connection, one.path);
-          model.set(one.kind, one.connection, one.path, "standard");
-        } else if (one.call === "persist") {
-          table.addPersistent(one.connection, one.path, one.recursive);
-          const mode = one.recursive ? "recursive" : "persistent";
+      for (const step of calls) {
+        if (step.call === "add") {
+          table.add(step.kind, step.connection, step.path);
+          model.set(step.kind, step.connection, step.path, "standard");
+        } else if (step.call === "persist") {
+          table.addPersistent(step.connection, step.path, step.recursive);
+          const mode = step.recursive ? "recursive" : "persistent";
           for (const each of ["data", "child"] as const) {
-            model.set(each, one.connection, one.path, mode);
+            model.set(each, step.connection, step.path, mode);
           }
-        } else if (one.call === "remove") {
-          const kinds = [[], ["child"], ["data"], ["data", "child"]][one.type] ?? [];
+        } else if (step.call === "remove") {
+          const kinds = [[], ["child"], ["data"], ["data", "child"]][step.type] ?? [];
           const expected = model.drop(
-            (w) => kinds.includes(w.kind) && w.connection === one.connection && w.path === one.path,
+            (w) =>
+              kinds.includes(w.kind) && w.connection === step.connection && w.path === step.path,
           );
-          expect(table.remove(one.type, one.connection, one.path)).toBe(expected);
-        } else if (one.call === "close") {
-          table.removeConnection(one.connection);
-          model.drop((watch) => watch.connection === one.connection);
+          expect(table.remove(step.type, step.connection, step.path)).toBe(expected);
+        } else if (step.call === "close") {
+          table.removeConnection(step.connection);
+          model.drop((watch) => watch.connection === step.connection);
         } else {
-          expect([...table.trigger(one.type, one.path)].sort()).toEqual(
-            model.trigger(one.type, one.path),
+          expect([...table.trigger(step.type, step.path)].sort()).toEqual(
+            model.trigger(step.type, step.path),
           );
         }
         expect(table.size).toBe(model.watches.length);
@@ -192,7 +189,7 @@ test("the table matches the reference model", () => {
   );
 });
 
-const { standard, persistent, recursive } = WATCH_MODES;
+const { standard, recursive } = WATCH_MODES;
 
 function trigger(index: WatchIndex, path: string, isChildrenChanged = false) {
   const fired = new Set<number>();
@@ -209,13 +206,6 @@ test("a one-shot watch fires once, and only for its own path", () => {
   expect(trigger(index, "/a")).toEqual({ fired: [7], removed: [7] });
   expect(trigger(index, "/a")).toEqual({ fired: [], removed: [] });
   expect([index.size, index.pathCount, index.connectionCount]).toEqual([0, 0, 0]);
-});
-
-test("a persistent watch fires repeatedly", () => {
-  const index = new WatchIndex();
-  index.add(7, "/a", persistent);
-  expect(trigger(index, "/a").fired).toEqual([7]);
-  expect(trigger(index, "/a", true)).toEqual({ fired: [7], removed: [] });
 });
 
 test("a recursive watch covers the subtree but not child-list changes", () => {

@@ -33,7 +33,7 @@ export const ACCESS_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "access/suspended-user-commits",
-    invariant: "A request that is held open does not outlive its access key.",
+    invariant: "A slow request cannot commit after its access key is disabled.",
     file: "gateway/s3/handlers/call.ts",
     find: "this.checkAccessKey();",
     replace: "",
@@ -43,8 +43,8 @@ export const ACCESS_MUTANTS: readonly Mutant[] = [
     name: "access/quota-not-reserved",
     invariant: "Writes in flight count against the quota.",
     file: "gateway/store/quotas.ts",
-    find: "add(add(baseline, account.written), reserved)",
-    replace: "add(add(baseline, account.written), { objects, bytes })",
+    find: "add(add(baseline, account.finished), reserved)",
+    replace: "add(add(baseline, account.finished), { objects, bytes })",
     killedBy: { scenario, seed: 9 },
   },
   {
@@ -67,8 +67,8 @@ export const ACCESS_MUTANTS: readonly Mutant[] = [
     name: "lifecycle/trusts-osd-clock",
     invariant: "One slow clock does not make a new object expire.",
     file: "osd/class/bucket-index/shard.ts",
-    find: "Math.max(this.wallMs, gatewayMs)",
-    replace: "this.wallMs || gatewayMs",
+    find: "Math.max(this.wallMs, gatewayTimeMs)",
+    replace: "this.wallMs || gatewayTimeMs",
     killedBy: { test: "test/gateway/jobs/lifecycle-run.test.ts", title: "a slow OSD clock" },
   },
   {

@@ -8,7 +8,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     find: "generation <= header.generation",
     replace: "generation >= header.generation",
     killedBy: {
-      test: "test/osd/class/bucket-index/key-versions.test.ts",
+      test: "test/osd/class/bucket-index/objects.test.ts",
       title: "a delayed settings update",
     },
   },
@@ -24,7 +24,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     name: "bucket-index/split-skips-last-changes",
     invariant: "G3: a split copies every change made before the shard was frozen.",
     file: "gateway/store/splitter.ts",
-    find: "await copyChanges(callShard, split, { from: copied, backlog: 0 });",
+    find: "await copyChanges(callShard, split, { from: lastChange, backlog: 0 });",
     replace: "",
     killedBy: { test: "test/sim/invariants/gateway.test.ts", title: "while a shard is copied" },
   },
@@ -62,7 +62,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     find: "split.at) < 0) return;",
     replace: "split.at) <= 0) return;",
     killedBy: {
-      test: "test/osd/class/bucket-index/splitting.test.ts",
+      test: "test/osd/class/bucket-index/splitting.prop.test.ts",
       title: "writes during a split are not lost, and counters stay exact",
     },
   },
@@ -73,7 +73,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     find: "generation <= header.generation",
     replace: "generation === header.generation",
     killedBy: {
-      test: "test/osd/class/bucket-index/key-versions.test.ts",
+      test: "test/osd/class/bucket-index/objects.test.ts",
       title: "a delayed settings update",
     },
   },
@@ -84,7 +84,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     find: 'if (state === "closing") failWith(context, "CLOSING");',
     replace: "",
     killedBy: {
-      test: "test/osd/class/bucket-index/key-versions.test.ts",
+      test: "test/osd/class/bucket-index/objects.test.ts",
       title: "DeleteBucket has closed",
     },
   },
@@ -95,7 +95,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     find: "version.isNull ? undefined : entry.nullSequence",
     replace: "undefined",
     killedBy: {
-      test: "test/osd/class/bucket-index/key-versions.test.ts",
+      test: "test/osd/class/bucket-index/objects.test.ts",
       title: "leaves the null version addressable",
     },
   },

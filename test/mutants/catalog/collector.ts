@@ -58,7 +58,7 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     find: 'if (header.state === "filling") failWith(context, "BUSY");',
     replace: "",
     killedBy: {
-      test: "test/gateway/store/splitter.test.ts",
+      test: "test/gateway/store/splitter.long.test.ts",
       title: "a write committed during an interrupted split is not garbage collected",
     },
   },

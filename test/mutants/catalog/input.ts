@@ -7,7 +7,10 @@ export const INPUT_MUTANTS: readonly Mutant[] = [
     file: "gateway/s3/body/form.ts",
     find: "file.destroy(malformed(cause))",
     replace: "malformed(cause)",
-    killedBy: { test: "test/gateway/s3/body/form.test.ts", title: "a truncated file fails" },
+    killedBy: {
+      test: "test/gateway/s3/handlers/post-object.test.ts",
+      title: "a truncated file fails",
+    },
   },
   {
     name: "input/presigned-copy-runs-as-put",

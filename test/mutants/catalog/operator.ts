@@ -4,7 +4,7 @@ import type { Mutant } from "../mutant.ts";
 export const OPERATOR_MUTANTS: readonly Mutant[] = [
   {
     name: "operator/changed-members",
-    invariant: "A monitor does not start with other members than its store records.",
+    invariant: "A monitor starts only with the member set recorded in its store.",
     file: "monitor/paxos/formation.ts",
     find: "memberState,\n    members: state.members,\n  }",
     replace: "memberState }",
@@ -15,7 +15,7 @@ export const OPERATOR_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "operator/foreign-member-set",
-    invariant: "A peer with another member set is never counted.",
+    invariant: "A peer with a different member set never counts toward a quorum.",
     file: "monitor/paxos/formation.ts",
     find: 'return { ...hello, memberState: "empty", ensembleId: undefined, peerIncarnation: 0 };',
     replace: "return { ...hello, peerIncarnation: 0 };",
@@ -39,7 +39,7 @@ export const OPERATOR_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "operator/unchecked-rule-change",
-    invariant: "No unforced edit leaves a pool without OSDs.",
+    invariant: "An edit that would leave a pool without OSDs requires --force.",
     file: "monitor/controller/commands/pool-hazards.ts",
     find: " && settings === before.poolSettings.get(pool)",
     replace: "",

@@ -5,7 +5,7 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
     name: "peering/skips-lease-wait",
     invariant: "O2: a new primary waits for the previous primary's lease to expire.",
     file: "osd/pg/primary.ts",
-    find: "await interval.sleep(leftMs);",
+    find: "await interval.sleep(remainingMs);",
     replace: "await interval.sleep(0);",
     killedBy: { test: "test/sim/invariants/osd.test.ts", title: "O2:" },
   },
@@ -82,7 +82,7 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
     name: "peering/divergent-write-kept",
     invariant: "An object changed by a divergent entry is recovered to its prior version.",
     file: "osd/pg/state/merge-log.ts",
-    find: " else missing.set({ object, hash, need: prior, have: undefined, rows: [] });",
+    find: " else missing.set({ object, hash, need: prior, have: undefined, omapKeys: [] });",
     replace: "",
     killedBy: {
       test: "test/osd/pg/state/merge-log.test.ts",
@@ -104,7 +104,7 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
     name: "peering/peer-leases-ignored",
     invariant: "A new primary waits for read leases that its peers granted to the old one.",
     file: "osd/pg/peering/peering.ts",
-    find: "leasesEndMs = Math.max(leasesEndMs, host.clock.nowMs() + leftMs);",
+    find: "leasesExpireAtMs = Math.max(leasesExpireAtMs, host.clock.nowMs() + leaseRemainingMs);",
     replace: "",
     killedBy: {
       test: "test/osd/pg/peering/peering.test.ts",

@@ -6,7 +6,7 @@ export const REACHABILITY_MUTANTS: readonly Mutant[] = [
     invariant: "An OSD whose data port is unreachable is marked down.",
     file: "osd/daemon/membership.ts",
     find: "connectivity.keepConnected(name);",
-    replace: "connectivity.keepConnected(name) ?? sentMs;",
+    replace: "connectivity.keepConnected(name) ?? sentAtMs;",
     killedBy: { test: "test/sim/cluster/gray-failure.long.test.ts", title: "drop inbound data" },
   },
   {
@@ -32,8 +32,8 @@ export const REACHABILITY_MUTANTS: readonly Mutant[] = [
     name: "reachability/stall-taken-for-broken-link",
     invariant: "A stalled OSD is not treated as unreachable.",
     file: "monitor/controller/membership/broken-links.ts",
-    find: "state.stalledMs.set(osd, adjustedMs)",
-    replace: "state.stalledMs.set(osd, 0)",
+    find: "state.lastStalledAtMs.set(osd, adjustedMs)",
+    replace: "state.lastStalledAtMs.set(osd, 0)",
     killedBy: {
       test: "test/monitor/controller/membership/broken-links.test.ts",
       title: "a stalled OSD",
@@ -41,10 +41,10 @@ export const REACHABILITY_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "reachability/single-report-confirms",
-    invariant: "One unrepeated report marks no OSD down.",
+    invariant: "A single failure report does not mark an OSD down.",
     file: "monitor/controller/membership/broken-links.ts",
-    find: "Math.max(firstReportedMs,",
-    replace: "Math.min(firstReportedMs,",
+    find: "Math.max(firstReportedAtMs,",
+    replace: "Math.min(firstReportedAtMs,",
     killedBy: {
       test: "test/monitor/controller/membership/broken-links.test.ts",
       title: "not repeated",

@@ -14,7 +14,7 @@ export const RECLAIM_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "reclaim/ignores-lookups",
-    invariant: "G7: a survey covers reads whose index lookup is still in flight.",
+    invariant: "G7: a gateway's report of its reads includes those still in index lookup.",
     file: "gateway/store/read-tracker.ts",
     find: "await Promise.all(lookups);",
     replace: "void Promise.all(lookups);",
@@ -33,7 +33,7 @@ export const RECLAIM_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "reclaim/forgets-partitioned-gateway",
-    invariant: "G7: a live gateway without monitors keeps the grace period in force.",
+    invariant: "G7: the grace period applies while a live gateway is cut off from the monitors.",
     file: "gateway/jobs/read-survey.ts",
     find: "this.#placeholder = readers.beginPlaceholder();",
     replace: "this.#placeholder = undefined;",

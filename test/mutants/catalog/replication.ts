@@ -95,7 +95,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     name: "replication/pushes-all-rows",
     invariant: "O7: recovery pushes only the rows that a replica missed.",
     file: "osd/pg/recovery/recovery.ts",
-    find: "{ rows: missing.rows }",
+    find: "{ omapKeys: missing.omapKeys }",
     replace: "undefined",
     killedBy: { test: "test/sim/invariants/osd.test.ts", title: "O7:" },
   },
@@ -144,7 +144,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     name: "replication/stale-push-applied",
     invariant: "A delayed recovery push never overwrites a newer write.",
     file: "osd/pg/replica.ts",
-    find: "this.#local.log.mayHaveChangedSince(at, piece.object)",
+    find: "this.#local.log.mayHaveChangedSince(logPosition, chunk.object)",
     replace: "Boolean(false)",
     killedBy: {
       test: "test/osd/pg/replica.test.ts",
@@ -155,8 +155,8 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     name: "replication/corrupt-replica-acknowledges",
     invariant: "A replica does not acknowledge a write that it could not apply.",
     file: "osd/pg/replica.ts",
-    find: "Math.min(logged, ...corrupt.map((object) => object.number - 1))",
-    replace: "logged",
+    find: "Math.min(loggedUpTo, ...corrupt.map((object) => object.number - 1))",
+    replace: "loggedUpTo",
     killedBy: {
       test: "test/osd/pg/recovery/recovery.test.ts",
       title: "completes if the ack after the repair is lost",

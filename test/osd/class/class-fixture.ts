@@ -25,6 +25,13 @@ export class ClassFixture {
       : (classErrorCode(outcome) ?? outcome.code);
   }
 
+  /** Like `call`, but throws if the method fails. */
+  async callOk<Input, Output>(method: ClassMethod<Input, Output>, input: Input): Promise<Output> {
+    const output = await this.call(method, input);
+    if (typeof output === "string") throw new Error(output);
+    return output;
+  }
+
   async operate(steps: readonly ObjectStep[], client = "client.a") {
     const { object, wallMs } = this;
     const planned = await planFake(object, steps, { client: peerName(client), wallMs });

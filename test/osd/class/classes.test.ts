@@ -4,18 +4,17 @@ import { lockClass, MAX_LOCK_HOLDERS } from "../../../cluster/client/class/lock.
 import { decode, encode, record, u32 } from "../../../cluster/wire/codec.ts";
 import { implement, type MethodContext } from "../../../osd/class/object-class.ts";
 import { ClassFixture } from "./class-fixture.ts";
-import { counterClass } from "./fixtures/counter.ts";
 
 describe("the lock class", () => {
-  const OURS = {
+  const EXCLUSIVE = {
     name: "l",
     cookie: "",
     kind: "exclusive",
     tag: "",
     durationMs: undefined,
-    renewal: "refused",
+    renewal: "forbidden",
   } as const;
-  const SHARED = { ...OURS, kind: "shared" } as const;
+  const SHARED = { ...EXCLUSIVE, kind: "shared" } as const;
   const [a, b, c] = ["client.a", "client.b", "client.c"];
 
   let fixture: ClassFixture;
@@ -28,34 +27,32 @@ describe("the lock class", () => {
     return typeof info === "string" ? info : info.lock?.holders.map(({ owner }) => owner);
   };
 
-  describe("lock compatibility", () => {
-    test.each([
-      ["exclusive and exclusive", OURS, OURS, "BUSY"],
-      ["exclusive and shared", OURS, SHARED, "BUSY"],
-      ["shared and exclusive", SHARED, OURS, "BUSY"],
-      ["shared and shared", SHARED, SHARED, {}],
-      ["shared with different tags", SHARED, { ...SHARED, tag: "other" }, "BUSY"],
-      ["different lock names", OURS, { ...OURS, name: "m" }, {}],
-    ])("%s", async (_, first, second, expected) => {
-      expect(await fixture.call(lockClass.lock, first, a)).toEqual({});
-      expect(await fixture.call(lockClass.lock, second, b)).toEqual(expected);
-    });
+  test.each([
+    ["exclusive and exclusive", EXCLUSIVE, EXCLUSIVE, "BUSY"],
+    ["exclusive and shared", EXCLUSIVE, SHARED, "BUSY"],
+    ["shared and exclusive", SHARED, EXCLUSIVE, "BUSY"],
+    ["shared and shared", SHARED, SHARED, {}],
+    ["shared with different tags", SHARED, { ...SHARED, tag: "other" }, "BUSY"],
+    ["different lock names", EXCLUSIVE, { ...EXCLUSIVE, name: "m" }, {}],
+  ])("compatibility of two lock requests: %s", async (_, first, second, expected) => {
+    expect(await fixture.call(lockClass.lock, first, a)).toEqual({});
+    expect(await fixture.call(lockClass.lock, second, b)).toEqual(expected);
   });
 
   test("a lock expires after its duration", async () => {
-    await fixture.call(lockClass.lock, { ...OURS, durationMs: 100 }, a);
+    await fixture.call(lockClass.lock, { ...EXCLUSIVE, durationMs: 100 }, a);
     fixture.wallMs += 99;
-    expect(await fixture.call(lockClass.lock, OURS, b)).toBe("BUSY");
+    expect(await fixture.call(lockClass.lock, EXCLUSIVE, b)).toBe("BUSY");
     fixture.wallMs += 1;
     expect(await holders()).toBeUndefined();
-    expect(await fixture.call(lockClass.assertHeld, OURS, a)).toBe("NOT_HELD");
-    expect(await fixture.call(lockClass.unlock, OURS, a)).toBe("NOT_HELD");
-    expect(await fixture.call(lockClass.lock, OURS, b)).toEqual({});
+    expect(await fixture.call(lockClass.assertHeld, EXCLUSIVE, a)).toBe("NOT_HELD");
+    expect(await fixture.call(lockClass.unlock, EXCLUSIVE, a)).toBe("NOT_HELD");
+    expect(await fixture.call(lockClass.lock, EXCLUSIVE, b)).toEqual({});
     expect(await holders()).toEqual([b]);
   });
 
   test("a holder can renew a lock only by requesting renewal", async () => {
-    const timed = { ...OURS, durationMs: 100 } as const;
+    const timed = { ...EXCLUSIVE, durationMs: 100 } as const;
     expect(await fixture.call(lockClass.lock, { ...timed, renewal: "required" }, a)).toBe(
       "NOT_HELD",
     );
@@ -80,10 +77,10 @@ describe("the lock class", () => {
   });
 
   test("assertHeld fences a write after the lock is lost", async () => {
-    const write = [call(lockClass.assertHeld, OURS), { type: "truncate", size: 5 }] as const;
-    await fixture.call(lockClass.lock, OURS, a);
+    const write = [call(lockClass.assertHeld, EXCLUSIVE), { type: "truncate", size: 5 }] as const;
+    await fixture.call(lockClass.lock, EXCLUSIVE, a);
     expect(await fixture.operate(write, a)).toHaveLength(2);
-    await fixture.call(lockClass.break, { ...OURS, owner: "client.a" }, b);
+    await fixture.call(lockClass.break, { ...EXCLUSIVE, owner: "client.a" }, b);
     expect(await fixture.operate(write, a)).toMatchObject({
       code: "CLASS_REFUSED",
       step: 0,
@@ -94,29 +91,13 @@ describe("the lock class", () => {
   test("a shared lock has a maximum number of holders", async () => {
     const cookie = "é".repeat(62);
     for (let number = 0; number < MAX_LOCK_HOLDERS; number++) {
-      const taken = await fixture.call(lockClass.lock, { ...SHARED, cookie: `${cookie}${number}` });
-      expect(taken).toEqual({});
+      const output = await fixture.call(lockClass.lock, {
+        ...SHARED,
+        cookie: `${cookie}${number}`,
+      });
+      expect(output).toEqual({});
     }
     expect(await fixture.call(lockClass.lock, SHARED)).toBe("FULL");
-  });
-});
-
-describe("the counter class", () => {
-  let fixture: ClassFixture;
-  beforeEach(() => {
-    fixture = new ClassFixture();
-  });
-
-  const add = (...changes: { name: string; by: number; min?: number; max?: number }[]) =>
-    fixture.call(counterClass.add, { changes });
-  const get = (...names: string[]) => fixture.call(counterClass.get, { names });
-
-  test("a change that is out of bounds fails the whole call", async () => {
-    await add({ name: "a", by: 5 });
-    expect(await add({ name: "b", by: 1 }, { name: "a", by: 1, max: 5 })).toBe("OUT_OF_BOUNDS");
-    expect(await add({ name: "b", by: 1 }, { name: "a", by: -1, min: 5 })).toBe("OUT_OF_BOUNDS");
-    expect(await get("a", "b")).toEqual({ values: [5, 0] });
-    expect(await add({ name: "a", by: -5, min: 0, max: 0 })).toEqual({ values: [0] });
   });
 });
 

@@ -1,7 +1,6 @@
-import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
+import { mkdir, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { expect, test } from "vitest";
 import { osdId } from "../../../cluster/base/ids.ts";
 import {
   claimDirectory,
@@ -10,15 +9,10 @@ import {
   removeIdentity,
   storeDirectory,
 } from "../../../osd/daemon/data-directory.ts";
+import { temporaryDirectory } from "../../support/temporary-directory.ts";
 
-let root = "";
-let count = 0;
-const newPath = (): string => join(root, `osd-${count++}`);
-
-beforeAll(async () => {
-  root = await mkdtemp(join(tmpdir(), "kelp-data-"));
-});
-afterAll(() => rm(root, { recursive: true }));
+/** Returns a path that does not exist yet. */
+const newPath = (): string => join(temporaryDirectory(), "osd");
 
 /** Creates the directory of osd.3, with a store. */
 async function createOsdDirectory(): Promise<string> {

@@ -1,7 +1,6 @@
-import { mkdtemp, readdir, rm, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
+import { readdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import { osdId } from "../../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { DiskWatchdog, HANG_TIMEOUT_MS } from "../../../osd/daemon/disk-watchdog.ts";
@@ -9,6 +8,7 @@ import { directoryDisk, memoryDisk } from "../../../osd/daemon/osd-disk.ts";
 import { MAX_DELAY_MS, SpaceReclaimer } from "../../../osd/daemon/space-reclaimer.ts";
 import type { ObjectStore, ReclaimOptions } from "../../../osd/store/object-store.ts";
 import { objectStoreSuite } from "../../conformance/object-store-suite.ts";
+import { temporaryDirectory } from "../../support/temporary-directory.ts";
 
 describe("DiskWatchdog", () => {
   const TICK_MS = 100;
@@ -76,14 +76,16 @@ describe("SpaceReclaimer", () => {
     { isBusy: false, isUrgent: false, seconds: 3 },
     { isBusy: true, isUrgent: false, seconds: MAX_DELAY_MS / 1_000 },
     { isBusy: true, isUrgent: true, seconds: 3 },
-  ])("starts one round after $seconds s (busy: $isBusy, urgent: $isUrgent)", (given) => {
-    const { isBusy, isUrgent, seconds } = given;
-    const { reclaimer, rounds } = start();
-    for (let second = 1; second <= 3 * seconds; second++) {
-      reclaimer.tick(1_000, { commits: isBusy ? second : 0, isUrgent });
-      expect(rounds).toMatchObject(second < seconds ? [] : [{ isUrgent, isIdle: !isBusy }]);
-    }
-  });
+  ])(
+    "starts one round after $seconds s (busy: $isBusy, urgent: $isUrgent)",
+    ({ isBusy, isUrgent, seconds }) => {
+      const { reclaimer, rounds } = start();
+      for (let second = 1; second <= 3 * seconds; second++) {
+        reclaimer.tick(1_000, { commits: isBusy ? second : 0, isUrgent });
+        expect(rounds).toMatchObject(second < seconds ? [] : [{ isUrgent, isIdle: !isBusy }]);
+      }
+    },
+  );
 
   test("charges all compaction I/O to the background scheduler", async () => {
     const { reclaimer, rounds, admitted } = start();
@@ -94,13 +96,8 @@ describe("SpaceReclaimer", () => {
 });
 
 describe("an OSD's disk", () => {
-  let directory: string;
-  beforeEach(async () => {
-    directory = await mkdtemp(join(tmpdir(), "kelp-disk-"));
-  });
-  afterEach(() => rm(directory, { recursive: true }));
-
   test("a corrupt store fails to open, with replacement instructions", async () => {
+    const directory = temporaryDirectory();
     const disk = directoryDisk(directory);
     const identity = await disk.claim("ours");
     await (await disk.open(identity)).close();

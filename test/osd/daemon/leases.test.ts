@@ -44,42 +44,42 @@ const clock: fc.Arbitrary<SkewedClock> = fc.record({
 const readClock = ({ offsetMs, rate }: SkewedClock, realMs: number): number =>
   offsetMs + realMs * rate;
 
-const leaseAt = (number: number) => ({ epoch: epoch(number), saved: epoch(number - 1) });
+const leaseAt = (number: number) => ({ epoch: epoch(number), persistedEpoch: epoch(number - 1) });
 
 test("the old primary stops reading before the new one starts, for any drift and delay", () => {
   const delay = fc.double({ min: 0, max: 3_000, noNaN: true });
-  const renewal = fc.record({ pauseMs: delay, thereMs: delay, backMs: delay });
+  const renewal = fc.record({ pauseMs: delay, requestDelayMs: delay, responseDelayMs: delay });
   fc.assert(
     fc.property(
       fc.array(renewal, { minLength: 1, maxLength: 6 }),
       fc.tuple(clock, clock, clock),
-      fc.record({ mapMs: delay, askMs: delay, answerMs: delay }),
-      (renewals, [oldClock, replicaClock, newClock], { mapMs, askMs, answerMs }) => {
+      fc.record({ mapDelayMs: delay, queryDelayMs: delay, infoDelayMs: delay }),
+      (renewals, [oldClock, replicaClock, newClock], { mapDelayMs, queryDelayMs, infoDelayMs }) => {
         const [old, replica] = [new LeaseTable(), new LeaseTable()];
         const [oldId, replicaId] = [osdId(1), osdId(2)];
         // In epoch 6 the PG has a new primary. The old primary never receives that epoch.
-        const movedMs = mapMs * 2;
-        let [requestedMs, lastReadMs] = [0, 0];
-        for (const { pauseMs, thereMs, backMs } of renewals) {
-          requestedMs += pauseMs;
-          const grantedMs = requestedMs + thereMs;
-          const isMoved = grantedMs >= movedMs;
-          if (!isMoved) replica.grant(oldId, readClock(replicaClock, grantedMs));
-          old.recordLease(replicaId, readClock(oldClock, requestedMs), leaseAt(isMoved ? 6 : 5));
+        const movedAtMs = mapDelayMs * 2;
+        let [requestedAtMs, lastReadAtMs] = [0, 0];
+        for (const { pauseMs, requestDelayMs, responseDelayMs } of renewals) {
+          requestedAtMs += pauseMs;
+          const grantedAtMs = requestedAtMs + requestDelayMs;
+          const isMoved = grantedAtMs >= movedAtMs;
+          if (!isMoved) replica.grant(oldId, readClock(replicaClock, grantedAtMs));
+          old.recordLease(replicaId, readClock(oldClock, requestedAtMs), leaseAt(isMoved ? 6 : 5));
           const until = old.untilMs([replicaId], { since: epoch(5), mapEpoch: epoch(5) });
           // The old primary reads at the last moment its clock allows, provided the lease has
           // arrived.
           const endMs = (until - oldClock.offsetMs) / oldClock.rate;
-          if (grantedMs + backMs < endMs) lastReadMs = Math.max(lastReadMs, endMs);
+          if (grantedAtMs + responseDelayMs < endMs) lastReadAtMs = Math.max(lastReadAtMs, endMs);
         }
-        const queriedMs = movedMs + askMs;
-        const leftMs = Math.max(
+        const queriedAtMs = movedAtMs + queryDelayMs;
+        const remainingMs = Math.max(
           0,
-          replica.grantedUntilMs(oldId) - readClock(replicaClock, queriedMs),
+          replica.grantedUntilMs(oldId) - readClock(replicaClock, queriedAtMs),
         );
         // The new primary starts to wait out the old lease when it receives the replica's PG info.
-        const beginMs = queriedMs + answerMs + leftMs / newClock.rate;
-        expect(beginMs).toBeGreaterThanOrEqual(lastReadMs);
+        const activeAtMs = queriedAtMs + infoDelayMs + remainingMs / newClock.rate;
+        expect(activeAtMs).toBeGreaterThanOrEqual(lastReadAtMs);
       },
     ),
     { numRuns: 2_000 },
@@ -87,10 +87,10 @@ test("the old primary stops reading before the new one starts, for any drift and
   expect(GRANT_MS).toBeGreaterThan(LEASE_MS);
 });
 
-test("savedBy returns the minimum persisted epoch of the members", () => {
+test("minPersistedEpoch returns the minimum persisted epoch of the members", () => {
   const leases = new LeaseTable();
   leases.recordLease(osdId(1), 0, leaseAt(9));
-  expect(leases.savedBy([osdId(1), osdId(2)])).toBe(0);
+  expect(leases.minPersistedEpoch([osdId(1), osdId(2)])).toBe(0);
   leases.recordLease(osdId(2), 0, leaseAt(7));
-  expect(leases.savedBy([osdId(1), osdId(2)])).toBe(6);
+  expect(leases.minPersistedEpoch([osdId(1), osdId(2)])).toBe(6);
 });

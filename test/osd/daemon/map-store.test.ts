@@ -1,27 +1,14 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import type { EpochRecord } from "../../../cluster/map/epoch-record.ts";
-import { diffMaps, toIncremental } from "../../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { loadMap } from "../../../osd/daemon/map-store.ts";
 import type { ObjectStore } from "../../../osd/store/object-store.ts";
 import { applyStep, EDIT_NAMES, startMap } from "../../cluster/map/random-edits.ts";
+import { type PublishedMap, publishEpoch } from "../pg/pg-cluster.ts";
 import { createMemoryObjectStore } from "../store/memory-object-store.ts";
 
-interface Published {
-  readonly map: OsdMap;
-  readonly record: EpochRecord | undefined;
-}
-
-function next(map: OsdMap, edit: string, seed: number): Published | undefined {
-  const diff = diffMaps(map, applyStep(map, { edit, seed }));
-  if (diff === undefined) return undefined;
-  const { epoch, digest } = diff.map;
-  const metadata = { wallMs: 0, controller: "", causes: [], requests: [] };
-  return {
-    map: diff.map,
-    record: { ...metadata, epoch, digest, rows: toIncremental(diff.changes) },
-  };
+function applyEdit(map: OsdMap, edit: string, seed: number): PublishedMap | undefined {
+  return publishEpoch(map, applyStep(map, { edit, seed }));
 }
 
 /**
@@ -30,7 +17,7 @@ function next(map: OsdMap, edit: string, seed: number): Published | undefined {
  */
 async function persist(
   store: ObjectStore,
-  epochs: Iterable<Published>,
+  epochs: Iterable<PublishedMap>,
   restartEvery: number,
 ): Promise<number> {
   let { mapStore } = await loadMap(store);
@@ -54,14 +41,14 @@ describe("a restarted OSD loads its last map", () => {
         fc.integer({ min: 1, max: 5 }),
         async (steps, restartEvery) => {
           const store = await createMemoryObjectStore();
-          const epochs: Published[] = [{ map: startMap(), record: undefined }];
+          const epochs: PublishedMap[] = [{ map: startMap(), record: undefined }];
           for (const [edit, seed] of steps) {
-            const published = next((epochs.at(-1) as Published).map, edit, seed);
+            const published = applyEdit((epochs.at(-1) as PublishedMap).map, edit, seed);
             if (published !== undefined) epochs.push(published);
           }
           await persist(store, epochs, restartEvery);
           const { map } = await loadMap(store);
-          const last = (epochs.at(-1) as Published).map;
+          const last = (epochs.at(-1) as PublishedMap).map;
           expect([map?.epoch, map?.digest]).toEqual([last.epoch, last.digest]);
         },
       ),
@@ -71,9 +58,9 @@ describe("a restarted OSD loads its last map", () => {
 
   test("from a recent checkpoint", async () => {
     const store = await createMemoryObjectStore();
-    const epochs: Published[] = [{ map: startMap(), record: undefined }];
+    const epochs: PublishedMap[] = [{ map: startMap(), record: undefined }];
     for (let seed = 0; epochs.length < 250; seed++) {
-      const published = next((epochs.at(-1) as Published).map, "blocklist", seed);
+      const published = applyEdit((epochs.at(-1) as PublishedMap).map, "blocklist", seed);
       if (published !== undefined) epochs.push(published);
     }
     // Writing a full map (a checkpoint) deletes all earlier incrementals.
@@ -88,16 +75,10 @@ describe("a restarted OSD loads its last map", () => {
   test("after a gap in the epochs", async () => {
     const store = await createMemoryObjectStore();
     const first = startMap();
-    const second = next(first, "blocklist", 1) as Published;
-    const third = next(second.map, "blocklist", 2) as Published;
-    await persist(
-      store,
-      [
-        { map: first, record: undefined },
-        { map: third.map, record: undefined },
-      ],
-      1,
-    );
+    const second = applyEdit(first, "blocklist", 1) as PublishedMap;
+    const third = applyEdit(second.map, "blocklist", 2) as PublishedMap;
+    const snapshots = [first, third.map].map((map) => ({ map, record: undefined }));
+    await persist(store, snapshots, 1);
     expect((await loadMap(store)).map?.digest).toBe(third.map.digest);
   });
 });

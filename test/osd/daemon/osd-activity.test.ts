@@ -4,22 +4,29 @@ import { Metrics } from "../../../cluster/runtime/metrics.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { osdConfig } from "../../../osd/config/osd-config.ts";
 import { MIN_OSD_MEMORY, memoryBudget } from "../../../osd/config/osd-memory.ts";
+import {
+  MAX_LISTED_OPERATIONS,
+  MAX_SLOWEST_OPERATIONS,
+  MAX_TRACKED_STEPS,
+} from "../../../osd/daemon/op-tracker.ts";
 import { addOsdMetrics, OsdActivity } from "../../../osd/daemon/osd-activity.ts";
 
 const SETTINGS = loadConfig(osdConfig, {}).values;
 
-function createActivity() {
+const WALL_MS = 1_000_000;
+
+function createActivity(settings = SETTINGS) {
   let nowMs = 0;
   const clock = {
     nowMs: () => nowMs,
-    wallMs: () => nowMs,
+    wallMs: () => WALL_MS + nowMs,
     after: () => ({ cancel: () => {} }),
     soon: () => {},
   };
   const advance = (durationMs: number): void => {
     nowMs += durationMs;
   };
-  return { activity: new OsdActivity({ clock, settings: SETTINGS }), advance };
+  return { activity: new OsdActivity({ clock, settings }), advance };
 }
 
 test("a report has the activity since the previous one and the current slow operations", () => {
@@ -46,8 +53,8 @@ test("a report has the activity since the previous one and the current slow oper
   };
   expect(activity.report()).toEqual(all);
   advance(6_000);
-  const nothing = Object.fromEntries(Object.keys(all).map((key) => [key, 0]));
-  expect(activity.report()).toEqual({ ...nothing, slowOps: 1, oldestSlowMs: 6_010 });
+  const zeros = Object.fromEntries(Object.keys(all).map((key) => [key, 0]));
+  expect(activity.report()).toEqual({ ...zeros, slowOps: 1, oldestSlowMs: 6_010 });
 });
 
 test("client reads and writes throttle background work", async () => {
@@ -77,10 +84,7 @@ test("new settings take effect immediately", () => {
 
 test("a metrics scrape reflects all activity so far", async () => {
   const metrics = new Metrics();
-  const activity = new OsdActivity({
-    clock: realClock,
-    settings: loadConfig(osdConfig, {}).values,
-  });
+  const activity = new OsdActivity({ clock: realClock, settings: SETTINGS });
   const collect = addOsdMetrics(metrics, {
     activity,
     isServing: () => true,
@@ -118,4 +122,92 @@ test("the memory budget scales with the target, down to a minimum", () => {
   expect(memoryBudget(0)).toEqual(memoryBudget(MIN_OSD_MEMORY));
   // LevelDB's minimum is 64 KiB, but a useful write buffer is much larger.
   expect(memoryBudget(0).metaBufferBytes).toBeGreaterThan(2 * MIB);
+});
+
+function createTracker() {
+  const { activity, advance } = createActivity({ ...SETTINGS, slowOperation: 1_000 });
+  const tracker = activity.operations;
+  const runFor = (what: string, durationMs: number): void => {
+    const operation = tracker.begin(() => what);
+    advance(durationMs);
+    operation.end();
+  };
+  return { tracker, advance, runFor };
+}
+
+test("OpTracker lists slow in-flight operations with their steps, oldest first", () => {
+  const { tracker, advance } = createTracker();
+  const first = tracker.begin(() => "write of a");
+  first.step("waiting for peering");
+  advance(500);
+  first.step("waiting for osd.3");
+  tracker.begin(() => "read of b");
+  advance(600);
+  expect(tracker.slow).toEqual({ slowOps: 1, oldestSlowMs: 1_100 });
+  expect(tracker.lists()).toEqual({
+    inFlight: [
+      {
+        what: "write of a",
+        startedMs: WALL_MS,
+        durationMs: 1_100,
+        steps: [
+          { afterMs: 0, what: "waiting for peering" },
+          { afterMs: 500, what: "waiting for osd.3" },
+        ],
+      },
+    ],
+    slowest: [],
+  });
+  advance(500);
+  expect(tracker.slow).toEqual({ slowOps: 2, oldestSlowMs: 1_600 });
+});
+
+test("OpTracker does not retain a fast operation or compute its description", () => {
+  const { tracker, advance } = createTracker();
+  const operation = tracker.begin(() => {
+    throw new Error("describe must not be called");
+  });
+  advance(1_000);
+  operation.end();
+  expect(tracker.inFlightCount).toBe(0);
+  expect(tracker.slow).toEqual({ slowOps: 0, oldestSlowMs: 0 });
+  expect(tracker.lists()).toEqual({ inFlight: [], slowest: [] });
+});
+
+test("OpTracker keeps the slowest operations for an hour", () => {
+  const { tracker, advance, runFor } = createTracker();
+  for (let count = 0; count < 2 * MAX_SLOWEST_OPERATIONS; count++) {
+    runFor(`${count}`, 1_001 + ((count * 7) % (2 * MAX_SLOWEST_OPERATIONS)));
+  }
+  const durations = tracker.lists().slowest.map(({ durationMs }) => durationMs);
+  const slowest = Array.from(
+    { length: MAX_SLOWEST_OPERATIONS },
+    (_, index) => 1_000 + 2 * MAX_SLOWEST_OPERATIONS - index,
+  );
+  expect(durations).toEqual(slowest);
+  advance(3_600_000);
+  runFor("now", 1_001);
+  expect(tracker.lists().slowest.map(({ what }) => what)).toEqual(["now"]);
+});
+
+test("OpTracker counts an operation once if it is ended twice", () => {
+  const { tracker, advance } = createTracker();
+  const operation = tracker.begin(() => "a");
+  advance(2_000);
+  operation.end();
+  operation.end();
+  expect(tracker.lists().slowest).toHaveLength(1);
+});
+
+test("OpTracker limits the number of listed operations and steps", () => {
+  const { tracker, advance } = createTracker();
+  const operation = tracker.begin(() => "a");
+  for (let count = 0; count < 2 * MAX_TRACKED_STEPS; count++) operation.step(`try ${count}`);
+  for (let count = 0; count < MAX_LISTED_OPERATIONS; count++) tracker.begin(() => "b");
+  advance(2_000);
+  const { inFlight } = tracker.lists();
+  expect(inFlight).toHaveLength(MAX_LISTED_OPERATIONS);
+  expect(inFlight[0]?.steps).toHaveLength(MAX_TRACKED_STEPS);
+  expect(inFlight[0]?.steps.at(-1)?.what).toBe(`try ${2 * MAX_TRACKED_STEPS - 1}`);
+  expect(tracker.slow.slowOps).toBe(MAX_LISTED_OPERATIONS + 1);
 });

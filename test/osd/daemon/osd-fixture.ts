@@ -94,14 +94,8 @@ export class OsdFixture {
   }
 
   async createPool(name: string, pgNum: number, size = 3): Promise<PoolId> {
-    const created = await this.cluster.json(
-      "pool",
-      "create",
-      name,
-      `${pgNum}`,
-      "--size",
-      `${size}`,
-    );
+    const flags = ["--size", `${size}`];
+    const created = await this.cluster.json("pool", "create", name, `${pgNum}`, ...flags);
     return poolId(created.found.pool);
   }
 
@@ -141,7 +135,7 @@ export class OsdFixture {
 
   #openCoordinator(): ZooKeeperClient {
     return openCoordinator({
-      coordinator: this.cluster.kelp.address,
+      coordinator: this.cluster.coordinator.address,
       key: this.cluster.key,
       clock: realClock,
       network: tcpNetwork,

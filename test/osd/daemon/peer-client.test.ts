@@ -1,3 +1,4 @@
+import { setImmediate as flushMicrotasks } from "node:timers/promises";
 import { describe, expect, test } from "vitest";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import {
@@ -17,21 +18,18 @@ import { checkPeers, peersToCheck } from "../../../osd/daemon/boot-check.ts";
 import { ControllerRequests } from "../../../osd/daemon/controller-requests.ts";
 import { MapTracker, PeerClient } from "../../../osd/daemon/peer-client.ts";
 import { Interval, IntervalEnded } from "../../../osd/pg/backend/interval.ts";
-import { withOsdUp } from "../../cluster/client/fake-osds.ts";
-import { MAP } from "../../cluster/client/object-maps.ts";
+import { MAP, withOsdUp } from "../../cluster/client/fake-osds.ts";
 import { buildOsdMap } from "../../cluster/map/osd-map-fixture.ts";
 import { osdIds } from "../../cluster/map/placement-fixture.ts";
 import { ControllerFixture } from "../../monitor/controller/daemon/controller-fixture.ts";
 import { Scheduler } from "../../sim/engine/scheduler.ts";
 import { virtualClock } from "../../support/virtual-clock.ts";
-import { PgCluster } from "../pg/pg-cluster.ts";
-
-const NO_OSDS = { osds: [], primary: undefined };
-const MAPPING = { up: NO_OSDS, acting: NO_OSDS, size: 3, minSize: 2, pgNum: 1, upFrom: [] };
+import { MAPPING } from "../pg/entries.ts";
+import { PgCluster, type TwoOsds } from "../pg/pg-cluster.ts";
 
 test("accepts messages only from the incarnation that the map shows up (C5, O5)", async () => {
   const cluster = await PgCluster.start({ osds: 3 });
-  const [self, peer] = [...cluster.osds.keys()] as [OsdId, OsdId];
+  const [self, peer] = [...cluster.osds.keys()] as TwoOsds;
   const peers = cluster.osds.get(self)?.peers;
   const before = cluster.osds.get(peer)?.peers.sender;
   const identify = (sender = before, name = `osd.${peer}`): OsdId | undefined =>
@@ -58,14 +56,16 @@ test("removes the route to an OSD that is down", () => {
     request: () => Promise.reject(new Error("unexpected request")),
     close: async () => {},
   };
-  const maps = new MapTracker(MAP, virtualClock(new Scheduler()));
-  const options = {
+  const clock = virtualClock(new Scheduler());
+  const maps = new MapTracker(MAP, clock);
+  const peers = new PeerClient({
     self: osdId(0),
     nonce: 1,
-    clock: virtualClock(new Scheduler()),
+    clock,
     log: SILENT_LOG,
-  };
-  const peers = new PeerClient({ ...options, transport, maps });
+    transport,
+    maps,
+  });
   peers.send(osdId(1), { type: "done" });
   peers.updateRoutes(withOsdUp(MAP, 1, false));
   expect(routes.filter((route) => route.startsWith("osd.1"))).toEqual([
@@ -75,22 +75,17 @@ test("removes the route to an OSD that is down", () => {
 });
 
 describe("a call is retried until", () => {
-  async function startCall(lost: boolean) {
+  async function startCall(dropsResponse: boolean) {
     const cluster = await PgCluster.start({ osds: 3 });
-    const [self, peer] = [...cluster.osds.keys()] as [OsdId, OsdId];
-    const peers = cluster.osds.get(self)?.peers;
-    const since = cluster.osds.get(self)?.pgs.get(cluster.pg)?.local.sameIntervalSince as Epoch;
+    const [self, peer] = [...cluster.osds.keys()] as TwoOsds;
+    const { peers } = cluster.osd(self);
+    const since = cluster.pgOn(self)?.local.sameIntervalSince as Epoch;
     const interval = new Interval(since, MAPPING, cluster.clock);
-    cluster.shouldDrop = ({ type }) => lost && type === "info";
-    const request = {
-      type: "queryInfo",
-      sender: { nonce: 0, epoch: epoch(0) },
-      pg: cluster.pg,
-      since,
-    } as const;
-    const response =
-      peers?.call(interval, peer, request, "info") ??
-      Promise.reject(new Error("the OSD is not running"));
+    cluster.shouldDrop = ({ type }) => dropsResponse && type === "info";
+    // Each attempt must replace this outdated sender with the current one.
+    const sender = { nonce: 0, epoch: epoch(0) };
+    const request = { type: "queryInfo", sender, pg: cluster.pg, since } as const;
+    const response = peers.call(interval, peer, request, "info");
     return { cluster, peer, interval, response };
   }
 
@@ -125,14 +120,13 @@ test("MapTracker wakes waiters after a map is applied, or on their timeout", asy
   await scheduler.run(() => false, 1_000);
   void maps.waitForNextMap(1_000).then(note("next"));
   for (const number of [1, 2]) {
-    maps.advance({ ...EMPTY_MAP, epoch: epoch(number) }, note(`followed ${number}`));
+    maps.advance({ ...EMPTY_MAP, epoch: epoch(number) }, note(`applied ${number}`));
     await scheduler.run(() => false, 1_000 + number);
   }
-  expect(events).toEqual(["soon", "followed 1", "next", "followed 2", "epoch 2"]);
+  expect(events).toEqual(["soon", "applied 1", "next", "applied 2", "epoch 2"]);
 });
 
 describe("ControllerRequests", () => {
-  const flushMicrotasks = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
   const pg = (seed: number) => ({ pool: poolId(1), seed });
 
   /** A fake controller that responds only when the test calls `respond`. */

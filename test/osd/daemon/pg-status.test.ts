@@ -3,7 +3,7 @@ import type { OsdId } from "../../../cluster/base/ids.ts";
 import { messageSize } from "../../../cluster/net/transport.ts";
 import { describePg } from "../../../osd/daemon/pg-status.ts";
 import { osdRegistry } from "../../../osd/message/peer-messages.ts";
-import { PgCluster, pgStatus, primaryPg } from "../pg/pg-cluster.ts";
+import { PgCluster, pgStatus, primaryPg, type ThreeOsds, type TwoOsds } from "../pg/pg-cluster.ts";
 
 test("a PG goes from degraded through backfilling to clean when an OSD is replaced", async () => {
   const cluster = await PgCluster.start({ osds: 4, logEntries: 50 });
@@ -15,14 +15,12 @@ test("a PG goes from degraded through backfilling to clean when an OSD is replac
     degraded: 0,
     misplaced: 0,
   });
-  const [, , third] = cluster.acting as [OsdId, OsdId, OsdId];
+  const [, , third] = cluster.acting as ThreeOsds;
   cluster.stop(third);
-  const memberCount = (): number | undefined =>
-    cluster.primary?.interval.mapping.acting.osds.length;
-  await cluster.until(
-    "an acting set of two",
-    () => memberCount() === 2 && cluster.primary?.phase === "active",
-  );
+  await cluster.until("an active PG on two OSDs", () => {
+    const { primary } = cluster;
+    return primary?.interval.mapping.acting.osds.length === 2 && primary.phase === "active";
+  });
   expect(pgStatus(cluster)).toMatchObject({ degraded: 10, misplaced: 0 });
   expect(pgStatus(cluster).states.split("+")).toEqual(
     expect.arrayContaining(["active", "undersized", "degraded"]),
@@ -51,20 +49,15 @@ test("objects that move with full redundancy are misplaced, not degraded", async
 
 test("after backfill, only an unfound object counts as degraded", async () => {
   const cluster = await PgCluster.start({ osds: 4, size: 2, minSize: 1 });
-  const [first, second] = cluster.acting as [OsdId, OsdId];
+  const [first, second] = cluster.acting as TwoOsds;
   for (let index = 0; index < 10; index++) await cluster.put(`o${index}`, "four");
   cluster.stop(second);
   await cluster.put("o0", "five");
-  cluster.shouldDrop = ({ type }) => type === "push";
-  await cluster.restart(second);
-  await cluster.until("an acting set of two", () => cluster.primary?.peers.length === 1);
-  await cluster.advance(50);
+  await cluster.restartWithoutRecovery([second]);
   cluster.stop(first);
   cluster.shouldDrop = () => false;
-  await cluster.until("an unfound object", () => cluster.primary?.unfoundCount === 1);
-  expect(pgStatus(cluster)).toMatchObject({
-    states: "active+degraded+undersized+recovery_unfound",
-  });
+  await cluster.untilUnfound(1);
+  expect(pgStatus(cluster).states).toBe("active+degraded+undersized+recovery_unfound");
   cluster.setWeight(first, 0);
   const isBackfilled = () => cluster.primary?.peers.some(({ isComplete }) => isComplete) === true;
   await cluster.until("backfill to finish", isBackfilled);
@@ -80,7 +73,7 @@ test("after backfill, only an unfound object counts as degraded", async () => {
 
 test("a down PG reports the OSDs that block it", async () => {
   const cluster = await PgCluster.start({ osds: 2, size: 2, minSize: 1 });
-  const [first, second] = cluster.acting as [OsdId, OsdId];
+  const [first, second] = cluster.acting as TwoOsds;
   cluster.stop(second);
   await cluster.put("a", "one");
   cluster.stop(first);
@@ -92,7 +85,7 @@ test("a down PG reports the OSDs that block it", async () => {
 
 test("a PG is incomplete if its prior set is up but no OSD is complete", async () => {
   const cluster = await PgCluster.start({ osds: 3, size: 2, minSize: 1, logEntries: 50 });
-  const [first, second] = cluster.acting as [OsdId, OsdId];
+  const [first, second] = cluster.acting as TwoOsds;
   await cluster.put("a", "one");
   cluster.stop(second);
   await cluster.overflowLog();
@@ -110,17 +103,16 @@ test("a PG is incomplete if its prior set is up but no OSD is complete", async (
 
 test("a PG description fits in a message even with long object names", async () => {
   const cluster = await PgCluster.start({ osds: 2, size: 2 });
-  const pg = cluster.osds.get(cluster.acting[0] as OsdId)?.pgs.get(cluster.pg);
-  const { primary } = pg ?? {};
-  if (pg === undefined || primary === undefined) throw new Error("the PG has no primary");
+  const pg = primaryPg(cluster);
+  const { primary } = pg;
   // As JSON, each of these characters takes six bytes.
   const objects = Array.from({ length: 1_000 }, (_, index) => `${index}`.padEnd(2_000, "\u0001"));
   const inconsistent = objects.map((object) => ({ object, copies: new Map() }));
-  const last = { objects: 0, repaired: 0, inconsistent, inconsistentCount: 1_000 };
+  const lastResult = { objects: 0, repaired: 0, inconsistent, inconsistentCount: 1_000 };
   vi.spyOn(primary, "unfound", "get").mockReturnValue(objects);
-  vi.spyOn(primary, "scrubScheduler", "get").mockReturnValue({ last } as never);
-  const json = JSON.stringify(describePg({ local: pg.local, primary, isCreating: false }));
-  const message = { type: "describedPg", json } as const;
+  vi.spyOn(primary, "scrubScheduler", "get").mockReturnValue({ lastResult } as never);
+  const json = JSON.stringify(describePg(pg));
+  const message = { type: "pgDescription", json } as const;
   expect(messageSize(osdRegistry, { message })).toBeGreaterThan(2_000_000);
   const described = JSON.parse(json);
   expect(described.unfound).toEqual(objects.slice(0, described.unfound.length));
@@ -130,10 +122,8 @@ test("a PG description fits in a message even with long object names", async () 
 test("a PG description reports the primary's view as JSON", async () => {
   const cluster = await PgCluster.start({ osds: 3 });
   await cluster.put("a", "one");
-  const [primary, ...others] = cluster.acting as [OsdId, OsdId, OsdId];
-  const pg = cluster.osds.get(primary)?.pgs.get(cluster.pg);
-  if (pg?.primary === undefined) throw new Error("the PG has no primary");
-  const described = describePg({ local: pg.local, primary: pg.primary, isCreating: false });
+  const [primary, ...others] = cluster.acting as ThreeOsds;
+  const described = describePg(primaryPg(cluster));
   expect(JSON.parse(JSON.stringify(described))).toMatchObject({
     pg: "1.0",
     state: "active+clean",

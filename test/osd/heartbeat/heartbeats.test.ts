@@ -5,17 +5,15 @@ import {
   createHeartbeats,
   type HeartbeatEffect,
   type HeartbeatEvent,
+  heartbeatPeers,
+  MAX_PG_PEERS,
   PING_MS,
+  PINGING_HOSTS,
   REPORT_REPEAT_MS,
+  SAME_HOST_PEERS,
   stepHeartbeats,
   unreachableDurationMs,
 } from "../../../osd/heartbeat/heartbeats.ts";
-import {
-  heartbeatPeers,
-  MAX_PG_PEERS,
-  PINGING_HOSTS,
-  SAME_HOST_PEERS,
-} from "../../../osd/heartbeat/peers.ts";
 import { buildOsdMap } from "../../cluster/map/osd-map-fixture.ts";
 
 const GRACE_MS = 5_000;
@@ -23,6 +21,8 @@ const TICK_MS = 50;
 const MAP = buildOsdMap({ racks: 1, hosts: 3, osds: 1 });
 /** The boot epoch of every OSD in MAP. */
 const UP_FROM = epoch(1);
+
+type PongOverrides = Partial<Omit<Extract<HeartbeatEvent, { type: "pong" }>, "type">>;
 
 class Fixture {
   readonly state = createHeartbeats(osdId(0), GRACE_MS);
@@ -32,8 +32,14 @@ class Fixture {
     this.setMap(MAP);
   }
 
-  step(event: HeartbeatEvent | { readonly type: "tick"; readonly lateMs: number }) {
+  step(event: HeartbeatEvent) {
     return stepHeartbeats(this.state, event, this.nowMs);
+  }
+
+  /** Delivers a peer's response to the ping that was sent at `sentAtMs`. */
+  pong(peer: number, sentAtMs: number, overrides: PongOverrides = {}) {
+    const defaults = { peer: osdId(peer), upFrom: UP_FROM, sentAtMs, lastDataReceivedAtMs: 0 };
+    return this.step({ type: "pong", ...defaults, ...overrides });
   }
 
   setMap(map: OsdMap): void {
@@ -47,22 +53,15 @@ class Fixture {
   run(
     durationMs: number,
     responding: readonly number[],
-    pong: { lastDataReceivedMs?: number | undefined; unreachableMs?: number } = {},
+    pong: PongOverrides = {},
   ): HeartbeatEffect[] {
     const others: HeartbeatEffect[] = [];
     for (const endMs = this.nowMs + durationMs; this.nowMs < endMs; this.nowMs += TICK_MS) {
       for (const effect of this.step({ type: "tick", lateMs: 0 })) {
         if (effect.type !== "ping") others.push(effect);
         else if (responding.includes(effect.peer)) {
-          others.push(
-            ...this.step({
-              ...effect,
-              type: "pong",
-              upFrom: UP_FROM,
-              lastDataReceivedMs: this.nowMs,
-              ...pong,
-            }),
-          );
+          const overrides = { lastDataReceivedAtMs: this.nowMs, ...pong };
+          others.push(...this.pong(effect.peer, effect.sentAtMs, overrides));
         }
       }
     }
@@ -76,8 +75,8 @@ describe("heartbeats", () => {
   test("are sent to every peer once a second", () => {
     const fixture = new Fixture();
     expect(fixture.step({ type: "tick", lateMs: 0 })).toEqual([
-      { type: "ping", peer: 1, sentMs: 0 },
-      { type: "ping", peer: 2, sentMs: 0 },
+      { type: "ping", peer: 1, sentAtMs: 0 },
+      { type: "ping", peer: 2, sentAtMs: 0 },
     ]);
     fixture.nowMs = PING_MS - 1;
     expect(fixture.step({ type: "tick", lateMs: 0 })).toEqual([]);
@@ -110,13 +109,7 @@ describe("heartbeats", () => {
   test("do not treat a late response to an old ping as recent liveness", () => {
     const fixture = new Fixture();
     fixture.run(GRACE_MS, [1]);
-    fixture.step({
-      type: "pong",
-      peer: osdId(2),
-      upFrom: UP_FROM,
-      sentMs: 0,
-      lastDataReceivedMs: 0,
-    });
+    fixture.pong(2, 0);
     expect(fixture.run(TICK_MS, [1])).toMatchObject([silent(2)]);
   });
 });
@@ -133,32 +126,18 @@ describe("a refused connection", () => {
     expect(fixture.run(TICK_MS, [2])).toMatchObject([{ type: "reportFailure", kind: "refused" }]);
   });
 
-  test("or a response from an earlier incarnation is ignored", () => {
+  test("is ignored if it comes from an earlier incarnation, as is a ping response", () => {
     const fixture = new Fixture();
     const upFrom = epoch(UP_FROM - 1);
     expect(fixture.step({ type: "refused", peer: osdId(1), upFrom })).toEqual([]);
     fixture.run(GRACE_MS, [1]);
-    fixture.step({
-      type: "pong",
-      peer: osdId(2),
-      upFrom,
-      sentMs: fixture.nowMs,
-      lastDataReceivedMs: 0,
-    });
+    fixture.pong(2, fixture.nowMs, { upFrom });
     expect(fixture.run(TICK_MS, [1])).toMatchObject([silent(2)]);
   });
 
-  test("or a response from an OSD that is not a peer is ignored", () => {
+  test("is ignored if the OSD is not a peer, as is a ping response", () => {
     expect(new Fixture().step({ type: "refused", peer: osdId(7), upFrom: UP_FROM })).toEqual([]);
-    expect(
-      new Fixture().step({
-        type: "pong",
-        peer: osdId(7),
-        upFrom: UP_FROM,
-        sentMs: 0,
-        lastDataReceivedMs: 0,
-      }),
-    ).toEqual([]);
+    expect(new Fixture().pong(7, 0)).toEqual([]);
   });
 });
 
@@ -193,11 +172,13 @@ test("an OSD that is down in the map is no longer pinged", () => {
   const fixture = new Fixture();
   const info = { ...MAP.osds.get(osdId(2)), up: false };
   fixture.setMap({ ...MAP, osds: new Map(MAP.osds).set(osdId(2), info as never) });
-  expect(fixture.step({ type: "tick", lateMs: 0 })).toEqual([{ type: "ping", peer: 1, sentMs: 0 }]);
+  expect(fixture.step({ type: "tick", lateMs: 0 })).toEqual([
+    { type: "ping", peer: 1, sentAtMs: 0 },
+  ]);
 });
 
 describe("the data port", () => {
-  const disconnected = { lastDataReceivedMs: undefined };
+  const disconnected = { lastDataReceivedAtMs: undefined };
 
   test("is reported while it is silent although heartbeats are answered", () => {
     const fixture = new Fixture();

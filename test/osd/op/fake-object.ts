@@ -5,10 +5,10 @@ import { epoch, type PeerName, peerName, poolId } from "../../../cluster/base/id
 import type { ObjectVersion } from "../../../cluster/message/object-version.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import type { ClassRegistry } from "../../../osd/class/object-class.ts";
+import { OBJECT_CLASSES } from "../../../osd/daemon/object-classes.ts";
 import { type Plan, plan } from "../../../osd/op/plan.ts";
 import type { ObjectStore, OpenObject } from "../../../osd/store/object-store.ts";
 import type { ObjectChange } from "../../../osd/types/object-change.ts";
-import { TEST_CLASSES } from "../class/fixtures/classes.ts";
 
 export interface FakeObject {
   readonly data: Uint8Array;
@@ -75,15 +75,10 @@ export function planFake(
   options: PlanOptions = {},
 ): Promise<Plan> {
   const { payload = new Uint8Array(0), client = CLIENT, wallMs = 0, name } = options;
-  const { classes = TEST_CLASSES, onMethodError = rethrow } = options;
+  const { classes = OBJECT_CLASSES, onMethodError = rethrow } = options;
   const store = { ...fakeStore(object ?? EMPTY_OBJECT), ...options.store };
-  return plan(openFake(object, name), steps, payload, {
-    store,
-    classes,
-    client,
-    wallMs,
-    onMethodError,
-  });
+  const context = { store, classes, client, wallMs, onMethodError };
+  return plan(openFake(object, name), steps, payload, context);
 }
 
 /** A literal implementation of the semantics in object-change.ts. */
@@ -93,7 +88,7 @@ export function applyChange(
   payload: readonly Uint8Array[],
 ): FakeObject | undefined {
   if (!change.exists) return undefined;
-  const old = object === undefined || change.isFresh ? EMPTY_OBJECT : object;
+  const old = object === undefined || change.resetsObject ? EMPTY_OBJECT : object;
   const data = new Uint8Array(change.size);
   data.set(old.data.subarray(0, change.keepBytes));
   const bytes = concatBytes(...payload);

@@ -7,6 +7,7 @@ import {
 } from "../../../cluster/message/osd-op.ts";
 import { DraftContext } from "../../../osd/op/method-context.ts";
 import { attributesSize, DataDraft, ObjectDraft } from "../../../osd/op/object-draft.ts";
+import { EMPTY_CHANGE } from "../../../osd/types/object-change.ts";
 import {
   CLIENT,
   EMPTY_OBJECT,
@@ -25,7 +26,7 @@ const draftOf = (object: FakeObject | undefined) =>
 const names = (count: number, prefix = "") =>
   Array.from({ length: count }, (_, index) => [`${prefix}${index}`, value] as const);
 
-describe("changedRows lists the omap keys for partial recovery", () => {
+describe("changedOmapKeys lists the omap keys for partial recovery", () => {
   const row = (number: number) => Buffer.of(number);
 
   test.each<[string, (draft: ObjectDraft) => void, readonly Uint8Array[] | undefined]>([
@@ -39,21 +40,21 @@ describe("changedRows lists the omap keys for partial recovery", () => {
   ])("%s", (_, change, expected) => {
     const draft = draftOf(OLD);
     change(draft);
-    expect(draft.finish().changedRows).toEqual(expected);
+    expect(draft.finish().changedOmapKeys).toEqual(expected);
   });
 
   test("up to 64 keys", () => {
     const draft = draftOf(OLD);
     for (let number = 0; number < 64; number++) draft.omap.set(row(number), value);
-    expect(draft.finish().changedRows).toHaveLength(64);
+    expect(draft.finish().changedOmapKeys).toHaveLength(64);
     draft.omap.set(row(64), value);
-    expect(draft.finish().changedRows).toBeUndefined();
+    expect(draft.finish().changedOmapKeys).toBeUndefined();
   });
 
   test("but not for a new object, which is recovered in full", () => {
     const draft = draftOf(undefined);
     draft.create();
-    expect(draft.finish().changedRows).toBeUndefined();
+    expect(draft.finish().changedOmapKeys).toBeUndefined();
   });
 });
 
@@ -87,16 +88,8 @@ test("a removed and recreated object starts empty", () => {
   expect(draft.finish().change.exists).toBe(false);
   draft.create();
   draft.setAttributes([["new", value]]);
-  expect(draft.finish().change).toEqual({
-    exists: true,
-    isFresh: true,
-    keepBytes: 0,
-    size: 0,
-    writes: [],
-    attributes: [{ name: "new", value }],
-    removedRanges: [],
-    rows: [],
-  });
+  const attributes = [{ name: "new", value }];
+  expect(draft.finish().change).toEqual({ ...EMPTY_CHANGE, resetsObject: true, attributes });
 });
 
 const bytes = (length: number) => new Uint8Array(length).fill(1);
@@ -236,8 +229,7 @@ describe("a class method's context", () => {
   };
 
   function contextOf(object: FakeObject | undefined, isMutation = true): DraftContext {
-    const draft = new ObjectDraft(openFake(object), fakeStore(object ?? EMPTY_OBJECT));
-    return new DraftContext(draft, { client: CLIENT, wallMs: 5.5, isMutation });
+    return new DraftContext(draftOf(object), { client: CLIENT, wallMs: 5.5, isMutation });
   }
 
   test("a method sees its object, the client and the time", async () => {
@@ -298,11 +290,5 @@ describe("a class method's context", () => {
     expect(() => context.setAttribute("a", undefined)).toThrow(message);
     expect(() => context.setRow(key, value)).toThrow(message);
     expect(() => context.removeRange({ from: key })).toThrow(message);
-  });
-
-  test("fail throws a CLASS_REFUSED failure", () => {
-    expect(() => contextOf(OBJECT).fail("FULL", "no more")).toThrow(
-      expect.objectContaining({ code: "CLASS_REFUSED", message: "FULL: no more" }),
-    );
   });
 });

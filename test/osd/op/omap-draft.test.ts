@@ -4,7 +4,6 @@ import { toHex } from "../../../cluster/base/bytes.ts";
 import { MAX_OMAP_KEY_SIZE, MAX_OMAP_VALUE_SIZE } from "../../../cluster/message/osd-op.ts";
 import {
   addRange,
-  compareEnds,
   findRangeAtOrAfter,
   isEmptyRange,
   isInRanges,
@@ -12,6 +11,7 @@ import {
   OmapDraft,
   type OmapRange,
 } from "../../../osd/op/omap-draft.ts";
+import { compareEnds } from "../../../osd/store/position.ts";
 import { EMPTY_OBJECT, fakeStore, openFake } from "./fake-object.ts";
 
 const key = (number: number) => Buffer.from(String(number).padStart(5, "0"));
@@ -19,9 +19,12 @@ const numberOf = (bytes: Uint8Array) => Number(Buffer.from(bytes).toString());
 const value = Buffer.from("v");
 
 /** Creates a draft of an object with `count` omap entries, and records its store reads. */
-function draftOf(count: number, of: Uint8Array = value): { draft: OmapDraft; calls: string[] } {
+function draftOf(
+  count: number,
+  storedValue: Uint8Array = value,
+): { draft: OmapDraft; calls: string[] } {
   const keys = Array.from({ length: count }, (_, number) => toHex(key(number)));
-  const object = { ...EMPTY_OBJECT, rows: new Map(keys.map((each) => [each, of])) };
+  const object = { ...EMPTY_OBJECT, rows: new Map(keys.map((each) => [each, storedValue])) };
   const { getRows, getRange } = fakeStore(object);
   const calls: string[] = [];
   const store = {
@@ -218,13 +221,6 @@ describe("addRange merges ranges that overlap or touch", () => {
   ])("%j with %s", (ranges, added, expected) => {
     expect(texts(addRange(ranges.map(range), range(added)))).toEqual(expected);
   });
-});
-
-test("an undefined end sorts after every key", () => {
-  expect(compareEnds(undefined, undefined)).toBe(0);
-  expect(compareEnds(undefined, Buffer.from("z"))).toBeGreaterThan(0);
-  expect(compareEnds(Buffer.from("z"), undefined)).toBeLessThan(0);
-  expect(compareEnds(Buffer.from("a"), Buffer.from("b"))).toBeLessThan(0);
 });
 
 test("a range is empty unless its end is after its start", () => {

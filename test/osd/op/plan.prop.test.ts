@@ -110,7 +110,7 @@ function isWrite(each: ObjectStep): each is Extract<ObjectStep, { type: "write" 
 
 function expectChange(
   before: FakeObject | undefined,
-  { change, payload, changedRows }: Extract<Plan, { type: "change" }>,
+  { change, payload, changedOmapKeys }: Extract<Plan, { type: "change" }>,
   after: FakeObject | undefined,
 ): void {
   expect(summarize(applyChange(before, change, payload))).toEqual(summarize(after));
@@ -123,10 +123,10 @@ function expectChange(
     end = offset + length;
   }
   expect(end).toBeLessThanOrEqual(change.size);
-  if (changedRows === undefined || after === undefined) return;
+  if (changedOmapKeys === undefined || after === undefined) return;
   // Apart from the listed omap keys and the xattrs, the object must be unchanged.
   const rows = new Map(before?.rows);
-  for (const each of changedRows.map(toHex)) {
+  for (const each of changedOmapKeys.map(toHex)) {
     const found = after.rows.get(each);
     if (found === undefined) rows.delete(each);
     else rows.set(each, found);

@@ -63,7 +63,10 @@ test("a mutation is a change even if it leaves the object as it was", async () =
     type: "change",
     change: { exists: false },
   });
-  expect(await planFake(EMPTY_OBJECT, [create])).toMatchObject({ type: "change", changedRows: [] });
+  expect(await planFake(EMPTY_OBJECT, [create])).toMatchObject({
+    type: "change",
+    changedOmapKeys: [],
+  });
 });
 
 test("isMutation is true only if a step can modify the object", () => {
@@ -146,10 +149,7 @@ describe("response size limits", () => {
     expect(await run("read", MAX_RESULTS_SIZE + 1)).toMatchObject({ type: "failed" });
     expect(await run("change", MAX_CHANGE_RESULTS_SIZE)).toMatchObject({ type: "change" });
     expect(await run("change", MAX_CHANGE_RESULTS_SIZE + 1)).toMatchObject({
-      failure: {
-        code: "INVALID",
-        detail: "response too large: 65537 bytes (limit 65536)",
-      },
+      failure: { code: "INVALID", detail: "response too large: 65537 bytes (limit 65536)" },
     });
   });
 });

@@ -2,7 +2,11 @@
  * Reference model of the planner: applies steps directly to a plain object and ignores all limits.
  */
 import { concatBytes, equalBytes, fromHex, toHex } from "../../../cluster/base/bytes.ts";
-import { isSameVersion, VERSION_ZERO } from "../../../cluster/message/object-version.ts";
+import {
+  isSameVersion,
+  type ObjectVersion,
+  VERSION_ZERO,
+} from "../../../cluster/message/object-version.ts";
 import type { ObjectStep, OperationFailure, StepResult } from "../../../cluster/message/osd-op.ts";
 import { isMutation } from "../../../osd/op/plan.ts";
 import { type FakeObject, removeRange, VERSION } from "./fake-object.ts";
@@ -37,7 +41,7 @@ export function runModel(
 
 class ObjectModel {
   readonly read: Uint8Array[] = [];
-  readonly #before: FakeObject | undefined;
+  readonly #version: ObjectVersion;
   #payload: Uint8Array;
   object: State | undefined;
 
@@ -45,7 +49,7 @@ class ObjectModel {
 
   constructor(before: FakeObject | undefined, payload: Uint8Array, isChange: boolean) {
     this.#isChange = isChange;
-    this.#before = before;
+    this.#version = before === undefined ? VERSION_ZERO : VERSION;
     this.#payload = payload;
     this.object = before && {
       data: before.data,
@@ -56,14 +60,13 @@ class ObjectModel {
 
   run(step: ObjectStep): StepResult | OperationFailure | undefined {
     const { object } = this;
-    const version = this.#before === undefined ? VERSION_ZERO : VERSION;
     switch (step.type) {
       case "assertExists":
         return object === undefined ? "NOT_FOUND" : undefined;
       case "assertAbsent":
         return object === undefined ? undefined : "EXISTS";
       case "assertVersion":
-        return isSameVersion(version, step.version) ? undefined : "MISMATCH";
+        return isSameVersion(this.#version, step.version) ? undefined : "MISMATCH";
       case "compareAttribute":
         return isSame(object?.attributes.get(step.name), step.value) ? undefined : "MISMATCH";
       case "compareRow":
@@ -104,11 +107,7 @@ class ObjectModel {
         return { type: "data", length: bytes.byteLength };
       }
       case "stat":
-        return {
-          type: "stat",
-          size: object.data.byteLength,
-          version: this.#before === undefined ? VERSION_ZERO : VERSION,
-        };
+        return { type: "stat", size: object.data.byteLength, version: this.#version };
       case "getAttributes":
         return { type: "attributes", attributes: new Map(object.attributes) };
       case "getRows": {

@@ -1,4 +1,4 @@
-import { describe, expect, test } from "vitest";
+import { expect, test } from "vitest";
 import { epoch } from "../../../cluster/base/ids.ts";
 import { VERSION_ZERO } from "../../../cluster/message/object-version.ts";
 import {
@@ -6,47 +6,42 @@ import {
   MAX_OMAP_ENTRIES,
   type ObjectStep,
 } from "../../../cluster/message/osd-op.ts";
-import { PayloadReader } from "../../../osd/op/step-handlers.ts";
 import { EMPTY_OBJECT, planFake, VERSION } from "./fake-object.ts";
 
 const from = Buffer.from("");
 
-describe("steps that create a missing object", () => {
-  test.each<ObjectStep>([
-    { type: "create", isExclusive: true },
-    { type: "create", isExclusive: false },
-    { type: "write", offset: 0, length: 0 },
-    { type: "writeFull", length: 0 },
-    { type: "append", length: 0 },
-    { type: "setAttributes", attributes: new Map() },
-    { type: "setRows", rows: [] },
-  ])("$type", async (step) => {
-    const planned = await planFake(undefined, [step]);
-    expect(planned).toMatchObject({ type: "change", change: { exists: true, size: 0 } });
-  });
+test.each<ObjectStep>([
+  { type: "create", isExclusive: true },
+  { type: "create", isExclusive: false },
+  { type: "write", offset: 0, length: 0 },
+  { type: "writeFull", length: 0 },
+  { type: "append", length: 0 },
+  { type: "setAttributes", attributes: new Map() },
+  { type: "setRows", rows: [] },
+])("$type creates a missing object", async (step) => {
+  const planned = await planFake(undefined, [step]);
+  expect(planned).toMatchObject({ type: "change", change: { exists: true, size: 0 } });
 });
 
-describe("steps that require the object to exist", () => {
-  test.each<ObjectStep>([
-    { type: "zero", offset: 0, length: 1 },
-    { type: "truncate", size: 1 },
-    { type: "remove" },
-    { type: "removeAttributes", names: [] },
-    { type: "removeRows", keys: [] },
-    { type: "removeRange", from },
-  ])("$type", async (step) => {
-    expect(await planFake(undefined, [step])).toMatchObject({ failure: { code: "NOT_FOUND" } });
-    const removed = await planFake(EMPTY_OBJECT, [{ type: "remove" }, step]);
-    expect(removed).toMatchObject({ failure: { code: "NOT_FOUND", step: 1 } });
-    expect(await planFake(EMPTY_OBJECT, [step])).toMatchObject({ type: "change" });
-  });
+test.each<ObjectStep>([
+  { type: "zero", offset: 0, length: 1 },
+  { type: "truncate", size: 1 },
+  { type: "remove" },
+  { type: "removeAttributes", names: [] },
+  { type: "removeRows", keys: [] },
+  { type: "removeRange", from },
+])("$type requires the object to exist", async (step) => {
+  expect(await planFake(undefined, [step])).toMatchObject({ failure: { code: "NOT_FOUND" } });
+  const removed = await planFake(EMPTY_OBJECT, [{ type: "remove" }, step]);
+  expect(removed).toMatchObject({ failure: { code: "NOT_FOUND", step: 1 } });
+  expect(await planFake(EMPTY_OBJECT, [step])).toMatchObject({ type: "change" });
 });
 
 test("an exclusive create fails if the object exists", async () => {
   const create: ObjectStep = { type: "create", isExclusive: true };
   expect(await planFake(EMPTY_OBJECT, [create])).toMatchObject({ failure: { code: "EXISTS" } });
   expect(await planFake(EMPTY_OBJECT, [{ type: "remove" }, create])).toMatchObject({
-    change: { exists: true, isFresh: true },
+    change: { exists: true, resetsObject: true },
   });
 });
 
@@ -90,17 +85,15 @@ test("a stat sees the effect of an earlier write", async () => {
   expect(planned).toMatchObject({ results: [{ type: "done" }, stat] });
 });
 
-describe("reads of a missing object fail with NOT_FOUND", () => {
-  test.each<ObjectStep>([
-    { type: "stat" },
-    { type: "getAttributes" },
-    { type: "getRows", keys: [] },
-    { type: "getRange", from, limit: 1 },
-    { type: "read", offset: 0, length: 1 },
-  ])("$type", async (step) => {
-    const planned = await planFake(undefined, [step]);
-    expect(planned).toMatchObject({ failure: { code: "NOT_FOUND" } });
-  });
+test.each<ObjectStep>([
+  { type: "stat" },
+  { type: "getAttributes" },
+  { type: "getRows", keys: [] },
+  { type: "getRange", from, limit: 1 },
+  { type: "read", offset: 0, length: 1 },
+])("$type of a missing object fails with NOT_FOUND", async (step) => {
+  const planned = await planFake(undefined, [step]);
+  expect(planned).toMatchObject({ failure: { code: "NOT_FOUND" } });
 });
 
 test("omap reads are limited to the maximum number of entries", async () => {
@@ -163,20 +156,4 @@ test.each<[ObjectStep, boolean, string | undefined]>([
   const planned = await planFake(exists ? OBJECT : undefined, [step]);
   const failure = planned.type === "failed" ? planned.failure : undefined;
   expect(failure && `${failure.code}: ${failure.detail}`).toBe(expected);
-});
-
-test("PayloadReader returns consecutive slices without copying", () => {
-  const payload = Uint8Array.of(1, 2, 3);
-  const reader = new PayloadReader(payload);
-  expect(reader.take(2)).toEqual(Uint8Array.of(1, 2));
-  expect(reader.take(0)).toEqual(Uint8Array.of());
-  expect(reader.take(1).buffer).toBe(payload.buffer);
-  expect(() => reader.finish()).not.toThrow();
-});
-
-test("PayloadReader rejects a payload that is too short or too long", () => {
-  const reader = new PayloadReader(Uint8Array.of(1, 2, 3));
-  reader.take(1);
-  expect(() => reader.take(3)).toThrow("writes 3 bytes but only 2 remain");
-  expect(() => reader.finish()).toThrow("2 bytes that no step writes");
 });

@@ -16,17 +16,16 @@ import {
   NO_DETAILS,
   summaryOf,
 } from "../class/bucket-index/index-fixture.ts";
-import { PgCluster, READ, type ThreeOsds } from "./pg-cluster.ts";
+import { APPEND, PgCluster, primaryPg, READ, type ThreeOsds } from "./pg-cluster.ts";
 
-const APPEND = [{ type: "append", length: 1 }] as const;
-const CREATE = [{ type: "create", isExclusive: true }] as const;
+const CREATE_EXCLUSIVE = [{ type: "create", isExclusive: true }] as const;
 
 test("operations on one object execute in order, and each sees the previous ones", async () => {
   const cluster = await PgCluster.start({ osds: 3 });
   const startMs = cluster.scheduler.nowMs;
   const letters = "abcdefghij";
   const all = Array.from(letters, (data, index) =>
-    cluster.operate("a", APPEND, { data, number: index + 1 }),
+    cluster.operate("a", APPEND, { data, sequence: index + 1 }),
   );
   const read = cluster.operate("a", READ);
   await cluster.waitFor(Promise.all(all));
@@ -36,22 +35,22 @@ test("operations on one object execute in order, and each sees the previous ones
 });
 
 describe("a retried request gets its original response and does not execute twice (O4)", () => {
-  const options = { data: "x", client: "client.b", number: 5 };
+  const options = { data: "x", client: "client.b", sequence: 5 };
 
   test("while the first attempt is in flight, and afterwards", async () => {
     const cluster = await PgCluster.start({ osds: 3 });
     const both = [cluster.operate("a", APPEND, options), cluster.operate("a", APPEND, options)];
     const [first, second] = await cluster.waitFor(Promise.all(both));
     expect(second).toEqual(first);
-    expect(await cluster.waitFor(cluster.operate("a", APPEND, options))).toEqual(first);
+    expect(await cluster.execute("a", APPEND, options)).toEqual(first);
     expect(await cluster.get("a")).toBe("x");
   });
 
   test("after the primary fails over", async () => {
     const cluster = await PgCluster.start({ osds: 3 });
-    await cluster.waitFor(cluster.operate("a", APPEND, options));
+    await cluster.execute("a", APPEND, options);
     cluster.stop((cluster.acting as ThreeOsds)[0]);
-    await cluster.waitFor(cluster.operate("a", APPEND, options));
+    await cluster.execute("a", APPEND, options);
     expect(await cluster.get("a")).toBe("x");
   });
 });
@@ -61,14 +60,17 @@ describe("the primary withholds", () => {
     const cluster = await PgCluster.start({ osds: 3 });
     const [first] = cluster.acting as ThreeOsds;
     cluster.shouldDrop = ({ type }) => type === "replicate";
-    void cluster.sendOnce(first, "a", CREATE, { number: 1 });
-    const second = cluster.sendOnce(first, "a", CREATE, { number: 2, client: "client.b" });
+    void cluster.sendOnce(first, "a", CREATE_EXCLUSIVE, { sequence: 1 });
+    const second = cluster.sendOnce(first, "a", CREATE_EXCLUSIVE, {
+      sequence: 2,
+      client: "client.b",
+    });
     await cluster.advance(100);
     cluster.stop(first);
     cluster.shouldDrop = () => false;
     expect(await cluster.waitFor(second)).toBeUndefined();
     // The write was lost, so the exclusive create succeeds.
-    expect((await cluster.waitFor(cluster.operate("a", CREATE))).type).toBe("operated");
+    expect((await cluster.execute("a", CREATE_EXCLUSIVE)).type).toBe("operationResult");
   });
 
   test("read results without a lease (O2)", async () => {
@@ -90,7 +92,7 @@ test("a write that waits for a scrub applies to the repaired object", async () =
   const cluster = await PgCluster.start({ osds: 3 });
   await cluster.put("a", "one,");
   const [first] = cluster.acting as ThreeOsds;
-  const { store } = assertDefined(cluster.osds.get(first), "the primary");
+  const { store } = cluster.osd(first);
   const object = await cluster.waitFor(store.open(cluster.keyOf("a")));
   const lost = { object, change: removalChange(VERSION_ZERO), payload: EMPTY_BYTES };
   await cluster.waitFor(store.commit({ sequencer: "simulated data loss", changes: [lost] }));
@@ -100,11 +102,10 @@ test("a write that waits for a scrub applies to the repaired object", async () =
     isComparing ||= type === "scrub";
     return false;
   };
-  await cluster.waitFor(assertDefined(cluster.primary, "the primary").runCommand("scrub"));
+  await cluster.runCommand("scrub");
   await cluster.until("a scrub", () => isComparing);
-  await cluster.waitFor(cluster.operate("a", [{ type: "append", length: 4 }], { data: "two," }));
-  const copies = cluster.acting.map((osd) => cluster.dataOn(osd, "a"));
-  expect(await Promise.all(copies)).toEqual(Array(3).fill("one,two,"));
+  await cluster.execute("a", [{ type: "append", length: 4 }], { data: "two," });
+  expect(await cluster.copiesOf("a")).toEqual(Array(3).fill("one,two,"));
 });
 
 test("a full OSD accepts only writes that free space", async () => {
@@ -113,30 +114,23 @@ test("a full OSD accepts only writes that free space", async () => {
   const [, second] = cluster.acting as ThreeOsds;
   cluster.setFullness(second, "full");
   await cluster.advance(10);
-  const refused = await cluster.waitFor(cluster.operate("a", APPEND, { data: "x" }));
+  const refused = await cluster.execute("a", APPEND, { data: "x" });
   expect(refused).toMatchObject({ type: "failed", code: "FULL" });
-  expect((await cluster.waitFor(cluster.operate("a", [{ type: "remove" }]))).type).toBe("operated");
+  expect((await cluster.execute("a", [{ type: "remove" }])).type).toBe("operationResult");
 });
 
 test("a full OSD accepts bucket index removals although they write omap entries", async () => {
   const cluster = await PgCluster.start({ osds: 3 });
-  const at = { ...AUTHORIZED, bucket: BUCKET, key: "a" };
-  const operate = (step: ObjectStep) => cluster.waitFor(cluster.operate("index", [step]));
-  const data = inline("1");
-  const put = {
-    ...at,
-    summary: summaryOf("e", 1),
-    details: NO_DETAILS,
-    data,
-    condition: undefined,
-  };
+  const target = { ...AUTHORIZED, bucket: BUCKET, key: "a" };
+  const operate = (step: ObjectStep) => cluster.execute("index", [step]);
+  const put = { ...target, summary: summaryOf("e", 1), details: NO_DETAILS, data: inline("1") };
   await operate(call(indexClass.create, { header: HEADER }));
-  expect((await operate(call(indexClass.put, put))).type).toBe("operated");
+  expect((await operate(call(indexClass.put, put))).type).toBe("operationResult");
   cluster.setFullness((cluster.acting as ThreeOsds)[0], "full");
   await cluster.advance(10);
   expect(await operate(call(indexClass.put, put))).toMatchObject({ code: "FULL" });
-  const remove = { ...at, which: CURRENT, condition: undefined, owner: "alice" };
-  expect((await operate(call(indexClass.remove, remove))).type).toBe("operated");
+  const remove = { ...target, selector: CURRENT, condition: undefined, owner: "alice" };
+  expect((await operate(call(indexClass.remove, remove))).type).toBe("operationResult");
 });
 
 test("a listing does not wait for missing objects beyond its page", async () => {
@@ -164,24 +158,16 @@ test("a listing includes objects that the primary is missing", async () => {
   cluster.stop(first);
   for (const name of ["a", "b", "c"]) await cluster.put(name, "one");
   await cluster.restart(first);
-  await cluster.until(
-    "the original primary",
-    () => cluster.acting[0] === first && cluster.primary?.phase === "active",
-  );
-  const { primary } = cluster;
-  const range = { from: new Uint8Array(0), until: undefined };
-  const page = await cluster.waitFor(
-    primary?.list(range, 2) ?? Promise.reject(new Error("no primary")),
-  );
+  const isBack = () => cluster.acting[0] === first && cluster.primary?.phase === "active";
+  await cluster.until("the original primary", isBack);
+  const { primary } = primaryPg(cluster);
+  const range = { from: EMPTY_BYTES, until: undefined };
+  const page = await cluster.waitFor(primary.list(range, 2));
   const rest = await cluster.waitFor(
-    primary?.list({ ...range, from: page.cursor as Uint8Array }, 2) ??
-      Promise.reject(new Error("no primary")),
+    primary.list({ ...range, from: page.cursor as Uint8Array }, 2),
   );
-  expect([...page.objects, ...rest.objects].map(({ name }) => name).sort()).toEqual([
-    "a",
-    "b",
-    "c",
-  ]);
+  const names = [...page.objects, ...rest.objects].map(({ name }) => name);
+  expect(names.sort()).toEqual(["a", "b", "c"]);
   expect(rest.cursor).toBeUndefined();
 });
 
@@ -191,10 +177,7 @@ test("a write fails if its client is blocklisted while it waits", async () => {
   await cluster.put("a", "one");
   cluster.stop(third);
   await cluster.put("a", "two");
-  cluster.shouldDrop = ({ type }) => type === "push";
-  await cluster.restart(third);
-  await cluster.until("a full acting set", () => cluster.primary?.peers.length === 2);
-  await cluster.advance(50);
+  await cluster.restartWithoutRecovery([third]);
   const write = [{ type: "writeFull", length: 3 }] as const;
   const waiting = cluster.operate("a", write, { client: "client.b", data: "bad" });
   await cluster.advance(50);

@@ -1,4 +1,4 @@
-/** Shorthand constructors for object versions and log entries. */
+/** Shorthand for the object versions, log entries and mappings that PG tests use. */
 import { epoch } from "../../../cluster/base/ids.ts";
 import { type ObjectVersion, VERSION_ZERO } from "../../../cluster/message/object-version.ts";
 
@@ -21,9 +21,9 @@ export function entry(version: string, overrides: Partial<LogEntry> = {}): LogEn
     isRemoval: false,
     request: undefined,
     results: [],
-    rows: undefined,
-    objects: 0,
-    bytes: 0,
+    omapKeys: undefined,
+    objectCountDelta: 0,
+    sizeDelta: 0,
     ...overrides,
   };
 }
@@ -34,3 +34,7 @@ export function hashOf(object: string): number {
   for (const char of object) hash = Math.imul(hash ^ char.charCodeAt(0), 0x0100_0193) >>> 0;
   return hash;
 }
+
+const NO_OSDS = { osds: [], primary: undefined };
+/** A mapping for intervals whose members do not matter. */
+export const MAPPING = { up: NO_OSDS, acting: NO_OSDS, size: 3, minSize: 2, pgNum: 1, upFrom: [] };

@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { epoch } from "../../../cluster/base/ids.ts";
 import { messageSize } from "../../../cluster/net/transport.ts";
-import { osdRegistry } from "../../../osd/message/peer-messages.ts";
+import { type OsdMessageOf, osdRegistry } from "../../../osd/message/peer-messages.ts";
 import { scan } from "../../../osd/pg/backend/chunk.ts";
 import { PgWriter } from "../../../osd/pg/backend/pg-writer.ts";
 import {
@@ -21,6 +21,15 @@ import { POOL, putObject } from "./stored-objects.ts";
 const PG = { pool: POOL, seed: 0 };
 const HEADER = { sender: { nonce: 1, epoch: epoch(1) }, pg: PG, since: epoch(1) };
 
+const PULL: OsdMessageOf<"pull"> = {
+  type: "pull",
+  ...HEADER,
+  object: "o",
+  hash: hashOf("o"),
+  need: v("1'5"),
+  omapKeys: [],
+};
+
 async function createContext() {
   const store = await createMemoryObjectStore();
   const local = new LocalPg(PG);
@@ -32,11 +41,15 @@ describe("a log request", () => {
   test("returns the entries after the given version, in pages that fit in a message", async () => {
     const context = await createContext();
     const results = [{ type: "output" as const, output: new Uint8Array(60_000) }];
-    const requestId = (number: number) => ({ client: "client.a", number, unanswered: 0 });
+    const requestId = (number: number) => ({
+      client: "client.a",
+      sequence: number,
+      oldestInFlight: 0,
+    });
     for (let number = 1; number <= 200; number++) {
       context.local.append(entry(`1'${number}`, { results, request: requestId(number) }), 0);
     }
-    context.local.trimTo(100, { nowMs: 0 });
+    context.local.trimTo(100, 0);
     const entries: LogEntry[] = [];
     for (let after = v("1'150"); ; ) {
       const response = await readLogPage(context, { type: "queryLog", ...HEADER, after });
@@ -46,7 +59,7 @@ describe("a log request", () => {
       if (response.end === undefined) after = (entries.at(-1) as LogEntry).version;
       else {
         // If the duplicates do not fit, the newest are kept.
-        expect(response.end.duplicates.at(-1)?.request.number).toBe(100);
+        expect(response.end.duplicates.at(-1)?.request.sequence).toBe(100);
         break;
       }
     }
@@ -58,7 +71,7 @@ describe("a log request", () => {
   test("returns the entire log if the given version is before its tail", async () => {
     const context = await createContext();
     for (let number = 1; number <= 200; number++) context.local.append(entry(`1'${number}`), 0);
-    context.local.trimTo(100, { nowMs: 0 });
+    context.local.trimTo(100, 0);
     const response = await readLogPage(context, { type: "queryLog", ...HEADER, after: v("1'7") });
     expect([response.base, response.entries.length]).toEqual([v("1'100"), 100]);
   });
@@ -66,17 +79,16 @@ describe("a log request", () => {
 
 test("the missing set is returned in full, in pages that fit in a message", async () => {
   const context = await createContext();
-  const rows = Array.from({ length: 64 }, (_, index) => utf8(`${1000 + index}`.padEnd(1_000, "x")));
+  const omapKeys = Array.from({ length: 64 }, (_, index) =>
+    utf8(`${1000 + index}`.padEnd(1_000, "x")),
+  );
   const names = Array.from({ length: 300 }, (_, index) => `o${index}`);
   for (const object of names)
-    context.local.addMissing(entry("1'5", { object, prior: v("1'1"), rows }));
+    context.local.addMissing(entry("1'5", { object, prior: v("1'1"), omapKeys }));
   const received: string[] = [];
   for (let isLast = false; !isLast; ) {
-    const response = readMissingPage(context, {
-      type: "queryMissing",
-      ...HEADER,
-      after: received.at(-1) ?? "",
-    });
+    const after = received.at(-1) ?? "";
+    const response = readMissingPage(context, { type: "queryMissing", ...HEADER, after });
     messageSize(osdRegistry, { message: response });
     received.push(...response.objects.map(({ object }) => object));
     isLast = response.isLast;
@@ -87,30 +99,13 @@ test("the missing set is returned in full, in pages that fit in a message", asyn
 test("a pull returns the requested version or nothing", async () => {
   const context = await createContext();
   await putObject(context.store, "o", { rows: { a: "1", b: "2" }, version: v("1'5") });
-  const pull = {
-    type: "pull" as const,
-    ...HEADER,
-    hash: hashOf("o"),
-    have: undefined,
-    rows: [],
-    cursor: undefined,
-  };
-  const full = await readRecoveryChunk(context, { ...pull, object: "o", need: v("1'5") });
-  expect(full?.piece.change.rows).toHaveLength(2);
-  const some = { have: v("1'4"), rows: [utf8("b")] };
-  const partial = await readRecoveryChunk(context, {
-    ...pull,
-    object: "o",
-    need: v("1'5"),
-    ...some,
-  });
-  expect(partial?.piece.change.rows).toHaveLength(1);
-  expect(
-    await readRecoveryChunk(context, { ...pull, object: "o", need: v("1'4") }),
-  ).toBeUndefined();
-  expect(
-    await readRecoveryChunk(context, { ...pull, object: "p", need: v("1'5") }),
-  ).toBeUndefined();
+  const pull = (overrides: Partial<OsdMessageOf<"pull">>) =>
+    readRecoveryChunk(context, { ...PULL, ...overrides });
+  expect((await pull({}))?.chunk.change.rows).toHaveLength(2);
+  const partial = await pull({ have: v("1'4"), omapKeys: [utf8("b")] });
+  expect(partial?.chunk.change.rows).toHaveLength(1);
+  expect(await pull({ need: v("1'4") })).toBeUndefined();
+  expect(await pull({ object: "p" })).toBeUndefined();
 });
 
 test("a scan reports the end of the range that it covered", async () => {
@@ -128,19 +123,7 @@ test("a scan reports the end of the range that it covered", async () => {
 
 test("an OSD without the PG responds to info, pull and scan requests", () => {
   const from = new Uint8Array(0);
-  const request = {
-    ...HEADER,
-    object: "o",
-    hash: 1,
-    need: v("1'1"),
-    have: undefined,
-    rows: [],
-    cursor: undefined,
-  };
-  expect(respondWithoutPg({ type: "pull", ...request })).toEqual({
-    type: "pulled",
-    piece: undefined,
-  });
+  expect(respondWithoutPg(PULL)).toEqual({ type: "pulled", chunk: undefined });
   expect(respondWithoutPg({ type: "scan", ...HEADER, from, until: from })).toMatchObject({
     objects: [],
     until: from,

@@ -24,10 +24,11 @@ import type { PgId } from "../../../cluster/map/pg-id.ts";
 import { formatPgState } from "../../../cluster/map/pg-state.ts";
 import { pgTable, updatePgTable } from "../../../cluster/map/pg-table.ts";
 import { objectHashOf, pgOfHash } from "../../../cluster/map/pool.ts";
-import type { ObjectStep, Operate } from "../../../cluster/message/osd-op.ts";
+import type { ObjectStep, Operate, PgCommand } from "../../../cluster/message/osd-op.ts";
 import type { PgStat } from "../../../cluster/message/osd-report.ts";
 import { buildPgStat, type PrimaryPg } from "../../../osd/daemon/pg-status.ts";
 import type { OsdMessage } from "../../../osd/message/peer-messages.ts";
+import type { Pg } from "../../../osd/pg/pg.ts";
 import type { Primary } from "../../../osd/pg/primary.ts";
 import { objectKey } from "../../../osd/store/meta-keys.ts";
 import type { ObjectKey } from "../../../osd/store/object-store.ts";
@@ -46,6 +47,8 @@ const REQUEST_TIMEOUT_MS = 5_000;
 export type TwoOsds = [OsdId, OsdId];
 export type ThreeOsds = [OsdId, OsdId, OsdId];
 
+export const CREATE = [{ type: "create", isExclusive: false }] as const;
+export const APPEND = [{ type: "append", length: 1 }] as const;
 export const READ = [{ type: "read", offset: 0, length: 99 }] as const;
 
 export type OperationResponse = OsdMessage & { readonly text: string };
@@ -61,7 +64,7 @@ export interface PgClusterOptions {
 export interface RequestOptions {
   readonly data?: string;
   readonly client?: string;
-  readonly number?: number;
+  readonly sequence?: number;
 }
 
 interface RestartOptions extends Partial<Pick<OsdInfo, "nonce" | "upFrom">> {
@@ -75,7 +78,7 @@ export class PgCluster implements OsdEnvironment {
   /** The running OSDs. */
   readonly osds = new Map<OsdId, PgOsd>();
   readonly disks = new Map<OsdId, FakeDisk>();
-  readonly #records: { readonly map: OsdMap; readonly record: EpochRecord | undefined }[] = [];
+  readonly #records: PublishedMap[] = [];
   /** Called for every message. Returning true drops it. */
   shouldDrop: (message: OsdMessage, from: PeerName, to: OsdId) => boolean = () => false;
   admit: () => Promise<void> = () => Promise.resolve();
@@ -110,7 +113,7 @@ export class PgCluster implements OsdEnvironment {
   }
 
   get map(): OsdMap {
-    return (this.#records.at(-1) as { map: OsdMap }).map;
+    return (this.#records.at(-1) as PublishedMap).map;
   }
 
   get pg(): PgId {
@@ -124,21 +127,23 @@ export class PgCluster implements OsdEnvironment {
 
   get primary(): Primary | undefined {
     const { primary } = placementOf(this.map).pgToActing(this.pg);
-    return primary === undefined ? undefined : this.osds.get(primary)?.pgs.get(this.pg)?.primary;
+    return primary === undefined ? undefined : this.pgOn(primary)?.primary;
+  }
+
+  /** Returns a running OSD. */
+  osd(id: OsdId): PgOsd {
+    return assertDefined(this.osds.get(id), "a running OSD");
+  }
+
+  /** The first PG as stored on one OSD. */
+  pgOn(id: OsdId): Pg | undefined {
+    return this.osds.get(id)?.pgs.get(this.pg);
   }
 
   publish(edit: (map: OsdMap) => OsdMap): void {
-    const edited = diffMaps(this.map, edit(this.map));
-    if (edited === undefined) return;
-    const { map, changes } = edited;
-    const metadata = { wallMs: 0, controller: "", causes: [], requests: [] };
-    const record = {
-      ...metadata,
-      epoch: map.epoch,
-      rows: toIncremental(changes),
-      digest: map.digest,
-    };
-    this.#records.push({ map, record });
+    const published = publishEpoch(this.map, edit(this.map));
+    if (published === undefined) return;
+    this.#records.push(published);
     for (const osd of this.osds.values()) this.#deliverMaps(osd);
   }
 
@@ -186,7 +191,7 @@ export class PgCluster implements OsdEnvironment {
 
   /** Marks the running incarnation up. */
   markUp(id: OsdId, overrides: Partial<OsdInfo> = {}): void {
-    const { nonce } = assertDefined(this.osds.get(id), "a running OSD").peers.sender;
+    const { nonce } = this.osd(id).peers.sender;
     const booted = { up: true, upFrom: nextEpoch(this.map), nonce, ...overrides };
     this.publish((map) => withOsd(map, id, booted));
   }
@@ -202,6 +207,17 @@ export class PgCluster implements OsdEnvironment {
     this.markUp(id, { ...overrides, ...(isEmpty && { born: nextEpoch(this.map) }) });
   }
 
+  /** Restarts OSDs and waits until they rejoin, but drops pushes so that they stay stale. */
+  async restartWithoutRecovery(ids: readonly OsdId[]): Promise<void> {
+    this.shouldDrop = ({ type }) => type === "push";
+    for (const id of ids) await this.restart(id);
+    await this.until(
+      "a full acting set",
+      () => this.primary?.peers.length === this.acting.length - 1,
+    );
+    await this.advance(50);
+  }
+
   isolate(id: OsdId): void {
     this.#isolated.add(id);
   }
@@ -212,11 +228,15 @@ export class PgCluster implements OsdEnvironment {
     if (osd !== undefined) this.#deliverMaps(osd);
   }
 
-  setWeight(id: OsdId, weight: number): void {
+  /** Sets the reweight of one OSD, or of several in the same epoch. */
+  setWeight(ids: OsdId | readonly OsdId[], weight: number): void {
     this.publish((map) => {
-      const share = map.reweights.get(id);
-      if (share === undefined) return map;
-      return { ...map, reweights: new Map(map.reweights).set(id, { ...share, weight }) };
+      const reweights = new Map(map.reweights);
+      for (const id of [ids].flat()) {
+        const reweight = reweights.get(id);
+        if (reweight !== undefined) reweights.set(id, { ...reweight, weight });
+      }
+      return { ...map, reweights };
     });
   }
 
@@ -255,6 +275,25 @@ export class PgCluster implements OsdEnvironment {
     await this.until("clean PGs", () => this.isClean);
   }
 
+  async untilUnfound(count: number): Promise<void> {
+    await this.until(`${count} unfound objects`, () => this.primary?.unfoundCount === count);
+  }
+
+  /** Resolves after a span of virtual time, without advancing it. */
+  sleep(durationMs: number): Promise<void> {
+    return new Promise((resolve) => this.scheduler.after(durationMs, resolve));
+  }
+
+  /** Runs an operator command on the first PG. */
+  runCommand(command: PgCommand): Promise<string> {
+    return this.waitFor(assertDefined(this.primary, "the primary").runCommand(command));
+  }
+
+  /** Starts an operation and advances virtual time until it has its final response. */
+  execute(...request: Parameters<PgCluster["operate"]>): Promise<OperationResponse> {
+    return this.waitFor(this.operate(...request));
+  }
+
   /** Behaves like a client: retries with the newest map until it gets a final response. */
   async operate(
     object: string,
@@ -262,14 +301,14 @@ export class PgCluster implements OsdEnvironment {
     options: RequestOptions = {},
   ): Promise<OperationResponse> {
     this.#lastRequestNumber += 1;
-    const { number = this.#lastRequestNumber } = options;
+    const { sequence = this.#lastRequestNumber } = options;
     for (;;) {
       const { primary } = placementOf(this.map).pgToActing(this.pgOf(object));
       const pending =
-        primary !== undefined && this.sendOnce(primary, object, steps, { ...options, number });
+        primary !== undefined && this.sendOnce(primary, object, steps, { ...options, sequence });
       const response = await pending;
       if (response && response.type !== "retarget") return response;
-      await new Promise<void>((resolve) => this.scheduler.after(20, resolve));
+      await this.sleep(20);
     }
   }
 
@@ -278,10 +317,16 @@ export class PgCluster implements OsdEnvironment {
     osd: OsdId,
     object: string,
     steps: readonly ObjectStep[],
-    { data = "", client = "client.a", number = 0 }: RequestOptions = {},
+    { data = "", client = "client.a", sequence = 0 }: RequestOptions = {},
   ): Promise<OperationResponse | undefined> {
     const osdEpoch = this.osds.get(osd)?.map.epoch ?? this.map.epoch;
-    const header = { pg: this.pgOf(object), epoch: osdEpoch, object, number, unanswered: number };
+    const header = {
+      pg: this.pgOf(object),
+      epoch: osdEpoch,
+      object,
+      sequence,
+      oldestInFlight: sequence,
+    };
     const message: Operate = { type: "operate", ...header, steps };
     const request = { message, payload: Buffer.from(data) };
     const response = await this.request(peerName(client), osd, request, REQUEST_TIMEOUT_MS);
@@ -300,7 +345,7 @@ export class PgCluster implements OsdEnvironment {
 
   /** Reads the object directly from one OSD's store. Returns undefined if it is absent. */
   async dataOn(id: OsdId, object: string): Promise<string | undefined> {
-    const { store } = assertDefined(this.osds.get(id), "a running OSD");
+    const { store } = this.osd(id);
     const opened = await this.waitFor(store.open(this.keyOf(object)));
     const data = await this.waitFor(store.read(opened, 0, 1 << 24));
     const exists = opened.head !== undefined;
@@ -308,9 +353,14 @@ export class PgCluster implements OsdEnvironment {
     return exists ? Buffer.from(data).toString() : undefined;
   }
 
+  /** Reads the object directly from several OSDs, by default the acting set. */
+  copiesOf(object: string, ids = this.acting): Promise<(string | undefined)[]> {
+    return Promise.all(ids.map((id) => this.dataOn(id, object)));
+  }
+
   /** Flushes the OSD's journal to its key-value stores. Listing objects forces that flush. */
   async flushJournal(id: OsdId): Promise<void> {
-    const { store } = assertDefined(this.osds.get(id), "a running OSD");
+    const { store } = this.osd(id);
     await this.waitFor(store.list({ pool: this.pg.pool, limit: 1 }));
   }
 
@@ -338,26 +388,32 @@ export class PgCluster implements OsdEnvironment {
 
   async put(object: string, data: string, options: RequestOptions = {}): Promise<void> {
     const step = { type: "writeFull", length: data.length } as const;
-    const response = await this.waitFor(this.operate(object, [step], { ...options, data }));
-    expect(response.type).toBe("operated");
+    const response = await this.execute(object, [step], { ...options, data });
+    expect(response.type).toBe("operationResult");
+  }
+
+  /** Writes the same data to many objects concurrently. */
+  async putAll(objects: readonly string[], data: string): Promise<void> {
+    const steps = [{ type: "writeFull", length: data.length }] as const;
+    await this.waitFor(Promise.all(objects.map((object) => this.operate(object, steps, { data }))));
   }
 
   /** Writes until all current entries have been trimmed from the first PG's log. */
   async overflowLog(): Promise<void> {
-    const primaryPg = this.osds.get(this.acting[0] as OsdId)?.pgs.get(this.pg);
+    const primaryPg = this.pgOn(this.acting[0] as OsdId);
     const { log } = assertDefined(primaryPg, "the primary's PG").local;
     const { number } = log.head;
-    const append = [{ type: "append", length: 1 }] as const;
+
     while (log.tail.number <= number) {
       const options = { client: "client.busy", data: "x" };
-      const writes = Array.from({ length: 50 }, () => this.operate("busy", append, options));
+      const writes = Array.from({ length: 50 }, () => this.operate("busy", APPEND, options));
       await this.waitFor(Promise.all(writes));
     }
   }
 
   async get(object: string): Promise<string> {
     const step = { type: "read", offset: 0, length: 1 << 20 } as const;
-    const response = await this.waitFor(this.operate(object, [step]));
+    const response = await this.execute(object, [step]);
     return response.type === "failed" ? response.code : response.text;
   }
 
@@ -464,6 +520,21 @@ export class PgCluster implements OsdEnvironment {
   }
 }
 
+export interface PublishedMap {
+  readonly map: OsdMap;
+  readonly record: EpochRecord | undefined;
+}
+
+/** Turns an edited map into the next epoch. Returns undefined if nothing has changed. */
+export function publishEpoch(before: OsdMap, edited: OsdMap): PublishedMap | undefined {
+  const diff = diffMaps(before, edited);
+  if (diff === undefined) return undefined;
+  const { map, changes } = diff;
+  const metadata = { wallMs: 0, controller: "", causes: [], requests: [] };
+  const rows = toIncremental(changes);
+  return { map, record: { ...metadata, epoch: map.epoch, digest: map.digest, rows } };
+}
+
 function withOsd(map: OsdMap, id: OsdId, overrides: Partial<OsdInfo>): OsdMap {
   const info = map.osds.get(id);
   return info === undefined
@@ -473,7 +544,7 @@ function withOsd(map: OsdMap, id: OsdId, overrides: Partial<OsdInfo>): OsdMap {
 
 export function primaryPg(cluster: PgCluster): PrimaryPg {
   const osd = assertDefined(cluster.acting[0], "a non-empty acting set");
-  const { local, primary } = assertDefined(cluster.osds.get(osd)?.pgs.get(cluster.pg), "the PG");
+  const { local, primary } = assertDefined(cluster.pgOn(osd), "the PG");
   return { local, primary: assertDefined(primary, "the primary"), isCreating: false };
 }
 

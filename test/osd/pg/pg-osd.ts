@@ -25,6 +25,7 @@ import { osdConfig } from "../../../osd/config/osd-config.ts";
 import { Dispatcher } from "../../../osd/daemon/dispatcher.ts";
 import { LEASE_MS, LeaseTable } from "../../../osd/daemon/leases.ts";
 import { loadMap } from "../../../osd/daemon/map-store.ts";
+import { OBJECT_CLASSES } from "../../../osd/daemon/object-classes.ts";
 import { OsdActivity } from "../../../osd/daemon/osd-activity.ts";
 import { MapTracker, PeerClient } from "../../../osd/daemon/peer-client.ts";
 import { PgRegistry } from "../../../osd/daemon/pg-registry.ts";
@@ -37,7 +38,6 @@ import { Reservations } from "../../../osd/scheduler/reservations.ts";
 import { type KvObjectStore, openObjectStore } from "../../../osd/store/kv-object-store.ts";
 import { Incarnation } from "../../sim/engine/incarnation.ts";
 import type { Scheduler } from "../../sim/engine/scheduler.ts";
-import { TEST_CLASSES } from "../class/fixtures/classes.ts";
 import { rethrow } from "../op/fake-object.ts";
 import { storedJournalFile } from "../store/stored-journal-file.ts";
 
@@ -80,10 +80,10 @@ class SlowStore extends MemoryStore {
   }
 
   override batch(writes: readonly Write[]): Promise<void> {
-    const process = this.#generation;
+    const generation = this.#generation;
     return new Promise((resolve) => {
       this.#scheduler.after(SYNC_MS, () => {
-        if (process === this.#generation) void super.batch(writes).then(resolve);
+        if (generation === this.#generation) void super.batch(writes).then(resolve);
       });
     });
   }
@@ -96,9 +96,7 @@ class SlowStore extends MemoryStore {
 /** The network and controller, as seen by a PgOsd. */
 export interface OsdEnvironment {
   readonly scheduler: Scheduler;
-  readonly options: {
-    readonly logEntries?: number;
-  };
+  readonly options: { readonly logEntries?: number };
   /** Resolves when the scheduler admits background work (recovery, backfill or scrub). */
   admit(): Promise<void>;
   send(from: PeerName, to: OsdId, request: WireMessage): void;
@@ -230,12 +228,12 @@ export class PgOsd {
   }
 
   #renewLeases(members: readonly OsdId[]): void {
-    const requestedMs = this.incarnation.nowMs();
+    const requestedAtMs = this.incarnation.nowMs();
     const request = { type: "lease", sender: this.peers.sender } as const;
     for (const osd of members) {
       if (osd === this.id) continue;
       void this.peers.callOnce(osd, request, "leased", LEASE_MS / 2).then((response) => {
-        if (response !== undefined) this.leases.recordLease(osd, requestedMs, response);
+        if (response !== undefined) this.leases.recordLease(osd, requestedAtMs, response);
       });
     }
   }
@@ -256,7 +254,7 @@ export class PgOsd {
         const aborted = new Promise<undefined>((resolve) => {
           signal?.addEventListener("abort", () => resolve(undefined), { once: true });
         });
-        const response = await this.incarnation.gate(Promise.race([pending, aborted]));
+        const response = await this.incarnation.bindPromise(Promise.race([pending, aborted]));
         if (response === undefined) throw new ClusterError("TIMEOUT", "request timed out");
         return { from: peer, ...response };
       },
@@ -268,7 +266,8 @@ export class PgOsd {
     const { id: self } = this;
     const { cluster } = this.#options;
     const [maps, peers, store] = [this.#maps, this.peers, this.store];
-    const classes = TEST_CLASSES;
+    const classes = OBJECT_CLASSES;
+    const planContext = { store, classes, wallMs: 0, onMethodError: rethrow };
     const { logEntries = 1_000 } = cluster.options;
     const settings = {
       ...loadConfig(osdConfig, {}).values,
@@ -284,13 +283,7 @@ export class PgOsd {
       settings,
       planner: {
         plan: (object, steps, payload, client) =>
-          plan(object, steps, payload, {
-            store,
-            classes,
-            client,
-            wallMs: 0,
-            onMethodError: rethrow,
-          }),
+          plan(object, steps, payload, { ...planContext, client }),
         isMutation: (steps) => isMutation(steps, classes),
       },
       get map() {

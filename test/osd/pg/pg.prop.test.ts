@@ -38,7 +38,7 @@ class Client {
   async run(): Promise<void> {
     for (let number = 1; !this.isStopped; number++) {
       const object = randomPick(this.#prng, OBJECTS);
-      const options = { client: `client.${this.#name}`, number };
+      const options = { client: `client.${this.#name}`, sequence: number };
       const known = this.acknowledged.get(object) as string[];
       if (randomChance(this.#prng, 0.3)) await this.#read(object, [...known], options);
       else {
@@ -46,7 +46,7 @@ class Client {
         this.tried.add(data);
         const append = [{ type: "append", length: data.length }] as const;
         const { type } = await this.#cluster.operate(object, append, { ...options, data });
-        if (type === "operated") known.push(data);
+        if (type === "operationResult") known.push(data);
       }
     }
   }
@@ -54,7 +54,7 @@ class Client {
   async #read(
     object: string,
     known: readonly string[],
-    options: { client: string; number: number },
+    options: { client: string; sequence: number },
   ): Promise<void> {
     const read = [{ type: "read", offset: 0, length: 1 << 20 }] as const;
     const response = await this.#cluster.operate(object, read, options);
@@ -127,7 +127,7 @@ test.each(Array.from({ length: SEEDS }, (_, seed) => seed + 1))(
         expect(missingIn(parts, acknowledged.get(object) ?? [])).toEqual([]);
       }
       const { osds } = placementOf(cluster.map).pgToActing(cluster.pgOf(object));
-      const copies = await Promise.all(osds.map((osd) => cluster.dataOn(osd as OsdId, object)));
+      const copies = await cluster.copiesOf(object, osds as OsdId[]);
       expect(new Set(copies).size).toBe(1);
     }
   },

@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import { WEIGHT_ONE } from "../../../crush/map/weight.ts";
 import { ALL_PG_KEYS } from "../../../osd/pg/state/pg-keys.ts";
-import { PgCluster, type TwoOsds } from "./pg-cluster.ts";
+import { CREATE, PgCluster, type ThreeOsds, type TwoOsds } from "./pg-cluster.ts";
 
 describe("an OSD with a gap in its map history (C7)", () => {
   /** The PG moves while one OSD is down, and the maps of that period are then trimmed. */
@@ -47,10 +47,7 @@ describe("an OSD with a gap in its map history (C7)", () => {
   test("removes a PG that no longer maps to it", async () => {
     const { cluster, stale } = await withMapGap();
     await cluster.restart(stale);
-    await cluster.until(
-      "the PG's removal",
-      () => cluster.osds.get(stale)?.pgs.get(cluster.pg) === undefined,
-    );
+    await cluster.until("the PG's removal", () => cluster.pgOn(stale) === undefined);
     expect(await cluster.dataOn(stale, "a")).toBeUndefined();
   });
 });
@@ -69,8 +66,7 @@ test("startInterval is idempotent", async () => {
 const NAMES = Array.from({ length: 100 }, (_, index) => `o${index}`);
 
 async function countRemaining(cluster: PgCluster, id: OsdId): Promise<number> {
-  const store = cluster.osds.get(id)?.store;
-  if (store === undefined) throw new Error("the OSD is not running");
+  const { store } = cluster.osd(id);
   const objects = await store.list({ pool: cluster.pg.pool, limit: 1_000 });
   let count = objects.length;
   for await (const _ of store.scanRows(ALL_PG_KEYS)) count += 1;
@@ -79,11 +75,7 @@ async function countRemaining(cluster: PgCluster, id: OsdId): Promise<number> {
 
 test("deleting a pool removes all its data, even on an OSD that restarts midway", async () => {
   const cluster = await PgCluster.start({ osds: 3, pgNum: 4 });
-  await cluster.waitFor(
-    Promise.all(
-      NAMES.map((name) => cluster.operate(name, [{ type: "create", isExclusive: true }])),
-    ),
-  );
+  await cluster.waitFor(Promise.all(NAMES.map((name) => cluster.operate(name, CREATE))));
   const [first] = [...cluster.osds.keys()] as [OsdId];
   const { pool } = cluster.pg;
   cluster.publish((map) => {
@@ -123,7 +115,7 @@ test.each([1, 2, 3, 4, 5])(
     await cluster.advance(50);
     cluster.markUp(second);
     await cluster.untilClean();
-    const isPgRemoved = () => cluster.osds.get(stray)?.pgs.get(cluster.pg) === undefined;
+    const isPgRemoved = () => cluster.pgOn(stray) === undefined;
     await cluster.until("the stray's removal to finish", isPgRemoved);
     expect(await cluster.waitFor(countRemaining(cluster, stray))).toBe(0);
   },
@@ -132,7 +124,7 @@ test.each([1, 2, 3, 4, 5])(
 test("a PG with an undersized up set keeps its acting members and stops changing the map", async () => {
   const cluster = await PgCluster.start({ osds: 3 });
   await cluster.put("a", "one");
-  const [, , last] = cluster.acting as [OsdId, OsdId, OsdId];
+  const [, , last] = cluster.acting as ThreeOsds;
   cluster.setWeight(last, 0);
   await cluster.advance(100);
   await cluster.untilClean();
@@ -147,20 +139,20 @@ test("a PG with an undersized up set keeps its acting members and stops changing
 
 test("a PG below min_size blocks writes until enough OSDs return", async () => {
   const cluster = await PgCluster.start({ osds: 3 });
-  const [first, second, third] = cluster.acting as [OsdId, OsdId, OsdId];
+  const [first, second, third] = cluster.acting as ThreeOsds;
   cluster.stop(second);
   cluster.stop(third);
   await cluster.until("a peered PG", () => cluster.primary?.phase === "peered");
-  const writing = cluster.operate("a", [{ type: "create", isExclusive: false }]);
+  const writing = cluster.operate("a", CREATE);
   await cluster.advance(3_000);
   // The interval must not count as started, because its only OSD may never return.
-  expect(
-    cluster.osds.get(first)?.pgs.get(cluster.pg)?.local.info.history.lastIntervalStarted,
-  ).toBeLessThan(cluster.map.epoch - 1);
+  expect(cluster.pgOn(first)?.local.info.history.lastIntervalStarted).toBeLessThan(
+    cluster.map.epoch - 1,
+  );
   cluster.stop(first);
   await cluster.restart(second);
   await cluster.restart(third);
-  expect((await cluster.waitFor(writing)).type).toBe("operated");
+  expect((await cluster.waitFor(writing)).type).toBe("operationResult");
 });
 
 test("a PG becomes clean on other OSDs after one is marked out", async () => {
@@ -172,16 +164,14 @@ test("a PG becomes clean on other OSDs after one is marked out", async () => {
   await cluster.untilClean();
   const rest = [...cluster.osds.keys()];
   for (const object of ["a", "b", "c", "d"]) {
-    expect(await Promise.all(rest.map((osd) => cluster.dataOn(osd, object)))).toEqual(
-      rest.map(() => object),
-    );
+    expect(await cluster.copiesOf(object, rest)).toEqual(rest.map(() => object));
   }
 });
 
 test("norebalance pauses backfill unless the PG is degraded", async () => {
   const cluster = await PgCluster.start({ osds: 4 });
   await cluster.put("a", "one");
-  const acting = cluster.acting as [OsdId, OsdId, OsdId];
+  const acting = cluster.acting as ThreeOsds;
   const [, , last] = acting;
   const spare = [...cluster.osds.keys()].find((osd) => !acting.includes(osd)) as OsdId;
   cluster.publish((map) => ({ ...map, flags: new Set(map.flags).add("norebalance") }));
@@ -192,4 +182,50 @@ test("norebalance pauses backfill unless the PG is degraded", async () => {
   cluster.stop(last);
   await cluster.untilClean();
   expect(await cluster.dataOn(spare, "a")).toBe("one");
+});
+
+test("a restarted OSD reconstructs every interval that it missed", async () => {
+  const cluster = await PgCluster.start({ osds: 4, minSize: 1 });
+  const [first, second, third] = cluster.acting as ThreeOsds;
+  cluster.stop(third);
+  await cluster.put("a", "one");
+  cluster.stop(second);
+  await cluster.put("a", "two");
+  await cluster.restart(second);
+  await cluster.put("a", "three");
+  const known = cluster.pgOn(first)?.local.info.pastIntervals ?? [];
+  expect(known.length).toBeGreaterThanOrEqual(3);
+  cluster.shouldDrop = ({ type }) => type === "activate";
+  await cluster.restart(third);
+  await cluster.advance(100);
+  const found = cluster.pgOn(third)?.local.info.pastIntervals ?? [];
+  expect(found.map(({ acting }) => acting)).toEqual(
+    expect.arrayContaining(known.map(({ acting }) => acting)),
+  );
+});
+
+describe("a PG that its primary does not have", () => {
+  test("is recovered from a stray OSD and never created empty (C7)", async () => {
+    const cluster = await PgCluster.start({ osds: 4, size: 2, minSize: 1 });
+    await cluster.put("a", "one");
+    const [first, second] = cluster.acting as ThreeOsds;
+    cluster.stop(first);
+    cluster.stop(second);
+    for (const osd of [first, second]) cluster.setWeight(osd, 0);
+    await cluster.advance(5_000);
+    expect(cluster.acting).toHaveLength(2);
+    expect(cluster.primary).toBeUndefined();
+    await cluster.restart(first);
+    expect(await cluster.get("a")).toBe("one");
+    await cluster.untilClean();
+    expect(cluster.acting).not.toContain(first);
+  });
+
+  test("is created on all its OSDs while the map lists it as creating", async () => {
+    const cluster = await PgCluster.start({ osds: 4, pgNum: 16 });
+    const names = Array.from({ length: 32 }, (_, index) => `o${index}`);
+    for (const name of names) await cluster.put(name, name);
+    const counts = [...cluster.osds.values()].map(({ pgs }) => [...pgs].length);
+    expect(counts.reduce((sum, count) => sum + count)).toBe(48);
+  });
 });

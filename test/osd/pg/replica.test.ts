@@ -2,9 +2,7 @@ import { describe, expect, test, vi } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import type { OsdMessage } from "../../../osd/message/peer-messages.ts";
-import { PgCluster, type ThreeOsds } from "./pg-cluster.ts";
-
-const APPEND = [{ type: "append", length: 1 }] as const;
+import { APPEND, PgCluster, type ThreeOsds } from "./pg-cluster.ts";
 
 /** Delivers the last request of the given type again, as a delayed duplicate. */
 async function redeliver(cluster: PgCluster, type: OsdMessage["type"]): Promise<void> {
@@ -27,7 +25,7 @@ describe("a delayed duplicate", () => {
     await cluster.restart(third);
     await cluster.untilClean();
     const data = step.type === "append" ? "!" : "";
-    await cluster.waitFor(cluster.operate("a", [step], { data }));
+    await cluster.execute("a", [step], { data });
     await redeliver(cluster, "push");
     expect(await cluster.dataOn(third, "a")).toBe(expected);
   });
@@ -37,7 +35,7 @@ describe("a delayed duplicate", () => {
     const [, , third] = cluster.acting as ThreeOsds;
     await cluster.put("a", "one");
     cluster.stop(third);
-    await cluster.waitFor(cluster.operate("a", [{ type: "remove" }]));
+    await cluster.execute("a", [{ type: "remove" }]);
     await cluster.overflowLog();
     vi.spyOn(cluster, "request");
     // Keep pg_temp in place, so that the backfill interval continues.
@@ -49,7 +47,7 @@ describe("a delayed duplicate", () => {
     await cluster.put("a", "two");
     await redeliver(cluster, "backfillProgress");
     expect(await cluster.dataOn(third, "a")).toBe("two");
-    expect(cluster.osds.get(third)?.pgs.get(cluster.pg)?.local.info.lastBackfill).toBeUndefined();
+    expect(cluster.pgOn(third)?.local.info.lastBackfill).toBeUndefined();
   });
 });
 
@@ -61,7 +59,7 @@ describe("a replica", () => {
       (type === "replicate" || type === "replicated") && ++count % 3 === 0;
     const letters = "abcdefghijkl";
     const writes = Array.from(letters, (data, index) =>
-      cluster.operate("a", APPEND, { data, number: index + 1 }),
+      cluster.operate("a", APPEND, { data, sequence: index + 1 }),
     );
     await cluster.waitFor(Promise.all(writes));
     cluster.shouldDrop = () => false;
@@ -89,14 +87,14 @@ describe("a replica", () => {
 
   test("detects retried requests after being backfilled from scratch (O4)", async () => {
     const cluster = await PgCluster.start({ osds: 4, size: 2, minSize: 1 });
-    const options = { data: "x", client: "client.b", number: 5 };
+    const options = { data: "x", client: "client.b", sequence: 5 };
     const [first, second] = cluster.acting as ThreeOsds;
     // The client misses the response and retries after the PG has moved.
-    await cluster.waitFor(cluster.operate("a", APPEND, options));
+    await cluster.execute("a", APPEND, options);
     for (const osd of [first, second]) cluster.setWeight(osd, 0);
     await cluster.untilClean();
     expect(cluster.acting).not.toEqual(expect.arrayContaining([first]));
-    expect((await cluster.waitFor(cluster.operate("a", APPEND, options))).type).toBe("operated");
+    expect((await cluster.execute("a", APPEND, options)).type).toBe("operationResult");
     expect(await cluster.get("a")).toBe("x");
   });
 });

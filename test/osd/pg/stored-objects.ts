@@ -5,7 +5,7 @@ import { poolId } from "../../../cluster/base/ids.ts";
 import type { ObjectVersion } from "../../../cluster/message/object-version.ts";
 import { xxh64 } from "../../../cluster/wire/checksum.ts";
 import type { ObjectKey, ObjectStore } from "../../../osd/store/object-store.ts";
-import type { ObjectChange } from "../../../osd/types/object-change.ts";
+import { EMPTY_CHANGE, type ObjectChange } from "../../../osd/types/object-change.ts";
 import { hashOf, v } from "./entries.ts";
 
 export interface ObjectSpec {
@@ -25,17 +25,15 @@ export function keyOf(name: string): ObjectKey {
 export function changeOf({ data, attributes, rows, version = v("1'1") }: ObjectSpec): ObjectChange {
   const size = data?.byteLength ?? 0;
   return {
+    ...EMPTY_CHANGE,
     version,
-    exists: true,
-    isFresh: true,
-    keepBytes: 0,
+    resetsObject: true,
     size,
     writes: size === 0 ? [] : [{ offset: 0, length: size }],
     attributes: Object.entries(attributes ?? {}).map(([name, value]) => ({
       name,
       value: utf8(value),
     })),
-    removedRanges: [],
     rows: Object.entries(rows ?? {}).map(([key, value]) => ({
       key: utf8(key),
       value: utf8(value),

@@ -9,16 +9,16 @@ import { flipBit, largestFile } from "../../support/corrupt-file.ts";
 const FOOTER_SIZE = 48;
 
 const OFFSETS = {
-  "own rows": (size: number) => Math.floor(size / 10),
-  rows: (size: number) => Math.floor((size * 9) / 10),
+  "OSD metadata": (size: number) => Math.floor(size / 10),
+  "object records": (size: number) => Math.floor((size * 9) / 10),
   index: (size: number) => size - FOOTER_SIZE - 10,
 } as const;
 
 export interface Corruption {
   readonly store: "meta" | "extent";
   /**
-   * The part of the table to corrupt: the OSD's own metadata records ("own rows"), the object
-   * records that sort after them ("rows"), or the index block.
+   * The part of the table to corrupt: the OSD's own metadata, the object records that sort after
+   * it, or the index block.
    */
   readonly part: keyof typeof OFFSETS;
 }

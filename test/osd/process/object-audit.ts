@@ -43,7 +43,7 @@ export async function expectNothingLost(
   const { map } = cluster;
   const osds = [...cluster.osds.values()];
   await Promise.all(osds.map((osd) => osd.kill("SIGTERM")));
-  for (const osd of osds) await expectOnDisk(osd, { map, pool: load.pool, contents });
+  for (const osd of osds) await expectOnDisk(osd, map, load.pool, contents);
 }
 
 /** Checks that each object is in its last acknowledged state or a later indeterminate one. */
@@ -65,11 +65,9 @@ export async function expectAcknowledged(
 /** Checks a stopped OSD's copy of every object that maps to it. */
 export async function expectOnDisk(
   { id, directory }: Pick<OsdProcess, "id" | "directory">,
-  {
-    map,
-    pool,
-    contents,
-  }: { readonly map: OsdMap; readonly pool: PoolId; readonly contents: Contents },
+  map: OsdMap,
+  pool: PoolId,
+  contents: Contents,
 ): Promise<void> {
   const store = await openLevelObjectStore({ directory: storeDirectory(directory) });
   try {

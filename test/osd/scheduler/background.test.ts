@@ -77,7 +77,7 @@ test("guarantees the minimum bandwidth while clients are busy", () => {
   let count = admitAll(state, 1_000).length;
   for (let nowMs = 1_001; nowMs < 3_000; nowMs++) {
     // Clients are busy but complete nothing, so no credit is earned.
-    Object.assign(state, { load: 1, loadMs: nowMs });
+    Object.assign(state, { load: 1, loadUpdatedAtMs: nowMs });
     count += admitAll(state, nowMs).length;
   }
   // 4 MiB/s for two seconds, plus one item that was already due.

@@ -6,6 +6,7 @@ import { Interval, IntervalEnded } from "../../../osd/pg/backend/interval.ts";
 import { acquireReservations, Reservations } from "../../../osd/scheduler/reservations.ts";
 import { Scheduler } from "../../sim/engine/scheduler.ts";
 import { virtualClock } from "../../support/virtual-clock.ts";
+import { MAPPING } from "../pg/entries.ts";
 
 const needed = (): boolean => true;
 
@@ -82,8 +83,6 @@ test("evicts a holder that no longer needs its reservation", async () => {
   expect(await after(400)).toEqual(["b granted"]);
 });
 
-const NO_OSDS = { osds: [], primary: undefined };
-const MAPPING = { up: NO_OSDS, acting: NO_OSDS, size: 3, minSize: 2, pgNum: 8, upFrom: [] };
 const LATENCY_MS = 1;
 /** How long a PG holds its reservations. */
 const WORK_MS = 10;
@@ -108,7 +107,7 @@ class Osds {
   async work({ seed, primary, osds, isUrgent = false }: Work) {
     const release = await acquireReservations(
       {
-        local: reservationsOf(this.#local, primary, this.clock),
+        local: this.#reservationsOf(this.#local, primary),
         peers: this.#peersOf(primary),
         fail: (error) => {
           throw error;
@@ -124,24 +123,28 @@ class Osds {
 
   /** Holds the OSD's remote slot indefinitely. */
   async occupy(osd: number): Promise<void> {
-    expect(
-      await reservationsOf(this.#remote, osd, this.clock).acquire("other PG", () => true),
-    ).toBe(true);
+    expect(await this.#reservationsOf(this.#remote, osd).acquire("other PG", () => true)).toBe(
+      true,
+    );
   }
 
   async advance(ms: number): Promise<void> {
     await this.scheduler.run(() => false, this.scheduler.nowMs + ms);
   }
 
+  #reservationsOf(byOsd: Map<number, Reservations>, osd: number): Reservations {
+    const reservations = byOsd.get(osd) ?? new Reservations(() => 1, this.clock);
+    byOsd.set(osd, reservations);
+    return reservations;
+  }
+
   #peersOf(primary: number): Pick<PeerClient, "call" | "sender"> {
     const respond = async (osd: OsdId, message: OsdMessage): Promise<OsdMessage> => {
       const holder = `${primary} ${"pg" in message ? message.pg.seed : ""}`;
-      const reservations = reservationsOf(this.#remote, osd, this.clock);
+      const reservations = this.#reservationsOf(this.#remote, osd);
       if (message.type === "reserve") {
-        return {
-          type: "reserved",
-          isGranted: await reservations.acquire(holder, () => true, message.isUrgent),
-        };
+        const isGranted = await reservations.acquire(holder, () => true, message.isUrgent);
+        return { type: "reserved", isGranted };
       }
       reservations.release(holder);
       return { type: "done" };
@@ -154,16 +157,6 @@ class Osds {
     };
     return { call: call as PeerClient["call"], sender: { nonce: 1, epoch: epoch(5) } };
   }
-}
-
-function reservationsOf(
-  all: Map<number, Reservations>,
-  osd: number,
-  clock: ReturnType<typeof virtualClock>,
-): Reservations {
-  const reservations = all.get(osd) ?? new Reservations(() => 1, clock);
-  all.set(osd, reservations);
-  return reservations;
 }
 
 test("PGs that list the same OSDs in different orders do not deadlock", async () => {

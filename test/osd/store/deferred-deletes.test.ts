@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { KEPT_BATCHES } from "../../../cluster/kv/batch-rows.ts";
+import { MARKER_COUNT } from "../../../cluster/kv/batch-markers.ts";
 import { ChecksummedStore } from "../../../cluster/kv/checksummed-store.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import type { KvStore, Write } from "../../../cluster/kv/store.ts";
@@ -27,18 +27,18 @@ class Fixture {
   readonly meta = new ChecksummedStore(
     this.metaDisk,
     { name: "a store", remedy: "none" },
-    KEPT_BATCHES,
+    MARKER_COUNT,
   );
   readonly extents = new MemoryStore();
-  readonly gate = new ReadTracker();
+  readonly readTracker = new ReadTracker();
   readonly deferredDeletes = this.open();
 
   open(): DeferredDeletes {
-    const { meta, extents, gate } = this;
+    const { meta, extents, readTracker } = this;
     const fail = (error: unknown): void => {
       throw error;
     };
-    return new DeferredDeletes({ meta, blobs: new KvBlobStore(extents), gate, fail });
+    return new DeferredDeletes({ meta, blobs: new KvBlobStore(extents), readTracker, fail });
   }
 
   /** Stores extents and omap entries, and queues a delete list for them. */
@@ -105,12 +105,12 @@ test("a sweep starts by itself once enough deletes are pending", async () => {
 
 test("a sweep waits for earlier reads", async () => {
   const fixture = new Fixture();
-  const read = fixture.gate.begin();
+  const read = fixture.readTracker.begin();
   await fixture.addDeleteList(1, 1);
   const swept = fixture.deferredDeletes.sweep();
   for (let turn = 0; turn < 20; turn++) await Promise.resolve();
   expect(await countRows(fixture.extents)).toBe(1);
-  fixture.gate.end(read);
+  fixture.readTracker.end(read);
   await swept;
   expect(await countRows(fixture.extents)).toBe(0);
 });
@@ -128,20 +128,20 @@ test("pending deletes resume after a restart", async () => {
 });
 
 test("a wait for reads in flight ignores reads that start later", async () => {
-  const gate = new ReadTracker();
-  await gate.waitForEarlierReads();
-  const earlier = [gate.begin(), gate.begin()];
+  const readTracker = new ReadTracker();
+  await readTracker.waitForEarlierReads();
+  const earlier = [readTracker.begin(), readTracker.begin()];
   let isOver = false;
-  const over = gate.waitForEarlierReads().then(() => {
+  const over = readTracker.waitForEarlierReads().then(() => {
     isOver = true;
   });
-  const later = gate.begin();
+  const later = readTracker.begin();
   for (const read of earlier) {
     await Promise.resolve();
     expect(isOver).toBe(false);
-    gate.end(read);
+    readTracker.end(read);
   }
   await over;
-  gate.end(later);
-  await gate.waitForEarlierReads();
+  readTracker.end(later);
+  await readTracker.waitForEarlierReads();
 });

@@ -46,13 +46,17 @@ class Fixture {
 
   /** Writes an object that is filled with ones. */
   async write(): Promise<ObjectData> {
-    const { data, created: newExtents } = this.change(NO_DATA, 0, SIZE);
+    const { data, newExtents } = this.change(NO_DATA, 0, SIZE);
     await this.extents.write(newExtents);
     return data;
   }
 
   async read(data: ObjectData, offset: number, end: number): Promise<number[] | "corrupt"> {
-    const parts = await this.extents.readRange("pieces" in data ? data.pieces : [], offset, end);
+    const parts = await this.extents.readRange(
+      "extentMap" in data ? data.extentMap : [],
+      offset,
+      end,
+    );
     return parts === "corrupt" ? parts : parts.flatMap((part) => [...part]);
   }
 }
@@ -89,19 +93,20 @@ test("reads span extents and holes", async () => {
   expect(await fixture.read(data, 2 * EXTENT_BYTES, 2 * EXTENT_BYTES + 1)).toEqual([0]);
 });
 
-const unexpected = (): void => {
-  throw new Error("unexpected corruption");
-};
-
 test("a read waits for a read-modify-write in flight", async () => {
   const fixture = new Fixture();
   const first = fixture.change(await fixture.write(), 1, 1);
-  for (const patch of first.patches) fixture.extents.startPartialWrite(patch, unexpected);
+  for (const partialWrite of first.partialWrites)
+    fixture.extents.startPartialWrite(partialWrite, () => expect.unreachable());
   const second = fixture.change(first.data, 2, 1);
-  for (const patch of second.patches) fixture.extents.startPartialWrite(patch, unexpected);
+  for (const partialWrite of second.partialWrites)
+    fixture.extents.startPartialWrite(partialWrite, () => expect.unreachable());
   const early = fixture.read(second.data, 0, 4);
   const patchedTwice = [1, 4, 5, 1];
-  await Promise.all([fixture.extents.write(first.created), fixture.extents.write(second.created)]);
+  await Promise.all([
+    fixture.extents.write(first.newExtents),
+    fixture.extents.write(second.newExtents),
+  ]);
   expect(await early).toEqual(patchedTwice);
   expect(await fixture.read(second.data, 0, 4)).toEqual(patchedTwice);
 });
@@ -110,10 +115,10 @@ test("a partial overwrite of a corrupt extent reports the corruption and affects
   const fixture = new Fixture();
   const old = await fixture.write();
   fixture.disk.faults = ["flipped", "flipped"];
-  const { data, created: newExtents, patches } = fixture.change(old, 1, 1);
+  const { data, newExtents, partialWrites } = fixture.change(old, 1, 1);
   let wasReported = false;
-  for (const patch of patches) {
-    fixture.extents.startPartialWrite(patch, () => {
+  for (const partialWrite of partialWrites) {
+    fixture.extents.startPartialWrite(partialWrite, () => {
       wasReported = true;
     });
   }
@@ -130,10 +135,10 @@ test("a partial overwrite reuses the extent that was just read", async () => {
   await fixture.read(data, EXTENT_BYTES, EXTENT_BYTES + 1);
   const readCounts: number[] = [];
   for (const offset of [EXTENT_BYTES + 1, 1]) {
-    const { data: changed, created: newExtents, patches } = fixture.change(data, offset, 1);
+    const { data: changed, newExtents, partialWrites } = fixture.change(data, offset, 1);
     fixture.disk.readCount = 0;
-    for (const patch of patches)
-      fixture.extents.startPartialWrite(patch, () => expect.unreachable());
+    for (const partialWrite of partialWrites)
+      fixture.extents.startPartialWrite(partialWrite, () => expect.unreachable());
     await fixture.extents.write(newExtents);
     readCounts.push(fixture.disk.readCount);
     expect(await fixture.read(changed, offset - 1, offset + 1)).toEqual([1, 3 + readCounts.length]);

@@ -8,10 +8,17 @@ import type { KvStore } from "../../../cluster/kv/store.ts";
 import { blobKey, KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
 import { type FsckProgress, fsck, NumberRuns } from "../../../osd/store/fsck.ts";
 import type { JournalFile } from "../../../osd/store/journal-file.ts";
-import { type KvObjectStore, openObjectStore } from "../../../osd/store/kv-object-store.ts";
+import type { KvObjectStore } from "../../../osd/store/kv-object-store.ts";
 import { kindRange, objectKey, omapKey } from "../../../osd/store/meta-keys.ts";
 import { positionOf } from "../../../osd/store/position.ts";
-import { expectBytes, keyOf, patternOf, writeFull } from "../../conformance/object-store-suite.ts";
+import {
+  changeOf,
+  expectBytes,
+  keyOf,
+  patternOf,
+  writeFull,
+} from "../../conformance/object-store-suite.ts";
+import { createMemoryObjectStore } from "./memory-object-store.ts";
 import { storedJournalFile } from "./stored-journal-file.ts";
 
 const DURABLE = { durable: true };
@@ -25,14 +32,10 @@ beforeEach(async () => {
   meta = new MemoryStore();
   extents = new MemoryStore();
   journal = storedJournalFile(new MemoryStore());
-  const space = async () => ({ totalBytes: 1, usedBytes: 0 });
-  store = await openObjectStore({ meta, blobs: new KvBlobStore(extents), journal, space });
+
+  store = await openStore();
   const rows = [{ key: utf8("row"), value: utf8("1") }];
-  for (const [name, size] of [
-    ["small", 100],
-    ["large", 600_000],
-    ["gone", 600_000],
-  ] as const) {
+  for (const [name, size] of Object.entries({ small: 100, large: 600_000, gone: 600_000 })) {
     const object = await store.open(keyOf(name));
     await writeFull(store, object, patternOf(size, 1), { rows });
     object.close();
@@ -42,38 +45,28 @@ beforeEach(async () => {
     rows: [{ type: "put", key: utf8("log"), value: utf8("1") }],
   });
   const removedObject = await store.open(keyOf("gone"));
-  await store.commit({
-    sequencer: "1",
-    changes: [
-      { object: removedObject, change: { ...EMPTY_CHANGE, exists: false }, payload: EMPTY_BYTES },
-    ],
-  });
+  const removal = {
+    object: removedObject,
+    change: changeOf(2, { size: 0, exists: false }),
+    payload: EMPTY_BYTES,
+  };
+  await store.commit({ sequencer: "1", changes: [removal] });
   await flushJournal();
 });
+
+const openStore = () => createMemoryObjectStore({ meta, blobs: new KvBlobStore(extents), journal });
 
 /** Flushes the journal to the databases. Listing objects forces that flush. */
 async function flushJournal(): Promise<void> {
   await store.list({ pool: poolId(1), limit: 1 });
 }
 
-const EMPTY_CHANGE = {
-  version: { epoch: 1 as never, number: 2 },
-  exists: true,
-  isFresh: false,
-  keepBytes: 0,
-  size: 0,
-  writes: [],
-  attributes: [],
-  removedRanges: [],
-  rows: [],
-};
-
 async function runFsck(
   onProgress: (progress: FsckProgress) => void = () => {},
-  repairs = false,
+  shouldRepair = false,
 ): Promise<string[]> {
   const found: string[] = [];
-  const options = { meta, blobs: new KvBlobStore(extents), journal, repairs, onProgress };
+  const options = { meta, blobs: new KvBlobStore(extents), journal, shouldRepair, onProgress };
   for await (const { kind, text } of fsck(options)) found.push(`${kind}: ${text}`);
   return found;
 }
@@ -176,14 +169,13 @@ describe("fsck reports", () => {
 });
 
 describe("data orphaned by corrupt object metadata", () => {
-  const space = async () => ({ totalBytes: 1, usedBytes: 0 });
   const repair = () => runFsck(undefined, true);
   const ORPHANS = ["unnamed: 3 orphaned extents", "unnamed: 1 orphaned omap entries"];
 
   beforeEach(async () => {
     await flipBit(meta, LARGE_KEY);
     // Reopen the store, so that the object's metadata is no longer cached.
-    store = await openObjectStore({ meta, blobs: new KvBlobStore(extents), journal, space });
+    store = await openStore();
   });
 
   test("is deleted by a repair, which leaves live data intact", async () => {
@@ -194,7 +186,7 @@ describe("data orphaned by corrupt object metadata", () => {
     expect(await runFsck()).toEqual(ORPHANS);
     expect(await repair()).toEqual(ORPHANS.map((text) => `${text} (deleted)`));
     expect(await runFsck()).toEqual([]);
-    const after = await openObjectStore({ meta, blobs: new KvBlobStore(extents), journal, space });
+    const after = await openStore();
     expectBytes(await after.read(await after.open(keyOf("large")), 0, 600_000), bytes);
   });
 

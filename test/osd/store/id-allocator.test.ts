@@ -1,10 +1,15 @@
-import { describe, expect, test } from "vitest";
+import { expect, test } from "vitest";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import type { KvStore } from "../../../cluster/kv/store.ts";
 import { encode, record, u53 } from "../../../cluster/wire/codec.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
 import { blobKey, decodeBlobKey, KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
-import { findGaps, IdAllocator, readLowWaterMark } from "../../../osd/store/id-allocator.ts";
+import {
+  type ExtentRange,
+  findGaps,
+  IdAllocator,
+  readAllocatorState,
+} from "../../../osd/store/id-allocator.ts";
 import { ALLOCATOR_KEY, kindRange } from "../../../osd/store/meta-keys.ts";
 
 async function keysOf(store: KvStore, range = {}): Promise<Uint8Array[]> {
@@ -17,17 +22,15 @@ async function keysOf(store: KvStore, range = {}): Promise<Uint8Array[]> {
 class Fixture {
   readonly meta = new MemoryStore();
   readonly extents = new MemoryStore();
-  allocator: IdAllocator | undefined;
 
-  async restart(): Promise<IdAllocator> {
-    this.allocator = await IdAllocator.open(this.meta, new KvBlobStore(this.extents));
-    return this.allocator;
+  restart(): Promise<IdAllocator> {
+    return IdAllocator.open(this.meta, new KvBlobStore(this.extents));
   }
 
   /** Writes extents that no applied transaction references yet. */
   async write(allocator: IdAllocator, count: number): Promise<{ first: number; end: number }> {
     const first = allocator.nextExtent;
-    allocator.holdMark(first);
+    allocator.holdLowWaterMark(first);
     const numbers = Array.from({ length: count }, () => allocator.allocateExtent());
     await this.extents.batch(
       numbers.map((number) => ({ type: "put", key: blobKey(number), value: Buffer.of(1) })),
@@ -36,7 +39,7 @@ class Fixture {
   }
 
   async apply(allocator: IdAllocator, range?: { first: number; end: number }): Promise<void> {
-    await this.meta.batch(allocator.advanceMark(range === undefined ? [] : [range], 0));
+    await this.meta.batch(allocator.advanceLowWaterMark(range === undefined ? [] : [range], 0));
   }
 
   async extentNumbers(): Promise<number[]> {
@@ -62,7 +65,10 @@ test("IDs are not reused across restarts", async () => {
 
 test("rejects a store in the version 1 format", async () => {
   const fixture = new Fixture();
-  const row = encode(versioned(1, record({ used: u53, mark: u53 })), { used: 7, mark: 9 });
+  const row = encode(versioned(1, record({ nextId: u53, lowWaterMark: u53 })), {
+    nextId: 7,
+    lowWaterMark: 9,
+  });
   await fixture.meta.batch([{ type: "put", key: ALLOCATOR_KEY, value: row }]);
   await expect(fixture.restart()).rejects.toMatchObject({ code: "UNKNOWN_VERSION" });
 });
@@ -76,12 +82,12 @@ test("startup deletes exactly the orphaned extents", async () => {
   const allocator = await fixture.restart();
   expect(await fixture.extentNumbers()).toEqual([1, 2, 3, 7, 8, 9, 13, 14, 15]);
   expect(allocator.nextExtent).toBeGreaterThanOrEqual(16);
-  expect(await readLowWaterMark(fixture.meta)).toBe(allocator.nextExtent);
+  expect((await readAllocatorState(fixture.meta)).lowWaterMark).toBe(allocator.nextExtent);
   await fixture.restart();
   expect(await fixture.extentNumbers()).toHaveLength(9);
 });
 
-test("records of used extent ID ranges accumulate only while an earlier transaction is unapplied", async () => {
+test("records of applied extent ranges accumulate only while an earlier transaction is unapplied", async () => {
   const fixture = new Fixture();
   const allocator = await fixture.restart();
   const rowCount = async () => (await keysOf(fixture.meta, kindRange("n"))).length;
@@ -93,40 +99,27 @@ test("records of used extent ID ranges accumulate only while an earlier transact
   for (let index = 0; index < 200; index++) {
     await fixture.apply(allocator, await fixture.write(allocator, 1));
   }
-  expect(await readLowWaterMark(fixture.meta)).toBe(slow.first);
+  expect((await readAllocatorState(fixture.meta)).lowWaterMark).toBe(slow.first);
   expect(await rowCount()).toBe(200);
   await fixture.apply(allocator, slow);
   expect(await rowCount()).toBe(0);
 });
 
-describe("findGaps", () => {
-  test.each([
-    [[], [3, 6], [[3, 6]]],
-    [[], [3, 3], []],
-    [[[3, 6]], [3, 6], []],
-    [
-      [
-        [3, 4],
-        [5, 6],
-      ],
-      [3, 8],
-      [
-        [4, 5],
-        [6, 8],
-      ],
-    ],
-    [
-      [
-        [1, 4],
-        [6, 9],
-      ],
-      [3, 8],
-      [[4, 6]],
-    ],
-    [[[9, 12]], [3, 8], [[3, 8]]],
-  ])("%j within %j leaves %j", (covered, [first = 0, end = 0], expected) => {
-    const ranges = covered.map(([from = 0, until = 0]) => ({ first: from, end: until }));
-    const found = findGaps(ranges, { first, end });
-    expect(found.map((gap) => [gap.first, gap.end])).toEqual(expected);
-  });
+/** Parses "3-4 5-6" as the ranges [3, 4) and [5, 6). */
+const parseRanges = (text: string): ExtentRange[] =>
+  Array.from(text.matchAll(/(\d+)-(\d+)/g), ([, first, end]) => ({
+    first: Number(first),
+    end: Number(end),
+  }));
+
+test.each([
+  ["", "3-6", "3-6"],
+  ["", "3-3", ""],
+  ["3-6", "3-6", ""],
+  ["3-4 5-6", "3-8", "4-5 6-8"],
+  ["1-4 6-9", "3-8", "4-6"],
+  ["9-12", "3-8", "3-8"],
+])("findGaps: covering %j within %j leaves %j", (covered, range, gaps) => {
+  const [within] = parseRanges(range) as [ExtentRange];
+  expect(findGaps(parseRanges(covered), within)).toEqual(parseRanges(gaps));
 });

@@ -60,7 +60,7 @@ test("flushes the drive cache after each write on macOS only", async () => {
   const linux = await syncsOnPlatform("linux", write, firstByte);
   await file.close();
   expect({ darwin, linux }).toEqual({
-    darwin: [{ inode: await inodeOf(path), seen: 7 }],
+    darwin: [{ inode: await inodeOf(path), observed: 7 }],
     linux: [],
   });
 });

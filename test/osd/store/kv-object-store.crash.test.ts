@@ -29,14 +29,14 @@ const JOURNAL_BLOCKS = [4, 16, 64];
 const CACHE_BYTES = [0, 1 << 20];
 
 class CrashRound {
-  readonly #machine: SimStoreHost;
+  readonly #host: SimStoreHost;
   readonly #prng: Prng;
   readonly #workloads: readonly RandomWorkload[];
   /** Number of acknowledged transactions per sequencer. */
   readonly #acknowledged = new Map<RandomWorkload, number>();
 
   constructor(host: SimStoreHost, prng: Prng, workloads: readonly RandomWorkload[]) {
-    this.#machine = host;
+    this.#host = host;
     this.#prng = prng;
     this.#workloads = workloads;
   }
@@ -45,27 +45,27 @@ class CrashRound {
     for (let step = randomInt(this.#prng, MAX_STEPS); step > 0; step--) {
       const workload = randomPick(this.#prng, this.#workloads);
       const count = workload.models.length;
-      const { durable } = await this.#machine.waitFor(workload.step(store));
+      const { durable } = await this.#host.waitFor(workload.step(store));
       const acknowledged = durable.then(() => {
         this.#acknowledged.set(workload, Math.max(count, this.#acknowledged.get(workload) ?? 0));
       });
-      if (randomInt(this.#prng, 10) === 0) await this.#machine.waitFor(acknowledged);
+      if (randomInt(this.#prng, 10) === 0) await this.#host.waitFor(acknowledged);
       if (randomInt(this.#prng, 20) === 0) void store.sweep();
     }
-    const { scheduler } = this.#machine;
+    const { scheduler } = this.#host;
     await scheduler.run(() => false, scheduler.nowMs + randomInt(this.#prng, 3));
-    this.#machine.disk.crash();
+    this.#host.disk.crash();
   }
 
   /** Checks the store after a restart. Returns a description of the first problem. */
   async verify(store: KvObjectStore): Promise<string | undefined> {
     for (const workload of this.#workloads) {
-      const count = await this.#machine.waitFor(countCommitted(store, workload));
+      const count = await this.#host.waitFor(countCommitted(store, workload));
       const acknowledged = this.#acknowledged.get(workload) ?? 0;
       if (count < acknowledged)
         return `${workload.name}: ${count} transactions survived but ${acknowledged} were acknowledged`;
       workload.rewind(count);
-      const found = await this.#machine.waitFor(findDifference(store, workload, workload.model));
+      const found = await this.#host.waitFor(findDifference(store, workload, workload.model));
       if (found !== undefined) return found;
     }
     return undefined;

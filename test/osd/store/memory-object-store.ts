@@ -2,15 +2,22 @@
 
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import { KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
-import { type KvObjectStore, openObjectStore } from "../../../osd/store/kv-object-store.ts";
+import {
+  type KvObjectStore,
+  type ObjectStoreOptions,
+  openObjectStore,
+} from "../../../osd/store/kv-object-store.ts";
 import { storedJournalFile } from "./stored-journal-file.ts";
 
-export function createMemoryObjectStore(): Promise<KvObjectStore> {
+export function createMemoryObjectStore(
+  overrides: Partial<ObjectStoreOptions> = {},
+): Promise<KvObjectStore> {
   return openObjectStore({
     meta: new MemoryStore(),
     blobs: new KvBlobStore(new MemoryStore()),
     journal: storedJournalFile(new MemoryStore()),
     name: "the in-memory store",
     space: async () => ({ totalBytes: 1 << 30, usedBytes: 0 }),
+    ...overrides,
   });
 }

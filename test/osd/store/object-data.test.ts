@@ -20,9 +20,9 @@ type Disk = Map<number, Uint8Array>;
 function bytesOf(data: ObjectData, size: number, disk: Disk): Uint8Array {
   if ("inline" in data) return data.inline;
   const bytes = new Uint8Array(size);
-  for (const [index, piece] of data.pieces.entries()) {
-    const stored = piece && disk.get(piece.extent.number);
-    if (stored !== undefined) bytes.set(stored.subarray(0, piece?.length), index * EXTENT_BYTES);
+  for (const [index, slice] of data.extentMap.entries()) {
+    const stored = slice && disk.get(slice.extent.number);
+    if (stored !== undefined) bytes.set(stored.subarray(0, slice?.length), index * EXTENT_BYTES);
   }
   return bytes;
 }
@@ -33,30 +33,27 @@ const size = fc.oneof(
   fc.nat({ max: 3 * EXTENT_BYTES }),
   fc.constantFrom(MAX_INLINE_BYTES, MAX_INLINE_BYTES + 1, EXTENT_BYTES, 2 * EXTENT_BYTES),
 );
+interface RandomChange {
+  readonly keepBytes: number;
+  readonly extraBytes: number;
+  readonly writes: readonly { readonly gap: number; readonly length: number }[];
+}
 const anyChange = fc.record({
   keepBytes: size,
-  grows: fc.oneof(fc.constant(0), size),
+  extraBytes: fc.oneof(fc.constant(0), size),
   writes: fc.array(fc.record({ gap: size, length: size }), { maxLength: 3 }),
   /** Whether the extents are written and dropped from memory before the next change. */
-  settles: fc.boolean(),
+  dropsBytes: fc.boolean(),
 });
 
-function changeOf({
-  keepBytes,
-  grows,
-  writes,
-}: {
-  keepBytes: number;
-  grows: number;
-  writes: readonly { gap: number; length: number }[];
-}) {
+function changeOf({ keepBytes, extraBytes, writes }: RandomChange) {
   let end = 0;
   const placed = writes.map(({ gap, length }) => {
     const offset = end + gap;
     end = offset + length;
     return { offset, length };
   });
-  return { keepBytes, size: Math.max(end, keepBytes) + grows, writes: placed };
+  return { keepBytes, size: Math.max(end, keepBytes) + extraBytes, writes: placed };
 }
 
 test("random changes have the same effect on extents as on a byte array", () => {
@@ -72,17 +69,17 @@ test("random changes have the same effect on extents as on a byte array", () => 
         const payloadSize = change.writes.reduce((sum, { length }) => sum + length, 0);
         const payload = new Uint8Array(payloadSize).fill(index + 1);
         const changed = changeData(data, change, payload, () => next++);
-        for (const patch of changed.patches) {
-          const old = disk.get(patch.old.extent.number);
-          patch.extent.bytes = applyPartialWrite(patch, old ?? EMPTY_BYTES);
+        for (const partialWrite of changed.partialWrites) {
+          const old = disk.get(partialWrite.old.extent.number);
+          partialWrite.extent.bytes = applyPartialWrite(partialWrite, old ?? EMPTY_BYTES);
         }
-        for (const { number, bytes } of changed.created) {
+        for (const { number, bytes } of changed.newExtents) {
           expect(disk.has(number)).toBe(false);
           disk.set(number, new Uint8Array(bytes ?? EMPTY_BYTES));
           referenced.add(number);
         }
-        for (const number of changed.freed) expect(referenced.delete(number)).toBe(true);
-        if (each.settles) for (const extent of changed.created) extent.bytes = undefined;
+        for (const number of changed.freedExtents) expect(referenced.delete(number)).toBe(true);
+        if (each.dropsBytes) for (const extent of changed.newExtents) extent.bytes = undefined;
         const after = new Uint8Array(change.size);
         after.set(expected.subarray(0, change.keepBytes));
         let at = 0;
@@ -112,40 +109,50 @@ describe("an object", () => {
   };
 
   test("is stored inline up to the limit", () => {
-    expect(write(NO_DATA, 0, 0, MAX_INLINE_BYTES).created).toEqual([]);
-    expect(write(NO_DATA, 0, 0, MAX_INLINE_BYTES + 1).created).toHaveLength(1);
+    expect(write(NO_DATA, 0, 0, MAX_INLINE_BYTES).newExtents).toEqual([]);
+    expect(write(NO_DATA, 0, 0, MAX_INLINE_BYTES + 1).newExtents).toHaveLength(1);
   });
 
   test("has an extent for each written chunk and holes elsewhere", () => {
-    const { data, created } = write(NO_DATA, 0, 10 * EXTENT_BYTES, 5, 20 * EXTENT_BYTES);
-    expect(created.map(({ bytes }) => bytes?.byteLength)).toEqual([5]);
-    expect("pieces" in data && data.pieces).toHaveLength(20);
+    const { data, newExtents } = write(NO_DATA, 0, 10 * EXTENT_BYTES, 5, 20 * EXTENT_BYTES);
+    expect(newExtents.map(({ bytes }) => bytes?.byteLength)).toEqual([5]);
+    expect("extentMap" in data && data.extentMap).toHaveLength(20);
   });
 
   test("keeps the extents that a change does not touch", () => {
-    const whole = write(NO_DATA, 0, 0, 4 * EXTENT_BYTES);
-    const { created, freed } = write(whole.data, 4 * EXTENT_BYTES, EXTENT_BYTES + 7, 9);
-    expect(created).toHaveLength(1);
-    expect(freed).toEqual([whole.created[1]?.number]);
+    const original = write(NO_DATA, 0, 0, 4 * EXTENT_BYTES);
+    const { newExtents, freedExtents } = write(
+      original.data,
+      4 * EXTENT_BYTES,
+      EXTENT_BYTES + 7,
+      9,
+    );
+    expect(newExtents).toHaveLength(1);
+    expect(freedExtents).toEqual([original.newExtents[1]?.number]);
   });
 
   test("is truncated without writing any extent", () => {
-    const whole = write(NO_DATA, 0, 0, 4 * EXTENT_BYTES);
+    const original = write(NO_DATA, 0, 0, 4 * EXTENT_BYTES);
     const change = { keepBytes: EXTENT_BYTES + 7, size: EXTENT_BYTES + 7, writes: [] };
-    const { created, freed } = changeData(whole.data, change, EMPTY_BYTES, () => next++);
-    expect(created).toEqual([]);
-    expect(freed).toEqual(whole.created.slice(2).map(({ number }) => number));
+    const { newExtents, freedExtents } = changeData(
+      original.data,
+      change,
+      EMPTY_BYTES,
+      () => next++,
+    );
+    expect(newExtents).toEqual([]);
+    expect(freedExtents).toEqual(original.newExtents.slice(2).map(({ number }) => number));
   });
 
   test("needs a read-modify-write only for a partial overwrite", () => {
-    const whole = write(NO_DATA, 0, 0, EXTENT_BYTES);
-    for (const extent of whole.created) extent.bytes = undefined;
-    expect(write(whole.data, EXTENT_BYTES, 1, EXTENT_BYTES - 1).patches).toHaveLength(1);
-    expect(write(whole.data, EXTENT_BYTES, 0, EXTENT_BYTES).patches).toEqual([]);
+    const original = write(NO_DATA, 0, 0, EXTENT_BYTES);
+    for (const extent of original.newExtents) extent.bytes = undefined;
+    expect(write(original.data, EXTENT_BYTES, 1, EXTENT_BYTES - 1).partialWrites).toHaveLength(1);
+    expect(write(original.data, EXTENT_BYTES, 0, EXTENT_BYTES).partialWrites).toEqual([]);
   });
 
   test("records the checksums of its extents", () => {
-    const [extent] = write(NO_DATA, 0, 0, 20_000).created;
+    const [extent] = write(NO_DATA, 0, 0, 20_000).newExtents;
     expect(extent?.checksum).toBe(xxh64(new Uint8Array(20_000).fill(1)));
   });
 

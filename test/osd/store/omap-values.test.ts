@@ -6,7 +6,7 @@ import { openChecksummedStore } from "../../../cluster/kv/checksummed-store.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import type { KvStore, Write } from "../../../cluster/kv/store.ts";
 import { blobKey, KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
-import { type KvObjectStore, openObjectStore } from "../../../osd/store/kv-object-store.ts";
+import type { KvObjectStore } from "../../../osd/store/kv-object-store.ts";
 import { omapKey } from "../../../osd/store/meta-keys.ts";
 import type { OpenObject } from "../../../osd/store/object-store.ts";
 import {
@@ -16,30 +16,27 @@ import {
   referencedExtent,
 } from "../../../osd/store/omap-values.ts";
 import { changeOf, keyOf, SEQUENCER } from "../../conformance/object-store-suite.ts";
-import { storedJournalFile } from "./stored-journal-file.ts";
+import { createMemoryObjectStore } from "./memory-object-store.ts";
 
 const LARGE = new Uint8Array(MAX_INLINE_VALUE_BYTES + 1).fill(7);
 
+const openMeta = (inner = new MemoryStore()) =>
+  openChecksummedStore(inner, { name: "a store", remedy: "replace it" });
+
 test("a small value is stored inline and a large one in an extent", () => {
-  const take = () => 5;
+  const allocateExtent = () => 5;
   for (const value of [EMPTY_BYTES, utf8("x"), LARGE.subarray(1)]) {
-    const { stored, extent } = encodeOmapValue(value, take);
-    expect([extent, referencedExtent(stored), stored.subarray(1)]).toEqual([
-      undefined,
-      undefined,
-      value,
-    ]);
+    const { stored, extent } = encodeOmapValue(value, allocateExtent);
+    expect([extent, referencedExtent(stored)]).toEqual([undefined, undefined]);
+    expect(stored.subarray(1)).toEqual(value);
   }
-  const { stored, extent } = encodeOmapValue(LARGE, take);
+  const { stored, extent } = encodeOmapValue(LARGE, allocateExtent);
   expect(extent?.bytes).toBe(LARGE);
   expect(referencedExtent(stored)).toMatchObject({ number: 5, checksum: extent?.checksum });
 });
 
 test("finds replaced extents both in the database and within the batch", async () => {
-  const meta = await openChecksummedStore(new MemoryStore(), {
-    name: "a store",
-    remedy: "replace it",
-  });
+  const meta = await openMeta();
   let next = 1;
   const put = (key: string, value: Uint8Array): Write => {
     const { stored } = encodeOmapValue(value, () => next++);
@@ -59,7 +56,7 @@ test("finds replaced extents both in the database and within the batch", async (
 
 test("an unreadable entry can still be overwritten", async () => {
   const rows = new MemoryStore();
-  const meta = await openChecksummedStore(rows, { name: "a store", remedy: "replace it" });
+  const meta = await openMeta(rows);
   const [bad, good] = ["bad", "good"].map((key) => omapKey(1, utf8(key))) as [Buffer, Buffer];
   const value = encodeOmapValue(LARGE, () => 5).stored;
   const writes = [bad, good].map((key) => ({ type: "put", key, value }) as const);
@@ -77,13 +74,8 @@ beforeEach(() => open());
 
 async function open(cacheBytes?: number): Promise<void> {
   extents = new MemoryStore();
-  store = await openObjectStore({
-    meta: new MemoryStore(),
-    blobs: new KvBlobStore(extents),
-    journal: storedJournalFile(new MemoryStore()),
-    space: async () => ({ totalBytes: 1, usedBytes: 0 }),
-    ...(cacheBytes !== undefined && { cacheBytes }),
-  });
+  const blobs = new KvBlobStore(extents);
+  store = await createMemoryObjectStore({ blobs, ...(cacheBytes !== undefined && { cacheBytes }) });
   object = await store.open(keyOf("a"));
 }
 

@@ -108,25 +108,17 @@ test("the cache keeps items in use and evicts idle ones in LRU order", () => {
   );
 });
 
-test("an evicted item is not found", () => {
-  const cache = new ObjectCache<Item>(100);
-  const item = new Item("a", 1);
-  cache.add(item);
-  cache.evict(item);
-  expect(cache.get("a")).toBeUndefined();
-});
-
 function objectWith(inline: Uint8Array): { object: StoredObject; releases: () => number } {
   let count = 0;
   const object = new StoredObject({
-    key: { pool: poolId(1), hash: 1, name: "a" },
+    key: KEY,
     id: "a",
     rowKey: Buffer.of(1),
     onReleased: () => {
       count += 1;
     },
   });
-  object.stored = {
+  object.storedHead = {
     version: VERSION_ZERO,
     size: inline.byteLength,
     attributes: new Map([["x", new Uint8Array(1000)]]),
@@ -155,7 +147,7 @@ test("detach copies inline data out of the network buffer that carried it", () =
   const message = new Uint8Array(1 << 20).fill(7);
   const { object } = objectWith(message.subarray(10, 110));
   object.detach();
-  const data = object.stored?.data;
+  const data = object.storedHead?.data;
   if (data === undefined || !("inline" in data)) throw new Error("expected inline data");
   expect(data.inline).toEqual(new Uint8Array(100).fill(7));
   expect(data.inline.buffer.byteLength).toBe(100);

@@ -4,7 +4,7 @@ import { compareBytes, utf8 } from "../../../cluster/base/bytes.ts";
 import { stableMod } from "../../../cluster/map/pool.ts";
 import {
   decodePosition,
-  type PositionRange,
+  isWithin,
   positionOf,
   positionsOfPg,
   reverseBits,
@@ -12,11 +12,6 @@ import {
 
 const anyHash = fc.nat({ max: 2 ** 32 - 1 });
 const anyPgNum = fc.oneof(fc.integer({ min: 1, max: 70 }), fc.integer({ min: 1, max: 2 ** 16 }));
-
-function isWithin({ from, until }: PositionRange, position: Uint8Array): boolean {
-  const isBefore = until === undefined || compareBytes(position, until) < 0;
-  return compareBytes(position, from) >= 0 && isBefore;
-}
 
 test("reverseBits reverses 32 bits", () => {
   expect([0, 1, 2, 0x8000_0000, 0xffff_ffff, 0x1234_5678].map(reverseBits)).toEqual([
@@ -29,10 +24,10 @@ test("a PG's range contains exactly the hashes that map to it", () => {
     fc.property(anyPgNum, anyHash, fc.string(), (pgNum, hash, name) => {
       const position = positionOf({ hash, name });
       const own = stableMod(hash, pgNum);
-      expect(isWithin(positionsOfPg({ seed: own }, pgNum), position)).toBe(true);
+      expect(isWithin(position, positionsOfPg({ seed: own }, pgNum))).toBe(true);
       const other = (own + 1 + (hash % 7)) % pgNum;
       if (other !== own) {
-        expect(isWithin(positionsOfPg({ seed: other }, pgNum), position)).toBe(false);
+        expect(isWithin(position, positionsOfPg({ seed: other }, pgNum))).toBe(false);
       }
     }),
     { numRuns: 2000 },

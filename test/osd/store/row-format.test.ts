@@ -54,17 +54,10 @@ test("keys round-trip and stay within the range of their kind", () => {
         expect(isWithin(kind, numberedKey(kind, number))).toBe(true);
       }
       const row = omapKey(number, bytes);
-      expect([numberOfKey(row), [...stripOmapPrefix(row)], isWithin("r", row)]).toEqual([
-        number,
-        [...bytes],
-        true,
-      ]);
+      expect([numberOfKey(row), [...stripOmapPrefix(row)]]).toEqual([number, [...bytes]]);
       const object = objectKey(poolId(number), bytes);
-      expect([poolOfKey(object), [...positionOfKey(object)], isWithin("o", object)]).toEqual([
-        number,
-        [...bytes],
-        true,
-      ]);
+      expect([poolOfKey(object), [...positionOfKey(object)]]).toEqual([number, [...bytes]]);
+      expect([isWithin("r", row), isWithin("o", object)]).toEqual([true, true]);
       const own = callerKey(bytes);
       expect([[...stripCallerPrefix(own)], isWithin("c", own)]).toEqual([[...bytes], true]);
     }),
@@ -87,13 +80,13 @@ test("a scan of non-object keys, such as the PG log, never includes the store's 
   expect(callerRange({ gte: a, lt: b })).toEqual({ gte: callerKey(a), lt: callerKey(b) });
 });
 
-const anyPiece: fc.Arbitrary<ExtentSlice | undefined> = fc.option(
+const anySlice: fc.Arbitrary<ExtentSlice | undefined> = fc.option(
   fc.record({
     extent: fc.record({
       number: fc.maxSafeNat(),
       checksum: fc.bigInt({ min: 0n, max: 2n ** 64n - 1n }),
       bytes: fc.constant(undefined),
-      patching: fc.constant(undefined),
+      pendingRead: fc.constant(undefined),
     }),
     length: fc.nat({ max: EXTENT_BYTES }),
   }),
@@ -109,11 +102,11 @@ const anyHead: fc.Arbitrary<StoredHead> = fc
       .map((entries) => new Map(entries)),
     data: fc.oneof(
       fc.record({ inline: fc.uint8Array() }),
-      fc.record({ pieces: fc.array(anyPiece, { maxLength: 20 }) }),
+      fc.record({ extentMap: fc.array(anySlice, { maxLength: 20 }) }),
     ),
   })
   .map(({ data, ...rest }) => {
-    const size = "inline" in data ? data.inline.byteLength : data.pieces.length * EXTENT_BYTES;
+    const size = "inline" in data ? data.inline.byteLength : data.extentMap.length * EXTENT_BYTES;
     return { ...rest, data, size };
   });
 

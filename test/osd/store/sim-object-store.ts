@@ -1,6 +1,7 @@
 /** An object store whose databases and journal share one simulated disk and crash together. */
 
 import { concatBytes } from "../../../cluster/base/bytes.ts";
+import type { KvStore } from "../../../cluster/kv/store.ts";
 import { KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
 import { fsck } from "../../../osd/store/fsck.ts";
 import { BLOCK_BYTES } from "../../../osd/store/journal-file.ts";
@@ -33,9 +34,7 @@ export class SimStoreHost extends DiskFixture {
   async startOpen(): Promise<KvObjectStore> {
     const disk = await this.disk.open();
     const store = await openObjectStore({
-      meta: prefixedStore(disk, META),
-      blobs: new KvBlobStore(prefixedStore(disk, EXTENTS)),
-      journal: storedJournalFile(prefixedStore(disk, JOURNAL), this.#sizes.journalBytes),
+      ...this.#partition(disk),
       space: async () => ({ totalBytes: 1 << 30, usedBytes: 0 }),
       cacheBytes: this.#sizes.cacheBytes,
     });
@@ -54,15 +53,19 @@ export class SimStoreHost extends DiskFixture {
     const collect = async (): Promise<string[]> => {
       const disk = await this.disk.open();
       const found: string[] = [];
-      const stores = {
-        meta: prefixedStore(disk, META),
-        blobs: new KvBlobStore(prefixedStore(disk, EXTENTS)),
-        journal: storedJournalFile(prefixedStore(disk, JOURNAL), this.#sizes.journalBytes),
-      };
-      for await (const { text } of fsck(stores)) found.push(text);
+
+      for await (const { text } of fsck(this.#partition(disk))) found.push(text);
       await disk.close();
       return found;
     };
     return this.waitFor(collect());
+  }
+
+  #partition(disk: KvStore) {
+    return {
+      meta: prefixedStore(disk, META),
+      blobs: new KvBlobStore(prefixedStore(disk, EXTENTS)),
+      journal: storedJournalFile(prefixedStore(disk, JOURNAL), this.#sizes.journalBytes),
+    };
   }
 }

@@ -38,13 +38,7 @@ function objectOf(name: string): StoredObject {
 
 function begin(sequencer = "1"): TransactionContext {
   count += 1;
-  return new TransactionContext({
-    sequencer,
-    number: count,
-    allocator,
-    pending,
-    values,
-  });
+  return new TransactionContext({ sequencer, number: count, allocator, pending, values });
 }
 
 /** Takes a transaction through all its stages and returns its delete lists. */
@@ -81,7 +75,7 @@ test("clearing an omap or removing an object produces a delete list", () => {
   const writing = begin();
   write(writing, object, 300_000);
   finish(writing);
-  const omap = object.stored?.omap;
+  const omap = object.storedHead?.omap;
   const clearing = begin();
   const removedRanges = [{ from: EMPTY_BYTES }];
   const change = changeOf(2, { size: 300_000, keepBytes: 300_000, removedRanges });
@@ -107,7 +101,7 @@ test("a released object has no uncommitted changes, even after a journal bypass"
   const object: StoredObject = new StoredObject({
     key: { pool: poolId(1), hash: 1, name: "a" },
     id: "a",
-    onReleased: ({ hasUncommittedChanges: isChanging }) => seen.push(isChanging),
+    onReleased: ({ hasUncommittedChanges }) => seen.push(hasUncommittedChanges),
   });
   const context = begin();
   write(context, object, 1);

@@ -11,7 +11,7 @@ import { blobKey, KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
 import { ExtentStore } from "../../../osd/store/extent-store.ts";
 import { IdAllocator } from "../../../osd/store/id-allocator.ts";
 import type { JournalFile } from "../../../osd/store/journal-file.ts";
-import type { Extent } from "../../../osd/store/object-data.ts";
+import { createExtent } from "../../../osd/store/object-data.ts";
 import { recoverJournal, WriteAheadLog } from "../../../osd/store/write-ahead-log.ts";
 import { storedJournalFile } from "./stored-journal-file.ts";
 
@@ -59,6 +59,19 @@ function put(key: string, value: string | Uint8Array = key): Promise<void> {
   return wal.submit({ writes, extents: [], allocated: undefined, onApplied: () => {} });
 }
 
+/** Like `put`, but also journals a new extent that holds "x". Returns the extent's number. */
+async function putWithExtent(key: string, value: string): Promise<number> {
+  const first = allocator.allocateExtent();
+  allocator.holdLowWaterMark(first);
+  await wal.submit({
+    writes: [{ type: "put", key: utf8(key), value: utf8(value) }],
+    extents: [createExtent(first, 0n, utf8("x"))],
+    allocated: { first, end: first + 1 },
+    onApplied: () => {},
+  });
+  return first;
+}
+
 async function stored(key: string): Promise<string | undefined> {
   const value = await meta.get(utf8(key));
   return value && Buffer.from(value).toString();
@@ -80,16 +93,8 @@ test("the journal is applied automatically once enough has accumulated", async (
 });
 
 test("startup replays unapplied rows and extents", async () => {
-  const first = allocator.allocateExtent();
-  const extent: Extent = { number: first, checksum: 0n, bytes: utf8("x"), patching: undefined };
-  allocator.holdMark(first);
   await put("a", "old");
-  await wal.submit({
-    writes: [{ type: "put", key: utf8("a"), value: utf8("new") }],
-    extents: [extent],
-    allocated: { first, end: first + 1 },
-    onApplied: () => {},
-  });
+  const first = await putWithExtent("a", "new");
   await restart();
   expect(await stored("a")).toBe("new");
   expect(await extents.get(blobKey(first))).toEqual(utf8("x"));
@@ -97,14 +102,7 @@ test("startup replays unapplied rows and extents", async () => {
 });
 
 test("replay leaves a record unapplied until its extents are durable", async () => {
-  const first = allocator.allocateExtent();
-  allocator.holdMark(first);
-  await wal.submit({
-    writes: [{ type: "put", key: utf8("a"), value: utf8("a") }],
-    extents: [{ number: first, checksum: 0n, bytes: utf8("x"), patching: undefined }],
-    allocated: { first, end: first + 1 },
-    onApplied: () => {},
-  });
+  await putWithExtent("a", "a");
   extents.isBroken = true;
   await expect(restart()).rejects.toMatchObject({ code: "STORE_FAILED" });
   expect(await stored("a")).toBeUndefined();

@@ -71,15 +71,15 @@ interface Call<Operation, Outcome> extends Invocation<Operation> {
 /** The invocations and completions that clients observed, in real-time order. */
 export class History<Operation, Outcome> {
   readonly #calls = new Map<number, Call<Operation, Outcome>>();
-  readonly #open = new Set<number>();
+  readonly #openIds = new Set<number>();
   #eventCount = 0;
 
   /** Returns an ID for ending the operation. An operation that is never ended counts as unknown. */
   invoke({ client, key, operation }: Invocation<Operation>): number {
     const id = this.#eventCount++;
-    const ends = { returnedAt: Number.POSITIVE_INFINITY, outcome: undefined };
-    this.#calls.set(id, { client, key, operation, calledAt: id, ...ends });
-    this.#open.add(id);
+    const unknownOutcome = { returnedAt: Number.POSITIVE_INFINITY, outcome: undefined };
+    this.#calls.set(id, { client, key, operation, calledAt: id, ...unknownOutcome });
+    this.#openIds.add(id);
     return id;
   }
 
@@ -106,7 +106,7 @@ export class History<Operation, Outcome> {
   }
 
   #end(id: number): Call<Operation, Outcome> {
-    assert(this.#open.delete(id), `operation ${id} is not open`);
+    assert(this.#openIds.delete(id), `operation ${id} is not open`);
     return assertDefined(this.#calls.get(id), `operation ${id}`);
   }
 }
@@ -128,7 +128,7 @@ export function checkLinearizable<State, Operation, Outcome>(
   maxConfigurations = MAX_CONFIGURATIONS,
 ): Verdict {
   let verdict: Verdict = { ok: true };
-  for (const [key, calls] of groupByKey(history.calls())) {
+  for (const [key, calls] of groupBy(history.calls(), (call) => call.key)) {
     const search = new Search(model, calls, maxConfigurations);
     const outcome = search.run();
     if (outcome === "linearizable") continue;
@@ -144,39 +144,41 @@ export function checkLinearizable<State, Operation, Outcome>(
   return verdict;
 }
 
-function groupByKey<T extends { readonly key: string }>(calls: readonly T[]): Map<string, T[]> {
+export function groupBy<T>(items: readonly T[], keyOf: (item: T) => string): Map<string, T[]> {
   const groups = new Map<string, T[]>();
-  for (const call of calls) {
-    const group = groups.get(call.key);
-    if (group === undefined) groups.set(call.key, [call]);
-    else group.push(call);
+  for (const item of items) {
+    const group = groups.get(keyOf(item));
+    if (group === undefined) groups.set(keyOf(item), [item]);
+    else group.push(item);
   }
   return groups;
 }
 
 /** A node of the search: a partial linearization and the model state after it. */
-interface Configuration<State, Operation, Outcome> {
+interface Configuration<State> {
   readonly state: State;
-  /** The completed calls before index `horizon` are linearized, except for those in `skipped`. */
-  readonly horizon: number;
+  /** The first `prefixLength` completed calls are linearized, except for those in `skipped`. */
+  readonly prefixLength: number;
   readonly skipped: readonly number[];
   /** Bit i is set if unknown call i has taken effect. */
-  readonly tookEffect: bigint;
-  readonly tookEffectCount: number;
-  readonly last: Call<Operation, Outcome> | undefined;
-  readonly before: Configuration<State, Operation, Outcome> | undefined;
+  readonly appliedUnknowns: bigint;
+  readonly appliedUnknownCount: number;
+  /** Invocation time of the call linearized last, which identifies it. -1 at the root. */
+  readonly lastCalledAt: number;
+  readonly parent: Configuration<State> | undefined;
 }
 
 interface FrontierEntry<T> {
   readonly configuration: T;
   readonly priority: number;
-  readonly order: number;
+  readonly sequence: number;
 }
 
 /** Ties go to the newer entry, which makes the search depth-first. */
 function isBetter(left: FrontierEntry<unknown>, right: FrontierEntry<unknown>): boolean {
   return (
-    left.priority > right.priority || (left.priority === right.priority && left.order > right.order)
+    left.priority > right.priority ||
+    (left.priority === right.priority && left.sequence > right.sequence)
   );
 }
 
@@ -194,13 +196,13 @@ class Search<State, Operation, Outcome> {
    * The rank of each completed call (Infinity if it has none), and the suffix minima of the ranks.
    */
   readonly #ranks: readonly number[];
-  readonly #leastRankFrom: readonly number[];
+  readonly #minRankFrom: readonly number[];
   /**
    * For each linearized set and state, the sets of unknown calls with which it has been reached.
    */
   readonly #explored = new Map<string, bigint[]>();
   #exploredCount = 0;
-  #furthest: Configuration<State, Operation, Outcome>;
+  #furthest: Configuration<State>;
 
   constructor(
     model: Model<State, Operation, Outcome>,
@@ -217,37 +219,37 @@ class Search<State, Operation, Outcome> {
     this.#previousIdentical = texts.map((text, index) =>
       index === 0 ? -1 : texts.lastIndexOf(text, index - 1),
     );
-    let least = Number.POSITIVE_INFINITY;
+    let minimum = Number.POSITIVE_INFINITY;
     this.#ranks = this.#completed.map(
       ({ operation, outcome }) =>
         (outcome && model.rank?.(operation, outcome)) ?? Number.POSITIVE_INFINITY,
     );
-    this.#leastRankFrom = this.#ranks
+    this.#minRankFrom = this.#ranks
       .map((_, index) => {
-        least = Math.min(least, this.#ranks.at(-1 - index) ?? least);
-        return least;
+        minimum = Math.min(minimum, this.#ranks.at(-1 - index) ?? minimum);
+        return minimum;
       })
       .reverse();
     this.#furthest = {
       state: model.initial,
-      horizon: 0,
+      prefixLength: 0,
       skipped: [],
-      tookEffect: 0n,
-      tookEffectCount: 0,
-      last: undefined,
-      before: undefined,
+      appliedUnknowns: 0n,
+      appliedUnknownCount: 0,
+      lastCalledAt: -1,
+      parent: undefined,
     };
   }
 
   run(): "linearizable" | "violation" | "gave up" {
-    const frontier = new Heap<FrontierEntry<Configuration<State, Operation, Outcome>>>(isBetter);
-    let order = 0;
-    const push = (configuration: Configuration<State, Operation, Outcome>): void => {
-      const cost = UNKNOWN_COST * configuration.tookEffectCount;
+    const frontier = new Heap<FrontierEntry<Configuration<State>>>(isBetter);
+    let sequence = 0;
+    const push = (configuration: Configuration<State>): void => {
+      const cost = UNKNOWN_COST * configuration.appliedUnknownCount;
       frontier.push({
         configuration,
         priority: linearizedCount(configuration) - cost,
-        order: order++,
+        sequence: sequence++,
       });
     };
     push(this.#furthest);
@@ -268,31 +270,42 @@ class Search<State, Operation, Outcome> {
   }
 
   /** Lists completed calls first, because most unknown calls never need to take effect. */
-  #successors(
-    from: Configuration<State, Operation, Outcome>,
-  ): Configuration<State, Operation, Outcome>[] {
-    const successors: Configuration<State, Operation, Outcome>[] = [];
+  #successors(from: Configuration<State>): Configuration<State>[] {
+    const successors: Configuration<State>[] = [];
     const { completed, unknown } = this.#candidates(from);
-    const leastRank = this.#leastRank(from);
+    const minRank = this.#minRank(from);
     for (const index of completed) {
       const rank = this.#ranks[index] ?? Number.POSITIVE_INFINITY;
-      if (rank !== Number.POSITIVE_INFINITY && rank > leastRank) continue;
-      const last = this.#completedAt(index);
-      for (const state of this.#model.step(from.state, last.operation, last.outcome)) {
-        const next = { ...from, ...linearize(from, index), state, last, before: from };
+      if (rank !== Number.POSITIVE_INFINITY && rank > minRank) continue;
+      const call = this.#completedAt(index);
+      for (const state of this.#model.step(from.state, call.operation, call.outcome)) {
+        const next = {
+          ...from,
+          ...linearize(from, index),
+          state,
+          lastCalledAt: call.calledAt,
+          parent: from,
+        };
         // A state can stand for several possible values, and a read rules some of them out. That
         // choice may be wrong, so the read is not linearized greedily.
         const isSame = state === from.state;
-        if (isSame && this.#model.isReadOnly(last.operation, last.outcome)) return [next];
+        if (isSame && this.#model.isReadOnly(call.operation, call.outcome)) return [next];
         successors.push(next);
       }
     }
     for (const index of unknown) {
-      const last = assertDefined(this.#unknown[index], `unknown call ${index}`);
-      const tookEffect = from.tookEffect | (1n << BigInt(index));
-      for (const state of this.#model.step(from.state, last.operation, undefined)) {
-        const tookEffectCount = from.tookEffectCount + 1;
-        successors.push({ ...from, tookEffect, tookEffectCount, state, last, before: from });
+      const call = assertDefined(this.#unknown[index], `unknown call ${index}`);
+      const appliedUnknowns = from.appliedUnknowns | (1n << BigInt(index));
+      for (const state of this.#model.step(from.state, call.operation, undefined)) {
+        const appliedUnknownCount = from.appliedUnknownCount + 1;
+        successors.push({
+          ...from,
+          appliedUnknowns,
+          appliedUnknownCount,
+          state,
+          lastCalledAt: call.calledAt,
+          parent: from,
+        });
       }
     }
     return successors;
@@ -302,7 +315,7 @@ class Search<State, Operation, Outcome> {
    * Returns the calls that can be linearized next: those invoked before any remaining call
    * returned.
    */
-  #candidates({ horizon, skipped, tookEffect }: Configuration<State, Operation, Outcome>): {
+  #candidates({ prefixLength, skipped, appliedUnknowns }: Configuration<State>): {
     completed: number[];
     unknown: number[];
   } {
@@ -311,7 +324,7 @@ class Search<State, Operation, Outcome> {
     for (const index of skipped) {
       firstReturn = Math.min(firstReturn, this.#completedAt(index).returnedAt);
     }
-    for (let index = horizon; index < this.#completed.length; index++) {
+    for (let index = prefixLength; index < this.#completed.length; index++) {
       const { calledAt, returnedAt } = this.#completedAt(index);
       if (calledAt > firstReturn) break;
       completed.push(index);
@@ -321,31 +334,26 @@ class Search<State, Operation, Outcome> {
     for (const [index, call] of this.#unknown.entries()) {
       if (call.calledAt > firstReturn) break;
       const identical = this.#previousIdentical[index] ?? -1;
-      const isNext = identical < 0 || hasBit(tookEffect, identical);
-      if (isNext && !hasBit(tookEffect, index)) unknown.push(index);
+      const isNext = identical < 0 || hasBit(appliedUnknowns, identical);
+      if (isNext && !hasBit(appliedUnknowns, index)) unknown.push(index);
     }
     return { completed, unknown };
   }
 
   /** Returns the lowest rank among the completed calls that are not yet linearized. */
-  #leastRank({ horizon, skipped }: Configuration<State, Operation, Outcome>): number {
-    let least = this.#leastRankFrom[horizon] ?? Number.POSITIVE_INFINITY;
-    for (const index of skipped) least = Math.min(least, this.#ranks[index] ?? least);
-    return least;
+  #minRank({ prefixLength, skipped }: Configuration<State>): number {
+    let minimum = this.#minRankFrom[prefixLength] ?? Number.POSITIVE_INFINITY;
+    for (const index of skipped) minimum = Math.min(minimum, this.#ranks[index] ?? minimum);
+    return minimum;
   }
 
   /** Records the configuration. Returns false if an explored one subsumes it. */
-  #isNew({
-    state,
-    horizon,
-    skipped,
-    tookEffect,
-  }: Configuration<State, Operation, Outcome>): boolean {
-    const memoKey = `${horizon} ${skipped.join(",")} ${this.#model.stateKey(state)}`;
+  #isNew({ state, prefixLength, skipped, appliedUnknowns }: Configuration<State>): boolean {
+    const memoKey = `${prefixLength} ${skipped.join(",")} ${this.#model.stateKey(state)}`;
     const explored = this.#explored.get(memoKey);
-    if (explored === undefined) this.#explored.set(memoKey, [tookEffect]);
-    else if (explored.some((fewer) => (fewer & tookEffect) === fewer)) return false;
-    else explored.push(tookEffect);
+    if (explored === undefined) this.#explored.set(memoKey, [appliedUnknowns]);
+    else if (explored.some((subset) => (subset & appliedUnknowns) === subset)) return false;
+    else explored.push(appliedUnknowns);
     return true;
   }
 
@@ -356,11 +364,14 @@ class Search<State, Operation, Outcome> {
   /** Describes the end of the longest linearization and the calls that cannot extend it. */
   explain(key: string): string {
     const furthest = this.#furthest;
-    const order: Call<Operation, Outcome>[] = [];
-    for (let at = furthest; at.last !== undefined && at.before !== undefined; at = at.before) {
-      order.unshift(at.last);
+    const calls = new Map(
+      [...this.#completed, ...this.#unknown].map((call) => [call.calledAt, call]),
+    );
+    const linearization: Call<Operation, Outcome>[] = [];
+    for (let at = furthest; at.parent !== undefined; at = at.parent) {
+      linearization.unshift(assertDefined(calls.get(at.lastCalledAt), "a linearized call"));
     }
-    const shown = order.slice(-MAX_REPORTED_CALLS);
+    const reportedCalls = linearization.slice(-MAX_REPORTED_CALLS);
     const { completed, unknown } = this.#candidates(furthest);
     const pending = [
       ...[...new Set([...completed, ...this.#findBlockingCall(furthest)])].map((index) =>
@@ -370,12 +381,12 @@ class Search<State, Operation, Outcome> {
     ];
     const table = alignColumns([
       ["", "client", "operation", "outcome", "called", "returned"],
-      ...shown.map((call) => ["", ...this.#describe(call)]),
+      ...reportedCalls.map((call) => ["", ...this.#describe(call)]),
       ["=", this.#model.stateKey(furthest.state)],
       ...pending.map((call) => ["?", ...this.#describe(call)]),
     ]);
     const count = `${linearizedCount(furthest)} of ${this.#completed.length}`;
-    const omitted = order.length - shown.length;
+    const omitted = linearization.length - reportedCalls.length;
     const longest = `Longest linearization${omitted > 0 ? `, first ${omitted} omitted` : ""}`;
     return [
       `key ${JSON.stringify(key)}: only ${count} completed operations can be linearized.`,
@@ -385,10 +396,10 @@ class Search<State, Operation, Outcome> {
   }
 
   /** Returns the lowest-ranked remaining call, which blocks all other ranked calls. */
-  #findBlockingCall(configuration: Configuration<State, Operation, Outcome>): number[] {
-    const least = this.#leastRank(configuration);
-    const index = this.#ranks.indexOf(least);
-    return least === Number.POSITIVE_INFINITY || index < 0 ? [] : [index];
+  #findBlockingCall(configuration: Configuration<State>): number[] {
+    const minimum = this.#minRank(configuration);
+    const index = this.#ranks.indexOf(minimum);
+    return minimum === Number.POSITIVE_INFINITY || index < 0 ? [] : [index];
   }
 
   #describe({ client, operation, outcome, calledAt, returnedAt }: Call<Operation, Outcome>) {
@@ -402,8 +413,8 @@ class Search<State, Operation, Outcome> {
   }
 }
 
-function linearizedCount({ horizon, skipped }: Configuration<unknown, unknown, unknown>): number {
-  return horizon - skipped.length;
+function linearizedCount({ prefixLength, skipped }: Configuration<unknown>): number {
+  return prefixLength - skipped.length;
 }
 
 function hasBit(bits: bigint, index: number): boolean {
@@ -412,12 +423,16 @@ function hasBit(bits: bigint, index: number): boolean {
 
 /** Adds completed call `index` to the linearized set. */
 function linearize(
-  { horizon, skipped }: { readonly horizon: number; readonly skipped: readonly number[] },
+  { prefixLength, skipped }: Configuration<unknown>,
   index: number,
-): { horizon: number; skipped: readonly number[] } {
-  if (index < horizon) return { horizon, skipped: skipped.filter((other) => other !== index) };
-  const newlySkipped = Array.from({ length: index - horizon }, (_, offset) => horizon + offset);
-  return { horizon: index + 1, skipped: [...skipped, ...newlySkipped] };
+): { prefixLength: number; skipped: readonly number[] } {
+  if (index < prefixLength)
+    return { prefixLength, skipped: skipped.filter((other) => other !== index) };
+  const newlySkipped = Array.from(
+    { length: index - prefixLength },
+    (_, offset) => prefixLength + offset,
+  );
+  return { prefixLength: index + 1, skipped: [...skipped, ...newlySkipped] };
 }
 
 function alignColumns(rows: readonly (readonly string[])[]): string[] {
@@ -461,15 +476,15 @@ export const registerModel: Model<RegisterValue, RegisterOperation, RegisterOutc
   step(state, operation, outcome) {
     switch (operation.type) {
       case "read": {
-        const fits = outcome?.type === "read" && outcome.value === state;
-        return outcome === undefined || fits ? [state] : [];
+        const matches = outcome?.type === "read" && outcome.value === state;
+        return outcome === undefined || matches ? [state] : [];
       }
       case "write":
         return outcome === undefined || outcome.type === "written" ? [operation.value] : [];
       case "compareAndSet": {
         const swapped = state === operation.expected;
-        const fits = outcome?.type === "compared" && outcome.swapped === swapped;
-        return outcome === undefined || fits ? [swapped ? operation.value : state] : [];
+        const matches = outcome?.type === "compared" && outcome.swapped === swapped;
+        return outcome === undefined || matches ? [swapped ? operation.value : state] : [];
       }
     }
   },
@@ -498,7 +513,7 @@ export const registerModel: Model<RegisterValue, RegisterOperation, RegisterOutc
       case "written":
         return "written";
       case "compared":
-        return outcome.swapped ? "set" : "refused";
+        return outcome.swapped ? "set" : "mismatch";
     }
   },
 };

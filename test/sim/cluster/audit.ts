@@ -6,7 +6,6 @@
 
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
-import type { ClusterClient, ObjectAddress } from "../../../cluster/client/cluster-client.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
 import { membersOf, pgMappingOf } from "../../../cluster/map/pg-interval.ts";
@@ -15,9 +14,9 @@ import { formatVersion } from "../../../cluster/message/object-version.ts";
 import { IntervalEnded } from "../../../osd/pg/backend/interval.ts";
 import type { ListedObject, ObjectStore, OpenObject } from "../../../osd/store/object-store.ts";
 import { positionsOfPg } from "../../../osd/store/position.ts";
-import { sleep, withRetry } from "../controller/daemons.ts";
-import type { SimEnv } from "../engine/process.ts";
-import { connect, type PoolContext, performOperation, waitForPool } from "./client.ts";
+import { pgsOf, withRetry } from "../controller/daemons.ts";
+import { type SimEnv, sleep } from "../engine/process.ts";
+import { connect, listNames, type PoolContext, performOperation, waitForPool } from "./client.ts";
 import type { OsdNode } from "./daemons.ts";
 import type { ObjectHistory } from "./object-history.ts";
 import { asciiOf, describeContent, toOmap } from "./object-model.ts";
@@ -42,27 +41,27 @@ export interface AuditOptions {
   /** True if bit rot was injected. Replicas may then differ until a scrub repairs them. */
   readonly hasBitRot: () => boolean;
   readonly reportViolation: (reason: string) => void;
-  readonly done: () => void;
+  readonly onDone: () => void;
 }
 
 export async function runAudit(env: SimEnv<never>, options: AuditOptions): Promise<void> {
-  const { coordinator, osdNodes, whyBusy, reportViolation, done } = options;
-  const waitUntilClear = async (why: () => string | undefined | Promise<string | undefined>) => {
-    let logged: string | undefined;
+  const { coordinator, osdNodes, whyBusy, reportViolation, onDone } = options;
+  const waitWhileBlocked = async (why: () => string | undefined | Promise<string | undefined>) => {
+    let lastLoggedReason: string | undefined;
     for (;;) {
       if (options.isOver() && whyNotUp(osdNodes) === undefined) await revertUnfound(env, options);
       const reason = await why();
       if (reason === undefined) return;
-      if (reason !== logged) env.log.info(`waiting: ${reason}`);
-      logged = reason;
+      if (reason !== lastLoggedReason) env.log.info(`waiting: ${reason}`);
+      lastLoggedReason = reason;
       await sleep(env, RETRY_MS);
     }
   };
-  await waitUntilClear(() => {
+  await waitWhileBlocked(() => {
     const busy = whyBusy();
     return busy && `${busy}; ${whyNotClean(osdNodes) ?? "all PGs are clean"}`;
   });
-  await waitUntilClear(() => whyNotClean(osdNodes));
+  await waitWhileBlocked(() => whyNotClean(osdNodes));
   const cluster = connect(env, coordinator);
   const pool = await waitForPool(env, cluster, options.poolName);
   const context = { cluster, pool, history: options.history };
@@ -73,11 +72,11 @@ export async function runAudit(env: SimEnv<never>, options: AuditOptions): Promi
       ? "the first OSD is not running"
       : await findReplicaDifference(map, osdNodes);
   };
-  await waitUntilClear(() => whyNotClean(osdNodes));
-  if (options.hasBitRot()) await waitUntilClear(difference);
+  await waitWhileBlocked(() => whyNotClean(osdNodes));
+  if (options.hasBitRot()) await waitWhileBlocked(difference);
   const found = await difference();
   if (found !== undefined) reportViolation(`replicas differ although their PG is clean: ${found}`);
-  done();
+  onDone();
 }
 
 /**
@@ -94,19 +93,9 @@ async function readAll(
     if (outcome === undefined) reportViolation(`${object} cannot be read although every OSD is up`);
     if (outcome?.type === "done") found.push(object);
   }
-  const listed = await withRetry(env, () => listNames(context.cluster, context.pool));
+  const listed = await withRetry(env, () => listNames(context.cluster, context.pool, PAGE_SIZE));
   const [expected, names] = [found, listed].map((each) => [...each].sort().join(" "));
   if (names !== expected) reportViolation(`listing returned [${names}], expected [${expected}]`);
-}
-
-async function listNames(cluster: ClusterClient, pool: ObjectAddress["pool"]): Promise<string[]> {
-  const names: string[] = [];
-  let page = await cluster.list(pool, { limit: PAGE_SIZE });
-  for (;;) {
-    names.push(...page.objects.map(({ name }) => name));
-    if (page.cursor === undefined) return names;
-    page = await cluster.list(pool, { limit: PAGE_SIZE, cursor: page.cursor });
-  }
 }
 
 /**
@@ -136,10 +125,10 @@ async function revertUnfound(env: SimEnv<never>, options: AuditOptions): Promise
 }
 
 function whyNotUp(osdNodes: readonly OsdNode[]): string | undefined {
-  const newest = Math.max(...osdNodes.map(({ running }) => running?.osd.map.epoch ?? 0));
+  const newestEpoch = Math.max(...osdNodes.map(({ running }) => running?.osd.map.epoch ?? 0));
   for (const { osd, running } of osdNodes) {
     if (running?.osd.isUp !== true) return `osd.${osd} is not up`;
-    if (running.osd.map.epoch !== newest) return `osd.${osd} has an old map`;
+    if (running.osd.map.epoch !== newestEpoch) return `osd.${osd} has an old map`;
   }
   return undefined;
 }
@@ -192,11 +181,6 @@ function describeReplica({ osd, running }: OsdNode, pg: PgId): string | undefine
     `started ${started}, since ${since}, history ${history.lastIntervalStarted} ${history.lastIntervalClean}`,
     `past ${past.join(" ") || "none"}`,
   ].join(", ");
-}
-
-function* pgsOf({ pools }: OsdMap): Generator<PgId> {
-  for (const [pool, { pgNum }] of pools)
-    for (let seed = 0; seed < pgNum; seed++) yield { pool, seed };
 }
 
 /** Describes the first difference between the replicas of any PG, if there is one. */

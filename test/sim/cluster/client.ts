@@ -14,8 +14,10 @@ import {
 } from "../../../cluster/base/prng.ts";
 import { ClusterClient, type ObjectAddress } from "../../../cluster/client/cluster-client.ts";
 import { clientRegistry } from "../../../cluster/message/osd-op.ts";
-import { connectZooKeeper, createMessenger, randomNonce, sleep } from "../controller/daemons.ts";
-import type { SimEnv } from "../engine/process.ts";
+import { connectZooKeeper, createMessenger, randomNonce } from "../controller/daemons.ts";
+import { type SimEnv, type SimNode, sleep } from "../engine/process.ts";
+import type { Simulation } from "../engine/simulation.ts";
+import type { SimStreamNetwork } from "../engine/stream-network.ts";
 import type { ObjectHistory } from "./object-history.ts";
 import { type ModelOperation, type ModelOutcome, objectModel } from "./object-model.ts";
 import { findWriter, type LastSeen, randomOperation } from "./random-operation.ts";
@@ -149,5 +151,48 @@ class ClientWorkload {
     if (outcome?.type !== "done") return;
     const { version, results } = outcome;
     this.#lastSeen.set(object, { version, writer: findWriter(results) ?? lastSeen.writer });
+  }
+}
+
+/** Returns the names of all objects in a pool, requesting `limit` per page. */
+export async function listNames(
+  client: Pick<ClusterClient, "list">,
+  pool: ObjectAddress["pool"],
+  limit: number,
+): Promise<string[]> {
+  let page = await client.list(pool, { limit });
+  const names = page.objects.map(({ name }) => name);
+  while (page.cursor !== undefined) {
+    page = await client.list(pool, { limit, cursor: page.cursor });
+    names.push(...page.objects.map(({ name }) => name));
+  }
+  return names;
+}
+
+/** Client processes that must finish before the final audit begins. */
+export class ClientGroup {
+  readonly #simulation: Simulation;
+  readonly #streams: SimStreamNetwork;
+  readonly #busyClients = new Set<string>();
+
+  constructor(simulation: Simulation, streams: SimStreamNetwork) {
+    this.#simulation = simulation;
+    this.#streams = streams;
+  }
+
+  start(name: string, run: (env: SimEnv<never>, onFinished: () => void) => Promise<void>): SimNode {
+    this.#busyClients.add(name);
+    const boot = async (env: SimEnv<never>): Promise<void> => {
+      this.#busyClients.add(name);
+      await run(env, () => this.#busyClients.delete(name));
+    };
+    return this.#simulation.process<never>({ name: peerName(name), streams: this.#streams, boot });
+  }
+
+  /** Returns why the audit cannot begin, or undefined if it can. */
+  whyBusy(): string | undefined {
+    if (!this.#simulation.isHealed()) return "faults are still being injected";
+    const [name] = this.#busyClients;
+    return name && `${name} has not finished`;
   }
 }

@@ -1,10 +1,8 @@
 import { describe, expect, test } from "vitest";
-import { RANDOM_SEED, runSeeds, seedsUpTo, sumCounter } from "../engine/seeds.ts";
+import { IS_LONG_RUN, RANDOM_SEED, runSeeds, seedsUpTo, sumCounter } from "../engine/seeds.ts";
 import { cluster } from "./cluster.ts";
 
-const { KELP_LONG } = process.env;
-const SEEDS = KELP_LONG === "1" ? 40 : 12;
-const TIMEOUT_MS = 300_000;
+const SEEDS = IS_LONG_RUN ? 40 : 12;
 
 /** Minimum totals over 40 seeds for the counters in each run's summary line. */
 const MIN_COUNTS = {
@@ -18,8 +16,8 @@ const MIN_COUNTS = {
   replaced: 3,
 };
 
-describe("the cluster scenario", () => {
-  test(`passes seeds 1 to ${SEEDS} and exercises recovery`, { timeout: TIMEOUT_MS }, async () => {
+describe("the cluster scenario", { timeout: 300_000 }, () => {
+  test(`passes seeds 1 to ${SEEDS} and exercises recovery`, async () => {
     const summaries = await runSeeds(cluster, seedsUpTo(SEEDS));
     for (const [what, total] of Object.entries(MIN_COUNTS)) {
       // Totals vary widely over a few seeds, so require only a quarter of the proportional share.
@@ -28,7 +26,7 @@ describe("the cluster scenario", () => {
     }
   });
 
-  test(`passes a random seed: ${RANDOM_SEED}`, { timeout: TIMEOUT_MS }, async () => {
+  test(`passes a random seed: ${RANDOM_SEED}`, async () => {
     await runSeeds(cluster, [RANDOM_SEED]);
   });
 });

@@ -13,31 +13,21 @@
 import { peerName } from "../../../cluster/base/ids.ts";
 import type { CommandOf } from "../../../cluster/message/command.ts";
 import { monitorName } from "../../../monitor/daemon/monitor.ts";
-import { OBJECT_CLASSES } from "../../../osd/daemon/object-classes.ts";
-import { isMutation } from "../../../osd/op/plan.ts";
-import { startMonitors } from "../controller/daemons.ts";
+import { poolCreateCommand, startMonitors } from "../controller/daemons.ts";
 import type { SimEnv, SimNode } from "../engine/process.ts";
 import type { Scenario, Simulation, Workload } from "../engine/simulation.ts";
 import type { SimStreamNetwork } from "../engine/stream-network.ts";
-import { FAULTS, type Fault } from "../engine/swarm.ts";
-import { AppliedLog } from "../monitor/applied-log.ts";
-import { addressOf } from "../monitor/member.ts";
+import { FAULTS_EXCEPT_CORRUPTION } from "../engine/swarm.ts";
+import { clientAddressOf } from "../monitor/member.ts";
 import { runAudit } from "./audit.ts";
-import { runClient } from "./client.ts";
-import type { OsdNode } from "./daemons.ts";
-import { CONTROLLER, startController, startOsds } from "./daemons.ts";
+import { ClientGroup, runClient } from "./client.ts";
+import { CONTROLLER, type OsdNode, startController, startOsds } from "./daemons.ts";
 import { DurabilityChecker } from "./durability.ts";
 import { ObjectHistory } from "./object-history.ts";
 import { runOperator } from "./operator.ts";
 import { type OsdFault, OsdNemesis } from "./osd-nemesis.ts";
 import { PrimaryChecker } from "./primary-checker.ts";
 
-/**
- * Generic corruption faults are off: osd-nemesis.ts corrupts one OSD only, and the `monitors`
- * scenario covers monitor disks.
- */
-const EXCLUDED_FAULTS: readonly Fault[] = ["bit-flips", "bit-rot", "lost-record"];
-const MAX_SEGMENT_BYTES = 64 << 10;
 const POOL = "data";
 /** Recovery and scrub requests to count in the run's summary line. */
 const COUNTED_REQUESTS = ["activate", "push", "backfillProgress", "scrub"] as const;
@@ -48,8 +38,9 @@ export function cluster(): Scenario {
   return {
     name: "cluster",
     description: "a full cluster with OSDs and clients",
-    tolerates: FAULTS.filter((fault) => !EXCLUDED_FAULTS.includes(fault)),
-    faultyMs: { min: 10_000, max: 24_000 },
+    // OsdNemesis corrupts a single OSD, and the `monitors` scenario covers monitor disks.
+    tolerates: FAULTS_EXCEPT_CORRUPTION,
+    faultPhaseMs: { min: 10_000, max: 24_000 },
     // With more frequent faults, the cluster would rarely serve any requests.
     intervalMs: { min: 1_000, max: 12_000 },
     // The 10% margin on read leases is designed for clock rates that differ by at most 2%.
@@ -67,32 +58,19 @@ class Cluster implements Workload {
   readonly #durability: DurabilityChecker;
   readonly #osdNodes: ReadonlyMap<OsdNode, SimNode>;
   readonly #nemesis: OsdNemesis;
-  /** Clients that are still issuing operations. */
-  readonly #busy = new Set<string>();
-  #isOver = false;
+  readonly #clients: ClientGroup;
   #isAudited = false;
 
   constructor(simulation: Simulation) {
     this.#simulation = simulation;
-    const reportViolation = (reason: string): void => simulation.reportViolation(reason);
+    const { reportViolation } = simulation;
     this.#history = new ObjectHistory(reportViolation);
-    this.#primaries = new PrimaryChecker({
-      reportViolation,
-      isMutation: (message) =>
-        message.type === "operate" && isMutation(message.steps, OBJECT_CLASSES),
-    });
-    const maxSegmentBytes = MAX_SEGMENT_BYTES;
-    this.#streams = simulation.streamNetwork({
-      maxSegmentBytes,
-      resetsOnReboot: true,
-    });
+    this.#primaries = new PrimaryChecker(reportViolation);
+    this.#streams = simulation.streamNetwork({ maxSegmentBytes: 64 << 10, resetsOnReboot: true });
+    this.#clients = new ClientGroup(simulation, this.#streams);
     const monitors = [1, 2, 3];
-    this.#coordinator = monitors.map(addressOf).join(",");
-    startMonitors(simulation, {
-      streams: this.#streams,
-      members: monitors,
-      appliedLog: new AppliedLog(reportViolation, { hasTokens: false }),
-    });
+    this.#coordinator = monitors.map(clientAddressOf).join(",");
+    startMonitors(simulation, this.#streams, monitors);
     startController(simulation, { streams: this.#streams, coordinator: this.#coordinator });
     // With size 2 and min_size 1, an acknowledged write may be on one disk only, so disk loss is
     // not injected.
@@ -100,8 +78,6 @@ class Cluster implements Workload {
     const kinds = this.#drawOsdFaults(size === 2);
     this.#osdNodes = this.#startOsds(kinds);
     this.#durability = new DurabilityChecker(this.#osdNodes, reportViolation);
-    const [faultyOsd] = this.#osdNodes.keys();
-    if (faultyOsd === undefined) throw new Error("the cluster has no OSDs");
     const clientCount = simulation.choose("clients", 1, 3);
     const clients = Array.from({ length: clientCount }, (_, index) => `client.${index + 1}`);
     this.#nemesis = new OsdNemesis({
@@ -111,25 +87,13 @@ class Cluster implements Workload {
       processes: this.#osdNodes,
       clients: clients.map(peerName),
       coordinators: [...monitors.map(monitorName), CONTROLLER],
-      faultyOsd,
-      isOver: () => this.#isOver,
     });
     this.#nemesis.start();
-    this.#startOperator({
-      type: "poolCreate",
-      name: POOL,
-      pgNum: simulation.choose("PGs", 1, 8),
-      size,
-      minSize: size - 1,
-      rule: undefined,
-      application: "",
-      confirm: true,
-    });
+    this.#startOperator(poolCreateCommand(POOL, simulation.choose("PGs", 1, 8), size));
     this.#startClients(clients);
   }
 
   finish(): void {
-    this.#isOver = true;
     for (const osdNode of this.#osdNodes.keys()) osdNode.usedRatio = 0;
   }
 
@@ -142,9 +106,8 @@ class Cluster implements Workload {
     for (const problem of this.#history.violations({ hasFullDisks })) {
       this.#simulation.reportViolation(problem);
     }
-    const { scheduler, trace } = this.#simulation;
     const { callCount, unknownCount, errorCounts } = this.#history;
-    const done = [
+    this.#simulation.recordSummary([
       `${callCount} operations, ${unknownCount} unknown`,
       ...[...errorCounts].map(([code, count]) => `${count} ${code}`),
       ...COUNTED_REQUESTS.map((type) => `${this.#primaries.requestCounts.get(type) ?? 0} ${type}`),
@@ -152,8 +115,7 @@ class Cluster implements Workload {
       `${this.#nemesis.tornWriteCount} torn writes`,
       `${this.#nemesis.rotCount} corruptions`,
       `${Number(this.#nemesis.hasReplaced)} replaced`,
-    ];
-    trace.record(scheduler.nowMs, "sim", "done", done.join(", "));
+    ]);
   }
 
   #drawOsdFaults(hasMinSizeOne: boolean): readonly OsdFault[] {
@@ -183,7 +145,7 @@ class Cluster implements Workload {
 
   /** Replaces the disk if its corruption was injected. Any other corruption is a violation. */
   #onCorruptStore(osdNode: OsdNode, error: Error): void {
-    if (this.#nemesis.rotCount > 0 && osdNode === [...this.#osdNodes.keys()][0]) {
+    if (this.#nemesis.rotCount > 0 && osdNode === this.#nemesis.faultyOsd) {
       this.#nemesis.replaceDisk();
     } else
       this.#simulation.reportViolation(
@@ -192,14 +154,14 @@ class Cluster implements Workload {
   }
 
   #startOperator(pool: CommandOf<"poolCreate">): void {
-    const thinkMsMean = this.#simulation.choose("operator / s", 1, 10) * 1_000;
-    this.#start("client.operator", (env, onFinished) =>
+    const thinkMsMean = this.#simulation.choose("operator think s", 1, 10) * 1_000;
+    this.#clients.start("client.operator", (env, onFinished) =>
       runOperator(env, {
         coordinator: this.#coordinator,
         osds: [...this.#osdNodes.keys()].map(({ osd }) => osd),
         pools: [pool],
         thinkMsMean,
-        isOver: () => this.#isOver,
+        isOver: this.#simulation.isHealed,
         onFinished,
       }),
     );
@@ -218,9 +180,9 @@ class Cluster implements Workload {
       objects,
       history: this.#history,
     };
-    const isOver = (): boolean => this.#isOver;
+    const isOver = simulation.isHealed;
     for (const client of clients) {
-      this.#start(client, (env, onFinished) =>
+      this.#clients.start(client, (env, onFinished) =>
         runClient(env, { ...shared, workerCount, thinkMsMean, isOver, onFinished }),
       );
     }
@@ -229,30 +191,13 @@ class Cluster implements Workload {
         ...shared,
         osdNodes: [...this.#osdNodes.keys()],
         isOver,
-        whyBusy: () => this.#whyBusy(),
+        whyBusy: () => this.#clients.whyBusy(),
         hasBitRot: () => this.#nemesis.rotCount > 0,
-        reportViolation: (reason) => simulation.reportViolation(reason),
-        done: () => {
+        reportViolation: simulation.reportViolation,
+        onDone: () => {
           this.#isAudited = true;
         },
       });
     simulation.process<never>({ name: peerName("client.audit"), streams: this.#streams, boot });
-  }
-
-  #whyBusy(): string | undefined {
-    if (!this.#isOver) return "faults are still being injected";
-    const [busy] = this.#busy;
-    return busy && `${busy} has not finished`;
-  }
-
-  /** Starts a client process that must finish before the audit begins. */
-  #start(text: string, run: (env: SimEnv<never>, onFinished: () => void) => Promise<void>): void {
-    const name = peerName(text);
-    this.#busy.add(name);
-    const boot = async (env: SimEnv<never>): Promise<void> => {
-      this.#busy.add(name);
-      await run(env, () => this.#busy.delete(name));
-    };
-    this.#simulation.process<never>({ name, streams: this.#streams, boot });
   }
 }

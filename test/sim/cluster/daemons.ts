@@ -2,7 +2,7 @@
 
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
-import { type OsdId, osdId, type PeerName, peerName } from "../../../cluster/base/ids.ts";
+import { type OsdId, osdId, peerName } from "../../../cluster/base/ids.ts";
 import { loadConfig } from "../../../cluster/config/config.ts";
 import type { ControllerMessage } from "../../../cluster/message/controller.ts";
 import type { Messenger } from "../../../cluster/net/messenger.ts";
@@ -23,16 +23,18 @@ import {
   connectZooKeeper,
   createControllerMessenger,
   createMessenger,
+  osdName,
   randomNonce,
   runController,
   sendCommand,
-  sleep,
+  startMonitors,
   withRetry,
 } from "../controller/daemons.ts";
 import { prefixedStore } from "../engine/prefixed-store.ts";
-import type { SimEnv, SimNode } from "../engine/process.ts";
+import { type SimEnv, type SimNode, sleep } from "../engine/process.ts";
 import type { Simulation } from "../engine/simulation.ts";
 import type { SimStreamNetwork } from "../engine/stream-network.ts";
+import { clientAddressOf } from "../monitor/member.ts";
 
 export const DATA_PORT = 6801;
 const DISK_BYTES = 2 ** 40;
@@ -117,10 +119,6 @@ async function runOsd(env: SimEnv<never>, options: OsdNodeOptions): Promise<void
   osdNode.running = { osd: running, store };
 }
 
-export function osdName(osd: OsdId): PeerName {
-  return `osd.${osd}` as PeerName;
-}
-
 /** Returns the journal file offset encoded in a disk key, or undefined for other keys. */
 export function journalOffsetOf(key: Uint8Array): number | undefined {
   return key[0] === JOURNAL[0] ? Buffer.from(key).readUInt32BE(JOURNAL.byteLength) : undefined;
@@ -197,6 +195,7 @@ function uuidOf({ osd, diskCount }: OsdNode): string {
   return `${disk?.slice(-8)}-0000-4000-8000-${id}`;
 }
 
+export const SINGLE_MONITOR = clientAddressOf(1);
 export const CONTROLLER = peerName("controller.1");
 
 const CONTROLLER_SETTINGS: ControllerSettings = {
@@ -232,11 +231,30 @@ export function startController(
   settings = CONTROLLER_SETTINGS,
 ): SimNode {
   const boot = (env: SimEnv<never>) =>
-    runController(env, {
-      client: connectZooKeeper(env, coordinator),
-      settings,
-    });
+    runController(env, { client: connectZooKeeper(env, coordinator), settings });
   return simulation.process<never>({ name: CONTROLLER, streams, boot });
+}
+
+/** Starts a controller and OSDs with a single monitor, whose address is SINGLE_MONITOR. */
+export function startSingleMonitorCluster(
+  simulation: Simulation,
+  streams: SimStreamNetwork,
+  options: {
+    readonly wrapHandler?: OsdNodeOptions["wrapHandler"];
+    readonly controllerSettings?: ControllerSettings;
+    readonly osdSettings?: OsdSettings;
+  } = {},
+): { controller: SimNode; osds: Map<OsdNode, SimNode> } {
+  const daemonOptions = { streams, coordinator: SINGLE_MONITOR };
+  startMonitors(simulation, streams, [1]);
+  const controller = startController(simulation, daemonOptions, options.controllerSettings);
+  const osdOptions: OsdsOptions = {
+    ...daemonOptions,
+    scrubInterval: 0,
+    wrapHandler: options.wrapHandler ?? ((_, handler) => handler),
+    onCorruptStore: (_, error) => simulation.reportCrash(error),
+  };
+  return { controller, osds: startOsds(simulation, osdOptions, options.osdSettings) };
 }
 
 export interface OsdsOptions

@@ -1,10 +1,13 @@
 /**
  * Checks each acknowledgement, as an OSD sends it, against the state that would survive a power
- * loss at that instant (durable-state.ts). An early acknowledgement therefore fails the run even if
+ * loss at that instant (DurableState). An early acknowledgement therefore fails the run even if
  * no crash follows it. docs/internals/simulation.md lists what each message promises.
  */
 import { assertDefined } from "../../../cluster/base/assert.ts";
+import { concatBytes, prefixEnd, toHex } from "../../../cluster/base/bytes.ts";
 import type { Epoch, OsdId, PeerName } from "../../../cluster/base/ids.ts";
+import { verifyChecksum } from "../../../cluster/kv/row-checksum.ts";
+import type { Write } from "../../../cluster/kv/store.ts";
 import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
 import { membersOf } from "../../../cluster/map/pg-interval.ts";
 import {
@@ -13,13 +16,23 @@ import {
   type ObjectVersion,
 } from "../../../cluster/message/object-version.ts";
 import type { TransportHandler } from "../../../cluster/net/transport.ts";
+import { type Codec, decode } from "../../../cluster/wire/codec.ts";
+import { blobKey } from "../../../osd/blob/kv-blob-store.ts";
 import type { OsdMessage, OsdMessageOf } from "../../../osd/message/peer-messages.ts";
+import { entryRow, infoRow } from "../../../osd/pg/state/local-pg.ts";
 import type { PgInfo } from "../../../osd/pg/state/pg-info.ts";
+import { PgKeys } from "../../../osd/pg/state/pg-keys.ts";
+import { decodeHead, type StoredHead } from "../../../osd/store/head-row.ts";
+import { allocatorState } from "../../../osd/store/id-allocator.ts";
+import { findEntries } from "../../../osd/store/journal.ts";
+import { ALLOCATOR_KEY, callerKey, objectKey } from "../../../osd/store/meta-keys.ts";
 import { positionOf } from "../../../osd/store/position.ts";
+import { entryBody } from "../../../osd/store/write-ahead-log.ts";
 import type { LogEntry, ObjectRef } from "../../../osd/types/log-entry.ts";
+import { JOURNAL_BYTES } from "../../osd/store/stored-journal-file.ts";
+import type { DiskImage } from "../engine/disk-image.ts";
 import type { SimNode } from "../engine/process.ts";
-import type { OsdNode } from "./daemons.ts";
-import { DurableState } from "./durable-state.ts";
+import { EXTENTS, JOURNAL, journalOffsetOf, META, type OsdNode } from "./daemons.ts";
 
 /** A message between OSDs about one interval of a PG. */
 type PgMessage = Extract<OsdMessage, { readonly since: Epoch }>;
@@ -47,8 +60,8 @@ export class DurabilityChecker {
         message.pg,
         `osd.${osd} acknowledged a write to its primary`,
       );
-      replica.requireWrite(message.number);
-      replica.requireLogNumber(message.logged);
+      replica.requireWrite(message.appliedUpTo);
+      replica.requireLogNumber(message.loggedUpTo);
     } else if (message.type === "activate") {
       const pg = formatPgId(message.pg);
       this.#peeredSince.set(pg, Math.max(message.since, this.#peeredSince.get(pg) ?? 0));
@@ -66,7 +79,7 @@ export class DurabilityChecker {
       handleRequest: async (received, context) => {
         const response = await handler.handleRequest(received, context);
         const { from, message: request } = received;
-        if (request.type === "operate" && response.message.type === "operated") {
+        if (request.type === "operate" && response.message.type === "operationResult") {
           this.#checkClientResponse(osdNode, from, request, response.message);
         } else if ("since" in request) this.#checkPeerResponse(osdNode, request, response.message);
         return response;
@@ -91,12 +104,12 @@ export class DurabilityChecker {
     }
   }
 
-  /** Applies to reads too: a client must not see a version that could still be lost (invariant O3). */
+  /** A client must not see a version that could still be lost, even in a read (invariant O3). */
   #checkClientResponse(
     { osd, running }: OsdNode,
     client: PeerName,
     request: OsdMessageOf<"operate">,
-    response: OsdMessageOf<"operated">,
+    response: OsdMessageOf<"operationResult">,
   ): void {
     const pg = running?.osd.pgs.get(request.pg);
     // If the interval ended while the response was being returned, its acting set is unknown.
@@ -110,7 +123,8 @@ export class DurabilityChecker {
     const committed = this.#committed.get(pg.local.name);
     // The response to a removal carries no version.
     const version =
-      response.version ?? pg.local.log.findByRequest({ client, number: request.number })?.version;
+      response.version ??
+      pg.local.log.findByRequest({ client, sequence: request.sequence })?.version;
     for (const member of acting) {
       const replica = this.#replica(member, request.pg, event);
       if (replica.hasLeftInterval(since)) continue;
@@ -193,8 +207,8 @@ class DurableReplica {
     }
   }
 
-  requirePush({ piece, at }: OsdMessageOf<"push">): void {
-    this.#requireObject(piece, piece.change.exists ? piece.change.version : undefined, at);
+  requirePush({ chunk, logPosition }: OsdMessageOf<"push">): void {
+    this.#requireObject(chunk, chunk.change.exists ? chunk.change.version : undefined, logPosition);
   }
 
   requireBackfill({ to }: OsdMessageOf<"backfillProgress">): void {
@@ -222,8 +236,8 @@ class DurableReplica {
     if (version === undefined) {
       if (head !== undefined) this.#notDurable(`the removal of ${object.object}`);
     } else if (head !== undefined && isSameVersion(head.version, version)) {
-      const pieces = "pieces" in head.data ? head.data.pieces : [];
-      if (pieces.some((piece) => piece && !this.#disk.hasExtent(piece.extent.number))) {
+      const extentMap = "extentMap" in head.data ? head.data.extentMap : [];
+      if (extentMap.some((slice) => slice && !this.#disk.hasExtent(slice.extent.number))) {
         this.#notDurable(`the data of ${object.object}`);
       }
     } else if (!this.#mayBeRemovedAfter(object, number)) {
@@ -242,4 +256,107 @@ class DurableReplica {
   #isTrimmed(number: number): boolean {
     return number <= (this.#info?.logTail.number ?? 0);
   }
+}
+
+const JOURNAL_RANGE = {
+  gte: JOURNAL,
+  lt: assertDefined(prefixEnd(JOURNAL), "the end of the journal"),
+};
+
+interface JournalRecord {
+  readonly body: Buffer;
+  /** The last write to each key, by hexadecimal key. */
+  readonly writes: ReadonlyMap<string, Write>;
+  readonly extents: ReadonlySet<number>;
+}
+
+/**
+ * The state that an OSD would recover if it lost power now and every unsynced write were lost: the
+ * synced contents of its databases, overlaid with the complete journal records that follow them.
+ *
+ * It is read from the simulated disk, without the OSD's help, and takes no virtual time.
+ */
+class DurableState {
+  readonly #image: DiskImage;
+  readonly #journalImage = new Uint8Array(JOURNAL_BYTES);
+  /** Decoded journal records by sequence number, valid for `#revision` of the disk. */
+  #records = new Map<number, JournalRecord>();
+  #revision = -1;
+
+  constructor(image: DiskImage) {
+    this.#image = image;
+  }
+
+  info(pg: PgId): PgInfo | undefined {
+    return decodeValue(infoRow, this.#read(callerKey(new PgKeys(pg).info)));
+  }
+
+  logEntry(pg: PgId, number: number): LogEntry | undefined {
+    return decodeValue(entryRow, this.#read(callerKey(new PgKeys(pg).entry(number))));
+  }
+
+  isMissing(pg: PgId, { object }: ObjectRef): boolean {
+    return this.#read(callerKey(new PgKeys(pg).missing(object))) !== undefined;
+  }
+
+  head(pg: PgId, { object, hash }: ObjectRef): StoredHead | "corrupt" | undefined {
+    const value = this.#read(objectKey(pg.pool, positionOf({ name: object, hash })));
+    return value instanceof Uint8Array ? decodeHead(value) : value;
+  }
+
+  hasExtent(number: number): boolean {
+    if (this.#unappliedRecords().some(({ extents }) => extents.has(number))) return true;
+    return this.#image.synced.get(concatBytes(EXTENTS, blobKey(number))) !== undefined;
+  }
+
+  #read(key: Uint8Array): StoredValue {
+    const hex = toHex(key);
+    const record = this.#unappliedRecords().findLast(({ writes }) => writes.has(hex));
+    const write = record?.writes.get(hex);
+    if (write === undefined) return this.#readDatabase(key);
+    return write.type === "put" ? write.value : undefined;
+  }
+
+  #readDatabase(key: Uint8Array): StoredValue {
+    const stored = this.#image.synced.get(concatBytes(META, key));
+    return stored && (verifyChecksum(key, stored) ?? "corrupt");
+  }
+
+  #unappliedRecords(): JournalRecord[] {
+    if (this.#revision !== this.#image.revision) this.#records = this.#readJournal();
+    this.#revision = this.#image.revision;
+    return [...this.#records.values()];
+  }
+
+  #readJournal(): Map<number, JournalRecord> {
+    const records = new Map<number, JournalRecord>();
+    const position = decodeValue(allocatorState, this.#readDatabase(ALLOCATOR_KEY));
+    if (position === undefined) return records;
+    const image = this.#journalImage.fill(0);
+    for (const [key, bytes] of this.#image.synced.entries(JOURNAL_RANGE)) {
+      image.set(bytes, journalOffsetOf(key));
+    }
+    for (const { sequence, body } of findEntries(image, position.journalId)) {
+      // Records after a gap cannot be replayed.
+      if (sequence !== position.appliedSequence + records.size + 1) continue;
+      const cached = this.#records.get(sequence);
+      records.set(sequence, cached?.body.equals(body) ? cached : decodeRecord(Buffer.from(body)));
+    }
+    return records;
+  }
+}
+
+type StoredValue = Uint8Array | "corrupt" | undefined;
+
+function decodeValue<T>(codec: Codec<T>, value: StoredValue): T | undefined {
+  return value instanceof Uint8Array ? decode(codec, value) : undefined;
+}
+
+function decodeRecord(body: Buffer): JournalRecord {
+  const { writes, extents } = decode(entryBody, body);
+  return {
+    body,
+    writes: new Map(writes.map((write) => [toHex(write.key), write])),
+    extents: new Set(extents.map(({ number }) => number)),
+  };
 }

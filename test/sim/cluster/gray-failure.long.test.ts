@@ -1,5 +1,5 @@
-import { expect, test } from "vitest";
-import { runSimulation } from "../engine/simulation.ts";
+import { test } from "vitest";
+import { runSeeds } from "../engine/seeds.ts";
 import { grayFailure } from "./gray-failure.ts";
 import { GRAY_FAULT_KINDS } from "./gray-faults.ts";
 
@@ -10,9 +10,7 @@ const CASES = [
 
 test.each(CASES)(
   "%s %s: writes resume within 15 s and no OSD flaps",
-  { timeout: 120_000 },
   async (action, kind, seed) => {
-    const { outcome, reason } = await runSimulation(seed, grayFailure({ kind, action }));
-    expect({ outcome, reason }).toEqual({ outcome: "passed", reason: "" });
+    await runSeeds(() => grayFailure({ kind, action }), [seed]);
   },
 );

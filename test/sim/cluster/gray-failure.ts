@@ -14,20 +14,16 @@ import type { ClusterClient, ObjectAddress } from "../../../cluster/client/clust
 import { loadConfig } from "../../../cluster/config/config.ts";
 import { controllerConfig } from "../../../monitor/controller/daemon/controller-config.ts";
 import { osdConfig } from "../../../osd/config/osd-config.ts";
-import { sleep, startMonitors } from "../controller/daemons.ts";
-import type { SimEnv, SimNode } from "../engine/process.ts";
+import { poolCreateCommand } from "../controller/daemons.ts";
+import { type SimEnv, type SimNode, sleep } from "../engine/process.ts";
 import type { Scenario, Simulation, Workload } from "../engine/simulation.ts";
 import type { SimStreamNetwork } from "../engine/stream-network.ts";
-import { AppliedLog } from "../monitor/applied-log.ts";
-import { addressOf } from "../monitor/member.ts";
 import { connect, waitForPool } from "./client.ts";
-import type { OsdNode } from "./daemons.ts";
-import { startController, startOsds } from "./daemons.ts";
+import { type OsdNode, SINGLE_MONITOR, startSingleMonitorCluster } from "./daemons.ts";
 import { drawGrayFault, type GrayFault, type GrayFaultChoice } from "./gray-faults.ts";
-import { runOperator } from "./operator.ts";
+import { createPools } from "./operator.ts";
 
-const COORDINATOR = addressOf(1);
-const POOL = { type: "poolCreate", name: "data", pgNum: 16, size: 3, minSize: 2 } as const;
+const POOL = poolCreateCommand("data", 16);
 const OBJECT_COUNT = 16;
 const WRITE_INTERVAL_MS = 2_000;
 const MAX_WRITE_MS = 15_000;
@@ -40,9 +36,7 @@ export function grayFailure(choice: GrayFaultChoice = {}): Scenario {
     name: "gray-failure",
     description: "writes resume while an OSD is partly unreachable",
     tolerates: [],
-    faultyMs: { min: HEAL_AT_MS, max: HEAL_AT_MS },
-    intervalMs: { min: 1_000, max: 1_000 },
-    driftPpm: [100, 100, 100],
+    faultPhaseMs: { min: HEAL_AT_MS, max: HEAL_AT_MS },
     build: (simulation) => new GrayFailure(simulation, choice),
   };
 }
@@ -53,34 +47,19 @@ class GrayFailure implements Workload {
   readonly #controller: SimNode;
   readonly #osdNodes: ReadonlyMap<OsdNode, SimNode>;
   readonly #fault: GrayFault;
-  #down: readonly OsdId[] = [];
-  #isHealed = false;
+  #downIds: readonly OsdId[] = [];
   #isDone = false;
 
   constructor(simulation: Simulation, choice: GrayFaultChoice) {
     const streams = simulation.streamNetwork({ maxSegmentBytes: 64 << 10 });
-    const daemonOptions = { streams, coordinator: COORDINATOR };
-    const appliedLog = new AppliedLog((reason) => simulation.reportViolation(reason), {
-      hasTokens: false,
-    });
     this.#simulation = simulation;
     this.#streams = streams;
-    startMonitors(simulation, { streams, members: [1], appliedLog });
-    this.#controller = startController(
-      simulation,
-      daemonOptions,
-      loadConfig(controllerConfig, {}).values,
-    );
-    this.#osdNodes = startOsds(
-      simulation,
-      {
-        ...daemonOptions,
-        scrubInterval: 0,
-        wrapHandler: (_, handler) => handler,
-        onCorruptStore: (_, error) => simulation.reportCrash(error),
-      },
-      loadConfig(osdConfig, {}).values,
-    );
+    const { controller, osds } = startSingleMonitorCluster(simulation, streams, {
+      controllerSettings: loadConfig(controllerConfig, {}).values,
+      osdSettings: loadConfig(osdConfig, {}).values,
+    });
+    this.#controller = controller;
+    this.#osdNodes = osds;
     this.#fault = drawGrayFault(simulation.prng, [...this.#osdNodes.keys()], choice);
     simulation.process<never>({
       name: peerName("client.1"),
@@ -89,34 +68,21 @@ class GrayFailure implements Workload {
     });
   }
 
-  finish(): void {
-    this.#isHealed = true;
-  }
-
   isConverged(): boolean {
-    return this.#isDone && this.#down.length === 0;
+    return this.#isDone && this.#downIds.length === 0;
   }
-
-  check(): void {}
 
   async #run(env: SimEnv<never>): Promise<void> {
-    const cluster = connect(env, COORDINATOR);
+    const cluster = connect(env, SINGLE_MONITOR);
     while ((await this.#downOsds(cluster)).length > 0) await sleep(env, 100);
-    await runOperator(env, {
-      coordinator: COORDINATOR,
-      osds: [],
-      pools: [{ ...POOL, rule: undefined, application: "", confirm: true }],
-      thinkMsMean: Number.POSITIVE_INFINITY,
-      isOver: () => true,
-      onFinished: () => {},
-    });
+    await createPools(env, SINGLE_MONITOR, [POOL]);
     const pool = await waitForPool(env, cluster, POOL.name);
     await this.#writeAll(cluster, pool);
     await sleep(env, randomBetween(env.prng, 0, 3_000));
     this.#streams.addRule(this.#fault);
     this.#simulation.scheduler.after(RESTART_AFTER_MS, () => this.#restartOne());
     void this.#watchMaps(cluster);
-    while (!this.#isHealed || this.#down.length > 0) {
+    while (!this.#simulation.isHealed() || this.#downIds.length > 0) {
       await this.#writeAll(cluster, pool);
       await sleep(env, WRITE_INTERVAL_MS);
     }
@@ -135,12 +101,13 @@ class GrayFailure implements Workload {
     for (;;) {
       await cluster.nextMap();
       const down = await this.#downOsds(cluster);
-      const readmitted = this.#down.filter((osd) => !down.includes(osd));
-      if (readmitted.length > 0 && !this.#isHealed) this.#fail(`OSDs [${readmitted}] came back up`);
-      if (!this.#fault.remedies.some((osds) => down.every((osd) => osds.includes(osd)))) {
+      const readmitted = this.#downIds.filter((osd) => !down.includes(osd));
+      if (readmitted.length > 0 && !this.#simulation.isHealed())
+        this.#fail(`OSDs [${readmitted}] came back up`);
+      if (!this.#fault.isolatingSets.some((osds) => down.every((osd) => osds.includes(osd)))) {
         this.#fail(`the wrong OSDs are down: [${down}]`);
       }
-      this.#down = down;
+      this.#downIds = down;
     }
   }
 
@@ -151,9 +118,9 @@ class GrayFailure implements Workload {
 
   #restartOne(): void {
     // A broken link between OSDs that share no PG may go undetected, and blocks no write.
-    const isLink = this.#fault.remedies.length > 1;
-    if (this.#down.length === 0 && !isLink) this.#fail("no OSD was marked down");
-    const down = [...this.#osdNodes].filter(([{ osd }]) => this.#down.includes(osd));
+    const isLink = this.#fault.isolatingSets.length > 1;
+    if (this.#downIds.length === 0 && !isLink) this.#fail("no OSD was marked down");
+    const down = [...this.#osdNodes].filter(([{ osd }]) => this.#downIds.includes(osd));
     const processes = [this.#controller, ...down.map(([, process]) => process)];
     const process = randomPick(this.#simulation.prng, processes);
     process.crash("reset");

@@ -1,26 +1,27 @@
 /** Network faults that leave an OSD running, and reachable on some paths. */
 import type { OsdId, PeerName } from "../../../cluster/base/ids.ts";
 import { type Prng, randomPick } from "../../../cluster/base/prng.ts";
+import { osdName } from "../controller/daemons.ts";
 import type { FirewallRule, Flow } from "../engine/stream-network.ts";
-import { DATA_PORT, type OsdNode, osdName } from "./daemons.ts";
+import { DATA_PORT, type OsdNode } from "./daemons.ts";
 
-/** `near` is the faulty OSD or host, and `far` is the other end of a faulty link. */
+/** `isFaulty` matches the faulty OSD or host, and `isOtherEnd` the far end of a faulty link. */
 interface FaultEndpoints {
-  readonly near: (name: PeerName) => boolean;
-  readonly far: (name: PeerName) => boolean;
+  readonly isFaulty: (name: PeerName) => boolean;
+  readonly isOtherEnd: (name: PeerName) => boolean;
 }
 
-const isBetween = ({ from, to }: Flow, { near, far }: FaultEndpoints): boolean =>
-  (near(from) && far(to)) || (far(from) && near(to));
+const isBetween = ({ from, to }: Flow, { isFaulty, isOtherEnd }: FaultEndpoints): boolean =>
+  (isFaulty(from) && isOtherEnd(to)) || (isOtherEnd(from) && isFaulty(to));
 
 const MATCHERS = {
-  "inbound data": ({ to, port }, { near }) => near(to) && port === DATA_PORT,
-  "inbound heartbeats": ({ to, port }, { near }) => near(to) && port !== DATA_PORT,
-  "all inbound": ({ to }, { near }) => near(to),
-  "outbound data": ({ from, port }, { near }) => near(from) && port === DATA_PORT,
-  "all outbound": ({ from }, { near }) => near(from),
-  "link for data in one direction": ({ from, to, port }, { near, far }) =>
-    near(from) && far(to) && port === DATA_PORT,
+  "inbound data": ({ to, port }, { isFaulty }) => isFaulty(to) && port === DATA_PORT,
+  "inbound heartbeats": ({ to, port }, { isFaulty }) => isFaulty(to) && port !== DATA_PORT,
+  "all inbound": ({ to }, { isFaulty }) => isFaulty(to),
+  "outbound data": ({ from, port }, { isFaulty }) => isFaulty(from) && port === DATA_PORT,
+  "all outbound": ({ from }, { isFaulty }) => isFaulty(from),
+  "link for data in one direction": ({ from, to, port }, { isFaulty, isOtherEnd }) =>
+    isFaulty(from) && isOtherEnd(to) && port === DATA_PORT,
   "link between two OSDs": isBetween,
   "link between two hosts": isBetween,
 } satisfies Record<string, (flow: Flow, ends: FaultEndpoints) => boolean>;
@@ -30,7 +31,7 @@ export const GRAY_FAULT_KINDS = Object.keys(MATCHERS) as GrayFaultKind[];
 
 export interface GrayFault extends FirewallRule {
   /** Marking down any one of these sets restores connectivity. */
-  readonly remedies: readonly (readonly OsdId[])[];
+  readonly isolatingSets: readonly (readonly OsdId[])[];
 }
 
 export interface GrayFaultChoice {
@@ -55,12 +56,12 @@ export function drawGrayFault(
     kind === "link between two hosts"
       ? osdNodes.filter(({ host }) => host === end.host).map(({ osd }) => osd)
       : [end.osd];
-  const isAt = (end: OsdNode): FaultEndpoints["near"] => {
+  const isAt = (end: OsdNode): FaultEndpoints["isFaulty"] => {
     const names = new Set(osdsAt(end).map(osdName));
     return (name) => names.has(name);
   };
-  const ends = { near: isAt(first), far: isAt(second) };
-  const remedies = (kind.startsWith("link") ? [first, second] : [first]).map(osdsAt);
-  const name = `${kind} (${remedies.map((osds) => osds.map(osdName)).join(" - ")})`;
-  return { name, action, remedies, matches: (flow) => MATCHERS[kind](flow, ends) };
+  const ends = { isFaulty: isAt(first), isOtherEnd: isAt(second) };
+  const isolatingSets = (kind.startsWith("link") ? [first, second] : [first]).map(osdsAt);
+  const name = `${kind} (${isolatingSets.map((osds) => osds.map(osdName)).join(" - ")})`;
+  return { name, action, isolatingSets, matches: (flow) => MATCHERS[kind](flow, ends) };
 }

@@ -25,67 +25,65 @@ import type { ModelOperation } from "./object-model.ts";
 import { findWriter, type LastSeen, randomOperation } from "./random-operation.ts";
 
 const SERVER_BUGS = [
-  "reads-old",
+  "stale-read",
   "forgets-write",
   "writes-twice",
   "revives-deleted",
   "mixes-versions",
-  "overtakes",
+  "reorders-requests",
 ] as const;
 type ServerBug = (typeof SERVER_BUGS)[number];
 
-interface Stored {
+interface StoredVersion {
   readonly object: FakeObject | undefined;
   readonly version: ObjectVersion;
 }
 
 const CLIENT = peerName("client.a");
-const ABSENT: Stored = { object: undefined, version: { epoch: epoch(0), number: 0 } };
+const ABSENT: StoredVersion = { object: undefined, version: { epoch: epoch(0), number: 0 } };
 
 /** A serial in-memory object server, optionally with an injected bug, for testing the checker. */
 class FakeServer {
-  readonly #versions = new Map<string, Stored[]>();
+  readonly #versions = new Map<string, StoredVersion[]>();
   readonly #bug: ServerBug | undefined;
   /** Decides whether the bug affects the current operation. */
   readonly #shouldTrigger: () => boolean;
-  #number = 0;
+  #lastSequence = 0;
 
-  constructor(bug?: ServerBug, triggers = (): boolean => false) {
+  constructor(bug?: ServerBug, isBugTriggered = (): boolean => false) {
     this.#bug = bug;
-    this.#shouldTrigger = triggers;
+    this.#shouldTrigger = isBugTriggered;
   }
 
   async operate(name: string, operation: ModelOperation): Promise<OperationResult> {
     const isChange = isMutation(operation.steps, OBJECT_CLASSES);
-    const triggers = this.#bug !== undefined && this.#shouldTrigger();
-    if (triggers && this.#bug === "writes-twice" && isChange) await this.#execute(name, operation);
-    if (triggers && this.#bug === "revives-deleted") this.#resurrectDeleted(name);
-    const result = await this.#execute(name, operation, triggers);
-    if (triggers && this.#bug === "forgets-write" && isChange) this.#versions.get(name)?.pop();
+    const isBugTriggered = this.#bug !== undefined && this.#shouldTrigger();
+    if (isBugTriggered && this.#bug === "writes-twice" && isChange)
+      await this.#execute(name, operation);
+    if (isBugTriggered && this.#bug === "revives-deleted") this.#resurrectDeleted(name);
+    const result = await this.#execute(name, operation, isBugTriggered);
+    if (isBugTriggered && this.#bug === "forgets-write" && isChange)
+      this.#versions.get(name)?.pop();
     return result;
   }
 
   async #execute(
     name: string,
     { steps, payload }: ModelOperation,
-    triggers = false,
+    isBugTriggered = false,
   ): Promise<OperationResult> {
     const versions = this.#versions.get(name) ?? [];
     this.#versions.set(name, versions);
     const newest = versions.at(-1) ?? ABSENT;
     const old = versions.at(-2) ?? newest;
     const isChange = isMutation(steps, OBJECT_CLASSES);
-    const readsOld = triggers && this.#bug === "reads-old" && !isChange;
+    const readsOld = isBugTriggered && this.#bug === "stale-read" && !isChange;
     const { object, version } = readsOld ? old : newest;
-    const bytes = triggers && this.#bug === "mixes-versions" ? old.object : object;
-    const done = await plan(
+    const bytes = isBugTriggered && this.#bug === "mixes-versions" ? old.object : object;
+    const planned = await plan(
       {
         key: { pool: poolId(1), hash: 0, name },
-        head: object && {
-          version,
-          size: object.data.byteLength,
-          attributes: object.attributes,
-        },
+        head: object && { version, size: object.data.byteLength, attributes: object.attributes },
         close() {},
       },
       steps,
@@ -101,14 +99,18 @@ class FakeServer {
         wallMs: 0,
       },
     );
-    if (done.type === "failed") return done;
-    if (done.type === "corrupt") throw new Error("unexpected corruption in the fake store");
-    const { results } = done;
-    const response = { type: "done", results, data: concatBytes(...done.data, utf8("")) } as const;
-    if (done.type === "read") return { ...response, version: object && version };
-    this.#number += 1;
-    const next = { epoch: epoch(1), number: this.#number };
-    const after = applyChange(object, done.change, done.payload);
+    if (planned.type === "failed") return planned;
+    if (planned.type === "corrupt") throw new Error("unexpected corruption in the fake store");
+    const { results } = planned;
+    const response = {
+      type: "done",
+      results,
+      data: concatBytes(...planned.data, utf8("")),
+    } as const;
+    if (planned.type === "read") return { ...response, version: object && version };
+    this.#lastSequence += 1;
+    const next = { epoch: epoch(1), number: this.#lastSequence };
+    const after = applyChange(object, planned.change, planned.payload);
     versions.push({ object: after, version: next });
     return { ...response, version: after && next };
   }
@@ -127,7 +129,7 @@ const MAX_IN_FLIGHT = 8;
 const UNKNOWN_CHANCE = 0.03;
 const BUG_CHANCE = 0.05;
 
-interface Running {
+interface RunningCall {
   readonly client: string;
   readonly object: string;
   readonly call: number;
@@ -146,7 +148,7 @@ async function generateHistory(seed: number, bug?: ServerBug): Promise<ObjectHis
   });
   const server = new FakeServer(bug, () => randomChance(prng, BUG_CHANCE));
   const lastSeenByObject = new Map<string, LastSeen>();
-  const running: Running[] = [];
+  const running: RunningCall[] = [];
   let count = 0;
   while (count < OPERATIONS || running.length > 0) {
     const action = randomInt(prng, 3);
@@ -156,21 +158,21 @@ async function generateHistory(seed: number, bug?: ServerBug): Promise<ObjectHis
     }
     const [next] = running.filter(({ result }) => result === undefined);
     const chosen =
-      bug === "overtakes" ? randomPick(prng, [...running, next]) : pickNext(prng, running);
+      bug === "reorders-requests" ? randomPick(prng, [...running, next]) : pickNext(prng, running);
     if (action === 1 && chosen !== undefined && chosen.result === undefined) {
       chosen.result = await server.operate(chosen.object, chosen.operation);
     }
     const index = running.findIndex(({ result }) => result !== undefined);
-    const ended = action === 2 ? running[index] : undefined;
-    if (ended?.result === undefined) continue;
+    const finishedCall = action === 2 ? running[index] : undefined;
+    if (finishedCall?.result === undefined) continue;
     running.splice(index, 1);
     if (randomChance(prng, UNKNOWN_CHANCE)) {
-      history.fail(ended.call, new ClusterError("TIMEOUT", "no response"));
+      history.fail(finishedCall.call, new ClusterError("TIMEOUT", "no response"));
       continue;
     }
-    const outcome = history.complete(ended.call, ended.result);
+    const outcome = history.complete(finishedCall.call, finishedCall.result);
     if (outcome?.type !== "done") continue;
-    lastSeenByObject.set(ended.object, {
+    lastSeenByObject.set(finishedCall.object, {
       version: outcome.version,
       writer: findWriter(outcome.results),
     });
@@ -183,7 +185,7 @@ function invokeRandom(
   history: ObjectHistory,
   lastSeenByObject: ReadonlyMap<string, LastSeen>,
   number: number,
-): Running {
+): RunningCall {
   const client = randomPick(prng, CLIENTS);
   const object = randomPick(prng, OBJECTS);
   const lastSeen = lastSeenByObject.get(object) ?? { version: undefined, writer: undefined };
@@ -193,7 +195,7 @@ function invokeRandom(
 }
 
 /** Picks a pending operation that is its client's oldest on that object. */
-function pickNext(prng: Prng, running: readonly Running[]): Running | undefined {
+function pickNext(prng: Prng, running: readonly RunningCall[]): RunningCall | undefined {
   const waiting = running.filter(({ result }) => result === undefined);
   const first = waiting.filter(
     (each) =>
@@ -211,11 +213,11 @@ describe("the object history checker", () => {
   });
 
   test.each(SERVER_BUGS)("rejects histories of a server with the bug %s", async (bug) => {
-    let found = 0;
+    let detectedCount = 0;
     for (let seed = 1; seed <= 5; seed++) {
-      found += Number([...(await generateHistory(seed, bug)).violations()].length > 0);
+      detectedCount += Number([...(await generateHistory(seed, bug)).violations()].length > 0);
     }
-    expect(found).toBeGreaterThanOrEqual(4);
+    expect(detectedCount).toBeGreaterThanOrEqual(4);
   });
 
   test("accepts an existence check that follows several writes with unknown outcomes", () => {

@@ -33,7 +33,7 @@ export class ObjectHistory {
   readonly #reportViolation: (reason: string) => void;
   readonly errorCounts = new Map<string, number>();
   /** The object of each call that is still waiting for a response. */
-  readonly #open = new Map<number, string>();
+  readonly #pendingCalls = new Map<number, string>();
   callCount = 0;
   unknownCount = 0;
 
@@ -44,7 +44,7 @@ export class ObjectHistory {
   invoke(client: string, object: string, operation: ModelOperation): number {
     this.callCount += 1;
     const call = this.#history.invoke({ client, key: object, operation });
-    this.#open.set(call, object);
+    this.#pendingCalls.set(call, object);
     return call;
   }
 
@@ -53,7 +53,7 @@ export class ObjectHistory {
    * does its version. If the reverted write had been acknowledged, a later read exposes the loss.
    */
   revert(object: string): void {
-    for (const [call, other] of this.#open) {
+    for (const [call, other] of this.#pendingCalls) {
       if (other === object) this.#markUnknown(call);
     }
     this.#markUnknown(this.invoke("client.operator", object, REVERT));
@@ -61,7 +61,7 @@ export class ObjectHistory {
 
   /** Records a response. Returns undefined if it carries no information about the object. */
   complete(call: number, result: OperationResult): ModelOutcome | undefined {
-    if (!this.#open.delete(call)) return undefined;
+    if (!this.#pendingCalls.delete(call)) return undefined;
     const outcome = outcomeOf(result);
     if (outcome.type === "failed" && NO_EFFECT_ERRORS.has(outcome.code)) {
       this.errorCounts.set(outcome.code, (this.errorCounts.get(outcome.code) ?? 0) + 1);
@@ -79,9 +79,9 @@ export class ObjectHistory {
   /** Records a call that failed without a response. */
   fail(call: number, error: unknown): void {
     if (!isClusterError(error)) throw error;
-    if (!this.#open.has(call)) return;
+    if (!this.#pendingCalls.has(call)) return;
     if (error.code === "OVERLOADED") {
-      this.#open.delete(call);
+      this.#pendingCalls.delete(call);
       this.#history.discard(call);
     } else this.#markUnknown(call);
   }
@@ -94,7 +94,7 @@ export class ObjectHistory {
   }
 
   #markUnknown(call: number): void {
-    this.#open.delete(call);
+    this.#pendingCalls.delete(call);
     this.unknownCount += 1;
     this.#history.unknown(call);
   }
@@ -123,5 +123,10 @@ function outcomeOf(result: OperationResult): ModelOutcome {
   }
   const { version, results, data } = result;
   const stat = results.find((each) => each.type === "stat");
-  return { type: "done", version, seen: stat?.version, results: formatResults(results, data) };
+  return {
+    type: "done",
+    version,
+    priorVersion: stat?.version,
+    results: formatResults(results, data),
+  };
 }

@@ -52,7 +52,7 @@ export type ModelOutcome =
       /** The version after the operation. Undefined if the object does not exist. */
       readonly version: ObjectVersion | undefined;
       /** The version before the operation, if a `stat` step returned it. */
-      readonly seen: ObjectVersion | undefined;
+      readonly priorVersion: ObjectVersion | undefined;
       /** The result of each step, as formatted by `formatResults`. */
       readonly results: readonly string[];
     }
@@ -66,24 +66,30 @@ export const objectModel: Model<ObjectState, ModelOperation, ModelOutcome> = {
   initial: { content: undefined, version: VERSION_ZERO, isVersionLowerBound: false },
   step(state, operation, outcome) {
     if (outcome === undefined) {
-      const done = execute(state.content, operation, () => true);
-      if (done.type === "failed") return [];
-      return [{ content: done.content, version: state.version, isVersionLowerBound: true }];
+      const execution = execute(state.content, operation, () => true);
+      if (execution.type === "failed") return [];
+      return [{ content: execution.content, version: state.version, isVersionLowerBound: true }];
     }
     if (outcome.type === "failed") {
       const mayFail = [true, false].some((matches) => {
-        const done = execute(state.content, operation, (version) =>
+        const execution = execute(state.content, operation, (version) =>
           state.isVersionLowerBound ? matches : matchesVersion(state, version),
         );
-        return done.type === "failed" && done.code === outcome.code && done.step === outcome.step;
+        return (
+          execution.type === "failed" &&
+          execution.code === outcome.code &&
+          execution.step === outcome.step
+        );
       });
       return mayFail ? [state] : [];
     }
-    const done = execute(state.content, operation, (version) => matchesVersion(state, version));
-    if (done.type === "failed" || !isSameList(done.results, outcome.results)) return [];
-    const { version, seen } = outcome;
-    if ((version === undefined) !== (done.content === undefined)) return [];
-    if (seen !== undefined && !matchesVersion(state, seen)) return [];
+    const execution = execute(state.content, operation, (version) =>
+      matchesVersion(state, version),
+    );
+    if (execution.type === "failed" || !isSameList(execution.results, outcome.results)) return [];
+    const { version, priorVersion } = outcome;
+    if ((version === undefined) !== (execution.content === undefined)) return [];
+    if (priorVersion !== undefined && !matchesVersion(state, priorVersion)) return [];
     if (!operation.isMutation) {
       if (version === undefined) return [state];
       return matchesVersion(state, version)
@@ -93,9 +99,9 @@ export const objectModel: Model<ObjectState, ModelOperation, ModelOutcome> = {
     if (version !== undefined && compareVersions(version, state.version) <= 0) return [];
     return [
       {
-        content: done.content,
+        content: execution.content,
         // A removal also has a version, but the response does not include it.
-        version: version ?? maxVersion(seen ?? VERSION_ZERO, state.version),
+        version: version ?? maxVersion(priorVersion ?? VERSION_ZERO, state.version),
         isVersionLowerBound: version === undefined,
       },
     ];
@@ -103,10 +109,12 @@ export const objectModel: Model<ObjectState, ModelOperation, ModelOutcome> = {
   isReadOnly: ({ isMutation }, outcome) => !isMutation || outcome?.type === "failed",
   rank(operation, outcome) {
     if (outcome.type === "failed") return undefined;
-    const { version, seen } = outcome;
+    const { version, priorVersion } = outcome;
     if (!operation.isMutation) return version && rankOf(version) + 0.25;
     if (version !== undefined) return rankOf(version);
-    return seen === undefined || isSameVersion(seen, VERSION_ZERO) ? undefined : rankOf(seen) + 0.5;
+    return priorVersion === undefined || isSameVersion(priorVersion, VERSION_ZERO)
+      ? undefined
+      : rankOf(priorVersion) + 0.5;
   },
   stateKey({ content, version, isVersionLowerBound }) {
     return `${content === undefined ? "absent" : describeContent(content)} ${isVersionLowerBound ? ">" : "@"}${formatVersion(version)}`;
@@ -125,9 +133,9 @@ export const objectModel: Model<ObjectState, ModelOperation, ModelOutcome> = {
   },
   describeOutcome(outcome) {
     if (outcome.type === "failed") return `${outcome.code} at step ${outcome.step}`;
-    const { version, seen, results } = outcome;
+    const { version, priorVersion, results } = outcome;
     const nonEmpty = results.filter((result) => result !== "").map(abbreviate);
-    const versions = [seen, version].map((each) => (each ? formatVersion(each) : "-"));
+    const versions = [priorVersion, version].map((each) => (each ? formatVersion(each) : "-"));
     return [...nonEmpty, versions.join(" -> ")].join("; ");
   },
 };
@@ -298,8 +306,8 @@ function applyStep(
       return { data, attributes: new Map([...attributes, ...set]), rows };
     }
     case "removeAttributes": {
-      const left = [...attributes].filter(([name]) => !step.names.includes(name));
-      return { data, attributes: new Map(left), rows };
+      const remaining = [...attributes].filter(([name]) => !step.names.includes(name));
+      return { data, attributes: new Map(remaining), rows };
     }
     case "setRows":
       return { data, attributes, rows: new Map([...rows, ...toOmap(step.rows)]) };
@@ -308,8 +316,8 @@ function applyStep(
       return { data, attributes, rows: new Map([...rows].filter(([key]) => !keys.has(key))) };
     }
     case "removeRange": {
-      const left = [...rows].filter(([key]) => !isWithin(key, step));
-      return { data, attributes, rows: new Map(left) };
+      const remaining = [...rows].filter(([key]) => !isWithin(key, step));
+      return { data, attributes, rows: new Map(remaining) };
     }
     default:
       return content;

@@ -10,8 +10,8 @@ import {
   randomPick,
 } from "../../../cluster/base/prng.ts";
 import type { Command, CommandOf } from "../../../cluster/message/command.ts";
-import { connectZooKeeper, sendCommand, sleep, withRetry } from "../controller/daemons.ts";
-import type { SimEnv } from "../engine/process.ts";
+import { connectZooKeeper, sendCommand, withRetry } from "../controller/daemons.ts";
+import { type SimEnv, sleep } from "../engine/process.ts";
 
 const FLAGS = ["noout", "nobackfill", "norecover", "norebalance"] as const;
 const RETRY_MS = 300;
@@ -20,7 +20,6 @@ export interface OperatorOptions {
   readonly coordinator: string;
   readonly osds: readonly OsdId[];
   readonly pools: readonly CommandOf<"poolCreate">[];
-  /** With Infinity, the operator makes no random changes. */
   readonly thinkMsMean: number;
   readonly isOver: () => boolean;
   readonly onFinished: () => void;
@@ -33,7 +32,7 @@ export async function runOperator(env: SimEnv<never>, options: OperatorOptions):
     for (;;) {
       const response = await withRetry(env, () => sendCommand(env, client, command));
       if (response.type === "commandDone") return;
-      if (response.type === "refused" && response.code === "EXISTS") return;
+      if (response.type === "rejected" && response.code === "EXISTS") return;
       await sleep(env, RETRY_MS);
     }
   };
@@ -49,6 +48,16 @@ export async function runOperator(env: SimEnv<never>, options: OperatorOptions):
   await sendUntilDone({ type: "flagUnset", flags: [...FLAGS] });
   for (const osd of osds) await sendUntilDone({ type: "osdReweight", osd, weight: 1 });
   onFinished();
+}
+
+/** Creates pools and makes no other changes. */
+export function createPools(
+  env: SimEnv<never>,
+  coordinator: string,
+  pools: OperatorOptions["pools"],
+): Promise<void> {
+  const noChanges = { osds: [], thinkMsMean: 0, isOver: () => true, onFinished: () => {} };
+  return runOperator(env, { coordinator, pools, ...noChanges });
 }
 
 function randomCommand(prng: Prng, osds: readonly OsdId[]): Command {

@@ -4,6 +4,8 @@
  * Bit rot and disk replacement always hit the same OSD. Every acknowledged write is then on at
  * least one other disk, so the checkers never have to excuse data loss.
  */
+
+import { assertDefined } from "../../../cluster/base/assert.ts";
 import { concatBytes, utf8 } from "../../../cluster/base/bytes.ts";
 import type { PeerName } from "../../../cluster/base/ids.ts";
 import {
@@ -57,12 +59,11 @@ export interface OsdNemesisOptions {
   /** Clients may be isolated together with an OSD. Coordinators always stay with the majority. */
   readonly clients: readonly PeerName[];
   readonly coordinators: readonly PeerName[];
-  /** The only OSD whose disk is corrupted or replaced. */
-  readonly faultyOsd: OsdNode;
-  readonly isOver: () => boolean;
 }
 
 export class OsdNemesis {
+  /** The only OSD whose disk is corrupted or replaced. */
+  readonly faultyOsd: OsdNode;
   readonly #options: OsdNemesisOptions;
   hasReplaced = false;
   rotCount = 0;
@@ -70,15 +71,21 @@ export class OsdNemesis {
 
   constructor(options: OsdNemesisOptions) {
     this.#options = options;
+    this.faultyOsd = assertDefined([...options.processes.keys()][0], "the first OSD");
   }
 
   start(): void {
-    for (const kind of this.#options.kinds) this.#schedule(kind);
+    const { simulation, kinds } = this.#options;
+    for (const kind of kinds) {
+      if (kind === "replacement")
+        simulation.scheduleFault(INTERVALS_MS[kind], this.#injectors[kind]);
+      else simulation.repeatFault(INTERVALS_MS[kind], this.#injectors[kind]);
+    }
   }
 
   /** Replaces the faulty OSD's disk with an empty one. */
   replaceDisk(): void {
-    const { faultyOsd } = this.#options;
+    const { faultyOsd } = this;
     const process = this.#processOf(faultyOsd);
     this.hasReplaced = true;
     process.crash("silence");
@@ -88,40 +95,35 @@ export class OsdNemesis {
     this.#start(faultyOsd, 1_000);
   }
 
-  #schedule(kind: OsdFault): void {
-    this.#afterRandomDelay(INTERVALS_MS[kind], () => {
-      this.#injectors[kind]();
-      if (kind !== "replacement") this.#schedule(kind);
-    });
-  }
-
   readonly #injectors: Readonly<Record<OsdFault, () => void>> = {
     // Splits the OSDs, while monitors and clients can still reach all of them.
     osdPartition: () => {
       const { streams, simulation } = this.#options;
       const { prng } = simulation;
       const names = randomShuffle(prng, this.#names());
-      const cut = randomBetween(prng, 1, names.length - 1);
+      const splitIndex = randomBetween(prng, 1, names.length - 1);
       const mode = randomChance(prng, 0.5) ? "symmetric" : "one-way";
-      streams.partition([names.slice(0, cut), names.slice(cut)], mode);
-      this.#afterRandomDelay(FAULT_MS, () => streams.heal());
+      streams.partition([names.slice(0, splitIndex), names.slice(splitIndex)], mode);
+      simulation.scheduleFault(FAULT_MS, () => streams.heal());
     },
     // Cuts off one OSD with some clients, which keep sending it requests as a stale primary.
     isolation: () => {
       const { streams, simulation, clients, coordinators } = this.#options;
       const [isolated, ...others] = randomShuffle(simulation.prng, this.#names());
       if (isolated === undefined) return;
-      const [near, far]: [PeerName[], PeerName[]] = [[isolated], [...others, ...coordinators]];
-      for (const client of clients) (randomChance(simulation.prng, 0.5) ? near : far).push(client);
-      streams.partition([near, far], "symmetric");
-      this.#afterRandomDelay(ISOLATION_MS, () => streams.heal());
+      const [minority, majority]: [PeerName[], PeerName[]] = [
+        [isolated],
+        [...others, ...coordinators],
+      ];
+      for (const client of clients)
+        (randomChance(simulation.prng, 0.5) ? minority : majority).push(client);
+      streams.partition([minority, majority], "symmetric");
+      simulation.scheduleFault(ISOLATION_MS, () => streams.heal());
     },
     gray: () => {
       const { streams, simulation, processes } = this.#options;
-      this.#afterRandomDelay(
-        GRAY_MS,
-        streams.addRule(drawGrayFault(simulation.prng, [...processes.keys()])),
-      );
+      const removeRule = streams.addRule(drawGrayFault(simulation.prng, [...processes.keys()]));
+      simulation.scheduleFault(GRAY_MS, removeRule);
     },
     outage: () => {
       const osdNode = this.#randomOsd();
@@ -134,7 +136,7 @@ export class OsdNemesis {
       const [first, second] = this.#shuffledOsds();
       if (first === undefined || second === undefined) return;
       this.#processOf(first).crash("silence");
-      this.#afterRandomDelay(FAULT_MS, () => {
+      this.#options.simulation.scheduleFault(FAULT_MS, () => {
         this.#processOf(second).crash("silence");
         this.#processOf(first).start();
         this.#start(second, FAULT_MS);
@@ -149,11 +151,8 @@ export class OsdNemesis {
       });
     },
     rot: () => {
-      const { faultyOsd, simulation } = this.#options;
-      const isDone = this.#processOf(faultyOsd).disk.rotValueWithPrefix(
-        randomPick(simulation.prng, SCRUBBED_PREFIXES),
-      );
-      this.rotCount += Number(isDone);
+      const prefix = randomPick(this.#options.simulation.prng, SCRUBBED_PREFIXES);
+      if (this.#processOf(this.faultyOsd).disk.rotValueWithPrefix(prefix)) this.rotCount += 1;
     },
     replacement: () => this.replaceDisk(),
   };
@@ -163,12 +162,12 @@ export class OsdNemesis {
    * tear.
    */
   #crashDuringJournalWrite(osdNode: OsdNode): void {
-    const { simulation, isOver } = this.#options;
+    const { simulation } = this.#options;
     const process = this.#processOf(osdNode);
     const { image } = process.disk;
     image.onAppend = (writes) => {
       const spansSectors = writes.some(({ key }) => (journalOffsetOf(key) ?? 0) % BLOCK_BYTES > 0);
-      if (!spansSectors || isOver()) return;
+      if (!spansSectors || simulation.isHealed()) return;
       image.onAppend = undefined;
       simulation.scheduler.after(0, () => {
         this.tornWriteCount += 1;
@@ -178,11 +177,13 @@ export class OsdNemesis {
     };
   }
 
-  #flap(osdNode: OsdNode, timesLeft: number): void {
-    if (timesLeft === 0) return;
+  #flap(osdNode: OsdNode, remainingFlaps: number): void {
+    if (remainingFlaps === 0) return;
     this.#processOf(osdNode).crash("silence");
     this.#start(osdNode, FAULT_MS);
-    this.#afterRandomDelay(2 * FAULT_MS, () => this.#flap(osdNode, timesLeft - 1));
+    this.#options.simulation.scheduleFault(2 * FAULT_MS, () =>
+      this.#flap(osdNode, remainingFlaps - 1),
+    );
   }
 
   #start(osdNode: OsdNode, afterMs: number): void {
@@ -192,7 +193,7 @@ export class OsdNemesis {
   }
 
   #randomOsd(): OsdNode {
-    return this.#shuffledOsds()[0] ?? this.#options.faultyOsd;
+    return this.#shuffledOsds()[0] ?? this.faultyOsd;
   }
 
   #shuffledOsds(): OsdNode[] {
@@ -204,15 +205,6 @@ export class OsdNemesis {
   }
 
   #processOf(osdNode: OsdNode): SimNode {
-    const process = this.#options.processes.get(osdNode);
-    if (process === undefined) throw new Error(`osd.${osdNode.osd} has no process`);
-    return process;
-  }
-
-  #afterRandomDelay(meanMs: number, callback: () => void): void {
-    const { simulation, isOver } = this.#options;
-    simulation.scheduler.after(randomExponential(simulation.prng, meanMs), () => {
-      if (!isOver()) callback();
-    });
+    return assertDefined(this.#options.processes.get(osdNode), `the process of osd.${osdNode.osd}`);
   }
 }

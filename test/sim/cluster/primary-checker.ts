@@ -6,7 +6,9 @@
 
 import { formatPgId } from "../../../cluster/map/pg-id.ts";
 import type { TransportHandler } from "../../../cluster/net/transport.ts";
+import { OBJECT_CLASSES } from "../../../osd/daemon/object-classes.ts";
 import type { OsdMessage } from "../../../osd/message/peer-messages.ts";
+import { isMutation } from "../../../osd/op/plan.ts";
 import type { OsdNode } from "./daemons.ts";
 
 interface ServingPrimary {
@@ -16,17 +18,12 @@ interface ServingPrimary {
 
 export class PrimaryChecker {
   readonly #reportViolation: (reason: string) => void;
-  readonly #isMutation: (message: OsdMessage) => boolean;
   readonly #newestPrimary = new Map<string, ServingPrimary>();
   /** Number of requests that OSDs have handled, by message type. */
   readonly requestCounts = new Map<OsdMessage["type"], number>();
 
-  constructor(options: {
-    readonly reportViolation: (reason: string) => void;
-    readonly isMutation: (message: OsdMessage) => boolean;
-  }) {
-    this.#reportViolation = options.reportViolation;
-    this.#isMutation = options.isMutation;
+  constructor(reportViolation: (reason: string) => void) {
+    this.#reportViolation = reportViolation;
   }
 
   wrapHandler(
@@ -54,7 +51,7 @@ export class PrimaryChecker {
     const newest = this.#newestPrimary.get(pg);
     if (newest === undefined || since >= newest.since)
       this.#newestPrimary.set(pg, { osdNode, since });
-    else if (!this.#isMutation(message)) {
+    else if (!isMutation(message.steps, OBJECT_CLASSES)) {
       const other = `osd.${newest.osdNode.osd} has served it since epoch ${newest.since}`;
       this.#reportViolation(
         `osd.${osdNode.osd} served a read in PG ${pg} as the primary of epoch ${since}; ${other}`,

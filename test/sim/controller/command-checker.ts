@@ -12,11 +12,11 @@ import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
 import type { Command } from "../../../cluster/message/command.ts";
 import { applyCommand } from "../../../monitor/controller/commands/apply-command.ts";
 import type { CommandSettings } from "../../../monitor/controller/commands/command-context.ts";
+import { pgsOf } from "./daemons.ts";
 
-export interface Undo {
-  /** `done` is the epoch of the original change, and `undone` the epoch of its undo. */
-  readonly done: Epoch;
-  readonly undone: Epoch;
+interface Undo {
+  readonly changeEpoch: Epoch;
+  readonly undoEpoch: Epoch;
 }
 
 /**
@@ -24,29 +24,26 @@ export interface Undo {
  * other changes in between make the comparison meaningless. `maps` is indexed by epoch.
  */
 function countMovedPgs(
-  { done, undone }: Undo,
+  { changeEpoch, undoEpoch }: Undo,
   maps: readonly OsdMap[],
   records: readonly EpochRecord[],
 ): number | undefined {
-  const before = maps[done - 1];
-  const after = maps[undone];
-  const undoing = records[undone - 1];
-  if (before === undefined || after === undefined || undoing?.causes.length !== 1) return undefined;
-  const between = records.slice(done, undone - 1);
+  const before = maps[changeEpoch - 1];
+  const after = maps[undoEpoch];
+  const undoRecord = records[undoEpoch - 1];
+  if (before === undefined || after === undefined || undoRecord?.causes.length !== 1)
+    return undefined;
+  const between = records.slice(changeEpoch, undoEpoch - 1);
   const hasOtherChanges = between.some(({ rows }) =>
     rows.some(({ section }) => sectionOf(section).isUndoable),
   );
   if (hasOtherChanges || !haveSameOsdState(before, after)) return undefined;
-  let moved = 0;
-  for (const [pool, { pgNum }] of after.pools) {
-    for (let seed = 0; seed < pgNum; seed++) {
-      const pg = { pool, seed };
-      const was = placementOf(before).pgToActing(pg);
-      const is = placementOf(after).pgToActing(pg);
-      if (!isDeepStrictEqual(was, is)) moved += 1;
-    }
+  let movedCount = 0;
+  for (const pg of pgsOf(after)) {
+    const [oldActing, newActing] = [before, after].map((map) => placementOf(map).pgToActing(pg));
+    if (!isDeepStrictEqual(oldActing, newActing)) movedCount += 1;
   }
-  return moved;
+  return movedCount;
 }
 
 /** Compares the state that affects placement but that undo does not revert. */
@@ -62,7 +59,7 @@ function haveSameOsdState(left: OsdMap, right: OsdMap): boolean {
 
 type CommandResponse =
   | { readonly type: "done"; readonly epoch: Epoch }
-  | { readonly type: "refused" };
+  | { readonly type: "rejected" };
 
 interface TrackedCommand {
   readonly command: Command;
@@ -86,13 +83,13 @@ export class CommandChecker {
     return [...this.#commands.values()].filter(({ response }) => response?.type === "done").length;
   }
 
-  sent(request: string, command: Command): void {
-    if (this.#commands.has(request)) this.duplicateCount += 1;
-    this.#commands.set(request, { command, response: undefined });
+  sent(requestId: string, command: Command): void {
+    if (this.#commands.has(requestId)) this.duplicateCount += 1;
+    this.#commands.set(requestId, { command, response: undefined });
   }
 
-  responded(request: string, response: CommandResponse): void {
-    const tracked = this.#commands.get(request);
+  responded(requestId: string, response: CommandResponse): void {
+    const tracked = this.#commands.get(requestId);
     if (tracked !== undefined) tracked.response = response;
   }
 
@@ -100,28 +97,33 @@ export class CommandChecker {
   *violations(records: readonly EpochRecord[], maps: readonly OsdMap[]): Generator<string> {
     const epochs = new Map<string, Epoch>();
     for (const { epoch, requests } of records) {
-      for (const request of requests) {
-        const other = epochs.get(request);
-        if (other !== undefined) yield `${request} was applied in epochs ${other} and ${epoch}`;
-        epochs.set(request, epoch);
+      for (const requestId of requests) {
+        const other = epochs.get(requestId);
+        if (other !== undefined) yield `${requestId} was applied in epochs ${other} and ${epoch}`;
+        epochs.set(requestId, epoch);
       }
     }
-    for (const [request, tracked] of this.#commands) {
+    for (const [requestId, tracked] of this.#commands) {
       const { command, response } = tracked;
-      const done = epochs.get(request);
-      if (done !== undefined && response !== undefined)
-        yield* checkResponse(request, done, response);
-      if (done === undefined && response?.type === "done") {
+      const appliedEpoch = epochs.get(requestId);
+      if (appliedEpoch !== undefined && response !== undefined)
+        yield* checkResponse(requestId, appliedEpoch, response);
+      if (appliedEpoch === undefined && response?.type === "done") {
         const isExplained =
           this.#isNoOp(command, response.epoch, records, maps) ||
           this.#wasCancelledOut(tracked, epochs, maps);
-        if (!isExplained) yield `${request} (${command.type}) was acknowledged but is in no epoch`;
+        if (!isExplained)
+          yield `${requestId} (${command.type}) was acknowledged but is in no epoch`;
       }
-      if (done === undefined || command.type !== "undo") continue;
-      const moved = countMovedPgs({ done: command.epoch, undone: done }, maps, records);
-      this.undoneCount += Number(moved !== undefined);
-      if (moved === undefined || moved === 0) continue;
-      yield `epoch ${done} undid epoch ${command.epoch}, but ${moved} PGs moved (invariant C8)`;
+      if (appliedEpoch === undefined || command.type !== "undo") continue;
+      const movedCount = countMovedPgs(
+        { changeEpoch: command.epoch, undoEpoch: appliedEpoch },
+        maps,
+        records,
+      );
+      this.undoneCount += Number(movedCount !== undefined);
+      if (movedCount === undefined || movedCount === 0) continue;
+      yield `epoch ${appliedEpoch} undid epoch ${command.epoch}, but ${movedCount} PGs moved (invariant C8)`;
     }
   }
 
@@ -165,9 +167,9 @@ export class CommandChecker {
     maps: readonly OsdMap[],
   ): boolean {
     const { command, response } = tracked;
-    const others = [...this.#commands].flatMap(([request, other]) => {
-      const isAlike = !epochs.has(request) && isDeepStrictEqual(other.response, response);
-      return isAlike && other !== tracked ? [other] : [];
+    const others = [...this.#commands].flatMap(([requestId, other]) => {
+      const hasSameResponse = !epochs.has(requestId) && isDeepStrictEqual(other.response, response);
+      return hasSameResponse && other !== tracked ? [other] : [];
     });
     // The effect of an undo cannot be recomputed without the history.
     if (command.type === "undo") return others.length > 0;
@@ -195,13 +197,13 @@ export class CommandChecker {
 }
 
 function* checkResponse(
-  request: string,
-  done: Epoch,
+  requestId: string,
+  appliedEpoch: Epoch,
   response: CommandResponse,
 ): Generator<string> {
-  if (response.type === "refused")
-    yield `${request} was applied in epoch ${done} but reported as rejected`;
-  else if (response.epoch !== done) {
-    yield `${request} was applied in epoch ${done} but acknowledged with epoch ${response.epoch}`;
+  if (response.type === "rejected")
+    yield `${requestId} was applied in epoch ${appliedEpoch} but reported as rejected`;
+  else if (response.epoch !== appliedEpoch) {
+    yield `${requestId} was applied in epoch ${appliedEpoch} but acknowledged with epoch ${response.epoch}`;
   }
 }

@@ -3,48 +3,51 @@
  * lose their sessions and send false failure reports. map-checker.ts and command-checker.ts check
  * safety. After healing, every OSD must be up and have the latest map.
  */
+
+import { isClusterError } from "../../../cluster/base/error.ts";
 import { type Epoch, epoch, type OsdId, osdId, peerName } from "../../../cluster/base/ids.ts";
 import type { Log } from "../../../cluster/base/log.ts";
-import { randomBetween, randomExponential } from "../../../cluster/base/prng.ts";
+import {
+  type Prng,
+  randomBetween,
+  randomChance,
+  randomPick,
+  randomU32,
+} from "../../../cluster/base/prng.ts";
 import { loadConfig } from "../../../cluster/config/config.ts";
+import { ControllerClient } from "../../../cluster/coordination/controller-client.ts";
 import { readHistory } from "../../../cluster/coordination/map-reader.ts";
+import { PATHS } from "../../../cluster/coordination/paths.ts";
 import type { EpochRecord } from "../../../cluster/map/epoch-record.ts";
 import { NEW_OSD } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
+import type { Command } from "../../../cluster/message/command.ts";
+import type { ControllerMessage } from "../../../cluster/message/controller.ts";
+import { isZooKeeperError } from "../../../cluster/zookeeper/protocol/errors.ts";
 import type { ControllerSettings } from "../../../monitor/controller/core/controller-state.ts";
 import type { Controller } from "../../../monitor/controller/daemon/controller.ts";
 import { controllerConfig } from "../../../monitor/controller/daemon/controller-config.ts";
 import type { OsdMembership } from "../../../osd/daemon/membership.ts";
-import type { SimEnv, SimNode } from "../engine/process.ts";
+import { type SimEnv, type SimNode, sleep, sleepRandom } from "../engine/process.ts";
 import type { Scenario, Simulation, Workload } from "../engine/simulation.ts";
 import type { SimStreamNetwork } from "../engine/stream-network.ts";
-import type { Fault } from "../engine/swarm.ts";
+import { PROCESS_AND_STREAM_FAULTS } from "../engine/swarm.ts";
 import { AppliedLog } from "../monitor/applied-log.ts";
-import { addressOf as clientAddressOf } from "../monitor/member.ts";
+import { clientAddressOf } from "../monitor/member.ts";
 import { CommandChecker } from "./command-checker.ts";
 import {
   connectZooKeeper,
+  createControllerMessenger,
+  osdName,
+  poolCreateCommand,
   runController,
   SESSION_TIMEOUT_MS,
-  sleep,
   startMonitors,
   withRetry,
 } from "./daemons.ts";
 import { MapChecker } from "./map-checker.ts";
-import { runOperator } from "./operator.ts";
-import { runStub, stubName } from "./osd-stub.ts";
+import { runStub } from "./osd-stub.ts";
 
-/** Faults to inject. Disk faults are left to the `monitors` scenario. */
-const INJECTED_FAULTS: readonly Fault[] = [
-  "crash",
-  "pause",
-  "partition",
-  "clog",
-  "reset",
-  "wall-jump",
-  "slow-network",
-  "clock-drift",
-];
 const MAX_SEGMENT_BYTES = 64 << 10;
 const MONITORS = [1, 2, 3];
 export const CONTROLLERS = [1, 2].map((number) => peerName(`controller.${number}`));
@@ -66,8 +69,9 @@ export function controllers(): Scenario {
   return {
     name: "controllers",
     description: "controllers, stub OSDs and the cluster map",
-    tolerates: INJECTED_FAULTS,
-    faultyMs: { min: 10_000, max: 40_000 },
+    // The `monitors` scenario covers disk faults.
+    tolerates: PROCESS_AND_STREAM_FAULTS,
+    faultPhaseMs: { min: 10_000, max: 40_000 },
     build: (simulation) => new Cluster(simulation, chooseSize(simulation)),
   };
 }
@@ -100,20 +104,19 @@ export class Cluster implements Workload {
   readonly #commandChecker = new CommandChecker(SETTINGS);
   readonly #appliedLog: AppliedLog;
   readonly #controllers = new Map<string, Controller>();
-  readonly #stoppable = new Map<string, SimNode>();
+  readonly #controllerProcesses = new Map<string, SimNode>();
   readonly monitorProcesses: readonly SimNode[];
   readonly streams: SimStreamNetwork;
   readonly #members = new Map<OsdId, OsdMembership>();
-  readonly #finished = new Set<string>();
+  readonly #finishedOperators = new Set<string>();
   readonly #coordinator = MONITORS.map(clientAddressOf).join(",");
   #records: readonly EpochRecord[] | undefined;
-  #isOver = false;
 
   constructor(simulation: Simulation, size: ClusterSize) {
     this.#simulation = simulation;
     this.#size = size;
     this.#osds = Array.from({ length: size.osdCount }, (_, id) => osdId(id));
-    const reportViolation = (reason: string): void => simulation.reportViolation(reason);
+    const { reportViolation } = simulation;
     this.#appliedLog = new AppliedLog(reportViolation, { hasTokens: false });
     this.#mapChecker = new MapChecker({
       reportViolation,
@@ -124,14 +127,10 @@ export class Cluster implements Workload {
     this.#appliedLog.onApplied((_, outcome) => this.#mapChecker.applied(outcome));
     const streams = simulation.streamNetwork({ maxSegmentBytes: MAX_SEGMENT_BYTES });
     this.streams = streams;
-    this.monitorProcesses = startMonitors(simulation, {
-      streams,
-      members: MONITORS,
-      appliedLog: this.#appliedLog,
-    });
+    this.monitorProcesses = startMonitors(simulation, streams, MONITORS, this.#appliedLog);
     for (const name of CONTROLLERS) {
       const boot = (env: SimEnv<never>) => this.#runController(env);
-      this.#stoppable.set(name, simulation.process<never>({ name, streams, boot }));
+      this.#controllerProcesses.set(name, simulation.process<never>({ name, streams, boot }));
     }
     if (simulation.hasFault("pause")) this.#stopLeaderLater();
     this.#startOsds(streams);
@@ -143,23 +142,22 @@ export class Cluster implements Workload {
     });
   }
 
-  finish(): void {
-    this.#isOver = true;
-  }
-
   isConverged(): boolean {
-    if (this.#finished.size < this.#size.operatorCount || this.#records === undefined) return false;
-    const leading = [...this.#controllers.values()].filter(({ isLeading }) => isLeading);
-    const [leader] = leading;
+    if (this.#finishedOperators.size < this.#size.operatorCount || this.#records === undefined)
+      return false;
+    const leaders = [...this.#controllers.values()].filter(({ isLeading }) => isLeading);
+    const [leader] = leaders;
     const term = leader?.state.leader;
-    if (leading.length !== 1 || term === undefined) return false;
+    if (leaders.length !== 1 || term === undefined) return false;
     if (term.pipeline.pending !== undefined || term.pipeline.inFlight !== undefined) return false;
-    const { epoch: newest, digest, creating } = term.pipeline.published;
+    const { epoch: newestEpoch, digest, creating } = term.pipeline.published;
     for (const { size } of creating.values()) if (size > 0) return false;
-    if (this.#records.at(-1)?.epoch !== newest) return false;
+    if (this.#records.at(-1)?.epoch !== newestEpoch) return false;
     return this.#osds.every((osd) => {
       const member = this.#members.get(osd);
-      return member?.isUp === true && member.map?.epoch === newest && member.map.digest === digest;
+      return (
+        member?.isUp === true && member.map?.epoch === newestEpoch && member.map.digest === digest
+      );
     });
   }
 
@@ -168,26 +166,24 @@ export class Cluster implements Workload {
     const maps = this.#mapChecker.checkHistory(records);
     for (const problem of this.#commandChecker.violations(records, maps))
       this.#simulation.reportViolation(problem);
-    this.#checkEnd(maps.at(-1));
-    const { scheduler, trace } = this.#simulation;
+    this.#checkFinalMap(maps.at(-1));
     const { electionCount, bootCount, detectedDownCount, requestedDownCount } = this.#mapChecker;
     const { count, duplicateCount, undoneCount } = this.#commandChecker;
-    const done = [
+    this.#simulation.recordSummary([
       `${records.length} epochs, ${electionCount} elections, ${bootCount} boots`,
       `${detectedDownCount} failures detected, ${requestedDownCount} requested downs`,
       `${this.#mapChecker.evidence.lostRegistrationCount} registrations lost`,
       `${count} commands, ${duplicateCount} duplicates, ${undoneCount} undos`,
-    ];
-    trace.record(scheduler.nowMs, "sim", "done", done.join(", "));
+    ]);
   }
 
   /** Checks the map that results from replaying the stored history. */
-  #checkEnd(map: OsdMap | undefined): void {
+  #checkFinalMap(map: OsdMap | undefined): void {
     for (const [id, { up }] of map?.osds ?? []) {
       if (!up) this.#simulation.reportViolation(`osd.${id} is down in the last map`);
     }
-    for (const [osd, { map: held }] of this.#members) {
-      if (held?.digest === map?.digest) continue;
+    for (const [osd, { map: osdMap }] of this.#members) {
+      if (osdMap?.digest === map?.digest) continue;
       this.#simulation.reportViolation(`the map of osd.${osd} differs from the stored history`);
     }
   }
@@ -202,9 +198,9 @@ export class Cluster implements Workload {
       settings: SETTINGS,
       log: this.#countElections(env),
       onCandidate: (name, id) => this.#mapChecker.candidateStarted(name, id),
-      attached: (messenger, controller) =>
-        this.#mapChecker.observeController(messenger, (osd) => processOf(controller(), osd)),
-      started: (controller) => this.#controllers.set(env.name, controller),
+      wrapTransport: (messenger, controller) =>
+        this.#mapChecker.observeController(messenger, (osd) => incarnationOf(controller(), osd)),
+      onStarted: (controller) => this.#controllers.set(env.name, controller),
     });
   }
 
@@ -226,10 +222,9 @@ export class Cluster implements Workload {
    */
   #stopLeaderLater(): void {
     const { scheduler, prng } = this.#simulation;
-    scheduler.after(randomExponential(prng, STOP_INTERVAL_MS), () => {
-      if (this.#isOver) return;
+    this.#simulation.scheduleFault(STOP_INTERVAL_MS, () => {
       const [leader] = [...this.#controllers].filter(([, { isLeading }]) => isLeading);
-      const process = this.#stoppable.get(leader?.[0] ?? "");
+      const process = this.#controllerProcesses.get(leader?.[0] ?? "");
       process?.stop();
       const pauseMs = randomBetween(prng, SESSION_TIMEOUT_MS - 500, 2 * SESSION_TIMEOUT_MS);
       scheduler.after(pauseMs, () => {
@@ -242,7 +237,7 @@ export class Cluster implements Workload {
   #startOsds(streams: SimStreamNetwork): void {
     for (const osd of this.#osds) {
       this.#simulation.process<never>({
-        name: stubName(osd),
+        name: osdName(osd),
         streams,
         boot: async (env) => {
           this.#members.delete(osd);
@@ -253,8 +248,8 @@ export class Cluster implements Workload {
             mapChecker: this.#mapChecker,
             graceMs: SETTINGS.heartbeatGrace,
             sendsFalseReports: this.#size.hasFalseReports && osd % 4 === 1,
-            isOver: () => this.#isOver,
-            started: (member) => this.#members.set(osd, member),
+            isOver: this.#simulation.isHealed,
+            onStarted: (member) => this.#members.set(osd, member),
           });
         },
       });
@@ -269,14 +264,14 @@ export class Cluster implements Workload {
         name,
         streams,
         boot: async (env) => {
-          this.#finished.delete(name);
+          this.#finishedOperators.delete(name);
           await runOperator(env, {
             coordinator: this.#coordinator,
             osds: this.#osds,
             commandChecker: this.#commandChecker,
             thinkMsMean,
-            isOver: () => this.#isOver,
-            onFinished: () => this.#finished.add(name),
+            isOver: this.#simulation.isHealed,
+            onFinished: () => this.#finishedOperators.add(name),
           });
         },
       });
@@ -289,7 +284,7 @@ export class Cluster implements Workload {
     const client = connectZooKeeper(env, this.#coordinator);
     for (;;) {
       await sleep(env, RETRY_MS);
-      if (!this.#isOver) continue;
+      if (!this.#simulation.isHealed()) continue;
       this.#records = await withRetry(env, async () => {
         const records: EpochRecord[] = [];
         const range = { from: epoch(1), to: epoch(Number.MAX_SAFE_INTEGER) };
@@ -301,11 +296,118 @@ export class Cluster implements Workload {
 }
 
 /** Returns the OSD's incarnation in the controller's newest map. */
-function processOf(
+function incarnationOf(
   { state }: Controller,
   osd: OsdId,
 ): { readonly upFrom: Epoch; readonly nonce: number } {
   const { inFlight, published } = state.leader?.pipeline ?? {};
   const map = inFlight?.map ?? published;
   return map?.osds.get(osd) ?? NEW_OSD;
+}
+
+const REQUEST_MS = 15_000;
+const FLAGS = ["noout", "noscrub", "nobackfill", "norebalance"] as const;
+const COMMAND_RETRY_MS = 200;
+const DUPLICATE_CHANCE = 0.2;
+const UNDO_CHANCE = 0.3;
+
+interface OperatorOptions {
+  readonly coordinator: string;
+  readonly osds: readonly OsdId[];
+  readonly commandChecker: CommandChecker;
+  readonly thinkMsMean: number;
+  readonly isOver: () => boolean;
+  readonly onFinished: () => void;
+}
+
+/**
+ * A simulated operator. It sends random commands, repeats some with the same request ID, and undoes
+ * some immediately.
+ */
+async function runOperator(env: SimEnv<never>, options: OperatorOptions): Promise<void> {
+  const { osds, thinkMsMean, isOver, onFinished } = options;
+  const { prng } = env;
+  const operator = new OperatorClient(env, options);
+  while (!isOver()) {
+    await sleepRandom(env, thinkMsMean);
+    const command = randomCommand(prng, osds);
+    const requestId = operator.nextRequestId();
+    const [first] = await Promise.all([
+      operator.send(requestId, command),
+      ...(randomChance(prng, DUPLICATE_CHANCE / 2) ? [operator.send(requestId, command)] : []),
+    ]);
+    if (randomChance(prng, DUPLICATE_CHANCE)) await operator.send(requestId, command);
+    if (first?.type !== "commandDone" || !randomChance(prng, UNDO_CHANCE)) continue;
+    await operator.send(operator.nextRequestId(), { type: "undo", epoch: first.epoch });
+  }
+  for (const command of restoreCommands(osds)) {
+    while ((await operator.send(operator.nextRequestId(), command))?.type !== "commandDone") {
+      await sleep(env, COMMAND_RETRY_MS);
+    }
+  }
+  onFinished();
+}
+
+/** Commands that restore flags and weights, so that all PGs can be placed. */
+function* restoreCommands(osds: readonly OsdId[]): Generator<Command> {
+  yield { type: "flagUnset", flags: [...FLAGS] };
+  for (const osd of osds) yield { type: "osdReweight", osd, weight: 1 };
+}
+
+class OperatorClient {
+  readonly #env: SimEnv<never>;
+  readonly #commandChecker: CommandChecker;
+  readonly #controller: ControllerClient;
+  readonly #requestPrefix: string;
+  #lastRequest = 0;
+
+  constructor(env: SimEnv<never>, { coordinator, commandChecker }: OperatorOptions) {
+    this.#env = env;
+    this.#commandChecker = commandChecker;
+    this.#requestPrefix = randomU32(env.prng).toString(36);
+    this.#controller = new ControllerClient({
+      client: connectZooKeeper(env, coordinator),
+      transport: createControllerMessenger(env),
+      path: PATHS.controller,
+      clock: env.clock,
+    });
+  }
+
+  nextRequestId(): string {
+    this.#lastRequest += 1;
+    return `${this.#env.name}.${this.#requestPrefix}.${this.#lastRequest}`;
+  }
+
+  /** Returns undefined if no response arrives. */
+  async send(requestId: string, command: Command): Promise<ControllerMessage | undefined> {
+    const message = { type: "command", requestId, author: this.#env.name, command } as const;
+    this.#commandChecker.sent(requestId, command);
+    try {
+      const response = await this.#controller.request(message, { timeoutMs: REQUEST_MS });
+      if (response.type === "commandDone") {
+        this.#commandChecker.responded(requestId, { type: "done", epoch: response.epoch });
+      } else if (response.type === "rejected")
+        this.#commandChecker.responded(requestId, { type: "rejected" });
+      return response;
+    } catch (error) {
+      if (!isClusterError(error) && !isZooKeeperError(error)) throw error;
+      return undefined;
+    }
+  }
+}
+
+function randomCommand(prng: Prng, osds: readonly OsdId[]): Command {
+  const osd = randomPick(prng, osds);
+  const commands: readonly Command[] = [
+    { type: "flagSet", flags: [randomPick(prng, FLAGS)] },
+    { type: "flagUnset", flags: [randomPick(prng, FLAGS)] },
+    { type: "osdOut", osds: [osd] },
+    { type: "osdIn", osds: [osd] },
+    { type: "osdDown", osds: [osd] },
+    { type: "osdReweight", osd, weight: randomBetween(prng, 1, 100) / 100 },
+    { type: "osdPrimaryAffinity", osd, affinity: randomBetween(prng, 0, 100) / 100 },
+    { type: "crushReweight", item: `osd.${osd}`, weight: randomBetween(prng, 1, 40) / 10 },
+    poolCreateCommand(`pool${randomBetween(prng, 1, 3)}`, 8, 2),
+  ];
+  return randomPick(prng, commands);
 }

@@ -5,14 +5,9 @@
 
 import { balanceUpmaps } from "../../../cluster/balancer/upmap.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
-import type { PeerName } from "../../../cluster/base/ids.ts";
+import { type OsdId, type PeerName, peerName } from "../../../cluster/base/ids.ts";
 import type { Log } from "../../../cluster/base/log.ts";
-import {
-  randomBytes,
-  randomExponential,
-  randomInt,
-  randomU32,
-} from "../../../cluster/base/prng.ts";
+import { randomBytes, randomInt, randomU32 } from "../../../cluster/base/prng.ts";
 import { initCluster } from "../../../cluster/coordination/cluster-node.ts";
 import { ControllerClient } from "../../../cluster/coordination/controller-client.ts";
 import {
@@ -20,8 +15,10 @@ import {
   openCoordinator,
 } from "../../../cluster/coordination/identity.ts";
 import { PATHS } from "../../../cluster/coordination/paths.ts";
+import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementMapOf } from "../../../cluster/map/osd-map-placement.ts";
-import type { Command } from "../../../cluster/message/command.ts";
+import type { PgId } from "../../../cluster/map/pg-id.ts";
+import type { Command, CommandOf } from "../../../cluster/message/command.ts";
 import { type ControllerMessage, controllerRegistry } from "../../../cluster/message/controller.ts";
 import { Messenger } from "../../../cluster/net/messenger.ts";
 import type { Transport, TransportHandler } from "../../../cluster/net/transport.ts";
@@ -34,10 +31,10 @@ import { Controller } from "../../../monitor/controller/daemon/controller.ts";
 import { monitorName } from "../../../monitor/daemon/monitor.ts";
 import { type MonitorMessage, monitorRegistry } from "../../../monitor/message/registry.ts";
 import type { NodeId } from "../../../monitor/paxos/state.ts";
-import type { SimEnv, SimNode } from "../engine/process.ts";
+import { NULL_HANDLER, type SimEnv, type SimNode, sleepRandom } from "../engine/process.ts";
 import type { Simulation } from "../engine/simulation.ts";
 import type { SimStreamNetwork } from "../engine/stream-network.ts";
-import type { AppliedLog } from "../monitor/applied-log.ts";
+import { AppliedLog } from "../monitor/applied-log.ts";
 import { bootMember } from "../monitor/member.ts";
 
 const KEY = new Uint8Array(32).fill(9);
@@ -45,6 +42,20 @@ export const { acl: ACL } = deriveCoordinatorIdentity(KEY);
 const PORT = 6800;
 const RANDOM_BOUND = 2 ** 52;
 export const SESSION_TIMEOUT_MS = 3_000;
+
+export function osdName(osd: OsdId): PeerName {
+  return peerName(`osd.${osd}`);
+}
+
+export function* pgsOf({ pools }: OsdMap): Generator<PgId> {
+  for (const [pool, { pgNum }] of pools)
+    for (let seed = 0; seed < pgNum; seed++) yield { pool, seed };
+}
+
+export function poolCreateCommand(name: string, pgNum: number, size = 3): CommandOf<"poolCreate"> {
+  const defaults = { rule: undefined, application: "", confirm: true };
+  return { type: "poolCreate", name, pgNum, size, minSize: size - 1, ...defaults };
+}
 
 export function addressOf(name: PeerName): string {
   return `${name}:${PORT}`;
@@ -69,7 +80,7 @@ export function connectZooKeeper(env: SimEnv<never>, coordinator: string): ZooKe
 /** Creates a messenger for the controller protocol. */
 export function createControllerMessenger(
   env: SimEnv<never>,
-  handler: TransportHandler<ControllerMessage>,
+  handler: TransportHandler<ControllerMessage> = NULL_HANDLER,
 ): Messenger<ControllerMessage> {
   return createMessenger(env, { registry: controllerRegistry, handler });
 }
@@ -85,11 +96,7 @@ export function createMessenger<Message>(
 ): Messenger<Message> {
   const { registry, handler, name = env.name } = options;
   return new Messenger({
-    identity: {
-      name,
-      clusterKey: KEY,
-      ...SUPPORTED_PROTOCOL,
-    },
+    identity: { name, clusterKey: KEY, ...SUPPORTED_PROTOCOL },
     registry,
     network: env.streams,
     clock: env.clock,
@@ -107,10 +114,7 @@ export async function sendCommand(
   client: ZooKeeperClient,
   command: Command,
 ): Promise<ControllerMessage> {
-  const transport = createControllerMessenger(env, {
-    receive: () => {},
-    handleRequest: () => Promise.reject(),
-  });
+  const transport = createControllerMessenger(env);
   const { clock } = env;
   const controller = new ControllerClient({ client, transport, path: PATHS.controller, clock });
   const requestId = `${command.type}.${env.name}.${randomNonce(env)}`;
@@ -122,10 +126,6 @@ export async function sendCommand(
 
 const RETRY_MS_MEAN = 300;
 
-export function sleep({ clock }: SimEnv<never>, durationMs: number): Promise<void> {
-  return new Promise((resolve) => clock.after(durationMs, resolve));
-}
-
 /** Retries `action` after cluster and ZooKeeper errors until it succeeds. */
 export async function withRetry<T>(env: SimEnv<never>, action: () => Promise<T>): Promise<T> {
   for (;;) {
@@ -134,7 +134,7 @@ export async function withRetry<T>(env: SimEnv<never>, action: () => Promise<T>)
     } catch (error) {
       if (!isClusterError(error) && !isZooKeeperError(error)) throw error;
       env.log.debug("retrying", { error: error.message });
-      await sleep(env, randomExponential(env.prng, RETRY_MS_MEAN));
+      await sleepRandom(env, RETRY_MS_MEAN);
     }
   }
 }
@@ -143,13 +143,10 @@ const CHECKPOINT_EPOCHS = 20;
 
 export function startMonitors(
   simulation: Simulation,
-  options: {
-    readonly streams: SimStreamNetwork;
-    readonly members: readonly NodeId[];
-    readonly appliedLog: AppliedLog;
-  },
+  streams: SimStreamNetwork,
+  members: readonly NodeId[],
+  appliedLog = new AppliedLog(simulation.reportViolation, { hasTokens: false }),
 ): SimNode[] {
-  const { streams, members, appliedLog } = options;
   const network = simulation.network(monitorRegistry);
   return members.map((self) => {
     const boot = async (env: SimEnv<MonitorMessage>): Promise<void> => {
@@ -170,16 +167,16 @@ export interface ControllerOptions {
   readonly log?: Log;
   /** Called with the controller's candidate ID before it joins the election. */
   readonly onCandidate?: (name: PeerName, id: string) => void;
-  readonly attached?: (
+  readonly wrapTransport?: (
     messenger: Messenger<ControllerMessage>,
     controller: () => Controller,
   ) => Transport<ControllerMessage>;
-  readonly started?: (controller: Controller) => void;
+  readonly onStarted?: (controller: Controller) => void;
 }
 
 export async function runController(
   env: SimEnv<never>,
-  { client, settings, log = env.log, onCandidate, attached, started }: ControllerOptions,
+  { client, settings, log = env.log, onCandidate, wrapTransport, onStarted }: ControllerOptions,
 ): Promise<void> {
   const { cluster } = await withRetry(env, () =>
     initCluster(client, { id: "simulated", wallMs: 1, acl: ACL }),
@@ -200,13 +197,13 @@ export async function runController(
     attach: (handler) => {
       const messenger = createControllerMessenger(env, handler);
       messengers.push(messenger);
-      return attached?.(messenger, () => controller) ?? messenger;
+      return wrapTransport?.(messenger, () => controller) ?? messenger;
     },
     settings,
     balance: async (map, options) => balanceUpmaps(placementMapOf(map), options).changes,
     fail: env.exit,
     checkpointEpochs: CHECKPOINT_EPOCHS,
   });
-  started?.(controller);
+  onStarted?.(controller);
   for (const messenger of messengers) await messenger.listen(addressOf(env.name));
 }

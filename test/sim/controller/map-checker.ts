@@ -4,7 +4,7 @@
  * - Every OSD sees the same map for a given epoch.
  * - Each epoch was written by the controller that held the election at the time (invariant C2).
  * - An OSD never restarts within a single epoch (invariant C5).
- * - An OSD is marked down only with enough evidence (invariant C4; see failure-evidence.ts).
+ * - An OSD is marked down only with enough evidence (invariant C4; see FailureEvidence).
  */
 import type { Epoch, OsdId, PeerName } from "../../../cluster/base/ids.ts";
 import type { EpochRecord } from "../../../cluster/map/epoch-record.ts";
@@ -13,7 +13,6 @@ import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { ControllerMessage } from "../../../cluster/message/controller.ts";
 import type { Transport } from "../../../cluster/net/transport.ts";
 import type { Outcome, Trigger } from "../../../monitor/tree/batch.ts";
-import { FailureEvidence } from "./failure-evidence.ts";
 
 const OSD_NODE = /^\/kelp\/osd\/(\d+)$/;
 const CANDIDATE = /^\/kelp\/controller\/n-([0-9a-z]+)-(\d{10})$/;
@@ -101,22 +100,25 @@ export class MapChecker {
         if (message.type !== "failure") return;
         const { reporter } = message;
         this.evidence.recordLinkFailure([reporter, message.osd], this.#options.nowMs());
-        this.evidence.recordFailureReport(message, { reporter, reportedMs: this.#options.nowMs() });
+        this.evidence.recordFailureReport(message, {
+          reporter,
+          reportedAtMs: this.#options.nowMs(),
+        });
       },
     });
   }
 
   /**
-   * Wraps a controller's transport to record failed probes. `processOf` identifies the probed
+   * Wraps a controller's transport to record failed probes. `incarnationOf` identifies the probed
    * incarnation.
    */
   observeController(
     transport: Transport<ControllerMessage>,
-    processOf: (osd: OsdId) => { readonly upFrom: Epoch; readonly nonce: number },
+    incarnationOf: (osd: OsdId) => { readonly upFrom: Epoch; readonly nonce: number },
   ): Transport<ControllerMessage> {
     const probeFailed = (peer: PeerName, nonce?: number): void => {
       const osd = Number(peer.slice("osd.".length)) as OsdId;
-      const known = processOf(osd);
+      const known = incarnationOf(osd);
       // A response from a different incarnation counts as a failed probe.
       if (nonce === known.nonce) return;
       this.evidence.recordProbeFailure({ osd, upFrom: known.upFrom }, this.#options.nowMs());
@@ -213,9 +215,9 @@ export class MapChecker {
     }
     this.detectedDownCount += 1;
     const upFrom = before.osds.get(osd)?.upFrom ?? epoch;
-    const upMs = this.#published[upFrom - 1]?.atMs ?? 0;
-    const downMs = this.#published[epoch - 1]?.atMs ?? 0;
-    const problem = this.evidence.checkMarkDown({ osd, upFrom }, { before, upMs, downMs });
+    const upAtMs = this.#published[upFrom - 1]?.atMs ?? 0;
+    const downAtMs = this.#published[epoch - 1]?.atMs ?? 0;
+    const problem = this.evidence.checkMarkDown({ osd, upFrom }, { before, upAtMs, downAtMs });
     if (problem === undefined) return;
     const reason = causes.map(({ what }) => what).join("; ");
     this.#options.reportViolation(
@@ -226,7 +228,7 @@ export class MapChecker {
 
 function observeRequests(
   transport: Transport<ControllerMessage>,
-  on: {
+  observer: {
     readonly onRequest?: (message: ControllerMessage) => void;
     readonly onResponse?: (peer: PeerName, message: ControllerMessage) => void;
     readonly onError?: (peer: PeerName) => void;
@@ -238,15 +240,134 @@ function observeRequests(
     send: (peer, outgoing) => transport.send(peer, outgoing),
     close: (graceMs) => transport.close(graceMs),
     request: async (peer, outgoing, options) => {
-      on.onRequest?.(outgoing.message);
+      observer.onRequest?.(outgoing.message);
       try {
         const received = await transport.request(peer, outgoing, options);
-        on.onResponse?.(peer, received.message);
+        observer.onResponse?.(peer, received.message);
         return received;
       } catch (error) {
-        on.onError?.(peer);
+        observer.onError?.(peer);
         throw error;
       }
     },
   };
+}
+
+/** Maximum age of evidence when the epoch is published, allowing for delays caused by faults. */
+const MAX_EVIDENCE_AGE_MS = 30_000;
+/** Tolerance for clock drift and read latency. */
+const DRIFT_MS = 100;
+/** Either end of a link may be marked down once one OSD has reported the link this often. */
+const MIN_LINK_REPORTS = 3;
+
+interface FailureReport {
+  readonly reporter: OsdId;
+  readonly reportedAtMs: number;
+}
+
+interface UnregisteredInterval {
+  readonly fromMs: number;
+  untilMs: number;
+}
+
+interface Incarnation {
+  readonly osd: OsdId;
+  readonly upFrom: Epoch;
+}
+
+/**
+ * Independently checks that an OSD is marked down only with two pieces of evidence (invariant C4).
+ * It records peers' failure reports, lost registrations and failed controller probes as they
+ * happen. A registration is the OSD's ephemeral znode.
+ */
+class FailureEvidence {
+  readonly #hostOf: (osd: OsdId) => string;
+  readonly #registrationTimeoutMs: number;
+  readonly #reports = new Map<string, FailureReport[]>();
+  /** Failure reports for the links of each OSD. */
+  readonly #links = new Map<OsdId, { readonly link: string; readonly reportedAtMs: number }[]>();
+  readonly #failedProbes = new Map<string, number[]>();
+  readonly #unregisteredIntervals = new Map<OsdId, UnregisteredInterval[]>();
+
+  constructor(options: {
+    readonly hostOf: (osd: OsdId) => string;
+    /** Being unregistered for this long is sufficient evidence by itself. */
+    readonly registrationTimeoutMs: number;
+  }) {
+    this.#hostOf = options.hostOf;
+    this.#registrationTimeoutMs = options.registrationTimeoutMs;
+  }
+
+  recordFailureReport(target: Incarnation, report: FailureReport): void {
+    append(this.#reports, keyOf(target), report);
+  }
+
+  recordLinkFailure(ends: readonly [reporter: OsdId, peer: OsdId], reportedAtMs: number): void {
+    for (const osd of ends) append(this.#links, osd, { link: ends.join(), reportedAtMs });
+  }
+
+  recordProbeFailure(target: Incarnation, nowMs: number): void {
+    append(this.#failedProbes, keyOf(target), nowMs);
+  }
+
+  recordLostRegistration(osd: OsdId, nowMs: number): void {
+    append(this.#unregisteredIntervals, osd, { fromMs: nowMs, untilMs: Number.POSITIVE_INFINITY });
+  }
+
+  recordRegistration(osd: OsdId, nowMs: number): void {
+    const last = this.#unregisteredIntervals.get(osd)?.at(-1);
+    if (last !== undefined && last.untilMs > nowMs) last.untilMs = nowMs;
+  }
+
+  get lostRegistrationCount(): number {
+    return [...this.#unregisteredIntervals.values()].reduce((sum, { length }) => sum + length, 0);
+  }
+
+  /** Returns undefined if the evidence was sufficient, and otherwise describes it. */
+  checkMarkDown(
+    { osd, upFrom }: Incarnation,
+    { before, upAtMs, downAtMs }: { before: OsdMap; upAtMs: number; downAtMs: number },
+  ): string | undefined {
+    const cutoffMs = downAtMs - MAX_EVIDENCE_AGE_MS;
+    const key = keyOf({ osd, upFrom });
+    const reporters = new Set(
+      (this.#reports.get(key) ?? [])
+        .filter((report) => report.reportedAtMs >= cutoffMs)
+        .map((report) => report.reporter),
+    );
+    const hosts = new Set([...reporters].map(this.#hostOf)).size;
+    const peers = reporters.size >= 2 && hasAtMostOneUpHost(before, osd) ? 2 : Math.min(hosts, 2);
+    const intervals = this.#unregisteredIntervals.get(osd) ?? [];
+    const wasUnregistered = intervals.some(({ untilMs }) => untilMs >= Math.max(cutoffMs, upAtMs));
+    const hasFailedProbe = (this.#failedProbes.get(key) ?? []).some((atMs) => atMs >= cutoffMs);
+    const count = peers + Number(wasUnregistered) + Number(hasFailedProbe);
+    if (count >= 2) return undefined;
+    const reports = new Map<string, number[]>();
+    for (const { link, reportedAtMs } of this.#links.get(osd) ?? []) {
+      if (reportedAtMs >= Math.max(cutoffMs, upAtMs) && reportedAtMs <= downAtMs)
+        append(reports, link, reportedAtMs);
+    }
+    if ([...reports.values()].some(({ length }) => length >= MIN_LINK_REPORTS)) return undefined;
+    // A registration by a later incarnation does not count for this incarnation.
+    const first = intervals.find(({ untilMs }) => untilMs >= upAtMs);
+    const unregisteredMs = first === undefined ? 0 : downAtMs - Math.max(first.fromMs, upAtMs);
+    if (unregisteredMs >= this.#registrationTimeoutMs - DRIFT_MS) return undefined;
+    return `with ${count} of 2 required pieces of evidence`;
+  }
+}
+
+function keyOf({ osd, upFrom }: Incarnation): string {
+  return `${osd}@${upFrom}`;
+}
+
+function append<K, V>(lists: Map<K, V[]>, key: K, value: V): void {
+  const list = lists.get(key);
+  if (list === undefined) lists.set(key, [value]);
+  else list.push(value);
+}
+
+function hasAtMostOneUpHost({ osds }: OsdMap, excludedOsd: OsdId): boolean {
+  const hosts = new Set<string>();
+  for (const [id, { up, host }] of osds) if (up && id !== excludedOsd) hosts.add(host);
+  return hosts.size <= 1;
 }

@@ -6,8 +6,8 @@
 
 import { assert } from "../../../cluster/base/assert.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
-import { type OsdId, type PeerName, peerName } from "../../../cluster/base/ids.ts";
-import { randomChance, randomExponential, randomPick } from "../../../cluster/base/prng.ts";
+import type { OsdId } from "../../../cluster/base/ids.ts";
+import { randomChance, randomPick } from "../../../cluster/base/prng.ts";
 import type { OsdInfo } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
@@ -21,11 +21,12 @@ import { isZooKeeperError } from "../../../cluster/zookeeper/protocol/errors.ts"
 import { OsdMembership } from "../../../osd/daemon/membership.ts";
 import { lazyConnectivity } from "../../support/lazy-connectivity.ts";
 import { uuidOf } from "../../support/uuid-of.ts";
-import type { SimEnv } from "../engine/process.ts";
+import { type SimEnv, sleepRandom } from "../engine/process.ts";
 import {
   addressOf,
   connectZooKeeper,
   createControllerMessenger,
+  pgsOf,
   randomNonce,
   sendCommand,
   withRetry,
@@ -45,11 +46,7 @@ export interface StubOptions {
   readonly graceMs: number;
   readonly sendsFalseReports: boolean;
   readonly isOver: () => boolean;
-  readonly started: (member: OsdMembership) => void;
-}
-
-export function stubName(osd: OsdId): PeerName {
-  return peerName(`osd.${osd}`);
+  readonly onStarted: (member: OsdMembership) => void;
 }
 
 export async function runStub(env: SimEnv<never>, options: StubOptions): Promise<void> {
@@ -87,9 +84,8 @@ export async function runStub(env: SimEnv<never>, options: StubOptions): Promise
     },
   });
   await messenger?.listen(addressOf(env.name));
-  options.started(member);
-  const loop = new Reporter(env, member, { nonce, ...options });
-  await loop.run();
+  options.onStarted(member);
+  await new Reporter(env, member, { nonce, ...options }).run();
 }
 
 /** Registers a fixed OSD ID, so that it matches the process name. */
@@ -116,7 +112,7 @@ class Reporter {
 
   async run(): Promise<void> {
     for (;;) {
-      await this.#sleep(REPORT_MS_MEAN);
+      await sleepRandom(this.#env, REPORT_MS_MEAN);
       const { map, isUp } = this.#member;
       if (map === undefined || !isUp) continue;
       await this.#attempt(() => this.#report(map));
@@ -166,7 +162,7 @@ class Reporter {
       silentMs: 60_000,
     } as const;
     await this.#member.controller.request(report, { timeoutMs: REQUEST_MS });
-    await this.#sleep(REPORT_MS_MEAN);
+    await sleepRandom(this.#env, REPORT_MS_MEAN);
     const retraction = { type: "alive", reporter, osd, upFrom } as const;
     await this.#member.controller.request(retraction, { timeoutMs: REQUEST_MS });
   }
@@ -196,17 +192,6 @@ class Reporter {
     } catch (error) {
       if (!isClusterError(error) && !isZooKeeperError(error)) throw error;
     }
-  }
-
-  #sleep(meanMs: number): Promise<void> {
-    const { clock, prng } = this.#env;
-    return new Promise((resolve) => clock.after(randomExponential(prng, meanMs), resolve));
-  }
-}
-
-function* pgsOf({ pools }: OsdMap): Generator<PgId> {
-  for (const [pool, { pgNum }] of pools) {
-    for (let seed = 0; seed < pgNum; seed++) yield { pool, seed };
   }
 }
 

@@ -12,13 +12,13 @@ export interface Operation {
   /** Undefined for a read. */
   readonly entry: Entry | undefined;
   /** Lower bound on the result: the highest value returned to any client before the invocation. */
-  readonly floor: number;
+  readonly minResult: number;
 }
 
 export class CounterHistory {
   readonly #reportViolation: (reason: string) => void;
   /** Acknowledged increments, by log position. */
-  readonly #acked = new Map<number, Entry>();
+  readonly #ackedEntries = new Map<number, Entry>();
   #invokedCount = 0;
   #maxAcknowledged = 0;
 
@@ -28,30 +28,30 @@ export class CounterHistory {
 
   begin(entry: Entry | undefined): Operation {
     if (entry !== undefined) this.#invokedCount += 1;
-    return { entry, floor: this.#maxAcknowledged };
+    return { entry, minResult: this.#maxAcknowledged };
   }
 
-  end({ entry, floor }: Operation, count: number): void {
+  end({ entry, minResult }: Operation, count: number): void {
     const what = entry === undefined ? "a read" : `increment ${nameOf(entry)}`;
     if (count > this.#invokedCount) {
       this.#reportViolation(`${what} returned ${count} after ${this.#invokedCount} increments`);
     }
     if (entry === undefined) {
-      if (count < floor)
-        this.#reportViolation(`a read returned ${count} after ${floor} was acknowledged`);
+      if (count < minResult)
+        this.#reportViolation(`a read returned ${count} after ${minResult} was acknowledged`);
     } else {
-      const other = this.#acked.get(count);
+      const other = this.#ackedEntries.get(count);
       if (other !== undefined)
         this.#reportViolation(`${what} and ${nameOf(other)} both returned ${count}`);
-      if (count <= floor)
-        this.#reportViolation(`${what} returned ${count} after ${floor} was acknowledged`);
-      this.#acked.set(count, entry);
+      if (count <= minResult)
+        this.#reportViolation(`${what} returned ${count} after ${minResult} was acknowledged`);
+      this.#ackedEntries.set(count, entry);
     }
     this.#maxAcknowledged = Math.max(this.#maxAcknowledged, count);
   }
 
   /** Checks that a restarted replica still has every acknowledged entry. */
-  recovered(replica: string, entries: readonly Entry[]): void {
+  checkRecovered(replica: string, entries: readonly Entry[]): void {
     if (entries.length >= this.#maxAcknowledged) return;
     this.#reportViolation(
       `${replica} kept ${entries.length} entries after ${this.#maxAcknowledged} was acknowledged`,
@@ -62,17 +62,19 @@ export class CounterHistory {
    * Checks that a final log has every acknowledged increment at its position, and no duplicates.
    */
   check(replica: string, entries: readonly Entry[]): void {
-    const seen = new Set<string>();
+    const seenNames = new Set<string>();
     for (const [index, entry] of entries.entries()) {
       const name = nameOf(entry);
-      if (seen.has(name)) this.#reportViolation(`${replica} counted ${name} twice`);
-      seen.add(name);
-      const acked = this.#acked.get(index + 1);
-      if (acked !== undefined && nameOf(acked) !== name) {
-        this.#reportViolation(`${replica} has ${name} at ${index + 1}, expected ${nameOf(acked)}`);
+      if (seenNames.has(name)) this.#reportViolation(`${replica} counted ${name} twice`);
+      seenNames.add(name);
+      const ackedEntry = this.#ackedEntries.get(index + 1);
+      if (ackedEntry !== undefined && nameOf(ackedEntry) !== name) {
+        this.#reportViolation(
+          `${replica} has ${name} at ${index + 1}, expected ${nameOf(ackedEntry)}`,
+        );
       }
     }
-    for (const position of this.#acked.keys()) {
+    for (const position of this.#ackedEntries.keys()) {
       if (position > entries.length) this.#reportViolation(`${replica} lost increment ${position}`);
     }
   }

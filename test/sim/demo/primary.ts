@@ -21,12 +21,12 @@ interface Backup {
   readonly name: PeerName;
   ackedCount: number;
   sentCount: number;
-  sentMs: number;
+  sentAtMs: number;
 }
 
 /** A request that waits for the first `count` entries to commit. */
 interface PendingRequest {
-  readonly call: number;
+  readonly callId: number;
   readonly count: number;
 }
 
@@ -35,21 +35,21 @@ export interface PrimaryState {
   durableCount: number;
   readonly backups: readonly Backup[];
   /** Deduplication table: each session's latest request and its result. */
-  readonly latest: Map<number, { readonly request: number; readonly count: number }>;
-  waiting: PendingRequest[];
+  readonly lastRequests: Map<number, { readonly request: number; readonly count: number }>;
+  pendingRequests: PendingRequest[];
   readonly injectedBug: InjectedBug;
 }
 
 export type PrimaryEvent =
-  | { readonly type: "increment"; readonly call: number; readonly entry: Entry }
-  | { readonly type: "read"; readonly call: number }
+  | { readonly type: "increment"; readonly callId: number; readonly entry: Entry }
+  | { readonly type: "read"; readonly callId: number }
   | { readonly type: "persisted"; readonly count: number }
   | { readonly type: "appended"; readonly from: PeerName; readonly count: number };
 
 export type PrimaryEffect =
   | { readonly type: "send"; readonly to: PeerName; readonly message: CounterMessage }
-  | { readonly type: "reply"; readonly call: number; readonly count: number }
-  | { readonly type: "refuse"; readonly call: number }
+  | { readonly type: "reply"; readonly callId: number; readonly count: number }
+  | { readonly type: "reject"; readonly callId: number }
   /** Fed back to the state machine as a `persisted` event. */
   | { readonly type: "persisted"; readonly count: number };
 
@@ -61,16 +61,16 @@ export function createPrimary(options: {
   injectedBug: InjectedBug;
 }): PrimaryState {
   const { entries, backups, injectedBug } = options;
-  const latest: PrimaryState["latest"] = new Map();
+  const lastRequests: PrimaryState["lastRequests"] = new Map();
   for (const [index, { session, request }] of entries.entries()) {
-    latest.set(session, { request, count: index + 1 });
+    lastRequests.set(session, { request, count: index + 1 });
   }
   return {
     entries,
     durableCount: entries.length,
-    backups: backups.map((name) => ({ name, ackedCount: 0, sentCount: 0, sentMs: 0 })),
-    latest,
-    waiting: [],
+    backups: backups.map((name) => ({ name, ackedCount: 0, sentCount: 0, sentAtMs: 0 })),
+    lastRequests,
+    pendingRequests: [],
     injectedBug,
   };
 }
@@ -86,7 +86,7 @@ export function stepPrimary(
       increment(state, event, effects);
       break;
     case "read":
-      state.waiting.push({ call: event.call, count: state.entries.length });
+      state.pendingRequests.push({ callId: event.callId, count: state.entries.length });
       break;
     case "persisted":
       state.durableCount = Math.max(state.durableCount, event.count);
@@ -105,24 +105,25 @@ export function stepPrimary(
 
 function increment(
   state: PrimaryState,
-  { call, entry }: PrimaryEvent & { type: "increment" },
+  { callId, entry }: PrimaryEvent & { type: "increment" },
   effects: Effects,
 ): void {
-  const latest = state.latest.get(entry.session);
-  if (latest !== undefined && entry.request <= latest.request) {
+  const previous = state.lastRequests.get(entry.session);
+  if (previous !== undefined && entry.request <= previous.request) {
     // An older request is a stale duplicate: its client has already received the response.
-    if (entry.request === latest.request) state.waiting.push({ call, count: latest.count });
-    else effects.push({ type: "refuse", call });
+    if (entry.request === previous.request)
+      state.pendingRequests.push({ callId, count: previous.count });
+    else effects.push({ type: "reject", callId });
     return;
   }
   if (state.entries.length >= MAX_ENTRIES) {
-    effects.push({ type: "refuse", call });
+    effects.push({ type: "reject", callId });
     return;
   }
   state.entries.push(entry);
   const count = state.entries.length;
-  state.latest.set(entry.session, { request: entry.request, count });
-  state.waiting.push({ call, count });
+  state.lastRequests.set(entry.session, { request: entry.request, count });
+  state.pendingRequests.push({ callId, count });
   const writes = [entryWrite(count, entry)];
   effects.push({ type: "persist", writes, then: [{ type: "persisted", count }] });
 }
@@ -139,8 +140,8 @@ function onAppended(state: PrimaryState, event: PrimaryEvent & { type: "appended
 function resend(state: PrimaryState, { lateMs }: Tick, nowMs: number): void {
   if (state.injectedBug === "primary-never-resends") return;
   for (const backup of state.backups) {
-    backup.sentMs += lateMs;
-    if (nowMs - backup.sentMs >= RESEND_MS) backup.sentCount = backup.ackedCount;
+    backup.sentAtMs += lateMs;
+    if (nowMs - backup.sentAtMs >= RESEND_MS) backup.sentCount = backup.ackedCount;
   }
 }
 
@@ -154,18 +155,18 @@ function replicate(state: PrimaryState, nowMs: number, effects: Effects): void {
     const entries = state.entries.slice(after, end);
     effects.push({ type: "send", to: backup.name, message: { type: "append", after, entries } });
     backup.sentCount = end;
-    backup.sentMs = nowMs;
+    backup.sentAtMs = nowMs;
   }
 }
 
 function replyToCommitted(state: PrimaryState, effects: Effects): void {
-  if (state.waiting.length === 0) return;
+  if (state.pendingRequests.length === 0) return;
   const committedCount = countCommitted(state);
-  if (!state.waiting.some(({ count }) => count <= committedCount)) return;
-  for (const { call, count } of state.waiting) {
-    if (count <= committedCount) effects.push({ type: "reply", call, count });
+  if (!state.pendingRequests.some(({ count }) => count <= committedCount)) return;
+  for (const { callId, count } of state.pendingRequests) {
+    if (count <= committedCount) effects.push({ type: "reply", callId, count });
   }
-  state.waiting = state.waiting.filter(({ count }) => count > committedCount);
+  state.pendingRequests = state.pendingRequests.filter(({ count }) => count > committedCount);
 }
 
 function countCommitted({ entries, durableCount, backups, injectedBug }: PrimaryState): number {

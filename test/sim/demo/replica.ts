@@ -4,10 +4,11 @@
 import { assert, unreachable } from "../../../cluster/base/assert.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import type { PeerName } from "../../../cluster/base/ids.ts";
+import type { Write } from "../../../cluster/kv/store.ts";
 import type { OutboundMessage } from "../../../cluster/net/transport.ts";
+import type { Persist, Tick } from "../../../cluster/runtime/core.ts";
 import { Loop } from "../../../cluster/runtime/loop.ts";
 import type { SimEnv } from "../engine/process.ts";
-import { type BackupEffect, type BackupEvent, type BackupState, stepBackup } from "./backup.ts";
 import type { CounterHistory } from "./counter-history.ts";
 import {
   createPrimary,
@@ -16,8 +17,13 @@ import {
   type PrimaryState,
   stepPrimary,
 } from "./primary.ts";
-import type { CounterMessage, InjectedBug } from "./protocol.ts";
-import { readEntries } from "./protocol.ts";
+import {
+  type CounterMessage,
+  type Entry,
+  entryWrite,
+  type InjectedBug,
+  readEntries,
+} from "./protocol.ts";
 
 type Env = SimEnv<CounterMessage>;
 
@@ -31,7 +37,7 @@ export async function bootPrimary(
 ): Promise<PrimaryState> {
   const entries = await readEntries(env.store);
   env.log.info("recovered", { entries: entries.length });
-  options.history.recovered(env.name, entries);
+  options.history.checkRecovered(env.name, entries);
   const state = createPrimary({ ...options, entries });
   const calls = new PendingCalls();
   const transport = env.attach({
@@ -41,11 +47,11 @@ export async function bootPrimary(
       }
     },
     handleRequest: ({ message }) =>
-      calls.open((call) => {
-        if (message.type === "read") return loop.submit({ type: "read", call });
+      calls.open((callId) => {
+        if (message.type === "read") return loop.submit({ type: "read", callId });
         if (message.type !== "increment") return false;
         const { session, request } = message;
-        return loop.submit({ type: "increment", call, entry: { session, request } });
+        return loop.submit({ type: "increment", callId, entry: { session, request } });
       }),
   });
   for (const backup of options.backups) transport.route(backup, backup);
@@ -55,10 +61,10 @@ export async function bootPrimary(
         transport.send(effect.to, effect);
         return;
       case "reply":
-        calls.reply(effect.call, effect.count);
+        calls.reply(effect.callId, effect.count);
         return;
-      case "refuse":
-        calls.refuse(effect.call);
+      case "reject":
+        calls.reject(effect.callId);
         return;
       case "persisted":
         assert(loop.submit(effect), "event queue overflowed");
@@ -87,7 +93,7 @@ export async function bootBackup(
 ): Promise<BackupState> {
   const entries = await readEntries(env.store);
   env.log.info("recovered", { entries: entries.length });
-  options.history.recovered(env.name, entries);
+  options.history.checkRecovered(env.name, entries);
   const state: BackupState = { entries, injectedBug: options.injectedBug };
   const transport = env.attach({
     receive({ from, message }) {
@@ -111,27 +117,27 @@ export async function bootBackup(
 
 /** Requests that wait for a response from the state machine, by call number. */
 class PendingCalls {
-  readonly #waiting = new Map<number, PendingCall>();
-  #lastCall = 0;
+  readonly #calls = new Map<number, PendingCall>();
+  #lastCallId = 0;
 
   /** `submit` passes the call to the state machine, and returns false if its queue is full. */
-  open(submit: (call: number) => boolean): Promise<OutboundMessage<CounterMessage>> {
+  open(submit: (callId: number) => boolean): Promise<OutboundMessage<CounterMessage>> {
     return new Promise((resolve, reject) => {
-      this.#lastCall += 1;
-      if (this.#waiting.size >= MAX_PENDING_CALLS || !submit(this.#lastCall))
+      this.#lastCallId += 1;
+      if (this.#calls.size >= MAX_PENDING_CALLS || !submit(this.#lastCallId))
         reject(overloadedError());
-      else this.#waiting.set(this.#lastCall, { resolve, reject });
+      else this.#calls.set(this.#lastCallId, { resolve, reject });
     });
   }
 
-  reply(call: number, count: number): void {
-    this.#waiting.get(call)?.resolve({ message: { type: "counted", count } });
-    this.#waiting.delete(call);
+  reply(callId: number, count: number): void {
+    this.#calls.get(callId)?.resolve({ message: { type: "counted", count } });
+    this.#calls.delete(callId);
   }
 
-  refuse(call: number): void {
-    this.#waiting.get(call)?.reject(overloadedError());
-    this.#waiting.delete(call);
+  reject(callId: number): void {
+    this.#calls.get(callId)?.reject(overloadedError());
+    this.#calls.delete(callId);
   }
 }
 
@@ -142,4 +148,59 @@ interface PendingCall {
 
 function overloadedError(): ClusterError {
   return new ClusterError("OVERLOADED", "the counter is overloaded");
+}
+
+interface BackupState {
+  readonly entries: Entry[];
+  readonly injectedBug: InjectedBug;
+}
+
+interface BackupEvent {
+  readonly type: "append";
+  readonly from: PeerName;
+  readonly after: number;
+  readonly entries: readonly Entry[];
+}
+
+interface BackupEffect {
+  readonly type: "send";
+  readonly to: PeerName;
+  readonly message: CounterMessage;
+}
+
+/**
+ * State machine of a backup. Its log is a prefix of the primary's, and it acknowledges only durable
+ * entries.
+ */
+function stepBackup(
+  state: BackupState,
+  event: BackupEvent | Tick,
+): (BackupEffect | Persist<BackupEffect>)[] {
+  if (event.type === "tick") return [];
+  const { entries } = state;
+  const writes: Write[] = [];
+  for (const entry of selectNewEntries(entries, event)) {
+    entries.push(entry);
+    writes.push(entryWrite(entries.length, entry));
+  }
+  const message: CounterMessage = { type: "appended", count: entries.length };
+  const ack: BackupEffect = { type: "send", to: event.from, message };
+  return state.injectedBug === "backup-acks-early"
+    ? [ack, { type: "persist", writes, then: [] }]
+    : [{ type: "persist", writes, then: [ack] }];
+}
+
+function selectNewEntries(
+  localEntries: readonly Entry[],
+  { after, entries }: BackupEvent,
+): readonly Entry[] {
+  // Ignore entries after a gap. The acknowledgement tells the primary where to resume.
+  if (after > localEntries.length) return [];
+  const knownCount = localEntries.length - after;
+  for (const [index, entry] of entries.slice(0, knownCount).entries()) {
+    const known = localEntries[after + index];
+    assert(known?.session === entry.session, "backup log diverges from the primary's");
+    assert(known.request === entry.request, "backup log diverges from the primary's");
+  }
+  return entries.slice(knownCount);
 }

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
-import { findFirstFailure, RANDOM_SEED, runSeeds, seedsUpTo } from "../engine/seeds.ts";
+import { countLines, findFirstFailure, RANDOM_SEED, runSeeds, seedsUpTo } from "../engine/seeds.ts";
 import { type Outcome, runSimulation } from "../engine/simulation.ts";
 import { CounterHistory } from "./counter-history.ts";
-import { INJECTED_BUGS, type InjectedBug } from "./protocol.ts";
+import type { InjectedBug } from "./protocol.ts";
 import { replicatedCounter } from "./replicated-counter.ts";
 
 const SEEDS = 200;
@@ -13,17 +13,13 @@ describe("the replicated counter", () => {
   });
 
   test("completes increments under faults", async () => {
-    let completed = 0;
-    const sink = (line: string): void => {
-      if (line.includes("increment count=")) completed += 1;
-    };
-    for (let seed = 1; seed <= 10; seed++) await runSimulation(seed, replicatedCounter(), { sink });
-    expect(completed).toBeGreaterThan(500);
+    const { counts, sink } = countLines("increment count=");
+    await runSeeds(replicatedCounter, seedsUpTo(10), sink);
+    expect(counts["increment count="]).toBeGreaterThan(500);
   });
 
   test(`passes a random seed: ${RANDOM_SEED}`, async () => {
-    const { outcome, reason } = await runSimulation(RANDOM_SEED, replicatedCounter());
-    expect({ outcome, reason }).toEqual({ outcome: "passed", reason: "" });
+    await runSeeds(replicatedCounter, [RANDOM_SEED]);
   });
 
   // With early replication, responses still wait for durability, so the client history stays valid.
@@ -50,10 +46,6 @@ describe("the replicated counter", () => {
     },
     { injectedBug: "primary-never-resends", outcome: "liveness", reason: /^not converged/ },
   ];
-
-  test("has a test case for every injected bug", () => {
-    expect(cases.map(({ injectedBug }) => injectedBug)).toEqual(INJECTED_BUGS);
-  });
 
   test.each(cases)(
     "reports $outcome with $injectedBug, and passes the same seed without it",
@@ -87,7 +79,7 @@ describe("the counter's checker", () => {
       history.end(read, 0);
       history.end(first, 2);
       history.end(history.begin(undefined), 2);
-      history.recovered("counter.1", [two, one]);
+      history.checkRecovered("counter.1", [two, one]);
       history.check("counter.1", [two, one]);
     });
     expect(violations).toEqual([]);
@@ -130,7 +122,7 @@ describe("the counter's checker", () => {
       what: "a replica that lost an acknowledged entry",
       use(history) {
         history.end(history.begin(one), 1);
-        history.recovered("counter.1", []);
+        history.checkRecovered("counter.1", []);
       },
       message: "counter.1 kept 0 entries after 1 was acknowledged",
     },

@@ -2,17 +2,25 @@
  * A primary-backup replicated counter. This scenario tests the simulator itself, and is an example
  * of how to write one.
  */
-import { peerName } from "../../../cluster/base/ids.ts";
+
+import { assert } from "../../../cluster/base/assert.ts";
+import { isClusterError } from "../../../cluster/base/error.ts";
+import { type PeerName, peerName } from "../../../cluster/base/ids.ts";
+import { randomChance, randomU32 } from "../../../cluster/base/prng.ts";
+import type { Transport } from "../../../cluster/net/transport.ts";
+import { NULL_HANDLER, type SimEnv, sleepRandom } from "../engine/process.ts";
 import type { Scenario, Simulation, Workload } from "../engine/simulation.ts";
-import { FAULTS, type Fault } from "../engine/swarm.ts";
-import { runClient } from "./client.ts";
+import { FAULTS_EXCEPT_CORRUPTION } from "../engine/swarm.ts";
 import { CounterHistory } from "./counter-history.ts";
-import type { InjectedBug } from "./protocol.ts";
-import { counterRegistry, type Entry } from "./protocol.ts";
+import { type CounterMessage, counterRegistry, type Entry, type InjectedBug } from "./protocol.ts";
 import { bootBackup, bootPrimary } from "./replica.ts";
 
-/** The log has no checksums and no repair, so it cannot tolerate corruption. */
-const EXCLUDED_FAULTS: readonly Fault[] = ["bit-flips", "bit-rot", "lost-record"];
+const REQUEST_TIMEOUT_MS = 200;
+const RETRY_MS_MEAN = 50;
+const INCREMENT_SHARE = 0.7;
+const READ: CounterMessage = { type: "read" };
+
+type Env = SimEnv<CounterMessage>;
 
 export function replicatedCounter(injectedBug: InjectedBug = "none"): Scenario {
   return {
@@ -21,7 +29,8 @@ export function replicatedCounter(injectedBug: InjectedBug = "none"): Scenario {
       injectedBug === "none"
         ? "a counter on a primary and its backups"
         : `the counter with the bug ${injectedBug}`,
-    tolerates: FAULTS.filter((fault) => !EXCLUDED_FAULTS.includes(fault)),
+    // The log has no checksums and no repair.
+    tolerates: FAULTS_EXCEPT_CORRUPTION,
     build: (simulation) => build(simulation, injectedBug),
   };
 }
@@ -32,28 +41,19 @@ function build(simulation: Simulation, injectedBug: InjectedBug): Workload {
   const backups = namesOf("counter", 1, simulation.choose("backups", 1, 3));
   const clients = namesOf("client", 0, simulation.choose("clients", 1, 5));
   const thinkMsMean = simulation.choose("think ms", 1, 40);
-  const history = new CounterHistory((reason) => simulation.reportViolation(reason));
+  const history = new CounterHistory(simulation.reportViolation);
   /** The logs of the running replicas. */
   const logs = new Map<string, readonly Entry[]>();
-  const finished = new Set<string>();
-  let isOver = false;
+  const finishedClients = new Set<string>();
 
-  simulation.process({
-    name: primary,
-    network,
-    boot: async (env) => {
-      logs.delete(env.name);
-      const state = await bootPrimary(env, { backups, injectedBug, history });
-      logs.set(env.name, state.entries);
-    },
-  });
-  for (const name of backups) {
+  for (const name of [primary, ...backups]) {
+    const bootReplica = name === primary ? bootPrimary : bootBackup;
     simulation.process({
       name,
       network,
       boot: async (env) => {
         logs.delete(env.name);
-        const state = await bootBackup(env, { injectedBug, history });
+        const state = await bootReplica(env, { backups, injectedBug, history });
         logs.set(env.name, state.entries);
       },
     });
@@ -63,17 +63,14 @@ function build(simulation: Simulation, injectedBug: InjectedBug): Workload {
       name,
       network,
       boot: async (env) => {
-        await runClient(env, { primary, thinkMsMean, history, isOver: () => isOver });
-        finished.add(env.name);
+        await runClient(env, { primary, thinkMsMean, history, isOver: simulation.isHealed });
+        finishedClients.add(env.name);
       },
     });
   }
   return {
-    finish() {
-      isOver = true;
-    },
     isConverged() {
-      if (finished.size < clients.length || logs.size < 1 + backups.length) return false;
+      if (finishedClients.size < clients.length || logs.size < 1 + backups.length) return false;
       const sizes = [...logs.values()].map((entries) => entries.length);
       return sizes.every((size) => size === sizes[0]);
     },
@@ -85,4 +82,51 @@ function build(simulation: Simulation, injectedBug: InjectedBug): Workload {
 
 function namesOf(kind: string, first: number, count: number) {
   return Array.from({ length: count }, (_, index) => peerName(`${kind}.${first + index}`));
+}
+
+/**
+ * A counter client. It issues one operation at a time and retries it until it succeeds. Each
+ * incarnation uses a new session.
+ */
+async function runClient(
+  env: Env,
+  options: {
+    primary: PeerName;
+    thinkMsMean: number;
+    history: CounterHistory;
+    isOver: () => boolean;
+  },
+): Promise<void> {
+  const { primary, history } = options;
+  const transport = env.attach(NULL_HANDLER);
+  transport.route(primary, primary);
+  const session = randomU32(env.prng);
+  for (let request = 1; !options.isOver(); request++) {
+    const entry = randomChance(env.prng, INCREMENT_SHARE) ? { session, request } : undefined;
+    const message = entry === undefined ? READ : { type: "increment" as const, ...entry };
+    const operation = history.begin(entry);
+    const count = await requestWithRetry(env, transport, primary, message);
+    env.log.debug(message.type, { count });
+    history.end(operation, count);
+    await sleepRandom(env, options.thinkMsMean);
+  }
+}
+
+async function requestWithRetry(
+  env: Env,
+  transport: Transport<CounterMessage>,
+  primary: PeerName,
+  message: CounterMessage,
+): Promise<number> {
+  for (;;) {
+    try {
+      const options = { timeoutMs: REQUEST_TIMEOUT_MS };
+      const response = await transport.request(primary, { message }, options);
+      assert(response.message.type === "counted", "expected a counted response");
+      return response.message.count;
+    } catch (error) {
+      if (!isClusterError(error)) throw error;
+      await sleepRandom(env, RETRY_MS_MEAN);
+    }
+  }
 }

@@ -46,13 +46,16 @@ export interface Path {
   cloggedUntilMs: number;
 }
 
+/** "reset" kills a process. "silence" powers off its machine, so peers get no TCP reset. */
+export type CrashMode = "reset" | "silence";
+
 export interface ChannelReceiver<Packet> {
   /**
    * If a promise is returned, the packet stays in `queuedBytes` until it resolves. It must not
    * reject.
    */
   deliver(packet: Packet): Promise<void> | undefined;
-  dropped(packet: Packet, reason: string): void;
+  onDropped(packet: Packet, reason: string): void;
   /** Returns a copy that shares no mutable buffers with the original. */
   duplicate(packet: Packet): Packet;
 }
@@ -68,9 +71,9 @@ export class Channel<Packet> {
   readonly #prng: Prng;
   readonly #receiver: ChannelReceiver<Packet>;
   #queuedBytes = 0;
-  #lastArrivalMs = 0;
+  #lastArrivalAtMs = 0;
   /** Packets that arrived while the path was clogged, oldest first. */
-  readonly #held: QueuedPacket<Packet>[] = [];
+  readonly #heldPackets: QueuedPacket<Packet>[] = [];
 
   constructor(options: {
     path: Path;
@@ -92,9 +95,9 @@ export class Channel<Packet> {
   transmit(packet: Packet, bytes: number, isReliable: boolean): void {
     const { faults, blockedSinceMs } = this.path;
     if (blockedSinceMs !== undefined) {
-      this.#receiver.dropped(packet, "partition");
+      this.#receiver.onDropped(packet, "partition");
     } else if (!isReliable && this.#drawChance(faults.lossChance)) {
-      this.#receiver.dropped(packet, "loss");
+      this.#receiver.onDropped(packet, "loss");
     } else {
       this.#schedule({ packet, bytes });
       if (!isReliable && this.#drawChance(faults.duplicateChance)) {
@@ -108,7 +111,7 @@ export class Channel<Packet> {
     if (this.#isClogged) {
       this.#scheduler.at(this.path.cloggedUntilMs, this.release);
     } else {
-      for (const queued of this.#held.splice(0)) this.#deliver(queued);
+      for (const queued of this.#heldPackets.splice(0)) this.#deliver(queued);
     }
   };
 
@@ -119,20 +122,20 @@ export class Channel<Packet> {
   #schedule(queued: QueuedPacket<Packet>): void {
     this.#queuedBytes += queued.bytes;
     const { faults } = this.path;
-    let arrivalMs = this.#scheduler.nowMs + drawDelayMs(this.#prng, faults);
-    if (faults.inOrder) arrivalMs = Math.max(arrivalMs, this.#lastArrivalMs);
-    this.#lastArrivalMs = Math.max(arrivalMs, this.#lastArrivalMs);
-    this.#scheduler.at(arrivalMs, () => this.#arrive(queued));
+    let arrivalAtMs = this.#scheduler.nowMs + drawDelayMs(this.#prng, faults);
+    if (faults.inOrder) arrivalAtMs = Math.max(arrivalAtMs, this.#lastArrivalAtMs);
+    this.#lastArrivalAtMs = Math.max(arrivalAtMs, this.#lastArrivalAtMs);
+    this.#scheduler.at(arrivalAtMs, () => this.#arrive(queued));
   }
 
   /** Held packets are delivered first, even if the clog ends at this exact time. */
   #arrive(queued: QueuedPacket<Packet>): void {
-    if (this.#held.length === 0 && !this.#isClogged) {
+    if (this.#heldPackets.length === 0 && !this.#isClogged) {
       this.#deliver(queued);
       return;
     }
-    this.#held.push(queued);
-    if (this.#held.length === 1) this.#scheduler.at(this.path.cloggedUntilMs, this.release);
+    this.#heldPackets.push(queued);
+    if (this.#heldPackets.length === 1) this.#scheduler.at(this.path.cloggedUntilMs, this.release);
   }
 
   get #isClogged(): boolean {
@@ -140,14 +143,14 @@ export class Channel<Packet> {
   }
 
   #deliver({ packet, bytes }: QueuedPacket<Packet>): void {
-    let unfinished: Promise<void> | undefined;
-    if (this.path.blockedSinceMs === undefined) unfinished = this.#receiver.deliver(packet);
-    else this.#receiver.dropped(packet, "partition");
-    if (unfinished === undefined) {
+    let processing: Promise<void> | undefined;
+    if (this.path.blockedSinceMs === undefined) processing = this.#receiver.deliver(packet);
+    else this.#receiver.onDropped(packet, "partition");
+    if (processing === undefined) {
       this.#queuedBytes -= bytes;
       return;
     }
-    void unfinished.then(() => {
+    void processing.then(() => {
       this.#queuedBytes -= bytes;
     });
   }
@@ -159,4 +162,36 @@ export function drawDelayMs(prng: Prng, faults: NetworkFaults): number {
     delayMs += randomExponential(prng, faults.tailMsMean);
   }
   return delayMs;
+}
+
+/** "one-way" blocks only traffic from an earlier group to a later one. */
+export type PartitionMode = "symmetric" | "one-way";
+
+/**
+ * A network partition, given as groups of node names. A node in no group can reach all nodes. A
+ * restarted node stays in its group.
+ */
+export class Partition {
+  readonly #groupOf = new Map<PeerName, number>();
+  #mode: PartitionMode = "symmetric";
+
+  /** Replaces the current partition. */
+  set(groups: readonly (readonly PeerName[])[], mode: PartitionMode): void {
+    this.clear();
+    this.#mode = mode;
+    for (const [index, group] of groups.entries()) {
+      for (const name of group) this.#groupOf.set(name, index);
+    }
+  }
+
+  clear(): void {
+    this.#groupOf.clear();
+  }
+
+  blocks(from: PeerName, to: PeerName): boolean {
+    const source = this.#groupOf.get(from);
+    const target = this.#groupOf.get(to);
+    if (source === undefined || target === undefined || source === target) return false;
+    return this.#mode === "symmetric" || source < target;
+  }
 }

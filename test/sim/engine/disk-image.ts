@@ -27,7 +27,7 @@ const MAX_WRITES_PER_BATCH = 1 << 24;
 const MAX_LOG_RECORDS = 512;
 const MAX_LOG_BYTES = 4 << 20;
 
-const body = list(
+const batchCodec = list(
   union({
     put: { id: 1, body: record({ key: bytes, value: bytes }) },
     delete: { id: 2, body: record({ key: bytes }) },
@@ -76,20 +76,20 @@ export class DiskImage {
   /** Appends an in-flight record that holds a copy of the writes. */
   append(writes: readonly Write[]): LogRecord {
     const bytes = this.#encode(writes);
-    const added = { bytes, writes: writes.map(copyWrite), isDurable: false, isInFlight: true };
-    this.#log.push(added);
+    const logRecord = { bytes, writes: writes.map(copyWrite), isDurable: false, isInFlight: true };
+    this.#log.push(logRecord);
     this.onAppend?.(writes);
-    return added;
+    return logRecord;
   }
 
   /** Marks a batch as successful. `contents` is the state after it, used if a checkpoint is due. */
-  complete(done: LogRecord, isDurable: boolean, contents: OrderedMap<Uint8Array>): void {
-    done.isInFlight = false;
-    done.isDurable = isDurable;
-    this.#applyIfDurable(done);
+  complete(logRecord: LogRecord, isDurable: boolean, contents: OrderedMap<Uint8Array>): void {
+    logRecord.isInFlight = false;
+    logRecord.isDurable = isDurable;
+    this.#applyIfDurable(logRecord);
     this.#revision += 1;
     this.#completedCount += 1;
-    this.#completedBytes += done.bytes.byteLength;
+    this.#completedBytes += logRecord.bytes.byteLength;
     if (this.#completedCount < MAX_LOG_RECORDS && this.#completedBytes < MAX_LOG_BYTES) return;
     this.#base = contents.clone();
     this.#truncateLog((each) => each.isInFlight);
@@ -133,8 +133,8 @@ export class DiskImage {
   corruptRecord(prng: Prng): boolean {
     const durable = this.#log.filter((each) => each.isDurable);
     if (durable.length === 0) return false;
-    const chosen = randomPick(prng, durable);
-    chosen.bytes = flipBit(prng, chosen.bytes);
+    const victim = randomPick(prng, durable);
+    victim.bytes = flipBit(prng, victim.bytes);
     return true;
   }
 
@@ -143,18 +143,18 @@ export class DiskImage {
    * empty.
    */
   rot(prng: Prng, key: Uint8Array): { old: Uint8Array; corrupted: Uint8Array } | undefined {
-    const inLog = this.#log.findLast((each) => lastPut(each, key) !== undefined);
-    const put = inLog && lastPut(inLog, key);
+    const newestRecord = this.#log.findLast((each) => lastPut(each, key) !== undefined);
+    const put = newestRecord && lastPut(newestRecord, key);
     const old = put === undefined ? this.#base.get(key) : put.value;
     if (old === undefined || old.byteLength === 0) return undefined;
     const corrupted = flipBit(prng, old);
-    if (inLog === undefined) {
+    if (newestRecord === undefined) {
       this.#base.set(key, corrupted);
     } else {
-      inLog.writes = inLog.writes.map((each) =>
+      newestRecord.writes = newestRecord.writes.map((each) =>
         each === put ? { ...put, value: corrupted } : each,
       );
-      inLog.bytes = this.#encode(inLog.writes);
+      newestRecord.bytes = this.#encode(newestRecord.writes);
     }
     return { old, corrupted };
   }
@@ -175,7 +175,7 @@ export class DiskImage {
   #encode(writes: readonly Write[]): Uint8Array {
     const out = this.#writer;
     out.skip(HEADER_SIZE);
-    body.encode(out, writes);
+    batchCodec.encode(out, writes);
     const size = out.length;
     const checksum = xxh64(out.written(HEADER_SIZE, size));
     out.rewrite(0, () => {
@@ -208,7 +208,7 @@ function parse(record: Uint8Array): readonly Write[] | undefined {
   const checksum = header.u64();
   const content = record.subarray(HEADER_SIZE);
   if (content.byteLength !== size || xxh64(content) !== checksum) return undefined;
-  return decode(body, content);
+  return decode(batchCodec, content);
 }
 
 /** Simulates a torn write: truncates the record, or fills one of its sectors with garbage. */

@@ -9,11 +9,12 @@ import { kvStoreSuite, put } from "../../conformance/kv-store-suite.ts";
 import { type DiskFaults, NO_DISK_FAULTS } from "./disk.ts";
 import { DiskFixture } from "./disk-fixture.ts";
 import { prefixedStore } from "./prefixed-store.ts";
+import { seedsUpTo } from "./seeds.ts";
 
 const DURABLE = { durable: true };
 const UNSYNCED = { durable: false };
 /** Enough seeds for an unsynced batch to be kept, lost and torn at least once each. */
-const SEEDS = Array.from({ length: 60 }, (_, index) => index + 1);
+const SEEDS = seedsUpTo(60);
 
 class Fixture extends DiskFixture {
   constructor(faults: Partial<DiskFaults> = {}, seed = 1) {
@@ -35,6 +36,12 @@ class Fixture extends DiskFixture {
     }
   }
 
+  /** Crashes the disk and returns the entries that survive. */
+  async contentsAfterCrash(): Promise<Record<string, string>> {
+    this.disk.crash();
+    return this.contents(await this.open());
+  }
+
   async contents(store: KvStore): Promise<Record<string, string>> {
     const found: Record<string, string> = {};
     const collect = async (): Promise<void> => {
@@ -46,6 +53,11 @@ class Fixture extends DiskFixture {
   }
 }
 
+async function openFixture(faults?: Partial<DiskFaults>, seed?: number) {
+  const fixture = new Fixture(faults, seed);
+  return { fixture, store: await fixture.open() };
+}
+
 kvStoreSuite("simulated disk", async () => {
   const fixture = new Fixture();
   return { persistent: true, open: () => fixture.disk.open(), dispose: fixture.runInBackground() };
@@ -53,8 +65,7 @@ kvStoreSuite("simulated disk", async () => {
 
 describe("disk replacement", () => {
   test("discards both logged and checkpointed data", async () => {
-    const fixture = new Fixture();
-    const store = await fixture.open();
+    const { fixture, store } = await openFixture();
     for (let batch = 0; batch < 600; batch++) {
       await fixture.waitFor(store.batch([put(`key ${batch}`, "1")], DURABLE));
     }
@@ -64,8 +75,7 @@ describe("disk replacement", () => {
     const reopened = await fixture.open();
     expect(await fixture.contents(reopened)).toEqual({});
     await fixture.waitFor(reopened.batch([put("new", "2")], DURABLE));
-    fixture.disk.crash();
-    expect(await fixture.contents(await fixture.open())).toEqual({ new: "2" });
+    expect(await fixture.contentsAfterCrash()).toEqual({ new: "2" });
   });
 });
 
@@ -73,13 +83,11 @@ describe("crashes", () => {
   test("an acknowledged durable batch survives even if its neighbors are lost", async () => {
     const survivors = new Set<string>();
     for (const seed of SEEDS) {
-      const fixture = new Fixture({}, seed);
-      const store = await fixture.open();
+      const { fixture, store } = await openFixture({}, seed);
       void store.batch([put("before", "1")], UNSYNCED);
       await fixture.waitFor(store.batch([put("durable", "2")], DURABLE));
       await fixture.waitFor(store.batch([put("after", "3")], UNSYNCED));
-      fixture.disk.crash();
-      const found = await fixture.contents(await fixture.open());
+      const found = await fixture.contentsAfterCrash();
       expect(found).toMatchObject({ durable: "2" });
       survivors.add(Object.keys(found).join(" "));
     }
@@ -94,12 +102,10 @@ describe("crashes", () => {
   test("an in-flight batch is atomic, even if it spans sectors", async () => {
     const counts = new Set<number>();
     for (const seed of SEEDS) {
-      const fixture = new Fixture({}, seed);
-      const store = await fixture.open();
+      const { fixture, store } = await openFixture({}, seed);
       const writes = Array.from({ length: 100 }, (_, index) => put(`${index}`, "x".repeat(50)));
       void store.batch(writes, DURABLE);
-      fixture.disk.crash();
-      counts.add(Object.keys(await fixture.contents(await fixture.open())).length);
+      counts.add(Object.keys(await fixture.contentsAfterCrash()).length);
     }
     expect([...counts].toSorted()).toEqual([0, 100]);
   });
@@ -107,8 +113,7 @@ describe("crashes", () => {
   test("an unsynced record can be kept, lost or torn", async () => {
     const outcomes = new Set<string>();
     for (const seed of SEEDS) {
-      const fixture = new Fixture({}, seed);
-      const store = await fixture.open();
+      const { fixture, store } = await openFixture({}, seed);
       await fixture.waitFor(store.batch([put("a", "1")], UNSYNCED));
       fixture.disk.crash();
       await fixture.open();
@@ -127,8 +132,7 @@ describe("crashes", () => {
   });
 
   test("operations on a crashed store never settle", async () => {
-    const fixture = new Fixture();
-    const store = await fixture.open();
+    const { fixture, store } = await openFixture();
     const startOperations = (): Promise<unknown>[] => [
       store.get(utf8("a")),
       store.getMany([utf8("a")]),
@@ -173,22 +177,19 @@ describe("crashes", () => {
   });
 
   test("a clean close preserves unsynced writes", async () => {
-    const fixture = new Fixture();
-    const store = await fixture.open();
+    const { fixture, store } = await openFixture();
     void store.batch([put("a", "1")], UNSYNCED);
     await fixture.waitFor(store.close());
     expect(await fixture.contents(await fixture.open())).toEqual({ a: "1" });
   });
 
   test("recovers across checkpoints", async () => {
-    const fixture = new Fixture();
-    const store = await fixture.open();
+    const { fixture, store } = await openFixture();
     const batches = Array.from({ length: 3_000 }, (_, index) =>
       store.batch([put(`${index % 700}`, `${index}`)], DURABLE),
     );
     await fixture.waitFor(Promise.all(batches));
-    fixture.disk.crash();
-    const found = await fixture.contents(await fixture.open());
+    const found = await fixture.contentsAfterCrash();
     expect(Object.keys(found)).toHaveLength(700);
     expect([found["0"], found["199"], found["200"]]).toEqual(["2800", "2999", "2300"]);
   });
@@ -196,8 +197,7 @@ describe("crashes", () => {
 
 describe("a full disk", () => {
   test("fails all writes until the store is reopened", async () => {
-    const fixture = new Fixture();
-    const store = await fixture.open();
+    const { fixture, store } = await openFixture();
     await fixture.waitFor(store.batch([put("a", "1")], DURABLE));
     fixture.disk.setFull(true);
     expect(await fixture.outcome(store.batch([put("b", "2")], DURABLE))).toBe("STORE_FULL");
@@ -211,8 +211,7 @@ describe("a full disk", () => {
   });
 
   test("enforces its capacity and reclaims space on delete", async () => {
-    const fixture = new Fixture({ capacityBytes: 1_000 });
-    const store = await fixture.open();
+    const { fixture, store } = await openFixture({ capacityBytes: 1_000 });
     const large = put("large", "x".repeat(800));
     expect(await fixture.outcome(store.batch([large], DURABLE))).toBe("done");
     expect(await fixture.outcome(store.batch([put("more", "x".repeat(300))], DURABLE))).toBe(
@@ -237,8 +236,7 @@ describe("failed writes and syncs", () => {
     async (_n, faults, options) => {
       const found = new Set<string>();
       for (const seed of SEEDS) {
-        const fixture = new Fixture({}, seed);
-        const store = await fixture.open();
+        const { fixture, store } = await openFixture({}, seed);
         await fixture.waitFor(store.batch([put("durable", "1")], DURABLE));
         fixture.disk.setFaults({ ...NO_DISK_FAULTS, ...faults });
         const failing = store.batch([put("failed", "2")], options);
@@ -254,16 +252,14 @@ describe("failed writes and syncs", () => {
   );
 
   test("sync errors do not affect non-durable batches", async () => {
-    const fixture = new Fixture({ syncErrorChance: 1 });
-    const store = await fixture.open();
+    const { fixture, store } = await openFixture({ syncErrorChance: 1 });
     expect(await fixture.outcome(store.batch([put("a", "1")], UNSYNCED))).toBe("done");
   });
 });
 
 describe("read errors and corruption", () => {
   test("a read error is transient", async () => {
-    const fixture = new Fixture({ readErrorChance: 1 });
-    const store = await fixture.open();
+    const { fixture, store } = await openFixture({ readErrorChance: 1 });
     expect(await fixture.outcome(store.get(utf8("a")))).toBe("STORE_FAILED");
     fixture.disk.setFaults(NO_DISK_FAULTS);
     expect(await fixture.outcome(store.get(utf8("a")))).toBe("done");
@@ -271,8 +267,7 @@ describe("read errors and corruption", () => {
   });
 
   test("a bit flip on read leaves the stored value intact", async () => {
-    const fixture = new Fixture({ bitFlipChance: 1 });
-    const store = await fixture.open();
+    const { fixture, store } = await openFixture({ bitFlipChance: 1 });
     await fixture.waitFor(store.batch([put("a", "value")], DURABLE));
     const flipped = await fixture.waitFor(store.get(utf8("a")));
     expect(differingBits(flipped, utf8("value"))).toBe(1);
@@ -298,8 +293,7 @@ describe("read errors and corruption", () => {
   });
 
   test("bit rot triggered by a read is persistent", async () => {
-    const fixture = new Fixture({ bitRotChance: 1 });
-    const store = await fixture.open();
+    const { fixture, store } = await openFixture({ bitRotChance: 1 });
     await fixture.waitFor(store.batch([put("a", "value")], DURABLE));
     const corrupted = await fixture.waitFor(store.get(utf8("a")));
     fixture.disk.setFaults(NO_DISK_FAULTS);
@@ -319,17 +313,15 @@ describe("read errors and corruption", () => {
   });
 
   test("recovery drops only the batch whose log record is corrupt", async () => {
-    const fixture = new Fixture();
-    const store = await fixture.open();
+    const { fixture, store } = await openFixture();
     expect(fixture.disk.corruptRecord()).toBe(false);
     for (const name of ["a", "b", "c"]) {
       await fixture.waitFor(store.batch([put(`${name}1`, "x"), put(`${name}2`, "x")], DURABLE));
     }
     expect(fixture.disk.corruptRecord()).toBe(true);
     expect(Object.keys(await fixture.contents(store))).toHaveLength(6);
-    fixture.disk.crash();
-    const left = Object.keys(await fixture.contents(await fixture.open()));
-    expect(["a1 a2 b1 b2", "a1 a2 c1 c2", "b1 b2 c1 c2"]).toContain(left.join(" "));
+    const actual = Object.keys(await fixture.contentsAfterCrash());
+    expect(["a1 a2 b1 b2", "a1 a2 c1 c2", "b1 b2 c1 c2"]).toContain(actual.join(" "));
   });
 });
 
@@ -338,8 +330,12 @@ describe("latency", () => {
     faults: Partial<DiskFaults>,
     options: { durable: boolean },
   ): Promise<number> => {
-    const fixture = new Fixture({ readMsMean: 0, writeMsMean: 0, syncMsMean: 0, ...faults });
-    const store = await fixture.open();
+    const { fixture, store } = await openFixture({
+      readMsMean: 0,
+      writeMsMean: 0,
+      syncMsMean: 0,
+      ...faults,
+    });
     await fixture.waitFor(store.batch([put("a", "1")], options));
     await fixture.waitFor(store.get(utf8("a")));
     return fixture.scheduler.nowMs;
@@ -348,53 +344,56 @@ describe("latency", () => {
   test.each([
     ["a read", { readMsMean: 5 }, UNSYNCED, true],
     ["a write", { writeMsMean: 5 }, UNSYNCED, true],
-    ["no sync", { syncMsMean: 5 }, UNSYNCED, false],
+    ["a sync, if the batch is not durable", { syncMsMean: 5 }, UNSYNCED, false],
     ["a sync", { syncMsMean: 5 }, DURABLE, true],
     ["a slow sync", { slowSyncChance: 1, slowSyncMsMean: 5 }, DURABLE, true],
     ["a stall", { stallChance: 1, stallMsMean: 5 }, UNSYNCED, true],
-    ["nothing", {}, DURABLE, false],
-  ])("%s takes time as configured", async (_name, faults, options, takesTime) => {
-    expect((await elapsed(faults, options)) > 0).toBe(takesTime);
-  });
+    ["a disk without delays", {}, DURABLE, false],
+  ])(
+    "elapsed time reflects the configured latency: %s",
+    async (_name, faults, options, takesTime) => {
+      expect((await elapsed(faults, options)) > 0).toBe(takesTime);
+    },
+  );
 
   test("a non-durable batch completes after earlier syncs", async () => {
-    const fixture = new Fixture({ readMsMean: 0, writeMsMean: 0, syncMsMean: 5 });
-    const store = await fixture.open();
-    const completedMs: number[] = [];
-    const note = (): void => void completedMs.push(fixture.scheduler.nowMs);
-    const synced = store.batch([put("a", "1")], DURABLE).then(note);
-    await fixture.waitFor(Promise.all([synced, store.batch([put("a", "2")], UNSYNCED).then(note)]));
-    expect(completedMs[0]).toBeGreaterThan(0);
-    expect(completedMs[1]).toBe(completedMs[0]);
+    const { fixture, store } = await openFixture({ readMsMean: 0, writeMsMean: 0, syncMsMean: 5 });
+    const completedAtMs: number[] = [];
+    const recordCompletion = (): void => void completedAtMs.push(fixture.scheduler.nowMs);
+    const synced = store.batch([put("a", "1")], DURABLE).then(recordCompletion);
+    await fixture.waitFor(
+      Promise.all([synced, store.batch([put("a", "2")], UNSYNCED).then(recordCompletion)]),
+    );
+    expect(completedAtMs[0]).toBeGreaterThan(0);
+    expect(completedAtMs[1]).toBe(completedAtMs[0]);
   });
 
   test("a stall delays all batches and preserves their order", async () => {
-    const fixture = new Fixture();
-    const store = await fixture.open();
-    const done: string[] = [];
+    const { fixture, store } = await openFixture();
+    const completions: string[] = [];
     const startMs = fixture.scheduler.nowMs;
-    const note = (name: string, promise: Promise<unknown>): Promise<unknown> =>
-      promise.then(() => done.push(`${name} ${fixture.scheduler.nowMs - startMs >= 1_000}`));
-    const first = note("first", store.batch([put("a", "1")], DURABLE));
+    const recordCompletion = (name: string, promise: Promise<unknown>): Promise<unknown> =>
+      promise.then(() => completions.push(`${name} ${fixture.scheduler.nowMs - startMs >= 1_000}`));
+    const first = recordCompletion("first", store.batch([put("a", "1")], DURABLE));
     fixture.disk.stall(1_000);
     await fixture.waitFor(
       Promise.all([
         first,
-        note("second", store.batch([put("a", "2")], UNSYNCED)),
-        note("third", store.batch([put("a", "3")], DURABLE)),
+        recordCompletion("second", store.batch([put("a", "2")], UNSYNCED)),
+        recordCompletion("third", store.batch([put("a", "3")], DURABLE)),
       ]),
     );
-    expect(done).toEqual(["first true", "second true", "third true"]);
+    expect(completions).toEqual(["first true", "second true", "third true"]);
     expect(await fixture.contents(store)).toEqual({ a: "3" });
   });
 });
 
 describe("random batches, crashes and reopens", () => {
   /** Each batch writes its number to the shared key "n", plus two keys of its own. */
-  const batchOf = (number: number): Write[] => [
-    put("n", `${number}`),
-    put(`${number}/a`, "x"),
-    put(`${number}/b`, "x"),
+  const batchOf = (batchId: number): Write[] => [
+    put("n", `${batchId}`),
+    put(`${batchId}/a`, "x"),
+    put(`${batchId}/b`, "x"),
   ];
   const step = fc.oneof(
     {
@@ -409,17 +408,17 @@ describe("random batches, crashes and reopens", () => {
   /** Checks durability and atomicity, and that "n" holds the newest surviving batch. */
   const check = (
     found: Record<string, string>,
-    required: Set<number>,
-    optional: Set<number>,
+    mustSurvive: Set<number>,
+    maySurvive: Set<number>,
   ): Set<number> => {
     const { n, ...rest } = found;
     const present = new Set(Object.keys(rest).map((key) => Number(key.split("/")[0])));
-    for (const number of present) {
-      expect(rest).toHaveProperty([`${number}/a`]);
-      expect(rest).toHaveProperty([`${number}/b`]);
-      expect(required.has(number) || optional.has(number)).toBe(true);
+    for (const batchId of present) {
+      expect(rest).toHaveProperty([`${batchId}/a`]);
+      expect(rest).toHaveProperty([`${batchId}/b`]);
+      expect(mustSurvive.has(batchId) || maySurvive.has(batchId)).toBe(true);
     }
-    for (const number of required) expect(present).toContain(number);
+    for (const batchId of mustSurvive) expect(present).toContain(batchId);
     expect(n).toBe(present.size === 0 ? undefined : `${Math.max(...present)}`);
     return present;
   };
@@ -429,19 +428,19 @@ describe("random batches, crashes and reopens", () => {
       fc.asyncProperty(fc.integer(), fc.array(step, { maxLength: 40 }), async (seed, steps) => {
         const fixture = new Fixture({}, seed);
         let store = await fixture.open();
-        let required = new Set<number>();
-        let optional = new Set<number>();
+        let mustSurvive = new Set<number>();
+        let maySurvive = new Set<number>();
         const restart = async (): Promise<void> => {
           store = await fixture.open();
-          required = check(await fixture.contents(store), required, optional);
-          optional = new Set();
+          mustSurvive = check(await fixture.contents(store), mustSurvive, maySurvive);
+          maySurvive = new Set();
         };
-        for (const [number, { type, ...rest }] of steps.entries()) {
+        for (const [batchId, { type, ...rest }] of steps.entries()) {
           if (type === "batch") {
             const durable = "durable" in rest && rest.durable;
-            optional.add(number);
-            void store.batch(batchOf(number), { durable }).then(() => {
-              if (durable) required.add(number);
+            maySurvive.add(batchId);
+            void store.batch(batchOf(batchId), { durable }).then(() => {
+              if (durable) mustSurvive.add(batchId);
             });
           } else if (type === "wait") {
             const untilMs = fixture.scheduler.nowMs + 0.5;
@@ -451,7 +450,7 @@ describe("random batches, crashes and reopens", () => {
             await restart();
           } else {
             await fixture.waitFor(store.close());
-            required = new Set([...required, ...optional]);
+            mustSurvive = new Set([...mustSurvive, ...maySurvive]);
             await restart();
           }
         }
@@ -482,11 +481,11 @@ test("the trace is determined by the seed", async () => {
   expect(await run(8)).not.toEqual(first);
 });
 
-function differingBits(left: Uint8Array | undefined, right: Uint8Array): number {
-  expect(left?.byteLength).toBe(right.byteLength);
+function differingBits(actual: Uint8Array | undefined, expected: Uint8Array): number {
+  expect(actual?.byteLength).toBe(expected.byteLength);
   let count = 0;
-  for (const [index, byte] of right.entries()) {
-    for (let rest = byte ^ (left?.[index] ?? 0); rest !== 0; rest &= rest - 1) count += 1;
+  for (const [index, byte] of expected.entries()) {
+    for (let rest = byte ^ (actual?.[index] ?? 0); rest !== 0; rest &= rest - 1) count += 1;
   }
   return count;
 }

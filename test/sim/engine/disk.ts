@@ -14,7 +14,6 @@ import {
   type Prng,
   randomChance,
   randomExponential,
-  randomInt,
   randomPick,
 } from "../../../cluster/base/prng.ts";
 import type { OrderedMap } from "../../../cluster/kv/ordered-map.ts";
@@ -76,26 +75,11 @@ const MAX_IN_FLIGHT_BYTES = 256 << 20;
 /** An iterator incurs one read latency per this many entries. */
 const READ_AHEAD_ENTRIES = 64;
 
-/** The part of SimDisk that SimStore uses. */
-export interface Device {
-  readonly scheduler: Scheduler;
-  readonly prng: Prng;
-  readonly image: DiskImage;
-  readonly faults: DiskFaults;
-  readonly isFull: boolean;
-  /** No I/O completes before this time. */
-  readonly stalledUntilMs: number;
-  stall(durationMs: number): void;
-  record(kind: string, detail: string): void;
-  /** Releases the disk's lock. */
-  onStoreClosed(store: SimStore): void;
-}
-
 interface PendingBatch {
   readonly bytes: number;
   readonly isDurable: boolean;
   /** Undefined if the batch never reached the log. */
-  readonly logged: LogRecord | undefined;
+  readonly logRecord: LogRecord | undefined;
   readonly error: ClusterError | undefined;
   resolve(): void;
   reject(error: ClusterError): void;
@@ -109,22 +93,22 @@ interface PendingBatch {
  * sync error may still be recovered. Batches submitted after it never reach the log.
  */
 class SimStore implements KvStore {
-  readonly #device: Device;
+  readonly #disk: SimDisk;
   readonly #contents: OrderedMap<Uint8Array>;
   /** Computed lazily, and only if the disk has a finite capacity. */
   #contentBytes: number | undefined;
   /** In-flight batches, in submission order. */
-  readonly #pending: PendingBatch[] = [];
+  readonly #pendingBatches: PendingBatch[] = [];
   #pendingBytes = 0;
   #pendingReads = 0;
-  #lastDueMs = 0;
+  #lastDueAtMs = 0;
   /** Once a batch fails, all later batches fail too. */
   #hasFailed = false;
   #status: "open" | "closing" | "closed" | "crashed" = "open";
-  readonly #whenClosed: (() => void)[] = [];
+  readonly #closeWaiters: (() => void)[] = [];
 
-  constructor(device: Device, contents: OrderedMap<Uint8Array>) {
-    this.#device = device;
+  constructor(disk: SimDisk, contents: OrderedMap<Uint8Array>) {
+    this.#disk = disk;
     this.#contents = contents;
   }
 
@@ -139,7 +123,7 @@ class SimStore implements KvStore {
   /** A synchronous read takes no virtual time. */
   readonly getNow = (key: Uint8Array): Uint8Array | undefined => {
     if (this.#isClosed) throw closedError();
-    if (this.#drawChance(this.#device.faults.readErrorChance)) {
+    if (this.#drawChance(this.#disk.faults.readErrorChance)) {
       throw this.#fault("STORE_FAILED", "read error");
     }
     return this.#lookUp(key);
@@ -158,7 +142,7 @@ class SimStore implements KvStore {
     return this.#read(() =>
       Array.from(
         this.#contents.entries(options),
-        ([key, value]): KeyValue => [copyBytes(key), this.#copyForRead(value)],
+        ([key, value]): KeyValue => [new Uint8Array(key), this.#copyForRead(value)],
       ),
     );
   }
@@ -168,18 +152,17 @@ class SimStore implements KvStore {
     if (this.#status === "crashed") return never();
     const bytes = writes.reduce((sum, write) => sum + writeSize(write), 0);
     if (this.#pendingBytes + bytes > MAX_IN_FLIGHT_BYTES) {
-      const text = "write queue is full";
-      return Promise.reject(new ClusterError("OVERLOADED", text));
+      return Promise.reject(new ClusterError("OVERLOADED", "write queue is full"));
     }
     const error = this.#drawFailure(writes, durable);
     const reachesLog = !this.#hasFailed && error?.code !== "STORE_FULL";
     if (error !== undefined) this.#hasFailed = true;
-    const logged = reachesLog ? this.#device.image.append(writes) : undefined;
+    const logRecord = reachesLog ? this.#disk.image.append(writes) : undefined;
     return new Promise((resolve, reject) => {
-      this.#pending.push({ bytes, isDurable: durable, logged, error, resolve, reject });
+      this.#pendingBatches.push({ bytes, isDurable: durable, logRecord, error, resolve, reject });
       this.#pendingBytes += bytes;
-      this.#lastDueMs = Math.max(this.#lastDueMs, this.#drawDueMs(durable));
-      this.#at(this.#lastDueMs, () => this.#completeOldest());
+      this.#lastDueAtMs = Math.max(this.#lastDueAtMs, this.#drawCompletionTime(durable));
+      this.#at(this.#lastDueAtMs, () => this.#completeOldest());
     });
   }
 
@@ -192,7 +175,7 @@ class SimStore implements KvStore {
     if (this.#status === "closed") return Promise.resolve();
     this.#status = "closing";
     return new Promise((resolve) => {
-      this.#whenClosed.push(resolve);
+      this.#closeWaiters.push(resolve);
       this.#maybeClosed();
     });
   }
@@ -207,31 +190,17 @@ class SimStore implements KvStore {
    * completes.
    */
   rot(key: Uint8Array): boolean {
-    const rot = this.#device.image.rot(this.#device.prng, key);
+    const rot = this.#disk.image.rot(this.#disk.prng, key);
     if (rot === undefined) return false;
     if (this.#contents.get(key) === rot.old) this.#contents.set(key, rot.corrupted);
-    this.#device.record("fault", "bit rot");
+    this.#disk.record("fault", "bit rot");
     return true;
-  }
-
-  /** Returns the key at `index` in sorted order. */
-  keyAt(index: number): Uint8Array | undefined {
-    let at = 0;
-    for (const [key] of this.#contents.entries({})) {
-      if (at === index) return key;
-      at += 1;
-    }
-    return undefined;
   }
 
   keysWithPrefix(prefix: Uint8Array): Uint8Array[] {
     const end = prefixEnd(prefix);
     const range = end === undefined ? { gte: prefix } : { gte: prefix, lt: end };
     return Array.from(this.#contents.entries(range), ([key]) => key);
-  }
-
-  get size(): number {
-    return this.#contents.size;
   }
 
   get #isClosed(): boolean {
@@ -244,16 +213,16 @@ class SimStore implements KvStore {
       if (count % READ_AHEAD_ENTRIES === 0) await this.#read(() => undefined);
       if (this.#isClosed) throw closedError();
       count += 1;
-      yield [copyBytes(key), this.#copyForRead(value)];
+      yield [new Uint8Array(key), this.#copyForRead(value)];
     }
   }
 
-  /** Evaluates `take` now and resolves with its result after the read latency. */
-  #read<T>(take: () => T): Promise<T> {
+  /** Evaluates `readValue` now and resolves with its result after the read latency. */
+  #read<T>(readValue: () => T): Promise<T> {
     if (this.#isClosed) return Promise.reject(closedError());
     if (this.#status === "crashed") return never();
-    const { scheduler, prng, faults } = this.#device;
-    const value = take();
+    const { scheduler, prng, faults } = this.#disk;
+    const value = readValue();
     this.#pendingReads += 1;
     return new Promise((resolve, reject) => {
       this.#at(scheduler.nowMs + randomExponential(prng, faults.readMsMean), () => {
@@ -269,22 +238,23 @@ class SimStore implements KvStore {
   #lookUp(key: Uint8Array): Uint8Array | undefined {
     const value = this.#contents.get(key);
     if (value === undefined) return undefined;
-    const isCorrupted = this.#drawChance(this.#device.faults.bitRotChance) && this.rot(key);
+    const isCorrupted = this.#drawChance(this.#disk.faults.bitRotChance) && this.rot(key);
     return this.#copyForRead(
       isCorrupted ? assertDefined(this.#contents.get(key), "the corrupted value") : value,
     );
   }
 
   #copyForRead(value: Uint8Array): Uint8Array {
-    const { faults, prng } = this.#device;
-    if (value.byteLength === 0 || !this.#drawChance(faults.bitFlipChance)) return copyBytes(value);
-    this.#device.record("fault", "bit flipped on read");
+    const { faults, prng } = this.#disk;
+    if (value.byteLength === 0 || !this.#drawChance(faults.bitFlipChance))
+      return new Uint8Array(value);
+    this.#disk.record("fault", "bit flipped on read");
     return flipBit(prng, value);
   }
 
   /** Returns undefined if the batch will succeed. */
   #drawFailure(writes: readonly Write[], isDurable: boolean): ClusterError | undefined {
-    const { faults, isFull } = this.#device;
+    const { faults, isFull } = this.#disk;
     if (this.#hasFailed) {
       return new ClusterError("STORE_FAILED", "an earlier write failed; reopen the store");
     }
@@ -307,10 +277,10 @@ class SimStore implements KvStore {
     return putBytes > 0 && this.#contentBytes + this.#pendingBytes + putBytes > capacityBytes;
   }
 
-  #drawDueMs(isDurable: boolean): number {
-    const { scheduler, prng, faults } = this.#device;
+  #drawCompletionTime(isDurable: boolean): number {
+    const { scheduler, prng, faults } = this.#disk;
     if (this.#drawChance(faults.stallChance)) {
-      this.#device.stall(randomExponential(prng, faults.stallMsMean));
+      this.#disk.stall(randomExponential(prng, faults.stallMsMean));
     }
     let delayMs = randomExponential(prng, faults.writeMsMean);
     if (isDurable) {
@@ -323,14 +293,14 @@ class SimStore implements KvStore {
   }
 
   #completeOldest(): void {
-    const batch = assertDefined(this.#pending.shift(), "the oldest pending batch");
-    const { isDurable, logged, error } = batch;
+    const batch = assertDefined(this.#pendingBatches.shift(), "the oldest pending batch");
+    const { isDurable, logRecord, error } = batch;
     this.#pendingBytes -= batch.bytes;
     if (error === undefined) {
-      const record = assertDefined(logged, "the log record of a successful batch");
+      const record = assertDefined(logRecord, "the log record of a successful batch");
       for (const write of record.writes) this.#apply(write);
-      this.#device.image.complete(record, isDurable, this.#contents);
-      this.#device.record(isDurable ? "fsync" : "write", `${record.writes.length} writes`);
+      this.#disk.image.complete(record, isDurable, this.#contents);
+      this.#disk.record(isDurable ? "fsync" : "write", `${record.writes.length} writes`);
       batch.resolve();
     } else {
       batch.reject(error);
@@ -349,9 +319,9 @@ class SimStore implements KvStore {
 
   /** Runs `callback` at `timeMs` or after any stall, unless the disk crashes first. */
   #at(timeMs: number, callback: () => void): void {
-    const { scheduler } = this.#device;
+    const { scheduler } = this.#disk;
     scheduler.at(timeMs, () => {
-      const { stalledUntilMs } = this.#device;
+      const { stalledUntilMs } = this.#disk;
       if (this.#status === "crashed") return;
       if (stalledUntilMs > scheduler.nowMs) this.#at(stalledUntilMs, callback);
       else callback();
@@ -360,18 +330,18 @@ class SimStore implements KvStore {
 
   #maybeClosed(): void {
     if (this.#status !== "closing") return;
-    if (this.#pending.length > 0 || this.#pendingReads > 0) return;
+    if (this.#pendingBatches.length > 0 || this.#pendingReads > 0) return;
     this.#status = "closed";
-    this.#device.onStoreClosed(this);
-    for (const resolve of this.#whenClosed) resolve();
+    this.#disk.onStoreClosed(this);
+    for (const resolve of this.#closeWaiters) resolve();
   }
 
   #drawChance(chance: number): boolean {
-    return chance > 0 && randomChance(this.#device.prng, chance);
+    return chance > 0 && randomChance(this.#disk.prng, chance);
   }
 
   #fault(code: "STORE_FAILED" | "STORE_FULL", what: string): ClusterError {
-    this.#device.record("fault", what);
+    this.#disk.record("fault", what);
     return new ClusterError(code, `simulated disk: ${what}`);
   }
 }
@@ -394,12 +364,7 @@ function never(): Promise<never> {
   return new Promise(() => {});
 }
 
-/** Avoids `slice`, which on a Buffer returns a view instead of a copy. */
-function copyBytes(bytes: Uint8Array): Uint8Array {
-  return new Uint8Array(bytes);
-}
-
-export class SimDisk implements Device {
+export class SimDisk {
   readonly scheduler: Scheduler;
   readonly prng: Prng;
   readonly image = new DiskImage();
@@ -407,10 +372,11 @@ export class SimDisk implements Device {
   readonly #trace: TraceSink;
   #faults: DiskFaults;
   #isFull = false;
+  /** No I/O completes before this time. */
   #stalledUntilMs = 0;
   #store: SimStore | undefined;
   /** The previous store failed, so the next recovery treats its unsynced batches as in a crash. */
-  #isUncertain = false;
+  #hadWriteError = false;
   /** Incremented by each crash, to cancel an `open` that is in progress. */
   #incarnation = 0;
   #isOpening = false;
@@ -450,8 +416,8 @@ export class SimDisk implements Device {
     this.#isOpening = true;
     return new Promise((resolve) => {
       const readMs = randomExponential(this.prng, this.#faults.readMsMean);
-      const readyMs = Math.max(this.#stalledUntilMs, this.scheduler.nowMs) + readMs;
-      this.scheduler.at(readyMs, () => {
+      const readyAtMs = Math.max(this.#stalledUntilMs, this.scheduler.nowMs) + readMs;
+      this.scheduler.at(readyAtMs, () => {
         if (incarnation === this.#incarnation) resolve(this.#recover());
       });
     });
@@ -473,7 +439,7 @@ export class SimDisk implements Device {
   wipe(): void {
     assert(this.#store === undefined && !this.#isOpening, `${this.#name}'s disk is in use`);
     this.image.wipe();
-    this.#isUncertain = false;
+    this.#hadWriteError = false;
     this.record("fault", "disk replaced");
   }
 
@@ -493,14 +459,10 @@ export class SimDisk implements Device {
     this.record("fault", `stall until ${this.#stalledUntilMs.toFixed(3)}`);
   }
 
-  /**
-   * Flips a bit in the value of `key`, or of a random key. Returns false if there is no such value.
-   */
+  /** Flips a bit in the value of `key` or of a random key. Returns false if there is no value. */
   rotValue(key?: Uint8Array): boolean {
-    const store = this.#store;
-    if (store === undefined || store.size === 0) return false;
-    const chosen = key ?? store.keyAt(randomInt(this.prng, store.size));
-    return chosen !== undefined && store.rot(chosen);
+    if (key === undefined) return this.rotValueWithPrefix(new Uint8Array(0));
+    return this.#store?.rot(key) ?? false;
   }
 
   /** Flips a bit in the value of a random key with this prefix. Returns false if there is none. */
@@ -514,23 +476,24 @@ export class SimDisk implements Device {
    * none.
    */
   corruptRecord(): boolean {
-    const isDone = this.image.corruptRecord(this.prng);
-    if (isDone) this.record("fault", "log record corrupted");
-    return isDone;
+    const isCorrupted = this.image.corruptRecord(this.prng);
+    if (isCorrupted) this.record("fault", "log record corrupted");
+    return isCorrupted;
   }
 
   record(kind: string, detail: string): void {
     this.#trace.record(this.scheduler.nowMs, this.#name, kind, detail);
   }
 
+  /** Releases the disk's lock. */
   onStoreClosed(store: SimStore): void {
     if (this.#store !== store) return;
     this.#store = undefined;
-    this.#isUncertain ||= store.hasFailed;
+    this.#hadWriteError ||= store.hasFailed;
   }
 
   #recover(): SimStore {
-    if (this.#isUncertain) this.#dropUnsynced();
+    if (this.#hadWriteError) this.#dropUnsynced();
     const { contents, skippedCount } = this.image.recover();
     this.record("open", `${contents.size} keys, ${skippedCount} corrupt records skipped`);
     this.#store = new SimStore(this, contents);
@@ -539,7 +502,7 @@ export class SimDisk implements Device {
   }
 
   #dropUnsynced(): void {
-    this.#isUncertain = false;
+    this.#hadWriteError = false;
     this.record("fault", `unsynced batches: ${this.image.crash(this.prng).join(" ") || "none"}`);
   }
 }

@@ -79,7 +79,7 @@ export class Incarnation implements Clock {
   }
 
   /** Returns a promise that settles like `promise`, but only while the process is running. */
-  gate<T>(promise: Promise<T>): Promise<T> {
+  bindPromise<T>(promise: Promise<T>): Promise<T> {
     return new Promise((resolve, reject) => {
       promise.then(
         (value) => this.run(() => resolve(value)),
@@ -111,11 +111,11 @@ export class Incarnation implements Clock {
   }
 
   after(delayMs: number, callback: () => void): Timer {
-    const dueMs = this.nowMs() + roundUpMs(Math.max(0, delayMs));
+    const dueAtMs = this.nowMs() + roundUpMs(Math.max(0, delayMs));
     let isCancelled = false;
-    // Both the scheduler and nowMs round up, so the timer never fires before `dueMs` on this clock.
+    // Both the scheduler and nowMs round up, so the timer never fires early on this clock.
     // Otherwise the process could re-arm it forever without advancing time.
-    const timer = this.#scheduler.at((dueMs - this.#startMs) / this.#rate, () => {
+    const timer = this.#scheduler.at((dueAtMs - this.#startMs) / this.#rate, () => {
       this.run(() => {
         if (!isCancelled) callback();
       });

@@ -3,12 +3,20 @@ import { utf8 } from "../../../cluster/base/bytes.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { MAX_OUTBOUND_BYTES } from "../../../cluster/net/connection.ts";
 import type { RequestContext } from "../../../cluster/net/transport.ts";
-import { A, B, NetworkFixture, note, SETTLED_MS, TestPeer, watch } from "./network-fixture.ts";
+import {
+  A,
+  B,
+  createPair,
+  NetworkFixture,
+  note,
+  SETTLED_MS,
+  TestPeer,
+  trackOutcome,
+} from "./network-fixture.ts";
 
 describe("requests", () => {
   test("resolve with the peer's response", async () => {
-    const fixture = new NetworkFixture();
-    const [left] = fixture.pair();
+    const { fixture, left } = createPair();
     const response = left.transport.request(B, { ...note("?"), payload: utf8("x") });
     await fixture.runFor(100);
     expect(await response).toEqual({
@@ -19,11 +27,10 @@ describe("requests", () => {
   });
 
   test("reject with the code of a ClusterError thrown by the handler", async () => {
-    const fixture = new NetworkFixture();
-    const [left] = fixture.pair({
+    const { fixture, left } = createPair({
       handleRequest: () => Promise.reject(new ClusterError("OVERLOADED", "busy")),
     });
-    const request = watch(left.transport.request(B, note("?")));
+    const request = trackOutcome(left.transport.request(B, note("?")));
     await fixture.runFor(100);
     expect(request.outcome).toBe("OVERLOADED");
   });
@@ -32,23 +39,21 @@ describe("requests", () => {
     ["handleRequest", { handleRequest: () => Promise.reject(new TypeError("bug")) }],
     ["receive", { receive: () => Promise.reject(new TypeError("bug")) }],
   ])("any other error thrown by %s ends the simulation", async (_name, handler) => {
-    const fixture = new NetworkFixture();
-    const [left] = fixture.pair(handler);
+    const { fixture, left } = createPair(handler);
     left.transport.send(B, note("!"));
     left.transport.request(B, note("?")).catch(() => {});
     await expect(fixture.runFor(100)).rejects.toThrow("bug");
   });
 
   test("time out on both the caller and the handler", async () => {
-    const fixture = new NetworkFixture();
     let context: RequestContext | undefined;
-    const [left] = fixture.pair({
-      handleRequest: (_received, given) => {
-        context = given;
+    const { fixture, left } = createPair({
+      handleRequest: (_received, requestContext) => {
+        context = requestContext;
         return new Promise(() => {});
       },
     });
-    const request = watch(left.transport.request(B, note("?"), { timeoutMs: 1_000 }));
+    const request = trackOutcome(left.transport.request(B, note("?"), { timeoutMs: 1_000 }));
     await fixture.runFor(500);
     expect(context?.signal.aborted).toBe(false);
     await fixture.runFor(499);
@@ -59,9 +64,8 @@ describe("requests", () => {
   });
 
   test("cancellation rejects immediately and aborts the handler's signal", async () => {
-    const fixture = new NetworkFixture();
     const signals: AbortSignal[] = [];
-    const [left] = fixture.pair({
+    const { fixture, left } = createPair({
       handleRequest: (_received, { signal }) => {
         signals.push(signal);
         return new Promise(() => {});
@@ -69,12 +73,12 @@ describe("requests", () => {
     });
     const controller = new AbortController();
     const { signal } = controller;
-    const request = watch(left.transport.request(B, note("?"), { signal }));
+    const request = trackOutcome(left.transport.request(B, note("?"), { signal }));
     await fixture.runFor(100);
     controller.abort();
     await fixture.runFor(0);
     expect(request.outcome).toBe("CANCELLED");
-    const late = watch(left.transport.request(B, note("?"), { signal }));
+    const late = trackOutcome(left.transport.request(B, note("?"), { signal }));
     await fixture.runFor(100);
     expect(signals.map((each) => each.aborted)).toEqual([true, true]);
     expect(late.outcome).toBe("CANCELLED");
@@ -84,7 +88,7 @@ describe("requests", () => {
     const fixture = new NetworkFixture();
     const left = new TestPeer(fixture, A);
     left.transport.route(B, "b:1");
-    const request = watch(left.transport.request(B, note("?")));
+    const request = trackOutcome(left.transport.request(B, note("?")));
     await fixture.runFor(100);
     expect(request.outcome).toBe("UNREACHABLE");
   });
@@ -92,10 +96,9 @@ describe("requests", () => {
 
 describe("random faults", () => {
   test("loss: messages are dropped and requests time out", async () => {
-    const fixture = new NetworkFixture({ lossChance: 1 });
-    const [left, right] = fixture.pair();
+    const { fixture, left, right } = createPair({ lossChance: 1 });
     left.transport.send(B, note("lost"));
-    const request = watch(left.transport.request(B, note("?"), { timeoutMs: 100 }));
+    const request = trackOutcome(left.transport.request(B, note("?"), { timeoutMs: 100 }));
     await fixture.runFor(SETTLED_MS);
     expect(right.messages).toEqual([]);
     expect(request.outcome).toBe("TIMEOUT");
@@ -103,10 +106,10 @@ describe("random faults", () => {
   });
 
   test("duplication: a message is delivered twice in separate buffers, a request only once", async () => {
-    const fixture = new NetworkFixture({ duplicateChance: 1 });
     const payloads: string[] = [];
     const requests: string[] = [];
-    const [left] = fixture.pair({
+    const { fixture, left } = createPair({
+      duplicateChance: 1,
       receive: ({ payload }) => {
         payloads.push(String.fromCharCode(...payload));
         payload.fill(0);
@@ -117,7 +120,7 @@ describe("random faults", () => {
       },
     });
     left.transport.send(B, { ...note("twice"), payload: utf8("xyz") });
-    const request = watch(left.transport.request(B, note("once")));
+    const request = trackOutcome(left.transport.request(B, note("once")));
     await fixture.runFor(100);
     expect(payloads).toEqual(["xyz", "xyz"]);
     expect(requests).toEqual(["once"]);
@@ -125,11 +128,8 @@ describe("random faults", () => {
   });
 
   const arrivals = async (inOrder: boolean, seed: number): Promise<number[]> => {
-    const fixture = new NetworkFixture(
-      { inOrder, delayMsMean: 10, tailChance: 0.1, tailMsMean: 100 },
-      seed,
-    );
-    const [left, right] = fixture.pair();
+    const faults = { inOrder, delayMsMean: 10, tailChance: 0.1, tailMsMean: 100 };
+    const { fixture, left, right } = createPair({ ...faults, seed });
     for (let index = 0; index < 50; index++) left.transport.send(B, note(String(index)));
     await fixture.runFor(SETTLED_MS);
     return right.messages.map((line) => Number(line.split(" ")[1]));
@@ -151,13 +151,12 @@ describe("backpressure", () => {
   const big = { ...note("big"), payload: new Uint8Array(MIB) };
 
   test("a full send queue rejects messages until it drains", async () => {
-    const fixture = new NetworkFixture();
-    const [left, right] = fixture.pair();
+    const { fixture, left, right } = createPair();
     let sent = 0;
     while (left.transport.send(B, big)) sent += 1;
     expect(sent).toBeGreaterThan(16);
     expect(sent).toBeLessThan(MAX_OUTBOUND_BYTES / MIB);
-    const rejected = watch(left.transport.request(B, big));
+    const rejected = trackOutcome(left.transport.request(B, big));
     await fixture.runFor(100);
     expect(rejected.outcome).toBe("OVERLOADED");
     expect(right.messages).toHaveLength(sent);
@@ -165,9 +164,8 @@ describe("backpressure", () => {
   });
 
   test("messages count against the limit until the receiver has processed them", async () => {
-    const fixture = new NetworkFixture();
     const finish: (() => void)[] = [];
-    const [left] = fixture.pair({
+    const { fixture, left } = createPair({
       receive: () => new Promise<void>((resolve) => finish.push(resolve)),
     });
     let sent = 0;
@@ -183,34 +181,32 @@ describe("backpressure", () => {
 
 describe("closing", () => {
   test("drains running requests, rejects new ones, then disconnects", async () => {
-    const fixture = new NetworkFixture();
     const completions: (() => void)[] = [];
-    const [left, right] = fixture.pair({
+    const { fixture, left, right } = createPair({
       handleRequest: () => new Promise((resolve) => completions.push(() => resolve(note("done")))),
     });
-    const running = watch(left.transport.request(B, note("?")));
+    const running = trackOutcome(left.transport.request(B, note("?")));
     await fixture.runFor(100);
     let isClosed = false;
     void right.transport.close(1_000).then(() => {
       isClosed = true;
     });
-    const late = watch(left.transport.request(B, note("late")));
+    const late = trackOutcome(left.transport.request(B, note("late")));
     expect(right.transport.send(A, note("no more"))).toBe(false);
-    const rejected = watch(right.transport.request(A, note("no more")));
+    const rejected = trackOutcome(right.transport.request(A, note("no more")));
     await fixture.runFor(100);
     expect([isClosed, late.outcome]).toEqual([false, "INTERRUPTED"]);
     expect(rejected.outcome).toBe("INTERRUPTED");
     for (const complete of completions) complete();
     await fixture.runFor(100);
     expect([isClosed, running.outcome]).toEqual([true, "done"]);
-    expect(left.seen).toEqual([`${B} up`, `${B} down, ${B} is shutting down`]);
+    expect(left.events).toEqual([`${B} up`, `${B} down, ${B} is shutting down`]);
     expect(new TestPeer(fixture, B).transport.self).toBe(B);
   });
 
   test("waits for running requests only until the grace period ends", async () => {
-    const fixture = new NetworkFixture();
-    const [left, right] = fixture.pair({ handleRequest: () => new Promise(() => {}) });
-    const request = watch(left.transport.request(B, note("?")));
+    const { fixture, left, right } = createPair({ handleRequest: () => new Promise(() => {}) });
+    const request = trackOutcome(left.transport.request(B, note("?")));
     await fixture.runFor(100);
     void right.transport.close(1_000);
     await fixture.runFor(999);

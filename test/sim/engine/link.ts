@@ -56,7 +56,7 @@ export interface LinkProcess<Message extends TypedMessage> {
   /** True during graceful shutdown: running requests finish and new ones are rejected. */
   readonly isClosing: boolean;
   onRequestFinished(): void;
-  onEndpointClosed(end: LinkEndpoint<Message>): void;
+  onEndpointClosed(endpoint: LinkEndpoint<Message>): void;
 }
 
 interface Body {
@@ -93,10 +93,10 @@ export class LinkEndpoint<Message extends TypedMessage> {
   /** Returns undefined if the peer was not running when the connection was attempted. */
   readonly #remote: () => LinkEndpoint<Message> | undefined;
   /** An older connection to the same peer, closed once this one is established. */
-  readonly #replaces: LinkEndpoint<Message> | undefined;
+  readonly #predecessor: LinkEndpoint<Message> | undefined;
   readonly #channel: Channel<Packet>;
   readonly #requests: RequestTable<Message>;
-  readonly #running = new Map<number, RunningRequest>();
+  readonly #runningRequests = new Map<number, RunningRequest>();
   #isOpen = true;
   #isConnected = false;
 
@@ -105,14 +105,14 @@ export class LinkEndpoint<Message extends TypedMessage> {
     process: LinkProcess<Message>;
     path: Path;
     remote: () => LinkEndpoint<Message> | undefined;
-    replaces: LinkEndpoint<Message> | undefined;
+    predecessor: LinkEndpoint<Message> | undefined;
   }) {
     const { context, process, path, remote } = options;
     this.peer = path.to;
     this.#context = context;
     this.#process = process;
     this.#remote = remote;
-    this.#replaces = options.replaces;
+    this.#predecessor = options.predecessor;
     this.#requests = new RequestTable(process.clock);
     this.#channel = new Channel({
       path,
@@ -120,7 +120,7 @@ export class LinkEndpoint<Message extends TypedMessage> {
       prng: context.prng,
       receiver: {
         deliver: (packet: Packet) => remote()?.receive(packet),
-        dropped: (packet: Packet, reason) => this.#dropped(packet, reason),
+        onDropped: (packet: Packet, reason) => this.#onDropped(packet, reason),
         duplicate: copyPacket,
       },
     });
@@ -132,7 +132,7 @@ export class LinkEndpoint<Message extends TypedMessage> {
   }
 
   get runningCount(): number {
-    return this.#running.size;
+    return this.#runningRequests.size;
   }
 
   send(outgoing: OutboundMessage<Message>): boolean {
@@ -169,7 +169,7 @@ export class LinkEndpoint<Message extends TypedMessage> {
       if (needsReply) this.#transmit({ kind: "goodbye", reason: "connection reset" });
       return undefined;
     }
-    if (!this.#isConnected) this.#connected();
+    if (!this.#isConnected) this.#onConnected();
     if (this.#remote()?.isConnected === false) this.#transmit({ kind: "hello" });
     switch (packet.kind) {
       case "hello":
@@ -190,7 +190,7 @@ export class LinkEndpoint<Message extends TypedMessage> {
         this.#requests.reject(packet.correlation, packet.error);
         return undefined;
       case "cancel":
-        this.#running.get(packet.correlation)?.abort();
+        this.#runningRequests.get(packet.correlation)?.abort();
         return undefined;
       case "goodbye":
         this.close(packet.reason);
@@ -204,7 +204,7 @@ export class LinkEndpoint<Message extends TypedMessage> {
     this.#isOpen = false;
     this.#process.onEndpointClosed(this);
     if (!this.#process.isAlive) return;
-    for (const running of this.#running.values()) running.abort();
+    for (const running of this.#runningRequests.values()) running.abort();
     this.#requests.rejectAll(new ClusterError(code, `${this.peer}: ${reason}`));
     if (!this.#isConnected) return;
     this.#record("lost", `${this.peer}: ${reason}`);
@@ -236,9 +236,9 @@ export class LinkEndpoint<Message extends TypedMessage> {
     this.#channel.release();
   }
 
-  #connected(): void {
+  #onConnected(): void {
     this.#isConnected = true;
-    this.#replaces?.close("replaced by a newer connection");
+    this.#predecessor?.close("replaced by a newer connection");
     this.#record("connect", this.peer);
     this.#process.handler.connectionChanged?.(this.peer, true, "connected");
   }
@@ -257,10 +257,10 @@ export class LinkEndpoint<Message extends TypedMessage> {
       return undefined;
     }
     const running = new RunningRequest(clock, timeoutMs);
-    this.#running.set(correlation, running);
+    this.#runningRequests.set(correlation, running);
     const finishRequest = (packet: Packet): void => {
       running.finish();
-      this.#running.delete(correlation);
+      this.#runningRequests.delete(correlation);
       if (this.#isOpen && !running.isAborted) this.#transmit(packet);
       this.#process.onRequestFinished();
     };
@@ -279,7 +279,7 @@ export class LinkEndpoint<Message extends TypedMessage> {
     );
   }
 
-  #dropped(packet: Packet, reason: string): void {
+  #onDropped(packet: Packet, reason: string): void {
     this.#record("drop", `-> ${this.peer} ${packet.kind}: ${reason}`);
     if (packet.kind !== "goodbye") return;
     this.#context.scheduler.after(IDLE_TIMEOUT_MS, () =>
@@ -309,9 +309,13 @@ export class LinkEndpoint<Message extends TypedMessage> {
     const id = registry.encode(writer, message);
     const control = writer.finish();
     if (payload instanceof Uint8Array) {
-      return { id, control, payload: payload.byteLength === 0 ? EMPTY_BYTES : copyBytes(payload) };
+      return {
+        id,
+        control,
+        payload: payload.byteLength === 0 ? EMPTY_BYTES : new Uint8Array(payload),
+      };
     }
-    return { id, control, payload: copyBytes(concatBytes(...payload)) };
+    return { id, control, payload: new Uint8Array(concatBytes(...payload)) };
   }
 
   #decode({ id, control, payload }: Body, kind: string): InboundMessage<Message> {
@@ -330,11 +334,6 @@ function sizeOf(body: Body): number {
   return body.control.byteLength + body.payload.byteLength + MESSAGE_OVERHEAD;
 }
 
-/** Avoids `slice`, which on a Buffer returns a view instead of a copy. */
-function copyBytes(bytes: Uint8Array): Uint8Array {
-  return new Uint8Array(bytes);
-}
-
 /**
  * Only messages need a copy. Duplicate requests and responses are discarded through `hasArrived`.
  */
@@ -343,7 +342,7 @@ function copyPacket(packet: Packet): Packet {
   const { id, control, payload } = packet.body;
   return {
     kind: "message",
-    body: { id, control: copyBytes(control), payload: copyBytes(payload) },
+    body: { id, control: new Uint8Array(control), payload: new Uint8Array(payload) },
   };
 }
 

@@ -9,22 +9,24 @@ import { Scheduler } from "./scheduler.ts";
 import { FAULT_EVENTS, type FaultEvent, type SwarmConfig } from "./swarm.ts";
 import { Trace } from "./trace.ts";
 
-const FAULTY_MS = 60_000;
+const FAULT_PHASE_MS = 60_000;
 const OSDS = ["osd.0", "osd.1", "osd.2"];
 
 /** Runs a nemesis against fake nodes that record the faults injected into them. */
 async function runNemesis(events: readonly FaultEvent[], seed: number, names = OSDS) {
   const scheduler = new Scheduler();
-  const done: string[] = [];
-  const note = (what: string) => {
-    done.push(what);
+  const actions: string[] = [];
+  const logAction = (what: string) => {
+    actions.push(what);
   };
   const network: NetworkControls = {
-    partition: (groups, mode) => note(`partition ${mode} ${groups.map((g) => g.length).join("+")}`),
-    heal: () => note("heal"),
-    clog: () => note("clog"),
-    reset: () => note("reset"),
-    setFaults: (faults) => note(faults === NO_NETWORK_FAULTS ? "quiet network" : "faulty network"),
+    partition: (groups, mode) =>
+      logAction(`partition ${mode} ${groups.map((g) => g.length).join("+")}`),
+    heal: () => logAction("heal"),
+    clog: () => logAction("clog"),
+    reset: () => logAction("reset"),
+    setFaults: (faults) =>
+      logAction(faults === NO_NETWORK_FAULTS ? "quiet network" : "faulty network"),
   };
   const nodes = names.map((text): SimNode => {
     const name = peerName(text);
@@ -32,18 +34,18 @@ async function runNemesis(events: readonly FaultEvent[], seed: number, names = O
       scheduler,
       prng: createPrng(seed),
       faults: { ...NO_DISK_FAULTS, syncErrorChance: 1 },
-      trace: new Trace({ sink: (line) => note(line.replace(/.*fault +/, "")) }),
+      trace: new Trace({ sink: (line) => logAction(line.replace(/.*fault +/, "")) }),
       name,
     });
     return {
       name,
       disk,
       isRunning: true,
-      start: () => note(`start ${name}`),
-      crash: (notice) => note(`crash ${notice}`),
-      stop: () => note("stop"),
-      resume: () => note(`resume ${name}`),
-      jumpWallClock: (offsetMs) => note(`wall ${Math.sign(offsetMs)}`),
+      start: () => logAction(`start ${name}`),
+      crash: (mode) => logAction(`crash ${mode}`),
+      stop: () => logAction("stop"),
+      resume: () => logAction(`resume ${name}`),
+      jumpWallClock: (offsetMs) => logAction(`wall ${Math.sign(offsetMs)}`),
     };
   });
   const config: SwarmConfig = {
@@ -52,7 +54,7 @@ async function runNemesis(events: readonly FaultEvent[], seed: number, names = O
     disk: NO_DISK_FAULTS,
     maxDriftPpm: 0,
     intervalMs: new Map(events.map((fault) => [fault, 500])),
-    faultyMs: FAULTY_MS,
+    faultPhaseMs: FAULT_PHASE_MS,
   };
   const nemesis = new Nemesis({
     scheduler,
@@ -62,22 +64,19 @@ async function runNemesis(events: readonly FaultEvent[], seed: number, names = O
     networks: [network],
   });
   nemesis.start();
-  await scheduler.run(() => false, FAULTY_MS);
-  const injected = done.splice(0);
+  await scheduler.run(() => false, FAULT_PHASE_MS);
+  const injected = actions.splice(0);
   nemesis.heal();
-  const healing = done.splice(0);
-  await scheduler.run(() => false, 2 * FAULTY_MS);
-  return { injected, healing, after: done, nodes };
+  const healing = actions.splice(0);
+  await scheduler.run(() => false, 2 * FAULT_PHASE_MS);
+  return { injected, healing, afterHealing: actions, nodes };
 }
 
 describe("the nemesis", () => {
   test.each<{ fault: FaultEvent; expected: string[] }>([
     { fault: "crash", expected: ["crash reset", "crash silence", "start osd.1"] },
     { fault: "pause", expected: ["stop", "resume osd.0"] },
-    {
-      fault: "partition",
-      expected: ["partition symmetric 1+2", "partition one-way 2+1", "heal"],
-    },
+    { fault: "partition", expected: ["partition symmetric 1+2", "partition one-way 2+1", "heal"] },
     { fault: "clog", expected: ["clog"] },
     { fault: "reset", expected: ["reset"] },
     { fault: "full-disk", expected: ["disk full", "disk no longer full"] },
@@ -95,13 +94,13 @@ describe("the nemesis", () => {
   });
 
   test("partitions always have two non-empty sides, and need at least two nodes", async () => {
-    const cutsOf = async (names: string[]): Promise<Set<string | undefined>> => {
+    const partitionSizes = async (names: string[]): Promise<Set<string | undefined>> => {
       const { injected } = await runNemesis(["partition"], 1, names);
       return new Set(injected.map((what) => what.split(" ")[2]).filter(Boolean));
     };
-    expect(await cutsOf(OSDS)).toEqual(new Set(["1+2", "2+1"]));
-    expect(await cutsOf(["osd.0", "osd.1"])).toEqual(new Set(["1+1"]));
-    expect(await cutsOf(["osd.0"])).toEqual(new Set());
+    expect(await partitionSizes(OSDS)).toEqual(new Set(["1+2", "2+1"]));
+    expect(await partitionSizes(["osd.0", "osd.1"])).toEqual(new Set(["1+1"]));
+    expect(await partitionSizes(["osd.0"])).toEqual(new Set());
   });
 
   test("injects only the configured faults", async () => {
@@ -111,7 +110,7 @@ describe("the nemesis", () => {
   });
 
   test("heals every network, disk and process, and then stops injecting faults", async () => {
-    const { healing, after, nodes } = await runNemesis(FAULT_EVENTS, 3);
+    const { healing, afterHealing, nodes } = await runNemesis(FAULT_EVENTS, 3);
     expect(healing).toContain("heal");
     expect(healing).toContain("quiet network");
     for (const { name, disk } of nodes) {
@@ -120,7 +119,7 @@ describe("the nemesis", () => {
       expect(disk.isFull).toBe(false);
       expect(disk.faults).toBe(NO_DISK_FAULTS);
     }
-    expect(after).toEqual([]);
+    expect(afterHealing).toEqual([]);
   });
 
   test("the fault sequence is determined by the seed", async () => {

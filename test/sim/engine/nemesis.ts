@@ -115,9 +115,9 @@ export class Nemesis {
       this.#prng,
       this.#nodes.map((node) => node.name),
     );
-    const cut = randomBetween(this.#prng, 1, names.length - 1);
+    const splitIndex = randomBetween(this.#prng, 1, names.length - 1);
     const mode = randomChance(this.#prng, 0.5) ? "symmetric" : "one-way";
-    network.partition([names.slice(0, cut), names.slice(cut)], mode);
+    network.partition([names.slice(0, splitIndex), names.slice(splitIndex)], mode);
     this.#afterRandomDelay(700, () => network.heal());
   }
 

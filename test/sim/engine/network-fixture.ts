@@ -28,18 +28,18 @@ export const note = (text: string): { message: Message } => ({ message: { type: 
 /** A peer that records the events it observes and echoes requests. */
 export class TestPeer {
   readonly transport: SimTransport<Message>;
-  readonly seen: string[] = [];
+  readonly events: string[] = [];
 
   constructor(fixture: NetworkFixture, name: PeerName, override: Partial<Handler> = {}) {
     this.transport = fixture.network.attach(
       name,
       {
         receive: ({ from, message }) => {
-          this.seen.push(`${from} ${message.text}`);
+          this.events.push(`${from} ${message.text}`);
         },
         handleRequest: async ({ message }) => note(`re: ${message.text}`),
         connectionChanged: (peer, connected, reason) => {
-          this.seen.push(`${peer} ${connected ? "up" : `down, ${reason}`}`);
+          this.events.push(`${peer} ${connected ? "up" : `down, ${reason}`}`);
         },
         ...override,
       },
@@ -48,7 +48,7 @@ export class TestPeer {
   }
 
   get messages(): string[] {
-    return this.seen.filter((line) => !/ (up|down,)/.test(line));
+    return this.events.filter((line) => !/ (up|down,)/.test(line));
   }
 }
 
@@ -75,14 +75,6 @@ export class NetworkFixture {
     };
   }
 
-  /** Creates peers A and B. Only A has a route to the other. */
-  pair(override: Partial<Handler> = {}): [TestPeer, TestPeer] {
-    const left = new TestPeer(this, A);
-    const right = new TestPeer(this, B, override);
-    left.transport.route(B, "b:1");
-    return [left, right];
-  }
-
   async runFor(durationMs: number): Promise<void> {
     const { scheduler } = this;
     let isOver = false;
@@ -93,8 +85,33 @@ export class NetworkFixture {
   }
 }
 
+type PairOptions = Partial<NetworkFaults & Pick<Handler, "receive" | "handleRequest">> & {
+  seed?: number;
+};
+
+/** Creates peers A (`left`) and B (`right`), with a route from A only. Handlers apply to B. */
+export function createPair({ receive, handleRequest, seed, ...faults }: PairOptions = {}) {
+  const fixture = new NetworkFixture(faults, seed);
+  const handler = { ...(receive && { receive }), ...(handleRequest && { handleRequest }) };
+  const left = new TestPeer(fixture, A);
+  const right = new TestPeer(fixture, B, handler);
+  left.transport.route(B, "b:1");
+  return { fixture, left, right };
+}
+
+/** Like `createPair`, but A has already connected by sending "hello". */
+export async function createConnectedPair(faults?: Partial<NetworkFaults>) {
+  const pair = createPair(faults);
+  pair.left.transport.send(B, note("hello"));
+  await pair.fixture.runFor(100);
+  return pair;
+}
+
 /** Tracks how a promise settles, and how many times, without awaiting it. */
-export function watch(promise: Promise<{ message: Message }>): { outcome: string; count: number } {
+export function trackOutcome(promise: Promise<{ message: Message }>): {
+  outcome: string;
+  count: number;
+} {
   const state = { outcome: "pending", count: 0 };
   const settle = (outcome: string): void => {
     state.outcome = outcome;

@@ -6,13 +6,23 @@ import type { PeerName } from "../../../cluster/base/ids.ts";
 import { createPrng, randomInt } from "../../../cluster/base/prng.ts";
 import { IDLE_TIMEOUT_MS } from "../../../cluster/net/framed-stream.ts";
 import { NO_NETWORK_FAULTS } from "./channel.ts";
-import { A, B, C, NetworkFixture, note, SETTLED_MS, TestPeer, watch } from "./network-fixture.ts";
+import {
+  A,
+  B,
+  C,
+  createConnectedPair,
+  createPair,
+  NetworkFixture,
+  note,
+  SETTLED_MS,
+  TestPeer,
+  trackOutcome,
+} from "./network-fixture.ts";
 
 describe("messages", () => {
   test("are delivered with a copy of their payload", async () => {
-    const fixture = new NetworkFixture();
     const received: Uint8Array[] = [];
-    const [left] = fixture.pair({
+    const { fixture, left } = createPair({
       receive: ({ payload }) => {
         received.push(payload);
       },
@@ -28,13 +38,12 @@ describe("messages", () => {
   });
 
   test("use per-path delays in preference to the network-wide setting", async () => {
-    const fixture = new NetworkFixture();
+    const { fixture, left, right } = createPair();
     fixture.network.setFaults(
       { ...NO_NETWORK_FAULTS, delayMsMin: 500, delayMsMean: 0 },
       { from: A, to: B },
     );
     fixture.network.setFaults(NO_NETWORK_FAULTS);
-    const [left, right] = fixture.pair();
     left.transport.send(B, note("slow"));
     await fixture.runFor(499);
     expect(right.messages).toEqual([]);
@@ -43,10 +52,9 @@ describe("messages", () => {
   });
 
   test("cannot be sent without a route until the peer has connected", async () => {
-    const fixture = new NetworkFixture();
-    const [left, right] = fixture.pair();
+    const { fixture, left, right } = createPair();
     expect(right.transport.send(A, note("too early"))).toBe(false);
-    const early = watch(right.transport.request(A, note("too early")));
+    const early = trackOutcome(right.transport.request(A, note("too early")));
     left.transport.send(B, note("hello"));
     expect(right.transport.send(A, note("still too early"))).toBe(false);
     await fixture.runFor(100);
@@ -57,14 +65,13 @@ describe("messages", () => {
   });
 
   test("an address change closes the connection on both sides", async () => {
-    const fixture = new NetworkFixture();
-    const [left, right] = fixture.pair();
+    const { fixture, left, right } = createPair();
     left.transport.send(B, note("one"));
     await fixture.runFor(100);
     left.transport.route(B, "b:2");
     await fixture.runFor(100);
-    expect(left.seen).toEqual([`${B} up`, `${B} down, the peer's address changed`]);
-    expect(right.seen).toEqual([`${A} up`, `${A} one`, `${A} down, the peer's address changed`]);
+    expect(left.events).toEqual([`${B} up`, `${B} down, the peer's address changed`]);
+    expect(right.events).toEqual([`${A} up`, `${A} one`, `${A} down, the peer's address changed`]);
     left.transport.send(B, note("two"));
     await fixture.runFor(100);
     expect(right.messages).toEqual([`${A} one`, `${A} two`]);
@@ -73,8 +80,7 @@ describe("messages", () => {
 
 describe("partitions", () => {
   const deliveries = async (mode: "symmetric" | "one-way"): Promise<string[]> => {
-    const fixture = new NetworkFixture();
-    const [left, right] = fixture.pair();
+    const { fixture, left, right } = createPair();
     const third = new TestPeer(fixture, C);
     left.transport.route(C, "c:1");
     left.transport.send(B, note("before"));
@@ -104,54 +110,46 @@ describe("partitions", () => {
   });
 
   test("drop packets that are already in flight", async () => {
-    const fixture = new NetworkFixture({ delayMsMin: 10 });
-    const [left, right] = fixture.pair();
+    const { fixture, left, right } = createPair({ delayMsMin: 10 });
     left.transport.send(B, note("in flight"));
     await fixture.runFor(5);
     fixture.network.partition([[A], [B]], "symmetric");
     await fixture.runFor(100);
-    expect(right.seen).toEqual([]);
+    expect(right.events).toEqual([]);
   });
 
   test.each(["symmetric", "one-way"] as const)(
     "%s: a long partition closes the connection",
     async (mode) => {
-      const fixture = new NetworkFixture();
-      const [left, right] = fixture.pair();
-      left.transport.send(B, note("hello"));
-      await fixture.runFor(100);
+      const { fixture, left, right } = await createConnectedPair();
       fixture.network.partition([[A], [B]], mode);
-      const request = watch(left.transport.request(B, note("?")));
+      const request = trackOutcome(left.transport.request(B, note("?")));
       await fixture.runFor(IDLE_TIMEOUT_MS - 1);
       expect(request.outcome).toBe("pending");
       await fixture.runFor(2);
       expect(request.outcome).toBe("CONNECTION_LOST");
       const reason = `no data received for ${IDLE_TIMEOUT_MS} ms`;
-      expect(left.seen.at(-1)).toBe(`${B} down, ${reason}`);
-      expect(right.seen.at(-1)).toBe(`${A} down, ${reason}`);
+      expect(left.events.at(-1)).toBe(`${B} down, ${reason}`);
+      expect(right.events.at(-1)).toBe(`${A} down, ${reason}`);
     },
   );
 
   test("a short partition leaves the connection open", async () => {
-    const fixture = new NetworkFixture();
-    const [left] = fixture.pair();
-    left.transport.send(B, note("hello"));
-    await fixture.runFor(100);
+    const { fixture, left } = await createConnectedPair();
     fixture.network.partition([[A], [B]], "symmetric");
     await fixture.runFor(IDLE_TIMEOUT_MS - 1);
     fixture.network.heal();
     await fixture.runFor(SETTLED_MS);
-    expect(left.seen).toEqual([`${B} up`]);
+    expect(left.events).toEqual([`${B} up`]);
   });
 
   test("a connection attempt across an existing partition times out", async () => {
-    const fixture = new NetworkFixture();
+    const { fixture, left, right } = createPair();
     fixture.network.partition([[A], [B]], "symmetric");
-    const [left, right] = fixture.pair();
-    const request = watch(left.transport.request(B, note("?")));
+    const request = trackOutcome(left.transport.request(B, note("?")));
     await fixture.runFor(IDLE_TIMEOUT_MS + 1);
     expect(request.outcome).toBe("CONNECTION_LOST");
-    expect([...left.seen, ...right.seen]).toEqual([]);
+    expect([...left.events, ...right.events]).toEqual([]);
   });
 });
 
@@ -159,14 +157,14 @@ describe("connecting to a peer that is not running", () => {
   test.each([
     ["is refused soon after a partition heals", 1_500, 2_100],
     ["times out if the partition persists", 60_000, IDLE_TIMEOUT_MS + 100],
-  ])("%s", async (_what, healedMs, knownMs) => {
+  ])("%s", async (_what, healedAtMs, detectedAtMs) => {
     const fixture = new NetworkFixture();
     const left = new TestPeer(fixture, A);
     left.transport.route(B, "b:1");
     fixture.network.partition([[A], [B]], "symmetric");
-    fixture.scheduler.at(healedMs, () => fixture.network.heal());
-    const request = watch(left.transport.request(B, note("?")));
-    await fixture.runFor(knownMs - 200);
+    fixture.scheduler.at(healedAtMs, () => fixture.network.heal());
+    const request = trackOutcome(left.transport.request(B, note("?")));
+    await fixture.runFor(detectedAtMs - 200);
     expect(request.outcome).toBe("pending");
     await fixture.runFor(200);
     expect(request.outcome).toBe("UNREACHABLE");
@@ -180,21 +178,19 @@ describe("connecting to a peer that is not running", () => {
 
 describe("clogs and resets", () => {
   test("a clog holds packets and releases them in order", async () => {
-    const fixture = new NetworkFixture();
-    const [left, right] = fixture.pair();
+    const { fixture, left, right } = createPair();
     left.transport.send(B, note("in flight"));
     fixture.network.clog(A, B, 1_000);
     for (const text of ["1", "2", "3"]) left.transport.send(B, note(text));
     await fixture.runFor(999);
-    expect(right.seen).toEqual([]);
+    expect(right.events).toEqual([]);
     left.transport.send(B, note("4"));
     await fixture.runFor(100);
     expect(right.messages).toEqual(["in flight", "1", "2", "3", "4"].map((text) => `${A} ${text}`));
   });
 
   test("a packet that arrives just as a clog ends follows the held packets", async () => {
-    const fixture = new NetworkFixture({ delayMsMin: 10, delayMsMean: 0 });
-    const [left, right] = fixture.pair();
+    const { fixture, left, right } = createPair({ delayMsMin: 10, delayMsMean: 0 });
     fixture.network.clog(A, B, 20);
     fixture.scheduler.at(10, () => left.transport.send(B, note("second")));
     left.transport.send(B, note("first"));
@@ -203,8 +199,7 @@ describe("clogs and resets", () => {
   });
 
   test("a clog can be extended, and healing ends it", async () => {
-    const fixture = new NetworkFixture();
-    const [left, right] = fixture.pair();
+    const { fixture, left, right } = createPair();
     left.transport.send(B, note("held"));
     fixture.network.clog(A, B, 1_000);
     await fixture.runFor(500);
@@ -217,24 +212,20 @@ describe("clogs and resets", () => {
   });
 
   test("a reset drops in-flight packets in both directions and notifies both sides", async () => {
-    const fixture = new NetworkFixture({ delayMsMin: 10 });
-    const [left, right] = fixture.pair();
-    left.transport.send(B, note("hello"));
-    await fixture.runFor(100);
+    const { fixture, left, right } = await createConnectedPair({ delayMsMin: 10 });
     left.transport.send(B, note("lost"));
     right.transport.send(A, note("lost"));
-    const request = watch(left.transport.request(B, note("?")));
+    const request = trackOutcome(left.transport.request(B, note("?")));
     fixture.network.reset(B, A);
     await fixture.runFor(1_000);
     expect(request).toEqual({ outcome: "CONNECTION_LOST", count: 1 });
-    expect(left.seen).toEqual([`${B} up`, `${B} down, connection reset`]);
-    expect(right.seen).toEqual([`${A} up`, `${A} hello`, `${A} down, connection reset`]);
+    expect(left.events).toEqual([`${B} up`, `${B} down, connection reset`]);
+    expect(right.events).toEqual([`${A} up`, `${A} hello`, `${A} down, connection reset`]);
   });
 
   test("losing the connection aborts running handlers", async () => {
-    const fixture = new NetworkFixture();
     const signals: AbortSignal[] = [];
-    const [left] = fixture.pair({
+    const { fixture, left } = createPair({
       handleRequest: (_received, { signal }) => {
         signals.push(signal);
         return new Promise(() => {});
@@ -249,80 +240,73 @@ describe("clogs and resets", () => {
 
 describe("crashes", () => {
   test("messages sent to a crashed process do not reach its next incarnation", async () => {
-    const fixture = new NetworkFixture({ delayMsMin: 10 });
-    const [left] = fixture.pair();
+    const { fixture, left } = createPair({ delayMsMin: 10 });
     left.transport.send(B, note("to the first"));
     await fixture.runFor(5);
     fixture.network.detach(B);
     const second = new TestPeer(fixture, B);
     await fixture.runFor(1_000);
-    expect(second.seen).toEqual([]);
+    expect(second.events).toEqual([]);
     left.transport.send(B, note("to the second"));
     await fixture.runFor(1_000);
     expect(second.messages).toEqual([`${A} to the second`]);
   });
 
   test("messages sent before a crash are still delivered", async () => {
-    const fixture = new NetworkFixture({ delayMsMin: 10 });
-    const [left, right] = fixture.pair();
+    const { fixture, left, right } = createPair({ delayMsMin: 10 });
     left.transport.send(B, note("final message"));
     await fixture.runFor(5);
     fixture.network.detach(A);
     await fixture.runFor(1_000);
-    expect(right.seen).toEqual([`${A} up`, `${A} final message`, `${A} down, connection reset`]);
+    expect(right.events).toEqual([`${A} up`, `${A} final message`, `${A} down, connection reset`]);
   });
 
   test.each([
     ["reset" as const, 100, "connection reset"],
     ["silence" as const, IDLE_TIMEOUT_MS + 100, `no data received for ${IDLE_TIMEOUT_MS} ms`],
-  ])("peers detect a crash with %s within %d ms", async (notice, knownMs, reason) => {
-    const fixture = new NetworkFixture();
-    const [left, right] = fixture.pair({ handleRequest: () => new Promise(() => {}) });
-    const request = watch(left.transport.request(B, note("?")));
+  ])("peers detect a crash with %s within %d ms", async (mode, detectionMs, reason) => {
+    const { fixture, left, right } = createPair({ handleRequest: () => new Promise(() => {}) });
+    const request = trackOutcome(left.transport.request(B, note("?")));
     await fixture.runFor(100);
-    const own = watch(right.transport.request(A, note("?")));
-    fixture.network.detach(B, notice);
-    await fixture.runFor(knownMs);
+    const crashedPeersRequest = trackOutcome(right.transport.request(A, note("?")));
+    fixture.network.detach(B, mode);
+    await fixture.runFor(detectionMs);
     expect(request.outcome).toBe("CONNECTION_LOST");
-    expect(left.seen).toEqual([`${B} up`, `${B} down, ${reason}`]);
+    expect(left.events).toEqual([`${B} up`, `${B} down, ${reason}`]);
     await fixture.runFor(SETTLED_MS);
-    expect(own.outcome).toBe("pending");
-    expect(right.seen).toEqual([`${A} up`]);
+    expect(crashedPeersRequest.outcome).toBe("pending");
+    expect(right.events).toEqual([`${A} up`]);
   });
 
   test("after a silent crash, the restarted process resets the stale connection", async () => {
-    const fixture = new NetworkFixture();
-    const [left] = fixture.pair();
-    left.transport.send(B, note("hello"));
-    await fixture.runFor(100);
+    const { fixture, left } = await createConnectedPair();
     fixture.network.detach(B, "silence");
     left.transport.send(B, note("lost"));
     await fixture.runFor(100);
-    expect(left.seen).toEqual([`${B} up`]);
+    expect(left.events).toEqual([`${B} up`]);
     const second = new TestPeer(fixture, B);
     left.transport.send(B, note("to the first"));
     await fixture.runFor(100);
-    expect(left.seen).toEqual([`${B} up`, `${B} down, connection reset`]);
+    expect(left.events).toEqual([`${B} up`, `${B} down, connection reset`]);
     left.transport.send(B, note("to the second"));
     await fixture.runFor(100);
     expect(second.messages).toEqual([`${A} to the second`]);
   });
 
   test("a reset lost in a short partition is detected by the idle timeout", async () => {
-    const fixture = new NetworkFixture();
-    const [left] = fixture.pair();
-    left.transport.send(B, note("hello"));
-    await fixture.runFor(100);
+    const { fixture, left } = await createConnectedPair();
     fixture.network.partition([[A], [B]], "symmetric");
     fixture.network.detach(B);
     fixture.network.heal();
     await fixture.runFor(IDLE_TIMEOUT_MS + 1);
-    expect(left.seen).toEqual([`${B} up`, `${B} down, no data received for ${IDLE_TIMEOUT_MS} ms`]);
+    expect(left.events).toEqual([
+      `${B} up`,
+      `${B} down, no data received for ${IDLE_TIMEOUT_MS} ms`,
+    ]);
   });
 
   test("a restarted peer's connection closes the old one before it is reported up", async () => {
-    const fixture = new NetworkFixture();
-    const [left, right] = fixture.pair();
+    const { fixture, left, right } = createPair();
     left.transport.send(B, note("one"));
     await fixture.runFor(100);
     fixture.network.detach(A, "silence");
@@ -330,7 +314,7 @@ describe("crashes", () => {
     successor.transport.route(B, "b:1");
     successor.transport.send(B, note("two"));
     await fixture.runFor(SETTLED_MS);
-    expect(right.seen).toEqual([
+    expect(right.events).toEqual([
       `${A} up`,
       `${A} one`,
       `${A} down, replaced by a newer connection`,
@@ -373,14 +357,14 @@ async function runRandomTraffic(seed: number): Promise<{ records: string[]; outc
     const sender = peers.get(from);
     sender?.transport.send(to, note(`${step}`));
     const request = sender?.transport.request(to, note(`${step}`), { timeoutMs: 1_000 });
-    const watched = request && watch(request);
-    if (watched !== undefined) outcomes.push(watched);
-    const dice = randomInt(prng, 40);
-    if (dice === 0) fixture.network.partition([[from], [to]], step % 2 ? "symmetric" : "one-way");
-    else if (dice === 1) fixture.network.heal();
-    else if (dice === 2) fixture.network.reset(from, to);
-    else if (dice === 3) fixture.network.clog(from, to, fixture.scheduler.nowMs + 300);
-    else if (dice === 4) {
+    const tracked = request && trackOutcome(request);
+    if (tracked !== undefined) outcomes.push(tracked);
+    const action = randomInt(prng, 40);
+    if (action === 0) fixture.network.partition([[from], [to]], step % 2 ? "symmetric" : "one-way");
+    else if (action === 1) fixture.network.heal();
+    else if (action === 2) fixture.network.reset(from, to);
+    else if (action === 3) fixture.network.clog(from, to, fixture.scheduler.nowMs + 300);
+    else if (action === 4) {
       for (const each of outcomes) if (each.outcome === "pending") abandoned.add(each);
       fixture.network.detach(from, step % 2 ? "reset" : "silence");
       peers.set(from, new TestPeer(fixture, from));
@@ -398,10 +382,10 @@ async function runRandomTraffic(seed: number): Promise<{ records: string[]; outc
 
 describe("random traffic under random faults", () => {
   test("every request settles at most once, and every kind of outcome occurs", async () => {
-    const seen = new Set<string>();
+    const outcomes = new Set<string>();
     for (let seed = 1; seed <= 8; seed++) {
       for (const outcome of (await runRandomTraffic(seed)).outcomes)
-        seen.add(outcome.replace(/\d+/, "N"));
+        outcomes.add(outcome.replace(/\d+/, "N"));
     }
     const expected: (ClusterErrorCode | "pending" | "re: N")[] = [
       "CONNECTION_LOST",
@@ -409,7 +393,7 @@ describe("random traffic under random faults", () => {
       "pending",
       "re: N",
     ];
-    expect([...seen].toSorted()).toEqual(expected);
+    expect([...outcomes].toSorted()).toEqual(expected);
   });
 
   test("the trace is determined by the seed", async () => {
@@ -423,9 +407,8 @@ describe("random traffic under random faults", () => {
 test("arbitrary messages and payloads arrive intact", async () => {
   await fc.assert(
     fc.asyncProperty(fc.array(fc.tuple(fc.string(), fc.uint8Array())), async (sent) => {
-      const fixture = new NetworkFixture();
       const received: [string, Uint8Array][] = [];
-      const [left] = fixture.pair({
+      const { fixture, left } = createPair({
         receive: ({ message, payload }) => {
           received.push([message.text, payload]);
         },

@@ -25,7 +25,14 @@ import type {
 } from "../../../cluster/net/transport.ts";
 import type { Registry } from "../../../cluster/wire/registry.ts";
 import { Writer } from "../../../cluster/wire/writer.ts";
-import { drawDelayMs, type NetworkFaults, type Path } from "./channel.ts";
+import {
+  type CrashMode,
+  drawDelayMs,
+  type NetworkFaults,
+  Partition,
+  type PartitionMode,
+  type Path,
+} from "./channel.ts";
 import {
   IDLE_TIMEOUT_REASON,
   type LinkContext,
@@ -33,7 +40,6 @@ import {
   type LinkProcess,
   type TypedMessage,
 } from "./link.ts";
-import { Partition, type PartitionMode } from "./partition.ts";
 import type { Scheduler } from "./scheduler.ts";
 import type { TraceSink } from "./trace.ts";
 
@@ -72,8 +78,8 @@ export class SimNetwork<Message extends TypedMessage> {
   }
 
   /** Detaches a crashed process. With "silence" the machine lost power, so peers get no reset. */
-  detach(name: PeerName, notice: "reset" | "silence" = "reset"): void {
-    this.#transports.get(name)?.crash(notice);
+  detach(name: PeerName, mode: CrashMode = "reset"): void {
+    this.#transports.get(name)?.crash(mode);
     this.#transports.delete(name);
   }
 
@@ -108,9 +114,9 @@ export class SimNetwork<Message extends TypedMessage> {
   }
 
   /** Sets the network-wide faults, or overrides them for one path. */
-  setFaults(faults: NetworkFaults, only?: { from: PeerName; to: PeerName }): void {
-    if (only !== undefined) {
-      const path = this.#path(only.from, only.to);
+  setFaults(faults: NetworkFaults, onlyPath?: { from: PeerName; to: PeerName }): void {
+    if (onlyPath !== undefined) {
+      const path = this.#path(onlyPath.from, onlyPath.to);
       path.faults = faults;
       path.hasOwnFaults = true;
       return;
@@ -124,26 +130,26 @@ export class SimNetwork<Message extends TypedMessage> {
     const outbound = this.#path(from.self, name);
     const inbound = this.#path(name, from.self);
     const target = this.#transports.get(name);
-    const near: LinkEndpoint<Message> = new LinkEndpoint({
+    const initiator: LinkEndpoint<Message> = new LinkEndpoint({
       context: this.#context,
       process: from,
       path: outbound,
-      remote: () => far,
-      replaces: undefined,
+      remote: () => acceptor,
+      predecessor: undefined,
     });
-    const far: LinkEndpoint<Message> | undefined =
+    const acceptor: LinkEndpoint<Message> | undefined =
       target &&
       new LinkEndpoint({
         context: this.#context,
         process: target,
         path: inbound,
-        remote: () => near,
-        replaces: target.endpoints.get(from.self),
+        remote: () => initiator,
+        predecessor: target.endpoints.get(from.self),
       });
-    from.endpoints.set(name, near);
-    if (far !== undefined) target?.endpoints.set(from.self, far);
-    this.#watchAttempt(near, far !== undefined, [outbound, inbound]);
-    return near;
+    from.endpoints.set(name, initiator);
+    if (acceptor !== undefined) target?.endpoints.set(from.self, acceptor);
+    this.#watchAttempt(initiator, acceptor !== undefined, [outbound, inbound]);
+    return initiator;
   }
 
   isAttached(name: PeerName): boolean {
@@ -155,25 +161,25 @@ export class SimNetwork<Message extends TypedMessage> {
     if (this.#transports.get(transport.self) === transport) this.#transports.delete(transport.self);
   }
 
-  #watchAttempt(near: LinkEndpoint<Message>, isListening: boolean, paths: [Path, Path]): void {
+  #watchAttempt(initiator: LinkEndpoint<Message>, isListening: boolean, paths: [Path, Path]): void {
     const blocked = paths.find((path) => path.blockedSinceMs !== undefined);
-    if (!isListening) this.#refuse(near, paths, 0);
-    else if (blocked !== undefined) this.#startIdleTimeout(near, blocked);
+    if (!isListening) this.#refuse(initiator, paths, 0);
+    else if (blocked !== undefined) this.#startIdleTimeout(initiator, blocked);
   }
 
   /**
    * The peer is not running. Refuses the connection once a SYN gets through, or after a timeout.
    */
-  #refuse(near: LinkEndpoint<Message>, paths: [Path, Path], waitedMs: number): void {
+  #refuse(initiator: LinkEndpoint<Message>, paths: [Path, Path], waitedMs: number): void {
     const { scheduler, prng } = this.#context;
     const isBlocked = paths.some((path) => path.blockedSinceMs !== undefined);
     if (isBlocked && waitedMs < IDLE_TIMEOUT_MS) {
       const nextMs = waitedMs + CONNECT_RETRY_MS;
-      scheduler.after(CONNECT_RETRY_MS, () => this.#refuse(near, paths, nextMs));
+      scheduler.after(CONNECT_RETRY_MS, () => this.#refuse(initiator, paths, nextMs));
       return;
     }
     const roundTripMs = paths.reduce((sum, { faults }) => sum + drawDelayMs(prng, faults), 0);
-    scheduler.after(roundTripMs, () => near.close("connection refused", "UNREACHABLE"));
+    scheduler.after(roundTripMs, () => initiator.close("connection refused", "UNREACHABLE"));
   }
 
   #applyPartition(): void {
@@ -181,18 +187,18 @@ export class SimNetwork<Message extends TypedMessage> {
       const isBlocked = this.#partition.blocks(path.from, path.to);
       if (isBlocked === (path.blockedSinceMs !== undefined)) continue;
       path.blockedSinceMs = isBlocked ? this.#context.scheduler.nowMs : undefined;
-      const end = this.#endpointOf(path);
-      if (isBlocked && end !== undefined) this.#startIdleTimeout(end, path);
+      const endpoint = this.#endpointOf(path);
+      if (isBlocked && endpoint !== undefined) this.#startIdleTimeout(endpoint, path);
     }
   }
 
   /**
    * Keepalives cannot cross a partition, so the connection times out unless the path heals first.
    */
-  #startIdleTimeout(end: LinkEndpoint<Message>, path: Path): void {
-    const sinceMs = path.blockedSinceMs;
+  #startIdleTimeout(endpoint: LinkEndpoint<Message>, path: Path): void {
+    const { blockedSinceMs } = path;
     this.#context.scheduler.after(IDLE_TIMEOUT_MS, () => {
-      if (path.blockedSinceMs === sinceMs) end.reset(IDLE_TIMEOUT_REASON);
+      if (path.blockedSinceMs === blockedSinceMs) endpoint.reset(IDLE_TIMEOUT_REASON);
     });
   }
 
@@ -201,9 +207,9 @@ export class SimNetwork<Message extends TypedMessage> {
   }
 
   #path(from: PeerName, to: PeerName): Path {
-    const known = this.#paths.get(from) ?? new Map<PeerName, Path>();
-    this.#paths.set(from, known);
-    const path = known.get(to) ?? {
+    const pathsFrom = this.#paths.get(from) ?? new Map<PeerName, Path>();
+    this.#paths.set(from, pathsFrom);
+    const path = pathsFrom.get(to) ?? {
       from,
       to,
       faults: this.#faults,
@@ -211,7 +217,7 @@ export class SimNetwork<Message extends TypedMessage> {
       blockedSinceMs: this.#partition.blocks(from, to) ? this.#context.scheduler.nowMs : undefined,
       cloggedUntilMs: 0,
     };
-    known.set(to, path);
+    pathsFrom.set(to, path);
     return path;
   }
 
@@ -264,11 +270,12 @@ export class SimTransport<Message extends TypedMessage>
 
   route(peer: PeerName, address: string | undefined): void {
     assert(peer !== this.self, `${peer} cannot add a route to itself`);
-    const old = this.#routes.get(peer);
-    if (old === address) return;
+    const oldAddress = this.#routes.get(peer);
+    if (oldAddress === address) return;
     if (address === undefined) this.#routes.delete(peer);
     else this.#routes.set(peer, address);
-    if (old !== undefined) this.endpoints.get(peer)?.disconnect("the peer's address changed");
+    if (oldAddress !== undefined)
+      this.endpoints.get(peer)?.disconnect("the peer's address changed");
   }
 
   send(peer: PeerName, outgoing: OutboundMessage<Message>): boolean {
@@ -280,8 +287,8 @@ export class SimTransport<Message extends TypedMessage>
     outgoing: OutboundMessage<Message>,
     options: RequestOptions = {},
   ): Promise<InboundMessage<Message>> {
-    const end = this.#endpointFor(peer);
-    if (end !== undefined) return end.request(outgoing, options);
+    const endpoint = this.#endpointFor(peer);
+    if (endpoint !== undefined) return endpoint.request(outgoing, options);
     const error = this.isClosing
       ? new ClusterError("INTERRUPTED", `${this.self} is shutting down`)
       : new ClusterError("UNREACHABLE", `no route to ${peer}`);
@@ -299,33 +306,34 @@ export class SimTransport<Message extends TypedMessage>
       };
       this.onRequestFinished();
     });
-    for (const end of [...this.endpoints.values()]) end.disconnect(`${this.self} is shutting down`);
+    for (const endpoint of [...this.endpoints.values()])
+      endpoint.disconnect(`${this.self} is shutting down`);
     this.#network.remove(this);
   }
 
   /** Called by SimNetwork. The transport is inert afterwards. */
-  crash(notice: "reset" | "silence"): void {
+  crash(mode: CrashMode): void {
     this.#status = "crashed";
-    for (const end of [...this.endpoints.values()]) {
-      if (notice === "reset") end.disconnect("connection reset");
-      else end.closeSilently();
+    for (const endpoint of [...this.endpoints.values()]) {
+      if (mode === "reset") endpoint.disconnect("connection reset");
+      else endpoint.closeSilently();
     }
   }
 
   onRequestFinished(): void {
-    for (const end of this.endpoints.values()) if (end.runningCount > 0) return;
+    for (const endpoint of this.endpoints.values()) if (endpoint.runningCount > 0) return;
     this.#onDrained?.();
   }
 
-  onEndpointClosed(end: LinkEndpoint<Message>): void {
-    if (this.endpoints.get(end.peer) === end) this.endpoints.delete(end.peer);
+  onEndpointClosed(endpoint: LinkEndpoint<Message>): void {
+    if (this.endpoints.get(endpoint.peer) === endpoint) this.endpoints.delete(endpoint.peer);
   }
 
   #endpointFor(peer: PeerName): LinkEndpoint<Message> | undefined {
     if (this.#status !== "open") return undefined;
-    const end = this.endpoints.get(peer);
+    const endpoint = this.endpoints.get(peer);
     const hasRoute = this.#routes.has(peer);
-    if (end !== undefined && (hasRoute || end.isConnected)) return end;
+    if (endpoint !== undefined && (hasRoute || endpoint.isConnected)) return endpoint;
     return hasRoute ? this.#network.connect(this, peer) : undefined;
   }
 }

@@ -14,12 +14,12 @@ export function prefixedStore(
   { hasSyncReads = true }: { readonly hasSyncReads?: boolean } = {},
 ): KvStore {
   const { getNow } = store;
-  const inner = (key: Uint8Array): Uint8Array => concatBytes(prefix, key);
+  const withPrefix = (key: Uint8Array): Uint8Array => concatBytes(prefix, key);
   const end = prefixEnd(prefix);
   let isClosed = false;
   const inFlight = new Set<Promise<unknown>>();
 
-  const tracked = async <T>(start: () => Promise<T>): Promise<T> => {
+  const track = async <T>(start: () => Promise<T>): Promise<T> => {
     requireOpen();
     const running = start();
     inFlight.add(running);
@@ -33,9 +33,9 @@ export function prefixedStore(
     if (isClosed) throw new ClusterError("STORE_CLOSED", "prefixed store is closed");
   };
   const innerRange = ({ gte, gt, lt, lte }: KeyRange): KeyRange => ({
-    ...(gt === undefined ? { gte: inner(gte ?? new Uint8Array(0)) } : { gt: inner(gt) }),
-    ...(lt !== undefined && { lt: inner(lt) }),
-    ...(lte !== undefined && { lte: inner(lte) }),
+    ...(gt === undefined ? { gte: withPrefix(gte ?? new Uint8Array(0)) } : { gt: withPrefix(gt) }),
+    ...(lt !== undefined && { lt: withPrefix(lt) }),
+    ...(lte !== undefined && { lte: withPrefix(lte) }),
     ...(lt === undefined && lte === undefined && end !== undefined && { lt: end }),
   });
   const innerOptions = ({ reverse, limit, ...range }: ScanOptions): ScanOptions => ({
@@ -55,25 +55,28 @@ export function prefixedStore(
       getNow !== undefined && {
         getNow(key: Uint8Array) {
           requireOpen();
-          return getNow(inner(key));
+          return getNow(withPrefix(key));
         },
       }),
-    get: (key) => tracked(() => store.get(inner(key))),
-    getMany: (keys) => tracked(() => store.getMany(keys.map(inner))),
+    get: (key) => track(() => store.get(withPrefix(key))),
+    getMany: (keys) => track(() => store.getMany(keys.map(withPrefix))),
     iterate(options) {
       requireOpen();
       return entries(store.iterate(innerOptions(options)));
     },
     getRange: (options) =>
-      tracked(async () => {
+      track(async () => {
         const found = await store.getRange(innerOptions(options));
         return found.map(([key, value]) => [key.subarray(prefix.byteLength), value]);
       }),
     batch(writes, options) {
-      const own = writes.map((write): Write => ({ ...write, key: inner(write.key) }));
-      return tracked(() => store.batch(own, options));
+      const prefixedWrites = writes.map(
+        (write): Write => ({ ...write, key: withPrefix(write.key) }),
+      );
+      return track(() => store.batch(prefixedWrites, options));
     },
-    approximateSize: (from, to) => tracked(() => store.approximateSize(inner(from), inner(to))),
+    approximateSize: (from, to) =>
+      track(() => store.approximateSize(withPrefix(from), withPrefix(to))),
     async close() {
       isClosed = true;
       await Promise.allSettled(inFlight);

@@ -3,7 +3,7 @@ import { assert } from "../../../cluster/base/assert.ts";
 import { decodeUtf8, utf8 } from "../../../cluster/base/bytes.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { peerName } from "../../../cluster/base/ids.ts";
-import { createPrng, randomExponential, randomU32 } from "../../../cluster/base/prng.ts";
+import { createPrng, randomU32 } from "../../../cluster/base/prng.ts";
 import type { TransportHandler } from "../../../cluster/net/transport.ts";
 import { TICK_MS, type Tick } from "../../../cluster/runtime/core.ts";
 import { Loop } from "../../../cluster/runtime/loop.ts";
@@ -13,7 +13,7 @@ import { versioned } from "../../../cluster/wire/versioned.ts";
 import { NO_NETWORK_FAULTS } from "./channel.ts";
 import { NO_DISK_FAULTS, SimDisk } from "./disk.ts";
 import { SimNetwork } from "./network.ts";
-import { type Boot, type SimEnv, SimProcess } from "./process.ts";
+import { type Boot, NULL_HANDLER, type SimEnv, SimProcess, sleep, sleepRandom } from "./process.ts";
 import { Scheduler } from "./scheduler.ts";
 import { Trace } from "./trace.ts";
 
@@ -27,10 +27,6 @@ const A = peerName("osd.0");
 const B = peerName("osd.1");
 
 const note = (text: string): { message: Note } => ({ message: { type: "note", text } });
-const sleep = (env: Env, ms: number) =>
-  new Promise<void>((resolve) => {
-    env.clock.after(ms, resolve);
-  });
 
 class Fixture {
   readonly scheduler = new Scheduler();
@@ -62,33 +58,28 @@ class Fixture {
   }
 }
 
-const silent: TransportHandler<Note> = {
-  receive: () => {},
-  handleRequest: () => Promise.reject(new ClusterError("REMOTE_FAILED", "unexpected request")),
-};
-
 describe("a restarted process", () => {
   test("reads durable data, and its previous incarnation stops running", async () => {
     const fixture = new Fixture();
-    const seen: string[] = [];
+    const events: string[] = [];
     let runCount = 0;
     const process = fixture.process(A, async (env) => {
       runCount += 1;
       const run = runCount;
       const value = await env.store.get(utf8("runs"));
-      seen.push(`run ${run} finds ${value === undefined ? "nothing" : decodeUtf8(value)}`);
+      events.push(`run ${run} finds ${value === undefined ? "nothing" : decodeUtf8(value)}`);
       const write = { type: "put", key: utf8("runs"), value: utf8(String(run)) } as const;
       await env.store.batch([write], { durable: true });
       for (let count = 1; count <= 3; count++) {
         await sleep(env, 20);
-        seen.push(`run ${run} at ${count}`);
+        events.push(`run ${run} at ${count}`);
       }
     });
     process.start();
     fixture.scheduler.at(50, () => process.crash("reset"));
     fixture.scheduler.at(60, () => process.start());
     await fixture.runTo(1_000);
-    expect(seen).toEqual([
+    expect(events).toEqual([
       "run 1 finds nothing",
       "run 1 at 1",
       "run 1 at 2",
@@ -101,14 +92,14 @@ describe("a restarted process", () => {
 
   test("gets a new store and none of the messages sent to its previous incarnation", async () => {
     const fixture = new Fixture();
-    const seen: string[] = [];
+    const events: string[] = [];
     const stores: unknown[] = [];
     const receiver = fixture.process(A, (env) => {
       stores.push(env.store);
-      env.attach({ ...silent, receive: ({ message }) => void seen.push(message.text) });
+      env.attach({ ...NULL_HANDLER, receive: ({ message }) => void events.push(message.text) });
     });
     const sender = fixture.process(B, async (env) => {
-      const transport = env.attach(silent);
+      const transport = env.attach(NULL_HANDLER);
       transport.route(A, A);
       await sleep(env, 10);
       transport.send(A, note("to the first"));
@@ -120,18 +111,18 @@ describe("a restarted process", () => {
     receiver.start();
     sender.start();
     await fixture.runTo(1_000);
-    expect(seen).toEqual(["to the second"]);
+    expect(events).toEqual(["to the second"]);
     expect(new Set(stores).size).toBe(2);
   });
 });
 
 describe("a stopped process", () => {
-  const lateTicks = async (stopMs: number): Promise<number[]> => {
+  const measureTickLateness = async (stopMs: number): Promise<number[]> => {
     const fixture = new Fixture();
-    const late: number[] = [];
+    const latenessMs: number[] = [];
     const process = fixture.process(A, (env) => {
       const step = (_: null, event: Tick) => {
-        if (event.lateMs > 0) late.push(Math.round(event.lateMs));
+        if (event.lateMs > 0) latenessMs.push(Math.round(event.lateMs));
         return [];
       };
       const { store, clock, exit } = env;
@@ -142,36 +133,36 @@ describe("a stopped process", () => {
     fixture.scheduler.at(100, () => process.stop());
     fixture.scheduler.at(100 + stopMs, () => process.resume());
     await fixture.runTo(5_000);
-    return late;
+    return latenessMs;
   };
 
   test("reports the length of the pause in its next tick", async () => {
-    const [late, ...others] = await lateTicks(1_000);
-    expect(late).toBeGreaterThan(1_000 - TICK_MS);
-    expect(late).toBeLessThanOrEqual(1_000);
+    const [latenessMs, ...others] = await measureTickLateness(1_000);
+    expect(latenessMs).toBeGreaterThan(1_000 - TICK_MS);
+    expect(latenessMs).toBeLessThanOrEqual(1_000);
     expect(others).toEqual([]);
   });
 
   test("does not report a short pause", async () => {
-    expect(await lateTicks(100)).toEqual([]);
+    expect(await measureTickLateness(100)).toEqual([]);
   });
 
   test("receives messages and responses after it resumes", async () => {
     const fixture = new Fixture();
-    const seen: string[] = [];
+    const events: string[] = [];
     const stopped = fixture.process(A, async (env) => {
       const receive: TransportHandler<Note>["receive"] = ({ message }) => {
-        seen.push(`${message.text} at ${Math.round(env.clock.nowMs())}`);
+        events.push(`${message.text} at ${Math.round(env.clock.nowMs())}`);
       };
-      const transport = env.attach({ ...silent, receive });
+      const transport = env.attach({ ...NULL_HANDLER, receive });
       transport.route(B, B);
       await sleep(env, 10);
       const { message } = await transport.request(B, note("ping"), { timeoutMs: 9_000 });
-      seen.push(`${message.text} at ${Math.round(env.clock.nowMs())}`);
+      events.push(`${message.text} at ${Math.round(env.clock.nowMs())}`);
     });
     const peer = fixture.process(B, (env) => {
       const transport = env.attach({
-        ...silent,
+        ...NULL_HANDLER,
         handleRequest: async ({ from }) => {
           stopped.stop();
           transport.send(from, note("one"));
@@ -183,7 +174,7 @@ describe("a stopped process", () => {
     peer.start();
     fixture.scheduler.at(500, () => stopped.resume());
     await fixture.runTo(1_000);
-    expect(seen).toEqual(["one at 500", "pong at 500"]);
+    expect(events).toEqual(["one at 500", "pong at 500"]);
   });
 });
 
@@ -211,19 +202,19 @@ describe("a process that exits", () => {
     expect(fixture.errors).toEqual([]);
   });
 
-  const broken = (): never => {
+  const throwBug = (): never => {
     throw new TypeError("a bug");
   };
   test.each<{ where: string; boot: Boot<Note> }>([
-    { where: "while booting", boot: broken },
+    { where: "while booting", boot: throwBug },
     {
       where: "after an await",
       boot: async (env) => {
         await sleep(env, 5);
-        broken();
+        throwBug();
       },
     },
-    { where: "in a timer", boot: (env) => void env.clock.after(5, broken) },
+    { where: "in a timer", boot: (env) => void env.clock.after(5, throwBug) },
     { where: "in its loop's fail", boot: (env) => env.exit(new TypeError("a bug")) },
   ])("is reported and stays down after an unexpected error $where", async ({ boot }) => {
     const fixture = new Fixture();
@@ -238,15 +229,15 @@ describe("a process that exits", () => {
 test("asynchronous code runs deterministically", async () => {
   const run = async (): Promise<string[]> => {
     const fixture = new Fixture();
-    const chatter: Boot<Note> = async (env) => {
+    const boot: Boot<Note> = async (env) => {
       const handleRequest: TransportHandler<Note>["handleRequest"] = async ({ message }) => {
-        await sleep(env, randomExponential(env.prng, 3));
+        await sleepRandom(env, 3);
         return note(`re: ${message.text}`);
       };
-      const transport = env.attach({ ...silent, handleRequest });
+      const transport = env.attach({ ...NULL_HANDLER, handleRequest });
       const peer = env.name === A ? B : A;
       transport.route(peer, peer);
-      const talk = async (topic: number): Promise<void> => {
+      const exchangeMessages = async (topic: number): Promise<void> => {
         for (let round = 0; round < 5; round++) {
           const response = transport.request(peer, note(`${topic}.${round}`), { timeoutMs: 4 });
           const text = await response.then(
@@ -258,12 +249,12 @@ test("asynchronous code runs deterministically", async () => {
           env.log.info(text, { topic, round });
         }
       };
-      await Promise.all([talk(1), talk(2), talk(3)]);
+      await Promise.all([exchangeMessages(1), exchangeMessages(2), exchangeMessages(3)]);
       for await (const [key, value] of env.store.iterate({})) {
         env.log.info("kept", { key: decodeUtf8(key), value: decodeUtf8(value) });
       }
     };
-    for (const name of [A, B]) fixture.process(name, chatter).start();
+    for (const name of [A, B]) fixture.process(name, boot).start();
     await fixture.runTo(10_000);
     assert(fixture.errors.length === 0, "a process threw an unexpected error");
     return fixture.lines;

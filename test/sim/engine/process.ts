@@ -8,15 +8,17 @@
  */
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import type { Clock } from "../../../cluster/base/clock.ts";
-import { isClusterError } from "../../../cluster/base/error.ts";
+import { ClusterError, isClusterError } from "../../../cluster/base/error.ts";
 import type { PeerName } from "../../../cluster/base/ids.ts";
 import type { Log, LogFields } from "../../../cluster/base/log.ts";
-import { forkPrng, type Prng } from "../../../cluster/base/prng.ts";
+import { forkPrng, type Prng, randomExponential } from "../../../cluster/base/prng.ts";
 import type { KvStore } from "../../../cluster/kv/store.ts";
 import type { StreamNetwork } from "../../../cluster/net/stream.ts";
 import type { Transport, TransportHandler } from "../../../cluster/net/transport.ts";
+import type { CrashMode } from "./channel.ts";
 import type { SimDisk } from "./disk.ts";
 import { type ClockSkew, Incarnation } from "./incarnation.ts";
+import type { TypedMessage } from "./link.ts";
 import type { SimNetwork } from "./network.ts";
 import type { Scheduler } from "./scheduler.ts";
 import type { SimStreamNetwork } from "./stream-network.ts";
@@ -41,6 +43,21 @@ export interface SimEnv<Message> {
 
 export type Boot<Message> = (env: SimEnv<Message>) => void | Promise<void>;
 
+/** Transport handler for a process that ignores messages and serves no requests. */
+export const NULL_HANDLER = {
+  receive: (): void => {},
+  handleRequest: () => Promise.reject(new ClusterError("REMOTE_FAILED", "unexpected request")),
+};
+
+export function sleep({ clock }: Pick<SimEnv<never>, "clock">, durationMs: number): Promise<void> {
+  return new Promise((resolve) => clock.after(durationMs, resolve));
+}
+
+/** Sleeps for an exponentially distributed time, drawn from the process's PRNG. */
+export function sleepRandom(env: Pick<SimEnv<never>, "clock" | "prng">, meanMs: number) {
+  return sleep(env, randomExponential(env.prng, meanMs));
+}
+
 /** The controls that the nemesis uses to inject faults into a process. */
 export interface SimNode {
   readonly name: PeerName;
@@ -48,49 +65,39 @@ export interface SimNode {
   /** True once the current incarnation has called its boot function. */
   readonly isRunning: boolean;
   start(): void;
-  /** "reset" kills the process. "silence" powers off its machine, so peers get no TCP reset. */
-  crash(notice: "reset" | "silence"): void;
+  crash(mode: CrashMode): void;
   stop(): void;
   resume(): void;
   jumpWallClock(offsetMs: number): void;
 }
 
-export class SimProcess<Message extends { readonly type: string }> implements SimNode {
+interface SimProcessOptions<Message extends TypedMessage> {
+  readonly name: PeerName;
+  readonly boot: Boot<Message>;
+  readonly network?: SimNetwork<Message> | undefined;
+  readonly streams?: SimStreamNetwork | undefined;
+  readonly disk: SimDisk;
+  readonly scheduler: Scheduler;
+  readonly trace: Trace;
+  readonly prng: Prng;
+  readonly skew: ClockSkew;
+  /** Receives unexpected exceptions, after which the process stays down. */
+  readonly onError: (error: unknown) => void;
+}
+
+export class SimProcess<Message extends TypedMessage> implements SimNode {
   readonly name: PeerName;
   readonly disk: SimDisk;
-  readonly #boot: Boot<Message>;
-  readonly #network: SimNetwork<Message> | undefined;
-  readonly #streams: SimStreamNetwork | undefined;
-  readonly #scheduler: Scheduler;
-  readonly #trace: Trace;
-  readonly #prng: Prng;
-  readonly #onError: (error: unknown) => void;
+  readonly #options: SimProcessOptions<Message>;
   #skew: ClockSkew;
   #incarnation: Incarnation | undefined;
   #isRunning = false;
 
-  constructor(options: {
-    name: PeerName;
-    boot: Boot<Message>;
-    network?: SimNetwork<Message> | undefined;
-    streams?: SimStreamNetwork | undefined;
-    disk: SimDisk;
-    scheduler: Scheduler;
-    trace: Trace;
-    prng: Prng;
-    skew: ClockSkew;
-    onError: (error: unknown) => void;
-  }) {
+  constructor(options: SimProcessOptions<Message>) {
     this.name = options.name;
     this.disk = options.disk;
-    this.#boot = options.boot;
-    this.#network = options.network;
-    this.#streams = options.streams;
-    this.#scheduler = options.scheduler;
-    this.#trace = options.trace;
-    this.#prng = options.prng;
+    this.#options = options;
     this.#skew = options.skew;
-    this.#onError = options.onError;
   }
 
   get isRunning(): boolean {
@@ -101,7 +108,7 @@ export class SimProcess<Message extends { readonly type: string }> implements Si
     if (this.#incarnation !== undefined) return;
     this.#record("start", "");
     const incarnation = new Incarnation({
-      scheduler: this.#scheduler,
+      scheduler: this.#options.scheduler,
       skew: this.#skew,
       onError: (error) => this.#onExit(incarnation, error),
     });
@@ -109,10 +116,10 @@ export class SimProcess<Message extends { readonly type: string }> implements Si
     this.#run(incarnation).catch((error: unknown) => this.#onExit(incarnation, error));
   }
 
-  crash(notice: "reset" | "silence"): void {
+  crash(mode: CrashMode): void {
     if (this.#incarnation === undefined) return;
-    this.#record("crash", notice);
-    this.#tearDown(this.#incarnation, notice);
+    this.#record("crash", mode);
+    this.#tearDown(this.#incarnation, mode);
   }
 
   stop(): void {
@@ -134,14 +141,14 @@ export class SimProcess<Message extends { readonly type: string }> implements Si
   }
 
   async #run(incarnation: Incarnation): Promise<void> {
-    const store = await incarnation.gate(this.disk.open());
+    const store = await incarnation.bindPromise(this.disk.open());
     this.#isRunning = true;
-    const streams = this.#streams?.host(this.name, (callback) => incarnation.run(callback));
-    await this.#boot({
+    const streams = this.#options.streams?.host(this.name, (callback) => incarnation.run(callback));
+    await this.#options.boot({
       name: this.name,
       clock: incarnation,
       store: bindStoreToIncarnation(incarnation, store),
-      prng: forkPrng(this.#prng),
+      prng: forkPrng(this.#options.prng),
       log: this.#log({}),
       get streams() {
         return assertDefined(streams, "the process's stream network");
@@ -152,22 +159,22 @@ export class SimProcess<Message extends { readonly type: string }> implements Si
   }
 
   #attach(incarnation: Incarnation, handler: TransportHandler<Message>): Transport<Message> {
-    const gated: TransportHandler<Message> = {
+    const boundHandler: TransportHandler<Message> = {
       receive: (received) => incarnation.call(() => handler.receive(received)),
       handleRequest: async (received, context) =>
         incarnation.call(() => handler.handleRequest(received, context)),
       connectionChanged: (peer, connected, reason) =>
         incarnation.run(() => handler.connectionChanged?.(peer, connected, reason)),
     };
-    const network = assertDefined(this.#network, "the process's message network");
-    const transport = network.attach(this.name, gated, incarnation);
+    const network = assertDefined(this.#options.network, "the process's message network");
+    const transport = network.attach(this.name, boundHandler, incarnation);
     return {
       self: this.name,
       route: (peer, address) => transport.route(peer, address),
       send: (peer, outgoing) => transport.send(peer, outgoing),
       request: (peer, outgoing, options) =>
-        incarnation.gate(transport.request(peer, outgoing, options)),
-      close: (graceMs) => incarnation.gate(transport.close(graceMs)),
+        incarnation.bindPromise(transport.request(peer, outgoing, options)),
+      close: (graceMs) => incarnation.bindPromise(transport.close(graceMs)),
     };
   }
 
@@ -177,16 +184,17 @@ export class SimProcess<Message extends { readonly type: string }> implements Si
     const text = reason instanceof Error ? reason.message : String(reason);
     this.#record("exit", text);
     this.#tearDown(incarnation, "reset");
-    if (isClusterError(reason)) this.#scheduler.after(RESTART_MS, () => this.start());
-    else this.#onError(reason);
+    const { scheduler, onError } = this.#options;
+    if (isClusterError(reason)) scheduler.after(RESTART_MS, () => this.start());
+    else onError(reason);
   }
 
-  #tearDown(incarnation: Incarnation, notice: "reset" | "silence"): void {
+  #tearDown(incarnation: Incarnation, mode: CrashMode): void {
     incarnation.kill();
     this.#incarnation = undefined;
     this.#isRunning = false;
-    this.#network?.detach(this.name, notice);
-    this.#streams?.crash(this.name, notice);
+    this.#options.network?.detach(this.name, mode);
+    this.#options.streams?.crash(this.name, mode);
     this.disk.crash();
   }
 
@@ -205,7 +213,7 @@ export class SimProcess<Message extends { readonly type: string }> implements Si
   }
 
   #record(kind: string, detail: string): void {
-    this.#trace.record(this.#scheduler.nowMs, this.name, kind, detail);
+    this.#options.trace.record(this.#options.scheduler.nowMs, this.name, kind, detail);
   }
 }
 
@@ -213,13 +221,13 @@ export class SimProcess<Message extends { readonly type: string }> implements Si
 function bindStoreToIncarnation(incarnation: Incarnation, store: KvStore): KvStore {
   return {
     ...(store.getNow !== undefined && { getNow: store.getNow }),
-    get: (key) => incarnation.gate(store.get(key)),
-    getMany: (keys) => incarnation.gate(store.getMany(keys)),
+    get: (key) => incarnation.bindPromise(store.get(key)),
+    getMany: (keys) => incarnation.bindPromise(store.getMany(keys)),
     async *iterate(options) {
       const entries = store.iterate(options);
       try {
         for (;;) {
-          const next = await incarnation.gate(entries.next());
+          const next = await incarnation.bindPromise(entries.next());
           if (next.done) return;
           yield next.value;
         }
@@ -227,10 +235,10 @@ function bindStoreToIncarnation(incarnation: Incarnation, store: KvStore): KvSto
         await entries.return?.();
       }
     },
-    getRange: (options) => incarnation.gate(store.getRange(options)),
-    batch: (writes, options) => incarnation.gate(store.batch(writes, options)),
-    approximateSize: (from, to) => incarnation.gate(store.approximateSize(from, to)),
-    close: () => incarnation.gate(store.close()),
+    getRange: (options) => incarnation.bindPromise(store.getRange(options)),
+    batch: (writes, options) => incarnation.bindPromise(store.batch(writes, options)),
+    approximateSize: (from, to) => incarnation.bindPromise(store.approximateSize(from, to)),
+    close: () => incarnation.bindPromise(store.close()),
   };
 }
 

@@ -14,7 +14,7 @@ import { assert } from "../../../cluster/base/assert.ts";
 import type { Timer } from "../../../cluster/base/clock.ts";
 import { Heap } from "../../../cluster/base/heap.ts";
 
-const BURST = 128;
+const EVENTS_PER_BURST = 128;
 const STEPS_PER_MS = 0x10_0000;
 
 /** Rounds up to the scheduler's resolution. */
@@ -24,7 +24,7 @@ export function roundUpMs(timeMs: number): number {
 
 interface ScheduledEvent {
   readonly timeMs: number;
-  readonly order: number;
+  readonly sequence: number;
   /** Undefined once cancelled. */
   callback: (() => void) | undefined;
 }
@@ -32,9 +32,10 @@ interface ScheduledEvent {
 export class Scheduler {
   readonly #heap = new Heap<ScheduledEvent>(
     (left, right) =>
-      left.timeMs < right.timeMs || (left.timeMs === right.timeMs && left.order < right.order),
+      left.timeMs < right.timeMs ||
+      (left.timeMs === right.timeMs && left.sequence < right.sequence),
   );
-  #order = 0;
+  #nextSequence = 0;
   #nowMs = 0;
   #eventCount = 0;
 
@@ -51,7 +52,7 @@ export class Scheduler {
     assert(!Number.isNaN(timeMs), "cannot schedule an event at time NaN");
     const event: ScheduledEvent = {
       timeMs: Math.max(roundUpMs(timeMs), this.#nowMs),
-      order: this.#order++,
+      sequence: this.#nextSequence++,
       callback,
     };
     this.#heap.push(event);
@@ -74,7 +75,7 @@ export class Scheduler {
     const limitMs = roundUpMs(endMs);
     return new Promise((resolve, reject) => {
       let outcome: "done" | "limit" | "idle" | "failed" | undefined;
-      const turn = (): void => {
+      const runOneEvent = (): void => {
         if (outcome !== undefined) return;
         try {
           outcome = until() ? "done" : this.#runNext(limitMs);
@@ -85,9 +86,9 @@ export class Scheduler {
         }
       };
       const burst = (): void => {
-        for (let count = 1; count < BURST; count++) setImmediate(turn);
+        for (let count = 1; count < EVENTS_PER_BURST; count++) setImmediate(runOneEvent);
         setImmediate(() => {
-          turn();
+          runOneEvent();
           if (outcome === undefined) burst();
         });
       };

@@ -6,6 +6,10 @@ import { runSimulation, type Scenario, type SimulationResult } from "./simulatio
 /** Include this in the test title, so that a failure can be replayed. */
 export const RANDOM_SEED = Math.floor(Math.random() * 2 ** 32);
 
+const { KELP_LONG } = process.env;
+/** KELP_LONG=1 makes the scenario tests try more seeds. */
+export const IS_LONG_RUN = KELP_LONG === "1";
+
 export function seedsUpTo(last: number): number[] {
   return Array.from({ length: last }, (_, index) => index + 1);
 }
@@ -33,6 +37,15 @@ export async function runSeeds(
 export function sumCounter(summaries: readonly string[], name: string): number {
   const pattern = new RegExp(`(\\d+) ${name}`);
   return summaries.reduce((sum, line) => sum + Number(pattern.exec(line)?.[1] ?? 0), 0);
+}
+
+/** Returns a trace sink that counts the lines containing each phrase. */
+export function countLines<Phrase extends string>(...phrases: Phrase[]) {
+  const counts = Object.fromEntries(phrases.map((phrase) => [phrase, 0])) as Record<Phrase, number>;
+  const sink = (line: string): void => {
+    for (const phrase of phrases) if (line.includes(phrase)) counts[phrase] += 1;
+  };
+  return { counts, sink };
 }
 
 /** Runs seeds 1 to `lastSeed`, and returns the first result that did not pass. */

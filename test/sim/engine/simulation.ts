@@ -3,15 +3,22 @@
  * after healing the system must converge. The outcome and the trace depend only on the scenario and
  * the seed. The approach follows FoundationDB's simulator and TigerBeetle's VOPR.
  *
- *   |<------------- faultyMs (random) ----------->|<------ at most CONVERGE_MS ------>|
+ *   |<----------- faultPhaseMs (random) --------->|<------ at most CONVERGE_MS ------>|
  *   build   workload and nemesis run              heal, stop workload    converged    check
  */
 import { assert } from "../../../cluster/base/assert.ts";
 import type { PeerName } from "../../../cluster/base/ids.ts";
-import { createPrng, forkPrng, type Prng, randomBetween } from "../../../cluster/base/prng.ts";
+import {
+  createPrng,
+  forkPrng,
+  type Prng,
+  randomBetween,
+  randomExponential,
+} from "../../../cluster/base/prng.ts";
 import type { Registry } from "../../../cluster/wire/registry.ts";
 import { SimDisk } from "./disk.ts";
 import type { ClockSkew } from "./incarnation.ts";
+import type { TypedMessage } from "./link.ts";
 import { Nemesis, type NetworkControls } from "./nemesis.ts";
 import { SimNetwork } from "./network.ts";
 import { type Boot, type SimNode, SimProcess } from "./process.ts";
@@ -43,15 +50,15 @@ export interface Scenario extends SwarmScale {
 }
 
 export interface Workload {
-  /** Called after healing. The workload must stop issuing new operations. */
-  finish(): void;
+  /** Called at the moment of healing. From then on, the workload must issue no new operations. */
+  finish?(): void;
   /**
    * Polled after every event, so it must be cheap. Convergence also requires all nodes to be
    * running.
    */
   isConverged(): boolean;
   /** Checks the final state and calls `simulation.reportViolation` for each failure. */
-  check(): void;
+  check?(): void;
 }
 
 export type Outcome = "passed" | "correctness" | "crash" | "liveness";
@@ -84,7 +91,8 @@ export class Simulation {
   readonly #nemesisPrng: Prng;
   readonly #networks: NetworkControls[] = [];
   readonly #processes: SimNode[] = [];
-  readonly #sizes: string[] = [];
+  readonly #parameters: string[] = [];
+  #isHealed = false;
   #failure: { readonly outcome: Outcome; readonly reason: string } | undefined;
 
   constructor(seed: number, scenario: Scenario, options: TraceOptions) {
@@ -109,13 +117,11 @@ export class Simulation {
    */
   choose(what: string, min: number, max: number): number {
     const size = randomBetween(this.prng, min, max);
-    this.#sizes.push(`${what} ${size}`);
+    this.#parameters.push(`${what} ${size}`);
     return size;
   }
 
-  network<Message extends { readonly type: string }>(
-    registry: Registry<Message>,
-  ): SimNetwork<Message> {
+  network<Message extends TypedMessage>(registry: Registry<Message>): SimNetwork<Message> {
     const { scheduler, trace } = this;
     const prng = forkPrng(this.#networkPrng);
     const faults = this.#config.network;
@@ -147,14 +153,14 @@ export class Simulation {
   /**
    * Adds a node that starts with the run. The scenario can use the result to inject its own faults.
    */
-  process<Message extends { readonly type: string }>(options: {
+  process<Message extends TypedMessage>(options: {
     readonly name: PeerName;
     readonly network?: SimNetwork<Message>;
     readonly streams?: SimStreamNetwork;
     readonly boot: Boot<Message>;
   }): SimNode {
     const { scheduler, trace } = this;
-    const { name, network, streams, boot } = options;
+    const { name } = options;
     const prng = forkPrng(this.#processPrng);
     const disk = new SimDisk({
       scheduler,
@@ -164,10 +170,7 @@ export class Simulation {
       name,
     });
     const process = new SimProcess({
-      name,
-      boot,
-      network,
-      streams,
+      ...options,
       disk,
       scheduler,
       trace,
@@ -180,10 +183,31 @@ export class Simulation {
     return process;
   }
 
-  /** Reports a safety violation. The first failure ends the run. */
-  reportViolation(reason: string): void {
-    this.#fail("correctness", reason);
+  /** True once the fault phase has ended. */
+  readonly isHealed = (): boolean => this.#isHealed;
+
+  /** Runs `inject` after an exponential delay, unless the fault phase has ended by then. */
+  scheduleFault(meanMs: number, inject: () => void): void {
+    this.scheduler.after(randomExponential(this.prng, meanMs), () => {
+      if (!this.#isHealed) inject();
+    });
   }
+
+  /** Like `scheduleFault`, but repeats until the fault phase ends. */
+  repeatFault(meanMs: number, inject: () => void): void {
+    this.scheduleFault(meanMs, () => {
+      inject();
+      this.repeatFault(meanMs, inject);
+    });
+  }
+
+  /** Writes the run's counters, such as "3 elections", to the trace as its summary line. */
+  recordSummary(counters: readonly string[]): void {
+    this.trace.record(this.scheduler.nowMs, "sim", "done", counters.join(", "));
+  }
+
+  /** Reports a safety violation. The first failure ends the run. */
+  readonly reportViolation = (reason: string): void => this.#fail("correctness", reason);
 
   /** Reports a missed deadline. */
   reportLivenessFailure(reason: string): void {
@@ -205,7 +229,7 @@ export class Simulation {
       reason: this.#failure?.reason ?? "",
       scenario: this.#scenario.name,
       seed: this.#seed,
-      choices: [`sizes    ${this.#sizes.join(", ")}`, ...describeSwarm(this.#config)],
+      choices: [`sizes    ${this.#parameters.join(", ")}`, ...describeSwarm(this.#config)],
       digest: this.trace.digest(),
       eventCount: this.scheduler.eventCount,
       virtualMs: this.scheduler.nowMs,
@@ -223,16 +247,17 @@ export class Simulation {
       networks: this.#networks,
     });
     nemesis.start();
-    const { faultyMs } = this.#config;
-    await this.#runUntil(() => false, faultyMs);
+    const { faultPhaseMs } = this.#config;
+    await this.#runUntil(() => false, faultPhaseMs);
     if (this.#failure !== undefined) return;
     this.trace.record(this.scheduler.nowMs, "nemesis", "heal", "everything");
     nemesis.heal();
-    workload.finish();
+    this.#isHealed = true;
+    workload.finish?.();
     const isConverged = (): boolean =>
       workload.isConverged() && this.#processes.every(({ isRunning }) => isRunning);
-    const ended = await this.#runUntil(isConverged, faultyMs + CONVERGE_MS);
-    if (ended === "done") workload.check();
+    const stopReason = await this.#runUntil(isConverged, faultPhaseMs + CONVERGE_MS);
+    if (stopReason === "done") workload.check?.();
     else this.#fail("liveness", `not converged within ${CONVERGE_MS} ms of healing`);
   }
 

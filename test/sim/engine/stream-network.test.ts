@@ -70,7 +70,7 @@ class Fixture {
   }
 
   /** Starts a connection attempt and tracks its outcome. */
-  dial(
+  connect(
     from: StreamNetwork,
     address = ADDRESS,
     signal = NEVER,
@@ -91,33 +91,40 @@ class Fixture {
   async listen(): Promise<void> {
     await this.network.host(B).listen(ADDRESS, (stream) => this.accepted.push(stream));
   }
+}
 
-  /** Connects A to B. `isStarted` controls whether B starts reading. */
-  async pair(isStarted = true): Promise<[TestSocket, TestSocket]> {
-    await this.listen();
-    const { network } = this;
-    const dialled = this.dial(network.host(A));
-    await this.runFor(100);
-    const far = this.accepted[0];
-    if (dialled.stream === undefined || far === undefined) throw new Error(dialled.outcome);
-    return [new TestSocket(dialled.stream), new TestSocket(far, isStarted)];
-  }
+/** Connects A to B. `isStarted` controls whether B starts reading. */
+async function connectPair({
+  isStarted = true,
+  seed = 1,
+  ...faults
+}: Partial<StreamFaults> & { isStarted?: boolean; seed?: number } = {}) {
+  const fixture = new Fixture(faults, seed);
+  await fixture.listen();
+  const attempt = fixture.connect(fixture.network.host(A));
+  await fixture.runFor(100);
+  const client = new TestSocket(assertDefined(attempt.stream, "the client's stream"));
+  const server = new TestSocket(
+    assertDefined(fixture.accepted[0], "the accepted stream"),
+    isStarted,
+  );
+  return { fixture, client, server };
 }
 
 describe("connecting", () => {
   test("gives each side a stream with the peer's address", async () => {
-    const [near, far] = await new Fixture().pair();
-    expect(near.stream.remoteAddress).toBe(ADDRESS);
-    expect(far.stream.remoteAddress).toMatch(/^mon\.0:\d+$/);
+    const { client, server } = await connectPair();
+    expect(client.stream.remoteAddress).toBe(ADDRESS);
+    expect(server.stream.remoteAddress).toMatch(/^mon\.0:\d+$/);
   });
 
   test("is refused if the listener has closed", async () => {
     const fixture = new Fixture();
     const listener = await fixture.network.host(B).listen(ADDRESS, () => {});
     await listener.close();
-    const dialled = fixture.dial(fixture.network.host(A));
+    const attempt = fixture.connect(fixture.network.host(A));
     await fixture.runFor(100);
-    expect(dialled.outcome).toMatch(/^UNREACHABLE .*b:6800: connection refused/);
+    expect(attempt.outcome).toMatch(/^UNREACHABLE .*b:6800: connection refused/);
   });
 
   test("port 0 picks a free port, and a port in use is rejected", async () => {
@@ -143,15 +150,15 @@ describe("connecting", () => {
     const fixture = new Fixture({ delayMsMin: 10 });
     await fixture.listen();
     const controller = new AbortController();
-    const dialled = fixture.dial(fixture.network.host(A), ADDRESS, controller.signal);
+    const attempt = fixture.connect(fixture.network.host(A), ADDRESS, controller.signal);
     await fixture.runFor(15);
     expect(fixture.accepted).toHaveLength(1);
-    const far = new TestSocket(fixture.accepted[0] as ByteStream);
+    const server = new TestSocket(fixture.accepted[0] as ByteStream);
     controller.abort();
     await fixture.runFor(100);
-    expect(dialled.outcome).toMatch(/^UNREACHABLE .*aborted/);
-    expect(far.events).toEqual(["the peer closed the connection"]);
-    const late = fixture.dial(fixture.network.host(A), ADDRESS, controller.signal);
+    expect(attempt.outcome).toMatch(/^UNREACHABLE .*aborted/);
+    expect(server.events).toEqual(["the peer closed the connection"]);
+    const late = fixture.connect(fixture.network.host(A), ADDRESS, controller.signal);
     await fixture.runFor(0);
     expect(late.outcome).toMatch(/^UNREACHABLE/);
   });
@@ -160,14 +167,14 @@ describe("connecting", () => {
     const fixture = new Fixture();
     await fixture.listen();
     fixture.network.partition([[A], [B]], "one-way");
-    const retried = fixture.dial(fixture.network.host(A));
+    const retried = fixture.connect(fixture.network.host(A));
     await fixture.runFor(2_500);
     expect(retried.outcome).toBe("pending");
     fixture.network.heal();
     await fixture.runFor(1_000);
     expect(retried.outcome).toBe("connected");
     fixture.network.partition([[B], [A]], "one-way");
-    const blocked = fixture.dial(fixture.network.host(A));
+    const blocked = fixture.connect(fixture.network.host(A));
     await fixture.runFor(60_000);
     expect(blocked.outcome).toMatch(/^UNREACHABLE .*timed out/);
   });
@@ -180,18 +187,21 @@ describe("bytes", () => {
         fc.integer(),
         fc.array(fc.uint8Array({ maxLength: 300 })),
         async (seed, sent) => {
-          const fixture = new Fixture({ maxSegmentBytes: 50, delayMsMean: 5 }, seed);
-          const [near, far] = await fixture.pair();
+          const { fixture, client, server } = await connectPair({
+            maxSegmentBytes: 50,
+            delayMsMean: 5,
+            seed,
+          });
           const expected = concatBytes(new Uint8Array(0), ...sent);
           const copies = sent.map((chunk) => chunk.slice());
-          near.stream.write(copies);
+          client.stream.write(copies);
           for (const chunk of copies) chunk.fill(0);
           await fixture.runFor(1_000);
-          expect(equalBytes(far.bytes, expected)).toBe(true);
-          expect(far.chunks.every((chunk) => chunk.byteLength > 0)).toBe(true);
-          expect(Math.max(0, ...far.chunks.map((chunk) => chunk.byteLength))).toBeLessThanOrEqual(
-            50,
-          );
+          expect(equalBytes(server.bytes, expected)).toBe(true);
+          expect(server.chunks.every((chunk) => chunk.byteLength > 0)).toBe(true);
+          expect(
+            Math.max(0, ...server.chunks.map((chunk) => chunk.byteLength)),
+          ).toBeLessThanOrEqual(50);
         },
       ),
       { numRuns: 30 },
@@ -199,60 +209,48 @@ describe("bytes", () => {
   });
 
   test("received before start() are delivered after it returns", async () => {
-    const fixture = new Fixture();
-    const [near, far] = await fixture.pair(false);
-    near.write("early");
+    const { fixture, client, server } = await connectPair({ isStarted: false });
+    client.write("early");
     await fixture.runFor(100);
-    far.start();
-    expect(far.chunks).toEqual([]);
+    server.start();
+    expect(server.chunks).toEqual([]);
     await fixture.runFor(0);
     await fixture.runFor(0);
-    expect(far.text).toBe("early");
-  });
-
-  test("flow both ways at once", async () => {
-    const fixture = new Fixture();
-    const [near, far] = await fixture.pair();
-    near.write("ping");
-    far.write("pong");
-    await fixture.runFor(100);
-    expect([far.text, near.text]).toEqual(["ping", "pong"]);
+    expect(server.text).toBe("early");
   });
 });
 
 describe("backpressure", () => {
   test("a reader that pauses fills the window, then the writer's queue, and loses nothing", async () => {
-    const fixture = new Fixture();
-    const [near, far] = await fixture.pair();
+    const { fixture, client, server } = await connectPair();
     const sent = randomBytes(createPrng(9), 3 * WINDOW_BYTES);
-    far.stream.pause();
-    near.stream.write([sent]);
+    server.stream.pause();
+    client.stream.write([sent]);
     await fixture.runFor(10_000);
-    expect(near.stream.queuedBytes).toBe(2 * WINDOW_BYTES);
-    expect([far.chunks.length, near.events.length]).toEqual([0, 0]);
-    far.stream.resume();
+    expect(client.stream.queuedBytes).toBe(2 * WINDOW_BYTES);
+    expect([server.chunks.length, client.events.length]).toEqual([0, 0]);
+    server.stream.resume();
     await fixture.runFor(10_000);
-    expect(near.stream.queuedBytes).toBe(0);
-    expect(near.events).toEqual(["drain"]);
-    expect(Buffer.compare(far.bytes, sent)).toBe(0);
+    expect(client.stream.queuedBytes).toBe(0);
+    expect(client.events).toEqual(["drain"]);
+    expect(Buffer.compare(server.bytes, sent)).toBe(0);
   });
 
   test("a paused handler receives no data until it resumes", async () => {
-    const fixture = new Fixture({ maxSegmentBytes: 1 });
-    const [near, far] = await fixture.pair(false);
+    const { fixture, client, server } = await connectPair({ maxSegmentBytes: 1, isStarted: false });
     let received = "";
-    far.stream.start({
+    server.stream.start({
       data: (chunk) => {
         received += decodeUtf8(chunk);
-        far.stream.pause();
+        server.stream.pause();
       },
       drain: () => {},
       close: () => {},
     });
-    near.write("abc");
+    client.write("abc");
     await fixture.runFor(100);
     expect(received).toBe("a");
-    far.stream.resume();
+    server.stream.resume();
     await fixture.runFor(100);
     expect(received).toBe("ab");
   });
@@ -260,65 +258,60 @@ describe("backpressure", () => {
 
 describe("closing", () => {
   test("end: flushes both directions, then closes each side once", async () => {
-    const fixture = new Fixture();
-    const [near, far] = await fixture.pair();
-    far.stream.write([new Uint8Array(2 * WINDOW_BYTES)]);
-    near.write("last");
-    near.stream.end();
-    near.write("too late");
+    const { fixture, client, server } = await connectPair();
+    server.stream.write([new Uint8Array(2 * WINDOW_BYTES)]);
+    client.write("last");
+    client.stream.end();
+    client.write("too late");
     await fixture.runFor(1_000);
-    expect(far.text).toBe("last");
-    expect(near.bytes.byteLength).toBe(2 * WINDOW_BYTES);
-    expect(near.events).toEqual(["the peer closed the connection"]);
-    expect(far.events).toEqual(["drain", "the peer closed the connection"]);
+    expect(server.text).toBe("last");
+    expect(client.bytes.byteLength).toBe(2 * WINDOW_BYTES);
+    expect(client.events).toEqual(["the peer closed the connection"]);
+    expect(server.events).toEqual(["drain", "the peer closed the connection"]);
   });
 
   test("destroy: closes locally in a later event, and remotely after the network delay", async () => {
-    const fixture = new Fixture({ delayMsMin: 10 });
-    const [near, far] = await fixture.pair();
-    near.stream.destroy();
-    near.stream.destroy();
-    expect(near.events).toEqual([]);
+    const { fixture, client, server } = await connectPair({ delayMsMin: 10 });
+    client.stream.destroy();
+    client.stream.destroy();
+    expect(client.events).toEqual([]);
     await fixture.runFor(0);
     await fixture.runFor(0);
-    expect([near.events, far.events]).toEqual([["closed on this side"], []]);
+    expect([client.events, server.events]).toEqual([["closed on this side"], []]);
     await fixture.runFor(1_000);
-    expect(far.events).toEqual(["the peer closed the connection"]);
-    expect(near.events).toHaveLength(1);
+    expect(server.events).toEqual(["the peer closed the connection"]);
+    expect(client.events).toHaveLength(1);
   });
 
   test("writing to a destroyed peer triggers a reset, even while paused", async () => {
-    const fixture = new Fixture();
-    const [near, far] = await fixture.pair();
-    far.stream.pause();
-    near.stream.destroy();
+    const { fixture, client, server } = await connectPair();
+    server.stream.pause();
+    client.stream.destroy();
     await fixture.runFor(100);
-    expect(far.events).toEqual([]);
-    far.write("hello?");
+    expect(server.events).toEqual([]);
+    server.write("hello?");
     await fixture.runFor(100);
-    expect(far.events).toEqual(["connection reset"]);
+    expect(server.events).toEqual(["connection reset"]);
   });
 
   test("a stream closed before start() reports it once started", async () => {
-    const fixture = new Fixture();
-    const [, far] = await fixture.pair(false);
+    const { fixture, server } = await connectPair({ isStarted: false });
     fixture.network.reset(B, A);
     await fixture.runFor(100);
-    expect(far.events).toEqual([]);
-    far.start();
+    expect(server.events).toEqual([]);
+    server.start();
     await fixture.runFor(0);
     await fixture.runFor(0);
-    expect(far.events).toEqual(["connection reset"]);
+    expect(server.events).toEqual(["connection reset"]);
   });
 
   test("a reset drops in-flight data and closes both sides", async () => {
-    const fixture = new Fixture({ delayMsMin: 10 });
-    const [near, far] = await fixture.pair();
-    near.write("lost");
+    const { fixture, client, server } = await connectPair({ delayMsMin: 10 });
+    client.write("lost");
     fixture.network.reset(A, B);
     await fixture.runFor(1_000);
-    expect(far.chunks).toEqual([]);
-    expect([near.events, far.events]).toEqual([["connection reset"], ["connection reset"]]);
+    expect(server.chunks).toEqual([]);
+    expect([client.events, server.events]).toEqual([["connection reset"], ["connection reset"]]);
   });
 });
 
@@ -326,95 +319,94 @@ describe("partitions", () => {
   test.each(["symmetric", "one-way"] as const)(
     "%s: delays data without closing the stream",
     async (mode) => {
-      const fixture = new Fixture();
-      const [near, far] = await fixture.pair();
-      near.write("before ");
+      const { fixture, client, server } = await connectPair();
+      client.write("before ");
       fixture.network.partition([[A], [B]], mode);
-      near.stream.write([new Uint8Array(WINDOW_BYTES)]);
-      far.write("back");
+      client.stream.write([new Uint8Array(WINDOW_BYTES)]);
+      server.write("back");
       await fixture.runFor(3_600_000);
-      expect(far.bytes.byteLength).toBe(0);
-      expect(near.text).toBe(mode === "one-way" ? "back" : "");
-      expect(near.stream.queuedBytes).toBe("before ".length);
+      expect(server.bytes.byteLength).toBe(0);
+      expect(client.text).toBe(mode === "one-way" ? "back" : "");
+      expect(client.stream.queuedBytes).toBe("before ".length);
       fixture.network.heal();
       await fixture.runFor(1_000);
-      expect(far.bytes.byteLength).toBe(WINDOW_BYTES + "before ".length);
-      expect(near.text).toBe("back");
-      expect([near.events, far.events]).toEqual([["drain"], []]);
+      expect(server.bytes.byteLength).toBe(WINDOW_BYTES + "before ".length);
+      expect(client.text).toBe("back");
+      expect([client.events, server.events]).toEqual([["drain"], []]);
     },
   );
 
   test("blocked acknowledgements exhaust the window", async () => {
-    const fixture = new Fixture();
-    const [near, far] = await fixture.pair();
+    const { fixture, client, server } = await connectPair();
     fixture.network.partition([[B], [A]], "one-way");
-    near.stream.write([new Uint8Array(2 * WINDOW_BYTES)]);
+    client.stream.write([new Uint8Array(2 * WINDOW_BYTES)]);
     await fixture.runFor(60_000);
-    expect(far.bytes.byteLength).toBe(WINDOW_BYTES);
-    expect(near.stream.queuedBytes).toBe(WINDOW_BYTES);
+    expect(server.bytes.byteLength).toBe(WINDOW_BYTES);
+    expect(client.stream.queuedBytes).toBe(WINDOW_BYTES);
     fixture.network.heal();
     await fixture.runFor(1_000);
-    expect(far.bytes.byteLength).toBe(2 * WINDOW_BYTES);
+    expect(server.bytes.byteLength).toBe(2 * WINDOW_BYTES);
   });
 });
 
 describe("crashes", () => {
   test("a process crash delivers the data already sent, then a reset", async () => {
-    const fixture = new Fixture();
-    const [near, far] = await fixture.pair();
-    near.write("final message");
+    const { fixture, client, server } = await connectPair();
+    client.write("final message");
     fixture.network.crash(A, "reset");
     await fixture.runFor(1_000);
-    expect(far.text).toBe("final message");
-    expect(far.events).toEqual(["connection reset"]);
-    expect(near.events).toEqual([]);
+    expect(server.text).toBe("final message");
+    expect(server.events).toEqual(["connection reset"]);
+    expect(client.events).toEqual([]);
   });
 
   test("a silent crash is never reported to the peer, whose window fills up", async () => {
-    const fixture = new Fixture();
-    const [near, far] = await fixture.pair();
+    const { fixture, client, server } = await connectPair();
     fixture.network.crash(A, "silence");
-    far.stream.write([new Uint8Array(2 * WINDOW_BYTES)]);
+    server.stream.write([new Uint8Array(2 * WINDOW_BYTES)]);
     await fixture.runFor(3_600_000);
-    expect(far.events).toEqual([]);
-    expect(far.stream.queuedBytes).toBe(WINDOW_BYTES);
-    expect([near.chunks, near.events]).toEqual([[], []]);
+    expect(server.events).toEqual([]);
+    expect(server.stream.queuedBytes).toBe(WINDOW_BYTES);
+    expect([client.chunks, client.events]).toEqual([[], []]);
   });
 
   test("a crash closes listeners, and the next incarnation can listen again", async () => {
     const fixture = new Fixture();
     await fixture.listen();
     fixture.network.crash(B, "silence");
-    const refused = fixture.dial(fixture.network.host(A));
+    const refused = fixture.connect(fixture.network.host(A));
     await fixture.runFor(100);
     expect(refused.outcome).toMatch(/^UNREACHABLE/);
     await fixture.listen();
-    const accepted = fixture.dial(fixture.network.host(A));
+    const accepted = fixture.connect(fixture.network.host(A));
     await fixture.runFor(100);
     expect(accepted.outcome).toBe("connected");
   });
 
   test("a crashed host's connection attempt never settles", async () => {
     const fixture = new Fixture();
-    const dialled = fixture.dial(fixture.network.host(A));
+    const attempt = fixture.connect(fixture.network.host(A));
     fixture.network.crash(A, "reset");
     await fixture.runFor(1_000);
-    expect(dialled.outcome).toBe("pending");
+    expect(attempt.outcome).toBe("pending");
   });
 });
 
 test("segmentation and timing are determined by the seed", async () => {
   const run = async (seed: number): Promise<string[]> => {
-    const fixture = new Fixture({ maxSegmentBytes: 100 }, seed);
-    const [near, far] = await fixture.pair(false);
+    const { fixture, client, server } = await connectPair({
+      maxSegmentBytes: 100,
+      seed,
+      isStarted: false,
+    });
     const log: string[] = [];
-    far.stream.start({
+    server.stream.start({
       data: (chunk) => log.push(`${fixture.scheduler.nowMs} ${chunk.byteLength}`),
       drain: () => {},
       close: (reason) => log.push(`${fixture.scheduler.nowMs} ${reason}`),
     });
-    near.stream.write([new Uint8Array(2_000)]);
-    near.stream.end();
+    client.stream.write([new Uint8Array(2_000)]);
+    client.stream.end();
     await fixture.runFor(1_000);
     return log;
   };
@@ -426,38 +418,37 @@ test("segmentation and timing are determined by the seed", async () => {
 
 describe("a clog", () => {
   test("blocks one direction until it expires or the network heals", async () => {
-    const fixture = new Fixture();
-    const [near, far] = await fixture.pair();
+    const { fixture, client, server } = await connectPair();
     fixture.network.clog(A, B, fixture.scheduler.nowMs + 1_000);
-    near.write("there");
-    far.write("back");
+    client.write("there");
+    server.write("back");
     await fixture.runFor(900);
-    expect([far.text, near.text]).toEqual(["", "back"]);
+    expect([server.text, client.text]).toEqual(["", "back"]);
     await fixture.runFor(200);
-    expect(far.text).toBe("there");
+    expect(server.text).toBe("there");
     fixture.network.clog(A, B, Number.POSITIVE_INFINITY);
-    near.write(" again");
+    client.write(" again");
     fixture.network.heal();
     await fixture.runFor(100);
-    expect(far.text).toBe("there again");
+    expect(server.text).toBe("there again");
   });
 });
 
 test("callbacks go through the host's run function, and deferred data fills the window", async () => {
   const fixture = new Fixture();
-  const waiting: (() => void)[] = [];
-  const host = fixture.network.host(B, (callback) => waiting.push(callback));
+  const deferredCallbacks: (() => void)[] = [];
+  const host = fixture.network.host(B, (callback) => deferredCallbacks.push(callback));
   await host.listen(ADDRESS, (stream) => fixture.accepted.push(stream));
-  const dialled = fixture.dial(fixture.network.host(A));
+  const attempt = fixture.connect(fixture.network.host(A));
   await fixture.runFor(100);
-  expect(dialled.outcome).toBe("connected");
+  expect(attempt.outcome).toBe("connected");
   expect(fixture.accepted).toEqual([]);
-  for (const callback of waiting.splice(0)) callback();
-  const far = new TestSocket(assertDefined(fixture.accepted[0], "the accepted stream"));
-  const near = new TestSocket(assertDefined(dialled.stream, "the dialled stream"));
-  near.stream.write([new Uint8Array(WINDOW_BYTES + 1)]);
+  for (const callback of deferredCallbacks.splice(0)) callback();
+  const server = new TestSocket(assertDefined(fixture.accepted[0], "the accepted stream"));
+  const client = new TestSocket(assertDefined(attempt.stream, "the client's stream"));
+  client.stream.write([new Uint8Array(WINDOW_BYTES + 1)]);
   await fixture.runFor(100);
-  expect([near.stream.queuedBytes, far.bytes.byteLength]).toEqual([1, 0]);
-  for (const callback of waiting.splice(0)) callback();
-  expect(far.bytes.byteLength).toBe(WINDOW_BYTES);
+  expect([client.stream.queuedBytes, server.bytes.byteLength]).toEqual([1, 0]);
+  for (const callback of deferredCallbacks.splice(0)) callback();
+  expect(server.bytes.byteLength).toBe(WINDOW_BYTES);
 });

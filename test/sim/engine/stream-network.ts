@@ -18,7 +18,7 @@ import {
   type StreamNetwork,
 } from "../../../cluster/net/stream.ts";
 import { formatAddress, parseAddress } from "../../../cluster/net/tcp.ts";
-import { Partition, type PartitionMode } from "./partition.ts";
+import { type CrashMode, Partition, type PartitionMode } from "./channel.ts";
 import type { Scheduler } from "./scheduler.ts";
 import { SimStream, type StreamContext } from "./stream.ts";
 import type { TraceSink } from "./trace.ts";
@@ -75,18 +75,18 @@ export class SimStreamNetwork {
   readonly #prng: Prng;
   readonly #trace: TraceSink;
   readonly #hosts = new Map<PeerName, Host>();
-  readonly #listening = new Map<string, ListenerEntry>();
+  readonly #listeners = new Map<string, ListenerEntry>();
   readonly #partition = new Partition();
   /**
    * Streams of powered-off hosts, to be reset on reboot. Undefined unless `resetsOnReboot` is set.
    */
-  readonly #silent: Map<PeerName, readonly SimStream[]> | undefined;
+  readonly #poweredOffStreams: Map<PeerName, readonly SimStream[]> | undefined;
   /** End time of each clog, by `pathKey`. */
   readonly #clogs = new Map<string, number>();
   readonly #rules = new Set<FirewallRule>();
   readonly #flows = new WeakMap<SimStream, Flow>();
   #faults: StreamFaults;
-  #lastFaultMs = Number.NEGATIVE_INFINITY;
+  #lastFaultAtMs = Number.NEGATIVE_INFINITY;
   #nextPort = MIN_EPHEMERAL_PORT;
 
   constructor(options: {
@@ -105,12 +105,12 @@ export class SimStreamNetwork {
     this.#prng = options.prng;
     this.#trace = options.trace;
     this.#faults = options.faults;
-    this.#silent = options.resetsOnReboot ? new Map() : undefined;
+    this.#poweredOffStreams = options.resetsOnReboot ? new Map() : undefined;
   }
 
   /** Time of the most recent fault. Checkers tolerate lost connections shortly after it. */
-  get lastFaultMs(): number {
-    return this.#lastFaultMs;
+  get lastFaultAtMs(): number {
+    return this.#lastFaultAtMs;
   }
 
   /**
@@ -120,8 +120,8 @@ export class SimStreamNetwork {
   host(name: PeerName, run: Host["run"] = (callback) => callback()): StreamNetwork {
     const host = this.#hosts.get(name) ?? { name, run, isAlive: true, streams: new Set() };
     this.#hosts.set(name, host);
-    for (const stream of this.#silent?.get(name) ?? []) stream.restarted();
-    this.#silent?.delete(name);
+    for (const stream of this.#poweredOffStreams?.get(name) ?? []) stream.onReboot();
+    this.#poweredOffStreams?.delete(name);
     return {
       listen: async (address, accept) => this.#listen(host, address, accept),
       connect: async (address, signal) => this.#connect(host, address, signal),
@@ -129,17 +129,17 @@ export class SimStreamNetwork {
   }
 
   /** Destroys a host's streams and listeners. Peers get a reset, except after a "silence" crash. */
-  crash(name: PeerName, notice: "reset" | "silence"): void {
+  crash(name: PeerName, mode: CrashMode): void {
     const host = this.#hosts.get(name);
     if (host === undefined) return;
-    this.#record(`crash ${name} ${notice}`);
+    this.#record(`crash ${name} ${mode}`);
     host.isAlive = false;
     this.#hosts.delete(name);
-    for (const [address, { host: listener }] of this.#listening) {
-      if (listener === host) this.#listening.delete(address);
+    for (const [address, { host: listener }] of this.#listeners) {
+      if (listener === host) this.#listeners.delete(address);
     }
-    for (const stream of host.streams) stream.crash(notice);
-    if (notice === "silence") this.#silent?.set(name, [...host.streams]);
+    for (const stream of host.streams) stream.crash(mode);
+    if (mode === "silence") this.#poweredOffStreams?.set(name, [...host.streams]);
   }
 
   /** Replaces the current partition. */
@@ -194,42 +194,44 @@ export class SimStreamNetwork {
 
   #listen(host: Host, address: string, accept: (stream: ByteStream) => void): Listener {
     const { host: name, port } = parseAddress(address);
-    const bound = formatAddress(name, port === 0 ? this.#takePort() : port);
-    if (this.#listening.has(bound)) {
-      throw new ClusterError("CANNOT_LISTEN", `cannot listen on ${bound}: address in use`);
+    const boundAddress = formatAddress(name, port === 0 ? this.#takePort() : port);
+    if (this.#listeners.has(boundAddress)) {
+      throw new ClusterError("CANNOT_LISTEN", `cannot listen on ${boundAddress}: address in use`);
     }
-    const listening = { host, accept };
-    this.#listening.set(bound, listening);
+    const entry = { host, accept };
+    this.#listeners.set(boundAddress, entry);
     const close = async (): Promise<void> => {
-      if (this.#listening.get(bound) === listening) this.#listening.delete(bound);
+      if (this.#listeners.get(boundAddress) === entry) this.#listeners.delete(boundAddress);
     };
-    return { address: bound, close };
+    return { address: boundAddress, close };
   }
 
   #connect(host: Host, address: string, signal: AbortSignal): Promise<ByteStream> {
     parseAddress(address);
     return new Promise((resolve, reject) => {
-      let isOver = false;
-      const refuse = (why: string): void => {
-        signal.removeEventListener("abort", giveUp);
-        if (isOver || !host.isAlive) return;
-        isOver = true;
-        const cause = why === REFUSED ? CONNECTION_REFUSED : undefined;
-        reject(new ClusterError("UNREACHABLE", `cannot connect to ${address}: ${why}`, { cause }));
+      let isSettled = false;
+      const refuse = (reason: string): void => {
+        signal.removeEventListener("abort", onAbort);
+        if (isSettled || !host.isAlive) return;
+        isSettled = true;
+        const cause = reason === REFUSED ? CONNECTION_REFUSED : undefined;
+        reject(
+          new ClusterError("UNREACHABLE", `cannot connect to ${address}: ${reason}`, { cause }),
+        );
       };
-      const giveUp = (): void => refuse("aborted");
+      const onAbort = (): void => refuse("aborted");
       const succeed = (stream: SimStream): void => {
-        signal.removeEventListener("abort", giveUp);
-        if (isOver) stream.destroy();
+        signal.removeEventListener("abort", onAbort);
+        if (isSettled) stream.destroy();
         else resolve(stream);
-        isOver = true;
+        isSettled = true;
       };
-      if (signal.aborted) giveUp();
-      else signal.addEventListener("abort", giveUp, { once: true });
+      if (signal.aborted) onAbort();
+      else signal.addEventListener("abort", onAbort, { once: true });
       this.#attempt(host, address, 1, {
-        isOver: () => isOver,
+        isSettled: () => isSettled,
         succeed: (stream) => host.run(() => succeed(stream)),
-        refuse: (why) => host.run(() => refuse(why)),
+        refuse: (reason) => host.run(() => refuse(reason)),
       });
     });
   }
@@ -239,15 +241,19 @@ export class SimStreamNetwork {
     host: Host,
     address: string,
     count: number,
-    outcome: { isOver(): boolean; succeed(stream: SimStream): void; refuse(why: string): void },
+    outcome: {
+      isSettled(): boolean;
+      succeed(stream: SimStream): void;
+      refuse(reason: string): void;
+    },
   ): void {
     this.#scheduler.after(this.#drawDelayMs(), () => {
-      if (outcome.isOver() || !host.isAlive) return;
-      const target = this.#listening.get(address);
+      if (outcome.isSettled() || !host.isAlive) return;
+      const target = this.#listeners.get(address);
       const action = target && this.#actionOn(flowOf(host, target, address));
       if (
         target !== undefined &&
-        (action === "drop" || this.#isBlocked(host.name, target.host.name))
+        (action === "drop" || this.#blocksEitherWay(host.name, target.host.name))
       ) {
         if (count === MAX_CONNECT_ATTEMPTS) outcome.refuse("timed out");
         else
@@ -260,28 +266,32 @@ export class SimStreamNetwork {
         this.#scheduler.after(this.#drawDelayMs(), () => outcome.refuse(REFUSED));
         return;
       }
-      const near = this.#join(host, target, address);
-      this.#scheduler.after(this.#drawDelayMs(), () => outcome.succeed(near));
+      const clientEnd = this.#join(host, target, address);
+      this.#scheduler.after(this.#drawDelayMs(), () => outcome.succeed(clientEnd));
     });
   }
 
   /** Creates a socket pair, passes one end to the listener and returns the other. */
   #join(host: Host, target: ListenerEntry, address: string): SimStream {
-    const nearAddress = formatAddress(host.name, this.#takePort());
+    const clientAddress = formatAddress(host.name, this.#takePort());
     const flow = flowOf(host, target, address);
-    const near = new SimStream(
+    const clientEnd = new SimStream(
       this.#createContext(host, target.host, flow),
       target.host.name,
       address,
     );
-    const far = new SimStream(this.#createContext(target.host, host, flow), host.name, nearAddress);
-    this.#flows.set(near, flow);
-    near.join(far);
-    far.join(near);
-    host.streams.add(near);
-    target.host.streams.add(far);
-    target.host.run(() => target.accept(far));
-    return near;
+    const serverEnd = new SimStream(
+      this.#createContext(target.host, host, flow),
+      host.name,
+      clientAddress,
+    );
+    this.#flows.set(clientEnd, flow);
+    clientEnd.join(serverEnd);
+    serverEnd.join(clientEnd);
+    host.streams.add(clientEnd);
+    target.host.streams.add(serverEnd);
+    target.host.run(() => target.accept(serverEnd));
+    return clientEnd;
   }
 
   #createContext(local: Host, remote: Host, flow: Flow): StreamContext {
@@ -291,7 +301,7 @@ export class SimStreamNetwork {
       drawDelayMs: () => this.#drawDelayMs(),
       drawSegmentBytes: () => randomBetween(this.#prng, 1, this.#faults.maxSegmentBytes),
       isBlocked: () => this.#blocks(local.name, remote.name) || this.#actionOn(flow) === "drop",
-      closed: (stream) => local.streams.delete(stream),
+      onClosed: (stream) => local.streams.delete(stream),
     };
   }
 
@@ -300,7 +310,7 @@ export class SimStreamNetwork {
     return undefined;
   }
 
-  #isBlocked(left: PeerName, right: PeerName): boolean {
+  #blocksEitherWay(left: PeerName, right: PeerName): boolean {
     return this.#blocks(left, right) || this.#blocks(right, left);
   }
 
@@ -311,7 +321,7 @@ export class SimStreamNetwork {
 
   #resumeAll(): void {
     for (const host of this.#hosts.values()) {
-      for (const stream of [...host.streams]) stream.pathChanged();
+      for (const stream of [...host.streams]) stream.onPathChanged();
     }
   }
 
@@ -326,7 +336,7 @@ export class SimStreamNetwork {
   }
 
   #record(detail: string): void {
-    this.#lastFaultMs = this.#scheduler.nowMs;
+    this.#lastFaultAtMs = this.#scheduler.nowMs;
     this.#trace.record(this.#scheduler.nowMs, "streams", "fault", detail);
   }
 }

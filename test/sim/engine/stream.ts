@@ -6,6 +6,7 @@ import { assert, assertDefined } from "../../../cluster/base/assert.ts";
 import { concatBytes } from "../../../cluster/base/bytes.ts";
 import type { PeerName } from "../../../cluster/base/ids.ts";
 import type { ByteStream, StreamHandler } from "../../../cluster/net/stream.ts";
+import type { CrashMode } from "./channel.ts";
 import type { Scheduler } from "./scheduler.ts";
 
 export const WINDOW_BYTES = 256 << 10;
@@ -17,13 +18,13 @@ export interface PipeOptions {
   readonly scheduler: Scheduler;
   drawDelayMs(): number;
   drawSegmentBytes(): number;
-  /** `isBlocked` covers the data direction, and `isBackBlocked` the acknowledgements. */
+  /** `isBlocked` covers the data direction, and `isAckBlocked` the acknowledgements. */
   isBlocked(): boolean;
-  isBackBlocked(): boolean;
+  isAckBlocked(): boolean;
   /** Called for each segment, in order. */
-  arrived(segment: Segment): void;
+  onArrival(segment: Segment): void;
   /** Called when the send queue becomes empty. */
-  drained(): void;
+  onDrain(): void;
 }
 
 /** One direction of a stream: a send queue followed by a flow-control window. */
@@ -31,13 +32,13 @@ class Pipe {
   readonly #options: PipeOptions;
   readonly #queue: Uint8Array[] = [];
   #queuedBytes = 0;
-  #inFlight: { readonly segment: Segment; readonly dueMs: number }[] = [];
-  #lastDueMs = 0;
+  #inFlight: { readonly segment: Segment; readonly dueAtMs: number }[] = [];
+  #lastDueAtMs = 0;
   /** Bytes sent but not yet acknowledged. */
   #windowBytes = 0;
   /** Bytes that the receiver has consumed, with the acknowledgement still in flight. */
   #consumedBytes = 0;
-  #ending: "no" | "after-queue" | "sent" = "no";
+  #finState: "none" | "queued" | "sent" = "none";
 
   constructor(options: PipeOptions) {
     this.#options = options;
@@ -48,7 +49,7 @@ class Pipe {
   }
 
   write(chunks: readonly Uint8Array[]): void {
-    if (this.#ending !== "no") return;
+    if (this.#finState !== "none") return;
     for (const chunk of chunks) {
       if (chunk.byteLength > 0) this.#queue.push(chunk);
       this.#queuedBytes += chunk.byteLength;
@@ -58,38 +59,38 @@ class Pipe {
 
   /** True once all data and the FIN have been sent. */
   get isFinished(): boolean {
-    return this.#ending === "sent";
+    return this.#finState === "sent";
   }
 
   /** Sends a FIN after the queued data. */
   finish(): void {
-    if (this.#ending !== "no") return;
-    this.#ending = "after-queue";
+    if (this.#finState !== "none") return;
+    this.#finState = "queued";
     this.#fillWindow();
   }
 
   /** Discards queued data and sends `last`, behind any segments already in flight. */
-  abort(last: "end" | "reset" | "nothing"): void {
+  abort(last?: "end" | "reset"): void {
     this.#queue.length = 0;
     this.#queuedBytes = 0;
-    if (last === "reset" || (last === "end" && this.#ending !== "sent")) this.#send(last);
-    this.#ending = "sent";
+    if (last === "reset" || (last === "end" && this.#finState !== "sent")) this.#send(last);
+    this.#finState = "sent";
   }
 
   /** Discards both queued and in-flight data. */
   discardAll(): void {
-    this.abort("nothing");
+    this.abort();
     this.#inFlight = [];
   }
 
   /** Called when the receiver consumes data. Schedules the acknowledgement. */
-  consumed(bytes: number): void {
+  onConsumed(bytes: number): void {
     this.#consumedBytes += bytes;
     this.#options.scheduler.after(this.#options.drawDelayMs(), this.#acknowledge);
   }
 
   /** Retries delivery after a partition starts or ends. */
-  pathChanged(): void {
+  onPathChanged(): void {
     this.#options.scheduler.after(this.#options.drawDelayMs(), () => {
       this.#deliver();
       this.#acknowledge();
@@ -97,12 +98,12 @@ class Pipe {
   }
 
   readonly #acknowledge = (): void => {
-    if (this.#consumedBytes === 0 || this.#options.isBackBlocked()) return;
+    if (this.#consumedBytes === 0 || this.#options.isAckBlocked()) return;
     this.#windowBytes -= this.#consumedBytes;
     this.#consumedBytes = 0;
     const wasQueued = this.#queuedBytes > 0;
     this.#fillWindow();
-    if (wasQueued && this.#queuedBytes === 0) this.#options.drained();
+    if (wasQueued && this.#queuedBytes === 0) this.#options.onDrain();
   };
 
   #fillWindow(): void {
@@ -113,38 +114,38 @@ class Pipe {
       this.#queuedBytes -= segment.byteLength;
       this.#send(segment);
     }
-    if (this.#queuedBytes > 0 || this.#ending !== "after-queue") return;
-    this.#ending = "sent";
+    if (this.#queuedBytes > 0 || this.#finState !== "queued") return;
+    this.#finState = "sent";
     this.#send("end");
   }
 
   /** Returns a copy, so that the endpoints share no memory. */
   #takeFromQueue(size: number): Uint8Array {
     const parts: Uint8Array[] = [];
-    let missing = size;
-    while (missing > 0) {
+    let remainingBytes = size;
+    while (remainingBytes > 0) {
       const chunk = assertDefined(this.#queue.shift(), "a queued chunk");
-      parts.push(chunk.subarray(0, missing));
-      if (chunk.byteLength > missing) this.#queue.unshift(chunk.subarray(missing));
-      missing -= Math.min(missing, chunk.byteLength);
+      parts.push(chunk.subarray(0, remainingBytes));
+      if (chunk.byteLength > remainingBytes) this.#queue.unshift(chunk.subarray(remainingBytes));
+      remainingBytes -= Math.min(remainingBytes, chunk.byteLength);
     }
     return new Uint8Array(concatBytes(...parts));
   }
 
   #send(segment: Segment): void {
     const { scheduler, drawDelayMs } = this.#options;
-    this.#lastDueMs = Math.max(this.#lastDueMs, scheduler.nowMs + drawDelayMs());
-    this.#inFlight.push({ segment, dueMs: this.#lastDueMs });
-    scheduler.at(this.#lastDueMs, () => this.#deliver());
+    this.#lastDueAtMs = Math.max(this.#lastDueAtMs, scheduler.nowMs + drawDelayMs());
+    this.#inFlight.push({ segment, dueAtMs: this.#lastDueAtMs });
+    scheduler.at(this.#lastDueAtMs, () => this.#deliver());
   }
 
   #deliver(): void {
-    const { scheduler, isBlocked, arrived } = this.#options;
+    const { scheduler, isBlocked, onArrival } = this.#options;
     for (;;) {
       const next = this.#inFlight[0];
-      if (next === undefined || next.dueMs > scheduler.nowMs || isBlocked()) return;
+      if (next === undefined || next.dueAtMs > scheduler.nowMs || isBlocked()) return;
       this.#inFlight.shift();
-      arrived(next.segment);
+      onArrival(next.segment);
     }
   }
 }
@@ -159,7 +160,7 @@ export interface StreamContext {
   /** True if outbound traffic is currently blocked. */
   isBlocked(): boolean;
   /** Called when the socket closes. */
-  closed(stream: SimStream): void;
+  onClosed(stream: SimStream): void;
 }
 
 export class SimStream implements ByteStream {
@@ -190,9 +191,9 @@ export class SimStream implements ByteStream {
       drawDelayMs,
       drawSegmentBytes,
       isBlocked,
-      isBackBlocked: () => remote.#context.isBlocked(),
-      arrived: (segment) => remote.#arrived(segment),
-      drained: () => this.#drained(),
+      isAckBlocked: () => remote.#context.isBlocked(),
+      onArrival: (segment) => remote.#onArrival(segment),
+      onDrain: () => this.#onDrain(),
     });
     this.#peerSocket = { remote, pipe };
   }
@@ -242,23 +243,23 @@ export class SimStream implements ByteStream {
   }
 
   /** Called by the network when the owning process crashes. */
-  crash(notice: "reset" | "silence"): void {
-    const sendsReset = notice === "reset" && this.#status === "open";
-    this.#pipe.abort(sendsReset ? "reset" : "nothing");
-    this.#status = notice === "reset" ? "crashed" : "silent";
+  crash(mode: CrashMode): void {
+    const sendsReset = mode === "reset" && this.#status === "open";
+    this.#pipe.abort(sendsReset ? "reset" : undefined);
+    this.#status = mode === "reset" ? "crashed" : "silent";
     this.#inbox = [];
   }
 
   /** Called by the network when the machine reboots. Resets the stale connection. */
-  restarted(): void {
+  onReboot(): void {
     this.#status = "crashed";
     this.#pipe.abort("reset");
   }
 
   /** Called by the network when a partition starts or ends. */
-  pathChanged(): void {
-    this.#pipe.pathChanged();
-    this.#remote.#pipe.pathChanged();
+  onPathChanged(): void {
+    this.#pipe.onPathChanged();
+    this.#remote.#pipe.onPathChanged();
   }
 
   get #pipe(): Pipe {
@@ -269,14 +270,14 @@ export class SimStream implements ByteStream {
     return assertDefined(this.#peerSocket, "the peer socket").remote;
   }
 
-  #drained(): void {
+  #onDrain(): void {
     this.#context.run(() => {
       if (this.#status === "open" && this.queuedBytes === 0) this.#handler?.drain();
     });
     this.#maybeClose();
   }
 
-  #arrived(segment: Segment): void {
+  #onArrival(segment: Segment): void {
     if (this.#status === "silent") return;
     if (this.#status !== "open") {
       // Data sent to a closed socket triggers a reset.
@@ -299,7 +300,7 @@ export class SimStream implements ByteStream {
       const segment = this.#inbox.shift();
       if (segment === undefined) return;
       if (segment instanceof Uint8Array) {
-        this.#remote.#pipe.consumed(segment.byteLength);
+        this.#remote.#pipe.onConsumed(segment.byteLength);
         this.#handler.data(segment);
       } else {
         this.#hasReadEnd = true;
@@ -317,7 +318,7 @@ export class SimStream implements ByteStream {
     this.#status = "closed";
     this.#closeReason = reason;
     this.#inbox = [];
-    this.#context.closed(this);
+    this.#context.onClosed(this);
     if (this.#handler !== undefined) this.#notifyClosed();
   }
 
@@ -329,4 +330,34 @@ export class SimStream implements ByteStream {
       });
     });
   }
+}
+
+/** Wraps a stream. `onData` sees each received chunk first, and returns false to drop it. */
+export function interceptStream(
+  stream: ByteStream,
+  onData: (chunk: Uint8Array) => boolean,
+  onWrite?: (chunks: readonly Uint8Array[]) => void,
+): ByteStream {
+  return {
+    remoteAddress: stream.remoteAddress,
+    get queuedBytes() {
+      return stream.queuedBytes;
+    },
+    start: (handler) =>
+      stream.start({
+        data: (chunk) => {
+          if (onData(chunk)) handler.data(chunk);
+        },
+        drain: () => handler.drain(),
+        close: (reason) => handler.close(reason),
+      }),
+    write: (chunks) => {
+      onWrite?.(chunks);
+      stream.write(chunks);
+    },
+    pause: () => stream.pause(),
+    resume: () => stream.resume(),
+    end: () => stream.end(),
+    destroy: () => stream.destroy(),
+  };
 }

@@ -47,6 +47,22 @@ const AMBIENT_FAULTS = [
 export const FAULTS = [...FAULT_EVENTS, ...AMBIENT_FAULTS] as const;
 export type Fault = (typeof FAULTS)[number];
 
+export const FAULTS_EXCEPT_CORRUPTION: readonly Fault[] = FAULTS.filter(
+  (fault) => fault !== "bit-flips" && fault !== "bit-rot" && fault !== "lost-record",
+);
+
+/** The faults that affect processes and byte streams. Streams never drop or reorder data. */
+export const PROCESS_AND_STREAM_FAULTS: readonly Fault[] = [
+  "crash",
+  "pause",
+  "partition",
+  "clog",
+  "reset",
+  "wall-jump",
+  "slow-network",
+  "clock-drift",
+];
+
 export interface SwarmConfig {
   readonly faults: ReadonlySet<Fault>;
   readonly network: NetworkFaults;
@@ -56,7 +72,7 @@ export interface SwarmConfig {
   /** Mean interval between occurrences of each enabled fault event. */
   readonly intervalMs: ReadonlyMap<FaultEvent, number>;
   /** Duration of the fault phase. */
-  readonly faultyMs: number;
+  readonly faultPhaseMs: number;
 }
 
 export interface Range {
@@ -66,7 +82,7 @@ export interface Range {
 
 /** Per-scenario overrides for the duration and intensity of faults. */
 export interface SwarmScale {
-  readonly faultyMs?: Range;
+  readonly faultPhaseMs?: Range;
   /** Range of the mean interval between fault events of one kind. */
   readonly intervalMs?: Range;
   /** Candidates for the maximum drift, when clock drift is enabled. */
@@ -74,7 +90,7 @@ export interface SwarmScale {
 }
 
 /** Default duration of the fault phase, suited to protocols with sub-second timeouts. */
-const FAULTY_MS: Range = { min: 2_000, max: 8_000 };
+const FAULT_PHASE_MS: Range = { min: 2_000, max: 8_000 };
 const INTERVAL_MS: Range = { min: 300, max: 6_000 };
 const DRIFT_PPM = [50, 500, 5_000] as const;
 const FAULT_CHANCE = 0.5;
@@ -82,7 +98,11 @@ const FAULT_CHANCE = 0.5;
 export function drawSwarm(
   prng: Prng,
   tolerated: readonly Fault[],
-  { faultyMs = FAULTY_MS, intervalMs = INTERVAL_MS, driftPpm = DRIFT_PPM }: SwarmScale = {},
+  {
+    faultPhaseMs = FAULT_PHASE_MS,
+    intervalMs = INTERVAL_MS,
+    driftPpm = DRIFT_PPM,
+  }: SwarmScale = {},
 ): SwarmConfig {
   const faults = new Set(tolerated.filter(() => randomChance(prng, FAULT_CHANCE)));
   return {
@@ -96,7 +116,7 @@ export function drawSwarm(
         randomBetween(prng, intervalMs.min, intervalMs.max),
       ]),
     ),
-    faultyMs: randomBetween(prng, faultyMs.min, faultyMs.max),
+    faultPhaseMs: randomBetween(prng, faultPhaseMs.min, faultPhaseMs.max),
   };
 }
 
@@ -109,7 +129,7 @@ export function describeSwarm(config: SwarmConfig): string[] {
     `network  ${formatFields(config.network)}`,
     `disk     ${formatFields(config.disk)}`,
     `clocks   drift up to ${config.maxDriftPpm} ppm`,
-    `length   ${config.faultyMs} ms of faults`,
+    `length   ${config.faultPhaseMs} ms of faults`,
   ];
 }
 

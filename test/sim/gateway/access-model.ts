@@ -54,8 +54,8 @@ export interface Version {
   readonly owner: string;
   /** Undefined for a delete marker. */
   readonly body: string | undefined;
-  /** Lower bound on the time of the write, without clock skew. */
-  readonly writtenMs: number;
+  /** Lower bound on the time of the write, in true simulated time. */
+  readonly writtenAtMs: number;
   isPublic: boolean;
   isTagged: boolean;
 }
@@ -65,8 +65,8 @@ export interface Commit {
   readonly key: string;
   /** The key's version IDs after the commit, newest first. Supplies the ID of a new version. */
   readonly ids: readonly string[];
-  /** A time, without clock skew, at which the gateway had not yet sent the commit. */
-  readonly sinceMs: number;
+  /** When the gateway began the operation, in true simulated time. The commit was sent later. */
+  readonly startedAtMs: number;
 }
 
 export interface BucketSpec {
@@ -81,8 +81,8 @@ export class BucketModel {
   readonly #reportViolation: (reason: string) => void;
   readonly #versions = new Map<string, readonly Version[]>();
   #settings: Settings = { writers: [], policy: [], rules: [] };
-  /** Older settings stay in effect for writes until the change that replaced them is acknowledged. */
-  readonly #replaced: { readonly settings: Settings; readonly by: Mutation }[] = [];
+  /** Old settings stay in effect for writes until their replacement is acknowledged. */
+  readonly #replacedSettings: { readonly settings: Settings; readonly replacedBy: Mutation }[] = [];
 
   constructor(spec: BucketSpec, reportViolation: (reason: string) => void) {
     this.spec = spec;
@@ -99,14 +99,18 @@ export class BucketModel {
   }
 
   acknowledge(mutation: Mutation): void {
-    this.#replaced.splice(0, this.#replaced.findIndex(({ by }) => by === mutation) + 1);
+    this.#replacedSettings.splice(
+      0,
+      this.#replacedSettings.findIndex(({ replacedBy }) => replacedBy === mutation) + 1,
+    );
   }
 
   /** Applies a client's mutation at the moment the cluster commits it. */
   apply(mutation: Mutation, commit: Commit): void {
     const { user, key } = commit;
     const target = this.versionsOf(key).find(({ id }) => "id" in mutation && id === mutation.id);
-    const candidates = mutation.action === "configure" ? [this.#settings] : this.#inEffect();
+    const candidates =
+      mutation.action === "configure" ? [this.#settings] : this.#settingsInEffect();
     if (!candidates.some((settings) => this.#permits(settings, user, mutation, target))) {
       this.#reportViolation(
         `${user} committed ${JSON.stringify(mutation)} on ${key} without permission`,
@@ -129,7 +133,7 @@ export class BucketModel {
         if (target !== undefined) target.isTagged = mutation.isTagged;
         break;
       case "configure":
-        this.#replaced.push({ settings: this.#settings, by: mutation });
+        this.#replacedSettings.push({ settings: this.#settings, replacedBy: mutation });
         this.#settings = { ...this.#settings, ...mutation.settings };
     }
   }
@@ -141,10 +145,10 @@ export class BucketModel {
   expire(commit: Commit, nowMs: number): Rule["type"] | undefined {
     const { key, ids } = commit;
     const versions = this.versionsOf(key);
-    const isHidden = ids.length > versions.length;
-    const version = isHidden ? versions[0] : versions.find(({ id }) => !ids.includes(id));
+    const hasNewDeleteMarker = ids.length > versions.length;
+    const version = hasNewDeleteMarker ? versions[0] : versions.find(({ id }) => !ids.includes(id));
     if (version === undefined) return undefined;
-    const rule = this.#inEffect()
+    const rule = this.#settingsInEffect()
       .flatMap(({ rules }) => rules)
       .find((rule) => isDue(rule, versions, version, nowMs));
     if (rule === undefined)
@@ -154,8 +158,8 @@ export class BucketModel {
     return rule?.type;
   }
 
-  #inEffect(): readonly Settings[] {
-    return [this.#settings, ...this.#replaced.map(({ settings }) => settings)];
+  #settingsInEffect(): readonly Settings[] {
+    return [this.#settings, ...this.#replacedSettings.map(({ settings }) => settings)];
   }
 
   #permits(settings: Settings, user: string, mutation: Mutation, target?: Version): boolean {
@@ -185,11 +189,11 @@ export class BucketModel {
   }
 
   #add(
-    { user, key, ids, sinceMs }: Commit,
+    { user, key, ids, startedAtMs }: Commit,
     content: Pick<Version, "body" | "isPublic" | "isTagged">,
   ): void {
     const { isVersioned, quotaBytes = Infinity } = this.spec;
-    const version = { ...content, id: ids[0] ?? "missing", owner: user, writtenMs: sinceMs };
+    const version = { ...content, id: ids[0] ?? "missing", owner: user, writtenAtMs: startedAtMs };
     this.#versions.set(key, [version, ...(isVersioned ? this.versionsOf(key) : [])]);
     const bytes = [...this.#versions.values()]
       .flat()
@@ -225,7 +229,7 @@ function isDue(rule: Rule, versions: readonly Version[], version: Version, nowMs
   const isLoneMarker = version.body === undefined && versions.length === 1;
   if (rule.type === "marker") return isLoneMarker;
   const newer = versions.slice(0, versions.indexOf(version));
-  const isOld = ({ writtenMs }: Version) => Math.floor(writtenMs) + rule.days * DAY_MS <= nowMs;
+  const isOld = ({ writtenAtMs }: Version) => Math.floor(writtenAtMs) + rule.days * DAY_MS <= nowMs;
   if (rule.type === "noncurrent") return newer.length > rule.retained && newer.some(isOld);
   const isCurrentObject = newer.length === 0 && version.body !== undefined;
   return (

@@ -11,6 +11,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { assert, assertDefined } from "../../../cluster/base/assert.ts";
 import { toHex } from "../../../cluster/base/bytes.ts";
 import { peerName } from "../../../cluster/base/ids.ts";
+import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import {
   randomBytes,
   randomChance,
@@ -23,15 +24,33 @@ import { decode } from "../../../cluster/wire/codec.ts";
 import { runLifecycle } from "../../../gateway/jobs/lifecycle-run.ts";
 import type { Gateway } from "../../../gateway/s3/handlers/gateway.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
+import { recoverSplit } from "../../../gateway/store/splitter.ts";
 import type { User } from "../../../gateway/users/user.ts";
-import { assembleGateway, slowCallerTo } from "../../gateway/http/assembled-gateway.ts";
-import { FakeClient, FakeCluster } from "../../gateway/store/fake-cluster.ts";
-import { sleep } from "../controller/daemons.ts";
+import {
+  assembleGateway,
+  callerTo,
+  createUserIndex,
+  slowCallerTo,
+} from "../../gateway/http/assembled-gateway.ts";
+import { ENABLE_VERSIONING, type TestGateway } from "../../gateway/s3/handlers/gateway-fixture.ts";
+import {
+  DATA_POOL,
+  FakeClient,
+  FakeClock,
+  FakeCluster,
+  INDEX_POOL,
+} from "../../gateway/store/fake-cluster.ts";
 import { WALL_START_MS } from "../engine/incarnation.ts";
-import type { SimEnv } from "../engine/process.ts";
+import { type SimEnv, sleep, sleepRandom } from "../engine/process.ts";
 import type { Scenario, Simulation, Workload } from "../engine/simulation.ts";
-import { Auditor, createUsers, POOLS } from "./access-auditor.ts";
-import { BucketModel, type BucketSpec, DAY_MS } from "./access-model.ts";
+import {
+  ANONYMOUS,
+  BucketModel,
+  type BucketSpec,
+  DAY_MS,
+  USERS,
+  type Version,
+} from "./access-model.ts";
 import {
   type AccessRequest,
   KEYS,
@@ -49,6 +68,8 @@ const BUCKETS: readonly BucketSpec[] = [
   { name: "limited", owner: "carol", isVersioned: false, quotaBytes: QUOTA_BYTES },
 ];
 const COMMIT_METHODS = ["put", "remove", "amend", "expireVersion"];
+const POOLS = { index: INDEX_POOL, data: DATA_POOL };
+const SETTINGS_CACHE_MS = 1_000;
 const HOUR_MS = 3_600_000;
 const MEAN_MS = {
   latency: 2,
@@ -66,7 +87,7 @@ interface Origin {
   /** Undefined for a lifecycle run. */
   readonly request?: AccessRequest;
   /** When the request or lifecycle run started, or when the request body arrived. */
-  sinceMs: number;
+  startedAtMs: number;
   commits: number;
 }
 
@@ -75,7 +96,7 @@ export function gatewayAccess(): Scenario {
     name: "gateway-access",
     description: "permissions, quotas and lifecycle against a reference model",
     tolerates: ["crash", "pause", "clock-drift"],
-    faultyMs: { min: 8_000, max: 12_000 },
+    faultPhaseMs: { min: 8_000, max: 12_000 },
     intervalMs: { min: 4_000, max: 20_000 },
     build: (simulation) => new AccessWorkload(simulation),
   };
@@ -94,11 +115,10 @@ class AccessWorkload implements Workload {
   /** Serializes cluster operations, so that each audit sees the effect of exactly one commit. */
   #queue: Promise<unknown>;
   #osdOffsetMs = 0;
-  #isOver = false;
 
   constructor(simulation: Simulation) {
     this.#simulation = simulation;
-    const reportViolation = (reason: string): void => simulation.reportViolation(reason);
+    const { reportViolation } = simulation;
     this.#cluster = new FakeCluster({
       wallMs: () => WALL_START_MS + this.#nowMs + this.#osdOffsetMs,
     });
@@ -106,7 +126,7 @@ class AccessWorkload implements Workload {
     this.#buckets = BUCKETS.map((spec) => new BucketModel(spec, reportViolation));
     this.#queue = Promise.all(this.#buckets.map((bucket) => this.#auditor.createBucket(bucket)));
     this.#changeUser("carol", { quota: { bytesMax: QUOTA_BYTES } });
-    const clientCount = simulation.choose("clients of each gateway", 6, 10);
+    const clientCount = simulation.choose("clients per gateway", 6, 10);
     const gateways = Array.from({ length: simulation.choose("gateways", 2, 3) }, (_, index) => {
       // A quota is strict only for writes through a single gateway.
       const buckets = this.#buckets.filter(
@@ -117,24 +137,20 @@ class AccessWorkload implements Workload {
         boot: (env) => this.#runGateway(env, buckets, clientCount),
       });
     });
-    // Lifecycle tolerates a few seconds of clock skew, which would be many lifecycle days (DAY_MS)
-    // here.
+    // Start with exact clocks. Lifecycle tolerates a few seconds of skew, but here that would
+    // amount to many lifecycle days (DAY_MS).
     for (const gateway of gateways) gateway.jumpWallClock(0);
     const skewed = gateways[simulation.choose("gateway with a bad clock (0: the OSD)", 0, 2) - 1];
-    this.#every(MEAN_MS.clockJump, () => {
+    simulation.repeatFault(MEAN_MS.clockJump, () => {
       const offsetMs = randomPick(simulation.prng, [0, 0, 0, -HOUR_MS, -HOUR_MS, HOUR_MS]);
       if (skewed === undefined) this.#osdOffsetMs = offsetMs;
       else skewed.jumpWallClock(offsetMs);
     });
-    this.#every(MEAN_MS.suspension, () => {
+    simulation.repeatFault(MEAN_MS.suspension, () => {
       const isSuspended = !this.#suspendedSinceMs.delete("bob");
       if (isSuspended) this.#suspendedSinceMs.set("bob", this.#nowMs);
       this.#changeUser("bob", { isSuspended });
     });
-  }
-
-  finish(): void {
-    this.#isOver = true;
   }
 
   isConverged(): boolean {
@@ -143,8 +159,8 @@ class AccessWorkload implements Workload {
 
   check(): void {
     this.#origin.disable();
-    const done = Array.from(this.#counts, ([what, count]) => `${count} ${what}`).join(", ");
-    this.#simulation.trace.record(this.#nowMs, "sim", "done", done);
+    const counters = Array.from(this.#counts, ([what, count]) => `${count} ${what}`);
+    this.#simulation.recordSummary(counters);
   }
 
   get #nowMs(): number {
@@ -162,7 +178,7 @@ class AccessWorkload implements Workload {
     const assembly = { client, clock, log, name, pools: POOLS, users: this.#users };
     const gateway = { ...assembleGateway(assembly), dayMs: DAY_MS };
     const repeat = async (meanMs: number, action: () => Promise<unknown>): Promise<void> => {
-      while (!this.#isOver) {
+      while (!this.#simulation.isHealed()) {
         await sleep(env, Math.min(randomExponential(prng, meanMs), 4 * meanMs));
         await action();
       }
@@ -183,11 +199,10 @@ class AccessWorkload implements Workload {
 
   async #send(env: SimEnv<never>, gateway: Gateway, request: AccessRequest): Promise<void> {
     const { bucket, user, mutation } = request;
-    const origin = { request, sinceMs: this.#nowMs, commits: 0 };
+    const origin = { request, startedAtMs: this.#nowMs, commits: 0 };
     const caller = slowCallerTo(gateway, user, async () => {
-      if (randomChance(env.prng, 0.25))
-        await sleep(env, randomExponential(env.prng, MEAN_MS.slowBody));
-      origin.sinceMs = this.#nowMs;
+      if (randomChance(env.prng, 0.25)) await sleepRandom(env, MEAN_MS.slowBody);
+      origin.startedAtMs = this.#nowMs;
     });
     const response = await this.#origin.run(origin, () => sendRequest(env.prng, caller, request));
     // DeleteObjects reports an error in the body of a 200 response.
@@ -205,20 +220,19 @@ class AccessWorkload implements Workload {
     const alerts = new JobAlerts();
     // The worst case: the controller has not noticed the skew yet.
     const options = { gateway, client, alerts, pool: POOLS.index, hasClockSkew: async () => false };
-    const origin = { sinceMs: this.#nowMs, commits: 0 };
+    const origin = { startedAtMs: this.#nowMs, commits: 0 };
     await this.#origin.run(origin, () => runLifecycle(options, new AbortController().signal));
     for (const { code } of alerts.all) this.#count(code);
   }
 
   #connect(env: SimEnv<never>): ObjectPools["client"] {
     const client = new FakeClient(this.#cluster);
-    const travel = (meanMs: number) => sleep(env, randomExponential(env.prng, meanMs));
     return {
       list: (...query) => client.list(...query),
       operate: async (at, steps, options) => {
         const origin = steps.some(isCommit) ? this.#origin.getStore() : undefined;
         const isDelayed = origin !== undefined && randomChance(env.prng, 0.3);
-        await travel(isDelayed ? MEAN_MS.delayedCommit : MEAN_MS.latency);
+        await sleepRandom(env, isDelayed ? MEAN_MS.delayedCommit : MEAN_MS.latency);
         const executed = this.#queue.then(async () => {
           const result = await client.operate(at, steps, options);
           if (origin !== undefined && result.type === "done") await this.#audit(origin, steps);
@@ -226,16 +240,16 @@ class AccessWorkload implements Workload {
         });
         this.#queue = executed;
         const result = await executed;
-        await travel(MEAN_MS.latency);
+        await sleepRandom(env, MEAN_MS.latency);
         return result;
       },
     };
   }
 
   async #audit(origin: Origin, steps: readonly ObjectStep[]): Promise<void> {
-    const { request, sinceMs } = origin;
+    const { request, startedAtMs } = origin;
     origin.commits += 1;
-    if (request === undefined) return await this.#auditExpiration(expiredKey(steps), sinceMs);
+    if (request === undefined) return await this.#auditExpiration(expiredKey(steps), startedAtMs);
     const { bucket, user, key, mutation } = request;
     this.#simulation.trace.record(
       this.#nowMs,
@@ -243,11 +257,11 @@ class AccessWorkload implements Workload {
       "commit",
       `${bucket.spec.name}/${key} ${JSON.stringify(mutation)}`,
     );
-    if ((this.#suspendedSinceMs.get(user) ?? Infinity) < sinceMs) {
+    if ((this.#suspendedSinceMs.get(user) ?? Infinity) < startedAtMs) {
       this.#simulation.reportViolation(`${user} committed ${mutation.action} while suspended`);
     }
     const ids = await this.#auditor.listVersions(bucket, key);
-    bucket.apply(mutation, { user, key, ids, sinceMs });
+    bucket.apply(mutation, { user, key, ids, startedAtMs });
     this.#auditor.checkVersions(bucket, key, ids);
     if (mutation.action.startsWith("delete")) return;
     const versions = bucket.versionsOf(key);
@@ -255,11 +269,11 @@ class AccessWorkload implements Workload {
     await this.#auditor.checkReaders(bucket, key, target ?? versions[0]);
   }
 
-  async #auditExpiration(key: string, sinceMs: number): Promise<void> {
+  async #auditExpiration(key: string, startedAtMs: number): Promise<void> {
     for (const bucket of this.#buckets) {
       const { name, owner: user } = bucket.spec;
       const ids = await this.#auditor.listVersions(bucket, key);
-      const rule = bucket.expire({ user, key, ids, sinceMs }, this.#nowMs);
+      const rule = bucket.expire({ user, key, ids, startedAtMs }, this.#nowMs);
       this.#auditor.checkVersions(bucket, key, ids);
       if (rule === undefined) continue;
       this.#count(`expired ${rule}`);
@@ -275,15 +289,6 @@ class AccessWorkload implements Workload {
   #count(what: string): void {
     this.#counts.set(what, (this.#counts.get(what) ?? 0) + 1);
   }
-
-  #every(meanMs: number, action: () => void): void {
-    const { scheduler, prng } = this.#simulation;
-    scheduler.after(randomExponential(prng, meanMs), () => {
-      if (this.#isOver) return;
-      action();
-      this.#every(meanMs, action);
-    });
-  }
 }
 
 /** Whether the step changes an object or a bucket setting. */
@@ -295,4 +300,77 @@ function isCommit(step: ObjectStep): boolean {
 function expiredKey([step]: readonly ObjectStep[]): string {
   assert(step?.type === "call", "lifecycle must commit through a class method");
   return decode(indexClass.expireVersion.input, step.input).key;
+}
+
+function createUsers() {
+  return createUserIndex(Object.fromEntries(USERS.map((user) => [user, ""])));
+}
+
+/** Compares the cluster with the reference model through the S3 API, in zero simulated time. */
+class Auditor {
+  readonly #clock = new FakeClock();
+  readonly #gateway: TestGateway;
+  readonly #reportViolation: (reason: string) => void;
+
+  constructor(cluster: FakeCluster, reportViolation: (reason: string) => void) {
+    this.#reportViolation = reportViolation;
+    this.#gateway = assembleGateway({
+      client: new FakeClient(cluster),
+      clock: this.#clock,
+      log: SILENT_LOG,
+      pools: POOLS,
+      name: "auditor0",
+      users: createUsers(),
+    });
+  }
+
+  async createBucket({ spec: { name, owner, isVersioned } }: BucketModel): Promise<void> {
+    const caller = callerTo(this.#gateway, owner);
+    await caller.put(`/${name}`);
+    if (isVersioned) await caller.put(`/${name}?versioning`, ENABLE_VERSIONING);
+  }
+
+  /** Returns the key's version IDs, newest first. Also reloads the bucket's settings. */
+  async listVersions(
+    { spec: { name, owner } }: BucketModel,
+    key: string,
+  ): Promise<readonly string[]> {
+    const { buckets, client } = this.#gateway;
+    this.#clock.advance(SETTINGS_CACHE_MS);
+    // The auditor cannot wait for a split to finish, so it finishes the split itself, as any
+    // gateway may.
+    const { id: bucket, index } = await buckets.get({ tenant: "", name });
+    for await (const { object, header } of index.shards()) {
+      if (header.state === "filling")
+        await recoverSplit({ client, pool: INDEX_POOL, bucket }, object);
+    }
+    const listed = await callerTo(this.#gateway, owner).get(`/${name}?versions&prefix=${key}`);
+    if (listed.status !== 200) this.#reportViolation(`listing ${name} failed: ${listed.outcome}`);
+    return listed.all("VersionId");
+  }
+
+  checkVersions(bucket: BucketModel, key: string, ids: readonly string[]): void {
+    const expected = bucket.versionsOf(key).map(({ id }) => id);
+    if (ids.join() === expected.join()) return;
+    this.#reportViolation(
+      `${bucket.spec.name}/${key} has versions [${ids}], expected [${expected}]`,
+    );
+  }
+
+  /** Exactly the users whom the model allows can read the version, and they get its content. */
+  async checkReaders(
+    bucket: BucketModel,
+    key: string,
+    version: Version | undefined,
+  ): Promise<void> {
+    if (version?.body === undefined) return;
+    const path = `/${bucket.spec.name}/${key}?versionId=${version.id}`;
+    for (const user of [ANONYMOUS, ...USERS]) {
+      const response = await callerTo(this.#gateway, user).get(path);
+      const actual = response.status === 200 ? response.text : response.outcome;
+      const expected = bucket.mayRead(user, version) ? version.body : "403 AccessDenied";
+      if (actual !== expected)
+        this.#reportViolation(`GET ${path} as "${user}" returned ${actual}, expected ${expected}`);
+    }
+  }
 }

@@ -3,13 +3,12 @@
  * usage counters must be exact, and garbage collection must leave exactly the referenced stripes.
  * After everything is deleted, no stripes or shards may remain.
  */
-import type { PoolId } from "../../../cluster/base/ids.ts";
 import { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
 import { parseVersionId } from "../../../gateway/s3/protocol/names.ts";
 import type { ClientResponse } from "../../gateway/s3/handlers/s3-caller.ts";
-import { sleep, withRetry } from "../controller/daemons.ts";
-import type { SimEnv } from "../engine/process.ts";
-import type { ObjectPools } from "./backend.ts";
+import { listNames } from "../cluster/client.ts";
+import { withRetry } from "../controller/daemons.ts";
+import { type SimEnv, sleep } from "../engine/process.ts";
 import {
   collectOnce,
   createBucket,
@@ -38,7 +37,7 @@ export interface AuditOptions extends WorkloadContext, Pick<GatewayOptions, "bac
   readonly whyBusy: () => string | undefined;
   /** Advances all wall clocks. */
   readonly jumpClocks: (durationMs: number) => void;
-  readonly done: () => void;
+  readonly onDone: () => void;
 }
 
 interface ListedVersion {
@@ -49,15 +48,15 @@ interface ListedVersion {
 }
 
 export async function runAudit(env: SimEnv<never>, options: AuditOptions): Promise<void> {
-  let logged: string | undefined;
+  let lastLoggedReason: string | undefined;
   for (let reason = options.whyBusy(); reason !== undefined; reason = options.whyBusy()) {
-    if (reason !== logged) env.log.info(`waiting: ${reason}`);
-    logged = reason;
+    if (reason !== lastLoggedReason) env.log.info(`waiting: ${reason}`);
+    lastLoggedReason = reason;
     await sleep(env, RETRY_MS);
   }
   const running = await startGateway(env, options);
   await new Audit(env, options, running).run();
-  options.done();
+  options.onDone();
 }
 
 class Audit {
@@ -82,9 +81,11 @@ class Audit {
       if ((await retryUntil(this.#env, send, "200", NO_SUCH_BUCKET)).status === 200)
         existing.push(bucket);
     }
-    const owned = (await this.#send("GET", "/")).all("Name");
-    if (owned.join() !== existing.sort().join()) {
-      this.#options.reportViolation(`ListBuckets returned [${owned}], expected [${existing}]`);
+    const listedBuckets = (await this.#send("GET", "/")).all("Name");
+    if (listedBuckets.join() !== existing.sort().join()) {
+      this.#options.reportViolation(
+        `ListBuckets returned [${listedBuckets}], expected [${existing}]`,
+      );
     }
     for (const bucket of buckets) await createBucket(this.#env, this.#running.caller, bucket);
     await this.#readAll();
@@ -156,9 +157,9 @@ class Audit {
         reportViolation(
           `version ${versionId} of ${bucket}/${key} does not have the listed ETag ${etag}`,
         );
-      const which = parseVersionId(versionId);
+      const selector = parseVersionId(versionId);
       const { stored } = await withRetry(this.#env, () =>
-        index.callByKey(indexClass.get, key, { which }),
+        index.callByKey(indexClass.get, key, { selector }),
       );
       if (stored?.data.type === "striped") {
         stripes.push(...stored.data.segments.map((segment) => segment.stripes));
@@ -175,10 +176,10 @@ class Audit {
       }
     }
     const { headers } = await this.#send("HEAD", `/${bucket}?read-stats=true`);
-    const counted = `${headers["x-rgw-object-count"]} objects, ${headers["x-rgw-bytes-used"]} bytes`;
+    const reportedUsage = `${headers["x-rgw-object-count"]} objects, ${headers["x-rgw-bytes-used"]} bytes`;
     const expected = `${objects.length} objects, ${bytes} bytes`;
-    if (counted !== expected)
-      reportViolation(`${bucket} has ${expected}, but its counters say ${counted}`);
+    if (reportedUsage !== expected)
+      reportViolation(`${bucket} has ${expected}, but its counters say ${reportedUsage}`);
     return stripes;
   }
 
@@ -199,9 +200,14 @@ class Audit {
     const { text } = await this.#send("GET", `/${bucket}?versions`);
     const found = text.matchAll(/<(?:Version|DeleteMarker)>(.*?)<\/(?:Version|DeleteMarker)>/gs);
     return Array.from(found, ([, entry = ""]) => {
-      const one = (name: string) => new RegExp(`<${name}>(.*?)</${name}>`).exec(entry)?.[1] ?? "";
-      const etag = one("ETag").replaceAll("&quot;", '"');
-      return { key: one("Key"), versionId: one("VersionId"), etag, size: Number(one("Size")) };
+      const field = (name: string) => new RegExp(`<${name}>(.*?)</${name}>`).exec(entry)?.[1] ?? "";
+      const etag = field("ETag").replaceAll("&quot;", '"');
+      return {
+        key: field("Key"),
+        versionId: field("VersionId"),
+        etag,
+        size: Number(field("Size")),
+      };
     });
   }
 
@@ -237,16 +243,6 @@ class Audit {
 
   #listPool(pool: "index" | "data"): Promise<readonly string[]> {
     const { gateway, pools } = this.#running;
-    return withRetry(this.#env, () => listPool(gateway.client, pools[pool]));
+    return withRetry(this.#env, () => listNames(gateway.client, pools[pool], PAGE_SIZE));
   }
-}
-
-async function listPool(client: ObjectPools["client"], pool: PoolId): Promise<readonly string[]> {
-  let page = await client.list(pool, { limit: PAGE_SIZE });
-  const names = page.objects.map(({ name }) => name);
-  while (page.cursor !== undefined) {
-    page = await client.list(pool, { limit: PAGE_SIZE, cursor: page.cursor });
-    names.push(...page.objects.map(({ name }) => name));
-  }
-  return names;
 }

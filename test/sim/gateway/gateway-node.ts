@@ -6,7 +6,7 @@
 import { toHex } from "../../../cluster/base/bytes.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import type { Log } from "../../../cluster/base/log.ts";
-import { randomBytes, randomExponential, randomPick } from "../../../cluster/base/prng.ts";
+import { randomBytes, randomPick } from "../../../cluster/base/prng.ts";
 import { S3Error } from "../../../gateway/s3/s3-error.ts";
 import { RequestError } from "../../../gateway/service-error.ts";
 import { collectGarbage } from "../../../gateway/store/collector.ts";
@@ -19,8 +19,7 @@ import {
 } from "../../gateway/http/assembled-gateway.ts";
 import { ENABLE_VERSIONING } from "../../gateway/s3/handlers/gateway-fixture.ts";
 import type { ClientResponse, S3Caller } from "../../gateway/s3/handlers/s3-caller.ts";
-import { sleep } from "../controller/daemons.ts";
-import type { SimEnv } from "../engine/process.ts";
+import { type SimEnv, sleep, sleepRandom } from "../engine/process.ts";
 import type { Backend, ObjectPools } from "./backend.ts";
 import { S3Workload, type WorkloadContext } from "./workload.ts";
 
@@ -64,7 +63,7 @@ export async function runGateway(env: SimEnv<never>, options: GatewayOptions): P
   );
   const repeat = async (msMean: number, action: () => Promise<void>): Promise<void> => {
     while (!isOver()) {
-      await sleep(env, randomExponential(env.prng, msMean));
+      await sleepRandom(env, msMean);
       await tryAction(env, action);
     }
   };
@@ -126,11 +125,11 @@ export async function tryAction(
 export async function retryUntil(
   env: SimEnv<never>,
   send: () => Promise<ClientResponse>,
-  ...wanted: readonly string[]
+  ...expectedOutcomes: readonly string[]
 ): Promise<ClientResponse> {
   for (;;) {
     const response = await send();
-    if (wanted.includes(response.outcome)) return response;
+    if (expectedOutcomes.includes(response.outcome)) return response;
     env.log.debug(`retrying after ${response.outcome}`);
     await sleep(env, RETRY_MS);
   }

@@ -14,28 +14,25 @@ import {
   randomExponential,
   randomPick,
 } from "../../../cluster/base/prng.ts";
+import { ClientGroup } from "../cluster/client.ts";
 import type { SimEnv, SimNode } from "../engine/process.ts";
 import type { Scenario, Simulation, Workload } from "../engine/simulation.ts";
 import type { SimStreamNetwork } from "../engine/stream-network.ts";
-import { FAULTS, type Fault } from "../engine/swarm.ts";
+import { FAULTS_EXCEPT_CORRUPTION } from "../engine/swarm.ts";
 import { runAudit } from "./audit.ts";
 import { type Backend, FullCluster, MemoryCluster } from "./backend.ts";
 import { runGateway, VERSIONED_BUCKET } from "./gateway-node.ts";
 import { KeyHistory } from "./key-history.ts";
 import { TRANSIENT_BUCKET, type WorkloadContext } from "./workload.ts";
 
-/**
- * Other scenarios cover disk corruption. Wall clocks may differ by at most a minute (invariant G7),
- * so this scenario moves them all together.
- */
-const EXCLUDED_FAULTS: readonly Fault[] = ["bit-flips", "bit-rot", "lost-record", "wall-jump"];
-const SCALE = {
-  tolerates: FAULTS.filter((fault) => !EXCLUDED_FAULTS.includes(fault)),
-  faultyMs: { min: 10_000, max: 18_000 },
+const FAULT_SETTINGS = {
+  // Other scenarios cover disk corruption. Wall clocks may differ by at most a minute (invariant
+  // G7), so these scenarios move them all together.
+  tolerates: FAULTS_EXCEPT_CORRUPTION.filter((fault) => fault !== "wall-jump"),
+  faultPhaseMs: { min: 10_000, max: 18_000 },
   intervalMs: { min: 4_000, max: 20_000 },
   driftPpm: [100, 1_000, 10_000],
 } as const;
-const MAX_SEGMENT_BYTES = 64 << 10;
 const MINUTE_MS = 60_000;
 const GATEWAY_FAULT_MS_MEAN = 2_500;
 const DOWNTIME_MS_MEAN = 1_500;
@@ -54,7 +51,7 @@ const MAX_CLOCK_OFFSET_MS = 58 * MINUTE_MS;
 
 export function gateway(): Scenario {
   return {
-    ...SCALE,
+    ...FAULT_SETTINGS,
     name: "gateway",
     description: "S3 gateways on a full cluster",
     build: (simulation) =>
@@ -64,7 +61,7 @@ export function gateway(): Scenario {
 
 export function gatewayInMemory(): Scenario {
   return {
-    ...SCALE,
+    ...FAULT_SETTINGS,
     name: "gateway-memory",
     description: "S3 gateways on a fault-free in-memory cluster",
     build: (simulation) => new GatewayWorkload(simulation, () => new MemoryCluster(simulation)),
@@ -78,20 +75,16 @@ class GatewayWorkload implements Workload {
   readonly #backend: Backend;
   readonly #gateways: readonly SimNode[];
   readonly #auditor: SimNode;
-  /** Gateways that are still issuing requests. */
-  readonly #busy = new Set<string>();
+  readonly #clients: ClientGroup;
   #clockOffsetMs = 0;
   #hasStartedFaults = false;
-  #isOver = false;
   #isDone = false;
 
   constructor(simulation: Simulation, createBackend: (streams: SimStreamNetwork) => Backend) {
     this.#simulation = simulation;
-    const reportViolation = (reason: string): void => simulation.reportViolation(reason);
-    this.#streams = simulation.streamNetwork({
-      maxSegmentBytes: MAX_SEGMENT_BYTES,
-      resetsOnReboot: true,
-    });
+    const { reportViolation } = simulation;
+    this.#streams = simulation.streamNetwork({ maxSegmentBytes: 64 << 10, resetsOnReboot: true });
+    this.#clients = new ClientGroup(simulation, this.#streams);
     this.#backend = createBackend(this.#streams);
     const keyCount = simulation.choose("keys", 3, 12);
     this.#context = {
@@ -107,10 +100,6 @@ class GatewayWorkload implements Workload {
     this.#auditor = this.#startAudit();
   }
 
-  finish(): void {
-    this.#isOver = true;
-  }
-
   isConverged(): boolean {
     return this.#isDone;
   }
@@ -119,9 +108,8 @@ class GatewayWorkload implements Workload {
     const { history } = this.#context;
     const problem = history.findViolation();
     if (problem !== undefined) this.#simulation.reportViolation(problem);
-    const { scheduler, trace } = this.#simulation;
-    const done = Array.from(history.counts, ([what, count]) => `${count} ${what}`).join(", ");
-    trace.record(scheduler.nowMs, "sim", "done", done);
+    const counters = Array.from(history.counts, ([what, count]) => `${count} ${what}`);
+    this.#simulation.recordSummary(counters);
   }
 
   #startGateways(): readonly SimNode[] {
@@ -137,10 +125,10 @@ class GatewayWorkload implements Workload {
       collectMsMean: 10_000 / simulation.choose("collections / 10 s", 2, 20),
       splitMsMean: 10_000 / simulation.choose("splits / 10 s", 2, 20),
       onReady: () => this.#startFaults(),
-      isOver: () => this.#isOver,
+      isOver: simulation.isHealed,
     };
     return Array.from({ length: gatewayCount }, (_, index) =>
-      this.#start(`client.gateway${index + 1}`, (env, onFinished) =>
+      this.#clients.start(`client.gateway${index + 1}`, (env, onFinished) =>
         runGateway(env, { ...options, onFinished }),
       ),
     );
@@ -151,13 +139,9 @@ class GatewayWorkload implements Workload {
       runAudit(env, {
         ...this.#context,
         backend: this.#backend,
-        whyBusy: () => {
-          if (!this.#isOver) return "faults are still being injected";
-          const [busy] = this.#busy;
-          return busy && `${busy} has not finished`;
-        },
+        whyBusy: () => this.#clients.whyBusy(),
         jumpClocks: (durationMs) => this.#jumpClocks(durationMs),
-        done: () => {
+        onDone: () => {
           this.#isDone = true;
         },
       });
@@ -169,10 +153,10 @@ class GatewayWorkload implements Workload {
   #startFaults(): void {
     if (this.#hasStartedFaults) return;
     this.#hasStartedFaults = true;
-    this.#afterRandomDelay(GATEWAY_FAULT_MS_MEAN, this.#injectGatewayFault);
-    this.#afterRandomDelay(CLOCK_JUMP_MS_MEAN, this.#injectClockJump);
+    this.#simulation.repeatFault(GATEWAY_FAULT_MS_MEAN, this.#injectGatewayFault);
+    this.#simulation.repeatFault(CLOCK_JUMP_MS_MEAN, this.#injectClockJump);
     const names = this.#gateways.map(({ name }) => name);
-    this.#backend.startFaults(names, () => this.#isOver);
+    this.#backend.startFaults(names);
   }
 
   /** Crashes or pauses a random gateway. */
@@ -190,13 +174,11 @@ class GatewayWorkload implements Workload {
       if (isCrash) node.start();
       else node.resume();
     });
-    this.#afterRandomDelay(GATEWAY_FAULT_MS_MEAN, this.#injectGatewayFault);
   };
 
   /** Advances wall time, to trigger the timeouts for uploads, splits and deferred deletes. */
   readonly #injectClockJump = (): void => {
     this.#jumpClocksWithinLimit(randomBetween(this.#simulation.prng, 1, 15) * MINUTE_MS);
-    this.#afterRandomDelay(CLOCK_JUMP_MS_MEAN, this.#injectClockJump);
   };
 
   #jumpClocksWithinLimit(durationMs: number): void {
@@ -207,26 +189,5 @@ class GatewayWorkload implements Workload {
     this.#clockOffsetMs += durationMs;
     this.#backend.setClockOffset(this.#clockOffsetMs);
     for (const node of [...this.#gateways, this.#auditor]) node.jumpWallClock(this.#clockOffsetMs);
-  }
-
-  #afterRandomDelay(meanMs: number, callback: () => void): void {
-    const { scheduler, prng } = this.#simulation;
-    scheduler.after(randomExponential(prng, meanMs), () => {
-      if (!this.#isOver) callback();
-    });
-  }
-
-  /** Starts a process that must finish before the audit begins. */
-  #start(
-    text: string,
-    run: (env: SimEnv<never>, onFinished: () => void) => Promise<void>,
-  ): SimNode {
-    const name = peerName(text);
-    this.#busy.add(name);
-    const boot = async (env: SimEnv<never>): Promise<void> => {
-      this.#busy.add(name);
-      await run(env, () => this.#busy.delete(name));
-    };
-    return this.#simulation.process<never>({ name, streams: this.#streams, boot });
   }
 }

@@ -3,22 +3,22 @@ import { KeyHistory, type KeyOperation, type KeyOutcome } from "./key-history.ts
 
 const READ: KeyOperation = { type: "read" };
 const DONE: KeyOutcome = { type: "done" };
-const NOTHING: KeyOutcome = { type: "nothing" };
-const REFUSED: KeyOutcome = { type: "refused", outcome: "412 PreconditionFailed" };
+const NOT_FOUND: KeyOutcome = { type: "notFound" };
+const CONDITION_FAILED: KeyOutcome = { type: "conditionFailed", outcome: "412 PreconditionFailed" };
 const write = (name: string): KeyOperation => ({
   type: "write",
-  write: name,
+  writeId: name,
   condition: undefined,
 });
 const writeNew = (name: string): KeyOperation => ({
   type: "write",
-  write: name,
+  writeId: name,
   condition: { type: "absent", etag: "*" },
 });
 const found = (name: string, etag = `of ${name}`): KeyOutcome => ({
   type: "found",
   etag,
-  write: name,
+  writeId: name,
 });
 
 /** Concurrent operations with their outcomes. Undefined means that the outcome is unknown. */
@@ -30,7 +30,8 @@ function findViolation(groups: readonly Group[]): string | undefined {
   for (const group of groups) {
     const calls = group.map(([operation], at) => history.invoke(`${at}`, "/bucket/key", operation));
     for (const [at, [operation, outcome]] of group.entries()) {
-      if (operation.type === "write") history.recordEtag(operation.write, `of ${operation.write}`);
+      if (operation.type === "write")
+        history.recordEtag(operation.writeId, `of ${operation.writeId}`);
       if (outcome === undefined) history.unknown(calls[at] as number);
       else history.complete(calls[at] as number, outcome);
     }
@@ -44,13 +45,13 @@ const VALID: readonly (readonly [string, readonly Group[]])[] = [
     [
       [
         [writeNew("a"), DONE],
-        [writeNew("b"), REFUSED],
+        [writeNew("b"), CONDITION_FAILED],
       ],
       [[READ, found("a")]],
     ],
   ],
   ["an unknown write that took effect", [[[write("a"), undefined]], [[READ, found("a")]]]],
-  ["an unknown write that did not take effect", [[[write("a"), undefined]], [[READ, NOTHING]]]],
+  ["an unknown write that did not take effect", [[[write("a"), undefined]], [[READ, NOT_FOUND]]]],
 ];
 
 test.each(VALID)("accepts %s", (_, groups) => {
@@ -67,8 +68,8 @@ const INVALID: readonly (readonly [string, readonly Group[]])[] = [
       ],
     ],
   ],
-  ["a create that fails although the key is absent", [[[writeNew("a"), REFUSED]]]],
-  ["a lost acknowledged write", [[[write("a"), DONE]], [[READ, NOTHING]]]],
+  ["a create that fails although the key is absent", [[[writeNew("a"), CONDITION_FAILED]]]],
+  ["a lost acknowledged write", [[[write("a"), DONE]], [[READ, NOT_FOUND]]]],
   ["a stale read", [[[write("a"), DONE]], [[write("b"), DONE]], [[READ, found("a")]]]],
   ["an object with the wrong ETag", [[[write("a"), DONE]], [[READ, found("a", "of b")]]]],
 ];

@@ -17,7 +17,11 @@ export interface KeyCondition {
 }
 
 export type KeyOperation =
-  | { readonly type: "write"; readonly write: string; readonly condition: KeyCondition | undefined }
+  | {
+      readonly type: "write";
+      readonly writeId: string;
+      readonly condition: KeyCondition | undefined;
+    }
   | { readonly type: "delete" }
   | { readonly type: "read" };
 
@@ -25,15 +29,15 @@ type ConditionError = "404 NoSuchKey" | "412 PreconditionFailed";
 
 export type KeyOutcome =
   | { readonly type: "done" }
-  | { readonly type: "refused"; readonly outcome: ConditionError }
+  | { readonly type: "conditionFailed"; readonly outcome: ConditionError }
   /** Listings return only the ETag. With `isCopied`, it is the ETag that CopyObject returned. */
   | {
       readonly type: "found";
       readonly etag: string;
-      readonly write?: string;
+      readonly writeId?: string;
       readonly isCopied?: true;
     }
-  | { readonly type: "nothing" };
+  | { readonly type: "notFound" };
 
 const ABSENT = "";
 
@@ -60,9 +64,9 @@ export class KeyHistory {
   }
 
   complete(call: number, outcome: KeyOutcome): void {
-    if (outcome.type === "refused") this.count(outcome.outcome);
-    if (outcome.type === "found" && outcome.write !== undefined) {
-      this.recordEtag(outcome.write, outcome.etag);
+    if (outcome.type === "conditionFailed") this.count(outcome.outcome);
+    if (outcome.type === "found" && outcome.writeId !== undefined) {
+      this.recordEtag(outcome.writeId, outcome.etag);
     }
     this.#history.complete(call, outcome);
   }
@@ -79,13 +83,13 @@ export class KeyHistory {
   }
 
   /** Records the ETag of a write, and the ETag that a copy of it would have. */
-  recordEtag(write: string, etag: string, copied = etag): void {
-    if (copied !== etag) this.#copiedEtags.set(write, copied);
-    const known = this.#etags.get(write);
-    if (known !== undefined && known !== etag) {
-      this.#reportViolation(`the ETag of write ${write} changed from ${known} to ${etag}`);
+  recordEtag(writeId: string, etag: string, copyEtag = etag): void {
+    if (copyEtag !== etag) this.#copiedEtags.set(writeId, copyEtag);
+    const knownEtag = this.#etags.get(writeId);
+    if (knownEtag !== undefined && knownEtag !== etag) {
+      this.#reportViolation(`the ETag of write ${writeId} changed from ${knownEtag} to ${etag}`);
     }
-    this.#etags.set(write, etag);
+    this.#etags.set(writeId, etag);
   }
 
   /** Records an acknowledged version, which must still exist at the end. */
@@ -114,24 +118,25 @@ export class KeyHistory {
       if (operation.type === "delete") return [ABSENT];
       if (operation.type === "read") return this.#matchesRead(state, outcome) ? [state] : [];
       const errors = this.#conditionErrors(state, operation.condition);
-      if (outcome?.type === "refused") return errors.includes(outcome.outcome) ? [state] : [];
-      return errors.includes(undefined) ? [operation.write] : [];
+      if (outcome?.type === "conditionFailed")
+        return errors.includes(outcome.outcome) ? [state] : [];
+      return errors.includes(undefined) ? [operation.writeId] : [];
     },
-    isReadOnly: ({ type }, outcome) => type === "read" || outcome?.type === "refused",
+    isReadOnly: ({ type }, outcome) => type === "read" || outcome?.type === "conditionFailed",
     stateKey: (state) => state,
     describeOperation: (operation) => {
       if (operation.type !== "write") return operation.type;
-      const { write, condition } = operation;
-      return `write ${write}${condition === undefined ? "" : ` if ${condition.type} ${condition.etag}`}`;
+      const { writeId, condition } = operation;
+      return `write ${writeId}${condition === undefined ? "" : ` if ${condition.type} ${condition.etag}`}`;
     },
     describeOutcome: (outcome) => Object.values(outcome).join(" "),
   };
 
   #matchesRead(state: string, outcome: KeyOutcome | undefined): boolean {
     if (outcome?.type !== "found") return state === ABSENT;
-    const { etag, write = state, isCopied } = outcome;
+    const { etag, writeId = state, isCopied } = outcome;
     if (isCopied && this.#copiedEtags.has(state)) return this.#copiedEtags.get(state) === etag;
-    return state !== ABSENT && write === state && this.#mayHaveEtag(state, etag);
+    return state !== ABSENT && writeId === state && this.#mayHaveEtag(state, etag);
   }
 
   /** Returns the possible errors of a conditional write. Undefined stands for success. */
@@ -147,7 +152,7 @@ export class KeyHistory {
     return [this.#mayHaveEtag(state, condition.etag) ? undefined : "412 PreconditionFailed"];
   }
 
-  #mayHaveEtag(write: string, etag: string): boolean {
-    return (this.#etags.get(write) ?? etag) === etag;
+  #mayHaveEtag(writeId: string, etag: string): boolean {
+    return (this.#etags.get(writeId) ?? etag) === etag;
   }
 }

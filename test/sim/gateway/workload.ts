@@ -1,15 +1,9 @@
 /** An S3 client that runs random operations on a few keys and records them in the history. */
 import { createHash } from "node:crypto";
 import { isClusterError } from "../../../cluster/base/error.ts";
-import {
-  type Prng,
-  randomChance,
-  randomExponential,
-  randomPick,
-} from "../../../cluster/base/prng.ts";
+import { type Prng, randomChance, randomPick } from "../../../cluster/base/prng.ts";
 import type { ClientResponse, S3Caller } from "../../gateway/s3/handlers/s3-caller.ts";
-import { sleep } from "../controller/daemons.ts";
-import type { SimEnv } from "../engine/process.ts";
+import { type SimEnv, sleepRandom } from "../engine/process.ts";
 import type { KeyCondition, KeyHistory, KeyOutcome } from "./key-history.ts";
 
 /** Body sizes, in repetitions of the write ID. The largest exceeds the inline data limit. */
@@ -47,7 +41,7 @@ export class S3Workload {
   readonly #options: S3WorkloadOptions;
   readonly #prng: Prng;
   /** The last ETag seen for each path. */
-  readonly #seen = new Map<string, string>();
+  readonly #lastEtags = new Map<string, string>();
   #count = 0;
 
   constructor(env: SimEnv<never>, options: S3WorkloadOptions) {
@@ -60,7 +54,7 @@ export class S3Workload {
     const { thinkMsMean, isOver } = this.#options;
     while (!isOver()) {
       await this.#runRandomOperation();
-      await sleep(this.#env, randomExponential(this.#prng, thinkMsMean));
+      await sleepRandom(this.#env, thinkMsMean);
     }
   }
 
@@ -99,7 +93,7 @@ export class S3Workload {
     }
     for (const [key, call] of calls) {
       const etag = found.get(key);
-      history.complete(call, etag === undefined ? { type: "nothing" } : { type: "found", etag });
+      history.complete(call, etag === undefined ? { type: "notFound" } : { type: "found", etag });
     }
     return found;
   }
@@ -141,14 +135,14 @@ export class S3Workload {
     const isDeleted = response?.status === 204;
     if (isDeleted) history.count("recreated buckets");
     for (const call of calls) {
-      if (isDeleted) history.complete(call, { type: "nothing" });
+      if (isDeleted) history.complete(call, { type: "notFound" });
       else history.discard(call);
     }
     await this.#send("PUT", `/${bucket}`);
   }
 
   #randomCondition(path: string): KeyCondition | undefined {
-    const etag = this.#seen.get(path);
+    const etag = this.#lastEtags.get(path);
     return randomPick<KeyCondition | undefined>(this.#prng, [
       undefined,
       undefined,
@@ -158,11 +152,11 @@ export class S3Workload {
   }
 
   async #put({ path, condition }: WriteTarget): Promise<void> {
-    const write = this.#newWrite();
-    const body = this.#body(write);
-    this.#options.history.recordEtag(write, `"${md5(body).toString("hex")}"`);
-    const call = this.#invoke(path, { type: "write", write, condition });
-    const headers = { [ID_HEADER]: write, ...headersOf(condition) };
+    const writeId = this.#nextWriteId();
+    const body = this.#body(writeId);
+    this.#options.history.recordEtag(writeId, `"${md5(body).toString("hex")}"`);
+    const call = this.#invoke(path, { type: "write", writeId, condition });
+    const headers = { [ID_HEADER]: writeId, ...headersOf(condition) };
     this.#recordWrite(path, call, await this.#send("PUT", path, body, headers));
   }
 
@@ -174,42 +168,47 @@ export class S3Workload {
   /** Records a copy as a read of the source and a write of the destination. */
   async #copy({ path, condition }: WriteTarget, source: string): Promise<void> {
     const { history } = this.#options;
-    const write = this.#newWrite();
-    const reading = this.#invoke(source, { type: "read" });
-    const call = this.#invoke(path, { type: "write", write, condition: withoutIfMatch(condition) });
+    const writeId = this.#nextWriteId();
+    const readCall = this.#invoke(source, { type: "read" });
+    const call = this.#invoke(path, {
+      type: "write",
+      writeId,
+      condition: withoutIfMatch(condition),
+    });
     const response = await this.#send("PUT", path, "", {
       "x-amz-copy-source": source,
       "x-amz-metadata-directive": "REPLACE",
-      [ID_HEADER]: write,
+      [ID_HEADER]: writeId,
       ...headersOf(withoutIfMatch(condition)),
     });
     const isMissing = response?.outcome === "404 NoSuchKey";
     const etag = response?.status === 200 ? response.one("ETag") : undefined;
-    if (isMissing) history.complete(reading, { type: "nothing" });
-    else if (etag !== undefined) history.complete(reading, { type: "found", etag, isCopied: true });
-    else history.discard(reading);
-    if (etag !== undefined) history.recordEtag(write, etag);
+    if (isMissing) history.complete(readCall, { type: "notFound" });
+    else if (etag !== undefined)
+      history.complete(readCall, { type: "found", etag, isCopied: true });
+    else history.discard(readCall);
+    if (etag !== undefined) history.recordEtag(writeId, etag);
     if (isMissing) history.discard(call);
     else this.#recordWrite(path, call, response);
   }
 
   async #multipartUpload({ path, condition }: WriteTarget): Promise<void> {
-    const write = this.#newWrite();
-    const created = await this.#send("POST", `${path}?uploads`, "", { [ID_HEADER]: write });
+    const writeId = this.#nextWriteId();
+    const created = await this.#send("POST", `${path}?uploads`, "", { [ID_HEADER]: writeId });
     if (created?.status !== 200) return;
     const id = created.one("UploadId");
-    let body = this.#body(write);
+    let body = this.#body(writeId);
     const send = () => this.#send("PUT", `${path}?partNumber=1&uploadId=${id}`, body);
     if (randomChance(this.#prng, 0.3)) {
       await send();
-      body = this.#body(`${write} again`);
+      body = this.#body(`${writeId} again`);
     }
     const part = await send();
     // Sometimes abandon the upload.
     if (part?.status !== 200 || randomChance(this.#prng, 0.1)) return;
     const digest = md5(md5(body)).toString("hex");
-    this.#options.history.recordEtag(write, `"${digest}-1"`, `"${md5(body).toString("hex")}"`);
-    const call = this.#invoke(path, { type: "write", write, condition });
+    this.#options.history.recordEtag(writeId, `"${digest}-1"`, `"${md5(body).toString("hex")}"`);
+    const call = this.#invoke(path, { type: "write", writeId, condition });
     const partXml = `<Part><PartNumber>1</PartNumber><ETag>${part.etag}</ETag></Part>`;
     const document = `<CompleteMultipartUpload>${partXml}</CompleteMultipartUpload>`;
     const headers = headersOf(condition);
@@ -228,7 +227,7 @@ export class S3Workload {
     if (UNKNOWN_STATUSES.has(status)) history.unknown(call);
     else if (status < 300) history.complete(call, { type: "done" });
     else if (outcome === "412 PreconditionFailed" || outcome === "404 NoSuchKey") {
-      history.complete(call, { type: "refused", outcome });
+      history.complete(call, { type: "conditionFailed", outcome });
     } else {
       history.discard(call);
       // The gateway was paused for so long that garbage collection expired the uncommitted upload.
@@ -240,15 +239,15 @@ export class S3Workload {
 
   #readOutcome(path: string, response: ClientResponse): KeyOutcome | undefined {
     const { status, etag, bytes, outcome, headers } = response;
-    if (outcome === "404 NoSuchKey") return { type: "nothing" };
+    if (outcome === "404 NoSuchKey") return { type: "notFound" };
     if (UNKNOWN_STATUSES.has(status) || isBucketDeletedError(path.split("/")[1], outcome))
       return undefined;
     const { reportViolation } = this.#options;
     if (status !== 200) reportViolation(`a read of ${path} returned ${outcome}`);
     if (etag !== computeEtag(bytes, etag))
       reportViolation(`the body of ${path} does not match its ETag ${etag}`);
-    this.#seen.set(path, etag);
-    return { type: "found", etag, write: headers[ID_HEADER] ?? "" };
+    this.#lastEtags.set(path, etag);
+    return { type: "found", etag, writeId: headers[ID_HEADER] ?? "" };
   }
 
   /** Returns undefined if the response body is truncated. */
@@ -276,7 +275,7 @@ export class S3Workload {
     return this.#options.history.invoke(this.#options.name, path, operation);
   }
 
-  #newWrite(): string {
+  #nextWriteId(): string {
     this.#count += 1;
     return `${this.#options.name}.${this.#count}`;
   }

@@ -48,37 +48,29 @@ async function collectForDays(fixture: GatewayFixture): Promise<void> {
 }
 
 describe("G1: shards enforce bucket settings and outlive bucket deletion", () => {
-  /** Overwrites a key through a gateway that has not yet seen versioning enabled. */
-  async function overwritten(): Promise<readonly string[]> {
+  test("a gateway with stale settings does not overwrite a version", async () => {
+    // The second PUT goes through a gateway that has not yet seen versioning enabled.
     const { alice, other } = await startBucket();
     await other.head("/bucket");
     await alice.put("/bucket?versioning", ENABLE_VERSIONING);
     await alice.put("/bucket/key", "one");
     await other.put("/bucket/key", "two");
-    return (await alice.get("/bucket?versions")).all("Size");
-  }
-
-  test("a gateway with stale settings does not overwrite a version", async () => {
-    expect(await overwritten()).toHaveLength(2);
+    expect((await alice.get("/bucket?versions")).all("Size")).toHaveLength(2);
   });
 
-  /** Deletes a bucket while an object's stripes still await garbage collection. */
-  async function stripesLeft(): Promise<number> {
+  test("a shard stays until its deferred deletes have run", async () => {
+    // The bucket is deleted while an object's stripes still await garbage collection.
     const { fixture, alice } = await startBucket();
     await alice.put("/bucket/key", LARGE);
     await alice.delete("/bucket/key");
     expect((await alice.delete("/bucket")).outcome).toBe("204");
     await fixture.collect();
     await collectForDays(fixture);
-    return fixture.cluster.namesIn(DATA_POOL).length;
-  }
-
-  test("a shard stays until its deferred deletes have run", async () => {
-    expect(await stripesLeft()).toBe(0);
+    expect(fixture.cluster.namesIn(DATA_POOL).length).toBe(0);
   });
 
-  /** A gateway crashes in DeleteBucket, just after closing the bucket's only shard. */
-  async function afterHalfDeletion(): Promise<string> {
+  test("another gateway reopens a bucket whose deletion was interrupted", async () => {
+    // A gateway crashes in DeleteBucket, just after closing the bucket's only shard.
     const { fixture } = await startBucket();
     const crashing = fixture.startGateway();
     const closed = new Promise<void>((resolve) => {
@@ -93,88 +85,69 @@ describe("G1: shards enforce bucket settings and outlive bucket deletion", () =>
     void fixture.caller("alice", crashing).delete("/bucket");
     await closed;
     fixture.clock.advance(MINUTE_MS);
-    return (await fixture.caller("alice", fixture.startGateway()).put("/bucket/key", "text"))
-      .outcome;
-  }
-
-  test("another gateway reopens a bucket whose deletion was interrupted", async () => {
-    expect(await afterHalfDeletion()).toBe("200");
+    const successor = fixture.caller("alice", fixture.startGateway());
+    expect((await successor.put("/bucket/key", "text")).outcome).toBe("200");
   });
 });
 
 describe("G3: only shards decide who owns a key", () => {
-  /** Writes through a gateway whose shard directory predates a split. */
-  async function writtenToOldShard(): Promise<string> {
+  test("a shard redirects requests for a key that has moved", async () => {
+    // The write goes through a gateway whose shard directory predates a split.
     const { fixture, alice, other } = await startBucket(...KEYS);
     await other.get("/bucket/d");
     await (await fixture.gateway.buckets.get(NAME)).index.split("a");
     expect((await other.put("/bucket/d", "new")).outcome).toBe("200");
-    return (await alice.get("/bucket/d")).text;
-  }
-
-  test("a shard redirects requests for a key that has moved", async () => {
-    expect(await writtenToOldShard()).toBe("new");
+    expect((await alice.get("/bucket/d")).text).toBe("new");
   });
 
-  /** Writes after the shard has been copied, but before the new shard opens. */
-  async function writtenDuringSplit(): Promise<string> {
+  test("a write made while a shard is copied reaches the new shard", async () => {
+    // The write arrives after the shard has been copied, but before the new shard opens.
     const { fixture, alice, other } = await startBucket(...KEYS);
     fixture.gateway.client.before("freeze", async () => {
       expect((await other.put("/bucket/d", "new")).outcome).toBe("200");
     });
     await (await fixture.gateway.buckets.get(NAME)).index.split("a");
-    return (await alice.get("/bucket/d")).text;
-  }
-
-  test("a write made while a shard is copied reaches the new shard", async () => {
-    expect(await writtenDuringSplit()).toBe("new");
+    expect((await alice.get("/bucket/d")).text).toBe("new");
   });
 });
 
 describe("G4: commit and garbage collection cannot both succeed", () => {
-  /**
-   * Pauses a gateway before its commit until the stripes are collected. Returns the PUT and GET
-   * results.
-   */
-  async function commitAfterCollection(): Promise<string> {
+  test("a gateway cannot commit stripes that have been collected", async () => {
+    // The gateway is paused before its commit until the stripes are collected.
     const { fixture, alice } = await startBucket("key");
     fixture.gateway.client.before("put", () => collectForDays(fixture));
     const written = await alice.put("/bucket/key", LARGE);
-    const read = await alice.get("/bucket/key").catch((error: Error) => error);
-    return `${written.outcome}, ${read instanceof Error ? read.message : read.text}`;
-  }
-
-  test("a gateway cannot commit stripes that have been collected", async () => {
-    expect(await commitAfterCollection()).toBe("400 RequestTimeout, key");
+    expect(written.outcome).toBe("400 RequestTimeout");
+    expect((await alice.get("/bucket/key")).text).toBe("key");
   });
 });
 
 describe("G5: retries are idempotent, even across a split", () => {
   /**
-   * Creates a client. If `whenLost` is given, the response to the first delete is lost and the
-   * client retries.
+   * Creates a client. If `onResponseLost` is given, the response to the first delete is lost and
+   * the client retries.
    */
   function createClient(
     fixture: PgCluster,
     client: string,
-    whenLost?: () => Promise<void>,
+    onResponseLost?: () => Promise<void>,
   ): OsdClient {
-    let lost = whenLost;
+    let pendingCallback = onResponseLost;
     let count = 0;
     return {
       async operate({ object }, steps) {
         count += 1;
-        const requestId = { client, number: count };
+        const requestId = { client, sequence: count };
         let response = await fixture.operate(object, steps, requestId);
         const isRemoval = steps.some((step) => step.type === "call" && step.method === "remove");
-        if (isRemoval && lost !== undefined) {
-          const callback = lost;
-          lost = undefined;
+        if (isRemoval && pendingCallback !== undefined) {
+          const callback = pendingCallback;
+          pendingCallback = undefined;
           await callback();
           response = await fixture.operate(object, steps, requestId);
         }
         if (response.type === "failed") return { type: "failed", failure: response };
-        if (response.type !== "operated")
+        if (response.type !== "operationResult")
           throw new Error(`unexpected OSD response: ${response.type}`);
         const { version, results } = response;
         return { type: "done", version, results, data: EMPTY_BYTES };
@@ -182,8 +155,13 @@ describe("G5: retries are idempotent, even across a split", () => {
     };
   }
 
-  /** Another client rewrites the key between a delete and its retry. */
-  async function removedTwice(isSplit: boolean): Promise<string> {
+  const CASES = [
+    ["in the same shard", false],
+    ["in another shard", true],
+  ] as const;
+
+  test.each(CASES)("a retried delete does not remove a newer write, %s", async (_, isSplit) => {
+    // Another client rewrites the key between a delete and its retry.
     const fixture = await PgCluster.start({ osds: 3 });
     const { pool } = fixture.pg;
     const bucket = HEADER.bucket;
@@ -199,7 +177,7 @@ describe("G5: retries are idempotent, even across a split", () => {
         data: inline(text),
         condition: undefined,
       });
-    const removing = createClient(fixture, "client.a", async () => {
+    const deletingClient = createClient(fixture, "client.a", async () => {
       if (isSplit) await index.split("a");
       await put("d", "new");
     });
@@ -208,21 +186,12 @@ describe("G5: retries are idempotent, even across a split", () => {
         header: HEADER,
       });
       for (const key of [...KEYS, "e"]) await put(key, "old");
-      const removal = { ...AUTHORIZED, which: CURRENT, condition: undefined, owner: "alice" };
-      await indexBy(removing).callByKey(indexClass.remove, "d", removal);
-      const found = await index.callByKey(indexClass.get, "d", { which: CURRENT });
+      const removal = { ...AUTHORIZED, selector: CURRENT, condition: undefined, owner: "alice" };
+      await indexBy(deletingClient).callByKey(indexClass.remove, "d", removal);
+      const found = await index.callByKey(indexClass.get, "d", { selector: CURRENT });
       return found.version.summary.etag;
     };
-    return await fixture.waitFor(run().catch((error: Error) => error.message));
-  }
-
-  const CASES = [
-    ["in the same shard", false],
-    ["in another shard", true],
-  ] as const;
-
-  test.each(CASES)("a retried delete does not remove a newer write, %s", async (_, isSplit) => {
-    expect(await removedTwice(isSplit)).toBe("new");
+    expect(await fixture.waitFor(run())).toBe("new");
   });
 });
 
@@ -230,25 +199,24 @@ describe("G6: background jobs delete only the exact version that they evaluated"
   const EXPIRY =
     "<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter/><Expiration><Days>1</Days></Expiration></Rule></LifecycleConfiguration>";
 
-  /** A client overwrites a key just before lifecycle expires it. */
-  async function afterLifecycle(): Promise<string> {
+  test("lifecycle keeps an object that was rewritten after evaluation", async () => {
+    // A client overwrites a key just before lifecycle expires it.
     const { fixture, alice } = await startBucket("key");
     await alice.put("/bucket?lifecycle", EXPIRY);
     fixture.clock.advance(3 * DAY_MS);
     const gateway = fixture.startGateway();
     gateway.client.before("expireVersion", () => alice.put("/bucket/key", "key"));
     await fixture.runLifecycle(gateway);
-    return (await alice.get("/bucket/key")).outcome;
-  }
-
-  test("lifecycle keeps an object that was rewritten after evaluation", async () => {
-    expect(await afterLifecycle()).toBe("200");
+    expect((await alice.get("/bucket/key")).outcome).toBe("200");
   });
 });
 
 describe("G7: stripes are not collected while a read is in progress", () => {
-  /** Deletes an object after its first chunk is read. Each further chunk takes `minutes`. */
-  async function readSlowly(minutes: number): Promise<number> {
+  test.each([
+    ["a reader gets all of an object that is deleted during the read", 1],
+    ["a reader that takes longer than the collection delay still gets all of the object", 15],
+  ])("%s", async (_, minutes) => {
+    // The object is deleted after its first chunk is read. Each further chunk takes `minutes`.
     const { fixture, alice } = await startBucket();
     await alice.put("/bucket/key", Buffer.alloc(4 * STRIPE_BYTES));
     let size = 0;
@@ -260,14 +228,6 @@ describe("G7: stripes are not collected while a read is in progress", () => {
         await fixture.collect();
       }
     }
-    return size / STRIPE_BYTES;
-  }
-
-  test("a reader gets all of an object that is deleted during the read", async () => {
-    expect(await readSlowly(1)).toBe(4);
-  });
-
-  test("a reader that takes longer than the collection delay still gets all of the object", async () => {
-    expect(await readSlowly(15)).toBe(4);
+    expect(size / STRIPE_BYTES).toBe(4);
   });
 });

@@ -27,13 +27,13 @@ describe("C5: a restarted OSD is a new incarnation", () => {
    * The primary crashes after sending a removal and before persisting it. The delayed message is
    * given the current interval, so that only the nonce check can reject it.
    */
-  const removeLate = (hasOwnNonce: boolean): Promise<string> =>
+  const removeLate = (hasNewNonce: boolean): Promise<string> =>
     afterLateRemoval({
       claimsCurrentInterval: true,
       onReplicate: (cluster, primary) => cluster.kill(primary),
       interrupt: async (cluster, primary) => {
         const { nonce } = cluster.map.osds.get(primary) as OsdInfo;
-        await cluster.restart(primary, hasOwnNonce ? {} : { nonce });
+        await cluster.restart(primary, hasNewNonce ? {} : { nonce });
       },
     });
 
@@ -69,12 +69,10 @@ describe("C5: a restarted OSD is a new incarnation", () => {
   });
 });
 
-describe("C6: an OSD that lost its disk is no survivor", () => {
-  /**
-   * Two members commit a write that the third misses, then both fail. One of them returns with an
-   * empty disk, and the third returns intact.
-   */
-  async function returnEmpty(): Promise<string> {
+describe("C6: an OSD that lost its disk does not count as a survivor of past intervals", () => {
+  test("its PGs wait for an OSD that has the acknowledged write", async () => {
+    // Two members commit a write that the third misses, then both fail. One of them returns with an
+    // empty disk, and the third returns intact.
     const cluster = await PgCluster.start({ osds: 3, minSize: 1 });
     const [first, second, third] = cluster.acting as ThreeOsds;
     await cluster.put("a", "old");
@@ -83,32 +81,24 @@ describe("C6: an OSD that lost its disk is no survivor", () => {
     cluster.stopAtOnce([first, second]);
     await cluster.restart(first, { isEmpty: true });
     await cluster.restart(third);
-    return await readAcrossRestart(cluster, second);
-  }
-
-  test("its PGs wait for an OSD that has the acknowledged write", async () => {
-    expect(await returnEmpty()).toBe("new");
+    expect(await readAcrossRestart(cluster, second)).toBe("new");
   });
 });
 
 describe("C7: a PG is never created again or peered from a partial history", () => {
-  /** Remaps the PG to OSDs that have never had it, while all its members are down. */
-  async function remapToNewOsds(): Promise<string> {
+  test("three new OSDs wait for an OSD that has the PG", async () => {
+    // The PG is remapped to OSDs that have never had it, while all its members are down.
     const cluster = await PgCluster.start({ osds: 6, minSize: 1 });
     await cluster.put("a", "acknowledged");
     const holders = cluster.acting as ThreeOsds;
     cluster.stopAtOnce(holders);
     for (const osd of holders) cluster.setWeight(osd, 0);
     expect(cluster.acting).toHaveLength(3);
-    return await readAcrossRestart(cluster, holders[0]);
-  }
-
-  test("three new OSDs wait for an OSD that has the PG", async () => {
-    expect(await remapToNewOsds()).toBe("acknowledged");
+    expect(await readAcrossRestart(cluster, holders[0])).toBe("acknowledged");
   });
 
-  /** The PG moves while one OSD is down, and the maps of that period are then trimmed. */
-  async function returnLate(): Promise<string> {
+  test("a primary with a map gap uses the history of other OSDs", async () => {
+    // The PG moves while one OSD is down, and the maps of that period are then trimmed.
     const cluster = await PgCluster.start({ osds: 3, size: 2, minSize: 1 });
     const [stale, second] = cluster.acting as TwoOsds;
     await cluster.put("a", "old");
@@ -120,16 +110,12 @@ describe("C7: a PG is never created again or peered from a partial history", () 
     cluster.stopAtOnce(cluster.acting);
     cluster.setWeight(stale, WEIGHT_ONE);
     await cluster.restart(stale);
-    return await readAcrossRestart(cluster, second);
-  }
-
-  test("a primary with a map gap uses the history of other OSDs", async () => {
-    expect(await returnLate()).toBe("new");
+    expect(await readAcrossRestart(cluster, second)).toBe("new");
   });
 });
 
 describe("peering queries a survivor of every interval that may have accepted writes", () => {
-  async function returnWithoutLast(): Promise<string> {
+  test("the PG waits for the one OSD that has the last write", async () => {
     const cluster = await PgCluster.start({ osds: 3, minSize: 1 });
     const [first, second, third] = cluster.acting as ThreeOsds;
     await cluster.put("a", "old");
@@ -139,17 +125,13 @@ describe("peering queries a survivor of every interval that may have accepted wr
     cluster.stop(first);
     await cluster.restart(second);
     await cluster.restart(third);
-    return await readAcrossRestart(cluster, first);
-  }
-
-  test("the PG waits for the one OSD that has the last write", async () => {
-    expect(await returnWithoutLast()).toBe("new");
+    expect(await readAcrossRestart(cluster, first)).toBe("new");
   });
 });
 
 describe("the missing set outlives log trimming", () => {
-  /** A replica misses a write, the entry is trimmed, and the replica then becomes primary. */
-  async function becomePrimaryWithMissing(): Promise<string> {
+  test("the new primary pulls the object before it responds", async () => {
+    // A replica misses a write, the entry is trimmed, and the replica then becomes primary.
     const cluster = await PgCluster.start({ osds: 3, logEntries: 50 });
     const [first, second] = cluster.acting as TwoOsds;
     await cluster.put("a", "old");
@@ -165,10 +147,6 @@ describe("the missing set outlives log trimming", () => {
     expect(log.latestVersionOf("a")).toBeUndefined();
     cluster.stop(first);
     expect(cluster.acting[0]).toBe(second);
-    return await cluster.get("a");
-  }
-
-  test("the new primary pulls the object before it responds", async () => {
-    expect(await becomePrimaryWithMissing()).toBe("new");
+    expect(await cluster.get("a")).toBe("new");
   });
 });

@@ -24,24 +24,21 @@ describe("R3: extents are durable before metadata refers to them", () => {
     machine.disk.crash();
     const store = await machine.open();
     const found = await machine.waitFor(store.open(keyOf("a")));
-    if (found.head === undefined) return "nothing";
+    if (found.head === undefined) return "absent";
     const data = await machine.waitFor(store.read(found, 0, LARGE.byteLength));
-    return data === "corrupt" ? data : "all";
-  }
-
-  async function outcomes(): Promise<ReadonlySet<string>> {
-    const seeds = Array.from({ length: 60 }, (_, seed) => seed);
-    return new Set(await Promise.all(seeds.map((seed) => afterPowerFailure(seed))));
+    return data === "corrupt" ? data : "complete";
   }
 
   test("a power failure leaves the entire object or none of it", async () => {
-    expect(await outcomes()).toEqual(new Set(["nothing", "all"]));
+    const seeds = Array.from({ length: 60 }, (_, seed) => seed);
+    const outcomes = await Promise.all(seeds.map(afterPowerFailure));
+    expect(new Set(outcomes)).toEqual(new Set(["absent", "complete"]));
   });
 });
 
 describe("R4: everything read from disk is verified", () => {
   /** Flips a bit in the only stored value that contains `text`. */
-  async function flip(cluster: PgCluster, osd: OsdId, text: string): Promise<void> {
+  async function flipBitIn(cluster: PgCluster, osd: OsdId, text: string): Promise<void> {
     const { meta, extents } = assertDefined(cluster.disks.get(osd), "a disk");
     let count = 0;
     for (const store of [meta, extents]) {
@@ -56,31 +53,27 @@ describe("R4: everything read from disk is verified", () => {
     expect(count).toBe(1);
   }
 
-  /** Corrupts an object on a primary that has restarted, so that it has no cached copy. */
-  async function readFlipped(size: number): Promise<string> {
-    const cluster = await PgCluster.start({ osds: 3 });
-    const [first] = cluster.acting as ThreeOsds;
-    await cluster.put("a", "right".padEnd(size, "."));
-    await cluster.restart(first);
-    await cluster.untilClean();
-    await flip(cluster, first, "right");
-    return (await cluster.get("a")).slice(0, 5);
-  }
-
   const LOCATIONS = [
     ["a small object's inline data", 10],
     ["a large object's extent", 100_000],
   ] as const;
 
   test.each(LOCATIONS)("if %s is corrupt, the object is read from another OSD", async (_, size) => {
-    expect(await readFlipped(size)).toBe("right");
+    // The primary restarts first, so that it has no cached copy of the object.
+    const cluster = await PgCluster.start({ osds: 3 });
+    const [first] = cluster.acting as ThreeOsds;
+    await cluster.put("a", "right".padEnd(size, "."));
+    await cluster.restart(first);
+    await cluster.untilClean();
+    await flipBitIn(cluster, first, "right");
+    expect((await cluster.get("a")).slice(0, 5)).toBe("right");
   });
 
   /**
    * Corrupts a record in the database's log, which makes it skip a batch. Returns the surviving
    * entries.
    */
-  async function entriesAfterFlip(seed: number): Promise<string> {
+  async function entriesAfterLostRecord(seed: number): Promise<string> {
     const machine = new SimStoreHost(seed);
     const before = await machine.open();
     for (const entry of ["1", "2", "3"]) {
@@ -100,13 +93,10 @@ describe("R4: everything read from disk is verified", () => {
     return isClusterError(outcome) ? outcome.code : found.join(" ");
   }
 
-  async function logs(): Promise<ReadonlySet<string>> {
-    const seeds = Array.from({ length: 50 }, (_, seed) => seed);
-    return new Set(await Promise.all(seeds.map((seed) => entriesAfterFlip(seed))));
-  }
-
   test("a store that lost a batch from the middle fails to open, so no PG log has a hole", async () => {
-    expect(await logs()).toEqual(new Set(["STORE_CORRUPT", "1 2", "1 2 3"]));
+    const seeds = Array.from({ length: 50 }, (_, seed) => seed);
+    const outcomes = await Promise.all(seeds.map(entriesAfterLostRecord));
+    expect(new Set(outcomes)).toEqual(new Set(["STORE_CORRUPT", "1 2", "1 2 3"]));
   });
 });
 
@@ -115,19 +105,19 @@ describe("R5: a failed write is never acknowledged", () => {
   async function afterFailedWrite(failing: 0 | 1, reportsFailure: boolean): Promise<string> {
     const cluster = await PgCluster.start({ osds: 2, size: 2, minSize: 1 });
     const members = cluster.acting as TwoOsds;
-    const [full, other] = [members[failing] as OsdId, members[1 - failing] as OsdId];
+    const [failingOsd, other] = [members[failing] as OsdId, members[1 - failing] as OsdId];
     await cluster.put("a", "old");
-    const { store } = assertDefined(cluster.osds.get(full), "a running OSD");
+    const { store } = assertDefined(cluster.osds.get(failingOsd), "a running OSD");
     const commit = vi.spyOn(store, "commit");
     if (reportsFailure)
       commit.mockRejectedValue(new ClusterError("STORE_FULL", "the disk is full"));
     else commit.mockResolvedValue();
     // A real OSD would exit here.
-    vi.spyOn(cluster, "fail").mockImplementation(() => cluster.stop(full));
+    vi.spyOn(cluster, "fail").mockImplementation(() => cluster.stop(failingOsd));
     await cluster.put("a", "new");
-    cluster.stop(full);
+    cluster.stop(failingOsd);
     cluster.stop(other);
-    await cluster.restart(full);
+    await cluster.restart(failingOsd);
     const reading = cluster.operate("a", READ);
     await cluster.advance(5_000);
     await cluster.restart(other);
@@ -159,7 +149,7 @@ describe("R6: a lease expires while its holder is paused", () => {
    * A primary is paused for 6 s and replaced. On resuming, it sees a read before it sees the new
    * map.
    */
-  async function readAfterStop(isOwnDeadlineKept: boolean): Promise<string | undefined> {
+  async function readAfterPause(keepsLeaseDeadline: boolean): Promise<string | undefined> {
     const cluster = await PgCluster.start({ osds: 3 });
     const [first, ...others] = cluster.acting as ThreeOsds;
     const { incarnation, leases, map } = assertDefined(cluster.osds.get(first), "a running OSD");
@@ -172,20 +162,20 @@ describe("R6: a lease expires while its holder is paused", () => {
     await cluster.put("a", "new");
     const reading = cluster.sendOnce(first, "a", READ);
     await cluster.advance(1_000);
-    if (!isOwnDeadlineKept) {
+    if (!keepsLeaseDeadline) {
       const { epoch } = map;
       for (const osd of others)
-        leases.recordLease(osd, incarnation.nowMs(), { epoch, saved: epoch });
+        leases.recordLease(osd, incarnation.nowMs(), { epoch, persistedEpoch: epoch });
     }
     incarnation.resume();
     return (await cluster.waitFor(reading))?.text;
   }
 
   test("a read queued during the pause is not served", async () => {
-    expect(await readAfterStop(true)).toBeUndefined();
+    expect(await readAfterPause(true)).toBeUndefined();
   });
 
   test("if the lease were extended by the pause, the read would return stale data", async () => {
-    expect(await readAfterStop(false)).toBe("old");
+    expect(await readAfterPause(false)).toBe("old");
   });
 });

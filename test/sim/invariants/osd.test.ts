@@ -22,66 +22,66 @@ const REMOVE = [{ type: "remove" }] as const;
 const CREATE = [{ type: "create", isExclusive: true }] as const;
 
 describe("a write is acknowledged only when it is durable on every member", () => {
-  /** All OSDs lose power as the write is acknowledged, and the primary never returns. */
-  async function afterPowerFailure(): Promise<string> {
+  test("the write survives a power failure and the loss of the primary", async () => {
+    // All OSDs lose power as the write is acknowledged, and the primary never returns.
     const cluster = await PgCluster.start({ osds: 3 });
     const [first, second, third] = cluster.acting as ThreeOsds;
     await cluster.put("a", "acknowledged");
     cluster.stopAtOnce([first, second, third]);
     await cluster.restart(second);
     await cluster.restart(third);
-    return await cluster.get("a");
-  }
-
-  test("the write survives a power failure and the loss of the primary", async () => {
-    expect(await afterPowerFailure()).toBe("acknowledged");
+    expect(await cluster.get("a")).toBe("acknowledged");
   });
 });
 
 describe("O2: a primary serves reads only under a lease", () => {
-  /** Reads from an isolated primary after its successor has accepted a write. */
-  async function readFromIsolated(doRestart: boolean): Promise<string | undefined> {
-    const cluster = await PgCluster.start({ osds: 3 });
-    await cluster.put("a", "old");
-    const [old, ...others] = cluster.acting as ThreeOsds;
-    await cluster.advance(200);
-    cluster.isolate(old);
-    for (const osd of doRestart ? others : []) cluster.kill(osd);
-    for (const osd of doRestart ? others : []) await cluster.restart(osd);
-    cluster.markDown(old);
-    await cluster.put("a", "new");
-    return (await cluster.waitFor(cluster.sendOnce(old, "a", READ)))?.text;
-  }
-
   const MEMBERS = [
     ["that remember their grants", false],
     ["that have restarted", true],
   ] as const;
 
-  test.each(MEMBERS)("replicas %s wait for the old lease to expire", async (_, doRestart) => {
-    expect(await readFromIsolated(doRestart)).toBeUndefined();
+  test.each(MEMBERS)("replicas %s wait for the old lease to expire", async (_, isRestarted) => {
+    // A client reads from an isolated primary after its successor has accepted a write.
+    const cluster = await PgCluster.start({ osds: 3 });
+    await cluster.put("a", "old");
+    const [oldPrimary, ...others] = cluster.acting as ThreeOsds;
+    await cluster.advance(200);
+    cluster.isolate(oldPrimary);
+    for (const osd of isRestarted ? others : []) cluster.kill(osd);
+    for (const osd of isRestarted ? others : []) await cluster.restart(osd);
+    cluster.markDown(oldPrimary);
+    await cluster.put("a", "new");
+    const response = await cluster.waitFor(cluster.sendOnce(oldPrimary, "a", READ));
+    expect(response?.text).toBeUndefined();
   });
 });
 
 describe("O3: no response depends on an uncommitted write", () => {
-  const MARK: ObjectStep = { type: "setAttributes", attributes: new Map([["mark", utf8("x")]]) };
-  const UNMARKED: ObjectStep = { type: "compareAttribute", name: "mark", value: undefined };
-  const OWN = { client: "client.a", number: 7 };
-  const OTHER = { client: "client.b" };
+  const SET_ATTRIBUTE: ObjectStep = {
+    type: "setAttributes",
+    attributes: new Map([["color", utf8("x")]]),
+  };
+  const REQUIRE_NO_ATTRIBUTE: ObjectStep = {
+    type: "compareAttribute",
+    name: "color",
+    value: undefined,
+  };
+  const FIRST_REQUEST = { client: "client.a", sequence: 7 };
+  const OTHER_CLIENT = { client: "client.b" };
   const CASES: readonly (readonly [string, readonly ObjectStep[], RequestOptions])[] = [
-    ["a failed exclusive create", CREATE, OTHER],
-    ["a failed comparison", [UNMARKED, MARK], OTHER],
-    ["a stat", [{ type: "stat" }], OTHER],
-    ["the response to a retry", [MARK], OWN],
+    ["a failed exclusive create", CREATE, OTHER_CLIENT],
+    ["a failed comparison", [REQUIRE_NO_ATTRIBUTE, SET_ATTRIBUTE], OTHER_CLIENT],
+    ["a stat", [{ type: "stat" }], OTHER_CLIENT],
+    ["the response to a retry", [SET_ATTRIBUTE], FIRST_REQUEST],
   ];
 
-  /** The primary creates an object without replicating it, receives another request, and fails. */
-  async function probeUncommitted(steps: readonly ObjectStep[], options: RequestOptions) {
+  test.each(CASES)("%s", async (_, steps, options) => {
+    // The primary creates an object without replicating it, receives another request, and fails.
     const cluster = await PgCluster.start({ osds: 3 });
     const [first] = cluster.acting as ThreeOsds;
     await cluster.advance(200);
     cluster.shouldDrop = ({ type }) => type === "replicate";
-    void cluster.sendOnce(first, "a", [MARK], OWN);
+    void cluster.sendOnce(first, "a", [SET_ATTRIBUTE], FIRST_REQUEST);
     await cluster.advance(5);
     const pending = cluster.sendOnce(first, "a", steps, options);
     await cluster.advance(100);
@@ -89,16 +89,13 @@ describe("O3: no response depends on an uncommitted write", () => {
     cluster.shouldDrop = () => false;
     const found = await cluster.get("a");
     const response = await cluster.waitFor(pending);
-    return [response?.type === "failed" ? response.code : response?.type, found];
-  }
-
-  test.each(CASES)("%s", async (_, steps, options) => {
-    expect(await probeUncommitted(steps, options)).toEqual([undefined, "NOT_FOUND"]);
+    expect(response).toBeUndefined();
+    expect(found).toBe("NOT_FOUND");
   });
 });
 
 describe("O4: a retried request does not execute twice", () => {
-  const REQUEST = { data: "x", client: "client.a", number: 1 };
+  const REQUEST = { data: "x", client: "client.a", sequence: 1 };
   type Interruption = (cluster: PgCluster) => Promise<void>;
 
   const failOver: Interruption = async (cluster) => cluster.stop((cluster.acting as ThreeOsds)[0]);
@@ -118,24 +115,20 @@ describe("O4: a retried request does not execute twice", () => {
     ["on a next primary that was backfilled", failOverToBackfilled],
   ];
 
-  /** A client appends, misses the response, and retries. */
-  async function appendAgain(interrupt: Interruption): Promise<string> {
+  test.each(CASES)("%s", async (_, interrupt) => {
+    // A client appends, misses the response, and retries.
     const cluster = await PgCluster.start({ osds: 3, logEntries: 50 });
     await cluster.waitFor(cluster.operate("a", APPEND, REQUEST));
     await interrupt(cluster);
     await cluster.waitFor(cluster.operate("a", APPEND, REQUEST));
-    return await cluster.get("a");
-  }
-
-  test.each(CASES)("%s", async (_, interrupt) => {
-    expect(await appendAgain(interrupt)).toBe("x");
+    expect(await cluster.get("a")).toBe("x");
   });
 });
 
 describe("O5: messages from an old interval are ignored", () => {
-  /** Before the removal arrives, the primary is isolated and the replica goes active without it. */
-  const removeLate = (): Promise<string> =>
-    afterLateRemoval({
+  test("a delayed removal is dropped and the later write survives", async () => {
+    // Before the removal arrives, the primary is isolated and the replica goes active without it.
+    const value = await afterLateRemoval({
       interrupt: async (cluster, primary) => {
         cluster.isolate(primary);
         cluster.markDown(primary);
@@ -144,17 +137,13 @@ describe("O5: messages from an old interval are ignored", () => {
         cluster.markUp(primary);
       },
     });
-
-  test("a delayed removal is dropped and the later write survives", async () => {
-    expect(await removeLate()).toBe("new");
+    expect(value).toBe("new");
   });
 });
 
 describe("O6: a PG is trusted only up to lastBackfill", () => {
-  /**
-   * The first member falls behind the log, and an object is removed while it waits for backfill.
-   */
-  async function removeDuringBackfill(): Promise<string> {
+  test("an object removed during backfill does not reappear", async () => {
+    // The first member falls behind the log, and an object is removed while it waits for backfill.
     const cluster = await PgCluster.start({ osds: 3, logEntries: 50 });
     const [first] = cluster.acting as ThreeOsds;
     await cluster.put("a", "old");
@@ -170,17 +159,13 @@ describe("O6: a PG is trusted only up to lastBackfill", () => {
     cluster.publish((map) => ({ ...map, flags: new Set() }));
     await cluster.untilClean();
     expect(cluster.acting[0]).toBe(first);
-    return await cluster.get("a");
-  }
-
-  test("an object removed during backfill does not reappear", async () => {
-    expect(await removeDuringBackfill()).toBe("NOT_FOUND");
+    expect(await cluster.get("a")).toBe("NOT_FOUND");
   });
 
   const NAMES = Array.from({ length: 100 }, (_, index) => `o${index}`);
 
-  /** A stray is killed while it removes the PG, which is then mapped to it again. */
-  async function returnHalfRemoved(): Promise<number> {
+  test("a half-removed PG is backfilled from scratch", async () => {
+    // A stray is killed while it removes the PG, which is then mapped to it again.
     const cluster = await PgCluster.start({ osds: 3, size: 2 });
     const [first] = cluster.acting as TwoOsds;
     await cluster.waitFor(Promise.all(NAMES.map((name) => cluster.operate(name, CREATE))));
@@ -201,19 +186,20 @@ describe("O6: a PG is trusted only up to lastBackfill", () => {
     await cluster.restart(first);
     await cluster.untilClean();
     expect(cluster.acting[0]).toBe(first);
-    return await countObjects();
-  }
-
-  test("a half-removed PG is backfilled from scratch", async () => {
-    expect(await returnHalfRemoved()).toBe(NAMES.length);
+    expect(await countObjects()).toBe(NAMES.length);
   });
 });
 
 describe("O7: recovery copies only the omap entries that changed", () => {
   const ROWS = Array.from({ length: 500 }, (_, index) => utf8(`${index}`.padStart(4, "0")));
 
-  /** Counts the omap entries sent to a member that missed a write to one of them. */
-  async function rowsSent(position: 0 | 2): Promise<number> {
+  const ROLES = [
+    ["primary", 0],
+    ["replica", 2],
+  ] as const;
+
+  test.each(ROLES)("to a %s", async (_, position) => {
+    // A member misses a write to one omap entry.
     const cluster = await PgCluster.start({ osds: 3 });
     const set = (keys: readonly Uint8Array[], value: string) => {
       const rows = keys.map((key) => ({ key, value: utf8(value) }));
@@ -225,22 +211,13 @@ describe("O7: recovery copies only the omap entries that changed", () => {
     await set(ROWS.slice(7, 8), "new");
     let count = 0;
     cluster.shouldDrop = (message) => {
-      const piece =
-        message.type === "push" || message.type === "pulled" ? message.piece : undefined;
-      count += piece?.change.rows.length ?? 0;
+      const chunk =
+        message.type === "push" || message.type === "pulled" ? message.chunk : undefined;
+      count += chunk?.change.rows.length ?? 0;
       return false;
     };
     await cluster.restart(osd);
     await cluster.untilClean();
-    return count;
-  }
-
-  const AWAY = [
-    ["primary", 0],
-    ["replica", 2],
-  ] as const;
-
-  test.each(AWAY)("to a %s", async (_, position) => {
-    expect(await rowsSent(position)).toBe(1);
+    expect(count).toBe(1);
   });
 });

@@ -13,8 +13,7 @@ import {
 } from "../../../monitor/replica/snapshot-transfer.ts";
 import { snapshotRange, snapshotWrite } from "../../../monitor/replica/storage.ts";
 import { ScriptedEnsemble } from "../../monitor/paxos/scripted-ensemble.ts";
-import { Ledger, type LedgerObserver } from "../paxos/ledger.ts";
-import type { Entry } from "../paxos/messages.ts";
+import { type Entry, Ledger, type LedgerObserver } from "../paxos/ledger.ts";
 
 const THREE = [1, 2, 3];
 const FIVE = [1, 2, 3, 4, 5];
@@ -22,7 +21,7 @@ const NO_OBSERVER: LedgerObserver = { applied: () => {}, skipped: () => {} };
 
 /** Advances time for these members and delivers their messages. */
 function run(script: ScriptedEnsemble, nodes: readonly number[], ms: number): void {
-  for (let passed = 0; passed < ms; passed += 50) {
+  for (let elapsedMs = 0; elapsedMs < ms; elapsedMs += 50) {
     script.advanceClock(50);
     for (const node of nodes) script.tick(node);
     script.deliverAll();
@@ -100,11 +99,11 @@ describe("M1: a member that lost its disk does not vote until it has rejoined", 
     script.advanceClock(3_000);
     script.tick(5);
     script.deliver({ type: "preVote" });
-    script.deliver({ type: "preVoted" });
+    script.deliver({ type: "preVoteReply" });
     script.sync(5);
     script.deliver({ type: "prepare", to: 2 });
     script.sync(2);
-    script.deliver({ type: "promised", from: 2 });
+    script.deliver({ type: "promise", from: 2 });
     script.partition(5);
     script.wipe(2);
     for (let tries = 0; tries < 20 && script.state(2).memberState !== "acceptor"; tries++) {
@@ -115,7 +114,7 @@ describe("M1: a member that lost its disk does not vote until it has rejoined", 
     script.deliverAll();
     script.deliver({ type: "prepare", to: 1 });
     script.sync(1);
-    script.deliver({ type: "promised", from: 1 });
+    script.deliver({ type: "promise", from: 1 });
     expect(script.state(5).role.type).toBe("leader");
     script.propose(5, "other");
     script.partition(2, 4);
@@ -139,13 +138,13 @@ describe("M2: each round has one leader, whose batches apply in order", () => {
     script.tick(1);
     script.tick(2);
     script.deliver({ type: "preVote", to: 3 });
-    script.deliver({ type: "preVoted" });
+    script.deliver({ type: "preVoteReply" });
     script.lose({ type: "preVote" });
     for (const node of [1, 2]) {
       script.sync(node);
       script.deliver({ type: "prepare", from: node, to: 3 });
       script.sync(3);
-      script.deliver({ type: "promised", from: 3 });
+      script.deliver({ type: "promise", from: 3 });
       script.lose({ type: "prepare" });
     }
     for (const node of [1, 2]) {
@@ -269,9 +268,9 @@ describe("M6: a snapshot transfer contains exactly one applied slot", () => {
   }
 
   /** Transfers a ledger that is being appended to, and returns the receiver's copy. */
-  async function transfer(hasOneIterator: boolean): Promise<Ledger> {
+  async function transfer(hasSnapshotIsolation: boolean): Promise<Ledger> {
     const source = new Ledger(NO_OBSERVER);
-    const store = hasOneIterator ? new MemoryStore() : new ReopeningStore();
+    const store = hasSnapshotIsolation ? new MemoryStore() : new ReopeningStore();
     let slot = 0;
     const append = (entries: readonly Entry[]): Promise<void> => {
       slot += 1;
@@ -285,7 +284,11 @@ describe("M6: a snapshot transfer contains exactly one applied slot", () => {
 
     const target = new Ledger(NO_OBSERVER);
     const loader = target.load();
-    const transport: Pick<Transport<SnapshotChunkMessage>, "request"> = {
+    const transport: Transport<SnapshotChunkMessage> = {
+      self: peerName("mon.1"),
+      route: () => {},
+      send: () => false,
+      close: () => Promise.resolve(),
       async request(_, { message, payload }) {
         assert(payload instanceof Uint8Array, "expected a single payload buffer");
         for (const row of decodeSnapshotChunk(payload)) loader.add(row);
@@ -296,7 +299,7 @@ describe("M6: a snapshot transfer contains exactly one applied slot", () => {
     const sent = await sendSnapshot<SnapshotChunkMessage>({
       store,
       range: snapshotRange(0),
-      transport: { ...UNUSED_TRANSPORT, ...transport },
+      transport,
       peer: peerName("mon.2"),
       transfer: 1,
       message: (part) => part,
@@ -317,11 +320,3 @@ describe("M6: a snapshot transfer contains exactly one applied slot", () => {
     await expect(transfer(false)).rejects.toThrow(AssertionError);
   });
 });
-
-const UNUSED_TRANSPORT: Transport<SnapshotChunkMessage> = {
-  self: peerName("mon.1"),
-  route: () => {},
-  send: () => false,
-  request: () => Promise.reject(new Error("not used")),
-  close: () => Promise.resolve(),
-};

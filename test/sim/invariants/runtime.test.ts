@@ -11,20 +11,16 @@ import { Loop } from "../../../cluster/runtime/loop.ts";
 import { NO_DISK_FAULTS } from "../engine/disk.ts";
 import { DiskFixture } from "../engine/disk-fixture.ts";
 import { Incarnation } from "../engine/incarnation.ts";
+import { seedsUpTo } from "../engine/seeds.ts";
 
-const EVERY_SEED = Array.from({ length: 100 }, (_, index) => index + 1);
+const EVERY_SEED = seedsUpTo(100);
 
 /** A simulated process with a disk and a clock. */
 class Fixture extends DiskFixture {
   clock = this.#newIncarnation();
 
-  async open(): Promise<KvStore> {
-    let store: KvStore | undefined;
-    void this.disk.open().then((opened) => {
-      store = opened;
-    });
-    await this.scheduler.run(() => store !== undefined, this.scheduler.nowMs + 10_000);
-    return assertDefined(store, "the opened store");
+  open(): Promise<KvStore> {
+    return this.waitFor(this.disk.open());
   }
 
   advanceClock(ms: number): Promise<unknown> {
@@ -40,13 +36,7 @@ class Fixture extends DiskFixture {
   }
 
   async read(store: KvStore, key: string): Promise<string | undefined> {
-    let value: Uint8Array | undefined;
-    let isRead = false;
-    void store.get(utf8(key)).then((found) => {
-      value = found;
-      isRead = true;
-    });
-    await this.scheduler.run(() => isRead, this.scheduler.nowMs + 10_000);
+    const value = await this.waitFor(store.get(utf8(key)));
     return value && Buffer.from(value).toString();
   }
 
@@ -102,46 +92,47 @@ function startLoop<Event>(
 
 describe("R1: messages that need no durability are sent in parallel with the sync", () => {
   /** Returns the commit latency of a leader and a follower whose syncs take equally long. */
-  async function commitMs(followsRule: boolean): Promise<number> {
+  async function measureCommitMs(followsRule: boolean): Promise<number> {
     const [leader, follower] = [new Fixture(1), new Fixture(2)];
     const syncMs = 20;
     for (const { disk } of [leader, follower]) disk.setFaults({ ...NO_DISK_FAULTS, syncMsMean: 0 });
     const stores = [await leader.open(), await follower.open()];
-    const startMs = leader.scheduler.nowMs;
+    const startedAtMs = leader.scheduler.nowMs;
     leader.disk.stall(syncMs);
-    const lead = startLoop<string>(leader, assertDefined(stores[0], "a store"), () =>
+    const leaderLoop = startLoop<string>(leader, assertDefined(stores[0], "a store"), () =>
       followsRule
-        ? [reply("accept"), persist([put("slot", "1")], reply("durable here"))]
-        : [persist([put("slot", "1")], reply("accept"), reply("durable here"))],
+        ? [reply("accept"), persist([put("slot", "1")], reply("leader synced"))]
+        : [persist([put("slot", "1")], reply("accept"), reply("leader synced"))],
     );
-    lead.submit("request");
+    leaderLoop.submit("request");
     await leader.advanceClock(100);
-    const sentMs = lead.replies.find(({ text }) => text === "accept")?.atMs ?? 0;
-    const ownMs = lead.replies.find(({ text }) => text === "durable here")?.atMs ?? 0;
+    const sentAtMs = leaderLoop.replies.find(({ text }) => text === "accept")?.atMs ?? 0;
+    const leaderDurableAtMs =
+      leaderLoop.replies.find(({ text }) => text === "leader synced")?.atMs ?? 0;
     await follower.advanceClock(100);
-    const arrivedMs = follower.scheduler.nowMs;
+    const arrivedAtMs = follower.scheduler.nowMs;
     follower.disk.stall(syncMs);
-    const follow = startLoop<string>(follower, assertDefined(stores[1], "a store"), () => [
+    const followerLoop = startLoop<string>(follower, assertDefined(stores[1], "a store"), () => [
       persist([put("slot", "1")], reply("accepted")),
     ]);
-    follow.submit("accept");
+    followerLoop.submit("accept");
     await follower.advanceClock(100);
-    const followerMs = (follow.replies[0]?.atMs ?? 0) - arrivedMs;
-    return Math.max(ownMs, sentMs + followerMs) - startMs;
+    const followerMs = (followerLoop.replies[0]?.atMs ?? 0) - arrivedAtMs;
+    return Math.max(leaderDurableAtMs, sentAtMs + followerMs) - startedAtMs;
   }
 
   test("a commit takes one sync, not two in series", async () => {
-    expect(await commitMs(true)).toBeLessThan(25);
+    expect(await measureCommitMs(true)).toBeLessThan(25);
   });
 
   test("control: sending after the sync takes two", async () => {
-    expect(await commitMs(false)).toBeGreaterThan(39);
+    expect(await measureCommitMs(false)).toBeGreaterThan(39);
   });
 });
 
 describe("R1: a response that depends on earlier state waits until that state is durable", () => {
   /** An acceptor receives a duplicate prepare while its promise is syncing, then loses power. */
-  async function forgottenPromise(seed: number, followsRule: boolean): Promise<boolean> {
+  async function losesPromise(seed: number, followsRule: boolean): Promise<boolean> {
     const fixture = new Fixture(seed);
     const store = await fixture.open();
     fixture.disk.stall(50);
@@ -158,16 +149,16 @@ describe("R1: a response that depends on earlier state waits until that state is
     acceptor.submit(7);
     await fixture.advanceClock(10);
     const wasPromised = acceptor.replies.length > 0;
-    const kept = await fixture.read(await fixture.restart(), "promised");
-    return wasPromised && kept !== "7";
+    const recovered = await fixture.read(await fixture.restart(), "promised");
+    return wasPromised && recovered !== "7";
   }
 
   test("an acknowledged promise survives a crash", async () => {
-    for (const seed of EVERY_SEED) expect(await forgottenPromise(seed, true)).toBe(false);
+    for (const seed of EVERY_SEED) expect(await losesPromise(seed, true)).toBe(false);
   });
 
   test("control: responding to the duplicate immediately can lose the promise", async () => {
-    const forgotten = await Promise.all(EVERY_SEED.map((seed) => forgottenPromise(seed, false)));
+    const forgotten = await Promise.all(EVERY_SEED.map((seed) => losesPromise(seed, false)));
     expect(forgotten).toContain(true);
   });
 });
@@ -176,7 +167,7 @@ describe("R2: syncing a batch does not make earlier batches durable", () => {
   /**
    * Writes an entry, then a pointer to it, and crashes. Returns true if only the pointer survives.
    */
-  async function dangling(seed: number, followsRule: boolean): Promise<boolean> {
+  async function hasDanglingPointer(seed: number, followsRule: boolean): Promise<boolean> {
     const fixture = new Fixture(seed);
     const store = await fixture.open();
     void store.batch([put("entry", "data")], { durable: followsRule });
@@ -188,18 +179,18 @@ describe("R2: syncing a batch does not make earlier batches durable", () => {
   }
 
   test("both batches survive if both are synced", async () => {
-    for (const seed of EVERY_SEED) expect(await dangling(seed, true)).toBe(false);
+    for (const seed of EVERY_SEED) expect(await hasDanglingPointer(seed, true)).toBe(false);
   });
 
   test("control: an unsynced batch can be lost although a later one is synced", async () => {
-    const outcomes = await Promise.all(EVERY_SEED.map((seed) => dangling(seed, false)));
+    const outcomes = await Promise.all(EVERY_SEED.map((seed) => hasDanglingPointer(seed, false)));
     expect(outcomes).toContain(true);
   });
 });
 
 describe("R5: a failed sync is never acknowledged or retried", () => {
   /** Fails the sync of a write. Returns true if the write was acknowledged and then lost. */
-  async function lostAcknowledged(seed: number, followsRule: boolean): Promise<boolean> {
+  async function losesAcknowledgedWrite(seed: number, followsRule: boolean): Promise<boolean> {
     const fixture = new Fixture(seed, { syncErrorChance: 1 });
     const store = await fixture.open();
     const { replies, failures, submit } = startLoop<string>(fixture, store, (value) => [
@@ -212,16 +203,18 @@ describe("R5: a failed sync is never acknowledged or retried", () => {
     // Control: model a process that retries the sync, sees it succeed, and acknowledges.
     if (!followsRule) replies.push({ text: "written", atMs: fixture.scheduler.nowMs });
     fixture.disk.setFaults(NO_DISK_FAULTS);
-    const kept = await fixture.read(await fixture.restart(), "key");
-    return replies.length > 0 && kept === undefined;
+    const recovered = await fixture.read(await fixture.restart(), "key");
+    return replies.length > 0 && recovered === undefined;
   }
 
   test("no acknowledged write is lost", async () => {
-    for (const seed of EVERY_SEED) expect(await lostAcknowledged(seed, true)).toBe(false);
+    for (const seed of EVERY_SEED) expect(await losesAcknowledgedWrite(seed, true)).toBe(false);
   });
 
   test("control: retrying the sync loses an acknowledged write", async () => {
-    const outcomes = await Promise.all(EVERY_SEED.map((seed) => lostAcknowledged(seed, false)));
+    const outcomes = await Promise.all(
+      EVERY_SEED.map((seed) => losesAcknowledgedWrite(seed, false)),
+    );
     expect(outcomes).toContain(true);
   });
 });
@@ -231,7 +224,10 @@ describe("R6: a paused process compensates for the pause", () => {
   const LEASE_MS = 2_000;
 
   /** Pauses for six seconds a server that tracks a client's session and holds a read lease. */
-  async function afterStop(rules: { forOthers: boolean; forSelf: boolean }) {
+  async function repliesAfterPause(rules: {
+    extendsSession: boolean;
+    keepsLeaseDeadline: boolean;
+  }) {
     const fixture = new Fixture(1);
     const store = await fixture.open();
     let sessionEndMs = fixture.clock.nowMs() + SESSION_MS;
@@ -240,11 +236,11 @@ describe("R6: a paused process compensates for the pause", () => {
     const step: Step<undefined, { type: "ping" | "read" }, Reply> = (_, event, nowMs) => {
       if (event.type === "ping") sessionEndMs = nowMs + SESSION_MS;
       if (event.type === "read") {
-        return [reply(nowMs < leaseEndMs ? "served" : "refused")];
+        return [reply(nowMs < leaseEndMs ? "served" : "rejected")];
       }
       if (event.type === "tick") {
-        if (rules.forOthers) sessionEndMs += event.lateMs;
-        if (!rules.forSelf) leaseEndMs += event.lateMs;
+        if (rules.extendsSession) sessionEndMs += event.lateMs;
+        if (!rules.keepsLeaseDeadline) leaseEndMs += event.lateMs;
         if (nowMs >= sessionEndMs) return [reply("expired")];
       }
       return [];
@@ -273,14 +269,20 @@ describe("R6: a paused process compensates for the pause", () => {
   }
 
   test("keeps sessions with queued pings, and serves no reads on an expired lease", async () => {
-    expect(await afterStop({ forOthers: true, forSelf: true })).toEqual(["refused"]);
+    expect(await repliesAfterPause({ extendsSession: true, keepsLeaseDeadline: true })).toEqual([
+      "rejected",
+    ]);
   });
 
   test("control: without extending peers' deadlines, a live session expires", async () => {
-    expect(await afterStop({ forOthers: false, forSelf: true })).toContain("expired");
+    expect(await repliesAfterPause({ extendsSession: false, keepsLeaseDeadline: true })).toContain(
+      "expired",
+    );
   });
 
   test("control: extending its own lease serves a stale read", async () => {
-    expect(await afterStop({ forOthers: true, forSelf: false })).toContain("served");
+    expect(await repliesAfterPause({ extendsSession: true, keepsLeaseDeadline: false })).toContain(
+      "served",
+    );
   });
 });

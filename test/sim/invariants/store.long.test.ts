@@ -10,9 +10,10 @@ import {
 import type { Write } from "../../../cluster/kv/store.ts";
 import { type DiskFaults, NO_DISK_FAULTS } from "../engine/disk.ts";
 import { DiskFixture } from "../engine/disk-fixture.ts";
+import { seedsUpTo } from "../engine/seeds.ts";
 
 const DURABLE = { durable: true };
-const EVERY_SEED = Array.from({ length: 100 }, (_, index) => index + 1);
+const EVERY_SEED = seedsUpTo(100);
 const OPTIONS = { name: "the store", remedy: "rejoin" };
 
 class Machine extends DiskFixture {
@@ -55,11 +56,9 @@ async function afterLostRecord(seed: number): Promise<string> {
   return machine.restart();
 }
 
-describe("a lost synced batch", () => {
-  test("is noticed at the next open, unless it is the newest", async () => {
-    const outcomes = await Promise.all(EVERY_SEED.map((seed) => afterLostRecord(seed)));
-    expect(new Set(outcomes)).toEqual(new Set(["STORE_CORRUPT", "1 2"]));
-  });
+test("a lost synced batch is noticed at the next open, unless it is the newest", async () => {
+  const outcomes = await Promise.all(EVERY_SEED.map((seed) => afterLostRecord(seed)));
+  expect(new Set(outcomes)).toEqual(new Set(["STORE_CORRUPT", "1 2"]));
 });
 
 describe("a corrupt value", () => {
@@ -70,7 +69,7 @@ describe("a corrupt value", () => {
     machine.disk.setFaults({ ...NO_DISK_FAULTS, ...faults });
     try {
       const value = await machine.waitFor(store.get(utf8("a")));
-      return value === undefined ? "nothing" : Buffer.from(value).toString("latin1");
+      return value === undefined ? "absent" : Buffer.from(value).toString("latin1");
     } catch (error) {
       return isClusterError(error) ? `${error.code}: ${error.message}` : String(error);
     }
@@ -86,7 +85,7 @@ describe("a corrupt value", () => {
     expect(await read({})).toBe("value of a");
   });
 
-  test("in a batch row fails the open", async () => {
+  test("in a bookkeeping record prevents the store from opening", async () => {
     const machine = new Machine(1);
     await machine.open();
     // A new store holds only its own bookkeeping records.

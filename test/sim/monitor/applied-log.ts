@@ -74,7 +74,7 @@ export class AppliedLog {
       const hash = xxh64(value);
       const known = this.#slots[slot - 1];
       isFirst = known === undefined;
-      if (known === undefined) this.#begin(name, slot, hash);
+      if (known === undefined) this.#addSlot(name, slot, hash);
       else if (known.hash !== hash) {
         this.#reportViolation(`${name} applied a second value in slot ${slot}`);
       }
@@ -101,7 +101,7 @@ export class AppliedLog {
     return this.#tokens.get(token);
   }
 
-  #begin(name: PeerName, slot: number, hash: bigint): void {
+  #addSlot(name: PeerName, slot: number, hash: bigint): void {
     if (slot !== this.#slots.length + 1) {
       this.#reportViolation(
         `${name} applied slot ${slot} before any member applied the previous slot`,
@@ -119,7 +119,7 @@ export class AppliedLog {
     if (
       this.#hasTokens &&
       entry.type === "request" &&
-      outcome.kind === "done" &&
+      outcome.kind === "applied" &&
       outcome.triggers.length > 0
     ) {
       this.#recordTokens(entry.body, outcome.zxid);

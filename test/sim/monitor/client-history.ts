@@ -24,11 +24,11 @@ export const registerModel: Model<Register, RegisterOperation, RegisterOutcome> 
   initial: EMPTY_REGISTER,
   step(state, operation, outcome) {
     if (operation.type === "read") {
-      const fits =
+      const matches =
         outcome === undefined ||
         (outcome.type === "ok" &&
           registerModel.stateKey(outcome) === registerModel.stateKey(state));
-      return fits ? [state] : [];
+      return matches ? [state] : [];
     }
     const isStale = operation.version !== undefined && operation.version !== state.version;
     if (isStale) return outcome?.type === "ok" ? [] : [state];
@@ -53,7 +53,7 @@ export class ClientHistory {
   readonly registers = new History<RegisterOperation, RegisterOutcome>();
   readonly #ephemerals = new Map<string, Set<string>>();
   /** Pipelined writes on one connection. The second must never be applied without the first. */
-  readonly #pairs: { readonly first: string; readonly second: string }[] = [];
+  readonly #pipelinedPairs: { readonly first: string; readonly second: string }[] = [];
   readonly #acknowledged: string[] = [];
   eventCount = 0;
 
@@ -72,34 +72,37 @@ export class ClientHistory {
   }
 
   /** Checks that an acknowledged write was applied, at `zxid` if the response included one. */
-  acknowledged(token: string, zxid: number | undefined): void {
+  checkAcknowledged(token: string, zxid: number | undefined): void {
     this.#acknowledged.push(token);
-    const known = this.appliedLog.zxidOf(token);
-    if (known === undefined) this.reportViolation(`${token} was acknowledged but never applied`);
-    else if (zxid !== undefined && known !== zxid) {
-      this.reportViolation(`${token} was applied at zxid ${known} but acknowledged with ${zxid}`);
+    const appliedZxid = this.appliedLog.zxidOf(token);
+    if (appliedZxid === undefined)
+      this.reportViolation(`${token} was acknowledged but never applied`);
+    else if (zxid !== undefined && appliedZxid !== zxid) {
+      this.reportViolation(
+        `${token} was applied at zxid ${appliedZxid} but acknowledged with ${zxid}`,
+      );
     }
   }
 
   /** Checks that a write rejected by a server was not applied. */
-  failed(token: string, error: unknown): void {
+  checkRejected(token: string, error: unknown): void {
     if (!isZooKeeperError(error) || error.code === "SESSIONEXPIRED") return;
     if (this.appliedLog.zxidOf(token) === undefined) return;
     this.reportViolation(`${token} was applied but rejected with ${error.code}`);
   }
 
-  pipelined(first: string, second: string): void {
-    this.#pairs.push({ first, second });
+  recordPipelined(first: string, second: string): void {
+    this.#pipelinedPairs.push({ first, second });
   }
 
-  created(name: string, path: string): void {
+  recordEphemeral(name: string, path: string): void {
     const paths = this.#ephemerals.get(name);
     if (paths === undefined) this.#ephemerals.set(name, new Set([path]));
     else paths.add(path);
   }
 
   /** Called before the delete is sent, because its outcome may be unknown. */
-  deleted(name: string, path: string): void {
+  forgetEphemeral(name: string, path: string): void {
     this.#ephemerals.get(name)?.delete(path);
   }
 
@@ -109,7 +112,7 @@ export class ClientHistory {
 
   /** Checks the order of pipelined writes at the end of the run. */
   check(): void {
-    for (const { first, second } of this.#pairs) {
+    for (const { first, second } of this.#pipelinedPairs) {
       const [before, after] = [this.appliedLog.zxidOf(first), this.appliedLog.zxidOf(second)];
       if (after === undefined || (before !== undefined && before < after)) continue;
       this.reportViolation(

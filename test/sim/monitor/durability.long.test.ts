@@ -33,39 +33,38 @@ async function write(fixture: MonitorFixture, client: ZooKeeperClient): Promise<
 
 async function runWithCrash(
   crash?: CrashPoint,
-): Promise<{ fixture: MonitorFixture; lost: string[] }> {
+): Promise<{ fixture: MonitorFixture; lostPaths: string[] }> {
   const fixture = await MonitorFixture.start(MEMBERS, crash === undefined ? {} : { crash });
   const { client } = await fixture.client("client.1", fixture.nodes, 6_000);
   const acknowledged = await write(fixture, client);
   await fixture.run(SETTLE_MS);
   await fixture.until(() => fixture.allServing());
   await fixture.run(SETTLE_MS);
-  const lost = fixture.nodes.flatMap((node) => {
+  const lostPaths = fixture.nodes.flatMap((node) => {
     const { znodes } = fixture.member(node).state.stateMachine.tree;
     return acknowledged.filter((path) => znodes.find(path) === undefined);
   });
-  return { fixture, lost };
+  return { fixture, lostPaths };
 }
 
 describe("a crash at every durable batch", () => {
   test.each(["in flight", "durable"] as const)(
     "loses no acknowledged write when the batch is %s",
-    { timeout: 120_000 },
     async (when) => {
       const baseline = await runWithCrash();
       for (const node of baseline.fixture.nodes) {
         const last = baseline.fixture.durableBatches(node);
         expect(last).toBeGreaterThan(2 * WRITES);
         for (let batch = 1; batch <= last; batch++) {
-          const { fixture, lost } = await runWithCrash({ node, batch, when });
+          const { fixture, lostPaths } = await runWithCrash({ node, batch, when });
           const digests = fixture.nodes.map((each) =>
             fixture.member(each).state.stateMachine.digest(),
           );
-          expect({ node, batch, lost, broken: fixture.violations }).toEqual({
+          expect({ node, batch, lostPaths, violations: fixture.violations }).toEqual({
             node,
             batch,
-            lost: [],
-            broken: [],
+            lostPaths: [],
+            violations: [],
           });
           expect([new Set(digests).size, fixture.crashCount]).toEqual([1, 1]);
         }

@@ -43,12 +43,12 @@ export class ExpiryChecker {
     monitor.submit = (event) => {
       const client = event.type === "clientPackets" && server.clients.get(event.client);
       if (client && client.phase === "open")
-        this.#recordActivity(client, clock.nowMs(), state.quorumConfirmedMs);
+        this.#recordActivity(client, clock.nowMs(), state.quorumConfirmedAtMs);
       return submit(event);
     };
     const takeExpired = tracker.takeExpired.bind(tracker);
-    tracker.takeExpired = (roundBeganMs) => {
-      const expired = takeExpired(roundBeganMs);
+    tracker.takeExpired = (roundStartedAtMs) => {
+      const expired = takeExpired(roundStartedAtMs);
       for (const session of expired) {
         const timeoutMs = state.stateMachine.tree.sessions.find(session)?.timeoutMs ?? 0;
         const decision = {
@@ -63,14 +63,14 @@ export class ExpiryChecker {
 
   /** Called for each applied log entry. */
   applied(entry: Entry, { kind, error }: Outcome, epoch: number): void {
-    if (kind !== "done" || error !== ERRORS.OK) return;
+    if (kind !== "applied" || error !== ERRORS.OK) return;
     if (entry.type === "attachSession") this.#decisions.delete(entry.session);
     if (entry.type === "request" && entry.op === OPCODES.closeSession) {
       this.#decisions.delete(entry.session);
     }
     if (entry.type !== "expireSession") return;
     const decisions = this.#decisions.get(entry.session) ?? [];
-    const decision = decisions.findLast((one) => one.epoch === epoch);
+    const decision = decisions.findLast((each) => each.epoch === epoch);
     this.#decisions.delete(entry.session);
     const violation =
       decision === undefined ? "after its client had reconnected" : decision.violation;
@@ -78,22 +78,23 @@ export class ExpiryChecker {
       this.#reportViolation(`session ${entry.session} expired ${violation}`);
   }
 
-  #recordActivity(client: Client, nowMs: number, knownMs: number): void {
+  #recordActivity(client: Client, nowMs: number, confirmedAtMs: number): void {
     const activity = this.#activity.get(client) ?? [];
     activity.push(nowMs);
     this.#activity.set(client, activity);
-    trimActivity(activity, knownMs);
+    trimActivity(activity, confirmedAtMs);
   }
 
   #findViolation(session: number, timeoutMs: number): string | undefined {
     for (const { state, clock } of this.#running()) {
-      const client = state.server.bySession.get(session);
+      const client = state.server.clientsBySession.get(session);
       const activity = client && this.#activity.get(client);
       if (activity === undefined) continue;
-      trimActivity(activity, state.quorumConfirmedMs);
-      const [activeMs = Number.POSITIVE_INFINITY] = activity;
-      const silentMs = clock.nowMs() - activeMs;
-      if (activeMs > state.quorumConfirmedMs || silentMs >= timeoutMs * (1 - MAX_DRIFT)) continue;
+      trimActivity(activity, state.quorumConfirmedAtMs);
+      const [activeAtMs = Number.POSITIVE_INFINITY] = activity;
+      const silentMs = clock.nowMs() - activeAtMs;
+      if (activeAtMs > state.quorumConfirmedAtMs || silentMs >= timeoutMs * (1 - MAX_DRIFT))
+        continue;
       return `${silentMs} ms after its last confirmed activity, with a timeout of ${timeoutMs} ms`;
     }
     return undefined;
@@ -101,8 +102,8 @@ export class ExpiryChecker {
 }
 
 /** Drops the activity times before the last one that the leader knows of. */
-function trimActivity(activity: number[], knownMs: number): void {
-  const later = activity.findIndex((activeMs) => activeMs > knownMs);
-  const known = later === -1 ? activity.length : later;
-  if (known > 1) activity.splice(0, known - 1);
+function trimActivity(activity: number[], confirmedAtMs: number): void {
+  const firstUnconfirmed = activity.findIndex((activeAtMs) => activeAtMs > confirmedAtMs);
+  const confirmedCount = firstUnconfirmed === -1 ? activity.length : firstUnconfirmed;
+  if (confirmedCount > 1) activity.splice(0, confirmedCount - 1);
 }

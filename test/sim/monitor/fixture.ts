@@ -17,7 +17,7 @@ import { NO_STREAM_FAULTS, SimStreamNetwork } from "../engine/stream-network.ts"
 import { Trace } from "../engine/trace.ts";
 import { AppliedLog } from "./applied-log.ts";
 import { ExpiryChecker } from "./expiry-checker.ts";
-import { addressOf, bootMember, type Member } from "./member.ts";
+import { bootMember, clientAddressOf, type Member } from "./member.ts";
 
 const FORM_MS = 10_000;
 const NO_TRACE = new Trace({});
@@ -58,7 +58,7 @@ export class MonitorFixture {
   readonly #prng: Prng;
   readonly #members = new Map<number, Member>();
   readonly #durableBatches = new Map<number, number>();
-  readonly #stalled = new Map<number, (() => void)[]>();
+  readonly #stalledBatches = new Map<number, (() => void)[]>();
   readonly #processes = new Map<number, SimProcess<MonitorMessage>>();
   readonly #appliedLog = new AppliedLog((reason) => this.violations.push(reason));
   readonly #expiry = new ExpiryChecker(
@@ -134,7 +134,7 @@ export class MonitorFixture {
   ): Promise<ObservedClient> {
     const statuses: SessionStatus[] = [];
     const client = new ZooKeeperClient({
-      servers: nodes.map(addressOf).join(","),
+      servers: nodes.map(clientAddressOf).join(","),
       network: this.streams.host(peerName(name)),
       clock: this.clock,
       seed: randomU32(this.#prng),
@@ -147,18 +147,20 @@ export class MonitorFixture {
 
   /** Returns the member that the client is connected to. */
   findServingMember({ sessionId }: ZooKeeperClient, nodes: readonly number[]): number {
-    const found = nodes.find((node) => this.member(node).server.bySession.has(Number(sessionId)));
+    const found = nodes.find((node) =>
+      this.member(node).state.server.clientsBySession.has(Number(sessionId)),
+    );
     return assertDefined(found, "a member that has the session");
   }
 
   /** Blocks the member's durable batches until `releaseDisk`. */
   stallDisk(node: number): void {
-    this.#stalled.set(node, []);
+    this.#stalledBatches.set(node, []);
   }
 
   releaseDisk(node: number): void {
-    for (const resume of this.#stalled.get(node) ?? []) resume();
-    this.#stalled.delete(node);
+    for (const resume of this.#stalledBatches.get(node) ?? []) resume();
+    this.#stalledBatches.delete(node);
   }
 
   /** Starts or stops dropping all messages in one direction. */
@@ -215,12 +217,7 @@ export class MonitorFixture {
           crash?.node === self ? crash : undefined,
         );
         const memberEnv = { ...env, streams: env.streams, exit, store };
-        const options = {
-          ...rest,
-          self,
-          members,
-          appliedLog: this.#appliedLog,
-        };
+        const options = { ...rest, self, members, appliedLog: this.#appliedLog };
         const member = await bootMember(memberEnv, options);
         this.#expiry.instrument(member);
         this.#members.set(self, member);
@@ -245,8 +242,9 @@ export class MonitorFixture {
       close: () => store.close(),
       batch: async (writes, options) => {
         if (!options.durable) return store.batch(writes, options);
-        const stalled = this.#stalled.get(node);
-        if (stalled !== undefined) await new Promise<void>((resolve) => stalled.push(resolve));
+        const stalledBatches = this.#stalledBatches.get(node);
+        if (stalledBatches !== undefined)
+          await new Promise<void>((resolve) => stalledBatches.push(resolve));
         const count = this.durableBatches(node) + 1;
         this.#durableBatches.set(node, count);
         const isCrashPoint = count === crash?.batch;

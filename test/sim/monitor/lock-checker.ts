@@ -7,6 +7,7 @@
  */
 import type { Clock } from "../../../cluster/base/clock.ts";
 import type { SessionStatus } from "../../../cluster/zookeeper/client/session-state.ts";
+import type { Scheduler } from "../engine/scheduler.ts";
 
 const HEARTBEAT_MS = 20;
 const MAX_HEARTBEAT_GAP_MS = 100;
@@ -16,35 +17,29 @@ const TOLERANCE_MS = 60;
 interface Holder {
   readonly name: string;
   readonly status: () => SessionStatus;
-  readonly heartbeat: { beatMs: number; hasStopped: boolean };
+  readonly heartbeat: { lastAtMs: number; hasStopped: boolean };
 }
 
 export class LockChecker {
   readonly #reportViolation: (reason: string) => void;
-  readonly #trueMs: () => number;
+  readonly #scheduler: Scheduler;
   readonly #holders = new Map<string, Holder>();
   readonly #acquiring = new Set<string>();
-  readonly #later: (delayMs: number, callback: () => void) => void;
   acquiredCount = 0;
 
-  constructor(options: {
-    readonly reportViolation: (reason: string) => void;
-    readonly trueMs: () => number;
-    readonly later: (delayMs: number, callback: () => void) => void;
-  }) {
-    this.#reportViolation = options.reportViolation;
-    this.#trueMs = options.trueMs;
-    this.#later = options.later;
+  constructor(scheduler: Scheduler, reportViolation: (reason: string) => void) {
+    this.#scheduler = scheduler;
+    this.#reportViolation = reportViolation;
   }
 
   acquired(name: string, status: () => SessionStatus, clock: Clock): void {
     this.acquiredCount += 1;
-    const heartbeat = { beatMs: this.#trueMs(), hasStopped: false };
+    const heartbeat = { lastAtMs: this.#scheduler.nowMs, hasStopped: false };
     const holder = { name, status, heartbeat };
     this.#holders.set(name, holder);
     this.#heartbeat(holder, clock);
     const rivals = [...this.#holders.values()].filter((other) => other !== holder);
-    this.#later(TOLERANCE_MS, () => {
+    this.#scheduler.after(TOLERANCE_MS, () => {
       for (const rival of rivals) this.#checkExclusion(holder, rival);
     });
   }
@@ -72,14 +67,15 @@ export class LockChecker {
   #believesItHolds({ name, status, heartbeat }: Holder): boolean {
     const isHolding = this.#holders.get(name)?.heartbeat === heartbeat;
     const isAlive =
-      !heartbeat.hasStopped && this.#trueMs() - heartbeat.beatMs < MAX_HEARTBEAT_GAP_MS;
+      !heartbeat.hasStopped && this.#scheduler.nowMs - heartbeat.lastAtMs < MAX_HEARTBEAT_GAP_MS;
     return isHolding && isAlive && status() === "connected";
   }
 
   #heartbeat(holder: Holder, clock: Clock): void {
     const { name, heartbeat } = holder;
-    if (this.#trueMs() - heartbeat.beatMs > MAX_HEARTBEAT_GAP_MS) heartbeat.hasStopped = true;
-    heartbeat.beatMs = this.#trueMs();
+    if (this.#scheduler.nowMs - heartbeat.lastAtMs > MAX_HEARTBEAT_GAP_MS)
+      heartbeat.hasStopped = true;
+    heartbeat.lastAtMs = this.#scheduler.nowMs;
     if (this.#holders.get(name) !== holder) return;
     clock.after(HEARTBEAT_MS, () => this.#heartbeat(holder, clock));
   }

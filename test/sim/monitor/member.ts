@@ -16,7 +16,6 @@ import type { MonitorMessage } from "../../../monitor/message/registry.ts";
 import type { NodeId } from "../../../monitor/paxos/state.ts";
 import { REJOIN_HINT } from "../../../monitor/replica/storage.ts";
 import { META_KEY, metaRecord } from "../../../monitor/tree/snapshot.ts";
-import type { ServerState } from "../../../monitor/zookeeper/server-state.ts";
 import type { SimEnv } from "../engine/process.ts";
 import type { DiskFormat } from "../paxos/acceptor-disk.ts";
 import type { AppliedLog } from "./applied-log.ts";
@@ -39,7 +38,6 @@ export const MONITOR_FORMAT: DiskFormat = {
 export interface Member {
   readonly monitor: Monitor;
   readonly state: MonitorState;
-  readonly server: ServerState;
   readonly clock: Clock;
 }
 
@@ -107,11 +105,10 @@ export async function bootMember(
     },
     randomBytes: (size) => randomBytes(env.prng, size),
   });
-  await port.listen(addressOf(self));
-  const { state } = monitor;
-  return { monitor, state, server: state.server, clock: env.clock };
+  await port.listen(clientAddressOf(self));
+  return { monitor, state: monitor.state, clock: env.clock };
 }
 
-export function addressOf(node: NodeId): string {
+export function clientAddressOf(node: NodeId): string {
   return `${monitorName(node)}:${CLIENT_PORT}`;
 }

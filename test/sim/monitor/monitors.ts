@@ -14,35 +14,33 @@ import { isClusterError } from "../../../cluster/base/error.ts";
 import { peerName } from "../../../cluster/base/ids.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { monitorName } from "../../../monitor/daemon/monitor.ts";
-import type { MonitorMessage } from "../../../monitor/message/registry.ts";
-import { monitorRegistry } from "../../../monitor/message/registry.ts";
+import { type MonitorMessage, monitorRegistry } from "../../../monitor/message/registry.ts";
 import { checkLinearizable } from "../checker/linearizability.ts";
 import type { SimEnv, SimNode } from "../engine/process.ts";
 import type { Scenario, Simulation, Workload } from "../engine/simulation.ts";
 import type { SimStreamNetwork } from "../engine/stream-network.ts";
-import { FAULTS, type Fault } from "../engine/swarm.ts";
+import { FAULTS_EXCEPT_CORRUPTION } from "../engine/swarm.ts";
 import { AcceptorDisk } from "../paxos/acceptor-disk.ts";
+import { DiskLossNemesis } from "../paxos/disk-loss.ts";
 import { LeaderDuels } from "../paxos/leader-duels.ts";
 import { tapMessages } from "../paxos/message-tap.ts";
 import { PaxosChecker } from "../paxos/paxos-checker.ts";
 import { AppliedLog } from "./applied-log.ts";
 import { runClient } from "./client.ts";
 import { ClientHistory, registerModel } from "./client-history.ts";
-import { DiskLossNemesis } from "./disk-loss.ts";
 import { ExpiryChecker } from "./expiry-checker.ts";
 import { LockChecker } from "./lock-checker.ts";
-import { addressOf, bootMember, type Member, MONITOR_FORMAT } from "./member.ts";
+import { bootMember, clientAddressOf, type Member, MONITOR_FORMAT } from "./member.ts";
 import { SessionChecker } from "./session-checker.ts";
 
-/** A monitor with a corrupt store needs an operator. disk-loss.ts injects that case separately. */
-const EXCLUDED_FAULTS: readonly Fault[] = ["bit-flips", "bit-rot", "lost-record"];
 const MAX_SEGMENT_BYTES = 4_096;
 
 export function monitors(): Scenario {
   return {
     name: "monitors",
     description: "monitors with ZooKeeper clients",
-    tolerates: FAULTS.filter((fault) => !EXCLUDED_FAULTS.includes(fault)),
+    // A corrupt store needs an operator, so DiskLossNemesis injects corruption separately.
+    tolerates: FAULTS_EXCEPT_CORRUPTION,
     build: (simulation) => new Ensemble(simulation),
   };
 }
@@ -51,49 +49,43 @@ class Ensemble implements Workload {
   readonly #simulation: Simulation;
   readonly #nodeIds: readonly number[];
   readonly #clientCount: number;
-  readonly #running = new Map<number, Member>();
-  readonly #finished = new Map<string, ZooKeeperClient>();
+  readonly #runningMembers = new Map<number, Member>();
+  readonly #finishedClients = new Map<string, ZooKeeperClient>();
   readonly #appliedLog: AppliedLog;
   readonly #sessions: SessionChecker;
   readonly #expiry: ExpiryChecker;
   readonly #history: ClientHistory;
-  #isOver = false;
 
   constructor(simulation: Simulation) {
     this.#simulation = simulation;
-    const reportViolation = (reason: string): void => simulation.reportViolation(reason);
-    const { scheduler } = simulation;
-    this.#nodeIds = simulation.choose("members / 2", 1, 2) === 1 ? [1, 2, 3] : [1, 2, 3, 4, 5];
+    const { reportViolation } = simulation;
+    this.#nodeIds =
+      simulation.choose("tolerated failures", 1, 2) === 1 ? [1, 2, 3] : [1, 2, 3, 4, 5];
     this.#clientCount = simulation.choose("clients", 2, 5);
     this.#appliedLog = new AppliedLog(reportViolation);
     this.#sessions = new SessionChecker(reportViolation);
-    this.#expiry = new ExpiryChecker(() => this.#running.values(), reportViolation);
+    this.#expiry = new ExpiryChecker(() => this.#runningMembers.values(), reportViolation);
     this.#appliedLog.onApplied((entry, outcome) => this.#sessions.applied(entry, outcome));
     if (!simulation.hasFault("loss")) {
       this.#appliedLog.onApplied((...applied) => this.#expiry.applied(...applied));
     }
-    const lock = new LockChecker({
-      reportViolation,
-      trueMs: () => scheduler.nowMs,
-      later: (delayMs, callback) => scheduler.after(delayMs, callback),
-    });
+    const lock = new LockChecker(simulation.scheduler, reportViolation);
     this.#history = new ClientHistory(this.#appliedLog, lock, reportViolation);
     this.#startClients(this.#startMembers());
   }
 
-  finish(): void {
-    this.#isOver = true;
-  }
-
   isConverged(): boolean {
-    if (this.#finished.size < this.#clientCount || this.#running.size < this.#nodeIds.length) {
+    if (
+      this.#finishedClients.size < this.#clientCount ||
+      this.#runningMembers.size < this.#nodeIds.length
+    ) {
       return false;
     }
     const { lastSlot } = this.#appliedLog;
-    for (const { state } of this.#running.values()) {
+    for (const { state } of this.#runningMembers.values()) {
       if (!state.isServing || state.replica.applied !== lastSlot) return false;
     }
-    const clients = [...this.#finished.values()];
+    const clients = [...this.#finishedClients.values()];
     const { live } = this.#sessions;
     if (live.size !== clients.length) return false;
     return clients.every(
@@ -102,18 +94,18 @@ class Ensemble implements Workload {
   }
 
   check(): void {
-    for (const [self, { state }] of this.#running) {
+    for (const [self, { state }] of this.#runningMembers) {
       this.#sessions.check(monitorName(self), state.stateMachine.tree);
     }
     this.#history.check();
     const verdict = checkLinearizable(this.#history.registers, registerModel);
     if (!verdict.ok) this.#simulation.reportViolation(verdict.explanation);
     const { lock, acknowledgedCount, eventCount } = this.#history;
-    const { scheduler, trace } = this.#simulation;
-    const done = `${this.#appliedLog.lastSlot} slots, ${acknowledgedCount} writes, ${eventCount} events`;
     const { expiredCount, closedCount } = this.#sessions;
-    const ends = `${lock.acquiredCount} locks, ${expiredCount} expired, ${closedCount} closed`;
-    trace.record(scheduler.nowMs, "sim", "done", `${done}, ${ends}`);
+    this.#simulation.recordSummary([
+      `${this.#appliedLog.lastSlot} slots, ${acknowledgedCount} writes, ${eventCount} events`,
+      `${lock.acquiredCount} locks, ${expiredCount} expired, ${closedCount} closed`,
+    ]);
   }
 
   #startMembers(): SimStreamNetwork {
@@ -123,22 +115,21 @@ class Ensemble implements Workload {
     const streams = simulation.streamNetwork({ maxSegmentBytes: MAX_SEGMENT_BYTES });
     // A short log forces snapshot transfers.
     const logSlotsKept = simulation.choose("log slots kept", 1, 100);
-    const paxos = new PaxosChecker((reason) => simulation.reportViolation(reason));
-    const duels = new LeaderDuels({ simulation, network, members, isOver: () => this.#isOver });
+    const paxos = new PaxosChecker(simulation.reportViolation);
+    const duels = new LeaderDuels({ simulation, network, members });
     this.#appliedLog.onApplying((...slot) => paxos.applying(...slot));
     const processes = new Map<number, SimNode>();
-    const diskLoss = new DiskLossNemesis({
-      simulation,
-      members: processes,
-      stateOf: (node) => this.#running.get(node)?.state,
-      isOver: () => this.#isOver,
-      wiped: (node) => paxos.diskReplaced(node),
-      crashed: (node) => this.#running.delete(node),
+    const diskLoss = new DiskLossNemesis(simulation, {
+      processes,
+      mayCorrupt: true,
+      consensusOf: (node) => this.#runningMembers.get(node)?.state.replica.consensus,
+      onCrash: (node) => this.#runningMembers.delete(node),
+      onWipe: (node) => paxos.diskReplaced(node),
     });
     for (const self of members) {
       const name = monitorName(self);
       const boot = async (env: SimEnv<MonitorMessage>): Promise<void> => {
-        this.#running.delete(self);
+        this.#runningMembers.delete(self);
         const { appliedLog } = this.#history;
         const options = { self, members, appliedLog, logSlotsKept };
         const exit = (reason: unknown): void => {
@@ -151,7 +142,7 @@ class Ensemble implements Workload {
           const member = await bootMember(memberEnv, options);
           paxos.restarted(self, member.state.replica.consensus);
           this.#expiry.instrument(member);
-          this.#running.set(self, member);
+          this.#runningMembers.set(self, member);
         } catch (error) {
           exit(error);
         }
@@ -175,14 +166,14 @@ class Ensemble implements Workload {
         name,
         streams,
         boot: async (env) => {
-          this.#finished.delete(name);
+          this.#finishedClients.delete(name);
           await runClient(env, {
-            servers: members.map(addressOf).join(","),
+            servers: members.map(clientAddressOf).join(","),
             thinkMsMean,
             workers,
             history: this.#history,
-            isOver: () => this.#isOver,
-            onFinished: (client) => this.#finished.set(name, client),
+            isOver: simulation.isHealed,
+            onFinished: (client) => this.#finishedClients.set(name, client),
           });
         },
       });

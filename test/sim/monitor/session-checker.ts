@@ -28,25 +28,26 @@ export class SessionChecker {
   }
 
   applied(entry: Entry, outcome: Outcome): void {
-    if (outcome.error !== ERRORS.OK || outcome.kind !== "done") return;
+    if (outcome.error !== ERRORS.OK || outcome.kind !== "applied") return;
     if (entry.type === "createSession" && outcome.session !== undefined) {
       this.#live.add(outcome.session);
     }
     if (entry.type === "request" && !this.#live.has(entry.session)) {
       this.#reportViolation(`session ${entry.session} applied a request after it ended`);
     }
-    const ended = endedSession(entry);
+    const endedSessionId = endedSession(entry);
     for (const { type, path } of outcome.triggers) {
       if (!isEphemeral(path)) continue;
       if (type === "nodeCreated" && entry.type === "request") this.#owners.set(path, entry.session);
-      if (type === "nodeDeleted") this.#checkRemoval(path, entry, ended);
+      if (type === "nodeDeleted") this.#checkRemoval(path, entry, endedSessionId);
     }
-    if (ended === undefined) return;
+    if (endedSessionId === undefined) return;
     if (entry.type === "expireSession") this.expiredCount += 1;
     else this.closedCount += 1;
-    this.#live.delete(ended);
+    this.#live.delete(endedSessionId);
     for (const [path, owner] of this.#owners) {
-      if (owner === ended) this.#reportViolation(`${path} outlived its session ${ended}`);
+      if (owner === endedSessionId)
+        this.#reportViolation(`${path} outlived its session ${endedSessionId}`);
     }
   }
 
@@ -67,13 +68,13 @@ export class SessionChecker {
     }
   }
 
-  #checkRemoval(path: string, entry: Entry, ended: number | undefined): void {
+  #checkRemoval(path: string, entry: Entry, endedSessionId: number | undefined): void {
     const owner = this.#owners.get(path);
     this.#owners.delete(path);
-    const isByClient = entry.type === "request" && ended === undefined;
-    if (!isByClient && ended !== owner) {
+    const isByClient = entry.type === "request" && endedSessionId === undefined;
+    if (!isByClient && endedSessionId !== owner) {
       this.#reportViolation(
-        `${path} of session ${owner} was deleted by ${entry.type} of session ${ended}`,
+        `${path} of session ${owner} was deleted by ${entry.type} of session ${endedSessionId}`,
       );
     }
   }

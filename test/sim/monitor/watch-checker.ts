@@ -7,16 +7,25 @@
  * - No event arrives without a matching watch.
  */
 import { assertDefined } from "../../../cluster/base/assert.ts";
+import { ClusterError } from "../../../cluster/base/error.ts";
+import type { ByteStream, StreamNetwork } from "../../../cluster/net/stream.ts";
 import type { TypeOf } from "../../../cluster/wire/codec.ts";
 import { Reader } from "../../../cluster/wire/reader.ts";
 import { ERRORS } from "../../../cluster/zookeeper/protocol/errors.ts";
+import { PacketDecoder } from "../../../cluster/zookeeper/protocol/packets.ts";
 import {
+  connectRequest,
+  eventTypeOf,
   getDataRequest,
   OPCODES,
+  replyHeader,
+  requestHeader,
   setWatches,
+  watcherEvent,
+  XIDS,
 } from "../../../cluster/zookeeper/protocol/records.ts";
+import { interceptStream } from "../engine/stream.ts";
 import type { AppliedLog, Change } from "./applied-log.ts";
-import type { WireListener, WireReply, WireRequest } from "./wire-tap.ts";
 
 type WatchKind = "data" | "exist" | "child";
 
@@ -40,7 +49,7 @@ interface Watch {
   readonly sinceZxid: number;
 }
 
-export class WatchChecker implements WireListener {
+export class WatchChecker {
   readonly #client: string;
   readonly #appliedLog: AppliedLog;
   readonly #reportViolation: (reason: string) => void;
@@ -80,7 +89,7 @@ export class WatchChecker implements WireListener {
       this.#fail(`returned zxid ${hex(zxid)} after ${hex(this.#lastZxid)}`);
     }
     this.#lastZxid = Math.max(this.#lastZxid, zxid);
-    if (request?.op === OPCODES.setWatches) this.#excuseExistWatches(zxid);
+    if (request?.op === OPCODES.setWatches) this.#restartExistWatches(zxid);
     for (const watch of this.#watches.values()) this.#checkNotMissed(watch, zxid);
     const kind = request && kindOf(request, error);
     if (request !== undefined && kind !== undefined) this.#set(kind, request, zxid);
@@ -89,8 +98,8 @@ export class WatchChecker implements WireListener {
   notified(type: string, path: string): void {
     this.#eventCount += 1;
     const kinds = assertDefined(CONSUMED_WATCHES[type], `the watch kinds for ${type}`);
-    const used = kinds.filter((kind) => this.#watches.delete(keyOf(kind, path)));
-    if (used.length === 0) this.#fail(`sent ${type} for ${path}, which was not watched`);
+    const firedKinds = kinds.filter((kind) => this.#watches.delete(keyOf(kind, path)));
+    if (firedKinds.length === 0) this.#fail(`sent ${type} for ${path}, which was not watched`);
   }
 
   #set(kind: WatchKind, { body }: WireRequest, zxid: number): void {
@@ -103,12 +112,12 @@ export class WatchChecker implements WireListener {
 
   /** Adopts the client's list of watches, keeping the zxid at which each was first set. */
   #reregister(request: TypeOf<typeof setWatches>): void {
-    const before = new Map(this.#watches);
+    const previousWatches = new Map(this.#watches);
     this.#watches.clear();
     const set = (kind: WatchKind, paths: readonly string[]): void => {
       for (const path of paths) {
         const key = keyOf(kind, path);
-        const watch = before.get(key) ?? { kind, path, sinceZxid: request.relativeZxid };
+        const watch = previousWatches.get(key) ?? { kind, path, sinceZxid: request.relativeZxid };
         this.#watches.set(key, watch);
       }
     };
@@ -132,7 +141,7 @@ export class WatchChecker implements WireListener {
    * As in ZooKeeper, an exists watch misses a znode that is created and deleted during a
    * disconnection.
    */
-  #excuseExistWatches(zxid: number): void {
+  #restartExistWatches(zxid: number): void {
     for (const [key, { kind, path }] of this.#watches) {
       if (kind !== "exist") continue;
       const isAbsent = lastCreateOrDelete(this.#appliedLog.changesOf(path), zxid) !== "nodeCreated";
@@ -164,4 +173,125 @@ function keyOf(kind: WatchKind, path: string): string {
 
 function hex(zxid: number): string {
   return `0x${zxid.toString(16)}`;
+}
+
+interface WireRequest {
+  readonly xid: number;
+  readonly op: number;
+  readonly body: Uint8Array;
+}
+
+interface WireReply {
+  readonly zxid: number;
+  readonly error: number;
+  /** Undefined for a ping. */
+  readonly request: WireRequest | undefined;
+}
+
+const MAX_PACKET_SIZE = 1 << 24;
+
+/**
+ * Decodes a ZooKeeper client's traffic and reports requests, replies and watch events in wire
+ * order. It can also break the client's connection.
+ */
+export class WireTap implements StreamNetwork {
+  readonly #network: StreamNetwork;
+  readonly #checker: WatchChecker;
+  #stream: ByteStream | undefined;
+  #isAbandoned = false;
+
+  constructor(network: StreamNetwork, checker: WatchChecker) {
+    this.#network = network;
+    this.#checker = checker;
+  }
+
+  /** Drops the current connection. The client can reconnect. */
+  disconnect(): void {
+    this.#stream?.destroy();
+    this.#stream = undefined;
+  }
+
+  /** Drops the connection and blocks new ones, so that the session expires. */
+  abandon(): void {
+    this.#isAbandoned = true;
+    this.disconnect();
+  }
+
+  listen(): never {
+    throw new Error("clients do not listen");
+  }
+
+  async connect(address: string, signal: AbortSignal): Promise<ByteStream> {
+    if (this.#isAbandoned)
+      throw new ClusterError("UNREACHABLE", "the client has abandoned its session");
+    const stream = await this.#network.connect(address, signal);
+    this.#stream = stream;
+    const decoder = new ConnectionDecoder(address, this.#checker);
+    const onData = (chunk: Uint8Array): boolean => {
+      decoder.onReceived(chunk);
+      return true;
+    };
+    return interceptStream(stream, onData, (chunks) => decoder.onSent(chunks));
+  }
+}
+
+/** Decodes both directions of one connection. */
+class ConnectionDecoder {
+  readonly #server: string;
+  readonly #checker: WatchChecker;
+  readonly #outbound = new PacketDecoder(MAX_PACKET_SIZE);
+  readonly #inbound = new PacketDecoder(MAX_PACKET_SIZE);
+  readonly #pendingRequests: WireRequest[] = [];
+  #hasSentConnect = false;
+  #isConnected = false;
+
+  constructor(server: string, checker: WatchChecker) {
+    this.#server = server;
+    this.#checker = checker;
+  }
+
+  onSent(chunks: readonly Uint8Array[]): void {
+    for (const chunk of chunks) this.#outbound.push(chunk);
+    for (let packet = this.#outbound.next(); packet !== undefined; packet = this.#outbound.next()) {
+      if (this.#hasSentConnect) this.#decodeRequest(packet);
+      else this.#checker.connecting(connectRequest.decode(new Reader(packet)).lastZxidSeen);
+      this.#hasSentConnect = true;
+    }
+  }
+
+  onReceived(chunk: Uint8Array): void {
+    this.#inbound.push(chunk);
+    for (let packet = this.#inbound.next(); packet !== undefined; packet = this.#inbound.next()) {
+      this.#decodeReply(packet);
+    }
+  }
+
+  #decodeRequest(packet: Uint8Array): void {
+    const input = new Reader(packet);
+    const { xid, type } = requestHeader.decode(input);
+    if (xid === XIDS.ping || xid === XIDS.auth) return;
+    const request = { xid, op: type, body: input.raw(input.remaining) };
+    this.#pendingRequests.push(request);
+    this.#checker.requested(request);
+  }
+
+  #decodeReply(packet: Uint8Array): void {
+    const input = new Reader(packet);
+    if (!this.#isConnected) {
+      this.#isConnected = true;
+      this.#checker.connected(this.#server);
+      return;
+    }
+    const { xid, zxid, err } = replyHeader.decode(input);
+    if (xid === XIDS.notification) {
+      const { type, path } = watcherEvent.decode(input);
+      this.#checker.notified(eventTypeOf(type) ?? "none", path);
+      return;
+    }
+    const isUntracked = xid === XIDS.ping || xid === XIDS.auth;
+    const request = isUntracked
+      ? undefined
+      : assertDefined(this.#pendingRequests.shift(), "a request");
+    if (xid !== XIDS.auth) this.#checker.replied({ zxid, error: err, request });
+  }
 }

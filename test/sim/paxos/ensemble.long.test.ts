@@ -1,10 +1,8 @@
 import { describe, expect, test } from "vitest";
-import { RANDOM_SEED, runSeeds, seedsUpTo } from "../engine/seeds.ts";
-import { runSimulation } from "../engine/simulation.ts";
+import { countLines, IS_LONG_RUN, RANDOM_SEED, runSeeds, seedsUpTo } from "../engine/seeds.ts";
 import { ensemble } from "./ensemble.ts";
 
-const { KELP_LONG } = process.env;
-const SEEDS = KELP_LONG === "1" ? 50 : 15;
+const SEEDS = IS_LONG_RUN ? 50 : 15;
 
 describe.each([false, true])("the ensemble scenario (disk loss: %s)", (losesDisks) => {
   test(`passes seeds 1 to ${SEEDS}`, async () => {
@@ -18,20 +16,13 @@ describe.each([false, true])("the ensemble scenario (disk loss: %s)", (losesDisk
 
 describe("coverage of the ensemble scenario", () => {
   test("includes appends, disk replacements, snapshot transfers and leader changes", async () => {
-    const counts = {
-      appended: 0,
-      "disk replaced": 0,
-      "installed snapshot": 0,
-      "elected leader": 0,
-    };
-    const sink = (line: string): void => {
-      for (const what of Object.keys(counts) as (keyof typeof counts)[]) {
-        if (line.includes(what)) counts[what] += 1;
-      }
-    };
-    for (let seed = 1; seed <= 10; seed++) {
-      await runSimulation(seed, ensemble({ losesDisks: true }), { sink });
-    }
+    const { counts, sink } = countLines(
+      "appended",
+      "disk replaced",
+      "installed snapshot",
+      "elected leader",
+    );
+    await runSeeds(() => ensemble({ losesDisks: true }), seedsUpTo(10), sink);
     expect(counts.appended).toBeGreaterThan(500);
     expect(counts["disk replaced"]).toBeGreaterThan(5);
     expect(counts["elected leader"]).toBeGreaterThan(20);

@@ -7,28 +7,34 @@
  * and every member must have every acknowledged entry.
  */
 
-import { assertDefined } from "../../../cluster/base/assert.ts";
-import { peerName } from "../../../cluster/base/ids.ts";
-import { randomExponential, randomPick } from "../../../cluster/base/prng.ts";
+import { isClusterError } from "../../../cluster/base/error.ts";
+import { type PeerName, peerName } from "../../../cluster/base/ids.ts";
+import { randomChance, randomPick, randomU32 } from "../../../cluster/base/prng.ts";
 import { CounterHistory } from "../demo/counter-history.ts";
-import type { SimNode } from "../engine/process.ts";
+import { NULL_HANDLER, type SimEnv, type SimNode, sleepRandom } from "../engine/process.ts";
 import type { Scenario, Simulation, Workload } from "../engine/simulation.ts";
-import { FAULTS, type Fault } from "../engine/swarm.ts";
+import { FAULTS_EXCEPT_CORRUPTION } from "../engine/swarm.ts";
 import { AcceptorDisk } from "./acceptor-disk.ts";
-import { runClient } from "./client.ts";
+import { DiskLossNemesis } from "./disk-loss.ts";
 import { LeaderDuels } from "./leader-duels.ts";
-import { LEDGER_FORMAT, type LedgerObserver } from "./ledger.ts";
+import {
+  type Entry,
+  LEDGER_FORMAT,
+  type LedgerMessage,
+  type LedgerObserver,
+  ledgerRegistry,
+} from "./ledger.ts";
 import { bootMember, type Member, nameOf } from "./member.ts";
 import { tapMessages } from "./message-tap.ts";
-import { ledgerRegistry } from "./messages.ts";
 import { PaxosChecker } from "./paxos-checker.ts";
 
-/** These members use a store without checksums. The checksummed store is tested separately. */
-const EXCLUDED_FAULTS: readonly Fault[] = ["bit-flips", "bit-rot", "lost-record"];
-const DISK_LOSS_MS_MEAN = 1_500;
-const REPLACEMENT_MS_MEAN = 300;
 /** Deadline for client requests after healing. */
 const MAX_PROGRESS_MS = 15_000;
+const REQUEST_TIMEOUT_MS = 1_000;
+const RETRY_MS_MEAN = 30;
+const APPEND_SHARE = 0.7;
+/** Share of appends that are sent as two concurrent requests. */
+const PAIR_SHARE = 0.4;
 
 export interface EnsembleOptions {
   /** Replaces disks with empty ones, one at a time, waiting for each member to rejoin. */
@@ -42,7 +48,8 @@ export function ensemble({ losesDisks = false }: EnsembleOptions = {}): Scenario
   return {
     name: losesDisks ? "ensemble-lost-disks" : "ensemble",
     description,
-    tolerates: FAULTS.filter((fault) => !EXCLUDED_FAULTS.includes(fault)),
+    // These members use a store without checksums.
+    tolerates: FAULTS_EXCEPT_CORRUPTION,
     build: (simulation) => new Ensemble(simulation, losesDisks),
   };
 }
@@ -50,37 +57,44 @@ export function ensemble({ losesDisks = false }: EnsembleOptions = {}): Scenario
 class Ensemble implements Workload {
   readonly #simulation: Simulation;
   readonly #members: readonly number[];
-  readonly #clients: number;
+  readonly #clientCount: number;
   readonly #logSlotsKept: number;
   readonly #history: CounterHistory;
   readonly #paxos: PaxosChecker;
-  readonly #running = new Map<number, Member>();
+  readonly #runningMembers = new Map<number, Member>();
   readonly #processes = new Map<number, SimNode>();
   #finishedCount = 0;
-  #healedMs: number | undefined;
-  #lost: number | undefined;
+  #healedAtMs: number | undefined;
 
   constructor(simulation: Simulation, losesDisks: boolean) {
     this.#simulation = simulation;
-    this.#members = simulation.choose("members / 2", 1, 2) === 1 ? [1, 2, 3] : [1, 2, 3, 4, 5];
-    this.#clients = simulation.choose("clients", 1, 6);
+    this.#members =
+      simulation.choose("tolerated failures", 1, 2) === 1 ? [1, 2, 3] : [1, 2, 3, 4, 5];
+    this.#clientCount = simulation.choose("clients", 1, 6);
     const thinkMsMean = simulation.choose("think ms", 1, 40);
     // A short log forces snapshot transfers.
     this.#logSlotsKept = simulation.choose("log slots kept", 1, 100);
-    this.#history = new CounterHistory((reason) => simulation.reportViolation(reason));
-    this.#paxos = new PaxosChecker((reason) => simulation.reportViolation(reason));
+    this.#history = new CounterHistory(simulation.reportViolation);
+    this.#paxos = new PaxosChecker(simulation.reportViolation);
     this.#build(thinkMsMean);
-    if (losesDisks) this.#scheduleDiskLoss();
+    if (!losesDisks) return;
+    new DiskLossNemesis(simulation, {
+      processes: this.#processes,
+      mayCorrupt: false,
+      consensusOf: (node) => this.#runningMembers.get(node)?.replica.consensus,
+      onCrash: (node) => this.#runningMembers.delete(node),
+      onWipe: (node) => this.#paxos.diskReplaced(node),
+    }).schedule();
   }
 
   finish(): void {
-    this.#healedMs = this.#simulation.scheduler.nowMs;
+    this.#healedAtMs = this.#simulation.scheduler.nowMs;
   }
 
   isConverged(): boolean {
-    if (this.#finishedCount < this.#clients || this.#running.size < this.#members.length)
+    if (this.#finishedCount < this.#clientCount || this.#runningMembers.size < this.#members.length)
       return false;
-    const states = [...this.#running.values()];
+    const states = [...this.#runningMembers.values()];
     const [first] = states;
     return states.every(
       ({ replica, ledger }) =>
@@ -91,7 +105,7 @@ class Ensemble implements Workload {
   }
 
   check(): void {
-    for (const [self, { ledger }] of this.#running) {
+    for (const [self, { ledger }] of this.#runningMembers) {
       this.#history.check(nameOf(self), ledger.entries);
     }
   }
@@ -100,25 +114,24 @@ class Ensemble implements Workload {
     const simulation = this.#simulation;
     const network = simulation.network(ledgerRegistry);
     const members = this.#members;
-    const isOver = (): boolean => this.#healedMs !== undefined;
-    const duels = new LeaderDuels({ simulation, network, members, isOver });
+    const duels = new LeaderDuels({ simulation, network, members });
     for (const self of members) {
       const name = nameOf(self);
-      const boot = async (env: Parameters<typeof bootMember>[0]): Promise<void> => {
-        this.#running.delete(self);
+      const boot = async (env: SimEnv<LedgerMessage>): Promise<void> => {
+        this.#runningMembers.delete(self);
         const observer = this.#observer(self);
         const attach = tapMessages(env, [this.#paxos, duels]);
         const logSlotsKept = this.#logSlotsKept;
         const options = { self, members, logSlotsKept, attach, observer };
         const member = await bootMember(env, options);
         this.#paxos.restarted(self, member.replica.consensus);
-        this.#running.set(self, member);
+        this.#runningMembers.set(self, member);
       };
       const process = simulation.process({ name, network, boot });
       this.#processes.set(self, process);
       this.#paxos.addMember(self, new AcceptorDisk(process.disk.image, LEDGER_FORMAT));
     }
-    for (let client = 0; client < this.#clients; client++) {
+    for (let client = 0; client < this.#clientCount; client++) {
       simulation.process({
         name: peerName(`client.${client}`),
         network,
@@ -127,7 +140,7 @@ class Ensemble implements Workload {
             names: members.map(nameOf),
             thinkMsMean,
             history: this.#history,
-            isOver,
+            isOver: simulation.isHealed,
             onResponse: () => this.#checkProgress(),
           });
           this.#finishedCount += 1;
@@ -149,50 +162,68 @@ class Ensemble implements Workload {
   /** Called for each response. Fails the run if it comes too long after healing. */
   #checkProgress(): void {
     const { nowMs } = this.#simulation.scheduler;
-    if (this.#healedMs === undefined || nowMs - this.#healedMs <= MAX_PROGRESS_MS) return;
+    if (this.#healedAtMs === undefined || nowMs - this.#healedAtMs <= MAX_PROGRESS_MS) return;
     this.#simulation.reportLivenessFailure(
-      `a request completed ${nowMs - this.#healedMs} ms after healing`,
+      `a request completed ${nowMs - this.#healedAtMs} ms after healing`,
     );
   }
+}
 
-  #scheduleDiskLoss(): void {
-    const { prng, scheduler } = this.#simulation;
-    scheduler.after(randomExponential(prng, DISK_LOSS_MS_MEAN), () => {
-      if (this.#healedMs !== undefined) return;
-      this.#loseDisk(randomPick(prng, this.#members));
-      this.#scheduleDiskLoss();
-    });
+/**
+ * A client appends and reads, sometimes with two appends in flight, and
+ * retries each request until it succeeds.
+ */
+async function runClient(
+  env: SimEnv<LedgerMessage>,
+  options: {
+    readonly names: readonly PeerName[];
+    readonly thinkMsMean: number;
+    readonly history: CounterHistory;
+    readonly isOver: () => boolean;
+    readonly onResponse: () => void;
+  },
+): Promise<void> {
+  const { names, history } = options;
+  const transport = env.attach(NULL_HANDLER);
+  for (const name of names) transport.route(name, name);
+  const session = 1 + (randomU32(env.prng) % (2 ** 32 - 1));
+  let target = randomPick(env.prng, names);
+  const requestWithRetry = async (message: LedgerMessage): Promise<number> => {
+    for (;;) {
+      try {
+        const response = await transport.request(
+          target,
+          { message },
+          { timeoutMs: REQUEST_TIMEOUT_MS },
+        );
+        if (response.message.type === "position") return response.message.position;
+      } catch (error) {
+        if (!isClusterError(error)) throw error;
+        target = randomPick(env.prng, names);
+        await sleepRandom(env, RETRY_MS_MEAN);
+      }
+    }
+  };
+  const operate = async (entry: Entry | undefined): Promise<void> => {
+    const operation = history.begin(entry);
+    const position = await requestWithRetry(
+      entry === undefined ? { type: "read" } : { type: "append", ...entry },
+    );
+    env.log.debug(entry === undefined ? "read" : "appended", { position });
+    history.end(operation, position);
+    options.onResponse();
+  };
+  let request = 0;
+  const appendNext = (): Promise<void> => {
+    request += 1;
+    return operate({ session, request });
+  };
+  while (!options.isOver()) {
+    if (!randomChance(env.prng, APPEND_SHARE)) await operate(undefined);
+    else if (randomChance(env.prng, PAIR_SHARE)) await Promise.all([appendNext(), appendNext()]);
+    else await appendNext();
+    await sleepRandom(env, options.thinkMsMean);
   }
-
-  #loseDisk(self: number): void {
-    const mayLose = this.#lost === undefined ? this.#isFormed() : this.#isKnownAcceptor(this.#lost);
-    if (!mayLose) return;
-    this.#lost = self;
-    const process = assertDefined(this.#processes.get(self), "a member");
-    process.crash("reset");
-    this.#running.delete(self);
-    process.disk.wipe();
-    this.#paxos.diskReplaced(self);
-    const { prng, scheduler } = this.#simulation;
-    scheduler.after(randomExponential(prng, REPLACEMENT_MS_MEAN), () => process.start());
-  }
-
-  #isFormed(): boolean {
-    return this.#members.every((member) => this.#isKnownAcceptor(member));
-  }
-
-  /**
-   * True once all peers know that this incarnation is an acceptor, which implies that the state is
-   * durable.
-   */
-  #isKnownAcceptor(self: number): boolean {
-    const member = this.#running.get(self);
-    if (member === undefined) return false;
-    const { incarnation } = member.replica.consensus;
-    return this.#members.every((other) => {
-      if (other === self) return true;
-      const peer = this.#running.get(other)?.replica.consensus.peers.get(self);
-      return peer?.incarnation === incarnation && peer.memberState === "acceptor";
-    });
-  }
+  // Verify that the ensemble serves requests after healing.
+  await operate(undefined);
 }

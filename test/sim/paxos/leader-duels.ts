@@ -7,7 +7,6 @@
 import {
   randomBetween,
   randomChance,
-  randomExponential,
   randomInt,
   randomPick,
   randomShuffle,
@@ -30,13 +29,11 @@ interface DuelOptions {
   readonly simulation: Simulation;
   readonly network: NetworkControls;
   readonly members: readonly NodeId[];
-  /** Whether the fault phase of the run has ended. */
-  readonly isOver: () => boolean;
 }
 
 export class LeaderDuels implements MessageObserver {
   readonly #options: DuelOptions;
-  #leadersLeft = 0;
+  #remainingLeaders = 0;
   #lastCutRound = 0;
   #cutCount = 0;
 
@@ -48,19 +45,19 @@ export class LeaderDuels implements MessageObserver {
 
   sent({ from, message }: Envelope): void {
     if (message.type !== "accept" || message.sizes.length === 0) return;
-    if (this.#leadersLeft === 0 || message.round <= this.#lastCutRound) return;
+    if (this.#remainingLeaders === 0 || message.round <= this.#lastCutRound) return;
     this.#lastCutRound = message.round;
-    this.#leadersLeft -= 1;
-    const { prng } = this.#options.simulation;
-    const delayMs = randomExponential(prng, randomPick(prng, CUT_DELAY_MS_MEANS));
-    this.#after(delayMs, () => this.#cutOff(from));
-    if (this.#leadersLeft === 0) this.#scheduleDuel();
+    this.#remainingLeaders -= 1;
+    const { simulation } = this.#options;
+    const meanMs = randomPick(simulation.prng, CUT_DELAY_MS_MEANS);
+    simulation.scheduleFault(meanMs, () => this.#cutOff(from));
+    if (this.#remainingLeaders === 0) this.#scheduleDuel();
   }
 
   #scheduleDuel(): void {
-    const { prng } = this.#options.simulation;
-    this.#after(randomExponential(prng, QUIET_MS_MEAN), () => {
-      this.#leadersLeft = randomBetween(prng, 2, MAX_LEADERS_PER_DUEL);
+    const { simulation } = this.#options;
+    simulation.scheduleFault(QUIET_MS_MEAN, () => {
+      this.#remainingLeaders = randomBetween(simulation.prng, 2, MAX_LEADERS_PER_DUEL);
     });
   }
 
@@ -68,33 +65,27 @@ export class LeaderDuels implements MessageObserver {
     const { simulation, network, members } = this.#options;
     const { prng, scheduler } = simulation;
     const followers = randomShuffle(prng, members.filter((node) => node !== leader).map(nameOf));
-    const keptCount = randomInt(prng, Math.floor(members.length / 2));
-    const minority = [nameOf(leader), ...followers.slice(0, keptCount)];
-    const majority = followers.slice(keptCount);
+    const minorityFollowerCount = randomInt(prng, Math.floor(members.length / 2));
+    const minority = [nameOf(leader), ...followers.slice(0, minorityFollowerCount)];
+    const majority = followers.slice(minorityFollowerCount);
     // A delayed link delivers the old leader's messages after its successor has been elected.
     const isDelayed = randomChance(prng, 0.3);
     network.heal();
     if (!isDelayed) network.partition([minority, majority], "symmetric");
-    for (const near of minority) {
-      for (const far of majority) {
+    for (const inMinority of minority) {
+      for (const inMajority of majority) {
         // A reset starts the election at once, while the old leader still believes that it leads.
-        network.reset(near, far);
+        network.reset(inMinority, inMajority);
         if (!isDelayed) continue;
-        network.clog(near, far, scheduler.nowMs + MAX_CUT_MS);
-        network.clog(far, near, scheduler.nowMs + MAX_CUT_MS);
+        network.clog(inMinority, inMajority, scheduler.nowMs + MAX_CUT_MS);
+        network.clog(inMajority, inMinority, scheduler.nowMs + MAX_CUT_MS);
       }
     }
-    const cut = ++this.#cutCount;
-    this.#after(MAX_CUT_MS, () => {
-      if (cut !== this.#cutCount) return;
+    const cutId = ++this.#cutCount;
+    scheduler.after(MAX_CUT_MS, () => {
+      if (simulation.isHealed() || cutId !== this.#cutCount) return;
       network.heal();
       this.#lastCutRound = 0;
-    });
-  }
-
-  #after(delayMs: number, callback: () => void): void {
-    this.#options.simulation.scheduler.after(delayMs, () => {
-      if (!this.#options.isOver()) callback();
     });
   }
 }

@@ -5,7 +5,19 @@
 import { assert } from "../../../cluster/base/assert.ts";
 import { equalBytes, utf8 } from "../../../cluster/base/bytes.ts";
 import type { KeyValue, Write } from "../../../cluster/kv/store.ts";
-import { decode, encode, list, record, u53 } from "../../../cluster/wire/codec.ts";
+import {
+  decode,
+  encode,
+  list,
+  record,
+  type TypeOf,
+  u32,
+  u53,
+} from "../../../cluster/wire/codec.ts";
+import { createRegistry, type MessageOf } from "../../../cluster/wire/registry.ts";
+import { versioned } from "../../../cluster/wire/versioned.ts";
+import { CONSENSUS_MESSAGES } from "../../../monitor/message/paxos.ts";
+import { SNAPSHOT_MESSAGES } from "../../../monitor/message/registry.ts";
 import type {
   BatchHeader,
   DecodeFailure,
@@ -13,7 +25,21 @@ import type {
   StateMachine,
 } from "../../../monitor/replica/state-machine.ts";
 import type { DiskFormat } from "./acceptor-disk.ts";
-import { type Entry, entryCodec } from "./messages.ts";
+
+/** A retry reuses the session and request number, so it is appended once. */
+export const entryCodec = record({ session: u32, request: u53 });
+export type Entry = TypeOf<typeof entryCodec>;
+
+/** Messages between the members of a simulated ensemble and their clients. */
+export const ledgerRegistry = createRegistry({
+  ...CONSENSUS_MESSAGES,
+  ...SNAPSHOT_MESSAGES,
+  append: { id: 0x0800, body: versioned(1, entryCodec) },
+  read: { id: 0x0801, body: versioned(1, record({})) },
+  /** The position of the appended entry or, for a read, the length of the list. */
+  position: { id: 0x0802, body: versioned(1, record({ position: u53 })) },
+});
+export type LedgerMessage = MessageOf<typeof ledgerRegistry>;
 
 const batchCodec = record({
   epoch: u53,
@@ -43,7 +69,7 @@ export interface LedgerObserver {
 export class Ledger implements StateMachine<Entry> {
   entries: Entry[] = [];
   /** The latest request number of each session. */
-  readonly latest = new Map<number, number>();
+  readonly lastRequests = new Map<number, number>();
   readonly #positions = new Map<string, number>();
   #epoch = 0;
   #index = 0;
@@ -71,9 +97,9 @@ export class Ledger implements StateMachine<Entry> {
   apply(slot: number, value: Uint8Array): DecodeFailure | undefined {
     this.#observer.applied(slot, value);
     const { epoch, index, entries } = decode(batchCodec, value);
-    const follows =
+    const isInOrder =
       epoch === this.#epoch ? index === this.#index + 1 : epoch > this.#epoch && index === 0;
-    if (!follows) return undefined;
+    if (!isInOrder) return undefined;
     this.#epoch = epoch;
     this.#index = index;
     for (const entry of entries) this.#append(entry);
@@ -120,7 +146,7 @@ export class Ledger implements StateMachine<Entry> {
 
   #replace(entries: readonly Entry[], head: { epoch: number; index: number }): void {
     this.entries = [];
-    this.latest.clear();
+    this.lastRequests.clear();
     this.#positions.clear();
     this.#digest = 0;
     for (const entry of entries) this.#append(entry);
@@ -131,11 +157,11 @@ export class Ledger implements StateMachine<Entry> {
 
   #append(entry: Entry): void {
     if (entry.session === NO_OP.session) return;
-    const latest = this.latest.get(entry.session) ?? 0;
-    if (entry.request <= latest) return;
-    if (entry.request !== latest + 1) this.#observer.skipped(entry);
+    const lastRequest = this.lastRequests.get(entry.session) ?? 0;
+    if (entry.request <= lastRequest) return;
+    if (entry.request !== lastRequest + 1) this.#observer.skipped(entry);
     this.entries.push(entry);
-    this.latest.set(entry.session, entry.request);
+    this.lastRequests.set(entry.session, entry.request);
     this.#positions.set(`${entry.session}/${entry.request}`, this.entries.length);
     this.#digest = (this.#digest * 31 + entry.session + entry.request) % 2 ** 32;
   }

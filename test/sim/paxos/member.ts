@@ -27,8 +27,7 @@ import {
 import { sendSnapshot } from "../../../monitor/replica/snapshot-transfer.ts";
 import { recoverReplica, snapshotRange } from "../../../monitor/replica/storage.ts";
 import type { SimEnv } from "../engine/process.ts";
-import { Ledger, type LedgerObserver, NO_OP } from "./ledger.ts";
-import type { Entry, LedgerMessage } from "./messages.ts";
+import { type Entry, Ledger, type LedgerMessage, type LedgerObserver, NO_OP } from "./ledger.ts";
 
 const QUEUE_CAPACITY = 100_000;
 const ENTRY_BYTES = 12;
@@ -60,7 +59,7 @@ export async function bootMember(
   const { store, clock, prng } = env;
   const ledger = new Ledger(options.observer);
   const recovered = await recoverReplica(store, ledger);
-  for (const generation of recovered.staleGenerations) await drop(generation);
+  for (const generation of recovered.staleGenerations) await deleteSnapshot(generation);
   const consensus = createConsensus({
     ...options,
     recovered: recovered.consensus,
@@ -79,14 +78,18 @@ export async function bootMember(
     nowMs: clock.nowMs(),
   });
   /** Client calls that are waiting for their entry to be applied. */
-  let waiting: { isDone: () => number | undefined; resolve: Call["resolve"]; epoch: number }[] = [];
+  let pendingCalls: {
+    getResult: () => number | undefined;
+    resolve: Call["resolve"];
+    epoch: number;
+  }[] = [];
   /** The latest request of each session that was proposed in the current epoch. */
-  const proposed = new Map<number, number>();
+  const proposedRequests = new Map<number, number>();
   let proposedEpoch = 0;
   const snapshotCalls = new Map<number, (ok: boolean) => void>();
-  let lastCall = 0;
+  let lastCallId = 0;
 
-  async function drop(generation: number): Promise<void> {
+  async function deleteSnapshot(generation: number): Promise<void> {
     for await (const [key] of store.iterate(snapshotRange(generation))) {
       await store.batch([{ type: "delete", key }], { durable: false });
     }
@@ -101,43 +104,42 @@ export async function bootMember(
   }
 
   function handleCall({ message, resolve }: Call, out: (Effect | Persist<Effect>)[]): void {
-    if (!isLeader(replica)) {
+    if (!isLeader(replica) || (message.type === "append" && !isInSessionOrder(message))) {
       out.push({ type: "resolve", resolve: () => resolve(undefined) });
       return;
     }
     const { epoch } = replica;
     if (message.type === "append") {
-      if (!isNext(message)) {
-        out.push({ type: "resolve", resolve: () => resolve(undefined) });
-        return;
-      }
       submitEntry(replica, { entry: message, bytes: ENTRY_BYTES }, out);
-      const isDone = () => ledger.positionOf(message);
-      waiting.push({ isDone, resolve, epoch });
+      const getResult = () => ledger.positionOf(message);
+      pendingCalls.push({ getResult, resolve, epoch });
       return;
     }
     // Once this no-op is applied, so is every entry chosen before the read began.
     submitEntry(replica, { entry: NO_OP, bytes: ENTRY_BYTES }, out);
     const { last } = replica.consensus.log;
-    const isDone = () => (replica.applied > last ? ledger.entries.length : undefined);
-    waiting.push({ isDone, resolve, epoch });
+    const getResult = () => (replica.applied > last ? ledger.entries.length : undefined);
+    pendingCalls.push({ getResult, resolve, epoch });
   }
 
   /** Enforces session order: a request is rejected if its predecessor has not been proposed. */
-  function isNext({ session, request }: Entry): boolean {
-    if (proposedEpoch !== replica.epoch) proposed.clear();
+  function isInSessionOrder({ session, request }: Entry): boolean {
+    if (proposedEpoch !== replica.epoch) proposedRequests.clear();
     proposedEpoch = replica.epoch;
-    const known = Math.max(ledger.latest.get(session) ?? 0, proposed.get(session) ?? 0);
-    if (request > known + 1) return false;
-    proposed.set(session, Math.max(known, request));
+    const lastRequest = Math.max(
+      ledger.lastRequests.get(session) ?? 0,
+      proposedRequests.get(session) ?? 0,
+    );
+    if (request > lastRequest + 1) return false;
+    proposedRequests.set(session, Math.max(lastRequest, request));
     return true;
   }
 
   /** Responds to calls whose entries are applied, and fails those from an earlier epoch. */
   function resolveCalls(out: (Effect | Persist<Effect>)[]): void {
-    if (waiting.length === 0) return;
-    waiting = waiting.filter(({ isDone, resolve, epoch }) => {
-      const position = replica.epoch === epoch ? isDone() : undefined;
+    if (pendingCalls.length === 0) return;
+    pendingCalls = pendingCalls.filter(({ getResult, resolve, epoch }) => {
+      const position = replica.epoch === epoch ? getResult() : undefined;
       if (position === undefined && replica.epoch === epoch) return true;
       out.push({ type: "resolve", resolve: () => resolve(position) });
       return false;
@@ -163,7 +165,7 @@ export async function bootMember(
         snapshotCalls.delete(effect.callId);
         break;
       case "deleteSnapshot":
-        drop(effect.generation).catch(env.exit);
+        deleteSnapshot(effect.generation).catch(env.exit);
         break;
       case "log":
         env.log[effect.level](effect.message, effect.fields);
@@ -206,9 +208,9 @@ export async function bootMember(
   function handleClientRequest(message: LedgerMessage): Promise<OutboundMessage<LedgerMessage>> {
     return new Promise((resolve, reject) => {
       const rejectCall = (): void => reject(new ClusterError("REMOTE_FAILED", "not the leader"));
-      const onResult = (found: number | undefined): void => {
-        if (found === undefined) rejectCall();
-        else resolve({ message: { type: "position", position: found } });
+      const onResult = (position: number | undefined): void => {
+        if (position === undefined) rejectCall();
+        else resolve({ message: { type: "position", position } });
       };
       if (!loop.submit({ type: "call", message, resolve: onResult })) rejectCall();
     });
@@ -216,12 +218,12 @@ export async function bootMember(
 
   function receiveSnapshotChunk(
     from: NodeId,
-    message: LedgerMessage & { type: "rows" },
+    message: LedgerMessage & { type: "snapshotChunk" },
     payload: Uint8Array,
   ): Promise<OutboundMessage<LedgerMessage>> {
     return new Promise((resolve) => {
-      lastCall += 1;
-      const callId = lastCall;
+      lastCallId += 1;
+      const callId = lastCallId;
       snapshotCalls.set(callId, (ok) => resolve({ message: { type: "snapshotAck", ok } }));
       submit({ ...message, type: "snapshotChunk", from, payload, callId });
     });
@@ -233,7 +235,7 @@ export async function bootMember(
       submit({ type: "received", from: nodeOf(from), message, payload });
     },
     handleRequest: ({ from, message, payload }) =>
-      message.type === "rows"
+      message.type === "snapshotChunk"
         ? receiveSnapshotChunk(nodeOf(from), message, payload)
         : handleClientRequest(message),
     connectionChanged(peer, isUp) {

@@ -30,19 +30,15 @@ class History {
     return this.send(node, 0, { type: "prepare", round, incarnation: 1, commit: 0 });
   }
 
-  promise(node: number, to: number, round: number, held?: [round: number, text: string]): this {
+  promise(node: number, to: number, round: number, entry?: [round: number, text: string]): this {
     this.#sync(node, promiseWrite({ round, node: to }));
-    const accepted = held === undefined ? [] : [{ round: held[0], size: 1 }];
-    return this.send(
-      node,
-      to,
-      { type: "promised", round, incarnation: 1, commit: 0, accepted },
-      held?.[1],
-    );
+    const accepted = entry === undefined ? [] : [{ round: entry[0], size: 1 }];
+    const message = { type: "promise", round, incarnation: 1, commit: 0, accepted } as const;
+    return this.send(node, to, message, entry?.[1]);
   }
 
   propose(node: number, round: number, text: string): this {
-    return this.send(node, 0, { type: "accept", round, prev: 0, commit: 0, sizes: [1] }, text);
+    return this.send(node, 0, { type: "accept", round, prevSlot: 0, commit: 0, sizes: [1] }, text);
   }
 
   store(node: number, round: number, text: string): this {
@@ -51,7 +47,7 @@ class History {
   }
 
   acknowledge(node: number, round: number): this {
-    return this.send(node, 0, { type: "accepted", round, incarnation: 1, to: 1, gap: false });
+    return this.send(node, 0, { type: "accepted", round, incarnation: 1, upTo: 1, hasGap: false });
   }
 
   apply(node: number, text: string): this {
@@ -64,7 +60,7 @@ class History {
   }
 
   /** Member 1 wins round 3. It holds "a" from round 1, and member 2 reports "b" from round 2. */
-  duel(): this {
+  stageDuel(): this {
     this.prepare(2, 2).promise(3, 2, 2).propose(2, 2, "b").store(2, 2, "b");
     return this.prepare(1, 3).promise(2, 1, 3, [2, "b"]);
   }
@@ -85,8 +81,11 @@ type Case = [name: string, act: (history: History) => void];
 
 test.each<Case>([
   ["a commit by a durable majority", (h) => h.store(2, 1, "a").acknowledge(2, 1).apply(1, "a")],
-  ["the highest round's value", (h) => h.duel().propose(1, 3, "b")],
-  ["a value that another majority allows", (h) => h.duel().promise(3, 1, 3).propose(1, 3, "a")],
+  ["the highest round's value", (h) => h.stageDuel().propose(1, 3, "b")],
+  [
+    "a value that another majority allows",
+    (h) => h.stageDuel().promise(3, 1, 3).propose(1, 3, "a"),
+  ],
   [
     "an empty restart after a disk replacement",
     (h) => {
@@ -109,7 +108,7 @@ test.each<Case>([
   ["without promises from a majority", (h) => h.prepare(3, 2).propose(3, 2, "b")],
   ["belongs to mon.1", (h) => h.propose(3, 1, "a")],
   ["differs from its earlier proposal", (h) => h.propose(1, 1, "b")],
-  ["is not the highest round's", (h) => h.duel().propose(1, 3, "a")],
+  ["is not the highest round's", (h) => h.stageDuel().propose(1, 3, "a")],
   ["without a durable majority", (h) => h.apply(1, "a")],
   ["applied a second value", (h) => h.store(2, 1, "a").apply(1, "a").apply(3, "b")],
   ["lost its promise", (h) => h.restartWithEmptyLog(2, 0)],

@@ -27,12 +27,12 @@ interface Member {
 
 interface Election {
   /** The candidate's commit index. Promises report the slots after it. */
-  readonly base: number;
+  readonly baseSlot: number;
   /** Promises received before the first message as leader, including the candidate's own. */
   readonly promises: Map<NodeId, EntriesBySlot>;
 }
 
-interface LedRound extends Election {
+interface LeaderTerm extends Election {
   readonly leader: NodeId;
   readonly proposals: Map<number, Uint8Array>;
   /** Last slot that each follower has acknowledged. */
@@ -43,7 +43,7 @@ export class PaxosChecker implements MessageObserver {
   readonly #reportViolation: (reason: string) => void;
   readonly #members = new Map<NodeId, Member>();
   /** The rounds that have had a leader. */
-  readonly #terms = new Map<number, LedRound>();
+  readonly #terms = new Map<number, LeaderTerm>();
   readonly #committed = new Map<number, LogEntry>();
 
   constructor(reportViolation: (reason: string) => void) {
@@ -75,7 +75,7 @@ export class PaxosChecker implements MessageObserver {
   sent(envelope: Envelope): void {
     const { from, message } = envelope;
     if (message.type === "prepare") this.#checkPrepare({ ...envelope, message });
-    else if (message.type === "promised") this.#checkPromise({ ...envelope, message });
+    else if (message.type === "promise") this.#checkPromise({ ...envelope, message });
     else if (message.type === "accept") this.#checkProposals({ ...envelope, message });
     else if (message.type === "accepted") this.#checkAcknowledgement({ ...envelope, message });
     else if (message.type === "heartbeat") this.#checkLeader(from, message.round);
@@ -84,7 +84,7 @@ export class PaxosChecker implements MessageObserver {
 
   received(envelope: Envelope): void {
     const { from, to, message } = envelope;
-    if (message.type !== "promised" || this.#terms.has(message.round)) return;
+    if (message.type !== "promise" || this.#terms.has(message.round)) return;
     const election = this.#member(to).elections.get(message.round);
     election?.promises.set(from, promisedEntries({ ...envelope, message }));
   }
@@ -106,10 +106,13 @@ export class PaxosChecker implements MessageObserver {
   #checkPrepare({ from, message: { round, commit } }: Envelope<"prepare">): void {
     this.#checkVote({ from, to: from }, round);
     const { elections, disk } = this.#member(from);
-    elections.set(round, { base: commit, promises: new Map([[from, disk.entriesAfter(commit)]]) });
+    elections.set(round, {
+      baseSlot: commit,
+      promises: new Map([[from, disk.entriesAfter(commit)]]),
+    });
   }
 
-  #checkPromise(envelope: Envelope<"promised">): void {
+  #checkPromise(envelope: Envelope<"promise">): void {
     const { from, message } = envelope;
     this.#checkVote(envelope, message.round);
     const reported = promisedEntries(envelope);
@@ -129,20 +132,20 @@ export class PaxosChecker implements MessageObserver {
     promisedTo.set(round, to);
   }
 
-  #checkAcknowledgement({ from, message: { round, to, gap } }: Envelope<"accepted">): void {
+  #checkAcknowledgement({ from, message: { round, upTo, hasGap } }: Envelope<"accepted">): void {
     this.#checkDurableRound(from, round);
-    if (gap) return;
+    if (hasGap) return;
     const { disk, acknowledged } = this.#member(from);
     const snapshotSlot = disk.snapshotSlot();
     for (const slot of acknowledged.keys()) if (slot <= snapshotSlot) acknowledged.delete(slot);
-    for (let slot = snapshotSlot + 1; slot <= to; slot++) {
+    for (let slot = snapshotSlot + 1; slot <= upTo; slot++) {
       if (acknowledged.get(slot) === round) continue;
       acknowledged.set(slot, round);
       if (this.#covers(disk.entry(slot), { slot, round })) continue;
       this.#fail(from, `acknowledged slot ${slot} of round ${round} before it was durable`);
     }
     const acknowledgedTo = this.#terms.get(round)?.acknowledgedTo;
-    acknowledgedTo?.set(from, Math.max(to, acknowledgedTo.get(from) ?? 0));
+    acknowledgedTo?.set(from, Math.max(upTo, acknowledgedTo.get(from) ?? 0));
   }
 
   #checkDurableRound(node: NodeId, round: number): void {
@@ -172,7 +175,11 @@ export class PaxosChecker implements MessageObserver {
     }
   }
 
-  #checkProposals({ from, message: { round, prev, sizes }, payload }: Envelope<"accept">): void {
+  #checkProposals({
+    from,
+    message: { round, prevSlot, sizes },
+    payload,
+  }: Envelope<"accept">): void {
     this.#checkLeader(from, round);
     const term = this.#terms.get(round);
     if (term === undefined) return;
@@ -180,7 +187,7 @@ export class PaxosChecker implements MessageObserver {
       splitPayload(sizes, payload),
       "the values",
     ).entries()) {
-      const slot = prev + 1 + index;
+      const slot = prevSlot + 1 + index;
       const problem = this.#proposalProblem(term, slot, { round, value });
       if (problem !== undefined) {
         this.#fail(from, `proposed a value for slot ${slot} in round ${round} that ${problem}`);
@@ -189,14 +196,14 @@ export class PaxosChecker implements MessageObserver {
     }
   }
 
-  #proposalProblem(term: LedRound, slot: number, { round, value }: LogEntry): string | undefined {
+  #proposalProblem(term: LeaderTerm, slot: number, { round, value }: LogEntry): string | undefined {
     const earlier = term.proposals.get(slot);
     if (earlier !== undefined) {
       return equalBytes(earlier, value) ? undefined : "differs from its earlier proposal";
     }
     if (this.#isCommitted(slot, value)) return undefined;
     const committedRound = this.#committed.get(slot)?.round ?? Number.POSITIVE_INFINITY;
-    if (slot <= term.base || committedRound <= round) return "differs from the committed value";
+    if (slot <= term.baseSlot || committedRound <= round) return "differs from the committed value";
     // The leader may have used any majority of its promises. There must be a majority that reports
     // either no value for the slot, or this value in the highest round.
     const reports = Array.from(term.promises.values(), (entries) => entries.get(slot));
@@ -254,7 +261,7 @@ export class PaxosChecker implements MessageObserver {
   }
 }
 
-function promisedEntries({ message, payload }: Envelope<"promised">): EntriesBySlot {
+function promisedEntries({ message, payload }: Envelope<"promise">): EntriesBySlot {
   const entries = new Map<number, LogEntry>();
   let offset = 0;
   for (const [index, { round, size }] of message.accepted.entries()) {

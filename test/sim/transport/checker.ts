@@ -13,6 +13,8 @@ import { type ClusterErrorCode, isClusterError } from "../../../cluster/base/err
 import type { PeerName } from "../../../cluster/base/ids.ts";
 import { MAX_CONCURRENT_REQUESTS, MAX_INBOUND_BYTES } from "../../../cluster/net/request-server.ts";
 import { type InboundMessage, MESSAGE_OVERHEAD } from "../../../cluster/net/transport.ts";
+import type { Simulation } from "../engine/simulation.ts";
+import type { SimStreamNetwork } from "../engine/stream-network.ts";
 import { type HandlerAction, isPayloadOf, MAX_PAYLOAD_SIZE, type TestMessage } from "./protocol.ts";
 
 /**
@@ -20,18 +22,18 @@ import { type HandlerAction, isPayloadOf, MAX_PAYLOAD_SIZE, type TestMessage } f
  * ordering are checked against the number of streams that the messenger has had with each peer.
  */
 export class MessengerTracker {
-  readonly number: number;
+  readonly id: number;
   readonly name: PeerName;
   /** The addresses that this messenger has for its peers. */
   readonly routes = new Map<PeerName, string | undefined>();
   isClosing = false;
   readonly #streams = new Map<string, number>();
-  readonly #held = new Map<PeerName, { count: number; bytes: number }>();
+  readonly #unfinished = new Map<PeerName, { count: number; bytes: number }>();
   /** By sender: the last sequence number of each increasing subsequence of its notes. */
   readonly #subsequences = new Map<number, number[]>();
 
-  constructor(number: number, name: PeerName) {
-    this.number = number;
+  constructor(id: number, name: PeerName) {
+    this.id = id;
     this.name = name;
   }
 
@@ -47,22 +49,23 @@ export class MessengerTracker {
    * Counts a delivered message as unfinished. Returns a description if that exceeds a flow-control
    * limit.
    */
-  hold(peer: PeerName, size: number, isRequest: boolean): string | undefined {
-    const held = this.#held.get(peer) ?? { count: 0, bytes: 0 };
-    this.#held.set(peer, held);
-    held.bytes += size + MESSAGE_OVERHEAD;
-    held.count += isRequest ? 1 : 0;
+  addUnfinished(peer: PeerName, size: number, isRequest: boolean): string | undefined {
+    const unfinished = this.#unfinished.get(peer) ?? { count: 0, bytes: 0 };
+    this.#unfinished.set(peer, unfinished);
+    unfinished.bytes += size + MESSAGE_OVERHEAD;
+    unfinished.count += isRequest ? 1 : 0;
     const maxBytes = MAX_INBOUND_BYTES + MAX_PAYLOAD_SIZE + 2 * MESSAGE_OVERHEAD;
     const count = this.streamCount(peer);
-    if (held.count > count * MAX_CONCURRENT_REQUESTS) return `${held.count} concurrent requests`;
-    return held.bytes > count * maxBytes ? `${held.bytes} unfinished bytes` : undefined;
+    if (unfinished.count > count * MAX_CONCURRENT_REQUESTS)
+      return `${unfinished.count} concurrent requests`;
+    return unfinished.bytes > count * maxBytes ? `${unfinished.bytes} unfinished bytes` : undefined;
   }
 
-  release(peer: PeerName, size: number, isRequest: boolean): void {
-    const held = this.#held.get(peer);
-    if (held === undefined) return;
-    held.bytes -= size + MESSAGE_OVERHEAD;
-    held.count -= isRequest ? 1 : 0;
+  removeUnfinished(peer: PeerName, size: number, isRequest: boolean): void {
+    const unfinished = this.#unfinished.get(peer);
+    if (unfinished === undefined) return;
+    unfinished.bytes -= size + MESSAGE_OVERHEAD;
+    unfinished.count -= isRequest ? 1 : 0;
   }
 
   /**
@@ -91,7 +94,7 @@ const MAX_GUARANTEED_BYTES = 4 << 20;
 const RECONNECT_MS = 30_000;
 
 export interface TrackedRequest {
-  readonly number: number;
+  readonly id: number;
   readonly from: MessengerTracker;
   readonly to: PeerName;
   readonly action: HandlerAction;
@@ -105,51 +108,46 @@ export interface TrackedRequest {
   isCancelled: boolean;
   runCount: number;
   /** The result of the handler. */
-  ended: "responded" | ClusterErrorCode | undefined;
+  handlerOutcome: "responded" | ClusterErrorCode | undefined;
   /** The end of the grace period, on the handler's clock, if its messenger is closing. */
   closeDeadlineMs: number | undefined;
   /**
    * True if the handler finished early enough during a graceful close that its response must be
    * delivered.
    */
-  isOwed: boolean;
+  mustBeDelivered: boolean;
   /** True if the request failed and no fault explains the failure. */
-  isMissed: boolean;
+  hasFailedUnexpectedly: boolean;
 }
 
 export interface HandlerResult {
-  readonly outcome: NonNullable<TrackedRequest["ended"]>;
+  readonly outcome: NonNullable<TrackedRequest["handlerOutcome"]>;
   readonly nowMs: number;
   /** Checked again, to detect buffer reuse while the handler ran. */
   readonly payload: Uint8Array;
 }
 
-export interface CheckerOptions {
-  reportViolation(reason: string): void;
-  /** True simulated time. */
-  nowMs(): number;
-  lastFaultMs(): number;
-  /** If processes may be paused, any connection failure is tolerated. */
-  readonly hasPauses: boolean;
-}
-
 export class TransportChecker {
-  readonly #options: CheckerOptions;
+  readonly reportViolation: (reason: string) => void;
+  readonly #simulation: Simulation;
+  readonly #streams: SimStreamNetwork;
   /** The current listening address of each node. */
   readonly addresses = new Map<PeerName, string>();
-  readonly #waiting = new Map<number, TrackedRequest>();
+  readonly #pendingRequests = new Map<number, TrackedRequest>();
   readonly #requests = new Map<number, TrackedRequest>();
-  readonly #running = new Map<MessengerTracker, Set<TrackedRequest>>();
+  readonly #runningRequests = new Map<MessengerTracker, Set<TrackedRequest>>();
   readonly #notes = new Set<string>();
   readonly #unavailableUntilMs = new Map<PeerName, number>();
   /** When each node last changed its route to each peer. */
-  readonly #reroutedMs = new Map<string, number>();
-  readonly #finished = new Set<PeerName>();
-  #lastNumber = 0;
+  readonly #reroutedAtMs = new Map<string, number>();
+  readonly #finishedNodes = new Set<PeerName>();
+  #lastId = 0;
   #healedAtMs: number | undefined;
 
-  constructor(options: CheckerOptions) {
-    this.#options = options;
+  constructor(simulation: Simulation, streams: SimStreamNetwork) {
+    this.reportViolation = simulation.reportViolation;
+    this.#simulation = simulation;
+    this.#streams = streams;
   }
 
   get isOver(): boolean {
@@ -157,66 +155,67 @@ export class TransportChecker {
   }
 
   get finishedCount(): number {
-    return this.#finished.size;
+    return this.#finishedNodes.size;
   }
 
-  get waitingCount(): number {
-    return this.#waiting.size;
+  get pendingCount(): number {
+    return this.#pendingRequests.size;
+  }
+
+  get #nowMs(): number {
+    return this.#simulation.scheduler.nowMs;
   }
 
   heal(): void {
-    this.#healedAtMs = this.#options.nowMs();
-  }
-
-  reportViolation(reason: string): void {
-    this.#options.reportViolation(reason);
+    this.#healedAtMs = this.#nowMs;
   }
 
   /** Forgets the pending requests of the node's previous incarnation. */
-  booted(name: PeerName): void {
-    this.#finished.delete(name);
-    for (const request of this.#waiting.values()) {
-      if (request.from.name === name) this.#waiting.delete(request.number);
+  onBoot(name: PeerName): void {
+    this.#finishedNodes.delete(name);
+    for (const request of this.#pendingRequests.values()) {
+      if (request.from.name === name) this.#pendingRequests.delete(request.id);
     }
   }
 
-  opening(name: PeerName): MessengerTracker {
+  onOpening(name: PeerName): MessengerTracker {
     this.#unavailableUntilMs.set(name, Number.POSITIVE_INFINITY);
-    this.#lastNumber += 1;
-    const tracker = new MessengerTracker(this.#lastNumber, name);
-    this.#running.set(tracker, new Set());
+    this.#lastId += 1;
+    const tracker = new MessengerTracker(this.#lastId, name);
+    this.#runningRequests.set(tracker, new Set());
     return tracker;
   }
 
-  opened(tracker: MessengerTracker, address: string | undefined): void {
-    this.#unavailableUntilMs.set(tracker.name, this.#options.nowMs());
+  onOpened(tracker: MessengerTracker, address: string | undefined): void {
+    this.#unavailableUntilMs.set(tracker.name, this.#nowMs);
     if (address !== undefined) this.addresses.set(tracker.name, address);
   }
 
-  routed(tracker: MessengerTracker, peer: PeerName, address: string | undefined): void {
+  onRouteChanged(tracker: MessengerTracker, peer: PeerName, address: string | undefined): void {
     if (tracker.routes.get(peer) === address) return;
     tracker.routes.set(peer, address);
-    this.#reroutedMs.set(`${tracker.name} ${peer}`, this.#options.nowMs());
+    this.#reroutedAtMs.set(`${tracker.name} ${peer}`, this.#nowMs);
   }
 
-  closing(tracker: MessengerTracker, deadlineMs: number): void {
+  onClosing(tracker: MessengerTracker, deadlineMs: number): void {
     tracker.isClosing = true;
     this.#unavailableUntilMs.set(tracker.name, Number.POSITIVE_INFINITY);
-    for (const request of this.#running.get(tracker) ?? []) request.closeDeadlineMs = deadlineMs;
+    for (const request of this.#runningRequests.get(tracker) ?? [])
+      request.closeDeadlineMs = deadlineMs;
   }
 
   requestSent(
-    request: Omit<TrackedRequest, "number" | "sentAtMs" | keyof typeof NEW_REQUEST>,
+    request: Omit<TrackedRequest, "id" | "sentAtMs" | keyof typeof NEW_REQUEST>,
   ): TrackedRequest {
-    this.#lastNumber += 1;
+    this.#lastId += 1;
     const tracked: TrackedRequest = {
       ...request,
       ...NEW_REQUEST,
-      number: this.#lastNumber,
-      sentAtMs: this.#options.nowMs(),
+      id: this.#lastId,
+      sentAtMs: this.#nowMs,
     };
-    this.#requests.set(tracked.number, tracked);
-    this.#waiting.set(tracked.number, tracked);
+    this.#requests.set(tracked.id, tracked);
+    this.#pendingRequests.set(tracked.id, tracked);
     return tracked;
   }
 
@@ -225,7 +224,7 @@ export class TransportChecker {
     tracker: MessengerTracker,
     { from, message, payload }: InboundMessage<TestMessage>,
   ): TrackedRequest | undefined {
-    const request = message.type === "request" ? this.#requests.get(message.number) : undefined;
+    const request = message.type === "request" ? this.#requests.get(message.id) : undefined;
     if (request === undefined || request.to !== tracker.name || request.from.name !== from) {
       this.reportViolation(
         `${tracker.name} received a ${message.type} that ${from} never sent to it`,
@@ -233,10 +232,10 @@ export class TransportChecker {
       return undefined;
     }
     request.runCount += 1;
-    if (request.runCount > 1) this.reportViolation(`request ${request.number} was handled twice`);
+    if (request.runCount > 1) this.reportViolation(`request ${request.id} was handled twice`);
     this.#checkPayload(request, payload);
-    this.#running.get(tracker)?.add(request);
-    const excess = tracker.hold(from, request.size, true);
+    this.#runningRequests.get(tracker)?.add(request);
+    const excess = tracker.addUnfinished(from, request.size, true);
     if (excess !== undefined)
       this.reportViolation(
         `${tracker.name} exceeded its inbound limit with ${excess} from ${from}`,
@@ -250,17 +249,17 @@ export class TransportChecker {
     request: TrackedRequest,
     { outcome, nowMs, payload }: HandlerResult,
   ): void {
-    const running = this.#running.get(tracker);
+    const running = this.#runningRequests.get(tracker);
     running?.delete(request);
-    tracker.release(request.from.name, request.size, true);
+    tracker.removeUnfinished(request.from.name, request.size, true);
     this.#checkPayload(request, payload);
-    request.ended = outcome;
+    request.handlerOutcome = outcome;
     if (request.closeDeadlineMs === undefined) return;
-    const elapsedMs = this.#options.nowMs() - request.sentAtMs;
-    const leftMs = Math.min(request.closeDeadlineMs - nowMs, request.timeoutMs - elapsedMs);
+    const elapsedMs = this.#nowMs - request.sentAtMs;
+    const remainingMs = Math.min(request.closeDeadlineMs - nowMs, request.timeoutMs - elapsedMs);
     const bytes = [...(running ?? [])].reduce((sum, { responseSize }) => sum + responseSize, 0);
-    request.isOwed =
-      leftMs >= DELIVERY_MARGIN_MS && bytes + request.responseSize <= MAX_GUARANTEED_BYTES;
+    request.mustBeDelivered =
+      remainingMs >= DELIVERY_MARGIN_MS && bytes + request.responseSize <= MAX_GUARANTEED_BYTES;
     this.#checkResponseDelivered(request);
   }
 
@@ -268,25 +267,27 @@ export class TransportChecker {
     request: TrackedRequest,
     { from, message, payload }: InboundMessage<TestMessage>,
   ): void {
-    this.#waiting.delete(request.number);
-    const isRight =
-      message.type === "response" && message.number === request.number && from === request.to;
-    if (!isRight || !isPayloadOf(payload, responseKey(request), request.responseSize)) {
-      this.reportViolation(`request ${request.number} to ${request.to} got the wrong response`);
+    this.#pendingRequests.delete(request.id);
+    const isMatching =
+      message.type === "response" && message.id === request.id && from === request.to;
+    if (!isMatching || !isPayloadOf(payload, responseKey(request), request.responseSize)) {
+      this.reportViolation(`request ${request.id} to ${request.to} got the wrong response`);
     }
-    if (request.ended !== "responded")
-      this.reportViolation(`request ${request.number} got a response that no handler sent`);
+    if (request.handlerOutcome !== "responded")
+      this.reportViolation(`request ${request.id} got a response that no handler sent`);
   }
 
   requestFailed(request: TrackedRequest, error: unknown, nowMs: number): void {
-    this.#waiting.delete(request.number);
+    this.#pendingRequests.delete(request.id);
     if (!isClusterError(error)) throw error;
     const { code } = error;
-    const what = `request ${request.number} from ${request.from.name} to ${request.to} failed with ${code}`;
+    const what = `request ${request.id} from ${request.from.name} to ${request.to} failed with ${code}`;
     if (!this.#hasCause(request, code, nowMs))
       this.reportViolation(`${what} without a known cause: ${error.message}`);
-    request.isMissed =
-      code !== request.ended && code !== "CANCELLED" && !this.#isExcused(request, true);
+    request.hasFailedUnexpectedly =
+      code !== request.handlerOutcome &&
+      code !== "CANCELLED" &&
+      !this.#hasRecentDisruption(request, true);
     this.#checkResponseDelivered(request);
   }
 
@@ -306,7 +307,7 @@ export class TransportChecker {
       this.reportViolation(`${name} arrived out of order`);
     if (!isPayloadOf(payload, sequence, payload.byteLength))
       this.reportViolation(`${name} is corrupt`);
-    const excess = tracker.hold(from, payload.byteLength, false);
+    const excess = tracker.addUnfinished(from, payload.byteLength, false);
     if (excess !== undefined)
       this.reportViolation(
         `${tracker.name} exceeded its inbound limit with ${excess} from ${from}`,
@@ -314,30 +315,36 @@ export class TransportChecker {
   }
 
   /** Called when a node reaches a peer after healing. */
-  reached(name: PeerName, peer: PeerName): void {
-    if (this.#finished.has(name)) return;
-    const tookMs = this.#options.nowMs() - (this.#healedAtMs ?? 0);
-    if (tookMs > RECONNECT_MS)
-      this.reportViolation(`${name} took ${tookMs} ms after healing to reach ${peer}`);
+  onPeerReached(name: PeerName, peer: PeerName): void {
+    if (this.#finishedNodes.has(name)) return;
+    const elapsedMs = this.#nowMs - (this.#healedAtMs ?? 0);
+    if (elapsedMs > RECONNECT_MS)
+      this.reportViolation(`${name} took ${elapsedMs} ms after healing to reach ${peer}`);
   }
 
-  finished(name: PeerName): void {
-    this.#finished.add(name);
+  onFinished(name: PeerName): void {
+    this.#finishedNodes.add(name);
   }
 
   /**
    * Called both when the handler ends and when the request fails, which can happen in either order.
    */
-  #checkResponseDelivered({ number, from, to, isOwed, isMissed }: TrackedRequest): void {
-    if (!isOwed || !isMissed) return;
+  #checkResponseDelivered({
+    id,
+    from,
+    to,
+    mustBeDelivered,
+    hasFailedUnexpectedly,
+  }: TrackedRequest): void {
+    if (!mustBeDelivered || !hasFailedUnexpectedly) return;
     this.reportViolation(
-      `${to} closed without delivering its response to request ${number} from ${from.name}`,
+      `${to} closed without delivering its response to request ${id} from ${from.name}`,
     );
   }
 
   #checkPayload(request: TrackedRequest, payload: Uint8Array): void {
-    if (!isPayloadOf(payload, request.number, request.size)) {
-      this.reportViolation(`request ${request.number} has the wrong payload`);
+    if (!isPayloadOf(payload, request.id, request.size)) {
+      this.reportViolation(`request ${request.id} has the wrong payload`);
     }
   }
 
@@ -345,31 +352,31 @@ export class TransportChecker {
     if (code === "CANCELLED") return request.isCancelled;
     if (code === "TIMEOUT") return nowMs >= request.deadlineMs - 1;
     if (code === "OVERLOADED") return true;
-    if (code === request.ended) return true;
+    if (code === request.handlerOutcome) return true;
     if (code === "UNREACHABLE" && this.addresses.get(request.to) === undefined) return true;
     const isTransport =
       code === "CONNECTION_LOST" || code === "UNREACHABLE" || code === "INTERRUPTED";
-    return isTransport && this.#isExcused(request, false);
+    return isTransport && this.#hasRecentDisruption(request, false);
   }
 
   /**
    * Returns whether a recent event explains a failure. If the response had to be delivered
-   * (`isOwed`), the peer's graceful close is not an explanation.
+   * (`mustBeDelivered`), the peer's graceful close is not an explanation.
    */
-  #isExcused({ from, to, sentAtMs }: TrackedRequest, isOwed: boolean): boolean {
-    const { hasPauses, lastFaultMs, nowMs } = this.#options;
-    const sinceMs = sentAtMs - CHANGE_WINDOW_MS;
-    const isLater = (timeMs: number | undefined): boolean => (timeMs ?? 0) >= sinceMs;
+  #hasRecentDisruption({ from, to, sentAtMs }: TrackedRequest, mustBeDelivered: boolean): boolean {
+    const cutoffMs = sentAtMs - CHANGE_WINDOW_MS;
+    const isRecent = (timeMs: number | undefined): boolean => (timeMs ?? 0) >= cutoffMs;
     return (
-      hasPauses ||
-      nowMs() - lastFaultMs() < FAULT_WINDOW_MS ||
+      // A paused process can explain any connection failure.
+      this.#simulation.hasFault("pause") ||
+      this.#nowMs - this.#streams.lastFaultAtMs < FAULT_WINDOW_MS ||
       from.isClosing ||
-      isLater(this.#unavailableUntilMs.get(from.name)) ||
-      isLater(this.#reroutedMs.get(`${from.name} ${to}`)) ||
+      isRecent(this.#unavailableUntilMs.get(from.name)) ||
+      isRecent(this.#reroutedAtMs.get(`${from.name} ${to}`)) ||
       // A node without a route uses the connection that its peer opened.
-      isLater(this.#reroutedMs.get(`${to} ${from.name}`)) ||
-      (!isOwed && isLater(this.#unavailableUntilMs.get(to))) ||
-      (!isOwed && from.routes.get(to) !== this.addresses.get(to))
+      isRecent(this.#reroutedAtMs.get(`${to} ${from.name}`)) ||
+      (!mustBeDelivered && isRecent(this.#unavailableUntilMs.get(to))) ||
+      (!mustBeDelivered && from.routes.get(to) !== this.addresses.get(to))
     );
   }
 }
@@ -377,13 +384,13 @@ export class TransportChecker {
 const NEW_REQUEST = {
   isCancelled: false,
   runCount: 0,
-  ended: undefined,
+  handlerOutcome: undefined,
   closeDeadlineMs: undefined,
-  isOwed: false,
-  isMissed: false,
+  mustBeDelivered: false,
+  hasFailedUnexpectedly: false,
 } as const;
 
 /** Makes the response's payload differ from the request's. */
 export function responseKey(request: TrackedRequest): number {
-  return request.number + 2 ** 31;
+  return request.id + 2 ** 31;
 }

@@ -1,7 +1,6 @@
 /** Messages, payloads and injectable bugs of the transport scenario. */
 import { compareBytes } from "../../../cluster/base/bytes.ts";
-import { createPrng, type Prng, randomBytes, randomChance } from "../../../cluster/base/prng.ts";
-import type { ByteStream } from "../../../cluster/net/stream.ts";
+import { createPrng, randomBytes } from "../../../cluster/base/prng.ts";
 import { oneOf, record, u32, u53 } from "../../../cluster/wire/codec.ts";
 import { createRegistry, type MessageOf } from "../../../cluster/wire/registry.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
@@ -16,9 +15,9 @@ export type HandlerAction = (typeof HANDLER_ACTIONS)[number];
 export const testRegistry = createRegistry({
   request: {
     id: 0x0100,
-    body: versioned(1, record({ number: u53, action: oneOf(...HANDLER_ACTIONS) })),
+    body: versioned(1, record({ id: u53, action: oneOf(...HANDLER_ACTIONS) })),
   },
-  response: { id: 0x0101, body: versioned(1, record({ number: u53 })) },
+  response: { id: 0x0101, body: versioned(1, record({ id: u53 })) },
   /** A one-way message. Each messenger numbers its notes per peer. */
   note: { id: 0x0102, body: versioned(1, record({ sender: u53, sequence: u53, holdMs: u32 })) },
 });
@@ -47,28 +46,3 @@ export function isPayloadOf(bytes: Uint8Array, key: number, size: number): boole
  */
 export const INJECTED_BUGS = ["lost-chunk", "handled-twice", "early-end"] as const;
 export type InjectedBug = (typeof INJECTED_BUGS)[number] | "none";
-
-const LOSS_CHANCE = 0.001;
-
-/** Wraps a stream so that it drops some received chunks. */
-export function lossyStream(stream: ByteStream, prng: Prng): ByteStream {
-  return {
-    remoteAddress: stream.remoteAddress,
-    get queuedBytes() {
-      return stream.queuedBytes;
-    },
-    start: (handler) =>
-      stream.start({
-        data: (chunk) => {
-          if (!randomChance(prng, LOSS_CHANCE)) handler.data(chunk);
-        },
-        drain: () => handler.drain(),
-        close: (reason) => handler.close(reason),
-      }),
-    write: (chunks) => stream.write(chunks),
-    pause: () => stream.pause(),
-    resume: () => stream.resume(),
-    end: () => stream.end(),
-    destroy: () => stream.destroy(),
-  };
-}

@@ -1,27 +1,27 @@
 import { describe, expect, test } from "vitest";
-import { findFirstFailure, RANDOM_SEED, runSeeds, seedsUpTo } from "../engine/seeds.ts";
+import {
+  findFirstFailure,
+  IS_LONG_RUN,
+  RANDOM_SEED,
+  runSeeds,
+  seedsUpTo,
+} from "../engine/seeds.ts";
 import { INJECTED_BUGS } from "./protocol.ts";
 import { transport } from "./transport.ts";
 
-const { KELP_LONG } = process.env;
-const SEEDS = KELP_LONG === "1" ? 60 : 20;
-const TIMEOUT_MS = 120_000;
+const SEEDS = IS_LONG_RUN ? 60 : 20;
 
 describe("the transport scenario", () => {
-  test(`passes seeds 1 to ${SEEDS}`, { timeout: TIMEOUT_MS }, async () => {
+  test(`passes seeds 1 to ${SEEDS}`, async () => {
     await runSeeds(transport, seedsUpTo(SEEDS));
   });
 
-  test(`passes a random seed: ${RANDOM_SEED}`, { timeout: TIMEOUT_MS }, async () => {
+  test(`passes a random seed: ${RANDOM_SEED}`, async () => {
     await runSeeds(transport, [RANDOM_SEED]);
   });
 
-  test.each(INJECTED_BUGS)(
-    "detects the injected bug %s",
-    { timeout: TIMEOUT_MS },
-    async (injectedBug) => {
-      const failure = await findFirstFailure(() => transport(injectedBug), SEEDS);
-      expect(failure?.outcome).toBe("correctness");
-    },
-  );
+  test.each(INJECTED_BUGS)("detects the injected bug %s", async (injectedBug) => {
+    const failure = await findFirstFailure(() => transport(injectedBug), SEEDS);
+    expect(failure?.outcome).toBe("correctness");
+  });
 });

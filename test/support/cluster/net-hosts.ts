@@ -12,22 +12,21 @@ const BLACKHOLE_MAC = "02:00:00:00:00:01";
 export class NetHost {
   readonly namespace: string;
   readonly address: string;
-  readonly #port: string;
-  readonly #switch: string;
+  readonly #bridge: string;
 
-  constructor(options: { namespace: string; address: string; port: string; switch: string }) {
-    this.namespace = options.namespace;
-    this.address = options.address;
-    this.#port = options.port;
-    this.#switch = options.switch;
+  /** The bridge port of the host has the same name as its namespace. */
+  constructor(namespace: string, address: string, bridge: string) {
+    this.namespace = namespace;
+    this.address = address;
+    this.#bridge = bridge;
   }
 
   disconnect(): void {
-    ip("link", "set", this.#port, "nomaster");
+    ip("link", "set", this.namespace, "nomaster");
   }
 
   reconnect(): void {
-    ip("link", "set", this.#port, "master", this.#switch);
+    ip("link", "set", this.namespace, "master", this.#bridge);
   }
 
   /** Drops packets to the other host. Packets from it still arrive. */
@@ -53,16 +52,16 @@ let count = 0;
 
 export class NetHosts {
   readonly hosts: readonly NetHost[];
-  readonly #switch = `kelp${process.pid}${String.fromCharCode(97 + (count++ % 26))}`;
+  readonly #bridge = `kelp${process.pid}${String.fromCharCode(97 + (count++ % 26))}`;
   /** A subnet of the non-routed benchmarking range (RFC 2544). */
-  readonly #net = `198.18.${process.pid % 250}`;
+  readonly #subnet = `198.18.${process.pid % 250}`;
 
   constructor(count: number) {
     process.once("exit", this.remove);
     try {
-      ip("link", "add", this.#switch, "type", "bridge");
-      ip("address", "add", `${this.#net}.254/24`, "dev", this.#switch);
-      ip("link", "set", this.#switch, "up");
+      ip("link", "add", this.#bridge, "type", "bridge");
+      ip("address", "add", `${this.#subnet}.254/24`, "dev", this.#bridge);
+      ip("link", "set", this.#bridge, "up");
       this.hosts = Array.from({ length: count }, (_, index) => this.#add(index + 1));
     } catch (error) {
       this.remove();
@@ -76,8 +75,8 @@ export class NetHosts {
 
   /** Adds an address to the bridge, on which a relay for the host can listen. */
   addressFor(number: number): string {
-    const address = `${this.#net}.${100 + number}`;
-    ip("address", "add", `${address}/24`, "dev", this.#switch);
+    const address = `${this.#subnet}.${100 + number}`;
+    ip("address", "add", `${address}/24`, "dev", this.#bridge);
     return address;
   }
 
@@ -85,22 +84,22 @@ export class NetHosts {
   readonly remove = (): void => {
     process.off("exit", this.remove);
     for (const name of namespaces()) {
-      if (name.startsWith(`${this.#switch}-`)) spawnSync("ip", ["netns", "del", name]);
+      if (name.startsWith(`${this.#bridge}-`)) spawnSync("ip", ["netns", "del", name]);
     }
-    spawnSync("ip", ["link", "del", this.#switch]);
+    spawnSync("ip", ["link", "del", this.#bridge]);
   };
 
   #add(number: number): NetHost {
-    const namespace = `${this.#switch}-${number}`;
-    const address = `${this.#net}.${number}`;
+    const namespace = `${this.#bridge}-${number}`;
+    const address = `${this.#subnet}.${number}`;
     const peer = ["peer", "name", DEVICE, "netns", namespace];
     ip("netns", "add", namespace);
     ip("link", "add", namespace, "type", "veth", ...peer);
-    ip("link", "set", namespace, "master", this.#switch, "up");
+    ip("link", "set", namespace, "master", this.#bridge, "up");
     ip("-n", namespace, "address", "add", `${address}/24`, "dev", DEVICE);
     ip("-n", namespace, "link", "set", DEVICE, "up");
     ip("-n", namespace, "link", "set", "lo", "up");
-    return new NetHost({ namespace, address, port: namespace, switch: this.#switch });
+    return new NetHost(namespace, address, this.#bridge);
   }
 }
 

@@ -19,6 +19,7 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import {
+  type Epoch,
   epoch,
   type OsdId,
   osdId,
@@ -43,6 +44,12 @@ import type { EpochRecord } from "../../../cluster/map/epoch-record.ts";
 import { EMPTY_MAP } from "../../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
+import {
+  isSamePgMapping,
+  mayMovePgs,
+  type PgMapping,
+  pgMappingOf,
+} from "../../../cluster/map/pg-interval.ts";
 import { formatPgState, isInState } from "../../../cluster/map/pg-state.ts";
 import type { Command } from "../../../cluster/message/command.ts";
 import { type ControllerMessage, controllerRegistry } from "../../../cluster/message/controller.ts";
@@ -65,8 +72,36 @@ import { compiledPath, KELP_SCRIPT } from "../kelp-script.ts";
 import { Daemon, spawnKelp } from "./daemon.ts";
 import { createZooKeeperClient, Ensemble } from "./ensemble.ts";
 import type { NetHost } from "./net-hosts.ts";
-import { PgIntervals } from "./pg-intervals.ts";
 import { DEFAULT_TIMEOUT_MS, waitFor } from "./wait.ts";
+
+/** Tracks the epoch in which each PG's current interval began, to recognise stale PG stats. */
+class PgIntervals {
+  readonly #pgs = new Map<string, { readonly mapping: PgMapping; readonly startEpoch: Epoch }>();
+  #map: OsdMap | undefined;
+
+  /** Must be called for every epoch, in order. */
+  applyMap(map: OsdMap): void {
+    const mayHaveMoved = this.#map === undefined || mayMovePgs(this.#map, map);
+    this.#map = map;
+    if (!mayHaveMoved) return;
+    for (const [pool, { pgNum }] of map.pools) {
+      for (let seed = 0; seed < pgNum; seed++) this.#update(map, { pool: pool as PoolId, seed });
+    }
+  }
+
+  startEpochOf(pg: PgId): Epoch {
+    return this.#pgs.get(formatPgId(pg))?.startEpoch ?? epoch(0);
+  }
+
+  #update(map: OsdMap, pg: PgId): void {
+    const name = formatPgId(pg);
+    const mapping = pgMappingOf(map, pg);
+    if (mapping === undefined || isSamePgMapping(this.#pgs.get(name)?.mapping, mapping)) {
+      return;
+    }
+    this.#pgs.set(name, { mapping, startEpoch: map.epoch });
+  }
+}
 
 /** Default session timeout of controllers and OSDs. */
 export const SESSION_TIMEOUT_MS = 4_000;
@@ -171,7 +206,7 @@ export class TestCluster {
     const subscription = new MapSubscription({
       client: this.#session,
       log: SILENT_LOG,
-      onMap: (map) => this.#intervals.follow(map),
+      onMap: (map) => this.#intervals.applyMap(map),
       onFailure: () => {}, // A test may stop the monitors first.
     });
     this.#subscription = subscription;
@@ -313,7 +348,7 @@ export class TestCluster {
   async runCommand(command: Command): Promise<Extract<ControllerMessage, { type: "commandDone" }>> {
     const response = await this.sendCommand(command);
     if (response.type === "commandDone") return response;
-    const reason = response.type === "refused" ? response.message : response.type;
+    const reason = response.type === "rejected" ? response.message : response.type;
     throw new Error(`${command.type} failed: ${reason}`);
   }
 
@@ -392,7 +427,7 @@ export class TestCluster {
     const isClean = ({ pg, state, reportEpoch }: PgRow) =>
       isInState(state, "active") &&
       isInState(state, "clean") &&
-      reportEpoch >= this.#intervals.since(pg);
+      reportEpoch >= this.#intervals.startEpochOf(pg);
     const unclean = (await this.#listPgs()).filter((row) => !isClean(row));
     return unclean.map(({ pg, state }) => `${formatPgId(pg)} is ${formatPgState(state)}`);
   }

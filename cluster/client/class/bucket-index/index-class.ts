@@ -21,15 +21,13 @@ import {
   u53,
   union,
 } from "../../../wire/codec.ts";
-import { versioned } from "../../../wire/versioned.ts";
-import { boundedString, declareClass } from "../class-method.ts";
+import { boundedString, cleanup, declareClass, mutation, query } from "../class-method.ts";
 import {
   id,
   indexedVersion,
   MAX_PAGE_ITEMS,
   MAX_PARTS,
   newPart,
-  noOutput,
   objectData,
   position,
   shardCounts,
@@ -45,133 +43,79 @@ import {
 } from "./index-rows.ts";
 
 const splitFields = { bucket: id, token: id } as const;
-const abortResult = versioned(1, record({ isAborted: bool }));
 /** A row that a split copies. `value` is undefined if the row was deleted. */
 const movedRow = record({ key: bytes, value: optional(bytes) });
 
-const rows = list(bytes, { max: MAX_PAGE_ITEMS });
+const pendingDelete = record({
+  row: bytes,
+  stripes: list(stripes, { max: MAX_PARTS }),
+  bytes: u53,
+});
+const rowKeys = list(bytes, { max: MAX_PAGE_ITEMS });
 /** Pages through rows at least `ageMs` old by the OSD's clock. `from` is the last `cursor`. */
 const agePageFields = { from: optional(bytes), limit: u32, ageMs: u53 } as const;
 
 /** The methods for shard splits and garbage collection. */
 const maintenanceMethods = {
   // Splitting a shard: see osd/class/bucket-index/splitting.ts.
-  beginSplit: {
-    isMutation: true,
-    /** `written` is the key whose write made the shard too large. */
-    input: versioned(1, record({ ...splitFields, target: id, written: str })),
-    /** The shard is frozen immediately if only a few rows have to move. */
-    output: versioned(1, record({ at: position, isFrozen: bool })),
-  },
+  /**
+   * `triggerKey` is the key whose write made the shard too large. The moving range is frozen
+   * immediately if it has only a few rows.
+   */
+  beginSplit: mutation(
+    { ...splitFields, target: id, triggerKey: str },
+    { at: position, isFrozen: bool },
+  ),
   /** Returns a page of the rows that move to the new shard. */
-  readMoving: {
-    isMutation: false,
-    input: versioned(1, record({ ...splitFields, after: optional(bytes) })),
-    output: versioned(
-      1,
-      record({
-        rows: list(record({ key: bytes, value: bytes }), { max: MAX_PAGE_ITEMS }),
-        after: optional(bytes),
-      }),
-    ),
-  },
+  readMoving: query(
+    { ...splitFields, after: optional(bytes) },
+    {
+      rows: list(record({ key: bytes, value: bytes }), { max: MAX_PAGE_ITEMS }),
+      after: optional(bytes),
+    },
+  ),
   /** Returns the rows changed during the split, starting after change number `after`. */
-  readChanged: {
-    isMutation: false,
-    input: versioned(1, record({ ...splitFields, after: u32 })),
-    output: versioned(
-      1,
-      record({ rows: list(movedRow, { max: MAX_PAGE_ITEMS }), last: u32, left: u32 }),
-    ),
-  },
+  readChanged: query(
+    { ...splitFields, after: u32 },
+    { rows: list(movedRow, { max: MAX_PAGE_ITEMS }), lastChange: u32, remaining: u32 },
+  ),
   /** Writes copied rows to the new shard. Keys must be unique within one call. */
-  fill: {
-    isMutation: true,
-    input: versioned(1, record({ ...splitFields, rows: list(movedRow, { max: MAX_PAGE_ITEMS }) })),
-    output: noOutput,
-  },
-  freeze: { isMutation: true, input: versioned(1, record(splitFields)), output: noOutput },
-  closeSplit: {
-    isMutation: true,
-    input: versioned(1, record({ ...splitFields, moved: shardCounts })),
-    output: versioned(1, record({ sequence: u53 })),
-  },
-  openFilled: {
-    isMutation: true,
-    input: versioned(1, record({ ...splitFields, sequence: u53 })),
-    output: noOutput,
-  },
+  fill: mutation({ ...splitFields, rows: list(movedRow, { max: MAX_PAGE_ITEMS }) }, {}),
+  /** Blocks writes to the moving range. */
+  freeze: mutation(splitFields, {}),
+  /** Commits the split. `moved` is what the source subtracts from its counters. */
+  closeSplit: mutation({ ...splitFields, moved: shardCounts }, { sequence: u53 }),
+  /** Activates the new shard. */
+  openFilled: mutation({ ...splitFields, sequence: u53 }, {}),
   /** If this returns `isAborted`, the split can never commit and the new shard was never used. */
-  abortSplit: { isMutation: true, input: versioned(1, record(splitFields)), output: abortResult },
-  trim: {
-    isMutation: true,
-    allowedWhenFull: true,
-    input: versioned(1, record({ bucket: id })),
-    output: versioned(1, record({ isDone: bool })),
-  },
+  abortSplit: mutation(splitFields, { isAborted: bool }),
+  /** Deletes some of the rows that have moved to the new shard. */
+  trim: cleanup({ bucket: id }, { isDone: bool }),
 
   /** Lists old write intents, whose gateways may have crashed (invariant G4). */
-  oldIntents: {
-    isMutation: false,
-    input: versioned(1, record({ bucket: id, ...agePageFields })),
-    output: versioned(1, record({ intents: rows, cursor: optional(bytes) })),
-  },
+  oldIntents: query(
+    { bucket: id, ...agePageFields },
+    { intents: rowKeys, cursor: optional(bytes) },
+  ),
   /** Turns intents into deferred deletes. Their writes can no longer commit. */
-  abandon: {
-    isMutation: true,
-    allowedWhenFull: true,
-    input: versioned(1, record({ bucket: id, intents: rows })),
-    output: noOutput,
-  },
+  abandon: cleanup({ bucket: id, intents: rowKeys }, {}),
   /** Aborts up to `limit` multipart uploads of a bucket that is being deleted. */
-  abandonUploads: {
-    isMutation: true,
-    allowedWhenFull: true,
-    input: versioned(1, record({ bucket: id, limit: u32 })),
-    output: versioned(1, record({ isDone: bool })),
-  },
+  abandonUploads: cleanup({ bucket: id, limit: u32 }, { isDone: bool }),
   /** Removes an empty shard of a deleted bucket. */
-  discard: {
-    isMutation: true,
-    allowedWhenFull: true,
-    input: versioned(1, record({ bucket: id })),
-    output: versioned(1, record({ next: optional(id) })),
-  },
+  discard: cleanup({ bucket: id }, { next: optional(id) }),
   /** Lists deferred deletes that are at least `ageMs` old (invariant G7). */
-  oldDeletes: {
-    isMutation: false,
-    input: versioned(1, record({ bucket: id, ...agePageFields })),
-    output: versioned(
-      1,
-      record({
-        deletes: list(
-          record({ row: bytes, stripes: list(stripes, { max: MAX_PARTS }), bytes: u53 }),
-          {
-            max: MAX_PAGE_ITEMS,
-          },
-        ),
-        cursor: optional(bytes),
-      }),
-    ),
-  },
+  oldDeletes: query(
+    { bucket: id, ...agePageFields },
+    { deletes: list(pendingDelete, { max: MAX_PAGE_ITEMS }), cursor: optional(bytes) },
+  ),
   /**
    * Sets an omap entry even if the OSD is full. Used for bookkeeping that is needed to free space:
    * the records that protect long-running reads from garbage collection, and the owner's entry for
    * a bucket that is being deleted.
    */
-  setRowEvenIfFull: {
-    isMutation: true,
-    allowedWhenFull: true,
-    input: versioned(1, record({ key: bytes, value: bytes })),
-    output: noOutput,
-  },
+  setRowEvenIfFull: cleanup({ key: bytes, value: bytes }, {}),
   /** Completes deferred deletes after their stripes have been removed. */
-  deleted: {
-    isMutation: true,
-    allowedWhenFull: true,
-    input: versioned(1, record({ bucket: id, deletes: rows })),
-    output: noOutput,
-  },
+  deleted: cleanup({ bucket: id, deletes: rowKeys }, {}),
 } as const;
 
 const MAX_KEY_SIZE = 1_024;
@@ -215,7 +159,7 @@ const mutationFields = {
   /** The bucket's versioning state in that generation. */
   versioning: oneOf(...VERSIONING),
   /** The gateway's wall clock when it sent the mutation. */
-  gatewayMs: u53,
+  gatewayTimeMs: u53,
 } as const;
 const keyMutation = record(mutationFields);
 export type KeyMutation = TypeOf<typeof keyMutation>;
@@ -227,7 +171,7 @@ const etagCondition = record({ etags: optional(list(str, { max: MAX_ETAGS })) })
 const condition = record({
   ifMatch: optional(etagCondition),
   ifNoneMatch: optional(etagCondition),
-  modifiedMs: optional(u53),
+  modifiedAtMs: optional(u53),
   size: optional(u53),
 });
 export type IndexCondition = TypeOf<typeof condition>;
@@ -253,8 +197,8 @@ export type VersionRole = TypeOf<typeof versionRole>;
 const versionRef = record({ sequence: u53, isNull: bool, isDeleteMarker: bool });
 export type VersionRef = TypeOf<typeof versionRef>;
 
-/** The result of a write. `isLarge` means that the shard should be split. */
-const writeResult = versioned(1, record({ version: versionRef, modifiedMs: u53, isLarge: bool }));
+/** The result of a write. `needsSplit` means that the shard has grown too large. */
+const writeResult = { version: versionRef, modifiedAtMs: u53, needsSplit: bool } as const;
 
 const pageFields = {
   bucket: id,
@@ -276,229 +220,131 @@ const pageEndFields = {
   next: optional(id),
 } as const;
 
+const commonPrefix = { id: 0, body: record({ prefix: str }) } as const;
+const versionItems = list(
+  union({
+    commonPrefix,
+    version: { id: 1, body: record({ key: str, version: indexedVersion, isCurrent: bool }) },
+  }),
+  { max: MAX_PAGE_ITEMS },
+);
+const uploadItems = list(
+  union({
+    commonPrefix,
+    upload: { id: 1, body: record({ key: str, upload: id, record: startedUpload }) },
+  }),
+  { max: MAX_PAGE_ITEMS },
+);
+
 export const indexClass = declareClass("bucket-index", {
   /** Creates a shard. */
-  create: {
-    isMutation: true,
-    input: versioned(1, record({ header: shardHeader })),
-    output: noOutput,
-  },
-  header: {
-    isMutation: false,
-    input: versioned(1, record({})),
-    output: versioned(1, record({ header: shardHeader })),
-  },
+  create: mutation({ header: shardHeader }, {}),
+  header: query({}, { header: shardHeader }),
   /**
    * Updates the bucket settings that affect writes, and reopens a closing shard. The highest
    * generation wins. A change is acknowledged only once every shard has it (invariant G1).
    */
-  configure: {
-    isMutation: true,
-    input: versioned(1, record({ bucket: id, generation: u32, versioning: oneOf(...VERSIONING) })),
-    output: noOutput,
-  },
+  configure: mutation({ bucket: id, generation: u32, versioning: oneOf(...VERSIONING) }, {}),
   /** Closes the shard for DeleteBucket. Fails if it has any version or a newer generation. */
-  close: {
-    isMutation: true,
-    input: versioned(1, record({ bucket: id, generation: u32 })),
-    output: noOutput,
-  },
+  close: mutation({ bucket: id, generation: u32 }, {}),
 
-  get: {
-    isMutation: false,
-    input: versioned(1, record({ ...keyFields, which: versionSelector })),
-    output: versioned(
-      1,
-      record({ version: indexedVersion, isCurrent: bool, stored: optional(storedDetails) }),
-    ),
-  },
+  get: query(
+    { ...keyFields, selector: versionSelector },
+    { version: indexedVersion, isCurrent: bool, stored: optional(storedDetails) },
+  ),
   /** Adds a version and consumes the intents of its stripes (invariant G4). */
-  put: {
-    isMutation: true,
-    input: versioned(
-      1,
-      record({
-        ...mutationFields,
-        summary: versionSummary,
-        details: versionDetails,
-        data: objectData,
-        condition: optional(condition),
-      }),
-    ),
-    output: writeResult,
-  },
+  put: mutation(
+    {
+      ...mutationFields,
+      summary: versionSummary,
+      details: versionDetails,
+      data: objectData,
+      condition: optional(condition),
+    },
+    writeResult,
+  ),
   /**
    * Deletes a version. Deleting "current" in a versioned bucket adds a delete marker instead.
    * Returns no version if there was nothing to delete.
    */
-  remove: {
-    isMutation: true,
-    allowedWhenFull: true,
-    input: versioned(
-      1,
-      record({
-        ...mutationFields,
-        which: versionSelector,
-        condition: optional(condition),
-        /** Owner of the new delete marker. */
-        owner: str,
-      }),
-    ),
-    output: versioned(1, record({ version: optional(versionRef) })),
-  },
+  remove: cleanup(
+    {
+      ...mutationFields,
+      selector: versionSelector,
+      condition: optional(condition),
+      /** Owner of the new delete marker. */
+      owner: str,
+    },
+    { version: optional(versionRef) },
+  ),
   /** Replaces the ACL, the tags, or both. */
-  amend: {
-    isMutation: true,
-    input: versioned(
-      1,
-      record({
-        ...mutationFields,
-        sequence: u53,
-        /** The ACL and tags that the change was authorized against. */
-        expected: record({ acl: bytes, tags: bytes }),
-        acl: optional(bytes),
-        tags: optional(bytes),
-      }),
-    ),
-    output: versioned(1, record({ version: versionRef })),
-  },
-  list: {
-    isMutation: false,
-    input: versioned(1, record(pageFields)),
-    output: versioned(
-      1,
-      record({
-        /** See listed-items.ts. */
-        items: bytes,
-        ...pageEndFields,
-      }),
-    ),
-  },
-  listVersions: {
-    isMutation: false,
-    input: versioned(1, record(pageFields)),
-    output: versioned(
-      1,
-      record({
-        items: list(
-          union({
-            group: { id: 0, body: record({ prefix: str }) },
-            version: {
-              id: 1,
-              body: record({ key: str, version: indexedVersion, isCurrent: bool }),
-            },
-          }),
-          { max: MAX_PAGE_ITEMS },
-        ),
-        ...pageEndFields,
-      }),
-    ),
-  },
+  amend: mutation(
+    {
+      ...mutationFields,
+      sequence: u53,
+      /** The ACL and tags that the change was authorized against. */
+      expected: record({ acl: bytes, tags: bytes }),
+      acl: optional(bytes),
+      tags: optional(bytes),
+    },
+    { version: versionRef },
+  ),
+  /** listed-items.ts describes the encoding of `items`. */
+  list: query(pageFields, { items: bytes, ...pageEndFields }),
+  listVersions: query(pageFields, { items: versionItems, ...pageEndFields }),
 
   /**
    * Records an intent to write stripes. A long upload renews the intent (`isRenewal`), possibly
    * with a higher stripe count, so that the garbage collector does not abandon it.
    */
-  intend: {
-    isMutation: true,
-    input: versioned(1, record({ ...keyFields, stripes, isRenewal: bool })),
-    output: noOutput,
-  },
-  beginUpload: {
-    isMutation: true,
-    input: versioned(1, record({ ...mutationFields, upload: id, ...uploadFields })),
-    output: versioned(1, record({ createdMs: u53 })),
-  },
-  getUpload: {
-    isMutation: false,
-    input: versioned(1, record({ ...keyFields, upload: id })),
-    output: versioned(1, record({ upload: startedUpload })),
-  },
+  intend: mutation({ ...keyFields, stripes, isRenewal: bool }, {}),
+  beginUpload: mutation({ ...mutationFields, upload: id, ...uploadFields }, { createdMs: u53 }),
+  getUpload: query({ ...keyFields, upload: id }, { upload: startedUpload }),
   /** Adds or replaces a part, and consumes the intent of its stripes. */
-  putPart: {
-    isMutation: true,
-    input: versioned(1, record({ ...mutationFields, upload: id, number: u16, part: newPart })),
-    output: versioned(1, record({ modifiedMs: u53 })),
-  },
-  listParts: {
-    isMutation: false,
-    input: versioned(1, record({ ...keyFields, upload: id, after: u16, limit: u32 })),
-    output: versioned(
-      1,
-      record({
-        parts: list(record({ number: u16, uploaded: uploadedPart }), { max: MAX_PAGE_ITEMS }),
-        isComplete: bool,
-      }),
-    ),
-  },
-  listUploads: {
-    isMutation: false,
-    input: versioned(1, record(pageFields)),
-    output: versioned(
-      1,
-      record({
-        items: list(
-          union({
-            group: { id: 0, body: record({ prefix: str }) },
-            upload: { id: 1, body: record({ key: str, upload: id, started: startedUpload }) },
-          }),
-          { max: MAX_PAGE_ITEMS },
-        ),
-        ...pageEndFields,
-      }),
-    ),
-  },
+  putPart: mutation(
+    { ...mutationFields, upload: id, number: u16, part: newPart },
+    { modifiedAtMs: u53 },
+  ),
+  listParts: query(
+    { ...keyFields, upload: id, after: u16, limit: u32 },
+    {
+      parts: list(record({ number: u16, uploaded: uploadedPart }), { max: MAX_PAGE_ITEMS }),
+      isComplete: bool,
+    },
+  ),
+  listUploads: query(pageFields, { items: uploadItems, ...pageEndFields }),
   /**
    * Creates a version from the listed parts and removes the upload and its other parts. Fails if a
    * listed part has been replaced.
    */
-  completeUpload: {
-    isMutation: true,
-    input: versioned(
-      1,
-      record({
-        ...mutationFields,
-        upload: id,
-        parts: list(record({ number: u16, stripes: str }), { max: MAX_PARTS }),
-        summary: versionSummary,
-        details: versionDetails,
-        condition: optional(condition),
-      }),
-    ),
-    output: writeResult,
-  },
-  abortUpload: {
-    isMutation: true,
-    allowedWhenFull: true,
-    input: versioned(1, record({ ...mutationFields, upload: id })),
-    output: noOutput,
-  },
+  completeUpload: mutation(
+    {
+      ...mutationFields,
+      upload: id,
+      parts: list(record({ number: u16, stripes: str }), { max: MAX_PARTS }),
+      summary: versionSummary,
+      details: versionDetails,
+      condition: optional(condition),
+    },
+    writeResult,
+  ),
+  abortUpload: cleanup({ ...mutationFields, upload: id }, {}),
 
   /** Lifecycle expiration. In a versioned bucket, a current version gets a delete marker. */
-  expireVersion: {
-    isMutation: true,
-    allowedWhenFull: true,
-    input: versioned(
-      1,
-      record({
-        ...mutationFields,
-        sequence: u53,
-        role: versionRole,
-        /** The tags that the rules were evaluated with, if any rule filters by tag. */
-        tags: optional(bytes),
-        /** Owner of the new delete marker. */
-        owner: str,
-      }),
-    ),
-    output: noOutput,
-  },
+  expireVersion: cleanup(
+    {
+      ...mutationFields,
+      sequence: u53,
+      role: versionRole,
+      /** The tags that the rules were evaluated with, if any rule filters by tag. */
+      tags: optional(bytes),
+      /** Owner of the new delete marker. */
+      owner: str,
+    },
+    {},
+  ),
   /** Like `abortUpload`, but fails if the clocks of the gateway and the OSD differ. */
-  expireUpload: {
-    isMutation: true,
-    allowedWhenFull: true,
-    input: versioned(1, record({ ...mutationFields, upload: id })),
-    output: noOutput,
-  },
+  expireUpload: cleanup({ ...mutationFields, upload: id }, {}),
 
   ...maintenanceMethods,
 });

@@ -13,13 +13,9 @@ import {
   u53,
   union,
 } from "../../../wire/codec.ts";
-import { versioned } from "../../../wire/versioned.ts";
 import { boundedString } from "../class-method.ts";
 
-/**
- * Data that is not inline is striped over objects of this size in the data pool: `<id>.0`,
- * `<id>.1`...
- */
+/** Data that is not inline is split into stripes (objects in the data pool) of this size. */
 export const STRIPE_BYTES = 4 << 20;
 export const MAX_PARTS = 10_000;
 
@@ -58,7 +54,7 @@ export const indexedVersion = record({
   summary: versionSummary,
   /** Increases with each version of a key. */
   sequence: u53,
-  modifiedMs: u53,
+  modifiedAtMs: u53,
   /** Written while versioning was off or suspended. A key has at most one null version. */
   isNull: bool,
   isDeleteMarker: bool,
@@ -101,7 +97,7 @@ export const newPart = record({
   checksum: bytes,
   stripes: str,
 });
-const uploadedFields = { part: newPart, modifiedMs: u53 } as const;
+const uploadedFields = { part: newPart, modifiedAtMs: u53 } as const;
 export const uploadedPart = record(uploadedFields);
 export type UploadedPart = TypeOf<typeof uploadedPart>;
 /** `isCounted` is false for parts from older releases, which did not count them in the shard. */
@@ -109,11 +105,11 @@ export const storedPart = record({ ...uploadedFields, isCounted: bool });
 export type StoredPart = TypeOf<typeof storedPart>;
 
 /** The record of an uncommitted upload: its number of stripes, and when it was last renewed. */
-export const intent = record({ count: u32, sinceMs: u53 });
+export const intent = record({ count: u32, renewedAtMs: u53 });
 
 const deferredFields = {
   stripes: list(stripes, { max: MAX_PARTS }),
-  sinceMs: u53,
+  queuedAtMs: u53,
   /** Delete the stripes again an hour later, because their writer may still be running. */
   needsSecondPass: bool,
 } as const;
@@ -147,25 +143,20 @@ const shardSplit = record({
   target: str,
   /** Whether writes to the moving keys are rejected. */
   isFrozen: bool,
-  sinceMs: u53,
+  /** When the split began, or when it was frozen. */
+  phaseStartedAtMs: u53,
   /** Length of the change log. */
   changes: u32,
 });
 
-/**
- * Stored in an xattr of the shard. The header is the only authority on which keys the shard owns
- * (invariant G3).
- */
+/** Stored in an xattr. It is the only authority on which keys the shard owns (invariant G3). */
 export const shardHeader = record({
   /** Bucket ID. */
   bucket: str,
   /** Generation of the bucket settings that `versioning` and `state` reflect (invariant G1). */
   generation: u32,
   versioning: oneOf(...VERSIONING),
-  /**
-   * `filling`: the shard is the target of an unfinished split. `closing`: the bucket is being
-   * deleted.
-   */
+  /** `filling`: the target of an unfinished split. `closing`: the bucket is being deleted. */
   state: oneOf("open", "filling", "closing"),
   /** Token of the split that is filling this shard. */
   token: str,
@@ -186,4 +177,3 @@ export const MAX_ID_SIZE = 64;
 
 export const id = boundedString(MAX_ID_SIZE);
 export const position = bytes;
-export const noOutput = versioned(1, record({}));

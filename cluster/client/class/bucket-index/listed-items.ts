@@ -5,7 +5,7 @@
  *
  *   | u32 count |, then for each item either
  *   | u8 0 | str prefix |                                          a common prefix, or
- *   | u8 1 | str key | summary | u53 sequence | u53 modifiedMs |   an object
+ *   | u8 1 | str key | summary | u53 sequence | u53 modifiedAtMs |   an object
  */
 import { list, record, str, type TypeOf, u53, union } from "../../../wire/codec.ts";
 import { Reader } from "../../../wire/reader.ts";
@@ -15,10 +15,10 @@ import { MAX_PAGE_ITEMS, versionSummary } from "./index-rows.ts";
 /** The reference codec, to which `encodeListedItems` and `decodeListedItems` are equivalent. */
 export const listedItems = list(
   union({
-    group: { id: 0, body: record({ prefix: str }) },
+    commonPrefix: { id: 0, body: record({ prefix: str }) },
     object: {
       id: 1,
-      body: record({ key: str, summary: versionSummary, sequence: u53, modifiedMs: u53 }),
+      body: record({ key: str, summary: versionSummary, sequence: u53, modifiedAtMs: u53 }),
     },
   }),
   { max: MAX_PAGE_ITEMS },
@@ -31,16 +31,16 @@ export interface EncodedObject {
   readonly key: Uint8Array;
   readonly version: Uint8Array;
 }
-type Group = Extract<ListedItem, { readonly type: "group" }>;
+type CommonPrefix = Extract<ListedItem, { readonly type: "commonPrefix" }>;
 
 /** Typical encoded size of an object. */
 const ITEM_SIZE = 160;
 
-export function encodeListedItems(items: readonly (EncodedObject | Group)[]): Uint8Array {
+export function encodeListedItems(items: readonly (EncodedObject | CommonPrefix)[]): Uint8Array {
   const out = new Writer(ITEM_SIZE * (items.length + 1));
   out.u32(items.length);
   for (const item of items) {
-    if (item.type === "group") {
+    if (item.type === "commonPrefix") {
       out.u8(0);
       out.str(item.prefix);
     } else {
@@ -65,10 +65,10 @@ export function decodeListedItems(bytes: Uint8Array): readonly ListedItem[] {
     return NON_ASCII.test(text) ? new Reader(bytes.subarray(at)).str() : text;
   };
   const items: ListedItem[] = [];
-  for (let left = input.u32(); left > 0; left--) {
+  for (let remaining = input.u32(); remaining > 0; remaining--) {
     const type = input.u8();
     if (type > 1) throw input.fail("UNKNOWN_TYPE", `unknown listing item type ${type}`, 1);
-    if (type === 0) items.push({ type: "group", prefix: readString() });
+    if (type === 0) items.push({ type: "commonPrefix", prefix: readString() });
     else {
       const key = readString();
       const summary = {
@@ -78,7 +78,13 @@ export function decodeListedItems(bytes: Uint8Array): readonly ListedItem[] {
         storageClass: readString(),
         checksum: readString(),
       };
-      items.push({ type: "object", key, summary, sequence: input.u53(), modifiedMs: input.u53() });
+      items.push({
+        type: "object",
+        key,
+        summary,
+        sequence: input.u53(),
+        modifiedAtMs: input.u53(),
+      });
     }
   }
   if (input.remaining > 0) throw input.fail("TRAILING", `${input.remaining} trailing bytes`);

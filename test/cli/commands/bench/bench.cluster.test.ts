@@ -1,12 +1,13 @@
 /** Runs `kelp bench placement` as a process. */
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { buildMap } from "../../../../cli/placement-bench/topology.ts";
+import { beforeAll, describe, expect, test } from "vitest";
 import { printText } from "../../../../crush/format/text-printer.ts";
 import { type RunResult, runKelp } from "../../../support/run-kelp.ts";
+import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
 import { unwrap } from "../../kelp-command.ts";
+import { generateMap } from "../../placement-bench/topology-fixture.ts";
 
 const TINY = ["--racks", "2", "--hosts", "2", "--osds", "2", "--pgs", "64", "--replicas", "2"];
 
@@ -14,23 +15,11 @@ const placement = (...args: readonly string[]): RunResult =>
   runKelp(["bench", "placement", ...args]);
 
 describe("kelp bench placement", () => {
-  let directory = "";
-  beforeAll(() => {
-    directory = mkdtempSync(join(tmpdir(), "kelp-bench-test-"));
-  });
-  afterAll(() => rmSync(directory, { recursive: true }));
+  const directory = useTemporaryDirectory(beforeAll);
 
   function mapFile(): string {
     const file = join(directory, "map.txt");
-    const map = buildMap({
-      racks: 1,
-      hosts: 3,
-      osds: 2,
-      weights: "equal",
-      domain: "host",
-      seed: 1,
-    });
-    writeFileSync(file, printText(map));
+    writeFileSync(file, printText(generateMap({ racks: 1, hosts: 3 })));
     return file;
   }
 
@@ -94,9 +83,9 @@ describe("kelp bench placement", () => {
     const { status, out } = placement(...args);
     expect(status).toBe(0);
     expect(JSON.parse(out).cluster).toBe(`${file}, rule once`);
-    const refused = placement(...args, "--rule", "twice");
-    expect(refused.status).toBe(1);
-    expect(unwrap(refused.err)).toMatch(
+    const rejected = placement(...args, "--rule", "twice");
+    expect(rejected.status).toBe(1);
+    expect(unwrap(rejected.err)).toMatch(
       /rule "twice" cannot be measured.*rules are twice, once\n$/,
     );
   });

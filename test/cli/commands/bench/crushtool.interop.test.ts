@@ -1,8 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { compareWithCrushtool, parseTimes } from "../../../../cli/commands/bench/crushtool.ts";
-import { createCluster } from "../../../../cli/placement-bench/cluster.ts";
-import { buildMap, RULE_ID } from "../../../../cli/placement-bench/topology.ts";
 import { interopTool } from "../../../support/interop.ts";
+import { generateCluster } from "../../placement-bench/topology-fixture.ts";
 
 describe("parseTimes", () => {
   test.each([
@@ -21,18 +20,14 @@ interopTool({ command: "crushtool", debianPackage: "ceph-base" })(
   "comparison with crushtool",
   () => {
     test("measures the time per mapping of both implementations", () => {
-      const topology = { racks: 2, hosts: 3, osds: 3, weights: "equal", domain: "host" } as const;
-      const cluster = createCluster(buildMap({ ...topology, seed: 1 }), {
-        ruleId: RULE_ID,
-        replicas: 3,
-      });
+      const cluster = generateCluster({ hosts: 3, osds: 3 }, 3);
       const run = { mappingCount: 100_000, roundCount: 1 };
-      const turns: number[] = [];
-      const figures = compareWithCrushtool(cluster, run, (turn) => turns.push(turn));
-      expect(figures).toMatchObject({ name: "crushtool", turnCount: 1 });
-      expect(figures.peerNs.median).toBeGreaterThan(0);
-      expect(figures.scalar.ns.median).toBeGreaterThan(0);
-      expect(turns).toEqual([0]);
+      const rounds: number[] = [];
+      const comparison = compareWithCrushtool(cluster, run, (round) => rounds.push(round));
+      expect(comparison).toMatchObject({ name: "crushtool", turnCount: 1 });
+      expect(comparison.peerNs.median).toBeGreaterThan(0);
+      expect(comparison.scalar.ns.median).toBeGreaterThan(0);
+      expect(rounds).toEqual([0]);
     });
   },
 );

@@ -1,16 +1,14 @@
 /** Runs `kelp cluster` as a process against real coordinators. */
+
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { beforeEach, expect, test } from "vitest";
 import { eachServer } from "../../../interop/zookeeper/each-server.ts";
 import { type RunResult, runKelp } from "../../../support/run-kelp.ts";
-import { temporaryDirectory } from "../../../support/temporary-directory.ts";
+import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
 
 eachServer({ name: "kelp cluster", size: 1, tools: [] }, (ensemble) => {
-  let directory = "";
-  beforeEach(() => {
-    directory = temporaryDirectory();
-  });
+  const directory = useTemporaryDirectory(beforeEach);
 
   function kelp(args: readonly string[], keyFile = join(directory, "key")): RunResult {
     const env = { KELP_COORDINATOR: ensemble().connectString, KELP_KEY_FILE: keyFile };
@@ -18,9 +16,9 @@ eachServer({ name: "kelp cluster", size: 1, tools: [] }, (ensemble) => {
   }
 
   test("init succeeds once, and the cluster is accessible only with its key", () => {
-    const made = kelp(["cluster", "init", "--json"]);
-    expect(made).toMatchObject({ status: 0, err: "" });
-    const { id } = JSON.parse(made.out);
+    const created = kelp(["cluster", "init", "--json"]);
+    expect(created).toMatchObject({ status: 0, err: "" });
+    const { id } = JSON.parse(created.out);
     expect(kelp(["cluster", "info"]).out).toContain(`cluster  ${id}\n`);
     const again = kelp(["cluster", "init"]);
     expect(again).toMatchObject({ status: 1, out: "" });

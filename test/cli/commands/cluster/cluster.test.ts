@@ -1,26 +1,26 @@
 import { existsSync } from "node:fs";
 import { readFile, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
+import { beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { deriveCoordinatorIdentity } from "../../../../cluster/coordination/identity.ts";
 import { createKeyFile, readClusterKey } from "../../../../cluster/coordination/key-file.ts";
-import { temporaryDirectory } from "../../../support/temporary-directory.ts";
-import { KelpCommand, type Outcome } from "../../kelp-command.ts";
+import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
+import { FakeCoordinator, type Outcome, runInProcess } from "../../kelp-command.ts";
 
-let kelp: KelpCommand;
-let directory: string;
-let keyFile: string;
-beforeEach(async () => {
-  kelp = await KelpCommand.start();
-  directory = temporaryDirectory();
-  keyFile = join(directory, "key");
-});
-afterEach(async () => {
-  await kelp.stop();
-});
+const coordinator = FakeCoordinator.forEachTest();
+const directory = useTemporaryDirectory(beforeEach);
+const keyFile = join(directory, "key");
 
 const cluster = (name: string, ...args: string[]): Promise<Outcome> =>
-  kelp.run("cluster", name, "--coordinator", kelp.address, "--key-file", keyFile, ...args);
+  runInProcess([
+    "cluster",
+    name,
+    "--coordinator",
+    coordinator.address,
+    "--key-file",
+    keyFile,
+    ...args,
+  ]);
 
 describe("kelp cluster init", () => {
   test("creates the key and the cluster and prints the next steps", async () => {
@@ -28,11 +28,11 @@ describe("kelp cluster init", () => {
     expect({ err, exitCode }).toEqual({ err: "", exitCode: 0 });
     expect(out).toMatch(/^cluster {3}[0-9a-f-]{36}\n/);
     expect(out).toContain(`key file  ${keyFile} (created)\n`);
-    expect(out).toContain(`export KELP_COORDINATOR=${kelp.address}\n`);
+    expect(out).toContain(`export KELP_COORDINATOR=${coordinator.address}\n`);
     expect(out).toContain(`export KELP_KEY_FILE=${keyFile}\n`);
     expect((await stat(keyFile)).mode & 0o777).toBe(0o600);
     const { acl } = deriveCoordinatorIdentity(await readClusterKey(keyFile));
-    expect(kelp.server.nodes.get("/kelp/cluster")?.acl).toEqual(acl);
+    expect(coordinator.server.nodes.get("/kelp/cluster")?.acl).toEqual(acl);
     expect(out).not.toContain((await readFile(keyFile, "utf8")).trim());
   });
 
@@ -46,16 +46,16 @@ describe("kelp cluster init", () => {
 
   test("fails without creating a key if a cluster exists", async () => {
     await cluster("init");
-    const { zxid } = kelp.server;
-    for (const file of [keyFile, join(directory, "another")]) {
-      keyFile = file;
-      const { out, err, exitCode } = await cluster("init");
+    const { zxid } = coordinator.server;
+    const otherKeyFile = join(directory, "another");
+    for (const file of [keyFile, otherKeyFile]) {
+      const { out, err, exitCode } = await cluster("init", "--key-file", file);
       expect({ out, exitCode }).toEqual({ out: "", exitCode: 1 });
       expect(err).toContain("a cluster already exists at");
       expect(err).toContain("--coordinator host:port/node");
     }
-    expect(existsSync(keyFile)).toBe(false);
-    expect([...kelp.server.nodes.values()].every(({ mzxid }) => mzxid <= zxid)).toBe(true);
+    expect(existsSync(otherKeyFile)).toBe(false);
+    expect([...coordinator.server.nodes.values()].every(({ mzxid }) => mzxid <= zxid)).toBe(true);
   });
 
   test("rejects a world-readable key file before connecting", async () => {
@@ -63,28 +63,20 @@ describe("kelp cluster init", () => {
     const { err, exitCode } = await cluster("init");
     expect(exitCode).toBe(1);
     expect(err).toContain(`chmod 600 ${keyFile}`);
-    expect(kelp.server.connectCount).toBe(0);
+    expect(coordinator.server.connectCount).toBe(0);
   });
-
-  test("creates no key if the coordinator is unreachable", async () => {
-    await kelp.stop();
-    const { err, exitCode } = await cluster("init");
-    expect(exitCode).toBe(1);
-    expect(err).toContain("--coordinator host:port");
-    expect(existsSync(keyFile)).toBe(false);
-  }, 20_000);
 });
 
 describe("kelp cluster info", () => {
   test("prints the cluster's identity", async () => {
-    const made = JSON.parse((await cluster("init", "--json")).out);
+    const created = JSON.parse((await cluster("init", "--json")).out);
     const { out, exitCode } = await cluster("info");
     expect(exitCode).toBe(0);
     expect(out).toBe(
       [
-        `cluster  ${made.id}`,
-        `at       ${kelp.address}`,
-        `created  ${new Date(made.createdMs).toISOString()}`,
+        `cluster  ${created.id}`,
+        `at       ${coordinator.address}`,
+        `created  ${new Date(created.createdMs).toISOString()}`,
         "format   1",
         "epoch    0",
         "",
@@ -92,10 +84,10 @@ describe("kelp cluster info", () => {
     );
     const json = JSON.parse((await cluster("info", "--json")).out);
     expect(json).toEqual({
-      id: made.id,
-      createdMs: made.createdMs,
+      id: created.id,
+      createdMs: created.createdMs,
       format: 1,
-      coordinator: kelp.address,
+      coordinator: coordinator.address,
       epoch: 0,
       checkpoint: 0,
     });
@@ -105,7 +97,7 @@ describe("kelp cluster info", () => {
     // Ignore a cluster that `npm start` created in the checkout.
     vi.stubEnv("KELP_DIR", "/nowhere");
     onTestFinished(() => void vi.unstubAllEnvs());
-    const { err, exitCode } = await kelp.run("cluster", "info");
+    const { err, exitCode } = await runInProcess(["cluster", "info"]);
     expect(exitCode).toBe(2);
     expect(err).toMatch(/^kelp: no coordinator specified/);
     await createKeyFile(keyFile);

@@ -17,13 +17,10 @@ import { sendFourLetterWord } from "../../../../cluster/coordination/four-letter
 import { DEFAULT_MACHINE } from "../../../../cluster/runtime/machine.ts";
 import { spawnKelp } from "../../../support/cluster/daemon.ts";
 import { KELP_SCRIPT } from "../../../support/kelp-script.ts";
-import { temporaryDirectory } from "../../../support/temporary-directory.ts";
+import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
 import { runInProcess } from "../../kelp-command.ts";
 
-let directory: string;
-beforeEach(() => {
-  directory = temporaryDirectory();
-});
+const directory = useTemporaryDirectory(beforeEach);
 
 describe("kelp up refuses to start", () => {
   const up = (...args: string[]) => runInProcess(["up", "--dir", directory, ...args]);
@@ -96,14 +93,14 @@ test("starts a cluster, serves S3, restarts a crashed OSD and leaves no processe
     const health = await textOf(operator, { Bucket: "v1", Key: "health" });
     expect(JSON.parse(health)).toMatchObject({ status: expect.stringMatching(/^HEALTH_/) });
     operator.destroy();
-    const killed = await pidIn("osd.1.log");
-    process.kill(killed, "SIGKILL");
-    await expect.poll(() => pidIn("osd.1.log"), { timeout: 10_000 }).not.toBe(killed);
+    const killedPid = await pidIn("osd.1.log");
+    process.kill(killedPid, "SIGKILL");
+    await expect.poll(() => pidIn("osd.1.log"), { timeout: 10_000 }).not.toBe(killedPid);
     expect(await textOf(client, OBJECT)).toBe("a picture");
     client.destroy();
     expect(await processes()).toHaveLength(9);
-    const order = spawnKelp(["osd", "kill", "2", "--dir", directory]);
-    await order.waitForLine(/osd\.2 killed/);
+    const killCommand = spawnKelp(["osd", "kill", "2", "--dir", directory]);
+    await killCommand.waitForLine(/osd\.2 killed/);
     expect((await processes()).filter((line) => line.includes("osd.2"))).toEqual([]);
   } finally {
     await up.kill("SIGINT");

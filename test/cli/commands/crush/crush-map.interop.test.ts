@@ -1,29 +1,23 @@
 /** Checks the output of `kelp crush export` with Ceph's osdmaptool. */
+
 import { execFileSync } from "node:child_process";
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { beforeAll, expect, test } from "vitest";
 import { placementOf } from "../../../../cluster/map/osd-map-placement.ts";
 import { interopTool } from "../../../support/interop.ts";
+import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
 import { CLUSTER_ID, KelpCluster } from "../../kelp-cluster.ts";
 
 interopTool({ command: "osdmaptool", debianPackage: "ceph-base" })("an exported map", () => {
-  let cluster: KelpCluster;
-  let folder: string;
+  const cluster = KelpCluster.use(beforeAll, { osds: 4 });
+  const folder = useTemporaryDirectory(beforeAll);
+
   beforeAll(async () => {
-    folder = mkdtempSync(join(tmpdir(), "kelp-export-"));
-    cluster = await KelpCluster.start();
-    await cluster.bootOsds(4);
     await cluster.out("pool", "create", "rbd", "32", "--application", "rbd");
     await cluster.out("osd", "out", "3");
     await cluster.out("flag", "set", "noout");
     await cluster.out("crush", "export", "--osdmap", join(folder, "osdmap"));
   }, 30_000);
-  afterAll(async () => {
-    await cluster.stop();
-    rmSync(folder, { recursive: true });
-  });
 
   const osdmaptool = (...args: string[]): string =>
     execFileSync("osdmaptool", [join(folder, "osdmap"), ...args], {

@@ -1,22 +1,13 @@
-import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
+import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { beforeAll, describe, expect, test } from "vitest";
 import { decodeBinary } from "../../../../crush/format/binary.ts";
 import { printText } from "../../../../crush/format/text-printer.ts";
+import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";
 
-let cluster: KelpCluster;
-let folder: string;
-beforeAll(async () => {
-  folder = await mkdtemp(join(tmpdir(), "kelp-crush-map-"));
-  cluster = await KelpCluster.start();
-  await cluster.bootOsds(3);
-}, 30_000);
-afterAll(async () => {
-  await cluster.stop();
-  await rm(folder, { recursive: true });
-});
+const cluster = KelpCluster.use(beforeAll, { osds: 3 });
+const folder = useTemporaryDirectory(beforeAll);
 
 const crush = (...args: string[]): Promise<string> => cluster.out("crush", ...args);
 const namesIn = async (bucket: string): Promise<string[]> =>
@@ -102,8 +93,8 @@ describe("kelp crush, on the cluster's map", () => {
     const file = join(folder, "emptied.txt");
     const original = await crush("get-map", "--text");
     await writeFile(file, original.replace("take default", "take spare"));
-    const refused = await cluster.run("crush", "set-map", file);
-    expect(refused).toMatchObject({ exitCode: 3, err: expect.stringContaining('pool "photos"') });
+    const rejected = await cluster.run("crush", "set-map", file);
+    expect(rejected).toMatchObject({ exitCode: 3, err: expect.stringContaining('pool "photos"') });
     expect(await crush("get-map", "--text")).toBe(original);
     expect(await crush("set-map", file, "--force")).toContain("replaced the CRUSH map");
   });

@@ -4,10 +4,9 @@
  */
 
 import { spawnSync } from "node:child_process";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { beforeAll, describe, expect, test } from "vitest";
 import {
   createPrng,
   type Prng,
@@ -19,19 +18,14 @@ import {
 import { SAMPLE } from "../../../crush/map-texts.ts";
 import { randomMapText, tryCompile } from "../../../crush/random-text.ts";
 import { interopTool } from "../../../support/interop.ts";
+import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
 import { runInProcess } from "../../kelp-command.ts";
 
 const FIXED_SEEDS = 30;
 const RANDOM_SEED = Math.floor(Math.random() * 2 ** 32);
 const SEEDS = [...Array(FIXED_SEEDS).keys(), RANDOM_SEED];
 
-let folder = "";
-beforeAll(() => {
-  folder = mkdtempSync(join(tmpdir(), "kelp-crushtool-"));
-});
-afterAll(() => {
-  rmSync(folder, { recursive: true });
-});
+const folder = useTemporaryDirectory(beforeAll);
 
 function crushtool(...args: string[]): { out: string; failed: boolean } {
   const { stdout, status } = spawnSync("crushtool", args, {
@@ -114,7 +108,7 @@ withCrushtool("compared with crushtool", () => {
     });
   });
 
-  const few = ["--min-x", "0", "--max-x", "50"];
+  const range = ["--min-x", "0", "--max-x", "50"];
   test.each<string[][]>([
     [["--show-mappings"]],
     [["--show-mappings", "--num-rep", "3"]],
@@ -124,16 +118,24 @@ withCrushtool("compared with crushtool", () => {
     [["--show-mappings", "--min-x", "9", "--max-x", "3"]],
     [["--show-mappings", "--min-rule", "1", "--max-rule", "1", "--min-x", "0", "--max-x", "5"]],
     [["--show-mappings", "--num-rep", "3", "--weight", "0", "0", "--weight", "1", "0.25"]],
-    [["--show-bad-mappings", "--num-rep", "9", ...few]],
+    [["--show-bad-mappings", "--num-rep", "9", ...range]],
     [["--show-bad-mappings", "--show-mappings", "--rule", "1", "--num-rep", "4"]],
-    [["--show-statistics", ...few]],
+    [["--show-statistics", ...range]],
     [["--show-statistics", "--rule", "5"]],
     [["--show-statistics", "--num-rep", "4", "--weight", "2", "0"]],
     [["--show-utilization", "--num-rep", "2"]],
-    [["--show-utilization", "--weight", "3", "0", "--weight", "2", "0.1", ...few]],
+    [["--show-utilization", "--weight", "3", "0", "--weight", "2", "0.1", ...range]],
     [["--show-utilization-all", "--num-rep", "3", "--weight", "0", "0"]],
     [["--show-utilization-all", "--show-utilization", "--num-rep", "3", "--weight", "0", "0"]],
-    [["--show-utilization", "--show-statistics", "--show-mappings", "--show-bad-mappings", ...few]],
+    [
+      [
+        "--show-utilization",
+        "--show-statistics",
+        "--show-mappings",
+        "--show-bad-mappings",
+        ...range,
+      ],
+    ],
     [["--show-mappings", "--pool-id", "4", "--num-rep", "2"]],
     [["--show-utilization", ...[0, 1, 2, 3].flatMap((osd) => ["--weight", `${osd}`, "0"])]],
   ])("%j prints the same", async (args) => {

@@ -7,13 +7,11 @@ import { encodeBinary } from "../../../../crush/format/binary.ts";
 import { compileText } from "../../../../crush/format/text.ts";
 import { printText } from "../../../../crush/format/text-printer.ts";
 import { SAMPLE } from "../../../crush/map-texts.ts";
-import { temporaryDirectory } from "../../../support/temporary-directory.ts";
+import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
 import { type Outcome, runInProcess, unwrap } from "../../kelp-command.ts";
 
-let folder = "";
-
+const folder = useTemporaryDirectory(beforeEach);
 beforeEach(() => {
-  folder = temporaryDirectory();
   writeFileSync(join(folder, "map.txt"), SAMPLE);
   writeFileSync(join(folder, "map.bin"), encodeBinary(compileText(SAMPLE)));
   writeFileSync(join(folder, "other.txt"), SAMPLE.replace("weight 1.5", "weight 1.0"));
@@ -28,11 +26,11 @@ async function crush(...args: string[]): Promise<Outcome> {
   return { ...outcome, err: outcome.err.replaceAll(`${folder}/`, "") };
 }
 
-const DONE = { err: "", exitCode: 0 };
+const SUCCESS = { err: "", exitCode: 0 };
 
 describe("kelp crush compile and decompile", () => {
   test("round-trip through files", async () => {
-    expect(await crush("compile", "map.txt", "-o", "new.bin")).toEqual({ ...DONE, out: "" });
+    expect(await crush("compile", "map.txt", "-o", "new.bin")).toEqual({ ...SUCCESS, out: "" });
     expect(readFileSync(join(folder, "new.bin"))).toEqual(readFileSync(join(folder, "map.bin")));
     await crush("decompile", "new.bin", "--outfn", "new.txt");
     expect(readFileSync(join(folder, "new.txt"), "utf8")).toBe(printText(compileText(SAMPLE)));
@@ -40,8 +38,8 @@ describe("kelp crush compile and decompile", () => {
 
   test("decompile prints to stdout by default and accepts text input", async () => {
     const out = printText(compileText(SAMPLE));
-    expect(await crush("decompile", "map.bin")).toEqual({ ...DONE, out });
-    expect(await crush("decompile", "map.txt")).toEqual({ ...DONE, out });
+    expect(await crush("decompile", "map.bin")).toEqual({ ...SUCCESS, out });
+    expect(await crush("decompile", "map.txt")).toEqual({ ...SUCCESS, out });
   });
 
   test.each([
@@ -120,7 +118,7 @@ describe("kelp crush tree and diff", () => {
   });
 
   test("diff reports differences and data movement", async () => {
-    expect(await crush("diff", "map.txt", "map.bin")).toEqual({ ...DONE, out: "" });
+    expect(await crush("diff", "map.txt", "map.bin")).toEqual({ ...SUCCESS, out: "" });
     const range = ["--moved", "--min-x", "0", "--max-x", "99", "--num-rep", "2"];
     const { out } = await crush("diff", "map.txt", "other.txt", ...range);
     expect(out).toMatch(/^bucket -1 default: b weight 2\.500 -> 2\.000\n/);

@@ -1,5 +1,6 @@
 import { describe, expect, test } from "vitest";
 import {
+  formatCrushTree,
   formatItems,
   formatRules,
   listCrushItems,
@@ -7,7 +8,6 @@ import {
   matchingProfiles,
 } from "../../../../cli/commands/crush/crush-items.ts";
 import { formatDiff, formatMovement } from "../../../../cli/commands/crush/diff.ts";
-import { formatCrushTree } from "../../../../cli/commands/crush/tree.ts";
 import { compileText } from "../../../../crush/format/text.ts";
 import {
   addDevice,
@@ -182,8 +182,8 @@ const { crush } = buildOsdMap({ racks: 1, hosts: 2, osds: 1 });
 
 describe("listing CRUSH items", () => {
   test("lists all buckets, without shadow trees", () => {
-    const classed = setDeviceClass(crush, { device: "osd.0", deviceClass: "ssd" });
-    expect(formatItems(listCrushItems(classed)).join("")).toMatchInlineSnapshot(`
+    const withClasses = setDeviceClass(crush, { device: "osd.0", deviceClass: "ssd" });
+    expect(formatItems(listCrushItems(withClasses)).join("")).toMatchInlineSnapshot(`
       "ID  TYPE  NAME      WEIGHT  ITEMS
       -1  host  host0    1.00000      1
       -2  host  host1    1.00000      1
@@ -191,7 +191,7 @@ describe("listing CRUSH items", () => {
       -4  root  default  2.00000      1
       "
     `);
-    expect(listCrushItems(classed)).toEqual(listCrushItems(crush));
+    expect(listCrushItems(withClasses)).toEqual(listCrushItems(crush));
   });
 
   test("lists the items of one bucket", () => {
@@ -207,13 +207,13 @@ describe("listing CRUSH items", () => {
 
 describe("listing CRUSH rules", () => {
   test("shows each rule's steps", () => {
-    const made = addRule(crush, {
+    const withRule = addRule(crush, {
       name: "ec",
       type: "erasure",
       root: "default",
       failureDomain: "host",
     });
-    expect(formatRules(listCrushRules(made, "ec")).join("")).toMatchInlineSnapshot(`
+    expect(formatRules(listCrushRules(withRule, "ec")).join("")).toMatchInlineSnapshot(`
       "rule ec (2): erasure, for pools of size 3 to 20
           set_chooseleaf_tries 5
           set_choose_tries 100
@@ -222,8 +222,10 @@ describe("listing CRUSH rules", () => {
           emit
       "
     `);
-    expect(listCrushRules(made).length).toBe(listCrushRules(crush).length + 1);
-    expect(() => listCrushRules(made, "ecc")).toThrow(/no such rule "ecc" \(did you mean ec\?\)/);
+    expect(listCrushRules(withRule).length).toBe(listCrushRules(crush).length + 1);
+    expect(() => listCrushRules(withRule, "ecc")).toThrow(
+      /no such rule "ecc" \(did you mean ec\?\)/,
+    );
   });
 });
 

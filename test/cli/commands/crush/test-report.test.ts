@@ -25,7 +25,7 @@ rule r { id 0 type replicated min_size 1 max_size 3
 rule r1 { id 2 type erasure min_size 2 max_size 3
   step take root step chooseleaf indep 0 type host step emit }`);
 
-const NOTHING: TestOptions = {
+const DEFAULT_OPTIONS: TestOptions = {
   rules: undefined,
   ruleset: undefined,
   x: { min: 0, max: 9 },
@@ -38,8 +38,14 @@ const NOTHING: TestOptions = {
   showUtilizationAll: false,
 };
 
-function report(options: Partial<TestOptions>, given: [number, number][] = []): string {
-  return [...formatTestReport(MAP, deviceWeights(MAP, given), { ...NOTHING, ...options })].join("");
+/** Parses weight overrides such as "4=1 1=0.5". */
+function parseOverrides(text: string): [device: number, weight: number][] {
+  return [...text.matchAll(/(\S+)=(\S+)/g)].map(([, id, weight]) => [Number(id), Number(weight)]);
+}
+
+function report(options: Partial<TestOptions>, overrides = ""): string {
+  const weights = deviceWeights(MAP, parseOverrides(overrides));
+  return [...formatTestReport(MAP, weights, { ...DEFAULT_OPTIONS, ...options })].join("");
 }
 
 describe("crush test output", () => {
@@ -82,11 +88,8 @@ rule 2 (r1) num_rep 3 result size == 3:\t10/10
 
   test("shows empty devices, with an estimate that includes shadow buckets", () => {
     const options = { showUtilizationAll: true, numRep: 11, rules: { min: 0, max: 0 } };
-    const given: [number, number][] = [
-      [4, 1],
-      [1, 0.7777],
-    ];
-    expect(report({ ...options, x: { min: 0, max: 6 } }, given)).toBe(
+    const overrides = "4=1 1=0.7777";
+    expect(report({ ...options, x: { min: 0, max: 6 } }, overrides)).toBe(
       `rule 0 (r), x = 0..6, numrep = 11..11
 rule 0 (r) num_rep 11 result size == 2:\t7/7
   device 0:\t\t stored : 5\t expected : 5.86057
@@ -97,7 +100,7 @@ rule 0 (r) num_rep 11 result size == 2:\t7/7
   device 5:\t\t stored : 0\t expected : 0
 `,
     );
-    expect(formatWeights(deviceWeights(MAP, given))).toBe(
+    expect(formatWeights(deviceWeights(MAP, parseOverrides(overrides)))).toBe(
       "devices weights (hex): [10000,c717,10000,10000,10000,0]\n",
     );
   });
@@ -113,12 +116,8 @@ bad mapping rule 2 x 0 num_rep 3 result [0,2,2147483647]
 
   test("sorts result sizes in ascending order", () => {
     const options = { showStatistics: true, numRep: 3, rules: { min: 0, max: 0 } };
-    const given: [number, number][] = [
-      [0, 0.2],
-      [1, 0.1],
-      [2, 0.3],
-    ];
-    expect(report({ ...options, x: { min: 0, max: 6 } }, given)).toBe(
+    const overrides = "0=0.2 1=0.1 2=0.3";
+    expect(report({ ...options, x: { min: 0, max: 6 } }, overrides)).toBe(
       `rule 0 (r), x = 0..6, numrep = 3..3
 rule 0 (r) num_rep 3 result size == 1:\t4/7
 rule 0 (r) num_rep 3 result size == 2:\t3/7
@@ -127,13 +126,8 @@ rule 0 (r) num_rep 3 result size == 2:\t3/7
   });
 
   test("prints only rule headers if all weights are zero", () => {
-    const given: [number, number][] = [
-      [0, 0],
-      [1, 0],
-      [2, 0],
-      [3, 0],
-    ];
-    expect(report({ showUtilization: true, numRep: 2 }, given)).toBe(
+    const overrides = "0=0 1=0 2=0 3=0";
+    expect(report({ showUtilization: true, numRep: 2 }, overrides)).toBe(
       `rule 0 (r), x = 0..9, numrep = 2..2
 rule 1 dne
 rule 2 (r1), x = 0..9, numrep = 2..2
@@ -172,37 +166,12 @@ const SPARSE_MAP = compileText(
   "device 0 a device 2 b device 3 c type 1 h h x { alg list item a item c }",
 );
 
-test.each<[given: [number, number][], weights: number[]]>([
-  [[], [0x10000, 0, 0, 0x10000]],
-  [
-    [
-      [0, 0.5],
-      [2, 1],
-    ],
-    [0x8000, 0, 0x10000, 0x10000],
-  ],
-  [
-    [
-      [0, 7],
-      [3, -1],
-    ],
-    [0x10000, 0, 0, 0],
-  ],
-  [
-    [
-      [0, 0.1],
-      [0, 0.3],
-    ],
-    [0x4ccc, 0, 0, 0x10000],
-  ],
-  [
-    [
-      [9, 1],
-      [-1, 1],
-      [0.5, 1],
-    ],
-    [0x10000, 0, 0, 0x10000],
-  ],
-])("overrides %j give the weights %j", (given, weights) => {
-  expect([...deviceWeights(SPARSE_MAP, given)]).toEqual(weights);
+test.each([
+  ["", [0x10000, 0, 0, 0x10000]],
+  ["0=0.5 2=1", [0x8000, 0, 0x10000, 0x10000]],
+  ["0=7 3=-1", [0x10000, 0, 0, 0]],
+  ["0=0.1 0=0.3", [0x4ccc, 0, 0, 0x10000]],
+  ["9=1 -1=1 0.5=1", [0x10000, 0, 0, 0x10000]],
+])("overrides %j give the weights %j", (overrides, weights) => {
+  expect([...deviceWeights(SPARSE_MAP, parseOverrides(overrides))]).toEqual(weights);
 });

@@ -93,16 +93,7 @@ rule one { id 0 type replicated min_size 1 max_size 3
   step take default step choose firstn 0 type osd step emit }
 `;
 
-const POOL = {
-  id: 1,
-  type: 1,
-  size: 2,
-  rule: 0,
-  objectHash: 2,
-  pgNum: 2,
-  pgpNum: 2,
-  flags: 1,
-};
+const POOL = { id: 1, type: 1, size: 2, rule: 0, objectHash: 2, pgNum: 2, pgpNum: 2, flags: 1 };
 
 const OSD = { exists: true, up: true, weight: 0x10000 };
 

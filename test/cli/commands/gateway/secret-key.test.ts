@@ -14,9 +14,9 @@ test("a secret key of - is read from stdin", async () => {
     ...(await original<typeof import("node:fs")>()),
     readFileSync,
   }));
-  const { readSecret: secretOperand } = await import("../../../../cli/commands/gateway/user.ts");
-  expect(secretOperand("given")).toBe("given");
+  const { readSecret } = await import("../../../../cli/commands/gateway/user.ts");
+  expect(readSecret("literal")).toBe("literal");
   expect(readFileSync).not.toHaveBeenCalled();
-  expect(secretOperand("-")).toBe("from-a-pipe");
+  expect(readSecret("-")).toBe("from-a-pipe");
   expect(readFileSync).toHaveBeenCalledWith(0, "utf8");
 });

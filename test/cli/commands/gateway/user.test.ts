@@ -1,4 +1,4 @@
-import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { beforeEach, describe, expect, test } from "vitest";
 import {
   formatKey,
   formatUser,
@@ -9,12 +9,7 @@ import { Secret } from "../../../../cluster/config/config-value.ts";
 import { newUser } from "../../../../gateway/users/user.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";
 
-let cluster: KelpCluster;
-beforeEach(async () => {
-  // These commands need only ZooKeeper.
-  cluster = await KelpCluster.start({ withController: false });
-}, 30_000);
-afterEach(() => cluster.stop());
+const cluster = KelpCluster.use(beforeEach, { withController: false });
 
 const HEX = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 
@@ -40,9 +35,23 @@ describe("kelp user", () => {
     "creates user %s with an explicit ID and key",
     async (id, accessKey, secretKey, tenant = "") => {
       const keys = ["--access-key", accessKey, "--secret-key", secretKey];
-      const about = ["--id", id, "--display-name", "testx$some one", "--email", "someone@ceph.com"];
-      const of = tenant === "" ? [] : ["--tenant", tenant];
-      const created = await cluster.json("user", "create", "someone", ...about, ...keys, ...of);
+      const identity = [
+        "--id",
+        id,
+        "--display-name",
+        "testx$some one",
+        "--email",
+        "someone@ceph.com",
+      ];
+      const tenantArgs = tenant === "" ? [] : ["--tenant", tenant];
+      const created = await cluster.json(
+        "user",
+        "create",
+        "someone",
+        ...identity,
+        ...keys,
+        ...tenantArgs,
+      );
       expect(created).toMatchObject({ name: "someone", id, tenant, accessKey, secretKey });
       expect(created).toMatchObject({ displayName: "testx$some one", email: "someone@ceph.com" });
       expect(await cluster.json("user", "info", id)).toMatchObject({ name: "someone" });

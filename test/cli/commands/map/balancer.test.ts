@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { beforeAll, describe, expect, test } from "vitest";
 import {
   formatDistributions,
   measureDistributions,
@@ -11,15 +11,10 @@ import { buildOsdMap } from "../../../cluster/map/osd-map-fixture.ts";
 import { withDown } from "../../../monitor/controller/stats/stats-fixture.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";
 
-let cluster: KelpCluster;
-beforeAll(async () => {
-  cluster = await KelpCluster.start();
-  await cluster.bootOsds(3);
-  await cluster.out("pool", "create", "rbd", "16");
-}, 30_000);
-afterAll(() => cluster.stop());
+const cluster = KelpCluster.use(beforeAll, { osds: 3 });
 
 test("turns the balancer on and off and shows the PG distribution", async () => {
+  await cluster.out("pool", "create", "rbd", "16");
   expect(await cluster.out("balancer", "off")).toBe("the balancer is off\n");
   await cluster.out("flag", "set", "norebalance");
   const out = await cluster.out("balancer", "status");
@@ -45,10 +40,11 @@ describe("PG distribution", () => {
     const [pool] = measureDistributions(PLAIN);
     const counts = new Map<number, number>();
     for (let seed = 0; seed < 64; seed++) {
-      for (const osd of placementOf(PLAIN).pgToRaw({ pool: assertDefined(pool, "it").pool, seed })
-        .osds) {
-        counts.set(osd, (counts.get(osd) ?? 0) + 1);
-      }
+      const { osds } = placementOf(PLAIN).pgToRaw({
+        pool: assertDefined(pool, "a pool").pool,
+        seed,
+      });
+      for (const osd of osds) counts.set(osd, (counts.get(osd) ?? 0) + 1);
     }
     const fair = (64 * 3) / 8;
     const deviations = [...counts.values()].map((count) => count - fair);
@@ -74,12 +70,12 @@ describe("PG distribution", () => {
   });
 
   test("excludes PGs on down OSDs", () => {
-    const [whole] = measureDistributions(PLAIN);
+    const [allUp] = measureDistributions(PLAIN);
     const [pool] = measureDistributions(withDown(PLAIN, 0));
     expect(pool?.osdCount).toBe(7);
     const balance = (spread: typeof pool): number =>
       (spread?.crush?.above ?? 0) + (spread?.crush?.below ?? 0);
-    expect(balance(pool)).toBeLessThanOrEqual(balance(whole) + 1);
+    expect(balance(pool)).toBeLessThanOrEqual(balance(allUp) + 1);
     expect(pool?.crush?.above).toBeGreaterThan(0);
   });
 

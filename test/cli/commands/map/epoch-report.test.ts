@@ -28,7 +28,7 @@ import {
 
 const MAP = buildOsdMap({ racks: 1, hosts: 2, osds: 1 }, { pools: [{ pgNum: 4 }] });
 
-function reportOf(edited: OsdMap, { isKept = true, all = false } = {}): string {
+function reportOf(edited: OsdMap, { hasUndo = true, all = false } = {}): string {
   const { changes, map } = assertDefined(diffMaps(MAP, edited), "a change");
   const record: EpochRecord = {
     epoch: map.epoch,
@@ -39,7 +39,7 @@ function reportOf(edited: OsdMap, { isKept = true, all = false } = {}): string {
     rows: toIncremental(changes),
     digest: map.digest,
   };
-  const undo = isKept ? { epoch: map.epoch, undoRows: selectUndoRows(changes) } : undefined;
+  const undo = hasUndo ? { epoch: map.epoch, undoRows: selectUndoRows(changes) } : undefined;
   return formatEpochReport(buildEpochReport(record, undo), { all }).join("");
 }
 
@@ -88,7 +88,7 @@ describe("epochs show", () => {
   });
 
   test("reports a trimmed or empty undo record", () => {
-    expect(reportOf(withReweight(MAP, 1, { weight: 0 }), { isKept: false })).toContain(
+    expect(reportOf(withReweight(MAP, 1, { weight: 0 }), { hasUndo: false })).toContain(
       "undo    no longer retained\n\n= weight of osd 1\n    weight 0, primaryAffinity 1\n",
     );
     expect(reportOf(withOsd(MAP, 1, { up: false }))).toContain("no configuration changed");

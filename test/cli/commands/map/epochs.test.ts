@@ -1,22 +1,20 @@
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { beforeAll, describe, expect, test } from "vitest";
 import { formatEpochs, toEpochJson } from "../../../../cli/commands/map/epochs.ts";
 import { epoch } from "../../../../cluster/base/ids.ts";
 import type { EpochRecord } from "../../../../cluster/map/epoch-record.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";
 
-let cluster: KelpCluster;
+const cluster = KelpCluster.use(beforeAll);
 /**
  * The epoch that set noout. It is not fixed, because a new cluster may publish other epochs first.
  */
 let noout: number;
 beforeAll(async () => {
-  cluster = await KelpCluster.start();
   for (const flag of ["nodown", "noout", "noin", "noup"]) {
     const output = await cluster.out("flag", "set", flag);
     if (flag === "noout") noout = Number(/^epoch (\d+): set noout\n$/.exec(output)?.[1]);
   }
 }, 30_000);
-afterAll(() => cluster.stop());
 
 describe("kelp epochs", () => {
   test("lists the latest epochs, or starts at --from", async () => {

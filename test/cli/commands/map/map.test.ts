@@ -1,15 +1,11 @@
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { beforeAll, expect, test } from "vitest";
 import { toMapJson } from "../../../../cli/commands/map/map.ts";
 import { osdId, poolId } from "../../../../cluster/base/ids.ts";
 import { pgTable } from "../../../../cluster/map/pg-table.ts";
 import { buildOsdMap } from "../../../cluster/map/osd-map-fixture.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";
 
-let cluster: KelpCluster;
-beforeAll(async () => {
-  cluster = await KelpCluster.start();
-}, 30_000);
-afterAll(() => cluster.stop());
+const cluster = KelpCluster.use(beforeAll);
 
 test("kelp map prints the published epoch and digest", async () => {
   await cluster.out("flag", "set", "noout");
@@ -31,7 +27,7 @@ test("the JSON map uses names and decimal weights", () => {
     {
       pools: [{ pgNum: 16, name: "rbd" }],
       osd: (id) => (id === 1 ? { weight: 32768 } : {}),
-      edit: (made) => ({ ...made, pgTemp: pgTable([[pg, [osdId(1)]]]) }),
+      edit: (original) => ({ ...original, pgTemp: pgTable([[pg, [osdId(1)]]]) }),
     },
   );
   const json = JSON.parse(JSON.stringify(toMapJson(map)));

@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { beforeAll, describe, expect, test } from "vitest";
 import { parsePairs } from "../../../../cli/commands/map/upmap.ts";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { placementOf } from "../../../../cluster/map/osd-map-placement.ts";
@@ -7,31 +7,16 @@ import { KelpCluster } from "../../kelp-cluster.ts";
 
 describe("parsing OSD pairs", () => {
   test.each([
-    [["3:7"], [[3, 7]]],
-    [
-      ["osd.3:osd.7", "4:8"],
-      [
-        [3, 7],
-        [4, 8],
-      ],
-    ],
-    [
-      ["3", "7", "4", "8"],
-      [
-        [3, 7],
-        [4, 8],
-      ],
-    ],
-  ])("accepts %j", (args, pairs) => {
-    expect(parsePairs(args).map(({ from, to }) => [from, to])).toEqual(pairs);
+    ["3:7", ["3 -> 7"]],
+    ["osd.3:osd.7 4:8", ["3 -> 7", "4 -> 8"]],
+    ["3 7 4 8", ["3 -> 7", "4 -> 8"]],
+  ])("accepts %j", (text, pairs) => {
+    expect(parsePairs(text.split(" ")).map(({ from, to }) => `${from} -> ${to}`)).toEqual(pairs);
   });
 
-  test.each([[["3"]], [["3:"]], [["3:4:5"]], [["3", "4", "5"]], [["3:x"]]])(
-    "rejects %j",
-    (args) => {
-      expect(() => parsePairs(args)).toThrow(/as 3:7|as 3 or osd\.3/);
-    },
-  );
+  test.each(["3", "3:", "3:4:5", "3 4 5", "3:x"])("rejects %j", (text) => {
+    expect(() => parsePairs(text.split(" "))).toThrow(/as 3:7|as 3 or osd\.3/);
+  });
 });
 
 test("rejects more pairs than the maximum pool size", () => {
@@ -41,22 +26,17 @@ test("rejects more pairs than the maximum pool size", () => {
 });
 
 describe("kelp upmap", () => {
-  let cluster: KelpCluster;
-  beforeAll(async () => {
-    cluster = await KelpCluster.start();
-    await cluster.bootOsds(4);
-    await cluster.out("pool", "create", "p", "4");
-  }, 30_000);
-  afterAll(() => cluster.stop());
-  const rowOf = (pg = "1.0"): readonly number[] =>
+  const cluster = KelpCluster.use(beforeAll, { osds: 4 });
+  beforeAll(() => cluster.out("pool", "create", "p", "4"));
+  const upSetOf = (pg = "1.0"): readonly number[] =>
     placementOf(cluster.map).pgToUp(assertDefined(parsePgId(pg), `PG ${pg}`)).osds;
 
   test("ls sorts by PG ID", async () => {
     const pgs = ["1.1", "1.0"];
     for (const pg of pgs) {
-      const row = rowOf(pg);
-      const other = [0, 1, 2, 3].find((osd) => !row.includes(osd));
-      await cluster.out("upmap", "pg-upmap-items", pg, `${row[0]}:${other}`);
+      const upSet = upSetOf(pg);
+      const other = [0, 1, 2, 3].find((osd) => !upSet.includes(osd));
+      await cluster.out("upmap", "pg-upmap-items", pg, `${upSet[0]}:${other}`);
     }
     const listed = await cluster.json("upmap", "ls");
     expect(listed.items.map(({ pg }: { pg: string }) => pg)).toEqual(["1.0", "1.1"]);
@@ -64,24 +44,24 @@ describe("kelp upmap", () => {
   });
 
   test("sets and removes upmaps", async () => {
-    const before = [...rowOf()];
+    const before = [...upSetOf()];
     const [first = -1] = before;
     const other = [0, 1, 2, 3].find((osd) => !before.includes(osd)) ?? -1;
     await cluster.out("upmap", "pg-upmap-items", "1.0", `${first}:${other}`);
-    expect(rowOf()).toContain(other);
+    expect(upSetOf()).toContain(other);
     expect(await cluster.out("upmap", "ls")).toBe(
       `PG   UPMAP\n1.0  osd.${first} -> osd.${other}\n`,
     );
     await cluster.out("upmap", "rm", "1.0");
-    expect(rowOf()).toEqual(before);
-    const wanted = [other, ...before.slice(1)].map(String);
-    await cluster.out("upmap", "pg-upmap", "1.0", ...wanted);
+    expect(upSetOf()).toEqual(before);
+    const targetOsds = [other, ...before.slice(1)].map(String);
+    await cluster.out("upmap", "pg-upmap", "1.0", ...targetOsds);
     expect(await cluster.json("upmap", "ls")).toEqual({
-      rows: [{ pg: "1.0", osds: wanted.map(Number) }],
+      rows: [{ pg: "1.0", osds: targetOsds.map(Number) }],
       items: [],
     });
     await cluster.out("upmap", "rm", "1.0", "--row");
-    expect(rowOf()).toEqual(before);
+    expect(upSetOf()).toEqual(before);
     const wrong = await cluster.run("upmap", "pg-upmap-items", "1.0", "3");
     expect(wrong).toMatchObject({ exitCode: 2, err: expect.stringContaining("as 3:7") });
   });

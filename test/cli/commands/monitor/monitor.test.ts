@@ -2,15 +2,11 @@ import { existsSync } from "node:fs";
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { beforeEach, expect, test } from "vitest";
-import { temporaryDirectory } from "../../../support/temporary-directory.ts";
+import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
 import { runInProcess } from "../../kelp-command.ts";
 
-let directory: string;
-let config: string;
-beforeEach(() => {
-  directory = temporaryDirectory();
-  config = join(directory, "zoo.cfg");
-});
+const directory = useTemporaryDirectory(beforeEach);
+const config = join(directory, "zoo.cfg");
 
 const kelp = (...args: string[]) => runInProcess(["monitor", ...args]);
 

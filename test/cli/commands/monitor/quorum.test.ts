@@ -1,6 +1,6 @@
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
+import { beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import {
   findQuorumProblem,
   formatMembers,
@@ -10,7 +10,7 @@ import type { ProbedMember } from "../../../../cli/connect/monitor-probe.ts";
 import { writeLayout } from "../../../../cli/data-directory/data-directory.ts";
 import { newLayout } from "../../../../cli/data-directory/layout.ts";
 import { parseZooCfg } from "../../../../monitor/config/zoo-cfg.ts";
-import { temporaryDirectory } from "../../../support/temporary-directory.ts";
+import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
 import { runInProcess } from "../../kelp-command.ts";
 import { FakeFourLetterServer } from "./fake-four-letter-server.ts";
 
@@ -26,18 +26,11 @@ const SRVR = (mode: string): string =>
     "",
   ].join("\n");
 
-let servers: FakeFourLetterServer[] = [];
-let directory: string;
-beforeEach(() => {
-  directory = temporaryDirectory();
-});
-afterEach(async () => {
-  await Promise.all(servers.map((server) => server.stop()));
-  servers = [];
-});
+const directory = useTemporaryDirectory(beforeEach);
 
 async function startServers(...responses: string[]): Promise<string> {
-  for (const response of responses) servers.push(await FakeFourLetterServer.start(response));
+  const servers = await Promise.all(responses.map((text) => FakeFourLetterServer.start(text)));
+  for (const server of servers) onTestFinished(() => server.stop());
   return servers.map(({ address }) => address).join(",");
 }
 
@@ -97,10 +90,9 @@ describe("kelp quorum status", () => {
   });
 
   test("reads the members from zoo.cfg", async () => {
-    await startServers(SRVR("leader"), SRVR("follower"));
-    const lines = servers.map(
-      ({ address }, index) =>
-        `server.${index + 1}=127.0.0.1:1:2;${address.slice(address.indexOf(":") + 1)}`,
+    const addresses = (await startServers(SRVR("leader"), SRVR("follower"))).split(",");
+    const lines = addresses.map(
+      (address, index) => `server.${index + 1}=127.0.0.1:1:2;${address.split(":")[1]}`,
     );
     const path = join(directory, "zoo.cfg");
     await writeFile(path, ["dataDir=/nowhere", ...lines].join("\n"));

@@ -11,7 +11,7 @@ import { buildOsdMap, published } from "../../../cluster/map/osd-map-fixture.ts"
 const POOL = poolId(1);
 const MAP = buildOsdMap({ racks: 1, hosts: 5, osds: 1 }, { pools: [{ pgNum: 32, name: "rbd" }] });
 
-function explained(map: OsdMap): string {
+function explain(map: OsdMap): string {
   const report = buildLocationReport(
     map,
     assertDefined(locate(map, POOL, "photo.jpg"), "a known pool"),
@@ -20,7 +20,7 @@ function explained(map: OsdMap): string {
 }
 
 test("explains the mapping of an object in a healthy cluster", () => {
-  expect(explained(MAP)).toMatchInlineSnapshot(`
+  expect(explain(MAP)).toMatchInlineSnapshot(`
     "1.  The name "photo.jpg" hashes to 0x5e8d8df0.
     2.  Pool rbd has 32 PGs (placement groups); the hash's low bits select 1.10.
     3.  CRUSH rule "replicated" maps that PG to osd.4, osd.0 and osd.1.
@@ -41,7 +41,7 @@ test("adds a step for each stage that changes the mapping", () => {
     pgUpmapItems: pgTable([[pg, [{ from: osdId(0), to: osdId(3) }]]]),
     pgTemp: pgTable([[pg, [osdId(2), osdId(3)]]]),
   };
-  expect(explained(published(MAP, moved))).toMatchInlineSnapshot(`
+  expect(explain(published(MAP, moved))).toMatchInlineSnapshot(`
     "1.  The name "photo.jpg" hashes to 0x5e8d8df0.
     2.  Pool rbd has 32 PGs (placement groups); the hash's low bits select 1.10.
     3.  CRUSH rule "replicated" maps that PG to osd.4, osd.0 and osd.1.
@@ -60,7 +60,7 @@ test("adds a step for each stage that changes the mapping", () => {
 test("reports a PG without a primary", () => {
   let map = MAP;
   for (let osd = 0; osd < 5; osd++) map = withOsdUp(map, osd, false);
-  expect(explained(published(MAP, map))).toContain(
+  expect(explain(published(MAP, map))).toContain(
     "The PG has no primary in epoch 2: reads and writes block.",
   );
 });

@@ -1,8 +1,7 @@
-import { mkdtemp, readFile, rm, truncate, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
+import { readFile, truncate, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { PassThrough } from "node:stream";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { beforeAll, describe, expect, test } from "vitest";
 import {
   fileTarget,
   streamTarget,
@@ -10,12 +9,9 @@ import {
   withSource,
 } from "../../../../cli/commands/object/object-io.ts";
 import { MAX_OBJECT_SIZE, MAX_OPERATION_BYTES } from "../../../../cluster/message/osd-op.ts";
+import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
 
-let directory: string;
-beforeAll(async () => {
-  directory = await mkdtemp(join(tmpdir(), "kelp-source-"));
-});
-afterAll(() => rm(directory, { recursive: true }));
+const directory = useTemporaryDirectory(beforeAll);
 
 async function* input(size: number, chunkSize = 1 << 20): AsyncGenerator<Uint8Array> {
   const chunk = new Uint8Array(chunkSize);
@@ -67,10 +63,10 @@ const chunk = (text: string, size = text.length) => ({ data: Buffer.from(text), 
 
 test("does not truncate the output file before the first chunk", async () => {
   const path = join(directory, "file");
-  await writeFile(path, "what was there");
+  await writeFile(path, "old content");
   const target = fileTarget(path);
   await target.close();
-  expect(await readFile(path, "utf8")).toBe("what was there");
+  expect(await readFile(path, "utf8")).toBe("old content");
   for (const text of ["one ", "two"]) await target.write(chunk(text));
   await target.close();
   expect(await readFile(path, "utf8")).toBe("one two");
@@ -80,18 +76,18 @@ test("does not truncate the output file before the first chunk", async () => {
 describe("stream output", () => {
   test("writes raw bytes with backpressure", async () => {
     const output = new PassThrough({ highWaterMark: 1 });
-    const taken = streamTarget(output).write(chunk("\u0000raw"));
+    const writing = streamTarget(output).write(chunk("\u0000raw"));
     expect(String(await new Promise((resolve) => output.once("data", resolve)))).toBe("\u0000raw");
-    await taken;
+    await writing;
   });
 
   test("ignores a closed pipe", async () => {
     const output = new PassThrough({ highWaterMark: 1 });
     const target = streamTarget(output);
-    const taken = target.write(chunk("x"));
+    const writing = target.write(chunk("x"));
     output.on("error", () => {});
     output.destroy(Object.assign(new Error("gone"), { code: "EPIPE" }));
-    await taken;
+    await writing;
     await target.write(chunk("y"));
   });
 });

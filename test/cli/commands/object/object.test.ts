@@ -1,24 +1,46 @@
-import { mkdtemp, readFile, rm, truncate, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
+import { readFile, truncate, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { ObjectClient } from "../../../../cli/commands/object/object.ts";
+import { SILENT_LOG } from "../../../../cluster/base/log.ts";
 import type { ClusterClient, OperateOptions } from "../../../../cluster/client/cluster-client.ts";
-import { MAX_OBJECT_SIZE, type OperationFailure } from "../../../../cluster/message/osd-op.ts";
-import { POOL } from "../../../cluster/client/object-maps.ts";
-import { ObjectCluster } from "./object-cluster.ts";
+import { MapSubscription } from "../../../../cluster/coordination/map-subscription.ts";
+import {
+  clientRegistry,
+  MAX_OBJECT_SIZE,
+  type OperationFailure,
+} from "../../../../cluster/message/osd-op.ts";
+import { FakeCluster, handlerOf, POOL } from "../../../cluster/client/fake-osds.ts";
+import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
+import { uuidOf } from "../../../support/uuid-of.ts";
+import { KelpCluster } from "../../kelp-cluster.ts";
 
-let cluster: ObjectCluster;
-let directory: string;
+const kelp = KelpCluster.use(beforeAll);
+const directory = useTemporaryDirectory(beforeAll);
+let fakeOsds: FakeCluster;
+let subscription: MapSubscription;
+
+/** Boots three fake OSDs that listen on real sockets and follow the cluster map. */
 beforeAll(async () => {
-  cluster = await ObjectCluster.start(3);
-  directory = await mkdtemp(join(tmpdir(), "kelp-object-"));
-  await cluster.kelp.out("pool", "create", "rbd", "32");
+  for (const id of [0, 1, 2]) await kelp.out("osd", "new", uuidOf(id), "--id", String(id));
+  fakeOsds = new FakeCluster(kelp.map);
+  subscription = new MapSubscription({
+    client: kelp.client,
+    log: SILENT_LOG,
+    initialMap: kelp.map,
+    onMap: (map) => {
+      fakeOsds.add(map);
+      for (const osd of fakeOsds.osds.values()) osd.advanceTo(map.epoch);
+    },
+    onFailure: (error) => expect.unreachable(String(error)),
+  });
+  for (const [id, osd] of fakeOsds.osds) {
+    const messenger = kelp.createMessenger(`osd.${id}`, clientRegistry).attach(handlerOf(osd));
+    await kelp.bootOsd(id, await messenger.listen("127.0.0.1:0"));
+  }
+  await kelp.out("pool", "create", "rbd", "32");
 }, 30_000);
-afterAll(async () => {
-  await rm(directory, { recursive: true });
-  await cluster.stop();
-});
+afterAll(() => subscription.stop());
 
 async function fileOf(name: string, bytes: Uint8Array | string): Promise<string> {
   const path = join(directory, name);
@@ -28,7 +50,6 @@ async function fileOf(name: string, bytes: Uint8Array | string): Promise<string>
 
 describe("kelp object", () => {
   test("puts, gets, lists, stats and removes an object", async () => {
-    const { kelp } = cluster;
     expect(
       await kelp.out("object", "put", "rbd", "hello", await fileOf("in", "hello, world")),
     ).toBe("");
@@ -48,7 +69,6 @@ describe("kelp object", () => {
   });
 
   test("round-trips a multi-operation object, and an overwrite truncates it", async () => {
-    const { kelp } = cluster;
     const large = Buffer.alloc(20 << 20, "0123456789abcdef-");
     await kelp.out("object", "put", "rbd", "large", await fileOf("large", large));
     const copy = join(directory, "large-copy");
@@ -61,16 +81,15 @@ describe("kelp object", () => {
   test("rejects an oversized object before sending anything", async () => {
     const path = await fileOf("huge", "");
     await truncate(path, MAX_OBJECT_SIZE + 1);
-    const { exitCode, err } = await cluster.kelp.run("object", "put", "rbd", "huge", path);
+    const { exitCode, err } = await kelp.run("object", "put", "rbd", "huge", path);
     expect(exitCode).toBe(2);
     expect(err).toContain(
       "exceeds the maximum object size (128 MiB, 134217728 bytes); nothing was sent",
     );
-    expect(cluster.osds.executed.filter((line) => line.includes("huge"))).toEqual([]);
+    expect(fakeOsds.executed.filter((line) => line.includes("huge"))).toEqual([]);
   });
 
   test("locate explains the mapping, and its JSON matches pg map", async () => {
-    const { kelp } = cluster;
     const text = await kelp.out("object", "locate", "rbd", "photo.jpg");
     expect(text).toContain('1.  The name "photo.jpg" hashes to 0x5e8d8df0.\n');
     expect(text).toContain(
@@ -90,13 +109,12 @@ describe("kelp object", () => {
     [["put", "rbd", "x", "/no/such/file"], 1, "/no/such/file: ENOENT"],
     [["put", "rbd", "x", "/tmp"], 1, "/tmp: EISDIR"],
   ])("%j fails", async (args, exitCode, message) => {
-    const outcome = await cluster.kelp.run("object", ...args);
+    const outcome = await kelp.run("object", ...args);
     expect(outcome).toMatchObject({ exitCode, out: "" });
     expect(outcome.err).toContain(message);
   });
 
   test("exits with 75 and the reason on a timeout", async () => {
-    const { kelp } = cluster;
     await kelp.out("flag", "set", "pause");
     const outcome = await kelp.run("object", "stat", "rbd", "hello", "--timeout", "200ms");
     await kelp.out("flag", "unset", "pause");

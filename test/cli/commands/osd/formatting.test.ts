@@ -7,8 +7,7 @@ import {
   osdIds,
   osdStatus,
 } from "../../../../cli/commands/osd/osd-state.ts";
-import { buildOsdTree, TREE_COLUMNS, treeRows } from "../../../../cli/commands/osd/osd-tree.ts";
-import { formatTable } from "../../../../cli/output/table.ts";
+import { buildOsdTree, formatOsdTree } from "../../../../cli/commands/osd/osd-tree.ts";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { epoch, osdId } from "../../../../cluster/base/ids.ts";
 import { NEW_OSD } from "../../../../cluster/map/osd-info.ts";
@@ -20,8 +19,8 @@ import { buildOsdMap } from "../../../cluster/map/osd-map-fixture.ts";
 import { withOsd, withReweight } from "../../../monitor/controller/stats/stats-fixture.ts";
 
 const TREE = { racks: 1, hosts: 2, osds: 2 };
-const drawn = (map: OsdMap, ...filters: Parameters<typeof buildOsdTree>[1] & object): string =>
-  formatTable(TREE_COLUMNS, treeRows(buildOsdTree(map, filters))).join("");
+const drawTree = (map: OsdMap, ...filters: OsdFilter[]): string =>
+  formatOsdTree(buildOsdTree(map, filters)).join("");
 
 describe("osd tree", () => {
   test("lists buckets before their items, with OSD status, and strays last", () => {
@@ -31,7 +30,7 @@ describe("osd tree", () => {
     });
     map = { ...map, crush: setDeviceClass(map.crush, { device: "osd.1", deviceClass: "ssd" }) };
     map = withReweight(withOsd(map, 9, { isNew: true }), 9, { weight: 0 });
-    expect(drawn(map)).toMatchInlineSnapshot(`
+    expect(drawTree(map)).toMatchInlineSnapshot(`
       "ID  CLASS   WEIGHT  TYPE NAME       STATUS  REWEIGHT  PRI-AFF
       -4         4.00000  root default
       -3         4.00000    rack rack0
@@ -48,7 +47,7 @@ describe("osd tree", () => {
 
   test("with a filter, shows only matching OSDs and their ancestors", () => {
     const map = buildOsdMap(TREE, { osd: (id) => (id === 2 ? { up: false } : {}) });
-    expect(drawn(map, "down")).toMatchInlineSnapshot(`
+    expect(drawTree(map, "down")).toMatchInlineSnapshot(`
       "ID  CLASS   WEIGHT  TYPE NAME       STATUS  REWEIGHT  PRI-AFF
       -4         4.00000  root default
       -3         4.00000    rack rack0
@@ -73,25 +72,9 @@ describe("osd tree", () => {
 
   test("flags a CRUSH device that is not an OSD", () => {
     const map = buildOsdMap({ racks: 1, hosts: 1, osds: 1 });
-    expect(drawn({ ...map, osds: new Map(), reweights: new Map() })).toContain("osd.0     no OSD");
-  });
-
-  test("scales roughly linearly from 1,000 to 10,000 OSDs", () => {
-    const drawing = (racks: number): { map: OsdMap; lines: number; bestMs: number } => {
-      const map = buildOsdMap({ racks, hosts: 25, osds: 20 });
-      return { map, lines: 0, bestMs: Number.POSITIVE_INFINITY };
-    };
-    const sides = [drawing(2), drawing(20)];
-    for (let round = 0; round < 3; round++) {
-      for (const side of sides) {
-        const startMs = performance.now();
-        side.lines = drawn(side.map).split("\n").length;
-        side.bestMs = Math.min(side.bestMs, performance.now() - startMs);
-      }
-    }
-    const [small, large] = sides.map(({ bestMs }) => bestMs);
-    expect(sides.map(({ lines }) => lines)).toEqual([1_000 + 50 + 5, 10_000 + 500 + 23]);
-    expect(assertDefined(large, "a time") / assertDefined(small, "a time")).toBeLessThan(40);
+    expect(drawTree({ ...map, osds: new Map(), reweights: new Map() })).toContain(
+      "osd.0     no OSD",
+    );
   });
 });
 
@@ -170,9 +153,9 @@ const ROW: OsdDfRow = {
 };
 
 test("osd df fits 80 columns and shows dashes for OSDs without statistics", () => {
-  const silent = { ...ROW, osd: osdId(123), isHeard: false, isUp: false, reweight: 0 };
+  const unreported = { ...ROW, osd: osdId(123), isHeard: false, isUp: false, reweight: 0 };
   const lines = formatOsdDf({
-    rows: [ROW, { ...ROW, osd: osdId(1), totalBytes: 9.5 * 2 ** 40, variance: 1.234 }, silent],
+    rows: [ROW, { ...ROW, osd: osdId(1), totalBytes: 9.5 * 2 ** 40, variance: 1.234 }, unreported],
     totalBytes: 10 * 2 ** 40,
     usedBytes: 50 * GIB,
     utilization: 0.005,

@@ -1,47 +1,19 @@
-import { afterEach, beforeEach, expect, test } from "vitest";
+import { beforeEach, expect, test } from "vitest";
 import { newLayout } from "../../../../cli/data-directory/layout.ts";
-import { Agent } from "../../../../cli/local-cluster/agent.ts";
 import { freePorts } from "../../../support/free-ports.ts";
 import { temporaryDirectory } from "../../../support/temporary-directory.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";
+import { startStubAgent } from "../../local-cluster/stub-agent.ts";
 
-let kelp: KelpCluster;
-let directory: string;
-let agent: Agent | undefined;
-beforeEach(async () => {
-  kelp = await KelpCluster.start();
-  await kelp.bootOsds(3);
-  directory = temporaryDirectory();
-});
-afterEach(async () => {
-  await agent?.close();
-  agent = undefined;
-  await kelp.stop();
-});
+const kelp = KelpCluster.use(beforeEach, { osds: 3 });
 
 /** Starts an agent for hosts h0 and h1, with one OSD each. */
 async function startAgent(): Promise<void> {
   const [port = 0] = await freePorts(1);
-  const layout = newLayout("one", { osds: 2 });
-  agent = new Agent({
-    directory,
-    layout: { ...layout, ports: { agent: port } },
-    key: kelp.key,
-    supervisor: {
-      run: () => {},
-      isRunning: () => false,
-      stop: async () => {},
-      kill: async () => {},
-      waitForStartup: async () => undefined,
-    },
-    notify: () => {},
-    shutdown: () => {},
-    fail: (error) => {
-      throw error;
-    },
-  });
-  await agent.listen();
+  const layout = { ...newLayout("one", { osds: 2 }), ports: { agent: port } };
+  const agent = await startStubAgent({ directory: temporaryDirectory(), layout, key: kelp.key });
   agent.register(kelp.client);
+  kelp.onStop(() => agent.close());
 }
 
 test("the host's agent kills, stops, starts and adds OSDs", async () => {

@@ -1,17 +1,17 @@
-import { mkdtemp, readdir, rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
+import { readdir } from "node:fs/promises";
 import { join } from "node:path";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { beforeAll, describe, expect, test } from "vitest";
 import { epoch, poolId } from "../../../../cluster/base/ids.ts";
 import { openLevelStore } from "../../../../cluster/kv/level-store.ts";
 import { storeDirectory } from "../../../../osd/daemon/data-directory.ts";
 import { openLevelObjectStore } from "../../../../osd/store/level-object-store.ts";
+import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";
 
 const CHANGE = {
   version: { epoch: epoch(1), number: 1 },
   exists: true,
-  isFresh: true,
+  resetsObject: true,
   keepBytes: 0,
   size: 100_000,
   writes: [{ offset: 0, length: 100_000 }],
@@ -21,18 +21,9 @@ const CHANGE = {
 };
 
 describe("kelp osd mkfs and fsck", () => {
-  let cluster: KelpCluster;
-  let root = "";
+  const cluster = KelpCluster.use(beforeAll);
+  const root = useTemporaryDirectory(beforeAll);
   const at = (name: string): string => join(root, name);
-
-  beforeAll(async () => {
-    cluster = await KelpCluster.start();
-    root = await mkdtemp(join(tmpdir(), "kelp-mkfs-"));
-  });
-  afterAll(async () => {
-    await cluster.stop();
-    await rm(root, { recursive: true, force: true });
-  });
 
   test("mkfs allocates the next ID and is idempotent", async () => {
     const [first, again] = [await mkfs("a"), await mkfs("a")];
@@ -49,8 +40,8 @@ describe("kelp osd mkfs and fsck", () => {
 
   test("mkfs reuses an existing ID only if that OSD was destroyed", async () => {
     await mkfs("b", "--osd", "7");
-    const refused = await mkfs("c", "--osd", "7");
-    expect(refused).toMatchObject({
+    const rejected = await mkfs("c", "--osd", "7");
+    expect(rejected).toMatchObject({
       exitCode: 3,
       err: expect.stringContaining("osd.7 belongs to another store; destroy it first"),
     });

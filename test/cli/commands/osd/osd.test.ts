@@ -1,14 +1,9 @@
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { beforeAll, describe, expect, test } from "vitest";
 import { KelpCluster } from "../../kelp-cluster.ts";
 import { unwrap } from "../../kelp-command.ts";
 
-let cluster: KelpCluster;
-beforeAll(async () => {
-  cluster = await KelpCluster.start();
-  await cluster.bootOsds(3);
-  await cluster.reportStats();
-}, 30_000);
-afterAll(() => cluster.stop());
+const cluster = KelpCluster.use(beforeAll, { osds: 3 });
+beforeAll(() => cluster.reportStats());
 
 describe("kelp osd", () => {
   test("tree shows the hierarchy and OSD status", async () => {

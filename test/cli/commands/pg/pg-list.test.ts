@@ -97,9 +97,9 @@ describe("PG filter", () => {
     [{}, { states: 0, unknown: false }],
     [{ state: ["active+clean", "degraded"] }, { states: pgState("active", "clean", "degraded") }],
     [{ state: ["unknown"] }, { states: 0, unknown: true }],
-    [{ stuck: "stale", for: 5 }, { stuck: { trouble: "stale", sinceMs: 5 } }],
-  ])("%j", async (choice, filter) => {
-    expect(await buildPgFilter(choice, never)).toMatchObject(filter);
+    [{ stuck: "stale", for: 5 }, { stuck: { state: "stale", minDurationMs: 5 } }],
+  ])("%j", async (flags, filter) => {
+    expect(await buildPgFilter(flags, never)).toMatchObject(filter);
   });
 
   test("resolves a pool name in the map", async () => {
@@ -119,8 +119,8 @@ describe("PG filter", () => {
   test.each<[PgFilterFlags, RegExp]>([
     [{ state: ["degrade"] }, /no such state "degrade" \(did you mean degraded\?\)/],
     [{ for: 5 }, /--for requires --stuck/],
-  ])("rejects %j", async (choice, message) => {
-    await expect(buildPgFilter(choice, never)).rejects.toThrow(message);
+  ])("rejects %j", async (flags, message) => {
+    await expect(buildPgFilter(flags, never)).rejects.toThrow(message);
   });
 });
 

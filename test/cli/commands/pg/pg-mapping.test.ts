@@ -54,8 +54,8 @@ describe("pg map", () => {
     const out = buildPgMapping(withOut(upmapped, OTHER), PG).upmap;
     expect(out.osds).toEqual(RAW);
     expect(out.remarks[1]).toBe(`osd.${OTHER} is out: its upmap has no effect`);
-    const whole = { ...MAP, pgUpmap: pgTable([[PG, [C, OTHER, A].map(osdId)]]) };
-    expect(lines(whole)).toContain(`\n          pg_upmap [${C},${OTHER},${A}]\n`);
+    const fullyUpmapped = { ...MAP, pgUpmap: pgTable([[PG, [C, OTHER, A].map(osdId)]]) };
+    expect(lines(fullyUpmapped)).toContain(`\n          pg_upmap [${C},${OTHER},${A}]\n`);
   });
 
   test("reports down OSDs and primary affinity", () => {
@@ -85,12 +85,15 @@ describe("pg map", () => {
 
   test("shows empty positions and a missing rule", () => {
     expect(formatOsdSet([3, null, 1])).toBe("[3,-,1]");
-    const lost = buildOsdMap({ racks: 1, hosts: 3, osds: 1 }, { pools: [{ pgNum: 64, rule: 9 }] });
-    expect(buildPgMapping(lost, PG)).toMatchObject({
+    const withoutRule = buildOsdMap(
+      { racks: 1, hosts: 3, osds: 1 },
+      { pools: [{ pgNum: 64, rule: 9 }] },
+    );
+    expect(buildPgMapping(withoutRule, PG)).toMatchObject({
       rule: null,
       raw: { osds: [], primary: null },
     });
-    expect(lines(lost)).toContain("rule    no matching rule\n");
+    expect(lines(withoutRule)).toContain("rule    no matching rule\n");
   });
 
   test("maps an object by its name, locator key and namespace", () => {

@@ -42,9 +42,9 @@ test("deep-scrub triggers a scrub", async () => {
 });
 
 test("give-up-unfound requires confirmation", async () => {
-  const refused = await fixture.cluster.run("pg", "give-up-unfound", "1.0");
-  expect(refused).toMatchObject({ exitCode: 3, out: "" });
-  expect(refused.err).toContain("--yes-i-really-mean-it");
+  const rejected = await fixture.cluster.run("pg", "give-up-unfound", "1.0");
+  expect(rejected).toMatchObject({ exitCode: 3, out: "" });
+  expect(rejected.err).toContain("--yes-i-really-mean-it");
   const done = await fixture.cluster.out(
     ...["pg", "give-up-unfound", "1.0", "--yes-i-really-mean-it"],
   );

@@ -1,16 +1,13 @@
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { beforeAll, describe, expect, test } from "vitest";
 import { KelpCluster } from "../../kelp-cluster.ts";
 import { unwrap } from "../../kelp-command.ts";
 
-let cluster: KelpCluster;
+const cluster = KelpCluster.use(beforeAll, { osds: 3 });
 beforeAll(async () => {
-  cluster = await KelpCluster.start();
-  await cluster.bootOsds(3);
   await cluster.out("pool", "create", "rbd", "32");
   await cluster.out("pool", "create", "big", "128", "--size", "1", "--yes-i-really-mean-it");
   await cluster.reportStats();
 }, 30_000);
-afterAll(() => cluster.stop());
 
 describe("kelp pg", () => {
   test("map explains a PG and an object", async () => {

@@ -1,7 +1,11 @@
 import { describe, expect, test } from "vitest";
 import { formatSpaceReport } from "../../../../cli/commands/pool/df.ts";
-import { formatPoolDf } from "../../../../cli/commands/pool/pool-df.ts";
-import { formatPools, listPools, requirePool } from "../../../../cli/commands/pool/pool-list.ts";
+import {
+  formatPoolDf,
+  formatPools,
+  listPools,
+  requirePool,
+} from "../../../../cli/commands/pool/pool-list.ts";
 import { formatQuota } from "../../../../cli/output/format.ts";
 import { poolId } from "../../../../cluster/base/ids.ts";
 import { buildOsdMap } from "../../../cluster/map/osd-map-fixture.ts";
@@ -104,7 +108,7 @@ describe("df", () => {
 
   test("shows stored, raw and pending space within 80 columns", () => {
     expect(formatSpaceReport(REPORT, { maxWidth: 80 }).join("")).toMatchInlineSnapshot(`
-    "capacity              100 GiB  25.0% used by all files, 75 GiB available
+    "capacity              100 GiB  25.0% of OSD file systems used, 75 GiB available
     stored                200 MiB  live data, before replication
     raw used              1.8 GiB  all replicas, journals and deleted data
     pending reclamation

@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { beforeAll, describe, expect, test } from "vitest";
 import {
   formatSettingsHelp,
   POOL_SETTINGS,
@@ -11,12 +11,7 @@ import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { buildOsdMap } from "../../../cluster/map/osd-map-fixture.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";
 
-let cluster: KelpCluster;
-beforeAll(async () => {
-  cluster = await KelpCluster.start();
-  await cluster.bootOsds(3);
-}, 30_000);
-afterAll(() => cluster.stop());
+const cluster = KelpCluster.use(beforeAll, { osds: 3 });
 
 describe("kelp pool", () => {
   test("creates, shows, changes, renames and deletes a pool", async () => {
@@ -61,10 +56,8 @@ describe("kelp pool", () => {
     [["get", "x", "size"], 'no such pool "x";'],
   ])("%j fails with an explanation", async (args, message) => {
     const { err, exitCode, out } = await cluster.run("pool", ...args);
-    expect({ out, exitCode: exitCode === 2 || exitCode === 3 }).toEqual({
-      out: "",
-      exitCode: true,
-    });
+    expect(out).toBe("");
+    expect([2, 3]).toContain(exitCode);
     expect(err).toContain(message);
   });
 });
@@ -104,11 +97,6 @@ test("returns all settings, or one", () => {
 });
 
 test("help lists exactly the changeable settings", () => {
-  expect(
-    formatSettingsHelp()
-      .split("\n")
-      .slice(2)
-      .map((line) => line.trim().split(" ")[0]),
-  ).toEqual(SETTABLE);
+  expect(formatSettingsHelp().match(/(?<=^ {2})\w+/gm)).toEqual(SETTABLE);
   expect(SETTABLE).not.toContain("pg_num");
 });

@@ -38,7 +38,7 @@ import { noRates } from "../../../../monitor/controller/stats/osd-stats.ts";
 const GIB = 2 ** 30;
 
 /** Returns the statistics of a healthy OSD on its own host. */
-function osdDfRow(osd: number, given: Partial<OsdDfRow> = {}): OsdDfRow {
+function osdDfRow(osd: number, overrides: Partial<OsdDfRow> = {}): OsdDfRow {
   return {
     osd: osdId(osd),
     host: `h${osd}`,
@@ -54,7 +54,7 @@ function osdDfRow(osd: number, given: Partial<OsdDfRow> = {}): OsdDfRow {
     dataBytes: 1.2 * GIB,
     rates: noRates(),
     isHeard: true,
-    ...given,
+    ...overrides,
   };
 }
 
@@ -86,7 +86,7 @@ const QUIET: ClusterStatus = {
 const check = (code: HealthCode, summary: string): HealthCheck =>
   healthCheck(code, { summary, count: 1, details: [] });
 
-const event = (given: Partial<ProgressEvent>): ProgressEvent => ({
+const event = (overrides: Partial<ProgressEvent>): ProgressEvent => ({
   id: "1",
   title: "Global Recovery Event",
   startedAgoMs: 31_000,
@@ -97,7 +97,7 @@ const event = (given: Partial<ProgressEvent>): ProgressEvent => ({
   fraction: 60 / 153,
   perSecond: 3,
   etaMs: 31_000,
-  ...given,
+  ...overrides,
 });
 
 const logEvent = (text: string): ClusterEvent => ({
@@ -168,7 +168,7 @@ describe("the status screen", () => {
   });
 
   test("renders a recovering cluster with health, progress and events", () => {
-    const text = textOf(RECOVERING, { columns: 80, rows: 24, corner: "20:59:59 UTC, q to quit" });
+    const text = textOf(RECOVERING, { columns: 80, rows: 24, topRight: "20:59:59 UTC, q to quit" });
     expect(text).toMatchInlineSnapshot(`
       "HEALTH_WARN                                              20:59:59 UTC, q to quit
         PG_DEGRADED: Degraded data redundancy: 93/537 objects degraded (17.318%), 1...
@@ -227,7 +227,7 @@ describe("the status screen", () => {
     const paint = (style: string, text: string): string => `<${style}:${text}>`;
     const text = textOf(RECOVERING, {
       paint,
-      corner: { text: "no response for 5s", style: "bad" },
+      topRight: { text: "no response for 5s", style: "bad" },
     });
     expect(text).toMatch(/^<warning:HEALTH_WARN> +<bad:no response for 5s>\n/);
     expect(text).toContain("osds      4: <warning:3 up> (for 51s)");
@@ -275,18 +275,14 @@ test("lists down OSDs first and summarizes the OSDs that do not fit", () => {
   expect(formatOsdOverview(down, 5).at(-1)).toMatch(/97 of them down or out/);
 });
 
-const EVENT: ProgressEvent = {
-  id: "1",
+const EVENT = event({
   title: "osd.3 marked out",
   startedAgoMs: 125_000,
-  unit: "copies",
   done: 1_000,
   total: 4_000,
-  grown: 0,
   fraction: 0.25,
-  perSecond: 10,
   etaMs: 300_000,
-};
+});
 
 test.each([
   ["with an ETA", {}, "[######------------------]  25.0%  1,000/4,000 replicas, 5m left"],
@@ -310,19 +306,19 @@ test.each([
     { done: 0, total: 0, fraction: 1 },
     "[########################]   100%  0/0 replicas, 5m left",
   ],
-])("formats an event %s", (_, given, bar) => {
-  expect(formatProgress([{ ...EVENT, ...given }])).toEqual([
+])("formats an event %s", (_, overrides, bar) => {
+  expect(formatProgress([{ ...EVENT, ...overrides }])).toEqual([
     "osd.3 marked out (for 2m 5s)\n",
     `  ${bar}\n`,
   ]);
 });
 
 test("lists finished events last, with their duration", () => {
-  const done = { ...EVENT, title: "pool made", finishedAgoMs: 65_000, done: 4_000, fraction: 1 };
+  const done = { ...EVENT, title: "pool created", finishedAgoMs: 65_000, done: 4_000, fraction: 1 };
   const lines = formatProgress([done, EVENT]);
   expect(lines[0]).toBe("osd.3 marked out (for 2m 5s)\n");
   expect(lines.slice(2)).toEqual([
-    "pool made (took 1m, done 1m 5s ago)\n",
+    "pool created (took 1m, done 1m 5s ago)\n",
     "  [########################]   100%  4,000/4,000 replicas\n",
   ]);
 });
@@ -444,12 +440,8 @@ describe("Terminal", () => {
       this.isRaw = isRaw;
       return this;
     }
-    resume(): this {
-      return this;
-    }
-    pause(): this {
-      return this;
-    }
+    resume = () => this;
+    pause = () => this;
     write(text: string): boolean {
       this.text += text;
       return true;

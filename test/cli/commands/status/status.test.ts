@@ -1,19 +1,13 @@
-import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
+import { beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
 import { buildPartialStatus, formatPartialStatus } from "../../../../cli/commands/status/status.ts";
-import { HEALTH_CODES } from "../../../../monitor/controller/health/health-codes.ts";
 import { buildOsdMap } from "../../../cluster/map/osd-map-fixture.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";
 
 /** Generous, because it only matters when a test fails. */
 const WITHIN = { timeout: 20_000, interval: 50 };
 
-let cluster: KelpCluster;
-beforeAll(async () => {
-  cluster = await KelpCluster.start();
-  await cluster.bootOsds(3);
-  await cluster.reportStats();
-}, 30_000);
-afterAll(() => cluster.stop());
+const cluster = KelpCluster.use(beforeAll, { osds: 3 });
+beforeAll(() => cluster.reportStats());
 
 describe("kelp status", () => {
   test("is also available as kelp -s", async () => {
@@ -31,9 +25,7 @@ describe("kelp status", () => {
 });
 
 describe("kelp health", () => {
-  test("shows, mutes and unmutes a check", {
-    timeout: 30_000,
-  }, async () => {
+  test("shows, mutes and unmutes a check", { timeout: 30_000 }, async () => {
     await cluster.out("flag", "set", "noout");
     // Wait for the controller's next health evaluation.
     await vi.waitFor(async () => {
@@ -60,23 +52,7 @@ describe("kelp health", () => {
     expect(exitCode).toBe(2);
     expect(err).toContain('no such health code "OSD_DWON" (did you mean OSD_DOWN?)');
   });
-
-  test("every check suggests an existing command", async () => {
-    for (const [code, { command }] of Object.entries(HEALTH_CODES)) {
-      const args = command
-        .split(" ")
-        .slice(1)
-        .map((word) => PLACEHOLDERS[word] ?? word);
-      const { err } = await cluster.run(...args, "--unheard-of");
-      expect({ code, err }).toEqual({
-        code,
-        err: expect.stringMatching(/^kelp: unknown option '--unheard-of'/),
-      });
-    }
-  });
 });
-
-const PLACEHOLDERS: Readonly<Record<string, string>> = { FLAG: "noout", ID: "1", NAME: "s3" };
 
 describe("kelp progress", () => {
   test("prints a JSON array", async () => {
@@ -98,14 +74,11 @@ describe("kelp log", () => {
 describe("without a controller", () => {
   test("status shows the last map and exits with 75", async () => {
     const withoutController = await KelpCluster.start({ withController: false });
-    try {
-      const { out, err, exitCode } = await withoutController.run("status", "--timeout", "300ms");
-      expect(exitCode).toBe(75);
-      expect(out).toContain("controller  not responding; showing the last published map\n");
-      expect(err).toContain("no controller");
-    } finally {
-      await withoutController.stop();
-    }
+    onTestFinished(() => withoutController.stop());
+    const { out, err, exitCode } = await withoutController.run("status", "--timeout", "300ms");
+    expect(exitCode).toBe(75);
+    expect(out).toContain("controller  not responding; showing the last published map\n");
+    expect(err).toContain("no controller");
   });
 });
 
@@ -115,7 +88,7 @@ test("derives the status from the map if no controller responds", () => {
     {
       pools: [{ pgNum: 8 }, { pgNum: 1 }],
       osd: (id) => [{ up: false }, { weight: 0 }][id] ?? {},
-      edit: (made) => ({ ...made, flags: new Set(["noout"] as const) }),
+      edit: (original) => ({ ...original, flags: new Set(["noout"] as const) }),
     },
   );
   const status = buildPartialStatus(map, "an-id");

@@ -1,4 +1,4 @@
-import { afterEach, beforeEach, expect, test } from "vitest";
+import { beforeAll, expect, test } from "vitest";
 import type { WatchedCluster } from "../../../../cli/commands/status/cluster-feed.ts";
 import { diffSnapshots, formatChange } from "../../../../cli/commands/status/watch.ts";
 import { pgState } from "../../../../cluster/map/pg-state.ts";
@@ -6,15 +6,10 @@ import type { ClusterStatus } from "../../../../cluster/message/query.ts";
 import { spawnKelp } from "../../../support/cluster/daemon.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";
 
-let kelp: KelpCluster;
-beforeEach(async () => {
-  kelp = await KelpCluster.start();
-  await kelp.bootOsds(3);
-});
-afterEach(() => kelp.stop());
+const kelp = KelpCluster.use(beforeAll, { osds: 3 });
 
 test("prints one line per change to a pipe until SIGINT", async () => {
-  const location = ["--coordinator", kelp.kelp.address, "--key-file", kelp.keyFile];
+  const location = ["--coordinator", kelp.coordinator.address, "--key-file", kelp.keyFile];
   const watch = spawnKelp(["watch", "--json", ...location]);
   try {
     const state = JSON.parse(await watch.waitForLine(/"type":"state"/));
@@ -30,7 +25,7 @@ test("prints one line per change to a pipe until SIGINT", async () => {
 const NOW_MS = Date.UTC(2026, 0, 1, 12);
 
 /** Builds a snapshot with only the fields that the diff reads. */
-function cluster(degraded: number, events: readonly string[]): WatchedCluster {
+function snapshot(degraded: number, events: readonly string[]): WatchedCluster {
   const names = degraded > 0 ? (["active", "degraded"] as const) : (["active", "clean"] as const);
   const status = {
     health: { status: degraded > 0 ? "HEALTH_WARN" : "HEALTH_OK", checks: [] },
@@ -50,15 +45,15 @@ const linesBetween = (before: WatchedCluster | undefined, after: WatchedCluster)
   diffSnapshots(before, after, NOW_MS).map(formatChange);
 
 test("the first snapshot prints the state but no past events", () => {
-  expect(linesBetween(undefined, cluster(60, ["long ago"]))).toEqual([
+  expect(linesBetween(undefined, snapshot(60, ["long ago"]))).toEqual([
     "2026-01-01 12:00:00  HEALTH_WARN; OSDs: 3 of 4 up, 4 in; PGs: 64 degraded; 60 of 300 replicas to recover\n",
   ]);
 });
 
 test("later snapshots print new events, and the state if it changed", () => {
-  const before = cluster(60, ["one"]);
-  expect(linesBetween(before, cluster(59, ["one"]))).toEqual([]);
-  expect(linesBetween(before, cluster(0, ["one", "two"]))).toEqual([
+  const before = snapshot(60, ["one"]);
+  expect(linesBetween(before, snapshot(59, ["one"]))).toEqual([]);
+  expect(linesBetween(before, snapshot(0, ["one", "two"]))).toEqual([
     "2026-01-01 11:59:59  two\n",
     "2026-01-01 12:00:00  HEALTH_OK; OSDs: 3 of 4 up, 4 in; PGs: 64 clean\n",
   ]);

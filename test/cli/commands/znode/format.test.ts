@@ -1,12 +1,10 @@
 import { describe, expect, test } from "vitest";
 import {
-  aclJson,
   dataJson,
   formatAcl,
   formatListingEntry,
   formatStat,
   formatZnodeTime,
-  jsonLine,
   parseAcl,
   statJson,
 } from "../../../../cli/commands/znode/format.ts";
@@ -53,8 +51,7 @@ test("JSON output has zxids and session IDs as hex strings", () => {
   });
   expect(dataJson(utf8("é"))).toEqual({ data: "w6k=", text: "é" });
   expect(dataJson(Uint8Array.of(0))).toEqual({ data: "AA==" });
-  expect(aclJson(OPEN_ACL)).toEqual({ acl: ["world:anyone:cdrwa"] });
-  expect(jsonLine({ a: 1 })).toBe('{"a":1}\n');
+  expect(OPEN_ACL.map(formatAcl)).toEqual(["world:anyone:cdrwa"]);
 });
 
 test("a long listing marks ephemeral and deleted znodes", () => {
@@ -69,24 +66,16 @@ test('formats an invalid time as "never"', () => {
 });
 
 describe("parseAcl", () => {
+  const BOB_DIGEST = "bob:fyVmFCwVbTJYrznoSu1koqYEYF0=";
   test.each([
-    ["world:anyone:r", [["world", "anyone", 1]]],
-    ["auth::cdrwa", [["auth", "", 31]]],
-    [
-      "ip:10.0.0.0/8:rw, ip:::1:r",
-      [
-        ["ip", "10.0.0.0/8", 3],
-        ["ip", "::1", 1],
-      ],
-    ],
-    [
-      "digest:bob:fyVmFCwVbTJYrznoSu1koqYEYF0=:r",
-      [["digest", "bob:fyVmFCwVbTJYrznoSu1koqYEYF0=", 1]],
-    ],
-    ["digest:bob:secret:r", [["digest", digestId("bob:secret"), 1]]],
-  ] as const)("round-trips %j", (text, entries) => {
+    ["world:anyone:r", ["world anyone 1"]],
+    ["auth::cdrwa", ["auth  31"]],
+    ["ip:10.0.0.0/8:rw, ip:::1:r", ["ip 10.0.0.0/8 3", "ip ::1 1"]],
+    [`digest:${BOB_DIGEST}:r`, [`digest ${BOB_DIGEST} 1`]],
+    ["digest:bob:secret:r", [`digest ${digestId("bob:secret")} 1`]],
+  ])("round-trips %j", (text, entries) => {
     const parsed = parseAcl(text);
-    expect(parsed.map(({ id, perms }) => [id.scheme, id.id, perms])).toEqual(entries);
+    expect(parsed.map(({ id, perms }) => `${id.scheme} ${id.id} ${perms}`)).toEqual(entries);
     expect(parseAcl(parsed.map(formatAcl).join(","))).toEqual(parsed);
   });
 
@@ -146,19 +135,19 @@ describe("subtrees", () => {
     });
   });
 
-  async function drawn(fixture: ClientFixture, path: string, depth?: number): Promise<string> {
+  async function draw(fixture: ClientFixture, path: string, depth?: number): Promise<string> {
     const lines: string[] = [];
-    const draw = async (): Promise<void> => {
+    const collect = async (): Promise<void> => {
       for await (const line of drawTree({ client: fixture.client(), path, depth }))
         lines.push(line);
     };
-    await fixture.until(draw());
+    await fixture.until(collect());
     return lines.join("");
   }
 
   test("draws a sorted tree", async () => {
     const fixture = await fixtureWith("/b", "/a", "/a/y", "/a/x", "/a/x/1", "/c", "/c/d");
-    expect(await drawn(fixture, "/")).toBe(`/
+    expect(await draw(fixture, "/")).toBe(`/
 ├─ a
 │  ├─ x
 │  │  └─ 1
@@ -169,19 +158,19 @@ describe("subtrees", () => {
 
 8 nodes
 `);
-    expect(await drawn(fixture, "/b")).toBe("/b\n\n1 node\n");
+    expect(await draw(fixture, "/b")).toBe("/b\n\n1 node\n");
   });
 
   test("shows the child count at the depth limit", async () => {
     const fixture = await fixtureWith("/a", "/a/x", "/a/y", "/a/x/1");
-    expect(await drawn(fixture, "/", 1)).toBe("/\n└─ a\n   └─ … 2 more below\n\n2 nodes\n");
+    expect(await draw(fixture, "/", 1)).toBe("/\n└─ a\n   └─ … 2 more below\n\n2 nodes\n");
   });
 
   test("draws siblings that span several request windows", async () => {
     const fixture = await fixtureWith(
       ...Array.from({ length: 150 }, (_, index) => `/${index + 1000}`),
     );
-    const lines = (await drawn(fixture, "/")).split("\n");
+    const lines = (await draw(fixture, "/")).split("\n");
     expect(lines[1]).toBe("├─ 1000");
     expect(lines[149]).toBe("├─ 1148");
     expect(lines[150]).toBe("└─ 1149");
@@ -189,6 +178,6 @@ describe("subtrees", () => {
 
   test("rejects a missing path with NONODE", async () => {
     const fixture = await fixtureWith();
-    await expect(drawn(fixture, "/none")).rejects.toMatchObject({ code: "NONODE" });
+    await expect(draw(fixture, "/none")).rejects.toMatchObject({ code: "NONODE" });
   });
 });

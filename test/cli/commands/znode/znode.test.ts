@@ -1,45 +1,41 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { beforeEach, describe, expect, test } from "vitest";
 import { type WatchOptions, watchZnode } from "../../../../cli/commands/znode/znode.ts";
 import { utf8 } from "../../../../cluster/base/bytes.ts";
-import type { ZooKeeperClient } from "../../../../cluster/zookeeper/client/client.ts";
 import { ADDRESSES, ClientFixture } from "../../../cluster/zookeeper/client/client-fixture.ts";
-import { temporaryDirectory } from "../../../support/temporary-directory.ts";
-import { ZnodeCommand } from "./znode-command.ts";
+import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
+import { FakeCoordinator, runInProcess } from "../../kelp-command.ts";
 
-let znode: ZnodeCommand;
-let folder = "";
-
-beforeEach(async () => {
-  znode = await ZnodeCommand.start();
-  folder = temporaryDirectory();
-  for (const path of ["/a", "/a/b", "/a/c", "/a/c/d"]) znode.server.change(path, utf8("1"));
+const coordinator = FakeCoordinator.forEachTest();
+const folder = useTemporaryDirectory(beforeEach);
+beforeEach(() => {
+  for (const path of ["/a", "/a/b", "/a/c", "/a/c/d"]) coordinator.server.change(path, utf8("1"));
 });
 
-afterEach(async () => {
-  await znode.stop();
-});
+/** Output is decoded as latin1 to preserve binary data. */
+const znode = (name = "", ...args: string[]) =>
+  runInProcess(["znode", name, "--server", coordinator.address, ...args], "latin1");
 
-const done = (out: string): object => ({ out, err: "", exitCode: 0 });
+const success = (out: string): object => ({ out, err: "", exitCode: 0 });
 
 describe("ls", () => {
   test("prints sorted names, with --limit and --after", async () => {
-    expect(await znode.run("ls", "/a")).toEqual(done("b\nc\n"));
-    expect(await znode.run("ls", "/a", "--limit", "1")).toEqual(done("b\n"));
-    expect(await znode.run("ls", "/a", "--after", "b")).toEqual(done("c\n"));
-    expect(await znode.run("ls", "/a", "--json")).toEqual(done('{"name":"b"}\n{"name":"c"}\n'));
-    expect(await znode.run("ls", "/a/b")).toEqual(done(""));
+    expect(await znode("ls", "/a")).toEqual(success("b\nc\n"));
+    expect(await znode("ls", "/a", "--limit", "1")).toEqual(success("b\n"));
+    expect(await znode("ls", "/a", "--after", "b")).toEqual(success("c\n"));
+    expect(await znode("ls", "/a", "--json")).toEqual(success('{"name":"b"}\n{"name":"c"}\n'));
+    expect(await znode("ls", "/a/b")).toEqual(success(""));
   });
 
   test("prints details with --long", async () => {
-    expect((await znode.run("ls", "/a", "--long")).out.split("\n")).toEqual([
+    expect((await znode("ls", "/a", "--long")).out.split("\n")).toEqual([
       "    bytes children  modified (UTC)       name",
       "        1        0  1970-01-01 00:00:00  b",
       "        1        1  1970-01-01 00:00:00  c",
       "",
     ]);
-    const [line = ""] = (await znode.run("ls", "/a", "-l", "--json")).out.split("\n");
+    const [line = ""] = (await znode("ls", "/a", "-l", "--json")).out.split("\n");
     expect(JSON.parse(line)).toMatchObject({ name: "b", dataLength: 1, ephemeralOwner: "0x0" });
   });
 });
@@ -50,106 +46,98 @@ describe("get, set and create", () => {
   test("preserve binary data", async () => {
     const file = join(folder, "data");
     writeFileSync(file, binary);
-    expect(await znode.run("set", "/a", "--file", file)).toEqual(done("version 1\n"));
-    const { out } = await znode.run("get", "/a");
+    expect(await znode("set", "/a", "--file", file)).toEqual(success("version 1\n"));
+    const { out } = await znode("get", "/a");
     expect(Buffer.from(out, "latin1")).toEqual(Buffer.from(binary));
-    const json = JSON.parse((await znode.run("get", "/a", "--json")).out);
+    const json = JSON.parse((await znode("get", "/a", "--json")).out);
     expect(Buffer.from(json.data, "base64")).toEqual(Buffer.from(binary));
     expect(json.text).toBeUndefined();
   });
 
   test("accept data as an argument", async () => {
-    expect(await znode.run("create", "/a/x", "héllo")).toEqual(done("/a/x\n"));
-    const { out } = await znode.run("get", "/a/x", "--json");
+    expect(await znode("create", "/a/x", "héllo")).toEqual(success("/a/x\n"));
+    const { out } = await znode("get", "/a/x", "--json");
     const json = JSON.parse(Buffer.from(out, "latin1").toString());
     expect(json).toMatchObject({ path: "/a/x", text: "héllo", stat: { version: 0 } });
-    expect((await znode.run("set", "/a/x", "", "--json")).out).toContain('"dataLength":0');
+    expect((await znode("set", "/a/x", "", "--json")).out).toContain('"dataLength":0');
   });
 
   test("set fails if --if-version does not match", async () => {
-    const { err, exitCode } = await znode.run("set", "/a", "2", "--if-version", "5");
+    const { err, exitCode } = await znode("set", "/a", "2", "--if-version", "5");
     expect(exitCode).toBe(1);
     expect(err).toBe(
       "kelp: setData /a: BADVERSION: version mismatch; read the node again and retry\n",
     );
-    expect(await znode.run("set", "/a", "2", "--if-version", "0")).toEqual(done("version 1\n"));
+    expect(await znode("set", "/a", "2", "--if-version", "0")).toEqual(success("version 1\n"));
   });
 
   test("create supports --sequential and --parents", async () => {
-    expect(await znode.run("create", "/a/n-", "--sequential")).toEqual(done("/a/n-0000000002\n"));
-    expect(await znode.run("create", "/a/", "--sequential")).toEqual(done("/a/0000000003\n"));
-    expect(await znode.run("create", "/x/y/z", "1", "--parents")).toEqual(done("/x/y/z\n"));
-    expect(await znode.run("create", "/x/y/z", "2", "--parents")).toEqual(done("/x/y/z\n"));
-    expect((await znode.run("create", "/x/y")).err).toContain("NODEEXISTS");
-    expect((await znode.run("create", "/q/r")).err).toContain("NONODE");
-    expect((await znode.run("create", "/a/", "x")).exitCode).toBe(1);
+    expect(await znode("create", "/a/n-", "--sequential")).toEqual(success("/a/n-0000000002\n"));
+    expect(await znode("create", "/a/", "--sequential")).toEqual(success("/a/0000000003\n"));
+    expect(await znode("create", "/x/y/z", "1", "--parents")).toEqual(success("/x/y/z\n"));
+    expect(await znode("create", "/x/y/z", "2", "--parents")).toEqual(success("/x/y/z\n"));
+    expect((await znode("create", "/x/y")).err).toContain("NODEEXISTS");
+    expect((await znode("create", "/q/r")).err).toContain("NONODE");
+    expect((await znode("create", "/a/", "x")).exitCode).toBe(1);
   });
 });
 
 describe("delete and deleteall", () => {
   test("delete one znode or a subtree", async () => {
-    expect((await znode.run("delete", "/a")).err).toContain("NOTEMPTY");
-    expect(await znode.run("delete", "/a/b")).toEqual(done(""));
-    expect(await znode.run("deleteall", "/a", "--dry-run")).toEqual(done("/a\n/a/c\n/a/c/d\n"));
-    expect(znode.server.nodes.size).toBe(4);
-    expect(await znode.run("deleteall", "/a")).toEqual(done("deleted 3 nodes\n"));
-    expect((await znode.run("deleteall", "/a")).err).toContain("NONODE");
+    expect((await znode("delete", "/a")).err).toContain("NOTEMPTY");
+    expect(await znode("delete", "/a/b")).toEqual(success(""));
+    expect(await znode("deleteall", "/a", "--dry-run")).toEqual(success("/a\n/a/c\n/a/c/d\n"));
+    expect(coordinator.server.nodes.size).toBe(4);
+    expect(await znode("deleteall", "/a")).toEqual(success("deleted 3 nodes\n"));
+    expect((await znode("deleteall", "/a")).err).toContain("NONODE");
   });
 
   test.each(["/", "/zookeeper"])("deleteall %s is rejected", async (path) => {
-    expect(await znode.run("deleteall", path)).toMatchObject({ exitCode: 2 });
-    expect(znode.server.log).toEqual([]);
+    expect(await znode("deleteall", path)).toMatchObject({ exitCode: 2 });
+    expect(coordinator.server.log).toEqual([]);
   });
 });
 
 describe("stat, tree and acl", () => {
   test("stat names every field as ZooKeeper does", async () => {
-    const { out } = await znode.run("stat", "/a");
-    const names = out
-      .trim()
-      .split("\n")
-      .map((line) => line.split(" ")[0]);
-    expect(names).toEqual([
+    const { out } = await znode("stat", "/a");
+    expect(out.match(/^\w+/gm)).toEqual([
       ...["czxid", "ctime", "mzxid", "mtime", "pzxid", "version", "cversion", "aversion"],
       ...["ephemeralOwner", "dataLength", "numChildren"],
     ]);
-    expect(JSON.parse((await znode.run("stat", "/a", "--json")).out).path).toBe("/a");
-    expect((await znode.run("stat", "/none")).err).toMatch(/^kelp: stat \/none: NONODE: /);
+    expect(JSON.parse((await znode("stat", "/a", "--json")).out).path).toBe("/a");
+    expect((await znode("stat", "/none")).err).toMatch(/^kelp: stat \/none: NONODE: /);
   });
 
   test("tree draws the subtree", async () => {
-    expect((await znode.run("tree", "/a")).out).toBe(
+    expect((await znode("tree", "/a")).out).toBe(
       Buffer.from("/a\n├─ b\n└─ c\n   └─ d\n\n4 nodes\n").toString("latin1"),
     );
-    const { out } = await znode.run("tree", "/a", "--json");
+    const { out } = await znode("tree", "/a", "--json");
     expect(out.split("\n")[3]).toBe('{"path":"/a/c/d"}');
   });
 
   test("acl shows and sets the ACL", async () => {
-    expect(await znode.run("acl", "/a")).toEqual(done("world:anyone:cdrwa\n"));
-    const set = await znode.run("acl", "/a", "--set", "world:anyone:r,auth::cdrwa");
-    expect(set).toEqual(done("world:anyone:r\nauth::cdrwa\n"));
-    expect(await znode.run("acl", "/a", "--set", "world:anyone")).toMatchObject({ exitCode: 2 });
+    expect(await znode("acl", "/a")).toEqual(success("world:anyone:cdrwa\n"));
+    const set = await znode("acl", "/a", "--set", "world:anyone:r,auth::cdrwa");
+    expect(set).toEqual(success("world:anyone:r\nauth::cdrwa\n"));
+    expect(await znode("acl", "/a", "--set", "world:anyone")).toMatchObject({ exitCode: 2 });
   });
 });
 
 describe("watch", () => {
   test("prints --count events and exits", async () => {
-    const watched = znode.run("watch", "/a", "--recursive", "--count", "2", "--json");
-    while (!znode.server.log.includes("addWatch /a")) {
+    const watched = znode("watch", "/a", "--recursive", "--count", "2", "--json");
+    while (!coordinator.server.log.includes("addWatch /a")) {
       await new Promise((resolve) => setImmediate(resolve));
     }
-    znode.server.change("/a/b", utf8("2"));
-    znode.server.change("/a/new", utf8(""));
-    znode.server.change("/a/b", utf8("3"));
+    coordinator.server.change("/a/b", utf8("2"));
+    coordinator.server.change("/a/new", utf8(""));
+    coordinator.server.change("/a/b", utf8("3"));
     const { out, exitCode } = await watched;
     expect(exitCode).toBe(0);
-    expect(
-      out
-        .trim()
-        .split("\n")
-        .map((line) => JSON.parse(line)),
-    ).toMatchObject([
+    const lines = out.trim().split("\n");
+    expect(lines.map((line) => JSON.parse(line))).toMatchObject([
       { type: "nodeDataChanged", path: "/a/b" },
       { type: "nodeCreated", path: "/a/new" },
     ]);
@@ -167,34 +155,26 @@ describe("usage errors", () => {
     [["create", "/a/x", "--container", "--sequential"], "container znodes cannot be sequential"],
     [["ls", "/a", "--auth", "digest"], "--auth expects scheme:credentials"],
   ])("%j: %s", async (args, message) => {
-    const { err, exitCode } = await znode.run(...args);
+    const { err, exitCode } = await znode(...args);
     expect(err).toContain(message);
     expect(exitCode).toBe(2);
   });
 
   test("reports an unreadable file", async () => {
-    const { err, exitCode } = await znode.run("set", "/a", "--file", join(folder, "none"));
+    const { err, exitCode } = await znode("set", "/a", "--file", join(folder, "none"));
     expect(exitCode).toBe(1);
     expect(err).toContain("none: ENOENT");
   });
 });
 
-interface Watched {
-  readonly world: ClientFixture;
-  readonly client: ZooKeeperClient;
-  readonly lines: string[];
-  readonly abort: AbortController;
-  readonly ended: Promise<void>;
-}
-
-async function start(options: Partial<WatchOptions> = {}): Promise<Watched> {
+async function start(options: Partial<WatchOptions> = {}) {
   const fixture = new ClientFixture();
   await fixture.start(...ADDRESSES);
   fixture.server.change("/a", utf8(""));
   const client = fixture.client();
   const lines: string[] = [];
   const abort = new AbortController();
-  const ended = watchZnode({
+  const watching = watchZnode({
     client,
     path: "/a",
     isRecursive: false,
@@ -205,19 +185,19 @@ async function start(options: Partial<WatchOptions> = {}): Promise<Watched> {
     signal: abort.signal,
     ...options,
   });
-  ended.catch(() => {});
+  watching.catch(() => {});
   await fixture.untilTrue(() => fixture.server.log.includes("addWatch /a"));
   await fixture.advanceClock(10);
-  return { world: fixture, client, lines, abort, ended };
+  return { fixture, client, lines, abort, watching };
 }
 
 describe("watchZnode", () => {
   test("prints one line per event and stops at the limit", async () => {
-    const { world: fixture, lines, ended } = await start();
+    const { fixture, lines, watching } = await start();
     fixture.server.change("/a", utf8("1"));
     fixture.server.change("/a/b", utf8(""));
     fixture.server.change("/a", utf8("2"));
-    await fixture.until(ended);
+    await fixture.until(watching);
     expect(lines).toEqual([
       "2023-11-14 22:13:20  nodeDataChanged     /a\n",
       "2023-11-14 22:13:20  nodeChildrenChanged /a\n",
@@ -225,10 +205,10 @@ describe("watchZnode", () => {
   });
 
   test("watches recursively and prints JSON", async () => {
-    const { world: fixture, lines, ended } = await start({ isRecursive: true, isJson: true });
+    const { fixture, lines, watching } = await start({ isRecursive: true, isJson: true });
     fixture.server.change("/a/b", utf8("1"));
     fixture.server.change("/a/b", utf8("2"));
-    await fixture.until(ended);
+    await fixture.until(watching);
     expect(lines).toEqual([
       '{"timeMs":1700000000000,"type":"nodeCreated","path":"/a/b"}\n',
       '{"timeMs":1700000000000,"type":"nodeDataChanged","path":"/a/b"}\n',
@@ -236,18 +216,18 @@ describe("watchZnode", () => {
   });
 
   test("stops when aborted", async () => {
-    const { world: fixture, lines, abort, ended } = await start();
+    const { fixture, lines, abort, watching } = await start();
     abort.abort();
-    await fixture.until(ended);
+    await fixture.until(watching);
     fixture.server.change("/a", utf8("1"));
     await fixture.advanceClock(100);
     expect(lines).toEqual([]);
   });
 
   test("fails when the session expires", async () => {
-    const { world: fixture, client, lines, ended } = await start();
+    const { fixture, client, lines, watching } = await start();
     fixture.server.expire(client.sessionId);
-    await expect(fixture.until(ended)).rejects.toMatchObject({ code: "SESSIONEXPIRED" });
+    await expect(fixture.until(watching)).rejects.toMatchObject({ code: "SESSIONEXPIRED" });
     expect(lines).toEqual([]);
   });
 });

@@ -99,23 +99,23 @@ describe("bucket index listing pages", () => {
     checksum: text,
   });
   const anyItem: fc.Arbitrary<ListedItem> = fc.oneof(
-    fc.record({ type: fc.constant("group" as const), prefix: text }),
+    fc.record({ type: fc.constant("commonPrefix" as const), prefix: text }),
     fc.record({
       type: fc.constant("object" as const),
       key: text,
       summary,
       sequence: number,
-      modifiedMs: number,
+      modifiedAtMs: number,
     }),
   );
-  const versionPart = record({ summary: versionSummary, sequence: u53, modifiedMs: u53 });
+  const versionPart = record({ summary: versionSummary, sequence: u53, modifiedAtMs: u53 });
 
   test("the fast encoder and decoder match the reference codec", () => {
     fc.assert(
       fc.property(fc.array(anyItem, { maxLength: 5 }), (items) => {
         const declared = encode(listedItems, items);
         const encoded = items.map((item) =>
-          item.type === "group"
+          item.type === "commonPrefix"
             ? item
             : { type: item.type, key: utf8(item.key), version: encode(versionPart, item) },
         );

@@ -1,5 +1,5 @@
 /** Checks exported OSD maps with Ceph's osdmaptool. */
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { beforeAll, expect, test } from "vitest";
 import { balanceUpmaps } from "../../../../cluster/balancer/upmap.ts";
 import { withUpmapChanges } from "../../../../cluster/balancer/upmap-changes.ts";
 import { epoch, osdId, poolId } from "../../../../cluster/base/ids.ts";
@@ -28,9 +28,7 @@ const EDIT_NAMES = Object.keys({ ...CONFIG_EDITS, ...STATE_EDITS, ...LIFECYCLE_E
 let tool: Osdmaptool;
 beforeAll(() => {
   tool = new Osdmaptool();
-});
-afterAll(() => {
-  tool.close();
+  return () => tool.close();
 });
 
 function randomMap(seed: number): OsdMap {

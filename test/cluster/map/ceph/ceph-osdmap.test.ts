@@ -9,8 +9,12 @@ import {
   framed,
   rawBytes,
 } from "../../../../cluster/map/ceph/ceph-encoding.ts";
-import { cephOsdMap, encodeCephOsdMap } from "../../../../cluster/map/ceph/ceph-osdmap.ts";
-import { cephPool, toCephPool } from "../../../../cluster/map/ceph/ceph-pool.ts";
+import {
+  cephOsdMap,
+  cephPool,
+  encodeCephOsdMap,
+  toCephPool,
+} from "../../../../cluster/map/ceph/ceph-osdmap.ts";
 import { EMPTY_MAP } from "../../../../cluster/map/incremental.ts";
 import type { OsdInfo } from "../../../../cluster/map/osd-info.ts";
 import { MAP_FLAGS, type MapFlag, type OsdMap } from "../../../../cluster/map/osd-map.ts";
@@ -71,7 +75,7 @@ describe("OSDs", () => {
     expect(client.states).toEqual([3, 0, 3]);
     expect(client.weights).toEqual([0x10000, 0, 0x8000]);
     expect(client.affinities).toEqual([0x10000, 0x10000, 0x4000]);
-    expect(osd.times.map(({ upFrom }) => upFrom)).toEqual([1, 0, 1]);
+    expect(osd.infos.map(({ upFrom }) => upFrom)).toEqual([1, 0, 1]);
     expect(osd.uuids.map(toHex)[2]).toBe("00000000000040008000000000000002");
   });
 
@@ -107,7 +111,7 @@ describe("OSDs", () => {
       weightBeforeOut: 0x1234,
     };
     const { osd } = exported(buildOsdMap(TREE, { osd: () => info }));
-    expect(osd.times[0]).toMatchObject({
+    expect(osd.infos[0]).toMatchObject({
       cleanFrom: 2,
       cleanTo: 3,
       upFrom: 4,
@@ -115,7 +119,7 @@ describe("OSDs", () => {
       downAt: 6,
       lostAt: 7,
     });
-    expect(osd.histories[0]?.weightBeforeOut).toBe(0x1234);
+    expect(osd.xinfos[0]?.weightBeforeOut).toBe(0x1234);
     expect(osd.uuids[0]).toEqual(new Uint8Array(16));
   });
 });
@@ -211,7 +215,7 @@ test.each([
   ["nothing", emptyCollection, "00000000"],
   [
     "a struct",
-    constantStruct(record({ mark: fixed(u8, 2), count: emptyCollection })),
+    constantStruct(record({ formatVersion: fixed(u8, 2), count: emptyCollection })),
     "0200000000",
   ],
 ])("a constant field rejects any other value: %s", (_, codec, hex) => {

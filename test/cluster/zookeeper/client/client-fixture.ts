@@ -77,3 +77,12 @@ export class ClientFixture {
     if (!predicate()) throw new Error(`condition not met within ${limitMs} ms`);
   }
 }
+
+/** Starts servers at all ADDRESSES and connects one client. */
+export async function connectedClient(options: Partial<ZooKeeperClientOptions> = {}) {
+  const fixture = new ClientFixture();
+  await fixture.start(...ADDRESSES);
+  const client = fixture.client(options);
+  await fixture.until(client.connected());
+  return { fixture, client };
+}

@@ -1,15 +1,9 @@
 /** Tests the client against real Apache ZooKeeper servers. */
 
-import { randomBytes } from "node:crypto";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import { decodeUtf8, utf8 } from "../../../../cluster/base/bytes.ts";
 import { tcpNetwork } from "../../../../cluster/net/tcp.ts";
-import { realClock } from "../../../../cluster/runtime/real-clock.ts";
-import {
-  type WatchEvent,
-  ZooKeeperClient,
-  type ZooKeeperClientOptions,
-} from "../../../../cluster/zookeeper/client/client.ts";
+import type { WatchEvent, ZooKeeperClient } from "../../../../cluster/zookeeper/client/client.ts";
 import type { StatusListener } from "../../../../cluster/zookeeper/client/status-feed.ts";
 import {
   type Acl,
@@ -19,43 +13,19 @@ import {
   PERMS,
 } from "../../../../cluster/zookeeper/protocol/acl.ts";
 import { isZooKeeperError } from "../../../../cluster/zookeeper/protocol/errors.ts";
-import { Ensemble } from "../../../support/cluster/ensemble.ts";
-import {
-  APACHE,
-  APACHE_TOOL,
-  SHORT_SESSION_SETTINGS,
-} from "../../../support/cluster/server-kind.ts";
+import { APACHE_TOOL } from "../../../support/cluster/server-kind.ts";
 import { GatedNetwork } from "../../../support/gated-network.ts";
 import { interopTool } from "../../../support/interop.ts";
+import { useApacheEnsemble } from "../interop-fixture.ts";
 
 interopTool(APACHE_TOOL)("with Apache ZooKeeper", () => {
-  let servers: Ensemble;
-  const clients: ZooKeeperClient[] = [];
-  beforeAll(async () => {
-    servers = await Ensemble.start({ kind: APACHE, size: 3, settings: SHORT_SESSION_SETTINGS });
-  }, 90_000);
-  afterAll(async () => {
-    await Promise.all(clients.map((client) => client.close()));
-    await servers?.close();
-  }, 30_000);
+  const { ensemble, newClient } = useApacheEnsemble(3);
 
-  function newClient(options: Partial<ZooKeeperClientOptions> = {}): ZooKeeperClient {
-    const client = new ZooKeeperClient({
-      servers: servers.connectString,
-      network: tcpNetwork,
-      clock: realClock,
-      seed: randomBytes(6).readUIntBE(0, 6),
-      ...options,
-    });
-    clients.push(client);
-    return client;
-  }
-
-  /** Resolves when the client next enters the `wanted` status. */
-  function nextStatus(client: ZooKeeperClient, wanted: string): Promise<string> {
+  /** Resolves when the client next enters the `target` status. */
+  function nextStatus(client: ZooKeeperClient, target: string): Promise<string> {
     return new Promise((resolve) => {
       const listen: StatusListener = ({ status, reason }) => {
-        if (status !== wanted) return;
+        if (status !== target) return;
         stop();
         resolve(reason);
       };
@@ -119,8 +89,8 @@ interopTool(APACHE_TOOL)("with Apache ZooKeeper", () => {
       expect(await client.getEphemerals("/kinds")).toEqual([second.path]);
       await client.create("/kinds/c", utf8(""), { mode: "CONTAINER" });
       const mode = "PERSISTENT_WITH_TTL";
-      const brief = await client.create("/kinds/t", utf8(""), { mode, ttlMs: 100_000 });
-      expect(brief.stat.ephemeralOwner).toBe(0n);
+      const ttlNode = await client.create("/kinds/t", utf8(""), { mode, ttlMs: 100_000 });
+      expect(ttlNode.stat.ephemeralOwner).toBe(0n);
     });
 
     test("in a multi are atomic", async () => {
@@ -146,10 +116,7 @@ interopTool(APACHE_TOOL)("with Apache ZooKeeper", () => {
       await expect(failing.commit()).rejects.toMatchObject({
         code: "BADVERSION",
         path: "/multi",
-        failed: {
-          index: 1,
-          results: [{ err: 0 }, { err: -103 }, { err: -2 }],
-        },
+        failed: { index: 1, results: [{ err: 0 }, { err: -103 }, { err: -2 }] },
       });
       const reads = await client.multiRead([
         { type: "getData", path: "/multi" },
@@ -181,7 +148,7 @@ interopTool(APACHE_TOOL)("with Apache ZooKeeper", () => {
 
     test("work under a chroot", async () => {
       await newClient().create("/below");
-      const client = newClient({ servers: `${servers.connectString}/below` });
+      const client = newClient({ servers: `${ensemble().connectString}/below` });
       await client.create("/a", utf8(""), { mode: "EPHEMERAL" });
       expect((await client.getChildren("/")).children).toEqual(["a"]);
       expect(await client.getEphemerals("/")).toEqual(["/a"]);
@@ -206,30 +173,29 @@ interopTool(APACHE_TOOL)("with Apache ZooKeeper", () => {
 
   test("each kind of watch fires on the right events", async () => {
     const client = newClient();
-    const seen: string[] = [];
-    const as = (name: string) => (event: WatchEvent) => {
-      seen.push(`${name} ${event.type} ${event.path}`);
-    };
+    const events: string[] = [];
+    const watchNamed = (name: string) => (event: WatchEvent) =>
+      events.push(`${name} ${event.type} ${event.path}`);
     await client.create("/w");
-    await client.exists("/w/new", { watch: as("exist") });
-    await client.getChildren("/w", { watch: as("child") });
-    await client.getData("/w", { watch: as("data") });
+    await client.exists("/w/new", { watch: watchNamed("exist") });
+    await client.getChildren("/w", { watch: watchNamed("child") });
+    await client.getData("/w", { watch: watchNamed("data") });
     await client.create("/w/new");
     await client.setData("/w", utf8("1"));
     await client.setData("/w", utf8("2"));
-    expect(seen).toEqual([
+    expect(events).toEqual([
       "exist nodeCreated /w/new",
       "child nodeChildrenChanged /w",
       "data nodeDataChanged /w",
     ]);
-    seen.length = 0;
-    await client.addWatch("/w/new", "persistent", as("persistent"));
-    await client.addWatch("/w", "persistentRecursive", as("recursive"));
+    events.length = 0;
+    await client.addWatch("/w/new", "persistent", watchNamed("persistent"));
+    await client.addWatch("/w", "persistentRecursive", watchNamed("recursive"));
     expect(await client.checkWatches("/w/new", "any")).toBe(true);
     await client.setData("/w/new", utf8("1"));
     await client.create("/w/new/deep");
     await client.delete("/w/new/deep");
-    expect(seen).toEqual([
+    expect(events).toEqual([
       "persistent nodeDataChanged /w/new",
       "recursive nodeDataChanged /w/new",
       "recursive nodeCreated /w/new/deep",
@@ -237,12 +203,12 @@ interopTool(APACHE_TOOL)("with Apache ZooKeeper", () => {
       "recursive nodeDeleted /w/new/deep",
       "persistent nodeChildrenChanged /w/new",
     ]);
-    seen.length = 0;
+    events.length = 0;
     await client.removeWatches("/w/new", "any");
     await client.removeWatches("/w", "any");
     expect(await client.checkWatches("/w", "any")).toBe(false);
     await client.setData("/w/new", utf8("2"));
-    expect(seen).toEqual([
+    expect(events).toEqual([
       "persistent persistentWatchRemoved /w/new",
       "recursive persistentWatchRemoved /w",
     ]);
@@ -251,35 +217,35 @@ interopTool(APACHE_TOOL)("with Apache ZooKeeper", () => {
   test("session expiry is reported, and the session is renewed if configured", async () => {
     const observer = newClient();
     const gatedNetwork = new GatedNetwork(tcpNetwork);
-    const brief = { network: gatedNetwork, sessionTimeoutMs: 2000 };
-    const ends = newClient(brief);
-    const renews = newClient({ ...brief, renews: true });
-    await ends.create("/ends", utf8(""), { mode: "EPHEMERAL" });
-    await renews.create("/renews", utf8(""), { mode: "EPHEMERAL" });
-    const renewed = renews.sessionId;
+    const shortSession = { network: gatedNetwork, sessionTimeoutMs: 2000 };
+    const expiringClient = newClient(shortSession);
+    const renewingClient = newClient({ ...shortSession, renews: true });
+    await expiringClient.create("/ends", utf8(""), { mode: "EPHEMERAL" });
+    await renewingClient.create("/renews", utf8(""), { mode: "EPHEMERAL" });
+    const oldSessionId = renewingClient.sessionId;
     await observer.sync("/");
     const deletions = ["/ends", "/renews"].map(
       (path) => new Promise((resolve) => observer.exists(path, { watch: resolve })),
     );
     await observer.sync("/");
-    const expired = [nextStatus(ends, "expired"), nextStatus(renews, "expired")];
+    const expired = [nextStatus(expiringClient, "expired"), nextStatus(renewingClient, "expired")];
     gatedNetwork.close();
     await Promise.all(deletions);
     gatedNetwork.open();
     await Promise.all(expired);
-    await expect(ends.exists("/")).rejects.toMatchObject({ code: "SESSIONEXPIRED" });
-    await renews.create("/renews", utf8(""), { mode: "EPHEMERAL" });
-    expect(renews.sessionId).not.toBe(renewed);
+    await expect(expiringClient.exists("/")).rejects.toMatchObject({ code: "SESSIONEXPIRED" });
+    await renewingClient.create("/renews", utf8(""), { mode: "EPHEMERAL" });
+    expect(renewingClient.sessionId).not.toBe(oldSessionId);
   });
 
   test("a session survives its server, and watches fire for missed changes", async () => {
     const gatedNetwork = new GatedNetwork(tcpNetwork);
     const client = newClient({ network: gatedNetwork });
     const connected = nextStatus(client, "connected");
-    const home = await connected;
-    const others = servers.members
-      .map(({ address }) => address)
-      .filter((address) => address !== home)
+    const firstServer = await connected;
+    const others = ensemble()
+      .members.map(({ address }) => address)
+      .filter((address) => address !== firstServer)
       .join(",");
     const other = newClient({ servers: others });
     await other.create("/changed", utf8("1"));
@@ -287,17 +253,17 @@ interopTool(APACHE_TOOL)("with Apache ZooKeeper", () => {
     await client.sync("/");
     const { sessionId } = client;
     await client.create("/mine", utf8(""), { mode: "EPHEMERAL" });
-    const seen: string[] = [];
-    const watch = ({ type, path }: WatchEvent): void => {
-      seen.push(`${type} ${path}`);
-    };
+    const events: string[] = [];
+    const watch = ({ type, path }: WatchEvent) => events.push(`${type} ${path}`);
     await Promise.all([
       ...["/changed", "/same"].map((path) => client.getData(path, { watch })),
       client.exists("/new", { watch }),
       client.addWatch("/same", "persistent", watch),
     ]);
     const lost = nextStatus(client, "disconnected");
-    await servers.members.find(({ address }) => address === home)?.kill();
+    await ensemble()
+      .members.find(({ address }) => address === firstServer)
+      ?.kill();
     await lost;
     gatedNetwork.close();
     // The remaining servers may have to elect a leader first.
@@ -312,16 +278,16 @@ interopTool(APACHE_TOOL)("with Apache ZooKeeper", () => {
       }
     }
     await other.create("/new");
-    const back = nextStatus(client, "connected");
+    const reconnected = nextStatus(client, "connected");
     gatedNetwork.open();
-    expect(await back).not.toBe(home);
+    expect(await reconnected).not.toBe(firstServer);
     expect(client.sessionId).toBe(sessionId);
     await client.sync("/");
-    expect(seen.toSorted()).toEqual(["nodeCreated /new", "nodeDataChanged /changed"]);
+    expect(events.toSorted()).toEqual(["nodeCreated /new", "nodeDataChanged /changed"]);
     expect((await client.exists("/mine"))?.ephemeralOwner).toBe(sessionId);
     await other.setData("/same", utf8("2"));
     await client.sync("/");
     // The listener has both a data watch and a persistent watch, but is called once.
-    expect(seen.slice(2)).toEqual(["nodeDataChanged /same"]);
+    expect(events.slice(2)).toEqual(["nodeDataChanged /same"]);
   }, 40_000);
 });

@@ -56,11 +56,11 @@ async function injectFault(fixture: ClientFixture, prng: Prng): Promise<void> {
       break;
     }
     default:
-      await heal(fixture);
+      await repairFaults(fixture);
   }
 }
 
-async function heal(fixture: ClientFixture): Promise<void> {
+async function repairFaults(fixture: ClientFixture): Promise<void> {
   fixture.network.heal();
   for (const address of ADDRESSES) await fixture.kill(address);
   await fixture.start(...ADDRESSES);
@@ -86,17 +86,17 @@ describe("on a faulty network", () => {
     const prng = createPrng(seed);
     fixture.server.change("/n", utf8(""));
     fixture.server.change("/v", utf8("0"));
-    const loses = (): boolean => randomInt(prng, 60) === 0;
-    fixture.server.losesReply = loses;
-    fixture.server.losesRequest = loses;
+    const isLost = (): boolean => randomInt(prng, 60) === 0;
+    fixture.server.losesReply = isLost;
+    fixture.server.losesRequest = isLost;
     const clients = Array.from({ length: CLIENT_COUNT }, () => fixture.client({ renews: true }));
-    const seen: string[] = [];
+    const values: string[] = [];
     const failures: unknown[] = [];
     for (const client of clients) {
       new WatchedValue({
         client,
         path: "/v",
-        onChange: (value) => seen.push(decodeUtf8(value?.data ?? utf8("none"))),
+        onChange: (value) => values.push(decodeUtf8(value?.data ?? utf8("none"))),
         onFailure: (error) => failures.push(error),
       });
     }
@@ -112,7 +112,7 @@ describe("on a faulty network", () => {
     }
     fixture.server.losesReply = () => false;
     fixture.server.losesRequest = () => false;
-    await heal(fixture);
+    await repairFaults(fixture);
     fixture.server.change("/v", utf8("last"));
     await fixture.until(Promise.all(creates));
     const syncs = clients.map((client) => withRetries(client, () => client.sync()));
@@ -127,7 +127,7 @@ describe("on a faulty network", () => {
       creates.length,
     );
     expect(outcomes.done.length).toBeGreaterThan(creates.length / 5);
-    await fixture.untilTrue(() => seen.slice(-CLIENT_COUNT).every((text) => text === "last"));
+    await fixture.untilTrue(() => values.slice(-CLIENT_COUNT).every((text) => text === "last"));
     expect(failures).toEqual([]);
     await fixture.until(Promise.all(clients.map((client) => client.close())));
   });

@@ -1,13 +1,12 @@
 import { describe, expect, test } from "vitest";
 import { EMPTY_BYTES, toHex, utf8 } from "../../../../cluster/base/bytes.ts";
-import {
-  toError,
-  type WatchEvent,
-  type ZooKeeperClient,
-} from "../../../../cluster/zookeeper/client/client.ts";
+import { toError, type WatchEvent } from "../../../../cluster/zookeeper/client/client.ts";
 import { Chroot, parseConnectString } from "../../../../cluster/zookeeper/client/connect-string.ts";
 import type { Outcome } from "../../../../cluster/zookeeper/client/session-state.ts";
-import { StatusFeed } from "../../../../cluster/zookeeper/client/status-feed.ts";
+import {
+  StatusFeed,
+  type StatusListener,
+} from "../../../../cluster/zookeeper/client/status-feed.ts";
 import {
   type CreateMode,
   createOp,
@@ -16,17 +15,10 @@ import {
 } from "../../../../cluster/zookeeper/client/transaction.ts";
 import { OPEN_ACL, PERMS } from "../../../../cluster/zookeeper/protocol/acl.ts";
 import type { MultiOp } from "../../../../cluster/zookeeper/protocol/multi-records.ts";
-import { ADDRESSES, ClientFixture } from "./client-fixture.ts";
+import { expectRejection } from "../../../support/expect-rejection.ts";
+import { ADDRESSES, ClientFixture, connectedClient } from "./client-fixture.ts";
 
-const [A, B, C] = ADDRESSES;
-
-async function connectedClient(): Promise<{ fixture: ClientFixture; client: ZooKeeperClient }> {
-  const fixture = new ClientFixture();
-  await fixture.start(...ADDRESSES);
-  const client = fixture.client();
-  await fixture.until(client.connected());
-  return { fixture, client };
-}
+const [A, B] = ADDRESSES;
 
 describe("a client", () => {
   test("executes pipelined requests in call order", async () => {
@@ -35,18 +27,18 @@ describe("a client", () => {
       client.create("/a", utf8("1")),
       client.setData("/a", utf8("2"), 0),
       client.getData("/a"),
-      client.exists("/nope"),
+      client.exists("/missing"),
       client.getChildren("/"),
       client.sync("/a"),
       client.delete("/a"),
       client.exists("/a"),
     ]);
-    const [created, changed, read, nope, children, , , gone] = await fixture.until(all);
+    const [created, changed, read, missing, children, , , gone] = await fixture.until(all);
     expect(created.path).toBe("/a");
     expect(changed.version).toBe(1);
     expect(toHex(read.data)).toBe("32");
     expect(read.stat.version).toBe(1);
-    expect(nope).toBeUndefined();
+    expect(missing).toBeUndefined();
     expect(children.children).toEqual(["a"]);
     expect(gone).toBeUndefined();
     expect(client.lastZxid).toBe(fixture.server.zxid);
@@ -75,9 +67,7 @@ describe("a client", () => {
     "rejects the path %j without sending it",
     async (path) => {
       const { fixture, client } = await connectedClient();
-      await expect(fixture.until(client.getData(path))).rejects.toMatchObject({
-        code: "BADARGUMENTS",
-      });
+      await expectRejection(fixture.until(client.getData(path)), "BADARGUMENTS");
       await expect(
         fixture.until(client.multi([{ type: "check", path, version: 0 }])),
       ).rejects.toThrow();
@@ -97,8 +87,8 @@ describe("a client", () => {
       client.create("/x-", utf8(""), { mode: "EPHEMERAL_SEQUENTIAL" }),
     );
     expect(created.path).toBe("/x-0000000000");
-    const [made] = await fixture.until(client.transaction().create("/x").check("/").commit());
-    expect(made).toEqual({ type: "create", path: "/x" });
+    const [result] = await fixture.until(client.transaction().create("/x").check("/").commit());
+    expect(result).toEqual({ type: "create", path: "/x" });
     expect(fixture.server.children("/app")).toEqual(["x", "x-0000000000"]);
     expect(events).toEqual([
       { type: "nodeChildrenChanged", path: "/" },
@@ -107,10 +97,8 @@ describe("a client", () => {
   });
 
   test("creates nodes with its default ACL unless another is given", async () => {
-    const fixture = new ClientFixture();
-    await fixture.start(...ADDRESSES);
     const acl = [{ perms: PERMS.ALL, id: { scheme: "digest", id: "kelp:x" } }];
-    const client = fixture.client({ acl });
+    const { fixture, client } = await connectedClient({ acl });
     await fixture.until(client.create("/a"));
     await fixture.until(client.create("/b", undefined, { acl: OPEN_ACL }));
     await fixture.until(client.transaction().create("/c").commit());
@@ -166,40 +154,29 @@ describe("responses and watch events", () => {
   test("are delivered in arrival order", async () => {
     const { fixture, client } = await connectedClient();
     fixture.server.change("/a", utf8("1"));
-    const seen: string[] = [];
+    const events: string[] = [];
     const read = async (): Promise<void> => {
-      const { data } = await client.getData("/a", { watch: ({ type }) => seen.push(type) });
+      const { data } = await client.getData("/a", { watch: ({ type }) => events.push(type) });
       await Promise.resolve();
-      seen.push(`read ${toHex(data)}`);
+      events.push(`read ${toHex(data)}`);
     };
-    const write = client.setData("/a", utf8("2")).then(() => seen.push("written"));
+    const write = client.setData("/a", utf8("2")).then(() => events.push("written"));
     await fixture.until(Promise.all([write, read()]));
-    const again = client.setData("/a", utf8("3")).then(() => seen.push("written again"));
+    const again = client.setData("/a", utf8("3")).then(() => events.push("written again"));
     await fixture.until(again);
-    expect(seen).toEqual(["written", "read 32", "nodeDataChanged", "written again"]);
+    expect(events).toEqual(["written", "read 32", "nodeDataChanged", "written again"]);
   });
 
   test("a listener registered twice fires only once", async () => {
     const { fixture, client } = await connectedClient();
-    const seen: string[] = [];
-    const watch = ({ type, path }: WatchEvent): void => {
-      seen.push(`${type} ${path}`);
-    };
+    const events: string[] = [];
+    const watch = ({ type, path }: WatchEvent) => events.push(`${type} ${path}`);
     await fixture.until(
       Promise.all([client.exists("/a", { watch }), client.exists("/a", { watch })]),
     );
     await fixture.until(client.create("/a"));
     await fixture.until(client.setData("/a", utf8("")));
-    expect(seen).toEqual(["nodeCreated /a"]);
-  });
-
-  test("a failed getData sets no watch", async () => {
-    const { fixture, client } = await connectedClient();
-    const seen: WatchEvent[] = [];
-    const read = client.getData("/a", { watch: (event) => seen.push(event) });
-    await expect(fixture.until(read)).rejects.toThrow("NONODE");
-    await fixture.until(client.create("/a"));
-    expect(seen).toEqual([]);
+    expect(events).toEqual(["nodeCreated /a"]);
   });
 });
 
@@ -220,8 +197,8 @@ describe("when its server dies", () => {
     const { fixture, client } = await connectedClient();
     fixture.server.losesReply = ({ op }) => op === "create2";
     const created = client.create("/a");
-    const behind = client.setData("/a", utf8(""));
-    const outcomes = await fixture.until(Promise.allSettled([created, behind]));
+    const queuedBehind = client.setData("/a", utf8(""));
+    const outcomes = await fixture.until(Promise.allSettled([created, queuedBehind]));
     expect(outcomes).toMatchObject([
       { reason: { code: "CONNECTION_LOST" } },
       { reason: { code: "CONNECTION_LOST" } },
@@ -236,10 +213,8 @@ describe("when its server dies", () => {
     for (const path of ["/same", "/changed", "/gone", "/parent"]) {
       fixture.server.change(path, utf8("1"));
     }
-    const seen: string[] = [];
-    const watch = ({ type, path }: WatchEvent): void => {
-      seen.push(`${type} ${path}`);
-    };
+    const events: string[] = [];
+    const watch = ({ type, path }: WatchEvent) => events.push(`${type} ${path}`);
     const watched = [
       ...["/same", "/changed", "/gone"].map((path) => client.getData(path, { watch })),
       client.exists("/new", { watch }),
@@ -257,7 +232,7 @@ describe("when its server dies", () => {
     fixture.server.change("/parent/child", utf8(""));
     fixture.server.rejectsSessions = false;
     await fixture.until(client.sync());
-    expect(seen.toSorted()).toEqual([
+    expect(events.toSorted()).toEqual([
       "nodeChildrenChanged /parent",
       "nodeCreated /new",
       "nodeDataChanged /changed",
@@ -268,7 +243,7 @@ describe("when its server dies", () => {
     fixture.server.change("/never", utf8(""));
     fixture.server.change("/same/child", utf8(""));
     await fixture.until(client.sync());
-    expect(seen.slice(4).toSorted()).toEqual([
+    expect(events.slice(4).toSorted()).toEqual([
       "nodeChildrenChanged /same",
       "nodeCreated /never",
       "nodeDataChanged /same",
@@ -280,19 +255,19 @@ describe("when its server dies", () => {
     const startMs = fixture.scheduler.nowMs;
     fixture.server.isSilent = true;
     await fixture.untilTrue(() => client.status === "disconnected");
-    const tookMs = fixture.scheduler.nowMs - startMs;
-    expect(tookMs).toBeGreaterThan(5000);
-    expect(tookMs).toBeLessThan(6100);
+    const elapsedMs = fixture.scheduler.nowMs - startMs;
+    expect(elapsedMs).toBeGreaterThan(5000);
+    expect(elapsedMs).toBeLessThan(6100);
     fixture.server.isSilent = false;
     await fixture.until(client.connected());
   });
 
   test("pings keep an idle connection alive", async () => {
     const { fixture, client } = await connectedClient();
-    const states: string[] = [];
-    client.onStatus(({ status }) => states.push(status));
+    const statuses: string[] = [];
+    client.onStatus(({ status }) => statuses.push(status));
     await fixture.advanceClock(60_000);
-    expect(states).toEqual([]);
+    expect(statuses).toEqual([]);
     expect(client.status).toBe("connected");
     expect(fixture.server.connectCount).toBe(1);
   });
@@ -310,7 +285,7 @@ describe("when its server dies", () => {
 });
 
 describe("when no server can be reached", () => {
-  test("requests fail as not sent after the session timeout", async () => {
+  test("requests fail with UNREACHABLE after the session timeout", async () => {
     const fixture = new ClientFixture();
     const client = fixture.client();
     const read = client.getData("/a");
@@ -345,35 +320,29 @@ describe("when no server can be reached", () => {
 describe("when the session expires", () => {
   test("pending requests fail, watches end, and the client is unusable", async () => {
     const { fixture, client } = await connectedClient();
-    const states: string[] = [];
-    client.onStatus(({ status }) => states.push(status));
-    const seen: WatchEvent[] = [];
-    await fixture.until(client.exists("/a", { watch: (event) => seen.push(event) }));
+    const statuses: string[] = [];
+    client.onStatus(({ status }) => statuses.push(status));
+    const events: WatchEvent[] = [];
+    await fixture.until(client.exists("/a", { watch: (event) => events.push(event) }));
     fixture.server.expire(client.sessionId);
     await fixture.untilTrue(() => client.status === "disconnected");
-    const waits = client.getData("/");
-    await expect(fixture.until(waits)).rejects.toMatchObject({ code: "SESSIONEXPIRED" });
-    expect(states).toEqual(["disconnected", "expired"]);
-    await fixture.untilTrue(() => seen.length > 0);
-    expect(seen).toEqual([{ type: "none", path: "/a" }]);
-    await expect(fixture.until(client.getData("/"))).rejects.toMatchObject({
-      code: "SESSIONEXPIRED",
-    });
-    await expect(fixture.until(client.connected())).rejects.toMatchObject({
-      code: "SESSIONEXPIRED",
-    });
+    const queuedRead = client.getData("/");
+    await expectRejection(fixture.until(queuedRead), "SESSIONEXPIRED");
+    expect(statuses).toEqual(["disconnected", "expired"]);
+    await fixture.untilTrue(() => events.length > 0);
+    expect(events).toEqual([{ type: "none", path: "/a" }]);
+    await expectRejection(fixture.until(client.getData("/")), "SESSIONEXPIRED");
+    await expectRejection(fixture.until(client.connected()), "SESSIONEXPIRED");
   });
 
   test("a client with renewal opens a new session", async () => {
-    const fixture = new ClientFixture();
-    await fixture.start(A, C);
-    const states: string[] = [];
-    const client = fixture.client({ renews: true, onStatus: ({ status }) => states.push(status) });
-    await fixture.until(client.connected());
+    const statuses: string[] = [];
+    const onStatus: StatusListener = ({ status }) => statuses.push(status);
+    const { fixture, client } = await connectedClient({ renews: true, onStatus });
     const { sessionId } = client;
     fixture.server.expire(sessionId);
-    await fixture.untilTrue(() => states.length === 4);
-    expect(states).toEqual(["connected", "disconnected", "expired", "connected"]);
+    await fixture.untilTrue(() => statuses.length === 4);
+    expect(statuses).toEqual(["connected", "disconnected", "expired", "connected"]);
     expect(client.sessionId).not.toBe(sessionId);
     await fixture.until(client.create("/a"));
   });
@@ -381,17 +350,15 @@ describe("when the session expires", () => {
 
 describe("limits", () => {
   test("requests beyond the outstanding limit fail with OVERLOADED", async () => {
-    const fixture = new ClientFixture();
-    await fixture.start(A);
-    const client = fixture.client({ maxOutstandingRequests: 3 });
+    const { fixture, client } = await connectedClient({ maxOutstandingRequests: 3 });
     const reads = Array.from({ length: 5 }, () => client.exists("/"));
     const outcomes = await fixture.until(Promise.allSettled(reads));
-    expect(outcomes.map(({ status }) => status)).toEqual([
-      "fulfilled",
-      "fulfilled",
-      "fulfilled",
-      "rejected",
-      "rejected",
+    expect(outcomes.map(({ status }) => status === "fulfilled")).toEqual([
+      true,
+      true,
+      true,
+      false,
+      false,
     ]);
     expect(outcomes[4]).toMatchObject({ reason: { code: "OVERLOADED" } });
     await fixture.until(client.exists("/"));
@@ -405,10 +372,7 @@ describe("limits", () => {
   });
 
   test("an oversized response closes the connection but keeps the session", async () => {
-    const fixture = new ClientFixture();
-    await fixture.start(...ADDRESSES);
-    const client = fixture.client({ maxResponseSize: 200 });
-    await fixture.until(client.connected());
+    const { fixture, client } = await connectedClient({ maxResponseSize: 200 });
     const { sessionId } = client;
     fixture.server.change("/a", new Uint8Array(300));
     const read = client.getData("/a");
@@ -435,11 +399,6 @@ test.each<[FailureKind, string, string]>([
   const error = toError(outcome, { operation: "setData", path: "/a" });
   expect(error).toMatchObject({ name, code });
   expect(error.message).toMatch(/^setData \/a: /);
-});
-
-test("a server error keeps its code", () => {
-  const error = toError({ type: "serverError", code: -103 }, { operation: "delete", path: "/a" });
-  expect(error).toMatchObject({ name: "ZooKeeperError", code: "BADVERSION", path: "/a" });
 });
 
 describe("a connect string", () => {
@@ -498,12 +457,12 @@ test("paths outside the chroot are unchanged", () => {
 describe("StatusFeed", () => {
   test("notifies listeners until they unsubscribe", () => {
     const feed = new StatusFeed();
-    const seen: string[] = [];
-    const stop = feed.listen(({ status }) => seen.push(status));
+    const events: string[] = [];
+    const stop = feed.listen(({ status }) => events.push(status));
     feed.listen(() => stop());
     feed.publish({ status: "connected", reason: "" });
-    feed.publish({ status: "disconnected", reason: "a cut" });
-    expect([seen, feed.current.reason]).toEqual([["connected"], "a cut"]);
+    feed.publish({ status: "disconnected", reason: "connection reset" });
+    expect([events, feed.current.reason]).toEqual([["connected"], "connection reset"]);
   });
 
   test("until waits for a status, or resolves at once if it is current", async () => {

@@ -4,11 +4,15 @@
  * expire only when a test calls `expire`.
  */
 import { assertDefined } from "../../../../cluster/base/assert.ts";
-import { EMPTY_BYTES } from "../../../../cluster/base/bytes.ts";
+import { EMPTY_BYTES, equalBytes } from "../../../../cluster/base/bytes.ts";
 import type { ByteStream, Listener, StreamNetwork } from "../../../../cluster/net/stream.ts";
 import { type Codec, decode } from "../../../../cluster/wire/codec.ts";
 import { Reader } from "../../../../cluster/wire/reader.ts";
-import { OPERATIONS, type OperationName } from "../../../../cluster/zookeeper/client/operations.ts";
+import {
+  OPERATIONS,
+  type OperationName,
+  type RequestOf,
+} from "../../../../cluster/zookeeper/client/operations.ts";
 import { type Acl, OPEN_ACL } from "../../../../cluster/zookeeper/protocol/acl.ts";
 import { ERRORS } from "../../../../cluster/zookeeper/protocol/errors.ts";
 import type { MultiOp, MultiResult } from "../../../../cluster/zookeeper/protocol/multi-records.ts";
@@ -25,6 +29,7 @@ import {
   opName,
   replyHeader,
   requestHeader,
+  type SetWatches2,
   type Stat,
   watcherEvent,
   XIDS,
@@ -73,6 +78,13 @@ interface CreateRequest {
   readonly acl?: readonly Acl[];
 }
 
+/** The fields of all supported requests. Each operation reads only its own. */
+type RequestBody = RequestOf<"create2"> &
+  RequestOf<"getData"> &
+  RequestOf<"setData"> &
+  RequestOf<"addWatch"> &
+  SetWatches2;
+
 class ServerError extends Error {
   readonly code: number;
 
@@ -89,9 +101,9 @@ export class FakeServer {
   /** Session timeout granted to clients. */
   timeoutMs = 9000;
   /** Return true to execute a request and then drop the connection without responding. */
-  losesReply: (seen: RequestInfo) => boolean = () => false;
+  losesReply: (request: RequestInfo) => boolean = () => false;
   /** Return true to drop the connection before executing a request. */
-  losesRequest: (seen: RequestInfo) => boolean = () => false;
+  losesRequest: (request: RequestInfo) => boolean = () => false;
   /** If set, nothing gets a response, not even pings. */
   isSilent = false;
   /** If set, connections are closed after the ConnectRequest. */
@@ -103,9 +115,17 @@ export class FakeServer {
   readonly #sessions = new Map<bigint, FakeSession>();
   readonly #connections = new Set<Connection>();
   #lastSession = 0x0100_0000_0000_0000n;
+  /** Watch events of the multi in progress, which are sent only if it succeeds. */
+  #deferredEvents: [Connection, EventType, string][] | undefined;
 
   listen(network: StreamNetwork, address: string): Promise<Listener> {
     return network.listen(address, (stream) => this.#accept(stream, address));
+  }
+
+  /** Drops the connection at the next `count` requests of type `op`. */
+  loseNext(fault: "losesRequest" | "losesReply", op: string, count = 1): void {
+    let remaining = count;
+    this[fault] = (request) => request.op === op && remaining-- > 0;
   }
 
   /** Drops connections but keeps sessions, as in a server crash. */
@@ -184,7 +204,8 @@ export class FakeServer {
     }
     const known = this.#sessions.get(sessionId);
     const session = sessionId === 0n ? this.#newSession() : known;
-    const isValid = session !== undefined && (sessionId === 0n || equal(session.password, passwd));
+    const isValid =
+      session !== undefined && (sessionId === 0n || equalBytes(session.password, passwd));
     this.#send(connection, (out) =>
       connectResponse.encode(out, {
         protocolVersion: 0,
@@ -218,13 +239,13 @@ export class FakeServer {
     const { xid, type } = requestHeader.decode(input);
     const name = assertDefined(opName(type), "an operation") as OperationName;
     const body = OPERATIONS[name].request.decode(input) as never;
-    const seen = { op: name, path: (body as { path?: string }).path };
+    const request = { op: name, path: (body as { path?: string }).path };
     if (this.isSilent) return;
-    if (this.losesRequest(seen)) {
+    if (this.losesRequest(request)) {
       this.#drop(connection);
       return;
     }
-    if (xid > 0) this.log.push(seen.path === undefined ? name : `${name} ${seen.path}`);
+    if (xid > 0) this.log.push(request.path === undefined ? name : `${name} ${request.path}`);
     let err = 0;
     let response: unknown;
     try {
@@ -233,7 +254,7 @@ export class FakeServer {
       if (!(error instanceof ServerError)) throw error;
       err = error.code;
     }
-    if (this.losesReply(seen)) {
+    if (this.losesReply(request)) {
       this.#drop(connection);
       return;
     }
@@ -248,19 +269,7 @@ export class FakeServer {
     connection: Connection,
     session: FakeSession,
     name: OperationName,
-    body: {
-      path: string;
-      watch: boolean;
-      data?: Uint8Array;
-      version: number;
-      flags: number;
-      mode: number;
-      acl: readonly Acl[];
-      relativeZxid: number;
-      dataWatches: string[];
-      existWatches: string[];
-      childWatches: string[];
-    },
+    body: RequestBody,
   ): unknown {
     const { path } = body;
     switch (name) {
@@ -320,7 +329,7 @@ export class FakeServer {
     const before = [...this.nodes].map(([path, node]) => [path, { ...node }] as const);
     const { zxid } = this;
     const events: [Connection, EventType, string][] = [];
-    this.#heldEvents = events;
+    this.#deferredEvents = events;
     const results: MultiResult[] = [];
     try {
       for (const op of ops) results.push(this.#multiPart(op, owner));
@@ -335,7 +344,7 @@ export class FakeServer {
         return { type: "error", err: code };
       });
     } finally {
-      this.#heldEvents = undefined;
+      this.#deferredEvents = undefined;
     }
     for (const event of events) this.#notify(...event);
     return results;
@@ -406,15 +415,7 @@ export class FakeServer {
     this.#node(path);
   }
 
-  #setWatches(
-    connection: Connection,
-    watches: {
-      relativeZxid: number;
-      dataWatches: string[];
-      existWatches: string[];
-      childWatches: string[];
-    },
-  ): void {
+  #setWatches(connection: Connection, watches: SetWatches2): void {
     const { relativeZxid } = watches;
     for (const path of watches.dataWatches) {
       const node = this.nodes.get(path);
@@ -434,13 +435,11 @@ export class FakeServer {
     }
   }
 
-  #heldEvents: [Connection, EventType, string][] | undefined;
-
   #fire(type: EventType, path: string, kind: "dataWatches" | "childWatches"): void {
     for (const connection of this.#connections) {
       if (!connection[kind].has(path) && !hasPersistentWatch(connection, type, path)) continue;
-      if (this.#heldEvents !== undefined) {
-        this.#heldEvents.push([connection, type, path]);
+      if (this.#deferredEvents !== undefined) {
+        this.#deferredEvents.push([connection, type, path]);
         continue;
       }
       connection[kind].delete(path);
@@ -502,8 +501,8 @@ function hasPersistentWatch(
 ): boolean {
   if (watches.get(path) === false) return true;
   if (type === "nodeChildrenChanged") return false;
-  const above = [...watches].filter(([, isRecursive]) => isRecursive);
-  return above.some(([at]) => at === "/" || path === at || path.startsWith(`${at}/`));
+  const recursiveWatches = [...watches].filter(([, isRecursive]) => isRecursive);
+  return recursiveWatches.some(([at]) => at === "/" || path === at || path.startsWith(`${at}/`));
 }
 
 function newNode(owner: bigint, zxid: number, data: Uint8Array): Node {
@@ -517,8 +516,4 @@ function newNode(owner: bigint, zxid: number, data: Uint8Array): Node {
     cversion: 0,
     acl: OPEN_ACL,
   };
-}
-
-function equal(left: Uint8Array, right: Uint8Array): boolean {
-  return left.length === right.length && left.every((byte, index) => byte === right[index]);
 }

@@ -40,7 +40,7 @@ export class ScriptedSession {
   }
 
   step(event: SessionEvent | Tick): string[] {
-    return this.effects(event).map(lineOf);
+    return this.effects(event).map(formatEffect);
   }
 
   effects(event: SessionEvent | Tick): SessionEffect[] {
@@ -50,6 +50,12 @@ export class ScriptedSession {
   tickAt(nowMs: number, lateMs = 0): string[] {
     this.nowMs = nowMs;
     return this.step({ type: "tick", lateMs });
+  }
+
+  /** Completes the connection attempt in progress. */
+  finishConnecting(): string[] {
+    this.step({ type: "connected", attempt: this.state.attempt });
+    return this.receiveConnectResponse();
   }
 
   /** Takes a new core through the connect handshake. */
@@ -62,9 +68,7 @@ export class ScriptedSession {
   }
 
   receiveConnectResponse(timeOut = 9000, sessionId = SESSION): string[] {
-    const passwd = new Uint8Array(16).fill(7);
-    const body = { protocolVersion: 0, timeOut, sessionId, passwd, readOnly: false };
-    return this.packet(encode(connectResponse, body));
+    return this.packet(connectResponsePacket(timeOut, sessionId));
   }
 
   packet(packet: Uint8Array): string[] {
@@ -80,11 +84,7 @@ export class ScriptedSession {
   }
 
   event(type: EventType, path: string): string[] {
-    const header = encode(replyHeader, { xid: XIDS.notification, zxid: -1, err: 0 });
-    const state = KEEPER_STATES.SyncConnected;
-    return this.packet(
-      Buffer.concat([header, encode(watcherEvent, { type: EVENT_TYPES[type], state, path })]),
-    );
+    return this.packet(eventPacket(type, path));
   }
 
   request(id: number, operation: OperationName, path: string, more: object = {}): string[] {
@@ -97,6 +97,29 @@ export class ScriptedSession {
   }
 }
 
+export function connectedSession(config?: ConstructorParameters<typeof ScriptedSession>[0]) {
+  const session = new ScriptedSession(config);
+  session.connect();
+  return session;
+}
+
+export function connectResponsePacket(timeOut = 9000, sessionId = SESSION): Uint8Array {
+  const passwd = new Uint8Array(16).fill(7);
+  return encode(connectResponse, {
+    protocolVersion: 0,
+    timeOut,
+    sessionId,
+    passwd,
+    readOnly: false,
+  });
+}
+
+export function eventPacket(type: EventType, path: string): Uint8Array {
+  const header = encode(replyHeader, { xid: XIDS.notification, zxid: -1, err: 0 });
+  const event = { type: EVENT_TYPES[type], state: KEEPER_STATES.SyncConnected, path };
+  return Buffer.concat([header, encode(watcherEvent, event)]);
+}
+
 export function replyPacket(
   operation: OperationName,
   xid: number,
@@ -107,45 +130,35 @@ export function replyPacket(
   return Buffer.concat([header, encode(OPERATIONS[operation].response as Codec<unknown>, body)]);
 }
 
-function lineOf(effect: SessionEffect): string {
+function formatEffect(effect: SessionEffect): string {
   switch (effect.type) {
     case "connect":
       return `connect ${effect.server}`;
     case "disconnect":
       return "disconnect";
     case "send":
-      return `send ${packetLine(effect.packet)}`;
-    case "reply":
-      return `reply ${effect.id} ${outcomeLine(effect.outcome)}`;
+      return `send ${formatPacket(effect.packet)}`;
+    case "reply": {
+      const { id, outcome } = effect;
+      if (outcome.type === "serverError") return `reply ${id} error ${outcome.code}`;
+      return `reply ${id} ${outcome.type === "ok" ? "ok" : outcome.kind}`;
+    }
     case "notify":
       return `notify ${effect.watchers.length} ${effect.event.type} ${effect.event.path}`;
     case "statusChanged":
       return effect.status;
-    default:
-      return "unknown";
-  }
-}
-
-function outcomeLine(outcome: Extract<SessionEffect, { type: "reply" }>["outcome"]): string {
-  switch (outcome.type) {
-    case "ok":
-      return "ok";
-    case "serverError":
-      return `error ${outcome.code}`;
-    default:
-      return outcome.kind;
   }
 }
 
 /** Formats a length-prefixed packet. */
-export function packetLine(sent: Uint8Array): string {
+export function formatPacket(sent: Uint8Array): string {
   const decoder = new PacketDecoder();
   decoder.push(sent);
   const input = new Reader(decoder.next() ?? new Uint8Array());
   const { xid, type } = requestHeader.decode(input);
   const name = opName(type);
   // A ConnectRequest has no header. Its protocol version, 0, is read as the xid.
-  if (xid === 0) return connectRequestLine(sent);
+  if (xid === 0) return formatConnectRequest(sent);
   const body = OPERATIONS[name as OperationName].request.decode(input) as object;
   if (name === "setWatches" || name === "setWatches2") {
     const lists = Object.entries(body).map(([, list]) => String(list));
@@ -154,7 +167,7 @@ export function packetLine(sent: Uint8Array): string {
   return "path" in body ? `${xid} ${name} ${body.path}` : `${xid} ${name}`;
 }
 
-function connectRequestLine(sent: Uint8Array): string {
+function formatConnectRequest(sent: Uint8Array): string {
   const { sessionId, lastZxidSeen, timeOut } = connectRequest.decode(new Reader(sent.subarray(4)));
-  return `hello ${sessionId.toString(16)} ${lastZxidSeen} ${timeOut}`;
+  return `ConnectRequest ${sessionId.toString(16)} ${lastZxidSeen} ${timeOut}`;
 }

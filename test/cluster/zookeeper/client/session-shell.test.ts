@@ -5,30 +5,20 @@ import { SessionShell } from "../../../../cluster/zookeeper/client/session-shell
 import { createSessionState } from "../../../../cluster/zookeeper/client/session-state.ts";
 import { Scheduler } from "../../../sim/engine/scheduler.ts";
 import { virtualClock } from "../../../support/virtual-clock.ts";
-import { ScriptedSession } from "./scripted-session.ts";
+import { connectResponsePacket, eventPacket, replyPacket } from "./scripted-session.ts";
 
-interface Harness {
-  readonly scheduler: Scheduler;
-  readonly shell: SessionShell;
-  readonly writes: (readonly Uint8Array[])[];
-  readonly events: string[];
-  readonly handler: () => StreamHandler;
-  readonly destroyed: () => number;
-  connect: () => void;
-}
-
-function createHarness(): Harness {
+function createHarness() {
   const scheduler = new Scheduler();
   const writes: (readonly Uint8Array[])[] = [];
-  const seen: string[] = [];
+  const events: string[] = [];
   let handler: StreamHandler | undefined;
-  let destroyed = 0;
+  let destroyCount = 0;
   /** Simulates a caller whose continuation takes several microtasks. */
-  const follow = async (id: number): Promise<void> => {
+  const runContinuation = async (id: number): Promise<void> => {
     for (let hop = 0; hop < 20; hop++) await Promise.resolve();
-    seen.push(`followed ${id}`);
+    events.push(`continuation ${id}`);
   };
-  const opened: ((stream: ByteStream) => void)[] = [];
+  const pendingConnects: ((stream: ByteStream) => void)[] = [];
   const stream: ByteStream = {
     remoteAddress: "a:1",
     queuedBytes: 0,
@@ -40,7 +30,7 @@ function createHarness(): Harness {
     resume: () => {},
     end: () => {},
     destroy: () => {
-      destroyed += 1;
+      destroyCount += 1;
     },
   };
   const shell = new SessionShell({
@@ -48,31 +38,30 @@ function createHarness(): Harness {
     clock: virtualClock(scheduler),
     network: {
       listen: () => Promise.reject(new Error("a client does not listen")),
-      connect: () => new Promise((resolve) => opened.push(resolve)),
+      connect: () => new Promise((resolve) => pendingConnects.push(resolve)),
     },
     maxResponseSize: 1000,
     listener: {
       replied: (id) => {
-        seen.push(`replied ${id}`);
-        follow(id).catch(() => {});
+        events.push(`replied ${id}`);
+        runContinuation(id).catch(() => {});
       },
-      notified: (_watchers, { type }) => seen.push(type),
-      statusChanged: (status) => seen.push(status),
+      notified: (_watchers, { type }) => events.push(type),
+      statusChanged: (status) => events.push(status),
     },
   });
-  return {
-    scheduler,
-    shell,
-    writes,
-    events: seen,
-    handler: () => handler as StreamHandler,
-    destroyed: () => destroyed,
-    connect: () => opened.shift()?.(stream),
+  const settle = () => scheduler.run(() => false, scheduler.nowMs + 1);
+  const connect = async (): Promise<void> => {
+    await settle();
+    pendingConnects.shift()?.(stream);
+    await settle();
   };
+  const receive = async (...chunks: Uint8Array[]): Promise<void> => {
+    handler?.data(Buffer.concat(chunks));
+    await settle();
+  };
+  return { shell, writes, events, settle, connect, receive, destroyCount: () => destroyCount };
 }
-
-const settle = (harness: Harness): Promise<unknown> =>
-  harness.scheduler.run(() => false, harness.scheduler.nowMs + 1);
 
 /** Adds the length prefix. */
 function framed(packet: Uint8Array): Uint8Array {
@@ -81,82 +70,57 @@ function framed(packet: Uint8Array): Uint8Array {
   return Buffer.concat([size, packet]);
 }
 
-function packetOf(build: (script: ScriptedSession) => void): Uint8Array {
-  const script = new ScriptedSession();
-  let packet = new Uint8Array();
-  script.packet = (made) => {
-    packet = Uint8Array.from(made);
-    return [];
-  };
-  build(script);
-  return framed(packet);
-}
-
-const connectResponsePacket = (): Uint8Array =>
-  packetOf((script) => script.receiveConnectResponse());
-
 test("a watch event is delivered after the continuations of earlier responses, and before later ones", async () => {
   const harness = createHarness();
-  await settle(harness);
-  harness.connect();
-  await settle(harness);
-  harness.handler().data(connectResponsePacket());
-  await settle(harness);
-  const about = { operation: "exists", body: { path: "/a", watch: true }, path: "/a" } as const;
-  harness.shell.submit({ type: "requested", id: 1, ...about, watcher: {} });
-  harness.shell.submit({ type: "requested", id: 2, ...about });
-  await settle(harness);
-  const first = packetOf((script) => script.reply("exists", 1, { err: -101 }));
-  const event = packetOf((script) => script.event("nodeCreated", "/a"));
-  const second = packetOf((script) => script.reply("exists", 2, { err: -101 }));
-  harness.handler().data(Buffer.concat([first, event, second]));
-  await settle(harness);
+  await harness.connect();
+  await harness.receive(framed(connectResponsePacket()));
+  const request = { operation: "exists", body: { path: "/a", watch: true }, path: "/a" } as const;
+  harness.shell.submit({ type: "requested", id: 1, ...request, watcher: {} });
+  harness.shell.submit({ type: "requested", id: 2, ...request });
+  await harness.settle();
+  await harness.receive(
+    framed(replyPacket("exists", 1, { err: -101 })),
+    framed(eventPacket("nodeCreated", "/a")),
+    framed(replyPacket("exists", 2, { err: -101 })),
+  );
   expect(harness.events).toEqual([
     "connected",
     "replied 1",
-    "followed 1",
+    "continuation 1",
     "nodeCreated",
     "replied 2",
-    "followed 2",
+    "continuation 2",
   ]);
 });
 
 test("requests from one event loop iteration share one write", async () => {
   const harness = createHarness();
-  await settle(harness);
-  harness.connect();
-  await settle(harness);
+  await harness.connect();
   expect(harness.writes).toHaveLength(1);
-  harness.handler().data(connectResponsePacket());
-  await settle(harness);
+  await harness.receive(framed(connectResponsePacket()));
   expect(harness.events).toEqual(["connected"]);
   for (const id of [1, 2, 3]) {
     const body = { path: "/a", version: 0 };
     harness.shell.submit({ type: "requested", id, operation: "delete", body, path: "/a" });
   }
-  await settle(harness);
+  await harness.settle();
   expect(harness.writes).toHaveLength(2);
   expect(harness.writes[1]).toHaveLength(3);
 });
 
 test("a connection that completes after close is destroyed", async () => {
   const harness = createHarness();
-  await settle(harness);
+  await harness.settle();
   harness.shell.submit({ type: "closeRequested" });
-  await settle(harness);
-  harness.connect();
-  await settle(harness);
-  expect(harness.destroyed()).toBe(1);
+  await harness.connect();
+  expect(harness.destroyCount()).toBe(1);
   expect(harness.writes).toEqual([]);
   expect(harness.events).toEqual(["closed"]);
 });
 
 test("an invalid length prefix closes the connection", async () => {
   const harness = createHarness();
-  await settle(harness);
-  harness.connect();
-  await settle(harness);
-  harness.handler().data(Uint8Array.of(0x7f, 0xff, 0xff, 0xff));
-  await settle(harness);
-  expect(harness.destroyed()).toBe(1);
+  await harness.connect();
+  await harness.receive(Uint8Array.of(0x7f, 0xff, 0xff, 0xff));
+  expect(harness.destroyCount()).toBe(1);
 });

@@ -7,7 +7,8 @@ import {
 } from "../../../../cluster/zookeeper/client/watch-table.ts";
 import type { EventType } from "../../../../cluster/zookeeper/protocol/records.ts";
 
-const KINDS: readonly WatchKind[] = ["data", "exist", "child", "persistent", "recursive"];
+const PERSISTENT_KINDS = ["persistent", "recursive"] as const;
+const KINDS: readonly WatchKind[] = ["data", "exist", "child", ...PERSISTENT_KINDS];
 
 function tableOfAll(path: string): { table: WatchTable; watchers: Map<object, WatchKind> } {
   const table = new WatchTable();
@@ -22,19 +23,9 @@ function tableOfAll(path: string): { table: WatchTable; watchers: Map<object, Wa
 
 describe("an event", () => {
   test.each<[EventType, string, readonly WatchKind[], readonly WatchKind[]]>([
-    [
-      "nodeCreated",
-      "/a",
-      ["data", "exist", "persistent", "recursive"],
-      ["persistent", "recursive"],
-    ],
-    [
-      "nodeDataChanged",
-      "/a",
-      ["data", "exist", "persistent", "recursive"],
-      ["persistent", "recursive"],
-    ],
-    ["nodeDeleted", "/a", KINDS, ["persistent", "recursive"]],
+    ["nodeCreated", "/a", ["data", "exist", ...PERSISTENT_KINDS], PERSISTENT_KINDS],
+    ["nodeDataChanged", "/a", ["data", "exist", ...PERSISTENT_KINDS], PERSISTENT_KINDS],
+    ["nodeDeleted", "/a", KINDS, PERSISTENT_KINDS],
     ["nodeChildrenChanged", "/a", ["child", "persistent"], ["persistent"]],
     ["nodeCreated", "/a/b", ["recursive"], ["recursive"]],
     ["nodeDeleted", "/a/b/c", ["recursive"], ["recursive"]],
@@ -64,23 +55,14 @@ describe("an event", () => {
 
 describe("removing watches", () => {
   test.each([
-    ["data", ["dataWatchRemoved", "dataWatchRemoved"], 3],
-    ["children", ["childWatchRemoved"], 4],
-    [
-      "any",
-      [
-        "dataWatchRemoved",
-        "dataWatchRemoved",
-        "childWatchRemoved",
-        "persistentWatchRemoved",
-        "persistentWatchRemoved",
-      ],
-      0,
-    ],
-  ] as const)("of type %s reports %j", (type, events, left) => {
+    ["data", ["data", "data"], 3],
+    ["children", ["child"], 4],
+    ["any", ["data", "data", "child", "persistent", "persistent"], 0],
+  ] as const)("of type %s reports the removal of %j watches", (type, kinds, remainingCount) => {
+    const events = kinds.map((kind) => `${kind}WatchRemoved`);
     const { table } = tableOfAll("/a");
     expect(table.remove("/a", type).map((removed) => removed.type)).toEqual(events);
-    expect(table.size).toBe(left);
+    expect(table.size).toBe(remainingCount);
     expect(table.remove("/a", type)).toEqual([]);
   });
 
@@ -128,11 +110,11 @@ describe("replay", () => {
         for (const [kind, at] of all) table.add(kind, at, {});
         const requests = table.replay(1);
         const lists = requests.map(({ relativeZxid, ...rest }) => Object.entries(rest));
-        const named = lists.flatMap((entries) =>
+        const listedWatches = lists.flatMap((entries) =>
           entries.flatMap(([kind, paths]) => paths.map((at) => `${kind} ${at}`)),
         );
-        expect(new Set(named).size).toBe(named.length);
-        expect(named.length).toBe(new Set(all.map(String)).size);
+        expect(new Set(listedWatches).size).toBe(listedWatches.length);
+        expect(listedWatches.length).toBe(new Set(all.map(String)).size);
         for (const entries of lists) {
           const sizes = entries.flatMap(([, paths]) => paths.map((at) => 4 + at.length));
           const size = sizes.reduce((sum, one) => sum + one, 0);

@@ -156,7 +156,7 @@ const paths = {
   childWatches: ["/a", "/"],
 };
 const PATHS = ["0000000100000002", "00000001", PATH, ZERO, "00000002", PATH, "00000001 2f"];
-const part = (type: string, err = "ffffffff"): string => `${type} 00 ${err}`;
+const opHeader = (type: string, err = "ffffffff"): string => `${type} 00 ${err}`;
 const END = "ffffffff 01 ffffffff";
 
 const GOLDENS = [
@@ -238,27 +238,15 @@ const GOLDENS = [
       { type: "check", path: "/a", version: 0 },
     ],
     [
-      part("00000001"),
-      ...CREATE,
-      part("0000000f"),
-      ...CREATE,
-      part("00000013"),
-      ...CREATE,
-      part("00000015"),
-      ...CREATE,
-      "0000000000000001",
-      part("00000002"),
-      PATH,
-      "00000002",
-      part("00000005"),
-      PATH,
-      DATA,
-      ANY,
-      part("0000000d"),
-      PATH,
-      ZERO,
+      [opHeader("00000001"), ...CREATE],
+      [opHeader("0000000f"), ...CREATE],
+      [opHeader("00000013"), ...CREATE],
+      [opHeader("00000015"), ...CREATE, "0000000000000001"],
+      [opHeader("00000002"), PATH, "00000002"],
+      [opHeader("00000005"), PATH, DATA, ANY],
+      [opHeader("0000000d"), PATH, ZERO],
       END,
-    ],
+    ].flat(),
     [
       { type: "create", path: "/a" },
       { type: "create2", path: "/a", stat },
@@ -267,17 +255,13 @@ const GOLDENS = [
       { type: "check" },
     ],
     [
-      part("00000001", ZERO),
-      PATH,
-      part("0000000f", ZERO),
-      PATH,
-      STAT,
-      part("00000002", ZERO),
-      part("00000005", ZERO),
-      STAT,
-      part("0000000d", ZERO),
+      [opHeader("00000001", ZERO), PATH],
+      [opHeader("0000000f", ZERO), PATH, STAT],
+      [opHeader("00000002", ZERO)],
+      [opHeader("00000005", ZERO), STAT],
+      [opHeader("0000000d", ZERO)],
       END,
-    ],
+    ].flat(),
   ),
   golden(
     "multi",
@@ -287,7 +271,13 @@ const GOLDENS = [
       { type: "error", err: -101 },
       { type: "error", err: -2 },
     ],
-    [part("ffffffff", "ffffff9b"), "ffffff9b", part("ffffffff", "fffffffe"), "fffffffe", END],
+    [
+      opHeader("ffffffff", "ffffff9b"),
+      "ffffff9b",
+      opHeader("ffffffff", "fffffffe"),
+      "fffffffe",
+      END,
+    ],
   ),
   golden(
     "multiRead",
@@ -295,22 +285,18 @@ const GOLDENS = [
       { type: "getData", path: "/a", watch: false },
       { type: "getChildren", path: "/a", watch: false },
     ],
-    [part("00000004"), PATH, "00", part("00000008"), PATH, "00", END],
+    [opHeader("00000004"), PATH, "00", opHeader("00000008"), PATH, "00", END],
     [
       { type: "getData", data, stat },
       { type: "getChildren", children },
       { type: "error", err: -101 },
     ],
     [
-      part("00000004", ZERO),
-      DATA,
-      STAT,
-      part("00000008", ZERO),
-      CHILDREN,
-      part("ffffffff", "ffffff9b"),
-      "ffffff9b",
+      [opHeader("00000004", ZERO), DATA, STAT],
+      [opHeader("00000008", ZERO), CHILDREN],
+      [opHeader("ffffffff", "ffffff9b"), "ffffff9b"],
       END,
-    ],
+    ].flat(),
   ),
 ] as const;
 
@@ -323,8 +309,8 @@ describe("operations", () => {
   });
 
   test("all have a golden encoding", () => {
-    const shown = new Set<string>(GOLDENS.map(([name]) => name));
-    expect(Object.keys(OPERATIONS).filter((name) => !shown.has(name))).toEqual([]);
+    const covered = new Set<string>(GOLDENS.map(([name]) => name));
+    expect(Object.keys(OPERATIONS).filter((name) => !covered.has(name))).toEqual([]);
   });
 });
 
@@ -402,10 +388,10 @@ describe("Jute", () => {
   describe("lenient decoding", () => {
     const cases: [string, Codec<unknown>, string, unknown][] = [
       ["a long above the safe integers", long, "0020000000000000", Number.MAX_SAFE_INTEGER],
-      ["the greatest long", long, "7fffffffffffffff", Number.MAX_SAFE_INTEGER],
-      ["the least long", long, "8000000000000000", Number.MIN_SAFE_INTEGER],
+      ["the maximum long", long, "7fffffffffffffff", Number.MAX_SAFE_INTEGER],
+      ["the minimum long", long, "8000000000000000", Number.MIN_SAFE_INTEGER],
       ["a boolean other than 0 or 1", bool, "7f", true],
-      ["a null text", ustring, "ffffffff", ""],
+      ["a null string", ustring, "ffffffff", ""],
       ["invalid UTF-8", ustring, "00000003 61ff62", "a\ufffdb"],
       [
         "a long string of invalid UTF-8",
@@ -427,10 +413,10 @@ describe("Jute", () => {
       ["a null where it is not allowed", nonNullUstring, "ffffffff", "OUT_OF_RANGE", "", 0],
       ["a null list", vector(int, { nonNull: true }), "ffffffff", "OUT_OF_RANGE", "", 0],
       ["a string longer than the input", ustring, "00000002 61", "TRUNCATED", "", 4],
-      ["the greatest size", ustring, "7fffffff 61", "TRUNCATED", "", 4],
+      ["the maximum size", ustring, "7fffffff 61", "TRUNCATED", "", 4],
       ["a count beyond the input", vector(int), "00000003 0000000100000002", "TRUNCATED", "", 0],
-      ["the greatest count", vector(record({})), "7fffffff", "TOO_LARGE", "", 0],
-      ["more than allowed", vector(bool, { max: 1 }), "00000002 0101", "TOO_LARGE", "", 0],
+      ["the maximum count", vector(record({})), "7fffffff", "TOO_LARGE", "", 0],
+      ["a count above the limit", vector(bool, { max: 1 }), "00000002 0101", "TOO_LARGE", "", 0],
       ["a bad element", vector(buffer), "00000002 00000000 fffffffe", "OUT_OF_RANGE", "[1]", 8],
     ];
     test.each(cases)("%s", (_what, codec, hex, code, path, offset) => {

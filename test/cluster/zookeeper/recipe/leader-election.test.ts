@@ -100,8 +100,7 @@ describe("an election", () => {
     const fixture = new ClientFixture();
     await fixture.start(...ADDRESSES);
     fixture.server.change("/e", utf8(""));
-    let losses = 1;
-    fixture.server.losesReply = ({ op }) => op === "create2" && losses-- > 0;
+    fixture.server.loseNext("losesReply", "create2");
     const candidate = addCandidate(fixture, "x", false);
     await fixture.untilTrue(() => candidate.election.role === "leading");
     expect(fixture.server.children("/e")).toHaveLength(1);

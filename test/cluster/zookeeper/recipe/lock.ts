@@ -5,6 +5,7 @@
 
 import { EMPTY_BYTES } from "../../../../cluster/base/bytes.ts";
 import { ClusterError } from "../../../../cluster/base/error.ts";
+import { Latch } from "../../../../cluster/base/waiters.ts";
 import type { ZooKeeperClient } from "../../../../cluster/zookeeper/client/client.ts";
 import { childPath, nameOf } from "../../../../cluster/zookeeper/protocol/path.ts";
 import { ensurePath } from "../../../../cluster/zookeeper/recipe/ensure-path.ts";
@@ -14,7 +15,6 @@ import {
   deleteProtectedNode,
   sortBySequence,
 } from "../../../../cluster/zookeeper/recipe/protected-node.ts";
-import { Signal } from "../../../../cluster/zookeeper/recipe/reconciler.ts";
 import { withRetries } from "../../../../cluster/zookeeper/recipe/retry.ts";
 
 export interface LockOptions {
@@ -35,16 +35,16 @@ export interface HeldLock {
 /** Rejects with TIMEOUT or a server error, and then leaves the queue. */
 export async function acquireLock(options: LockOptions): Promise<HeldLock> {
   const { client, path: directory, id, timeoutMs } = options;
-  const cancelled = new Signal();
+  const cancelled = new Latch();
   const timer =
-    timeoutMs === undefined ? undefined : client.clock.after(timeoutMs, cancelled.raise);
+    timeoutMs === undefined ? undefined : client.clock.after(timeoutMs, cancelled.release);
   const attempt = waitForLock(options, cancelled);
   try {
-    const path = await Promise.race([attempt, cancelled.raised]);
-    if (path !== undefined) return heldLock(client, path);
+    const path = await Promise.race([attempt, cancelled.released]);
+    if (path !== undefined) return { path, release: () => deleteIfExists(client, path) };
     throw new ClusterError("TIMEOUT", `lock ${directory}: timed out after ${timeoutMs} ms`);
   } catch (error) {
-    cancelled.raise();
+    cancelled.release();
     // A leftover znode would block other clients until this session ends.
     attempt
       .catch(() => {})
@@ -56,46 +56,40 @@ export async function acquireLock(options: LockOptions): Promise<HeldLock> {
   }
 }
 
-function heldLock(client: ZooKeeperClient, path: string): HeldLock {
-  return {
-    path,
-    release: () => deleteIfExists(client, path),
-  };
-}
-
 /** Returns the path of the lock's znode, or undefined if the wait was cancelled. */
 async function waitForLock(
   { client, path: directory, id }: LockOptions,
-  cancelled: Signal,
+  cancelled: Latch,
 ): Promise<string | undefined> {
   await withRetries(client, () => ensurePath(client, directory));
-  if (cancelled.isRaised) return undefined;
-  const own = await createProtectedNode(client, { directory, id, data: EMPTY_BYTES });
-  while (!cancelled.isRaised) {
-    const changed = new Signal();
+  if (cancelled.isReleased) return undefined;
+  const ownPath = await createProtectedNode(client, { directory, id, data: EMPTY_BYTES });
+  while (!cancelled.isReleased) {
+    const changed = new Latch();
     const isFirst = await withRetries(client, () =>
-      checkPredecessor(client, { directory, own }, changed),
+      checkPredecessor(client, { directory, ownPath }, changed),
     );
-    if (isFirst) return own;
-    await Promise.race([changed.raised, cancelled.raised]);
+    if (isFirst) return ownPath;
+    await Promise.race([changed.released, cancelled.released]);
   }
   return undefined;
 }
 
-/** Returns true if `own` is first. Otherwise raises `changed` when its predecessor is deleted. */
+/** Returns true if `ownPath` is first. Otherwise releases `changed` when its predecessor is deleted. */
 async function checkPredecessor(
   client: ZooKeeperClient,
-  { directory, own }: { directory: string; own: string },
-  changed: Signal,
+  { directory, ownPath }: { directory: string; ownPath: string },
+  changed: Latch,
 ): Promise<boolean> {
   const { children } = await client.getChildren(directory);
-  const order = sortBySequence(children);
-  const position = order.indexOf(nameOf(own));
-  if (position < 0) throw new ClusterError("CANCELLED", `lock ${directory}: ${own} was deleted`);
-  const predecessor = order[position - 1];
+  const contenders = sortBySequence(children);
+  const position = contenders.indexOf(nameOf(ownPath));
+  if (position < 0)
+    throw new ClusterError("CANCELLED", `lock ${directory}: ${ownPath} was deleted`);
+  const predecessor = contenders[position - 1];
   if (predecessor === undefined) return true;
-  const watch = changed.raise;
+  const watch = changed.release;
   const stat = await client.exists(childPath(directory, predecessor), { watch });
-  if (stat === undefined) changed.raise();
+  if (stat === undefined) changed.release();
   return false;
 }

@@ -1,5 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { utf8 } from "../../../../cluster/base/bytes.ts";
+import { sleep } from "../../../../cluster/base/clock.ts";
 import { ClusterError } from "../../../../cluster/base/error.ts";
 import { createPrng, randomInt } from "../../../../cluster/base/prng.ts";
 import type { ZooKeeperClient } from "../../../../cluster/zookeeper/client/client.ts";
@@ -16,17 +17,14 @@ import {
   isTransient,
   withRetries,
 } from "../../../../cluster/zookeeper/recipe/retry.ts";
-import { ADDRESSES, ClientFixture } from "../client/client-fixture.ts";
+import { ClientFixture, connectedClient } from "../client/client-fixture.ts";
 import { acquireLock } from "./lock.ts";
 
 const NODE = { directory: "/d", id: "x", data: utf8("me") };
 
 async function start(): Promise<{ fixture: ClientFixture; client: ZooKeeperClient }> {
-  const fixture = new ClientFixture();
-  await fixture.start(...ADDRESSES);
+  const { fixture, client } = await connectedClient();
   fixture.server.change("/d", utf8(""));
-  const client = fixture.client();
-  await fixture.until(client.connected());
   return { fixture, client };
 }
 
@@ -50,16 +48,14 @@ describe("a protected node", () => {
   test("is not duplicated when the next server lags behind", async () => {
     const { fixture, client } = await start();
     fixture.server.isLagging = true;
-    let losses = 1;
-    fixture.server.losesReply = ({ op }) => op === "create2" && losses-- > 0;
+    fixture.server.loseNext("losesReply", "create2");
     await fixture.until(createProtectedNode(client, NODE));
     expect(fixture.server.children("/d")).toHaveLength(1);
   });
 
   test("is created after the create request is lost", async () => {
     const { fixture, client } = await start();
-    let losses = 2;
-    fixture.server.losesRequest = ({ op }) => op === "create2" && losses-- > 0;
+    fixture.server.loseNext("losesRequest", "create2", 2);
     await fixture.until(createProtectedNode(client, NODE));
     expect(fixture.server.children("/d")).toHaveLength(1);
   });
@@ -83,8 +79,7 @@ describe("a protected node", () => {
   test("can be deleted whether or not it exists", async () => {
     const { fixture, client } = await start();
     const path = await fixture.until(createProtectedNode(client, NODE));
-    let losses = 1;
-    fixture.server.losesReply = ({ op }) => op === "delete" && losses-- > 0;
+    fixture.server.loseNext("losesReply", "delete");
     await fixture.until(deleteIfExists(client, path));
     await fixture.until(deleteProtectedNode(client, NODE));
     await fixture.until(createProtectedNode(client, NODE));
@@ -151,9 +146,7 @@ test("ignoreError ignores only the given code", async () => {
 });
 
 test("ensurePath creates missing ancestors and is idempotent", async () => {
-  const fixture = new ClientFixture();
-  await fixture.start(...ADDRESSES);
-  const client = fixture.client();
+  const { fixture, client } = await connectedClient();
   await fixture.until(ensurePath(client, "/"));
   await fixture.until(Promise.all([ensurePath(client, "/a/b/c"), ensurePath(client, "/a/b/d")]));
   await fixture.until(ensurePath(client, "/a/b/c"));
@@ -171,10 +164,10 @@ test.each([1, 2, 3, 4, 5])(
   async (seed) => {
     const { fixture } = await start();
     const prng = createPrng(seed);
-    const loses = ({ op }: { op: string }): boolean =>
+    const isLost = ({ op }: { op: string }): boolean =>
       op !== "setWatches" && randomInt(prng, 12) === 0;
-    fixture.server.losesReply = loses;
-    fixture.server.losesRequest = loses;
+    fixture.server.losesReply = isLost;
+    fixture.server.losesRequest = isLost;
     let holders = 0;
     const use = async (index: number): Promise<void> => {
       const client = fixture.client();
@@ -182,9 +175,7 @@ test.each([1, 2, 3, 4, 5])(
         const lock = await acquireLock({ client, path: "/l", id: `c${index}-${round}` });
         holders += 1;
         expect(holders).toBe(1);
-        await new Promise<void>((resolve) => {
-          fixture.clock.after(randomInt(prng, 50), resolve);
-        });
+        await sleep(fixture.clock, randomInt(prng, 50));
         holders -= 1;
         await lock.release();
       }

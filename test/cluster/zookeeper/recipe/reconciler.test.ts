@@ -1,20 +1,9 @@
 import { describe, expect, test } from "vitest";
-import type { ZooKeeperClient } from "../../../../cluster/zookeeper/client/client.ts";
 import { Reconciler } from "../../../../cluster/zookeeper/recipe/reconciler.ts";
-import { ADDRESSES, ClientFixture } from "../client/client-fixture.ts";
+import { ADDRESSES, connectedClient } from "../client/client-fixture.ts";
 
-async function start(renews: boolean): Promise<{
-  fixture: ClientFixture;
-  passes: () => number;
-  failures: unknown[];
-  reconciler: Reconciler;
-  sessionId: () => bigint;
-  client: ZooKeeperClient;
-}> {
-  const fixture = new ClientFixture();
-  await fixture.start(...ADDRESSES);
-  const client = fixture.client({ renews });
-  await fixture.until(client.connected());
+async function start(renews: boolean) {
+  const { fixture, client } = await connectedClient({ renews });
   let passes = 0;
   const failures: unknown[] = [];
   const reconciler = new Reconciler({
@@ -23,17 +12,10 @@ async function start(renews: boolean): Promise<{
       await client.exists("/a");
       passes += 1;
     },
-    failed: (error) => failures.push(error),
+    onFailure: (error) => failures.push(error),
   });
   await fixture.untilTrue(() => passes === 1);
-  return {
-    fixture,
-    passes: () => passes,
-    failures,
-    reconciler,
-    sessionId: () => client.sessionId,
-    client,
-  };
+  return { fixture, passes: () => passes, failures, reconciler, client };
 }
 
 describe("a reconciler", () => {
@@ -74,18 +56,18 @@ describe("a reconciler", () => {
   });
 
   test("fails once when the session expires without renewal", async () => {
-    const { fixture, failures, reconciler, sessionId } = await start(false);
-    fixture.server.expire(sessionId());
+    const { fixture, failures, reconciler, client } = await start(false);
+    fixture.server.expire(client.sessionId);
     await fixture.until(reconciler.ended);
     expect(failures).toMatchObject([{ code: "SESSIONEXPIRED" }]);
     expect(reconciler.isStopped).toBe(true);
   });
 
   test("continues in a renewed session", async () => {
-    const { fixture, passes, failures, sessionId } = await start(true);
-    const before = sessionId();
+    const { fixture, passes, failures, client } = await start(true);
+    const before = client.sessionId;
     fixture.server.expire(before);
-    await fixture.untilTrue(() => sessionId() !== before && passes() > 2);
+    await fixture.untilTrue(() => client.sessionId !== before && passes() > 2);
     expect(failures).toEqual([]);
   });
 

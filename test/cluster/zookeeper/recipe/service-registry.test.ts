@@ -1,6 +1,5 @@
 import { describe, expect, test } from "vitest";
 import { decodeUtf8, utf8 } from "../../../../cluster/base/bytes.ts";
-import type { ZooKeeperClient } from "../../../../cluster/zookeeper/client/client.ts";
 import {
   MemberList,
   type Members,
@@ -8,23 +7,14 @@ import {
 } from "../../../../cluster/zookeeper/recipe/service-registry.ts";
 import { ADDRESSES, ClientFixture } from "../client/client-fixture.ts";
 
-function textsOf(members: Members): string {
+function formatMembers(members: Members): string {
   return [...members].map(([name, data]) => `${name}=${decodeUtf8(data)}`).join(" ");
 }
 
-interface Registry {
-  readonly fixture: ClientFixture;
-  readonly seen: string[];
-  readonly failures: unknown[];
-  readonly list: MemberList;
-  register(name: string, data: string): { registration: Registration; client: ZooKeeperClient };
-  waitForListing(texts: string): Promise<void>;
-}
-
-async function start(): Promise<Registry> {
+async function start() {
   const fixture = new ClientFixture();
   await fixture.start(...ADDRESSES);
-  const seen: string[] = [];
+  const listings: string[] = [];
   const failures: unknown[] = [];
   const onFailure = (error: unknown): void => {
     failures.push(error);
@@ -32,15 +22,15 @@ async function start(): Promise<Registry> {
   const list = new MemberList({
     client: fixture.client({ renews: true }),
     path: "/services/osd",
-    onChange: (members) => seen.push(textsOf(members)),
+    onChange: (members) => listings.push(formatMembers(members)),
     onFailure,
   });
   return {
     fixture,
-    seen,
+    listings,
     failures,
     list,
-    register: (name, data) => {
+    register: (name: string, data: string) => {
       const client = fixture.client({ renews: true });
       const registration = new Registration({
         client,
@@ -51,7 +41,7 @@ async function start(): Promise<Registry> {
       });
       return { registration, client };
     },
-    waitForListing: (texts) => fixture.untilTrue(() => seen.at(-1) === texts),
+    waitForListing: (texts: string) => fixture.untilTrue(() => listings.at(-1) === texts),
   };
 }
 
@@ -67,7 +57,7 @@ describe("a registry", () => {
     await waitForListing("a=3 b=2");
     await fixture.until(a.stop());
     await waitForListing("b=2");
-    expect(textsOf(list.members)).toBe("b=2");
+    expect(formatMembers(list.members)).toBe("b=2");
   });
 
   test("rereads only changed members", async () => {
@@ -83,29 +73,28 @@ describe("a registry", () => {
   });
 
   test("re-registers a member after its session expires", async () => {
-    const { register, waitForListing, fixture, seen, failures } = await start();
+    const { register, waitForListing, fixture, listings, failures } = await start();
     const { client } = register("a", "1");
     await waitForListing("a=1");
     fixture.server.expire(client.sessionId);
-    await fixture.untilTrue(() => seen.join("|").endsWith("a=1||a=1"));
+    await fixture.untilTrue(() => listings.join("|").endsWith("a=1||a=1"));
     expect(failures).toEqual([]);
   });
 
   test("re-registers a member whose node is deleted", async () => {
-    const { register, waitForListing, fixture, seen } = await start();
+    const { register, waitForListing, fixture, listings } = await start();
     register("a", "1");
     await waitForListing("a=1");
     fixture.server.change("/services/osd/a", undefined);
     await fixture.untilTrue(() => fixture.server.children("/services/osd").length === 1);
     await fixture.advanceClock(100);
-    expect(seen.at(-1)).toBe("a=1");
+    expect(listings.at(-1)).toBe("a=1");
   });
 
   test("registers a member whose create response is lost", async () => {
     const { register, waitForListing, fixture, failures } = await start();
     await waitForListing("");
-    let losses = 1;
-    fixture.server.losesReply = ({ op }) => op === "create2" && losses-- > 0;
+    fixture.server.loseNext("losesReply", "create2");
     register("a", "1");
     await waitForListing("a=1");
     expect(failures).toEqual([]);
@@ -156,8 +145,8 @@ describe("a registry", () => {
     const { register, waitForListing, fixture, failures } = await start();
     const { registration } = register("a", "1");
     await waitForListing("a=1");
-    const [lister = 0n] = fixture.server.sessionIds;
-    fixture.server.expire(lister);
+    const [watcherSession = 0n] = fixture.server.sessionIds;
+    fixture.server.expire(watcherSession);
     registration.update(utf8("2"));
     await waitForListing("a=2");
     expect(failures).toEqual([]);

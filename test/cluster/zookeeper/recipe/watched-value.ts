@@ -1,6 +1,4 @@
-/**
- * Tracks the data of one znode. Rapid changes may be coalesced, but the last is always reported.
- */
+/** Tracks one znode's data. Rapid changes may be coalesced, but the last is always reported. */
 import type { ZooKeeperClient } from "../../../../cluster/zookeeper/client/client.ts";
 import { Reconciler } from "../../../../cluster/zookeeper/recipe/reconciler.ts";
 import { ignoreError } from "../../../../cluster/zookeeper/recipe/retry.ts";
@@ -31,7 +29,7 @@ export class WatchedValue {
     this.#reconciler = new Reconciler({
       client: options.client,
       reconcile: () => this.#reconcile(),
-      failed: options.onFailure,
+      onFailure: options.onFailure,
     });
   }
 

@@ -18,26 +18,20 @@ import {
   isPublicBucket,
 } from "../../../../gateway/s3/access/authorize.ts";
 import { parseBucketPolicy } from "../../../../gateway/s3/access/policy.ts";
-import { ALICE, ANONYMOUS, BOB, CAROL, codeOf, requestContext } from "./fixture.ts";
+import { ALICE, ANONYMOUS, BOB, CAROL, codeOf, policyJson, requestContext } from "./fixture.ts";
 
 /** Alice owns the bucket. */
 function canned(name: string, owner = ALICE.id): Acl {
   return cannedAcl(name, { owner, bucketOwner: ALICE.id }) ?? privateAcl("unknown");
 }
 
-function policyOf(...statements: readonly object[]) {
-  const complete = statements.map((statement) => ({
-    Effect: "Allow",
-    Principal: "*",
-    Resource: ["arn:aws:s3:::photos", "arn:aws:s3:::photos/*"],
-    ...statement,
-  }));
-  const text = JSON.stringify({ Version: "2012-10-17", Statement: complete });
-  return parseBucketPolicy(text, { name: "photos", tenant: "" });
+function policyOf(statement: object) {
+  const Resource = ["arn:aws:s3:::photos", "arn:aws:s3:::photos/*"];
+  return parseBucketPolicy(policyJson({ Resource, ...statement }), { name: "photos", tenant: "" });
 }
 
 const PRIVATE: BucketAccessSettings = { name: "photos", acl: canned("private") };
-const OPEN_BLOCK = {
+const NOTHING_BLOCKED = {
   blockPublicAcls: false,
   ignorePublicAcls: false,
   blockPublicPolicy: false,
@@ -55,6 +49,10 @@ function accessRequest(action: S3Action, overrides: Partial<AccessRequest> = {})
   };
 }
 
+function allows(action: S3Action, overrides: Partial<AccessRequest>): boolean {
+  return isAllowed(accessRequest(action, overrides));
+}
+
 /** From ceph/s3-tests: another user's access to Alice's object, by bucket ACL and object ACL. */
 test.each([
   ["private", "private", ""],
@@ -68,60 +66,52 @@ test.each([
   const bucket = { ...PRIVATE, acl: canned(bucketAcl) };
   const actions = { get: "s3:GetObject", put: "s3:PutObject", list: "s3:ListBucket" } as const;
   const allowed = Object.entries(actions).filter(([, action]) =>
-    isAllowed(accessRequest(action, { bucket, objectAcl: canned(objectAcl) })),
+    allows(action, { bucket, objectAcl: canned(objectAcl) }),
   );
   expect(allowed.map(([name]) => name).join(" ")).toBe(expected);
 });
+
+const GRANTABLE = ["s3:ListBucket", "s3:PutObject", "s3:GetBucketAcl", "s3:PutBucketAcl"] as const;
 
 test.each([
   ["READ", ["s3:ListBucket"]],
   ["WRITE", ["s3:PutObject"]],
   ["READ_ACP", ["s3:GetBucketAcl"]],
   ["WRITE_ACP", ["s3:PutBucketAcl"]],
-  ["FULL_CONTROL", ["s3:ListBucket", "s3:PutObject", "s3:GetBucketAcl", "s3:PutBucketAcl"]],
+  ["FULL_CONTROL", GRANTABLE],
 ] as const)("%s on a bucket allows %j", (permission, expected) => {
   const bucket = { ...PRIVATE, acl: createAcl(ALICE.id, [grantTo(BOB.id, permission)]) };
-  const actions: S3Action[] = [
-    "s3:ListBucket",
-    "s3:PutObject",
-    "s3:GetBucketAcl",
-    "s3:PutBucketAcl",
-    "s3:DeleteObjectVersion",
-    "s3:PutBucketPolicy",
-  ];
-  expect(actions.filter((action) => isAllowed(accessRequest(action, { bucket })))).toEqual(
-    expected,
-  );
+  const ownerOnly = ["s3:DeleteObjectVersion", "s3:PutBucketPolicy"] as const;
+  const actions = [...GRANTABLE, ...ownerOnly];
+  expect(actions.filter((action) => allows(action, { bucket }))).toEqual(expected);
 });
 
 describe("object ownership", () => {
-  const bobs = { objectAcl: privateAcl(BOB.id) };
+  const bobsObject = { objectAcl: privateAcl(BOB.id) };
 
   test("the object owner can read the object; the bucket owner can only delete it", () => {
     const decideForAlice = (action: S3Action) =>
-      decide(accessRequest(action, { ...bobs, requester: ALICE }));
-    expect(decide(accessRequest("s3:GetObjectAcl", bobs))).toBe("allowed as owner");
-    expect(decide(accessRequest("s3:DeleteObject", bobs))).toBe("not allowed by anything");
-    expect(decideForAlice("s3:GetObjectAcl")).toBe("not allowed by anything");
+      decide(accessRequest(action, { ...bobsObject, requester: ALICE }));
+    expect(decide(accessRequest("s3:GetObjectAcl", bobsObject))).toBe("allowed as owner");
+    expect(decide(accessRequest("s3:DeleteObject", bobsObject))).toBe("denied by default");
+    expect(decideForAlice("s3:GetObjectAcl")).toBe("denied by default");
     expect(decideForAlice("s3:DeleteObject")).toBe("allowed as owner");
   });
 
   test("BucketOwnerEnforced overrides object owners and ACLs", () => {
     const bucket: BucketAccessSettings = { ...PRIVATE, ownership: "BucketOwnerEnforced" };
-    expect(isAllowed(accessRequest("s3:GetObject", { ...bobs, bucket }))).toBe(false);
-    expect(isAllowed(accessRequest("s3:GetObject", { ...bobs, bucket, requester: ALICE }))).toBe(
-      true,
-    );
+    expect(allows("s3:GetObject", { ...bobsObject, bucket })).toBe(false);
+    expect(allows("s3:GetObject", { ...bobsObject, bucket, requester: ALICE })).toBe(true);
     const open = { bucket: { ...bucket, acl: canned("public-read") } };
-    expect(isAllowed(accessRequest("s3:ListBucket", open))).toBe(false);
+    expect(allows("s3:ListBucket", open)).toBe(false);
   });
 
   test("the initiator of an upload can abort it, unless anonymous", () => {
     const upload = { uploaderId: BOB.id };
-    expect(isAllowed(accessRequest("s3:AbortMultipartUpload", upload))).toBe(true);
-    expect(isAllowed(accessRequest("s3:PutObject", upload))).toBe(false);
+    expect(allows("s3:AbortMultipartUpload", upload)).toBe(true);
+    expect(allows("s3:PutObject", upload)).toBe(false);
     const anonymous = { requester: ANONYMOUS, uploaderId: undefined };
-    expect(isAllowed(accessRequest("s3:AbortMultipartUpload", anonymous))).toBe(false);
+    expect(allows("s3:AbortMultipartUpload", anonymous)).toBe(false);
   });
 });
 
@@ -132,55 +122,47 @@ describe("bucket policy", () => {
     expect(decide(accessRequest("s3:ListBucket", { bucket, key: undefined }))).toBe(
       "denied by policy",
     );
-    expect(
-      isAllowed(accessRequest("s3:ListBucket", { bucket, key: undefined, requester: ALICE })),
-    ).toBe(false);
+    expect(allows("s3:ListBucket", { bucket, key: undefined, requester: ALICE })).toBe(false);
   });
 
   test("the owner can always delete the policy", () => {
     const bucket = { ...PRIVATE, policy: policyOf({ Effect: "Deny", Action: "*" }) };
     const access = { bucket, key: undefined, requester: ALICE };
-    expect(isAllowed(accessRequest("s3:DeleteBucketPolicy", access))).toBe(true);
-    expect(isAllowed(accessRequest("s3:GetBucketAcl", access))).toBe(false);
+    expect(allows("s3:DeleteBucketPolicy", access)).toBe(true);
+    expect(allows("s3:GetBucketAcl", access)).toBe(false);
   });
 
   test("RestrictPublicBuckets limits a public policy to the owner's account", () => {
-    const publicAccessBlock = { ...OPEN_BLOCK, restrictPublicBuckets: true };
+    const publicAccessBlock = { ...NOTHING_BLOCKED, restrictPublicBuckets: true };
     const policy = policyOf({ Action: "s3:GetObject" });
-    const carols = { ...PRIVATE, acl: privateAcl(CAROL.id), policy };
-    const bucket = { ...carols, publicAccessBlock };
+    const carolsBucket = { ...PRIVATE, acl: privateAcl(CAROL.id), policy };
+    const bucket = { ...carolsBucket, publicAccessBlock };
     const colleague = { id: "acme$dave", name: "dave", tenant: "acme" };
-    expect(isAllowed(accessRequest("s3:GetObject", { bucket: carols, requester: ANONYMOUS }))).toBe(
-      true,
-    );
-    expect(isAllowed(accessRequest("s3:GetObject", { bucket, requester: ANONYMOUS }))).toBe(false);
-    expect(isAllowed(accessRequest("s3:GetObject", { bucket }))).toBe(false);
-    expect(isAllowed(accessRequest("s3:GetObject", { bucket, requester: colleague }))).toBe(true);
+    expect(allows("s3:GetObject", { bucket: carolsBucket, requester: ANONYMOUS })).toBe(true);
+    expect(allows("s3:GetObject", { bucket, requester: ANONYMOUS })).toBe(false);
+    expect(allows("s3:GetObject", { bucket })).toBe(false);
+    expect(allows("s3:GetObject", { bucket, requester: colleague })).toBe(true);
   });
 
   test("object tags are read only if a condition refers to them", () => {
     const Condition = { StringEquals: { "s3:ExistingObjectTag/security": "public" } };
     const bucket = { ...PRIVATE, policy: policyOf({ Action: "s3:GetObject", Condition }) };
     const tagged = (value: string) => () => new Map([["security", value]]);
-    expect(isAllowed(accessRequest("s3:GetObject", { bucket, objectTags: tagged("public") }))).toBe(
-      true,
-    );
-    expect(
-      isAllowed(accessRequest("s3:GetObject", { bucket, objectTags: tagged("private") })),
-    ).toBe(false);
+    expect(allows("s3:GetObject", { bucket, objectTags: tagged("public") })).toBe(true);
+    expect(allows("s3:GetObject", { bucket, objectTags: tagged("private") })).toBe(false);
     const objectTags = () => {
       throw new Error("tags must not be read");
     };
-    expect(isAllowed(accessRequest("s3:PutObject", { bucket, objectTags }))).toBe(false);
+    expect(allows("s3:PutObject", { bucket, objectTags })).toBe(false);
   });
 });
 
 test("IgnorePublicAcls disables public grants", () => {
   const acl = canned("public-read");
-  const publicAccessBlock = { ...OPEN_BLOCK, ignorePublicAcls: true };
+  const publicAccessBlock = { ...NOTHING_BLOCKED, ignorePublicAcls: true };
   const bucket = { ...PRIVATE, acl, publicAccessBlock };
-  expect(isAllowed(accessRequest("s3:ListBucket", { bucket }))).toBe(false);
-  expect(isAllowed(accessRequest("s3:GetObject", { bucket, objectAcl: acl }))).toBe(false);
+  expect(allows("s3:ListBucket", { bucket })).toBe(false);
+  expect(allows("s3:GetObject", { bucket, objectAcl: acl })).toBe(false);
   expect([isPublicBucket({ ...PRIVATE, acl }), isPublicBucket(bucket)]).toEqual([true, false]);
 });
 

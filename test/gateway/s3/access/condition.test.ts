@@ -5,10 +5,10 @@ import {
   parseConditions,
   parseIpRange,
 } from "../../../../gateway/s3/access/condition.ts";
-import type { RequestContext } from "../../../../gateway/s3/access/condition-keys.ts";
-import { conditionContext, variable } from "./fixture.ts";
+import { conditionKey, type RequestContext } from "../../../../gateway/s3/access/condition-keys.ts";
+import { ALICE, CAROL, conditionContext, NOW_MS, requestContext, variable } from "./fixture.ts";
 
-const DIALECT = { hasVariables: true };
+const SYNTAX = { hasVariables: true };
 
 function holds(
   operator: string,
@@ -16,16 +16,11 @@ function holds(
   value: unknown,
   request: Partial<RequestContext> = {},
 ) {
-  const conditions = parseConditions({ [operator]: { [key]: value } }, DIALECT);
+  const conditions = parseConditions({ [operator]: { [key]: value } }, SYNTAX);
   return conditions.every((condition) => condition.holds(conditionContext(request)));
 }
 
-const PREFIX = {
-  query: new Map([
-    ["prefix", "home/bob/"],
-    ["max-keys", "100"],
-  ]),
-};
+const PREFIX = { query: new Map(Object.entries({ prefix: "home/bob/", "max-keys": "100" })) };
 
 test.each([
   ["StringEquals", "s3:prefix", ["x", "home/bob/"], true],
@@ -50,7 +45,7 @@ test.each([
   ["ArnNotEquals", "aws:PrincipalArn", "arn:aws:iam:::user/bob-id", false],
   ["Null", "s3:prefix", "false", true],
   ["Null", "s3:prefix", true, false],
-])("%s %s %j: %s", (operator, key, value, expected) => {
+])("evaluates %s %s %j to %s", (operator, key, value, expected) => {
   expect(holds(operator, key, value, PREFIX)).toBe(expected);
 });
 
@@ -66,19 +61,14 @@ test.each([
 });
 
 describe("multivalued keys", () => {
-  const tagged = {
-    tags: new Map([
-      ["owner", "x"],
-      ["date", "y"],
-    ]),
-  };
+  const tagged = { tags: new Map(Object.entries({ owner: "x", date: "y" })) };
   test.each([
     ["ForAllValues:StringEquals", ["owner", "date", "more"], true],
     ["ForAllValues:StringEquals", ["owner"], false],
     ["ForAnyValue:StringEquals", ["owner"], true],
     ["ForAnyValue:StringNotEquals", ["owner"], true],
     ["StringNotEquals", ["owner"], false],
-  ])("%s %j: %s", (operator, values, expected) => {
+  ])("evaluates %s %j to %s", (operator, values, expected) => {
     expect(holds(operator, "s3:RequestObjectTagKeys", values, tagged)).toBe(expected);
   });
 });
@@ -114,8 +104,8 @@ test.each([
   ["StringEquals", "aws:userid", variable("aws:userid"), false],
   ["StringLike", "aws:Referer", "https://example.com/", false],
 ])("%s %s %j makes a statement non-public: %s", (operator, key, value, expected) => {
-  const [condition] = parseConditions({ [operator]: { [key]: value } }, DIALECT);
-  expect(condition?.isNarrow).toBe(expected);
+  const [condition] = parseConditions({ [operator]: { [key]: value } }, SYNTAX);
+  expect(condition?.restrictsAccess).toBe(expected);
 });
 
 test.each([
@@ -164,4 +154,55 @@ test.each([
 ])("%s counts as public: %s", (text, expected) => {
   const range = parseIpRange(text);
   expect(range && isBroad(range)).toBe(expected);
+});
+
+const REQUEST = requestContext({
+  headers: {
+    referer: "https://example.com/",
+    "x-amz-acl": "private",
+    "x-amz-copy-source": "/photos/a%20b.jpg?versionId=1",
+    "x-amz-tagging": "project=x&empty",
+  },
+  query: new Map([["prefix", ""]]),
+  isSecure: true,
+});
+
+test.each([
+  ["aws:CurrentTime", [String(NOW_MS / 1000)]],
+  ["aws:Referer", ["https://example.com/"]],
+  ["AWS:sourceip", ["192.0.2.7"]],
+  ["aws:SecureTransport", ["true"]],
+  ["aws:UserAgent", []],
+  ["aws:SourceVpc", []],
+  ["aws:PrincipalArn", ["arn:aws:iam::acme:user/carol"]],
+  ["s3:prefix", [""]],
+  ["s3:delimiter", []],
+  ["s3:signatureAge", ["1000"]],
+  ["s3:signatureversion", ["AWS4-HMAC-SHA256"]],
+  ["s3:x-amz-acl", ["private"]],
+  ["s3:x-amz-copy-source", ["photos/a b.jpg"]],
+  ["s3:RequestObjectTag/project", ["x"]],
+  ["s3:RequestObjectTag/Project", []],
+  ["s3:RequestObjectTagKeys", ["project", "empty"]],
+  ["s3:ExistingObjectTag/secret", ["yes"]],
+])("the condition key %s has the values %j", (name, expected) => {
+  const objectTags = () => new Map([["secret", "yes"]]);
+  expect(conditionKey(name)?.({ requester: CAROL, request: REQUEST, objectTags })).toEqual(
+    expected,
+  );
+});
+
+test.each(["s3:prefx", "aws:Referer/x", "s3:x-amz-foo", "aws:x-amz-acl", "toString", ""])(
+  "%j is not a condition key",
+  (name) => {
+    expect(conditionKey(name)).toBeUndefined();
+  },
+);
+
+test("tags in the body take precedence over the header", () => {
+  const context = conditionContext(
+    { headers: { "x-amz-tagging": "a=1" }, tags: new Map([["b", "2"]]) },
+    ALICE,
+  );
+  expect(conditionKey("s3:RequestObjectTagKeys")?.(context)).toEqual(["b"]);
 });

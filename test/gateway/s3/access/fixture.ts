@@ -28,7 +28,7 @@ export function requestContext(overrides: Partial<RequestContext> = {}): Request
     remoteAddress: "192.0.2.7",
     isSecure: false,
     nowMs: NOW_MS,
-    signature: { scheme: "v4", via: "header", signedMs: NOW_MS - 1000 },
+    signature: { scheme: "v4", via: "header", signedAtMs: NOW_MS - 1000 },
     ...overrides,
   };
 }
@@ -38,6 +38,13 @@ export function conditionContext(
   requester = BOB,
 ): ConditionContext {
   return { requester, request: requestContext(request) };
+}
+
+/** Returns a policy document. Omitted elements default to allowing everything to everyone. */
+export function policyJson(...statements: readonly object[]): string {
+  const defaults = { Effect: "Allow", Principal: "*", Action: "s3:*", Resource: "*" };
+  const Statement = statements.map((statement) => ({ ...defaults, ...statement }));
+  return JSON.stringify({ Version: "2012-10-17", Statement });
 }
 
 /** Formats a policy variable. */

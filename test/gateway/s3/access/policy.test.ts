@@ -7,7 +7,22 @@ import {
   parseBucketPolicy,
   parsePrincipals,
 } from "../../../../gateway/s3/access/policy.ts";
-import { ALICE, ANONYMOUS, BOB, CAROL, codeOf, requestContext } from "./fixture.ts";
+import {
+  asStrings,
+  MAX_POLICY_BYTES,
+  readPolicyJson,
+} from "../../../../gateway/s3/access/policy-json.ts";
+import { matchesText, parsePolicyText } from "../../../../gateway/s3/access/policy-text.ts";
+import {
+  ALICE,
+  ANONYMOUS,
+  BOB,
+  CAROL,
+  codeOf,
+  conditionContext,
+  requestContext,
+  variable,
+} from "./fixture.ts";
 
 const BUCKET = { name: "photos", tenant: "" };
 const ALLOW = {
@@ -18,52 +33,33 @@ const ALLOW = {
 };
 
 function parse(...statements: readonly object[]) {
-  return parseBucketPolicy(
-    JSON.stringify({ Version: "2012-10-17", Statement: statements }),
-    BUCKET,
-  );
+  const text = JSON.stringify({ Version: "2012-10-17", Statement: statements });
+  return parseBucketPolicy(text, BUCKET);
 }
 
 function effect(statements: readonly object[], action: S3Action, key?: string, requester = BOB) {
-  const policyRequest = {
-    requester,
-    request: requestContext(),
-    action,
-    resource: `photos${key === undefined ? "" : `/${key}`}`,
-  };
-  return evaluatePolicy(parse(...statements), policyRequest);
+  const resource = key === undefined ? "photos" : `photos/${key}`;
+  const request = { requester, request: requestContext(), action, resource };
+  return evaluatePolicy(parse(...statements), request);
 }
 
 const DENY_DRAFTS = { ...ALLOW, Effect: "Deny", Resource: "arn:aws:s3:::photos/drafts/*" };
 
-test.each<readonly [string, readonly object[], S3Action, string | undefined, string | undefined]>([
-  ["allows the named action and resource", [ALLOW], "s3:GetObject", "a/b", "Allow"],
-  ["does not apply to another action", [ALLOW], "s3:PutObject", "a", undefined],
-  [
-    "an object ARN does not match the bucket",
-    [{ ...ALLOW, Action: "*" }],
-    "s3:ListBucket",
-    undefined,
-    undefined,
-  ],
-  [
-    "action names are case-insensitive",
-    [{ ...ALLOW, Action: "S3:getobject" }],
-    "s3:GetObject",
-    "a",
-    "Allow",
-  ],
-  [
-    "action names can have wildcards",
-    [{ ...ALLOW, Action: "s3:Get*Acl" }],
-    "s3:GetObjectAcl",
-    "a",
-    "Allow",
-  ],
-  ["an earlier Deny wins", [DENY_DRAFTS, ALLOW], "s3:GetObject", "drafts/a", "Deny"],
-  ["a later Deny wins", [ALLOW, DENY_DRAFTS], "s3:GetObject", "drafts/a", "Deny"],
-])("%s", (_, statements, action, key, expected) => {
-  expect(effect(statements, action, key)).toBe(expected);
+test("a statement applies only to its actions and resources", () => {
+  expect(effect([ALLOW], "s3:GetObject", "a/b")).toBe("Allow");
+  expect(effect([ALLOW], "s3:PutObject", "a")).toBeUndefined();
+  // An object ARN does not match the bucket.
+  expect(effect([{ ...ALLOW, Action: "*" }], "s3:ListBucket")).toBeUndefined();
+});
+
+test("action names are case-insensitive and can have wildcards", () => {
+  expect(effect([{ ...ALLOW, Action: "S3:getobject" }], "s3:GetObject", "a")).toBe("Allow");
+  expect(effect([{ ...ALLOW, Action: "s3:Get*Acl" }], "s3:GetObjectAcl", "a")).toBe("Allow");
+});
+
+test("a Deny overrides an earlier or later Allow", () => {
+  expect(effect([DENY_DRAFTS, ALLOW], "s3:GetObject", "drafts/a")).toBe("Deny");
+  expect(effect([ALLOW, DENY_DRAFTS], "s3:GetObject", "drafts/a")).toBe("Deny");
 });
 
 test("supports NotPrincipal, NotAction and NotResource", () => {
@@ -120,28 +116,20 @@ test("the ARN of a tenant's bucket may omit the tenant", () => {
     JSON.stringify({ Statement: { ...ALLOW, Resource: resource } });
   const bucket = { name: "photos", tenant: "acme" };
   for (const account of ["", "acme"]) {
-    const policy = parseBucketPolicy(document(`arn:aws:s3:${""}:${account}:photos/*`), bucket);
+    const policy = parseBucketPolicy(document(`arn:aws:s3::${account}:photos/*`), bucket);
     const policyRequest = { requester: BOB, request: requestContext(), resource: "photos/a" };
     expect(evaluatePolicy(policy, { ...policyRequest, action: "s3:GetObject" })).toBe("Allow");
   }
 });
 
 test.each([
-  ["everyone", ALLOW, true],
-  [
-    "everyone with a given referer",
-    { ...ALLOW, Condition: { StringLike: { "aws:Referer": "a" } } },
-    true,
-  ],
-  [
-    "everyone at one IP address",
-    { ...ALLOW, Condition: { IpAddress: { "aws:SourceIp": "10.0.0.0/32" } } },
-    false,
-  ],
-  ["a tenant", { ...ALLOW, Principal: { AWS: "arn:aws:iam::acme:root" } }, false],
-  ["denying everyone", { ...ALLOW, Effect: "Deny" }, false],
-])("a policy for %s is public: %s", (_, statement, expected) => {
-  expect(parse(statement).isPublic).toBe(expected);
+  [{}, true],
+  [{ Condition: { StringLike: { "aws:Referer": "a" } } }, true],
+  [{ Condition: { IpAddress: { "aws:SourceIp": "10.0.0.0/32" } } }, false],
+  [{ Principal: { AWS: "arn:aws:iam::acme:root" } }, false],
+  [{ Effect: "Deny" }, false],
+])("a statement for everyone, modified with %j, is public: %s", (overrides, expected) => {
+  expect(parse({ ...ALLOW, ...overrides }).isPublic).toBe(expected);
 });
 
 const ALL = { alice: ALICE, bob: BOB, carol: CAROL, anonymous: ANONYMOUS };
@@ -177,9 +165,57 @@ test.each([
 
 test("the default tenant's root principal counts as public", () => {
   const isPublic = (aws: string) => isPublicPrincipal(parsePrincipals({ AWS: aws }, "Principal"));
-  expect([isPublic("*"), isPublic("arn:aws:iam:::root"), isPublic("acme")]).toEqual([
-    true,
-    true,
-    false,
-  ]);
+  expect(["*", "arn:aws:iam:::root", "acme"].map(isPublic)).toEqual([true, true, false]);
+});
+
+test("rejects duplicate keys, even if they are escaped differently", () => {
+  const conditions = (first: string, second: string) =>
+    `{"Condition": {"${first}": {"a": "{\\"x"}, "${second}": {"a": "2"}}}`;
+  expect(codeOf(() => readPolicyJson(conditions("Bool", "Null")))).toBe("none");
+  expect(() => readPolicyJson(conditions("Bool", "Bool"))).toThrow('"Bool" occurs twice');
+  expect(() => readPolicyJson(conditions("Bool", "\\u0042ool"))).toThrow('"Bool" occurs twice');
+});
+
+test.each([
+  ["not JSON", "{"],
+  ["not an object", "[]"],
+  ["too long", `{"Id": "${"a".repeat(MAX_POLICY_BYTES)}"}`],
+])("rejects a policy that is %s", (_, text) => {
+  expect(codeOf(() => readPolicyJson(text))).toBe("MalformedPolicy");
+});
+
+test("accepts a single string in place of a list", () => {
+  expect(asStrings("a", "Action")).toEqual(["a"]);
+  expect(() => asStrings(["a", 1], "Action")).toThrow(
+    "Action must be a string or a list of strings",
+  );
+  expect(() => asStrings([], "Action")).toThrow();
+});
+
+const TEXT_RULES = { hasWildcards: true, hasVariables: true };
+
+test.each([
+  [`home/${variable("aws:username")}/*`, "home/bob/a", true],
+  [`home/${variable("aws:username")}/*`, "home/alice/a", false],
+  [variable("aws:referer"), "*", false],
+  [variable("aws:referer, 'none'"), "none", true],
+  [`a${variable("*")}b${variable("?")}${variable("$")}`, "a*b?$", true],
+  [`a${variable("*")}b${variable("?")}${variable("$")}`, "axb?$", false],
+])("%s matches %s: %s", (text, actual, expected) => {
+  expect(matchesText(parsePolicyText(text, TEXT_RULES), actual, conditionContext())).toBe(expected);
+});
+
+test("does not interpret wildcards in the value of a variable", () => {
+  const text = parsePolicyText(variable("s3:prefix"), TEXT_RULES);
+  const context = conditionContext({ query: new Map([["prefix", "*"]]) });
+  expect(matchesText(text, "secret", context)).toBe(false);
+  expect(matchesText(text, "*", context)).toBe(true);
+});
+
+test("rejects unknown variables, which are literal text in 2008 policies", () => {
+  expect(() => parsePolicyText(variable("aws:user"), TEXT_RULES)).toThrow(
+    `Invalid policy variable: ${variable("aws:user")}`,
+  );
+  const old = parsePolicyText(variable("aws:user"), { hasWildcards: true, hasVariables: false });
+  expect(matchesText(old, variable("aws:user"), conditionContext())).toBe(true);
 });

@@ -10,7 +10,7 @@ import {
   newObjectAcl,
   resolveAclUpdate,
 } from "../../../../gateway/s3/access/requested-acl.ts";
-import { ALICE, accounts, BOB, codeOf } from "./fixture.ts";
+import { ALICE, accounts, BOB, codeOf, policyJson } from "./fixture.ts";
 
 const BUCKET: BucketAccessSettings = { name: "photos", acl: privateAcl(ALICE.id) };
 const FULL_CONTROL = "bucket-owner-full-control";
@@ -63,11 +63,8 @@ describe("with public access blocked", () => {
   });
 
   test("rejects a public policy", () => {
-    const allowing = (principal: object) => {
-      const Resource = "arn:aws:s3:::photos/*";
-      const Statement = { Effect: "Allow", Principal: principal, Action: "s3:GetObject", Resource };
-      return parseBucketPolicy(JSON.stringify({ Statement }), { name: "photos", tenant: "" });
-    };
+    const allowing = (Principal: object) =>
+      parseBucketPolicy(policyJson({ Principal }), { name: "photos", tenant: "" });
     checkPolicyNotBlocked(allowing({ AWS: "arn:aws:iam::s3tenant1:root" }), bucket);
     checkPolicyNotBlocked(allowing({ AWS: "*" }), BUCKET);
     expect(codeOf(() => checkPolicyNotBlocked(allowing({ AWS: "*" }), bucket))).toBe(
@@ -146,6 +143,6 @@ test.each([
   ["InvalidArgument", { "x-amz-grant-read": Array(101).fill("id=bob-id").join() }],
   ["UnresolvableGrantByEmailAddress", { "x-amz-grant-read": "emailAddress=x@example.com" }],
   ["InvalidRequest", { "x-amz-grant-read": "id=bob-id", "x-amz-acl": "private" }],
-] as const)("%s: %j", (code, headers) => {
+] as const)("rejects ACL headers with %s: %j", (code, headers) => {
   expect(codeOf(() => read(headers))).toBe(code);
 });

@@ -3,7 +3,7 @@ import { expect, test, vi } from "vitest";
 import { evaluatePolicy, parseBucketPolicy } from "../../../../gateway/s3/access/policy.ts";
 import { encodeWildcards, matchesWildcards } from "../../../../gateway/s3/access/wildcard.ts";
 import { startBucket } from "../handlers/gateway-fixture.ts";
-import { conditionContext, variable } from "./fixture.ts";
+import { conditionContext, policyJson, variable } from "./fixture.ts";
 
 /** A brute-force reference implementation. */
 function referenceMatch(pattern: readonly string[], text: readonly string[]): boolean {
@@ -45,13 +45,11 @@ const resources = (count: number, pattern: string) => ({
   Resource: Array(count).fill(`arn:aws:s3:::bucket/${pattern}`),
 });
 
-function policyOf(statement: object): string {
-  const Statement = { Effect: "Deny", Principal: "*", Action: "*", Resource: "*", ...statement };
-  return JSON.stringify({ Version: "2012-10-17", Statement });
-}
-
 function evaluate(statement: object, headers: Record<string, string> = {}) {
-  const policy = parseBucketPolicy(policyOf(statement), { name: "bucket", tenant: "" });
+  const policy = parseBucketPolicy(policyJson({ Effect: "Deny", ...statement }), {
+    name: "bucket",
+    tenant: "",
+  });
   const resource = `bucket/${"a".repeat(1024)}`;
   return evaluatePolicy(policy, {
     ...conditionContext({ headers }),
@@ -90,7 +88,7 @@ test.each<[string, object, Record<string, string>]>([
 
 test("DeleteObjects yields to the event loop between policy evaluations", async () => {
   const fixture = await startBucket();
-  await fixture.caller().put("/bucket?policy", policyOf({}));
+  await fixture.caller().put("/bucket?policy", policyJson({ Effect: "Deny" }));
   const soon = vi.spyOn(fixture.clock, "soon");
   const body = `<Delete>${"<Object><Key>k</Key></Object>".repeat(100)}</Delete>`;
   expect((await fixture.caller("").post("/bucket?delete", body)).all("Code")).toHaveLength(100);
@@ -100,7 +98,7 @@ test("DeleteObjects yields to the event loop between policy evaluations", async 
 test("the owner can delete a policy that exceeds the evaluation budget", async () => {
   const alice = (await startBucket()).caller();
   const Condition = { StringLike: { "aws:UserAgent": Array(170).fill(`*${"?".repeat(100)}!`) } };
-  await alice.put("/bucket?policy", policyOf({ Condition }));
+  await alice.put("/bucket?policy", policyJson({ Effect: "Deny", Condition }));
   const headers = { "user-agent": "a".repeat(200) };
   expect((await alice.get("/bucket", headers)).text).toContain("too expensive");
   expect((await alice.delete("/bucket?policy", headers)).outcome).toBe("204");

@@ -4,6 +4,7 @@ import { Secret } from "../../../../cluster/config/config-value.ts";
 import { Authenticator, hoistHeaders } from "../../../../gateway/s3/auth/authenticator.ts";
 import { parseQuery } from "../../../../gateway/s3/auth/signature-v4.ts";
 import type { HttpRequest } from "../../../../gateway/s3/protocol/request.ts";
+import { withCode } from "../protocol/fixture.ts";
 import {
   EXAMPLE_CREDENTIALS,
   httpRequest,
@@ -118,17 +119,17 @@ test.each([
   expect(() => send(other)).toThrow(
     expect.objectContaining({ code: "AccessDenied", details: { HeadersNotSigned: name } }),
   );
-  expect(send(same)).toMatchObject({ accessKey, signedMs: nowMs });
+  expect(send(same)).toMatchObject({ accessKey, signedAtMs: nowMs });
 });
 
 test("takes the signing time only from signed values", () => {
-  const timeOf = (kind: keyof typeof SIGNED) => authenticate(SIGNED[kind]).signedMs;
+  const timeOf = (kind: keyof typeof SIGNED) => authenticate(SIGNED[kind]).signedAtMs;
   expect(timeOf("v4 header")).toBe(nowMs);
   expect(timeOf("v4 query")).toBe(nowMs);
   expect(timeOf("v2 header")).toBe(nowMs);
   expect(timeOf("v2 query")).toBeUndefined();
   const headers = { ...plain.headers, "x-amz-date": "20130524T000000Z" };
-  expect(authenticate({ ...plain, headers }).signedMs).toBeUndefined();
+  expect(authenticate({ ...plain, headers }).signedAtMs).toBeUndefined();
 });
 
 test("rejects a signature that omits the host", () => {
@@ -142,9 +143,7 @@ test("does not substitute a public URL for a virtual-hosted-style host", () => {
   const { headers, ...request } = signV4(httpRequest("GET", "http://files.example/b/k"), signing);
   const forwarded = { ...request, headers: { ...headers, host: "b2.gateway" } };
   expect(authenticate(forwarded)).toMatchObject({ accessKey });
-  expect(() => authenticate(forwarded, "b2")).toThrow(
-    expect.objectContaining({ code: "SignatureDoesNotMatch" }),
-  );
+  expect(() => authenticate(forwarded, "b2")).toThrow(withCode("SignatureDoesNotMatch"));
 });
 
 test("treats x-amz-* query parameters of a presigned URL as headers", () => {
@@ -165,9 +164,7 @@ test("requires x-amz-content-sha256 only if there is a body", () => {
       details: expect.objectContaining({ CanonicalRequest: expect.stringMatching(`\n${hash}$`) }),
     }),
   );
-  expect(() => send({ "content-length": "3" })).toThrow(
-    expect.objectContaining({ code: "InvalidRequest" }),
-  );
+  expect(() => send({ "content-length": "3" })).toThrow(withCode("InvalidRequest"));
 });
 
 test.each([
@@ -179,13 +176,13 @@ test.each([
   ["AWS unknown:signature", "InvalidAccessKeyId"],
 ])("Authorization: %s fails with %s", (authorization, code) => {
   const headers = { ...plain.headers, authorization };
-  expect(() => authenticate({ ...plain, headers })).toThrow(expect.objectContaining({ code }));
+  expect(() => authenticate({ ...plain, headers })).toThrow(withCode(code));
 });
 
 test("rejects a request signed in both the header and the query", () => {
   const { rawQuery } = SIGNED["v4 query"];
   expect(() => authenticate({ ...SIGNED["v4 header"], rawQuery })).toThrow(
-    expect.objectContaining({ code: "InvalidArgument" }),
+    withCode("InvalidArgument"),
   );
 });
 
@@ -201,7 +198,7 @@ test("authenticates a form by its fields", () => {
     ["policy", ""],
   ]);
   expect(() => authenticator.authenticateForm({ fields: signed, bucket: "b", nowMs })).toThrow(
-    expect.objectContaining({ code: "InvalidAccessKeyId" }),
+    withCode("InvalidAccessKeyId"),
   );
 });
 

@@ -7,6 +7,7 @@ import {
   checkPolicy,
 } from "../../../../gateway/s3/auth/post-policy.ts";
 import { SigningKeys } from "../../../../gateway/s3/auth/signing-keys.ts";
+import { withCode } from "../protocol/fixture.ts";
 import { EXAMPLE_CREDENTIALS } from "./signer.ts";
 
 const nowMs = Date.UTC(2013, 4, 24);
@@ -49,9 +50,7 @@ test("intersects all content-length-range conditions, given as numbers or string
       details: { ProposedSize: "11", MaxSizeAllowed: "10" },
     }),
   );
-  expect(() => checkFileSize(4, sizes)).toThrow(
-    expect.objectContaining({ code: "EntityTooSmall" }),
-  );
+  expect(() => checkFileSize(4, sizes)).toThrow(withCode("EntityTooSmall"));
 });
 
 test.each([
@@ -66,8 +65,8 @@ test.each([
 });
 
 test("requires a condition for every field that is not exempt", () => {
-  const free = { policy: "", signature: "", "x-ignore-foo": "", "x-amz-checksum-sha256": "" };
-  check(withConditions(), { ...FORM, ...free });
+  const exempt = { policy: "", signature: "", "x-ignore-foo": "", "x-amz-checksum-sha256": "" };
+  check(withConditions(), { ...FORM, ...exempt });
   expect(() => check(withConditions(), { ...FORM, "x-amz-meta-a": "", tagging: "" })).toThrow(
     "Invalid according to Policy: Extra input fields: x-amz-meta-a, tagging",
   );
@@ -106,13 +105,11 @@ test.each([
     ["content-length-range", 0, "a"],
   ].map((condition) => withConditions(condition)),
 ])("rejects the policy %j", (policy) => {
-  expect(() => check(policy)).toThrow(expect.objectContaining({ code: "InvalidPolicyDocument" }));
+  expect(() => check(policy)).toThrow(withCode("InvalidPolicyDocument"));
 });
 
 test("rejects a policy that is not JSON", () => {
-  expect(() => checkPolicy("AAAA", new Map(), nowMs)).toThrow(
-    expect.objectContaining({ code: "InvalidPolicyDocument" }),
-  );
+  expect(() => checkPolicy("AAAA", new Map(), nowMs)).toThrow(withCode("InvalidPolicyDocument"));
 });
 
 test.each([[[{ toString: 0 }]], [["content-length-range", 0, { toString: 0 }]]])(
@@ -159,9 +156,9 @@ const FIELDS = {
   "x-amz-signature": "8afdbf4008c03f22c2cd3cdb72e4afbb1f6a588f3255ac628749a66d7f09699e",
 };
 
-const authenticate = (fields: Readonly<Record<string, string>>, into = bucket) =>
+const authenticate = (fields: Readonly<Record<string, string>>, urlBucket = bucket) =>
   authenticateForm(
-    { fields: new Map(Object.entries(fields)), bucket: into, nowMs: Date.UTC(2015, 11, 29) },
+    { fields: new Map(Object.entries(fields)), bucket: urlBucket, nowMs: Date.UTC(2015, 11, 29) },
     () => secretKey,
     new SigningKeys(),
   );
@@ -189,14 +186,14 @@ test("accepts SigV2 forms", () => {
   const fields = { key: "k", awsaccesskeyid: accessKey, policy, signature };
   expect(authenticate(fields)).toMatchObject({ accessKey, scheme: "v2" });
   expect(() => authenticate({ ...fields, signature: `${signature}=` })).toThrow(
-    expect.objectContaining({ code: "SignatureDoesNotMatch" }),
+    withCode("SignatureDoesNotMatch"),
   );
 });
 
 test("rejects an incomplete signature instead of treating the form as anonymous", () => {
   const { "x-amz-signature": _, ...fields } = FIELDS;
-  for (const half of [fields, { awsaccesskeyid: accessKey, policy: "" }]) {
-    expect(() => authenticate(half)).toThrow(expect.objectContaining({ code: "InvalidArgument" }));
+  for (const incomplete of [fields, { awsaccesskeyid: accessKey, policy: "" }]) {
+    expect(() => authenticate(incomplete)).toThrow(withCode("InvalidArgument"));
   }
   expect(authenticate({ key: "k" })).toMatchObject({ accessKey: undefined, scheme: "anonymous" });
 });

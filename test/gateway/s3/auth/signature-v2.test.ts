@@ -2,6 +2,7 @@ import { expect, test } from "vitest";
 import { parseHeaderV2, parseQueryV2, verifyV2 } from "../../../../gateway/s3/auth/signature-v2.ts";
 import { parseQuery } from "../../../../gateway/s3/auth/signature-v4.ts";
 import type { HttpRequest } from "../../../../gateway/s3/protocol/request.ts";
+import { withCode } from "../protocol/fixture.ts";
 import { EXAMPLE_CREDENTIALS, httpRequest } from "./signer.ts";
 
 const { secretKey } = EXAMPLE_CREDENTIALS;
@@ -15,57 +16,36 @@ function verify(
 ): void {
   const { date = "" } = headers;
   const resource = { method, rawPath, headers, parameters: parseQuery(rawQuery), hostBucket };
-  verifyV2(resource, { accessKey: "K", signature, date, signedMs: undefined }, secretKey);
+  verifyV2(resource, { accessKey: "K", signature, date, signedAtMs: undefined }, secretKey);
 }
 
+const onMarch27 = (time: string) => ({ date: `Tue, 27 Mar 2007 ${time} +0000` });
+const photo = `${johnsmith}/photos/puppy.jpg`;
+const listing = `${johnsmith}/?prefix=photos&max-keys=50&marker=puppy`;
+const putPhoto = httpRequest("PUT", photo, {
+  "content-type": "image/jpeg",
+  ...onMarch27("21:15:45"),
+});
+const putBackup = httpRequest("PUT", "http://static.johnsmith.net:8080/db-backup.dat.gz", {
+  "content-md5": "4gJE4saaMU4BqNR0kLY+lw==",
+  "content-type": "application/x-download",
+  ...onMarch27("21:06:08"),
+  "x-amz-acl": "public-read",
+  "x-amz-meta-checksumalgorithm": "crc32",
+  "x-amz-meta-filechecksum": "0x02661779",
+  "x-amz-meta-reviewedby": "joe@johnsmith.net, jane@johnsmith.net",
+});
+const getAcl = httpRequest("GET", `${johnsmith}/?acl`, onMarch27("19:44:46"));
+const unicodeUrl = "http://s3.amazonaws.com/dictionary/fran%C3%A7ais/pr%c3%a9f%c3%a8re";
+const getUnicode = httpRequest("GET", unicodeUrl, { date: "Wed, 28 Mar 2007 01:49:49 +0000" });
+
 test.each([
-  [
-    httpRequest("GET", `${johnsmith}/photos/puppy.jpg`, {
-      date: "Tue, 27 Mar 2007 19:36:42 +0000",
-    }),
-    "bWq2s1WEIj+Ydj0vQ697zp+IXMU=",
-    "johnsmith",
-  ],
-  [
-    httpRequest("PUT", `${johnsmith}/photos/puppy.jpg`, {
-      "content-type": "image/jpeg",
-      date: "Tue, 27 Mar 2007 21:15:45 +0000",
-    }),
-    "MyyxeRY7whkBe+bq8fHCL/2kKUg=",
-    "johnsmith",
-  ],
-  [
-    httpRequest("GET", `${johnsmith}/?prefix=photos&max-keys=50&marker=puppy`, {
-      date: "Tue, 27 Mar 2007 19:42:41 +0000",
-    }),
-    "htDYFYduRNen8P9ZfE/s9SuKy0U=",
-    "johnsmith",
-  ],
-  [
-    httpRequest("GET", `${johnsmith}/?acl`, { date: "Tue, 27 Mar 2007 19:44:46 +0000" }),
-    "c2WLPFtWHVgbEmeEG93a4cG37dM=",
-    "johnsmith",
-  ],
-  [
-    httpRequest("PUT", "http://static.johnsmith.net:8080/db-backup.dat.gz", {
-      "content-md5": "4gJE4saaMU4BqNR0kLY+lw==",
-      "content-type": "application/x-download",
-      date: "Tue, 27 Mar 2007 21:06:08 +0000",
-      "x-amz-acl": "public-read",
-      "x-amz-meta-checksumalgorithm": "crc32",
-      "x-amz-meta-filechecksum": "0x02661779",
-      "x-amz-meta-reviewedby": "joe@johnsmith.net, jane@johnsmith.net",
-    }),
-    "ilyl83RwaSoYIEdixDQcA4OnAnc=",
-    "static.johnsmith.net",
-  ],
-  [
-    httpRequest("GET", "http://s3.amazonaws.com/dictionary/fran%C3%A7ais/pr%c3%a9f%c3%a8re", {
-      date: "Wed, 28 Mar 2007 01:49:49 +0000",
-    }),
-    "DNEZGsoieTZ92F3bUfSPQcbGmlM=",
-    undefined,
-  ],
+  [httpRequest("GET", photo, onMarch27("19:36:42")), "bWq2s1WEIj+Ydj0vQ697zp+IXMU=", "johnsmith"],
+  [putPhoto, "MyyxeRY7whkBe+bq8fHCL/2kKUg=", "johnsmith"],
+  [httpRequest("GET", listing, onMarch27("19:42:41")), "htDYFYduRNen8P9ZfE/s9SuKy0U=", "johnsmith"],
+  [getAcl, "c2WLPFtWHVgbEmeEG93a4cG37dM=", "johnsmith"],
+  [putBackup, "ilyl83RwaSoYIEdixDQcA4OnAnc=", "static.johnsmith.net"],
+  [getUnicode, "DNEZGsoieTZ92F3bUfSPQcbGmlM=", undefined],
 ])("verifies AWS's example %#", (request, signature, hostBucket) => {
   verify(request, signature, hostBucket);
   for (const changed of [
@@ -73,9 +53,7 @@ test.each([
     { ...request, rawPath: "/another" },
     { ...request, headers: { ...request.headers, "x-amz-copy-source": "/b/k" } },
   ]) {
-    expect(() => verify(changed, signature, hostBucket)).toThrow(
-      expect.objectContaining({ code: "SignatureDoesNotMatch" }),
-    );
+    expect(() => verify(changed, signature, hostBucket)).toThrow(withCode("SignatureDoesNotMatch"));
   }
 });
 
@@ -90,16 +68,12 @@ test("parses the header and requires a date", () => {
   expect(parseHeaderV2({ date }, "a:b:c=", MARCH_27)).toEqual({
     accessKey: "a:b",
     signature: "c=",
-    signedMs: MARCH_27,
+    signedAtMs: MARCH_27,
     date,
   });
   expect(parseHeaderV2({ date: "any", "x-amz-date": date }, "a:b", MARCH_27).date).toBe("");
-  expect(() => parseHeaderV2({ date }, "HAHAHA", MARCH_27)).toThrow(
-    expect.objectContaining({ code: "InvalidArgument" }),
-  );
-  expect(() => parseHeaderV2({}, "a:b", MARCH_27)).toThrow(
-    expect.objectContaining({ code: "AccessDenied" }),
-  );
+  expect(() => parseHeaderV2({ date }, "HAHAHA", MARCH_27)).toThrow(withCode("InvalidArgument"));
+  expect(() => parseHeaderV2({}, "a:b", MARCH_27)).toThrow(withCode("AccessDenied"));
 });
 
 test("enforces the expiry of a presigned URL", () => {
@@ -110,7 +84,5 @@ test("enforces the expiry of a presigned URL", () => {
     date: "1175029200",
   });
   expect(() => parseQueryV2(parameters, MARCH_27 + 1)).toThrow("has expired");
-  expect(() => parseQueryV2(parameters.slice(1), MARCH_27)).toThrow(
-    expect.objectContaining({ code: "AccessDenied" }),
-  );
+  expect(() => parseQueryV2(parameters.slice(1), MARCH_27)).toThrow(withCode("AccessDenied"));
 });

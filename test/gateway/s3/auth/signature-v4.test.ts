@@ -1,5 +1,6 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
+import { toHex } from "../../../../cluster/base/bytes.ts";
 import {
   type AuthorizationV4,
   canonicalPath,
@@ -9,9 +10,23 @@ import {
   parseQueryV4,
   verifyV4,
 } from "../../../../gateway/s3/auth/signature-v4.ts";
-import { EMPTY_SHA256, SigningKeys } from "../../../../gateway/s3/auth/signing-keys.ts";
+import {
+  EMPTY_SHA256,
+  isSameSignature,
+  SigningKeys,
+  signatureDoesNotMatch,
+} from "../../../../gateway/s3/auth/signing-keys.ts";
 import type { HttpRequest, PublicUrl } from "../../../../gateway/s3/protocol/request.ts";
-import { EXAMPLE_CREDENTIALS, httpRequest, sha256, signV4 } from "./signer.ts";
+import { withCode } from "../protocol/fixture.ts";
+import {
+  chunkedBody,
+  EXAMPLE_CREDENTIALS,
+  httpRequest,
+  presignV4,
+  sha256,
+  signV2,
+  signV4,
+} from "./signer.ts";
 
 const { accessKey, secretKey } = EXAMPLE_CREDENTIALS;
 const HOST = "examplebucket.s3.amazonaws.com";
@@ -160,9 +175,7 @@ test.each([
   "Credential=K/20130524/r/iam/aws4_request, SignedHeaders=host, Signature=ab",
   "Credential=K/20130524/r/s3/aws5_request, SignedHeaders=host, Signature=ab",
 ])("%j is malformed", (text) => {
-  expect(() => fromHeader(text)).toThrow(
-    expect.objectContaining({ code: "AuthorizationHeaderMalformed" }),
-  );
+  expect(() => fromHeader(text)).toThrow(withCode("AuthorizationHeaderMalformed"));
 });
 
 test("allows 15 minutes of clock skew, and reports the server time beyond that", () => {
@@ -185,7 +198,7 @@ test("allows 15 minutes of clock skew, and reports the server time beyond that",
 test.each(["", "Bad Date", "Tue, 07 Jul 1950 21:53:04 GMT"])("rejects the date %j", (date) => {
   const text = `${CREDENTIAL},SignedHeaders=host,Signature=ab`;
   expect(() => fromHeader(text, { "x-amz-date": date, date: "20130524T000000Z" })).toThrow(
-    expect.objectContaining({ code: "AccessDenied" }),
+    withCode("AccessDenied"),
   );
 });
 
@@ -225,8 +238,8 @@ test.each([
   [{ "X-Amz-Date": "yesterday" }, "AuthorizationQueryParametersError"],
   [{ "X-Amz-Algorithm": "ROT13" }, "AuthorizationQueryParametersError"],
   [{ "X-Amz-Algorithm": "AWS4-ECDSA-P256-SHA256" }, "NotImplemented"],
-] as const)("a presigned URL with %j: %s", (changes, code) => {
-  expect(() => fromUrl(changes)).toThrow(expect.objectContaining({ code }));
+] as const)("rejects a presigned URL that has %j with %s", (changes, code) => {
+  expect(() => fromUrl(changes)).toThrow(withCode(code));
 });
 
 test.each([
@@ -254,5 +267,95 @@ test("the canonical path does not depend on which characters the client escaped"
       const all = names.map(([one]) => escaped(one)).join("");
       expect(canonicalPath(`/${some}`)).toBe(canonicalPath(`/${all}`));
     }),
+  );
+});
+
+const SECRET = "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY";
+
+test("derives the signing key of AWS's example", () => {
+  const key = new SigningKeys().getOrDerive(SECRET, "20120215/us-east-1/iam/aws4_request");
+  expect(toHex(key)).toBe("f4780e2d9f65fa895f9c67b32ce1baf0b0d8a43505a000a1a9e090d414db404d");
+});
+
+test("the cache holds only signing keys that are added, and evicts the oldest", () => {
+  const keys = new SigningKeys(2);
+  const [a, b, c] = ["a", "b", "c"].map((scope) => keys.getOrDerive(SECRET, scope));
+  expect(keys.getOrDerive(SECRET, "a")).not.toBe(a);
+  for (const [scope, key] of Object.entries({ a, b, c })) {
+    if (key !== undefined) keys.add(SECRET, scope, key);
+  }
+  expect(keys.size).toBe(2);
+  expect(keys.getOrDerive(SECRET, "a")).not.toBe(a);
+  expect(keys.getOrDerive(SECRET, "c")).toBe(c);
+  expect(keys.getOrDerive("another secret", "c")).not.toEqual(c);
+});
+
+test("compares signatures", () => {
+  expect(isSameSignature("abc", "abc")).toBe(true);
+  expect(isSameSignature("abd", "abc")).toBe(false);
+  expect(isSameSignature("", "abc")).toBe(false);
+});
+
+test("SignatureDoesNotMatch includes the string to sign as text and as bytes", () => {
+  const stringToSign = Buffer.from("GET\nü").toString("latin1");
+  const error = signatureDoesNotMatch({ accessKey: "AK", signature: "x", stringToSign });
+  expect([error.code, error.status]).toEqual(["SignatureDoesNotMatch", 403]);
+  expect(error.details).toEqual({
+    AWSAccessKeyId: "AK",
+    SignatureProvided: "x",
+    StringToSign: "GET\nü",
+    StringToSignBytes: "47 45 54 0a c3 bc",
+  });
+});
+
+test("the test signer signs and presigns AWS's GET of an object as documented", () => {
+  const url = "https://examplebucket.s3.amazonaws.com/test.txt";
+  const signed = signV4(httpRequest("GET", url, { range: "bytes=0-9" }), signing);
+  expect(signed.headers).toHaveProperty(
+    "authorization",
+    expect.stringContaining(
+      "Signature=f0e8bdb87c964420e857bd35b5d6ed310bd44f0170aba48dd91039c6036bdb41",
+    ),
+  );
+  expect(presignV4(httpRequest("GET", url), signing, 86_400).rawQuery).toContain(
+    "X-Amz-Signature=aeeed9bbccd4d02ee5c0109b86d86835f995330da4c265957d157751f604d404",
+  );
+});
+
+test("the test signer signs AWS's chunks and their trailer as documented", () => {
+  const payload = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER";
+  const request = httpRequest("PUT", "https://s3.amazonaws.com/examplebucket/chunkObject.txt", {
+    "content-encoding": "aws-chunked",
+    "x-amz-decoded-content-length": "66560",
+    "x-amz-storage-class": "REDUCED_REDUNDANCY",
+    "x-amz-trailer": "x-amz-checksum-crc32c",
+  });
+  const body = chunkedBody(signV4(request, signing, payload), signing, {
+    chunks: [Buffer.alloc(65_536, "a"), Buffer.alloc(1024, "a")],
+    trailer: { "x-amz-checksum-crc32c": "sOO8/Q==" },
+  });
+  const text = Buffer.from(body).toString();
+  expect(text.replaceAll(/a{1024,}/g, "...")).toBe(
+    [
+      "10000;chunk-signature=b474d8862b1487a5145d686f57f013e54db672cee1c953b3010fb58501ef5aa2",
+      "...",
+      "400;chunk-signature=1c1344b170168f8e65b41376b44b20fe354e373826ccbbe2c1d40a8cae51e5c7",
+      "...",
+      "0;chunk-signature=2ca2aba2005185cf7159c6277faf83795951dd77a3a99e6e65d5c9f85863f992",
+      "x-amz-checksum-crc32c:sOO8/Q==",
+      "x-amz-trailer-signature:d81f82fc3505edab99d459891051a732e8730629a2e4a59689829ca17fe2e435",
+      "\r\n",
+    ].join("\r\n"),
+  );
+});
+
+test("the test signer signs AWS's SigV2 example as documented", () => {
+  const date = "Tue, 27 Mar 2007 19:36:42 +0000";
+  const request = httpRequest("GET", "http://johnsmith.s3.amazonaws.com/photos/puppy.jpg", {
+    date,
+  });
+  expect(signV2(request, EXAMPLE_CREDENTIALS, "johnsmith").headers).toHaveProperty(
+    "authorization",
+    "AWS AKIAIOSFODNN7EXAMPLE:bWq2s1WEIj+Ydj0vQ697zp+IXMU=",
   );
 });

@@ -1,6 +1,6 @@
 /**
  * A client-side request signer for tests. It is written from the AWS documentation, independently
- * of the gateway, and signer.test.ts checks it against the published examples.
+ * of the gateway, and signature-v4.test.ts checks it against the published examples.
  */
 import { createHash, createHmac } from "node:crypto";
 import type { HttpRequest } from "../../../../gateway/s3/protocol/request.ts";

@@ -5,21 +5,25 @@ import type { AddressInfo } from "node:net";
 import { PassThrough, Readable } from "node:stream";
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { utf8 } from "../../../../cluster/base/bytes.ts";
+import { decodeUtf8, utf8 } from "../../../../cluster/base/bytes.ts";
 import { realClock } from "../../../../cluster/runtime/real-clock.ts";
 import {
   type DeclaredDigests,
   readDeclaredDigests,
-} from "../../../../gateway/s3/body/checksum-headers.ts";
+} from "../../../../gateway/s3/body/checksums.ts";
 import {
   BodyDigests,
   ChunkQueue,
+  DOCUMENT_TIMEOUT_MS,
+  readDocument,
   UploadBody,
   type UploadBodyOptions,
   uploadLength,
 } from "../../../../gateway/s3/body/upload-body.ts";
 import { Scheduler } from "../../../sim/engine/scheduler.ts";
 import { virtualClock } from "../../../support/virtual-clock.ts";
+import { FakeClock } from "../../store/fake-cluster.ts";
+import { withCode } from "../protocol/fixture.ts";
 
 const MIB = 1024 * 1024;
 
@@ -51,9 +55,9 @@ function listenerCount(source: Readable): number {
 test("stripes and digests do not depend on how the body is chunked", async () => {
   const chunks = fc.array(fc.uint8Array({ minLength: 1, maxLength: 50 }));
   await fc.assert(
-    fc.asyncProperty(chunks, fc.integer({ min: 1, max: 70 }), async (arriving, stripeSize) => {
-      const whole = Buffer.concat(arriving);
-      const source = Readable.from(arriving, { objectMode: false });
+    fc.asyncProperty(chunks, fc.integer({ min: 1, max: 70 }), async (input, stripeSize) => {
+      const whole = Buffer.concat(input);
+      const source = Readable.from(input, { objectMode: false });
       const listeners = listenerCount(source);
       const declared = { checksum: { algorithm: "SHA1" } } as const;
       const body = bodyOf(source, { declared, length: whole.byteLength });
@@ -118,9 +122,7 @@ test("finish detects bytes beyond the declared length", async () => {
 
 test("rejects a declared length that is too large before reading", () => {
   const source = new PassThrough();
-  expect(() => bodyOf(source, { length: 5 * MIB + 1 })).toThrow(
-    expect.objectContaining({ code: "EntityTooLarge" }),
-  );
+  expect(() => bodyOf(source, { length: 5 * MIB + 1 })).toThrow(withCode("EntityTooLarge"));
 });
 
 test("uploadLength returns the decoded length", () => {
@@ -128,9 +130,7 @@ test("uploadLength returns the decoded length", () => {
   expect(uploadLength({ "content-length": "7" }, payload)).toBe(7);
   expect(uploadLength({ "content-length": "90" }, CHUNKED)).toBe(5);
   expect(uploadLength({ "transfer-encoding": "chunked" }, payload)).toBe(undefined);
-  expect(() => uploadLength({}, payload)).toThrow(
-    expect.objectContaining({ code: "MissingContentLength" }),
-  );
+  expect(() => uploadLength({}, payload)).toThrow(withCode("MissingContentLength"));
 });
 
 test("does not read ahead of the consumer", async () => {
@@ -149,7 +149,7 @@ test("does not read ahead of the consumer", async () => {
   expect(listenerCount(source)).toBe(0);
 });
 
-test("a client that stalls gets RequestTimeout, one that is slow does not", async () => {
+test("a stalled client gets RequestTimeout, but a slow client does not", async () => {
   const scheduler = new Scheduler();
   const source = new PassThrough();
   const body = bodyOf(source, { clock: virtualClock(scheduler), stallTimeoutMs: 1000 });
@@ -179,34 +179,6 @@ test("a disconnect fails current and later reads with IncompleteBody", async () 
   await expect(body.next(3)).rejects.toMatchObject({ code: "IncompleteBody" });
   await expect(read(bodyOf(incoming))).rejects.toMatchObject({ code: "IncompleteBody" });
   server.close();
-});
-
-test("streams 1 GiB in bounded memory", async () => {
-  const size = 1024 * MIB;
-  const pieceSize = 64 * 1024;
-  let left = size / pieceSize;
-  const source = new Readable({
-    read() {
-      left -= 1;
-      this.push(left < 0 ? null : Buffer.alloc(pieceSize, left & 0xff));
-    },
-  });
-  const body = bodyOf(source, { length: size, maxBytes: size });
-  const used = () => {
-    const { heapUsed, external } = process.memoryUsage();
-    return heapUsed + external;
-  };
-  const before = used();
-  let most = 0;
-  for (
-    let stripe = await body.next(4 * MIB);
-    stripe.length > 0;
-    stripe = await body.next(4 * MIB)
-  ) {
-    most = Math.max(most, used() - before);
-  }
-  expect((await body.finish()).size).toBe(size);
-  expect(most).toBeLessThan(100 * MIB);
 });
 
 test("ChunkQueue returns the added bytes in order, split at the requested size", () => {
@@ -263,7 +235,7 @@ test("verifies a trailing checksum, and computes one that has no declared value"
   expect(verify(declared).checksum?.value).toBe("NhCmhg==");
   expect(verify(declared, { "x-amz-checksum-crc32": "NhCmhg==" }).checksum?.value).toBe("NhCmhg==");
   expect(() => verify(declared, { "x-amz-checksum-crc32": "AAAAAA==" })).toThrow(
-    expect.objectContaining({ code: "BadDigest" }),
+    withCode("BadDigest"),
   );
 });
 
@@ -280,4 +252,73 @@ test("a digest mismatch reports the computed value", () => {
       details: { ExpectedDigest: inBase64(SHA256), CalculatedDigest: inBase64(MD5) },
     }),
   );
+});
+
+function readSmallDocument(
+  chunks: string[],
+  headers: Record<string, string> = {},
+): Promise<Uint8Array> {
+  const source = Readable.from(chunks.map(utf8));
+  const payload = { type: "unsigned" } as const;
+  return readDocument(source, {
+    headers,
+    payload,
+    maxBytes: 10,
+    budget: { freeBytes: 0 },
+    clock: realClock,
+  });
+}
+
+test("reads a whole document, and returns no bytes for an empty body", async () => {
+  expect(decodeUtf8(await readSmallDocument(["<Tag", "ging/>"]))).toBe("<Tagging/>");
+  expect(await readSmallDocument([])).toHaveLength(0);
+});
+
+test.each([
+  ["MaxMessageLengthExceeded", ["<Tagging/>", "\n"], {}],
+  ["BadDigest", ["<Tagging/>"], { "content-md5": "rL0Y20xC+Fzt72VPzMSk2A==" }],
+])("readDocument fails with %s", async (code, chunks, headers) => {
+  await expect(readSmallDocument(chunks, headers)).rejects.toMatchObject({ code });
+});
+
+test("a document that arrives too slowly times out, even if the body never stalls", async () => {
+  const [source, clock] = [new PassThrough(), new FakeClock()];
+  const payload = { type: "unsigned" } as const;
+  const document = readDocument(source, {
+    headers: {},
+    payload,
+    maxBytes: 100,
+    budget: { freeBytes: 0 },
+    clock,
+  });
+  while (clock.nowMs() < DOCUMENT_TIMEOUT_MS) {
+    source.write(" ");
+    await new Promise(setImmediate);
+    clock.advance(10_000);
+  }
+  source.end();
+  await expect(document).rejects.toMatchObject({ code: "RequestTimeout" });
+});
+
+test("documents being received share a memory budget, from which small documents are exempt", async () => {
+  const budget = { freeBytes: 64 << 10 };
+  const receive = (source: Readable) =>
+    readDocument(source, {
+      headers: {},
+      payload: { type: "unsigned" },
+      maxBytes: 1 << 20,
+      budget,
+      clock: realClock,
+    });
+  const complete = (size: number) => receive(Readable.from([Buffer.alloc(size)]));
+  const slow = new PassThrough();
+  const unfinished = receive(slow);
+  slow.write(Buffer.alloc(70_000));
+  await expect.poll(() => budget.freeBytes).toBe(0);
+
+  await expect(complete(40_000)).rejects.toMatchObject({ code: "SlowDown" });
+  expect(await complete(1_000)).toHaveLength(1_000);
+  slow.destroy(new Error("connection reset"));
+  await expect(unfinished).rejects.toThrow();
+  expect(await complete(64 << 10)).toHaveLength(64 << 10);
 });

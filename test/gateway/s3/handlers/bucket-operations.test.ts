@@ -1,4 +1,16 @@
 import { expect, test } from "vitest";
+import {
+  bucketsXml,
+  checkLocation,
+  locationXml,
+  readBucketConfiguration,
+  readVersioning,
+  usageXml,
+  versioningXml,
+} from "../../../../gateway/s3/protocol/bucket-xml.ts";
+import { encodeToken } from "../../../../gateway/s3/protocol/listing-query.ts";
+import { writeXml } from "../../../../gateway/s3/xml/xml-writer.ts";
+import { expectXml, withCode } from "../protocol/fixture.ts";
 import { ENABLE_VERSIONING, startBucket, startFixture } from "./gateway-fixture.ts";
 
 test("only the owner can repeat CreateBucket, and only with the same ACL", async () => {
@@ -18,7 +30,7 @@ test("exactly one user wins concurrent CreateBucket requests", async () => {
   const outcomes = await Promise.all(
     Array.from({ length: 10 }, async (_, index) => {
       const name = index % 2 === 0 ? "alice" : "bob";
-      const { outcome } = await fixture.caller(name, fixture.startGateway()).put("/bucket");
+      const { outcome } = await fixture.newGatewayCaller(name).put("/bucket");
       return { name, outcome };
     }),
   );
@@ -71,7 +83,7 @@ test("reports usage, and deletes a bucket only when it is empty", async () => {
 
 test("a gateway with stale settings still preserves versions after versioning is enabled", async () => {
   const fixture = await startBucket("key");
-  const [alice, other] = [fixture.caller(), fixture.caller("alice", fixture.startGateway())];
+  const [alice, other] = [fixture.caller(), fixture.newGatewayCaller()];
   expect((await other.get("/bucket?versioning")).all("Status")).toEqual([]);
   await alice.put("/bucket?versioning", ENABLE_VERSIONING);
   // The other gateway has cached the bucket as unversioned.
@@ -80,4 +92,86 @@ test("a gateway with stale settings still preserves versions after versioning is
   expect((await alice.get("/bucket/key")).text).toBe("new");
   await alice.put("/bucket?versioning", ENABLE_VERSIONING.replace("Enabled", "Suspended"));
   expect((await alice.get("/bucket?versioning")).one("Status")).toBe("Suspended");
+});
+
+const owner = { id: "u1", displayName: "Ann" };
+
+test("writes ListBuckets with a continuation token, and with no buckets", () => {
+  const page = { owner, buckets: [{ name: "abc", createdMs: 0 }], isTruncated: true, prefix: "a" };
+  expectXml(
+    bucketsXml(page),
+    `<ListAllMyBucketsResult xmlns>
+       <Owner><ID>u1</ID><DisplayName>Ann</DisplayName></Owner>
+       <Buckets>
+         <Bucket><Name>abc</Name><CreationDate>1970-01-01T00:00:00.000Z</CreationDate></Bucket>
+       </Buckets>
+       <Prefix>a</Prefix>
+       <ContinuationToken>${encodeToken({ key: "abc", isCommonPrefix: false })}</ContinuationToken>
+     </ListAllMyBucketsResult>`,
+  );
+  expectXml(
+    bucketsXml({ owner, buckets: [], isTruncated: false, prefix: undefined }),
+    `<ListAllMyBucketsResult xmlns>
+       <Owner><ID>u1</ID><DisplayName>Ann</DisplayName></Owner><Buckets></Buckets>
+     </ListAllMyBucketsResult>`,
+  );
+});
+
+test("reports an unlimited quota as -1", () => {
+  const usage = { bytes: 5, objects: 2, bucketsMax: 1000, bytesMax: 9, objectsMax: undefined };
+  expectXml(
+    usageXml(usage),
+    `<Usage><Summary>
+       <QuotaMaxBytes>9</QuotaMaxBytes><QuotaMaxBuckets>1000</QuotaMaxBuckets>
+       <QuotaMaxObjCount>-1</QuotaMaxObjCount>
+       <QuotaMaxBytesPerBucket>-1</QuotaMaxBytesPerBucket>
+       <QuotaMaxObjCountPerBucket>-1</QuotaMaxObjCountPerBucket>
+       <TotalBytes>5</TotalBytes><TotalEntries>2</TotalEntries>
+     </Summary></Usage>`,
+  );
+});
+
+test("parses an optional CreateBucket configuration with a location and tags", () => {
+  expect(readBucketConfiguration("")).toEqual({ location: undefined, tags: [] });
+  const body = `<CreateBucketConfiguration>
+    <LocationConstraint>default</LocationConstraint>
+    <Tags><Tag><Key>a</Key><Value>b</Value></Tag></Tags>
+  </CreateBucketConfiguration>`;
+  expect(readBucketConfiguration(body)).toEqual({
+    location: "default",
+    tags: [{ key: "a", value: "b" }],
+  });
+});
+
+test("rejects a directory bucket configuration", () => {
+  const body =
+    "<CreateBucketConfiguration><Bucket><Type>Directory</Type></Bucket></CreateBucketConfiguration>";
+  expect(() => readBucketConfiguration(body)).toThrow(withCode("MalformedXML"));
+});
+
+test("validates the location, and reports us-east-1 as empty", () => {
+  expect(() => checkLocation(undefined, ["default"])).not.toThrow();
+  expect(() => checkLocation("default", ["default"])).not.toThrow();
+  expect(() => checkLocation("eu-west-9", ["default"])).toThrow(
+    withCode("InvalidLocationConstraint"),
+  );
+  expectXml(locationXml("default"), "<LocationConstraint xmlns>default</LocationConstraint>");
+  expectXml(locationXml("us-east-1"), "<LocationConstraint xmlns></LocationConstraint>");
+});
+
+test("round-trips the versioning status", () => {
+  for (const versioning of ["Enabled", "Suspended"] as const) {
+    expect(readVersioning(writeXml(versioningXml(versioning)))).toBe(versioning);
+  }
+  expectXml(versioningXml(undefined), "<VersioningConfiguration xmlns></VersioningConfiguration>");
+});
+
+test.each([
+  ["", "IllegalVersioningConfigurationException"],
+  ["<Status>enabled</Status>", "IllegalVersioningConfigurationException"],
+  ["<Status>Enabled</Status><MfaDelete>Enabled</MfaDelete>", "NotImplemented"],
+  ["<Status>Enabled</Status><Other/>", "MalformedXML"],
+])("rejects the versioning configuration %j with %s", (content, code) => {
+  const body = `<VersioningConfiguration>${content}</VersioningConfiguration>`;
+  expect(() => readVersioning(body)).toThrow(withCode(code));
 });

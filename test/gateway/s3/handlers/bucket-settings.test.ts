@@ -1,4 +1,11 @@
 import { expect, test } from "vitest";
+import {
+  getAccessSettings,
+  getCorsRules,
+} from "../../../../gateway/s3/handlers/stored-settings.ts";
+import { storedTags } from "../../../../gateway/s3/protocol/tagging.ts";
+import { readSetting } from "../../../../gateway/store/buckets.ts";
+import { policyJson } from "../access/fixture.ts";
 import { startBucket } from "./gateway-fixture.ts";
 
 const DOCUMENTS = {
@@ -42,20 +49,15 @@ test("puts, gets and deletes each configuration independently", async () => {
   }
 });
 
-const READABLE = JSON.stringify({
-  Version: "2012-10-17",
-  Statement: [
-    { Effect: "Allow", Principal: "*", Action: "s3:GetObject", Resource: "arn:aws:s3:::bucket/*" },
-  ],
-});
+const PUBLIC_READ = policyJson({ Action: "s3:GetObject", Resource: "arn:aws:s3:::bucket/*" });
 
 test("a policy is returned verbatim and applies on every gateway within a second", async () => {
   const fixture = await startBucket("key");
-  const [alice, anonymous] = [fixture.caller(), fixture.caller("", fixture.startGateway())];
+  const [alice, anonymous] = [fixture.caller(), fixture.newGatewayCaller("")];
   expect((await anonymous.get("/bucket/key")).outcome).toBe("403 AccessDenied");
   expect((await alice.get("/bucket?policyStatus")).one("IsPublic")).toBe("false");
-  expect((await alice.put("/bucket?policy", READABLE)).outcome).toBe("204");
-  expect((await alice.get("/bucket?policy")).text).toBe(READABLE);
+  expect((await alice.put("/bucket?policy", PUBLIC_READ)).outcome).toBe("204");
+  expect((await alice.get("/bucket?policy")).text).toBe(PUBLIC_READ);
   expect((await alice.get("/bucket?policyStatus")).text).toBe(
     '<?xml version="1.0" encoding="UTF-8"?>\n' +
       '<PolicyStatus xmlns="http://s3.amazonaws.com/doc/2006-03-01/"><IsPublic>true</IsPublic></PolicyStatus>',
@@ -63,14 +65,14 @@ test("a policy is returned verbatim and applies on every gateway within a second
   fixture.clock.advance(1_000);
   expect((await anonymous.get("/bucket/key")).text).toBe("key");
   expect((await anonymous.put("/bucket/key", "x")).outcome).toBe("403 AccessDenied");
-  const ofAnother = READABLE.replace("bucket/*", "other/*");
-  expect((await alice.put("/bucket?policy", ofAnother)).status).toBe(400);
+  const otherBucketPolicy = PUBLIC_READ.replace("bucket/*", "other/*");
+  expect((await alice.put("/bucket?policy", otherBucketPolicy)).status).toBe(400);
 });
 
 test("rejects x-amz-confirm-remove-self-bucket-access as not implemented", async () => {
   const alice = (await startBucket()).caller();
   const put = (confirmed: string) =>
-    alice.send("PUT", "/bucket?policy", READABLE, {
+    alice.send("PUT", "/bucket?policy", PUBLIC_READ, {
       "x-amz-confirm-remove-self-bucket-access": confirmed,
     });
   expect((await put("true")).outcome).toBe("501 NotImplemented");
@@ -82,7 +84,7 @@ test("the public access block rejects public policies and ACLs", async () => {
   const alice = (await startBucket()).caller();
   const block = DOCUMENTS.publicAccessBlock.replaceAll("BlockPublicAcls", "BlockPublicPolicy");
   await alice.put("/bucket?publicAccessBlock", block);
-  expect((await alice.put("/bucket?policy", READABLE)).outcome).toBe("403 AccessDenied");
+  expect((await alice.put("/bucket?policy", PUBLIC_READ)).outcome).toBe("403 AccessDenied");
   const acl = { "x-amz-acl": "public-read" };
   expect((await alice.put("/bucket?acl", "", acl)).outcome).toBe("200");
   await alice.put("/bucket?publicAccessBlock", DOCUMENTS.publicAccessBlock);
@@ -91,7 +93,7 @@ test("the public access block rejects public policies and ACLs", async () => {
 
 test("concurrent changes of different settings both take effect", async () => {
   const fixture = await startBucket();
-  const [alice, other] = [fixture.caller(), fixture.caller("alice", fixture.startGateway())];
+  const [alice, other] = [fixture.caller(), fixture.newGatewayCaller()];
   const outcomes = await Promise.all([
     alice.put("/bucket?tagging", DOCUMENTS.tagging),
     other.put("/bucket?cors", DOCUMENTS.cors),
@@ -99,4 +101,19 @@ test("concurrent changes of different settings both take effect", async () => {
   expect(outcomes.map(({ status }) => status)).toEqual([200, 200]);
   expect((await alice.get("/bucket?tagging")).one("Key")).toBe("k");
   expect((await alice.get("/bucket?cors")).one("AllowedMethod")).toBe("GET");
+});
+
+const NAME = { tenant: "", name: "bucket" };
+
+test("decodes settings once per cached bucket", async () => {
+  const fixture = await startBucket();
+  const { buckets } = fixture.gateway;
+  const bucket = await buckets.get(NAME);
+  expect(getAccessSettings(bucket)).toBe(getAccessSettings(bucket));
+  expect(getAccessSettings(bucket)).toMatchObject({ name: "bucket", acl: { owner: "alice" } });
+  expect([getCorsRules(bucket), readSetting(bucket, "tags", storedTags)]).toEqual([[], undefined]);
+  await fixture.caller().put("/bucket?tagging", DOCUMENTS.tagging);
+  const changed = await buckets.get(NAME);
+  expect(readSetting(changed, "tags", storedTags)).toEqual([{ key: "k", value: "v" }]);
+  expect(readSetting(bucket, "tags", storedTags)).toBeUndefined();
 });

@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
+import { policyJson } from "../access/fixture.ts";
 import { startBucket, startFixture } from "./gateway-fixture.ts";
-import type { S3Caller } from "./s3-caller.ts";
+import { type S3Caller, startOnePartUpload } from "./s3-caller.ts";
 
 test("denies other users and anonymous requests by default", async () => {
   const fixture = await startBucket("key");
@@ -37,32 +38,19 @@ test("enforces x-amz-expected-bucket-owner", async () => {
 test("the public URL determines aws:SecureTransport and Location behind a proxy", async () => {
   const fixture = await startBucket("key");
   const publicUrls = [{ isSecure: true, host: "s3.test", pathPrefix: "/files" }];
-  const [direct, proxied] = [
-    fixture.caller(),
-    fixture.caller("alice", { ...fixture.gateway, publicUrls }),
-  ];
-  const policy = {
-    Effect: "Deny",
-    Principal: "*",
-    Action: "s3:GetObject",
-    Resource: "arn:aws:s3:::bucket/*",
-    Condition: { Bool: { "aws:SecureTransport": "false" } },
-  };
-  await direct.put(
-    "/bucket?policy",
-    JSON.stringify({ Version: "2012-10-17", Statement: [policy] }),
-  );
+  const direct = fixture.caller();
+  const proxied = fixture.caller("alice", { ...fixture.gateway, publicUrls });
+  const Condition = { Bool: { "aws:SecureTransport": "false" } };
+  const policy = policyJson({ Effect: "Deny", Action: "s3:GetObject", Condition });
+  await direct.put("/bucket?policy", policy);
   expect((await direct.get("/bucket/key")).outcome).toBe("403 AccessDenied");
   expect((await proxied.get("/bucket/key")).outcome).toBe("200");
   expect((await proxied.get("/key", { host: "bucket.s3.test" })).outcome).toBe("200");
   expect((await proxied.get("/bucket/key", { host: "10.0.0.1" })).outcome).toBe("403 AccessDenied");
 
-  const locationOf = async (client: S3Caller, path: string, headers = {}) => {
-    const id = (await client.post(`${path}?uploads`, "", headers)).one("UploadId");
-    const { etag } = await client.put(`${path}?partNumber=1&uploadId=${id}`, "x", headers);
-    const part = `<Part><PartNumber>1</PartNumber><ETag>${etag}</ETag></Part>`;
-    const list = `<CompleteMultipartUpload>${part}</CompleteMultipartUpload>`;
-    return (await client.post(`${path}?uploadId=${id}`, list, headers)).one("Location");
+  const locationOf = async (client: S3Caller, objectPath: string, headers = {}) => {
+    const { path, completion } = await startOnePartUpload(client, objectPath, { headers });
+    return (await client.post(path, completion, headers)).one("Location");
   };
   expect(await locationOf(direct, "/bucket/a")).toBe("http://s3.test/bucket/a");
   expect(await locationOf(proxied, "/bucket/a")).toBe("https://s3.test/files/bucket/a");

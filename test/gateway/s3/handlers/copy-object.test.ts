@@ -6,8 +6,7 @@ import { ENABLE_VERSIONING, startBucket } from "./gateway-fixture.ts";
 const from = (source: string) => ({ "x-amz-copy-source": source });
 
 test("copies data, metadata and tags, and the copy outlives its source", async () => {
-  const fixture = await startBucket();
-  const alice = fixture.caller();
+  const alice = (await startBucket()).caller();
   const bytes = Buffer.alloc(STRIPE_BYTES + 5, "0123456");
   const metadata = { "x-amz-meta-a": "b", "x-amz-tagging": "c=d", "content-type": "text/x" };
   const { etag } = await alice.put("/bucket/source", bytes, metadata);

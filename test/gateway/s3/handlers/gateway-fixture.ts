@@ -8,6 +8,7 @@ import { indexClass } from "../../../../cluster/client/class/bucket-index/index-
 import { positionOfKey } from "../../../../cluster/client/class/bucket-index/index-keys.ts";
 import { respond } from "../../../../gateway/http/respond.ts";
 import { runLifecycle } from "../../../../gateway/jobs/lifecycle-run.ts";
+import type { S3Response } from "../../../../gateway/s3/handlers/call.ts";
 import type { Gateway } from "../../../../gateway/s3/handlers/gateway.ts";
 import { collectGarbage } from "../../../../gateway/store/collector.ts";
 import { JobAlerts } from "../../../../gateway/store/job-alerts.ts";
@@ -73,6 +74,11 @@ export class GatewayFixture<Time extends Clock = FakeClock> {
     return callerTo(gateway, name);
   }
 
+  /** Returns a client of a newly started gateway, which has nothing cached. */
+  newGatewayCaller(name: keyof typeof USERS | "" = "alice"): S3Caller {
+    return this.caller(name, this.startGateway());
+  }
+
   changeUser(name: keyof typeof USERS, changes: Partial<User>): void {
     const user = assertDefined(this.#users.byId(name), `user ${name}`);
     this.#users.update(new Map([[name, { ...user, ...changes }]]));
@@ -80,13 +86,10 @@ export class GatewayFixture<Time extends Clock = FakeClock> {
 
   /** Starts a GET and returns its body as a stream, which the test reads at its own pace. */
   async read(path: string): Promise<AsyncIterable<Uint8Array>> {
-    let body: Awaited<ReturnType<typeof respond>>["body"];
+    let body: S3Response["body"];
     const caller = createCaller(this, "alice", async (request) => {
-      const response = await respond(this.gateway, {
-        ...REQUEST_IDS,
-        request,
-        body: Readable.from([]),
-      });
+      const incoming = { ...REQUEST_IDS, request, body: Readable.from([]) };
+      const response = await respond(this.gateway, incoming);
       body = response.body;
       return { status: response.status, headers: {}, bytes: new Uint8Array() };
     });
@@ -95,9 +98,17 @@ export class GatewayFixture<Time extends Clock = FakeClock> {
   }
 
   /** Runs one garbage collection pass. */
-  async collect(signal: AbortSignal = new AbortController().signal): Promise<void> {
-    const { client, stripes, clock } = this.gateway;
-    await collectGarbage({ client, stripes, clock, pool: INDEX_POOL }, signal);
+  async collect({ client, stripes, clock } = this.gateway, alerts?: JobAlerts): Promise<void> {
+    const options = { client, stripes, clock, pool: INDEX_POOL, ...(alerts && { alerts }) };
+    await collectGarbage(options, new AbortController().signal);
+  }
+
+  /** Runs garbage collection passes, advancing the clock by `delayMs` before each. */
+  async collectAfter(this: GatewayFixture, delayMs: number, passes = 1): Promise<void> {
+    for (let pass = 0; pass < passes; pass++) {
+      this.clock.advance(delayMs);
+      await this.collect();
+    }
   }
 
   /** Runs the lifecycle job once and returns the details of its alerts. */
@@ -155,12 +166,10 @@ export async function startBucket(...keys: readonly string[]): Promise<GatewayFi
   return fixture;
 }
 
-/** Replaces the index of the empty bucket with shards that are split at `keys`. */
-export async function presplitIndex(
-  { gateway }: GatewayFixture,
-  ...keys: readonly string[]
-): Promise<void> {
-  const { client, buckets } = gateway;
+/** Starts a fixture with an empty bucket whose index is split into shards at `keys`. */
+export async function startShardedBucket(...keys: readonly string[]): Promise<GatewayFixture> {
+  const fixture = await startBucket();
+  const { client, buckets } = fixture.gateway;
   const { id } = await buckets.get({ tenant: "", name: "bucket" });
   const shards = ["", ...keys].map((_, index) => ({
     pool: INDEX_POOL,
@@ -175,4 +184,5 @@ export async function presplitIndex(
     const [to, next] = [starts[index + 1], shards[index + 1]?.object];
     await callIndex(client, shard, indexClass.create, { header: { ...header, from, to, next } });
   }
+  return fixture;
 }

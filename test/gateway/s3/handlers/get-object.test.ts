@@ -1,7 +1,12 @@
 import { createHash } from "node:crypto";
 import { expect, test } from "vitest";
 import { STRIPE_BYTES } from "../../../../cluster/client/class/bucket-index/index-rows.ts";
-import { startBucket } from "./gateway-fixture.ts";
+import {
+  attributesXml,
+  readAttributesRequest,
+} from "../../../../gateway/s3/protocol/object-attributes.ts";
+import { expectXml, requestOf, withCode } from "../protocol/fixture.ts";
+import { ENABLE_VERSIONING, startBucket } from "./gateway-fixture.ts";
 
 const KEY = "/bucket/key";
 
@@ -37,8 +42,10 @@ test("rejects SSE-C headers after checking existence and permissions", async () 
   const headers = { "x-amz-server-side-encryption-customer-algorithm": "AES256" };
   expect((await alice.get(KEY, headers)).outcome).toBe("400 InvalidRequest");
   expect((await alice.head(KEY, headers)).status).toBe(400);
-  const withOptions = { ...headers, "x-amz-object-attributes": "ETag" };
-  expect((await alice.get(`${KEY}?attributes`, withOptions)).outcome).toBe("400 InvalidRequest");
+  const attributeHeaders = { ...headers, "x-amz-object-attributes": "ETag" };
+  expect((await alice.get(`${KEY}?attributes`, attributeHeaders)).outcome).toBe(
+    "400 InvalidRequest",
+  );
   expect((await alice.get("/bucket/none", headers)).outcome).toBe("404 NoSuchKey");
   expect((await fixture.caller("bob").get(KEY, headers)).outcome).toBe("403 AccessDenied");
 });
@@ -59,7 +66,7 @@ test("evaluates conditions before the range, and honors If-Range", async () => {
   const alice = (await startBucket("key")).caller();
   const { etag, headers } = await alice.head(KEY);
   const modified = headers["last-modified"] ?? "";
-  const beyond = { range: "bytes=99-" };
+  const unsatisfiable = { range: "bytes=99-" };
   for (const [condition, status] of [
     [{ "if-none-match": etag }, 304],
     [{ "if-modified-since": modified }, 304],
@@ -69,7 +76,7 @@ test("evaluates conditions before the range, and honors If-Range", async () => {
     [{ "if-range": '"x"' }, 200],
     [{ "if-range": etag }, 416],
   ] as const) {
-    const response = await alice.get(KEY, { ...beyond, ...condition });
+    const response = await alice.get(KEY, { ...unsatisfiable, ...condition });
     expect([condition, response.status]).toEqual([condition, status]);
     if (status === 304) expect(response.text).toBe("");
   }
@@ -89,12 +96,12 @@ test("returns the checksum only if the response covers the whole object", async 
   const sha256 = createHash("sha256").update("text").digest("base64");
   await alice.put(KEY, "text", { "x-amz-checksum-sha256": sha256 });
   const checksumOf = async (query: string, range?: string) => {
-    const withOptions = { "x-amz-checksum-mode": "ENABLED", ...(range && { range }) };
-    return (await alice.get(KEY + query, withOptions)).headers["x-amz-checksum-sha256"];
+    const headers = { "x-amz-checksum-mode": "ENABLED", ...(range && { range }) };
+    return (await alice.get(KEY + query, headers)).headers["x-amz-checksum-sha256"];
   };
   expect(await checksumOf("?partNumber=1")).toBe(sha256);
   expect(await checksumOf("", "bytes=0-100")).toBe(sha256);
-  expect(await checksumOf("", "no range")).toBe(sha256);
+  expect(await checksumOf("", "malformed")).toBe(sha256);
   expect(await checksumOf("", "bytes=1-")).toBeUndefined();
 });
 
@@ -106,10 +113,10 @@ test("returns stored headers and applies response-* overrides", async () => {
   const plain = await alice.get(KEY);
   expect(plain.headers).toMatchObject(metadata);
   expect(plain.headers).not.toHaveProperty("x-amz-checksum-sha256");
-  const withOptions = await alice.get(`${KEY}?response-content-type=text%2Fy`, {
+  const overridden = await alice.get(`${KEY}?response-content-type=text%2Fy`, {
     "x-amz-checksum-mode": "ENABLED",
   });
-  expect(withOptions.headers).toMatchObject({
+  expect(overridden.headers).toMatchObject({
     "content-type": "text/y",
     "x-amz-checksum-sha256": sha256,
   });
@@ -117,4 +124,85 @@ test("returns stored headers and applies response-* overrides", async () => {
   const attributes = await alice.get(`${KEY}?attributes`, names);
   expect(attributes.one("ChecksumSHA256")).toBe(sha256);
   expect([attributes.one("ObjectSize"), attributes.one("StorageClass")]).toEqual(["4", ""]);
+});
+
+test("returns NoSuchKey only to requesters who can list the bucket", async () => {
+  const fixture = await startBucket();
+  const [alice, bob] = [fixture.caller(), fixture.caller("bob")];
+  expect((await alice.get("/bucket/none")).outcome).toBe("404 NoSuchKey");
+  expect((await bob.get("/bucket/none")).outcome).toBe("403 AccessDenied");
+  await alice.put("/bucket?acl", "", { "x-amz-acl": "public-read" });
+  fixture.clock.advance(1_000);
+  expect((await bob.get("/bucket/none")).outcome).toBe("404 NoSuchKey");
+});
+
+test("a delete marker hides the object and cannot be read or modified", async () => {
+  const alice = (await startBucket()).caller();
+  await alice.put("/bucket?versioning", ENABLE_VERSIONING);
+  const created = await alice.put("/bucket/key", "text");
+  const marker = await alice.delete("/bucket/key");
+  expect(marker.headers).toMatchObject({ "x-amz-delete-marker": "true" });
+  const hidden = await alice.get("/bucket/key");
+  expect(hidden.outcome).toBe("404 NoSuchKey");
+  const headers = { "x-amz-delete-marker": "true", "x-amz-version-id": marker.versionId };
+  expect(hidden.headers).toMatchObject(headers);
+  const itself = await alice.get(`/bucket/key?versionId=${marker.versionId}`);
+  expect(itself.outcome).toBe("405 MethodNotAllowed");
+  for (const setting of ["acl", "tagging"]) {
+    expect((await alice.get(`/bucket/key?${setting}`)).outcome).toBe("404 NoSuchKey");
+    expect((await alice.put(`/bucket/key?${setting}`)).outcome).toBe("405 MethodNotAllowed");
+  }
+  expect((await alice.get(`/bucket/key?versionId=${created.versionId}`)).text).toBe("text");
+  const unknown = "0000000000000999";
+  expect((await alice.get(`/bucket/key?versionId=${unknown}`)).outcome).toBe("404 NoSuchVersion");
+});
+
+const attributesRequest = (attributes: string, more: Record<string, string> = {}) =>
+  readAttributesRequest(
+    requestOf("GET /abc/a?attributes", { "x-amz-object-attributes": attributes, ...more }),
+  );
+
+const OBJECT = {
+  etag: "abc-6",
+  checksum: { algorithm: "SHA256", value: "x=-6", type: "COMPOSITE" },
+  storageClass: "STANDARD",
+  size: 30,
+  parts: { total: 6, listed: [{ number: 4, size: 5, checksum: undefined }], isTruncated: true },
+} as const;
+
+test("GetObjectAttributes writes all attributes in S3's order", () => {
+  const request = attributesRequest("ObjectSize, ETag,ObjectParts,Checksum,StorageClass", {
+    "x-amz-max-parts": "1",
+    "x-amz-part-number-marker": "3",
+  });
+  expectXml(
+    attributesXml(request, OBJECT),
+    `<GetObjectAttributesResponse xmlns>
+       <ETag>abc-6</ETag>
+       <Checksum>
+         <ChecksumSHA256>x=-6</ChecksumSHA256><ChecksumType>COMPOSITE</ChecksumType>
+       </Checksum>
+       <ObjectParts>
+         <PartsCount>6</PartsCount><PartNumberMarker>3</PartNumberMarker>
+         <NextPartNumberMarker>4</NextPartNumberMarker><MaxParts>1</MaxParts>
+         <IsTruncated>true</IsTruncated>
+         <Part><PartNumber>4</PartNumber><Size>5</Size></Part>
+       </ObjectParts>
+       <StorageClass>STANDARD</StorageClass><ObjectSize>30</ObjectSize>
+     </GetObjectAttributesResponse>`,
+  );
+});
+
+test("GetObjectAttributes omits attributes that the object lacks", () => {
+  const plain = { ...OBJECT, checksum: undefined, parts: undefined };
+  expectXml(
+    attributesXml(attributesRequest("Checksum,ObjectParts,ObjectSize"), plain),
+    `<GetObjectAttributesResponse xmlns>
+       <ObjectSize>30</ObjectSize>
+     </GetObjectAttributesResponse>`,
+  );
+});
+
+test.each(["", "Etag", "ETag,Color"])("rejects the attribute list %j", (attributes) => {
+  expect(() => attributesRequest(attributes)).toThrow(withCode("InvalidArgument"));
 });

@@ -1,7 +1,9 @@
 /** Invalid requests get a client error and change nothing. */
+
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { HttpFixture } from "../../http/http-fixture.ts";
 import { httpRequest, presignV2, presignV4 } from "../auth/signer.ts";
+import type { S3Caller } from "./s3-caller.ts";
 
 const ALICE = { accessKey: "alice", secretKey: "alice" };
 const LONG = "x".repeat(3_000);
@@ -19,74 +21,53 @@ const attributes = Array.from({ length: 2_000 }, (_, index) => `a${index}=""`).j
 const deleteXml = (key: string, rest = "") =>
   `<Delete ${rest}><Object><Key>${key}</Key></Object></Delete>`;
 
-test.each<[string, string, string, { body?: string; headers?: Record<string, string> }?]>([
-  ["a bucket subresource on an object", "DELETE /bucket/key?policy", "405 MethodNotAllowed"],
-  ["a bucket setting written to an object", "PUT /bucket/key?cors", "405 MethodNotAllowed"],
-  ["an object subresource on a bucket", "DELETE /bucket?uploadId=1", "405 MethodNotAllowed"],
-  [
-    "a copy source in a URL that is not presigned",
-    "PUT /bucket/key?x-amz-copy-source=a",
-    "400 InvalidArgument",
-  ],
-  ["a long upload ID", `GET /bucket/key?uploadId=${LONG}`, "404 NoSuchUpload"],
-  [
-    "a long upload ID marker",
-    `GET /bucket?uploads&key-marker=k&upload-id-marker=${LONG}${LONG}`,
-    "400 KeyTooLongError",
-  ],
-  ["a long tenant", `GET /${LONG}%3Abucket`, "404 NoSuchBucket"],
-  [
-    "101 entity tags",
-    "PUT /bucket/key",
-    "400 InvalidArgument",
-    { headers: { "if-match": `${"a,".repeat(100)}a` } },
-  ],
-  [
-    "a time before 1970",
-    "DELETE /bucket/key",
-    "400 InvalidArgument",
-    { headers: { "x-amz-if-match-last-modified-time": "1960-01-01" } },
-  ],
-  [
-    "an exposed header that cannot be sent",
-    "PUT /bucket?cors",
-    "400 InvalidRequest",
-    { body: cors("<ExposeHeader>a\nb</ExposeHeader>") },
-  ],
-  [
-    "a large CORS configuration",
-    "PUT /bucket?cors",
-    "400 MaxMessageLengthExceeded",
-    { body: cors(`<AllowedHeader>${LONG}</AllowedHeader>`.repeat(30)) },
-  ],
-  [
-    "too many XML attributes",
-    "POST /bucket?delete",
-    "400 MalformedXML",
-    { body: deleteXml("key", attributes) },
-  ],
-  [
-    "a long XML value",
-    "POST /bucket?delete",
-    "400 MalformedXML",
-    { body: deleteXml(LONG.repeat(3)) },
-  ],
-])("rejects %s", async (_, request, outcome, { body, headers } = {}) => {
-  const [method = "", path = ""] = request.split(" ");
-  expect((await fixture.client().send(method, path, body, headers)).outcome).toBe(outcome);
+async function expectRejected(outcome: string, ...request: Parameters<S3Caller["send"]>) {
+  expect((await fixture.client().send(...request)).outcome).toBe(outcome);
   expect((await fixture.client().get("/bucket/key")).text).toBe("content");
+}
+
+test.each([
+  ["a bucket subresource on an object", "DELETE", "/bucket/key?policy"],
+  ["a bucket setting written to an object", "PUT", "/bucket/key?cors"],
+  ["an object subresource on a bucket", "DELETE", "/bucket?uploadId=1"],
+])("rejects %s", (_, method, path) => expectRejected("405 MethodNotAllowed", method, path));
+
+test("rejects a copy source in a URL that is not presigned", async () => {
+  await expectRejected("400 InvalidArgument", "PUT", "/bucket/key?x-amz-copy-source=a");
 });
+
+test.each([
+  ["upload ID", `/bucket/key?uploadId=${LONG}`, "404 NoSuchUpload"],
+  ["marker", `/bucket?uploads&key-marker=k&upload-id-marker=${LONG}${LONG}`, "400 KeyTooLongError"],
+  ["tenant", `/${LONG}%3Abucket`, "404 NoSuchBucket"],
+])("rejects a long %s", (_, path, outcome) => expectRejected(outcome, "GET", path));
+
+test.each([
+  ["101 entity tags", "PUT", { "if-match": `${"a,".repeat(100)}a` }],
+  ["a time before 1970", "DELETE", { "x-amz-if-match-last-modified-time": "1960-01-01" }],
+])("rejects a condition with %s", async (_, method, headers) => {
+  await expectRejected("400 InvalidArgument", method, "/bucket/key", "", headers);
+});
+
+test("rejects a CORS configuration that exposes an invalid header or is too large", async () => {
+  const invalid = cors("<ExposeHeader>a\nb</ExposeHeader>");
+  await expectRejected("400 InvalidRequest", "PUT", "/bucket?cors", invalid);
+  const large = cors(`<AllowedHeader>${LONG}</AllowedHeader>`.repeat(30));
+  await expectRejected("400 MaxMessageLengthExceeded", "PUT", "/bucket?cors", large);
+});
+
+test.each([
+  ["too many XML attributes", deleteXml("key", attributes)],
+  ["a long XML value", deleteXml(LONG.repeat(3))],
+])("rejects %s", (_, body) => expectRejected("400 MalformedXML", "POST", "/bucket?delete", body));
 
 function presignedPut(path: string, version = 4) {
   const request = httpRequest("PUT", `http://${fixture.host}${path}`);
   if (version === 4) return presignV4(request, { ...ALICE, nowMs: Date.now() }, 600);
   // SigV2 signs x-amz-* query parameters as if they were headers.
   const headers = Object.fromEntries(new URLSearchParams(request.rawQuery));
-  const { rawQuery } = presignV2(
-    { ...request, headers },
-    ALICE,
-    Math.floor(Date.now() / 1000) + 600,
-  );
+  const expiresAtS = Math.floor(Date.now() / 1000) + 600;
+  const { rawQuery } = presignV2({ ...request, headers }, ALICE, expiresAtS);
   return { ...request, rawQuery };
 }
 
@@ -131,17 +112,13 @@ test("a preflight request may name at most 100 headers", async () => {
 });
 
 test("rejects a policy that is not UTF-8", async () => {
-  const { outcome } = await fixture.client().put("/bucket?policy", Buffer.of(0xff));
-  expect(outcome).toBe("400 MalformedPolicy");
+  await expectRejected("400 MalformedPolicy", "PUT", "/bucket?policy", Buffer.of(0xff));
 });
 
 test("a header that is signed repeatedly appears once in the canonical request", async () => {
   const url = presignedPut("/bucket/new");
   const rawQuery = url.rawQuery.replace("SignedHeaders=host", "SignedHeaders=host;a;a;a");
   const { bytes } = await fixture.send({ ...url, rawQuery, headers: { a: "value" } }, Buffer.of());
-  expect(
-    Buffer.from(bytes)
-      .toString()
-      .match(/a:value/g),
-  ).toHaveLength(1);
+  const text = Buffer.from(bytes).toString();
+  expect(text.match(/a:value/g)).toHaveLength(1);
 });

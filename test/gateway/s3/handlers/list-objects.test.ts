@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { ENABLE_VERSIONING, presplitIndex, startBucket } from "./gateway-fixture.ts";
+import { ENABLE_VERSIONING, startBucket, startShardedBucket } from "./gateway-fixture.ts";
 import type { S3Caller } from "./s3-caller.ts";
 
 const KEYS = ["a", "b/1", "b/2", "b/3", "c", "c/1", "d-1", "d/1", "d/2", "e", "ä", "\u{1f33f}"];
@@ -7,14 +7,13 @@ const KEYS = ["a", "b/1", "b/2", "b/3", "c", "c/1", "d-1", "d/1", "d/2", "e", "�
 const BOUNDARIES = ["b/2", "c/", "d/2", "dd", "de"];
 
 async function startShards() {
-  const fixture = await startBucket();
-  await presplitIndex(fixture, ...BOUNDARIES);
+  const fixture = await startShardedBucket(...BOUNDARIES);
   const alice = fixture.caller();
   for (const key of KEYS) await alice.put(`/bucket/${encodeURIComponent(key)}`, key);
   return { fixture, alice };
 }
 
-async function listed(alice: S3Caller, query: string): Promise<readonly string[]> {
+async function listAll(alice: S3Caller, query: string): Promise<readonly string[]> {
   const found: string[] = [];
   for (let token = ""; ; ) {
     const path = `/bucket?list-type=2&${query}${token && `&continuation-token=${encodeURIComponent(token)}`}`;
@@ -34,9 +33,9 @@ async function listed(alice: S3Caller, query: string): Promise<readonly string[]
 test("lists every key and common prefix exactly once across shards", async () => {
   const { alice } = await startShards();
   for (const max of [1, 2, 3, 1_000]) {
-    const of = (query: string) => listed(alice, `max-keys=${max}&${query}`);
-    expect(await of("")).toEqual(KEYS);
-    expect(await of("delimiter=%2F")).toEqual([
+    const list = (query: string) => listAll(alice, `max-keys=${max}&${query}`);
+    expect(await list("")).toEqual(KEYS);
+    expect(await list("delimiter=%2F")).toEqual([
       "a",
       "b/",
       "c",
@@ -47,10 +46,10 @@ test("lists every key and common prefix exactly once across shards", async () =>
       "ä",
       "\u{1f33f}",
     ]);
-    expect(await of("prefix=b%2F&delimiter=%2F")).toEqual(["b/1", "b/2", "b/3"]);
-    expect(await of("prefix=d")).toEqual(["d-1", "d/1", "d/2"]);
-    expect(await of("start-after=d%2F1")).toEqual(["d/2", "e", "ä", "\u{1f33f}"]);
-    expect(await of("prefix=x")).toEqual([]);
+    expect(await list("prefix=b%2F&delimiter=%2F")).toEqual(["b/1", "b/2", "b/3"]);
+    expect(await list("prefix=d")).toEqual(["d-1", "d/1", "d/2"]);
+    expect(await list("start-after=d%2F1")).toEqual(["d/2", "e", "ä", "\u{1f33f}"]);
+    expect(await list("prefix=x")).toEqual([]);
   }
 });
 
@@ -106,10 +105,10 @@ test("omits a common prefix whose keys are all deleted", async () => {
   await alice.put("/bucket?versioning", ENABLE_VERSIONING);
   await alice.put("/bucket/folder/file", "text");
   await alice.delete("/bucket/folder/file");
-  expect(await listed(alice, "")).toEqual([]);
-  expect(await listed(alice, "delimiter=%2F")).toEqual([]);
+  expect(await listAll(alice, "")).toEqual([]);
+  expect(await listAll(alice, "delimiter=%2F")).toEqual([]);
   await alice.put("/bucket/folder/other", "text");
-  expect(await listed(alice, "delimiter=%2F")).toEqual(["folder/"]);
+  expect(await listAll(alice, "delimiter=%2F")).toEqual(["folder/"]);
 });
 
 test.each(["a", "in/folder/key", "z"])(
@@ -122,10 +121,10 @@ test.each(["a", "in/folder/key", "z"])(
       "versions&version-id-marker=000fffffffffffff",
       "uploads&upload-id-marker=0",
     ]) {
-      const listed = await alice.get(
+      const page = await alice.get(
         `/bucket?${query}&prefix=in%2F&delimiter=%2F&key-marker=${marker}`,
       );
-      expect([listed.outcome, listed.all("Key")]).toEqual(["200", []]);
+      expect([page.outcome, page.all("Key")]).toEqual(["200", []]);
     }
   },
 );

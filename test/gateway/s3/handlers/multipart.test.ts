@@ -1,57 +1,50 @@
 import { createHash } from "node:crypto";
 import { expect, test } from "vitest";
+import {
+  checksumXml,
+  completedXml,
+  copiedXml,
+  initiatedXml,
+  postedXml,
+  readChecksums,
+  readCompletedParts,
+  readPartNumber,
+} from "../../../../gateway/s3/protocol/multipart.ts";
+import { readQuery } from "../../../../gateway/s3/protocol/request.ts";
+import { readXml } from "../../../../gateway/s3/xml/xml-reader.ts";
+import { writeXml } from "../../../../gateway/s3/xml/xml-writer.ts";
 import { DATA_POOL } from "../../store/fake-cluster.ts";
-import { type GatewayFixture, setQuota, startBucket } from "./gateway-fixture.ts";
-import type { ClientResponse, S3Caller } from "./s3-caller.ts";
+import { expectXml, withCode } from "../protocol/fixture.ts";
+import { setQuota, startBucket } from "./gateway-fixture.ts";
+import { completionXml, type Part, type S3Caller } from "./s3-caller.ts";
 
 /** The minimum size of every part but the last. */
-const LARGE = 5 << 20;
+const MIN_PART_BYTES = 5 << 20;
 const KEY = "/bucket/key";
 
 const begin = async (caller: S3Caller, headers = {}, key = KEY): Promise<string> =>
   (await caller.post(`${key}?uploads`, "", headers)).one("UploadId");
 
-interface Part {
-  readonly number: number;
-  readonly etag: string;
-}
-
-async function put(
-  caller: S3Caller,
-  id: string,
-  number: number,
-  body: string | Uint8Array,
-  key = KEY,
-): Promise<Part> {
-  const { etag } = await caller.put(`${key}?partNumber=${number}&uploadId=${id}`, body);
+async function putPart(caller: S3Caller, id: string, number: number, body: string | Uint8Array) {
+  const { etag } = await caller.put(`${KEY}?partNumber=${number}&uploadId=${id}`, body);
   return { number, etag };
 }
 
-function complete(
-  caller: S3Caller,
-  id: string,
-  parts: readonly Part[],
-  headers = {},
-  key = KEY,
-): Promise<ClientResponse> {
-  const named = parts.map(
-    ({ number, etag }) => `<Part><PartNumber>${number}</PartNumber><ETag>${etag}</ETag></Part>`,
-  );
-  const body = `<CompleteMultipartUpload>${named.join("")}</CompleteMultipartUpload>`;
-  return caller.post(`${key}?uploadId=${id}`, body, headers);
+function complete(caller: S3Caller, id: string, parts: readonly Part[], headers = {}) {
+  return caller.post(`${KEY}?uploadId=${id}`, completionXml(parts), headers);
 }
 
-const stripes = ({ cluster }: GatewayFixture) => cluster.namesIn(DATA_POOL).length;
-
 test("assembles the latest upload of each listed part, and completion is idempotent", async () => {
-  const fixture = await startBucket();
-  const alice = fixture.caller();
+  const alice = (await startBucket()).caller();
   const id = await begin(alice, { "x-amz-meta-color": "red", "content-type": "text/x" });
-  const [first, second] = [Buffer.alloc(LARGE, "1"), Buffer.alloc(LARGE + 7, "2")];
-  const last = await put(alice, id, 9, "the end");
-  await put(alice, id, 3, "replaced");
-  const parts = [await put(alice, id, 1, first), await put(alice, id, 3, second), last];
-  await put(alice, id, 5, "not named");
+  const [first, second] = [
+    Buffer.alloc(MIN_PART_BYTES, "1"),
+    Buffer.alloc(MIN_PART_BYTES + 7, "2"),
+  ];
+  const last = await putPart(alice, id, 9, "the end");
+  await putPart(alice, id, 3, "replaced");
+  const parts = [await putPart(alice, id, 1, first), await putPart(alice, id, 3, second), last];
+  await putPart(alice, id, 5, "not in the part list");
   const completed = await complete(alice, id, parts);
   const digests = parts.map(({ etag }) => Buffer.from(etag.replaceAll('"', ""), "hex"));
   const etag = `"${createHash("md5").update(Buffer.concat(digests)).digest("hex")}-3"`;
@@ -64,8 +57,8 @@ test("assembles the latest upload of each listed part, and completion is idempot
     "x-amz-meta-color": "red",
   });
   expect(whole.equals(found.bytes)).toBe(true);
-  const again = await complete(alice, id, parts);
-  expect([again.outcome, again.one("ETag")]).toEqual(["200", etag]);
+  const retried = await complete(alice, id, parts);
+  expect([retried.outcome, retried.one("ETag")]).toEqual(["200", etag]);
   expect((await alice.get(`${KEY}?uploadId=${id}`)).outcome).toBe("404 NoSuchUpload");
   const part = await alice.get(`${KEY}?partNumber=9`);
   // The parts count is the number of parts, but partNumber uses the original numbers.
@@ -80,7 +73,7 @@ test("assembles the latest upload of each listed part, and completion is idempot
 test("a copy of a multipart object has a plain MD5 ETag", async () => {
   const alice = (await startBucket()).caller();
   const id = await begin(alice);
-  await complete(alice, id, [await put(alice, id, 1, "text")]);
+  await complete(alice, id, [await putPart(alice, id, 1, "text")]);
   const copied = await alice.put("/bucket/copy", "", { "x-amz-copy-source": KEY });
   const etag = `"${createHash("md5").update("text").digest("hex")}"`;
   expect([copied.one("ETag"), (await alice.head("/bucket/copy")).etag]).toEqual([etag, etag]);
@@ -120,7 +113,7 @@ test("a retried completion returns 503, not NoSuchUpload, if the lookup times ou
   const fixture = await startBucket();
   const alice = fixture.caller();
   const id = await begin(alice);
-  const parts = [await put(alice, id, 1, "text")];
+  const parts = [await putPart(alice, id, 1, "text")];
   expect((await complete(alice, id, parts)).outcome).toBe("200");
   fixture.gateway.client.dropResponseTo(([step]) => step?.type === "call" && step.method === "get");
   expect((await complete(alice, id, parts)).outcome).toBe("503 SlowDown");
@@ -130,7 +123,7 @@ test("a retried completion returns 503, not NoSuchUpload, if the lookup times ou
 test("rejects parts that are too small, missing, mismatched or out of order", async () => {
   const alice = (await startBucket()).caller();
   const id = await begin(alice);
-  const [one, two] = [await put(alice, id, 1, "1"), await put(alice, id, 2, "2")];
+  const [one, two] = [await putPart(alice, id, 1, "1"), await putPart(alice, id, 2, "2")];
   expect((await complete(alice, id, [one, two])).outcome).toBe("400 EntityTooSmall");
   expect((await complete(alice, id, [two, one])).outcome).toBe("400 InvalidPartOrder");
   expect((await complete(alice, id, [{ number: 3, etag: one.etag }])).outcome).toBe(
@@ -147,7 +140,7 @@ test("rejects parts that are too small, missing, mismatched or out of order", as
 test("enforces x-amz-mp-object-size", async () => {
   const alice = (await startBucket()).caller();
   const id = await begin(alice);
-  const parts = [await put(alice, id, 1, "part")];
+  const parts = [await putPart(alice, id, 1, "part")];
   const expecting = (size: string) => complete(alice, id, parts, { "x-amz-mp-object-size": size });
   expect((await expecting("5")).outcome).toBe("400 InvalidRequest");
   expect((await alice.get(KEY)).outcome).toBe("404 NoSuchKey");
@@ -155,11 +148,10 @@ test("enforces x-amz-mp-object-size", async () => {
 });
 
 test("concurrent uploads of one key keep their parts separate", async () => {
-  const fixture = await startBucket();
-  const alice = fixture.caller();
+  const alice = (await startBucket()).caller();
   const ids: string[] = [];
   for (let count = 0; count < 40; count++) ids.push(await begin(alice));
-  const parts = await Promise.all(ids.map((id) => put(alice, id, 1, id)));
+  const parts = await Promise.all(ids.map((id) => putPart(alice, id, 1, id)));
   for (const [index, id] of ids.entries()) {
     const listed = await alice.get(`${KEY}?uploadId=${id}`);
     expect(listed.all("ETag")).toEqual([parts[index]?.etag]);
@@ -170,10 +162,10 @@ test("concurrent uploads of one key keep their parts separate", async () => {
 
 test("exactly one of a concurrent completion and abort succeeds", async () => {
   const fixture = await startBucket();
-  const [alice, other] = [fixture.caller(), fixture.caller("alice", fixture.startGateway())];
+  const [alice, other] = [fixture.caller(), fixture.newGatewayCaller()];
   for (let round = 0; round < 5; round++) {
     const id = await begin(alice);
-    const part = await put(alice, id, 1, `round ${round}`);
+    const part = await putPart(alice, id, 1, `round ${round}`);
     const outcomes = await Promise.all([
       complete(alice, id, [part], { "if-none-match": "*" }),
       other.delete(`${KEY}?uploadId=${id}`),
@@ -193,19 +185,19 @@ test("a part in flight fails with NoSuchUpload when its upload is aborted", asyn
   const alice = fixture.caller();
   const id = await begin(alice);
   const path = `${KEY}?partNumber=1&uploadId=${id}`;
-  const writing = alice.put(path, Buffer.alloc(LARGE));
+  const writing = alice.put(path, Buffer.alloc(MIN_PART_BYTES));
   expect((await alice.delete(`${KEY}?uploadId=${id}`)).outcome).toBe("204");
   expect((await writing).outcome).toBe("404 NoSuchUpload");
   expect((await alice.put(path, "late")).outcome).toBe("404 NoSuchUpload");
-  expect(stripes(fixture)).toBeGreaterThan(0);
+  expect(fixture.cluster.namesIn(DATA_POOL).length).toBeGreaterThan(0);
 });
 
 test("evaluates write conditions at completion", async () => {
   const alice = (await startBucket("key")).caller();
   const id = await begin(alice);
-  const parts = [await put(alice, id, 1, "new")];
-  const refused = await complete(alice, id, parts, { "if-none-match": "*" });
-  expect(refused.outcome).toBe("412 PreconditionFailed");
+  const parts = [await putPart(alice, id, 1, "new")];
+  const rejected = await complete(alice, id, parts, { "if-none-match": "*" });
+  expect(rejected.outcome).toBe("412 PreconditionFailed");
   const { etag } = await alice.head(KEY);
   expect((await complete(alice, id, parts, { "if-match": etag })).outcome).toBe("200");
   expect((await alice.get(KEY)).text).toBe("new");
@@ -229,7 +221,7 @@ test("paginates uploads and parts", async () => {
   const alice = (await startBucket()).caller();
   const ids = [await begin(alice), await begin(alice)].sort();
   const other = await begin(alice, {}, "/bucket/a/other");
-  for (const number of [7, 2, 10_000]) await put(alice, ids[0] ?? "", number, "x");
+  for (const number of [7, 2, 10_000]) await putPart(alice, ids[0] ?? "", number, "x");
   const page = await alice.get(`${KEY}?uploadId=${ids[0]}&max-parts=2`);
   expect([page.all("PartNumber"), page.one("NextPartNumberMarker")]).toEqual([["2", "7"], "7"]);
   const rest = await alice.get(`${KEY}?uploadId=${ids[0]}&part-number-marker=7`);
@@ -240,4 +232,91 @@ test("paginates uploads and parts", async () => {
   const [key, upload] = [first.one("NextKeyMarker"), first.one("NextUploadIdMarker")];
   const next = await alice.get(`/bucket?uploads&key-marker=${key}&upload-id-marker=${upload}`);
   expect([next.all("UploadId"), next.one("IsTruncated")]).toEqual([ids.slice(1), "false"]);
+});
+
+const bodyOf = (parts: string) =>
+  `<CompleteMultipartUpload xmlns="x">${parts}</CompleteMultipartUpload>`;
+const partXml = (number: number | string) =>
+  `<Part><PartNumber>${number}</PartNumber><ETag>"a"</ETag></Part>`;
+
+test("parses the part list of CompleteMultipartUpload", () => {
+  const body = bodyOf(`
+    <Part><ETag>&quot;abc&quot;</ETag><PartNumber>1</PartNumber></Part>
+    <Part>
+      <PartNumber>10000</PartNumber><ETag>def</ETag><ChecksumSHA256>eA==</ChecksumSHA256>
+    </Part>`);
+  expect(readCompletedParts(body)).toEqual([
+    { number: 1, etag: "abc", checksums: [] },
+    { number: 10_000, etag: "def", checksums: [{ algorithm: "SHA256", value: "eA==" }] },
+  ]);
+});
+
+test.each([
+  ["", "MalformedXML"],
+  [bodyOf(""), "MalformedXML"],
+  [bodyOf(partXml(0)), "MalformedXML"],
+  [bodyOf(partXml(10_001)), "MalformedXML"],
+  [bodyOf(partXml("x")), "MalformedXML"],
+  [bodyOf("<Part><PartNumber>1</PartNumber></Part>"), "MalformedXML"],
+  [bodyOf(partXml(2) + partXml(1)), "InvalidPartOrder"],
+])("rejects %s with %s", (body, code) => {
+  expect(() => readCompletedParts(body)).toThrow(withCode(code));
+});
+
+test("writes the initiate, complete, POST and copy responses", () => {
+  const object = { location: "http://s3.test/abc/a%3E", bucket: "abc", key: "a>", etag: "def-2" };
+  const checksum = { algorithm: "CRC32", value: "x==", type: "COMPOSITE" } as const;
+  expectXml(
+    initiatedXml({ bucket: "abc", key: "a>", uploadId: "u" }),
+    `<InitiateMultipartUploadResult xmlns>
+       <Bucket>abc</Bucket><Key>a&gt;</Key><UploadId>u</UploadId>
+     </InitiateMultipartUploadResult>`,
+  );
+  expectXml(
+    completedXml({ ...object, checksum }),
+    `<CompleteMultipartUploadResult xmlns>
+       <Location>http://s3.test/abc/a%3E</Location><Bucket>abc</Bucket><Key>a&gt;</Key>
+       <ETag>&quot;def-2&quot;</ETag>
+       <ChecksumCRC32>x==</ChecksumCRC32><ChecksumType>COMPOSITE</ChecksumType>
+     </CompleteMultipartUploadResult>`,
+  );
+  expectXml(
+    postedXml(object),
+    `<PostResponse>
+       <Location>http://s3.test/abc/a%3E</Location><Bucket>abc</Bucket><Key>a&gt;</Key>
+       <ETag>&quot;def-2&quot;</ETag>
+     </PostResponse>`,
+  );
+  expectXml(
+    copiedXml("CopyPartResult", { etag: "abc", modifiedAtMs: 0, checksum: undefined }),
+    `<CopyPartResult xmlns>
+       <LastModified>1970-01-01T00:00:00.000Z</LastModified><ETag>&quot;abc&quot;</ETag>
+     </CopyPartResult>`,
+  );
+});
+
+test("the last entry of a duplicated part wins", () => {
+  const [first, ...others] = readCompletedParts(
+    bodyOf(partXml(1) + partXml(1).replace('"a"', '"b"')),
+  );
+  expect([first?.etag, others]).toEqual(["b", []]);
+});
+
+test("round-trips a checksum element", () => {
+  const checksum = { algorithm: "CRC64NVME", value: "Qeh8oXvGiSo=" } as const;
+  const [element] = checksumXml({ ...checksum, type: "FULL_OBJECT" });
+  expect(element).toEqual(["ChecksumCRC64NVME", "Qeh8oXvGiSo="]);
+  const part = writeXml(["Part", [...checksumXml(checksum), ["ChecksumSHA1", ""]]]);
+  expect(readChecksums(readXml(part, "Part"))).toEqual([checksum]);
+});
+
+test("accepts only part numbers from 1 to 10,000", () => {
+  expect(readPartNumber(readQuery("uploadId=x"))).toBeUndefined();
+  expect(readPartNumber(readQuery("partNumber=1"))).toBe(1);
+  expect(readPartNumber(readQuery("partNumber=10000"))).toBe(10_000);
+  for (const text of ["", "0", "-1", "10001", "1.0", "1e3", "x"]) {
+    expect(() => readPartNumber(readQuery(`partNumber=${text}`)), text).toThrow(
+      withCode("InvalidArgument"),
+    );
+  }
 });

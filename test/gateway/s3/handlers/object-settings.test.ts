@@ -1,4 +1,11 @@
 import { expect, test } from "vitest";
+import {
+  readTagging,
+  readTaggingHeader,
+  taggingXml,
+} from "../../../../gateway/s3/protocol/tagging.ts";
+import { writeXml } from "../../../../gateway/s3/xml/xml-writer.ts";
+import { expectXml, withCode } from "../protocol/fixture.ts";
 import { ENABLE_VERSIONING, startBucket } from "./gateway-fixture.ts";
 
 const tagging = (value: string) =>
@@ -14,8 +21,8 @@ test("changing tags or the ACL affects one version and nothing else", async () =
   const before = await alice.head(`/bucket/key?${oldVersion}`);
   fixture.clock.advance(60_000);
   expect((await alice.get(`/bucket/key?tagging&${oldVersion}`)).all("Value")).toEqual(["red"]);
-  const set = await alice.put(`/bucket/key?tagging&${oldVersion}`, tagging("blue"));
-  expect([set.outcome, set.versionId]).toEqual(["200", old.versionId]);
+  const response = await alice.put(`/bucket/key?tagging&${oldVersion}`, tagging("blue"));
+  expect([response.outcome, response.versionId]).toEqual(["200", old.versionId]);
   await alice.put(`/bucket/key?acl&${oldVersion}`, "", { "x-amz-acl": "public-read" });
   expect((await alice.head(`/bucket/key?${oldVersion}`)).headers).toEqual(before.headers);
   expect((await alice.get(`/bucket/key?tagging&${oldVersion}`)).all("Value")).toEqual(["blue"]);
@@ -45,15 +52,59 @@ test("PutObjectTagging returns NoSuchKey if the object is deleted concurrently",
   const fixture = await startBucket("key");
   const { client } = fixture.gateway;
   const operate = client.operate.bind(client);
-  const other = fixture.caller("alice", fixture.startGateway());
-  let seen = 0;
+  const other = fixture.newGatewayCaller();
+  let indexCalls = 0;
   client.operate = async (at, steps, options) => {
     // Delete the object between the first lookup and the commit.
     const isIndexCall = steps.some((step) => step.type === "call");
-    if (isIndexCall && seen++ === 1) await other.delete("/bucket/key");
+    if (isIndexCall && indexCalls++ === 1) await other.delete("/bucket/key");
     return await operate(at, steps, options);
   };
-  const set = await fixture.caller().put("/bucket/key?tagging", tagging("red"));
-  expect([set.outcome, seen]).toEqual(["404 NoSuchKey", 2]);
+  const response = await fixture.caller().put("/bucket/key?tagging", tagging("red"));
+  expect([response.outcome, indexCalls]).toEqual(["404 NoSuchKey", 2]);
   expect(fixture.errors).toEqual([]);
+});
+
+const tagsOf = (count: number, key = "", value = "") =>
+  Array.from({ length: count }, (_, index) => ({ key: `${index}${key}`, value }));
+const tagsXml = (tags: ReturnType<typeof tagsOf>) => writeXml(taggingXml(tags));
+
+test("sorts tags by key and round-trips them", () => {
+  const tags = readTaggingHeader("foo=bar&a%20b=%C3%A9%3D&bar");
+  expectXml(
+    taggingXml(tags),
+    `<Tagging xmlns><TagSet>
+       <Tag><Key>a b</Key><Value>é=</Value></Tag>
+       <Tag><Key>bar</Key><Value></Value></Tag>
+       <Tag><Key>foo</Key><Value>bar</Value></Tag>
+     </TagSet></Tagging>`,
+  );
+  expect(readTagging(tagsXml([...tags].reverse()), 10)).toEqual(tags);
+});
+
+test("a missing header and an empty TagSet both mean no tags", () => {
+  expect(readTaggingHeader(undefined)).toEqual([]);
+  expect(readTagging("<Tagging><TagSet/></Tagging>", 10)).toEqual([]);
+});
+
+test("accepts the maximum number and length of tags", () => {
+  const tags = tagsOf(10, "k".repeat(127), "v".repeat(256));
+  expect(readTagging(tagsXml(tags), 10)).toEqual(tags);
+});
+
+test.each([
+  ["too many tags", tagsOf(11)],
+  ["a long key", tagsOf(1, "k".repeat(128))],
+  ["a long value", tagsOf(1, "", "v".repeat(257))],
+  ["an empty key", [{ key: "", value: "a" }]],
+  ["a duplicate key", [...tagsOf(1), ...tagsOf(1)]],
+])("rejects %s in XML and in the header", (_, tags) => {
+  const header = tags.map(({ key, value }) => `${key}=${value}`).join("&");
+  const invalid = withCode("InvalidTag");
+  expect(() => readTagging(tagsXml(tags), 10)).toThrow(invalid);
+  expect(() => readTaggingHeader(header)).toThrow(invalid);
+});
+
+test("rejects a header with invalid percent-encoding", () => {
+  expect(() => readTaggingHeader("a=%")).toThrow(withCode("InvalidArgument"));
 });

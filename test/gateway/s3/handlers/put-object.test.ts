@@ -5,7 +5,7 @@ import { DAY_MS, startBucket } from "./gateway-fixture.ts";
 
 test("exactly one concurrent PUT with If-None-Match: * succeeds", async () => {
   const fixture = await startBucket();
-  const callers = [fixture.caller(), fixture.caller("alice", fixture.startGateway())];
+  const callers = [fixture.caller(), fixture.newGatewayCaller()];
   const outcomes = await Promise.all(
     Array.from({ length: 20 }, async (_, index) => {
       const caller = callers[index % 2];
@@ -54,8 +54,7 @@ test("retrying a PUT whose response was lost neither loses nor leaks data", asyn
   expect((await alice.put("/bucket/key", large)).outcome).toBe("503 SlowDown");
   expect(large.equals((await alice.get("/bucket/key")).bytes)).toBe(true);
   expect((await alice.put("/bucket/key", large)).outcome).toBe("200");
-  fixture.clock.advance(DAY_MS);
-  await fixture.collect();
+  await fixture.collectAfter(DAY_MS);
   expect(large.equals((await alice.get("/bucket/key")).bytes)).toBe(true);
   expect(fixture.cluster.namesIn(DATA_POOL)).toHaveLength(1);
 });

@@ -1,16 +1,18 @@
 /** Requests whose permissions, target or quota change between authorization and commit. */
+
 import { describe, expect, test } from "vitest";
 import { ClusterError } from "../../../../cluster/base/error.ts";
 import { Secret } from "../../../../cluster/config/config-value.ts";
 import { slowCallerTo } from "../../http/assembled-gateway.ts";
+import { policyJson } from "../access/fixture.ts";
 import {
   ENABLE_VERSIONING,
   type GatewayFixture,
-  presplitIndex,
   setQuota,
   startBucket,
+  startShardedBucket,
 } from "./gateway-fixture.ts";
-import type { ClientResponse, S3Caller } from "./s3-caller.ts";
+import { type ClientResponse, type S3Caller, startOnePartUpload } from "./s3-caller.ts";
 
 const DENIED = "403 AccessDenied";
 const PUBLIC = { "x-amz-acl": "public-read" };
@@ -19,12 +21,7 @@ const BLOCK_PUBLIC_ACLS =
   "<PublicAccessBlockConfiguration><BlockPublicAcls>true</BlockPublicAcls></PublicAccessBlockConfiguration>";
 const TAGS = "<Tagging><TagSet><Tag><Key>k</Key><Value>v</Value></Tag></TagSet></Tagging>";
 
-function policy(...statements: readonly object[]): string {
-  const Resource = ["arn:aws:s3:::bucket", "arn:aws:s3:::bucket/*"];
-  const Statement = statements.map((statement) => ({ Principal: "*", Resource, ...statement }));
-  return JSON.stringify({ Version: "2012-10-17", Statement });
-}
-const ALLOW_ALL = { Effect: "Allow", Action: "s3:*" };
+const ALLOW_ALL = { Effect: "Allow" };
 
 function postForm(caller: S3Caller, fields: Record<string, string> = {}): Promise<ClientResponse> {
   const parts = Object.entries({ key: "key", ...fields, file: "form" }).map(
@@ -34,40 +31,21 @@ function postForm(caller: S3Caller, fields: Record<string, string> = {}): Promis
   return caller.post("/bucket", `${parts.join("")}--b--`, headers);
 }
 
-async function startUpload(caller: S3Caller, key = "key", headers = {}) {
-  const id = (await caller.post(`/bucket/${key}?uploads`, "", headers)).one("UploadId");
-  const path = `/bucket/${key}?uploadId=${id}`;
-  const { etag } = await caller.put(`${path}&partNumber=1`, "part");
-  const part = `<Part><PartNumber>1</PartNumber><ETag>${etag}</ETag></Part>`;
-  return { path, parts: `<CompleteMultipartUpload>${part}</CompleteMultipartUpload>` };
-}
-type Upload = Awaited<ReturnType<typeof startUpload>>;
+type Upload = Awaited<ReturnType<typeof startOnePartUpload>>;
 
 /** Alice's bucket, open to everyone, with an object and an upload in its second shard. */
 async function start() {
-  const fixture = await startBucket();
-  await presplitIndex(fixture, "b");
+  const fixture = await startShardedBucket("b");
   // Alice uses another gateway, so her changes do not invalidate the first gateway's cache.
-  const alice = fixture.caller("alice", fixture.startGateway());
-  await alice.put("/bucket?policy", policy(ALLOW_ALL));
+  const alice = fixture.newGatewayCaller();
+  await alice.put("/bucket?policy", policyJson(ALLOW_ALL));
   await alice.put("/bucket/key", "original");
-  const upload = await startUpload(alice);
+  const upload = await startOnePartUpload(alice, "/bucket/key");
   fixture.clock.advance(1_000);
-  const paths = [
-    "?versions",
-    "?uploads",
-    "?acl",
-    "?tagging",
-    "?versioning",
-    "/key?acl",
-    "/key?tagging",
-  ];
-  const snapshot = () =>
-    Promise.all(
-      [upload.path, ...paths.map((path) => `/bucket${path}`)].map(
-        async (path) => (await fixture.caller("alice", fixture.startGateway()).get(path)).text,
-      ),
-    );
+  const bucketPaths = ["?versions", "?uploads", "?acl", "?tagging", "?versioning"];
+  const paths = [...bucketPaths, "/key?acl", "/key?tagging"].map((path) => `/bucket${path}`);
+  const read = async (path: string) => (await fixture.newGatewayCaller().get(path)).text;
+  const snapshot = () => Promise.all([upload.path, ...paths].map(read));
   return { fixture, alice, upload, snapshot };
 }
 
@@ -77,18 +55,18 @@ const WITH_BODY: Record<string, Request> = {
   PutObject: (bob) => bob.put("/bucket/key", "new"),
   "PutObject, striped": (bob) => bob.put("/bucket/key", Buffer.alloc(100_000)),
   UploadPart: (bob, { path }) => bob.put(`${path}&partNumber=1`, "new"),
-  CompleteMultipartUpload: (bob, { path, parts }) => bob.post(path, parts),
+  CompleteMultipartUpload: (bob, { path, completion }) => bob.post(path, completion),
   DeleteObjects: (bob) =>
     bob.post("/bucket?delete", "<Delete><Object><Key>key</Key></Object></Delete>"),
   PutObjectAcl: (bob) => bob.put("/bucket/key?acl", "", PUBLIC),
   PutObjectTagging: (bob) => bob.put("/bucket/key?tagging", TAGS),
   PutBucketAcl: (bob) => bob.put("/bucket?acl", "", PUBLIC),
-  PutBucketPolicy: (bob) => bob.put("/bucket?policy", policy(ALLOW_ALL)),
+  PutBucketPolicy: (bob) => bob.put("/bucket?policy", policyJson(ALLOW_ALL)),
   PutBucketTagging: (bob) => bob.put("/bucket?tagging", TAGS),
   PutBucketVersioning: (bob) => bob.put("/bucket?versioning", ENABLE_VERSIONING),
 };
 
-const ROTATED = { accessKey: "bob", secretKey: new Secret("rotated"), createdMs: 1 };
+const ROTATED_KEY = { accessKey: "bob", secretKey: new Secret("rotated"), createdMs: 1 };
 
 describe.each<[string, string, (fixture: GatewayFixture, alice: S3Caller) => unknown]>([
   ["the policy is deleted", "AccessDenied", (_, alice) => alice.delete("/bucket?policy")],
@@ -100,7 +78,7 @@ describe.each<[string, string, (fixture: GatewayFixture, alice: S3Caller) => unk
   [
     "the secret key is replaced",
     "InvalidAccessKeyId",
-    (fixture) => fixture.changeUser("bob", { keys: [ROTATED] }),
+    (fixture) => fixture.changeUser("bob", { keys: [ROTATED_KEY] }),
   ],
 ])("if %s while the body is pending", (_, code, revoke) => {
   test.each(Object.entries(WITH_BODY))("%s changes nothing", async (_, send) => {
@@ -114,7 +92,7 @@ describe.each<[string, string, (fixture: GatewayFixture, alice: S3Caller) => unk
 
 test.each(Object.entries(WITH_BODY))("%s survives an unrelated policy change", async (_, send) => {
   const { fixture, alice, upload } = await start();
-  const change = () => alice.put("/bucket?policy", policy({ Sid: "new", ...ALLOW_ALL }));
+  const change = () => alice.put("/bucket?policy", policyJson({ Sid: "new" }));
   expect((await send(slowCallerTo(fixture.gateway, "bob", change), upload)).one("Code")).toBe("");
 });
 
@@ -123,7 +101,11 @@ test.each<[string, string, Request]>([
   ["CopyObject", "put", (bob) => bob.put("/bucket/other", "", COPY)],
   ["UploadPartCopy", "putPart", (bob, { path }) => bob.put(`${path}&partNumber=1`, "", COPY)],
   ["CreateMultipartUpload", "beginUpload", (bob) => bob.post("/bucket/key?uploads")],
-  ["CompleteMultipartUpload", "completeUpload", (bob, { path, parts }) => bob.post(path, parts)],
+  [
+    "CompleteMultipartUpload",
+    "completeUpload",
+    (bob, { path, completion }) => bob.post(path, completion),
+  ],
   ["AbortMultipartUpload", "abortUpload", (bob, { path }) => bob.delete(path)],
   ["DeleteObject", "remove", (bob) => bob.delete("/bucket/key")],
   ["DeleteObjectTagging", "amend", (bob) => bob.delete("/bucket/key?tagging")],
@@ -203,7 +185,7 @@ describe("the ACL and tags of a new object", () => {
     ["s3:PutObjectTagging", TAGGED, { tagging: TAGS }],
   ])("are subject to a Deny of %s: %j", async (Action, headers, fields) => {
     const { fixture, alice } = await start();
-    await alice.put("/bucket?policy", policy(ALLOW_ALL, { Effect: "Deny", Action }));
+    await alice.put("/bucket?policy", policyJson(ALLOW_ALL, { Effect: "Deny", Action }));
     const bob = fixture.caller("bob");
     expect((await bob.put("/bucket/new", "x", headers)).outcome).toBe(DENIED);
     expect((await bob.put("/bucket/new", "", { ...COPY, ...headers })).outcome).toBe(DENIED);
@@ -221,7 +203,7 @@ describe("the ACL and tags of a new object", () => {
   ])("include the tags that a copy inherits: Deny %j", async (statement) => {
     const { fixture, alice } = await start();
     await alice.put("/bucket/key?tagging", TAGS);
-    await alice.put("/bucket?policy", policy(ALLOW_ALL, { Effect: "Deny", ...statement }));
+    await alice.put("/bucket?policy", policyJson(ALLOW_ALL, { Effect: "Deny", ...statement }));
     const bob = fixture.caller("bob");
     expect((await bob.put("/bucket/new", "", COPY)).outcome).toBe(DENIED);
     const untagged = { ...COPY, "x-amz-tagging-directive": "REPLACE" };
@@ -250,7 +232,7 @@ describe("quota", () => {
     const fixture = await startBucket();
     setQuota(fixture, { bytesMax: 10 });
     const slow = slowCallerTo(fixture.gateway, "alice", async () => {
-      await fixture.caller("alice", fixture.startGateway()).put("/bucket/second", "123456789");
+      await fixture.newGatewayCaller().put("/bucket/second", "123456789");
       fixture.clock.advance(6_000);
     });
     expect((await slow.put("/bucket/first", "123456789")).outcome).toBe(EXCEEDED);
@@ -278,18 +260,19 @@ describe("quota", () => {
     const fixture = await startBucket();
     setQuota(fixture, { objectsMax: 1 });
     const alice = fixture.caller();
-    const [first, second] = [await startUpload(alice, "a"), await startUpload(alice, "b")];
-    expect((await alice.post(first.path, first.parts)).outcome).toBe("200");
-    expect((await alice.post(second.path, second.parts)).outcome).toBe(EXCEEDED);
+    const first = await startOnePartUpload(alice, "/bucket/a");
+    const second = await startOnePartUpload(alice, "/bucket/b");
+    expect((await alice.post(first.path, first.completion)).outcome).toBe("200");
+    expect((await alice.post(second.path, second.completion)).outcome).toBe(EXCEEDED);
   });
 });
 
 test("a public access block applies to a multipart upload that was initiated earlier", async () => {
   const { fixture, alice } = await start();
   const bob = fixture.caller("bob");
-  const { path, parts } = await startUpload(bob, "new", PUBLIC);
+  const { path, completion } = await startOnePartUpload(bob, "/bucket/new", { headers: PUBLIC });
   await alice.put("/bucket?publicAccessBlock", BLOCK_PUBLIC_ACLS);
-  expect((await bob.post(path, parts)).outcome).toBe(DENIED);
+  expect((await bob.post(path, completion)).outcome).toBe(DENIED);
   expect((await alice.get("/bucket/new")).status).toBe(404);
 });
 

@@ -113,3 +113,28 @@ export class S3Caller {
     return this.send("DELETE", path, "", headers);
   }
 }
+
+export interface Part {
+  readonly number: number;
+  readonly etag: string;
+}
+
+/** The request body of CompleteMultipartUpload. */
+export function completionXml(parts: readonly Part[]): string {
+  const elements = parts.map(
+    ({ number, etag }) => `<Part><PartNumber>${number}</PartNumber><ETag>${etag}</ETag></Part>`,
+  );
+  return `<CompleteMultipartUpload>${elements.join("")}</CompleteMultipartUpload>`;
+}
+
+/** Uploads a single part. To complete the upload, POST `completion` to `path`. */
+export async function startOnePartUpload(
+  caller: S3Caller,
+  objectPath: string,
+  { body = "part", headers = {} } = {},
+) {
+  const id = (await caller.post(`${objectPath}?uploads`, "", headers)).one("UploadId");
+  const path = `${objectPath}?uploadId=${id}`;
+  const { etag } = await caller.put(`${path}&partNumber=1`, body, headers);
+  return { path, completion: completionXml([{ number: 1, etag }]) };
+}

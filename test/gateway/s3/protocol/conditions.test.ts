@@ -11,7 +11,7 @@ import {
   readRange,
   readWriteCondition,
 } from "../../../../gateway/s3/protocol/conditions.ts";
-import { requestOf } from "./fixture.ts";
+import { requestOf, withCode } from "./fixture.ts";
 
 const [BEFORE, AT, AFTER, FUTURE] = [
   "Tue, 22 Dec 2026 06:00:00 GMT",
@@ -20,7 +20,7 @@ const [BEFORE, AT, AFTER, FUTURE] = [
   "Fri, 25 Dec 2026 06:00:00 GMT",
 ];
 /** Modified half a second after AT, which an HTTP date cannot express. */
-const CURRENT = { etag: "abc", modifiedMs: Date.parse(AT) + 500, nowMs: Date.parse(AFTER) };
+const CURRENT = { etag: "abc", modifiedAtMs: Date.parse(AT) + 500, nowMs: Date.parse(AFTER) };
 
 const CASES: readonly (readonly [Record<string, string>, number])[] = [
   [{}, 200],
@@ -59,7 +59,7 @@ test.each(CASES)("a copy with %j either proceeds or fails with 412", (headers, s
   );
   const copy = () => checkCopyConditions(sourceHeaders, CURRENT);
   if (status === 200) expect(copy).not.toThrow();
-  else expect(copy).toThrow(expect.objectContaining({ code: "PreconditionFailed" }));
+  else expect(copy).toThrow(withCode("PreconditionFailed"));
   expect(() => checkCopyConditions(headers, CURRENT)).not.toThrow();
 });
 
@@ -117,7 +117,7 @@ describe("delete conditions", () => {
   test.each([
     [{}, {}],
     [{ "if-match": '"abc"' }, { ifMatch: ["abc"] }],
-    [{ [time]: "Wed, 23 Dec 2026 06:00:00 GMT" }, { modifiedMs: Date.UTC(2026, 11, 23, 6) }],
+    [{ [time]: "Wed, 23 Dec 2026 06:00:00 GMT" }, { modifiedAtMs: Date.UTC(2026, 11, 23, 6) }],
     [
       { "if-match": "*", [size]: "9999" },
       { ifMatch: "*", size: 9999 },
@@ -132,7 +132,7 @@ describe("delete conditions", () => {
     [size, ""],
   ])("rejects %s: %j", (name, value) => {
     expect(() => readDeleteCondition(requestOf("DELETE /abc/a", { [name]: value }))).toThrow(
-      expect.objectContaining({ code: "InvalidArgument" }),
+      withCode("InvalidArgument"),
     );
   });
 });
@@ -174,9 +174,7 @@ test.each([
 test("a copy range must lie within the object", () => {
   expect(readCopyRange(undefined, 5)).toBeUndefined();
   expect(readCopyRange("bytes=0-4", 5)).toEqual({ first: 0, last: 4 });
-  expect(() => readCopyRange("bytes=0-21", 5)).toThrow(
-    expect.objectContaining({ code: "InvalidRange" }),
-  );
+  expect(() => readCopyRange("bytes=0-21", 5)).toThrow(withCode("InvalidRange"));
 });
 
 test.each([
@@ -188,7 +186,5 @@ test.each([
   "bytes=0-2,3-5",
   "bytes=2-0",
 ])("rejects the copy range %s", (header) => {
-  expect(() => readCopyRange(header, 5)).toThrow(
-    expect.objectContaining({ code: "InvalidArgument" }),
-  );
+  expect(() => readCopyRange(header, 5)).toThrow(withCode("InvalidArgument"));
 });

@@ -8,7 +8,7 @@ import {
   preflightHeaders,
   readCors,
 } from "../../../../gateway/s3/protocol/cors.ts";
-import { expectXml, requestOf } from "./fixture.ts";
+import { expectXml, requestOf, withCode } from "./fixture.ts";
 
 const RULE = `
   <ID>one</ID>
@@ -36,8 +36,8 @@ test.each([
   ["InvalidRequest", bodyOf(`${MINIMAL_RULE}<AllowedMethod>PATCH</AllowedMethod>`)],
   ["InvalidRequest", bodyOf(`${MINIMAL_RULE}<AllowedOrigin>*.*</AllowedOrigin>`)],
   ["InvalidRequest", bodyOf(`${MINIMAL_RULE}<ExposeHeader>x-*</ExposeHeader>`)],
-])("%s: %s", (code, body) => {
-  expect(() => readCors(body.replace(" xmlns", ""))).toThrow(expect.objectContaining({ code }));
+])("rejects a configuration with %s: %s", (code, body) => {
+  expect(() => readCors(body.replace(" xmlns", ""))).toThrow(withCode(code));
 });
 
 function rule(method: "GET" | "PUT", origin: string, more: Partial<CorsRule> = {}): CorsRule {
@@ -75,15 +75,18 @@ describe("actual requests", () => {
     // Access-Control-Request-Method takes precedence over the request's own method.
     ["PUT", "GET", "foo.suffix", "foo.suffix GET"],
     ["PUT", "DELETE", "foo.suffix", undefined],
-  ])("%s (%s) from %s is allowed %s", (method, requestedMethod, origin, allowed) => {
-    const headers = {
-      ...(origin === undefined ? {} : { origin }),
-      ...(requestedMethod === "" ? {} : { "access-control-request-method": requestedMethod }),
-    };
-    const result = corsHeaders(RULES, requestOf(`${method} /abc/a`, headers));
-    expect(allowedBy(result)).toBe(allowed);
-    expect(result).toHaveProperty("vary");
-  });
+  ])(
+    'a %s request (requested method "%s") from %s is granted %s',
+    (method, requestedMethod, origin, allowed) => {
+      const headers = {
+        ...(origin === undefined ? {} : { origin }),
+        ...(requestedMethod === "" ? {} : { "access-control-request-method": requestedMethod }),
+      };
+      const result = corsHeaders(RULES, requestOf(`${method} /abc/a`, headers));
+      expect(allowedBy(result)).toBe(allowed);
+      expect(result).toHaveProperty("vary");
+    },
+  );
 
   test("get no CORS headers from a bucket without rules", () => {
     expect(corsHeaders([], requestOf("GET /abc", { origin: "a" }))).toEqual({});
@@ -101,8 +104,8 @@ describe("preflight requests", () => {
       exposedHeaders: ["etag", "x-a"],
       maxAgeSeconds: 5,
     });
-    const wanted = { "access-control-request-headers": "x-amz-date, X-AMZ-Meta-a" };
-    expect(preflight([all], { ...preflightRequest, ...wanted })).toEqual({
+    const requestedHeaders = { "access-control-request-headers": "x-amz-date, X-AMZ-Meta-a" };
+    expect(preflight([all], { ...preflightRequest, ...requestedHeaders })).toEqual({
       "access-control-allow-origin": "foo.put",
       "access-control-allow-methods": "PUT",
       "access-control-allow-headers": "x-amz-date, x-amz-meta-a",
@@ -131,6 +134,6 @@ describe("preflight requests", () => {
       "AccessForbidden",
     ],
   ])("%s are rejected", (_, rules, headers, code) => {
-    expect(() => preflight(rules, headers)).toThrow(expect.objectContaining({ code }));
+    expect(() => preflight(rules, headers)).toThrow(withCode(code));
   });
 });

@@ -11,16 +11,18 @@ export function expectXml(node: XmlNode, document: string): void {
   expect(writeXml(node)).toBe(declared.replace("xmlns", namespace));
 }
 
+/** Matches an error by its code, for `toThrow`. */
+export function withCode(code: string) {
+  return expect.objectContaining({ code });
+}
+
 const codePoint = fc.oneof(
   fc.integer({ min: 0, max: 0xff }),
   fc.integer({ min: 0, max: 0xd7ff }),
   fc.integer({ min: 0xe000, max: 0x10ffff }),
 );
 
-/**
- * Any Unicode text, including control characters. fast-check's "binary" unit takes seconds to set
- * up.
- */
+/** Any Unicode text, including control characters. fast-check's "binary" unit is slow to load. */
 export const anyText = fc.string({ unit: codePoint.map((code) => String.fromCodePoint(code)) });
 
 /** Builds a request from a line such as "GET /bucket?acl". */

@@ -1,14 +1,18 @@
 import { describe, expect, test } from "vitest";
+import { decode, encode } from "../../../../cluster/wire/codec.ts";
 import {
   expirationHeader,
   isUploadExpired,
   isVersionExpired,
   type LifecycleRule,
   type LifecycleVersion,
+  lifecycleRules,
 } from "../../../../gateway/s3/protocol/lifecycle.ts";
+import { lifecycleXml, readLifecycle } from "../../../../gateway/s3/protocol/lifecycle-xml.ts";
 import { DAY_MS } from "../../../../gateway/s3/protocol/timestamp.ts";
+import { expectXml, withCode } from "./fixture.ts";
 
-const BEGIN = Date.parse("2026-12-23T10:30:00Z");
+const START_MS = Date.parse("2026-12-23T10:30:00Z");
 /** The length of a lifecycle day in ceph/s3-tests: ten seconds. */
 const SHORT_DAY = 10_000;
 
@@ -16,7 +20,7 @@ const rule = (overrides: Partial<LifecycleRule>): LifecycleRule => ({
   id: "rule 1",
   isEnabled: true,
   filter: { tags: [] },
-  hasOldForm: false,
+  hasLegacyPrefix: false,
   removesDeleteMarkers: false,
   ...overrides,
 });
@@ -25,15 +29,15 @@ const CURRENT: LifecycleVersion = {
   key: "a/b",
   size: 1000,
   tags: [{ key: "k", value: "v" }],
-  modifiedMs: BEGIN,
+  modifiedAtMs: START_MS,
   isDeleteMarker: false,
-  isOnly: true,
+  isOnlyVersion: true,
 };
 const MARKER = { ...CURRENT, size: 0, tags: [], isDeleteMarker: true };
 const noncurrent = (newerCount: number) => ({
   ...CURRENT,
-  isOnly: false,
-  noncurrent: { sinceMs: BEGIN, newerCount },
+  isOnlyVersion: false,
+  noncurrent: { replacedAtMs: START_MS, newerCount },
 });
 
 /** `days` is in units of SHORT_DAY. */
@@ -42,7 +46,7 @@ function isExpiredAfter(
   overrides: Partial<LifecycleRule>,
   version: LifecycleVersion = CURRENT,
 ) {
-  const clock = { nowMs: BEGIN + days * SHORT_DAY, dayMs: SHORT_DAY };
+  const clock = { nowMs: START_MS + days * SHORT_DAY, dayMs: SHORT_DAY };
   return isVersionExpired([rule(overrides)], version, clock);
 }
 
@@ -50,8 +54,8 @@ describe("the current version", () => {
   test("expires after the rule's Days or on its Date", () => {
     expect(isExpiredAfter(4.9, { expirationDays: 5 })).toBe(false);
     expect(isExpiredAfter(5, { expirationDays: 5 })).toBe(true);
-    expect(isExpiredAfter(0, { expirationMs: BEGIN + 1 })).toBe(false);
-    expect(isExpiredAfter(0, { expirationMs: BEGIN })).toBe(true);
+    expect(isExpiredAfter(0, { expiresAtMs: START_MS + 1 })).toBe(false);
+    expect(isExpiredAfter(0, { expiresAtMs: START_MS })).toBe(true);
   });
 
   test("is kept if the rule is disabled or has no expiration", () => {
@@ -66,16 +70,7 @@ describe("the current version", () => {
     [{ prefix: "b/" }, false],
     [{ tags: [{ key: "k", value: "v" }] }, true],
     [{ tags: [{ key: "k", value: "w" }] }, false],
-    [
-      {
-        prefix: "a/",
-        tags: [
-          { key: "k", value: "v" },
-          { key: "l", value: "v" },
-        ],
-      },
-      false,
-    ],
+    [{ prefix: "a/", tags: [...CURRENT.tags, { key: "l", value: "v" }] }, false],
     [{ sizeGreaterThan: 999, sizeLessThan: 1001 }, true],
     [{ sizeGreaterThan: 1000 }, false],
     [{ sizeLessThan: 1000 }, false],
@@ -97,12 +92,12 @@ describe("the current version", () => {
 
 describe("a delete marker", () => {
   test("expires only if it is the last version, immediately or after the rule's Days", () => {
-    const hiding = { ...MARKER, isOnly: false };
+    const overOlderVersions = { ...MARKER, isOnlyVersion: false };
     expect(isExpiredAfter(0, { removesDeleteMarkers: true }, MARKER)).toBe(true);
-    expect(isExpiredAfter(0, { removesDeleteMarkers: true }, hiding)).toBe(false);
+    expect(isExpiredAfter(0, { removesDeleteMarkers: true }, overOlderVersions)).toBe(false);
     expect(isExpiredAfter(4, { expirationDays: 5 }, MARKER)).toBe(false);
     expect(isExpiredAfter(5, { expirationDays: 5 }, MARKER)).toBe(true);
-    expect(isExpiredAfter(5, { expirationDays: 5 }, hiding)).toBe(false);
+    expect(isExpiredAfter(5, { expirationDays: 5 }, overOlderVersions)).toBe(false);
   });
 
   test("does not match tag or size filters", () => {
@@ -113,8 +108,8 @@ describe("a delete marker", () => {
   });
 });
 
-test("noncurrent versions expire after NoncurrentDays, except for the NewerNoncurrentVersions newest", () => {
-  const overrides = { noncurrentDays: 1, noncurrentKept: 5 };
+test("noncurrent versions expire after NoncurrentDays, unless NewerNoncurrentVersions retains them", () => {
+  const overrides = { noncurrentDays: 1, retainedVersions: 5 };
   expect(isExpiredAfter(0.9, overrides, noncurrent(5))).toBe(false);
   expect(isExpiredAfter(1, overrides, noncurrent(5))).toBe(true);
   expect(isExpiredAfter(9, overrides, noncurrent(4))).toBe(false);
@@ -122,22 +117,20 @@ test("noncurrent versions expire after NoncurrentDays, except for the NewerNoncu
 });
 
 test("incomplete multipart uploads expire", () => {
-  const upload = { key: "a/b", initiatedMs: BEGIN };
+  const upload = { key: "a/b", initiatedAtMs: START_MS };
   const isExpired = (days: number, prefix: string) =>
     isUploadExpired([rule({ abortDays: 2, filter: { prefix, tags: [] } })], upload, {
-      nowMs: BEGIN + days * SHORT_DAY,
+      nowMs: START_MS + days * SHORT_DAY,
       dayMs: SHORT_DAY,
     });
-  expect([isExpired(1.9, "a/"), isExpired(2, "a/"), isExpired(2, "b/")]).toEqual([
-    false,
-    true,
-    false,
-  ]);
+  expect(isExpired(1.9, "a/")).toBe(false);
+  expect(isExpired(2, "a/")).toBe(true);
+  expect(isExpired(2, "b/")).toBe(false);
 });
 
 test("x-amz-expiration names the earliest rule and uses 24-hour days", () => {
   const rules = [
-    rule({ id: "later", expirationMs: Date.parse("2026-12-26T00:00:00Z") }),
+    rule({ id: "later", expiresAtMs: Date.parse("2026-12-26T00:00:00Z") }),
     rule({ expirationDays: 1 }),
     rule({ id: "off", expirationDays: 1, isEnabled: false }),
   ];
@@ -145,4 +138,109 @@ test("x-amz-expiration names the earliest rule and uses 24-hour days", () => {
     'expiry-date="Fri, 25 Dec 2026 00:00:00 GMT", rule-id="rule%201"',
   );
   expect(expirationHeader([rule({ noncurrentDays: 1 })], CURRENT)).toBeUndefined();
+});
+
+const bodyOf = (...rules: readonly string[]) =>
+  `<LifecycleConfiguration xmlns="x">${rules.map((rule) => `<Rule>${rule}</Rule>`).join("")}</LifecycleConfiguration>`;
+const ENABLED = "<Status>Enabled</Status>";
+const DAYS = "<Expiration><Days>1</Days></Expiration>";
+const PREFIX = "<Prefix>a/</Prefix>";
+const TAG = "<Tag><Key>k</Key><Value>v</Value></Tag>";
+
+describe("round-trips through XML and the codec", () => {
+  test.each([
+    ["with a top-level prefix", `<ID>1</ID>${PREFIX}${ENABLED}${DAYS}`],
+    ["with an empty filter", `<ID>1</ID><Filter></Filter><Status>Disabled</Status>${DAYS}`],
+    ["with one condition", `<ID>1</ID><Filter><Prefix></Prefix></Filter>${ENABLED}${DAYS}`],
+    [
+      "with several conditions",
+      `<ID>1</ID>
+       <Filter><And>
+         ${PREFIX}${TAG}
+         <ObjectSizeGreaterThan>0</ObjectSizeGreaterThan><ObjectSizeLessThan>9</ObjectSizeLessThan>
+       </And></Filter>
+       ${ENABLED}
+       <Expiration><Date>2017-09-27T00:00:00.000Z</Date></Expiration>
+       <NoncurrentVersionExpiration>
+         <NoncurrentDays>2</NoncurrentDays><NewerNoncurrentVersions>5</NewerNoncurrentVersions>
+       </NoncurrentVersionExpiration>`,
+    ],
+    [
+      "that removes delete markers and uploads",
+      `<ID>1</ID><Filter></Filter>${ENABLED}
+       <Expiration><ExpiredObjectDeleteMarker>true</ExpiredObjectDeleteMarker></Expiration>
+       <AbortIncompleteMultipartUpload>
+         <DaysAfterInitiation>2</DaysAfterInitiation>
+       </AbortIncompleteMultipartUpload>`,
+    ],
+  ])("a rule %s", (_, rule) => {
+    const rules = readLifecycle(bodyOf(rule));
+    expectXml(lifecycleXml(rules), bodyOf(rule).replace('xmlns="x"', "xmlns"));
+    const stored = decode(lifecycleRules, encode(lifecycleRules, rules));
+    expect(lifecycleXml(stored)).toEqual(lifecycleXml(rules));
+  });
+});
+
+test("generates a unique ID for a rule without one", () => {
+  const nameless = `${PREFIX}${ENABLED}${DAYS}`;
+  const rules = readLifecycle(bodyOf(nameless, `<ID>rule-1</ID>${nameless}`, nameless));
+  expect(rules.map(({ id }) => id)).toEqual(["rule-2", "rule-1", "rule-3"]);
+});
+
+test("combines sibling conditions with those inside And", () => {
+  const inner = "<And><Prefix>a</Prefix><Tag><Key>b</Key><Value></Value></Tag></And>";
+  const [rule] = readLifecycle(bodyOf(`<Filter>${PREFIX}${TAG}${inner}</Filter>${ENABLED}${DAYS}`));
+  expect(rule?.filter).toMatchObject({
+    prefix: "a/",
+    tags: [
+      { key: "b", value: "" },
+      { key: "k", value: "v" },
+    ],
+  });
+});
+
+const expiration = (content: string) => `${PREFIX}${ENABLED}<Expiration>${content}</Expiration>`;
+const marker = "<ExpiredObjectDeleteMarker>true</ExpiredObjectDeleteMarker>";
+const abort =
+  "<AbortIncompleteMultipartUpload><DaysAfterInitiation>1</DaysAfterInitiation></AbortIncompleteMultipartUpload>";
+const transition = (date: string) =>
+  `${PREFIX}${ENABLED}${DAYS}<Transition><Date>${date}</Date><StorageClass>GLACIER</StorageClass></Transition>`;
+
+test.each([
+  ["no rules", "MalformedXML", bodyOf()],
+  ["no status", "MalformedXML", bodyOf(`${PREFIX}${DAYS}`)],
+  ["a lowercase status", "MalformedXML", bodyOf(`${PREFIX}<Status>enabled</Status>${DAYS}`)],
+  ["neither filter nor prefix", "MalformedXML", bodyOf(`${ENABLED}${DAYS}`)],
+  ["both filter and prefix", "MalformedXML", bodyOf(`${PREFIX}<Filter/>${ENABLED}${DAYS}`)],
+  ["no action", "InvalidRequest", bodyOf(`${PREFIX}${ENABLED}`)],
+  ["an empty expiration", "MalformedXML", bodyOf(expiration(""))],
+  ["two kinds of expiration", "MalformedXML", bodyOf(expiration(`<Days>1</Days>${marker}`))],
+  ["zero days", "InvalidArgument", bodyOf(expiration("<Days>0</Days>"))],
+  ["negative days", "InvalidArgument", bodyOf(expiration("<Days>-1</Days>"))],
+  ["a malformed date", "MalformedXML", bodyOf(expiration("<Date>20200101</Date>"))],
+  // This is what boto3 sends for 20200101.
+  [
+    "a date that is not at midnight",
+    "InvalidArgument",
+    bodyOf(expiration("<Date>1970-08-22T19:08:21Z</Date>")),
+  ],
+  ["a long ID", "InvalidArgument", bodyOf(`<ID>${"a".repeat(256)}</ID>${PREFIX}${ENABLED}${DAYS}`)],
+  [
+    "a duplicate ID",
+    "InvalidArgument",
+    bodyOf(...new Array(2).fill(`<ID>a</ID>${PREFIX}${ENABLED}${DAYS}`)),
+  ],
+  [
+    "an upload abort with a tag filter",
+    "InvalidRequest",
+    bodyOf(`<Filter>${TAG}</Filter>${ENABLED}${abort}`),
+  ],
+  [
+    "a transition that is not at midnight",
+    "InvalidArgument",
+    bodyOf(transition("1970-08-22T19:08:21Z")),
+  ],
+  ["a transition", "NotImplemented", bodyOf(transition("2022-09-27"))],
+])("rejects %s with %s", (_, code, body) => {
+  expect(() => readLifecycle(body)).toThrow(withCode(code));
 });

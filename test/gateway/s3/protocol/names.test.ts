@@ -8,42 +8,21 @@ import {
   readBucketAddress,
   readCopySource,
 } from "../../../../gateway/s3/protocol/names.ts";
+import { withCode } from "./fixture.ts";
 
-describe("valid bucket names", () => {
-  test.each(["abc", "a".repeat(63), "0-1", "aaa.111", "aaa--111", "1.2.3", "my-s3"])(
-    "%s",
-    (name) => {
-      expect(() => checkBucketName(name)).not.toThrow();
-    },
-  );
-});
+test.each(["abc", "a".repeat(63), "0-1", "aaa.111", "aaa--111", "1.2.3", "my-s3"])(
+  "accepts the bucket name %s",
+  (name) => expect(() => checkBucketName(name)).not.toThrow(),
+);
 
-describe("invalid bucket names", () => {
-  test.each([
-    "",
-    "a",
-    "aa",
-    "a".repeat(64),
-    "_abc",
-    "foo_bar",
-    "Abc",
-    "foo-",
-    "-foo",
-    "foo..bar",
-    "foo.-bar",
-    "foo-.bar",
-    ".foo",
-    "foo.",
-    "192.168.5.123",
-    "xn--abc",
-    "abc--x-s3",
-    "abc\n",
-    "a/b",
-    "äbc",
-  ])("%j", (name) => {
-    expect(() => checkBucketName(name)).toThrow(
-      expect.objectContaining({ code: "InvalidBucketName" }),
-    );
+describe.each([
+  ["length", ["", "a", "aa", "a".repeat(64)]],
+  ["characters", ["_abc", "foo_bar", "Abc", "abc\n", "a/b", "äbc", "a b", "a\0b"]],
+  ["labels", ["foo-", "-foo", "foo..bar", "foo.-bar", "foo-.bar", ".foo", "foo.", "..."]],
+  ["reserved form", ["192.168.5.123", "xn--abc", "abc--x-s3", "a-s3alias", "a--ol-s3"]],
+])("rejects a bucket name for its %s", (_, names) => {
+  test.each(names)("%j", (name) => {
+    expect(() => checkBucketName(name)).toThrow(withCode("InvalidBucketName"));
   });
 });
 
@@ -66,7 +45,7 @@ test.each([
   [`${"🪼".repeat(256)}a`, "KeyTooLongError"],
   ["\u00ae\u008a-", "InvalidURI"],
 ])("rejects the key %j with %s", (key, code) => {
-  expect(() => checkKey(key)).toThrow(expect.objectContaining({ code }));
+  expect(() => checkKey(key)).toThrow(withCode(code));
 });
 
 test.each([
@@ -96,14 +75,12 @@ test.each([
   ["ABC/foo", "InvalidBucketName"],
   ["abc/%ff", "InvalidURI"],
 ])("rejects the copy source %j with %s", (header, code) => {
-  expect(() => readCopySource(header)).toThrow(expect.objectContaining({ code }));
+  expect(() => readCopySource(header)).toThrow(withCode(code));
 });
 
 test("parses the COPY and REPLACE directives", () => {
   expect([undefined, "COPY", "REPLACE"].map(isReplacing)).toEqual([false, false, true]);
-  expect(() => isReplacing("replace")).toThrow(
-    expect.objectContaining({ code: "InvalidArgument" }),
-  );
+  expect(() => isReplacing("replace")).toThrow(withCode("InvalidArgument"));
 });
 
 test("round-trips version IDs", () => {

@@ -6,11 +6,12 @@ import {
   selectStoredHeaders,
 } from "../../../../gateway/s3/protocol/object-headers.ts";
 import { readQuery } from "../../../../gateway/s3/protocol/request.ts";
+import { withCode } from "./fixture.ts";
 
 const SIGNED = { query: readQuery(""), isAnonymous: false };
 
 test("stores and returns object headers, and drops all others", () => {
-  const own = {
+  const objectHeaders = {
     "cache-control": "public, max-age=14400",
     "content-disposition": "attachment",
     "content-language": "eo",
@@ -26,9 +27,9 @@ test("stores and returns object headers, and drops all others", () => {
     "x-amz-acl": "private",
     "content-md5": "x",
   };
-  const kept = selectStoredHeaders({ ...others, ...own });
-  expect(kept).toEqual(own);
-  expect(responseHeadersFor(kept, SIGNED)).toEqual(own);
+  const stored = selectStoredHeaders({ ...others, ...objectHeaders });
+  expect(stored).toEqual(objectHeaders);
+  expect(responseHeadersFor(stored, SIGNED)).toEqual(objectHeaders);
 });
 
 test.each([undefined, ""])("defaults the content type %j to binary/octet-stream", (type) => {
@@ -44,56 +45,52 @@ test.each([
   ["aws-chunked,gzip", "gzip"],
   ["aws-chunked", undefined],
   ["aws-chunked, aws-chunked", undefined],
-])("stores the encoding %s as %s", (sent, kept) => {
-  expect(selectStoredHeaders({ "content-encoding": sent })["content-encoding"]).toBe(kept);
+])("stores the encoding %s as %s", (sent, stored) => {
+  expect(selectStoredHeaders({ "content-encoding": sent })["content-encoding"]).toBe(stored);
 });
 
 test("limits metadata names and values to 2,048 bytes in total", () => {
   const headers = { "x-amz-meta-a": "x".repeat(2046), "x-amz-meta-b": "" };
   expect(() => selectStoredHeaders(headers)).not.toThrow();
   expect(() => selectStoredHeaders({ ...headers, "x-amz-meta-c": "" })).toThrow(
-    expect.objectContaining({ code: "MetadataTooLarge" }),
+    withCode("MetadataTooLarge"),
   );
 });
 
 test("a redirect location must be a path or an HTTP URL", () => {
   const redirect = (to: string) => selectStoredHeaders({ "x-amz-website-redirect-location": to });
   for (const to of ["/a", "http://a", "https://a"]) expect(() => redirect(to)).not.toThrow();
-  expect(() => redirect("javascript:x")).toThrow(
-    expect.objectContaining({ code: "InvalidRedirectLocation" }),
-  );
+  expect(() => redirect("javascript:x")).toThrow(withCode("InvalidRedirectLocation"));
 });
 
 test("returns form metadata as UTF-8, and counts invalid entries in x-amz-missing-meta", () => {
-  const kept = {
+  const stored = {
     ...selectStoredHeaders({ "x-amz-meta-a": asHeaderValue("Grüße 🪼") }),
     // Stored by an earlier version, which did not validate metadata.
     "x-amz-meta-b": "a\nSet-Cookie: b",
     "x-amz-meta-c d": "e",
   };
-  const { "x-amz-meta-a": value = "", ...others } = responseHeadersFor(kept, SIGNED);
+  const { "x-amz-meta-a": value = "", ...others } = responseHeadersFor(stored, SIGNED);
   expect(Buffer.from(value, "latin1").toString()).toBe("Grüße 🪼");
   expect(others).toEqual({ "content-type": "binary/octet-stream", "x-amz-missing-meta": "2" });
 });
 
 describe("response-* overrides", () => {
-  const kept = { "content-type": "text/plain", "cache-control": "private" };
-  const returned = (rawQuery: string, isAnonymous = false) =>
-    responseHeadersFor(kept, { query: readQuery(rawQuery), isAnonymous });
+  const stored = { "content-type": "text/plain", "cache-control": "private" };
+  const responseHeaders = (rawQuery: string, isAnonymous = false) =>
+    responseHeadersFor(stored, { query: readQuery(rawQuery), isAnonymous });
 
   test("replace the stored headers", () => {
-    expect(returned("response-content-type=foo/bar&response-expires=123&response-x=1")).toEqual({
-      "content-type": "foo/bar",
-      "cache-control": "private",
-      expires: "123",
-    });
+    expect(
+      responseHeaders("response-content-type=foo/bar&response-expires=123&response-x=1"),
+    ).toEqual({ "content-type": "foo/bar", "cache-control": "private", expires: "123" });
   });
 
   test.each([
     ["response-content-type=text/html", true, "InvalidRequest"],
     ["response-content-type=a%0d%0aSet-Cookie:b", false, "InvalidArgument"],
   ])("are rejected: %s, anonymous %s", (rawQuery, isAnonymous, code) => {
-    expect(() => returned(rawQuery, isAnonymous)).toThrow(expect.objectContaining({ code }));
+    expect(() => responseHeaders(rawQuery, isAnonymous)).toThrow(withCode(code));
   });
 });
 
@@ -101,6 +98,6 @@ test("accepts only storage classes with immediate access", () => {
   expect(readStorageClass({})).toBe("STANDARD");
   expect(readStorageClass({ "x-amz-storage-class": "STANDARD_IA" })).toBe("STANDARD_IA");
   expect(() => readStorageClass({ "x-amz-storage-class": "GLACIER" })).toThrow(
-    expect.objectContaining({ code: "InvalidStorageClass" }),
+    withCode("InvalidStorageClass"),
   );
 });

@@ -1,11 +1,12 @@
 import { expect, test } from "vitest";
+import { HANDLERS } from "../../../../gateway/s3/handlers/operations.ts";
 import { readQuery } from "../../../../gateway/s3/protocol/request.ts";
 import { OPERATIONS, type Operation } from "../../../../gateway/s3/protocol/route.ts";
 import {
   rejectUnsupportedHeaders,
   stubResponse,
 } from "../../../../gateway/s3/protocol/unimplemented.ts";
-import { expectXml, requestOf } from "./fixture.ts";
+import { expectXml, requestOf, withCode } from "./fixture.ts";
 
 const ALL = Object.values(OPERATIONS).flatMap((table) =>
   Object.values(table).flatMap((methods) => Object.values(methods ?? {}) as Operation[]),
@@ -25,23 +26,9 @@ test("only Get operations have a stub that returns 200", () => {
   expect(accepted.filter((operation) => !operation.startsWith("Get"))).toEqual([]);
 });
 
-const IMPLEMENTED = `
-  AbortMultipartUpload CompleteMultipartUpload CreateBucket CreateMultipartUpload DeleteBucket
-  DeleteBucketCors DeleteBucketLifecycle DeleteBucketOwnershipControls DeleteBucketPolicy
-  DeleteBucketTagging DeleteObject DeleteObjectTagging DeleteObjects DeletePublicAccessBlock
-  GetBucketAcl GetBucketCors GetBucketLifecycleConfiguration GetBucketLocation
-  GetBucketOwnershipControls GetBucketPolicy GetBucketPolicyStatus GetBucketTagging
-  GetBucketVersioning GetObject GetObjectAcl GetObjectAttributes GetObjectTagging
-  GetPublicAccessBlock GetUsage HeadBucket HeadObject ListBuckets ListMultipartUploads
-  ListObjectVersions ListObjects ListParts PostObject PutBucketAcl PutBucketCors
-  PutBucketLifecycleConfiguration PutBucketOwnershipControls PutBucketPolicy PutBucketTagging
-  PutBucketVersioning PutObject PutObjectAcl PutObjectTagging PutPublicAccessBlock UploadPart
-`;
-
 test("every operation without a stub is implemented", () => {
-  expect(ALL.filter((operation) => stubOutcome(operation) === undefined).toSorted()).toEqual(
-    IMPLEMENTED.trim().split(/\s+/),
-  );
+  const withoutStub = ALL.filter((operation) => stubOutcome(operation) === undefined);
+  expect(withoutStub).toEqual(ALL.filter((operation) => operation in HANDLERS));
 });
 
 test.each<readonly [Operation, string, string | number]>([
@@ -60,20 +47,20 @@ test.each<readonly [Operation, string, string | number]>([
   expect(stubOutcome(operation, query)).toBe(response);
 });
 
-const NO_LIST = "<IsTruncated>false</IsTruncated>";
+const EMPTY_LIST = "<IsTruncated>false</IsTruncated>";
 
 test.each<readonly [Operation, root: string, content: string]>([
   ["GetBucketAbac", "AbacStatus", "<Status>Disabled</Status>"],
   ["GetBucketAccelerateConfiguration", "AccelerateConfiguration", ""],
-  ["GetBucketAnalyticsConfiguration", "ListBucketAnalyticsConfigurationsResult", NO_LIST],
+  ["GetBucketAnalyticsConfiguration", "ListBucketAnalyticsConfigurationsResult", EMPTY_LIST],
   [
     "GetBucketIntelligentTieringConfiguration",
     "ListIntelligentTieringConfigurationsResult",
-    NO_LIST,
+    EMPTY_LIST,
   ],
-  ["GetBucketInventoryConfiguration", "ListInventoryConfigurationsResult", NO_LIST],
+  ["GetBucketInventoryConfiguration", "ListInventoryConfigurationsResult", EMPTY_LIST],
   ["GetBucketLogging", "BucketLoggingStatus", ""],
-  ["GetBucketMetricsConfiguration", "ListMetricsConfigurationsResult", NO_LIST],
+  ["GetBucketMetricsConfiguration", "ListMetricsConfigurationsResult", EMPTY_LIST],
   ["GetBucketNotificationConfiguration", "NotificationConfiguration", ""],
   ["GetBucketRequestPayment", "RequestPaymentConfiguration", "<Payer>BucketOwner</Payer>"],
 ])("%s returns the document %s (%s)", (operation, root, content) => {
@@ -92,7 +79,7 @@ test.each([
   ["PUT", "x-amz-write-offset-bytes", "0", "NotImplemented"],
 ])("%s with %s: %s fails with %s", (method, name, value, code) => {
   const request = requestOf(`${method} /abc/a`, { [name]: value });
-  expect(() => rejectUnsupportedHeaders(request)).toThrow(expect.objectContaining({ code }));
+  expect(() => rejectUnsupportedHeaders(request)).toThrow(withCode(code));
 });
 
 test("accepts other headers", () => {

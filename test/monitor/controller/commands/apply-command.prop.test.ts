@@ -40,7 +40,7 @@ const item = fc.constantFrom(
   ...["default", "extra", "spare", "default~ssd", "nothing"],
 );
 const bucket = fc.constantFrom("host0", "host1", "host2", "rack0", "rack1", "default", "extra");
-const fresh = fc.constantFrom("extra", "spare", "host0", "a b");
+const newName = fc.constantFrom("extra", "spare", "host0", "a b");
 const deviceClass = fc.constantFrom("ssd", "hdd");
 const rule = fc.constantFrom("replicated", "erasure", "mine", "yours");
 const maybe = <T>(value: fc.Arbitrary<T>) => fc.option(value, { nil: undefined });
@@ -57,24 +57,24 @@ const crushMapFile = fc.oneof(
   fc.uint8Array({ maxLength: 8 }),
 );
 
-const named = <Name extends Command["type"], F extends object>(
+const commandOf = <Name extends Command["type"], F extends object>(
   type: Name,
   fields: { [K in keyof F]: fc.Arbitrary<F[K]> },
 ) => fc.record({ type: fc.constant(type), ...fields });
 
 const commands = fc.oneof(
-  named("osdNew", { uuid: fc.constantFrom("a", "b", "c"), osd: maybe(osd) }),
-  named("osdIn", { osds }),
-  named("osdOut", { osds }),
-  named("osdDown", { osds }),
-  named("osdReweight", { osd, weight: reweight }),
-  named("osdPrimaryAffinity", { osd, affinity: reweight }),
-  named("osdDestroy", { osd, confirm }),
-  named("osdPurge", { osd, confirm }),
-  named("osdLost", { osd, confirm }),
-  named("osdSafeToDestroy", { osds }),
-  named("osdOkToStop", { osds }),
-  named("poolCreate", {
+  commandOf("osdNew", { uuid: fc.constantFrom("a", "b", "c"), osd: maybe(osd) }),
+  commandOf("osdIn", { osds }),
+  commandOf("osdOut", { osds }),
+  commandOf("osdDown", { osds }),
+  commandOf("osdReweight", { osd, weight: reweight }),
+  commandOf("osdPrimaryAffinity", { osd, affinity: reweight }),
+  commandOf("osdDestroy", { osd, confirm }),
+  commandOf("osdPurge", { osd, confirm }),
+  commandOf("osdLost", { osd, confirm }),
+  commandOf("osdSafeToDestroy", { osds }),
+  commandOf("osdOkToStop", { osds }),
+  commandOf("poolCreate", {
     name: poolName,
     pgNum: maybe(fc.integer({ min: 0, max: 9 })),
     size: maybe(fc.integer({ min: 0, max: 12 })),
@@ -83,15 +83,15 @@ const commands = fc.oneof(
     application: fc.constant("s3"),
     confirm,
   }),
-  named("poolDelete", { name: poolName, nameAgain: poolName, confirm }),
+  commandOf("poolDelete", { name: poolName, nameAgain: poolName, confirm }),
   fc.constantFrom("pool2", "new").map((name) => ({
     type: "poolDelete" as const,
     name,
     nameAgain: name,
     confirm: true,
   })),
-  named("poolRename", { from: poolName, to: poolName }),
-  named("poolSet", {
+  commandOf("poolRename", { from: poolName, to: poolName }),
+  commandOf("poolSet", {
     name: poolName,
     size: maybe(fc.integer({ min: 0, max: 12 })),
     minSize: maybe(fc.integer({ min: 0, max: 4 })),
@@ -101,43 +101,46 @@ const commands = fc.oneof(
     quotaBytes: maybe(fc.nat(5)),
     confirm,
   }),
-  named("crushAddBucket", {
-    name: fresh,
+  commandOf("crushAddBucket", {
+    name: newName,
     bucketType: fc.constantFrom("host", "rack", "root", "osd", "row"),
     parent: maybe(bucket),
   }),
-  named("crushAdd", { osd, weight: reweight, parent: bucket, deviceClass: maybe(deviceClass) }),
-  named("crushMove", { item, parent: bucket }),
-  named("crushLink", { item, parent: bucket }),
-  named("crushUnlink", { item, parent: bucket }),
-  named("crushRemove", { item }),
-  named("crushRename", { from: bucket, to: fresh }),
-  named("crushSwap", { first: bucket, second: bucket }),
-  named("crushReweight", { item, weight: fc.constantFrom(0, 1, 2.5, 101) }),
-  named("crushSetDeviceClass", { osds, deviceClass }),
-  named("crushRemoveDeviceClass", { osds }),
-  named("crushCreateRule", {
+  commandOf("crushAdd", { osd, weight: reweight, parent: bucket, deviceClass: maybe(deviceClass) }),
+  commandOf("crushMove", { item, parent: bucket }),
+  commandOf("crushLink", { item, parent: bucket }),
+  commandOf("crushUnlink", { item, parent: bucket }),
+  commandOf("crushRemove", { item }),
+  commandOf("crushRename", { from: bucket, to: newName }),
+  commandOf("crushSwap", { first: bucket, second: bucket }),
+  commandOf("crushReweight", { item, weight: fc.constantFrom(0, 1, 2.5, 101) }),
+  commandOf("crushSetDeviceClass", { osds, deviceClass }),
+  commandOf("crushRemoveDeviceClass", { osds }),
+  commandOf("crushCreateRule", {
     name: rule,
     ruleType: fc.constantFrom("replicated" as const, "erasure" as const),
     root: bucket,
     failureDomain: fc.constantFrom("osd", "host", "rack", "row"),
     deviceClass: maybe(deviceClass),
   }),
-  named("crushRemoveRule", { name: rule }),
-  named("crushTunables", { profile: fc.constantFrom(...TUNABLES_PROFILES.keys(), "x") }),
-  named("crushSetMap", { map: crushMapFile }),
-  named("flagSet", { flags }),
-  named("flagUnset", { flags }),
-  named("ratiosSet", { nearfull: ratio, backfillfull: ratio, full: ratio }),
-  named("blocklistAdd", { address: fc.constantFrom("a:1", "b:2"), durationMs: maybe(fc.nat(9)) }),
-  named("blocklistRemove", { address: fc.constantFrom("a:1", "b:2") }),
-  named("upmapSet", { pg, osds }),
-  named("upmapRemove", { pg }),
-  named("upmapItemsSet", { pg, items: fc.array(pair, { maxLength: 2 }) }),
-  named("upmapItemsRemove", { pg }),
-  named("pgTempClear", { pg }),
-  named("pgRecreate", { pg, confirm }),
-  named("undo", { epoch: fc.nat(12).map(epoch) }),
+  commandOf("crushRemoveRule", { name: rule }),
+  commandOf("crushTunables", { profile: fc.constantFrom(...TUNABLES_PROFILES.keys(), "x") }),
+  commandOf("crushSetMap", { map: crushMapFile }),
+  commandOf("flagSet", { flags }),
+  commandOf("flagUnset", { flags }),
+  commandOf("ratiosSet", { nearfull: ratio, backfillfull: ratio, full: ratio }),
+  commandOf("blocklistAdd", {
+    address: fc.constantFrom("a:1", "b:2"),
+    durationMs: maybe(fc.nat(9)),
+  }),
+  commandOf("blocklistRemove", { address: fc.constantFrom("a:1", "b:2") }),
+  commandOf("upmapSet", { pg, osds }),
+  commandOf("upmapRemove", { pg }),
+  commandOf("upmapItemsSet", { pg, items: fc.array(pair, { maxLength: 2 }) }),
+  commandOf("upmapItemsRemove", { pg }),
+  commandOf("pgTempClear", { pg }),
+  commandOf("pgRecreate", { pg, confirm }),
+  commandOf("undo", { epoch: fc.nat(12).map(epoch) }),
 ) as fc.Arbitrary<Command>;
 
 const maps = fc
@@ -153,10 +156,10 @@ const maps = fc
     temporary: fc.array(fc.tuple(fc.nat(7), osd), { maxLength: 2 }),
   })
   .map(({ rule: steps, size, down, out, upmaps, temporary, ...tree }) => {
-    const here = (seed: number) => ({ pool: poolId(1), seed });
+    const pgAt = (seed: number) => ({ pool: poolId(1), seed });
     const exists = (id: number) => id < osdCountOf(tree);
     const pairs = upmaps.filter(([, { from, to }]) => exists(from) && exists(to));
-    const rows = temporary.filter(([, one]) => exists(one));
+    const tempEntries = temporary.filter(([, one]) => exists(one));
     return buildOsdMap(tree, {
       steps,
       pools: [{ pgNum: 8, size }, { pgNum: 4 }],
@@ -167,10 +170,10 @@ const maps = fc
       }),
       edit: (map) => ({
         ...map,
-        pgUpmap: pgTable(rows.map(([seed, one]) => [here(seed), [one]])),
-        pgUpmapItems: pgTable(pairs.map(([seed, one]) => [here(seed), [one]])),
-        pgTemp: pgTable(rows.map(([seed, one]) => [here(seed), [one]])),
-        primaryTemp: pgTable(rows.map(([seed, one]) => [here(seed), one])),
+        pgUpmap: pgTable(tempEntries.map(([seed, one]) => [pgAt(seed), [one]])),
+        pgUpmapItems: pgTable(pairs.map(([seed, one]) => [pgAt(seed), [one]])),
+        pgTemp: pgTable(tempEntries.map(([seed, one]) => [pgAt(seed), [one]])),
+        primaryTemp: pgTable(tempEntries.map(([seed, one]) => [pgAt(seed), one])),
       }),
     });
   });
@@ -319,14 +322,14 @@ test("an immediate undo restores all operator-set configuration", () => {
     const edit = diffMaps(before, after);
     if (edit === undefined) return;
     const result = undo(edit.map, selectUndoRows(edit.changes));
-    if (result.type === "refused") {
+    if (result.type === "rejected") {
       expect(IRREVERSIBLE).toContain(type);
       return;
     }
-    const left = SECTIONS.filter(({ isUndoable }) => isUndoable).flatMap((section) => [
+    const differences = SECTIONS.filter(({ isUndoable }) => isUndoable).flatMap((section) => [
       ...section.changes(before, result.map),
     ]);
-    expect(left).toEqual([]);
+    expect(differences).toEqual([]);
     undoneCount += 1;
   });
   expect(undoneCount).toBeGreaterThan(20);

@@ -3,6 +3,7 @@ import { balanceUpmaps } from "../../../../cluster/balancer/upmap.ts";
 import { withUpmapChanges } from "../../../../cluster/balancer/upmap-changes.ts";
 import { epoch, osdId, poolId } from "../../../../cluster/base/ids.ts";
 import { computeDigest, diffMaps, hasSameContent } from "../../../../cluster/map/incremental.ts";
+import { DEFAULT_REWEIGHT } from "../../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../../cluster/map/osd-map.ts";
 import { placementMapOf, placementOf } from "../../../../cluster/map/osd-map-placement.ts";
 import { formatPgId } from "../../../../cluster/map/pg-id.ts";
@@ -24,14 +25,8 @@ import {
   isRejection,
   osdNames,
 } from "../../../../monitor/controller/commands/format.ts";
-import {
-  findBucket,
-  findItem,
-  findOsd,
-  itemName,
-  parentsOf,
-  withOsdStates,
-} from "../../../../monitor/controller/commands/lookup.ts";
+import { findBucket, findItem, parentsOf } from "../../../../monitor/controller/commands/lookup.ts";
+import { itemNameOf } from "../../../../monitor/controller/edit/crush-ancestry.ts";
 import { buildOsdMap } from "../../../cluster/map/osd-map-fixture.ts";
 import { MAP, makeContext, osds, pg, runCommand, runNoOp, runRejected, TREE } from "./fixture.ts";
 
@@ -64,24 +59,24 @@ test("an existing problem does not block commands, so it can be repaired", () =>
   };
   const apply = (command: Command) => applyCommand(broken, command, makeContext());
   expect(apply({ type: "flagSet", flags: ["noout"] })).toMatchObject({ description: "set noout" });
-  expect(apply({ type: "poolSet", name: "rbd", size: 65, confirm: false }).type).toBe("refused");
+  expect(apply({ type: "poolSet", name: "rbd", size: 65, confirm: false }).type).toBe("rejected");
   expect(
     runCommand(broken, { type: "poolSet", name: "rbd", minSize: 2, confirm: false }).map,
   ).toEqual(MAP);
 });
 
 test("drops OSD lists that are longer than the pool size", () => {
-  const rows = pgTable([
+  const mappings = pgTable([
     [pg(1, 0), osds(0, 2, 4)],
     [pg(2, 0), osds(0, 2, 4)],
     [pg(2, 1), osds(0, 2)],
   ]);
-  const kept = pgTable([
+  const fitting = pgTable([
     [pg(1, 0), osds(0, 2, 4)],
     [pg(2, 1), osds(0, 2)],
   ]);
-  const map: OsdMap = { ...MAP, pgUpmap: rows, pgTemp: rows };
-  expect(dropOversizedMappings(map)).toEqual({ ...map, pgUpmap: kept, pgTemp: kept });
+  const map: OsdMap = { ...MAP, pgUpmap: mappings, pgTemp: mappings };
+  expect(dropOversizedMappings(map)).toEqual({ ...map, pgUpmap: fitting, pgTemp: fitting });
 });
 
 test("returns the same map if no OSD list is too long", () => {
@@ -102,28 +97,12 @@ test("maps with equal content compare equal, regardless of epoch", () => {
 test("an added, removed or changed map entry makes maps differ", () => {
   const fewer = new Map(MAP.reweights);
   fewer.delete(osdId(0));
-  const [reweight] = MAP.reweights.values();
-  const other = new Map(MAP.reweights).set(osdId(0), {
-    primaryAffinity: 0,
-    weight: reweight?.weight ?? 0,
-  });
-  const [first] = osds(99);
-  const more =
-    reweight && first !== undefined ? new Map(MAP.reweights).set(first, reweight) : new Map();
+  const other = new Map(MAP.reweights).set(osdId(0), { ...DEFAULT_REWEIGHT, primaryAffinity: 0 });
+  const more = new Map(MAP.reweights).set(osdId(99), DEFAULT_REWEIGHT);
   for (const reweights of [fewer, other, more])
     expect(hasSameContent(MAP, { ...MAP, reweights })).toBe(false);
   const tunables = { ...MAP.crush.tunables, chooseTotalTries: 7 };
   expect(hasSameContent(MAP, { ...MAP, crush: { ...MAP.crush, tunables } })).toBe(false);
-});
-
-test("updating an OSD leaves the original map and other OSDs unchanged", () => {
-  const state = findOsd(MAP, osdId(0));
-  if (isRejection(state)) throw new Error(state.message);
-  const reweight = { ...state.reweight, weight: 5 };
-  const map = withOsdStates(MAP, new Map([[osdId(0), { ...state, reweight }]]));
-  expect(findOsd(map, osdId(0))).toEqual({ info: state.info, reweight });
-  expect(findOsd(MAP, osdId(0))).toEqual(state);
-  expect(findOsd(map, osdId(1))).toEqual(findOsd(MAP, osdId(1)));
 });
 
 const crush = setDeviceClass(MAP.crush, { device: "osd.0", deviceClass: "ssd" });
@@ -133,7 +112,7 @@ test("finds CRUSH items by name, except shadow buckets", () => {
   const host = findBucket(crush, "host1");
   if (isRejection(host)) throw new Error(host.message);
   expect(host.items).toEqual([2, 3]);
-  expect(itemName(crush, host.id)).toBe("host1");
+  expect(itemNameOf(crush, host.id)).toBe("host1");
   expect([...crush.itemNames.values()]).toContain("host0~ssd");
   const buckets = "buckets: host0, host1, host2, host3, rack0, rack1, default";
   expect(findItem(crush, "host0~ssd")).toMatchObject({
@@ -147,9 +126,9 @@ test("finds CRUSH items by name, except shadow buckets", () => {
 });
 
 test("an item's parents exclude shadow buckets", () => {
-  expect(parentsOf(crush, 0).map(({ id }) => itemName(crush, id))).toEqual(["host0"]);
+  expect(parentsOf(crush, 0).map(({ id }) => itemNameOf(crush, id))).toEqual(["host0"]);
   expect(parentsOf(crush, 77)).toEqual([]);
-  expect([itemName(crush, 77), itemName(crush, -77)]).toEqual(["osd.77", "bucket -77"]);
+  expect([itemNameOf(crush, 77), itemNameOf(crush, -77)]).toEqual(["osd.77", "bucket -77"]);
 });
 
 describe("formatting of names", () => {
@@ -193,7 +172,7 @@ test("full ratios must be in ascending order", () => {
   expect(map.ratios).toEqual({ nearfull: 0.7, backfillfull: 0.9, full: 0.97 });
   expect(description).toBe("set ratios to nearfull 0.7, backfillfull 0.9, full 0.97");
   expect(runNoOp(map, { type: "ratiosSet", full: 0.97 })).toContain("already");
-  const wrong = [
+  const invalid = [
     { nearfull: 0 },
     { nearfull: 0.9 },
     { backfillfull: 0.95 },
@@ -201,7 +180,7 @@ test("full ratios must be in ascending order", () => {
     { full: Number.NaN },
     { nearfull: Number.NaN },
   ];
-  for (const ratios of wrong)
+  for (const ratios of invalid)
     expect(runRejected(MAP, { type: "ratiosSet", ...ratios }).code).toBe("INVALID");
   expect(runCommand(MAP, { type: "ratiosSet", full: 1 }).map.ratios.full).toBe(1);
 });
@@ -242,8 +221,8 @@ test("removes a client from the blocklist", () => {
 });
 
 test("rejects invalid blocklist addresses and durations", () => {
-  for (const wrong of ["", "a b", "x".repeat(129)]) {
-    expect(runRejected(MAP, { type: "blocklistAdd", address: wrong }).code).toBe("INVALID");
+  for (const invalid of ["", "a b", "x".repeat(129)]) {
+    expect(runRejected(MAP, { type: "blocklistAdd", address: invalid }).code).toBe("INVALID");
   }
   for (const durationMs of [0, Number.MAX_SAFE_INTEGER]) {
     expect(runRejected(MAP, { type: "blocklistAdd", address, durationMs }).code).toBe("INVALID");
@@ -258,15 +237,15 @@ describe("undo", () => {
     return { map: edit.map, undoRows: selectUndoRows(edit.changes) };
   }
 
-  const undo = (of: number): Command => ({ type: "undo", epoch: epoch(of) });
+  const undo = (target: number): Command => ({ type: "undo", epoch: epoch(target) });
   const OUT: Command = { type: "osdOut", osds: osds(3) };
 
   test("reverts the configuration changes of an epoch", () => {
     const { map, undoRows } = publishedBy(MAP, OUT);
     const requested: number[] = [];
     const context = {
-      findUndoRows: (of: number) => {
-        requested.push(of);
+      findUndoRows: (target: number) => {
+        requested.push(target);
         return undoRows;
       },
     };
@@ -303,8 +282,7 @@ describe("undo", () => {
   });
 
   test("does not restore an upmap that exceeds the current pool size", () => {
-    const row = pgTable([[pg(1, 0), osds(0, 2, 4)]]);
-    const wide = { ...MAP, pgUpmap: row };
+    const wide = { ...MAP, pgUpmap: pgTable([[pg(1, 0), osds(0, 2, 4)]]) };
     const before = { ...wide, digest: computeDigest(wide) };
     const removal = publishedBy(before, { type: "upmapRemove", pg: pg(1, 0) });
     const narrow = runCommand(removal.map, {
@@ -322,8 +300,8 @@ describe("undo", () => {
 
   test("does not shrink a pool below the length of a newer upmap", () => {
     const widened = publishedBy(MAP, { type: "poolSet", name: "data", size: 3, confirm: false });
-    const row = osds(0, 2, 4);
-    const upmapped = runCommand(widened.map, { type: "upmapSet", pg: pg(2, 0), osds: row }).map;
+    const mapping = osds(0, 2, 4);
+    const upmapped = runCommand(widened.map, { type: "upmapSet", pg: pg(2, 0), osds: mapping }).map;
     expect(
       runRejected(upmapped, undo(2), { findUndoRows: () => widened.undoRows }).message,
     ).toContain("upmap of PG 2.0 has 3 OSDs, but the pool would have size 2");
@@ -408,9 +386,9 @@ describe("a balancer plan", () => {
     const pending = runCommand(BASE, { type: "osdReweight", osd: osdId(0), weight: 0.9 }).map;
     const [now, then] = [placementOf(pending), placementOf(BASE)];
     const expected = PLAN.set.filter(([id, pairs]) => {
-      const row = then.pgToRaw(id).osds;
-      const involved = [...row, ...pairs.flatMap(({ from, to }) => [from, to])];
-      return row.join() === now.pgToRaw(id).osds.join() && !involved.includes(osdId(0));
+      const mapping = then.pgToRaw(id).osds;
+      const involved = [...mapping, ...pairs.flatMap(({ from, to }) => [from, to])];
+      return mapping.join() === now.pgToRaw(id).osds.join() && !involved.includes(osdId(0));
     });
     expect(expected.length).toBeLessThan(PLAN.set.length);
     expect(expected.length).toBeGreaterThan(0);

@@ -21,6 +21,8 @@ function contentOf({ crush }: OsdMap, name: string): Record<string, number> {
   );
 }
 
+const rejectionCode = (command: Command) => runRejected(MAP, command).code;
+
 const run = (...commands: Command[]) =>
   commands.reduce((map, command) => runCommand(map, command, { force: true }).map, MAP);
 
@@ -55,32 +57,26 @@ describe("a bucket", () => {
     expect(runRejected(MAP, add("x", "row")).message).toBe(
       'bucket type "row" does not exist; types: host, rack, root',
     );
-    expect(runRejected(MAP, add("x", "osd")).code).toBe("NOT_FOUND");
+    expect(rejectionCode(add("x", "osd"))).toBe("NOT_FOUND");
     expect(runRejected(MAP, add("x", "host", "rack7")).message).toBe(
       `CRUSH item "rack7" does not exist; ${buckets}`,
     );
-    expect(runRejected(MAP, add("host0", "rack")).code).toBe("EXISTS");
-    expect(runRejected(MAP, add("host0", "host", "rack1")).code).toBe("EXISTS");
-    expect(runRejected(MAP, add("osd.1", "host")).code).toBe("EXISTS");
-    expect(runRejected(MAP, add("a b", "host")).code).toBe("INVALID");
+    expect(rejectionCode(add("host0", "rack"))).toBe("EXISTS");
+    expect(rejectionCode(add("host0", "host", "rack1"))).toBe("EXISTS");
+    expect(rejectionCode(add("osd.1", "host"))).toBe("EXISTS");
+    expect(rejectionCode(add("a b", "host"))).toBe("INVALID");
   });
 
   test("can be renamed or swapped", () => {
     const { map } = runCommand(MAP, { type: "crushRename", from: "host0", to: "alpha" });
     expect(contentOf(map, "rack0")).toEqual({ alpha: 2, host1: 2 });
     expect(runNoOp(MAP, { type: "crushRename", from: "host0", to: "host0" })).toContain("already");
-    expect(runRejected(MAP, { type: "crushRename", from: "host0", to: "host1" }).code).toBe(
-      "EXISTS",
-    );
-    expect(runRejected(MAP, { type: "crushRename", from: "osd.0", to: "x" }).code).toBe("INVALID");
+    expect(rejectionCode({ type: "crushRename", from: "host0", to: "host1" })).toBe("EXISTS");
+    expect(rejectionCode({ type: "crushRename", from: "osd.0", to: "x" })).toBe("INVALID");
     const swapped = runCommand(MAP, { type: "crushSwap", first: "host0", second: "host2" }).map;
     expect(contentOf(swapped, "rack0")).toEqual({ host2: 2, host1: 2 });
-    expect(runRejected(MAP, { type: "crushSwap", first: "host0", second: "rack1" }).code).toBe(
-      "INVALID",
-    );
-    expect(runRejected(MAP, { type: "crushSwap", first: "host0", second: "x" }).code).toBe(
-      "NOT_FOUND",
-    );
+    expect(rejectionCode({ type: "crushSwap", first: "host0", second: "rack1" })).toBe("INVALID");
+    expect(rejectionCode({ type: "crushSwap", first: "host0", second: "x" })).toBe("NOT_FOUND");
   });
 });
 
@@ -91,15 +87,9 @@ describe("an item", () => {
     expect(description).toBe('moved "host0" to "rack1"');
     expect(contentOf(map, "default")).toEqual({ rack0: 2, rack1: 6 });
     expect(runNoOp(map, move)).toBe('"host0" is already in "rack1"');
-    expect(runRejected(MAP, { type: "crushMove", item: "default", parent: "rack0" }).code).toBe(
-      "INVALID",
-    );
-    expect(runRejected(MAP, { type: "crushMove", item: "x", parent: "rack0" }).code).toBe(
-      "NOT_FOUND",
-    );
-    expect(runRejected(MAP, { type: "crushMove", item: "host0", parent: "osd.1" }).code).toBe(
-      "INVALID",
-    );
+    expect(rejectionCode({ type: "crushMove", item: "default", parent: "rack0" })).toBe("INVALID");
+    expect(rejectionCode({ type: "crushMove", item: "x", parent: "rack0" })).toBe("NOT_FOUND");
+    expect(rejectionCode({ type: "crushMove", item: "host0", parent: "osd.1" })).toBe("INVALID");
   });
 
   test("is linked and unlinked idempotently", () => {
@@ -112,12 +102,10 @@ describe("an item", () => {
     expect(contentOf(unlinked, "rack0")).toEqual({ host1: 2 });
     expect(runNoOp(unlinked, unlink)).toBe('"host0" is not in "rack0"');
     for (const type of ["crushLink", "crushUnlink"] as const) {
-      expect(runRejected(MAP, { type, item: "x", parent: "rack0" }).code).toBe("NOT_FOUND");
-      expect(runRejected(MAP, { type, item: "host0", parent: "x" }).code).toBe("NOT_FOUND");
+      expect(rejectionCode({ type, item: "x", parent: "rack0" })).toBe("NOT_FOUND");
+      expect(rejectionCode({ type, item: "host0", parent: "x" })).toBe("NOT_FOUND");
     }
-    expect(runRejected(MAP, { type: "crushLink", item: "rack0", parent: "host0" }).code).toBe(
-      "INVALID",
-    );
+    expect(rejectionCode({ type: "crushLink", item: "rack0", parent: "host0" })).toBe("INVALID");
   });
 
   test("is reweighted, including all devices under a bucket", () => {
@@ -135,7 +123,7 @@ describe("an item", () => {
         `CRUSH weight must be between 0 and 100, got ${weight}`,
       );
     }
-    expect(runRejected(MAP, reweight("osd.9", 1)).code).toBe("NOT_FOUND");
+    expect(rejectionCode(reweight("osd.9", 1))).toBe("NOT_FOUND");
     const empty = run({ type: "crushAddBucket", name: "e", bucketType: "host" });
     expect(runRejected(empty, reweight("e", 1)).code).toBe("INVALID");
   });
@@ -154,7 +142,7 @@ describe("an item", () => {
     expect(runRejected(bare, { type: "crushRemove", item: "default" }).message).toMatch(
       /cannot remove "default": rule .* takes it; change the rule first/,
     );
-    expect(runRejected(MAP, { type: "crushRemove", item: "osd.9" }).code).toBe("NOT_FOUND");
+    expect(rejectionCode({ type: "crushRemove", item: "osd.9" })).toBe("NOT_FOUND");
   });
 });
 
@@ -197,23 +185,26 @@ describe("a device", () => {
   });
 });
 
-const changed = (change: (crush: CrushMap) => CrushMap) =>
-  editCrush(MAP, { description: "do it", unchanged: "it is done already", change });
+const runEdit = (change: (crush: CrushMap) => CrushMap) =>
+  editCrush(MAP, change, "changed", "unchanged");
 
 test("a CRUSH edit without effect returns the pending map", () => {
-  const copy = changed((crush) => ({ ...crush, buckets: [...crush.buckets] }));
-  expect(copy).toEqual({ type: "edit", map: MAP, description: "it is done already" });
+  const copy = runEdit((crush) => ({ ...crush, buckets: [...crush.buckets] }));
+  expect(copy).toEqual({ type: "edit", map: MAP, description: "unchanged" });
   expect(copy).toHaveProperty("map", MAP);
 });
 
 test("a CRUSH edit returns a new map with the same epoch", () => {
-  const done = changed((crush) => ({ ...crush, itemNames: new Map(crush.itemNames).set(0, "x") }));
-  expect(done).toMatchObject({ type: "edit", description: "do it", map: { epoch: MAP.epoch } });
+  const result = runEdit((crush) => ({
+    ...crush,
+    itemNames: new Map(crush.itemNames).set(0, "x"),
+  }));
+  expect(result).toMatchObject({ type: "edit", description: "changed", map: { epoch: MAP.epoch } });
 });
 
 test("CRUSH errors become rejections, and other errors propagate", () => {
   const codeOf = (code: CrushErrorCode) =>
-    changed(() => {
+    runEdit(() => {
       throw new CrushError(code, "no");
     });
   const cases: [CrushErrorCode, string][] = [
@@ -224,10 +215,10 @@ test("CRUSH errors become rejections, and other errors propagate", () => {
     ["LIMIT", "INVALID"],
   ];
   for (const [code, expected] of cases) {
-    expect(codeOf(code)).toEqual({ type: "refused", code: expected, message: "no" });
+    expect(codeOf(code)).toEqual({ type: "rejected", code: expected, message: "no" });
   }
   expect(() =>
-    changed(() => {
+    runEdit(() => {
       throw new RangeError("a bug");
     }),
   ).toThrow("a bug");

@@ -48,7 +48,7 @@ export function runCommand(
   context: Partial<CommandContext> = {},
 ): Success {
   const result = applyCommand(pending, command, makeContext(context));
-  if (result.type === "refused") throw new Error(`${result.code}: ${result.message}`);
+  if (result.type === "rejected") throw new Error(`${result.code}: ${result.message}`);
   const problems = validateMap(result.map);
   if (problems.length > 0) throw new Error(problems.join("; "));
   return result;

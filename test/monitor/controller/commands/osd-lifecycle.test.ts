@@ -10,6 +10,7 @@ import { cleanReports, MAP, osds, pg, runCommand, runNoOp, runRejected } from ".
 
 const osd = osdId(3);
 const info = (map: OsdMap, id = osd) => map.osds.get(id) as OsdInfo;
+const pair = (from: number, to: number) => ({ from: osdId(from), to: osdId(to) });
 const UUID = "00000000-0000-4000-8000-aaaaaaaaaaaa";
 
 /** A published map in which osd.3 is down. */
@@ -120,14 +121,8 @@ describe("a purged OSD", () => {
       ...DOWN,
       pgUpmap: pgTable([[pg(1, 0), osds(3, 4, 6)]]),
       pgUpmapItems: pgTable([
-        [pg(1, 1), [{ from: osdId(0), to: osdId(3) }]],
-        [
-          pg(1, 2),
-          [
-            { from: osdId(3), to: osdId(1) },
-            { from: osdId(4), to: osdId(6) },
-          ],
-        ],
+        [pg(1, 1), [pair(0, 3)]],
+        [pg(1, 2), [pair(3, 1), pair(4, 6)]],
       ]),
     };
     const { map } = runCommand(upmaps, irreversible("osdPurge"));
@@ -136,7 +131,7 @@ describe("a purged OSD", () => {
     expect(map.crush.itemNames.has(osd)).toBe(false);
     expect(map.crush.buckets.some((bucket) => bucket?.items.includes(osd))).toBe(false);
     expect(map.pgUpmap).toEqual(pgTable());
-    expect(map.pgUpmapItems).toEqual(pgTable([[pg(1, 2), [{ from: osdId(4), to: osdId(6) }]]]));
+    expect(map.pgUpmapItems).toEqual(pgTable([[pg(1, 2), [pair(4, 6)]]]));
     expect(runRejected(map, irreversible("osdPurge")).code).toBe("NOT_FOUND");
     expect(runCommand(map, { type: "osdNew", uuid: UUID }).reply).toEqual({ osd: 3 });
   });
@@ -167,7 +162,6 @@ describe("a lost OSD", () => {
 });
 
 test("removing an OSD drops only the entries that refer to it", () => {
-  const pair = (from: number, to: number) => ({ from: osdId(from), to: osdId(to) });
   const map: OsdMap = {
     ...MAP,
     pgUpmap: pgTable([
@@ -188,22 +182,18 @@ test("removing an OSD drops only the entries that refer to it", () => {
       [pg(1, 6), osdId(4)],
     ]),
   };
-  const { osds: left, reweights, ...rest } = withoutOsd(map, osdId(3));
-  expect([left.has(osdId(3)), reweights.has(osdId(3)), left.size, reweights.size]).toEqual([
-    false,
-    false,
-    7,
-    7,
-  ]);
-  expect(rest.pgUpmap).toEqual(pgTable([[pg(1, 1), osds(2, 4, 6)]]));
-  expect(rest.pgUpmapItems).toEqual(
+  const result = withoutOsd(map, osd);
+  for (const table of [result.osds, result.reweights])
+    expect([table.has(osd), table.size]).toEqual([false, 7]);
+  expect(result.pgUpmap).toEqual(pgTable([[pg(1, 1), osds(2, 4, 6)]]));
+  expect(result.pgUpmapItems).toEqual(
     pgTable([
       [pg(1, 3), [pair(0, 2)]],
       [pg(1, 4), [pair(0, 2)]],
     ]),
   );
-  expect(rest.pgTemp).toEqual(pgTable([[pg(1, 6), osds(4)]]));
-  expect(rest.primaryTemp).toEqual(pgTable([[pg(1, 6), osdId(4)]]));
+  expect(result.pgTemp).toEqual(pgTable([[pg(1, 6), osds(4)]]));
+  expect(result.primaryTemp).toEqual(pgTable([[pg(1, 6), osdId(4)]]));
 });
 
 test("removing an OSD shares the tables that do not refer to it", () => {

@@ -74,8 +74,8 @@ describe("marking OSDs", () => {
 describe("an OSD's reweight", () => {
   test("is restored by osd in after an automatic mark-out", () => {
     const out = runCommand(MAP, { type: "osdOut", osds: ids }).map;
-    const kept = withInfo(out, { weightBeforeOut: ONE / 4 });
-    const { map } = runCommand(kept, { type: "osdIn", osds: ids });
+    const autoOut = withInfo(out, { weightBeforeOut: ONE / 4 });
+    const { map } = runCommand(autoOut, { type: "osdIn", osds: ids });
     expect(reweight(map)?.weight).toBe(ONE / 4);
     expect(info(map)?.weightBeforeOut).toBeUndefined();
   });
@@ -86,22 +86,22 @@ describe("an OSD's reweight", () => {
   });
 
   test("is not changed by a boot once an operator has set it", () => {
-    const waits = withInfo(runCommand(MAP, { type: "osdOut", osds: ids }).map, {
+    const autoOut = withInfo(runCommand(MAP, { type: "osdOut", osds: ids }).map, {
       weightBeforeOut: ONE,
       isNew: true,
     });
-    const { map } = runCommand(waits, { type: "osdOut", osds: ids });
+    const { map } = runCommand(autoOut, { type: "osdOut", osds: ids });
     expect(info(map)).toMatchObject({ weightBeforeOut: undefined, isNew: false });
     expect(reweight(map)?.weight).toBe(0);
   });
 
   test("is truncated to 16 fractional bits, as in Ceph", () => {
-    const weighs = (weight: number) =>
+    const storedWeight = (weight: number) =>
       reweight(runCommand(MAP, { type: "osdReweight", osd, weight }).map)?.weight;
-    expect([0, 0.3, 0.99999, 0.5].map(weighs)).toEqual([0, 19660, 65535, 32768]);
+    expect([0, 0.3, 0.99999, 0.5].map(storedWeight)).toEqual([0, 19660, 65535, 32768]);
   });
 
-  test("and primary affinity must be between 0 and 1", () => {
+  test("must be between 0 and 1, as must its primary affinity", () => {
     for (const value of [-0.1, 1.01, Number.NaN, Number.POSITIVE_INFINITY]) {
       expect(runRejected(MAP, { type: "osdReweight", osd, weight: value })).toEqual({
         code: "INVALID",

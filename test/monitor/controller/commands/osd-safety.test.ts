@@ -18,7 +18,7 @@ function runCheck(
 ): string {
   const context = makeContext({ stats: { reports: () => reports, remappedAt: epoch(0) } });
   const result = applyCommand(map, { type, osds: ids }, context);
-  if (result.type === "refused") return result.message;
+  if (result.type === "rejected") return result.message;
   expect(result.map).toBe(map);
   return result.description;
 }

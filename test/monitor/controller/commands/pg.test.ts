@@ -65,13 +65,13 @@ describe("upmap items", () => {
     expect(runRejected(out, items([first, FREE_HOST * 2])).message).toBe(
       `osd.${FREE_HOST * 2} is out, so an upmap to it would have no effect`,
     );
-    const light = runCommand(MAP, {
+    const zeroWeight = runCommand(MAP, {
       type: "crushReweight",
       item: `osd.${FREE_HOST * 2}`,
       weight: 0,
     }).map;
-    const [from] = mappingOf(light) as [number];
-    expect(runRejected(light, items([from, FREE_HOST * 2])).message).toContain(
+    const [from] = mappingOf(zeroWeight) as [number];
+    expect(runRejected(zeroWeight, items([from, FREE_HOST * 2])).message).toContain(
       "does not allow PG 1.0",
     );
   });
@@ -125,12 +125,12 @@ test("clears pg_temp and primary_temp idempotently", () => {
 });
 
 test("rejects commands for a nonexistent PG", () => {
-  const commands: ((of: typeof PG) => Command)[] = [
-    (of) => ({ type: "upmapSet", pg: of, osds: osds(0, 2, 4) }),
-    (of) => ({ type: "upmapItemsSet", pg: of, items: [{ from: osdId(0), to: osdId(1) }] }),
-    (of) => ({ type: "upmapRemove", pg: of }),
-    (of) => ({ type: "upmapItemsRemove", pg: of }),
-    (of) => ({ type: "pgTempClear", pg: of }),
+  const commands: ((id: typeof PG) => Command)[] = [
+    (id) => ({ type: "upmapSet", pg: id, osds: osds(0, 2, 4) }),
+    (id) => ({ type: "upmapItemsSet", pg: id, items: [{ from: osdId(0), to: osdId(1) }] }),
+    (id) => ({ type: "upmapRemove", pg: id }),
+    (id) => ({ type: "upmapItemsRemove", pg: id }),
+    (id) => ({ type: "pgTempClear", pg: id }),
   ];
   for (const command of commands) {
     expect(runRejected(MAP, command(pg(1, 8)))).toEqual({
@@ -145,7 +145,7 @@ test("rejects commands for a nonexistent PG", () => {
 });
 
 test("accepts any upmap if the rule cannot be analyzed", () => {
-  // A second emit without a take defeats the analysis.
+  // The rule analysis gives up on a second emit without a take.
   const [rule, ...rules] = MAP.crush.rules;
   const steps = [...(rule?.steps ?? []), { op: 4, arg1: 0, arg2: 0 }];
   const crush = { ...MAP.crush, rules: [rule && { ...rule, steps }, ...rules] };
@@ -167,7 +167,7 @@ test("recreates a lost PG idempotently", () => {
 });
 
 test("does not recreate a reported PG unless it is stale", () => {
-  const isStale = pgState("active", "stale");
+  const staleState = pgState("active", "stale");
   const stats = (state?: number) => ({
     stats: {
       remappedAt: MAP.epoch,
@@ -178,5 +178,5 @@ test("does not recreate a reported PG unless it is stale", () => {
   const { code, message } = runRejected(MAP, RECREATE, stats());
   expect(code).toBe("IN_USE");
   expect(message).toMatch(/^PG 1\.3 still exists on osd\.\d; run "kelp pg query 1\.3"/);
-  expect(runCommand(MAP, RECREATE, stats(isStale)).map).not.toBe(MAP);
+  expect(runCommand(MAP, RECREATE, stats(staleState)).map).not.toBe(MAP);
 });

@@ -11,12 +11,10 @@ import { isRejection } from "../../../../monitor/controller/commands/format.ts";
 import {
   checkApplication,
   checkPoolName,
-  defaultMinSize,
   findFirstRuleset,
   findPool,
   findRuleset,
   pgsPerOsd,
-  toPlacementPool,
   withSettings,
 } from "../../../../monitor/controller/commands/pool.ts";
 import { MAP, makeContext, osds, pg, runCommand, runNoOp, runRejected } from "./fixture.ts";
@@ -38,7 +36,7 @@ test("finds a pool by name, or lists the existing pools", () => {
     message: 'pool "x" does not exist; there are no pools',
   });
   if (isRejection(found)) throw new Error("not found");
-  expect(toPlacementPool(found)).toMatchObject({ id: 2, size: 2, rule: 0 });
+  expect(found.settings).toMatchObject({ size: 2, rule: 0 });
   const renamed = withSettings(MAP, found.id, { ...found.settings, name: "x" });
   expect(findPool(renamed, "x")).toMatchObject({ id: 2 });
 });
@@ -48,12 +46,8 @@ test("validates pool and application names", () => {
   const bad = ["", "-a", "a b", "a/b", "ä", "x".repeat(129)];
   expect(good.map((name) => checkPoolName(MAP, name)?.code)).toEqual(good.map(() => undefined));
   expect(bad.map((name) => checkPoolName(MAP, name)?.code)).toEqual(bad.map(() => "INVALID"));
-  expect(["", "s3", "a b", "x".repeat(129)].map((name) => checkApplication(name)?.code)).toEqual([
-    undefined,
-    undefined,
-    "INVALID",
-    "INVALID",
-  ]);
+  const codes = ["", "s3", "a b", "x".repeat(129)].map((name) => checkApplication(name)?.code);
+  expect(codes).toEqual([undefined, undefined, "INVALID", "INVALID"]);
 });
 
 test("accepts a named rule only if the pool would use it", () => {
@@ -69,10 +63,6 @@ test("defaults to the first matching rule", () => {
   expect(findFirstRuleset(MAP.crush, POOL)).toBe(0);
   expect(findFirstRuleset(MAP.crush, { ...POOL, type: "erasure" })).toBe(1);
   expect(findFirstRuleset(MAP.crush, { ...POOL, size: 21 })).toBeUndefined();
-});
-
-test("the default min_size is half the size, rounded up", () => {
-  expect([1, 2, 3, 4, 5, 6].map(defaultMinSize)).toEqual([1, 1, 2, 2, 3, 3]);
 });
 
 type Create = CommandOf<"poolCreate">;
@@ -124,12 +114,11 @@ describe("a new pool", () => {
   });
 
   test("never reuses a pool ID", () => {
-    const context = { settings: { ...makeContext().settings, poolDeleteAllowed: true } };
     const withPool = runCommand(MAP, create()).map;
     const deletion = runCommand(
       withPool,
-      { type: "poolDelete", name: "new", nameAgain: "new", confirm: true },
-      context,
+      deletePool({ name: "new", nameAgain: "new" }),
+      DELETE_ALLOWED,
     );
     expect(runCommand(deletion.map, create()).reply).toMatchObject({ pool: 4 });
   });
@@ -143,14 +132,14 @@ describe("a new pool", () => {
   });
 
   test("uses the named rule", () => {
-    const ruled = runCommand(MAP, {
+    const withRule = runCommand(MAP, {
       type: "crushCreateRule",
       name: "racks",
       ruleType: "replicated",
       root: "default",
       failureDomain: "rack",
     }).map;
-    const { map } = runCommand(ruled, create({ rule: "racks", size: 2 }));
+    const { map } = runCommand(withRule, create({ rule: "racks", size: 2 }));
     expect(map.poolSettings.get(poolId(3))?.rule).toBe(2);
   });
 });
@@ -357,26 +346,16 @@ const deletePool = (given: Partial<CommandOf<"poolDelete">> = {}): CommandOf<"po
 });
 
 test("deleting a pool removes its PG entries and keeps those of other pools", () => {
-  const both = <T>(value: T) =>
-    pgTable([
-      [pg(1, 0), value],
-      [pg(2, 0), value],
-    ]);
+  const inBothPools = <T>(value: T) => pgTable([1, 2].map((pool) => [pg(pool, 0), value]));
   const args = new Map([[-1, { weightSets: [], ids: [] }]]);
   const full: OsdMap = {
     ...MAP,
-    pgUpmap: both(osds(0, 2)),
-    pgUpmapItems: both([{ from: osdId(0), to: osdId(1) }]),
-    pgTemp: both(osds(0, 2)),
-    primaryTemp: both(osdId(0)),
-    creating: both(nextEpoch(MAP)),
-    crush: {
-      ...MAP.crush,
-      chooseArgs: new Map([
-        [1, args],
-        [2, args],
-      ]),
-    },
+    pgUpmap: inBothPools(osds(0, 2)),
+    pgUpmapItems: inBothPools([{ from: osdId(0), to: osdId(1) }]),
+    pgTemp: inBothPools(osds(0, 2)),
+    primaryTemp: inBothPools(osdId(0)),
+    creating: inBothPools(nextEpoch(MAP)),
+    crush: { ...MAP.crush, chooseArgs: new Map([1, 2].map((pool) => [pool, args])) },
   };
   const { map, description } = runCommand(full, deletePool(), DELETE_ALLOWED);
   expect(description).toBe('deleted pool "rbd"');

@@ -1,4 +1,4 @@
-import { describe, expect, test } from "vitest";
+import { beforeEach, describe, expect, test } from "vitest";
 import type { UpmapChanges } from "../../../../cluster/balancer/upmap-changes.ts";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { epoch, osdId, poolId } from "../../../../cluster/base/ids.ts";
@@ -13,9 +13,14 @@ const NOOUT = { type: "flagSet", flags: ["noout"] } as const;
 const NOSCRUB = { type: "flagSet", flags: ["noscrub"] } as const;
 const UNSET = { type: "flagUnset", flags: ["noout"] } as const;
 
+let harness: ControllerHarness;
+
+beforeEach(() => {
+  harness = new ControllerHarness();
+});
+
 describe("a command", () => {
   test("gets its response only after its epoch is published", () => {
-    const harness = new ControllerHarness();
     const callId = harness.sendCommand(NOOUT);
     harness.advance(10_000);
     expect(harness.effectsOf("publish")).toMatchObject([{ map: { epoch: 2 } }]);
@@ -26,20 +31,17 @@ describe("a command", () => {
   });
 
   test("is rejected immediately, even while an epoch is in flight", () => {
-    const harness = new ControllerHarness();
     harness.sendCommand(NOOUT);
     harness.endBatch();
     const callId = harness.sendCommand({ type: "osdOut", osds: [osdId(99)] });
-    expect(harness.responseTo(callId)).toMatchObject({ type: "refused", code: "NOT_FOUND" });
+    expect(harness.responseTo(callId)).toMatchObject({ type: "rejected", code: "NOT_FOUND" });
   });
 
   test("completes immediately if it is a no-op and nothing is pending", () => {
-    const harness = new ControllerHarness();
-    expect(harness.responseTo(harness.sendCommand(UNSET))).toMatchObject(commandDone(1));
+    expect(harness.execute(UNSET)).toMatchObject(commandDone(1));
   });
 
   test("waits for the in-flight epoch that made it a no-op", () => {
-    const harness = new ControllerHarness();
     harness.sendCommand(NOOUT);
     harness.endBatch();
     const callId = harness.sendCommand(NOOUT);
@@ -49,8 +51,11 @@ describe("a command", () => {
   });
 
   test("shares an epoch with others in the same batch window", () => {
-    const harness = new ControllerHarness();
-    const calls = [harness.sendCommand(NOOUT), harness.sendCommand(NOSCRUB), harness.down(3)];
+    const calls = [
+      harness.sendCommand(NOOUT),
+      harness.sendCommand(NOSCRUB),
+      harness.sendOsdDown(3),
+    ];
     expect(harness.effectsOf("publish")).toEqual([]);
     expect(harness.effectsOf("wake")).toHaveLength(1);
     harness.endBatch();
@@ -66,7 +71,6 @@ describe("a command", () => {
   });
 
   test("goes into the next epoch while one is in flight", () => {
-    const harness = new ControllerHarness();
     harness.sendCommand(NOOUT);
     harness.endBatch();
     const callId = harness.sendCommand(NOSCRUB);
@@ -81,14 +85,12 @@ describe("a command", () => {
   });
 
   test("creates no epoch if it is reverted within the batch window", () => {
-    const harness = new ControllerHarness();
     const calls = [harness.sendCommand(NOOUT), harness.sendCommand(UNSET)];
     expect(harness.publishAll()).toBe(0);
     for (const callId of calls) expect(harness.responseTo(callId)).toMatchObject(commandDone(1));
   });
 
   test("is rejected with LATER while the pending epoch is full", () => {
-    const harness = new ControllerHarness();
     harness.sendCommand(NOSCRUB);
     harness.endBatch();
     const flip = (index: number) => (index % 2 === 0 ? NOOUT : UNSET);
@@ -96,7 +98,7 @@ describe("a command", () => {
       harness.sendCommand(flip(at)),
     );
     const last = calls.at(-1) ?? 0;
-    expect(harness.responseTo(last)).toMatchObject({ type: "refused", code: "LATER" });
+    expect(harness.responseTo(last)).toMatchObject({ type: "rejected", code: "LATER" });
     const others = calls.slice(0, -1);
     expect(others.every((callId) => harness.responseTo(callId) === undefined)).toBe(true);
     harness.commit();
@@ -104,11 +106,10 @@ describe("a command", () => {
     expect(others.every((callId) => harness.responseTo(callId)?.type === "commandDone")).toBe(true);
   });
 
-  test("of an unsupported message type is rejected", () => {
-    const harness = new ControllerHarness();
+  test("is rejected if its message type is unsupported", () => {
     const callId = harness.send("osd.1", { type: "probed", nonce: 1, records: [] });
     expect(harness.responseTo(callId)).toMatchObject({
-      type: "refused",
+      type: "rejected",
       message: "the controller does not handle probed messages",
     });
   });
@@ -116,12 +117,11 @@ describe("a command", () => {
 
 describe("a deposed controller", () => {
   test("responds notController to all waiting requests and stops publishing", () => {
-    const harness = new ControllerHarness();
     const inFlight = harness.sendCommand(NOOUT);
     harness.endBatch();
     const pendingCall = harness.sendCommand(NOSCRUB);
     const dependent = harness.sendCommand(NOOUT);
-    const booting = harness.boot(99 % 12, { nonce: 7_777 });
+    const booting = harness.boot(3, { nonce: 7_777 });
     harness.step({ type: "deposed" });
     for (const callId of [inFlight, pendingCall, dependent, booting]) {
       expect(harness.responseTo(callId)).toEqual({ type: "notController" });
@@ -130,14 +130,13 @@ describe("a deposed controller", () => {
     harness.step({ type: "timerFired" });
     harness.step({ type: "balanced", base: MAP, changes: undefined });
     expect(harness.effectsOf("publish")).toHaveLength(1);
-    expect(harness.responseTo(harness.sendCommand(NOOUT))).toEqual({ type: "notController" });
+    expect(harness.execute(NOOUT)).toEqual({ type: "notController" });
     expect(harness.responseTo(harness.send(OPERATOR, { type: "queryHealth" }))).toEqual({
       type: "notController",
     });
   });
 
   test("does not log changes that were not published", () => {
-    const harness = new ControllerHarness();
     harness.sendCommand(NOOUT);
     harness.endBatch();
     harness.step({ type: "deposed" });
@@ -145,7 +144,6 @@ describe("a deposed controller", () => {
   });
 
   test("starts its next term without the old pending changes", () => {
-    const harness = new ControllerHarness();
     harness.sendCommand(NOOUT);
     harness.endBatch();
     harness.sendCommand(NOSCRUB);
@@ -153,13 +151,12 @@ describe("a deposed controller", () => {
     harness.elect();
     expect(harness.publishAll()).toBe(0);
     expect(harness.map.flags).toEqual(new Set());
-    expect(harness.responseTo(harness.sendCommand(NOOUT))).toBeUndefined();
+    expect(harness.execute(NOOUT)).toBeUndefined();
     harness.publishAll();
     expect(harness.map.flags).toEqual(new Set(["noout"]));
   });
 
   test("ignores late results from the previous term", () => {
-    const harness = new ControllerHarness();
     harness.step({ type: "deposed" });
     harness.elect();
     harness.step({ type: "probed", osd: osdId(3), result: "refused" });
@@ -171,7 +168,7 @@ describe("a deposed controller", () => {
 
 describe("an election", () => {
   test("creates the initial map in a new cluster", () => {
-    const harness = new ControllerHarness({ elected: { map: EMPTY_MAP, oldest: epoch(0) } });
+    harness = new ControllerHarness({ elected: { map: EMPTY_MAP, oldestEpoch: epoch(0) } });
     expect(harness.publishAll()).toBe(1);
     expect(harness.events).toEqual([
       expect.stringContaining(" elected;"),
@@ -181,27 +178,22 @@ describe("an election", () => {
   });
 
   test("publishes nothing in an existing cluster", () => {
-    const harness = new ControllerHarness();
     expect(harness.publishAll()).toBe(0);
   });
 
   test("is an error while a term is active", () => {
-    const harness = new ControllerHarness();
     expect(() => harness.elect()).toThrow("an elected event must not arrive while already leading");
   });
 });
 
 describe("a retried request", () => {
   test("waits with the original while it is pending or in flight, and is applied once", () => {
-    const harness = new ControllerHarness();
-    const first = harness.down(3);
+    const first = harness.sendOsdDown(3);
     const pendingCall = harness.sendCommand({ type: "osdDown", osds: [osdId(3)] }, "r1");
     harness.endBatch();
     const inFlight = harness.sendCommand({ type: "osdDown", osds: [osdId(3)] }, "r1");
-    expect([pendingCall, inFlight].map((callId) => harness.responseTo(callId))).toEqual([
-      undefined,
-      undefined,
-    ]);
+    expect(harness.responseTo(pendingCall)).toBeUndefined();
+    expect(harness.responseTo(inFlight)).toBeUndefined();
     harness.commit();
     expect(harness.responseTo(first)).toMatchObject(commandDone(2));
     for (const callId of [pendingCall, inFlight]) {
@@ -214,25 +206,21 @@ describe("a retried request", () => {
   });
 
   test("returns its original epoch, even from a new controller", () => {
-    const harness = new ControllerHarness();
     harness.sendCommand(NOOUT, "mine");
     harness.publishAll();
     harness.sendCommand(UNSET);
     harness.publishAll();
-    expect(harness.responseTo(harness.sendCommand(NOOUT, "mine"))).toMatchObject(commandDone(2));
+    expect(harness.execute(NOOUT, "mine")).toMatchObject(commandDone(2));
     const next = new ControllerHarness({
       elected: { map: harness.map, requests: [{ ids: ["mine"], epoch: epoch(2) }] },
     });
-    expect(next.responseTo(next.sendCommand(NOOUT, "mine"))).toMatchObject(commandDone(2));
+    expect(next.execute(NOOUT, "mine")).toMatchObject(commandDone(2));
     expect([harness.map.flags.size, next.map.flags.size]).toEqual([0, 0]);
   });
 
   test("is evaluated again if the original was rejected", () => {
-    const harness = new ControllerHarness();
     const create = { type: "osdNew", uuid: "u", osd: osdId(3) } as const;
-    expect(harness.responseTo(harness.sendCommand(create, "mine"))).toMatchObject({
-      type: "refused",
-    });
+    expect(harness.execute(create, "mine")).toMatchObject({ type: "rejected" });
     harness.sendCommand({ type: "flagSet", flags: ["noup"] }, "mine");
     expect(harness.publishAll()).toBe(1);
   });
@@ -240,7 +228,6 @@ describe("a retried request", () => {
 
 describe("undo", () => {
   test("works only for epochs of the current term", () => {
-    const harness = new ControllerHarness();
     harness.sendCommand(NOOUT);
     harness.publishAll();
     const undo = { type: "undo", epoch: epoch(2) } as const;
@@ -249,28 +236,24 @@ describe("undo", () => {
     expect(harness.responseTo(callId)).toMatchObject({ ...commandDone(3), text: "undid epoch 2" });
     expect(harness.map.flags.size).toBe(0);
     const next = new ControllerHarness({ elected: { map: harness.map } });
-    expect(next.responseTo(next.sendCommand(undo))).toMatchObject({
-      type: "refused",
-      code: "NOT_FOUND",
-    });
+    expect(next.execute(undo)).toMatchObject({ type: "rejected", code: "NOT_FOUND" });
   });
 });
 
 describe("changed settings", () => {
   test("take effect immediately", () => {
-    const harness = new ControllerHarness();
     harness.step({
       type: "settingsChanged",
       settings: { ...SETTINGS, absenceInterval: 1_000_000, downOutInterval: 5_000 },
     });
-    harness.down(3);
+    harness.sendOsdDown(3);
     harness.publishAll();
     harness.runFor(7_000);
     expect(harness.events).toContain("osd.3 marked out: down for 5 s");
   });
 
   test("shorten a balancer interval that is already running", () => {
-    const harness = new ControllerHarness({ settings: { balancerInterval: 86_400_000 } });
+    harness = new ControllerHarness({ settings: { balancerInterval: 86_400_000 } });
     harness.reportAllStats();
     harness.runFor(10_000);
     expect(harness.effectsOf("balance")).toEqual([]);
@@ -280,7 +263,6 @@ describe("changed settings", () => {
   });
 
   test("are kept between terms, as is the wall clock offset", () => {
-    const harness = new ControllerHarness();
     harness.step({ type: "deposed" });
     harness.step({ type: "settingsChanged", settings: { ...SETTINGS, balancer: "off" } });
     harness.step({ type: "wallClock", offsetMs: 5_000_000 });
@@ -295,26 +277,24 @@ describe("changed settings", () => {
 
 describe("a balancer plan", () => {
   const pg = { pool: poolId(1), seed: 0 };
-  const row = placementOf(MAP).pgToRaw(pg).osds;
-  const from = osdId(assertDefined(row[0], "an OSD"));
+  const rawOsds = placementOf(MAP).pgToRaw(pg).osds;
+  const from = osdId(assertDefined(rawOsds[0], "an OSD"));
   const to = assertDefined(
-    [...MAP.osds.keys()].find((osd) => !row.includes(osd)),
+    [...MAP.osds.keys()].find((osd) => !rawOsds.includes(osd)),
     "another OSD",
   );
   const changes: UpmapChanges = { set: [[pg, [{ from, to }]]], remove: [], removeFull: [] };
 
-  function balancing(): ControllerHarness {
-    const harness = new ControllerHarness({ settings: { balancerInterval: 1_000 } });
+  beforeEach(() => {
+    harness = new ControllerHarness({ settings: { balancerInterval: 1_000 } });
     harness.reportAllStats();
     harness.runFor(3_000);
     expect(harness.effectsOf("balance")).toEqual([
       { type: "balance", map: MAP, maxMisplacedRatio: 0.05 },
     ]);
-    return harness;
-  }
+  });
 
   test("is applied, and the balancer runs again", () => {
-    const harness = balancing();
     harness.step({ type: "balanced", base: MAP, changes });
     expect(harness.publishAll()).toBe(1);
     expect(harness.effectsOf("publish").at(-1)?.record.causes).toEqual([
@@ -326,7 +306,6 @@ describe("a balancer plan", () => {
   });
 
   test("is discarded if its inputs have changed", () => {
-    const harness = balancing();
     harness.sendCommand({ type: "osdReweight", osd: from, weight: 0.5 });
     harness.step({ type: "balanced", base: MAP, changes });
     harness.publishAll();
@@ -334,7 +313,6 @@ describe("a balancer plan", () => {
   });
 
   test("that fails does not block the next one", () => {
-    const harness = balancing();
     harness.step({ type: "balanced", base: harness.map, changes: undefined });
     expect(harness.publishAll()).toBe(0);
     harness.runFor(3_000);
@@ -351,7 +329,7 @@ test("the initial map is valid and has one replicated rule", () => {
 });
 
 test("the initial rule places replicas on different hosts", () => {
-  const harness = new ControllerHarness({ elected: { map: EMPTY_MAP } });
+  harness = new ControllerHarness({ elected: { map: EMPTY_MAP } });
   harness.publishAll();
   for (let osd = 0; osd < 3; osd++) {
     const uuid = `33333333-0000-4000-8000-00000000000${osd}`;
@@ -360,15 +338,7 @@ test("the initial rule places replicas on different hosts", () => {
     harness.boot(osd, { host: `host${osd}` });
     harness.publishAll();
   }
-  const pool = {
-    name: "rbd",
-    pgNum: 8,
-    size: 3,
-    minSize: 2,
-    rule: undefined,
-    application: "",
-    confirm: true,
-  };
+  const pool = { name: "rbd", pgNum: 8, size: 3, minSize: 2, application: "", confirm: true };
   harness.sendCommand({ type: "poolCreate", ...pool });
   harness.publishAll();
   for (let seed = 0; seed < 8; seed++) {

@@ -4,7 +4,10 @@ import { type Epoch, epoch, osdId, type PeerName, peerName } from "../../../../c
 import type { OsdMap } from "../../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../../cluster/map/osd-map-placement.ts";
 import type { Command } from "../../../../cluster/message/command.ts";
-import type { ControllerMessage } from "../../../../cluster/message/controller.ts";
+import type {
+  ControllerMessage,
+  ControllerMessageOf,
+} from "../../../../cluster/message/controller.ts";
 import { TICK_MS } from "../../../../cluster/runtime/core.ts";
 import {
   createController,
@@ -19,7 +22,7 @@ import type {
 } from "../../../../monitor/controller/core/controller-state.ts";
 import { BATCH_WINDOW_MS } from "../../../../monitor/controller/core/pending-map.ts";
 import { buildOsdMap } from "../../../cluster/map/osd-map-fixture.ts";
-import { DEFAULTS, TREE } from "../membership/membership-harness.ts";
+import { bootMessage, DEFAULTS, TREE } from "../membership/membership-harness.ts";
 import { osdStat, pgStat } from "../stats/stats-fixture.ts";
 
 export const SETTINGS: ControllerSettings = {
@@ -37,14 +40,7 @@ export const SETTINGS: ControllerSettings = {
 export const MAP = buildOsdMap(TREE, { pools: [{ pgNum: 4 }] });
 export const OPERATOR = peerName("client.ops");
 
-type EffectOf<Type extends ControllerEffect["type"]> = Extract<
-  ControllerEffect,
-  { readonly type: Type }
->;
-type MessageOf<Type extends ControllerMessage["type"]> = Extract<
-  ControllerMessage,
-  { readonly type: Type }
->;
+type EffectOf<Type> = Extract<ControllerEffect, { readonly type: Type }>;
 type Elected = Extract<ControllerEvent, { readonly type: "elected" }>;
 
 export interface HarnessOptions {
@@ -72,8 +68,13 @@ export class ControllerHarness {
     this.elect(elected);
   }
 
-  elect({ map = MAP, requests = [], oldest = epoch(1), mutes = [] }: Partial<Elected> = {}): void {
-    this.step({ type: "elected", map, requests, oldest, mutes });
+  elect({
+    map = MAP,
+    requests = [],
+    oldestEpoch = epoch(1),
+    mutes = [],
+  }: Partial<Elected> = {}): void {
+    this.step({ type: "elected", map, requests, oldestEpoch, mutes });
     const up = [...map.osds].filter(([, info]) => info.up);
     this.step({
       type: "registrationsListed",
@@ -127,6 +128,11 @@ export class ControllerHarness {
     return this.send(OPERATOR, { type: "command", requestId: id, author: "ops", command });
   }
 
+  /** Sends a command and returns its immediate response, if there is one. */
+  execute(command: Command, requestId?: string): ControllerMessage | undefined {
+    return this.responseTo(this.sendCommand(command, requestId));
+  }
+
   responseTo(callId: number): ControllerMessage | undefined {
     return this.responses.find((response) => response.callId === callId)?.message;
   }
@@ -170,32 +176,24 @@ export class ControllerHarness {
   }
 
   /** Registers the OSD's session and sends a boot request. */
-  boot(osd: number, given: Partial<MessageOf<"boot">> = {}, { registers = true } = {}): number {
-    const info = assertDefined(this.map.osds.get(osdId(osd)), `osd.${osd}`);
-    const registration = { nonce: given.nonce ?? 2_000 + osd };
-    if (registers) this.step({ type: "sessionChanged", osd: osdId(osd), registration });
-    return this.send(`osd.${osd}`, {
-      type: "boot",
-      osd: osdId(osd),
-      uuid: info.uuid,
-      nonce: 2_000 + osd,
-      address: "127.0.0.1:6800",
-      heartbeatAddress: "127.0.0.1:6801",
-      host: info.host === "" ? "host0" : info.host,
-      deviceClass: "",
-      bytes: 2 ** 40,
-      version: "0.1.0",
-      epoch: this.map.epoch,
-      cleanFrom: epoch(0),
-      cleanTo: epoch(0),
-      failedChecks: [],
-      wasWronglyDown: false,
-      ...given,
-    });
+  boot(
+    osd: number,
+    given: Partial<ControllerMessageOf<"boot">> = {},
+    { withSession = true } = {},
+  ): number {
+    const message = bootMessage(this.map, osd, given);
+    if (withSession) this.setSession(osd, message.nonce);
+    return this.send(`osd.${osd}`, { type: "boot", ...message });
+  }
+
+  /** Registers the OSD's session, or ends it if `nonce` is undefined. */
+  setSession(osd: number, nonce: number | undefined): void {
+    const registration = nonce === undefined ? undefined : { nonce };
+    this.step({ type: "sessionChanged", osd: osdId(osd), registration });
   }
 
   /** Sends a statistics report in which all of the OSD's PGs are clean. */
-  stats(osd: number, given: Partial<MessageOf<"stats">> = {}): number {
+  sendStats(osd: number, given: Partial<ControllerMessageOf<"stats">> = {}): number {
     const { map } = this;
     const { nonce } = assertDefined(map.osds.get(osdId(osd)), `osd.${osd}`);
     const pgs = [...map.pools].flatMap(([pool, { pgNum }]) =>
@@ -209,10 +207,10 @@ export class ControllerHarness {
   }
 
   reportAllStats(): void {
-    for (const [osd, { up }] of this.map.osds) if (up) this.stats(osd);
+    for (const [osd, { up }] of this.map.osds) if (up) this.sendStats(osd);
   }
 
-  down(...osds: number[]): number {
+  sendOsdDown(...osds: number[]): number {
     return this.sendCommand({ type: "osdDown", osds: osds.map(osdId) });
   }
 }

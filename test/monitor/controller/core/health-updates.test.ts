@@ -1,4 +1,4 @@
-import { describe, expect, test } from "vitest";
+import { beforeEach, describe, expect, test } from "vitest";
 import { osdId } from "../../../../cluster/base/ids.ts";
 import type { PgStateName } from "../../../../cluster/map/pg-state.ts";
 import { pg, pgStat, primary } from "../stats/stats-fixture.ts";
@@ -6,12 +6,17 @@ import { ControllerHarness } from "./controller-harness.ts";
 
 const DOWN = "health check failed: 1 osd down (OSD_DOWN)";
 
-function healthOf(harness: ControllerHarness): string[] {
+let harness: ControllerHarness;
+
+beforeEach(() => {
+  harness = new ControllerHarness();
+});
+
+function osdDownEvents(): string[] {
   return harness.events.filter((text) => text.includes("OSD_DOWN"));
 }
 
 test("a mark-down in flight counts once toward flapping, however often health is computed", () => {
-  const harness = new ControllerHarness();
   harness.sendCommand({ type: "osdDown", osds: [osdId(3)] });
   harness.endBatch();
   harness.advance(10_000);
@@ -23,31 +28,28 @@ test("a mark-down in flight counts once toward flapping, however often health is
 
 describe("the cluster log", () => {
   test("records once when a check is raised and once when it clears", () => {
-    const harness = new ControllerHarness();
     harness.reportAllStats();
     harness.runFor(5_000);
-    expect(healthOf(harness)).toEqual([]);
-    harness.down(3);
+    expect(osdDownEvents()).toEqual([]);
+    harness.sendOsdDown(3);
     harness.runFor(10_000);
-    expect(healthOf(harness)).toEqual([DOWN]);
+    expect(osdDownEvents()).toEqual([DOWN]);
     harness.boot(3);
     harness.runFor(10_000);
-    expect(healthOf(harness)).toEqual([DOWN, "health check cleared: OSD_DOWN (was: 1 osd down)"]);
+    expect(osdDownEvents()).toEqual([DOWN, "health check cleared: OSD_DOWN (was: 1 osd down)"]);
   });
 
   test("does not repeat a check when its count grows", () => {
-    const harness = new ControllerHarness();
-    harness.down(3);
+    harness.sendOsdDown(3);
     harness.runFor(2_000);
-    harness.down(4);
+    harness.sendOsdDown(4);
     harness.runFor(2_000);
-    expect(healthOf(harness)).toEqual([DOWN]);
+    expect(osdDownEvents()).toEqual([DOWN]);
   });
 
   test("records a check with its level and wall-clock time", () => {
-    const harness = new ControllerHarness();
     harness.step({ type: "wallClock", offsetMs: 7_000_000 });
-    harness.down(3);
+    harness.sendOsdDown(3);
     harness.runFor(2_000);
     const event = harness.effectsOf("event").find(({ text }) => text === DOWN);
     expect(event?.level).toBe("warn");
@@ -55,7 +57,6 @@ describe("the cluster log", () => {
   });
 
   test("records when the cluster is healthy again", () => {
-    const harness = new ControllerHarness();
     harness.reportAllStats();
     harness.runFor(2_000);
     for (const { code } of harness.term.health.checks) {
@@ -73,7 +74,6 @@ describe("the cluster log", () => {
 });
 
 test("health is computed at election and then every second", () => {
-  const harness = new ControllerHarness();
   expect(harness.term.health.checks.length).toBeGreaterThan(0);
   expect(harness.events).toEqual([
     expect.stringMatching(/^mon\.1 elected; health is HEALTH_\w+ \(\w+/),
@@ -88,11 +88,10 @@ test("health is computed at election and then every second", () => {
 });
 
 test("degraded checks stay raised while a PG is peering", () => {
-  const harness = new ControllerHarness();
-  const of = pg("1.0");
+  const pgId = pg("1.0");
   const codesWhile = (...states: readonly PgStateName[]): string[] => {
-    harness.stats(primary(harness.map, of), {
-      pgs: [pgStat(of, { sequence: harness.nowMs, states })],
+    harness.sendStats(primary(harness.map, pgId), {
+      pgs: [pgStat(pgId, { sequence: harness.nowMs, states })],
     });
     harness.runFor(2_000);
     return harness.term.health.checks
@@ -106,8 +105,7 @@ test("degraded checks stay raised while a PG is peering", () => {
 });
 
 test("a non-sticky mute ends when its check clears, and the change is stored", () => {
-  const harness = new ControllerHarness();
-  harness.down(3);
+  harness.sendOsdDown(3);
   harness.runFor(2_000);
   harness.send("client.1", {
     type: "mute",
@@ -137,17 +135,14 @@ describe("until the first monitor poll, a new controller", () => {
     severity: "HEALTH_WARN",
   } as const;
 
-  function awaitingMonitors(): ControllerHarness {
-    const harness = new ControllerHarness();
+  beforeEach(() => {
     harness.step({ type: "deposed" });
     harness.effects.length = 0;
     harness.step({ type: "monitorPollStarted" });
     harness.elect({ mutes: [mute] });
-    return harness;
-  }
+  });
 
   test("holds health queries and expires no mute", () => {
-    const harness = awaitingMonitors();
     const callId = harness.send("client.1", { type: "queryHealth" });
     harness.advance(1_500);
     expect([harness.responseTo(callId), harness.events]).toEqual([undefined, []]);
@@ -158,14 +153,12 @@ describe("until the first monitor poll, a new controller", () => {
   });
 
   test("still executes commands", () => {
-    const harness = awaitingMonitors();
-    const callId = harness.down(3);
+    const callId = harness.sendOsdDown(3);
     harness.publishAll();
     expect(harness.responseTo(callId)?.type).toBe("commandDone");
   });
 
   test("responds notController to held queries when it is deposed", () => {
-    const harness = awaitingMonitors();
     const callId = harness.send("client.1", { type: "queryStatus" });
     harness.step({ type: "deposed" });
     expect(harness.responseTo(callId)?.type).toBe("notController");

@@ -1,4 +1,4 @@
-import { describe, expect, test } from "vitest";
+import { beforeEach, describe, expect, test } from "vitest";
 import { osdId, poolId } from "../../../../cluster/base/ids.ts";
 import type { ControllerMessage } from "../../../../cluster/message/controller.ts";
 import { MIN_PG_NUM } from "../../../../monitor/controller/stats/pg-num-recommendation.ts";
@@ -11,16 +11,18 @@ const QUERY_PGS = {
   limit: 100,
 } as const;
 
-function responseOf(
-  harness: ControllerHarness,
-  message: ControllerMessage,
-): ControllerMessage | undefined {
+let harness: ControllerHarness;
+
+beforeEach(() => {
+  harness = new ControllerHarness();
+});
+
+function responseOf(message: ControllerMessage): ControllerMessage | undefined {
   return harness.responseTo(harness.send(OPERATOR, message));
 }
 
 describe("a command", () => {
   test("is attributed to its author, or else to the connection's peer", () => {
-    const harness = new ControllerHarness();
     harness.sendCommand({ type: "flagSet", flags: ["noout"] });
     const command = { type: "flagSet", flags: ["noscrub"] } as const;
     harness.send("client.7", { type: "command", requestId: "x", author: "", command });
@@ -30,7 +32,6 @@ describe("a command", () => {
   });
 
   test("returns its result as JSON", () => {
-    const harness = new ControllerHarness();
     const callId = harness.sendCommand({ type: "osdNew", uuid: "u", osd: undefined });
     harness.publishAll();
     const response = harness.responseTo(callId);
@@ -41,42 +42,31 @@ describe("a command", () => {
   });
 
   test("uses the PG reports", () => {
-    const harness = new ControllerHarness();
     const command = { type: "osdOkToStop", osds: [osdId(3)] } as const;
-    expect(harness.responseTo(harness.sendCommand(command))).toMatchObject({
-      type: "refused",
-      code: "UNSAFE",
-    });
+    expect(harness.execute(command)).toMatchObject({ type: "rejected", code: "UNSAFE" });
     harness.reportAllStats();
-    expect(harness.responseTo(harness.sendCommand(command))).toMatchObject(commandDone(1));
+    expect(harness.execute(command)).toMatchObject(commandDone(1));
   });
 
   test("ignores reports from before the last remapping", () => {
-    const harness = new ControllerHarness();
     const command = { type: "osdSafeToDestroy", osds: [osdId(3)] } as const;
     harness.reportAllStats();
     harness.sendCommand({ type: "osdOut", osds: [osdId(3)] });
     harness.publishAll();
-    expect(harness.responseTo(harness.sendCommand(command))).toMatchObject({
-      type: "refused",
-      code: "UNSAFE",
-    });
+    expect(harness.execute(command)).toMatchObject({ type: "rejected", code: "UNSAFE" });
     harness.reportAllStats();
-    expect(harness.responseTo(harness.sendCommand(command))).toMatchObject({ type: "commandDone" });
+    expect(harness.execute(command)).toMatchObject({ type: "commandDone" });
   });
 
   test("uses the current settings", () => {
-    const harness = new ControllerHarness({ settings: { poolDeleteAllowed: false } });
+    harness = new ControllerHarness({ settings: { poolDeleteAllowed: false } });
     const command = {
       type: "poolDelete",
       name: "pool1",
       nameAgain: "pool1",
       confirm: true,
     } as const;
-    expect(harness.responseTo(harness.sendCommand(command))).toMatchObject({
-      type: "refused",
-      code: "FORBIDDEN",
-    });
+    expect(harness.execute(command)).toMatchObject({ type: "rejected", code: "FORBIDDEN" });
     const settings = { ...harness.state.settings, poolDeleteAllowed: true };
     harness.step({ type: "settingsChanged", settings });
     harness.sendCommand(command);
@@ -99,26 +89,24 @@ describe("a query", () => {
   test.each(queries)(
     "gets an immediate response while an epoch is in flight: %o",
     (query, type) => {
-      const harness = new ControllerHarness();
       harness.sendCommand({ type: "flagSet", flags: ["noout"] });
       harness.endBatch();
-      expect(responseOf(harness, query)?.type).toBe(type);
+      expect(responseOf(query)?.type).toBe(type);
     },
   );
 
   test("for pool usage includes the recommended pg_num", () => {
-    const response = responseOf(new ControllerHarness(), { type: "queryPoolDf" });
+    const response = responseOf({ type: "queryPoolDf" });
     const [row] = response?.type === "poolDf" ? response.rows : [];
     expect(row?.advice).toEqual({ pgNum: MIN_PG_NUM, isFarOff: true });
     expect(row?.pgNum).toBeLessThan(MIN_PG_NUM);
   });
 
   test("reflects the published map, not the in-flight one", () => {
-    const harness = new ControllerHarness();
-    harness.down(3);
+    harness.sendOsdDown(3);
     harness.endBatch();
     const upOf = () => {
-      const response = responseOf(harness, { type: "queryStatus" });
+      const response = responseOf({ type: "queryStatus" });
       return response?.type === "status" ? [response.status.epoch, response.status.osds.up] : [];
     };
     expect(upOf()).toEqual([1, 12]);
@@ -127,66 +115,41 @@ describe("a query", () => {
   });
 
   test("for the quorum returns the last poll of this term", () => {
-    const harness = new ControllerHarness();
     const monitors = [{ name: "mon.1" }] as never;
     harness.step({ type: "monitorsPolled", monitors });
-    expect(responseOf(harness, { type: "queryQuorum" })).toEqual({ type: "quorum", monitors });
+    expect(responseOf({ type: "queryQuorum" })).toEqual({ type: "quorum", monitors });
     harness.step({ type: "deposed" });
     harness.elect();
-    expect(responseOf(harness, { type: "queryQuorum" })).toEqual({ type: "quorum", monitors: [] });
+    expect(responseOf({ type: "queryQuorum" })).toEqual({ type: "quorum", monitors: [] });
   });
 });
 
 describe("a mute", () => {
   const mute = { type: "mute", code: "OSD_DOWN", durationMs: undefined, isSticky: false } as const;
 
-  function unhealthy(): ControllerHarness {
-    const harness = new ControllerHarness();
+  beforeEach(() => {
     harness.reportAllStats();
-    harness.sendCommand({
-      type: "poolSet",
-      name: "pool1",
-      confirm: true,
-      ...UNCHANGED,
-      application: "s3",
-    });
-    harness.down(3);
+    harness.sendCommand({ type: "poolSet", name: "pool1", application: "s3", confirm: true });
+    harness.sendOsdDown(3);
     harness.publishAll();
     harness.runFor(2_000);
-    return harness;
-  }
-
-  const UNCHANGED = {
-    size: undefined,
-    minSize: undefined,
-    rule: undefined,
-    nodelete: undefined,
-    quotaBytes: undefined,
-    quotaObjects: undefined,
-  } as const;
+  });
 
   test("takes effect immediately and is stored", () => {
-    const harness = unhealthy();
     const codes = harness.term.health.checks.map(({ code }) => code);
     expect(codes).toContain("OSD_DOWN");
-    for (const code of codes) responseOf(harness, { ...mute, code });
-    const response = responseOf(harness, mute);
+    for (const code of codes) responseOf({ ...mute, code });
+    const response = responseOf(mute);
     expect(response).toMatchObject({ type: "health", health: { status: "HEALTH_OK" } });
     expect(
       response?.type === "health" && response.health.checks.every(({ isMuted }) => isMuted),
     ).toBe(true);
-    expect(
-      harness
-        .effectsOf("storeMutes")
-        .at(-1)
-        ?.mutes.map(({ code }) => code)
-        .sort(),
-    ).toEqual(codes.sort());
+    const stored = harness.effectsOf("storeMutes").at(-1)?.mutes ?? [];
+    expect(stored.map(({ code }) => code).sort()).toEqual(codes.sort());
   });
 
   test("survives a controller change and expires on time", () => {
-    const harness = unhealthy();
-    responseOf(harness, { ...mute, durationMs: 60_000, isSticky: true });
+    responseOf({ ...mute, durationMs: 60_000, isSticky: true });
     const mutes = harness.effectsOf("storeMutes").at(-1)?.mutes ?? [];
     const next = new ControllerHarness({ elected: { map: harness.map, mutes } });
     const isMuted = () =>
@@ -198,9 +161,8 @@ describe("a mute", () => {
   });
 
   test("can be removed", () => {
-    const harness = unhealthy();
-    responseOf(harness, mute);
-    const response = responseOf(harness, { type: "unmute", code: "OSD_DOWN" });
+    responseOf(mute);
+    const response = responseOf({ type: "unmute", code: "OSD_DOWN" });
     expect(response).toMatchObject({ type: "health", health: { status: "HEALTH_WARN" } });
     expect(harness.effectsOf("storeMutes").at(-1)?.mutes).toEqual([]);
   });
@@ -208,10 +170,9 @@ describe("a mute", () => {
   test.each(["OSD_DOWM", "toString", "", "x".repeat(100_000)])(
     "of an unknown check is rejected",
     (code) => {
-      const harness = unhealthy();
-      const response = responseOf(harness, { ...mute, code });
-      expect(response).toMatchObject({ type: "refused", code: "NOT_FOUND" });
-      expect(response?.type === "refused" && response.message.length).toBeLessThan(200);
+      const response = responseOf({ ...mute, code });
+      expect(response).toMatchObject({ type: "rejected", code: "NOT_FOUND" });
+      expect(response?.type === "rejected" && response.message.length).toBeLessThan(200);
       expect(harness.effectsOf("storeMutes")).toEqual([]);
     },
   );

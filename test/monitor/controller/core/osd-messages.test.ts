@@ -1,15 +1,21 @@
-import { describe, expect, test } from "vitest";
+import { beforeEach, describe, expect, test } from "vitest";
 import { epoch, osdId } from "../../../../cluster/base/ids.ts";
 import { MAX_REQUESTS_PER_EPOCH } from "../../../../cluster/map/epoch-record.ts";
 import type { ControllerMessage } from "../../../../cluster/message/controller.ts";
 import { osdStat } from "../stats/stats-fixture.ts";
 import { ControllerHarness } from "./controller-harness.ts";
 
-const LATER = { type: "refused", code: "LATER" } as const;
-const MISMATCH = { type: "refused", code: "MISMATCH" } as const;
+const LATER = { type: "rejected", code: "LATER" } as const;
+const MISMATCH = { type: "rejected", code: "MISMATCH" } as const;
+
+let harness: ControllerHarness;
+
+beforeEach(() => {
+  harness = new ControllerHarness();
+});
 
 /** The OSD's state in each published epoch: "down", or its nonce. */
-function statesOf(harness: ControllerHarness, osd: number): (number | string)[] {
+function statesOf(osd: number): (number | string)[] {
   return harness.effectsOf("publish").map(({ map }) => {
     const info = map.osds.get(osdId(osd));
     return info?.up === true ? info.nonce : "down";
@@ -18,83 +24,75 @@ function statesOf(harness: ControllerHarness, osd: number): (number | string)[] 
 
 describe("a booting OSD", () => {
   test("is marked up in the next epoch", () => {
-    const harness = new ControllerHarness();
-    harness.down(3);
+    harness.sendOsdDown(3);
     harness.publishAll();
     const callId = harness.boot(3);
     expect(harness.responseTo(callId)).toBeUndefined();
     harness.publishAll();
-    expect(harness.responseTo(callId)).toEqual({ type: "taken", epoch: 3 });
-    expect(statesOf(harness, 3)).toEqual(["down", 2003]);
+    expect(harness.responseTo(callId)).toEqual({ type: "ack", epoch: 3 });
+    expect(statesOf(3)).toEqual(["down", 2003]);
     expect(harness.term.boots.size).toBe(0);
   });
 
   test("that is still up is marked down and then up in separate epochs", () => {
-    const harness = new ControllerHarness();
     const callId = harness.boot(3);
     harness.endBatch();
     harness.commit();
     expect(harness.responseTo(callId)).toBeUndefined();
     harness.endBatch();
     harness.commit();
-    expect(harness.responseTo(callId)).toEqual({ type: "taken", epoch: 3 });
-    expect(statesOf(harness, 3)).toEqual(["down", 2003]);
+    expect(harness.responseTo(callId)).toEqual({ type: "ack", epoch: 3 });
+    expect(statesOf(3)).toEqual(["down", 2003]);
     expect(harness.map.osds.get(osdId(3))).toMatchObject({ upFrom: 3, downAt: 2 });
   });
 
   test("waits for its in-flight mark-down", () => {
-    const harness = new ControllerHarness();
-    harness.down(3);
+    harness.sendOsdDown(3);
     harness.endBatch();
     const callId = harness.boot(3);
     harness.commit();
     harness.publishAll();
-    expect(harness.responseTo(callId)).toEqual({ type: "taken", epoch: 3 });
-    expect(statesOf(harness, 3)).toEqual(["down", 2003]);
+    expect(harness.responseTo(callId)).toEqual({ type: "ack", epoch: 3 });
+    expect(statesOf(3)).toEqual(["down", 2003]);
   });
 
   test("supersedes a deferred boot of an earlier process", () => {
-    const harness = new ControllerHarness();
     const first = harness.boot(3);
     const second = harness.boot(3, { nonce: 3_003 });
     expect(harness.responseTo(first)).toMatchObject(LATER);
     harness.publishAll();
-    expect(harness.responseTo(second)).toEqual({ type: "taken", epoch: 3 });
-    expect(statesOf(harness, 3)).toEqual(["down", 3003]);
+    expect(harness.responseTo(second)).toEqual({ type: "ack", epoch: 3 });
+    expect(statesOf(3)).toEqual(["down", 3003]);
   });
 
   test("that restarts again gets one epoch per state change", () => {
-    const harness = new ControllerHarness();
     const first = harness.boot(3);
     harness.endBatch();
     const second = harness.boot(3, { nonce: 3_003 });
     harness.commit();
     harness.publishAll();
-    expect(harness.responseTo(first)).toEqual({ type: "taken", epoch: 3 });
-    expect(harness.responseTo(second)).toEqual({ type: "taken", epoch: 5 });
-    expect(statesOf(harness, 3)).toEqual(["down", 2003, "down", 3003]);
+    expect(harness.responseTo(first)).toEqual({ type: "ack", epoch: 3 });
+    expect(harness.responseTo(second)).toEqual({ type: "ack", epoch: 5 });
+    expect(statesOf(3)).toEqual(["down", 2003, "down", 3003]);
   });
 
   test("boots once if the request is retried", () => {
-    const harness = new ControllerHarness();
-    harness.down(3);
+    harness.sendOsdDown(3);
     harness.publishAll();
     harness.boot(3);
     harness.publishAll();
     const again = harness.boot(3);
-    expect(harness.responseTo(again)).toEqual({ type: "taken", epoch: 3 });
+    expect(harness.responseTo(again)).toEqual({ type: "ack", epoch: 3 });
     expect(harness.publishAll()).toBe(0);
   });
 
   test("is rejected immediately if its store UUID does not match", () => {
-    const harness = new ControllerHarness();
     const uuid = "11111111-0000-4000-8000-000000000000";
     expect(harness.responseTo(harness.boot(3, { uuid }))).toMatchObject(MISMATCH);
     expect(harness.term.boots.size).toBe(0);
   });
 
   test("gets a retryable error if its map is newer than the controller's", () => {
-    const harness = new ControllerHarness();
     const uuid = "11111111-0000-4000-8000-000000000000";
     const callId = harness.boot(3, { uuid, epoch: epoch(2) });
     expect(harness.responseTo(callId)).toMatchObject({
@@ -108,7 +106,6 @@ describe("a booting OSD", () => {
   });
 
   test("waits while the pending epoch is full", () => {
-    const harness = new ControllerHarness();
     harness.sendCommand({ type: "flagSet", flags: ["noscrub"] });
     harness.endBatch();
     for (let index = 0; index < MAX_REQUESTS_PER_EPOCH; index++) {
@@ -119,51 +116,47 @@ describe("a booting OSD", () => {
     harness.commit();
     harness.publishAll();
     harness.runFor(1_000);
-    expect(harness.responseTo(restarted)).toMatchObject({ type: "taken" });
+    expect(harness.responseTo(restarted)).toMatchObject({ type: "ack" });
     expect(harness.map.osds.get(osdId(3))?.nonce).toBe(2003);
   });
 });
 
 describe("a deferred boot", () => {
-  function waiting(): { harness: ControllerHarness; callId: number } {
-    const harness = new ControllerHarness();
+  function bootUnderNoup(): number {
     harness.sendCommand({ type: "flagSet", flags: ["noup"] });
-    harness.down(3);
+    harness.sendOsdDown(3);
     harness.publishAll();
-    return { harness, callId: harness.boot(3) };
+    return harness.boot(3);
   }
 
   test("proceeds when noup is unset", () => {
-    const { harness, callId } = waiting();
+    const callId = bootUnderNoup();
     harness.runFor(5_000);
     expect(harness.responseTo(callId)).toBeUndefined();
     harness.sendCommand({ type: "flagUnset", flags: ["noup"] });
     harness.publishAll();
-    expect(harness.responseTo(callId)).toMatchObject({ type: "taken" });
+    expect(harness.responseTo(callId)).toMatchObject({ type: "ack" });
     expect(harness.map.osds.get(osdId(3))?.up).toBe(true);
   });
 
   test("proceeds when the previous process loses its session", () => {
-    const harness = new ControllerHarness();
-    harness.down(3);
+    harness.sendOsdDown(3);
     harness.publishAll();
-    harness.step({ type: "sessionChanged", osd: osdId(3), registration: { nonce: 1 } });
-    const callId = harness.boot(3, {}, { registers: false });
+    harness.setSession(3, 1);
+    const callId = harness.boot(3, {}, { withSession: false });
     harness.runFor(2_000);
     expect(harness.responseTo(callId)).toBeUndefined();
-    harness.step({ type: "sessionChanged", osd: osdId(3), registration: { nonce: 2_003 } });
+    harness.setSession(3, 2_003);
     harness.runFor(200);
-    expect(harness.responseTo(callId)).toMatchObject({ type: "taken" });
+    expect(harness.responseTo(callId)).toMatchObject({ type: "ack" });
   });
 
   test("proceeds only after the flapping delay, even if epochs are published", () => {
-    const harness = new ControllerHarness({
-      settings: { markdownCountMax: 1, markdownPeriod: 20_000 },
-    });
+    harness = new ControllerHarness({ settings: { markdownCountMax: 1, markdownPeriod: 20_000 } });
     for (let nonce = 5_000; nonce < 5_003; nonce++) {
       harness.boot(3, { nonce });
       harness.runFor(500);
-      harness.down(3);
+      harness.sendOsdDown(3);
       harness.publishAll();
     }
     const callId = harness.boot(3, { nonce: 6_000 });
@@ -172,11 +165,11 @@ describe("a deferred boot", () => {
     harness.runFor(2_000);
     expect(harness.responseTo(callId)).toBeUndefined();
     harness.runFor(20_000);
-    expect(harness.responseTo(callId)).toMatchObject({ type: "taken" });
+    expect(harness.responseTo(callId)).toMatchObject({ type: "ack" });
   });
 
   test("times out with LATER and is dropped", () => {
-    const { harness, callId } = waiting();
+    const callId = bootUnderNoup();
     harness.runFor(29_000);
     expect(harness.responseTo(callId)).toBeUndefined();
     harness.runFor(2_000);
@@ -191,13 +184,13 @@ describe("a deferred boot", () => {
   });
 
   test("is superseded by a newer request from the same OSD", () => {
-    const { harness, callId } = waiting();
+    const callId = bootUnderNoup();
     const next = harness.boot(3, { nonce: 9 });
     expect(harness.responseTo(callId)).toMatchObject(LATER);
     expect(harness.term.boots.size).toBe(1);
     harness.sendCommand({ type: "flagUnset", flags: ["noup"] });
     harness.publishAll();
-    expect(harness.responseTo(next)).toMatchObject({ type: "taken" });
+    expect(harness.responseTo(next)).toMatchObject({ type: "ack" });
     expect(harness.map.osds.get(osdId(3))?.nonce).toBe(9);
   });
 });
@@ -212,15 +205,10 @@ describe("an osdCreate request", () => {
   });
 
   test("is idempotent and completes when the ID is published", () => {
-    const harness = new ControllerHarness();
     const calls = [harness.send("osd.0", create(1)), harness.send("osd.0", create(1))];
     harness.endBatch();
     calls.push(harness.send("osd.0", create(1)));
-    expect(calls.map((callId) => harness.responseTo(callId))).toEqual([
-      undefined,
-      undefined,
-      undefined,
-    ]);
+    for (const callId of calls) expect(harness.responseTo(callId)).toBeUndefined();
     harness.commit();
     calls.push(harness.send("osd.0", create(1)));
     for (const callId of calls) {
@@ -230,7 +218,6 @@ describe("an osdCreate request", () => {
   });
 
   test("gets a distinct ID when it shares an epoch with another", () => {
-    const harness = new ControllerHarness();
     const calls = [harness.send("osd.0", create(1)), harness.send("osd.0", create(2))];
     expect(harness.publishAll()).toBe(1);
     expect(calls.map((callId) => harness.responseTo(callId))).toMatchObject([
@@ -256,7 +243,6 @@ describe("requests on behalf of another OSD", () => {
   test.each(messages.map((message) => [message.type, message] as const))(
     "%s is rejected and changes nothing",
     (_, message) => {
-      const harness = new ControllerHarness();
       for (const from of ["osd.4", "client.osd.3", "mon.3"]) {
         expect(harness.responseTo(harness.send(from, message))).toMatchObject({
           ...MISMATCH,
@@ -265,23 +251,21 @@ describe("requests on behalf of another OSD", () => {
       }
       expect(harness.publishAll()).toBe(0);
       expect(harness.term.membership.reports.size).toBe(0);
-      expect(harness.responseTo(harness.send("osd.3", message))?.type).not.toBe("refused");
+      expect(harness.responseTo(harness.send("osd.3", message))?.type).not.toBe("rejected");
     },
   );
 
   test("boot and stats are rejected", () => {
-    const harness = new ControllerHarness();
     const { state, responses } = harness;
     expect(state.leader?.boots.size).toBe(0);
     harness.boot(3, { osd: osdId(4) });
-    harness.stats(3, { osd: osdId(4) });
+    harness.sendStats(3, { osd: osdId(4) });
     expect(responses.map(({ message }) => message)).toMatchObject([MISMATCH, MISMATCH]);
   });
 });
 
 describe("marking an OSD down", () => {
   test("needs failure reports from two peers", () => {
-    const harness = new ControllerHarness();
     const report = (reporter: number) =>
       harness.send(`osd.${reporter}`, {
         type: "failure",
@@ -291,7 +275,7 @@ describe("marking an OSD down", () => {
         kind: "refused",
         silentMs: 0,
       });
-    expect(harness.responseTo(report(5))).toEqual({ type: "taken", epoch: 1 });
+    expect(harness.responseTo(report(5))).toEqual({ type: "ack", epoch: 1 });
     harness.runFor(1_000);
     expect(harness.map.osds.get(osdId(3))?.up).toBe(true);
     report(8);
@@ -301,8 +285,7 @@ describe("marking an OSD down", () => {
   });
 
   test("needs only a refused probe if the session is lost", () => {
-    const harness = new ControllerHarness();
-    harness.step({ type: "sessionChanged", osd: osdId(3), registration: undefined });
+    harness.setSession(3, undefined);
     harness.advance(50);
     expect(harness.effectsOf("probe")).toMatchObject([{ osd: 3, address: "127.0.0.1:6807" }]);
     harness.step({ type: "probed", osd: osdId(3), result: "refused" });
@@ -313,24 +296,22 @@ describe("marking an OSD down", () => {
 
 describe("OSD state requests", () => {
   test("return the epoch that contains the change", () => {
-    const harness = new ControllerHarness();
     const thru = harness.send("osd.3", {
       type: "upThru",
       osd: osdId(3),
       nonce: 1_003,
       epoch: epoch(1),
     });
-    expect(harness.responseTo(thru)).toEqual({ type: "taken", epoch: 1 });
+    expect(harness.responseTo(thru)).toEqual({ type: "ack", epoch: 1 });
     const stop = harness.send("osd.3", { type: "stopping", osd: osdId(3), nonce: 1_003 });
     expect(harness.responseTo(stop)).toBeUndefined();
     harness.publishAll();
-    expect(harness.responseTo(stop)).toEqual({ type: "taken", epoch: 2 });
+    expect(harness.responseTo(stop)).toEqual({ type: "ack", epoch: 2 });
     expect(harness.events).toContain("osd.3 marked down: clean shutdown");
   });
 
   test("defer a shutdown if the OSD boots in the pending epoch", () => {
-    const harness = new ControllerHarness();
-    harness.down(3);
+    harness.sendOsdDown(3);
     harness.publishAll();
     harness.boot(3);
     const stopping = { type: "stopping", osd: osdId(3), nonce: 2_003 } as const;
@@ -338,32 +319,30 @@ describe("OSD state requests", () => {
     harness.publishAll();
     const callId = harness.send("osd.3", stopping);
     harness.publishAll();
-    expect(harness.responseTo(callId)).toEqual({ type: "taken", epoch: 4 });
-    expect(statesOf(harness, 3)).toEqual(["down", 2003, "down"]);
+    expect(harness.responseTo(callId)).toEqual({ type: "ack", epoch: 4 });
+    expect(statesOf(3)).toEqual(["down", 2003, "down"]);
   });
 });
 
 describe("statistics", () => {
   test("are accepted only from the current incarnation with a known epoch", () => {
-    const harness = new ControllerHarness();
-    expect(harness.responseTo(harness.stats(3))).toEqual({ type: "taken", epoch: 1 });
-    expect(harness.responseTo(harness.stats(3, { nonce: 5 }))).toMatchObject({
+    expect(harness.responseTo(harness.sendStats(3))).toEqual({ type: "ack", epoch: 1 });
+    expect(harness.responseTo(harness.sendStats(3, { nonce: 5 }))).toMatchObject({
       ...MISMATCH,
       message: "osd.3: it is not up in the map",
     });
-    expect(harness.responseTo(harness.stats(3, { epoch: epoch(2) }))).toMatchObject({
+    expect(harness.responseTo(harness.sendStats(3, { epoch: epoch(2) }))).toMatchObject({
       ...LATER,
       message: "osd.3: its map is newer than the controller's",
     });
   });
 
   test("mark a full OSD in the map once", () => {
-    const harness = new ControllerHarness();
     const full = { ...osdStat({ totalBytes: 100, usedBytes: 96 }) };
-    harness.stats(3, { stat: full });
+    harness.sendStats(3, { stat: full });
     expect(harness.publishAll()).toBe(1);
     expect(harness.map.osds.get(osdId(3))?.fullness).toBe("full");
-    harness.stats(3, { stat: full });
+    harness.sendStats(3, { stat: full });
     expect(harness.publishAll()).toBe(0);
   });
 });

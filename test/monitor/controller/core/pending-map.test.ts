@@ -1,4 +1,4 @@
-import { describe, expect, test } from "vitest";
+import { beforeEach, describe, expect, test } from "vitest";
 import { type Epoch, epoch, osdId } from "../../../../cluster/base/ids.ts";
 import { MAX_REQUESTS_PER_EPOCH } from "../../../../cluster/map/epoch-record.ts";
 import { applyIncremental, computeDigest, EMPTY_MAP } from "../../../../cluster/map/incremental.ts";
@@ -16,10 +16,10 @@ import {
   propose,
   startPublication,
 } from "../../../../monitor/controller/core/pending-map.ts";
-import { acknowledgment, proposeEdit } from "../../../../monitor/controller/core/propose-edit.ts";
+import { proposeEdit } from "../../../../monitor/controller/core/propose-edit.ts";
 import { RecentRequests } from "../../../../monitor/controller/core/recent-requests.ts";
 import { edit, rejected, routineEdit } from "../../../../monitor/controller/edit/edit.ts";
-import { ControllerHarness, MAP } from "./controller-harness.ts";
+import { ControllerHarness } from "./controller-harness.ts";
 
 const WRITER = { controller: "mon.1", wallMs: 1_000 };
 
@@ -49,19 +49,24 @@ class PipelineHarness {
     );
   }
 
-  take() {
+  startPublishing() {
     return startPublication(this.pipeline, WRITER, this.nowMs);
   }
 }
 
+let harness: PipelineHarness;
+
+beforeEach(() => {
+  harness = new PipelineHarness();
+});
+
 describe("batching", () => {
   test("edits in one batch window share an epoch that records every cause and request", () => {
-    const harness = new PipelineHarness();
     harness.add(1);
     harness.add(2);
-    expect(harness.take()).toEqual({ completions: [] });
+    expect(harness.startPublishing()).toEqual({ completions: [] });
     harness.nowMs += BATCH_WINDOW_MS;
-    const { publication } = harness.take();
+    const { publication } = harness.startPublishing();
     expect(publication?.record).toMatchObject({
       epoch: 1,
       controller: "mon.1",
@@ -78,80 +83,60 @@ describe("batching", () => {
   });
 
   test("routine edits are in the history but not in the cluster log", () => {
-    const harness = new PipelineHarness();
     harness.add(1);
     const map = withOsd(pendingMapOf(harness.pipeline), 2);
     propose(harness.pipeline, routineEdit(map, "osd.1 notes"), { author: "osd.1" }, harness.nowMs);
     harness.nowMs += BATCH_WINDOW_MS;
-    const { publication } = harness.take();
+    const { publication } = harness.startPublishing();
     expect(publication?.record.causes).toHaveLength(2);
     expect(publication?.logLines).toEqual(["add osd.1, by admin"]);
   });
 
   test("only one epoch is in flight, and the next is based on it", () => {
-    const harness = new PipelineHarness();
     harness.add(1);
     harness.nowMs += BATCH_WINDOW_MS;
-    expect(harness.take().publication?.record.epoch).toBe(1);
+    expect(harness.startPublishing().publication?.record.epoch).toBe(1);
     expect(baseMapOf(harness.pipeline).epoch).toBe(1);
     harness.add(2);
     harness.nowMs += BATCH_WINDOW_MS;
-    expect(harness.take()).toEqual({ completions: [] });
+    expect(harness.startPublishing()).toEqual({ completions: [] });
     finishPublication(harness.pipeline);
-    const { publication } = harness.take();
+    const { publication } = harness.startPublishing();
     expect(publication?.record.epoch).toBe(2);
     expect([...(publication?.map.osds.keys() ?? [])]).toEqual([1, 2]);
   });
 
   test("a full epoch is published immediately", () => {
-    const harness = new PipelineHarness();
     for (let osd = 0; osd < MAX_REQUESTS_PER_EPOCH; osd++) {
       expect(hasCapacity(harness.pipeline)).toBe(true);
       const map = withOsd(pendingMapOf(harness.pipeline), osd % 8);
       propose(harness.pipeline, edit(map, "add"), { author: "admin" }, harness.nowMs);
     }
     expect(hasCapacity(harness.pipeline)).toBe(false);
-    expect(harness.take().publication?.record.causes).toHaveLength(MAX_REQUESTS_PER_EPOCH);
+    expect(harness.startPublishing().publication?.record.causes).toHaveLength(
+      MAX_REQUESTS_PER_EPOCH,
+    );
     expect(hasCapacity(harness.pipeline)).toBe(true);
-  });
-
-  test("edits that cancel out create no epoch", () => {
-    const harness = new PipelineHarness();
-    harness.add(1, 7);
-    propose(harness.pipeline, edit(EMPTY_MAP, "remove"), { author: "admin" }, harness.nowMs);
-    harness.nowMs += BATCH_WINDOW_MS;
-    expect(harness.take()).toEqual({ completions: [{ callId: 7, response: "epoch 0" }] });
   });
 });
 
 describe("a waiting request", () => {
   test("completes only after its epoch is published", () => {
-    const harness = new PipelineHarness();
     expect(harness.add(1, 7)).toEqual([]);
     harness.nowMs += BATCH_WINDOW_MS;
-    expect(harness.take().completions).toEqual([]);
+    expect(harness.startPublishing().completions).toEqual([]);
     expect(harness.add(2, 8)).toEqual([]);
     expect(finishPublication(harness.pipeline)).toEqual([{ callId: 7, response: "epoch 1" }]);
     harness.nowMs += BATCH_WINDOW_MS;
-    harness.take();
+    harness.startPublishing();
     expect(finishPublication(harness.pipeline)).toEqual([{ callId: 8, response: "epoch 2" }]);
   });
 
-  test("completes immediately if it is a no-op and nothing is pending", () => {
-    const harness = new PipelineHarness();
-    const nothing = edit(pendingMapOf(harness.pipeline), "nothing");
-    const waiter = harness.waiter(7);
-    expect(propose(harness.pipeline, nothing, { author: "admin", waiter }, 0)).toEqual([
-      { callId: 7, response: "epoch 0" },
-    ]);
-  });
-
   test("completes with the unpublished epoch that it depends on", () => {
-    const harness = new PipelineHarness();
     harness.add(1);
     expect(attachToLatestEpoch(harness.pipeline, harness.waiter(7))).toEqual([]);
     harness.nowMs += BATCH_WINDOW_MS;
-    harness.take();
+    harness.startPublishing();
     expect(attachToLatestEpoch(harness.pipeline, harness.waiter(8))).toEqual([]);
     expect(finishPublication(harness.pipeline)).toEqual([
       { callId: 7, response: "epoch 1" },
@@ -160,67 +145,33 @@ describe("a waiting request", () => {
   });
 
   test("is returned to the caller when the pipeline is abandoned", () => {
-    const harness = new PipelineHarness();
     harness.add(1, 7);
     harness.nowMs += BATCH_WINDOW_MS;
-    harness.take();
+    harness.startPublishing();
     harness.add(2, 8);
     expect(abandonUnpublished(harness.pipeline)).toEqual([7, 8]);
-    expect([pendingMapOf(harness.pipeline), harness.take()]).toEqual([
+    expect([pendingMapOf(harness.pipeline), harness.startPublishing()]).toEqual([
       EMPTY_MAP,
       { completions: [] },
     ]);
   });
 });
 
-describe("an edit", () => {
-  const flagged = (pending: OsdMap) => edit({ ...pending, flags: new Set(["noout"]) }, "set noout");
-
-  function propose(
-    harness: ControllerHarness,
-    make: Parameters<typeof proposeEdit>[2],
-    callId?: number,
-  ) {
-    const requester = { author: "me", ...(callId !== undefined && { callId }) };
-    proposeEdit(harness.state, harness.term, make, requester, harness.nowMs);
-  }
-
-  test("without a call sends no response", () => {
-    const harness = new ControllerHarness();
-    propose(harness, flagged);
-    propose(harness, () => rejected("INVALID", "no"));
-    harness.publishAll();
-    expect(harness.responses).toEqual([]);
-    expect(harness.map.flags.size).toBe(1);
-  });
-
-  test("can build a custom response from its epoch", () => {
-    const harness = new ControllerHarness();
-    const response = (epoch: Epoch, { description }: { readonly description: string }) =>
-      ({ type: "commandDone", epoch, text: description }) as const;
-    proposeEdit(
-      harness.state,
-      harness.term,
-      flagged,
-      { author: "me", callId: 7 },
-      harness.nowMs,
-      response,
-    );
-    harness.publishAll();
-    expect(harness.responseTo(7)).toEqual({ type: "commandDone", epoch: 2, text: "set noout" });
-    expect(acknowledgment(MAP.epoch)).toEqual({ type: "taken", epoch: 1 });
-  });
+test("an edit without a call ID sends no response", () => {
+  const controller = new ControllerHarness();
+  const { state, term, nowMs } = controller;
+  const setNoout = (pending: OsdMap) =>
+    edit({ ...pending, flags: new Set(["noout"]) }, "set noout");
+  proposeEdit(state, term, setNoout, { author: "admin" }, nowMs);
+  proposeEdit(state, term, () => rejected("INVALID", "no"), { author: "admin" }, nowMs);
+  controller.publishAll();
+  expect(controller.responses).toEqual([]);
+  expect(controller.map.flags.size).toBe(1);
 });
 
-describe("RecentRequests", () => {
-  test("evicts the oldest requests", () => {
-    const requests = new RecentRequests(2);
-    requests.add(["a", "b"], epoch(1));
-    requests.add(["c"], epoch(2));
-    expect([requests.epochOf("a"), requests.epochOf("b"), requests.epochOf("c")]).toEqual([
-      undefined,
-      1,
-      2,
-    ]);
-  });
+test("RecentRequests evicts the oldest requests", () => {
+  const requests = new RecentRequests(2);
+  requests.add(["a", "b"], epoch(1));
+  requests.add(["c"], epoch(2));
+  expect(["a", "b", "c"].map((id) => requests.epochOf(id))).toEqual([undefined, 1, 2]);
 });

@@ -48,7 +48,7 @@ export function addressOf(name: PeerName): string {
 export class ControllerFixture extends MapFixture {
   readonly #prng = createPrng(11);
   readonly #networks = new Map<PeerName, StreamNetwork>();
-  #count = 0;
+  #requestCount = 0;
 
   static async open(): Promise<ControllerFixture> {
     const fixture = new ControllerFixture(1, 10_000);
@@ -70,11 +70,7 @@ export class ControllerFixture extends MapFixture {
     handler: Partial<TransportHandler<ControllerMessage>> = {},
   ): Messenger<ControllerMessage> {
     return new Messenger({
-      identity: {
-        name,
-        clusterKey: KEY,
-        ...SUPPORTED_PROTOCOL,
-      },
+      identity: { name, clusterKey: KEY, ...SUPPORTED_PROTOCOL },
       registry: controllerRegistry,
       network: this.host(name),
       clock: this.clock,
@@ -82,17 +78,17 @@ export class ControllerFixture extends MapFixture {
       prng: this.#prng,
       randomBytes: (size) => randomBytes(this.#prng, size),
       handler: { receive: () => {}, handleRequest: () => Promise.reject(), ...handler },
-      fail: (error) => this.logged.push(`bug: ${String(error)}`),
+      fail: (error) => this.logLines.push(`bug: ${String(error)}`),
     });
   }
 
   /** A fake controller that joins the election and responds with `respond`. */
   async candidate(
     name: PeerName,
-    response: (received: InboundMessage<ControllerMessage>) => Promise<ControllerMessage>,
+    respond: (received: InboundMessage<ControllerMessage>) => Promise<ControllerMessage>,
   ): Promise<{ election: LeaderElection; messenger: Messenger<ControllerMessage> }> {
     const messenger = this.messenger(name, {
-      handleRequest: async (received) => ({ message: await response(received) }),
+      handleRequest: async (received) => ({ message: await respond(received) }),
     });
     await this.until(messenger.listen(addressOf(name)));
     const election = new LeaderElection({
@@ -106,7 +102,7 @@ export class ControllerFixture extends MapFixture {
     return { election, messenger };
   }
 
-  createClient(name: PeerName = peerName("client.asker")): ControllerClient {
+  createClient(name: PeerName = peerName("client.test")): ControllerClient {
     const transport = this.messenger(name);
     const { clock } = this;
     return new ControllerClient({
@@ -118,8 +114,8 @@ export class ControllerFixture extends MapFixture {
   }
 
   async sendCommand(operator: ControllerClient, command: Command): Promise<ControllerMessage> {
-    this.#count += 1;
-    const requestId = `r${this.#count}`;
+    this.#requestCount += 1;
+    const requestId = `r${this.#requestCount}`;
     const message = { type: "command", requestId, author: "ops", command } as const;
     return await this.until(operator.request(message));
   }

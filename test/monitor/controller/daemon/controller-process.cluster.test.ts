@@ -40,12 +40,12 @@ describe("a controller process", () => {
 
   test("follows the central configuration without a restart", async () => {
     const create = { type: "poolCreate", pgNum: 1, application: "", confirm: true } as const;
-    const some = { size: undefined, minSize: undefined, rule: undefined };
-    await cluster().sendCommand({ ...create, ...some, name: "before" });
+
+    await cluster().sendCommand({ ...create, name: "before" });
     await cluster().set("controller", "pool-default-size", "2");
     // The new value takes a moment to reach the controller.
     for (let attempt = 0; ; attempt++) {
-      const response = await cluster().sendCommand({ ...create, ...some, name: `after${attempt}` });
+      const response = await cluster().sendCommand({ ...create, name: `after${attempt}` });
       expect(response.type).toBe("commandDone");
       const settings = [...cluster().map.poolSettings.values()];
       if (settings.some(({ size }) => size === 2)) break;
@@ -58,7 +58,7 @@ describe("a controller process", () => {
     const before = await epochNow();
     const response = await cluster().sendCommand({ type: "poolRename", from: "befor", to: "x" });
     expect(response).toMatchObject({
-      type: "refused",
+      type: "rejected",
       code: "NOT_FOUND",
       message: expect.stringContaining('pool "befor" does not exist'),
     });

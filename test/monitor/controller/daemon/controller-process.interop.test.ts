@@ -40,9 +40,7 @@ eachServer({ name: "a cluster", size: 3, tools: [] }, (ensemble) => {
 
   const upCount = ({ osds }: OsdMap): number => [...osds.values()].filter(({ up }) => up).length;
 
-  test("marks a killed OSD down and then out", {
-    timeout: TEST_MS,
-  }, async () => {
+  test("marks a killed OSD down and then out", { timeout: TEST_MS }, async () => {
     const testCluster = await start({ osds: 3 });
     const victim = await testCluster.addStubOsd("h3");
     await testCluster.set("controller", "down-out-interval", "2s");
@@ -75,23 +73,23 @@ eachServer({ name: "a cluster", size: 3, tools: [] }, (ensemble) => {
     await testCluster.until("a map exists", ({ epoch }) => epoch >= 1);
     await testCluster.sendCommand({ type: "osdNew", uuid: randomUUID(), osd: osdId(0) });
     const responses = new Map<string, ControllerMessage>();
-    const half = signal();
-    const kill = signal();
+    const halfDone = createLatch();
+    const killStarted = createLatch();
     const sendCommands = async (worker: number): Promise<void> => {
       for (let index = worker; index < CHANGES; index += WORKERS) {
         // The second half is sent while the controller is being killed.
-        if (index === worker + CHANGES / 2) await kill.given;
+        if (index === worker + CHANGES / 2) await killStarted.promise;
         const request = `${randomUUID()} ${index}`;
         responses.set(request, await testCluster.sendCommand(changeOf(index), request));
-        if (responses.size === CHANGES / 2) half.give();
+        if (responses.size === CHANGES / 2) halfDone.resolve();
       }
     };
     const requesting = Promise.all(
       Array.from({ length: WORKERS }, (_, worker) => sendCommands(worker)),
     );
-    await half.given;
+    await halfDone.promise;
     const leader = await testCluster.activeController();
-    kill.give();
+    killStarted.resolve();
     await leader.kill("SIGKILL");
     expect(responses.size).toBeLessThan(CHANGES);
     await requesting;
@@ -126,12 +124,12 @@ eachServer({ name: "a cluster", size: 3, tools: [] }, (ensemble) => {
   }, async () => {
     const testCluster = await start({ osds: 3, sessionTimeoutMs: LONG_SESSION_MS });
     await testCluster.until("three OSDs are up", (map) => upCount(map) === 3);
-    let number = 0;
+    let index = 0;
     let isOver = false;
     const publishing = (async () => {
       while (!isOver) {
-        number += 1;
-        const response = await testCluster.sendCommand(flagOf(number));
+        index += 1;
+        const response = await testCluster.sendCommand(flagOf(index));
         expect(response.type).toBe("commandDone");
       }
     })();
@@ -166,27 +164,19 @@ function isIn({ weight }: { readonly weight: number }): boolean {
 /** Every other command creates a pool, which would fail if it were applied twice. */
 function changeOf(index: number): Command {
   if (index % 2 === 1) return flagOf(index);
-  return {
-    type: "poolCreate",
-    name: `pool${index}`,
-    pgNum: 1,
-    size: 1,
-    minSize: 1,
-    rule: undefined,
-    application: "",
-    confirm: true,
-  };
+  const settings = { pgNum: 1, size: 1, minSize: 1, application: "", confirm: true };
+  return { type: "poolCreate", name: `pool${index}`, ...settings };
 }
 
-function flagOf(number: number): Command {
+function flagOf(index: number): Command {
   const flags = ["noout"] as const;
-  return number % 4 < 2 ? { type: "flagSet", flags } : { type: "flagUnset", flags };
+  return index % 4 < 2 ? { type: "flagSet", flags } : { type: "flagUnset", flags };
 }
 
-function signal(): { readonly given: Promise<void>; give(): void } {
-  let give: () => void = () => {};
-  const given = new Promise<void>((resolve) => {
-    give = resolve;
+function createLatch(): { readonly promise: Promise<void>; resolve(): void } {
+  let resolve: () => void = () => {};
+  const promise = new Promise<void>((callback) => {
+    resolve = callback;
   });
-  return { given, give };
+  return { promise, resolve };
 }

@@ -19,16 +19,16 @@ beforeEach(async () => {
   fixture = await MapFixture.start();
 });
 
-interface Running {
+interface RunningTerm {
   readonly term: ControllerTerm;
   readonly elected: Controller;
   readonly events: ControllerEvent[];
   readonly failures: unknown[];
-  lost: number;
+  lostCount: number;
 }
 
 /** Starts a term for an elected candidate. */
-async function startTerm(elected?: Controller): Promise<Running> {
+async function startTerm(elected?: Controller): Promise<RunningTerm> {
   const winner = elected ?? (await fixture.controller());
   const events: ControllerEvent[] = [];
   const failures: unknown[] = [];
@@ -39,30 +39,30 @@ async function startTerm(elected?: Controller): Promise<Running> {
     log: fixture.log,
     submit: (event) => events.push(event),
     onLost: () => {
-      running.lost += 1;
+      running.lostCount += 1;
     },
     fail: (error) => failures.push(error),
   });
-  const running: Running = { term, elected: winner, events, failures, lost: 0 };
+  const running: RunningTerm = { term, elected: winner, events, failures, lostCount: 0 };
   return running;
 }
 
-async function startLoadedTerm(elected?: Controller): Promise<Running> {
+async function startLoadedTerm(elected?: Controller): Promise<RunningTerm> {
   const running = await startTerm(elected);
   await fixture.untilTrue(() => eventsOf(running, "registrationsListed").length > 0);
   return running;
 }
 
+type EventOf<Type> = Extract<ControllerEvent, { readonly type: Type }>;
+
 function eventsOf<Type extends ControllerEvent["type"]>(
-  { events }: Running,
+  { events }: RunningTerm,
   type: Type,
-): Extract<ControllerEvent, { readonly type: Type }>[] {
-  return events.filter(
-    (event): event is Extract<ControllerEvent, { readonly type: Type }> => event.type === type,
-  );
+): EventOf<Type>[] {
+  return events.filter((event): event is EventOf<Type> => event.type === type);
 }
 
-function publish(running: Running): void {
+function publish(running: RunningTerm): void {
   const { elected } = running;
   const { map, record, undo } = changeHost(elected.map, { host: `h${elected.map.epoch}` });
   running.term.perform({ type: "publish", map, record, undoRows: undo.undoRows });
@@ -96,7 +96,7 @@ describe("a new controller term", () => {
     await fixture.depose(before);
     const running = await startLoadedTerm();
     const [elected] = eventsOf(running, "elected");
-    expect(elected).toMatchObject({ map: { epoch: 3, digest: third.map.digest }, oldest: 1 });
+    expect(elected).toMatchObject({ map: { epoch: 3, digest: third.map.digest }, oldestEpoch: 1 });
     expect(elected?.requests.at(-1)).toEqual({ ids: ["r1", "r2"], epoch: 3 });
     expect(elected?.mutes).toMatchObject([mute]);
   });
@@ -105,7 +105,7 @@ describe("a new controller term", () => {
     fixture.server.change("/kelp/mutes", utf8("{"));
     const running = await startLoadedTerm();
     expect(eventsOf(running, "elected")).toMatchObject([{ mutes: [] }]);
-    expect(fixture.logged).toEqual(["warn: cannot parse the stored health mutes; ignoring them"]);
+    expect(fixture.logLines).toEqual(["warn: cannot parse the stored health mutes; ignoring them"]);
   });
 
   test("lists all registrations before reporting changes", async () => {
@@ -152,7 +152,7 @@ describe("an active controller term", () => {
     publish(running);
     await fixture.untilTrue(() => eventsOf(running, "published").length === 2);
     expect(fixture.server.nodes.has("/kelp/map/inc/2")).toBe(true);
-    expect(running.lost).toBe(0);
+    expect(running.lostCount).toBe(0);
   });
 
   test("trims old epochs and reports the oldest remaining one", async () => {
@@ -162,8 +162,8 @@ describe("an active controller term", () => {
     running.term.perform({ type: "trim", below: epoch(11) });
     await fixture.untilTrue(() => eventsOf(running, "trimmed").length === 1);
     const [trimmed] = eventsOf(running, "trimmed");
-    expect(trimmed?.oldest).toBeGreaterThan(1);
-    expect(trimmed?.oldest).toBeLessThanOrEqual(11);
+    expect(trimmed?.oldestEpoch).toBeGreaterThan(1);
+    expect(trimmed?.oldestEpoch).toBeLessThanOrEqual(11);
     expect(fixture.server.nodes.has("/kelp/map/inc/1")).toBe(false);
   });
 
@@ -198,7 +198,7 @@ describe("a controller term ends", () => {
     const running = await startLoadedTerm();
     fixture.server.change(running.elected.election.ownPath ?? "", undefined);
     publish(running);
-    await fixture.untilTrue(() => running.lost > 0);
+    await fixture.untilTrue(() => running.lostCount > 0);
     expect(fixture.server.nodes.has("/kelp/map/inc/1")).toBe(false);
     expect(eventsOf(running, "published")).toEqual([]);
   });
@@ -209,9 +209,9 @@ describe("a controller term ends", () => {
     const running = await startLoadedTerm(elected);
     fixture.server.change(elected.election.ownPath ?? "", undefined);
     running.term.perform({ type: "storeMutes", mutes: [] });
-    await fixture.untilTrue(() => running.lost === 1);
+    await fixture.untilTrue(() => running.lostCount === 1);
     running.term.perform({ type: "trim", below: epoch(11) });
-    await fixture.untilTrue(() => running.lost === 2);
+    await fixture.untilTrue(() => running.lostCount === 2);
     expect(fixture.server.nodes.has("/kelp/map/inc/1")).toBe(true);
     expect(running.failures).toEqual([]);
   });
@@ -223,7 +223,7 @@ describe("a controller term ends", () => {
     publish(running);
     await register(3, 33);
     await fixture.advanceClock(3_000);
-    expect([running.term.isOver, running.events.length, running.lost]).toEqual([
+    expect([running.term.isOver, running.events.length, running.lostCount]).toEqual([
       true,
       eventCount,
       0,
@@ -240,15 +240,15 @@ describe("a controller term ends", () => {
 });
 
 describe("losing the coordinator for longer than the session timeout", () => {
-  const untilUnreachable = 30_000;
+  const OUTAGE_MS = 30_000;
 
   test("during startup ends the term but not the process", async () => {
     const running = await startTerm();
     for (const address of ADDRESSES) await fixture.kill(address);
-    await fixture.advanceClock(untilUnreachable);
+    await fixture.advanceClock(OUTAGE_MS);
     expect(running.failures).toEqual([]);
     expect(eventsOf(running, "elected")).toEqual([]);
-    expect(running.lost).toBe(1);
+    expect(running.lostCount).toBe(1);
   });
 
   test("during a trim ends the term but not the process", async () => {
@@ -257,9 +257,9 @@ describe("losing the coordinator for longer than the session timeout", () => {
     const running = await startLoadedTerm(elected);
     running.term.perform({ type: "trim", below: epoch(11) });
     for (const address of ADDRESSES) await fixture.kill(address);
-    await fixture.advanceClock(untilUnreachable);
+    await fixture.advanceClock(OUTAGE_MS);
     expect(running.failures).toEqual([]);
-    expect(running.lost).toBe(1);
+    expect(running.lostCount).toBe(1);
   });
 });
 
@@ -281,7 +281,7 @@ test("reports a failing gateway job until a retry succeeds", async () => {
   const run = async () => {
     if (isBroken) throw new Error("corrupt");
   };
-  const janitor = new JobRunner({
+  const jobRunner = new JobRunner({
     zookeeper: running.elected.client,
     clock: fixture.clock,
     log: fixture.log,
@@ -294,7 +294,7 @@ test("reports a failing gateway job until a retry succeeds", async () => {
   isBroken = false;
   await fixture.advanceClock(6_000);
   expect([alerts(), running.failures]).toEqual([[], []]);
-  await fixture.until(janitor.stop());
+  await fixture.until(jobRunner.stop());
 });
 
 test("reports the gateways' hosts to the controller", async () => {

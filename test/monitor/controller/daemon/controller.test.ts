@@ -135,7 +135,7 @@ describe("a controller", () => {
     fixture.server.dropConnections();
     const command = { type: "command", requestId: "a", author: "ops", command: NOOUT } as const;
     const outcomes = new Map<string, number>();
-    const count = (what: string) => outcomes.set(what, (outcomes.get(what) ?? 0) + 1);
+    const count = (key: string) => outcomes.set(key, (outcomes.get(key) ?? 0) + 1);
     const request = () =>
       assertDefined(handler, "a handler")
         .handleRequest(
@@ -161,18 +161,18 @@ describe("a controller", () => {
     for (let offsetMs = 1; offsetMs <= 3 * MAX_OUTSTANDING_REQUESTS; offsetMs++) {
       controller.submit({ type: "wallClock", offsetMs });
     }
-    const seen: number[] = [];
+    const offsets: number[] = [];
     await fixture.untilTrue(() => {
       const { wallOffsetMs } = state;
-      if (seen.at(-1) !== wallOffsetMs) {
-        seen.push(wallOffsetMs);
+      if (offsets.at(-1) !== wallOffsetMs) {
+        offsets.push(wallOffsetMs);
         // Keep submitting while it catches up.
-        const offsetMs = 100_000 + seen.length;
+        const offsetMs = 100_000 + offsets.length;
         if (offsetMs < 100_030) controller.submit({ type: "wallClock", offsetMs });
       }
       return wallOffsetMs === 100_029;
     });
-    expect(seen).toEqual(seen.toSorted((left, right) => left - right));
+    expect(offsets).toEqual(offsets.toSorted((left, right) => left - right));
   });
 
   test("marks an OSD down if it has no session and refuses a probe", async () => {
@@ -226,19 +226,11 @@ describe("a controller", () => {
     const operator = fixture.createClient();
     await fixture.createOsds(operator, 0);
     await fixture.sendCommand(operator, { type: "osdIn", osds: [osdId(0)] });
-    await fixture.sendCommand(operator, {
-      type: "poolCreate",
-      name: "rbd",
-      pgNum: 1,
-      size: 1,
-      minSize: 1,
-      rule: undefined,
-      application: "",
-      confirm: true,
-    });
+    const pool = { name: "rbd", pgNum: 1, size: 1, minSize: 1, application: "", confirm: true };
+    await fixture.sendCommand(operator, { type: "poolCreate", ...pool });
     await fixture.advanceClock(10_000);
     expect(planCount).toBeGreaterThan(2);
     expect(failures).toEqual([]);
-    expect(fixture.logged).toContain("warn: the balancer failed");
+    expect(fixture.logLines).toContain("warn: the balancer failed");
   });
 });

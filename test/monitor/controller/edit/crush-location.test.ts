@@ -6,8 +6,8 @@ import { linkItem, setDeviceClass, unlinkItem } from "../../../../crush/map/buil
 import { bucketOf, type CrushMap } from "../../../../crush/map/types.ts";
 import { findProblem } from "../../../../crush/map/validate.ts";
 import {
+  buildDownSubtreePredicate,
   hostOf,
-  makeDownSubtreeTest,
   parentsOf,
 } from "../../../../monitor/controller/edit/crush-ancestry.ts";
 import {
@@ -93,40 +93,27 @@ describe("an OSD that is already in the CRUSH map", () => {
     expect(place(hdd, { deviceClass: "ssd" })).toBe(hdd);
   });
   test("is placed again if it was unlinked", () => {
-    const loose = unlinkItem(CRUSH, { item: "osd.0", parent: "host0" });
-    expect(hasLocation(loose, osdId(0))).toBe(false);
-    const placed = place(loose, { host: "host1", bytes: 2 * TIB });
+    const unlinked = unlinkItem(CRUSH, { item: "osd.0", parent: "host0" });
+    expect(hasLocation(unlinked, osdId(0))).toBe(false);
+    const placed = place(unlinked, { host: "host1", bytes: 2 * TIB });
     expect(pathOf(placed, 0)).toEqual(["osd.0", "host1", "rack0", "default"]);
     expect(bucketOf(placed, parentsOf(placed, 0)[0] ?? 0)?.weight).toBe(3 * 0x10000);
   });
 });
 
 describe("placing an OSD fails", () => {
-  const cases: readonly (readonly [string, CrushMap, Partial<OsdLocation>, RegExp])[] = [
+  const typeNames = new Map([[0, "osd"]]).set(9, "root");
+  test.each<[string, CrushMap, Partial<OsdLocation>, RegExp]>([
     ["if the host name belongs to a rack", CRUSH, { host: "rack0" }, /has type rack/],
     ["if the host name belongs to an OSD", CRUSH, { host: "osd.1" }, /has type osd/],
-    [
-      "if the map has no host type",
-      {
-        ...EMPTY_CRUSH,
-        typeNames: new Map([
-          [0, "osd"],
-          [9, "root"],
-        ]),
-      },
-      {},
-      /"host"/,
-    ],
-  ];
-  for (const [name, crush, location, reason] of cases) {
-    test(name, () => {
-      const given = { ...LOCATION, osd: osdId(5), ...location };
-      expect(placeOsd(crush, given)).toMatchObject({
-        type: "failed",
-        reason: expect.stringMatching(reason),
-      });
+    ["if the map has no host type", { ...EMPTY_CRUSH, typeNames }, {}, /"host"/],
+  ])("%s", (_, crush, location, reason) => {
+    const given = { ...LOCATION, osd: osdId(5), ...location };
+    expect(placeOsd(crush, given)).toMatchObject({
+      type: "failed",
+      reason: expect.stringMatching(reason),
     });
-  }
+  });
 });
 
 describe("the CRUSH weight is the size in TiB with four decimals", () => {
@@ -154,7 +141,7 @@ describe("CRUSH ancestry", () => {
   }
 
   test("an OSD's host is its CRUSH host bucket", () => {
-    const map = buildOsdMap(TREE, { osd: () => ({ host: "liar" }) });
+    const map = buildOsdMap(TREE, { osd: () => ({ host: "other" }) });
     expect([0, 1, 2, 7].map((osd) => hostOf(map, osdId(osd)))).toEqual([
       "host0",
       "host0",
@@ -182,10 +169,11 @@ describe("CRUSH ancestry", () => {
     expect(parentsOf(crush, 0)).toHaveLength(2);
   });
 
-  describe("down subtrees (host0: osd.0, osd.1; host1: osd.2, osd.3; both in rack0)", () => {
+  describe("whether osd.0 is in a down subtree (host0 has OSDs 0-1, rack0 has 0-3)", () => {
     const cases: readonly (readonly [string, readonly number[], boolean])[] = [
       ["host", [0, 1], true],
       ["host", [0], false],
+      ["host", [0, 1, 2, 3], true],
       ["rack", [0, 1], false],
       ["rack", [0, 1, 2], false],
       ["rack", [0, 1, 2, 3], true],
@@ -195,22 +183,18 @@ describe("CRUSH ancestry", () => {
       ["", [0, 1, 2, 3], false],
     ];
     for (const [limit, down, expected] of cases) {
-      test(`${down.join(", ")} down: osd.0 is ${expected ? "" : "not "}in a dead ${limit || "?"}`, () => {
-        const isDown = makeDownSubtreeTest(mapWithDown(...down), limit);
+      test(`with OSDs ${down.join(", ")} down and limit "${limit}": ${expected}`, () => {
+        const isDown = buildDownSubtreePredicate(mapWithDown(...down), limit);
         expect(isDown(osdId(0))).toBe(expected);
         expect(isDown(osdId(0))).toBe(expected);
       });
     }
 
-    test("a down rack also meets the host limit", () => {
-      expect(makeDownSubtreeTest(mapWithDown(0, 1, 2, 3), "host")(osdId(0))).toBe(true);
-    });
-
     test("a device that is not in the OSD map counts as down", () => {
       const map = mapWithDown(0, 1);
       const osds = new Map(map.osds);
       osds.delete(osdId(1));
-      expect(makeDownSubtreeTest({ ...map, osds }, "host")(osdId(0))).toBe(true);
+      expect(buildDownSubtreePredicate({ ...map, osds }, "host")(osdId(0))).toBe(true);
     });
   });
 });
@@ -236,18 +220,15 @@ describe("OSD edits", () => {
   });
 
   describe("changesState", () => {
-    const cases: readonly (readonly [string, Partial<OsdInfo>, boolean])[] = [
+    test.each<[string, Partial<OsdInfo>, boolean]>([
       ["is false without a change", {}, false],
       ["is false for up_thru and fullness", { upThru: epoch(2), fullness: "full" }, false],
       ["is true if the OSD goes down", { up: false }, true],
       ["is true if the nonce changes", { nonce: 5 }, true],
-    ];
-    for (const [name, change, expected] of cases) {
-      test(name, () => {
-        const pending = withOsds(map, [[osdId(0), change]]);
-        expect(changesState({ base: map, pending }, osdId(0))).toBe(expected);
-      });
-    }
+    ])("%s", (_, change, expected) => {
+      const pending = withOsds(map, [[osdId(0), change]]);
+      expect(changesState({ base: map, pending }, osdId(0))).toBe(expected);
+    });
 
     test("is true for a new OSD only once it is up", () => {
       const base = { ...map, osds: new Map() };

@@ -4,11 +4,11 @@ import { osdId } from "../../../../cluster/base/ids.ts";
 import { NEW_OSD } from "../../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../../cluster/map/osd-map.ts";
 import { MAX_HEALTH_DETAILS } from "../../../../cluster/message/query.ts";
+import { itemNameOf } from "../../../../monitor/controller/edit/crush-ancestry.ts";
 import {
   findDownOsds,
   findDownSubtrees,
   formatLocation,
-  itemNameOf,
   typeNameOf,
 } from "../../../../monitor/controller/health/health-osd.ts";
 import { osdMap, withDown, withOsd, withOut } from "../stats/stats-fixture.ts";
@@ -48,33 +48,18 @@ describe("down subtrees", () => {
   });
 
   test.each([
-    [
-      [0, 1],
-      "OSD_HOST_DOWN",
-      "1 host (2 osds) down",
-      "host host0 (root=default,rack=rack0) (2 osds) is down",
-    ],
+    [[0, 1], "OSD_HOST_DOWN", "1 host (2 osds)", "host host0 (root=default,rack=rack0) (2 osds)"],
     [
       [0, 1, 4, 5],
       "OSD_HOST_DOWN",
-      "2 hosts (4 osds) down",
-      "host host0 (root=default,rack=rack0) (2 osds) is down",
+      "2 hosts (4 osds)",
+      "host host0 (root=default,rack=rack0) (2 osds)",
     ],
-    [
-      [0, 1, 2, 3],
-      "OSD_RACK_DOWN",
-      "1 rack (4 osds) down",
-      "rack rack0 (root=default) (4 osds) is down",
-    ],
-    [
-      [0, 1, 2, 3, 4, 5, 6, 7],
-      "OSD_SUBTREE_DOWN",
-      "1 root (8 osds) down",
-      "root default (8 osds) is down",
-    ],
-  ] as const)("%j: %s", (down, code, summary, detail) => {
+    [[0, 1, 2, 3], "OSD_RACK_DOWN", "1 rack (4 osds)", "rack rack0 (root=default) (4 osds)"],
+    [[0, 1, 2, 3, 4, 5, 6, 7], "OSD_SUBTREE_DOWN", "1 root (8 osds)", "root default (8 osds)"],
+  ] as const)("of OSDs %j raise %s", (down, code, summary, detail) => {
     const check = checkOf({ map: withDown(MAP, ...down) }, code);
-    expect([check?.summary, check?.details[0]]).toEqual([summary, detail]);
+    expect([check?.summary, check?.details[0]]).toEqual([`${summary} down`, `${detail} is down`]);
   });
 });
 
@@ -83,7 +68,7 @@ describe("full OSDs", () => {
     ["nearfull", "OSD_NEARFULL", "near full", "HEALTH_WARN"],
     ["backfillfull", "OSD_BACKFILLFULL", "backfill full", "HEALTH_WARN"],
     ["full", "OSD_FULL", "full", "HEALTH_ERR"],
-  ] as const)("that are %s", (fullness, code, label, severity) => {
+  ] as const)("that are %s raise %s", (fullness, code, label, severity) => {
     const map = withOsd(withOsd(MAP, 0, { fullness }), 3, { fullness });
     const osdReports = { 0: { totalBytes: 1000, usedBytes: 968 } };
     expect(checkOf({ map, osdReports, silent: [3] }, code)).toMatchObject({
@@ -105,13 +90,13 @@ describe("full OSDs", () => {
 });
 
 describe("slow operations", () => {
-  test("on one OSD", () => {
+  test("on one OSD are reported with its name", () => {
     const check = checkOf({ osdReports: { 2: { slowOps: 3, oldestSlowMs: 35_900 } } }, "SLOW_OPS");
     expect(check?.summary).toBe("3 slow ops, oldest one blocked for 35 sec, osd.2 has slow ops");
     expect(check?.details).toEqual(["osd.2: 3 slow ops, oldest 35 sec"]);
   });
 
-  test("on several OSDs", () => {
+  test("on several OSDs are summed", () => {
     const osdReports = {
       5: { slowOps: 1, oldestSlowMs: 2_000 },
       2: { slowOps: 3, oldestSlowMs: 1_000 },
@@ -138,7 +123,7 @@ test.each([
 test.each([
   [4, undefined],
   [5, "OSD count 4 < default pool size 5"],
-])("with four OSDs and pools of size %i", (poolSizeDefault, summary) => {
+])("TOO_FEW_OSDS with four OSDs and a default pool size of %i", (poolSizeDefault, summary) => {
   expect(checkOf({ map: osdMap(), poolSizeDefault }, "TOO_FEW_OSDS")?.summary).toBe(summary);
 });
 
@@ -152,11 +137,11 @@ test("flapping OSDs and blocked mark-outs are reported", () => {
     isCoordinatorSuspect: false,
     flapping: [osdId(1), osdId(2)],
     unreachable: [],
-    blockedMarkOuts: [{ osd: osdId(4), reason: "too few would be left in" }],
+    blockedMarkOuts: [{ osd: osdId(4), reason: "noout is set" }],
   };
   expect(checkOf({ membership }, "OSD_FLAPPING")?.summary).toBe("2 osds flapping");
   expect(checkOf({ membership }, "OSD_OUT_BRAKE")?.details).toEqual([
-    "osd.4 is down and in: too few would be left in",
+    "osd.4 is down and in: noout is set",
   ]);
 });
 
@@ -174,7 +159,7 @@ test("CLOCK_SKEW names the up OSDs whose clock was over a minute off when they r
   ]);
 });
 
-describe("down OSDs in the CRUSH hierarchy", () => {
+describe("the CRUSH hierarchy", () => {
   const TREE = { racks: 2, hosts: 2, osds: 2, classOf: () => "ssd" };
   const MAP = osdMap({ tree: TREE });
 
@@ -185,7 +170,7 @@ describe("down OSDs in the CRUSH hierarchy", () => {
     );
   }
 
-  describe("down subtrees", () => {
+  describe("the highest down subtrees", () => {
     test.each<[string, OsdMap, string[]]>([
       ["nothing", MAP, []],
       ["nothing while one OSD of a host is up", withDown(MAP, 0), []],
@@ -205,7 +190,7 @@ describe("down OSDs in the CRUSH hierarchy", () => {
       ],
       ["nothing where the other OSD is out and up", withOut(withDown(MAP, 0), 1), []],
       ["nothing if all down OSDs are out", withOut(withDown(MAP, 0, 1), 0, 1), []],
-    ])("%s", (_, map, expected) => {
+    ])("include %s", (_, map, expected) => {
       expect(subtrees(map)).toEqual(expected);
     });
 
@@ -239,7 +224,7 @@ describe("down OSDs in the CRUSH hierarchy", () => {
     expect(findDownOsds(withOut(destroyed, 3))).toEqual([1]);
   });
 
-  describe("names", () => {
+  describe("CRUSH item names", () => {
     test("give the CRUSH location without shadow trees", () => {
       expect(formatLocation(MAP.crush, 5)).toBe("root=default,rack=rack1,host=host2");
       expect(formatLocation(MAP.crush, 99)).toBe("");

@@ -51,8 +51,8 @@ describe("availability", () => {
     ["briefly stale", inStates({ "1.0": ["active", "stale"] }), STUCK_MS - 1, undefined],
     ["stale for too long", inStates({ "1.0": ["active", "stale"] }), STUCK_MS, "1 pg stale"],
     ["active but not clean", inStates({ "1.0": ["active"] }), STUCK_MS, undefined],
-  ])("of a PG that is %s", (_, given, nowMs, what) => {
-    const expected = what === undefined ? undefined : `Data unavailable: ${what}`;
+  ])("of a PG that is %s", (_, given, nowMs, text) => {
+    const expected = text === undefined ? undefined : `Data unavailable: ${text}`;
     expect(summary({ ...given, nowMs }, "PG_AVAILABILITY")).toBe(expected);
   });
 
@@ -105,10 +105,10 @@ describe("redundancy", () => {
   });
 
   test("uses the number of degraded objects as the check's count", () => {
-    const of = (degraded: number) => ({
+    const withDegraded = (degraded: number) => ({
       pgStat: pgs({ "1.0": { states: ["degraded"], degraded } }),
     });
-    expect(checkOf(of(9), "PG_DEGRADED")?.count).toBe(9);
+    expect(checkOf(withDegraded(9), "PG_DEGRADED")?.count).toBe(9);
   });
 });
 
@@ -117,11 +117,11 @@ test.each([
   ["failed_repair", "1 pg failed_repair"],
   ["recovery_unfound", "1 pg recovery_unfound"],
   ["backfill_unfound", "1 pg backfill_unfound"],
-] as const)("a PG that is %s raises PG_DAMAGED", (state, what) => {
+] as const)("a PG that is %s raises PG_DAMAGED", (state, text) => {
   const given = inStates({ "1.0": ["active", state] });
   expect(checkOf(given, "PG_DAMAGED")).toMatchObject({
     severity: "HEALTH_ERR",
-    summary: `Possible data damage: ${what}`,
+    summary: `Possible data damage: ${text}`,
     count: 1,
   });
 });
@@ -137,9 +137,9 @@ test("a PG with two kinds of damage counts once", () => {
 test.each([
   ["recovery", "PG_RECOVERY_FULL"],
   ["backfill", "PG_BACKFILL_FULL"],
-] as const)("reports %s that is blocked by a full OSD", (what, code) => {
-  expect(summary(inStates({ "1.0": [`${what}_toofull`] }), code)).toBe(
-    `Low space hindering ${what} (add storage if this doesn't resolve itself): 1 pg ${what}_toofull`,
+] as const)("reports %s that is blocked by a full OSD", (text, code) => {
+  expect(summary(inStates({ "1.0": [`${text}_toofull`] }), code)).toBe(
+    `Low space hindering ${text} (add storage if this doesn't resolve itself): 1 pg ${text}_toofull`,
   );
 });
 
@@ -172,7 +172,7 @@ test("long PG lists are truncated with a count of the rest", () => {
   expect([details.length, details.at(-1)]).toEqual([51, "and 30 more"]);
 });
 
-const holding =
+const withObjects =
   (objects: number): Required<GivenHealth>["pgStat"] =>
   () => ({ objects });
 
@@ -201,34 +201,39 @@ describe("a full pool", () => {
     [101, undefined],
     [100, "pool 'pool1' has used 80% of its quota"],
     [81, "pool 'pool1' has used 98% of its quota"],
-  ])("is near at 80%% of its quota (quota of %i objects)", (quotaObjects, detail) => {
+  ])("raises POOL_NEARFULL at 80%% of its quota (quota of %i objects)", (quotaObjects, detail) => {
     const map = withPool(MAP, 1, { pgNum: 4, quotaObjects });
-    expect(checkOf({ map, pgStat: holding(20) }, "POOL_NEARFULL")?.details[0]).toBe(detail);
+    expect(checkOf({ map, pgStat: withObjects(20) }, "POOL_NEARFULL")?.details[0]).toBe(detail);
   });
 
   test("is not also reported as nearfull", () => {
     const map = withPool(MAP, 1, { pgNum: 4, quotaObjects: 80, isQuotaFull: true });
-    expect(codesOf({ map, pgStat: holding(20) })).toEqual(["POOL_FULL"]);
+    expect(codesOf({ map, pgStat: withObjects(20) })).toEqual(["POOL_FULL"]);
   });
 });
 
 test.each([
   [1, true],
   [2, false],
-])("a pool of size %i has no redundancy: %s", (size, is) => {
+])("a pool of size %i has no redundancy: %s", (size, isRaised) => {
   const check = checkOf({ map: withPool(MAP, 1, { size, minSize: 1 }) }, "POOL_NO_REDUNDANCY");
-  expect(check?.summary).toBe(is ? "1 pool with no replicas configured" : undefined);
+  expect(check?.summary).toBe(isRaised ? "1 pool with no replicas configured" : undefined);
 });
 
 test.each([
   ["", 1, true],
   ["", 0, false],
   ["s3", 1, false],
-])("application %j with %i objects raises POOL_APP_NOT_ENABLED: %s", (application, objects, is) => {
-  const map = withPool(MAP, 1, { application });
-  const check = checkOf({ map, pgStat: holding(objects) }, "POOL_APP_NOT_ENABLED");
-  expect(check?.details).toEqual(is ? ["application not enabled on pool 'pool1'"] : undefined);
-});
+])(
+  "application %j with %i objects raises POOL_APP_NOT_ENABLED: %s",
+  (application, objects, isRaised) => {
+    const map = withPool(MAP, 1, { application });
+    const check = checkOf({ map, pgStat: withObjects(objects) }, "POOL_APP_NOT_ENABLED");
+    expect(check?.details).toEqual(
+      isRaised ? ["application not enabled on pool 'pool1'"] : undefined,
+    );
+  },
+);
 
 describe("PGs per OSD", () => {
   const map = osdMap({ pools: { 1: { pgNum: 500, size: 2 } } });
@@ -255,9 +260,9 @@ describe("pg_num recommendation", () => {
     ["more", { target: 256 }, "POOL_TOO_FEW_PGS"],
     ["slightly more", { target: 128, exceedsThreshold: false }, undefined],
     ["fewer", { target: 16 }, "POOL_TOO_MANY_PGS"],
-    ["fewer, on OSDs below their target", { target: 16, isRootOverTarget: false }, undefined],
+    ["fewer (on lightly loaded OSDs)", { target: 16, isRootOverTarget: false }, undefined],
     ["slightly fewer", { target: 32, exceedsThreshold: false }, undefined],
-  ])("to have %s", (_, given, code) => {
+  ])("raises the right check if the pool should have %s PGs", (_, given, code) => {
     const pgNumRecommendations = new Map([[poolId(1), { ...RECOMMENDATION, ...given }]]);
     expect(codesOf({ pgNumRecommendations })).toEqual(code === undefined ? [] : [code]);
     if (code === undefined) return;

@@ -7,21 +7,30 @@ import {
   MAX_LISTED_PG_STATES,
 } from "../../../../cluster/message/query.ts";
 import { buildStatus } from "../../../../monitor/controller/core/operator-messages.ts";
-import { computeHealth } from "../../../../monitor/controller/health/health.ts";
+import { healthChecks } from "../../../../monitor/controller/health/health.ts";
 import {
   HEALTH_CODES,
   type HealthCode,
   healthCheck,
 } from "../../../../monitor/controller/health/health-codes.ts";
-import { withMute } from "../../../../monitor/controller/health/mutes.ts";
+import type { HealthInput } from "../../../../monitor/controller/health/health-input.ts";
+import {
+  buildHealthReport,
+  type Mute,
+  withMute,
+} from "../../../../monitor/controller/health/mutes.ts";
+import { noRates } from "../../../../monitor/controller/stats/osd-stats.ts";
 import type { PgNumRecommendation } from "../../../../monitor/controller/stats/pg-num-recommendation.ts";
 import { withDown, withOsd, withOut, withPool } from "../stats/stats-fixture.ts";
 import { checkOf, codesOf, type GivenHealth, healthInput, MAP } from "./health-fixture.ts";
 
+const computeHealth = (input: HealthInput, mutes: readonly Mute[]) =>
+  buildHealthReport(healthChecks(input), mutes);
+
 const inState =
   (...states: readonly PgStateName[]): Required<GivenHealth>["pgStat"] =>
   () => ({ states });
-const advised = (
+const recommending = (
   given: Partial<PgNumRecommendation>,
 ): Required<GivenHealth>["pgNumRecommendations"] =>
   new Map([
@@ -42,7 +51,7 @@ const monitors = [
 ];
 
 /** For each code, an input that raises it. */
-const RAISED: Readonly<Record<HealthCode, GivenHealth>> = {
+const INPUT_BY_CODE: Readonly<Record<HealthCode, GivenHealth>> = {
   MON_DOWN: { monitors },
   COORDINATOR_TROUBLE: { membership: { ...MEMBERSHIP, isCoordinatorSuspect: true } },
   OSD_DOWN: { map: withDown(MAP, 0) },
@@ -69,8 +78,8 @@ const RAISED: Readonly<Record<HealthCode, GivenHealth>> = {
     map: withPool(MAP, 1, { pgNum: 2048, pgpNum: 2048, size: 1 }),
     pgStat: () => undefined,
   },
-  POOL_TOO_FEW_PGS: { pgNumRecommendations: advised({ target: 256 }) },
-  POOL_TOO_MANY_PGS: { pgNumRecommendations: advised({ target: 16 }) },
+  POOL_TOO_FEW_PGS: { pgNumRecommendations: recommending({ target: 256 }) },
+  POOL_TOO_MANY_PGS: { pgNumRecommendations: recommending({ target: 16 }) },
   POOL_FULL: { map: withPool(MAP, 1, { isQuotaFull: true }) },
   POOL_NEARFULL: { map: withPool(MAP, 1, { quotaObjects: 10 }), pgStat: () => ({ objects: 1 }) },
   POOL_NO_REDUNDANCY: { map: withPool(MAP, 1, { size: 1 }) },
@@ -97,7 +106,7 @@ test("a healthy cluster raises no checks", () => {
   expect(computeHealth(input, [])).toEqual({ status: "HEALTH_OK", checks: [] });
 });
 
-describe.each(Object.entries(RAISED) as [HealthCode, GivenHealth][])("%s", (code, given) => {
+describe.each(Object.entries(INPUT_BY_CODE) as [HealthCode, GivenHealth][])("%s", (code, given) => {
   test("is raised, with its severity, an explanation and a command", () => {
     const check = checkOf(given, code);
     const { severity, explanation, command } = HEALTH_CODES[code];
@@ -189,14 +198,13 @@ test("every explanation is a complete sentence", () => {
 });
 
 describe("the cluster status", () => {
-  function status(given: GivenHealth = {}): ClusterStatus {
-    const input = healthInput(given);
+  function status(input: HealthInput): ClusterStatus {
     const health = computeHealth(input, []);
-    const controller = { name: "mon.a", electedMs: -5_000 };
+    const controller = { name: "mon.a", electedAtMs: -5_000 };
     return buildStatus({ ...input, clusterId: "c1", controller, health, progress: [] });
   }
 
-  test("the status summarizes the cluster", () => {
+  test("summarizes OSDs, PGs, usage and health", () => {
     const monitors = [{ name: "a", isInQuorum: true, isLeader: true }];
     const pgStat = ({ seed }: { seed: number }) => ({
       states: seed === 0 ? (["active", "degraded"] as const) : (["active", "clean"] as const),
@@ -207,15 +215,8 @@ describe("the cluster status", () => {
     });
     const osdReports = { 0: { usedBytes: 7 }, 1: { usedBytes: 5 } };
     const map = withOut(withDown(MAP, 7), 6);
-    const rates = {
-      readOps: 0,
-      writeOps: 0,
-      readBytes: 0,
-      writtenBytes: 0,
-      recoveredObjects: 0,
-      recoveredBytes: 0,
-    };
-    expect(status({ map, monitors, pgStat, osdReports })).toEqual({
+
+    expect(status(healthInput({ map, monitors, pgStat, osdReports }))).toEqual({
       clusterId: "c1",
       epoch: 10,
       health: expect.objectContaining({ status: "HEALTH_WARN" }),
@@ -236,39 +237,24 @@ describe("the cluster status", () => {
       storedBytes: 400,
       usedBytes: 12,
       totalBytes: 7_000,
-      rates,
+      rates: noRates(),
       progress: [],
     });
   });
 
-  describe("times in the status", () => {
-    test("are relative to now", () => {
-      const input = healthInput({ nowMs: 900 });
-      Object.assign(input.osdStats, { upChangedMs: 400, inChangedMs: 899.5 });
-      const { osds } = buildStatus({
-        ...input,
-        clusterId: "",
-        controller: { name: "", electedMs: 0 },
-        health: { status: "HEALTH_OK", checks: [] },
-        progress: [],
-      });
-      expect([osds.upChangedAgoMs, osds.inChangedAgoMs]).toEqual([500, 0]);
-    });
+  test("gives times relative to now", () => {
+    const input = healthInput({ nowMs: 900 });
+    Object.assign(input.osdStats, { upChangedAtMs: 400, inChangedAtMs: 899.5 });
+    const { osds } = status(input);
+    expect([osds.upChangedAgoMs, osds.inChangedAgoMs]).toEqual([500, 0]);
   });
 
-  test("the status drops the rarest PG states if there are too many", () => {
+  test("drops the rarest PG states if there are too many", () => {
     const input = healthInput();
     const states = new Map(
       Array.from({ length: MAX_LISTED_PG_STATES + 9 }, (_, state) => [state, 1 + state]),
     );
-    const { pgStates } = buildStatus({
-      ...input,
-      pgs: { ...input.pgs, states },
-      clusterId: "",
-      controller: { name: "", electedMs: 0 },
-      health: { status: "HEALTH_OK", checks: [] },
-      progress: [],
-    });
+    const { pgStates } = status({ ...input, pgs: { ...input.pgs, states } });
     expect(pgStates.length).toBe(MAX_LISTED_PG_STATES);
     expect(pgStates[0]?.count).toBe(MAX_LISTED_PG_STATES + 9);
   });

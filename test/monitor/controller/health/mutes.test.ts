@@ -53,12 +53,12 @@ describe("a mute", () => {
     const early = withMute([], REQUEST, []) ?? [];
     const waiting = expireMutes(early, [], 0);
     expect(waiting).toBe(early);
-    const met = expireMutes(waiting, [check(5)], 0);
-    expect(met).toMatchObject([{ count: 5 }]);
-    expect(expireMutes(met, [check(6)], 0)).toEqual([]);
+    const raised = expireMutes(waiting, [check(5)], 0);
+    expect(raised).toMatchObject([{ count: 5 }]);
+    expect(expireMutes(raised, [check(6)], 0)).toEqual([]);
   });
 
-  test("list is not copied if no mute changed", () => {
+  test("array is reused if no mute changed", () => {
     const mutes = muted();
     expect(expireMutes(mutes, [check(2)], 0)).toBe(mutes);
   });
@@ -81,7 +81,7 @@ describe("a mute", () => {
   });
 });
 
-describe("a report", () => {
+describe("a health report", () => {
   const err = check(1, "HEALTH_ERR", "OSD_FULL");
   test.each<[string, readonly HealthCheck[], readonly Mute[], HealthStatus]>([
     ["without checks", [], [], "HEALTH_OK"],

@@ -11,9 +11,9 @@ import { DEFAULTS, MembershipHarness } from "./membership-harness.ts";
 
 /** osd.0 has a grace period of 20 s. */
 function withLongGrace(): MembershipHarness {
-  const run = new MembershipHarness();
-  for (const _ of [1, 2]) lengthenGrace(run.state.graces, osdId(0), DEFAULTS, run.nowMs);
-  return run;
+  const harness = new MembershipHarness();
+  for (const _ of [1, 2]) lengthenGrace(harness.state.graces, osdId(0), DEFAULTS, harness.nowMs);
+  return harness;
 }
 
 test.each([
@@ -21,9 +21,9 @@ test.each([
   ["silent", "heartbeat port unreachable from osd.2, osd.4"],
   ["reverse", "cannot reach osd.2, osd.4"],
 ] as const)("%s reports mark a running OSD down despite a lengthened grace", (kind, reason) => {
-  const run = withLongGrace();
-  expect(run.breakLinks(kind, [2, 0], [4, 0])).toEqual([`osd.0 marked down: ${reason}`]);
-  expect(run.health.unreachable).toEqual([{ osd: 0, reason }]);
+  const harness = withLongGrace();
+  expect(harness.breakLinks(kind, [2, 0], [4, 0])).toEqual([`osd.0 marked down: ${reason}`]);
+  expect(harness.health.unreachable).toEqual([{ osd: 0, reason }]);
 });
 
 test("an OSD that reports all its peers is marked down instead of them", () => {
@@ -33,46 +33,50 @@ test("an OSD that reports all its peers is marked down instead of them", () => {
 });
 
 test("only one side of a partition between OSDs is marked down", () => {
-  const run = new MembershipHarness();
+  const harness = new MembershipHarness();
   const links = [0, 2].flatMap((left) => [4, 6, 8].map((right) => [left, right] as const));
-  run.breakLinks("silent", ...links, ...links.map(([left, right]) => [right, left] as const));
-  expect(run.down).toEqual([0, 2]);
+  harness.breakLinks("silent", ...links, ...links.map(([left, right]) => [right, left] as const));
+  expect(harness.down).toEqual([0, 2]);
 });
 
 test("a report that is not repeated marks no OSD down", () => {
-  const run = new MembershipHarness();
-  run.report(2, 0, { kind: "data", silentMs: 60_000 });
-  expect(run.advanceWithStats(20, () => {})).toEqual([]);
+  const harness = new MembershipHarness();
+  harness.report(2, 0, { kind: "data", silentMs: 60_000 });
+  expect(harness.advanceWithStats(20, () => {})).toEqual([]);
 });
 
 test("a stalled OSD keeps its lengthened grace and gets time to reconnect", () => {
-  const run = withLongGrace();
-  run.probe = () => "timeout";
-  const sinceMs = run.nowMs - 5_000;
+  const harness = withLongGrace();
+  harness.probe = () => "timeout";
+  const sinceMs = harness.nowMs - 5_000;
   const reportBy = (reporters: number[]) => () => {
-    for (const reporter of reporters) run.report(reporter, 0, { silentMs: run.nowMs - sinceMs });
+    for (const reporter of reporters)
+      harness.report(reporter, 0, { silentMs: harness.nowMs - sinceMs });
   };
-  run.advanceWithStats(10, reportBy([2, 4]), [0]);
-  run.alive(4, 0);
-  run.advanceWithStats(3, reportBy([2]));
-  expect(run.down).toEqual([]);
+  harness.advanceWithStats(10, reportBy([2, 4]), [0]);
+  harness.alive(4, 0);
+  harness.advanceWithStats(3, reportBy([2]));
+  expect(harness.down).toEqual([]);
 });
 
 test("nodown keeps an unreachable OSD up", () => {
-  const run = new MembershipHarness();
-  run.setFlags("nodown");
-  expect(run.breakLinks("data", [2, 0], [4, 0])).toEqual([]);
+  const harness = new MembershipHarness();
+  harness.setFlags("nodown");
+  expect(harness.breakLinks("data", [2, 0], [4, 0])).toEqual([]);
 });
 
 test.each([
   [0, 2],
   [2, 0],
-])("with a gateway on the host of osd.%i, a broken link marks osd.%i down", (near, far) => {
-  const run = new MembershipHarness();
-  run.state.gateways = [{ host: run.info(near).host, address: "0.0.0.0:80" }];
-  run.breakLinks("silent", [0, 2], [2, 0]);
-  expect(run.down).toEqual([far]);
-});
+])(
+  "with a gateway on the host of osd.%i, a broken link marks osd.%i down",
+  (gatewayOsd, otherOsd) => {
+    const harness = new MembershipHarness();
+    harness.state.gateways = [{ host: harness.info(gatewayOsd).host, address: "0.0.0.0:80" }];
+    harness.breakLinks("silent", [0, 2], [2, 0]);
+    expect(harness.down).toEqual([otherOsd]);
+  },
+);
 
 /** Links are written `from>to`. The tens digit of an OSD is its host. */
 function cover(text: string, options: Partial<CoverOptions> = {}): number[] {
@@ -100,7 +104,7 @@ test.each([
   expect(cover(links)).toEqual(expected);
 });
 
-test("prefers an OSD that the controller does not hear, and a host that is already affected", () => {
+test("prefers to mark down an OSD that sends no statistics, or one on an already affected host", () => {
   expect(cover("10>20", { isResponsive: (osd) => osd !== 10 })).toEqual([10]);
   expect(cover("10>20", { affectedHosts: new Set(["h1"]) })).toEqual([10]);
 });

@@ -1,4 +1,4 @@
-import { describe, expect, test } from "vitest";
+import { beforeEach, describe, expect, test } from "vitest";
 import { epoch, type OsdId, osdId } from "../../../../cluster/base/ids.ts";
 import {
   addReport,
@@ -52,100 +52,96 @@ const message = (given: Partial<FailureMessage> = {}): FailureMessage => ({
   ...given,
 });
 
-const reportersOf = (reports: FailureReports, osd: number): number[] => [
-  ...(reports.get(osdId(osd))?.keys() ?? []),
-];
+const reportersOf = (osd: number): number[] => [...(reports.get(osdId(osd))?.keys() ?? [])];
+
+let reports: FailureReports;
+let probes: Probes;
+
+beforeEach(() => {
+  reports = new Map();
+  probes = new Map();
+});
 
 describe("a failure report is rejected", () => {
-  const cases: readonly (readonly [string, Partial<FailureMessage>, string])[] = [
+  test.each<[string, Partial<FailureMessage>, string]>([
     ["if an OSD reports itself", { reporter: osdId(0) }, "INVALID"],
     ["if the reporter is down", { reporter: osdId(1) }, "MISMATCH"],
     ["if the reporter does not exist", { reporter: osdId(999) }, "MISMATCH"],
     ["if the target is down", { osd: osdId(1) }, "MISMATCH"],
     ["if the target does not exist", { osd: osdId(999) }, "MISMATCH"],
     ["if it is about another incarnation", { upFrom: epoch(2) }, "MISMATCH"],
-  ];
-  for (const [name, given, code] of cases) {
-    test(name, () => {
-      const reports: FailureReports = new Map();
-      expect(addReport(reports, map, message(given), 0)).toMatchObject({ code });
-      expect(cancelReport(reports, map, message(given))).toMatchObject({ code });
-      expect(reports.size).toBe(0);
-    });
-  }
+  ])("%s", (_, given, code) => {
+    expect(addReport(reports, map, message(given), 0)).toMatchObject({ code });
+    expect(cancelReport(reports, map, message(given))).toMatchObject({ code });
+    expect(reports.size).toBe(0);
+  });
 });
 
 describe("a failure report", () => {
   test("is backdated by the reported silence, up to a limit", () => {
-    const reports: FailureReports = new Map();
     addReport(reports, map, message(), 10_000);
     expect(reports.get(osdId(0))?.get(osdId(2))).toEqual({
       kind: "silent",
-      sinceMs: 4_000,
-      firstReportedMs: 10_000,
-      lastReportedMs: 10_000,
+      lastContactAtMs: 4_000,
+      firstReportedAtMs: 10_000,
+      lastReportedAtMs: 10_000,
     });
     addReport(reports, map, message({ silentMs: Number.MAX_SAFE_INTEGER }), 10_000);
-    expect(reports.get(osdId(0))?.get(osdId(2))?.sinceMs).toBe(10_000 - MAX_SILENT_MS);
+    expect(reports.get(osdId(0))?.get(osdId(2))?.lastContactAtMs).toBe(10_000 - MAX_SILENT_MS);
   });
 
   test("replaces an earlier one from the same reporter", () => {
-    const reports: FailureReports = new Map();
     addReport(reports, map, message(), 0);
     addReport(reports, map, message({ kind: "refused" }), 0);
     expect(reports.get(osdId(0))?.get(osdId(2))?.kind).toBe("refused");
-    expect(reportersOf(reports, 0)).toEqual([2]);
+    expect(reportersOf(0)).toEqual([2]);
   });
 
   test("is removed when it is canceled", () => {
-    const reports: FailureReports = new Map();
     addReport(reports, map, message(), 0);
     addReport(reports, map, message({ reporter: osdId(3) }), 0);
     cancelReport(reports, map, message());
-    expect(reportersOf(reports, 0)).toEqual([3]);
+    expect(reportersOf(0)).toEqual([3]);
     cancelReport(reports, map, message({ reporter: osdId(3) }));
     expect(reports.size).toBe(0);
     expect(cancelReport(reports, map, message())).toBe(undefined);
   });
 
   test("is ignored beyond the reporter limit, but existing ones can be renewed", () => {
-    const reports: FailureReports = new Map();
     for (let reporter = 2; reporter < map.osds.size; reporter += 1) {
       expect(addReport(reports, map, message({ reporter: osdId(reporter) }), 0)).toBe(undefined);
     }
-    expect(reportersOf(reports, 0)).toHaveLength(MAX_REPORTERS);
+    expect(reportersOf(0)).toHaveLength(MAX_REPORTERS);
     addReport(reports, map, message({ kind: "refused" }), 0);
     expect(reports.get(osdId(0))?.get(osdId(2))?.kind).toBe("refused");
   });
 });
 
 test("a report expires unless it is repeated", () => {
-  const reports: FailureReports = new Map();
   addReport(reports, map, message(), 0);
   addReport(reports, map, message({ reporter: osdId(3) }), 10_000);
   expireReports(reports, REPORT_EXPIRY_MS);
-  expect(reportersOf(reports, 0)).toEqual([2, 3]);
+  expect(reportersOf(0)).toEqual([2, 3]);
   expireReports(reports, REPORT_EXPIRY_MS + 1);
-  expect(reportersOf(reports, 0)).toEqual([3]);
+  expect(reportersOf(0)).toEqual([3]);
   expireReports(reports, 10_000 + REPORT_EXPIRY_MS + 1);
   expect(reports.size).toBe(0);
 });
 
 test("when an OSD's incarnation ends, the reports about it and from it are dropped", () => {
-  const reports: FailureReports = new Map();
   addReport(reports, map, message(), 0);
   addReport(reports, map, message({ reporter: osdId(3) }), 0);
   addReport(reports, map, message({ osd: osdId(2), reporter: osdId(3) }), 0);
   dropReportsOf(reports, osdId(2));
-  expect(reportersOf(reports, 0)).toEqual([3]);
-  expect(reportersOf(reports, 2)).toEqual([]);
+  expect(reportersOf(0)).toEqual([3]);
+  expect(reportersOf(2)).toEqual([]);
   expect(reports.size).toBe(1);
 });
 
 const NOW = 1_000_000;
 const OPTIONS = { absenceInterval: 60_000 };
 
-const NOTHING: Evidence = {
+const NO_EVIDENCE: Evidence = {
   absence: undefined,
   isCoordinatorSuspect: false,
   reports: [],
@@ -155,7 +151,7 @@ const NOTHING: Evidence = {
   isOneHostLeft: () => false,
 };
 
-const absent = (forMs: number) => ({ sinceMs: NOW - forMs, isInBurst: false });
+const absent = (forMs: number) => ({ startedAtMs: NOW - forMs, isInBurst: false });
 const peerReport = (
   osd: number,
   host: string,
@@ -164,10 +160,10 @@ const peerReport = (
   osd: osdId(osd),
   host,
   kind: given.kind ?? ("silent" as const),
-  sinceMs: NOW - (given.forMs ?? 6_000),
-  lastReportedMs: NOW,
+  lastContactAtMs: NOW - (given.forMs ?? 6_000),
+  lastReportedAtMs: NOW,
 });
-const silent = (forMs: number) => ({ type: "timeout" as const, forMs });
+const timeoutFor = (forMs: number) => ({ type: "timeout" as const, forMs });
 
 const CASES: readonly (readonly [Partial<Evidence>, string | undefined])[] = [
   [{}, undefined],
@@ -207,17 +203,22 @@ const CASES: readonly (readonly [Partial<Evidence>, string | undefined])[] = [
     { absence: absent(0), probe: { type: "refused" } },
     "connection refused (controller probe), no session",
   ],
-  [{ absence: absent(0), probe: silent(4_999) }, undefined],
+  [{ absence: absent(0), probe: timeoutFor(4_999) }, undefined],
   [
-    { absence: absent(0), probe: silent(5_000), hasOsdContact: false },
+    { absence: absent(0), probe: timeoutFor(5_000), hasOsdContact: false },
     "no response for 5 s (controller probe), no session",
   ],
   [
-    { absence: absent(0), isCoordinatorSuspect: true, probe: silent(5_000) },
+    { absence: absent(0), isCoordinatorSuspect: true, probe: timeoutFor(5_000) },
     "no response for 5 s (controller probe), no session",
   ],
   [
-    { absence: absent(0), isCoordinatorSuspect: true, probe: silent(5_000), hasOsdContact: false },
+    {
+      absence: absent(0),
+      isCoordinatorSuspect: true,
+      probe: timeoutFor(5_000),
+      hasOsdContact: false,
+    },
     undefined,
   ],
   [
@@ -236,7 +237,7 @@ const CASES: readonly (readonly [Partial<Evidence>, string | undefined])[] = [
 describe("the mark-down decision", () => {
   for (const [index, [evidence, expected]] of CASES.entries()) {
     test(`${index}: ${expected ?? "not down"}`, () => {
-      expect(decideDown({ ...NOTHING, ...evidence }, OPTIONS, NOW)).toBe(expected);
+      expect(decideDown({ ...NO_EVIDENCE, ...evidence }, OPTIONS, NOW)).toBe(expected);
     });
   }
 });
@@ -280,32 +281,30 @@ describe("grace periods", () => {
 });
 
 const OSD = osdId(0);
-const only = new Set([OSD]);
+const ONE_SUSPECT = new Set([OSD]);
 
 function suspects(count: number): Set<OsdId> {
   return new Set(Array.from({ length: count }, (_, osd) => osdId(osd)));
 }
 
-describe("the probe status after a series of results, one second apart", () => {
-  const silentFor = (forMs: number) => ({ type: "timeout", forMs });
+describe("the probe status after these results, one second apart", () => {
   const cases: readonly (readonly [readonly ProbeResult[], object | undefined])[] = [
     [[], undefined],
     [["ok"], undefined],
     [["refused"], { type: "refused" }],
-    [["timeout"], silentFor(1_000)],
-    [["timeout", "timeout", "timeout"], silentFor(3_000)],
+    [["timeout"], timeoutFor(1_000)],
+    [["timeout", "timeout", "timeout"], timeoutFor(3_000)],
     [["timeout", "ok"], undefined],
-    [["timeout", "ok", "timeout"], silentFor(1_000)],
+    [["timeout", "ok", "timeout"], timeoutFor(1_000)],
     [["refused", "ok"], undefined],
-    [["refused", "timeout"], silentFor(1_000)],
+    [["refused", "timeout"], timeoutFor(1_000)],
     [["timeout", "refused"], { type: "refused" }],
   ];
   for (const [results, expected] of cases) {
     test(`${results.join(", ") || "none"}: ${JSON.stringify(expected)}`, () => {
-      const probes: Probes = new Map();
       let nowMs = 0;
       for (const result of results) {
-        expect(startDueProbes(probes, only, nowMs)).toEqual([OSD]);
+        expect(startDueProbes(probes, ONE_SUSPECT, nowMs)).toEqual([OSD]);
         expect(recordProbeResult(probes, OSD, result)).toBe(true);
         nowMs += 1_000;
       }
@@ -315,31 +314,27 @@ describe("the probe status after a series of results, one second apart", () => {
 });
 
 test("an in-flight probe is not repeated until it is considered lost", () => {
-  const probes: Probes = new Map();
-  startDueProbes(probes, only, 0);
-  expect(startDueProbes(probes, only, 14_999)).toEqual([]);
-  expect(startDueProbes(probes, only, 15_000)).toEqual([OSD]);
+  startDueProbes(probes, ONE_SUSPECT, 0);
+  expect(startDueProbes(probes, ONE_SUSPECT, 14_999)).toEqual([]);
+  expect(startDueProbes(probes, ONE_SUSPECT, 15_000)).toEqual([OSD]);
 });
 
 test("an unexpected probe result is ignored", () => {
-  const probes: Probes = new Map();
   expect(recordProbeResult(probes, OSD, "refused")).toBe(false);
-  startDueProbes(probes, only, 0);
+  startDueProbes(probes, ONE_SUSPECT, 0);
   recordProbeResult(probes, OSD, "ok");
   expect(recordProbeResult(probes, OSD, "refused")).toBe(false);
   expect(probeStatusOf(probes, OSD, 0)).toBe(undefined);
 });
 
 test("probe state is dropped when the OSD is no longer suspect", () => {
-  const probes: Probes = new Map();
-  startDueProbes(probes, only, 0);
+  startDueProbes(probes, ONE_SUSPECT, 0);
   recordProbeResult(probes, OSD, "refused");
   startDueProbes(probes, new Set(), 100);
   expect(probeStatusOf(probes, OSD, 100)).toBe(undefined);
 });
 
 test("in-flight probes are limited, and OSDs that have not been probed yet go first", () => {
-  const probes: Probes = new Map();
   const all = suspects(MAX_PROBES_IN_FLIGHT + 2);
   const first = startDueProbes(probes, all, 0);
   expect(first).toHaveLength(MAX_PROBES_IN_FLIGHT);
@@ -350,31 +345,28 @@ test("in-flight probes are limited, and OSDs that have not been probed yet go fi
   expect(second).toHaveLength(MAX_PROBES_IN_FLIGHT);
 });
 
-function listed(registered: readonly (readonly [OsdId, number])[] = []): Sessions {
+function loadedSessions(registered: readonly (readonly [OsdId, number])[] = []): Sessions {
   return { ...createSessions(), isLoaded: true, registered: new Map(registered) };
 }
 
 describe("an OSD", () => {
-  const cases: readonly (readonly [string, number | undefined, number | undefined, boolean])[] = [
+  test.each<[string, number | undefined, number | undefined, boolean]>([
     ["is present while its current process is registered", 7, 7, false],
     ["is absent if no process is registered", undefined, 7, true],
     ["is absent if another process is registered", 8, 7, true],
     ["is not absent while it is down", undefined, undefined, false],
-  ];
-  for (const [name, registered, upNonce, isAbsent] of cases) {
-    test(name, () => {
-      const sessions = listed(registered === undefined ? [] : [[OSD, registered]]);
-      updateAbsence(sessions, OSD, upNonce, 100);
-      expect(sessions.absences.has(OSD)).toBe(isAbsent);
-      expect([...sessions.losses.keys()]).toEqual(isAbsent ? [OSD] : []);
-    });
-  }
+  ])("%s", (_, registered, upNonce, isAbsent) => {
+    const sessions = loadedSessions(registered === undefined ? [] : [[OSD, registered]]);
+    updateAbsence(sessions, OSD, upNonce, 100);
+    expect(sessions.absences.has(OSD)).toBe(isAbsent);
+    expect([...sessions.losses.keys()]).toEqual(isAbsent ? [OSD] : []);
+  });
 
   test("is absent from when its registration is first missing until it registers again", () => {
-    const sessions = listed();
+    const sessions = loadedSessions();
     updateAbsence(sessions, OSD, 7, 100);
     updateAbsence(sessions, OSD, 7, 900);
-    expect(sessions.absences.get(OSD)).toEqual({ sinceMs: 100, isInBurst: false });
+    expect(sessions.absences.get(OSD)).toEqual({ startedAtMs: 100, isInBurst: false });
     sessions.registered.set(OSD, 7);
     updateAbsence(sessions, OSD, 7, 1_000);
     expect(sessions.absences.size).toBe(0);
@@ -390,7 +382,7 @@ describe("an OSD", () => {
 describe("a burst of lost sessions", () => {
   /** The size of the burst after `lost` of `upCount` OSDs lose their sessions `stepMs` apart. */
   const burstOf = (lost: number, upCount: number, stepMs = 0, isUp = true): number => {
-    const sessions = listed();
+    const sessions = loadedSessions();
     for (let osd = 0; osd < lost; osd += 1) {
       const nowMs = 1_000 + osd * stepMs;
       updateAbsence(sessions, osdId(osd), 7, nowMs);
@@ -408,7 +400,7 @@ describe("a burst of lost sessions", () => {
     [5, 16, 5],
   ];
   for (const [lost, upCount, expected] of cases) {
-    test(`of ${lost} out of ${upCount} flags ${expected} OSDs`, () =>
+    test(`of ${lost} out of ${upCount} OSDs includes ${expected} OSDs`, () =>
       expect(burstOf(lost, upCount)).toBe(expected));
   }
 
@@ -423,7 +415,7 @@ describe("a burst of lost sessions", () => {
   });
 
   test("still covers its OSDs after the detection window, while they have no session", () => {
-    const sessions = listed();
+    const sessions = loadedSessions();
     const options = { upCount: 4, isUp: () => true };
     for (const osd of [0, 1, 2]) updateAbsence(sessions, osdId(osd), 7, 0);
     detectBursts(sessions, options, 0);

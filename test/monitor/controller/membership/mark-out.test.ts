@@ -22,7 +22,7 @@ interface Case {
   readonly blocked?: Partial<OutDecision["blocked"]>;
 }
 
-function outs(given: Case): OutDecision {
+function decideFor(given: Case): OutDecision {
   const {
     downFor,
     osd = () => ({}),
@@ -38,23 +38,16 @@ function outs(given: Case): OutDecision {
   return decideOuts({ ...map, flags }, list, { ...OPTIONS, ...options });
 }
 
-const weighs = (weights: Readonly<Record<number, number>>) => (osd: number) =>
+const withWeights = (weights: Readonly<Record<number, number>>) => (osd: number) =>
   weights[osd] === undefined ? {} : { weight: weights[osd] };
 
 const CASES: Readonly<Record<string, Case>> = {
   "no OSD before the interval": { downFor: { 0: 599 } },
   "an OSD after the interval": { downFor: { 0: 600 }, out: [0] },
   "no OSD if the interval is 0": { downFor: { 0: 9_999 }, options: { downOutInterval: 0 } },
-  "no OSD under noout": {
-    downFor: { 0: 600 },
-    noout: true,
-    blocked: { noout: [osdId(0)] },
-  },
-  "no OSD that is already out": { downFor: { 0: 600 }, osd: weighs({ 0: 0 }) },
-  "no destroyed OSD": {
-    downFor: { 0: 600 },
-    osd: (id) => (id === 0 ? { destroyed: true } : {}),
-  },
+  "no OSD under noout": { downFor: { 0: 600 }, noout: true, blocked: { noout: [osdId(0)] } },
+  "no OSD that is already out": { downFor: { 0: 600 }, osd: withWeights({ 0: 0 }) },
+  "no destroyed OSD": { downFor: { 0: 600 }, osd: (id) => (id === 0 ? { destroyed: true } : {}) },
   "no OSD that is up in the pending map": { downFor: { 0: 600 }, osd: () => ({ up: true }) },
   "up to two of eight OSDs": { downFor: { 0: 600, 4: 600 }, out: [0, 4] },
   "the longest-down OSDs first, up to the ratio": {
@@ -64,10 +57,10 @@ const CASES: Readonly<Record<string, Case>> = {
   },
   "no OSD if the ratio is already reached": {
     downFor: { 0: 600 },
-    osd: weighs({ 5: 0, 6: 0 }),
+    osd: withWeights({ 5: 0, 6: 0 }),
     blocked: { ratio: [osdId(0)] },
   },
-  "by a ratio that excludes new and destroyed IDs": {
+  "fewer OSDs if some IDs are new or destroyed, since the ratio excludes those": {
     downFor: { 0: 600, 2: 600 },
     osd: (id) => ({
       ...(id === 6 ? { isNew: true } : {}),
@@ -109,7 +102,7 @@ const CASES: Readonly<Record<string, Case>> = {
 describe("the controller marks out", () => {
   for (const [name, given] of Object.entries(CASES)) {
     test(name, () => {
-      const { edit, blocked } = outs(given);
+      const { edit, blocked } = decideFor(given);
       const { out = [] } = given;
       expect(blocked).toEqual({ noout: [], ratio: [], subtree: [], ...given.blocked });
       if (out.length === 0) expect(edit).toBe(undefined);
@@ -122,49 +115,49 @@ describe("the controller marks out", () => {
   }
 
   test("an OSD and saves its reweight for the next boot", () => {
-    const { edit } = outs({ downFor: { 0: 600 }, osd: weighs({ 0: 77 }) });
+    const { edit } = decideFor({ downFor: { 0: 600 }, osd: withWeights({ 0: 77 }) });
     expect(edit?.map.osds.get(osdId(0))).toMatchObject({ weightBeforeOut: 77, up: false });
     expect(edit?.map.osds.get(osdId(1))?.weightBeforeOut).toBe(undefined);
   });
 });
 
-describe("over time", () => {
+describe("automatic mark-out", () => {
   test("a down OSD is marked out after ten minutes and back in when it boots", () => {
-    const run = new MembershipHarness();
-    run.markDown(0);
-    run.advanceClock(599_500);
-    expect(run.out).toEqual([]);
-    expect(run.advanceClock(500)).toEqual(["osd.0 marked out: down for 10 min"]);
-    expect(run.out).toEqual([0]);
-    run.boot(0);
-    expect(run.out).toEqual([]);
-    expect(run.info(0).weightBeforeOut).toBe(undefined);
+    const harness = new MembershipHarness();
+    harness.markDown(0);
+    harness.advanceClock(599_500);
+    expect(harness.out).toEqual([]);
+    expect(harness.advanceClock(500)).toEqual(["osd.0 marked out: down for 10 min"]);
+    expect(harness.out).toEqual([0]);
+    harness.boot(0);
+    expect(harness.out).toEqual([]);
+    expect(harness.info(0).weightBeforeOut).toBe(undefined);
   });
 
   test("when one OSD of a down rack returns, the down-out timer restarts for the OSDs that are still down", () => {
-    const run = new MembershipHarness();
-    run.markDown(0, 1, 2, 3);
-    run.advanceClock(700_000);
-    expect(run.out).toEqual([]);
-    expect(run.health.blockedMarkOuts.map(({ osd }) => osd)).toEqual([0, 1, 2, 3]);
-    expect(run.health.blockedMarkOuts[0]?.reason).toBe(
+    const harness = new MembershipHarness();
+    harness.markDown(0, 1, 2, 3);
+    harness.advanceClock(700_000);
+    expect(harness.out).toEqual([]);
+    expect(harness.health.blockedMarkOuts.map(({ osd }) => osd)).toEqual([0, 1, 2, 3]);
+    expect(harness.health.blockedMarkOuts[0]?.reason).toBe(
       "its entire rack, or a larger subtree, is down",
     );
-    run.boot(0);
-    run.advanceClock(599_000);
-    expect(run.out).toEqual([]);
-    run.advanceClock(2_000);
-    expect(run.out).toEqual([1, 2, 3]);
+    harness.boot(0);
+    harness.advanceClock(599_000);
+    expect(harness.out).toEqual([]);
+    harness.advanceClock(2_000);
+    expect(harness.out).toEqual([1, 2, 3]);
   });
 
   test("noout postpones the mark-out until it is unset", () => {
-    const run = new MembershipHarness();
-    run.setFlags("noout");
-    run.markDown(0);
-    run.advanceClock(700_000);
-    expect(run.out).toEqual([]);
-    run.setFlags();
-    run.decide();
-    expect(run.out).toEqual([0]);
+    const harness = new MembershipHarness();
+    harness.setFlags("noout");
+    harness.markDown(0);
+    harness.advanceClock(700_000);
+    expect(harness.out).toEqual([]);
+    harness.setFlags();
+    harness.decide();
+    expect(harness.out).toEqual([0]);
   });
 });

@@ -131,29 +131,29 @@ export class MembershipHarness {
     const edits = decideDownsAndOuts(this.state, { base: this.map, pending: this.map }, this.nowMs);
     const last = edits.at(-1);
     if (last !== undefined) this.publish(last.map);
-    const done = edits.map(({ description: what }) => what);
-    this.history.push(...done);
-    return done;
+    const descriptions = edits.map(({ description }) => description);
+    this.history.push(...descriptions);
+    return descriptions;
   }
 
   /** Advances the clock, deciding every 500 ms. Returns the descriptions of all edits. */
   advanceClock(ms: number): string[] {
-    const done: string[] = [];
+    const descriptions: string[] = [];
     for (const endMs = this.nowMs + ms; this.nowMs < endMs; ) {
       this.nowMs = Math.min(this.nowMs + 500, endMs);
-      done.push(...this.decide());
+      descriptions.push(...this.decide());
     }
-    return done;
+    return descriptions;
   }
 
   /** Like `advanceClock`, while `reporters` keep reporting the OSD. */
   advanceWithReports(ms: number, osd: number, ...reporters: number[]): string[] {
-    const done: string[] = [];
+    const descriptions: string[] = [];
     for (let passedMs = 0; passedMs < ms; passedMs += 5_000) {
       for (const reporter of reporters) this.report(reporter, osd, { silentMs: 6_000 + passedMs });
-      done.push(...this.advanceClock(Math.min(5_000, ms - passedMs)));
+      descriptions.push(...this.advanceClock(Math.min(5_000, ms - passedMs)));
     }
-    return done;
+    return descriptions;
   }
 
   /**
@@ -187,36 +187,15 @@ export class MembershipHarness {
     recordStall(this.state, ms);
   }
 
-  bootMessage(osd: number, given: Partial<BootMessage> = {}): BootMessage {
-    const { uuid, address, heartbeatAddress, host, version } = this.info(osd);
-    return {
-      osd: osdId(osd),
-      uuid,
-      nonce: 2_000 + osd,
-      address: address || "127.0.0.1:6800",
-      heartbeatAddress: heartbeatAddress || "127.0.0.1:6801",
-      host,
-      deviceClass: "",
-      bytes: 2 ** 40,
-      version,
-      epoch: this.map.epoch,
-      cleanFrom: epoch(0),
-      cleanTo: epoch(0),
-      failedChecks: [],
-      wasWronglyDown: false,
-      ...given,
-    };
-  }
-
   /** Registers the OSD, sends a boot request and publishes any resulting edit. */
   boot(osd: number, given: Partial<BootMessage> = {}): EditResult | Deferral {
-    const message = this.bootMessage(osd, given);
+    const message = bootMessage(this.map, osd, given);
     this.session(osd, message.nonce);
     return this.bootWithoutSession(osd, message);
   }
 
   bootWithoutSession(osd: number, given: Partial<BootMessage> = {}): EditResult | Deferral {
-    const message = this.bootMessage(osd, given);
+    const message = bootMessage(this.map, osd, given);
     const view = { base: this.map, pending: this.map };
     const result = handleBootRequest(this.state, view, message, this.nowMs);
     if (result.type === "edit") this.publish(result.map);
@@ -235,4 +214,31 @@ export class MembershipHarness {
     this.publish({ ...this.map, osds: new Map([...this.map.osds, ...changed]) });
     this.decide();
   }
+}
+
+/** A boot request from a new process of an OSD that exists in the map. */
+export function bootMessage(
+  map: OsdMap,
+  osd: number,
+  overrides: Partial<BootMessage> = {},
+): BootMessage {
+  const info = assertDefined(map.osds.get(osdId(osd)), `osd.${osd}`);
+  const { uuid, address, heartbeatAddress, host, version } = info;
+  return {
+    osd: osdId(osd),
+    uuid,
+    nonce: 2_000 + osd,
+    address: address || "127.0.0.1:6800",
+    heartbeatAddress: heartbeatAddress || "127.0.0.1:6801",
+    host,
+    deviceClass: "",
+    bytes: 2 ** 40,
+    version,
+    epoch: map.epoch,
+    cleanFrom: epoch(0),
+    cleanTo: epoch(0),
+    failedChecks: [],
+    wasWronglyDown: false,
+    ...overrides,
+  };
 }

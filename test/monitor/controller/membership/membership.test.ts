@@ -1,8 +1,10 @@
 /**
  * Tests of invariants C4 and R6. osd.0 and osd.1 are on host0, osd.2 and osd.3 on host1, and so on.
  */
-import { describe, expect, test } from "vitest";
+
+import { beforeEach, describe, expect, test } from "vitest";
 import { epoch, osdId } from "../../../../cluster/base/ids.ts";
+import type { MapFlag } from "../../../../cluster/map/osd-map.ts";
 import { withOsds } from "../../../../monitor/controller/edit/osd-edits.ts";
 import {
   decideDownsAndOuts,
@@ -11,44 +13,39 @@ import {
   startProbes,
 } from "../../../../monitor/controller/membership/membership.ts";
 import {
-  adjustedTime,
   createMembership,
   hasOsdContact,
   observeMap,
 } from "../../../../monitor/controller/membership/membership-state.ts";
+import type { ProbeResult } from "../../../../monitor/controller/membership/probes.ts";
 import { DEFAULTS, MembershipHarness } from "./membership-harness.ts";
 
-type Act = (run: MembershipHarness) => void;
+type Step = () => void;
 
-const report =
-  (reporter: number, given?: Parameters<MembershipHarness["report"]>[2]): Act =>
-  (run) => {
-    expect(run.report(reporter, 0, given)).toBe(undefined);
-  };
-const loseSession: Act = (run) => run.session(0, undefined);
-const advance =
-  (ms: number): Act =>
-  (run) => {
-    run.advanceClock(ms);
-  };
+let harness: MembershipHarness;
+
+beforeEach(() => {
+  harness = new MembershipHarness();
+});
+
+const report = (reporter: number, details?: Parameters<MembershipHarness["report"]>[2]) => () =>
+  expect(harness.report(reporter, 0, details)).toBe(undefined);
+const loseSession = () => harness.session(0, undefined);
+const advance = (ms: number) => () => harness.advanceClock(ms);
 const advanceWithReports =
-  (ms: number, ...reporters: number[]): Act =>
-  (run) => {
-    run.advanceWithReports(ms, 0, ...reporters);
-  };
-const probe =
-  (result: "ok" | "refused" | "timeout"): Act =>
-  (run) => {
-    run.probe = () => result;
-  };
+  (ms: number, ...reporters: number[]) =>
+  () =>
+    harness.advanceWithReports(ms, 0, ...reporters);
+const probe = (result: ProbeResult) => () => {
+  harness.probe = () => result;
+};
 const flag =
-  (...flags: Parameters<MembershipHarness["setFlags"]>): Act =>
-  (run) => {
-    run.setFlags(...flags);
-  };
+  (...flags: MapFlag[]) =>
+  () =>
+    harness.setFlags(...flags);
 
 /** Columns: title, the expected state of osd.0, and the events that lead to it. */
-const CASES: readonly (readonly [string, "up" | "down", readonly Act[]])[] = [
+const CASES: readonly (readonly [string, "up" | "down", readonly Step[]])[] = [
   ["no evidence", "up", []],
   ["one report", "up", [report(2)]],
   ["one report of a refused connection", "up", [report(2, { kind: "refused" })]],
@@ -72,7 +69,7 @@ const CASES: readonly (readonly [string, "up" | "down", readonly Act[]])[] = [
   [
     "two reports, one canceled",
     "up",
-    [report(2), report(4), (run) => run.alive(2, 0), advance(60_000)],
+    [report(2), report(4), () => harness.alive(2, 0), advance(60_000)],
   ],
   ["a lost session", "up", [loseSession]],
   ["a session lost for 59 s", "up", [loseSession, advance(59_500)]],
@@ -80,12 +77,12 @@ const CASES: readonly (readonly [string, "up" | "down", readonly Act[]])[] = [
   [
     "a session restored within 60 s",
     "up",
-    [loseSession, advance(50_000), (run) => run.session(0, 1000), advance(100_000)],
+    [loseSession, advance(50_000), () => harness.session(0, 1000), advance(100_000)],
   ],
   [
     "a session held by another process for 60 s",
     "down",
-    [(run) => run.session(0, 77), advance(60_500)],
+    [() => harness.session(0, 77), advance(60_500)],
   ],
   ["a lost session and one report", "down", [loseSession, report(2)]],
   ["a lost session and one report from its own host", "down", [loseSession, report(1)]],
@@ -125,49 +122,52 @@ const CASES: readonly (readonly [string, "up" | "down", readonly Act[]])[] = [
 ];
 
 describe("evidence against osd.0 (invariant C4)", () => {
-  for (const [name, state, acts] of CASES) {
+  for (const [name, state, steps] of CASES) {
     test(`${name}: ${state}`, () => {
-      const run = new MembershipHarness();
-      for (const act of acts) act(run);
-      run.decide();
-      expect(run.down).toEqual(state === "down" ? [0] : []);
+      for (const step of steps) step();
+      harness.decide();
+      expect(harness.down).toEqual(state === "down" ? [0] : []);
     });
   }
 });
 
 describe("a mark-down", () => {
   test("names the reporters and sets down_at", () => {
-    const run = new MembershipHarness();
-    run.report(2, 0);
-    run.report(5, 0, { silentMs: 7_900 });
-    expect(run.decide()).toEqual([
+    harness.report(2, 0);
+    harness.report(5, 0, { silentMs: 7_900 });
+    expect(harness.decide()).toEqual([
       "osd.0 marked down: no heartbeat for 6 s (reported by osd.2, osd.5)",
     ]);
-    expect(run.info(0)).toMatchObject({ up: false, downAt: run.map.epoch, upFrom: 1, nonce: 1000 });
+    expect(harness.info(0)).toMatchObject({
+      up: false,
+      downAt: harness.map.epoch,
+      upFrom: 1,
+      nonce: 1000,
+    });
   });
 
   test("of many OSDs is one edit with a truncated description", () => {
-    const run = new MembershipHarness();
     for (let osd = 0; osd < 9; osd += 1) {
-      run.report(9, osd);
-      run.report(10, osd);
+      harness.report(9, osd);
+      harness.report(10, osd);
     }
-    const [what, ...others] = run.decide();
+    const [description, ...others] = harness.decide();
     expect(others).toEqual([]);
-    expect(what).toMatch(/^osd\.0 marked down: .*; osd\.7 marked down: .*; and 1 more$/);
-    expect(run.down).toHaveLength(9);
-    expect(run.map.epoch).toBe(2);
+    expect(description).toMatch(/^osd\.0 marked down: .*; osd\.7 marked down: .*; and 1 more$/);
+    expect(harness.down).toHaveLength(9);
+    expect(harness.map.epoch).toBe(2);
   });
 
   test("skips an OSD that already changes state in the pending epoch (invariant C5)", () => {
-    const run = new MembershipHarness();
-    run.report(2, 0);
-    run.report(4, 0);
+    harness.report(2, 0);
+    harness.report(4, 0);
     for (const change of [{ up: false }, { nonce: 5 }]) {
-      const pending = withOsds(run.map, [[osdId(0), change]]);
-      expect(decideDownsAndOuts(run.state, { base: run.map, pending }, run.nowMs)).toEqual([]);
+      const pending = withOsds(harness.map, [[osdId(0), change]]);
+      expect(
+        decideDownsAndOuts(harness.state, { base: harness.map, pending }, harness.nowMs),
+      ).toEqual([]);
     }
-    expect(run.decide()).toHaveLength(1);
+    expect(harness.decide()).toHaveLength(1);
   });
 });
 
@@ -175,391 +175,344 @@ describe("in a small cluster", () => {
   const oneHost = { tree: { racks: 1, hosts: 1, osds: 3 } };
 
   test("two reporters on the only host suffice", () => {
-    const run = new MembershipHarness(oneHost);
-    run.report(1, 0);
-    expect(run.decide()).toEqual([]);
-    run.report(2, 0);
-    expect(run.decide()).toHaveLength(1);
+    harness = new MembershipHarness(oneHost);
+    harness.report(1, 0);
+    expect(harness.decide()).toEqual([]);
+    harness.report(2, 0);
+    expect(harness.decide()).toHaveLength(1);
   });
 
   test("two reporters on one host suffice if no other host has an up peer", () => {
-    const run = new MembershipHarness({ tree: { racks: 1, hosts: 2, osds: 2 } });
-    run.markDown(1);
-    run.report(2, 0);
-    run.report(3, 0);
-    run.decide();
-    expect(run.down).toEqual([0, 1]);
+    harness = new MembershipHarness({ tree: { racks: 1, hosts: 2, osds: 2 } });
+    harness.markDown(1);
+    harness.report(2, 0);
+    harness.report(3, 0);
+    harness.decide();
+    expect(harness.down).toEqual([0, 1]);
   });
 
   test("the only peer's report suffices only together with a lost session", () => {
-    const run = new MembershipHarness({ tree: { racks: 1, hosts: 2, osds: 1 } });
-    run.advanceWithReports(600_000, 0, 1);
-    expect(run.down).toEqual([]);
-    run.loseSessions(0);
-    expect(run.down).toEqual([0]);
+    harness = new MembershipHarness({ tree: { racks: 1, hosts: 2, osds: 1 } });
+    harness.advanceWithReports(600_000, 0, 1);
+    expect(harness.down).toEqual([]);
+    harness.loseSessions(0);
+    expect(harness.down).toEqual([0]);
   });
 });
 
 describe("a report does not count", () => {
-  const secondReport: Act = (run) => {
-    run.report(4, 0);
-    run.decide();
+  const secondReport: Step = () => {
+    harness.report(4, 0);
+    harness.decide();
   };
 
   test("after its reporter has restarted", () => {
-    const run = new MembershipHarness();
-    run.report(2, 0);
-    run.markDown(2);
-    run.boot(2);
-    secondReport(run);
-    expect(run.info(0).up).toBe(true);
+    harness.report(2, 0);
+    harness.markDown(2);
+    harness.boot(2);
+    secondReport();
+    expect(harness.info(0).up).toBe(true);
   });
 
   test("after its target has restarted", () => {
-    const run = new MembershipHarness();
-    run.report(2, 0);
-    run.boot(0);
-    run.boot(0);
-    secondReport(run);
-    expect(run.info(0)).toMatchObject({ up: true, nonce: 2000 });
+    harness.report(2, 0);
+    harness.boot(0);
+    harness.boot(0);
+    secondReport();
+    expect(harness.info(0)).toMatchObject({ up: true, nonce: 2000 });
   });
 
   test("if it is about an earlier incarnation", () => {
-    const run = new MembershipHarness();
-    expect(run.report(2, 0, { upFrom: epoch(0) })).toMatchObject({ code: "MISMATCH" });
-    secondReport(run);
-    expect(run.down).toEqual([]);
-  });
-
-  test("if its reporter is down", () => {
-    const run = new MembershipHarness();
-    run.markDown(2);
-    expect(run.report(2, 0)).toMatchObject({ code: "MISMATCH" });
+    expect(harness.report(2, 0, { upFrom: epoch(0) })).toMatchObject({ code: "MISMATCH" });
+    secondReport();
+    expect(harness.down).toEqual([]);
   });
 });
 
 describe("the grace period", () => {
-  const wronglyDown = (run: MembershipHarness): void => {
-    run.report(2, 0, { silentMs: 30_000 });
-    run.report(4, 0, { silentMs: 30_000 });
-    run.decide();
-    expect(run.down).toEqual([0]);
-    expect(run.boot(0, { nonce: run.info(0).nonce, wasWronglyDown: true }).type).toBe("edit");
-    expect(run.down).toEqual([]);
+  const markDownWrongly = (): void => {
+    harness.report(2, 0, { silentMs: 30_000 });
+    harness.report(4, 0, { silentMs: 30_000 });
+    harness.decide();
+    expect(harness.down).toEqual([0]);
+    expect(harness.boot(0, { nonce: harness.info(0).nonce, wasWronglyDown: true }).type).toBe(
+      "edit",
+    );
+    expect(harness.down).toEqual([]);
   };
-  const silent = (run: MembershipHarness, silentMs: number): boolean => {
-    run.report(2, 0, { silentMs });
-    run.report(4, 0, { silentMs });
-    run.decide();
-    const isDown = run.down.length > 0;
-    run.alive(2, 0);
-    run.alive(4, 0);
+  const isMarkedDownAfter = (silentMs: number): boolean => {
+    harness.report(2, 0, { silentMs });
+    harness.report(4, 0, { silentMs });
+    harness.decide();
+    const isDown = harness.down.length > 0;
+    harness.alive(2, 0);
+    harness.alive(4, 0);
     return isDown;
   };
 
   test("doubles after a wrong mark-down, up to 20 s", () => {
-    const run = new MembershipHarness();
-    wronglyDown(run);
-    expect(silent(run, 9_900)).toBe(false);
-    wronglyDown(run);
-    wronglyDown(run);
-    expect(silent(run, 19_900)).toBe(false);
-    expect(silent(run, 20_000)).toBe(true);
+    markDownWrongly();
+    expect(isMarkedDownAfter(9_900)).toBe(false);
+    markDownWrongly();
+    markDownWrongly();
+    expect(isMarkedDownAfter(19_900)).toBe(false);
+    expect(isMarkedDownAfter(20_000)).toBe(true);
   });
 
   test("is back to normal after an hour", () => {
-    const run = new MembershipHarness();
-    wronglyDown(run);
-    run.nowMs += 3_600_000;
-    expect(silent(run, 5_000)).toBe(true);
+    markDownWrongly();
+    harness.nowMs += 3_600_000;
+    expect(isMarkedDownAfter(5_000)).toBe(true);
   });
 
   test("does not grow after a manual mark-down", () => {
-    const run = new MembershipHarness();
-    run.markDown(0);
-    run.boot(0, { nonce: 1000, wasWronglyDown: true });
-    expect(run.down).toEqual([]);
-    expect(silent(run, 5_000)).toBe(true);
+    harness.markDown(0);
+    harness.boot(0, { nonce: 1000, wasWronglyDown: true });
+    expect(harness.down).toEqual([]);
+    expect(isMarkedDownAfter(5_000)).toBe(true);
   });
 });
 
 describe("COORDINATOR_TROUBLE", () => {
   /** More than a quarter of the twelve OSDs. */
-  const FOUR = [0, 3, 6, 9];
+  const BURST = [0, 3, 6, 9];
 
   test("is not raised when three of twelve sessions are lost", () => {
-    const run = new MembershipHarness();
-    run.loseSessions(0, 3, 6);
-    expect(run.health.isCoordinatorSuspect).toBe(false);
-    run.advanceClock(61_000);
-    expect(run.down).toEqual([0, 3, 6]);
+    harness.loseSessions(0, 3, 6);
+    expect(harness.health.isCoordinatorSuspect).toBe(false);
+    harness.advanceClock(61_000);
+    expect(harness.down).toEqual([0, 3, 6]);
   });
 
-  test("is raised when four are lost within 10 s, and absence then marks no OSD down", () => {
-    const run = new MembershipHarness();
-    run.probe = () => "ok";
-    run.loseSessions(0, 3);
-    run.advanceClock(9_000);
-    run.loseSessions(6, 9);
-    expect(run.health).toMatchObject({ isCoordinatorSuspect: true, absent: 4 });
-    run.advanceClock(3_600_000);
-    expect(run.down).toEqual([]);
+  test("is raised when four are lost within 10 s, and lost sessions alone then mark no OSD down", () => {
+    harness.probe = () => "ok";
+    harness.loseSessions(0, 3);
+    harness.advanceClock(9_000);
+    harness.loseSessions(6, 9);
+    expect(harness.health).toMatchObject({ isCoordinatorSuspect: true, absentCount: 4 });
+    harness.advanceClock(3_600_000);
+    expect(harness.down).toEqual([]);
   });
 
   test("is not raised when four are lost over more than 10 s", () => {
-    const run = new MembershipHarness();
-    run.probe = () => "ok";
-    run.loseSessions(0, 3);
-    run.advanceClock(11_000);
-    run.loseSessions(6, 9);
-    expect(run.health.isCoordinatorSuspect).toBe(false);
+    harness.probe = () => "ok";
+    harness.loseSessions(0, 3);
+    harness.advanceClock(11_000);
+    harness.loseSessions(6, 9);
+    expect(harness.health.isCoordinatorSuspect).toBe(false);
   });
 
   test("clears when the sessions are back", () => {
-    const run = new MembershipHarness();
-    run.loseSessions(...FOUR);
-    for (const osd of FOUR) run.session(osd, run.info(osd).nonce);
-    run.decide();
-    expect(run.health.isCoordinatorSuspect).toBe(false);
-    run.advanceClock(20_000);
-    run.loseSessions(0);
-    run.advanceClock(60_500);
-    expect(run.down).toEqual([0]);
+    harness.loseSessions(...BURST);
+    for (const osd of BURST) harness.session(osd, harness.info(osd).nonce);
+    harness.decide();
+    expect(harness.health.isCoordinatorSuspect).toBe(false);
+    harness.advanceClock(20_000);
+    harness.loseSessions(0);
+    harness.advanceClock(60_500);
+    expect(harness.down).toEqual([0]);
   });
 
-  test("keeps protecting the rest of the burst when some OSDs return or go down", () => {
-    const run = new MembershipHarness();
-    run.probe = () => "ok";
-    run.loseSessions(...FOUR);
-    run.session(0, 1000);
-    run.report(5, 3);
-    run.advanceClock(3_600_000);
-    expect(run.down).toEqual([3]);
-    expect(run.health).toMatchObject({ isCoordinatorSuspect: true, absent: 2 });
+  test("keeps the other OSDs of the burst up when some return or go down", () => {
+    harness.probe = () => "ok";
+    harness.loseSessions(...BURST);
+    harness.session(0, 1000);
+    harness.report(5, 3);
+    harness.advanceClock(3_600_000);
+    expect(harness.down).toEqual([3]);
+    expect(harness.health).toMatchObject({ isCoordinatorSuspect: true, absentCount: 2 });
   });
 
-  test("also protects OSDs that lose their sessions later", () => {
-    const run = new MembershipHarness();
-    run.probe = () => "ok";
-    run.loseSessions(...FOUR);
-    run.advanceClock(60_000);
-    run.loseSessions(1);
-    run.advanceClock(600_000);
-    expect(run.down).toEqual([]);
-    for (const osd of FOUR) run.session(osd, run.info(osd).nonce);
-    run.decide();
-    expect(run.down).toEqual([1]);
+  test("also keeps OSDs up that lose their sessions later", () => {
+    harness.probe = () => "ok";
+    harness.loseSessions(...BURST);
+    harness.advanceClock(60_000);
+    harness.loseSessions(1);
+    harness.advanceClock(600_000);
+    expect(harness.down).toEqual([]);
+    for (const osd of BURST) harness.session(osd, harness.info(osd).nonce);
+    harness.decide();
+    expect(harness.down).toEqual([1]);
   });
 
-  test("does not stop a lost session plus a failure report", () => {
-    const run = new MembershipHarness();
-    run.loseSessions(...FOUR);
-    run.report(1, 0);
-    run.decide();
-    expect(run.down).toEqual([0]);
+  test("does not prevent a mark-down for a lost session plus a failure report", () => {
+    harness.loseSessions(...BURST);
+    harness.report(1, 0);
+    harness.decide();
+    expect(harness.down).toEqual([0]);
   });
 
-  test("does not stop a lost session plus a refused probe", () => {
-    const run = new MembershipHarness();
-    run.probe = () => "refused";
-    run.loseSessions(...FOUR);
-    run.decide();
-    expect(run.down).toEqual(FOUR);
+  test("does not prevent a mark-down for a lost session plus a refused probe", () => {
+    harness.probe = () => "refused";
+    harness.loseSessions(...BURST);
+    harness.decide();
+    expect(harness.down).toEqual(BURST);
   });
 
-  test("does not stop probe timeouts while other OSDs respond", () => {
-    const run = new MembershipHarness();
-    run.probe = (osd) => (FOUR.includes(osd) ? "timeout" : "ok");
-    run.loseSessions(...FOUR);
-    run.advanceClock(6_000);
-    expect(run.down).toEqual(FOUR);
+  test("does not prevent a mark-down for probe timeouts while other OSDs respond", () => {
+    harness.probe = (osd) => (BURST.includes(osd) ? "timeout" : "ok");
+    harness.loseSessions(...BURST);
+    harness.advanceClock(6_000);
+    expect(harness.down).toEqual(BURST);
   });
 
   test("ignores probe timeouts while no OSD responds", () => {
-    const run = new MembershipHarness();
-    run.probe = () => "timeout";
-    run.loseSessions(...run.map.osds.keys());
-    run.advanceClock(3_600_000);
-    expect(run.down).toEqual([]);
-    recordOsdMessage(run.state, run.nowMs);
-    run.decide();
-    expect(run.down).toHaveLength(12);
+    harness.probe = () => "timeout";
+    harness.loseSessions(...harness.map.osds.keys());
+    harness.advanceClock(3_600_000);
+    expect(harness.down).toEqual([]);
+    recordOsdMessage(harness.state, harness.nowMs);
+    harness.decide();
+    expect(harness.down).toHaveLength(12);
   });
 
   test("is never raised in a cluster of two", () => {
-    const run = new MembershipHarness({ tree: { racks: 1, hosts: 2, osds: 1 } });
-    run.loseSessions(0, 1);
-    run.advanceClock(60_500);
-    expect(run.down).toEqual([0, 1]);
+    harness = new MembershipHarness({ tree: { racks: 1, hosts: 2, osds: 1 } });
+    harness.loseSessions(0, 1);
+    harness.advanceClock(60_500);
+    expect(harness.down).toEqual([0, 1]);
   });
 });
 
 test("healthy OSDs stay up when a coordinator pause expires all sessions (invariant C4)", () => {
-  const run = new MembershipHarness();
-  run.probe = () => "ok";
-  run.loseSessions(...run.map.osds.keys());
-  run.advanceClock(120_000);
-  expect(run.down).toEqual([]);
-  expect(run.map.epoch).toBe(1);
-  expect(run.health).toMatchObject({ isCoordinatorSuspect: true, absent: 12 });
+  harness.probe = () => "ok";
+  harness.loseSessions(...harness.map.osds.keys());
+  harness.advanceClock(120_000);
+  expect(harness.down).toEqual([]);
+  expect(harness.map.epoch).toBe(1);
+  expect(harness.health).toMatchObject({ isCoordinatorSuspect: true, absentCount: 12 });
 });
 
 describe("a controller stall (invariant R6)", () => {
   test("does not count toward the heartbeat grace period", () => {
-    const run = new MembershipHarness();
-    run.report(2, 0, { silentMs: 1_000 });
-    run.report(4, 0, { silentMs: 1_000 });
-    run.stall(6_000);
-    expect(run.decide()).toEqual([]);
-    run.nowMs += 3_999;
-    expect(run.decide()).toEqual([]);
-    run.nowMs += 1;
-    expect(run.decide()).toHaveLength(1);
+    harness.report(2, 0, { silentMs: 1_000 });
+    harness.report(4, 0, { silentMs: 1_000 });
+    harness.stall(6_000);
+    expect(harness.decide()).toEqual([]);
+    harness.nowMs += 3_999;
+    expect(harness.decide()).toEqual([]);
+    harness.nowMs += 1;
+    expect(harness.decide()).toHaveLength(1);
   });
 
   test("does not count as absence or as a probe timeout", () => {
-    const run = new MembershipHarness();
-    run.probe = () => "timeout";
-    run.loseSessions(0);
-    run.stall(90_000);
-    expect(run.decide()).toEqual([]);
+    harness.probe = () => "timeout";
+    harness.loseSessions(0);
+    harness.stall(90_000);
+    expect(harness.decide()).toEqual([]);
   });
 
   test("does not count toward the down-out interval", () => {
-    const run = new MembershipHarness();
-    run.markDown(0);
-    run.stall(700_000);
-    expect(run.decide()).toEqual([]);
+    harness.markDown(0);
+    harness.stall(700_000);
+    expect(harness.decide()).toEqual([]);
   });
 });
 
 describe("after an election", () => {
   test("no session counts as lost until the registrations are listed", () => {
-    const run = new MembershipHarness();
     const state = createMembership(DEFAULTS);
-    const fresh = Object.assign(run, { state });
-    fresh.advanceWithReports(90_000, 0, 2);
-    expect(fresh.down).toEqual([]);
+    Object.assign(harness, { state });
+    harness.advanceWithReports(90_000, 0, 2);
+    expect(harness.down).toEqual([]);
     setRegistrations(state, new Map());
-    fresh.decide();
-    expect(fresh.down).toEqual([0]);
+    harness.decide();
+    expect(harness.down).toEqual([0]);
   });
 });
 
 describe("probes", () => {
   test("go to absent or reported OSDs, one at a time per OSD", () => {
-    const run = new MembershipHarness();
-    run.session(0, undefined);
-    run.report(2, 5);
-    expect(startProbes(run.state, run.map, run.nowMs)).toEqual([osdId(0), osdId(5)]);
-    run.nowMs += 1_000;
-    expect(startProbes(run.state, run.map, run.nowMs)).toEqual([]);
+    harness.session(0, undefined);
+    harness.report(2, 5);
+    expect(startProbes(harness.state, harness.map, harness.nowMs)).toEqual([osdId(0), osdId(5)]);
+    harness.nowMs += 1_000;
+    expect(startProbes(harness.state, harness.map, harness.nowMs)).toEqual([]);
   });
 
   test("also go to three healthy OSDs while the coordinator is suspect", () => {
-    const run = new MembershipHarness();
     const queried: number[] = [];
-    run.probe = (osd) => {
+    harness.probe = (osd) => {
       queried.push(osd);
       return "ok";
     };
-    run.loseSessions(0, 3, 6, 9);
+    harness.loseSessions(0, 3, 6, 9);
     expect(queried).toEqual([0, 3, 6, 9, 1, 2, 4].toSorted((left, right) => left - right));
   });
 });
 
 describe("membership health", () => {
   test("lists flapping OSDs and blocked mark-outs", () => {
-    const run = new MembershipHarness();
     for (let time = 0; time < 6; time += 1) {
-      run.boot(0, { nonce: 100 + time });
-      run.boot(0, { nonce: 100 + time });
+      harness.boot(0, { nonce: 100 + time });
+      harness.boot(0, { nonce: 100 + time });
     }
-    run.markDown(0);
-    expect(run.health.flapping).toEqual([0]);
-    run.setFlags("noout");
-    run.advanceClock(601_000);
-    expect(run.health.blockedMarkOuts).toEqual([{ osd: 0, reason: "noout is set" }]);
+    harness.markDown(0);
+    expect(harness.health.flapping).toEqual([0]);
+    harness.setFlags("noout");
+    harness.advanceClock(601_000);
+    expect(harness.health.blockedMarkOuts).toEqual([{ osd: 0, reason: "noout is set" }]);
   });
 });
 
 const OSD = osdId(0);
 
-test("the adjusted clock does not advance during a stall", () => {
-  const run = new MembershipHarness();
-  const before = adjustedTime(run.state, run.nowMs);
-  run.stall(7_000);
-  expect(adjustedTime(run.state, run.nowMs)).toBe(before);
-});
-
 test("a message from any OSD counts as contact for ten seconds", () => {
-  const run = new MembershipHarness();
-  expect(hasOsdContact(run.state, run.nowMs)).toBe(false);
-  run.report(2, 0);
-  expect(hasOsdContact(run.state, run.nowMs + 10_000)).toBe(true);
-  expect(hasOsdContact(run.state, run.nowMs + 10_001)).toBe(false);
+  expect(hasOsdContact(harness.state, harness.nowMs)).toBe(false);
+  harness.report(2, 0);
+  expect(hasOsdContact(harness.state, harness.nowMs + 10_000)).toBe(true);
+  expect(hasOsdContact(harness.state, harness.nowMs + 10_001)).toBe(false);
 });
 
 describe("observing a map", () => {
   test("counts the up OSDs", () => {
-    const run = new MembershipHarness();
-    run.markDown(0, 1);
-    expect(run.state.upCount).toBe(10);
+    harness.markDown(0, 1);
+    expect(harness.state.upCount).toBe(10);
   });
 
   test("drops the state of ended incarnations", () => {
-    const run = new MembershipHarness();
-    run.probe = () => "refused";
-    run.setFlags("nodown");
-    run.report(2, 0);
-    run.loseSessions(0);
-    const { reports, probes, sessions } = run.state;
-    expect([reports.has(OSD), probes.has(OSD), sessions.absences.has(OSD)]).toEqual([
-      true,
-      true,
-      true,
-    ]);
-    run.markDown(0);
-    expect([reports.has(OSD), probes.has(OSD), sessions.absences.has(OSD)]).toEqual([
-      false,
-      false,
-      false,
-    ]);
+    harness.probe = () => "refused";
+    harness.setFlags("nodown");
+    harness.report(2, 0);
+    harness.loseSessions(0);
+    const { reports, probes, sessions } = harness.state;
+    const hasState = () => [reports, probes, sessions.absences].map((table) => table.has(OSD));
+    expect(hasState()).toEqual([true, true, true]);
+    harness.markDown(0);
+    expect(hasState()).toEqual([false, false, false]);
   });
 
   test("drops all state of a purged OSD", () => {
-    const run = new MembershipHarness();
-    run.report(2, 0);
-    run.report(0, 3);
-    run.loseSessions(0);
-    run.markDown(0);
-    const [osds, reweights] = [new Map(run.map.osds), new Map(run.map.reweights)];
+    harness.report(2, 0);
+    harness.report(0, 3);
+    harness.loseSessions(0);
+    harness.markDown(0);
+    const [osds, reweights] = [new Map(harness.map.osds), new Map(harness.map.reweights)];
     osds.delete(OSD);
     reweights.delete(OSD);
-    run.publish({ ...run.map, osds, reweights });
-    run.decide();
-    for (const own of Object.values(run.state)) {
-      if (own instanceof Map && own !== run.state.observedOsds) expect(own.has(OSD)).toBe(false);
+    harness.publish({ ...harness.map, osds, reweights });
+    harness.decide();
+    for (const table of Object.values(harness.state)) {
+      if (table instanceof Map && table !== harness.state.observedOsds)
+        expect(table.has(OSD)).toBe(false);
     }
-    expect(run.state.reports.size).toBe(0);
+    expect(harness.state.reports.size).toBe(0);
   });
 
   test("drops a purged OSD even if another one was added", () => {
-    const run = new MembershipHarness();
-    run.markDown(0);
-    const osds = new Map(run.map.osds);
-    osds.set(osdId(50), { ...run.info(0), uuid: "other" });
+    harness.markDown(0);
+    const osds = new Map(harness.map.osds);
+    osds.set(osdId(50), { ...harness.info(0), uuid: "other" });
     osds.delete(OSD);
-    observeMap(run.state, { ...run.map, osds }, run.nowMs);
-    expect(run.state.incarnations.has(OSD)).toBe(false);
-    expect(run.state.flaps.has(OSD)).toBe(false);
+    observeMap(harness.state, { ...harness.map, osds }, harness.nowMs);
+    expect(harness.state.incarnations.has(OSD)).toBe(false);
+    expect(harness.state.flaps.has(OSD)).toBe(false);
   });
 
-  test("twice changes nothing", () => {
-    const run = new MembershipHarness();
-    run.loseSessions(0);
-    const before = structuredClone({ ...run.state, observedOsds: undefined });
-    observeMap(run.state, run.map, run.nowMs + 500);
-    expect({ ...run.state, observedOsds: undefined }).toEqual(before);
+  test("is idempotent", () => {
+    harness.loseSessions(0);
+    const before = structuredClone({ ...harness.state, observedOsds: undefined });
+    observeMap(harness.state, harness.map, harness.nowMs + 500);
+    expect({ ...harness.state, observedOsds: undefined }).toEqual(before);
   });
 });

@@ -22,9 +22,9 @@ const POOLS = [
   { id: 1, pgNum: 8 },
   { id: 2, pgNum: 8, type: "erasure" },
 ] as const;
-const ME = { osd: osdId(0), nonce: 1000 };
+const SENDER = { osd: osdId(0), nonce: 1000 };
 const PG = { pool: poolId(1), seed: 3 };
-const SHARDS = { pool: poolId(2), seed: 3 };
+const ERASURE_PG = { pool: poolId(2), seed: 3 };
 
 function harnessWithPools(): MembershipHarness {
   return new MembershipHarness({ mapOptions: { pools: POOLS } });
@@ -36,15 +36,15 @@ function mapOf(result: EditResult): OsdMap {
 }
 
 describe("requests must come from the incarnation that is up (invariant C5)", () => {
-  const senders: readonly (readonly [string, typeof ME, boolean])[] = [
-    ["another process", { ...ME, nonce: 1 }, true],
-    ["a down OSD", ME, false],
-    ["a nonexistent OSD", { ...ME, osd: osdId(99) }, true],
+  const senders: readonly (readonly [string, typeof SENDER, boolean])[] = [
+    ["another process", { ...SENDER, nonce: 1 }, true],
+    ["a down OSD", SENDER, false],
+    ["a nonexistent OSD", { ...SENDER, osd: osdId(99) }, true],
   ];
   for (const [name, sender, isUp] of senders) {
     test(`rejects ${name}`, () => {
-      const run = harnessWithPools();
-      const base = isUp ? run.map : withOsds(run.map, [[osdId(0), { up: false }]]);
+      const harness = harnessWithPools();
+      const base = isUp ? harness.map : withOsds(harness.map, [[osdId(0), { up: false }]]);
       const view = { base, pending: base };
       const stat = { totalBytes: 100, usedBytes: 99 };
       const results = [
@@ -54,31 +54,27 @@ describe("requests must come from the incarnation that is up (invariant C5)", ()
         handleFullness(base, { ...sender, stat }),
       ];
       for (const rejection of results) expect(rejection).toMatchObject({ code: "MISMATCH" });
-      const wasUp = handleStopping(run.state, view, sender);
-      expect(wasUp).toMatchObject(isUp ? { code: "MISMATCH" } : { type: "edit", map: base });
+      const stopResult = handleStopping(harness.state, view, sender);
+      expect(stopResult).toMatchObject(isUp ? { code: "MISMATCH" } : { type: "edit", map: base });
     });
   }
 });
 
 describe("up_thru", () => {
-  const cases: readonly (readonly [number, number])[] = [
-    [0, 1],
-    [1, 1],
-    [2, 2],
-  ];
-  for (const [requested, expected] of cases) {
-    test(`requesting ${requested} when it is 1 gives ${expected}`, () => {
-      const run = harnessWithPools();
-      run.setFlags("noscrub");
-      const map = mapOf(handleUpThru(run.map, { ...ME, epoch: epoch(requested) }));
-      expect(map.osds.get(osdId(0))?.upThru).toBe(expected);
-      if (requested < 2) expect(map).toBe(run.map);
-    });
-  }
+  test.each([0, 1, 2])(
+    "never falls below its current value of 1 when %i is requested",
+    (requested) => {
+      const harness = harnessWithPools();
+      harness.setFlags("noscrub");
+      const map = mapOf(handleUpThru(harness.map, { ...SENDER, epoch: epoch(requested) }));
+      expect(map.osds.get(osdId(0))?.upThru).toBe(Math.max(1, requested));
+      if (requested < 2) expect(map).toBe(harness.map);
+    },
+  );
 
   test("is rejected for a future epoch", () => {
     const { map } = harnessWithPools();
-    expect(handleUpThru(map, { ...ME, epoch: epoch(2) })).toMatchObject({ code: "INVALID" });
+    expect(handleUpThru(map, { ...SENDER, epoch: epoch(2) })).toMatchObject({ code: "INVALID" });
   });
 });
 
@@ -87,9 +83,9 @@ describe("pg_temp", () => {
     const { map } = harnessWithPools();
     const base = before === undefined ? map : { ...map, pgTemp: pgTable([[pg, before]]) };
     const entries = [{ pg, osds }];
-    const edited = mapOf(handlePgTemp({ base, pending: base }, { ...ME, entries }));
-    const row = pgEntry(edited.pgTemp, pg);
-    return edited === base ? "unchanged" : row;
+    const edited = mapOf(handlePgTemp({ base, pending: base }, { ...SENDER, entries }));
+    const entry = pgEntry(edited.pgTemp, pg);
+    return edited === base ? "unchanged" : entry;
   };
   const other = osdIds([5, 7, 9]);
   const up = placementOf(harnessWithPools().map).pgToUp(PG).osds as OsdId[];
@@ -99,7 +95,7 @@ describe("pg_temp", () => {
   test("may be shorter than the pool size", () =>
     expect(pgTempAfter(PG, osdIds([5]))).toEqual([5]));
   test("may have holes in an erasure-coded pool", () => {
-    expect(pgTempAfter(SHARDS, [hole, ...osdIds([5]), hole])).toEqual([NONE, 5, NONE]);
+    expect(pgTempAfter(ERASURE_PG, [hole, ...osdIds([5]), hole])).toEqual([NONE, 5, NONE]);
   });
   test("is removed by an empty list", () => expect(pgTempAfter(PG, [], other)).toBe(undefined));
   test("is removed if it equals the up set", () =>
@@ -131,7 +127,7 @@ describe("pg_temp", () => {
       { pg: { pool: poolId(7), seed: 0 }, osds: other },
       { pg: PG, osds: other },
     ];
-    const result = handlePgTemp({ base: map, pending: map }, { ...ME, entries });
+    const result = handlePgTemp({ base: map, pending: map }, { ...SENDER, entries });
     expect(result).toMatchObject({ description: "osd.0 updated pg_temp of 1 PG" });
     expect(pgEntry(mapOf(result).pgTemp, PG)).toEqual(other);
   });
@@ -141,44 +137,48 @@ test("created PGs are removed from creating, and unknown PGs are ignored", () =>
   const { map } = harnessWithPools();
   const creating = pgTable([
     [PG, epoch(1)],
-    [SHARDS, epoch(1)],
+    [ERASURE_PG, epoch(1)],
   ]);
   const pending = { ...map, creating };
   const unknownPg = { pool: poolId(7), seed: 0 };
-  const edited = mapOf(handlePgsCreated(pending, { ...ME, pgs: [PG, unknownPg] }));
-  expect(edited.creating).toEqual(pgTable([[SHARDS, epoch(1)]]));
-  expect(mapOf(handlePgsCreated(edited, { ...ME, pgs: [PG, unknownPg] }))).toBe(edited);
+  const edited = mapOf(handlePgsCreated(pending, { ...SENDER, pgs: [PG, unknownPg] }));
+  expect(edited.creating).toEqual(pgTable([[ERASURE_PG, epoch(1)]]));
+  expect(mapOf(handlePgsCreated(edited, { ...SENDER, pgs: [PG, unknownPg] }))).toBe(edited);
 });
 
 describe("a clean shutdown", () => {
   test("marks the OSD down immediately and does not count as flapping", () => {
-    const run = new MembershipHarness();
+    const harness = new MembershipHarness();
     for (let time = 0; time < 9; time += 1) {
-      const { nonce } = run.info(0);
-      const view = { base: run.map, pending: run.map };
-      const result = handleStopping(run.state, view, { osd: osdId(0), nonce });
+      const { nonce } = harness.info(0);
+      const view = { base: harness.map, pending: harness.map };
+      const result = handleStopping(harness.state, view, { osd: osdId(0), nonce });
       expect(result).toMatchObject({
         type: "edit",
         description: "osd.0 marked down: clean shutdown",
       });
-      if (result.type === "edit") run.publish(result.map);
-      expect(run.info(0)).toMatchObject({ up: false, downAt: run.map.epoch });
-      run.decide();
-      expect(run.boot(0, { nonce: 50 + time }).type).toBe("edit");
+      if (result.type === "edit") harness.publish(result.map);
+      expect(harness.info(0)).toMatchObject({ up: false, downAt: harness.map.epoch });
+      harness.decide();
+      expect(harness.boot(0, { nonce: 50 + time }).type).toBe("edit");
     }
   });
 
   test("is rejected under nodown", () => {
-    const run = new MembershipHarness();
-    run.setFlags("nodown");
-    const result = handleStopping(run.state, { base: run.map, pending: run.map }, ME);
-    expect(result).toMatchObject({ type: "refused", code: "FORBIDDEN" });
+    const harness = new MembershipHarness();
+    harness.setFlags("nodown");
+    const result = handleStopping(
+      harness.state,
+      { base: harness.map, pending: harness.map },
+      SENDER,
+    );
+    expect(result).toMatchObject({ type: "rejected", code: "FORBIDDEN" });
   });
 
   test("is deferred if the OSD boots in the pending epoch (invariant C5)", () => {
-    const run = new MembershipHarness();
-    const base = withOsds(run.map, [[osdId(0), { up: false }]]);
-    const result = handleStopping(run.state, { base, pending: run.map }, ME);
+    const harness = new MembershipHarness();
+    const base = withOsds(harness.map, [[osdId(0), { up: false }]]);
+    const result = handleStopping(harness.state, { base, pending: harness.map }, SENDER);
     expect(result).toMatchObject({ type: "deferred", prerequisite: undefined });
   });
 });
@@ -186,7 +186,7 @@ describe("a clean shutdown", () => {
 describe("fullness", () => {
   const full = (usedBytes: number, totalBytes = 100) => {
     const { map } = harnessWithPools();
-    return mapOf(handleFullness(map, { ...ME, stat: { totalBytes, usedBytes } }));
+    return mapOf(handleFullness(map, { ...SENDER, stat: { totalBytes, usedBytes } }));
   };
   test("is updated in the map when it changes", () => {
     expect(full(96).osds.get(osdId(0))?.fullness).toBe("full");

@@ -13,7 +13,7 @@ import {
   refreshMappings,
   syncMappings,
 } from "../../../../monitor/controller/stats/mapping-cache.ts";
-import { changed, FIRST_MAP, mapChange, OSD_COUNT } from "./stats-changes.ts";
+import { applyChange, FIRST_MAP, mapChange, OSD_COUNT } from "./stats-changes.ts";
 import {
   next,
   osdMap,
@@ -24,7 +24,7 @@ import {
   withReweight,
 } from "./stats-fixture.ts";
 
-function follow(...maps: readonly OsdMap[]): MappingCache {
+function cacheAfter(...maps: readonly OsdMap[]): MappingCache {
   const cache = createMappingCache();
   for (const map of maps) syncMappings(cache, map);
   return cache;
@@ -47,14 +47,14 @@ const counts = (cache: MappingCache): number[] =>
   Array.from({ length: OSD_COUNT }, (_, osd) => pgCountOf(cache, osdId(osd)));
 
 test("cached primaries and counts match the current map after any changes", () => {
-  const step = fc.record({ change: mapChange, placed: fc.nat(8) });
+  const step = fc.record({ change: mapChange, refreshCount: fc.nat(8) });
   fc.assert(
     fc.property(fc.array(step, { maxLength: 25 }), (steps) => {
       let map = FIRST_MAP;
-      const cache = follow(map);
-      for (const { change, placed } of steps) {
-        refreshMappings(cache, placed);
-        map = changed(map, change);
+      const cache = cacheAfter(map);
+      for (const { change, refreshCount } of steps) {
+        refreshMappings(cache, refreshCount);
+        map = applyChange(map, change);
         syncMappings(cache, map);
       }
       refreshMappings(cache, 1000);
@@ -75,9 +75,9 @@ test("primaries computed on demand match the current map", () => {
   fc.assert(
     fc.property(fc.array(mapChange, { maxLength: 15 }), (changes) => {
       let map = FIRST_MAP;
-      const cache = follow(map);
+      const cache = cacheAfter(map);
       for (const change of changes) {
-        map = changed(map, change);
+        map = applyChange(map, change);
         syncMappings(cache, map);
         const { primary } = placementOf(map).pgToActing(pg("2.1"));
         expect(primaryOf(cache, pg("2.1"))).toBe(primary);
@@ -91,17 +91,17 @@ describe("an epoch invalidates", () => {
   const tree = { racks: 1, hosts: 8, osds: 1 };
   const map = osdMap({ tree, pools: { 1: { pgNum: 64, size: 2 } } });
 
-  function dueAfter(after: OsdMap): number {
-    const cache = follow(map);
+  function dirtyCountAfter(after: OsdMap): number {
+    const cache = cacheAfter(map);
     refreshMappings(cache, 1000);
     syncMappings(cache, after);
     return cache.dirtyCount;
   }
 
   test("only the PGs of an OSD that goes down", () => {
-    const cache = follow(map);
+    const cache = cacheAfter(map);
     refreshMappings(cache, 1000);
-    expect(dueAfter(next(withDown(map, 3)))).toBe(pgCountOf(cache, osdId(3)));
+    expect(dirtyCountAfter(next(withDown(map, 3)))).toBe(pgCountOf(cache, osdId(3)));
   });
 
   test.each<[string, OsdMap, number]>([
@@ -115,8 +115,8 @@ describe("an epoch invalidates", () => {
       next({ ...map, pgTemp: new Map([[poolId(1), new Map([[7, [osdId(1)]]])]]) }),
       1,
     ],
-  ])("%s", (_, after, due) => {
-    expect(dueAfter(after)).toBe(due);
+  ])("%s", (_, after, count) => {
+    expect(dirtyCountAfter(after)).toBe(count);
   });
 });
 
@@ -125,7 +125,7 @@ test("a PG gets a new primary when its temporary primary goes down", () => {
   const { osds } = placementOf(map).pgToUp(pg("1.0"));
   const tempOsds = [0, 1, 2, 3].filter((osd) => !osds.includes(osdId(osd))).map(osdId);
   const temporary = next({ ...map, pgTemp: new Map([[poolId(1), new Map([[0, tempOsds]])]]) });
-  const cache = follow(temporary);
+  const cache = cacheAfter(temporary);
   expect(primaryOf(cache, pg("1.0"))).toBe(tempOsds[0]);
   syncMappings(cache, next(withDown(temporary, tempOsds[0] ?? 0)));
   expect(primaryOf(cache, pg("1.0"))).toBe(tempOsds[1]);
@@ -133,18 +133,18 @@ test("a PG gets a new primary when its temporary primary goes down", () => {
 
 test("dirty PGs are recomputed in batches across all pools", () => {
   const map = osdMap({ pools: { 1: { pgNum: 5 }, 2: { pgNum: 5 } } });
-  const cache = follow(map);
-  const due = [];
+  const cache = cacheAfter(map);
+  const dirtyCounts = [];
   for (let turn = 0; turn < 5; turn++) {
     refreshMappings(cache, 3);
-    due.push(cache.dirtyCount);
+    dirtyCounts.push(cache.dirtyCount);
   }
-  expect(due).toEqual([7, 4, 1, 0, 0]);
+  expect(dirtyCounts).toEqual([7, 4, 1, 0, 0]);
 });
 
 test("an OSD's PG count is 0 while it is down and returns when it is up", () => {
   const map = osdMap({ pools: { 1: { pgNum: 16 } } });
-  const cache = follow(map);
+  const cache = cacheAfter(map);
   refreshMappings(cache, 100);
   const before = pgCountOf(cache, osdId(2));
   expect(before).toBeGreaterThan(0);
@@ -157,7 +157,7 @@ test("an OSD's PG count is 0 while it is down and returns when it is up", () => 
 
 test("cached mappings include down OSDs", () => {
   const map = osdMap({ pools: { 1: { pgNum: 4 } } });
-  const cache = follow(next(withDown(map, 0, 1, 2, 3)));
+  const cache = cacheAfter(next(withDown(map, 0, 1, 2, 3)));
   refreshMappings(cache, 100);
   const { osds } = placementOf(map).pgToUpmap(pg("1.0"));
   expect(osds.every((osd) => isMappedTo(cache, pg("1.0"), osdId(osd)))).toBe(true);
@@ -167,7 +167,7 @@ test("cached mappings include down OSDs", () => {
 
 test("cachedPrimaries returns only mappings that are already computed", () => {
   const map = osdMap({ pools: { 1: { pgNum: 2 } } });
-  const cache = follow(map);
+  const cache = cacheAfter(map);
   const acting = primaryOf(cache, pg("1.0"));
   const known = cachedPrimaries(cache, poolId(1));
   expect([known?.(0), known?.(1)]).toEqual([acting, undefined]);

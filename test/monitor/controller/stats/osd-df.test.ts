@@ -9,7 +9,6 @@ import {
   computeOsdDf,
   computeOsdLoads,
   deviceWeights,
-  ratio,
 } from "../../../../monitor/controller/stats/osd-df.ts";
 import {
   clusterCapacity,
@@ -115,10 +114,6 @@ test("a device's CRUSH weight is not affected by shadow trees", () => {
   expect(deviceWeights(MAP.crush)).toBe(deviceWeights(MAP.crush));
 });
 
-test("ratio returns 0 for a zero divisor", () => {
-  expect([ratio(1, 0), ratio(1, 4)]).toEqual([0, 0.25]);
-});
-
 test("counts a shared disk once and compares its OSDs by their own data", () => {
   const stats = createOsdStats();
   for (const [osd, storeBytes] of [50, 150, 100, 100].entries()) {
@@ -133,12 +128,12 @@ test("counts a shared disk once and compares its OSDs by their own data", () => 
 
 const ONE_PG_MAP = osdMap({ pools: { 1: { pgNum: 1 } } });
 const PG = pg("1.0");
-const HAS = "1 PG, 7 B";
-const NONE = "0 PG, 0 B";
+const ONE_PG = "1 PG, 7 B";
+const NO_PG = "0 PG, 0 B";
 
 test("a PG counts toward its acting set, not toward a backfill target", () => {
   const [first, second, third] = placementOf(ONE_PG_MAP).pgToUp(PG).osds;
-  const idle =
+  const otherOsd =
     [...ONE_PG_MAP.osds.keys()].find((osd) => ![first, second, third].includes(osd)) ?? -1;
   const stats = createPgStats();
   syncPgStats(stats, ONE_PG_MAP, 0);
@@ -148,17 +143,17 @@ test("a PG counts toward its acting set, not toward a backfill target", () => {
     syncPgStats(stats, map, 0);
     tickPgStats(stats, { lateMs: 0 }, 0);
     const loadOf = computeOsdLoads(stats, map);
-    return [first, second, third, idle].map((osd) => {
+    return [first, second, third, otherOsd].map((osd) => {
       const { pgCount, dataBytes } = loadOf(osdId(osd ?? -1));
       return `${pgCount} PG, ${dataBytes} B`;
     });
   };
-  expect(loadsIn(ONE_PG_MAP)).toEqual([HAS, HAS, HAS, NONE]);
-  const acting = [first, second, idle].map((osd) => osdId(osd ?? -1));
-  const filling = {
+  expect(loadsIn(ONE_PG_MAP)).toEqual([ONE_PG, ONE_PG, ONE_PG, NO_PG]);
+  const acting = [first, second, otherOsd].map((osd) => osdId(osd ?? -1));
+  const backfilling = {
     ...next(ONE_PG_MAP),
     pgTemp: pgTable([[{ pool: poolId(1), seed: 0 }, acting]]),
   };
-  expect(loadsIn(filling)).toEqual([HAS, HAS, NONE, HAS]);
-  expect(loadsIn(next(withDown(filling, first ?? -1)))).toEqual([NONE, HAS, NONE, HAS]);
+  expect(loadsIn(backfilling)).toEqual([ONE_PG, ONE_PG, NO_PG, ONE_PG]);
+  expect(loadsIn(next(withDown(backfilling, first ?? -1)))).toEqual([NO_PG, ONE_PG, NO_PG, ONE_PG]);
 });

@@ -1,6 +1,5 @@
-import { describe, expect, test } from "vitest";
+import { beforeEach, describe, expect, test } from "vitest";
 import { osdId } from "../../../../cluster/base/ids.ts";
-import type { OsdMap } from "../../../../cluster/map/osd-map.ts";
 import type { OsdStat } from "../../../../cluster/message/osd-report.ts";
 import {
   clusterCapacity,
@@ -26,65 +25,55 @@ import {
 
 const MAP = osdMap();
 
-function createStats(map: OsdMap = MAP): OsdStatsTable {
-  const stats = createOsdStats();
-  syncOsdStats(stats, map, 0);
-  return stats;
+let stats: OsdStatsTable;
+
+beforeEach(() => {
+  stats = createOsdStats();
+  syncOsdStats(stats, MAP, 0);
+});
+
+function sendReport(osd: number, stat: Partial<OsdStat>, nowMs: number): boolean {
+  return recordOsdStat(stats, MAP, report(MAP, osd, { stat: osdStat(stat) }), nowMs);
 }
 
-function sendReport(
-  stats: OsdStatsTable,
-  osd: number,
-  stat: Partial<OsdStat>,
-  nowMs: number,
-  map = MAP,
-): boolean {
-  return recordOsdStat(stats, map, report(map, osd, { stat: osdStat(stat) }), nowMs);
-}
-
-function readOps(stats: OsdStatsTable, nowMs: number): number {
+function readOps(nowMs: number): number {
   const entry = stats.entries.get(osdId(0));
   return entry === undefined ? Number.NaN : ratesOf(entry, nowMs).readOps;
 }
 
 describe("rates", () => {
   test("ignore the first report", () => {
-    const stats = createStats();
-    sendReport(stats, 0, { readOps: 1_000_000 }, 100);
-    expect(readOps(stats, 100)).toBe(0);
+    sendReport(0, { readOps: 1_000_000 }, 100);
+    expect(readOps(100)).toBe(0);
   });
 
   test("are the reported deltas divided by the elapsed time", () => {
-    const stats = createStats();
-    sendReport(stats, 0, {}, 0);
-    sendReport(stats, 0, { readOps: 100, writtenBytes: 7_000 }, 2_000);
-    sendReport(stats, 0, { readOps: 300 }, 4_000);
-    expect(readOps(stats, 4_000)).toBe(100);
+    sendReport(0, {}, 0);
+    sendReport(0, { readOps: 100, writtenBytes: 7_000 }, 2_000);
+    sendReport(0, { readOps: 300 }, 4_000);
+    expect(readOps(4_000)).toBe(100);
     expect(clusterRates(stats, 4_000)).toMatchObject({ readOps: 100, writtenBytes: 1_750 });
   });
 
   test("cover only the window, and fall to 0 without reports", () => {
-    const stats = createStats();
-    sendReport(stats, 0, {}, 0);
-    sendReport(stats, 0, { readOps: 900 }, 1_000);
-    for (let at = 2_000; at <= 11_000; at += 1_000) sendReport(stats, 0, { readOps: 10 }, at);
-    expect(readOps(stats, 11_000)).toBe(10);
-    expect(readOps(stats, 11_000 + RATE_WINDOW_MS)).toBe(0);
+    sendReport(0, {}, 0);
+    sendReport(0, { readOps: 900 }, 1_000);
+    for (let at = 2_000; at <= 11_000; at += 1_000) sendReport(0, { readOps: 10 }, at);
+    expect(readOps(11_000)).toBe(10);
+    expect(readOps(11_000 + RATE_WINDOW_MS)).toBe(0);
     expect(clusterRates(stats, 11_000 + RATE_WINDOW_MS).readOps).toBe(0);
   });
 
   test("merge frequent reports without losing counts", () => {
-    const stats = createStats();
-    for (let at = 0; at <= 20_000; at += 10) sendReport(stats, 0, { readOps: 1 }, at);
+    for (let at = 0; at <= 20_000; at += 10) sendReport(0, { readOps: 1 }, at);
     expect(stats.entries.get(osdId(0))?.samples.length).toBeLessThanOrEqual(17);
-    expect(readOps(stats, 20_000)).toBeCloseTo(100, -1);
+    expect(readOps(20_000)).toBeCloseTo(100, -1);
   });
 
   test("are summed over all OSDs", () => {
-    const stats = createStats();
     for (const osd of [0, 1, 2]) {
-      sendReport(stats, osd, {}, 0);
-      sendReport(stats, osd, { recoveredBytes: 10 * osd }, 1_000);
+      sendReport(osd, {}, 0);
+      sendReport(osd, { recoveredBytes: 10 * osd }, 1_000);
     }
     expect(clusterRates(stats, 1_000).recoveredBytes).toBe(30);
   });
@@ -92,16 +81,14 @@ describe("rates", () => {
 
 describe("OSD statistics", () => {
   test("are accepted only from the incarnation that is up", () => {
-    const stats = createStats();
     expect(recordOsdStat(stats, MAP, report(MAP, 0, { nonce: 5 }), 0)).toBe(false);
     expect(recordOsdStat(stats, MAP, report(MAP, 9), 0)).toBe(false);
-    expect(sendReport(stats, 0, { usedBytes: 4 }, 0)).toBe(true);
+    expect(sendReport(0, { usedBytes: 4 }, 0)).toBe(true);
     expect(clusterCapacity(stats)).toEqual({ totalBytes: 1000, usedBytes: 4 });
   });
 
   test("are kept for a down OSD and dropped after a restart or purge", () => {
-    const stats = createStats();
-    for (const osd of [0, 1, 2]) sendReport(stats, osd, {}, 0);
+    for (const osd of [0, 1, 2]) sendReport(osd, {}, 0);
     const purged = { ...MAP, osds: new Map([...MAP.osds].filter(([osd]) => osd !== 2)) };
     syncOsdStats(stats, next(withOsd(withDown(purged, 0), 1, { nonce: 7 })), 1);
     expect([...stats.entries.keys()]).toEqual([0]);
@@ -110,8 +97,7 @@ describe("OSD statistics", () => {
 
 describe("the up and in counts", () => {
   test("follow the map and record when they last changed", () => {
-    const stats = createStats();
-    const show = () => [stats.up, stats.in, stats.upChangedMs, stats.inChangedMs];
+    const show = () => [stats.up, stats.in, stats.upChangedAtMs, stats.inChangedAtMs];
     expect(show()).toEqual([4, 4, undefined, undefined]);
     const down = next(withDown(MAP, 1));
     syncOsdStats(stats, down, 10);
@@ -124,13 +110,12 @@ describe("the up and in counts", () => {
   });
 
   test("detect a purge, and one OSD replacing another", () => {
-    const stats = createStats();
     const purged = next({ ...MAP, osds: new Map([...MAP.osds].slice(1)) });
     syncOsdStats(stats, purged, 10);
-    expect([stats.up, stats.in, stats.upChangedMs, stats.inChangedMs]).toEqual([3, 3, 10, 10]);
+    expect([stats.up, stats.in, stats.upChangedAtMs, stats.inChangedAtMs]).toEqual([3, 3, 10, 10]);
     const swapped = next(withOsd(withDown(purged, 1), 9, { up: true }));
     syncOsdStats(stats, swapped, 20);
-    expect([stats.up, stats.upChangedMs]).toEqual([3, 20]);
+    expect([stats.up, stats.upChangedAtMs]).toEqual([3, 20]);
   });
 
   test("exclude OSDs with reweight 0 and nonexistent OSDs", () => {

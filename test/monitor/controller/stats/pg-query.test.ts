@@ -64,7 +64,7 @@ describe("a PG listing", () => {
     [59_999, []],
     [60_000, ["2.0", "2.3"]],
   ])("of PGs inactive for a minute, after %i ms: %j", (nowMs, expected) => {
-    expect(list({ stuck: { trouble: "inactive", sinceMs: 60_000 } }, nowMs)).toEqual(expected);
+    expect(list({ stuck: { state: "inactive", minDurationMs: 60_000 } }, nowMs)).toEqual(expected);
   });
 
   test("by OSD matches the up and acting sets", () => {
@@ -148,18 +148,17 @@ describe("a search for stuck PGs", () => {
       degraded: { anyOf: pgState("degraded") },
       undersized: { anyOf: pgState("undersized", "peering") },
       unknown: { isUnknown: true },
-      old: { stuckState: "inactive", sinceMs: 10 },
+      old: { stuckState: "inactive", minDurationMs: 10 },
     } as const;
-    const found = findPgs(createStats(), MAP, searches, { exampleCount: 2 }, 9);
+    const found = findPgs(createStats(), MAP, searches, 2, 9);
     expect(found.count).toBe(4);
     expect(found.counts).toEqual({ degraded: 2, undersized: 2, unknown: 1, old: 0 });
     expect(found.examples.map(({ pg: of }) => formatPgId(of))).toEqual(["1.1", "2.0"]);
   });
 
   test("applies the minimum duration exactly", () => {
-    const search = { any: { stuckState: "inactive", sinceMs: 10 } } as const;
-    const count = (nowMs: number): number =>
-      findPgs(createStats(), MAP, search, { exampleCount: 0 }, nowMs).count;
+    const search = { any: { stuckState: "inactive", minDurationMs: 10 } } as const;
+    const count = (nowMs: number): number => findPgs(createStats(), MAP, search, 0, nowMs).count;
     expect([count(9), count(10)]).toEqual([0, 2]);
   });
 });

@@ -21,7 +21,7 @@ import {
   syncPgStats,
   tickPgStats,
 } from "../../../../monitor/controller/stats/pg-stats.ts";
-import { changed, FIRST_MAP, mapChange, OSD_COUNT, pgOf } from "./stats-changes.ts";
+import { applyChange, FIRST_MAP, mapChange, OSD_COUNT, pgOf } from "./stats-changes.ts";
 import { pgStat, report } from "./stats-fixture.ts";
 
 const { KELP_LONG } = process.env;
@@ -31,20 +31,23 @@ interface LastReport {
   readonly stat: PgStat;
   readonly epoch: number;
   readonly reporter: number;
-  isOrphan: boolean;
+  hasLostReporter: boolean;
 }
 
 class ReferenceModel {
   map: OsdMap;
   readonly lastReports = new Map<string, LastReport>();
-  readonly reporters = new Map<number, { nonce: number; reportedMs: number; isSilent: boolean }>();
+  readonly reporters = new Map<
+    number,
+    { nonce: number; reportedAtMs: number; isSilent: boolean }
+  >();
 
   constructor(map: OsdMap) {
     this.map = map;
-    this.follow(map, 0);
+    this.applyMap(map, 0);
   }
 
-  follow(map: OsdMap, nowMs: number): void {
+  applyMap(map: OsdMap, nowMs: number): void {
     for (const [id, { pgNum }] of this.map.pools) {
       if (map.pools.get(id)?.pgNum === pgNum) continue;
       for (const key of this.lastReports.keys())
@@ -55,19 +58,20 @@ class ReferenceModel {
       const info = map.osds.get(osdId(osd));
       if (info?.up && info.nonce === nonce) continue;
       this.reporters.delete(osd);
-      for (const last of this.lastReports.values()) if (last.reporter === osd) last.isOrphan = true;
+      for (const last of this.lastReports.values())
+        if (last.reporter === osd) last.hasLostReporter = true;
     }
     for (const [osd, { up, nonce }] of map.osds) {
       if (up && !this.reporters.has(osd)) {
-        this.reporters.set(osd, { nonce, reportedMs: nowMs, isSilent: false });
+        this.reporters.set(osd, { nonce, reportedAtMs: nowMs, isSilent: false });
       }
     }
   }
 
-  take(given: StatsReport, nowMs: number): void {
+  applyReport(given: StatsReport, nowMs: number): void {
     const info = this.map.osds.get(given.osd);
     if (!info?.up || info.nonce !== given.nonce || given.epoch > this.map.epoch) return;
-    this.reporters.set(given.osd, { nonce: given.nonce, reportedMs: nowMs, isSilent: false });
+    this.reporters.set(given.osd, { nonce: given.nonce, reportedAtMs: nowMs, isSilent: false });
     for (const stat of given.pgs) {
       if (stat.pg.seed >= (this.map.pools.get(stat.pg.pool)?.pgNum ?? 0)) continue;
       if (placementOf(this.map).pgToActing(stat.pg).primary !== given.osd) continue;
@@ -75,19 +79,24 @@ class ReferenceModel {
       const old = this.lastReports.get(key);
       const order = [given.epoch - (old?.epoch ?? -1), stat.sequence - (old?.stat.sequence ?? -1)];
       if ((order.find((difference) => difference !== 0) ?? 0) <= 0) continue;
-      this.lastReports.set(key, { stat, epoch: given.epoch, reporter: given.osd, isOrphan: false });
+      this.lastReports.set(key, {
+        stat,
+        epoch: given.epoch,
+        reporter: given.osd,
+        hasLostReporter: false,
+      });
     }
   }
 
   tick(nowMs: number): void {
     for (const reporter of this.reporters.values()) {
-      reporter.isSilent = nowMs - reporter.reportedMs >= REPORT_TIMEOUT_MS;
+      reporter.isSilent = nowMs - reporter.reportedAtMs >= REPORT_TIMEOUT_MS;
     }
     for (const { pool, seed } of this.pgs()) {
       const last = this.lastReports.get(formatPgId({ pool, seed }));
       const acting = placementOf(this.map).pgToActing({ pool, seed }).primary;
       if (last === undefined || acting === undefined || acting === last.reporter) continue;
-      if (this.reporters.get(acting)?.isSilent) last.isOrphan = true;
+      if (this.reporters.get(acting)?.isSilent) last.hasLostReporter = true;
     }
   }
 
@@ -103,7 +112,7 @@ class ReferenceModel {
       const last = this.lastReports.get(formatPgId(pg));
       let state = pgEntry(this.map.creating, pg) === undefined ? 0 : pgState("creating");
       if (last !== undefined) {
-        const isStale = last.isOrphan || this.reporters.get(last.reporter)?.isSilent;
+        const isStale = last.hasLostReporter || this.reporters.get(last.reporter)?.isSilent;
         state = last.stat.state | (isStale ? pgState("stale") : 0);
       }
       counts.set(state, (counts.get(state) ?? 0) + 1);
@@ -115,7 +124,7 @@ class ReferenceModel {
     return [...this.lastReports.values()].reduce((sum, { stat }) => sum + stat[name], 0);
   }
 
-  floor(): number | undefined {
+  minRequiredEpoch(): number | undefined {
     const neededEpochs = [...this.pgs()].map((pg) => [
       this.lastReports.get(formatPgId(pg))?.stat.lastClean,
       pgEntry(this.map.creating, pg),
@@ -142,10 +151,10 @@ const step = fc.oneof(
     arbitrary: fc.record({
       type: fc.constant("report"),
       osd: fc.nat(OSD_COUNT),
-      /** Send from the first PG's primary instead of `osd`. */
-      isLeader: fc.integer({ min: 0, max: 4 }).map((one) => one > 0),
+      /** Send the report from the first PG's primary instead of from `osd`. */
+      isFromPrimary: fc.integer({ min: 0, max: 4 }).map((one) => one > 0),
       /** How many epochs the report is behind. Negative means ahead. */
-      late: fc.constantFrom(0, 0, 0, 1, 2, -1),
+      epochsBehind: fc.constantFrom(0, 0, 0, 1, 2, -1),
       isOldNonce: fc.integer({ min: 0, max: 4 }).map((one) => one === 0),
       pgs: fc.array(stat, { minLength: 1, maxLength: 12 }),
       times: fc.integer({ min: 1, max: 2 }),
@@ -168,8 +177,8 @@ test("counts, sums, silent OSDs and the oldest needed epoch match the reference 
       syncPgStats(stats, map, nowMs);
       for (const one of steps) {
         if (one.type === "map") {
-          map = changed(map, one.change);
-          model.follow(map, nowMs);
+          map = applyChange(map, one.change);
+          model.applyMap(map, nowMs);
           syncPgStats(stats, map, nowMs);
         } else if (one.type === "tick") {
           nowMs += one.ms;
@@ -178,15 +187,15 @@ test("counts, sums, silent OSDs and the oldest needed epoch match the reference 
         } else {
           const first = one.pgs[0]?.pg;
           const acting = first && placementOf(map).pgToActing(first).primary;
-          const osd = one.isLeader ? (acting ?? one.osd) : one.osd;
+          const osd = one.isFromPrimary ? (acting ?? one.osd) : one.osd;
           const { nonce } = report(map, osd);
           const given = report(map, osd, {
             nonce: nonce - Number(one.isOldNonce),
-            epoch: epoch(map.epoch - one.late),
+            epoch: epoch(map.epoch - one.epochsBehind),
             pgs: one.pgs.map(({ pg, states, ...rest }) => pgStat(pg, { states, ...rest })),
           });
           for (let time = 0; time < one.times; time++) {
-            model.take(given, nowMs);
+            model.applyReport(given, nowMs);
             const result = recordPgStats(stats, map, given, nowMs);
             recordedCount += result.type === "recorded" ? result.work.length : 0;
           }
@@ -199,7 +208,7 @@ test("counts, sums, silent OSDs and the oldest needed epoch match the reference 
           unfound: model.sum("unfound"),
         });
         expect(summary.unreportedCount).toBe([...model.pgs()].length - model.lastReports.size);
-        expect(findMinRequiredEpoch(stats, map)).toBe(model.floor());
+        expect(findMinRequiredEpoch(stats, map)).toBe(model.minRequiredEpoch());
         const silent = [...model.reporters].flatMap(([osd, { isSilent }]) =>
           isSilent ? [osd] : [],
         );

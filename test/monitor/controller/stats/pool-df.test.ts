@@ -144,9 +144,9 @@ describe("a quota", () => {
     ["has just been raised", { quotaObjects: 9, isQuotaFull: true }, [[1, false]]],
     ["has just been removed", { isQuotaFull: true }, [[1, false]]],
     ["is already flagged as reached", { quotaObjects: 8, isQuotaFull: true }, []],
-  ])("that %s updates the flag only if needed", (_, pool, due) => {
+  ])("that %s updates the flag only if needed", (_, pool, flagChanges) => {
     const map = mapOf([1, 1, 1], pool);
-    expect(findQuotaFlagChanges(map, summaryOf(map, { objects: 2 }))).toEqual(due);
+    expect(findQuotaFlagChanges(map, summaryOf(map, { objects: 2 }))).toEqual(flagChanges);
   });
 });
 
@@ -225,8 +225,7 @@ describe("a pool", () => {
     [11, false],
     [10, true],
   ])("with %i PGs and a target of 32 exceeds the threshold: %s", (pgNum, exceedsThreshold) => {
-    const { target, exceedsThreshold: is } = recommend({ 1: { pgNum } }).get(1) ?? {};
-    expect([target, is]).toEqual([32, exceedsThreshold]);
+    expect(recommend({ 1: { pgNum } }).get(1)).toMatchObject({ target: 32, exceedsThreshold });
   });
 
   test("shares the PG budget with the other pools under its root", () => {

@@ -1,22 +1,31 @@
 import fc from "fast-check";
 import { beforeEach, describe, expect, test } from "vitest";
-import { epoch } from "../../../../cluster/base/ids.ts";
+import { epoch, osdId, poolId } from "../../../../cluster/base/ids.ts";
+import { EMPTY_MAP } from "../../../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../../../cluster/map/osd-map.ts";
 import { type PgStateName, pgState } from "../../../../cluster/map/pg-state.ts";
+import { pgTable } from "../../../../cluster/map/pg-table.ts";
 import { MAX_PROGRESS_EVENTS, type ProgressEvent } from "../../../../cluster/message/query.ts";
 import type { PgSummary } from "../../../../monitor/controller/stats/pg-stats.ts";
 import {
+  changeRemaining,
   createProgress,
+  createTracker,
+  ETA_AFTER_MS,
   FINISH_DELAY_MS,
   FINISHED_KEPT_MS,
+  findCause,
   GLOBAL_TITLE,
   listProgressEvents,
   MAX_ACTIVE_EVENTS,
   MAX_FINISHED_EVENTS,
   OPEN_TIMEOUT_MS,
   type Progress,
+  sampleTracker,
   syncProgress,
+  type Tracker,
   tickProgress,
+  trackerStatus,
   updateRemainingWork,
 } from "../../../../monitor/controller/stats/progress.ts";
 import {
@@ -24,6 +33,7 @@ import {
   osdMap,
   pg,
   withDown,
+  withOsd,
   withOut,
   withoutPool,
   withPool,
@@ -39,14 +49,7 @@ function summary(
   const counts = new Map(states.map(([names, count]) => [pgState(...names), count]));
   const pgCount = states.reduce((sum, [, count]) => sum + count, 0);
   const sums = { objects: 0, bytes: 0, degraded: 0, misplaced: 0, unfound: 0, scrubErrors: 0 };
-  return {
-    pgCount,
-    states: counts,
-    sums,
-    copies: 0,
-    unreportedCount,
-    pools: new Map(),
-  };
+  return { pgCount, states: counts, sums, copies: 0, unreportedCount, pools: new Map() };
 }
 
 const CLEAN = summary([[["active", "clean"], 16]]);
@@ -172,7 +175,7 @@ describe("concurrent progress events", () => {
   });
 });
 
-describe("work that waits for a down OSD", () => {
+describe("recovery that is blocked by a down OSD", () => {
   test("is not shown and not added to an active event", () => {
     publish(withOut(map, 1));
     sendReport({ "1.0": 6 });
@@ -246,8 +249,8 @@ test("the work of a deleted pool counts as done", () => {
   expect(progress.work.size).toBe(0);
 });
 
-describe("limits", () => {
-  test("on active events evict an event without work, or else the oldest event", () => {
+describe("the limit", () => {
+  test("on active events evicts an event without work, or else the oldest event", () => {
     publish(withOut(map, 1));
     sendReport({ "1.0": 3 });
     for (let at = 0; at < MAX_ACTIVE_EVENTS; at++)
@@ -265,7 +268,7 @@ describe("limits", () => {
     expect([...progress.work.values()].map((work) => work.size)).toEqual([MAX_ACTIVE_EVENTS]);
   });
 
-  test("on finished events evict the oldest", () => {
+  test("on finished events evicts the oldest", () => {
     for (let at = 0; at < MAX_FINISHED_EVENTS + 5; at++) {
       publish(withReweight(map, 2, { weight: 10 + at }));
       sendReport({ "1.0": 1 });
@@ -297,17 +300,209 @@ test("an event's remaining work is the sum over its PGs, and completed work neve
         else if (one === "delete") publish(withoutPool(map, 2), at * 2_000);
         else tick(at * 2_000);
         const works = [...progress.work.values()].flatMap((work) => [...work.values()]);
-        for (const { number, tracker } of progress.tasks) {
-          const mine = works.filter(({ task }) => task.number === number);
+        for (const { id, tracker } of progress.tasks) {
+          const taskWork = works.filter(({ task }) => task.id === id);
           expect(tracker.remaining).toBe(
-            mine.reduce((sum, { replicaCount }) => sum + replicaCount, 0),
+            taskWork.reduce((sum, { replicaCount }) => sum + replicaCount, 0),
           );
-          expect(tracker.total - tracker.remaining).toBeGreaterThanOrEqual(done.get(number) ?? 0);
-          done.set(number, tracker.total - tracker.remaining);
+          expect(tracker.total - tracker.remaining).toBeGreaterThanOrEqual(done.get(id) ?? 0);
+          done.set(id, tracker.total - tracker.remaining);
         }
         expect(works.every(({ task }) => progress.tasks.includes(task))).toBe(true);
       }
     }),
     { numRuns: 300 },
   );
+});
+
+const NOT_GROWTH = { isGrowth: false };
+
+/** Works through 1,000 units at `perSecond`, in bursts every `everyMs`. */
+function run(everyMs: number, untilMs: number, perSecond = 10): Tracker {
+  const tracker = createTracker(0);
+  changeRemaining(tracker, 1_000, NOT_GROWTH, 0);
+  for (let nowMs = 50; nowMs <= untilMs; nowMs += 50) {
+    if (nowMs % everyMs === 0) {
+      changeRemaining(tracker, (-perSecond * everyMs) / 1000, NOT_GROWTH, nowMs);
+    }
+    sampleTracker(tracker, nowMs);
+  }
+  return tracker;
+}
+
+let tracker: Tracker;
+
+beforeEach(() => {
+  tracker = createTracker(0);
+});
+
+describe("a completion time estimate", () => {
+  test("is accurate from the start for steady work", () => {
+    const { etaMs, perSecond, fraction } = trackerStatus(run(100, 6_000));
+    expect(perSecond).toBeCloseTo(10);
+    expect(etaMs).toBe(94_000);
+    expect(fraction).toBeCloseTo(0.06);
+  });
+
+  test("stays close for bursty work", () => {
+    for (let nowMs = 40_000; nowMs <= 50_000; nowMs += 1_000) {
+      const { etaMs = 0 } = trackerStatus(run(5_000, nowMs));
+      const remaining = 1_000 - 10 * Math.floor(nowMs / 5_000) * 5;
+      expect(etaMs / (remaining * 100)).toBeGreaterThan(0.8);
+      expect(etaMs / (remaining * 100)).toBeLessThan(1.25);
+    }
+  });
+
+  test.each([
+    ["before the rate is known", run(100, ETA_AFTER_MS - 50)],
+    ["without progress", run(1_000_000, 20_000)],
+    ["beyond a year", run(1_000, 10_000, 0.00001)],
+    ["when all is done", run(1_000, 100_000)],
+  ])("is not given %s", (_, tracker) => {
+    expect(trackerStatus(tracker).etaMs).toBeUndefined();
+  });
+});
+
+/** Completes `perSecond` units at the end of each second. Returns the end time. */
+function runFor(fromMs: number, seconds: number, perSecond: number): number {
+  const untilMs = fromMs + 1_000 * seconds;
+  for (let nowMs = fromMs + 1_000; nowMs <= untilMs; nowMs += 1_000) {
+    changeRemaining(tracker, -perSecond, NOT_GROWTH, nowMs);
+    sampleTracker(tracker, nowMs);
+  }
+  return untilMs;
+}
+
+describe("a completion time estimate with stalls", () => {
+  test("ignores the initial wait", () => {
+    changeRemaining(tracker, 1_000, NOT_GROWTH, 0);
+    const startMs = runFor(0, 60, 0);
+    runFor(startMs, 5, 10);
+    expect(trackerStatus(tracker).etaMs).toBe(95_000);
+  });
+
+  test("follows a change of rate within 15 seconds", () => {
+    changeRemaining(tracker, 10_000, NOT_GROWTH, 0);
+    const slowMs = runFor(0, 60, 100);
+    runFor(slowMs, 15, 10);
+    expect(trackerStatus(tracker).perSecond).toBeLessThan(50);
+  });
+
+  test("grows during a stall and is then withdrawn", () => {
+    changeRemaining(tracker, 101, NOT_GROWTH, 0);
+    let nowMs = runFor(0, 10, 10);
+    const estimates = [trackerStatus(tracker).etaMs ?? 0];
+    for (let step = 0; step < 2; step++) {
+      nowMs = runFor(nowMs, 10, 0);
+      estimates.push(trackerStatus(tracker).etaMs ?? 0);
+    }
+    expect(estimates).toEqual(estimates.toSorted((left, right) => left - right));
+    runFor(nowMs, 10, 0);
+    expect(trackerStatus(tracker)).toMatchObject({ perSecond: 0, etaMs: undefined });
+  });
+});
+
+describe("the total amount of work", () => {
+  test("includes the work found before any progress", () => {
+    changeRemaining(tracker, 5, NOT_GROWTH, 0);
+    changeRemaining(tracker, 7, NOT_GROWTH, 1);
+    expect(trackerStatus(tracker)).toMatchObject({ total: 12, grown: 0, done: 0 });
+  });
+
+  test("records growth if work is found later", () => {
+    changeRemaining(tracker, 10, NOT_GROWTH, 0);
+    changeRemaining(tracker, -5, NOT_GROWTH, 1);
+    changeRemaining(tracker, 10, NOT_GROWTH, 2);
+    expect(trackerStatus(tracker)).toMatchObject({ total: 20, grown: 10, done: 5, fraction: 0.25 });
+  });
+
+  test("records growth if known work increases", () => {
+    changeRemaining(tracker, 10, NOT_GROWTH, 0);
+    changeRemaining(tracker, 1, { isGrowth: true }, 1);
+    expect(trackerStatus(tracker)).toMatchObject({ total: 11, grown: 1 });
+  });
+});
+
+test("completed work never decreases, and the completed fraction falls only if the total grows", () => {
+  const change = fc.record({ amount: fc.integer({ min: -20, max: 20 }), isGrowth: fc.boolean() });
+  fc.assert(
+    fc.property(fc.array(change), (changes) => {
+      const tracker = createTracker(0);
+      let before = trackerStatus(tracker);
+      for (const { amount, isGrowth } of changes) {
+        changeRemaining(tracker, Math.max(amount, -tracker.remaining), { isGrowth }, 0);
+        const now = trackerStatus(tracker);
+        expect(now.done).toBeGreaterThanOrEqual(before.done);
+        if (now.fraction < before.fraction) expect(now.grown).toBeGreaterThan(before.grown);
+        before = now;
+      }
+    }),
+  );
+});
+
+test("a tracker records when the remaining work reached 0", () => {
+  changeRemaining(tracker, 0, NOT_GROWTH, 1);
+  expect(tracker.finishedAtMs).toBeUndefined();
+  changeRemaining(tracker, 3, NOT_GROWTH, 2);
+  changeRemaining(tracker, -3, NOT_GROWTH, 3);
+  changeRemaining(tracker, 0, NOT_GROWTH, 4);
+  expect(tracker.finishedAtMs).toBe(3);
+  changeRemaining(tracker, 1, NOT_GROWTH, 5);
+  expect(tracker.finishedAtMs).toBeUndefined();
+});
+
+test("inexact sums never make the remaining work negative", () => {
+  changeRemaining(tracker, 2 ** 53, NOT_GROWTH, 0);
+  changeRemaining(tracker, 1, NOT_GROWTH, 0);
+  changeRemaining(tracker, -(2 ** 53), NOT_GROWTH, 0);
+  changeRemaining(tracker, -1, NOT_GROWTH, 0);
+  expect(tracker.remaining).toBe(0);
+});
+
+describe("findCause", () => {
+  const MAP = osdMap({ tree: { racks: 1, hosts: 6, osds: 1 }, pools: { 1: { name: "a" } } });
+  const OUT = withOut(MAP, 1, 2);
+
+  const PURGED = { ...MAP, reweights: new Map([...MAP.reweights].filter(([osd]) => osd !== 3)) };
+  const BACK_IN = withReweight(OUT, 1, { weight: 5 });
+
+  test.each<[string, OsdMap, OsdMap]>([
+    ["osd.3 marked out", MAP, withOut(MAP, 3)],
+    ["osd.3 marked out", MAP, PURGED],
+    ["osd.1, osd.2 marked out", MAP, OUT],
+    ["osd.0, osd.1, osd.2 and 2 more marked out", MAP, withOut(MAP, 0, 1, 2, 3, 4)],
+    ["osd.1 marked in", OUT, BACK_IN],
+    ["osd.4 reweighted", MAP, withReweight(MAP, 4, { weight: 5 })],
+    ["osd.5 marked out, osd.1 marked in", OUT, withOut(BACK_IN, 5)],
+    ["the CRUSH map changed", MAP, { ...MAP, crush: { ...MAP.crush } }],
+    ["pool 'a' resized to 2", MAP, withPool(MAP, 1, { name: "a", size: 2 })],
+  ])("opens the event 'Rebalancing after %s'", (cause, before, after) => {
+    expect(findCause(before, next(after))).toEqual({ title: `Rebalancing after ${cause}` });
+  });
+
+  test("new upmaps open an event", () => {
+    const pgUpmapItems = pgTable([[pg("1.0"), [{ from: osdId(0), to: osdId(1) }]]]);
+    expect(findCause(MAP, next({ ...MAP, pgUpmapItems }))).toEqual({
+      title: "Balancing with upmaps",
+    });
+  });
+
+  test("an OSD going down opens a hidden task", () => {
+    expect(findCause(MAP, next(withDown(MAP, 2)))).toEqual({ title: undefined });
+  });
+
+  test.each<[string, OsdMap, OsdMap]>([
+    ["nothing", MAP, MAP],
+    ["an OSD that comes up", withDown(MAP, 2), MAP],
+    ["up_thru", MAP, withOsd(MAP, 1, { upThru: MAP.epoch })],
+    ["a primary affinity change", MAP, withReweight(MAP, 1, { primaryAffinity: 5 })],
+    ["flags", MAP, { ...MAP, flags: new Set(["noout"]) }],
+    ["a pool rename", MAP, withPool(MAP, 1, { name: "b" })],
+    ["a new pool", MAP, withPool(MAP, 2)],
+    ["a pool deletion", MAP, withoutPool(MAP, 1)],
+    ["pg_temp", MAP, { ...MAP, pgTemp: new Map([[poolId(1), new Map([[0, [osdId(1)]]])]]) }],
+    ["the first CRUSH map", EMPTY_MAP, { ...EMPTY_MAP, crush: MAP.crush }],
+  ])("%s opens no event", (_, before, after) => {
+    expect(findCause(before, before === after ? after : next(after))).toBeUndefined();
+  });
 });

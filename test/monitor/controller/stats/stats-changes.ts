@@ -23,17 +23,17 @@ export const pgOf: fc.Arbitrary<PgId> = fc.record({ pool: pool.map(poolId), seed
 export const mapChange = fc.oneof(
   fc.record({ type: fc.constant("down"), osd }),
   fc.record({ type: fc.constant("up"), osd, isRestarted: fc.boolean() }),
-  fc.record({ type: fc.constant("weigh"), osd, weight: fc.constantFrom(0, 0x8000, 0x10000) }),
+  fc.record({ type: fc.constant("reweight"), osd, weight: fc.constantFrom(0, 0x8000, 0x10000) }),
   fc.record({ type: fc.constant("affinity"), osd, affinity: fc.constantFrom(0, 0x10000) }),
   fc.record({ type: fc.constant("pool"), pool, pgNum: fc.constantFrom(0, 3, PG_NUM) }),
-  fc.record({ type: fc.constant("creating"), pg: pgOf, is: fc.boolean() }),
+  fc.record({ type: fc.constant("creating"), pg: pgOf, isPresent: fc.boolean() }),
   fc.record({ type: fc.constant("pgTemp"), pg: pgOf, osds: fc.uniqueArray(osd, { maxLength: 3 }) }),
   fc.record({ type: fc.constant("primaryTemp"), pg: pgOf, osd: fc.option(osd) }),
-  fc.record({ type: fc.constant("upmap"), pg: pgOf, from: osd, to: osd, is: fc.boolean() }),
+  fc.record({ type: fc.constant("upmap"), pg: pgOf, from: osd, to: osd, isPresent: fc.boolean() }),
 );
 export type MapChange = typeof mapChange extends fc.Arbitrary<infer T> ? T : never;
 
-export function changed(map: OsdMap, change: MapChange): OsdMap {
+export function applyChange(map: OsdMap, change: MapChange): OsdMap {
   switch (change.type) {
     case "down":
       return next(withOsd(map, change.osd, { up: false }));
@@ -43,7 +43,7 @@ export function changed(map: OsdMap, change: MapChange): OsdMap {
         withOsd(map, change.osd, { up: true, nonce: nonce + Number(change.isRestarted) }),
       );
     }
-    case "weigh":
+    case "reweight":
       return next(withReweight(map, change.osd, { weight: change.weight }));
     case "affinity":
       return next(withReweight(map, change.osd, { primaryAffinity: change.affinity }));
@@ -53,7 +53,7 @@ export function changed(map: OsdMap, change: MapChange): OsdMap {
       return next(withPool(map, id, { pgNum, pgpNum: pgNum, size: 1 + (id % 3) }));
     }
     case "creating": {
-      const entry = [change.pg, change.is ? map.epoch : undefined] as const;
+      const entry = [change.pg, change.isPresent ? map.epoch : undefined] as const;
       return next({ ...map, creating: updatePgTable(map.creating, [entry]) });
     }
     case "pgTemp": {
@@ -66,7 +66,7 @@ export function changed(map: OsdMap, change: MapChange): OsdMap {
     }
     case "upmap": {
       const pairs = [{ from: osdId(change.from), to: osdId(change.to) }];
-      const entry = [change.pg, change.is ? pairs : undefined] as const;
+      const entry = [change.pg, change.isPresent ? pairs : undefined] as const;
       return next({ ...map, pgUpmapItems: updatePgTable(map.pgUpmapItems, [entry]) });
     }
   }

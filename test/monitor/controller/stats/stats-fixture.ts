@@ -1,14 +1,7 @@
 /** Small OSD maps and reports for tests of PG and OSD statistics. */
 
 import { assertDefined } from "../../../../cluster/base/assert.ts";
-import {
-  type Epoch,
-  epoch,
-  type OsdId,
-  osdId,
-  type PoolId,
-  poolId,
-} from "../../../../cluster/base/ids.ts";
+import { epoch, type OsdId, osdId, type PoolId } from "../../../../cluster/base/ids.ts";
 import { EMPTY_MAP } from "../../../../cluster/map/incremental.ts";
 import {
   DEFAULT_REWEIGHT,
@@ -20,12 +13,13 @@ import type { OsdMap } from "../../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../../cluster/map/osd-map-placement.ts";
 import { type PgId, parsePgId } from "../../../../cluster/map/pg-id.ts";
 import { type PgStateName, pgState } from "../../../../cluster/map/pg-state.ts";
+import { pgTable } from "../../../../cluster/map/pg-table.ts";
 import type { PoolInfo, PoolSettings } from "../../../../cluster/map/pool-info.ts";
 import type { OsdStat, PgStat } from "../../../../cluster/message/osd-report.ts";
 import { compileText } from "../../../../crush/format/text.ts";
 import type { CrushMap } from "../../../../crush/map/types.ts";
-import { STRING_HASH } from "../../../../crush/mapper/hash.ts";
 import type { StatsReport } from "../../../../monitor/controller/stats/pg-stats.ts";
+import { buildPool } from "../../../cluster/map/osd-map-fixture.ts";
 import { crushText, osdCountOf, RULES, type Tree } from "../../../cluster/map/placement-fixture.ts";
 
 const FOUR_HOSTS: Tree = { racks: 1, hosts: 4, osds: 1 };
@@ -38,27 +32,6 @@ export interface GivenMap {
   /** Pool overrides, by pool ID. */
   readonly pools?: Readonly<Record<number, GivenPool>>;
 }
-
-const INFO: PoolInfo = {
-  created: epoch(1),
-  type: "replicated",
-  pgNum: 8,
-  pgpNum: 8,
-  hashpspool: true,
-  objectHash: STRING_HASH.rjenkins,
-  isQuotaFull: false,
-};
-
-const SETTINGS: PoolSettings = {
-  name: "",
-  size: 3,
-  minSize: 2,
-  rule: 0,
-  application: "s3",
-  nodelete: false,
-  quotaBytes: 0,
-  quotaObjects: 0,
-};
 
 const crushes = new Map<string, CrushMap>();
 
@@ -87,19 +60,13 @@ export function osdMap({
 
 /** Adds or replaces a pool. Omitted fields get default values. */
 export function withPool(map: OsdMap, id: number, given: GivenPool = {}): OsdMap {
-  const pool = poolId(id);
-  const info = { ...INFO, pgpNum: given.pgNum ?? INFO.pgpNum };
-  const settings = { ...SETTINGS, name: `pool${id}` };
+  const defaults = { pgNum: 8, minSize: 2, rule: 0, application: "s3" };
+  const pool = buildPool({ ...defaults, ...given }, id);
   return {
     ...map,
-    pools: new Map([...map.pools, [pool, picked(info, given)]]),
-    poolSettings: new Map([...map.poolSettings, [pool, picked(settings, given)]]),
+    pools: new Map(map.pools).set(pool.id, pool.info),
+    poolSettings: new Map(map.poolSettings).set(pool.id, pool.settings),
   };
-}
-
-function picked<T extends object>(defaults: T, given: object): T {
-  const own = Object.entries(given).filter(([name]) => name in defaults);
-  return { ...defaults, ...Object.fromEntries(own) };
 }
 
 export function withoutPool(map: OsdMap, id: number): OsdMap {
@@ -216,10 +183,5 @@ export function fullReports(
 }
 
 export function creatingAt(entries: Readonly<Record<string, number>>): OsdMap["creating"] {
-  const table = new Map<PoolId, Map<number, Epoch>>();
-  for (const [text, at] of Object.entries(entries)) {
-    const { pool, seed } = pg(text);
-    table.set(pool, (table.get(pool) ?? new Map<number, Epoch>()).set(seed, epoch(at)));
-  }
-  return table;
+  return pgTable(Object.entries(entries).map(([text, created]) => [pg(text), epoch(created)]));
 }

@@ -7,7 +7,7 @@ import {
 import { decode, encode } from "../../../../cluster/wire/codec.ts";
 import { versioned } from "../../../../cluster/wire/versioned.ts";
 import { deferredRow } from "../../../../osd/class/bucket-index/key-versions.ts";
-import { BUCKET, expectOutput, HEADER, IndexFixture, striped } from "./index-fixture.ts";
+import { BUCKET, HEADER, IndexFixture, striped } from "./index-fixture.ts";
 
 let fixture: IndexFixture;
 beforeEach(async () => {
@@ -21,7 +21,7 @@ test("stripes commit at most once, and never after their intent is abandoned (in
   const bucket = BUCKET;
   fixture.wallMs += 1_000;
   const query = { bucket, limit: 10, ageMs: 1_000 };
-  const old = await expectOutput(fixture.call(indexClass.oldIntents, query));
+  const old = await fixture.callOk(indexClass.oldIntents, query);
   expect(await put("s1")).toBeTypeOf("object");
   expect(await put("s1")).toBe("NO_INTENT");
   await fixture.call(indexClass.abandon, { bucket, intents: old.intents });
@@ -29,7 +29,7 @@ test("stripes commit at most once, and never after their intent is abandoned (in
   expect(await fixture.recordIntent("a", "s2", 3, true)).toBe("NO_INTENT");
   await fixture.put("a", "two");
   const stripes = async (ageMs: number) => {
-    const found = await expectOutput(fixture.call(indexClass.oldDeletes, { ...query, ageMs }));
+    const found = await fixture.callOk(indexClass.oldDeletes, { ...query, ageMs });
     return found.deletes;
   };
   expect(await stripes(1)).toEqual([]);
@@ -49,14 +49,14 @@ test("the second delete is still scheduled if two collectors finish the first", 
   const bucket = BUCKET;
   const query = { bucket, limit: 10, ageMs: 0 };
   await fixture.recordIntent("a", "s1");
-  const { intents } = await expectOutput(fixture.call(indexClass.oldIntents, query));
+  const { intents } = await fixture.callOk(indexClass.oldIntents, query);
   await fixture.call(indexClass.abandon, { bucket, intents });
-  const found = await expectOutput(fixture.call(indexClass.oldDeletes, query));
+  const found = await fixture.callOk(indexClass.oldDeletes, query);
   const deletes = found.deletes.map(({ row }) => row);
   for (let times = 0; times < 2; times++)
     await fixture.call(indexClass.deleted, { bucket, deletes });
   fixture.wallMs += 3_600_000;
-  const again = await expectOutput(fixture.call(indexClass.oldDeletes, query));
+  const again = await fixture.callOk(indexClass.oldDeletes, query);
   expect(again.deletes.map(({ stripes }) => stripes)).toEqual([[{ id: "s1", count: 1 }]]);
 });
 
@@ -70,18 +70,20 @@ test("garbage collection ignores rows that a split has moved", async () => {
   await fixture.put("b", "large", { data: striped("s1", 1), size: 1 });
   await fixture.put("b", "small");
   await fixture.recordIntent("b", "s2");
-  const found = await expectOutput(fixture.call(indexClass.oldDeletes, query));
-  const { intents } = await expectOutput(fixture.call(indexClass.oldIntents, query));
+  const found = await fixture.callOk(indexClass.oldDeletes, query);
+  const { intents } = await fixture.callOk(indexClass.oldIntents, query);
   const deletes = found.deletes.map(({ row }) => row);
   expect([deletes.length, intents.length]).toEqual([1, 1]);
   const split = { bucket, token: "t" };
-  const { at } = await expectOutput(
-    fixture.call(indexClass.beginSplit, { ...split, target: "n", written: "a" }),
-  );
+  const { at } = await fixture.callOk(indexClass.beginSplit, {
+    ...split,
+    target: "n",
+    triggerKey: "a",
+  });
   const header = { ...HEADER, from: at, state: "filling", token: "t" } as const;
   const next = await IndexFixture.start(header);
   for (let after: Uint8Array | undefined, isDone = false; !isDone; isDone = after === undefined) {
-    const page = await expectOutput(fixture.call(indexClass.readMoving, { ...split, after }));
+    const page = await fixture.callOk(indexClass.readMoving, { ...split, after });
     await next.call(indexClass.fill, { ...split, rows: page.rows });
     after = page.after;
   }
@@ -95,7 +97,7 @@ test("garbage collection ignores rows that a split has moved", async () => {
 });
 
 test("reads deferred deletes that were written without a size", () => {
-  const old = { stripes: [{ id: "s", count: 2 }], sinceMs: 1, needsSecondPass: false };
+  const old = { stripes: [{ id: "s", count: 2 }], queuedAtMs: 1, needsSecondPass: false };
   const row = encode(versioned(1, deferredDeleteV1), old);
   expect(decode(deferredRow, row)).toEqual({ ...old, bytes: 2 * STRIPE_BYTES });
 });

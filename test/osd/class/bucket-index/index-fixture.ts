@@ -19,7 +19,7 @@ import { ClassFixture } from "../class-fixture.ts";
 
 export const BUCKET = "b1";
 /** Request fields that pass the bucket generation check and leave timestamps to the OSD. */
-export const AUTHORIZED = { generation: 2 ** 32 - 1, versioning: "off", gatewayMs: 0 } as const;
+export const AUTHORIZED = { generation: 2 ** 32 - 1, versioning: "off", gatewayTimeMs: 0 } as const;
 export const CURRENT: VersionSelector = { type: "current" };
 export const NO_DETAILS = { metadata: EMPTY_BYTES, acl: EMPTY_BYTES, tags: EMPTY_BYTES };
 
@@ -77,14 +77,14 @@ export class IndexFixture extends ClassFixture {
     return typeof result === "string" ? result : result.version;
   }
 
-  async remove(key: string, which = CURRENT, condition?: IndexCondition) {
-    const input = { ...AUTHORIZED, bucket: BUCKET, key, which, condition, owner: "alice" };
+  async remove(key: string, selector = CURRENT, condition?: IndexCondition) {
+    const input = { ...AUTHORIZED, bucket: BUCKET, key, selector, condition, owner: "alice" };
     const removed = await this.call(indexClass.remove, input);
     return typeof removed === "string" ? removed : removed.version;
   }
 
-  async etag(key: string, which = CURRENT): Promise<string> {
-    const found = await this.call(indexClass.get, { bucket: BUCKET, key, which });
+  async etag(key: string, selector = CURRENT): Promise<string> {
+    const found = await this.call(indexClass.get, { bucket: BUCKET, key, selector });
     if (typeof found === "string") return found;
     return found.version.isDeleteMarker ? "delete marker" : found.version.summary.etag;
   }
@@ -111,9 +111,7 @@ export class IndexFixture extends ClassFixture {
   }
 
   async header(): Promise<ShardHeader> {
-    const output = await this.call(indexClass.header, {});
-    if (typeof output === "string") throw new Error(output);
-    return output.header;
+    return (await this.callOk(indexClass.header, {})).header;
   }
 }
 
@@ -121,19 +119,12 @@ export async function listObjects(
   fixture: IndexFixture,
   input: TypeOf<typeof indexClass.list.input>,
 ) {
-  const page = await fixture.call(indexClass.list, input);
-  return typeof page === "string" ? page : { ...page, items: decodeListedItems(page.items) };
+  const page = await fixture.callOk(indexClass.list, input);
+  return { ...page, items: decodeListedItems(page.items) };
 }
 
 interface PutOptions {
   readonly data?: ObjectData;
   readonly size?: number;
   readonly condition?: IndexCondition;
-}
-
-/** Returns the output of a class method, or throws its error code. */
-export async function expectOutput<T>(call: Promise<T | string>): Promise<T> {
-  const output = await call;
-  if (typeof output === "string") throw new Error(output);
-  return output;
 }

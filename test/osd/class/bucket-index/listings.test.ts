@@ -19,8 +19,9 @@ type Listed = readonly string[];
 type Method = keyof typeof LISTERS;
 const LISTERS = {
   list: (fixture: IndexFixture, page: Page) => listObjects(fixture, page),
-  listVersions: (fixture: IndexFixture, page: Page) => fixture.call(indexClass.listVersions, page),
-  listUploads: (fixture: IndexFixture, page: Page) => fixture.call(indexClass.listUploads, page),
+  listVersions: (fixture: IndexFixture, page: Page) =>
+    fixture.callOk(indexClass.listVersions, page),
+  listUploads: (fixture: IndexFixture, page: Page) => fixture.callOk(indexClass.listUploads, page),
 };
 type Page = TypeOf<typeof indexClass.list.input>;
 
@@ -33,9 +34,8 @@ async function listAll(
   let from = EMPTY_BYTES;
   for (let pages = 0; pages < 200; pages++) {
     const page = await LISTERS[method](fixture, { bucket: BUCKET, from, prefix, delimiter, limit });
-    if (typeof page === "string") throw new Error(page);
     for (const item of page.items) {
-      if (item.type === "group") listed.push(item.prefix);
+      if (item.type === "commonPrefix") listed.push(item.prefix);
       else if (item.type === "object") listed.push(item.key);
       else if (item.type === "upload") listed.push(`${item.key}+${item.upload}`);
       else listed.push(`${item.key}@${item.version.sequence}${item.isCurrent ? "!" : ""}`);
@@ -84,9 +84,8 @@ test("versions are listed newest first, and delete markers hide objects", async 
     expect(await listAll(fixture, "listVersions", { limit })).toEqual(expected);
     expect(await listAll(fixture, "list", { limit })).toEqual(["a", "a/c"]);
   }
-  expect(await listAll(fixture, "listVersions", { delimiter: "/", limit: 2 })).toEqual([
-    ...["a@5!", "a@3", "a@1", "a/", "b@6!", "b@2"],
-  ]);
+  const rolledUp = ["a@5!", "a@3", "a@1", "a/", "b@6!", "b@2"];
+  expect(await listAll(fixture, "listVersions", { delimiter: "/", limit: 2 })).toEqual(rolledUp);
 });
 
 test("deleting each page before requesting the next deletes all versions", async () => {
@@ -95,13 +94,9 @@ test("deleting each page before requesting the next deletes all versions", async
     for (const key of ["a", "a", "a", "b", "b", "b", "b", "c"]) await fixture.put(key, "x");
     for (let from: Uint8Array | undefined = EMPTY_BYTES; from !== undefined; ) {
       const query: Page = { bucket: BUCKET, from, prefix: "", delimiter: "", limit };
-      const page: Awaited<ReturnType<typeof LISTERS.listVersions>> = await LISTERS.listVersions(
-        fixture,
-        query,
-      );
-      if (typeof page === "string") throw new Error(page);
+      const page = await LISTERS.listVersions(fixture, query);
       for (const item of page.items) {
-        if (item.type === "group") throw new Error("a group");
+        if (item.type === "commonPrefix") throw new Error("unexpected common prefix");
         const { sequence } = item.version;
         await fixture.remove(item.key, { type: "sequence", sequence });
       }
@@ -113,20 +108,10 @@ test("deleting each page before requesting the next deletes all versions", async
 
 test("the uploads of a key are listed in ID order", async () => {
   const fixture = await IndexFixture.start();
-  for (const [key, upload] of [
-    ["b", "1"],
-    ["a", "2"],
-    ["a", "1"],
-    ["c/d", "3"],
-  ] as const) {
-    const input = { owner: "alice", storageClass: "", details: NO_DETAILS };
-    await fixture.call(indexClass.beginUpload, {
-      ...AUTHORIZED,
-      bucket: BUCKET,
-      key,
-      upload,
-      ...input,
-    });
+  const request = { ...AUTHORIZED, bucket: BUCKET, owner: "alice", storageClass: "" };
+  for (const name of ["b+1", "a+2", "a+1", "c/d+3"]) {
+    const [key = "", upload = ""] = name.split("+");
+    await fixture.call(indexClass.beginUpload, { ...request, key, upload, details: NO_DETAILS });
   }
   for (const limit of [1, 2, 10]) {
     const listed = await listAll(fixture, "listUploads", { delimiter: "/", limit });
@@ -148,13 +133,13 @@ const number = fc.maxSafeNat();
 const anyVersion = fc.record({
   summary: fc.record({ size: number, etag: text, owner: text, storageClass: text, checksum: text }),
   sequence: number,
-  modifiedMs: number,
+  modifiedAtMs: number,
   isNull: fc.boolean(),
   isDeleteMarker: fc.boolean(),
   isStriped: fc.boolean(),
   detailsSize: fc.nat(),
 });
-const listed = record({ summary: versionSummary, sequence: u53, modifiedMs: u53 });
+const listed = record({ summary: versionSummary, sequence: u53, modifiedAtMs: u53 });
 
 test("the fields needed for a listing can be sliced from an index entry without decoding it", () => {
   fc.assert(
@@ -165,9 +150,6 @@ test("the fields needed for a listing can be sliced from an index entry without 
     }),
   );
 });
-
-type Range = TypeOf<typeof indexClass.listVersions.input>;
-type PageOfVersions = TypeOf<typeof indexClass.listVersions.output>;
 
 test("a listing rolls up a large common prefix and skips many delete markers", async () => {
   const fixture = await IndexFixture.start({ versioning: "enabled" });
@@ -190,16 +172,7 @@ test("each common prefix is listed once, whatever its size and the page size", a
   }
   const expected = groups.flatMap((group) => [group, `${group[0]}0`]);
   for (const limit of [1, 5, 100]) {
-    const found: string[] = [];
-    let from: Uint8Array | undefined = EMPTY_BYTES;
-    while (from !== undefined) {
-      const query = { bucket: BUCKET, from, prefix: "", delimiter: "/", limit };
-      const page: Awaited<ReturnType<typeof listObjects>> = await listObjects(fixture, query);
-      if (typeof page === "string") throw new Error(page);
-      found.push(...page.items.map((item) => (item.type === "group" ? item.prefix : item.key)));
-      from = page.end;
-    }
-    expect(found).toEqual(expected);
+    expect(await listAll(fixture, "list", { delimiter: "/", limit })).toEqual(expected);
   }
 });
 
@@ -209,8 +182,8 @@ test("a version listing that hits the scan limit resumes without duplicates", as
   const object = assertDefined(fixture.object, "the shard");
   const entryOf = (key: string) => toHex(rowKey("e", positionOfKey(key)));
   const olderOf = (key: string) => toHex(rowKey("v", positionOfKey(key), noncurrentSuffix(1)));
-  const entry = assertDefined(object.rows.get(entryOf("a")), "its entry");
-  const older = assertDefined(object.rows.get(olderOf("a")), "its older version");
+  const entry = assertDefined(object.rows.get(entryOf("a")), "the current version's row");
+  const older = assertDefined(object.rows.get(olderOf("a")), "the noncurrent version's row");
   const rows = new Map<string, Uint8Array>();
   for (let index = 10_000; index < 20_200; index++) {
     rows.set(entryOf(`${Math.floor(index / 30)}/${index}`), entry);
@@ -219,16 +192,8 @@ test("a version listing that hits the scan limit resumes without duplicates", as
     rows.set(entryOf(`key${index}`), entry).set(olderOf(`key${index}`), older);
   }
   fixture.object = { ...object, rows };
-  const found: string[] = [];
-  for (let from: Uint8Array | undefined = EMPTY_BYTES; from !== undefined; ) {
-    const query: Range = { bucket: BUCKET, from, prefix: "", delimiter: "/", limit: 1_000 };
-    const page: PageOfVersions | string = await fixture.call(indexClass.listVersions, query);
-    if (typeof page === "string") throw new Error(page);
-    for (const item of page.items) {
-      found.push(item.type === "group" ? item.prefix : `${item.key}@${item.version.sequence}`);
-    }
-    from = page.end;
-  }
+  const listed = await listAll(fixture, "listVersions", { delimiter: "/" });
+  const found = listed.map((item) => item.replace("!", ""));
   const count = 341 + 2 * 400;
   expect([found.length, new Set(found).size]).toEqual([count, count]);
 });

@@ -1,6 +1,9 @@
 import { beforeEach, describe, expect, test } from "vitest";
 import { utf8 } from "../../../../cluster/base/bytes.ts";
-import { indexClass } from "../../../../cluster/client/class/bucket-index/index-class.ts";
+import {
+  indexClass,
+  type VersionRole,
+} from "../../../../cluster/client/class/bucket-index/index-class.ts";
 import {
   AUTHORIZED,
   BUCKET,
@@ -16,6 +19,8 @@ beforeEach(async () => {
   fixture = await IndexFixture.start();
 });
 
+const NULL = { type: "null" } as const;
+const KEY_A = { ...AUTHORIZED, bucket: BUCKET, key: "a" };
 const sequence = (value: number) => ({ type: "sequence", sequence: value }) as const;
 
 test("without versioning, the last write wins", async () => {
@@ -34,19 +39,13 @@ test("the ACL and tags can be replaced independently", async () => {
   await fixture.put("a", "one");
   await fixture.put("a", "two");
   for (const number of [2, 1]) {
-    const which = sequence(number);
-    const target = {
-      ...AUTHORIZED,
-      bucket: BUCKET,
-      key: "a",
-      sequence: number,
-      expected: NO_DETAILS,
-    };
+    const selector = sequence(number);
+    const target = { ...KEY_A, sequence: number, expected: NO_DETAILS };
     const [acl, tags] = [utf8("acl"), utf8("tags")];
     await fixture.call(indexClass.amend, { ...target, tags });
     expect(await fixture.call(indexClass.amend, { ...target, acl })).toBe("CONFLICT");
     await fixture.call(indexClass.amend, { ...target, expected: { ...NO_DETAILS, tags }, acl });
-    const found = await fixture.call(indexClass.get, { bucket: BUCKET, key: "a", which });
+    const found = await fixture.call(indexClass.get, { bucket: BUCKET, key: "a", selector });
     expect(found).toMatchObject({ stored: { details: { acl: utf8("acl"), tags: utf8("tags") } } });
   }
   await fixture.remove("a", sequence(1));
@@ -55,31 +54,39 @@ test("the ACL and tags can be replaced independently", async () => {
 });
 
 describe("preconditions are checked atomically", () => {
-  const any = {};
-  const is = (...etags: string[]) => ({ etags });
+  const anyEtag = {};
+  const oneOf = (...etags: string[]) => ({ etags });
 
   test("on a write", async () => {
-    expect(await fixture.put("a", "one", { condition: { ifMatch: any } })).toBe("NO_KEY");
-    expect(await fixture.put("a", "one", { condition: { ifNoneMatch: any } })).toBeTypeOf("object");
-    expect(await fixture.put("a", "two", { condition: { ifNoneMatch: any } })).toBe("PRECONDITION");
-    expect(await fixture.put("a", "two", { condition: { ifMatch: is("x") } })).toBe("PRECONDITION");
-    expect(await fixture.put("a", "two", { condition: { ifMatch: is("x", "one") } })).toBeTypeOf(
+    expect(await fixture.put("a", "one", { condition: { ifMatch: anyEtag } })).toBe("NO_KEY");
+    expect(await fixture.put("a", "one", { condition: { ifNoneMatch: anyEtag } })).toBeTypeOf(
+      "object",
+    );
+    expect(await fixture.put("a", "two", { condition: { ifNoneMatch: anyEtag } })).toBe(
+      "PRECONDITION",
+    );
+    expect(await fixture.put("a", "two", { condition: { ifMatch: oneOf("x") } })).toBe(
+      "PRECONDITION",
+    );
+    expect(await fixture.put("a", "two", { condition: { ifMatch: oneOf("x", "one") } })).toBeTypeOf(
       "object",
     );
     await fixture.setVersioning("enabled");
     await fixture.remove("a");
-    expect(await fixture.put("a", "3", { condition: { ifNoneMatch: any } })).toBeTypeOf("object");
+    expect(await fixture.put("a", "3", { condition: { ifNoneMatch: anyEtag } })).toBeTypeOf(
+      "object",
+    );
   });
 
   test("on a delete", async () => {
     await fixture.put("a", "one");
-    expect(await fixture.remove("a", CURRENT, { ifMatch: is("x") })).toBe("PRECONDITION");
+    expect(await fixture.remove("a", CURRENT, { ifMatch: oneOf("x") })).toBe("PRECONDITION");
     expect(await fixture.remove("a", CURRENT, { size: 4 })).toBe("PRECONDITION");
-    const modifiedMs = fixture.wallMs + 999;
-    expect(await fixture.remove("a", CURRENT, { ifMatch: any, size: 3, modifiedMs })).toBeTypeOf(
-      "object",
-    );
-    expect(await fixture.remove("a", CURRENT, { ifMatch: is("x") })).toBeUndefined();
+    const modifiedAtMs = fixture.wallMs + 999;
+    expect(
+      await fixture.remove("a", CURRENT, { ifMatch: anyEtag, size: 3, modifiedAtMs }),
+    ).toBeTypeOf("object");
+    expect(await fixture.remove("a", CURRENT, { ifMatch: oneOf("x") })).toBeUndefined();
   });
 });
 
@@ -91,7 +98,7 @@ test("a shard rejects writes for another bucket or key range", async () => {
       ...changes,
       key,
       summary: summaryOf("x"),
-      details: { metadata: utf8(""), acl: utf8(""), tags: utf8("") },
+      details: NO_DETAILS,
       data: { type: "inline", bytes: utf8("") },
     });
   expect(await put({ bucket: "b2" })).toBe("GONE");
@@ -99,3 +106,83 @@ test("a shard rejects writes for another bucket or key range", async () => {
   expect(await Promise.all([put({}, "b"), put({}, "n")])).toEqual(["ELSEWHERE", "ELSEWHERE"]);
   expect(await put({}, "c")).toBeTypeOf("object");
 });
+
+test("deleting the current version makes the previous one current", async () => {
+  await fixture.put("a", "null");
+  await fixture.setVersioning("enabled");
+  const [one, two] = [await fixture.put("a", "one"), await fixture.put("a", "two")];
+  if (typeof one === "string" || typeof two === "string") throw new Error("the call was rejected");
+  expect(await fixture.remove("a")).toMatchObject({ isDeleteMarker: true });
+  expect(await fixture.etag("a")).toBe("delete marker");
+  expect(await fixture.etag("a", sequence(one.sequence))).toBe("one");
+  expect(await fixture.etag("a", NULL)).toBe("null");
+  const marker = (await fixture.header()).sequence;
+  await fixture.remove("a", sequence(marker));
+  await fixture.remove("a", sequence(one.sequence));
+  expect(await fixture.etag("a")).toBe("two");
+  await fixture.remove("a", sequence(two.sequence));
+  expect(await fixture.etag("a")).toBe("null");
+  expect(await fixture.etag("a", sequence(two.sequence))).toBe("NO_VERSION");
+});
+
+test("with versioning suspended, a write replaces the null version even if it is noncurrent", async () => {
+  await fixture.put("a", "first");
+  await fixture.setVersioning("enabled");
+  const kept = await fixture.put("a", "kept");
+  await fixture.setVersioning("suspended");
+  await fixture.put("a", "second");
+  await fixture.put("a", "third");
+  expect(await fixture.header()).toMatchObject({ counts: { keys: 1, objects: 2 } });
+  expect(await fixture.etag("a", NULL)).toBe("third");
+  expect(await fixture.remove("a")).toMatchObject({ isNull: true, isDeleteMarker: true });
+  expect(await fixture.header()).toMatchObject({ counts: { keys: 1, objects: 1 } });
+  await fixture.remove("a", NULL);
+  expect(kept).toMatchObject({ isNull: false });
+  expect(await fixture.etag("a")).toBe("kept");
+});
+
+test("deleting a noncurrent version leaves the null version addressable", async () => {
+  await fixture.put("a", "null");
+  await fixture.setVersioning("enabled");
+  await fixture.put("a", "one");
+  const noncurrent = sequence((await fixture.header()).sequence);
+  await fixture.put("a", "two");
+  await fixture.remove("a", noncurrent);
+  expect(await fixture.etag("a", NULL)).toBe("null");
+});
+
+test("a delayed settings update does not suspend versioning again", async () => {
+  await fixture.setVersioning("suspended");
+  const { bucket, generation, versioning } = await fixture.header();
+  await fixture.setVersioning("enabled");
+  await fixture.call(indexClass.configure, { bucket, generation, versioning });
+  for (const etag of ["one", "two"]) await fixture.put("a", etag);
+  expect(await fixture.header()).toMatchObject({ counts: { objects: 2 } });
+});
+
+test("a shard that DeleteBucket has closed refuses new versions", async () => {
+  const { bucket, generation } = await fixture.header();
+  await fixture.call(indexClass.close, { bucket, generation: generation + 1 });
+  expect(await fixture.put("a", "late")).toBe("CLOSING");
+});
+
+test.each<[number, VersionRole, unknown]>([
+  [1, { type: "noncurrent", successor: 2, newerCount: 1 }, {}],
+  [1, { type: "noncurrent", successor: 2, newerCount: 2 }, "PRECONDITION"],
+  [2, { type: "noncurrent", successor: 3, newerCount: 1 }, "PRECONDITION"],
+  [3, { type: "noncurrent", successor: 4, newerCount: 0 }, "PRECONDITION"],
+  [2, { type: "current" }, "PRECONDITION"],
+  [3, { type: "loneMarker" }, "PRECONDITION"],
+  [4, { type: "current" }, "NO_VERSION"],
+])(
+  "with two versions and a delete marker, expiring version %i in the role %j returns %j",
+  async (sequence, role, result) => {
+    fixture = await IndexFixture.start({ versioning: "enabled" });
+    await fixture.put("a", "one");
+    await fixture.put("a", "two");
+    await fixture.remove("a");
+    const target = { ...KEY_A, gatewayTimeMs: fixture.wallMs };
+    const input = { ...target, sequence, role, owner: "alice" };
+    expect(await fixture.call(indexClass.expireVersion, input)).toEqual(result);
+  },
+);

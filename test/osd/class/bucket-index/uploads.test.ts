@@ -44,24 +44,19 @@ function complete(...parts: [number: number, stripes: string][]) {
 
 async function deferredStripes(): Promise<readonly string[]> {
   const bucket = BUCKET;
-  const found = await fixture.call(indexClass.oldDeletes, { bucket, limit: 100, ageMs: 0 });
-  if (typeof found === "string") throw new Error(found);
+  const found = await fixture.callOk(indexClass.oldDeletes, { bucket, limit: 100, ageMs: 0 });
   return found.deletes.flatMap(({ stripes }) => stripes.map(({ id }) => id)).sort();
 }
 
 test("completing an upload keeps the listed parts and defers the deletion of the others", async () => {
-  for (const [number, stripes] of [
-    [2, "s2"],
-    [10_000, "s3"],
-    [1, "s0"],
-    [1, "s1"],
-  ] as const) {
-    await putPart(number, stripes);
-  }
+  await putPart(2, "s2");
+  await putPart(10_000, "s3");
+  await putPart(1, "s0");
+  await putPart(1, "s1");
   expect(await complete([1, "s0"])).toBe("NO_PART");
   expect(await complete([3, "s3"])).toBe("NO_PART");
   expect(await complete([1, "s1"], [2, "s2"])).toBeTypeOf("object");
-  const found = await fixture.call(indexClass.get, { ...request, which: CURRENT });
+  const found = await fixture.call(indexClass.get, { ...request, selector: CURRENT });
   expect(found).toMatchObject({
     version: { summary: { size: 2 * (STRIPE_BYTES + 1), etag: "whole-2" } },
     stored: { data: { segments: [{ part: 1 }, { part: 2 }] } },
@@ -73,17 +68,17 @@ test("completing an upload keeps the listed parts and defers the deletion of the
 });
 
 test("the latest copy of each part counts towards the shard's bytes until the upload ends", async () => {
-  const counted = async () => (await fixture.header()).counts.bytes;
+  const shardBytes = async () => (await fixture.header()).counts.bytes;
   await putPart(1, "s1", 6);
   await putPart(2, "s2", 20);
   await putPart(1, "s3", 7);
-  expect(await counted()).toBe(27);
+  expect(await shardBytes()).toBe(27);
   await complete([1, "s3"]);
-  expect(await counted()).toBe(7);
+  expect(await shardBytes()).toBe(7);
   await fixture.uploadPart("b", "u2", 5);
-  expect(await counted()).toBe(12);
+  expect(await shardBytes()).toBe(12);
   await fixture.call(indexClass.abortUpload, { ...request, key: "b", upload: "u2" });
-  expect(await counted()).toBe(7);
+  expect(await shardBytes()).toBe(7);
 });
 
 test("removing an uncounted part from an older release leaves the counters at zero", async () => {
@@ -96,7 +91,7 @@ test("removing an uncounted part from an older release leaves the counters at ze
     "the part's row",
   );
   const part = { size: 6, etag: "s1", checksum: EMPTY_BYTES, stripes: "s1" };
-  const value = encode(versioned(1, uploadedPart), { part, modifiedMs: 0 });
+  const value = encode(versioned(1, uploadedPart), { part, modifiedAtMs: 0 });
   await fixture.operate([{ type: "setRows", rows: [{ key, value }] }]);
   expect(await fixture.call(indexClass.abortUpload, request)).toEqual({});
   expect((await fixture.header()).counts.bytes).toBe(0);
@@ -117,13 +112,11 @@ test("an aborted upload leaves no rows after garbage collection", async () => {
   expect(await deferredStripes()).toEqual(["s1"]);
   const bucket = BUCKET;
   const query = { bucket, limit: 100, ageMs: 0 };
-  const old = await fixture.call(indexClass.oldIntents, query);
-  if (typeof old === "string") throw new Error(old);
+  const old = await fixture.callOk(indexClass.oldIntents, query);
   await fixture.call(indexClass.abandon, { bucket, intents: old.intents });
   // Abandoned stripes are deleted twice.
   for (let time = 0; time < 2; time++) {
-    const found = await fixture.call(indexClass.oldDeletes, query);
-    if (typeof found === "string") throw new Error(found);
+    const found = await fixture.callOk(indexClass.oldDeletes, query);
     const deletes = found.deletes.map(({ row }) => row);
     await fixture.call(indexClass.deleted, { bucket, deletes });
     fixture.wallMs += 3_600_000;
@@ -142,7 +135,7 @@ test.each([false, true])(
     await putManyParts();
     for (const key of ["0", "a"]) await fixture.put(key, "x");
     const split = { bucket: BUCKET, token: "t" };
-    await fixture.call(indexClass.beginSplit, { ...split, target: "n", written: "0" });
+    await fixture.call(indexClass.beginSplit, { ...split, target: "n", triggerKey: "0" });
     expect((await fixture.header()).split).toBeDefined();
     if (isFrozen) await fixture.call(indexClass.freeze, split);
     expect(await fixture.call(indexClass.abortUpload, request)).toEqual(isFrozen ? "BUSY" : {});

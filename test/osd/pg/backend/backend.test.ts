@@ -1,3 +1,4 @@
+import { setImmediate as flushMicrotasks } from "node:timers/promises";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { epoch, poolId } from "../../../../cluster/base/ids.ts";
@@ -9,10 +10,11 @@ import { LocalPg, loadLocalPgs } from "../../../../osd/pg/state/local-pg.ts";
 import { ALL_PG_KEYS } from "../../../../osd/pg/state/pg-keys.ts";
 import type { ListedObject, ObjectStore, OpenObject } from "../../../../osd/store/object-store.ts";
 import { positionOf } from "../../../../osd/store/position.ts";
+import type { ObjectRef } from "../../../../osd/types/log-entry.ts";
 import { Scheduler } from "../../../sim/engine/scheduler.ts";
 import { virtualClock } from "../../../support/virtual-clock.ts";
 import { createMemoryObjectStore } from "../../store/memory-object-store.ts";
-import { entry, hashOf, v } from "../entries.ts";
+import { entry, hashOf, MAPPING, v } from "../entries.ts";
 import { corruptStore, getObject, keyOf, POOL, putObject } from "../stored-objects.ts";
 
 describe("PgWriter", () => {
@@ -22,10 +24,7 @@ describe("PgWriter", () => {
   };
 
   /** Wraps a store so that opening an object blocks until the test calls `open`. */
-  function withDelayedOpen(store: ObjectStore): {
-    readonly store: ObjectStore;
-    readonly open: () => void;
-  } {
+  function withDelayedOpen(store: ObjectStore) {
     let open = (): void => {};
     const opened = new Promise<void>((resolve) => {
       open = resolve;
@@ -60,10 +59,7 @@ describe("PgWriter", () => {
     const waiting = writer.apply([keyOf("o")], () => ({ rows: [] }));
     const updated = writer.updateInfo({ lastIntervalStarted: epoch(7) });
     for (let number = 1; number <= 200; number++) {
-      const rows = [
-        local.append(entry(`1'${number}`), 0),
-        ...local.trimTo(number - 50, { nowMs: 0 }),
-      ];
+      const rows = [local.append(entry(`1'${number}`), 0), ...local.trimTo(number - 50, 0)];
       void memory.commit({ sequencer: local.name, rows });
     }
     open();
@@ -98,8 +94,6 @@ describe("PgWriter", () => {
   });
 });
 
-const flushMicrotasks = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
-
 describe("an object lock", () => {
   test("is shared between readers and exclusive for a writer", async () => {
     const locks = new ObjectLocks();
@@ -129,7 +123,7 @@ describe("an object lock", () => {
   });
 });
 
-test("grants every request in FIFO order and keeps writers exclusive", async () => {
+test("ObjectLocks grants every request in FIFO order and keeps writers exclusive", async () => {
   await fc.assert(
     fc.asyncProperty(
       fc.array(fc.boolean(), { maxLength: 20 }),
@@ -176,16 +170,10 @@ test.each([
   const found = await findChunkEnd(storeOf(count, size), RANGE, MAX_CHUNK_BYTES);
   expect(found && [...found]).toEqual(end);
 });
+
+const objectWithHash = (hash: number): ObjectRef => ({ object: "o", hash });
 /** In position order, which sorts by the bit-reversed hash. */
-const [first, second, last] = [0, 2, 1].map((hash) => ({ object: "o", hash })) as [
-  ObjectRef,
-  ObjectRef,
-  ObjectRef,
-];
-interface ObjectRef {
-  readonly object: string;
-  readonly hash: number;
-}
+const [first, second, last] = [objectWithHash(0), objectWithHash(2), objectWithHash(1)];
 const at = ({ object, hash }: ObjectRef): Uint8Array => positionOf({ hash, name: object });
 
 test("WriteBlocker blocks writes to a chunk and drains earlier writes before comparing it", async () => {
@@ -194,20 +182,17 @@ test("WriteBlocker blocks writes to a chunk and drains earlier writes before com
   const committed = new Promise<void>((resolve) => {
     commit = resolve;
   });
-  const gate = new WriteBlocker({ untilAllCommitted: () => committed });
+  const writeBlocker = new WriteBlocker({ untilAllCommitted: () => committed });
   let finish = (): void => {};
-  const compared = gate.withWritesBlocked({ from: at(second), until: at(last) }, () => {
+  const compared = writeBlocker.withWritesBlocked({ from: at(second), until: at(last) }, () => {
     events.push("compares");
     return new Promise<void>((resolve) => {
       finish = resolve;
     });
   });
-  expect([first, second, last].map((object) => gate.untilUnblocked(object) !== undefined)).toEqual([
-    false,
-    true,
-    false,
-  ]);
-  void gate.untilUnblocked(second)?.then(() => events.push("writes"));
+  const isBlocked = (object: ObjectRef) => writeBlocker.untilUnblocked(object) !== undefined;
+  expect([first, second, last].map(isBlocked)).toEqual([false, true, false]);
+  void writeBlocker.untilUnblocked(second)?.then(() => events.push("writes"));
   await flushMicrotasks();
   expect(events).toEqual([]);
   commit();
@@ -217,14 +202,14 @@ test("WriteBlocker blocks writes to a chunk and drains earlier writes before com
   await compared;
   await flushMicrotasks();
   expect(events).toEqual(["compares", "writes"]);
-  expect(gate.untilUnblocked(second)).toBeUndefined();
+  expect(writeBlocker.untilUnblocked(second)).toBeUndefined();
 });
 
 test("WriteBlocker blocks one chunk at a time and unblocks it after a failure", async () => {
-  const gate = new WriteBlocker({ untilAllCommitted: () => Promise.resolve() });
+  const writeBlocker = new WriteBlocker({ untilAllCommitted: () => Promise.resolve() });
   const events: string[] = [];
   const block = (name: string, outcome: () => Promise<void>): Promise<void> =>
-    gate.withWritesBlocked({ from: at(first), until: undefined }, async () => {
+    writeBlocker.withWritesBlocked({ from: at(first), until: undefined }, async () => {
       events.push(`${name} begins`);
       await outcome();
       events.push(`${name} ends`);
@@ -237,11 +222,8 @@ test("WriteBlocker blocks one chunk at a time and unblocks it after a failure", 
   ]);
   expect(all.map(({ status }) => status)).toEqual(["fulfilled", "rejected", "fulfilled"]);
   expect(events).toEqual(["a begins", "a ends", "b begins", "c begins", "c ends"]);
-  expect(gate.untilUnblocked(first)).toBeUndefined();
+  expect(writeBlocker.untilUnblocked(first)).toBeUndefined();
 });
-
-const NO_OSDS = { osds: [], primary: undefined };
-const MAPPING = { up: NO_OSDS, acting: NO_OSDS, size: 3, minSize: 2, pgNum: 1, upFrom: [] };
 
 function createInterval(): { readonly interval: Interval; readonly scheduler: Scheduler } {
   const scheduler = new Scheduler();

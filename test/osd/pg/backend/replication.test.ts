@@ -1,3 +1,4 @@
+import { setImmediate as flushMicrotasks } from "node:timers/promises";
 import fc from "fast-check";
 import { beforeEach, describe, expect, test } from "vitest";
 import { EMPTY_BYTES } from "../../../../cluster/base/bytes.ts";
@@ -16,12 +17,9 @@ import { NOTHING_BACKFILLED } from "../../../../osd/pg/state/pg-info.ts";
 import type { OpenObject } from "../../../../osd/store/object-store.ts";
 import { Scheduler } from "../../../sim/engine/scheduler.ts";
 import { virtualClock } from "../../../support/virtual-clock.ts";
-import { entry } from "../entries.ts";
+import { entry, MAPPING } from "../entries.ts";
 import { changeOf, POOL } from "../stored-objects.ts";
 
-const flushMicrotasks = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
-const NO_OSDS = { osds: [], primary: undefined };
-const MAPPING = { up: NO_OSDS, acting: NO_OSDS, size: 3, minSize: 2, pgNum: 1, upFrom: [] };
 const [REPLICA, TARGET] = [osdId(1), osdId(2)];
 
 let replication: Replication;
@@ -45,8 +43,8 @@ beforeEach(() => {
     settings: { pgLogEntries: 50 } as PgHost["settings"],
     sender: { nonce: 1, epoch: epoch(1) },
     store: {
-      commit: ({ onCorrupt: ifDamaged = () => {} }) => {
-        reportCorruption = ifDamaged;
+      commit: ({ onCorrupt = () => {} }) => {
+        reportCorruption = onCorrupt;
         return new Promise<void>((resolve) => syncs.push(resolve));
       },
     } as Partial<PgHost["store"]> as PgHost["store"],
@@ -58,20 +56,15 @@ beforeEach(() => {
   interval = new Interval(epoch(1), MAPPING, clock);
   const peers = [new PgPeer(REPLICA, undefined), new PgPeer(TARGET, NOTHING_BACKFILLED)];
   local = new LocalPg({ pool: POOL, seed: 0 });
-  replication = new Replication(
-    host as PgHost,
-    local,
-    interval,
-    peers,
-    () =>
-      new Promise((resolve) => {
-        repair = resolve;
-      }),
-  );
+  const startRepair = () =>
+    new Promise<void>((resolve) => {
+      repair = resolve;
+    });
+  replication = new Replication(host as PgHost, local, interval, peers, startRepair);
 });
 
 function ackFrom(osd: OsdId, number: number): void {
-  replication.handleAck(osd, { number, logged: number, isBehind: false });
+  replication.handleAck(osd, ack(number));
 }
 
 function write(number: number, name = "o"): void {
@@ -84,7 +77,7 @@ function write(number: number, name = "o"): void {
   replication.submit(planned).then(
     () => committed.push(`${number}`),
     (error: unknown) =>
-      committed.push(error instanceof IntervalEnded ? `${number} unknown` : "wrong"),
+      committed.push(error instanceof IntervalEnded ? `${number} unknown` : "unexpected error"),
   );
 }
 
@@ -135,11 +128,11 @@ test("a write to an object that is corrupt on the primary commits after the repa
 test("a read waits only for in-flight writes to its own object (O3)", async () => {
   write(1, "a");
   write(2, "b");
-  const seen = replication.untilObjectCommitted("a")?.then(() => committed.push("read"));
+  const read = replication.untilObjectCommitted("a")?.then(() => committed.push("read"));
   expect(replication.untilObjectCommitted("c")).toBeUndefined();
   for (const sync of syncs) sync();
   for (const osd of [REPLICA, TARGET]) ackFrom(osd, 1);
-  await seen;
+  await read;
   expect(committed).toEqual(["1", "read"]);
   expect(replication.untilObjectCommitted("a")).toBeUndefined();
   expect(replication.untilObjectCommitted("b")).toBeDefined();
@@ -185,23 +178,25 @@ test("the PG log keeps uncommitted entries beyond its configured length", () => 
 const MIB = 1 << 20;
 
 function replicatedWrite(number: number, size = 0): ReplicatedWrite {
-  return {
-    entry: entry(`1'${number}`),
-    change: undefined,
-    payload: new Uint8Array(size),
-    trimTo: 0,
-  };
+  const payload = new Uint8Array(size);
+  return { entry: entry(`1'${number}`), change: undefined, payload, trimTo: 0 };
 }
 
-function ack(number: number, isBehind = false, logged = number): ReplicaAck {
-  return { number, logged, isBehind };
+function ack(appliedUpTo: number, hasGap = false, loggedUpTo = appliedUpTo): ReplicaAck {
+  return { appliedUpTo, loggedUpTo, hasGap };
+}
+
+/** Creates a stream with three queued writes of `size` bytes. `sent` lists what it has sent. */
+function streamWithWrites(size: number) {
+  const sent: number[] = [];
+  const stream = new ReplicaStream(0, ({ entry: { version } }) => sent.push(version.number) > 0);
+  for (const number of [1, 2, 3]) stream.push(replicatedWrite(number, size), 0);
+  return { stream, sent };
 }
 
 describe("ReplicaStream", () => {
   test("sends immediately until the window is full", () => {
-    const sent: number[] = [];
-    const stream = new ReplicaStream(0, ({ entry: { version } }) => sent.push(version.number) > 0);
-    for (const number of [1, 2, 3]) stream.push(replicatedWrite(number, 10 * MIB), 0);
+    const { stream, sent } = streamWithWrites(10 * MIB);
     expect(sent).toEqual([1]);
     stream.handleAck(ack(1), 5);
     expect(sent).toEqual([1, 2]);
@@ -210,18 +205,14 @@ describe("ReplicaStream", () => {
   });
 
   test("keeps sending while logged writes wait for a repair", () => {
-    const sent: number[] = [];
-    const stream = new ReplicaStream(0, ({ entry: { version } }) => sent.push(version.number) > 0);
-    for (const number of [1, 2, 3]) stream.push(replicatedWrite(number, 10 * MIB), 0);
+    const { stream, sent } = streamWithWrites(10 * MIB);
     stream.handleAck(ack(0, false, 1), 5);
     stream.handleAck(ack(0, false, 2), 6);
     expect([sent, stream.ackedNumber]).toEqual([[1, 2, 3], 0]);
   });
 
   test("resends from the last ack after a gap or a timeout", () => {
-    const sent: number[] = [];
-    const stream = new ReplicaStream(0, ({ entry: { version } }) => sent.push(version.number) > 0);
-    for (const number of [1, 2, 3]) stream.push(replicatedWrite(number), 0);
+    const { stream, sent } = streamWithWrites(0);
     stream.handleAck(ack(1, true), 10);
     expect(sent.splice(0)).toEqual([1, 2, 3, 2, 3]);
     stream.tick(1_000);
@@ -261,7 +252,7 @@ test("a replica receives all writes in order despite loss, duplication and reord
   fc.assert(
     fc.property(fc.array(event, { maxLength: 80 }), (events) => {
       const inFlight: number[] = [];
-      const acks: { readonly number: number; readonly isBehind: boolean }[] = [];
+      const acks: { readonly number: number; readonly hasGap: boolean }[] = [];
       const stream = new ReplicaStream(
         0,
         ({ entry: { version } }) => inFlight.push(version.number) > 0,
@@ -271,13 +262,13 @@ test("a replica receives all writes in order despite loss, duplication and reord
       const arrive = (): void => {
         const number = inFlight.shift();
         if (number === undefined) return;
-        const isBehind = number > applied + 1;
+        const hasGap = number > applied + 1;
         if (number === applied + 1) applied += 1;
-        acks.push({ number: applied, isBehind });
+        acks.push({ number: applied, hasGap });
       };
       const deliverAck = (): void => {
         const next = acks.shift();
-        if (next !== undefined) stream.handleAck(ack(next.number, next.isBehind), nowMs);
+        if (next !== undefined) stream.handleAck(ack(next.number, next.hasGap), nowMs);
         expect(stream.ackedNumber).toBeLessThanOrEqual(applied);
       };
       const act: Record<Event, () => void> = {

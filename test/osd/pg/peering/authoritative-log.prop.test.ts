@@ -67,8 +67,8 @@ class PeeringModel {
     this.#epoch += 1;
     const since = epoch(this.#epoch);
     const acting = plan.up.slice(0, 3).map(osdId);
-    const isWritten = this.#serve(plan, acting);
-    if (!isWritten) return;
+    const mayHaveWrites = this.#serve(plan, acting);
+    if (!mayHaveWrites) return;
     const [primary = osdId(0)] = acting;
     const ended = { first: since, last: since, acting, primary };
     for (const pg of this.pgs.values()) {
@@ -91,13 +91,10 @@ class PeeringModel {
     }
     if (plan.activatedCount < members.length || !plan.hasUpThru) return false;
     if (members.length < MIN_SIZE) return false;
-    for (const [index, { info }] of members.entries()) {
-      const getsHistory = index === 0 || plan.getsHistory[index] === true;
-      if (getsHistory)
-        (members[index] as ModelPg).info = {
-          ...info,
-          history: { ...info.history, lastIntervalStarted: since },
-        };
+    for (const [index, member] of members.entries()) {
+      if (index > 0 && plan.getsHistory[index] !== true) continue;
+      const history = { ...member.info.history, lastIntervalStarted: since };
+      member.info = { ...member.info, history };
     }
     this.activeCount += 1;
     this.#write(plan, members, log.length);

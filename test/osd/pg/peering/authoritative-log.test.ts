@@ -89,17 +89,12 @@ test.each<readonly [string, Readonly<Record<number, InfoSpec>>, number]>([
 });
 
 function mappingOf(up: readonly number[], acting: readonly number[], primary = up[0]): PgMapping {
-  return {
-    up: { osds: osdIds(up), primary: primary === undefined ? undefined : osdId(primary) },
-    acting: {
-      osds: osdIds(acting),
-      primary: acting[0] === undefined ? undefined : osdId(acting[0]),
-    },
-    size: 3,
-    minSize: 2,
-    pgNum: 8,
-    upFrom: [],
-  };
+  const setOf = (osds: readonly number[], first = osds[0]) => ({
+    osds: osdIds(osds),
+    primary: first === undefined ? undefined : osdId(first),
+  });
+  const pool = { size: 3, minSize: 2, pgNum: 8 };
+  return { up: setOf(up, primary), acting: setOf(acting), ...pool, upFrom: [] };
 }
 
 describe("chooseActing", () => {
@@ -176,6 +171,6 @@ test.each<readonly [string, PgMapping, readonly number[] | undefined]>([
   ["an undersized up set needs padding", mappingOf([2, 1], [4, 3, 5]), [2, 1, 4]],
   ["an undersized up set has no OSD to pad it with", mappingOf([2, 1], [2, 1]), undefined],
   ["an undersized up set has a different primary", mappingOf([2, 1], [2, 1, 3], 1), [1, 2, 3]],
-])("chooseFinalActing: %s", (_, mapping, wanted) => {
-  expect(chooseFinalActing(mapping)).toEqual(wanted);
+])("chooseFinalActing: %s", (_, mapping, pgTemp) => {
+  expect(chooseFinalActing(mapping)).toEqual(pgTemp);
 });

@@ -1,11 +1,7 @@
 import { describe, expect, test } from "vitest";
-import { assertDefined } from "../../../../cluster/base/assert.ts";
 import type { OsdId } from "../../../../cluster/base/ids.ts";
 import { WEIGHT_ONE } from "../../../../crush/map/weight.ts";
-import { PgCluster, READ, type ThreeOsds, type TwoOsds } from "../pg-cluster.ts";
-
-const WRITE_THREE = { type: "writeFull", length: 3 } as const;
-const CREATE = [{ type: "create", isExclusive: false }] as const;
+import { CREATE, PgCluster, READ, type ThreeOsds, type TwoOsds } from "../pg-cluster.ts";
 
 test("peering blocks until an OSD that may have acknowledged writes returns", async () => {
   const cluster = await PgCluster.start({ osds: 3, minSize: 1 });
@@ -31,8 +27,8 @@ test("a write that only the primary received is rolled back", async () => {
   const [first, ...others] = cluster.acting as ThreeOsds;
   cluster.shouldDrop = (message) => message.type === "replicate";
   const change = [{ type: "writeFull", length: 4 }] as const;
-  const lost = cluster.sendOnce(first, "a", change, { data: "lost", number: 7 });
-  void cluster.sendOnce(first, "new", CREATE, { number: 8 });
+  const lost = cluster.sendOnce(first, "a", change, { data: "lost", sequence: 7 });
+  void cluster.sendOnce(first, "new", CREATE, { sequence: 8 });
   await cluster.advance(10);
   expect(await cluster.dataOn(first, "a")).toBe("lost");
   cluster.stop(first);
@@ -64,9 +60,9 @@ test("a PG continues with a partial copy after its only complete OSD is marked l
   cluster.admit = () => Promise.resolve();
   cluster.markLost(first);
   cluster.setWeight(first, 0);
-  // Its log names an object that only the lost OSD had.
-  await cluster.until("an unfound object", () => cluster.primary?.unfoundCount === 1);
-  await cluster.waitFor(assertDefined(cluster.primary, "the primary").runCommand("delete-unfound"));
+  // The survivor's log names an object that only the lost OSD had.
+  await cluster.untilUnfound(1);
+  await cluster.runCommand("delete-unfound");
   await cluster.untilClean();
   expect(await cluster.get("a")).toBe("one");
   await cluster.put("a", "three");
@@ -76,14 +72,10 @@ test("a PG continues with a partial copy after its only complete OSD is marked l
 test("a partial backfill restarts when the PG falls back to an older log", async () => {
   const cluster = await PgCluster.start({ osds: 3, size: 2, minSize: 1, logEntries: 50 });
   const names = Array.from({ length: 100 }, (_, index) => `o${index}`);
-  const write = (data: string) =>
-    cluster.waitFor(
-      Promise.all(names.map((name) => cluster.operate(name, [WRITE_THREE], { data }))),
-    );
-  await write("old");
+  await cluster.putAll(names, "old");
   const [first, second] = cluster.acting as TwoOsds;
   cluster.stop(second);
-  await write("new");
+  await cluster.putAll(names, "new");
   await cluster.overflowLog();
   let count = 0;
   cluster.admit = () => {
@@ -125,11 +117,11 @@ describe("an isolated former primary", () => {
   test("serves no stale read when its successor's interval ends early (O2)", async () => {
     const cluster = await PgCluster.start({ osds: 5 });
     await cluster.put("a", "old");
-    const [old] = cluster.acting as ThreeOsds;
+    const [oldPrimary] = cluster.acting as ThreeOsds;
     await cluster.advance(200);
-    cluster.isolate(old);
-    expect((await cluster.waitFor(cluster.sendOnce(old, "a", READ)))?.text).toBe("old");
-    cluster.markDown(old);
+    cluster.isolate(oldPrimary);
+    expect((await cluster.waitFor(cluster.sendOnce(oldPrimary, "a", READ)))?.text).toBe("old");
+    cluster.markDown(oldPrimary);
     const isWaiting = (): boolean => {
       const { primary } = cluster;
       return primary?.phase === "activating" && primary.peers.length > 0;
@@ -137,57 +129,46 @@ describe("an isolated former primary", () => {
     await cluster.until("a new primary waiting out the lease", isWaiting);
     // The new primary has activated its replicas, so earlier intervals could appear obsolete.
     const [next] = cluster.acting as ThreeOsds;
-    cluster.setWeight(old, 0);
+    cluster.setWeight(oldPrimary, 0);
     await cluster.put("a", "new");
     expect(cluster.acting[0]).toBe(next);
-    expect((await cluster.waitFor(cluster.sendOnce(old, "a", READ)))?.text).not.toBe("old");
+    expect((await cluster.waitFor(cluster.sendOnce(oldPrimary, "a", READ)))?.text).not.toBe("old");
   });
 
   test("serves no stale read when the OSDs that granted its lease have left the PG (O2)", async () => {
     const cluster = await PgCluster.start({ osds: 4, size: 2, minSize: 1 });
     await cluster.put("a", "old");
     const [third, fourth] = cluster.acting as TwoOsds;
-    const weigh = (osds: readonly OsdId[], weight: number): void =>
-      cluster.publish((map) => {
-        const shares = new Map(map.reweights);
-        for (const osd of osds) {
-          shares.set(osd, {
-            ...assertDefined(map.reweights.get(osd), "the OSD's reweight"),
-            weight,
-          });
-        }
-        return { ...map, reweights: shares };
-      });
-    weigh([third, fourth], 0);
+    cluster.setWeight([third, fourth], 0);
     await cluster.untilClean();
     // Drop notifies, so that strays keep their data and the primary does not learn of them.
     cluster.shouldDrop = ({ type }) => type === "notify";
-    const [old, second] = cluster.acting as TwoOsds;
+    const [oldPrimary, second] = cluster.acting as TwoOsds;
     await cluster.advance(200);
-    cluster.isolate(old);
-    expect((await cluster.waitFor(cluster.sendOnce(old, "a", READ)))?.text).toBe("old");
-    cluster.markDown(old);
-    weigh([third, fourth], WEIGHT_ONE);
-    weigh([old, second], 0);
+    cluster.isolate(oldPrimary);
+    expect((await cluster.waitFor(cluster.sendOnce(oldPrimary, "a", READ)))?.text).toBe("old");
+    cluster.markDown(oldPrimary);
+    cluster.setWeight([third, fourth], WEIGHT_ONE);
+    cluster.setWeight([oldPrimary, second], 0);
     const isWaiting = (): boolean => {
       const { primary } = cluster;
-      const isServed =
+      const hasMoved =
         !cluster.acting.includes(second) && primary?.interval.mapping.acting.osds.length === 2;
-      return isServed && primary?.phase === "activating" && primary.peers.length > 0;
+      return hasMoved && primary?.phase === "activating" && primary.peers.length > 0;
     };
     await cluster.until("a new primary waiting out the lease", isWaiting);
     cluster.stop(cluster.acting[0] as OsdId);
     await cluster.put("a", "new");
-    expect((await cluster.waitFor(cluster.sendOnce(old, "a", READ)))?.text).not.toBe("old");
+    expect((await cluster.waitFor(cluster.sendOnce(oldPrimary, "a", READ)))?.text).not.toBe("old");
   });
 
   test("does not delay activation once it responds to peering", async () => {
     const cluster = await PgCluster.start({ osds: 3 });
-    const [old] = cluster.acting as ThreeOsds;
-    cluster.markDown(old);
+    const [oldPrimary] = cluster.acting as ThreeOsds;
+    cluster.markDown(oldPrimary);
     await cluster.advance(1);
     const startMs = cluster.scheduler.nowMs;
-    await cluster.restart(old);
+    await cluster.restart(oldPrimary);
     await cluster.put("a", "new");
     expect(cluster.scheduler.nowMs - startMs).toBeLessThan(500);
   });

@@ -1,10 +1,9 @@
 import { expect, test } from "vitest";
-import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { type OsdId, osdId } from "../../../../cluster/base/ids.ts";
 import { PgPeer } from "../../../../osd/pg/backend/pg-peer.ts";
 import { NOTHING_BACKFILLED } from "../../../../osd/pg/state/pg-info.ts";
 import { positionOf } from "../../../../osd/store/position.ts";
-import { PgCluster, type TwoOsds } from "../pg-cluster.ts";
+import { APPEND, PgCluster, type ThreeOsds, type TwoOsds } from "../pg-cluster.ts";
 
 const NAMES = Array.from({ length: 120 }, (_, index) => `o${index}`);
 
@@ -20,7 +19,7 @@ test("backfill copies and removes objects, including those that change meanwhile
     return cluster.operate(name, [{ type: "remove" }]);
   };
   await cluster.waitFor(Promise.all(NAMES.map((name) => write(name, "old"))));
-  const [, , target] = cluster.acting as [OsdId, OsdId, OsdId];
+  const [, , target] = cluster.acting as ThreeOsds;
   cluster.stop(target);
   const change = (name: string, index: number) =>
     index % 3 === 0 ? remove(name) : write(name, "new");
@@ -49,10 +48,10 @@ test("backfill waits while the target is backfillfull", async () => {
   await cluster.until("a backfill target", () => cluster.primary?.isBackfillTooFull === true);
   await cluster.advance(5_000);
   expect(await cluster.dataOn(next, "a")).toBeUndefined();
-  const append = [{ type: "append", length: 1 }] as const;
+
   cluster.setFullness(next, "full");
   await cluster.advance(10);
-  const refused = await cluster.waitFor(cluster.operate("a", append, { data: "x" }));
+  const refused = await cluster.execute("a", APPEND, { data: "x" });
   expect(refused).toMatchObject({ type: "failed", code: "FULL" });
   cluster.setFullness(next, "ok");
   await cluster.untilClean();
@@ -73,7 +72,7 @@ test("a backfill target keeps its older version of an unfound object", async () 
   await cluster.restart(second);
   const isBackfilled = () => cluster.primary?.peers.some(({ isComplete }) => isComplete) === true;
   await cluster.until("backfill to finish", isBackfilled);
-  await cluster.waitFor(assertDefined(cluster.primary, "the primary").runCommand("revert-unfound"));
+  await cluster.runCommand("revert-unfound");
   await cluster.untilClean();
   expect(await cluster.dataOn(first, "a")).toBe("one");
 });

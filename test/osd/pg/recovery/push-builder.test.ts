@@ -43,7 +43,7 @@ async function push(
   const receiver = new PushReceiver(to, local, writer);
   const object = await from.open(keyOf(name));
   const missing = local.missing.get(name);
-  let delta = missing?.have && { rows: missing.rows };
+  let delta = missing?.have && { omapKeys: missing.omapKeys };
   let cursor: RecoveryCursor | undefined;
   for (let count = 1; ; count++) {
     const next = await buildRecoveryChunk(from, object, cursor, delta);
@@ -52,7 +52,7 @@ async function push(
     const result = await receiver.receive(next);
     if (result === "complete") return count;
     if (result === "unexpected") delta = undefined;
-    cursor = result === "unexpected" ? undefined : next.piece.next;
+    cursor = result === "unexpected" ? undefined : next.chunk.next;
   }
 }
 
@@ -61,11 +61,11 @@ describe("a push reproduces an object", () => {
     ["that is empty", {}, 1],
     ["that is small", { data: bytes(9), attributes: { a: "1" }, rows: rows(3, 5) }, 1],
     [
-      "with several pieces of data",
+      "with several chunks of data",
       { data: bytes(8 * MIB + 1), attributes: { a: "1" }, rows: rows(3, 5) },
       3,
     ],
-    ["with exactly one piece of data", { data: bytes(4 * MIB) }, 1],
+    ["with exactly one chunk of data", { data: bytes(4 * MIB) }, 1],
     ["with many omap entries", { data: bytes(7), rows: rows(2_500, 5) }, 3],
     ["with only large omap entries", { rows: rows(5, 700_000) }, 5],
   ])("%s", async (_, spec, chunkCount) => {
@@ -95,7 +95,7 @@ describe("a push reproduces an object", () => {
       version: v("1'2"),
     });
     const local = new LocalPg({ pool: POOL, seed: 0 });
-    local.addMissing(entry("1'2", { prior: v("1'1"), rows: [utf8("y"), utf8("z")] }));
+    local.addMissing(entry("1'2", { prior: v("1'1"), omapKeys: [utf8("y"), utf8("z")] }));
     expect(await push(from, to, "o", local)).toBe(1);
     expect(await getObject(to, "o")).toEqual(await getObject(from, "o"));
     expect(local.missing.size).toBe(0);
@@ -106,7 +106,9 @@ describe("a push reproduces an object", () => {
     await putObject(to, "o", { rows: rows(6, 1) });
     await putObject(from, "o", { rows: rows(6, 900_000), version: v("1'2") });
     const local = new LocalPg({ pool: POOL, seed: 0 });
-    local.addMissing(entry("1'2", { prior: v("1'1"), rows: Object.keys(rows(6, 1)).map(utf8) }));
+    local.addMissing(
+      entry("1'2", { prior: v("1'1"), omapKeys: Object.keys(rows(6, 1)).map(utf8) }),
+    );
     expect(await push(from, to, "o", local)).toBe(6);
     expect(await getObject(to, "o")).toEqual(await getObject(from, "o"));
   });
@@ -118,7 +120,7 @@ test("an unreadable object is reported as corrupt without throwing", async () =>
   const object = await store.open(keyOf("o"));
   const corrupt = corruptStore();
   expect(await buildRecoveryChunk(corrupt, object, undefined, undefined)).toBe("corrupt");
-  expect(await buildRecoveryChunk(corrupt, object, undefined, { rows: [utf8("a")] })).toBe(
+  expect(await buildRecoveryChunk(corrupt, object, undefined, { omapKeys: [utf8("a")] })).toBe(
     "corrupt",
   );
   expect(await openReadable(corrupt, keyOf("o"))).toBeUndefined();

@@ -34,13 +34,11 @@ function pushChunk(
 ): RecoveryChunkWithPayload {
   const change = {
     ...changeOf({ rows: { [row]: version }, version: v(version) }),
-    isFresh: isFirst,
+    resetsObject: isFirst,
   };
-  const next: RecoveryChunk["next"] = isLast ? undefined : { offset: 0, row: utf8(row) };
-  return {
-    piece: { object: "o", hash: hashOf("o"), change, next, isPartial },
-    payload: EMPTY_BYTES,
-  };
+  const next: RecoveryChunk["next"] = isLast ? undefined : { offset: 0, omapKey: utf8(row) };
+  const chunk = { object: "o", hash: hashOf("o"), change, next, isPartial };
+  return { chunk, payload: EMPTY_BYTES };
 }
 
 const storedOmap = async () => ((await getObject(store, "o")) as { rows: object }).rows;
@@ -67,16 +65,14 @@ describe("a multi-chunk push", () => {
     const part = (offset: number): RecoveryChunkWithPayload => {
       const change = {
         ...changeOf({ version: v("1'5") }),
-        isFresh: offset === 0,
+        resetsObject: offset === 0,
         keepBytes: offset,
         size: offset + 2,
         writes: [{ offset, length: 2 }],
       };
       const next = offset === 6 ? undefined : { offset: offset + 2 };
-      return {
-        piece: { object: "o", hash: hashOf("o"), change, next, isPartial: false },
-        payload: Uint8Array.of(offset, offset),
-      };
+      const chunk = { object: "o", hash: hashOf("o"), change, next, isPartial: false };
+      return { chunk, payload: Uint8Array.of(offset, offset) };
     };
     for (const offset of [0, 2, 4, 2]) expect(await receiver.receive(part(offset))).toBe("more");
     expect(await receiver.receive(part(6))).toBe("complete");
@@ -85,7 +81,13 @@ describe("a multi-chunk push", () => {
   });
 
   test("is abandoned when an omap-only (partial) push arrives", async () => {
-    local.missing.set({ object: "o", hash: hashOf("o"), need: v("1'5"), have: v("1'1"), rows: [] });
+    local.missing.set({
+      object: "o",
+      hash: hashOf("o"),
+      need: v("1'5"),
+      have: v("1'1"),
+      omapKeys: [],
+    });
     await receiver.receive(pushChunk("1'5", "half", { isFirst: true }));
     const rows = pushChunk("1'5", "b", { isLast: true, isPartial: true });
     expect(await receiver.receive(rows)).toBe("complete");
@@ -103,11 +105,11 @@ describe("a multi-chunk push", () => {
 });
 
 test.each([
-  ["a middle piece without a first one", pushChunk("1'5", "b")],
-  ["a last piece without a first one", pushChunk("1'5", "b", { isLast: true })],
+  ["a middle chunk without a first one", pushChunk("1'5", "b")],
+  ["a last chunk without a first one", pushChunk("1'5", "b", { isLast: true })],
   ["a version other than the needed one", pushChunk("1'4", "b", { isFirst: true, isLast: true })],
   [
-    "a partial piece where a full copy is needed",
+    "a partial chunk where a full copy is needed",
     pushChunk("1'5", "b", { isLast: true, isPartial: true }),
   ],
 ])("rejects %s", async (_, unexpected) => {

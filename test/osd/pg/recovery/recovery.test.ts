@@ -8,34 +8,32 @@ import { PgCluster, type ThreeOsds, type TwoOsds } from "../pg-cluster.ts";
 describe("a missing object", () => {
   test("is recovered before the next write to it", async () => {
     const cluster = await PgCluster.start({ osds: 3 });
-    const [, , third] = cluster.acting;
+    const [, , third] = cluster.acting as ThreeOsds;
     await cluster.put("a", "one");
-    cluster.stop(third as OsdId);
+    cluster.stop(third);
     await cluster.put("a", "two");
-    await cluster.restart(third as OsdId);
-    await cluster.waitFor(cluster.operate("a", [{ type: "append", length: 1 }], { data: "!" }));
+    await cluster.restart(third);
+    await cluster.execute("a", [{ type: "append", length: 1 }], { data: "!" });
     await cluster.untilClean();
-    expect(await cluster.dataOn(third as OsdId, "a")).toBe("two!");
+    expect(await cluster.dataOn(third, "a")).toBe("two!");
   });
 
   test("is recovered by its changed omap entries if nothing else changed (O7)", async () => {
     const cluster = await PgCluster.start({ osds: 3 });
-    const [, , third] = cluster.acting;
+    const [, , third] = cluster.acting as ThreeOsds;
     const set = (key: string, value: string) =>
-      cluster.waitFor(
-        cluster.operate("index", [
-          { type: "setRows", rows: [{ key: Buffer.from(key), value: Buffer.from(value) }] },
-        ]),
-      );
+      cluster.execute("index", [
+        { type: "setRows", rows: [{ key: Buffer.from(key), value: Buffer.from(value) }] },
+      ]);
     for (let key = 0; key < 20; key++) await set(`${key}`, "old");
-    cluster.stop(third as OsdId);
+    cluster.stop(third);
     await set("7", "new");
     const pushed: OsdMessage[] = [];
     cluster.shouldDrop = (message) => message.type === "push" && pushed.push(message) === 0;
-    await cluster.restart(third as OsdId);
+    await cluster.restart(third);
     await cluster.untilClean();
     const rows = pushed.flatMap((message) =>
-      message.type === "push" ? message.piece.change.rows : [],
+      message.type === "push" ? message.chunk.change.rows : [],
     );
     expect(rows.map(({ key }) => Buffer.from(key).toString())).toEqual(["7"]);
   });
@@ -52,7 +50,7 @@ test("a PG recovers objects concurrently but requests admission for one at a tim
     admittedCount += 1;
     pendingCount += 1;
     expect(pendingCount).toBe(1);
-    await new Promise<void>((resolve) => cluster.scheduler.after(1, resolve));
+    await cluster.sleep(1);
     pendingCount -= 1;
   };
   await cluster.restart(third);
@@ -74,7 +72,7 @@ test("recovery to a full OSD resumes when it has space", async () => {
   const stored = () => Promise.all(names.map((name) => cluster.dataOn(third, name)));
   expect(await stored()).toEqual(["one", "one", "one"]);
   // Deletes are not blocked.
-  await cluster.waitFor(cluster.operate("a", [{ type: "remove" }]));
+  await cluster.execute("a", [{ type: "remove" }]);
   expect(await cluster.dataOn(third, "a")).toBeUndefined();
   cluster.setFullness(third, "ok");
   await cluster.untilClean();
@@ -114,15 +112,12 @@ test.each([0, 2])(
     cluster.setWeight(leaving, 0);
     await cluster.untilClean();
     expect(cluster.acting).not.toContain(leaving);
-    const stored = await Promise.all(cluster.acting.map((osd) => cluster.dataOn(osd, "a")));
-    expect(stored).toEqual(["two", "two", "two"]);
+    expect(await cluster.copiesOf("a")).toEqual(["two", "two", "two"]);
   },
 );
 
 describe("repair of an object that a write finds corrupt", () => {
   const append = [{ type: "append", length: 4 }] as const;
-  const readAllCopies = (cluster: PgCluster, object: string) =>
-    Promise.all(cluster.acting.map((osd) => cluster.dataOn(osd, object)));
 
   /** Corrupts the object's metadata on the last replica, which has not noticed yet. */
   async function withCorruptReplica(data: string): Promise<PgCluster> {
@@ -141,25 +136,20 @@ describe("repair of an object that a write finds corrupt", () => {
     "includes writes that are planned during the repair (%i ms)",
     async (planningMs) => {
       const cluster = await withCorruptReplica("one,");
-      const { store } = assertDefined(cluster.osds.get(cluster.acting[0] as OsdId), "the primary");
+      const { store } = cluster.osd(cluster.acting[0] as OsdId);
       const getRange = store.getRange.bind(store);
       vi.spyOn(store, "getRange").mockImplementationOnce(async (...args) => {
-        await new Promise<void>((resolve) => cluster.scheduler.after(planningMs, resolve));
+        await cluster.sleep(planningMs);
         return getRange(...args);
       });
-      const rows = {
-        type: "getRange",
-        from: new Uint8Array(0),
-        until: undefined,
-        limit: 1,
-      } as const;
+      const readOmap = { type: "getRange", from: new Uint8Array(0), limit: 1 } as const;
       const first = cluster.operate("a", append, { data: "two," });
-      const second = cluster.operate("a", [rows, ...append], { data: "tre," });
+      const second = cluster.operate("a", [readOmap, ...append], { data: "six," });
       await cluster.waitFor(Promise.all([first, second]));
-      const third = cluster.osds.get(cluster.acting[2] as OsdId)?.pgs.get(cluster.pg);
+      const third = cluster.pgOn(cluster.acting[2] as OsdId);
       expect(third?.local.missing.size).toBe(0);
-      const data = "one,two,tre,";
-      expect(await readAllCopies(cluster, "a")).toEqual([data, data, data]);
+      const data = "one,two,six,";
+      expect(await cluster.copiesOf("a")).toEqual([data, data, data]);
     },
   );
 
@@ -173,9 +163,9 @@ describe("repair of an object that a write finds corrupt", () => {
       isLost ||= shouldDrop;
       return shouldDrop;
     };
-    await cluster.waitFor(cluster.operate("a", append, { data: "two," }));
+    await cluster.execute("a", append, { data: "two," });
     expect(isLost).toBe(true);
-    expect(await readAllCopies(cluster, "a")).toEqual(Array(3).fill("one,two,"));
+    expect(await cluster.copiesOf("a")).toEqual(Array(3).fill("one,two,"));
   });
 
   test("completes if large writes fill the window between two writes to the object", async () => {
@@ -185,17 +175,17 @@ describe("repair of an object that a write finds corrupt", () => {
     const writes = [
       cluster.operate("a", append, { data: "two," }),
       ...["b", "c", "d", "e"].map((name) => cluster.operate(name, writeFull, { data: large })),
-      cluster.operate("a", append, { data: "tre," }),
+      cluster.operate("a", append, { data: "six," }),
     ];
     await cluster.waitFor(Promise.all(writes));
-    expect(await readAllCopies(cluster, "a")).toEqual(Array(3).fill("one,two,tre,"));
+    expect(await cluster.copiesOf("a")).toEqual(Array(3).fill("one,two,six,"));
   });
 
   test("completes if the primary's copy is also corrupt", async () => {
     const data = "one,".repeat(150_000);
     const cluster = await withCorruptReplica(data);
     await cluster.corruptExtents(cluster.acting[0] as OsdId);
-    await cluster.waitFor(cluster.operate("a", append, { data: "two," }));
+    await cluster.execute("a", append, { data: "two," });
     expect(await cluster.get("a")).toBe(`${data}two,`);
   });
 
@@ -207,7 +197,7 @@ describe("repair of an object that a write finds corrupt", () => {
     ];
     await cluster.waitFor(Promise.all(writes));
     await cluster.advance(1_000);
-    expect(await readAllCopies(cluster, "a")).toEqual([undefined, undefined, undefined]);
+    expect(await cluster.copiesOf("a")).toEqual([undefined, undefined, undefined]);
   });
 
   test("does not lose writes if the object is removed and created again", async () => {
@@ -216,11 +206,11 @@ describe("repair of an object that a write finds corrupt", () => {
     const { meta } = assertDefined(cluster.disks.get(third), "a disk");
     const get = meta.get.bind(meta);
     vi.spyOn(meta, "get").mockImplementation(async (key) => {
-      await new Promise<void>((resolve) => cluster.scheduler.after(2, resolve));
+      await cluster.sleep(2);
       return get(key);
     });
     // Keep the disk busy, so that the writes are committed in one batch.
-    const { store } = assertDefined(cluster.osds.get(third), "a running OSD");
+    const { store } = cluster.osd(third);
     const row = { type: "put", key: Buffer.from("x"), value: Buffer.from("x") } as const;
     for (let ms = 0; ms < 12; ms++) {
       cluster.scheduler.after(ms, () => void store.commit({ sequencer: "other", rows: [row] }));
@@ -228,11 +218,11 @@ describe("repair of an object that a write finds corrupt", () => {
     const writes = [
       cluster.operate("a", append, { data: "two," }),
       cluster.operate("a", [{ type: "remove" }]),
-      cluster.operate("a", append, { data: "tre," }),
+      cluster.operate("a", append, { data: "six," }),
     ];
     await cluster.waitFor(Promise.all(writes));
-    await cluster.waitFor(cluster.operate("a", append, { data: "for," }));
-    expect(await readAllCopies(cluster, "a")).toEqual(Array(3).fill("tre,for,"));
+    await cluster.execute("a", append, { data: "ten," });
+    expect(await cluster.copiesOf("a")).toEqual(Array(3).fill("six,ten,"));
   });
 
   test("turns a partial push into a full one, even across an interval change", async () => {
@@ -242,9 +232,9 @@ describe("repair of an object that a write finds corrupt", () => {
     await cluster.put("a", "one,");
     await cluster.flushJournal(third);
     cluster.stop(third);
-    await cluster.waitFor(cluster.operate("a", [{ type: "setRows", rows: [row] }]));
+    await cluster.execute("a", [{ type: "setRows", rows: [row] }]);
     await cluster.corruptMetadata(third, "a");
-    cluster.shouldDrop = (message) => message.type === "push" && !message.piece.isPartial;
+    cluster.shouldDrop = (message) => message.type === "push" && !message.chunk.isPartial;
     await cluster.restart(third);
     await cluster.advance(1_000);
     cluster.markDown(third);
@@ -252,7 +242,7 @@ describe("repair of an object that a write finds corrupt", () => {
     cluster.shouldDrop = () => false;
     cluster.markUp(third);
     await cluster.untilClean();
-    expect(await readAllCopies(cluster, "a")).toEqual(Array(3).fill("one,"));
+    expect(await cluster.copiesOf("a")).toEqual(Array(3).fill("one,"));
   });
 
   test("completes after a crash loses the newest write to the object", async () => {
@@ -262,7 +252,7 @@ describe("repair of an object that a write finds corrupt", () => {
     const { meta, journal } = assertDefined(cluster.disks.get(third), "a disk");
     const get = meta.get.bind(meta);
     const reading = vi.spyOn(meta, "get").mockImplementation(async (key) => {
-      await new Promise<void>((resolve) => cluster.scheduler.after(2, resolve));
+      await cluster.sleep(2);
       return get(key);
     });
     const batch = journal.batch.bind(journal);
@@ -274,7 +264,7 @@ describe("repair of an object that a write finds corrupt", () => {
       message.type === "replicate" && to === second && message.entry.version.number === 3;
     const writes = [
       cluster.operate("a", append, { data: "two," }),
-      cluster.operate("a", append, { data: "tre," }),
+      cluster.operate("a", append, { data: "six," }),
     ];
     await cluster.advance(20);
     expect(writing.mock.calls.length).toBe(2);
@@ -283,8 +273,8 @@ describe("repair of an object that a write finds corrupt", () => {
     cluster.shouldDrop = () => false;
     await cluster.restart(third);
     await cluster.waitFor(Promise.all(writes));
-    expect(await cluster.dataOn(second, "a")).toBe("one,two,tre,");
-    expect(await cluster.dataOn(third, "a")).toBe("one,two,tre,");
+    expect(await cluster.dataOn(second, "a")).toBe("one,two,six,");
+    expect(await cluster.dataOn(third, "a")).toBe("one,two,six,");
   });
 
   test.each([0, 2])(
@@ -295,8 +285,8 @@ describe("repair of an object that a write finds corrupt", () => {
       await cluster.put("a", data);
       await cluster.corruptExtents(cluster.acting[member] as OsdId);
       const write = [{ type: "write", offset: 0, length: 4 }] as const;
-      await cluster.waitFor(cluster.operate("a", write, { data: "two," }));
-      expect(await readAllCopies(cluster, "a")).toEqual(Array(3).fill(`two,${data.slice(4)}`));
+      await cluster.execute("a", write, { data: "two," });
+      expect(await cluster.copiesOf("a")).toEqual(Array(3).fill(`two,${data.slice(4)}`));
     },
   );
 
@@ -320,14 +310,11 @@ test("an unfound object is recovered from a stray that comes back", async () => 
   const [first, second] = cluster.acting as TwoOsds;
   cluster.stop(second);
   await cluster.put("a", "two");
-  cluster.shouldDrop = ({ type }) => type === "push";
-  await cluster.restart(second);
-  await cluster.until("an acting set of two", () => cluster.primary?.peers.length === 1);
-  await cluster.advance(50);
+  await cluster.restartWithoutRecovery([second]);
   cluster.stop(first);
   cluster.setWeight(first, 0);
   cluster.shouldDrop = () => false;
-  await cluster.until("an unfound object", () => cluster.primary?.unfoundCount === 1);
+  await cluster.untilUnfound(1);
   expect(await cluster.get("a")).toBe("UNFOUND");
   const { from, until } = positionsOfPg(cluster.pg, 1);
   const primary = assertDefined(cluster.primary, "the primary");

@@ -2,11 +2,9 @@ import { beforeEach, expect, test, vi } from "vitest";
 import type { OsdSettings } from "../../../../osd/config/osd-config.ts";
 import type { PgHost } from "../../../../osd/pg/backend/pg-host.ts";
 import type { PgWriter } from "../../../../osd/pg/backend/pg-writer.ts";
+import type { ActiveContext } from "../../../../osd/pg/recovery/recovery.ts";
 import { Scrub } from "../../../../osd/pg/scrub/scrub.ts";
-import {
-  ScrubScheduler,
-  type ScrubSchedulerContext,
-} from "../../../../osd/pg/scrub/scrub-scheduler.ts";
+import { ScrubScheduler } from "../../../../osd/pg/scrub/scrub-scheduler.ts";
 import { LocalPg } from "../../../../osd/pg/state/local-pg.ts";
 import { POOL } from "../stored-objects.ts";
 
@@ -21,11 +19,11 @@ beforeEach(() => void run.mockReset().mockResolvedValue(undefined));
  */
 async function runSchedulerAt(
   nowMs: number,
-  scrubbed: { shallowMs: number; deepMs: number },
+  lastScrub: { shallowMs: number; deepMs: number },
   flags: readonly string[] = [],
 ) {
   const local = new LocalPg({ pool: POOL, seed: 0 });
-  local.updateInfo({ scrubbed });
+  local.updateInfo({ lastScrub });
   const settings = {
     scrubInterval: 24 * HOUR_MS,
     deepScrubInterval: 7 * 24 * HOUR_MS,
@@ -40,9 +38,9 @@ async function runSchedulerAt(
     updateInfo: async (changes: object) => void local.updateInfo(changes),
   } as Partial<PgWriter>;
   const context: object = { host, local, writer, peers: [] };
-  const scheduler = new ScrubScheduler(context as ScrubSchedulerContext);
+  const scheduler = new ScrubScheduler(context as ActiveContext);
   await scheduler.runDue();
-  return { options: run.mock.lastCall?.[0], scrubbed: local.info.scrubbed };
+  return { options: run.mock.lastCall?.[0], lastScrub: local.info.lastScrub };
 }
 
 test.each([
@@ -54,14 +52,17 @@ test.each([
   ["scrubs if the last scrub time is in the future", -24 * 365, 10, [], false],
 ])("%s", async (_, shallowHours, deepHours, flags, isDeep) => {
   const nowMs = 24 * 365 * HOUR_MS;
-  const scrubbed = {
+  const lastScrub = {
     shallowMs: nowMs - shallowHours * HOUR_MS,
     deepMs: nowMs - deepHours * HOUR_MS,
   };
-  expect((await runSchedulerAt(nowMs, scrubbed, flags)).options?.isDeep).toBe(isDeep);
+  expect((await runSchedulerAt(nowMs, lastScrub, flags)).options?.isDeep).toBe(isDeep);
 });
 
 test("a new PG is not due for a scrub", async () => {
-  const { options, scrubbed } = await runSchedulerAt(5 * HOUR_MS, { shallowMs: 0, deepMs: 0 });
-  expect([options, scrubbed]).toEqual([undefined, { shallowMs: 5 * HOUR_MS, deepMs: 5 * HOUR_MS }]);
+  const { options, lastScrub } = await runSchedulerAt(5 * HOUR_MS, { shallowMs: 0, deepMs: 0 });
+  expect([options, lastScrub]).toEqual([
+    undefined,
+    { shallowMs: 5 * HOUR_MS, deepMs: 5 * HOUR_MS },
+  ]);
 });

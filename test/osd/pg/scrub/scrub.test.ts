@@ -4,8 +4,7 @@ import { type OsdId, osdId } from "../../../../cluster/base/ids.ts";
 import type { PgCommand } from "../../../../cluster/message/osd-op.ts";
 import { messageSize } from "../../../../cluster/net/transport.ts";
 import { osdRegistry, type ScrubbedObject } from "../../../../osd/message/peer-messages.ts";
-import { buildScrubMap } from "../../../../osd/pg/scrub/scrub.ts";
-import { compareCopies, scrubObject } from "../../../../osd/pg/scrub/scrub-map.ts";
+import { buildScrubMap, compareCopies, scrubObject } from "../../../../osd/pg/scrub/scrub.ts";
 import { LocalPg } from "../../../../osd/pg/state/local-pg.ts";
 import { createMemoryObjectStore } from "../../store/memory-object-store.ts";
 import { hashOf, v } from "../entries.ts";
@@ -21,28 +20,22 @@ import {
 
 /** Changes an object's data but keeps its version and valid checksums, as a software bug could. */
 async function tamper(cluster: PgCluster, osd: OsdId, name: string, data: string): Promise<void> {
-  const store = cluster.osds.get(osd)?.store;
-  if (store === undefined) throw new Error("the OSD is not running");
+  const { store } = cluster.osd(osd);
   const object = await cluster.waitFor(store.open(cluster.keyOf(name)));
-  const change = changeOf({
-    data: Buffer.from(data),
-    ...(object.head && { version: object.head.version }),
-  });
+  const payload = Buffer.from(data);
+  const change = changeOf({ data: payload, ...(object.head && { version: object.head.version }) });
   await cluster.waitFor(
-    store.commit({
-      sequencer: "spoilt",
-      changes: [{ object, change, payload: Buffer.from(data) }],
-    }),
+    store.commit({ sequencer: "tamper", changes: [{ object, change, payload }] }),
   );
   object.close();
 }
 
 async function scrub(cluster: PgCluster, command: PgCommand) {
   const { primary } = cluster;
-  const before = primary?.scrubScheduler?.last;
-  await cluster.waitFor(primary?.runCommand(command) ?? Promise.reject(new Error("no primary")));
-  await cluster.until("a scrub", () => primary?.scrubScheduler?.last !== before);
-  return primary?.scrubScheduler?.last;
+  const before = primary?.scrubScheduler?.lastResult;
+  await cluster.runCommand(command);
+  await cluster.until("a scrub", () => primary?.scrubScheduler?.lastResult !== before);
+  return primary?.scrubScheduler?.lastResult;
 }
 
 test("a scrub map fits in a message even with many long names", async () => {
@@ -75,10 +68,8 @@ describe("a scrub", () => {
     // Only a deep scrub reads data.
     expect(await scrub(cluster, "scrub")).toMatchObject({ repaired: 0, inconsistentCount: 0 });
     expect(await scrub(cluster, "deep-scrub")).toMatchObject({ repaired: 2, inconsistentCount: 0 });
-    expect([await cluster.dataOn(first, "a"), await cluster.dataOn(second, "b")]).toEqual([
-      "one",
-      "one",
-    ]);
+    expect(await cluster.dataOn(first, "a")).toBe("one");
+    expect(await cluster.dataOn(second, "b")).toBe("one");
   });
 
   test.each<PgCommand>(["scrub", "deep-scrub"])(
@@ -109,10 +100,7 @@ describe("a scrub", () => {
     expect(found?.inconsistent.map(({ object }) => object)).toEqual(["a"]);
     expect(pgStatus(cluster).states).toContain("inconsistent");
     expect(await scrub(cluster, "repair")).toMatchObject({ repaired: 1, inconsistentCount: 0 });
-    expect([await cluster.dataOn(first, "a"), await cluster.dataOn(second, "a")]).toEqual([
-      "one",
-      "one",
-    ]);
+    expect(await cluster.copiesOf("a", [first, second])).toEqual(["one", "one"]);
   });
 });
 
@@ -143,25 +131,23 @@ test.each<readonly [string, ObjectSpec, boolean, boolean]>([
       [left, right].map((store) => scrubObject(store, LISTED, isDeep)),
     );
     const hasSameContent =
-      `${first?.digest} ${first?.data} ${first?.version.number}` ===
-      `${second?.digest} ${second?.data} ${second?.version.number}`;
+      `${first?.metadataDigest} ${first?.dataDigest} ${first?.version.number}` ===
+      `${second?.metadataDigest} ${second?.dataDigest} ${second?.version.number}`;
     expect(hasSameContent).toBe(isEqual);
   }
 });
 
 test("an unreadable object is reported as corrupt", async () => {
-  expect(await scrubObject(corruptStore(), LISTED, true)).toMatchObject({
-    isCorrupt: true,
-  });
+  expect(await scrubObject(corruptStore(), LISTED, true)).toMatchObject({ isCorrupt: true });
 });
 
 /** One letter per member: "-" is absent, "x" is corrupt, and any other letter is the content. */
 function copies(letters: string): Parameters<typeof compareCopies>[0] {
   const content = (letter: string): ScrubbedObject | undefined => {
     if (letter === "-") return undefined;
-    const digest = BigInt(letter.charCodeAt(0));
+    const metadataDigest = BigInt(letter.charCodeAt(0));
     const object = { name: "o", hash: hashOf("o"), version: v("1'1"), size: 1 };
-    return { ...object, digest, data: undefined, isCorrupt: letter === "x" };
+    return { ...object, metadataDigest, dataDigest: undefined, isCorrupt: letter === "x" };
   };
   return new Map(Array.from(letters, (letter, osd) => [osdId(osd), content(letter)]));
 }

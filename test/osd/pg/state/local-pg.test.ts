@@ -14,25 +14,11 @@ import { entry, hashOf, v } from "../entries.ts";
 
 const PG = { pool: poolId(1), seed: 2 };
 
-const request = (number: number, unanswered = 0): RequestId => ({
+const request = (sequence: number, oldestInFlight = 0): RequestId => ({
   client: "client.a",
-  number,
-  unanswered,
+  sequence,
+  oldestInFlight,
 });
-
-/** A LocalPg and the store that persists it. */
-class StoredPg {
-  readonly local = new LocalPg(PG);
-  readonly store = new MemoryStore();
-
-  async write(...rows: readonly Write[]): Promise<void> {
-    await this.store.batch(rows);
-  }
-
-  loaded(nowMs = 0): Promise<LocalPg[]> {
-    return loadLocalPgs(this.store.iterate(ALL_PG_KEYS), nowMs);
-  }
-}
 
 function snapshotOf({ info, log, missing, duplicates }: LocalPg) {
   return {
@@ -48,7 +34,7 @@ function snapshotOf({ info, log, missing, duplicates }: LocalPg) {
 type Step =
   | { readonly type: "append"; readonly count: number }
   | { readonly type: "trim" | "merge"; readonly count: number }
-  | { readonly type: "miss" | "find" | "lose"; readonly object: string }
+  | { readonly type: "addMissing" | "clearMissing" | "markMissing"; readonly object: string }
   | { readonly type: "reset" | "interval" };
 
 const object = fc.constantFrom("a", "b", "c");
@@ -56,27 +42,30 @@ const count = fc.integer({ min: 1, max: 100 });
 const step: fc.Arbitrary<Step> = fc.oneof(
   fc.record({ type: fc.constant("append" as const), count }),
   fc.record({ type: fc.constantFrom("trim" as const, "merge" as const), count }),
-  fc.record({ type: fc.constantFrom("miss" as const, "find" as const, "lose" as const), object }),
+  fc.record({
+    type: fc.constantFrom("addMissing" as const, "clearMissing" as const, "markMissing" as const),
+    object,
+  }),
   fc.record({ type: fc.constantFrom("reset" as const, "interval" as const) }),
 );
 
 /**
  * Builds a log entry that follows `base`. Its client has confirmed all but its last 20 responses.
  */
-function write({ log }: LocalPg, epochNumber: number, number: number, base = log.head): LogEntry {
+function nextEntry(
+  { log }: LocalPg,
+  epochNumber: number,
+  number: number,
+  base = log.head,
+): LogEntry {
   const object = "abc"[number % 3] as string;
   const requestId = request(number, Math.max(0, number - 20));
   const before = log
     .after(log.tail)
     .filter((each) => each.object === object && each.version.number <= base.number);
   const prior = before.at(-1)?.version ?? log.tail;
-  return entry(`${epochNumber}'${number}`, {
-    object,
-    prior,
-    request: requestId,
-    objects: 1,
-    bytes: number,
-  });
+  const fields = { object, prior, request: requestId, objectCountDelta: 1, sizeDelta: number };
+  return entry(`${epochNumber}'${number}`, fields);
 }
 
 /** Objects beyond `lastBackfill` are never in the missing set. */
@@ -90,50 +79,42 @@ function* applyStep(local: LocalPg, each: Step, index: number): Generator<readon
   switch (each.type) {
     case "append":
       for (let offset = 1; offset <= each.count; offset++) {
-        yield [local.append(write(local, head.epoch, head.number + offset), index)];
+        yield [local.append(nextEntry(local, head.epoch, head.number + offset), index)];
       }
       return;
     case "trim":
-      yield local.trimTo(Math.min(head.number, tail.number + each.count), { nowMs: index });
+      yield local.trimTo(Math.min(head.number, tail.number + each.count), index);
       return;
     case "merge": {
       const base = local.log.after(tail).at(-each.count)?.version ?? tail;
       const entries = [1, 2].map((offset) =>
-        write(local, head.epoch + 1, base.number + offset, base),
+        nextEntry(local, head.epoch + 1, base.number + offset, base),
       );
       const counts = { objects: 3, bytes: 4 };
       yield local.mergeLog({ base, entries, counts, duplicates: [] }, index).rows;
       return;
     }
-    case "miss": {
+    case "addMissing": {
       if (!isBackfilled(local, each.object)) return;
       const { epoch: epochNumber, number } = local.log.latestVersionOf(each.object) ?? tail;
-      const rows = [utf8("r")];
-      yield [
-        local.addMissing(
-          entry(`${epochNumber}'${number}`, { object: each.object, prior: v("1'0"), rows }),
-        ),
-      ];
+
+      const changes = { object: each.object, prior: v("1'0"), omapKeys: [utf8("r")] };
+      yield [local.addMissing(entry(`${epochNumber}'${number}`, changes))];
       return;
     }
-    case "find":
+    case "clearMissing":
       yield local.clearMissing(each.object);
       return;
-    case "lose":
-      if (!isBackfilled(local, each.object)) return;
-      yield [
-        local.markMissing(
-          { object: each.object, hash: hashOf(each.object) },
-          local.log.latestVersionOf(each.object) ?? tail,
-        ),
-      ];
+    case "markMissing": {
+      const { object } = each;
+      if (!isBackfilled(local, object)) return;
+      const need = local.log.latestVersionOf(object) ?? tail;
+      yield [local.markMissing({ object, hash: hashOf(object) }, need)];
       return;
+    }
     case "reset": {
-      yield local.reset({
-        version: head,
-        lastBackfill: NOTHING_BACKFILLED,
-        counts: { objects: 1, bytes: 2 },
-      });
+      const counts = { objects: 1, bytes: 2 };
+      yield local.reset({ version: head, lastBackfill: NOTHING_BACKFILLED, counts });
       return;
     }
     case "interval":
@@ -144,7 +125,7 @@ function* applyStep(local: LocalPg, each: Step, index: number): Generator<readon
 test("a reloaded PG equals the in-memory PG after every transaction", async () => {
   await fc.assert(
     fc.asyncProperty(fc.array(step, { maxLength: 12 }), async (steps) => {
-      const { local, store } = new StoredPg();
+      const [local, store] = [new LocalPg(PG), new MemoryStore()];
       await store.batch([local.infoRow()]);
       for (const [index, each] of steps.entries()) {
         for (const rows of applyStep(local, each, index)) await store.batch(rows);
@@ -158,7 +139,7 @@ test("a reloaded PG equals the in-memory PG after every transaction", async () =
 describe("a request's result is remembered", () => {
   const isKnown = ({ log, duplicates }: LocalPg, number: number): boolean =>
     (log.findByRequest(request(number)) ?? duplicates.get(request(number))) !== undefined;
-  const written = (head: number): LocalPg => {
+  const pgWithEntries = (head: number): LocalPg => {
     const local = new LocalPg(PG);
     for (let number = 1; number <= head; number++) {
       local.append(entry(`1'${number}`, { request: request(number) }), 0);
@@ -173,8 +154,8 @@ describe("a request's result is remembered", () => {
   });
 
   test("after trimming, even by an OSD backfilled from scratch (O4)", () => {
-    const primary = written(200);
-    primary.trimTo(100, { nowMs: 0 });
+    const primary = pgWithEntries(200);
+    primary.trimTo(100, 0);
     const target = new LocalPg(PG);
     target.reset({
       version: primary.log.tail,
@@ -186,27 +167,25 @@ describe("a request's result is remembered", () => {
   });
 
   test("when a replica merges a log that is trimmed less than its own", () => {
-    const [primary, replica] = [written(200), written(199)];
-    replica.trimTo(150, { nowMs: 0 });
+    const [primary, replica] = [pgWithEntries(200), pgWithEntries(199)];
+    replica.trimTo(150, 0);
     replica.mergeLog(logOf(primary, v("1'199")), 0);
     expect([1, 149, 150, 200].filter((number) => !isKnown(replica, number))).toEqual([]);
   });
 
   test("only until the client confirms that it received the response", async () => {
-    const stored = new StoredPg();
-    const { local } = stored;
-    await stored.write(local.infoRow());
+    const [local, store] = [new LocalPg(PG), new MemoryStore()];
+    await store.batch([local.infoRow()]);
     for (let number = 1; number <= 200; number++) {
       const confirmedBelow = number === 200 ? 190 : 0;
-      await stored.write(
-        local.append(entry(`1'${number}`, { request: request(number, confirmedBelow) }), 0),
-      );
-      if (number === 100) await stored.write(...local.trimTo(90, { nowMs: 0 }));
+      const logged = entry(`1'${number}`, { request: request(number, confirmedBelow) });
+      await store.batch([local.append(logged, 0)]);
+      if (number === 100) await store.batch(local.trimTo(90, 0));
     }
     expect(local.duplicates.size).toBe(90);
-    await stored.write(...local.trimTo(195, { nowMs: 0 }));
+    await store.batch(local.trimTo(195, 0));
     expect(local.duplicates.size).toBe(6);
-    const [loaded] = await stored.loaded();
+    const [loaded] = await loadLocalPgs(store.iterate(ALL_PG_KEYS), 0);
     expect(loaded?.duplicates.size).toBe(6);
   });
 });
@@ -246,7 +225,10 @@ test("a PG's keys parse back to its ID and lie only in its own range", () => {
         [keys.info, PG_KEY_KINDS.info],
         [keys.entry(number), PG_KEY_KINDS.entry],
         [keys.missing(name), PG_KEY_KINDS.missing],
-        [keys.duplicate({ client: name, number, unanswered: 0 }), PG_KEY_KINDS.duplicate],
+        [
+          keys.duplicate({ client: name, sequence: number, oldestInFlight: 0 }),
+          PG_KEY_KINDS.duplicate,
+        ],
       ] as const;
       const isOther = other.pool !== pg.pool || other.seed !== pg.seed;
       for (const [key, kind] of rows) {

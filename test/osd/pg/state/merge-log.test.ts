@@ -40,8 +40,8 @@ describe("a divergent entry", () => {
     const log = new PgLog(v("1'1"), [entry("2'2", { prior: v("1'1") })]);
     const missing = new MissingSet();
     const authoritative = { base: v("1'1"), entries: [entry("3'2", { object: "p" })] };
-    const { removed, touched } = mergeLog({ log, missing }, authoritative, () => false);
-    expect([removed, [...touched], missing.size, log.head]).toEqual([[], [], 0, v("3'2")]);
+    const { removed, affectedObjects } = mergeLog({ log, missing }, authoritative, () => false);
+    expect([removed, [...affectedObjects], missing.size, log.head]).toEqual([[], [], 0, v("3'2")]);
   });
 });
 
@@ -82,7 +82,7 @@ class ModelPg {
         object,
         prior: before?.version ?? VERSION_ZERO,
         isRemoval: kind === "removal",
-        rows: isOmapOnly ? [utf8(row)] : undefined,
+        omapKeys: isOmapOnly ? [utf8(row)] : undefined,
       }),
     );
     if (kind === "removal") this.objects.delete(object);
@@ -107,7 +107,7 @@ class ModelPg {
    * Recovers some missing objects, copying only omap entries where the missing set allows it (O7).
    */
   recover(from: Objects, isWanted: (object: string) => boolean): void {
-    for (const { object, need, have, rows } of [...this.missing]) {
+    for (const { object, need, have, omapKeys } of [...this.missing]) {
       const source = from.get(object);
       if (!isWanted(object) || source === undefined || !isSameVersion(source.version, need))
         continue;
@@ -115,7 +115,7 @@ class ModelPg {
       if (have === undefined) this.objects.set(object, source);
       else {
         expect(local?.version).toEqual(have);
-        const names = rows.map((row) => Buffer.from(row).toString());
+        const names = omapKeys.map((row) => Buffer.from(row).toString());
         const pulled = Object.fromEntries(
           names.map((name) => [name, source.rows[name] as ObjectVersion]),
         );

@@ -26,15 +26,12 @@ const interval = (first: number, last: number, ...acting: number[]): PastInterva
   primary: osdId(acting[0] ?? 0),
 });
 
-/** Builds a map with overrides for some OSDs. The others have been up since epoch 1. */
+/** Builds a map with overrides for anyOsd OSDs. The others have been up since epoch 1. */
 function mapOf(overrides: Readonly<Record<number, Partial<OsdInfo>>>): OsdMap {
   return buildOsdMap(TREE, { osd: (id) => overrides[id] ?? {} });
 }
 
-function sorted({ probe, blockedBy }: PriorSet): {
-  probe: number[];
-  blockedBy: number[];
-} {
+function sorted({ probe, blockedBy }: PriorSet) {
   return { probe: [...probe].sort(), blockedBy: [...blockedBy].sort() };
 }
 
@@ -57,8 +54,8 @@ describe("an interval may have accepted writes", () => {
     ["unless its acting set was empty", [], 7, undefined],
   ])("%s", (_, acting, upThru, members) => {
     const last = mapOf({ 1: { upThru: epoch(upThru) } });
-    const written = toPastInterval(last, mappingOf(acting), epoch(7));
-    expect(written).toEqual(members && { ...interval(7, last.epoch, ...members) });
+    const pastInterval = toPastInterval(last, mappingOf(acting), epoch(7));
+    expect(pastInterval).toEqual(members && { ...interval(7, last.epoch, ...members) });
   });
 });
 
@@ -67,14 +64,10 @@ describe("the prior set", () => {
     overrides: Parameters<typeof mapOf>[0],
     intervals: readonly PastInterval[],
     started = 0,
-  ): ReturnType<typeof sorted> =>
-    sorted(
-      buildPriorSet({
-        map: mapOf(overrides),
-        history: { ...NEVER, lastIntervalStarted: epoch(started) },
-        intervals,
-      }),
-    );
+  ) => {
+    const history = { ...NEVER, lastIntervalStarted: epoch(started) };
+    return sorted(buildPriorSet({ map: mapOf(overrides), history, intervals }));
+  };
 
   test("needs a survivor of every interval", () => {
     const intervals = [interval(5, 6, 1, 2), interval(7, 8, 2, 3)];
@@ -87,46 +80,26 @@ describe("the prior set", () => {
     expect(priorSetOf({ 1: DOWN, 2: DOWN }, intervals, 7)).toEqual({ probe: [3], blockedBy: [] });
   });
 
-  test("does not count an OSD with a new store as a survivor (C6)", () => {
-    const newStore = { born: epoch(9) };
-    expect(priorSetOf({ 1: newStore, 2: DOWN }, [interval(5, 6, 1, 2)])).toEqual({
-      probe: [],
-      blockedBy: [1, 2],
-    });
-    expect(priorSetOf({ 1: newStore }, [interval(5, 6, 1, 2)])).toEqual({
-      probe: [2],
-      blockedBy: [],
-    });
-  });
+  const NEW_STORE = { born: epoch(9) };
+  const LOST = { ...DOWN, lostAt: epoch(9) };
 
-  test("still waits for the other members when one is marked lost", () => {
-    const lost = { ...DOWN, lostAt: epoch(9) };
-    expect(priorSetOf({ 1: lost, 2: DOWN }, [interval(5, 6, 1, 2)])).toEqual({
-      probe: [],
-      blockedBy: [2],
-    });
-    expect(priorSetOf({ 1: lost, 2: lost }, [interval(5, 6, 1, 2)])).toEqual({
-      probe: [],
-      blockedBy: [],
-    });
-    // An OSD that was removed from the map also counts as lost.
-    expect(priorSetOf({ 2: DOWN }, [interval(5, 6, OSDS, 2)])).toEqual({
-      probe: [],
-      blockedBy: [2],
-    });
-  });
-
-  test("includes a lost OSD that comes back", () => {
-    const lost = { lostAt: epoch(9) };
-    expect(priorSetOf({ 1: lost, 2: DOWN }, [interval(5, 6, 1, 2)])).toEqual({
-      probe: [1],
-      blockedBy: [],
-    });
-  });
-
-  test("waits for an OSD that was marked lost only before the interval", () => {
-    const lost = { ...DOWN, lostAt: epoch(4) };
-    expect(priorSetOf({ 1: lost }, [interval(5, 6, 1)])).toEqual({ probe: [], blockedBy: [1] });
+  // Each case lists the states of the OSDs, the interval's members, `probe` and `blockedBy`.
+  test.each<[string, Parameters<typeof mapOf>[0], number[], number[], number[]]>([
+    [
+      "does not count a new store as a survivor (C6)",
+      { 1: NEW_STORE, 2: DOWN },
+      [1, 2],
+      [],
+      [1, 2],
+    ],
+    ["does not probe an OSD with a new store (C6)", { 1: NEW_STORE }, [1, 2], [2], []],
+    ["waits for the other members when one is lost", { 1: LOST, 2: DOWN }, [1, 2], [], [2]],
+    ["does not wait when all members are lost", { 1: LOST, 2: LOST }, [1, 2], [], []],
+    ["treats an OSD that was removed from the map as lost", { 2: DOWN }, [OSDS, 2], [], [2]],
+    ["includes a lost OSD that comes back", { 1: { ...LOST, up: true }, 2: DOWN }, [1, 2], [1], []],
+    ["ignores a loss from before the interval", { 1: { ...LOST, lostAt: epoch(4) } }, [1], [], [1]],
+  ])("%s", (_, osds, members, probe, blockedBy) => {
+    expect(priorSetOf(osds, [interval(5, 6, ...members)])).toEqual({ probe, blockedBy });
   });
 });
 
@@ -135,9 +108,9 @@ test("findLostOsds reports whether any member is lost and which others are down"
   const intervals = [interval(3, 4, 3), interval(5, 6, 1, 2)];
   const lostOsds = (osds: Parameters<typeof mapOf>[0]) =>
     findLostOsds({ map: mapOf(osds), history: NEVER, intervals });
-  expect(lostOsds({})).toEqual({ hasLost: false, down: new Set() });
-  expect(lostOsds({ 1: lost })).toEqual({ hasLost: true, down: new Set() });
-  expect(lostOsds({ 1: lost, 3: DOWN })).toEqual({ hasLost: true, down: new Set([3]) });
+  expect(lostOsds({})).toEqual({ hasLostOsd: false, down: new Set() });
+  expect(lostOsds({ 1: lost })).toEqual({ hasLostOsd: true, down: new Set() });
+  expect(lostOsds({ 1: lost, 3: DOWN })).toEqual({ hasLostOsd: true, down: new Set([3]) });
 });
 
 test("intervals before the PG was last clean are dropped", () => {
@@ -156,50 +129,50 @@ function actingSetsOf(members: readonly number[]): number[][] {
 }
 
 test("a down PG stays down when its past intervals exceed the size limit", () => {
-  let kept: readonly PastInterval[] = [interval(1, 1, 0, 1)];
+  let merged: readonly PastInterval[] = [interval(1, 1, 0, 1)];
   let now = 1;
   for (const acting of actingSetsOf([0, 1, 2, 3, 4, 5]).filter(({ length }) => length > 2)) {
     now += 1;
-    kept = addPastInterval(kept, NEVER, interval(now, now, ...acting), MAP);
+    merged = addPastInterval(merged, NEVER, interval(now, now, ...acting), MAP);
   }
-  expect([now, kept.length]).toEqual([1921, MAX_PAST_INTERVALS]);
+  expect([now, merged.length]).toEqual([1921, MAX_PAST_INTERVALS]);
   const map = mapOf({ 0: DOWN, 1: DOWN });
-  const { blockedBy } = sorted(buildPriorSet({ map, history: NEVER, intervals: kept }));
+  const { blockedBy } = sorted(buildPriorSet({ map, history: NEVER, intervals: merged }));
   expect(blockedBy).toEqual([0, 1]);
 });
 
 test("merging intervals keeps the list short and preserves the prior set", () => {
-  const some = fc.nat(OSDS - 1);
+  const anyOsd = fc.nat(OSDS - 1);
   const step = fc.record({
-    acting: fc.uniqueArray(some, { minLength: 1, maxLength: 2 }),
+    acting: fc.uniqueArray(anyOsd, { minLength: 1, maxLength: 2 }),
     isStarted: fc.boolean(),
     /** Applied between this interval and the next. */
-    emptied: fc.option(some, { freq: 3 }),
-    lost: fc.option(some, { freq: 3 }),
+    wipedOsd: fc.option(anyOsd, { freq: 3 }),
+    lost: fc.option(anyOsd, { freq: 3 }),
   });
   const ups = fc.array(fc.boolean(), { minLength: OSDS, maxLength: OSDS });
   fc.assert(
     fc.property(fc.array(step, { maxLength: 60 }), ups, (steps, isUp) => {
       const osds = new Map(MAP.osds);
-      const change = (osd: number | null, given: Partial<OsdInfo>): void => {
+      const change = (osd: number | null, overrides: Partial<OsdInfo>): void => {
         const info = osds.get(osdId(osd ?? 0)) as OsdInfo;
-        if (osd !== null) osds.set(osdId(osd), { ...info, ...given });
+        if (osd !== null) osds.set(osdId(osd), { ...info, ...overrides });
       };
       let history = NEVER;
-      let kept: readonly PastInterval[] = [];
+      let merged: readonly PastInterval[] = [];
       const all: PastInterval[] = [];
-      for (const [index, { acting, isStarted, emptied, lost }] of steps.entries()) {
+      for (const [index, { acting, isStarted, wipedOsd, lost }] of steps.entries()) {
         const now = 2 * index + 1;
         const added = interval(now, now, ...acting);
         if (isStarted) history = { ...history, lastIntervalStarted: added.first };
-        kept = addPastInterval(kept, history, added, { osds });
+        merged = addPastInterval(merged, history, added, { osds });
         all.push(added);
-        change(emptied, { born: epoch(now + 1) });
+        change(wipedOsd, { born: epoch(now + 1) });
         change(lost, { lostAt: epoch(now + 1) });
       }
       for (const [osd, up] of isUp.entries()) change(osd, { up });
       const map = { ...MAP, osds };
-      const [short, long] = [kept, all].map((intervals) =>
+      const [short, long] = [merged, all].map((intervals) =>
         sorted(buildPriorSet({ map, history, intervals })),
       );
       expect(short?.blockedBy).toEqual(long?.blockedBy);
@@ -207,9 +180,9 @@ test("merging intervals keeps the list short and preserves the prior set", () =>
     }),
     { numRuns: 500 },
   );
-  let kept: readonly PastInterval[] = [];
+  let merged: readonly PastInterval[] = [];
   for (let now = 1; now < 1_000; now++) {
-    kept = addPastInterval(kept, NEVER, interval(now, now, now % 3, (now + 1) % 3), MAP);
+    merged = addPastInterval(merged, NEVER, interval(now, now, now % 3, (now + 1) % 3), MAP);
   }
-  expect(kept).toHaveLength(3);
+  expect(merged).toHaveLength(3);
 });

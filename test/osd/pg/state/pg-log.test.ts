@@ -10,7 +10,6 @@ import {
 } from "../../../../osd/pg/state/duplicates.ts";
 import { MissingSet } from "../../../../osd/pg/state/missing-set.ts";
 import { PgLog } from "../../../../osd/pg/state/pg-log.ts";
-import type { Position } from "../../../../osd/store/object-store.ts";
 import { positionOf } from "../../../../osd/store/position.ts";
 import {
   type LogEntry,
@@ -71,7 +70,7 @@ const step: fc.Arbitrary<Step> = fc.tuple(
   fc.nat(12),
 );
 
-test("matches the reference model under appends, trims and rewinds", () => {
+test("PgLog matches the reference model under appends, trims and rewinds", () => {
   fc.assert(
     fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
       const log = new PgLog();
@@ -81,7 +80,7 @@ test("matches the reference model under appends, trims and rewinds", () => {
         const head = model.tail + model.entries.length;
         if (action === "append") {
           // Request numbers are reused after a rewind, as when a client retries.
-          const request = { client: "client.a", number: head + 1, unanswered: 0 };
+          const request = { client: "client.a", sequence: head + 1, oldestInFlight: 0 };
           const added = entry(`${now}'${head + 1}`, { request });
           log.append(added);
           model.entries.push(added);
@@ -101,20 +100,20 @@ test("matches the reference model under appends, trims and rewinds", () => {
         expect(log.at(model.tail)).toBeUndefined();
         for (let number = 0; number <= model.tail + model.entries.length + 1; number++) {
           const known = model.entries.find(({ version }) => version.number === number);
-          expect(log.findByRequest({ client: "client.a", number })).toBe(known);
+          expect(log.findByRequest({ client: "client.a", sequence: number })).toBe(known);
         }
       }
     }),
   );
 });
 
-const request = (number: number, unanswered = 1, client = "client.a"): RequestId => ({
+const request = (sequence: number, oldestInFlight = 1, client = "client.a"): RequestId => ({
   client,
-  number,
-  unanswered,
+  sequence,
+  oldestInFlight,
 });
 const numbersOf = (results: Iterable<Duplicate>): number[] =>
-  Array.from(results, (result) => result.request.number);
+  Array.from(results, (result) => result.request.sequence);
 
 describe("the request result kept for a trimmed log entry", () => {
   test("is kept until the client confirms that it received the response", () => {
@@ -172,59 +171,59 @@ test("the oldest results are dropped beyond the limit", () => {
 });
 
 describe("MissingSet", () => {
-  const rows = (...names: string[]): Uint8Array[] => names.map(utf8);
+  const omapKeys = (...names: string[]): Uint8Array[] => names.map(utf8);
   const many = (from: number, count: number): Uint8Array[] =>
-    rows(...Array.from({ length: count }, (_, index) => `${1_000 + from + index}`));
+    omapKeys(...Array.from({ length: count }, (_, index) => `${1_000 + from + index}`));
 
   test("accumulates the omap keys changed since the stored version (O7)", () => {
     const missing = new MissingSet();
-    missing.addEntry(entry("1'5", { prior: v("1'2"), rows: rows("b", "a") }));
-    missing.addEntry(entry("1'6", { prior: v("1'5"), rows: rows("c", "b") }));
+    missing.addEntry(entry("1'5", { prior: v("1'2"), omapKeys: omapKeys("b", "a") }));
+    missing.addEntry(entry("1'6", { prior: v("1'5"), omapKeys: omapKeys("c", "b") }));
     expect(missing.get("o")).toEqual({
       object: "o",
       hash: hashOf("o"),
       need: v("1'6"),
       have: v("1'2"),
-      rows: rows("a", "b", "c"),
+      omapKeys: omapKeys("a", "b", "c"),
     });
   });
 
   test("selects the missing objects in a position range", () => {
     const missing = new MissingSet();
     for (const object of ["a", "b", "c"]) missing.addEntry(entry("1'5", { object, hash: 0 }));
-    const [from, until] = ["b", "c"].map((name) => positionOf({ hash: 0, name })) as [
-      Position,
-      Position,
-    ];
+    const from = positionOf({ hash: 0, name: "b" });
+    const until = positionOf({ hash: 0, name: "c" });
     expect(missing.within({ from, until }).map(({ object }) => object)).toEqual(["b"]);
   });
 
   test.each([
-    ["is new", [entry("1'5", { rows: rows("a") })]],
+    ["is new", [entry("1'5", { omapKeys: omapKeys("a") })]],
     ["had a data write", [entry("1'5", { prior: v("1'2") })]],
     [
       "had a data write before an omap write",
-      [entry("1'5", { prior: v("1'2") }), entry("1'6", { prior: v("1'5"), rows: rows("a") })],
+      [
+        entry("1'5", { prior: v("1'2") }),
+        entry("1'6", { prior: v("1'5"), omapKeys: omapKeys("a") }),
+      ],
     ],
     [
       "had a data write after an omap write",
-      [entry("1'5", { prior: v("1'2"), rows: rows("a") }), entry("1'6", { prior: v("1'5") })],
+      [
+        entry("1'5", { prior: v("1'2"), omapKeys: omapKeys("a") }),
+        entry("1'6", { prior: v("1'5") }),
+      ],
     ],
     [
       "has too many changed omap keys",
       [
-        entry("1'5", { prior: v("1'2"), rows: many(0, MAX_LOGGED_OMAP_KEYS) }),
-        entry("1'6", { prior: v("1'5"), rows: many(1, MAX_LOGGED_OMAP_KEYS) }),
+        entry("1'5", { prior: v("1'2"), omapKeys: many(0, MAX_LOGGED_OMAP_KEYS) }),
+        entry("1'6", { prior: v("1'5"), omapKeys: many(1, MAX_LOGGED_OMAP_KEYS) }),
       ],
     ],
   ])("an object that %s needs a full copy", (_, entries) => {
     const missing = new MissingSet();
     for (const missed of entries) missing.addEntry(missed);
-    const { have, rows: left, need } = missing.get("o") ?? {};
-    expect({ have, left, need }).toEqual({
-      have: undefined,
-      left: [],
-      need: entries.at(-1)?.version,
-    });
+    const need = entries.at(-1)?.version;
+    expect(missing.get("o")).toMatchObject({ need, have: undefined, omapKeys: [] });
   });
 });

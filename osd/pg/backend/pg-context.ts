@@ -1,0 +1,17 @@
+import type { LocalPg } from "../state/local-pg.ts";
+import type { Interval } from "./interval.ts";
+import type { PgHost } from "./pg-host.ts";
+import type { PgWriter } from "./pg-writer.ts";
+
+/** One PG on this OSD during one interval, as shared by peering, replication and recovery. */
+export interface PgContext {
+  readonly host: PgHost;
+  readonly local: LocalPg;
+  readonly writer: PgWriter;
+  readonly interval: Interval;
+}
+
+/** The fields that start every PG request to a peer. */
+export function requestHeader({ host, local, interval }: Omit<PgContext, "writer">) {
+  return { sender: host.sender, pg: local.pg, since: interval.since };
+}

@@ -1,0 +1,85 @@
+import { existsSync } from "node:fs";
+import { mkdir } from "node:fs/promises";
+import { join } from "node:path";
+import { beforeEach, describe, expect, test } from "vitest";
+import { countUndersizedWithout } from "../../../../cli/commands/osd/osd-remove.ts";
+import { readLatestMap } from "../../../../cli/connect/latest-map.ts";
+import { newLayout } from "../../../../cli/data-directory/layout.ts";
+import { osdId } from "../../../../cluster/base/ids.ts";
+import { buildOsdMap } from "../../../cluster/map/osd-map-fixture.ts";
+import { withOut } from "../../../monitor/controller/stats/stats-fixture.ts";
+import { freePorts } from "../../../support/free-ports.ts";
+import { temporaryDirectory } from "../../../support/temporary-directory.ts";
+import { KelpCluster } from "../../kelp-cluster.ts";
+import { startStubAgent } from "../../local-cluster/stub-agent.ts";
+
+const kelp = KelpCluster.use(beforeEach, { osds: 4 });
+
+const osds = async (): Promise<number[]> => await kelp.json("osd", "ls");
+
+describe("kelp osd rm without an agent", () => {
+  test("rejects a running OSD and purges a down one", async () => {
+    expect((await kelp.run("osd", "rm", "3")).err).toMatch(
+      /is running on h3, which has no agent; stop/,
+    );
+    await kelp.out("osd", "down", "3");
+    expect(await kelp.out("osd", "rm", "3")).toMatch(/delete its data directory on h3/);
+    expect(await osds()).toEqual([0, 1, 2]);
+    expect((await kelp.run("osd", "rm", "3")).err).toMatch(/osd\.3 does not exist/);
+  });
+
+  test("rejects an OSD that holds data, and --drain fails if PGs would become undersized", async () => {
+    await kelp.out("pool", "create", "images", "8");
+    await kelp.reportStats();
+    const { exitCode, err } = await kelp.run("osd", "rm", "3");
+    expect([exitCode, err]).toEqual([3, expect.stringMatching(/not safe[\s\S]*--drain/)]);
+    await kelp.out("osd", "out", "0");
+    expect((await kelp.run("osd", "rm", "3", "--drain")).err).toMatch(
+      /8 PGs would become undersized/,
+    );
+    expect(await osds()).toEqual([0, 1, 2, 3]);
+  });
+
+  test("marking the OSD in cancels the drain", async () => {
+    await kelp.out("pool", "create", "images", "8");
+    await kelp.reportStats();
+    const removing = kelp.run("osd", "rm", "3", "--drain");
+    const weight = async () => (await readLatestMap(kelp.client)).reweights.get(osdId(3))?.weight;
+    await expect.poll(weight).toBe(0);
+    await kelp.out("osd", "in", "3");
+    expect((await removing).err).toMatch(/osd\.3 was marked in or removed/);
+    expect(await osds()).toEqual([0, 1, 2, 3]);
+  });
+});
+
+test("with an agent, kills the process and deletes the directory", async () => {
+  const directory = temporaryDirectory();
+  const osdDirectory = join(directory, "osd.1");
+  await mkdir(osdDirectory);
+  const [port = 0] = await freePorts(1);
+  const layout = { ...newLayout("one", {}), ports: { agent: port } };
+  const killedOsds: string[] = [];
+  const kill = async (name: string) => void killedOsds.push(name);
+  const agent = await startStubAgent({ directory, layout, key: kelp.key }, { stop: kill, kill });
+  agent.register(kelp.client);
+  kelp.onStop(() => agent.close());
+
+  await expect.poll(async () => (await kelp.run("osd", "kill", "0")).exitCode).toBe(0);
+  expect(await kelp.out("osd", "rm", "1", "--drain")).toBe("osd.1 removed and its data deleted\n");
+  expect(killedOsds).toEqual(["osd.0", "osd.1"]);
+  expect([existsSync(osdDirectory), await osds()]).toEqual([false, [0, 2, 3]]);
+});
+
+const mapWith = (hosts: number, osds: number) =>
+  buildOsdMap({ racks: 1, hosts, osds }, { pools: [{ pgNum: 8, name: "rbd" }] });
+
+test("PGs become undersized only if no other host or OSD can take the replica", () => {
+  expect(countUndersizedWithout(mapWith(4, 1), osdId(0))).toBe(0);
+  expect(countUndersizedWithout(mapWith(3, 1), osdId(0))).toBe(8);
+  expect(countUndersizedWithout(mapWith(3, 2), osdId(0))).toBe(0);
+});
+
+test("removing an out or unknown OSD leaves no PG undersized", () => {
+  expect(countUndersizedWithout(withOut(mapWith(3, 1), 0), osdId(0))).toBe(0);
+  expect(countUndersizedWithout(mapWith(3, 1), osdId(9))).toBe(0);
+});

@@ -1,0 +1,112 @@
+import { expect, test } from "vitest";
+import type { OsdClient } from "../../../gateway/store/operation.ts";
+import { splitShard } from "../../../gateway/store/splitter.ts";
+import {
+  DAY_MS,
+  type GatewayFixture,
+  runUntilDone,
+  startBucket,
+} from "../s3/handlers/gateway-fixture.ts";
+import { type FakeClient, INDEX_POOL } from "./fake-cluster.ts";
+
+const KEYS = ["a", "b", "c", "d", "e", "f"];
+const NAME = { tenant: "", name: "bucket" };
+
+const shardsOf = ({ cluster }: GatewayFixture) =>
+  cluster.namesIn(INDEX_POOL).filter((name) => name.startsWith("index."));
+
+/** Splits on a separate gateway, which `prepare` can make crash. */
+async function split(fixture: GatewayFixture, prepare: (client: FakeClient) => void = () => {}) {
+  const { client, buckets } = fixture.startGateway();
+  const { index } = await buckets.get(NAME);
+  prepare(client);
+  await index.split("a");
+}
+
+test("writes during a split are not lost", async () => {
+  const fixture = await startBucket(...KEYS);
+  const callers = [fixture.caller(), fixture.newGatewayCaller()];
+  let isSplit = false;
+  const splitting = split(fixture).then(() => {
+    isSplit = true;
+  });
+  const written: string[] = [];
+  const writing = callers.map(async (caller, at) => {
+    for (let count = 0; !isSplit || count < 10; count++) {
+      const key = `${KEYS[count % KEYS.length]}-${at}-${count}`;
+      expect((await caller.put(`/bucket/${key}`, key)).outcome).toBe("200");
+      if (count % 3 === 0) await caller.delete(`/bucket/${key}`);
+      else written.push(key);
+    }
+  });
+  await runUntilDone(fixture, Promise.all([splitting, ...writing]));
+  expect(shardsOf(fixture)).toHaveLength(2);
+  for (const caller of callers) {
+    expect((await caller.get("/bucket")).all("Key")).toEqual([...KEYS, ...written].sort());
+  }
+  const usage = await callers[0]?.head("/bucket?read-stats=true");
+  expect(usage?.headers["x-rgw-object-count"]).toBe(String(KEYS.length + written.length));
+});
+
+test("a crash at any step of a split loses nothing and allows another split", async () => {
+  for (let count = 0; ; count++) {
+    const fixture = await startBucket(...KEYS);
+    const alice = fixture.caller();
+    let crashed: Promise<string> | undefined;
+    const splitting = split(fixture, (client) => {
+      crashed = client.pauseAfter(count).then(() => "crashed");
+    });
+    await new Promise(setImmediate);
+    const outcome = await Promise.race([splitting, crashed]);
+    const put = (key: string) => runUntilDone(fixture, alice.put(`/bucket/${key}`, `new ${key}`));
+    for (const key of KEYS) expect((await put(key)).outcome).toBe("200");
+    expect((await alice.get("/bucket")).all("Key")).toEqual(KEYS);
+    fixture.clock.advance(61_000);
+    await split(fixture);
+    expect(shardsOf(fixture).length).toBeGreaterThan(1);
+    for (const key of KEYS) expect((await alice.get(`/bucket/${key}`)).text).toBe(`new ${key}`);
+    expect((await alice.get("/bucket")).all("Key")).toEqual(KEYS);
+    expect(fixture.errors).toEqual([]);
+    if (outcome !== "crashed") return expect(count).toBeGreaterThan(8);
+  }
+});
+
+test("a write committed during an interrupted split is not garbage collected", async () => {
+  const large = Buffer.alloc(100_000, "text");
+  for (let count = 1; count < 16; count++) {
+    const fixture = await startBucket(...KEYS);
+    const alice = fixture.caller();
+    fixture.gateway.client.before("put", () => {
+      return new Promise<void>((resolve) => {
+        void split(fixture, (client) => void client.pauseAfter(count).then(resolve));
+      });
+    });
+    expect((await runUntilDone(fixture, alice.put("/bucket/f", large))).outcome).toBe("200");
+    await fixture.collectAfter(DAY_MS, 3);
+    expect([count, (await alice.get("/bucket/f")).outcome]).toEqual([count, "200"]);
+  }
+});
+
+test("a late abort of a committed split keeps the target, even after the source splits again", async () => {
+  const fixture = await startBucket(...KEYS);
+  const { client, buckets } = fixture.startGateway();
+  const { id: bucket } = await buckets.get(NAME);
+  const shard = `index.${bucket}.0`;
+  let ids = 0;
+  const context = { client, pool: INDEX_POOL, bucket, newId: () => `t${++ids}` };
+  const late: OsdClient = {
+    async operate(at, steps, options) {
+      const [step] = steps;
+      if (step?.type !== "call" || step.method !== "openFilled") {
+        return await client.operate(at, steps, options);
+      }
+      // The call hangs for minutes, during which another gateway splits the source again.
+      await splitShard({ ...context, client: fixture.startGateway().client }, shard, "a");
+      throw new Error("no response");
+    },
+  };
+  await expect(splitShard({ ...context, client: late }, shard, "a")).rejects.toThrow("no response");
+  expect(shardsOf(fixture)).toHaveLength(3);
+  const alice = fixture.caller();
+  expect((await runUntilDone(fixture, alice.get("/bucket"))).all("Key")).toEqual(KEYS);
+});

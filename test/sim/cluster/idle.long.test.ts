@@ -1,0 +1,76 @@
+/** Read leases in an idle cluster (invariant O2). */
+import { expect, test } from "vitest";
+import { peerName } from "../../../cluster/base/ids.ts";
+import { poolCreateCommand } from "../controller/daemons.ts";
+import { type SimEnv, sleep } from "../engine/process.ts";
+import { runSimulation, type Simulation, type Workload } from "../engine/simulation.ts";
+import { connect, waitForPool } from "./client.ts";
+import { SINGLE_MONITOR, startSingleMonitorCluster } from "./daemons.ts";
+import { createPools } from "./operator.ts";
+
+const POOL = "data";
+/** Lease renewal stops after this long without reads. */
+const LEASE_IDLE_MS = 20_000;
+const OBSERVATION_MS = 20_000;
+/** Allows for one round trip to each replica. */
+const MAX_FIRST_READ_MS = 50;
+
+test("idle OSDs stop renewing leases, and the next read reacquires them quickly", async () => {
+  const idle = new IdleWorkload();
+  const { outcome, reason } = await runSimulation(1, {
+    name: "idle",
+    description: "an idle cluster",
+    tolerates: [],
+    faultPhaseMs: { min: 1_000, max: 1_000 },
+    build: (simulation) => idle.build(simulation),
+  });
+  expect({ outcome, reason }).toEqual({ outcome: "passed", reason: "" });
+  expect(idle.leasesDuringReads).toBeGreaterThan(0);
+  expect(idle.leasesWhileIdle).toBe(0);
+  expect(idle.firstReadMs).toBeLessThan(MAX_FIRST_READ_MS);
+});
+
+class IdleWorkload {
+  leasesDuringReads = 0;
+  leasesWhileIdle = 0;
+  firstReadMs = Number.POSITIVE_INFINITY;
+  #leaseRequestCount = 0;
+
+  build(simulation: Simulation): Workload {
+    const streams = simulation.streamNetwork({ maxSegmentBytes: 64 << 10 });
+    startSingleMonitorCluster(simulation, streams, {
+      wrapHandler: (_, handler) => ({
+        receive: (received) => handler.receive(received),
+        handleRequest: (received, context) => {
+          if (received.message.type === "lease") this.#leaseRequestCount += 1;
+          return handler.handleRequest(received, context);
+        },
+      }),
+    });
+    const start = (name: string, boot: (env: SimEnv<never>) => Promise<void>): void => {
+      simulation.process<never>({ name: peerName(name), streams, boot });
+    };
+    start("client.operator", (env) =>
+      createPools(env, SINGLE_MONITOR, [poolCreateCommand(POOL, 4)]),
+    );
+    start("client.reader", (env) => this.#read(env));
+    return { isConverged: () => Number.isFinite(this.firstReadMs) };
+  }
+
+  async #read(env: SimEnv<never>): Promise<void> {
+    const cluster = connect(env, SINGLE_MONITOR);
+    const object = { pool: await waitForPool(env, cluster, POOL), object: "a" };
+    const data = Buffer.from("x");
+    await cluster.operate(object, [{ type: "writeFull", length: 1 }], { data });
+    const read = () => cluster.operate(object, [{ type: "read", offset: 0, length: 1 }]);
+    await read();
+    this.leasesDuringReads = this.#leaseRequestCount;
+    await sleep(env, LEASE_IDLE_MS);
+    const before = this.#leaseRequestCount;
+    await sleep(env, OBSERVATION_MS);
+    this.leasesWhileIdle = this.#leaseRequestCount - before;
+    const startedAtMs = env.clock.nowMs();
+    await read();
+    this.firstReadMs = env.clock.nowMs() - startedAtMs;
+  }
+}
