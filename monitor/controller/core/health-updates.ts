@@ -90,6 +90,7 @@ function buildHealthInput(
     epochsKept: map.epoch - leader.oldestEpoch,
     minRequiredEpoch: findMinRequiredEpoch(leader.pgs, map),
     poolSizeDefault: settings.poolDefaultSize,
+    pgsPerOsdMax: settings.pgsPerOsdMax,
   };
 }
 

@@ -1,6 +1,7 @@
 /** The controller's settings. All of them take effect at runtime. */
 import { defineConfig } from "../../../cluster/config/config.ts";
 import { boolean, choice, duration, integer, ratio } from "../../../cluster/config/config-value.ts";
+import { DEFAULT_PGS_PER_OSD_MAX } from "../health/health-input.ts";
 
 export const controllerConfig = defineConfig({
   heartbeatGrace: duration({
@@ -102,8 +103,9 @@ export const controllerConfig = defineConfig({
     runtime: true,
   }),
   pgsPerOsdMax: integer({
-    about: "Reject pool changes that would raise the average number of PGs per OSD above this.",
-    default: 250,
+    about:
+      "Maximum average number of PGs per OSD. Pool changes that would exceed it are rejected, and a cluster above it reports TOO_MANY_PGS.",
+    default: DEFAULT_PGS_PER_OSD_MAX,
     min: 1,
     max: 100_000,
     runtime: true,

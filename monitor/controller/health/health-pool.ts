@@ -7,9 +7,8 @@ import type { HealthCheck } from "../../../cluster/message/query.ts";
 import type { PgNumRecommendation } from "../stats/pg-num-recommendation.ts";
 import { osdFractions, quotaRatioOf } from "../stats/pool-df.ts";
 import { type HealthCode, healthCheck } from "./health-codes.ts";
-import type { HealthInput } from "./health-input.ts";
+import { DEFAULT_PGS_PER_OSD_MAX, type HealthInput } from "./health-input.ts";
 
-const MAX_PGS_PER_OSD = 250;
 const QUOTA_NEARFULL = 0.8;
 
 export function* poolChecks(input: HealthInput): Generator<HealthCheck> {
@@ -78,12 +77,13 @@ function* fullChecks(input: HealthInput): Generator<HealthCheck> {
   });
 }
 
-function* pgCountChecks({ map, osdStats }: HealthInput): Generator<HealthCheck> {
+function* pgCountChecks(input: HealthInput): Generator<HealthCheck> {
+  const { map, osdStats, pgsPerOsdMax = DEFAULT_PGS_PER_OSD_MAX } = input;
   let replicas = 0;
   for (const [id, { size }] of map.poolSettings) replicas += (map.pools.get(id)?.pgNum ?? 0) * size;
   const perOsd = Math.floor(replicas / Math.max(osdStats.in, 1));
-  if (osdStats.in === 0 || perOsd <= MAX_PGS_PER_OSD) return;
-  const summary = `too many PGs per OSD (${perOsd} > max ${MAX_PGS_PER_OSD})`;
+  if (osdStats.in === 0 || perOsd <= pgsPerOsdMax) return;
+  const summary = `too many PGs per OSD (${perOsd} > max ${pgsPerOsdMax})`;
   yield healthCheck("TOO_MANY_PGS", { summary, count: perOsd, details: [] });
 }
 

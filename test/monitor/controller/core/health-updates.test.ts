@@ -2,7 +2,9 @@ import { beforeEach, describe, expect, test } from "vitest";
 import { osdId } from "../../../../cluster/base/ids.ts";
 import type { PgStateName } from "../../../../cluster/map/pg-state.ts";
 import { pg, pgStat, primary } from "../stats/stats-fixture.ts";
-import { ControllerHarness } from "./controller-harness.ts";
+import { buildOsdMap } from "../../../cluster/map/osd-map-fixture.ts";
+import { TREE } from "../membership/membership-harness.ts";
+import { ControllerHarness, SETTINGS } from "./controller-harness.ts";
 
 const DOWN = "health check failed: 1 osd down (OSD_DOWN)";
 
@@ -71,6 +73,20 @@ describe("the cluster log", () => {
     const after = harness.events.filter((text) => text === "cluster is now healthy").length;
     expect(after - before).toBe(1);
   });
+});
+
+test("TOO_MANY_PGS follows pgs-per-osd-max", () => {
+  // 1,200 PGs with three replicas on twelve OSDs are 300 PGs per OSD.
+  const map = buildOsdMap(TREE, { pools: [{ pgNum: 1_200 }] });
+  harness = new ControllerHarness({ elected: { map } });
+  const summaryWithMax = (pgsPerOsdMax: number) => {
+    harness.step({ type: "settingsChanged", settings: { ...SETTINGS, pgsPerOsdMax } });
+    harness.advance(1_000);
+    return harness.term.health.checks.find(({ code }) => code === "TOO_MANY_PGS")?.summary;
+  };
+  expect(summaryWithMax(300)).toBeUndefined();
+  expect(summaryWithMax(299)).toBe("too many PGs per OSD (300 > max 299)");
+  expect(summaryWithMax(100)).toBe("too many PGs per OSD (300 > max 100)");
 });
 
 test("health is computed at election and then every second", () => {
