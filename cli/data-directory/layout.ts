@@ -20,7 +20,10 @@ export interface OsdEntry {
   readonly id: number;
   /** Simulated host name, used in the CRUSH map. */
   readonly host: string;
-  /** True if an operator stopped or killed the OSD. It stays down until `kelp osd start`. */
+  /**
+   * True if an operator stopped the OSD, whether gracefully or by killing it. It stays down until
+   * `kelp osd start`. The name is part of the `cluster.json` format.
+   */
   readonly isKilled: boolean;
 }
 
@@ -101,8 +104,8 @@ export function withoutOsd(layout: Layout, id: number): Layout {
   return { ...layout, osds: layout.osds.filter((osd) => osd.id !== id) };
 }
 
-export function withKilled(layout: Layout, id: number, isKilled: boolean): Layout {
-  const osds = layout.osds.map((osd) => (osd.id === id ? { ...osd, isKilled } : osd));
+export function withStopped(layout: Layout, id: number, isStopped: boolean): Layout {
+  const osds = layout.osds.map((osd) => (osd.id === id ? { ...osd, isKilled: isStopped } : osd));
   return { ...layout, osds };
 }
 

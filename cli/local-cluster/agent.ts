@@ -23,9 +23,9 @@ import {
   addressOf,
   emptiestHost,
   type Layout,
-  withKilled,
   withOsd,
   withoutOsd,
+  withStopped,
 } from "../data-directory/layout.ts";
 import { agentName } from "./agent-client.ts";
 import type { Supervisor } from "./supervisor.ts";
@@ -127,7 +127,7 @@ export class Agent {
     const entry = this.#findOsd(osd);
     if (entry === undefined) return unknownOsd(osd);
     if (entry.isKilled) return done(`osd.${osd} is already stopped`, osd);
-    await this.#saveLayout(withKilled(this.#layout, osd, true));
+    await this.#saveLayout(withStopped(this.#layout, osd, true));
     await this.#options.supervisor[method](`osd.${osd}`);
     const outcome = method === "stop" ? "stopped" : "killed";
     const text = `osd.${osd} ${outcome}; restart it with kelp osd start ${osd}`;
@@ -150,7 +150,7 @@ export class Agent {
     const entry = this.#findOsd(osd);
     if (entry === undefined) return unknownOsd(osd);
     if (!entry.isKilled) return done(`osd.${osd} is already running`, osd);
-    await this.#saveLayout(withKilled(this.#layout, osd, false));
+    await this.#saveLayout(withStopped(this.#layout, osd, false));
     return this.#launch(osd, `osd.${osd} started`);
   }
 

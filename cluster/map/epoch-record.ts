@@ -24,6 +24,7 @@ export const epochRecord = versioned(
     causes: list(record({ author: str, what: str }), { max: MAX_REQUESTS_PER_EPOCH }),
     /** IDs of the completed requests, used to deduplicate retries (invariant C2). */
     requests: list(str, { max: MAX_REQUESTS_PER_EPOCH }),
+    /** The map entries that this epoch sets or deletes, like Ceph's OSDMap::Incremental. */
     rows: incrementalRows,
     /** Digest of the resulting map. */
     digest: u64,
@@ -44,5 +45,9 @@ export function applyRecord(map: OsdMap, { epoch, rows, digest }: EpochRecord): 
   throw new CodecError("BAD_CHECKSUM", `map digest mismatch after applying epoch ${epoch}`, 0);
 }
 
+/**
+ * The data needed to undo an epoch. `undoRows` holds the old and new value of each configuration
+ * entry that the epoch's incremental changed (see undo.ts).
+ */
 export const undoRecord = versioned(1, record({ epoch: epochCodec, undoRows }));
 export type UndoRecord = TypeOf<typeof undoRecord>;

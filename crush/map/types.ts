@@ -3,8 +3,8 @@
  *
  * Devices have non-negative IDs and buckets negative ones; bucket `id` is stored in slot `-1 - id`.
  * Weights are unsigned 16.16 fixed point (1.0 is 0x10000). Derived values (sums, straws, node
- * weights) are kept as decoded, because placement must match the map's writer even if they are
- * wrong.
+ * weights) are not recomputed when a map is decoded. Ceph uses the stored values even if they
+ * disagree with the item weights, so recomputing them could change placement.
  */
 
 /** CRUSH_ITEM_NONE: a hole in a mapping. Only indep rules produce it. */

@@ -119,6 +119,7 @@ export const ZOO_SETTINGS = {
   "kelp.httpAddress": text(undefined, "a local address"),
   "kelp.httpPort": port,
   "kelp.maxTreeMiB": integer({ min: 0, default: 0 }),
+  /** How often the leader deletes empty container znodes and expired TTL znodes. */
   "kelp.reapIntervalMs": integer({ min: MIN_REAP_INTERVAL_MS, default: REAP_INTERVAL_MS }),
 } as const satisfies Readonly<Record<string, Setting<unknown>>>;
 

@@ -276,8 +276,7 @@ export class Monitor {
         return;
       case "fatal": {
         const { code, reason } = effect;
-        const remedy = code === "PROGRAM_OUTDATED" ? "upgrade Kelp on this member" : REJOIN_HINT;
-        this.#options.fail(new ClusterError(code, `${reason}; ${remedy}`));
+        this.#options.fail(new ClusterError(code, `${reason}; ${FATAL_REMEDIES[code]}`));
         return;
       }
       case "resigned":
@@ -343,6 +342,13 @@ export class Monitor {
     this.#wallClockTimer = clock.after(WALL_CLOCK_UPDATE_MS, update, LONG_TICK_SLACK_MS);
   }
 }
+
+/** The advice appended to the reason of a fatal effect. CONFIG_INVALID is an ensemble mismatch. */
+const FATAL_REMEDIES = {
+  CONFIG_INVALID: `to join their ensemble instead, ${REJOIN_HINT}`,
+  PROGRAM_OUTDATED: "upgrade Kelp on this member",
+  STORE_CORRUPT: REJOIN_HINT,
+} as const;
 
 /**
  * Rejects another member's store. A monitor started on a copy of it would have that member's

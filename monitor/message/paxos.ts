@@ -23,8 +23,8 @@ import { versioned } from "../../cluster/wire/versioned.ts";
 export const MAX_ENTRIES = 4096;
 
 /**
- * Member states (see paxos/formation.ts). Only an acceptor promises, accepts, votes or counts
- * towards the leader's quorum.
+ * Member states (see paxos/bootstrap.ts). Only an acceptor promises, accepts, votes or counts
+ * towards the leader's quorum. `forming` means that the member is bootstrapping a new ensemble.
  */
 const MEMBER_STATES = ["empty", "forming", "rejoining", "acceptor"] as const;
 export type MemberState = (typeof MEMBER_STATES)[number];
@@ -69,8 +69,8 @@ export const CONSENSUS_MESSAGES = {
     ),
   },
   /**
-   * From the bootstrapping member to an empty one: join this ensemble. Valid only for the given
-   * incarnation of the receiver.
+   * Bootstrap request: the bootstrap leader asks an empty member to store this ensemble id. Valid
+   * only for the given incarnation of the receiver.
    */
   form: { id: 0x0201, body: versioned(1, record({ ensembleId: u53, incarnation: u53 })) },
 

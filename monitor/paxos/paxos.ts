@@ -8,6 +8,7 @@
 import { unreachable } from "../../cluster/base/assert.ts";
 import type { Persist, Tick } from "../../cluster/runtime/core.ts";
 import { onAccept, onHeartbeat, onPrepare } from "./acceptor.ts";
+import { isInSameEnsemble, memberStateTick, onForm, onHello, sendHello } from "./bootstrap.ts";
 import {
   electionTick,
   onLeaderDisconnected,
@@ -18,7 +19,6 @@ import {
   onTakeOver,
   recordPromise,
 } from "./election.ts";
-import { formationTick, isInSameEnsemble, onForm, onHello, sendHello } from "./formation.ts";
 import {
   commitAndReplicate,
   extendFollowerDeadlines,
@@ -65,7 +65,7 @@ export function stepConsensus(
       expireTransfers(state, nowMs);
       leaderTick(state, nowMs, out);
       electionTick(state, nowMs, out);
-      formationTick(state, nowMs, out);
+      memberStateTick(state, nowMs, out);
       break;
   }
   advanceLeader(state, out);

@@ -6,7 +6,7 @@
  * leader's proposals, which a single slot number describes.
  *
  * An incarnation is one run of a member's process. A hello is the status message that members
- * exchange to bootstrap and rejoin (see formation.ts).
+ * exchange to bootstrap and rejoin (see bootstrap.ts).
  *
  * The state can be ahead of the disk. Messages that depend on durability are sent from the `then`
  * of a persist effect (invariant R1).

@@ -16,7 +16,7 @@ import { MESSAGE_LIMITS, type Transport } from "../../cluster/net/transport.ts";
 import type { Persist } from "../../cluster/runtime/core.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { decodeSnapshotChunk, encodeSnapshotChunk } from "../message/registry.ts";
-import { isInSameEnsemble } from "../paxos/formation.ts";
+import { isInSameEnsemble } from "../paxos/bootstrap.ts";
 import { canInstallSnapshot, installSnapshot } from "../paxos/learner.ts";
 import { type ConsensusState, type LogEffect, logEffect, type NodeId } from "../paxos/state.ts";
 import { logInvalidMessage } from "../paxos/validation.ts";

@@ -134,8 +134,8 @@ export type AclId = number;
 export const OPEN_ACL_ID: AclId = 0;
 
 /**
- * Bytes charged per ACL entry. It affects replicated results, so a change needs a new
- * `RULES_VERSION`.
+ * Bytes charged to the tree's size limit per ACL entry. Every member must accept or reject the same
+ * writes, so increment `RULES_VERSION` (state.ts) if you change this value.
  */
 const ACL_ENTRY_OVERHEAD = 128;
 

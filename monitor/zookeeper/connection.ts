@@ -70,7 +70,7 @@ export function dequeueRequest(state: ServerState, client: Client): void {
   state.requestBytes -= bytes - requests.bytes;
   state.forwardedBytes -= forwardedBytes - requests.forwardedBytes;
   state.outstanding -= 1;
-  state.hasFreedCapacity = true;
+  state.shouldRetryThrottled = true;
 }
 
 export function pauseClient(state: ServerState, client: Client): void {
@@ -139,7 +139,7 @@ export function releaseClient(state: ServerState, client: Client): void {
   state.requestBytes -= client.requests.bytes;
   state.forwardedBytes -= client.requests.forwardedBytes;
   state.throttledWriters.delete(client);
-  state.hasFreedCapacity = true;
+  state.shouldRetryThrottled = true;
   client.requests.clear();
   setBacklog(state, client, []);
   state.backloggedClients.delete(client);

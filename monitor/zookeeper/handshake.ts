@@ -89,7 +89,7 @@ export function finishHandshake(
   writeResponse(state, client, password);
   if (client.backlog.length > 0) state.backloggedClients.add(client);
   else resumeClient(state, client);
-  state.hasFreedCapacity = true;
+  state.shouldRetryThrottled = true;
 }
 
 /**

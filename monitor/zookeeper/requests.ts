@@ -62,12 +62,13 @@ export function processPackets(
 }
 
 /**
- * Resumes backlogged clients round-robin. The number visited is limited to keep each step short.
+ * Resumes backlogged clients round-robin. Each call visits a limited number of clients, so that
+ * handling one event does not block the event loop for long.
  */
 export function processBacklogs(state: ServerState, nowMs: number): void {
   let remainingTurns = Math.min(MAX_BACKLOGS_PER_STEP, state.backloggedClients.size);
-  // Any clients that do not get a turn continue in the next step.
-  if (remainingTurns < state.backloggedClients.size) state.hasFreedCapacity = true;
+  // If some clients get no turn now, run again when the server handles its next event.
+  if (remainingTurns < state.backloggedClients.size) state.shouldRetryThrottled = true;
   for (const client of state.backloggedClients) {
     if (remainingTurns === 0) return;
     remainingTurns -= 1;

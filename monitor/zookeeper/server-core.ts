@@ -188,7 +188,7 @@ function onDrained(
   if (client.phase !== "open") return;
   sendReadyResponses(state, client, nowMs);
   forwardHeldWrites(state, client);
-  state.hasFreedCapacity = true;
+  state.shouldRetryThrottled = true;
 }
 
 function onSyncDone(state: ServerState, syncId: number, nowMs: number): void {
@@ -280,8 +280,8 @@ function closeIfIdle(state: ServerState, client: Client, nowMs: number): void {
 }
 
 function takeEffects(state: ServerState, nowMs: number): readonly ServerEffect[] {
-  if (state.hasFreedCapacity) {
-    state.hasFreedCapacity = false;
+  if (state.shouldRetryThrottled) {
+    state.shouldRetryThrottled = false;
     if (state.throttledWriters.size > 0) forwardThrottledWrites(state);
     if (state.backloggedClients.size > 0) processBacklogs(state, nowMs);
   }

@@ -210,8 +210,8 @@ export interface ServerState {
   effects: ServerEffect[];
   entriesToForward: Entry[];
   needsSync: boolean;
-  /** Capacity was freed, so throttled clients may be able to proceed. */
-  hasFreedCapacity: boolean;
+  /** Whether `takeEffects` should retry throttled writes and backlogged clients. */
+  shouldRetryThrottled: boolean;
   clientsWithOutput: Client[];
   pendingCloses: { readonly client: Client; readonly mode: "end" | "destroy" }[];
   readonly writers: Writer[];
@@ -252,7 +252,7 @@ export function createServer(options: ServerOptions, nowMs: number): ServerState
     effects: [],
     entriesToForward: [],
     needsSync: false,
-    hasFreedCapacity: false,
+    shouldRetryThrottled: false,
     clientsWithOutput: [],
     pendingCloses: [],
     writers: [],

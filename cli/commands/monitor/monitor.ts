@@ -61,10 +61,11 @@ export function registerMonitor(program: Command): void {
     .action(async (action: (typeof ACTIONS)[number], options: Options) => {
       if ((action === "form") !== (options.without !== undefined)) {
         const example = "kelp monitor form --without 3 --config zoo.cfg";
-        throw new CommandError(
-          EXIT_CODE.usage,
-          `form and --without must be used together: ${example}`,
-        );
+        const problem =
+          action === "form"
+            ? 'the "form" action requires --without'
+            : `--without is only valid with the "form" action, not "${action}"`;
+        throw new CommandError(EXIT_CODE.usage, `${problem}; for example: ${example}`);
       }
       if (action === "rejoin") await rejoin(options);
       else await run(program.version() ?? "", options);

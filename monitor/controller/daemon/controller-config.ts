@@ -21,7 +21,7 @@ export const controllerConfig = defineConfig({
   }),
   absenceInterval: duration({
     about:
-      "How long an OSD may be without a session before it is marked down without failure reports.",
+      "Mark an OSD down after it has had no ZooKeeper session for this long, even if no peer reports it as failed.",
     default: "60s",
     min: "5s",
     max: "1h",
@@ -61,7 +61,8 @@ export const controllerConfig = defineConfig({
     runtime: true,
   }),
   readmissionDelayMax: duration({
-    about: "Maximum delay before an OSD that was repeatedly unreachable may boot again.",
+    about:
+      "Upper limit of the exponential backoff before an OSD that was marked down as unreachable may be marked up again.",
     default: "5m",
     min: "0s",
     max: "1h",

@@ -31,6 +31,7 @@ export const HEALTH_CODES = {
       "One or more monitors are out of quorum. Without a majority, the OSD map cannot change.",
     command: "kelp quorum",
   },
+  /** A suspected failure of the coordinator (the monitors or ZooKeeper) rather than of OSDs. */
   COORDINATOR_TROUBLE: {
     severity: WARN,
     explanation:
@@ -88,6 +89,7 @@ export const HEALTH_CODES = {
     command: "kelp osd tree",
   },
   /** Automatic mark-out is blocked by noout, the minimum in ratio or the subtree limit. */
+  /** Automatic mark-out is blocked, for example by `min-in-ratio` or `down-out-subtree-limit`. */
   OSD_OUT_BRAKE: {
     severity: WARN,
     explanation:

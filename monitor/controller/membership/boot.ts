@@ -29,8 +29,13 @@ import {
 } from "../edit/osd-edits.ts";
 import { bootDelayEnd } from "./flapping.ts";
 import { lengthenGrace } from "./grace.ts";
-import { adjustedTime, type Membership, observeMap, recordContact } from "./membership-state.ts";
-import { checkReadmission } from "./readmission.ts";
+import {
+  type Membership,
+  observeMap,
+  recordContact,
+  stallAdjustedTime,
+} from "./membership-state.ts";
+import { checkConnectivityAndBackoff } from "./readmission.ts";
 
 /** Handles a boot request. If the result is a deferral, the caller retries it later. */
 export function handleBootRequest(
@@ -39,21 +44,21 @@ export function handleBootRequest(
   boot: BootMessage,
   nowMs: number,
 ): EditResult | Deferral {
-  const adjustedMs = adjustedTime(state, nowMs);
-  observeMap(state, view.base, adjustedMs);
+  const stallAdjustedMs = stallAdjustedTime(state, nowMs);
+  observeMap(state, view.base, stallAdjustedMs);
   const { pending } = view;
   const problem = checkMetadata(boot) ?? checkStore(pending, boot) ?? checkHistory(pending, boot);
   if (problem !== undefined) return problem;
-  recordContact(state, adjustedMs);
+  recordContact(state, stallAdjustedMs);
   const info = assertDefined(pending.osds.get(boot.osd), `osd.${boot.osd}`);
   if (info.up && info.nonce === boot.nonce) return edit(pending, `osd.${boot.osd} is already up`);
   const deferral =
-    findBootDeferral(state, view, boot, adjustedMs) ??
-    checkReadmission(state, view, boot, adjustedMs);
+    findBootDeferral(state, view, boot, stallAdjustedMs) ??
+    checkConnectivityAndBackoff(state, view, boot, stallAdjustedMs);
   if (deferral !== undefined) return deferral;
   const crush = updateLocation(pending, boot, info, state.options.crushUpdateOnStart);
   if ("code" in crush) return crush;
-  recordWrongMarkDown(state, boot, info, adjustedMs);
+  recordWrongMarkDown(state, boot, info, stallAdjustedMs);
   return buildBootEdit({ ...pending, crush }, boot, info);
 }
 
@@ -90,7 +95,7 @@ function findBootDeferral(
   state: Membership,
   view: PendingView,
   { osd, nonce }: BootMessage,
-  adjustedMs: number,
+  stallAdjustedMs: number,
 ): Deferral | undefined {
   const { pending } = view;
   if (changesState(view, osd))
@@ -106,9 +111,9 @@ function findBootDeferral(
     const description = `osd.${osd} marked down: restarted`;
     return deferred(description, { prerequisite: { map, description } });
   }
-  const endMs = bootDelayEnd(state.flaps, osd, adjustedMs);
+  const endMs = bootDelayEnd(state.flaps, osd, stallAdjustedMs);
   if (endMs === undefined) return undefined;
-  const seconds = Math.ceil((endMs - adjustedMs) / 1000);
+  const seconds = Math.ceil((endMs - stallAdjustedMs) / 1000);
   const reason = `osd.${osd} is flapping and must wait ${seconds} s`;
   return deferred(reason, { retryAtMs: endMs + state.stallTotalMs });
 }
@@ -143,7 +148,7 @@ function updateLocation(
   return rejected("INVALID", `osd.${osd} cannot be placed in CRUSH: ${location.reason}`);
 }
 
-/** Whether this store has never booted under this OSD ID. `born` is the epoch of its first boot. */
+/** Whether this store has never booted under this OSD ID. `born` is its first-boot epoch, or 0. */
 function isFirstBoot({ uuid }: BootMessage, info: OsdInfo): boolean {
   return info.uuid !== uuid || info.born === 0;
 }
@@ -153,13 +158,13 @@ function recordWrongMarkDown(
   state: Membership,
   { osd, nonce, wasWronglyDown }: BootMessage,
   info: OsdInfo,
-  adjustedMs: number,
+  stallAdjustedMs: number,
 ): void {
   const wasMarkedFailed = state.failedIncarnations.get(osd) === info.upFrom;
   if (!wasWronglyDown || info.nonce !== nonce || !wasMarkedFailed) return;
   // Lengthen the grace period only once, even if the boot request is retried.
   state.failedIncarnations.delete(osd);
-  lengthenGrace(state.graces, osd, state.options, adjustedMs);
+  lengthenGrace(state.graces, osd, state.options, stallAdjustedMs);
 }
 
 function buildBootEdit(pending: OsdMap, boot: BootMessage, info: OsdInfo): EditResult {

@@ -38,17 +38,17 @@ interface ReportedLink extends BrokenLink {
 export function findUnreachable(
   state: Membership,
   map: OsdMap,
-  adjustedMs: number,
+  stallAdjustedMs: number,
 ): Map<OsdId, string> {
-  recordStalledOsds(state, map, adjustedMs);
-  const links = [...listReportedLinks(state, map, adjustedMs)];
+  recordStalledOsds(state, map, stallAdjustedMs);
+  const links = [...listReportedLinks(state, map, stallAdjustedMs)];
   const reasons = new Map<OsdId, string>();
   if (!links.some(({ isConfirmed }) => isConfirmed)) return reasons;
   const hosts = new Map([...map.osds.keys()].map((osd) => [osd, hostOf(map, osd)]));
   const cover = coverLinks(links, {
     hostOf: (osd) => hosts.get(osd) ?? "",
     affectedHosts: new Set([...state.unreachable.keys()].map((osd) => hostOf(map, osd))),
-    isResponsive: (osd) => isResponsive(state, osd, adjustedMs),
+    isResponsive: (osd) => isResponsive(state, osd, stallAdjustedMs),
     isOnGatewayHost: (osd) => isOnGatewayHost(state, map, osd),
   });
   for (const osd of cover) {
@@ -91,37 +91,39 @@ function isOnGatewayHost({ gateways }: Membership, map: OsdMap, osd: OsdId): boo
  * Marks an OSD as stalled if it sends no statistics to the controller and misses heartbeats from
  * peers on at least two hosts. Such an OSD may be overloaded rather than partitioned.
  */
-function recordStalledOsds(state: Membership, map: OsdMap, adjustedMs: number): void {
+function recordStalledOsds(state: Membership, map: OsdMap, stallAdjustedMs: number): void {
   for (const [osd, reports] of state.reports) {
-    if (isResponsive(state, osd, adjustedMs)) continue;
+    if (isResponsive(state, osd, stallAdjustedMs)) continue;
     const silent = [...reports].filter(([, { kind }]) => kind === "silent");
     const hosts = new Set(silent.map(([reporter]) => hostOf(map, reporter)));
-    if (hosts.size >= 2) state.lastStalledAtMs.set(osd, adjustedMs);
+    if (hosts.size >= 2) state.lastStalledAtMs.set(osd, stallAdjustedMs);
   }
 }
 
 function* listReportedLinks(
   state: Membership,
   map: OsdMap,
-  adjustedMs: number,
+  stallAdjustedMs: number,
 ): Generator<ReportedLink> {
   const { reports, probes, lastStalledAtMs, options } = state;
   // An OSD that was stalled gets a full grace period to reconnect before its links count.
   const isEligible = (osd: OsdId): boolean =>
     map.osds.get(osd)?.up === true &&
-    adjustedMs - (lastStalledAtMs.get(osd) ?? Number.NEGATIVE_INFINITY) >= options.heartbeatGrace;
+    stallAdjustedMs - (lastStalledAtMs.get(osd) ?? Number.NEGATIVE_INFINITY) >=
+      options.heartbeatGrace;
   for (const [osd, byReporter] of reports) {
     if (!isEligible(osd)) continue;
     // Reports of missed heartbeats count only once the controller has observed the OSD itself:
     // either it receives the OSD's statistics, or its own probe has failed.
     const isObserved =
-      isResponsive(state, osd, adjustedMs) || probeStatusOf(probes, osd, adjustedMs) !== undefined;
+      isResponsive(state, osd, stallAdjustedMs) ||
+      probeStatusOf(probes, osd, stallAdjustedMs) !== undefined;
     for (const [
       reporter,
       { kind, lastContactAtMs, firstReportedAtMs, lastReportedAtMs },
     ] of byReporter) {
       const link = linkOf({ reporter, osd, kind });
-      if (!isEligible(reporter) || adjustedMs - lastReportedAtMs > REPORT_FRESH_MS) continue;
+      if (!isEligible(reporter) || stallAdjustedMs - lastReportedAtMs > REPORT_FRESH_MS) continue;
       if (link.port === "heartbeat" && !isObserved) continue;
       const reportedForMs =
         lastReportedAtMs - Math.max(firstReportedAtMs, lastContactAtMs + options.heartbeatGrace);

@@ -3,8 +3,8 @@
  * incarnation is one period in which an OSD is up, identified by its up_from epoch. Each operation
  * first calls `observeMap` with the newest map, which drops the state of ended incarnations.
  *
- * All times (`adjustedMs`) are on a clock that stops while the controller itself is stalled, so a
- * stall postpones every deadline (invariant R6).
+ * All times (`stallAdjustedMs`) are on a clock that stops while the controller itself is stalled,
+ * so a stall postpones every deadline (invariant R6).
  */
 import type { Epoch, OsdId } from "../../../cluster/base/ids.ts";
 import type { OsdInfo } from "../../../cluster/map/osd-info.ts";
@@ -115,22 +115,22 @@ export function createMembership(options: MembershipOptions): Membership {
 }
 
 /** The monotonic time, minus the time that the controller has been stalled. */
-export function adjustedTime({ stallTotalMs }: Membership, nowMs: number): number {
+export function stallAdjustedTime({ stallTotalMs }: Membership, nowMs: number): number {
   return nowMs - stallTotalMs;
 }
 
 /** Synchronizes the state with `map`, which must be the newest published or in-flight map. */
-export function observeMap(state: Membership, map: OsdMap, adjustedMs: number): void {
-  expireReports(state.reports, adjustedMs);
+export function observeMap(state: Membership, map: OsdMap, stallAdjustedMs: number): void {
+  expireReports(state.reports, stallAdjustedMs);
   for (const [osd, { lastRejectedAtMs }] of state.unreachable) {
-    if (adjustedMs - lastRejectedAtMs > UNREACHABLE_EXPIRY_MS) state.unreachable.delete(osd);
+    if (stallAdjustedMs - lastRejectedAtMs > UNREACHABLE_EXPIRY_MS) state.unreachable.delete(osd);
   }
   if (state.observedOsds !== map.osds) {
     state.observedOsds = map.osds;
     state.upCount = 0;
     for (const [osd, info] of map.osds) {
       if (info.up) state.upCount += 1;
-      observeOsd(state, osd, info, adjustedMs);
+      observeOsd(state, osd, info, stallAdjustedMs);
     }
     if (state.incarnations.size > map.osds.size) dropPurged(state, map);
   }
@@ -139,40 +139,46 @@ export function observeMap(state: Membership, map: OsdMap, adjustedMs: number): 
     const info = map.osds.get(osd);
     return info?.up === true ? info.nonce : undefined;
   };
-  for (const osd of state.dirty) updateAbsence(state.sessions, osd, upNonce(osd), adjustedMs);
+  for (const osd of state.dirty) updateAbsence(state.sessions, osd, upNonce(osd), stallAdjustedMs);
   state.dirty.clear();
   const isUp = (osd: OsdId): boolean => upNonce(osd) !== undefined;
-  detectBursts(state.sessions, { upCount: state.upCount, isUp }, adjustedMs);
+  detectBursts(state.sessions, { upCount: state.upCount, isUp }, stallAdjustedMs);
 }
 
-export function recordContact(state: Membership, adjustedMs: number): void {
-  state.lastContactAtMs = adjustedMs;
+export function recordContact(state: Membership, stallAdjustedMs: number): void {
+  state.lastContactAtMs = stallAdjustedMs;
 }
 
-export function hasOsdContact({ lastContactAtMs }: Membership, adjustedMs: number): boolean {
-  return lastContactAtMs !== undefined && adjustedMs - lastContactAtMs <= CONTACT_TIMEOUT_MS;
+export function hasOsdContact({ lastContactAtMs }: Membership, stallAdjustedMs: number): boolean {
+  return lastContactAtMs !== undefined && stallAdjustedMs - lastContactAtMs <= CONTACT_TIMEOUT_MS;
 }
 
 /** Whether the OSD is known to be running, whatever its peers report. */
 export function isResponsive(
   { lastStatsAtMs, options }: Membership,
   osd: OsdId,
-  adjustedMs: number,
+  stallAdjustedMs: number,
 ): boolean {
-  const silentMs = adjustedMs - (lastStatsAtMs.get(osd) ?? Number.NEGATIVE_INFINITY);
+  const silentMs = stallAdjustedMs - (lastStatsAtMs.get(osd) ?? Number.NEGATIVE_INFINITY);
   return silentMs < Math.min(RESPONSIVE_MS, options.heartbeatGrace);
 }
 
-function observeOsd(state: Membership, osd: OsdId, info: OsdInfo, adjustedMs: number): void {
+function observeOsd(state: Membership, osd: OsdId, info: OsdInfo, stallAdjustedMs: number): void {
   const previous = state.incarnations.get(osd);
   const { up: isUp, upFrom } = info;
   if (previous?.isUp === isUp && previous.upFrom === upFrom) return;
   if (previous?.isUp === true && state.stoppedIncarnations.get(osd) !== previous.upFrom) {
-    recordDown(state.flaps, osd, adjustedMs - previous.observedAtMs, state.options, adjustedMs);
+    recordDown(
+      state.flaps,
+      osd,
+      stallAdjustedMs - previous.observedAtMs,
+      state.options,
+      stallAdjustedMs,
+    );
   }
   if (previous !== undefined) dropIncarnation(state, osd);
   if (isUp) state.unreachable.delete(osd);
-  state.incarnations.set(osd, { isUp, upFrom, observedAtMs: adjustedMs });
+  state.incarnations.set(osd, { isUp, upFrom, observedAtMs: stallAdjustedMs });
   state.dirty.add(osd);
 }
 

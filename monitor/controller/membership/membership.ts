@@ -28,12 +28,12 @@ import { graceOf } from "./grace.ts";
 import { decideDown } from "./mark-down.ts";
 import { decideOuts, type OutDecision } from "./mark-out.ts";
 import {
-  adjustedTime,
   hasOsdContact,
   isResponsive,
   type Membership,
   observeMap,
   recordContact,
+  stallAdjustedTime,
 } from "./membership-state.ts";
 import { type ProbeResult, probeStatusOf, recordProbeResult, startDueProbes } from "./probes.ts";
 import { recordUnreachable } from "./readmission.ts";
@@ -85,10 +85,10 @@ export function handleFailure(
   message: FailureMessage,
   nowMs: number,
 ): Rejection | undefined {
-  const adjustedMs = adjustedTime(state, nowMs);
-  observeMap(state, map, adjustedMs);
-  const problem = addReport(state.reports, map, message, adjustedMs);
-  if (problem === undefined) recordContact(state, adjustedMs);
+  const stallAdjustedMs = stallAdjustedTime(state, nowMs);
+  observeMap(state, map, stallAdjustedMs);
+  const problem = addReport(state.reports, map, message, stallAdjustedMs);
+  if (problem === undefined) recordContact(state, stallAdjustedMs);
   return problem;
 }
 
@@ -98,21 +98,21 @@ export function handleAlive(
   message: AliveMessage,
   nowMs: number,
 ): Rejection | undefined {
-  const adjustedMs = adjustedTime(state, nowMs);
-  observeMap(state, map, adjustedMs);
+  const stallAdjustedMs = stallAdjustedTime(state, nowMs);
+  observeMap(state, map, stallAdjustedMs);
   const problem = cancelReport(state.reports, map, message);
-  if (problem === undefined) recordContact(state, adjustedMs);
+  if (problem === undefined) recordContact(state, stallAdjustedMs);
   return problem;
 }
 
 /** Records any other message from an OSD as evidence that the controller is reachable. */
 export function recordOsdMessage(state: Membership, nowMs: number): void {
-  recordContact(state, adjustedTime(state, nowMs));
+  recordContact(state, stallAdjustedTime(state, nowMs));
 }
 
 export function recordStatsMessage(state: Membership, osd: OsdId, nowMs: number): void {
   recordOsdMessage(state, nowMs);
-  state.lastStatsAtMs.set(osd, adjustedTime(state, nowMs));
+  state.lastStatsAtMs.set(osd, stallAdjustedTime(state, nowMs));
 }
 
 export function handleProbeResult(
@@ -122,7 +122,7 @@ export function handleProbeResult(
   nowMs: number,
 ): void {
   const wasInFlight = recordProbeResult(state.probes, osd, result);
-  if (wasInFlight && result !== "timeout") recordContact(state, adjustedTime(state, nowMs));
+  if (wasInFlight && result !== "timeout") recordContact(state, stallAdjustedTime(state, nowMs));
 }
 
 /** Called for a late tick. A controller stall must not count against OSDs (invariant R6). */
@@ -132,8 +132,8 @@ export function recordStall(state: Membership, lateMs: number): void {
 
 /** Returns the OSDs to probe now, and records their probes as in flight. */
 export function startProbes(state: Membership, map: OsdMap, nowMs: number): OsdId[] {
-  const adjustedMs = adjustedTime(state, nowMs);
-  observeMap(state, map, adjustedMs);
+  const stallAdjustedMs = stallAdjustedTime(state, nowMs);
+  observeMap(state, map, stallAdjustedMs);
   const suspects = listSuspects(state);
   if (countBurstAbsences(state.sessions) > 0) {
     let healthyCount = 0;
@@ -144,21 +144,24 @@ export function startProbes(state: Membership, map: OsdMap, nowMs: number): OsdI
       if (healthyCount === MAX_HEALTHY_PROBES) break;
     }
   }
-  return startDueProbes(state.probes, suspects, adjustedMs);
+  return startDueProbes(state.probes, suspects, stallAdjustedMs);
 }
 
 /** The mark-downs and mark-outs that are due. Each edit builds on the previous one. */
 export function decideDownsAndOuts(state: Membership, view: PendingView, nowMs: number): Edit[] {
-  const adjustedMs = adjustedTime(state, nowMs);
-  observeMap(state, view.base, adjustedMs);
-  const downs = decideDowns(state, view, adjustedMs);
-  const outs = evaluateMarkOuts(state, downs?.map ?? view.pending, adjustedMs);
-  for (const osd of outs.blocked.subtree) state.subtreeBlockedAtMs.set(osd, adjustedMs);
+  const stallAdjustedMs = stallAdjustedTime(state, nowMs);
+  observeMap(state, view.base, stallAdjustedMs);
+  const downs = decideDowns(state, view, stallAdjustedMs);
+  const outs = evaluateMarkOuts(state, downs?.map ?? view.pending, stallAdjustedMs);
+  for (const osd of outs.blocked.subtree) state.subtreeBlockedAtMs.set(osd, stallAdjustedMs);
   return [downs, outs.edit].filter((due) => due !== undefined);
 }
 
 export interface MembershipHealth {
-  /** Many OSDs lost their sessions at once, and `absentCount` of them still have no session. */
+  /**
+   * Many OSDs lost their sessions at once, which suggests that the coordinator (the monitors or
+   * ZooKeeper) failed rather than the OSDs. `absentCount` of them still have no session.
+   */
   readonly isCoordinatorSuspect: boolean;
   readonly absentCount: number;
   /** OSDs whose boot is being delayed. */
@@ -170,10 +173,10 @@ export interface MembershipHealth {
 }
 
 export function membershipHealth(state: Membership, map: OsdMap, nowMs: number): MembershipHealth {
-  const adjustedMs = adjustedTime(state, nowMs);
-  observeMap(state, map, adjustedMs);
+  const stallAdjustedMs = stallAdjustedTime(state, nowMs);
+  observeMap(state, map, stallAdjustedMs);
   const { minInRatio, downOutSubtreeLimit } = state.options;
-  const { noout, ratio, subtree } = evaluateMarkOuts(state, map, adjustedMs).blocked;
+  const { noout, ratio, subtree } = evaluateMarkOuts(state, map, stallAdjustedMs).blocked;
   const withReason = (osds: readonly OsdId[], reason: string) =>
     osds.map((osd) => ({ osd, reason }));
   const absentCount = countBurstAbsences(state.sessions);
@@ -182,7 +185,8 @@ export function membershipHealth(state: Membership, map: OsdMap, nowMs: number):
     absentCount,
     flapping: [...state.flaps.keys()].filter((osd) => {
       return (
-        map.osds.get(osd)?.up === false && bootDelayEnd(state.flaps, osd, adjustedMs) !== undefined
+        map.osds.get(osd)?.up === false &&
+        bootDelayEnd(state.flaps, osd, stallAdjustedMs) !== undefined
       );
     }),
     unreachable: [...state.unreachable]
@@ -203,28 +207,32 @@ function listSuspects({ sessions, reports }: Membership): Set<OsdId> {
 function decideDowns(
   state: Membership,
   { base, pending }: PendingView,
-  adjustedMs: number,
+  stallAdjustedMs: number,
 ): Edit | undefined {
   if (pending.flags.has("nodown")) return undefined;
   const isCoordinatorSuspect = countBurstAbsences(state.sessions) > 0;
-  const context = { base, isCoordinatorSuspect, hasOsdContact: hasOsdContact(state, adjustedMs) };
+  const context = {
+    base,
+    isCoordinatorSuspect,
+    hasOsdContact: hasOsdContact(state, stallAdjustedMs),
+  };
   const changes: OsdChange[] = [];
   const descriptions: string[] = [];
   for (const osd of listSuspects(state)) {
     const info = pending.osds.get(osd);
     if (info?.up !== true || changesState({ base, pending }, osd)) continue;
-    const reason = findDownReason(state, osd, context, adjustedMs);
+    const reason = findDownReason(state, osd, context, stallAdjustedMs);
     if (reason === undefined) continue;
     changes.push([osd, downFields(pending)]);
     descriptions.push(`osd.${osd} marked down: ${reason}`);
     state.failedIncarnations.set(osd, info.upFrom);
   }
   const remaining = changes.length === 0 ? pending : withOsds(pending, changes);
-  for (const [osd, reason] of findUnreachable(state, remaining, adjustedMs)) {
+  for (const [osd, reason] of findUnreachable(state, remaining, stallAdjustedMs)) {
     if (changesState({ base, pending }, osd)) continue;
     changes.push([osd, downFields(pending)]);
     descriptions.push(`osd.${osd} marked down: ${reason}`);
-    recordUnreachable(state, osd, reason, adjustedMs);
+    recordUnreachable(state, osd, reason, stallAdjustedMs);
   }
   if (changes.length === 0) return undefined;
   const rest = descriptions.length - MAX_DESCRIBED_DOWNS;
@@ -243,13 +251,13 @@ function findDownReason(
   state: Membership,
   osd: OsdId,
   { base, isCoordinatorSuspect, hasOsdContact }: DownContext,
-  adjustedMs: number,
+  stallAdjustedMs: number,
 ): string | undefined {
   const { sessions, reports, probes, graces, options } = state;
   const peerReports = [...(reports.get(osd) ?? [])].map(([reporter, report]) => {
     return { ...report, osd: reporter, host: hostOf(base, reporter) };
   });
-  const isRunning = isResponsive(state, osd, adjustedMs);
+  const isRunning = isResponsive(state, osd, stallAdjustedMs);
   const evidence = {
     absence: sessions.absences.get(osd),
     isCoordinatorSuspect,
@@ -257,12 +265,12 @@ function findDownReason(
     reports: peerReports.filter(
       ({ kind }) => kind === "refused" || (kind === "silent" && !isRunning),
     ),
-    probe: probeStatusOf(probes, osd, adjustedMs),
-    graceMs: graceOf(graces, osd, options, adjustedMs),
+    probe: probeStatusOf(probes, osd, stallAdjustedMs),
+    graceMs: graceOf(graces, osd, options, stallAdjustedMs),
     hasOsdContact,
     isOneHostLeft: () => isOneHostLeft(base, osd),
   };
-  return decideDown(evidence, options, adjustedMs);
+  return decideDown(evidence, options, stallAdjustedMs);
 }
 
 function isOneHostLeft(map: OsdMap, excluded: OsdId): boolean {
@@ -274,15 +282,19 @@ function isOneHostLeft(map: OsdMap, excluded: OsdId): boolean {
   return true;
 }
 
-function evaluateMarkOuts(state: Membership, pending: OsdMap, adjustedMs: number): OutDecision {
+function evaluateMarkOuts(
+  state: Membership,
+  pending: OsdMap,
+  stallAdjustedMs: number,
+): OutDecision {
   const downOsds = [...state.incarnations]
     .filter(([, { isUp }]) => !isUp)
     .map(([osd, { observedAtMs }]) => {
       const blockedAtMs = state.subtreeBlockedAtMs.get(osd) ?? Number.NEGATIVE_INFINITY;
       return {
         osd,
-        downForMs: adjustedMs - observedAtMs,
-        unblockedForMs: adjustedMs - blockedAtMs,
+        downForMs: stallAdjustedMs - observedAtMs,
+        unblockedForMs: stallAdjustedMs - blockedAtMs,
       };
     });
   return decideOuts(pending, downOsds, state.options);

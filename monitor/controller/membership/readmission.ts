@@ -29,24 +29,24 @@ export function recordUnreachable(
   state: Membership,
   osd: OsdId,
   reason: string,
-  adjustedMs: number,
+  stallAdjustedMs: number,
 ): void {
   const { incarnations, backoffs, unreachable, options } = state;
   const incarnation = incarnations.get(osd);
   const previous = backoffs.get(osd);
   if (incarnation === undefined || previous?.upFrom === incarnation.upFrom) return;
   const isRepeat =
-    previous !== undefined && adjustedMs - incarnation.observedAtMs < options.markdownPeriod;
+    previous !== undefined && stallAdjustedMs - incarnation.observedAtMs < options.markdownPeriod;
   const delayMs = Math.min(
     Math.max(FIRST_DELAY_MS, isRepeat ? 2 * previous.delayMs : 0),
     options.readmissionDelayMax,
   );
-  backoffs.set(osd, { upFrom: incarnation.upFrom, delayMs, untilMs: adjustedMs + delayMs });
+  backoffs.set(osd, { upFrom: incarnation.upFrom, delayMs, untilMs: stallAdjustedMs + delayMs });
   unreachable.set(osd, {
     reason,
     peers: [],
-    firstRejectedAtMs: adjustedMs,
-    lastRejectedAtMs: adjustedMs,
+    firstRejectedAtMs: stallAdjustedMs,
+    lastRejectedAtMs: stallAdjustedMs,
     isConfirmed: true,
   });
 }
@@ -55,11 +55,11 @@ export function recordUnreachable(
  * Returns the reason why the OSD may not boot yet, or undefined. After a rejection, the OSD repeats
  * its connectivity check and retries.
  */
-export function checkReadmission(
+export function checkConnectivityAndBackoff(
   state: Membership,
   view: PendingView,
   boot: BootMessage,
-  adjustedMs: number,
+  stallAdjustedMs: number,
 ): Rejection | Deferral | undefined {
   const { osd, wasWronglyDown } = boot;
   const { pending } = view;
@@ -69,10 +69,10 @@ export function checkReadmission(
   const failed = boot.failedChecks.filter(
     ({ peer }) =>
       pending.osds.get(peer)?.up === true &&
-      (wasWronglyDown || isResponsive(state, peer, adjustedMs)),
+      (wasWronglyDown || isResponsive(state, peer, stallAdjustedMs)),
   );
   const isBackingOff =
-    wasWronglyDown && adjustedMs < (state.backoffs.get(osd)?.untilMs ?? adjustedMs);
+    wasWronglyDown && stallAdjustedMs < (state.backoffs.get(osd)?.untilMs ?? stallAdjustedMs);
   if (failed.length === 0 && !isBackingOff) return undefined;
   const links = failed.map(({ peer, direction, port }) =>
     direction === "inbound" ? { from: peer, to: osd, port } : { from: osd, to: peer, port },
@@ -84,19 +84,19 @@ export function checkReadmission(
   const peers = isBackingOff ? [] : failed.map(({ peer }) => peer);
   const previous = state.unreachable.get(osd);
   const firstRejectedAtMs =
-    previous?.peers.join() === peers.join() ? previous.firstRejectedAtMs : adjustedMs;
+    previous?.peers.join() === peers.join() ? previous.firstRejectedAtMs : stallAdjustedMs;
   const isConfirmed =
-    previous?.isConfirmed || adjustedMs - firstRejectedAtMs >= state.options.heartbeatGrace;
+    previous?.isConfirmed || stallAdjustedMs - firstRejectedAtMs >= state.options.heartbeatGrace;
   state.unreachable.set(osd, {
     reason,
     peers,
     firstRejectedAtMs,
-    lastRejectedAtMs: adjustedMs,
+    lastRejectedAtMs: stallAdjustedMs,
     isConfirmed,
   });
   // The OSD was partitioned rather than slow, so its grace period must not grow.
   if (isConfirmed) state.failedIncarnations.delete(osd);
-  return markBlockingPeersDown(state, view, peers, adjustedMs) ?? rejected("LATER", reason);
+  return markBlockingPeersDown(state, view, peers, stallAdjustedMs) ?? rejected("LATER", reason);
 }
 
 /**
@@ -111,12 +111,12 @@ function markBlockingPeersDown(
   state: Membership,
   view: PendingView,
   blockers: readonly OsdId[],
-  adjustedMs: number,
+  stallAdjustedMs: number,
 ): Deferral | undefined {
   const { pending } = view;
   if (countHosts(pending, blockers) !== 1) return undefined;
   if (blockers.some((osd) => changesState(view, osd))) return undefined;
-  const graces = blockers.map((osd) => graceOf(state.graces, osd, state.options, adjustedMs));
+  const graces = blockers.map((osd) => graceOf(state.graces, osd, state.options, stallAdjustedMs));
   const waiting = [...state.unreachable]
     .filter(([, { peers }]) => peers.length > 0 && peers.every((peer) => blockers.includes(peer)))
     .filter(
@@ -127,7 +127,7 @@ function markBlockingPeersDown(
   const otherHosts = countHosts(pending, [...waiting, ...blockers]) - 1;
   if (waiting.length <= blockers.length && otherHosts < 2) return undefined;
   const reason = `no connectivity with ${listOsds(waiting)}`;
-  for (const osd of blockers) recordUnreachable(state, osd, reason, adjustedMs);
+  for (const osd of blockers) recordUnreachable(state, osd, reason, stallAdjustedMs);
   const map = withOsds(
     pending,
     blockers.map((osd) => [osd, downFields(pending)]),

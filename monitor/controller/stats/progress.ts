@@ -143,9 +143,9 @@ export function findCause(before: OsdMap, after: OsdMap): Cause | undefined {
   const changes = [...reweightChanges(before, after), ...poolChanges(before, after)];
   // Creating the first CRUSH map moves no data.
   if (before.crush !== after.crush && before.crush.buckets.length > 0) {
-    changes.push("the CRUSH map changed");
+    changes.push("CRUSH map changed");
   }
-  if (changes.length > 0) return { title: `Rebalancing after ${changes.join(", ")}` };
+  if (changes.length > 0) return { title: `Rebalancing: ${changes.join(", ")}` };
   if (before.pgUpmap !== after.pgUpmap || before.pgUpmapItems !== after.pgUpmapItems) {
     return { title: "Balancing with upmaps" };
   }

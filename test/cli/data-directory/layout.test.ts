@@ -13,8 +13,8 @@ import {
   newLayout,
   parseLayout,
   updateLayout,
-  withKilled,
   withOsd,
+  withStopped,
 } from "../../../cli/data-directory/layout.ts";
 import { assignPorts } from "../../../cli/local-cluster/free-ports.ts";
 import { buildConnectString, parseZooCfg } from "../../../monitor/config/zoo-cfg.ts";
@@ -76,7 +76,7 @@ describe("an existing cluster", () => {
 test("an added OSD gets the next ID and can be marked as killed", () => {
   const one = withOsd(newLayout("x", { osds: 2 }), "h9");
   expect(one.osds.at(-1)).toEqual({ id: 2, host: "h9", isKilled: false });
-  expect(withKilled(one, 2, true).osds.map(({ isKilled }) => isKilled)).toEqual([
+  expect(withStopped(one, 2, true).osds.map(({ isKilled }) => isKilled)).toEqual([
     false,
     false,
     true,
@@ -98,7 +98,7 @@ describe("the daemons of a layout", () => {
   const layout = newLayout("x", {});
 
   test("lists all daemons except killed OSDs", () => {
-    const names = listDaemons(withKilled(layout, 2, true), "/d").map(({ name }) => name);
+    const names = listDaemons(withStopped(layout, 2, true), "/d").map(({ name }) => name);
     expect(names).toEqual(["mon.1", "mon.2", "mon.3", "osd.0", "osd.1", "osd.3", "gateway.1"]);
   });
 

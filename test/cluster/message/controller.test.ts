@@ -38,7 +38,7 @@ const check: HealthCheck = {
 };
 const event: ProgressEvent = {
   id: "7",
-  title: "Rebalancing after osd.3 marked out",
+  title: "Rebalancing: osd.3 marked out",
   startedAgoMs: 5,
   finishedAgoMs: undefined,
   unit: "copies",

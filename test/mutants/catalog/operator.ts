@@ -5,7 +5,7 @@ export const OPERATOR_MUTANTS: readonly Mutant[] = [
   {
     name: "operator/changed-members",
     invariant: "A monitor starts only with the member set recorded in its store.",
-    file: "monitor/paxos/formation.ts",
+    file: "monitor/paxos/bootstrap.ts",
     find: "memberState,\n    members: state.members,\n  }",
     replace: "memberState }",
     killedBy: {
@@ -16,10 +16,10 @@ export const OPERATOR_MUTANTS: readonly Mutant[] = [
   {
     name: "operator/foreign-member-set",
     invariant: "A peer with a different member set never counts toward a quorum.",
-    file: "monitor/paxos/formation.ts",
+    file: "monitor/paxos/bootstrap.ts",
     find: 'return { ...hello, memberState: "empty", ensembleId: undefined, peerIncarnation: 0 };',
     replace: "return { ...hello, peerIncarnation: 0 };",
-    killedBy: { test: "test/monitor/paxos/formation.test.ts", title: "stops being a peer" },
+    killedBy: { test: "test/monitor/paxos/bootstrap.test.ts", title: "stops being a peer" },
   },
   {
     name: "operator/stranger-uses-reserve",

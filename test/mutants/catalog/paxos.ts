@@ -45,7 +45,7 @@ export const PAXOS_MUTANTS: readonly Mutant[] = [
   {
     name: "paxos/forms-without-all-members",
     invariant: "An ensemble forms only if every member reports an empty disk (M1).",
-    file: "monitor/paxos/formation.ts",
+    file: "monitor/paxos/bootstrap.ts",
     find: "return peers.every(",
     replace: "return peers.some(",
     killedBy: { test: "test/sim/invariants/paxos.test.ts", title: "no fresh ensemble" },
@@ -53,7 +53,7 @@ export const PAXOS_MUTANTS: readonly Mutant[] = [
   {
     name: "paxos/empty-disk-votes",
     invariant: "A member that lost its disk does not vote until it has caught up (M1).",
-    file: "monitor/paxos/formation.ts",
+    file: "monitor/paxos/bootstrap.ts",
     find: '{ memberState: "rejoining", ensembleId }',
     replace: '{ memberState: "acceptor", ensembleId }',
     killedBy: { test: "test/sim/invariants/paxos.test.ts", title: "cannot elect without 1" },
@@ -61,7 +61,7 @@ export const PAXOS_MUTANTS: readonly Mutant[] = [
   {
     name: "paxos/rejoin-asks-majority",
     invariant: "A member that lost its disk hears from all other members before it votes (M1).",
-    file: "monitor/paxos/formation.ts",
+    file: "monitor/paxos/bootstrap.ts",
     find: "const haveAllReported = peers.every(",
     replace: "const haveAllReported = peers.some(",
     killedBy: {

@@ -32,7 +32,7 @@ export const REACHABILITY_MUTANTS: readonly Mutant[] = [
     name: "reachability/stall-taken-for-broken-link",
     invariant: "A stalled OSD is not treated as unreachable.",
     file: "monitor/controller/membership/broken-links.ts",
-    find: "state.lastStalledAtMs.set(osd, adjustedMs)",
+    find: "state.lastStalledAtMs.set(osd, stallAdjustedMs)",
     replace: "state.lastStalledAtMs.set(osd, 0)",
     killedBy: {
       test: "test/monitor/controller/membership/broken-links.test.ts",

@@ -18,7 +18,7 @@ describe("an OSD with a gap in its map history (C7)", () => {
     return { cluster, stale, second, third };
   }
 
-  test("peers as primary only with a history learned from other OSDs", async () => {
+  test("learns the past intervals that it missed from other OSDs before it activates as primary", async () => {
     const { cluster, stale, second, third } = await withMapGap();
     cluster.stop(third);
     await cluster.put("a", "new");

@@ -49,8 +49,10 @@ export class ObjectHistory {
   }
 
   /**
-   * Records that an operator reverted an unfound object. Pending calls on it become unknown, and so
-   * does its version. If the reverted write had been acknowledged, a later read exposes the loss.
+   * Records that an operator reverted an unfound object. Calls in flight on the object may or may
+   * not have taken effect, so they are recorded with an unknown outcome. The revert is recorded as
+   * an empty write with an unknown outcome, which lets the object's version change but not its
+   * contents. If the reverted write had been acknowledged, a later read exposes the loss.
    */
   revert(object: string): void {
     for (const [call, other] of this.#pendingCalls) {

@@ -77,7 +77,7 @@ describe("M1: a member that lost its disk does not vote until it has rejoined", 
     expect(script.violations).toEqual([]);
   });
 
-  test("formation completes if a member loses its disk midway", () => {
+  test("bootstrap completes if a member loses its disk midway", () => {
     const script = new ScriptedEnsemble(THREE);
     script.tickAll();
     while (script.state(2).memberState !== "forming") script.deliverNext();

@@ -1,5 +1,5 @@
 /**
- * Crashes each member at each of its durable batches, from ensemble formation through a series of
+ * Crashes each member at each of its durable batches, from ensemble bootstrap through a series of
  * writes. The crash comes either while the batch is in flight, or after it syncs but before the
  * member acts on it. No acknowledged write may be lost.
  */

@@ -73,8 +73,8 @@ test("rejoin fails for a standalone monitor and keeps its store", async () => {
 });
 
 test.each([
-  [["form"], "form and --without must be used together"],
-  [["run", "--without", "3"], "form and --without must be used together"],
+  [["form"], 'the "form" action requires --without'],
+  [["run", "--without", "3"], '--without is only valid with the "form" action, not "run"'],
   [["form", "--without", "three"], 'invalid server IDs "three"; expected e.g. 3 or 3,5'],
   [["form", "--without", "4"], "zoo.cfg has no server 4; configured servers: 1, 2, 3"],
   [["form", "--without", "1"], "cannot exclude 1, which is this monitor"],

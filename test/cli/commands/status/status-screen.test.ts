@@ -132,7 +132,7 @@ const RECOVERING: Snapshot = {
     usedBytes: 139 * 2 ** 30,
     totalBytes: 406 * 2 ** 30,
     rates: { ...noRates(), writeOps: 2.5, writtenBytes: 4.8 * MIB, recoveredBytes: 8.2 * MIB },
-    progress: [event({ title: "Rebalancing after osd.2 marked out" }), event({ unit: "pgs" })],
+    progress: [event({ title: "Rebalancing: osd.2 marked out" }), event({ unit: "pgs" })],
   },
   osds: [
     osdDfRow(0, { rates: { ...noRates(), writtenBytes: 4.8 * MIB } }),
@@ -178,7 +178,7 @@ describe("the status screen", () => {
       client    0 B/s read (0 op/s), 4.8 MiB/s written (2.5 op/s)
       pgs       [###############################################~~~~ddddddddddddddddd]
                 # 44 clean  ~ 4 misplaced  d 16 degraded
-      progress  Rebalancing after osd.2 marked out (for 31s), 8.2 MiB/s
+      progress  Rebalancing: osd.2 marked out (for 31s), 8.2 MiB/s
                   [#########---------------]  39.2%  60/153 replicas, 31s left
 
       OSD  HOST  STATE      DISK                  DATA  PGS     CLIENT   RECOVERY
@@ -196,7 +196,7 @@ describe("the status screen", () => {
   });
 
   test("truncates a long progress title but keeps the rate", () => {
-    const title = "Rebalancing after osd.4 marked in, osd.1 marked in, the CRUSH map changed";
+    const title = "Rebalancing: osd.4 marked in, osd.1 marked in, CRUSH map changed";
     const progress = RECOVERING.status.progress.map((event) => ({ ...event, title }));
     const text = textOf(
       { ...RECOVERING, status: { ...RECOVERING.status, progress } },

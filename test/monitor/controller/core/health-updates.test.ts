@@ -1,9 +1,9 @@
 import { beforeEach, describe, expect, test } from "vitest";
 import { osdId } from "../../../../cluster/base/ids.ts";
 import type { PgStateName } from "../../../../cluster/map/pg-state.ts";
-import { pg, pgStat, primary } from "../stats/stats-fixture.ts";
 import { buildOsdMap } from "../../../cluster/map/osd-map-fixture.ts";
 import { TREE } from "../membership/membership-harness.ts";
+import { pg, pgStat, primary } from "../stats/stats-fixture.ts";
 import { ControllerHarness, SETTINGS } from "./controller-harness.ts";
 
 const DOWN = "health check failed: 1 osd down (OSD_DOWN)";

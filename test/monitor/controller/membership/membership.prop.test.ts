@@ -213,7 +213,7 @@ class MembershipChaos {
     if (nonce !== undefined) this.#burst.delete(process.id);
     if (info?.up === true && info.nonce === nonce) this.#sessionLostAtMs.delete(process.id);
     else if (!this.#sessionLostAtMs.has(process.id))
-      this.#sessionLostAtMs.set(process.id, this.#adjustedMs);
+      this.#sessionLostAtMs.set(process.id, this.#stallAdjustedMs);
   }
 
   /** Expires all sessions. OSDs register again when the coordinator is back. */
@@ -264,11 +264,11 @@ class MembershipChaos {
     const isRepeated =
       previous?.targetUpFrom === target.upFrom && previous.reporterUpFrom === reporterUpFrom;
     peerReports.set(reporter, {
-      firstReportedAtMs: isRepeated ? previous.firstReportedAtMs : this.#adjustedMs,
+      firstReportedAtMs: isRepeated ? previous.firstReportedAtMs : this.#stallAdjustedMs,
       targetUpFrom: target.upFrom,
       reporterUpFrom,
       isFalse,
-      lastReportedAtMs: this.#adjustedMs,
+      lastReportedAtMs: this.#stallAdjustedMs,
     });
     this.#reports.set(osd, peerReports);
   }
@@ -345,7 +345,8 @@ class MembershipChaos {
     if (hasTwoReporters || (isAbsent && (peerReports.length > 0 || isProbeBad))) return undefined;
     if (!isAbsent) return `only ${peerReports.length} peer reports`;
     if (this.#burst.size > 0) return "only a lost session, during a burst";
-    const absentMs = this.#adjustedMs - (this.#sessionLostAtMs.get(osd) ?? this.#adjustedMs);
+    const absentMs =
+      this.#stallAdjustedMs - (this.#sessionLostAtMs.get(osd) ?? this.#stallAdjustedMs);
     return absentMs >= 60_000 ? undefined : `only a session lost for ${absentMs} ms`;
   }
 
@@ -356,7 +357,7 @@ class MembershipChaos {
       const isSame =
         from?.upFrom === peerReport.reporterUpFrom && upFrom === peerReport.targetUpFrom;
       return (
-        isSame && from.up && this.#adjustedMs - peerReport.lastReportedAtMs <= REPORT_EXPIRY_MS
+        isSame && from.up && this.#stallAdjustedMs - peerReport.lastReportedAtMs <= REPORT_EXPIRY_MS
       );
     });
   }
@@ -389,7 +390,7 @@ class MembershipChaos {
       this.#lastProbe.delete(id);
       this.#burst.delete(id);
       if (this.processes[id]?.registeredNonce !== now?.nonce)
-        this.#sessionLostAtMs.set(id, this.#adjustedMs);
+        this.#sessionLostAtMs.set(id, this.#stallAdjustedMs);
     }
   }
 
@@ -402,7 +403,7 @@ class MembershipChaos {
     return others.length === 0 ? osdId(0) : randomPick(this.#prng, others).id;
   }
 
-  get #adjustedMs(): number {
+  get #stallAdjustedMs(): number {
     return this.#nowMs - this.#stalledMs;
   }
 }

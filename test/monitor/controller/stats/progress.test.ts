@@ -93,8 +93,8 @@ function listedEvents(nowMs = 0): (Partial<ProgressEvent> & { title: string })[]
   }));
 }
 
-const OUT = { title: "Rebalancing after osd.1 marked out" };
-const IN = { title: "Rebalancing after osd.1 marked in" };
+const OUT = { title: "Rebalancing: osd.1 marked out" };
+const IN = { title: "Rebalancing: osd.1 marked in" };
 
 describe("a progress event", () => {
   test("appears only once a PG reports work", () => {
@@ -474,10 +474,10 @@ describe("findCause", () => {
     ["osd.1 marked in", OUT, BACK_IN],
     ["osd.4 reweighted", MAP, withReweight(MAP, 4, { weight: 5 })],
     ["osd.5 marked out, osd.1 marked in", OUT, withOut(BACK_IN, 5)],
-    ["the CRUSH map changed", MAP, { ...MAP, crush: { ...MAP.crush } }],
+    ["CRUSH map changed", MAP, { ...MAP, crush: { ...MAP.crush } }],
     ["pool 'a' resized to 2", MAP, withPool(MAP, 1, { name: "a", size: 2 })],
-  ])("opens the event 'Rebalancing after %s'", (cause, before, after) => {
-    expect(findCause(before, next(after))).toEqual({ title: `Rebalancing after ${cause}` });
+  ])("opens the event 'Rebalancing: %s'", (cause, before, after) => {
+    expect(findCause(before, next(after))).toEqual({ title: `Rebalancing: ${cause}` });
   });
 
   test("new upmaps open an event", () => {

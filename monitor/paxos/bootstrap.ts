@@ -8,13 +8,15 @@
  *   empty --[an ensemble exists]-----> rejoining --[polled all, caught up]--> acceptor
  *
  * Members report their state to each other in `hello` messages. An incarnation is one run of a
- * member's process, identified by a random number.
+ * member's process, identified by a random number. The `forming` state, the `form` message and the
+ * `kelp monitor form` command all refer to bootstrap.
  *
  * Bootstrap. Once every member has reported an empty store, the lowest-numbered member picks a
  * random ensemble id and sends it to the current incarnation of each. It becomes an acceptor when
  * all have stored the id durably; the others become acceptors when they see an acceptor of their
- * ensemble. A member that loses its disk during bootstrap was thus not yet an acceptor. An operator
- * can exclude an unavailable member, which later joins as if it had lost its disk.
+ * ensemble. No member promises or accepts anything until all have stored the id, so a disk that is
+ * lost before then held no Paxos state. An operator can exclude an unavailable member, which later
+ * joins as if it had lost its disk.
  *
  * Rejoin. The lost disk may have held promises and accepted values, and messages reporting them may
  * still be in flight. The member sends a hello to all others. Each one records the new incarnation,
@@ -53,7 +55,7 @@ import {
 } from "./state.ts";
 import { ERROR_LOG_INTERVAL_MS } from "./validation.ts";
 
-export function formationTick(state: ConsensusState, nowMs: number, out: Effects): void {
+export function memberStateTick(state: ConsensusState, nowMs: number, out: Effects): void {
   advanceMemberState(state, nowMs, out);
   if (nowMs < state.helloDueAtMs) return;
   state.helloDueAtMs = nowMs + HELLO_INTERVAL_MS;
@@ -202,7 +204,7 @@ function reportForeignEnsemble(state: ConsensusState, from: NodeId, out: Effects
   }
   const reason =
     `this store belongs to a different ensemble than members ${foreignMembers.join(", ")}; ` +
-    "correct dataDir or the server lines. To join their ensemble instead";
+    "correct dataDir or the server lines";
   out.push({ type: "fatal", code: "CONFIG_INVALID", reason });
 }
 
@@ -213,7 +215,7 @@ function advanceMemberState(state: ConsensusState, nowMs: number, out: Effects):
       bootstrapOrRejoin(state, out);
       break;
     case "forming":
-      finishForming(state, out);
+      finishBootstrap(state, out);
       break;
     case "rejoining":
       rejoin(state, nowMs, out);
@@ -235,7 +237,7 @@ function bootstrapOrRejoin(state: ConsensusState, out: Effects): void {
   }
   if (state.self !== bootstrapLeader(state) || !canBootstrapWith(bootstrapPeers(state))) return;
   setMemberState(state, { memberState: "forming", ensembleId: state.newEnsembleId }, out);
-  finishForming(state, out);
+  finishBootstrap(state, out);
 }
 
 /** The member that bootstraps the ensemble: the lowest id that the operator has not excluded. */
@@ -254,7 +256,7 @@ function canBootstrapWith(peers: readonly PeerInfo[]): boolean {
   );
 }
 
-function finishForming(state: ConsensusState, out: Effects): void {
+function finishBootstrap(state: ConsensusState, out: Effects): void {
   const { ensembleId, others, self } = state;
   if (ensembleId === undefined) return;
   const peers = others.map((node) => ({ node, peer: getPeer(state, node) }));

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { isInSameEnsemble } from "../../../monitor/paxos/formation.ts";
+import { isInSameEnsemble } from "../../../monitor/paxos/bootstrap.ts";
 import type { MessageOf, NodeId } from "../../../monitor/paxos/state.ts";
 import { FIVE, THREE } from "./builders.ts";
 import { ScriptedEnsemble } from "./scripted-ensemble.ts";
