@@ -46,8 +46,13 @@ export class OrderedMap<V> {
     const { chunk: at, index } = lowerBound(this.#chunks, key);
     const exists = this.#hasKeyAt(at, index, key);
     const chunk = this.#writable(at);
-    chunk.keys.splice(index, exists ? 1 : 0, key);
-    chunk.values.splice(index, exists ? 1 : 0, value);
+    if (exists || index === chunk.keys.length) {
+      chunk.keys[index] = key;
+      chunk.values[index] = value;
+    } else {
+      chunk.keys.splice(index, 0, key);
+      chunk.values.splice(index, 0, value);
+    }
     if (exists) return;
     this.#size += 1;
     if (chunk.keys.length > MAX_CHUNK_KEYS) this.#split(at);
@@ -77,6 +82,13 @@ export class OrderedMap<V> {
     );
     this.#share();
     return walk(this.#chunks, options);
+  }
+
+  /** Returns all values in key order. */
+  values(): V[] {
+    const values: V[] = [];
+    for (const chunk of this.#chunks) values.push(...chunk.values);
+    return values;
   }
 
   /** Returns an independent copy in constant time. */

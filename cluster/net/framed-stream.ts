@@ -24,11 +24,11 @@ export const IDLE_TIMEOUT_MS = 5_000;
 /** Timer slack, so that an idle process checks all its connections in one wakeup. */
 const SLACK_MS = 500;
 /**
- * Flush early at these thresholds so that the peer can start working. Otherwise a gateway that
- * parses many requests per iteration and its OSD would alternate instead of running in parallel.
+ * Flush early at these thresholds. Otherwise an OSD would sit idle while the gateway parses a long
+ * run of requests, and the other way round.
  */
-const FLUSH_BYTES = 16 << 10;
-const FLUSH_CHUNKS = 8;
+const FLUSH_BYTES = 64 << 10;
+const FLUSH_CHUNKS = 16;
 
 export interface FrameHandler {
   /** May throw CodecError for malformed input, which closes the stream. */

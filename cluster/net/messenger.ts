@@ -133,7 +133,7 @@ export class Messenger<Message> implements Transport<Message>, Connectivity {
       timeoutMs <= MAX_REQUEST_TIMEOUT_MS,
       `request timeout must be at most one day, got ${timeoutMs} ms`,
     );
-    const timedOptions = { ...options, timeoutMs };
+    const timedOptions = { timeoutMs, signal: options.signal };
     const link = this.#links.get(peer);
     if (link !== undefined) return link.request(outgoing, timedOptions);
     const connection = this.#newestConnection(peer);

@@ -121,13 +121,7 @@ export class RequestServer<Message> {
     const running = new RunningRequest(this.#options.clock, timeoutMs);
     this.#running.set(correlation, running);
     this.#reserve(bytes);
-    this.#respond(received, correlation, running)
-      .then(() => {
-        running.finish();
-        this.#running.delete(correlation);
-        this.#release(bytes);
-      })
-      .catch((error: unknown) => this.#options.fail(error));
+    this.#respond(received, correlation, running, bytes).catch(this.#options.fail);
   }
 
   /** Aborts a request that the peer has cancelled. */
@@ -143,6 +137,7 @@ export class RequestServer<Message> {
     received: InboundMessage<Message>,
     correlation: number,
     running: RunningRequest,
+    bytes: number,
   ): Promise<void> {
     const { handler, respond, respondWithError } = this.#options;
     try {
@@ -150,9 +145,12 @@ export class RequestServer<Message> {
       if (!running.isAborted) respond(correlation, outgoing);
     } catch (error) {
       const responseError = toResponseError(error);
-      if (responseError === undefined) throw error;
+      if (responseError === undefined) return this.#options.fail(error);
       if (!running.isAborted) respondWithError(correlation, responseError);
     }
+    running.finish();
+    this.#running.delete(correlation);
+    this.#release(bytes);
   }
 
   #onHandlerError(error: unknown): void {

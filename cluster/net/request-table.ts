@@ -9,13 +9,18 @@ const MAX_CORRELATION_ID = 0xffff_ffff;
 /** RequestOptions with the default timeout applied. */
 export interface TimedOptions {
   readonly timeoutMs: number;
-  readonly signal?: AbortSignal;
+  readonly signal?: AbortSignal | undefined;
 }
 
 interface PendingRequest<Message> {
   resolve(received: InboundMessage<Message>): void;
   reject(error: ClusterError): void;
-  readonly timer: Timer;
+  readonly deadlineMs: number;
+  readonly timeoutMs: number;
+  /** Notifies the peer that the request has timed out or been aborted. */
+  cancel(): void;
+  /** Removes the abort listener, if there is one. */
+  readonly unlisten: (() => void) | undefined;
 }
 
 export class RequestTable<Message> {
@@ -26,6 +31,9 @@ export class RequestTable<Message> {
   readonly #pending = new TransientMap<number, PendingRequest<Message>>();
   /** Correlation ID 0 is reserved for one-way messages. */
   #lastCorrelation = 0;
+  /** One timer serves all requests. It is due no later than the earliest deadline. */
+  #timer: Timer | undefined;
+  #timerDueMs = Number.POSITIVE_INFINITY;
 
   /** `onEmpty` is called whenever the last pending request settles. */
   constructor(clock: Clock, onEmpty: () => void = () => {}, maxCorrelationId = MAX_CORRELATION_ID) {
@@ -54,26 +62,14 @@ export class RequestTable<Message> {
     cancel: () => void,
   ): Promise<InboundMessage<Message>> {
     return new Promise((resolve, reject) => {
-      const failRequest = (code: "TIMEOUT" | "CANCELLED", message: string): void => {
-        if (this.reject(correlation, new ClusterError(code, message))) cancel();
-      };
-      const abort = (): void => failRequest("CANCELLED", "the request was cancelled");
-      const removeListener = (): void => signal?.removeEventListener("abort", abort);
-      this.#pending.set(correlation, {
-        timer: this.#clock.after(timeoutMs, () => {
-          failRequest("TIMEOUT", `no response within ${Math.round(timeoutMs)} ms`);
-        }),
-        resolve: (received) => {
-          removeListener();
-          resolve(received);
-        },
-        reject: (error) => {
-          removeListener();
-          reject(error);
-        },
-      });
-      if (signal?.aborted) abort();
-      else signal?.addEventListener("abort", abort, { once: true });
+      const abort =
+        signal && (() => this.#abandon(correlation, "CANCELLED", "the request was cancelled"));
+      const unlisten = abort && (() => signal.removeEventListener("abort", abort));
+      const deadlineMs = this.#clock.nowMs() + timeoutMs;
+      this.#pending.set(correlation, { resolve, reject, deadlineMs, timeoutMs, cancel, unlisten });
+      this.#wakeAt(deadlineMs);
+      if (signal?.aborted) abort?.();
+      else if (abort !== undefined) signal?.addEventListener("abort", abort, { once: true });
     });
   }
 
@@ -94,9 +90,36 @@ export class RequestTable<Message> {
     const request = this.#pending.get(correlation);
     if (request === undefined) return false;
     this.#pending.delete(correlation);
-    request.timer.cancel();
+    request.unlisten?.();
     settle(request);
-    if (this.#pending.size === 0) this.#onEmpty();
+    if (this.#pending.size > 0) return true;
+    this.#timer?.cancel();
+    this.#timerDueMs = Number.POSITIVE_INFINITY;
+    this.#onEmpty();
     return true;
+  }
+
+  #abandon(correlation: number, code: "TIMEOUT" | "CANCELLED", message: string): void {
+    const request = this.#pending.get(correlation);
+    if (this.reject(correlation, new ClusterError(code, message))) request?.cancel();
+  }
+
+  #wakeAt(dueMs: number): void {
+    if (dueMs >= this.#timerDueMs) return;
+    this.#timer?.cancel();
+    this.#timerDueMs = dueMs;
+    this.#timer = this.#clock.after(Math.max(0, dueMs - this.#clock.nowMs()), () => this.#expire());
+  }
+
+  #expire(): void {
+    const nowMs = Math.max(this.#clock.nowMs(), this.#timerDueMs);
+    this.#timerDueMs = Number.POSITIVE_INFINITY;
+    for (const correlation of [...this.#pending.keys()]) {
+      const request = this.#pending.get(correlation);
+      if (request === undefined) continue;
+      const message = `no response within ${Math.round(request.timeoutMs)} ms`;
+      if (request.deadlineMs <= nowMs) this.#abandon(correlation, "TIMEOUT", message);
+      else this.#wakeAt(request.deadlineMs);
+    }
   }
 }

@@ -173,7 +173,7 @@ type LabelValues = Readonly<Record<string, string>>;
 class SeriesLimiter {
   readonly #labels: readonly string[];
   readonly #maxSeries: number;
-  readonly #knownSeries = new Set<string>();
+  readonly #knownSeries = new Map<string, LabelValues>();
 
   constructor(declaration: MetricDeclaration<string>) {
     this.#labels = declaration.labels ?? [];
@@ -182,12 +182,20 @@ class SeriesLimiter {
 
   limit(labels: LabelValues | undefined): LabelValues {
     if (labels === undefined) return {};
-    const values = this.#labels.map((label) => (labels[label] ?? "").slice(0, MAX_LABEL_LENGTH));
-    const series = JSON.stringify(values);
-    const isKnown = this.#knownSeries.has(series);
-    if (!isKnown && this.#knownSeries.size < this.#maxSeries) this.#knownSeries.add(series);
-    else if (!isKnown) values.fill(OTHER);
-    return Object.fromEntries(this.#labels.map((label, index) => [label, values[index] as string]));
+    const truncate = (label: string): string => (labels[label] ?? "").slice(0, MAX_LABEL_LENGTH);
+    let series = "";
+    for (const label of this.#labels) {
+      const value = truncate(label);
+      series += `${value.length} ${value}`;
+    }
+    const known = this.#knownSeries.get(series);
+    if (known !== undefined) return known;
+    const fits = this.#knownSeries.size < this.#maxSeries;
+    const limited = Object.fromEntries(
+      this.#labels.map((label) => [label, fits ? truncate(label) : OTHER]),
+    );
+    if (fits) this.#knownSeries.set(series, limited);
+    return limited;
   }
 }
 

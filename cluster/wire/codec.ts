@@ -158,30 +158,43 @@ export type RecordOf<F extends Fields> = Flat<
 >;
 
 export function record<const F extends Fields>(fields: F): Codec<RecordOf<F>> {
-  const names = Object.keys(fields);
-  const codecs = Object.values(fields);
-  for (const name of names) assert(/^[a-z]\w*$/i.test(name), `invalid field name: ${name}`);
-  return {
-    encode(out, value) {
-      const values: Readonly<Record<string, unknown>> = value;
-      for (let index = 0; index < codecs.length; index++) {
-        (codecs[index] as Codec<unknown>).encode(out, values[names[index] as string]);
-      }
-    },
-    decode(input) {
-      const value: Record<string, unknown> = {};
-      let index = 0;
-      try {
-        for (; index < codecs.length; index++) {
-          value[names[index] as string] = (codecs[index] as Codec<unknown>).decode(input);
-        }
-      } catch (error) {
-        throw prependPath(error, names[index] as string);
-      }
-      return value as RecordOf<F>;
-    },
-    minSize: sumMinSizes(codecs),
+  for (const name of Object.keys(fields)) {
+    assert(/^[a-z]\w*$/i.test(name), `invalid field name: ${name}`);
+  }
+  // Compile on first use, because a process uses few of the records that it declares.
+  const compile = () => Object.assign(codec, compileRecord<RecordOf<F>>(fields));
+  const codec: Codec<RecordOf<F>> = {
+    encode: (out, value) => compile().encode(out, value),
+    decode: (input) => compile().decode(input),
+    minSize: sumMinSizes(Object.values(fields)),
   };
+  return codec;
+}
+
+/**
+ * Generates the code of one record, as fast-json-stringify does. A loop shared by all records would
+ * make every property access and call in it megamorphic. The generated source contains only field
+ * names from the declaration, never input.
+ */
+function compileRecord<T>(fields: Fields): Pick<Codec<T>, "encode" | "decode"> {
+  const names = Object.keys(fields);
+  const each = (line: (name: string) => string): string => names.map(line).join("\n");
+  const source = `
+    ${each((name) => `const $${name} = fields.${name};`)}
+    return {
+      encode(out, value) {
+        ${each((name) => `$${name}.encode(out, value.${name});`)}
+      },
+      decode(input) {
+        let field;
+        try {
+          return { ${each((name) => `${name}: (field = "${name}", $${name}.decode(input)),`)} };
+        } catch (error) {
+          throw prependPath(error, field);
+        }
+      },
+    };`;
+  return new Function("fields", "prependPath", source)(fields, prependPath);
 }
 
 type TupleOf<C extends readonly Codec<unknown>[]> = { readonly [I in keyof C]: TypeOf<C[I]> };

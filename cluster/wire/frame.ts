@@ -90,7 +90,7 @@ export function encodeFrame(
   out.skip(HEADER_SIZE);
   const type = control(out);
   const controlSize = out.length - HEADER_SIZE;
-  const chunks = payload instanceof Uint8Array ? [payload] : payload;
+  const chunks = payload instanceof Uint8Array ? (payload.length > 0 ? [payload] : []) : payload;
   const payloadSize = chunks.reduce((sum, chunk) => sum + chunk.byteLength, 0);
   const controlChecksum = xxh64(out.written(HEADER_SIZE, out.length));
   const checksum = payloadChecksum(chunks, cachedXxh64);

@@ -6,7 +6,7 @@ import { decodeUtf8, decodeUtf8Lossy } from "../base/bytes.ts";
 import { CodecError, type CodecErrorCode } from "./codec-error.ts";
 
 /** Up to this length, decoding ASCII by hand is faster than calling TextDecoder. */
-const MAX_SHORT_STRING_LENGTH = 24;
+const MAX_SHORT_STRING_LENGTH = 12;
 const MAX_U53_HIGH_WORD = 2 ** 21 - 1;
 
 export class Reader {
@@ -14,10 +14,12 @@ export class Reader {
   readonly #size: number;
   #offset = 0;
   #view: DataView | undefined;
+  /** `#bytes.buffer`, which is slow to fetch for every field. */
+  #buffer: ArrayBufferLike | undefined;
 
   constructor(bytes: Uint8Array) {
     this.#bytes = bytes;
-    this.#size = bytes.byteLength;
+    this.#size = bytes.length;
   }
 
   get offset(): number {
@@ -106,7 +108,8 @@ export class Reader {
   /** Returns a view of the next `size` bytes, which have no length prefix. */
   raw(size: number): Uint8Array {
     const at = this.#advance(size);
-    return viewOf(this.#bytes, at, size);
+    this.#buffer ??= this.#bytes.buffer;
+    return new Uint8Array(this.#buffer, this.#bytes.byteOffset + at, size);
   }
 
   skip(size: number): void {

@@ -12,7 +12,7 @@ import { AssertionError, assert } from "../base/assert.ts";
 
 const SLAB_SIZE = 1024;
 /** Up to this length, encoding ASCII by hand is faster than calling TextEncoder. */
-const MAX_SHORT_STRING_LENGTH = 32;
+const MAX_SHORT_STRING_LENGTH = 64;
 const UTF8_BYTES_PER_UNIT = 3;
 
 const encoder = new TextEncoder();
@@ -105,7 +105,7 @@ export class Writer {
   }
 
   bytes(value: Uint8Array): void {
-    this.u32(value.byteLength);
+    this.u32(value.length);
     this.raw(value);
   }
 
@@ -119,7 +119,7 @@ export class Writer {
 
   /** Writes bytes without a length prefix. */
   raw(value: Uint8Array): void {
-    const at = this.#advance(value.byteLength);
+    const at = this.#advance(value.length);
     this.#bytes.set(value, at);
   }
 
@@ -140,11 +140,7 @@ export class Writer {
   /** Returns a view of the output in [from, to), valid until the next write. */
   written(from: number, to: number): Uint8Array {
     assert(from >= 0 && from <= to && to <= this.length, "range is outside the written output");
-    return new Uint8Array(
-      this.#bytes.buffer,
-      this.#bytes.byteOffset + this.#start + from,
-      to - from,
-    );
+    return new Uint8Array(this.#view.buffer, this.#start + from, to - from);
   }
 
   /** Returns an immutable view of everything written since the last call. */
@@ -152,7 +148,7 @@ export class Writer {
     const bytes = this.written(0, this.length);
     this.#start = this.#position;
     // Stop using an oversized slab, or later small results would keep it alive.
-    if (this.#bytes.byteLength > this.#slabSize) this.#restoreSlab();
+    if (this.#bytes.length > this.#slabSize) this.#restoreSlab();
     return bytes;
   }
 
@@ -164,7 +160,7 @@ export class Writer {
   /** Reserves `size` bytes and returns their offset in the slab. */
   #advance(size: number): number {
     const at = this.#position;
-    if (at + size > this.#bytes.byteLength) return this.#grow(size);
+    if (at + size > this.#bytes.length) return this.#grow(size);
     this.#position = at + size;
     return at;
   }

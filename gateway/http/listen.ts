@@ -34,16 +34,14 @@ export function toHttpRequest(
 ): HttpRequest {
   const url = target.startsWith("/") ? target : target.replace(ORIGIN, "") || "/";
   const queryStart = url.indexOf("?");
-  const joined: Record<string, string | undefined> = {};
-  for (const name in headers) {
-    const value = headers[name];
-    joined[name] = Array.isArray(value) ? value.join(", ") : value;
-  }
+  // Node joins the values of every repeated header except Set-Cookie.
+  const cookies = headers["set-cookie"];
+  const joined = cookies === undefined ? headers : { ...headers, "set-cookie": cookies.join(", ") };
   return {
     method,
     rawPath: queryStart < 0 ? url : url.slice(0, queryStart),
     rawQuery: queryStart < 0 ? "" : url.slice(queryStart + 1),
-    headers: joined,
+    headers: joined as HttpRequest["headers"],
     remoteAddress: socket.remoteAddress ?? "",
   };
 }

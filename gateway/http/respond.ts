@@ -96,7 +96,7 @@ async function dispatch(
   const user = accessKey === undefined ? undefined : gateway.users.byAccessKey(accessKey)?.user;
   const call = new ApiCall({
     gateway,
-    request: { ...request, headers },
+    request: headers === request.headers ? request : { ...request, headers },
     route,
     identity,
     user,
@@ -198,7 +198,7 @@ export function errorXml(error: S3Error, { requestId, hostId }: RequestIds): Xml
   return ["Error", fieldsXml({ ...fields, RequestId: requestId, HostId: hostId })];
 }
 
-function isStreamed(body: S3Response["body"]): body is AsyncIterable<Uint8Array> {
+export function isStreamed(body: S3Response["body"]): body is AsyncIterable<Uint8Array> {
   return typeof body === "object" && !(body instanceof Uint8Array);
 }
 

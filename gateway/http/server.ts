@@ -8,16 +8,15 @@ import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
-import { Readable } from "node:stream";
 import { finished } from "node:stream/promises";
-import fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest } from "fastify";
+import fastify, { type FastifyInstance } from "fastify";
 import { toHex } from "../../cluster/base/bytes.ts";
 import type { S3Response } from "../s3/handlers/call.ts";
 import type { Gateway } from "../s3/handlers/gateway.ts";
 import { S3Error } from "../s3/s3-error.ts";
 import { writeXml } from "../s3/xml/xml-writer.ts";
 import { listenAt, toHttpRequest } from "./listen.ts";
-import { errorXml, type RequestIds, respond } from "./respond.ts";
+import { errorXml, isStreamed, type RequestIds, respond } from "./respond.ts";
 
 const KEEP_ALIVE_MS = 75_000;
 /**
@@ -84,7 +83,16 @@ export class S3Server {
       clientErrorHandler: (error, socket) => rejectConnection(error, socket, lingerMs),
     });
     // Handle requests in the first hook, before Fastify validates method, type or length.
-    this.#app.addHook("onRequest", (request, reply) => this.#handle(request, reply));
+    // The response is hijacked, because Fastify would rewrite the Content-Type of stored objects.
+    this.#app.addHook("onRequest", ({ raw, originalUrl }, reply) => {
+      const response = reply.hijack().raw;
+      this.#handle(raw, originalUrl, response).catch((error: unknown) => {
+        options.gateway.log.error(`${raw.method} ${originalUrl}: cannot send the response`, {
+          error,
+        });
+        response.destroy();
+      });
+    });
     // Send 100 Continue only when the body is read, so that a rejected client never sends it.
     this.#app.server.on("checkContinue", (request: IncomingMessage, response: ServerResponse) => {
       // "resume" also fires when Node drains an unread body after the response.
@@ -132,13 +140,13 @@ export class S3Server {
     });
   }
 
-  async #handle({ raw, originalUrl }: FastifyRequest, reply: FastifyReply): Promise<FastifyReply> {
+  async #handle(raw: IncomingMessage, target: string, out: ServerResponse): Promise<void> {
     const { socket } = raw;
-    const isPipelined = reply.raw.socket === null;
-    if (isPipelined) await this.#waitForEarlierRequests(socket, reply.raw);
+    const isPipelined = out.socket === null;
+    if (isPipelined) await this.#waitForEarlierRequests(socket, out);
     const isQueuedAfter503 = this.#socketsAfter503.delete(socket) && isPipelined;
     const ids = nextRequestIds();
-    const request = toHttpRequest(raw, originalUrl);
+    const request = toHttpRequest(raw, target);
     const response = await respond(this.#options.gateway, {
       request,
       body: raw,
@@ -146,35 +154,28 @@ export class S3Server {
       isQueuedAfter503,
     });
     if (response.status === 503) this.#socketsAfter503.add(socket);
-    reply.status(response.status);
-    reply.headers({
-      "x-amz-request-id": ids.requestId,
-      "x-amz-id-2": ids.hostId,
-      server: "Kelp",
-      ...response.headers,
-    });
-    this.#setSendTimeout(reply.raw, raw.socket);
-    const payload = toFastifyPayload(response);
-    // If the response body fails midway, reset the connection. The client could mistake an orderly
-    // close for the end of the body.
-    if (payload instanceof Readable) payload.once("error", () => raw.socket.resetAndDestroy());
-    if (hasLargeUnreadBody(raw)) {
-      reply.header("connection", "close");
-      const isBuffered = typeof payload === "string" || payload instanceof Uint8Array;
-      // A client that is still waiting for 100 Continue sends no body.
-      if (isBuffered && (raw.headers.expect === undefined || raw.readableDidRead)) {
-        reply.header("content-length", Buffer.byteLength(payload));
-        return reply.send(
-          Readable.from(sendAndLinger(payload, raw, this.#timeouts.lingerMs), {
-            objectMode: false,
-          }),
-        );
-      }
-    } else if (raw.readableDidRead) {
-      // Node drains only a body that was never read. A partly read one would block the connection.
-      raw.unpipe().resume();
+    const { status, body } = response;
+    const headers = buildHeaders(response, ids, request.method);
+    const mustClose = hasLargeUnreadBody(raw);
+    if (mustClose) headers.push("connection", "close");
+    // Node drains only a body that was never read. A partly read one would block the connection.
+    else if (raw.readableDidRead && !raw.readableEnded) raw.unpipe().resume();
+    if (isStreamed(body)) {
+      this.#setSendTimeout(out, socket);
+      return await sendStream(out, status, headers, body);
     }
-    return reply.send(payload);
+    out.writeHead(status, headers);
+    // A client that is still waiting for 100 Continue sends no body.
+    if (
+      mustClose &&
+      body !== undefined &&
+      (raw.headers.expect === undefined || raw.readableDidRead)
+    ) {
+      out.write(body);
+      await drainRequest(raw, this.#timeouts.lingerMs);
+      out.end();
+    } else out.end(body);
+    if (socket.writableLength > 0) this.#setSendTimeout(out, socket);
   }
 }
 
@@ -209,32 +210,60 @@ function nextRequestIds(): RequestIds {
   return { requestId, hostId: HOST_ID };
 }
 
-/**
- * Content types that Fastify leaves unchanged. It replaces a type that it cannot parse unless the
- * payload is a stream, so other types are sent as streams.
- */
-const SIMPLE_CONTENT_TYPE = /^[\w.+-]+\/[\w.+-]+(; ?charset=[\w-]+)?$/;
+/** Returns alternating names and values, the form that Node writes without copying it to a map. */
+function buildHeaders(
+  { status, headers = {}, body }: S3Response,
+  { requestId, hostId }: RequestIds,
+  method: string,
+): string[] {
+  const list = ["x-amz-request-id", requestId, "x-amz-id-2", hostId, "server", "Kelp"];
+  const hasContent = method !== "HEAD" && status !== 204 && status !== 304;
+  for (const name in headers) list.push(name, headers[name] as string);
+  // Node decodes a Content-Disposition that follows Content-Length as UTF-8, so this comes last.
+  if (hasContent && headers["content-length"] === undefined && !isStreamed(body)) {
+    list.push("content-length", String(body === undefined ? 0 : Buffer.byteLength(body)));
+  }
+  return list;
+}
 
-function toFastifyPayload({
-  headers,
-  body,
-}: S3Response): string | Uint8Array | Readable | undefined {
-  if (body === undefined || typeof body === "string") return body;
-  const isBytes = body instanceof Uint8Array;
-  if (isBytes && SIMPLE_CONTENT_TYPE.test(headers?.["content-type"] ?? "")) return body;
-  return Readable.from(isBytes ? [body] : body, { objectMode: false });
+/** Stops reading `body` if the client disconnects. */
+async function sendStream(
+  out: ServerResponse,
+  status: number,
+  headers: string[],
+  body: AsyncIterable<Uint8Array>,
+): Promise<void> {
+  try {
+    for await (const chunk of body) {
+      if (!out.headersSent) out.writeHead(status, headers);
+      if (!out.write(chunk)) await untilWritable(out);
+      if (out.destroyed) return;
+    }
+    if (!out.headersSent) out.writeHead(status, headers);
+    out.end();
+  } catch {
+    // `respond` has logged the error. Reset the connection, because the client could mistake an
+    // orderly close for the end of the body.
+    if (out.socket?.destroyed === false) out.socket.resetAndDestroy();
+  }
+}
+
+function untilWritable(out: ServerResponse): Promise<void> {
+  return new Promise((resolve) => {
+    const finish = (): void => {
+      out.off("drain", finish).off("close", finish);
+      resolve();
+    };
+    if (out.destroyed) resolve();
+    else out.on("drain", finish).on("close", finish);
+  });
 }
 
 /**
- * Sends the response, then drains the request (a lingering close). Closing with unread input would
- * reset the connection, and a client that writes its whole body first would miss the error.
+ * Discards the rest of a request (a lingering close). Closing with unread input would reset the
+ * connection, and a client that writes its whole body first would miss the error.
  */
-async function* sendAndLinger(
-  payload: string | Uint8Array,
-  request: IncomingMessage,
-  lingerMs: number,
-) {
-  yield payload;
+async function drainRequest(request: IncomingMessage, lingerMs: number): Promise<void> {
   request.unpipe().resume();
   await finished(request, { signal: AbortSignal.timeout(lingerMs) }).catch(() => {});
 }

@@ -67,7 +67,7 @@ export function withQuota<T>(
   const result = options.quotas.withReservation(
     () => options.users.byId(bucket.owner),
     objects,
-    (reserve) => run({ ...write, reserve }),
+    (reserve) => run({ reserve, ...write }),
   );
   return result.catch(async (error: unknown) => {
     if (isServiceError(error, "CLUSTER_FULL")) await abandonIntents(write);

@@ -23,6 +23,7 @@ export type OsdClient = Pick<ClusterClient, "operate">;
  * short enough that a request with two such waits still gets its 503 within 30 s.
  */
 const CLUSTER_TIMEOUT_MS = 14_000;
+const DEFAULT_OPTIONS = { timeoutMs: CLUSTER_TIMEOUT_MS };
 
 /**
  * Adds the request timeout. An operation that times out may still commit, so callers must not undo
@@ -31,7 +32,11 @@ const CLUSTER_TIMEOUT_MS = 14_000;
 export function withRequestTimeout(client: OsdClient): OsdClient {
   return {
     operate: (address, steps, options) =>
-      client.operate(address, steps, { timeoutMs: CLUSTER_TIMEOUT_MS, ...options }),
+      client.operate(
+        address,
+        steps,
+        options === undefined ? DEFAULT_OPTIONS : { timeoutMs: CLUSTER_TIMEOUT_MS, ...options },
+      ),
   };
 }
 

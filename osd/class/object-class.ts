@@ -35,6 +35,8 @@ export interface MethodContext {
   /** Sets an xattr. As in `setRow`, an undefined value removes it. */
   setAttribute(name: string, value: Uint8Array | undefined): void;
 
+  /** Looks up one omap value. Returns a promise only if it has to be read from disk. */
+  getRow(key: Uint8Array): Uint8Array | undefined | Promise<Uint8Array | undefined>;
   /** Looks up omap values, one per key. Cheaper than separate lookups. */
   getRows(keys: readonly Uint8Array[]): Promise<readonly (Uint8Array | undefined)[]>;
   /** Reads omap entries in [from, until). Stops at a size limit, but not before the first entry. */
@@ -58,8 +60,8 @@ export interface Method {
   run(context: MethodContext, input: Uint8Array): Promise<Uint8Array> | Uint8Array;
 }
 
-/** Methods by "class.method". */
-export type ClassRegistry = ReadonlyMap<string, Method>;
+/** Methods by class name and method name. */
+export type ClassRegistry = ReadonlyMap<string, ReadonlyMap<string, Method>>;
 
 type MethodImplementation<M> =
   M extends ClassMethod<infer Input, infer Output>
@@ -76,11 +78,13 @@ export function implement<C extends ObjectClass>(
   declaration: C,
   implementations: MethodsOf<C>,
 ): ClassRegistry {
-  const methods = Object.entries(declaration).map(([name, method]) => {
+  const classes = new Map<string, Map<string, Method>>();
+  for (const [name, method] of Object.entries(declaration)) {
     const run = implementations[name] as MethodImplementation<typeof method>;
-    return [`${method.class}.${name}`, withCodecs(method, run)] as const;
-  });
-  return new Map(methods);
+    const methods = classes.get(method.class) ?? new Map<string, Method>();
+    classes.set(method.class, methods.set(name, withCodecs(method, run)));
+  }
+  return classes;
 }
 
 function withCodecs<Input, Output>(

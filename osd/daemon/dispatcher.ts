@@ -197,9 +197,9 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
     const blocked = checkBlocklist(maps.map, from);
     if (blocked !== undefined) return { message: { type: "failed", ...blocked } };
     operation.step("waiting for PG");
-    return await this.#withActivePrimary(message, context, async (primary) => {
+    return await this.#withActivePrimary(message, context, (primary) => {
       operation.step("executing");
-      return await primary.operate({ client: from, operation: message, hash, payload });
+      return primary.operate({ client: from, operation: message, hash, payload });
     });
   }
 
@@ -250,7 +250,10 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
     handle: (primary: Primary) => Promise<OsdResponse>,
   ): Promise<OsdResponse> {
     try {
-      const primary = await this.#findActivePrimary(target, context);
+      const pg = this.#options.pgs.get(target.pg);
+      const isActive =
+        pg?.primary?.phase === "active" && target.epoch >= pg.local.sameIntervalSince;
+      const primary = isActive ? pg.primary : await this.#findActivePrimary(target, context);
       return primary === undefined ? this.#retarget() : await handle(primary);
     } catch (error) {
       if (!(error instanceof IntervalEnded)) throw error;

@@ -31,6 +31,7 @@ import { logEntry } from "../types/log-entry.ts";
 import { objectChange } from "../types/object-change.ts";
 
 export const MAX_ENTRIES_PER_PAGE = 4_096;
+export const MAX_BATCH_WRITES = 64;
 export const MAX_SCAN_OBJECTS = 4_096;
 
 /** Where the next chunk of a pushed or pulled object starts. Data is sent before omap entries. */
@@ -73,6 +74,12 @@ const pgHeader = { sender, pg: pgIdCodec, since: epochCodec };
 
 const message = <const F extends Parameters<typeof record>[0]>(fields: F) =>
   versioned(1, record(fields));
+
+const replicatedWrite = record({
+  entry: logEntry,
+  /** Undefined if the receiver should only log the entry. */
+  change: optional(objectChange),
+});
 
 const PEER_MESSAGES = {
   // Peering.
@@ -122,15 +129,29 @@ const PEER_MESSAGES = {
   staleInterval: { id: 0x050b, body: message({ epoch: epochCodec }) },
 
   // Replication.
+  /**
+   * Consecutive writes of a PG. A batch of several has no payload and only adds to or modifies one
+   * object, so that the replica can apply it as one transaction.
+   */
   replicate: {
     id: 0x0510,
-    body: message({
-      ...pgHeader,
-      entry: logEntry,
-      /** Undefined if the receiver should only log the entry. */
-      change: optional(objectChange),
-      trimTo: u53,
-    }),
+    body: versioned(
+      2,
+      record({
+        ...pgHeader,
+        writes: list(replicatedWrite, { max: MAX_BATCH_WRITES }),
+        trimTo: u53,
+      }),
+      {
+        previous: message({
+          ...pgHeader,
+          entry: logEntry,
+          change: optional(objectChange),
+          trimTo: u53,
+        }),
+        migrate: ({ entry, change, ...rest }) => ({ ...rest, writes: [{ entry, change }] }),
+      },
+    ),
   },
   /** Cumulative ack of replicated writes. */
   replicated: {

@@ -49,6 +49,10 @@ export class DraftContext implements MethodContext {
     if (this.#beginChange(value !== undefined)) this.#draft.setAttributes([[name, value]]);
   }
 
+  getRow(key: Uint8Array): ReturnType<MethodContext["getRow"]> {
+    return this.#draft.omap.getRow(key);
+  }
+
   getRows(keys: readonly Uint8Array[]): ReturnType<MethodContext["getRows"]> {
     return this.#draft.omap.getRows(keys);
   }

@@ -12,10 +12,10 @@ import {
   MAX_OBJECT_SIZE,
   MAX_OPERATION_BYTES,
 } from "../../cluster/message/osd-op.ts";
-import type { ObjectStore, OpenObject } from "../store/object-store.ts";
+import type { OpenObject } from "../store/object-store.ts";
 import { MAX_LOGGED_OMAP_KEYS } from "../types/log-entry.ts";
 import { EMPTY_CHANGE, type ObjectChange } from "../types/object-change.ts";
-import { OmapDraft } from "./omap-draft.ts";
+import { OmapDraft, type OmapReader } from "./omap-draft.ts";
 import { checkLimit } from "./step-failure.ts";
 
 interface DataWrite {
@@ -145,7 +145,7 @@ export class ObjectDraft {
   #exists: boolean;
   #isReset: boolean;
 
-  constructor(object: OpenObject, store: Pick<ObjectStore, "getRows" | "getRange">) {
+  constructor(object: OpenObject, store: OmapReader) {
     const { head } = object;
     this.version = head?.version ?? VERSION_ZERO;
     this.data = new DataDraft(head?.size ?? 0);

@@ -83,7 +83,7 @@ export interface OmapPage {
   readonly isComplete: boolean;
 }
 
-export type OmapReader = Pick<ObjectStore, "getRows" | "getRange">;
+export type OmapReader = Pick<ObjectStore, "getRowNow" | "getRows" | "getRange">;
 
 export class OmapDraft {
   readonly #object: OpenObject;
@@ -101,6 +101,17 @@ export class OmapDraft {
     this.#object = object;
     this.#store = store;
     this.#isReset = object.head === undefined;
+  }
+
+  /** Looks up one value, without a promise unless the store has to wait for its disk. */
+  getRow(key: Uint8Array): Uint8Array | undefined | Promise<Uint8Array | undefined> {
+    checkKey(key);
+    const drafted = this.#lookUpDraft(key);
+    if (drafted !== undefined) return drafted.value;
+    const stored = this.#store.getRowNow(this.#object, key);
+    if (stored === undefined) return this.getRows([key]).then(([value]) => value);
+    this.#countRead(stored.value);
+    return stored.value;
   }
 
   /** Returns one value per key, undefined for a missing key. */
@@ -207,11 +218,7 @@ export class OmapDraft {
   }
 
   finish(): Pick<ObjectChange, "removedRanges" | "rows"> {
-    const rows =
-      this.#changedRows.size === 0
-        ? []
-        : Array.from(this.#changedRows.entries({}), ([, row]) => row);
-    return { removedRanges: this.#removedRanges, rows };
+    return { removedRanges: this.#removedRanges, rows: this.#changedRows.values() };
   }
 
   /** Returns the draft's value for a key, or undefined if the stored value applies. */

@@ -55,7 +55,7 @@ export const MAX_CHANGE_RESULTS_SIZE = 64 << 10;
 const MAX_DETAIL_LENGTH = 500;
 
 export interface PlanContext {
-  readonly store: Pick<ObjectStore, "readParts" | "getRows" | "getRange">;
+  readonly store: Pick<ObjectStore, "readParts" | "getRowNow" | "getRows" | "getRange">;
   readonly classes: ClassRegistry;
   /** The authenticated name of the client. */
   readonly client: PeerName;
@@ -140,7 +140,9 @@ export async function plan(
     allowedWhenFull: isAllowedWhenFull(steps, context.classes),
     results,
     data,
-    ...drafted,
+    change: drafted.change,
+    payload: drafted.payload,
+    changedOmapKeys: drafted.changedOmapKeys,
   };
 }
 
@@ -227,7 +229,7 @@ async function callMethod(
 }
 
 function findMethod(step: StepOf<"call">, classes: ClassRegistry): Method | undefined {
-  return classes.get(`${step.class}.${step.method}`);
+  return classes.get(step.class)?.get(step.method);
 }
 
 function checkName(name: string): void {
@@ -235,7 +237,7 @@ function checkName(name: string): void {
   checkLimit("object name too long", utf8Size(name), MAX_OBJECT_NAME_SIZE);
 }
 
-function resultSize(result: StepResult): number {
+export function resultSize(result: StepResult): number {
   switch (result.type) {
     case "output":
       return result.output.byteLength;

@@ -11,7 +11,7 @@
 import { assert } from "../../cluster/base/assert.ts";
 import { successorOf } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
-import type { PeerName } from "../../cluster/base/ids.ts";
+import type { OsdId, PeerName } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { membersOf } from "../../cluster/map/pg-interval.ts";
 import { type ObjectVersion, VERSION_ZERO } from "../../cluster/message/object-version.ts";
@@ -60,7 +60,7 @@ export class ClientOperations {
     const isMutation = host.planner.isMutation(operation.steps);
     const waiting = locks.acquire(operation.object, isMutation);
     if (waiting !== undefined) await waiting;
-    const running = new RunningOperation(this.#context, { isMutation, ...request });
+    const running = new RunningOperation(this.#context, request, isMutation);
     let isHeld = true;
     const release = (): void => {
       if (isHeld) locks.release(operation.object);
@@ -141,26 +141,32 @@ function nextCursor(listed: readonly ListEntry[], limit: number): Position | und
  * Waits until this OSD holds a read lease from every replica, which proves that data read earlier
  * was not stale (invariant O2).
  */
-async function waitForLease({ host, interval }: ActiveContext): Promise<void> {
-  const replicas = membersOf(interval.mapping.acting).filter((osd) => osd !== host.self);
-  if (replicas.length === 0) return;
-  while (host.leaseUntilMs(replicas, interval.since) <= host.clock.nowMs()) {
-    host.renewLeases(replicas);
-    await interval.sleep(LEASE_POLL_MS);
+async function waitForLease(context: ActiveContext): Promise<void> {
+  while (!hasLease(context)) {
+    context.host.renewLeases(listReplicas(context));
+    await context.interval.sleep(LEASE_POLL_MS);
   }
 }
 
-interface ClassifiedRequest extends ClientRequest {
-  readonly isMutation: boolean;
+function hasLease(context: ActiveContext): boolean {
+  const { host, interval } = context;
+  const replicas = listReplicas(context);
+  return replicas.length === 0 || host.leaseUntilMs(replicas, interval.since) > host.clock.nowMs();
+}
+
+function listReplicas({ host, interval }: ActiveContext): readonly OsdId[] {
+  return membersOf(interval.mapping.acting).filter((osd) => osd !== host.self);
 }
 
 /** One client operation, from the time it acquires its object's lock. */
 class RunningOperation {
   readonly #context: ActiveContext;
-  readonly #request: ClassifiedRequest;
+  readonly #request: ClientRequest;
+  readonly #isMutation: boolean;
   readonly #object: ObjectRef;
 
-  constructor(context: ActiveContext, request: ClassifiedRequest) {
+  constructor(context: ActiveContext, request: ClientRequest, isMutation: boolean) {
+    this.#isMutation = isMutation;
     this.#context = context;
     this.#request = request;
     this.#object = { object: request.operation.object, hash: request.hash };
@@ -168,10 +174,11 @@ class RunningOperation {
 
   async execute(release: () => void): Promise<OsdResponse> {
     const { host, local, interval, recovery, replication, writeBlocker } = this.#context;
-    const { isMutation, operation, client, payload } = this.#request;
+    const { operation, client, payload } = this.#request;
+    const isMutation = this.#isMutation;
     const { object: name, hash } = this.#object;
     for (;;) {
-      const unfound = await this.#waitForRecovery();
+      const unfound = this.#isRecovered() ? undefined : await this.#waitForRecovery();
       if (unfound !== undefined) {
         // The unfound version may have been written by this very request, so its outcome is
         // unknown. Make the client retry.
@@ -180,8 +187,8 @@ class RunningOperation {
         }
         return { message: { type: "failed", ...unfound } };
       }
-      const recorded = isMutation ? await this.#replayDuplicate() : undefined;
-      if (recorded !== undefined) return recorded;
+      const recorded = isMutation ? this.#replayDuplicate() : undefined;
+      if (recorded !== undefined) return await recorded;
       const key = { pool: local.pg.pool, hash, name };
       const object = host.store.openNow(key) ?? (await this.#open(key));
       if (object === undefined) continue;
@@ -218,9 +225,7 @@ class RunningOperation {
   async #waitForRecovery(): Promise<Failure | undefined> {
     const { recovery, interval } = this.#context;
     const { object } = this.#object;
-    const isReady = (): boolean =>
-      this.#request.isMutation ? !recovery.isDegraded(object) : recovery.isReadable(object);
-    while (!isReady()) {
+    while (!this.#isRecovered()) {
       if ((await recovery.recover(this.#object)) === "unfound") {
         if (interval.ageMs >= UNFOUND_GRACE_MS) {
           const detail = `object ${object} is unfound: no OSD that is up has its latest version`;
@@ -231,6 +236,12 @@ class RunningOperation {
       interval.throwIfEnded();
     }
     return undefined;
+  }
+
+  #isRecovered(): boolean {
+    const { recovery } = this.#context;
+    const { object } = this.#object;
+    return this.#isMutation ? !recovery.isDegraded(object) : recovery.isReadable(object);
   }
 
   /** The result recorded in the log or the duplicate table, if this request is a retry. */
@@ -245,7 +256,7 @@ class RunningOperation {
    * Returns the recorded response to a retried request, which must not execute twice
    * (invariant O4).
    */
-  async #replayDuplicate(): Promise<OsdResponse | undefined> {
+  #replayDuplicate(): OsdResponse | Promise<OsdResponse> | undefined {
     const { local, replication } = this.#context;
     const { client, operation } = this.#request;
     const recorded = this.#findRecordedResult();
@@ -257,9 +268,9 @@ class RunningOperation {
       return { message: { type: "failed", code: "INVALID", step: 0, detail } };
     }
     if (recorded === undefined) return undefined;
-    await replication.untilCommitted(recorded.version.number);
     const version = recorded.isRemoval ? undefined : recorded.version;
-    return { message: { type: "operationResult", version, results: recorded.results } };
+    const message = { type: "operationResult", version, results: recorded.results } as const;
+    return replication.untilCommitted(recorded.version.number).then(() => ({ message }));
   }
 
   /** Opens the object. If it is corrupt, marks it missing and returns undefined. */
@@ -288,14 +299,15 @@ class RunningOperation {
     const { head } = object;
     const failure = this.#checkWritable(plan, head?.size ?? 0);
     if (failure !== undefined) return { message: { type: "failed", ...failure } };
-    const { client, operation } = this.#request;
+    const { client, operation, hash } = this.#request;
     const { sequence, oldestInFlight } = operation;
     const version = { epoch: host.map.epoch, number: local.log.head.number + 1 };
-    const change = { ...plan.change, version };
+    const change = { version, ...plan.change };
     const entry: LogEntry = {
       version,
       prior: head?.version ?? VERSION_ZERO,
-      ...this.#object,
+      object: operation.object,
+      hash,
       isRemoval: !change.exists,
       request: { client, sequence, oldestInFlight },
       // Copy to drop the array's spare capacity, because the log retains many entries.
@@ -341,7 +353,7 @@ class RunningOperation {
   ): Promise<OsdResponse> {
     const { interval } = this.#context;
     if (observedWrites !== undefined) await observedWrites;
-    await waitForLease(this.#context);
+    if (!hasLease(this.#context)) await waitForLease(this.#context);
     interval.throwIfEnded();
     if (plan.type === "failed") return { message: { type: "failed", ...plan.failure } };
     return {

@@ -139,9 +139,10 @@ export class Primary {
    * Executes a client operation once the PG is active. Throws IntervalEnded; the client then
    * retries.
    */
-  async operate(request: ClientRequest): Promise<OutboundMessage<OsdMessage>> {
-    const services = this.phase === "active" ? this.#services : await this.#whenActive();
-    return await (services as ActiveServices).operations.operate(request);
+  operate(request: ClientRequest): Promise<OutboundMessage<OsdMessage>> {
+    const services = this.phase === "active" ? this.#services : undefined;
+    if (services !== undefined) return services.operations.operate(request);
+    return this.#whenActive().then(({ operations }) => operations.operate(request));
   }
 
   /** Lists the objects of a range in position order. Throws IntervalEnded. */

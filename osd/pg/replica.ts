@@ -5,7 +5,7 @@
  * accepts pushes. It acknowledges only durable state. This corresponds to Ceph's ReplicaActive
  * state.
  */
-import { assert } from "../../cluster/base/assert.ts";
+import { assert, assertDefined } from "../../cluster/base/assert.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
 import type { Write } from "../../cluster/kv/store.ts";
 import { isSameVersion } from "../../cluster/message/object-version.ts";
@@ -106,28 +106,39 @@ export class Replica {
     this.#isActive = true;
   }
 
-  replicate({ entry, change, trimTo }: OsdMessageOf<"replicate">, payload: Uint8Array): void {
+  /** Applies a batch of writes to one object as a single transaction. */
+  replicate({ writes: batch, trimTo }: OsdMessageOf<"replicate">, payload: Uint8Array): void {
     if (!this.#isActive) return;
     const local = this.#local;
-    const { number } = entry.version;
     const next = local.log.head.number + 1;
-    if (number !== next) {
-      if (number < next) this.#scheduleAck();
-      else if (!this.#hasGap) {
-        this.#hasGap = true;
-        this.#acknowledge();
-      }
+    // A resent batch can start with writes that are already in the log.
+    const writes = batch.filter(({ entry }) => entry.version.number >= next);
+    const [first] = writes;
+    if (first === undefined) {
+      this.#scheduleAck();
+      return;
+    }
+    const { entry, change } = first;
+    if (entry.version.number > next) {
+      if (this.#hasGap) return;
+      this.#hasGap = true;
+      this.#acknowledge();
       return;
     }
     this.#hasGap = false;
     const nowMs = this.#host.clock.nowMs();
-    const rows = [local.append(entry, nowMs)];
+    assert(
+      writes.every((write) => write.entry.object === entry.object),
+      "the writes of a batch must be to one object",
+    );
+    const rows = writes.map((write) => local.append(write.entry, nowMs));
+    const { number } = local.log.head;
     rows.push(...local.trimTo(trimTo, nowMs));
     const { object: name, hash } = entry;
     if (entry.isRemoval) rows.push(...local.clearMissing(name));
     const isMissing =
       local.isBackfilled(entry) && (change === undefined || local.missing.has(name));
-    if (isMissing) rows.push(local.addMissing(entry));
+    if (isMissing) rows.push(...writes.map((write) => local.addMissing(write.entry)));
     const isChanged = change !== undefined && !isMissing;
     let isCorrupt = false;
     this.#writer
@@ -136,7 +147,11 @@ export class Replica {
         ([object]) => {
           if (!isChanged) return { rows };
           if (isCorrupt) return { rows: [...rows, ...this.#markCorrupt(entry)] };
-          const changes = [{ object: object as OpenObject, change, payload }];
+          const changes = writes.map((write) => ({
+            object: object as OpenObject,
+            change: assertDefined(write.change, "the change of a batched write"),
+            payload,
+          }));
           const onCorruptData = (): void => {
             this.#writer.write(this.#markCorrupt(entry)).catch(() => {}); // PgWriter has reported the failure.
           };

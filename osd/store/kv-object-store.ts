@@ -220,6 +220,16 @@ export class KvObjectStore implements ObjectStore {
     return this.#guardedRead(() => this.#extents.readRange(extentMap, offset, end, bypassCache));
   }
 
+  getRowNow(object: OpenObject, key: Uint8Array): ReturnType<ObjectStore["getRowNow"]> {
+    if (this.#unusableReason() !== undefined) return undefined;
+    const { head } = asStored(object);
+    if (head === undefined || head.omap === NO_OMAP) return { value: undefined };
+    const row = this.#omaps.getRowNow(head.omap, key);
+    if (row?.value === undefined) return row;
+    const value = this.#values.resolveNow(row.value);
+    return value && { value };
+  }
+
   async getRows(
     object: OpenObject,
     keys: readonly Uint8Array[],

@@ -12,7 +12,7 @@
  *   "r" | u64 omap ID | key    omap entry
  *   "t" | u64 ID               head of a temporary object
  */
-import { concatBytes, utf8 } from "../../cluster/base/bytes.ts";
+import { prependByte, transientBytes, utf8, writeU53BE } from "../../cluster/base/bytes.ts";
 import { type PoolId, poolId } from "../../cluster/base/ids.ts";
 import type { KeyRange } from "../../cluster/kv/store.ts";
 import type { Position } from "./object-store.ts";
@@ -27,9 +27,9 @@ export const AUDIT_KEY: Uint8Array = utf8("h");
 
 /** Builds a key from a kind and a number. For kind "r", this is the prefix of an omap's entries. */
 export function numberedKey(kind: "g" | "l" | "n" | "r" | "t", number: number): Uint8Array {
-  const key = Buffer.allocUnsafe(1 + NUMBER_SIZE);
+  const key = transientBytes(1 + NUMBER_SIZE);
   key[0] = kind.charCodeAt(0);
-  writeNumber(key, number, 1);
+  writeU53BE(key, 1, number);
   return key;
 }
 
@@ -38,9 +38,9 @@ export function numberOfKey(key: Uint8Array): number {
 }
 
 export function omapKey(omapId: number, key: Uint8Array): Uint8Array {
-  const rowKey = Buffer.allocUnsafe(OBJECT_PREFIX_SIZE + key.byteLength);
+  const rowKey = transientBytes(OBJECT_PREFIX_SIZE + key.byteLength);
   rowKey[0] = 0x72; // "r"
-  writeNumber(rowKey, omapId, 1);
+  writeU53BE(rowKey, 1, omapId);
   rowKey.set(key, OBJECT_PREFIX_SIZE);
   return rowKey;
 }
@@ -55,9 +55,9 @@ export function stripOmapPrefix(key: Uint8Array): Uint8Array {
 
 /** Builds the key of an object head. An empty position gives the start of the pool. */
 export function objectKey(pool: PoolId, position: Position): Uint8Array {
-  const key = Buffer.allocUnsafe(OBJECT_PREFIX_SIZE + position.byteLength);
+  const key = transientBytes(OBJECT_PREFIX_SIZE + position.byteLength);
   key[0] = 0x6f; // "o"
-  writeNumber(key, pool, 1);
+  writeU53BE(key, 1, pool);
   key.set(position, OBJECT_PREFIX_SIZE);
   return key;
 }
@@ -71,11 +71,11 @@ export function positionOfKey(key: Uint8Array): Position {
 }
 
 export function callerKey(key: Uint8Array): Uint8Array {
-  return concatBytes(CALLER_PREFIX, key);
+  return prependByte(CALLER_TAG, key);
 }
 
 export function stripCallerPrefix(key: Uint8Array): Uint8Array {
-  return key.subarray(CALLER_PREFIX.byteLength);
+  return key.subarray(1);
 }
 
 /** Translates a range of the caller's keys to a range of database keys. */
@@ -93,12 +93,7 @@ export function kindRange(kind: KeyKind): { readonly gte: Uint8Array; readonly l
   return { gte: Uint8Array.of(letter), lt: Uint8Array.of(letter + 1) };
 }
 
-const CALLER_PREFIX = utf8("c");
-
-function writeNumber(bytes: Buffer, value: number, at: number): void {
-  bytes.writeUInt32BE(Math.floor(value / 2 ** 32), at);
-  bytes.writeUInt32BE(value % 2 ** 32, at + 4);
-}
+const CALLER_TAG = 0x63; // "c"
 
 function readNumber(bytes: Uint8Array, at: number): number {
   const view = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);

@@ -102,6 +102,17 @@ export class OmapStore {
     this.#getNow = meta.getNow;
   }
 
+  /** Returns undefined if the database has no synchronous reads or the read fails. */
+  getRowNow(omapId: number, key: Uint8Array): Pick<PendingRow, "value"> | undefined {
+    const pending = this.pending.get(omapId)?.get(key);
+    if (pending !== undefined || this.#getNow === undefined) return pending;
+    try {
+      return { value: this.#getNow(omapKey(omapId, key)) };
+    } catch {
+      return undefined; // The caller falls back to `getRows`, which reports the error.
+    }
+  }
+
   async getRows(
     omapId: number,
     keys: readonly Uint8Array[],

@@ -6,9 +6,10 @@
  *   | u8 0 | value |
  *   | u8 1 | u53 extent number | u64 xxh64 |
  */
+import { prependByte } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import type { KvStore, Write } from "../../cluster/kv/store.ts";
-import { xxh64 } from "../../cluster/wire/checksum.ts";
+import { cachedXxh64 } from "../../cluster/wire/checksum.ts";
 import { decode, encode, record, u53, u64 } from "../../cluster/wire/codec.ts";
 import type { ExtentStore } from "./extent-store.ts";
 import { isOmapKey } from "./meta-keys.ts";
@@ -29,17 +30,10 @@ export interface StoredValue {
 
 export function encodeOmapValue(value: Uint8Array, allocateExtent: () => number): StoredValue {
   if (value.byteLength <= MAX_INLINE_VALUE_BYTES) {
-    return { stored: prependTag(INLINE, value), extent: undefined };
+    return { stored: prependByte(INLINE, value), extent: undefined };
   }
-  const extent = createExtent(allocateExtent(), xxh64(value), value);
-  return { stored: prependTag(IN_EXTENT, encode(extentReference, extent)), extent };
-}
-
-function prependTag(tag: number, bytes: Uint8Array): Uint8Array {
-  const stored = new Uint8Array(1 + bytes.byteLength);
-  stored[0] = tag;
-  stored.set(bytes, 1);
-  return stored;
+  const extent = createExtent(allocateExtent(), cachedXxh64(value), value);
+  return { stored: prependByte(IN_EXTENT, encode(extentReference, extent)), extent };
 }
 
 /** Returns the extent that a stored value references, or undefined if the value is inline. */
@@ -67,6 +61,13 @@ export class OmapValues {
   /** Call when the extent's transaction has been applied. */
   dropApplied(extent: Extent): void {
     this.#pending.delete(extent.number);
+  }
+
+  /** Decodes a stored value if it is inline or in memory, and otherwise returns undefined. */
+  resolveNow(stored: Uint8Array): Uint8Array | undefined {
+    const extent = referencedExtent(stored);
+    if (extent === undefined) return stored.subarray(1);
+    return this.#pending.get(extent.number)?.bytes ?? this.#cache.get(extent.number);
   }
 
   /** Reads a value without using the cache. Returns undefined if it is corrupt. */

@@ -98,7 +98,7 @@ export class StoredObject implements OpenObject, Cached<StoredObject> {
   older: StoredObject | undefined;
   newer: StoredObject | undefined;
   idleBytes = 0;
-  readonly #rowKey: Uint8Array | undefined;
+  #rowKey: Uint8Array | undefined;
   readonly #onReleased: (object: StoredObject) => void;
   #openCount = 0;
   /** Changes that are not yet applied, and the subset that is not yet durable. */
@@ -119,9 +119,10 @@ export class StoredObject implements OpenObject, Cached<StoredObject> {
     this.#onReleased = options.onReleased;
   }
 
-  /** The database key of the head. Computed on demand, because few cached objects are changed. */
+  /** The database key of the head. It is the same array for as long as the object is in use. */
   get rowKey(): Uint8Array {
-    return this.#rowKey ?? objectKey(this.key.pool, positionOf(this.key));
+    this.#rowKey ??= objectKey(this.key.pool, positionOf(this.key));
+    return this.#rowKey;
   }
 
   get head(): StoredHead | undefined {
@@ -179,8 +180,13 @@ export class StoredObject implements OpenObject, Cached<StoredObject> {
 
   /** Copies data that is a small slice of a network message, so that the cache does not pin it. */
   detach(): void {
-    const data = this.storedHead?.data;
-    if (data === undefined) return;
+    this.#rowKey = undefined;
+    if (this.storedHead === undefined) return;
+    const { data, attributes } = this.storedHead;
+    if ([...attributes.values()].some(isSlice)) {
+      const copies = new Map(Array.from(attributes, ([name, value]) => [name, copyIfSlice(value)]));
+      this.storedHead = { ...this.storedHead, attributes: copies };
+    }
     if ("inline" in data) data.inline = copyIfSlice(data.inline);
     else {
       for (const slice of data.extentMap) {
@@ -190,8 +196,12 @@ export class StoredObject implements OpenObject, Cached<StoredObject> {
   }
 }
 
+function isSlice(bytes: Uint8Array): boolean {
+  return bytes.buffer.byteLength > 2 * bytes.length;
+}
+
 function copyIfSlice(bytes: Uint8Array): Uint8Array {
-  return bytes.buffer.byteLength > 2 * bytes.byteLength ? new Uint8Array(bytes) : bytes;
+  return isSlice(bytes) ? new Uint8Array(bytes) : bytes;
 }
 
 function extentMapBytes(extentMap: readonly (ExtentSlice | undefined)[]): number {

@@ -64,8 +64,9 @@ export class ByteThrottle {
 
 /** Throttle limit. Keeps the databases from rejecting a batch with OVERLOADED. */
 const MAX_IN_FLIGHT_BYTES = 64 << 20;
-/** A transaction's extents go through the journal if they total at most this size. */
-const MAX_JOURNALED_BYTES = 32 << 10;
+/** A transaction's extents go through the journal if they are within these limits. */
+const MAX_JOURNALED_EXTENT_BYTES = 32 << 10;
+const MAX_JOURNALED_BYTES = 512 << 10;
 const NO_EXTENTS: readonly Extent[] = [];
 
 export interface SequencersOptions {
@@ -156,6 +157,7 @@ export class Sequencers {
     try {
       await this.#options.wal.submit({
         writes,
+        heads: context.buildHeadWrites(),
         extents,
         allocated,
         onApplied: () => context.onApplied(this.#options.deferredDeletes),
@@ -175,6 +177,10 @@ export class Sequencers {
 function shouldJournalExtents({ extents, partialExtentWrites }: TransactionContext): boolean {
   if (partialExtentWrites.length > 0) return false;
   let bytes = 0;
-  for (const extent of extents) bytes += extent.bytes?.byteLength ?? 0;
+  for (const extent of extents) {
+    const size = extent.bytes?.length ?? 0;
+    if (size > MAX_JOURNALED_EXTENT_BYTES) return false;
+    bytes += size;
+  }
   return bytes <= MAX_JOURNALED_BYTES;
 }

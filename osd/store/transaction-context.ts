@@ -56,7 +56,8 @@ export class TransactionContext {
   readonly #objects: StoredObject[] = [];
   readonly #changedOmaps: ChangedOmap[] = [];
   readonly #writes: Write[] = [];
-  readonly #heads: { readonly key: Uint8Array; readonly head: StoredHead | undefined }[] = [];
+  /** The final head of each changed object, by `StoredObject.rowKey`. */
+  readonly #heads = new Map<Uint8Array, StoredHead | undefined>();
   readonly #freedExtents: number[] = [];
   readonly #freedOmaps: number[] = [];
   #deleteListKey: Uint8Array | undefined;
@@ -86,7 +87,7 @@ export class TransactionContext {
     const base = resetsObject ? undefined : object.storedHead;
     if (resetsObject) this.#freeContents(object);
     object.storedHead = this.#applyChange(base, change, payload);
-    this.#heads.push({ key: object.rowKey, head: object.storedHead });
+    this.#heads.set(object.rowKey, object.storedHead);
     this.bytes += HEAD_BYTES + payload.byteLength;
   }
 
@@ -94,7 +95,7 @@ export class TransactionContext {
     this.#touch(object);
     this.#freeContents(object);
     object.storedHead = undefined;
-    this.#heads.push({ key: object.rowKey, head: undefined });
+    this.#heads.set(object.rowKey, undefined);
   }
 
   /** Renames `from` to `to`. Only the head moves: extents and omap entries are keyed by ID. */
@@ -106,12 +107,15 @@ export class TransactionContext {
     this.#freeContents(to);
     to.storedHead = head;
     from.storedHead = undefined;
-    this.#heads.push({ key: from.rowKey, head: undefined }, { key: to.rowKey, head });
+    this.#heads.set(from.rowKey, undefined).set(to.rowKey, head);
     this.bytes += HEAD_BYTES;
   }
 
   writeRow(row: Write): void {
-    this.#write({ ...row, key: callerKey(row.key) });
+    const key = callerKey(row.key);
+    this.#write(
+      row.type === "put" ? { type: "put", key, value: row.value } : { type: "delete", key },
+    );
   }
 
   /** Call after the last change. Holds the allocator's low-water mark below the new extents. */
@@ -122,14 +126,20 @@ export class TransactionContext {
   /** Builds the metadata batch. `rangeDeletes` come first, so that later writes override them. */
   buildWrites(rangeDeletes: readonly Write[]): readonly Write[] {
     const writes = rangeDeletes.length === 0 ? this.#writes : [...rangeDeletes, ...this.#writes];
-    for (const { key, head } of this.#heads) {
-      if (head === undefined) writes.push({ type: "delete", key });
-      else writes.push({ type: "put", key, value: encodeHead(head) });
-    }
     if (this.#freedExtents.length > 0 || this.#freedOmaps.length > 0) {
       this.#deleteListKey = numberedKey("l", this.#allocator.allocateId());
       writes.push(putDeleteList(this.#deleteListKey, this.#deleteList));
     }
+    return writes;
+  }
+
+  /** Builds the writes of the objects' heads, which a later transaction may supersede. */
+  buildHeadWrites(): readonly Write[] {
+    const writes: Write[] = [];
+    this.#heads.forEach((head, key) => {
+      if (head === undefined) writes.push({ type: "delete", key });
+      else writes.push({ type: "put", key, value: encodeHead(head) });
+    });
     return writes;
   }
 
@@ -268,8 +278,7 @@ function applyAttributeChanges(
   const attributes = new Map(old);
   for (const { name, value } of changes) {
     if (value === undefined) attributes.delete(name);
-    // Copy the value: it may be a slice of a network message and would keep that message in memory.
-    else attributes.set(name, new Uint8Array(value));
+    else attributes.set(name, value);
   }
   return attributes;
 }

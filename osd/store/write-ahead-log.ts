@@ -62,6 +62,11 @@ export const entryBody = versioned(
 
 export interface PreparedTransaction {
   readonly writes: readonly Write[];
+  /**
+   * Writes of object heads. Unapplied writes of one head must share the same key array, by which a
+   * batch keeps only the newest: a busy bucket index shard changes its head with every request.
+   */
+  readonly heads: readonly Write[];
   /** Extents to write through the journal. All must have their bytes. */
   readonly extents: readonly Extent[];
   /** All extents that the transaction allocated, journaled or not. */
@@ -72,22 +77,46 @@ export interface PreparedTransaction {
 
 /** Transactions that are committed together, as one journal entry. */
 class JournalBatch {
-  readonly writes: Write[] = [];
   readonly extents: Extent[] = [];
   readonly allocated: ExtentRange[] = [];
   readonly onApplied: (() => void)[] = [];
-  readonly waiters: { readonly resolve: () => void; readonly reject: (error: unknown) => void }[] =
-    [];
   /** Upper bound on the size of the encoded entry. */
   bytes = ENTRY_OVERHEAD;
+  readonly #writes: Write[] = [];
+  readonly #heads = new Map<Uint8Array, Write>();
 
-  add({ writes, extents, allocated, onApplied }: PreparedTransaction, bytes: number): void {
-    for (const write of writes) this.writes.push(write);
+  get writes(): Write[] {
+    return this.#writes.concat([...this.#heads.values()]);
+  }
+
+  add({ writes, heads, extents, allocated, onApplied }: PreparedTransaction, bytes: number): void {
+    for (const write of writes) this.#writes.push(write);
+    for (const head of heads) this.#heads.set(head.key, head);
     for (const extent of extents) this.extents.push(extent);
     if (allocated !== undefined) this.allocated.push(allocated);
     this.onApplied.push(onApplied);
     this.bytes += bytes;
   }
+
+  /** Adds the transactions of a later batch. */
+  append(later: JournalBatch): void {
+    for (const write of later.#writes) this.#writes.push(write);
+    for (const head of later.#heads.values()) this.#heads.set(head.key, head);
+    for (const extent of later.extents) this.extents.push(extent);
+    for (const range of later.allocated) this.allocated.push(range);
+    for (const callback of later.onApplied) this.onApplied.push(callback);
+    this.bytes += later.bytes;
+  }
+}
+
+/** A batch that waits to be journaled, with the promise that all its transactions share. */
+class QueuedBatch extends JournalBatch {
+  resolve!: () => void;
+  reject!: (error: unknown) => void;
+  readonly durable = new Promise<void>((resolve, reject) => {
+    this.resolve = resolve;
+    this.reject = reject;
+  });
 }
 
 export interface WriteAheadLogOptions {
@@ -103,12 +132,10 @@ export interface WriteAheadLogOptions {
 export class WriteAheadLog {
   readonly #options: WriteAheadLogOptions;
   /** Batches that wait to be journaled. New transactions join the last one. */
-  readonly #queue: JournalBatch[] = [];
+  readonly #queue: QueuedBatch[] = [];
   #running: Promise<void> | undefined;
-  /** Batches that are journaled but not yet applied. */
-  #unapplied: JournalBatch[] = [];
-  #unappliedCount = 0;
-  #unappliedBytes = 0;
+  /** The transactions that are journaled but not yet applied. */
+  #unapplied = new JournalBatch();
   #applying: Promise<void> | undefined;
   /** Sequence numbers of the last durable entry and the last applied entry. */
   #durableSequence: number;
@@ -127,15 +154,12 @@ export class WriteAheadLog {
     const bytes = maxEncodedSize(transaction);
     let last = this.#queue.at(-1);
     if (last === undefined || last.bytes + bytes > MAX_ENTRY_BYTES) {
-      last = new JournalBatch();
+      last = new QueuedBatch();
       this.#queue.push(last);
     }
     last.add(transaction, bytes);
-    const { waiters } = last;
-    return new Promise((resolve, reject) => {
-      waiters.push({ resolve, reject });
-      this.#running ??= this.#run();
-    });
+    this.#running ??= this.#run();
+    return last.durable;
   }
 
   /** Applies every entry that is durable at the time of the call. */
@@ -159,12 +183,10 @@ export class WriteAheadLog {
     for (let next = this.#queue.shift(); next !== undefined; next = this.#queue.shift()) {
       try {
         await this.#makeDurable(next);
-        for (const { resolve } of next.waiters) resolve();
+        next.resolve();
       } catch (error) {
         this.#fail(error);
-        for (const { waiters } of [next, ...this.#queue.splice(0)]) {
-          for (const { reject } of waiters) reject(error);
-        }
+        for (const { reject } of [next, ...this.#queue.splice(0)]) reject(error);
       }
     }
     this.#running = undefined;
@@ -176,7 +198,7 @@ export class WriteAheadLog {
     if (size > journal.maxBodyBytes) {
       await this.flush();
       allocator.bypassJournal();
-      await this.#writeToDatabases([batch], this.#appliedSequence);
+      await this.#writeToDatabases(batch, this.#appliedSequence);
       return;
     }
     while (!journal.hasSpace(size)) await this.#apply();
@@ -190,11 +212,9 @@ export class WriteAheadLog {
       writes,
     });
     this.#durableSequence = journal.sequence;
-    this.#unapplied.push(batch);
-    this.#unappliedCount += batch.waiters.length;
-    this.#unappliedBytes += size;
-    if (this.#unappliedCount < APPLY_AFTER_TRANSACTIONS && this.#unappliedBytes < APPLY_AFTER_BYTES)
-      return;
+    this.#unapplied.append(batch);
+    const { onApplied, bytes: unappliedBytes } = this.#unapplied;
+    if (onApplied.length < APPLY_AFTER_TRANSACTIONS && unappliedBytes < APPLY_AFTER_BYTES) return;
     this.#apply().catch(() => undefined); // Already reported through `fail`.
   }
 
@@ -207,12 +227,10 @@ export class WriteAheadLog {
 
   async #applyUnapplied(): Promise<void> {
     const until = this.#durableSequence;
-    const batches = this.#unapplied;
-    this.#unapplied = [];
-    this.#unappliedCount = 0;
-    this.#unappliedBytes = 0;
+    const batch = this.#unapplied;
+    this.#unapplied = new JournalBatch();
     try {
-      await this.#writeToDatabases(batches, until);
+      await this.#writeToDatabases(batch, until);
     } catch (error) {
       this.#fail(error);
       throw error;
@@ -221,11 +239,10 @@ export class WriteAheadLog {
     this.#applying = undefined;
   }
 
-  async #writeToDatabases(batches: readonly JournalBatch[], until: number): Promise<void> {
+  async #writeToDatabases(batch: JournalBatch, until: number): Promise<void> {
     const { meta, extents, allocator, deferredDeletes } = this.#options;
-    await extents.write(batches.flatMap((each) => each.extents));
-    const allocated = batches.flatMap((each) => each.allocated);
-    const writes = batches.flatMap((each) => each.writes);
+    await extents.write(batch.extents);
+    const { allocated, writes, onApplied } = batch;
     const freed = { extents: await findReplacedExtents(meta, writes), omaps: [] };
     const freedKey = numberedKey("l", allocator.allocateId());
     if (freed.extents.length > 0) writes.push(putDeleteList(freedKey, freed));
@@ -233,7 +250,7 @@ export class WriteAheadLog {
     await meta.batch(writes, DURABLE);
     this.#appliedSequence = until;
     if (freed.extents.length > 0) deferredDeletes.add(freedKey, freed);
-    for (const { onApplied } of batches) for (const callback of onApplied) callback();
+    for (const callback of onApplied) callback();
   }
 
   #fail(error: unknown): void {
@@ -285,9 +302,10 @@ export async function recoverJournal(file: JournalFile, target: ReplayTarget): P
   return journal;
 }
 
-function maxEncodedSize({ writes, extents }: PreparedTransaction): number {
+function maxEncodedSize({ writes, heads, extents }: PreparedTransaction): number {
   let size = ROW_OVERHEAD;
   for (const write of writes) size += writeSize(write);
+  for (const write of heads) size += writeSize(write);
   for (const extent of extents) size += ROW_OVERHEAD + requireBytes(extent).byteLength;
   return size;
 }

@@ -196,11 +196,11 @@ function checkSignedHeaders(
   signedHeaders: readonly string[],
   covered: Headers,
 ): void {
-  const missing = ["host", ...Object.keys(headers)].filter((name, index) => {
-    const mustBeSigned =
-      index === 0 || (name.startsWith("x-amz-") && headers[name] !== covered[name]);
-    return mustBeSigned && !signedHeaders.includes(name);
-  });
+  const missing = signedHeaders.includes("host") ? [] : ["host"];
+  for (const name of Object.keys(headers)) {
+    const mustBeSigned = name.startsWith("x-amz-") && headers[name] !== covered[name];
+    if (mustBeSigned && !signedHeaders.includes(name)) missing.push(name);
+  }
   if (missing.length === 0) return;
   const names = missing.join(", ");
   throw new S3Error(

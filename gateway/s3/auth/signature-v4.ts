@@ -10,6 +10,7 @@
  */
 
 import { trimTrailing } from "../../../cluster/base/bytes.ts";
+import { memoize } from "../../../cluster/base/memoize.ts";
 import type { HttpRequest, PublicUrl } from "../protocol/request.ts";
 import {
   formatBasic,
@@ -50,26 +51,45 @@ export type Headers = Readonly<Record<string, string | undefined>>;
 
 /** Checks everything but the signature. `text` is the header after the algorithm name. */
 export function parseHeaderV4(headers: Headers, text: string, nowMs: number): AuthorizationV4 {
-  const invalid = (reason: string) =>
-    new S3Error("AuthorizationHeaderMalformed", `The authorization header is malformed; ${reason}`);
-  const parts = new Map<string, string>();
-  for (const part of text.split(",")) {
-    const equals = part.indexOf("=");
-    parts.set(part.slice(0, Math.max(equals, 0)).trim(), part.slice(equals + 1).trim());
-  }
-  const partOf = (name: string): string => {
-    const part = parts.get(name);
-    if (part === undefined || part === "") throw invalid(`missing ${name}.`);
-    return part;
-  };
-  const { accessKey, scope } = parseCredential(partOf("Credential"), invalid);
-  const signedHeaders = partOf("SignedHeaders").toLowerCase().split(";");
-  const signature = partOf("Signature");
+  // Clients put the signature last. What precedes it is the same for most of their requests.
+  const split = text.lastIndexOf(",");
+  const [name, value] = parseHeaderPart(text.slice(split + 1));
+  const isSignatureLast = name === "Signature";
+  const parts = isSignatureLast
+    ? parseRepeatedParts(text.slice(0, split + 1))
+    : parseHeaderParts(text);
+  const { accessKey, scope, signedHeaders } = parts;
+  const signature = isSignatureLast ? value : parts.signature;
+  if (signature === "") throw malformedHeader("missing Signature.");
   const signedAtMs = requestTime(headers, nowMs);
   const { "x-amz-date": amazonDate = "" } = headers;
   const timestamp = isBasic(amazonDate) ? amazonDate : formatBasic(signedAtMs);
-  checkScopeDate(scope, timestamp, invalid);
+  checkScopeDate(scope, timestamp, malformedHeader);
   return { accessKey, scope, signedHeaders, signature, timestamp };
+}
+
+function parseHeaderParts(text: string): Omit<AuthorizationV4, "timestamp"> {
+  const parts = new Map(text.split(",").map(parseHeaderPart));
+  const required = (name: string): string => {
+    const part = parts.get(name);
+    if (part === undefined || part === "") throw malformedHeader(`missing ${name}.`);
+    return part;
+  };
+  const { accessKey, scope } = parseCredential(required("Credential"), malformedHeader);
+  const signedHeaders = required("SignedHeaders").toLowerCase().split(";");
+  return { accessKey, scope, signedHeaders, signature: parts.get("Signature") ?? "" };
+}
+
+const parseRepeatedParts = memoize(parseHeaderParts);
+
+function parseHeaderPart(part: string): [name: string, value: string] {
+  const equals = part.indexOf("=");
+  return [part.slice(0, Math.max(equals, 0)).trim(), part.slice(equals + 1).trim()];
+}
+
+function malformedHeader(reason: string): S3Error {
+  const message = `The authorization header is malformed; ${reason}`;
+  return new S3Error("AuthorizationHeaderMalformed", message);
 }
 
 /** Parses a presigned URL. An invalid expiry is a 403, as ceph/s3-tests expects (AWS: 400). */
@@ -212,7 +232,7 @@ export function verifyV4(
   let first: { readonly stringToSign: string; readonly canonicalRequest: string } | undefined;
   for (const variant of requestVariants(received.request.headers, publicUrls)) {
     const canonical = canonicalRequest(received, authorization.signedHeaders, variant);
-    const stringToSign = [ALGORITHM, timestamp, scope, sha256Hex(canonical)].join("\n");
+    const stringToSign = `${ALGORITHM}\n${timestamp}\n${scope}\n${sha256Hex(canonical)}`;
     if (isSameSignature(signature, hmacHex(key, stringToSign))) {
       keys.add(secretKey, scope, key);
       return key;
@@ -244,27 +264,22 @@ function canonicalRequest(
   signedHeaders: readonly string[],
   { host, pathPrefix, separator }: RequestVariant,
 ): string {
-  const lines: string[] = [];
-  let previous: string | undefined;
-  for (const name of [...signedHeaders].sort()) {
-    // Repeating the name of a long header would make the canonical request quadratic in size.
-    if (name === previous) continue;
-    previous = name;
+  const signedList = signedHeaders.join(";");
+  let lines = "";
+  for (const name of sortHeaderNames(signedList)) {
     // S3 tolerates signed header names that are not in the request.
     const value = Object.hasOwn(request.headers, name) ? request.headers[name] : undefined;
-    if (name === "host") lines.push(`host:${host}`);
-    else if (value !== undefined) lines.push(`${name}:${canonicalValue(name, value, separator)}`);
+    if (name === "host") lines += `host:${host}\n`;
+    else if (value !== undefined) lines += `${name}:${canonicalValue(name, value, separator)}\n`;
   }
-  return [
-    request.method,
-    canonicalPath(pathPrefix + request.rawPath),
-    canonicalQuery(parameters.filter(({ name }) => name.toLowerCase() !== "x-amz-signature")),
-    ...lines,
-    "",
-    signedHeaders.join(";"),
-    payload,
-  ].join("\n");
+  const path = canonicalPath(pathPrefix + request.rawPath);
+  const signed = parameters.filter(({ name }) => name.toLowerCase() !== "x-amz-signature");
+  const query = signed.length === 0 ? "" : canonicalQuery(signed);
+  return `${request.method}\n${path}\n${query}\n${lines}\n${signedList}\n${payload}`;
 }
+
+/** Drops repeated names: repeating a long header would make the canonical request quadratic. */
+const sortHeaderNames = memoize((list): readonly string[] => [...new Set(list.split(";"))].sort());
 
 /** Unlike trim(), keeps 0xa0, which can be the last byte of a UTF-8 character. */
 export function withoutPadding(value: string): string {
@@ -272,6 +287,7 @@ export function withoutPadding(value: string): string {
 }
 
 function canonicalValue(name: string, value: string, separator: string): string {
+  if (!/[ \t]/.test(value)) return value;
   const text = withoutPadding(value).replace(/ {2,}/g, " ");
   return separator === ", " || !name.startsWith("x-amz-") ? text : text.replaceAll(", ", separator);
 }
@@ -288,6 +304,7 @@ export interface QueryParameter {
 
 /** Keeps the order of the request. "+" is decoded as a space, as it is for the handlers. */
 export function parseQuery(rawQuery: string): QueryParameter[] {
+  if (rawQuery === "") return [];
   return rawQuery
     .split("&")
     .filter((part) => part !== "")

@@ -1,6 +1,6 @@
 /** SigV4 key derivation, and the hashing and comparison helpers that all signature checks share. */
 
-import { createHash, createHmac, timingSafeEqual } from "node:crypto";
+import { createHmac, hash, timingSafeEqual } from "node:crypto";
 import { assert } from "../../../cluster/base/assert.ts";
 import { S3Error } from "../s3-error.ts";
 
@@ -16,6 +16,8 @@ export const MAX_CACHED_KEYS = 4096;
 export class SigningKeys {
   readonly #keys = new Map<string, Uint8Array>();
   readonly #capacity: number;
+  /** The key added last, which the next request probably needs too. */
+  #last: { secretKey: string; scope: CredentialScope; key: Uint8Array } | undefined;
 
   constructor(capacity = MAX_CACHED_KEYS) {
     assert(capacity > 0, `the cache size must be positive, got ${capacity}`);
@@ -27,11 +29,15 @@ export class SigningKeys {
   }
 
   getOrDerive(secretKey: string, scope: CredentialScope): Uint8Array {
+    const last = this.#last;
+    if (last?.scope === scope && last.secretKey === secretKey) return last.key;
     return this.#keys.get(cacheKey(secretKey, scope)) ?? deriveSigningKey(secretKey, scope);
   }
 
   /** Evicts the oldest key if the cache is full. Keys are only useful for a day. */
   add(secretKey: string, scope: CredentialScope, key: Uint8Array): void {
+    if (key === this.#last?.key) return;
+    this.#last = { secretKey, scope, key };
     const name = cacheKey(secretKey, scope);
     if (this.#keys.has(name)) return;
     const [oldest] = this.#keys.keys();
@@ -59,7 +65,8 @@ export function hmacHex(key: Uint8Array, text: string): string {
 }
 
 export function sha256Hex(text: string): string {
-  return createHash("sha256").update(text, "latin1").digest("hex");
+  // The one-shot function allocates no hash object, but always encodes strings as UTF-8.
+  return hash("sha256", /[\u0080-\uffff]/.test(text) ? Buffer.from(text, "latin1") : text);
 }
 
 export const EMPTY_SHA256 = sha256Hex("");

@@ -202,18 +202,17 @@ export class ApiCall implements CommitGuard {
     return this.#lastYield;
   }
 
-  #accessRequest(
-    bucket: Bucket,
-    action: S3Action,
-    { tags, ...details }: AccessDetails,
-  ): AccessRequest {
+  #accessRequest(bucket: Bucket, action: S3Action, details: AccessDetails): AccessRequest {
     const { request, user, identity: signature, nowMs } = this.options;
     const isSecure = this.#publicUrl()?.isSecure === true;
     const { headers, remoteAddress } = request;
+    const { tags } = details;
     const context = { headers, query: this.query, remoteAddress, isSecure, nowMs, signature };
     return {
-      key: this.options.route.key,
-      ...details,
+      key: details.key ?? this.options.route.key,
+      objectAcl: details.objectAcl,
+      objectTags: details.objectTags,
+      uploaderId: details.uploaderId,
       action,
       bucket: getAccessSettings(bucket),
       requester: user,

@@ -22,7 +22,8 @@ import { expirationHeaders } from "./stored-settings.ts";
 
 export async function getObject(call: ApiCall): Promise<S3Response> {
   const { selection, body } = await call.gateway.objects.read(() => prepareRead(call));
-  return { body, ...selection.response };
+  const { status, headers } = selection.response;
+  return { status, headers, body };
 }
 
 export async function headObject(call: ApiCall): Promise<S3Response> {
@@ -37,7 +38,7 @@ async function findReadable(call: ApiCall): Promise<FoundObject> {
 }
 
 interface PreparedRead {
-  readonly response: Omit<S3Response, "body">;
+  readonly response: Required<Omit<S3Response, "body">>;
   readonly data: ObjectData;
   readonly range: ByteRange;
 }
@@ -47,8 +48,8 @@ async function prepareRead(call: ApiCall): Promise<PreparedRead> {
   const { range: rangeHeader } = headers;
   const object = await findReadable(call);
   const { summary, modifiedAtMs } = object.version;
-  const validators = { etag: summary.etag, modifiedAtMs };
-  checkReadConditions(headers, { nowMs: call.options.nowMs, ...validators });
+  const validators = { etag: summary.etag, modifiedAtMs, nowMs: call.options.nowMs };
+  checkReadConditions(headers, validators);
   const part = findPart(call, object);
   const requestedRange = matchesIfRange(headers, validators) ? rangeHeader : undefined;
   const range = part?.range ?? readRange(requestedRange, summary.size);
@@ -56,41 +57,36 @@ async function prepareRead(call: ApiCall): Promise<PreparedRead> {
   // A range that covers the whole object also gets the checksum.
   const isFullObject = first === 0 && last === summary.size - 1;
   const { checksum } = object.metadata;
-  const responseHeaders: Headers = {
-    "accept-ranges": "bytes",
-    ...responseHeadersFor(Object.fromEntries(object.metadata.headers), {
-      query: call.query,
-      isAnonymous: call.options.user === undefined,
-    }),
-    ...objectHeaders(object),
-    ...(isFullObject && wantsChecksum(headers) ? checksumHeaders(checksum) : {}),
-    ...(part?.headers ?? {}),
-    "content-length": String(last + 1 - first),
-  };
+  const responseHeaders = responseHeadersFor(Object.fromEntries(object.metadata.headers), {
+    query: call.query,
+    isAnonymous: call.options.user === undefined,
+  });
+  addObjectHeaders(responseHeaders, object);
+  if (isFullObject && wantsChecksum(headers))
+    Object.assign(responseHeaders, checksumHeaders(checksum));
+  if (part !== undefined) Object.assign(responseHeaders, part.headers);
+  responseHeaders["content-length"] = String(last + 1 - first);
   // A part can be empty, and Content-Range cannot express an empty range.
   const isPartial = range !== undefined && first <= last;
-  const response = isPartial
-    ? {
-        status: 206,
-        headers: { ...responseHeaders, "content-range": contentRange(range, summary.size) },
-      }
-    : { status: 200, headers: responseHeaders };
+  if (isPartial) responseHeaders["content-range"] = contentRange(range, summary.size);
+  const response = { status: isPartial ? 206 : 200, headers: responseHeaders };
   return { response, data: object.data, range: { offset: first, length: last + 1 - first } };
 }
 
-function objectHeaders(object: FoundObject): Headers {
+function addObjectHeaders(headers: Record<string, string>, object: FoundObject): void {
   const { bucket, version, tags, key, isCurrent } = object;
   const { summary, modifiedAtMs } = version;
-  return {
-    etag: quoteEtag(summary.etag),
-    "last-modified": formatHttpDate(modifiedAtMs),
-    ...versionHeader(bucket, version),
-    ...(summary.storageClass === STANDARD ? {} : { "x-amz-storage-class": summary.storageClass }),
-    ...(tags.length === 0 ? {} : { "x-amz-tagging-count": String(tags.length) }),
-    ...(isCurrent
-      ? expirationHeaders(bucket, { key, size: summary.size, tags, modifiedAtMs })
-      : {}),
-  };
+  const { etag, size, storageClass } = summary;
+  headers["accept-ranges"] = "bytes";
+  headers["last-modified"] = formatHttpDate(modifiedAtMs);
+  if (storageClass !== STANDARD) headers["x-amz-storage-class"] = storageClass;
+  if (tags.length > 0) headers["x-amz-tagging-count"] = String(tags.length);
+  Object.assign(
+    headers,
+    { etag: quoteEtag(etag) },
+    versionHeader(bucket, version),
+    isCurrent && expirationHeaders(bucket, { key, size, tags, modifiedAtMs }),
+  );
 }
 
 interface PartRange {

@@ -34,7 +34,8 @@ export async function putObject(call: ApiCall): Promise<S3Response> {
   const describe = async (): Promise<NewVersion> => {
     const { size, md5: etag, checksum } = await body.source.finish();
     const metadata = { headers: settings.headers, checksum };
-    return { size, etag, metadata, condition, ...encodeSettings(call, bucket, settings) };
+    const { storageClass, tags, resolveAcl } = encodeSettings(call, bucket, settings);
+    return { size, etag, metadata, condition, storageClass, tags, resolveAcl };
   };
   const stored = await gateway.objects.put(call, key, body, describe);
   const { size, etag, metadata } = stored.newVersion;

@@ -20,6 +20,7 @@ export type Query = ReadonlyMap<string, string>;
 
 /** Also decodes raw UTF-8 bytes, which some clients send and node:http passes on as Latin-1. */
 export function decodeUri(text: string): string {
+  if (!/[%\u0080-\u00ff]/.test(text)) return text;
   const escaped = text.replace(/[\u0080-\u00ff]/g, (byte) => `%${byte.charCodeAt(0).toString(16)}`);
   try {
     return decodeURIComponent(escaped);
@@ -45,6 +46,7 @@ export function readQuery(rawQuery: string): Query {
 
 /** Parses `a=1&b`, keeping order and duplicates. */
 export function formFields(text: string): readonly (readonly [name: string, value: string])[] {
+  if (text === "") return [];
   const fields = text.split("&").filter((field) => field !== "");
   return fields.map((field) => {
     const [name = "", ...value] = field.split("=");

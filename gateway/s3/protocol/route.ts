@@ -1,7 +1,8 @@
 /** Maps an HTTP request to an S3 operation, bucket and key, without any lookup. */
 
+import { memoize } from "../../../cluster/base/memoize.ts";
 import { invalidArgument, S3Error } from "../s3-error.ts";
-import { type BucketAddress, checkKey, readBucketAddress } from "./names.ts";
+import { checkKey, readBucketAddress } from "./names.ts";
 import { decodeUri, type HttpRequest, invalidUri, type Query, readQuery } from "./request.ts";
 
 export type Level = "service" | "bucket" | "object";
@@ -152,11 +153,13 @@ const COPY_SOURCE = "x-amz-copy-source";
 /** Subresources of all levels, so that `DELETE /bucket/key?policy` does not delete the object. */
 const SUBRESOURCES = new Set(Object.values(OPERATIONS).flatMap((table) => Object.keys(table)));
 
-export interface Route extends Partial<BucketAddress> {
+export interface Route {
+  readonly bucket?: string | undefined;
+  readonly tenant?: string | undefined;
   readonly operation: Operation;
-  readonly key?: string;
+  readonly key?: string | undefined;
   /** The bucket name of a virtual-hosted-style request. */
-  readonly hostBucket?: string;
+  readonly hostBucket?: string | undefined;
   readonly query: Query;
 }
 
@@ -167,34 +170,36 @@ export function routeRequest(request: HttpRequest, domains: readonly string[]): 
   if (key !== undefined) checkKey(key);
   const query = readQuery(request.rawQuery);
   const level = bucket === undefined ? "service" : key === undefined ? "bucket" : "object";
-  return {
-    operation: selectOperation(request, level, query),
-    ...(bucket === undefined ? {} : readBucketAddress(decodeUri(bucket))),
-    ...(key === undefined ? {} : { key }),
-    ...(isInHost && bucket !== undefined ? { hostBucket: bucket } : {}),
-    query,
-  };
+  const operation = selectOperation(request, level, query);
+  const address = bucket === undefined ? undefined : parseBucketAddress(bucket);
+  const hostBucket = isInHost ? bucket : undefined;
+  return { operation, bucket: address?.bucket, tenant: address?.tenant, key, hostBucket, query };
 }
+
+const parseBucketAddress = memoize((text) => readBucketAddress(decodeUri(text)));
 
 /** Returns the undecoded bucket and path. Ignores X-Forwarded-Host, which is not signed. */
 function splitAddress({ rawPath, headers }: HttpRequest, domains: readonly string[]) {
   if (!rawPath.startsWith("/")) throw invalidUri();
-  const { host: hostHeader = "" } = headers;
-  const host = hostHeader.toLowerCase().replace(/:\d*$/, "");
+  const { host = "" } = headers;
   const path = rawPath.slice(1);
-  // Domains can be nested; the longest match wins.
-  const matching = domains.filter((domain) => host === domain || host.endsWith(`.${domain}`));
-  const domain = matching.reduce(
-    (longest, next) => (next.length > longest.length ? next : longest),
-    "",
-  );
-  if (domain !== "" && host !== domain) {
-    return { bucket: host.slice(0, -domain.length - 1), path, isInHost: true };
-  }
+  const bucket = domains.length === 0 ? undefined : findHostBucket(host, domains);
+  if (bucket !== undefined) return { bucket, path, isInHost: true };
   const slash = path.indexOf("/");
   if (path === "") return { bucket: undefined, path, isInHost: false };
   if (slash < 0) return { bucket: path, path: "", isInHost: false };
   return { bucket: path.slice(0, slash), path: path.slice(slash + 1), isInHost: false };
+}
+
+function findHostBucket(hostHeader: string, domains: readonly string[]): string | undefined {
+  const host = hostHeader.toLowerCase().replace(/:\d*$/, "");
+  // Domains can be nested; the longest match wins.
+  let longest = "";
+  for (const domain of domains) {
+    const matches = host === domain || host.endsWith(`.${domain}`);
+    if (matches && domain.length > longest.length) longest = domain;
+  }
+  return longest === "" || host === longest ? undefined : host.slice(0, -longest.length - 1);
 }
 
 function selectOperation({ method, headers }: HttpRequest, level: Level, query: Query): Operation {
@@ -235,6 +240,7 @@ function isCopy(headers: HttpRequest["headers"], query: Query): boolean {
 
 /** Unknown parameters are ignored, because SDKs add their own. Two subresources are an error. */
 function findSubresource(query: Query): string {
+  if (query.size === 0) return "";
   const names = [...query.keys()].filter((name) => name !== "" && SUBRESOURCES.has(name)).sort();
   const [first = ""] = names;
   if (names.length <= 1) return first;

@@ -5,6 +5,8 @@
  * is too slow for that. Years are counted from 1 March, so that the leap day comes last, as in
  * Howard Hinnant's days_from_civil and civil_from_days.
  */
+import { memoize } from "../../../cluster/base/memoize.ts";
+
 export const DAY_MS = 86_400_000;
 const DAYS_PER_ERA = 146_097; // 400 years
 const DAYS_TO_1970 = 719_468; // from 1 March of year 0
@@ -63,9 +65,7 @@ export function isBasic(text: string): boolean {
 }
 
 /** Like all parsers here, returns undefined for malformed text and for impossible dates. */
-export function parseBasic(text: string): number | undefined {
-  return parseWith(BASIC, text);
-}
+export const parseBasic = memoize((text): number | undefined => parseWith(BASIC, text));
 
 /** Ignores fractions of a second. */
 export function parseExtended(text: string): number | undefined {

@@ -8,7 +8,7 @@ import type {
 import {
   type IndexedVersion,
   intent,
-  type ObjectData,
+  type Segment,
 } from "../../../cluster/client/class/bucket-index/index-rows.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
 import type { MethodContext, MethodsOf } from "../object-class.ts";
@@ -70,7 +70,8 @@ function toSeconds(ms: number): number {
 export const intentRow = versioned(1, intent);
 
 export const objectMethods = {
-  async get(context, { selector, ...request }) {
+  async get(context, request) {
+    const { selector } = request;
     const versions = await KeyVersions.read(openForKey(context, request));
     const version = await versions.find(selector);
     if (version === undefined)
@@ -79,17 +80,19 @@ export const objectMethods = {
     return { version, isCurrent: version.sequence === versions.current?.sequence, stored };
   },
 
-  async put(context, { summary, details, data, condition, ...request }) {
+  async put(context, request) {
+    const { summary, details, data, condition } = request;
     const rows = openForMutation(context, request);
     const versions = await KeyVersions.read(rows);
     checkWrite(context, condition, versions.current);
-    await consumeIntents(rows, data);
+    if (data.type === "striped") await consumeIntents(rows, data.segments);
     const version = await versions.add(summary, { details, data }, request);
     rows.shard.save();
     return toWriteResult(rows.shard, version);
   },
 
-  async remove(context, { selector, condition, owner, ...request }) {
+  async remove(context, request) {
+    const { selector, condition, owner } = request;
     const rows = openForMutation(context, request);
     const versions = await KeyVersions.read(rows);
     const target = await versions.find(selector);
@@ -138,10 +141,8 @@ function toVersionRef({ sequence, isNull, isDeleteMarker }: IndexedVersion) {
  * Removes the intents (records of uncommitted uploads) of an object's stripes. Commit and garbage
  * collection both consume the intent, so only one can succeed (invariant G4).
  */
-async function consumeIntents(rows: KeyRows, data: ObjectData): Promise<void> {
-  if (data.type !== "striped") return;
-  for (const id of new Set(data.segments.map(({ stripes }) => stripes)))
-    await consumeIntent(rows, id);
+async function consumeIntents(rows: KeyRows, segments: readonly Segment[]): Promise<void> {
+  for (const id of new Set(segments.map(({ stripes }) => stripes))) await consumeIntent(rows, id);
 }
 
 export async function consumeIntent(rows: KeyRows, id: string): Promise<void> {

@@ -110,10 +110,13 @@ export class Shard {
     this.context.removeRange({ from: prefix, until: prefixEnd(prefix) });
   }
 
-  count(changes: Partial<ShardCounts>): void {
-    for (const [name, by = 0] of Object.entries(changes)) {
-      this.#counts[name as keyof ShardCounts] += by;
-    }
+  count({ keys = 0, objects = 0, bytes = 0, rows = 0, rowBytes = 0 }: Partial<ShardCounts>): void {
+    const counts = this.#counts;
+    counts.keys += keys;
+    counts.objects += objects;
+    counts.bytes += bytes;
+    counts.rows += rows;
+    counts.rowBytes += rowBytes;
   }
 
   /** Whether the shard should be split. The limits bound the duration of a split or a recovery. */
@@ -221,9 +224,8 @@ export class KeyRows {
     return rowKey(kind, this.#position, ...rest);
   }
 
-  async get(kind: RowKind, ...rest: readonly Uint8Array[]): Promise<Uint8Array | undefined> {
-    const [row] = await this.shard.context.getRows([this.rowKey(kind, ...rest)]);
-    return row;
+  get(kind: RowKind, ...rest: readonly Uint8Array[]): ReturnType<MethodContext["getRow"]> {
+    return this.shard.context.getRow(this.rowKey(kind, ...rest));
   }
 
   async read<T>(codec: Codec<T>, kind: RowKind, ...rest: readonly Uint8Array[]) {

@@ -9,7 +9,8 @@
 import { assert, assertDefined } from "../../../cluster/base/assert.ts";
 import { concatBytes, EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
-import type { OsdMessageOf } from "../../message/peer-messages.ts";
+import { MAX_BATCH_WRITES, type OsdMessageOf } from "../../message/peer-messages.ts";
+import { resultSize } from "../../op/plan.ts";
 import type { OpenObject } from "../../store/object-store.ts";
 import type { LogEntry } from "../../types/log-entry.ts";
 import type { ObjectChange } from "../../types/object-change.ts";
@@ -23,6 +24,11 @@ import type { PgPeer } from "./pg-peer.ts";
 const WINDOW_BYTES = 16 << 20;
 /** Resend unacknowledged writes after this long without progress. */
 const RESEND_MS = 1_000;
+/** Maximum estimated size of a batch of several writes. */
+const MAX_BATCH_BYTES = 256 << 10;
+/** Estimated encoded size of a write without its data, and of each omap entry or xattr in it. */
+const WRITE_OVERHEAD = 256;
+const ITEM_OVERHEAD = 16;
 
 export interface ReplicatedWrite {
   readonly entry: LogEntry;
@@ -31,25 +37,35 @@ export interface ReplicatedWrite {
   readonly trimTo: number;
 }
 
+/** Consecutive writes that are sent in one message. */
+export type WriteBatch = readonly [ReplicatedWrite, ...ReplicatedWrite[]];
+
 export type ReplicaAck = Pick<OsdMessageOf<"replicated">, "appliedUpTo" | "loggedUpTo" | "hasGap">;
 
-/** Sends a PG's writes to one peer in order, with cumulative acks and go-back-N retransmission. */
+/**
+ * Sends a PG's writes to one peer in order, with cumulative acks and go-back-N retransmission.
+ *
+ * Small writes to one object are batched as in Nagle's algorithm: while the peer is syncing earlier
+ * writes, later ones accumulate here. They would otherwise wait in the peer's journal queue, after
+ * costing it a message and a transaction each.
+ */
 export class ReplicaStream {
   /** The peer has durably applied all writes up to this number. */
   ackedNumber: number;
-  readonly #deliver: (write: ReplicatedWrite) => boolean;
+  readonly #deliver: (batch: WriteBatch) => boolean;
   #writes: ReplicatedWrite[] = [];
   /** Number of leading `#writes` that have been sent. */
   #sentCount = 0;
   #sentBytes = 0;
   #lastProgressAtMs = 0;
 
-  /** `deliver` returns false if the transport cannot accept the write now. */
-  constructor(ackedNumber: number, deliver: (write: ReplicatedWrite) => boolean) {
+  /** `deliver` returns false if the transport cannot accept the batch now. */
+  constructor(ackedNumber: number, deliver: (batch: WriteBatch) => boolean) {
     this.ackedNumber = ackedNumber;
     this.#deliver = deliver;
   }
 
+  /** Queues a write. Call `flush` after the last write of an event loop turn. */
   push(write: ReplicatedWrite, nowMs: number): void {
     const previous = this.#writes.at(-1)?.entry.version.number;
     assert(
@@ -58,7 +74,6 @@ export class ReplicaStream {
     );
     if (this.#writes.length === 0) this.#lastProgressAtMs = nowMs;
     this.#writes.push(write);
-    this.#sendPending();
   }
 
   handleAck({ appliedUpTo, loggedUpTo, hasGap }: ReplicaAck, nowMs: number): void {
@@ -83,12 +98,37 @@ export class ReplicaStream {
       this.#sentBytes += estimateSize(this.#writes[0]);
     }
     if (hasGap) this.#rewind(nowMs);
-    this.#sendPending();
+    this.flush();
   }
 
   tick(nowMs: number): void {
     if (this.#writes.length > 0 && nowMs - this.#lastProgressAtMs >= RESEND_MS) this.#rewind(nowMs);
-    this.#sendPending();
+    this.flush(true);
+  }
+
+  /** Sends the queued writes. Unless `isForced`, a batch that can still grow waits for an ack. */
+  flush(isForced = false): void {
+    for (;;) {
+      const first = this.#writes[this.#sentCount];
+      if (first === undefined) return;
+      const batch: [ReplicatedWrite, ...ReplicatedWrite[]] = [first];
+      let bytes = estimateSize(first);
+      let isOpen = isBatchable(first);
+      for (let index = this.#sentCount + 1; isOpen && index < this.#writes.length; index++) {
+        const next = this.#writes[index] as ReplicatedWrite;
+        const size = estimateSize(next);
+        const fits = batch.length < MAX_BATCH_WRITES && bytes + size <= MAX_BATCH_BYTES;
+        isOpen = fits && next.entry.object === first.entry.object && isBatchable(next);
+        if (!isOpen) break;
+        batch.push(next);
+        bytes += size;
+      }
+      if (isOpen && this.#sentCount > 0 && !isForced) return;
+      if (this.#sentBytes > 0 && this.#sentBytes + bytes > WINDOW_BYTES) return;
+      if (!this.#deliver(batch)) return;
+      this.#sentCount += batch.length;
+      this.#sentBytes += bytes;
+    }
   }
 
   #rewind(nowMs: number): void {
@@ -96,22 +136,24 @@ export class ReplicaStream {
     this.#sentBytes = 0;
     this.#lastProgressAtMs = nowMs;
   }
+}
 
-  #sendPending(): void {
-    for (;;) {
-      const next = this.#writes[this.#sentCount];
-      if (next === undefined) return;
-      const bytes = estimateSize(next);
-      if (this.#sentBytes > 0 && this.#sentBytes + bytes > WINDOW_BYTES) return;
-      if (!this.#deliver(next)) return;
-      this.#sentCount += 1;
-      this.#sentBytes += bytes;
-    }
-  }
+/** Whether the write only sets or removes single xattrs and omap entries of an existing object. */
+function isBatchable({ change, payload }: ReplicatedWrite): boolean {
+  if (change?.exists !== true || change.resetsObject) return false;
+  return payload.length === 0 && change.removedRanges.length === 0;
 }
 
 function estimateSize(write: ReplicatedWrite | undefined): number {
-  return (write?.payload.byteLength ?? 0) + 256;
+  let size = WRITE_OVERHEAD + (write?.payload.length ?? 0);
+  if (write?.change === undefined) return size;
+  const { rows, attributes } = write.change;
+  // The log entry repeats the keys.
+  for (const { key, value } of rows) size += ITEM_OVERHEAD + 2 * key.length + (value?.length ?? 0);
+  for (const { name, value } of attributes)
+    size += ITEM_OVERHEAD + name.length + (value?.length ?? 0);
+  for (const result of write.entry.results) size += ITEM_OVERHEAD + resultSize(result);
+  return size;
 }
 
 interface Waiter {
@@ -141,6 +183,7 @@ export class Replication {
   /** Writes that could not be applied locally because their object is corrupt. */
   readonly #awaitingRepair = new Set<number>();
   #committedNumber: number;
+  #isFlushScheduled = false;
 
   /** `repair` recovers an object that a write found to be corrupt on the primary. */
   constructor(
@@ -159,7 +202,7 @@ export class Replication {
     this.#localNumber = number;
     this.#committedNumber = number;
     for (const { osd } of peers) {
-      this.#streams.set(osd, new ReplicaStream(number, (write) => this.#deliver(osd, write)));
+      this.#streams.set(osd, new ReplicaStream(number, (batch) => this.#deliver(osd, batch)));
     }
     interval.onEnd(() => this.#rejectWaiters());
   }
@@ -190,11 +233,13 @@ export class Replication {
     for (const peer of this.#peers) {
       if (entry.isRemoval) peer.missing.delete(entry.object);
       const sendsData = peer.isBackfilled(entry) && !peer.missing.has(entry.object);
-      const data = sendsData
-        ? { change, payload: bytes }
-        : { change: undefined, payload: EMPTY_BYTES };
-      this.#streams.get(peer.osd)?.push({ entry, trimTo, ...data }, nowMs);
+      const write = sendsData
+        ? { entry, change, payload: bytes, trimTo }
+        : { entry, change: undefined, payload: EMPTY_BYTES, trimTo };
+      this.#streams.get(peer.osd)?.push(write, nowMs);
     }
+    if (!this.#isFlushScheduled) clock.soon(this.#flush);
+    this.#isFlushScheduled = true;
     this.#inFlight.set(entry.object, number);
     const changes = [{ object, change, payload: bytes }];
     const onCorrupt = (): void => this.#holdUntilRepaired(entry);
@@ -253,13 +298,20 @@ export class Replication {
     });
   }
 
-  #deliver(osd: OsdId, { entry, change, payload, trimTo }: ReplicatedWrite): boolean {
+  readonly #flush = (): void => {
+    this.#isFlushScheduled = false;
+    if (this.#interval.hasEnded) return;
+    for (const stream of this.#streams.values()) stream.flush();
+  };
+
+  #deliver(osd: OsdId, writes: WriteBatch): boolean {
+    const [{ payload, trimTo }] = writes;
     const header = requestHeader({
       host: this.#host,
       local: this.#local,
       interval: this.#interval,
     });
-    return this.#host.send(osd, { type: "replicate", ...header, entry, change, trimTo }, payload);
+    return this.#host.send(osd, { type: "replicate", ...header, writes, trimTo }, payload);
   }
 
   /** Keeps a write from committing until its corrupt object has been repaired on the primary. */
@@ -278,10 +330,8 @@ export class Replication {
   }
 
   #advance(): void {
-    let number = Math.min(
-      this.#localNumber,
-      ...Array.from(this.#awaitingRepair, (each) => each - 1),
-    );
+    let number = this.#localNumber;
+    for (const held of this.#awaitingRepair) number = Math.min(number, held - 1);
     for (const { ackedNumber } of this.#streams.values()) number = Math.min(number, ackedNumber);
     if (number <= this.#committedNumber || this.#interval.hasEnded) return;
     assert(number <= this.#local.log.head.number, "a write must be logged before it commits");

@@ -12,6 +12,7 @@ import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
 import { compareVersions, type ObjectVersion } from "../../../cluster/message/object-version.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
+import { Writer } from "../../../cluster/wire/writer.ts";
 import { positionOf } from "../../store/position.ts";
 import type { ObjectRef } from "../../types/log-entry.ts";
 import { type LogEntry, logEntry } from "../../types/log-entry.ts";
@@ -29,6 +30,7 @@ const duplicateCodec = versioned(1, duplicate);
 
 /** Minimum number of entries trimmed at once, because each trim also rewrites the info. */
 const TRIM_STEP = 64;
+const ENTRY_SLAB_SIZE = 4096;
 
 export interface PgContents {
   readonly info: PgInfo;
@@ -45,6 +47,8 @@ export class LocalPg {
   readonly missing: MissingSet;
   readonly duplicates: DuplicateTable;
   readonly #keys: PgKeys;
+  /** The PG's log entries share slabs only with each other, so trimming frees whole slabs. */
+  readonly #entryWriter = new Writer(ENTRY_SLAB_SIZE);
   /**
    * The PG info. Its `lastUpdate` and `logTail` are stale; the `info` getter takes them from the
    * log.
@@ -86,12 +90,14 @@ export class LocalPg {
   }
 
   append(entry: LogEntry, nowMs: number): Write {
-    this.log.append(entry);
+    const write = this.#putEntry(entry);
+    // The entry's bytes are slices of a network message, which the log must not keep in memory.
+    this.log.append(decode(entryRow, write.value));
     if (entry.request !== undefined) this.duplicates.noteRequest(entry.request, nowMs);
     const { objects, bytes } = this.#info.counts;
     const counts = { objects: objects + entry.objectCountDelta, bytes: bytes + entry.sizeDelta };
     this.#info = { ...this.#info, counts };
-    return this.#putEntry(entry);
+    return write;
   }
 
   /** Trims the log up to `number`, unless that would remove fewer than TRIM_STEP entries. */
@@ -183,9 +189,10 @@ export class LocalPg {
     return this.#writeMissing(object.object);
   }
 
-  #putEntry(entry: LogEntry): Write {
+  #putEntry(entry: LogEntry) {
+    entryRow.encode(this.#entryWriter, entry);
     const key = this.#keys.entry(entry.version.number);
-    return { type: "put", key, value: encode(entryRow, entry) };
+    return { type: "put", key, value: this.#entryWriter.finish() } as const;
   }
 
   #deleteEntry(number: number): Write {

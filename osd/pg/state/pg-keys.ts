@@ -10,7 +10,13 @@
  *
  * Integers are big-endian, so a scan returns log entries in order.
  */
-import { concatBytes, prefixEnd, utf8 } from "../../../cluster/base/bytes.ts";
+import {
+  concatBytes,
+  prefixEnd,
+  transientBytes,
+  utf8,
+  writeU53BE,
+} from "../../../cluster/base/bytes.ts";
 import { type PoolId, poolId } from "../../../cluster/base/ids.ts";
 import type { KeyRange } from "../../../cluster/kv/store.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
@@ -21,6 +27,7 @@ export type PgKeyKind = (typeof PG_KEY_KINDS)[keyof typeof PG_KEY_KINDS];
 
 const TAG = 0x70;
 const PREFIX_SIZE = 14;
+const NUMBER_SIZE = 8;
 
 function pgKeyPrefix({ pool, seed }: PgId): Uint8Array {
   const key = Buffer.alloc(PREFIX_SIZE - 1);
@@ -45,7 +52,11 @@ export class PgKeys {
   }
 
   entry(number: number): Uint8Array {
-    return this.#key(PG_KEY_KINDS.entry, numberBytes(number));
+    const key = transientBytes(PREFIX_SIZE + NUMBER_SIZE);
+    key.set(this.#prefix);
+    key[PREFIX_SIZE - 1] = PG_KEY_KINDS.entry;
+    writeU53BE(key, PREFIX_SIZE, number);
+    return key;
   }
 
   missing(object: string): Uint8Array {
@@ -76,7 +87,7 @@ function prefixRange(prefix: Uint8Array): KeyRange {
 }
 
 function numberBytes(number: number): Uint8Array {
-  const bytes = Buffer.alloc(8);
-  bytes.writeBigUInt64BE(BigInt(number));
+  const bytes = new Uint8Array(NUMBER_SIZE);
+  writeU53BE(bytes, 0, number);
   return bytes;
 }

@@ -14,7 +14,15 @@
  * The S3 key is encoded as UTF-8 with 00 escaped as 00 FF, and terminated by 00 00. The rows of
  * different keys therefore never interleave, and a range of keys is one range of rows in each kind.
  */
-import { concatBytes, decodeUtf8, prefixEnd, successorOf, utf8 } from "../../../base/bytes.ts";
+import {
+  concatBytes,
+  decodeUtf8,
+  prefixEnd,
+  prependByte,
+  successorOf,
+  utf8,
+  writeU53BE,
+} from "../../../base/bytes.ts";
 
 /** In sort order. */
 export const ROW_KINDS = ["d", "e", "i", "m", "p", "v", "x"] as const;
@@ -33,7 +41,8 @@ const MAX_SEQUENCE = Number.MAX_SAFE_INTEGER;
 
 /** The position of a key's first row. */
 export function positionOfKey(key: string): IndexPosition {
-  return concatBytes(positionOfPrefix(key), KEY_END);
+  if (key.includes("\0")) return concatBytes(positionOfPrefix(key), KEY_END);
+  return Buffer.from(`${key}\0\0`);
 }
 
 /** The position before all keys with this prefix. */
@@ -72,7 +81,7 @@ export function keyContaining(position: IndexPosition): string | undefined {
 }
 
 export function rowKey(kind: RowKind, position: IndexPosition, ...rest: Uint8Array[]): Uint8Array {
-  return concatBytes(utf8(kind), position, ...rest);
+  return prependByte(kind.charCodeAt(0), concatBytes(position, ...rest));
 }
 
 /** Row key suffix of a noncurrent version. Inverted, so that the newest sorts first. */
@@ -82,7 +91,7 @@ export function noncurrentSuffix(sequence: number): Uint8Array {
 
 export function sequenceSuffix(sequence: number): Uint8Array {
   const bytes = new Uint8Array(8);
-  new DataView(bytes.buffer).setBigUint64(0, BigInt(sequence));
+  writeU53BE(bytes, 0, sequence);
   return bytes;
 }
 
