@@ -1,13 +1,13 @@
 /**
  * Overhead of the object store over bare LevelDB for durable 4 KiB and 4 MiB writes, and its write
- * amplification. Cases alternate, so changes in disk speed affect both alike. Data goes to
- * KELP_BENCH_DIR or TMPDIR.
+ * amplification for new objects and small overwrites. Cases alternate, so changes in disk speed
+ * affect both alike. Data goes to KELP_BENCH_DIR or TMPDIR.
  */
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { utf8 } from "../../cluster/base/bytes.ts";
 import { epoch, poolId } from "../../cluster/base/ids.ts";
-import { createPrng, randomBytes, randomU32 } from "../../cluster/base/prng.ts";
+import { createPrng, randomBytes, randomInt, randomU32 } from "../../cluster/base/prng.ts";
 import { openLevelStore } from "../../cluster/kv/level-store.ts";
 import type { KvStore, Write } from "../../cluster/kv/store.ts";
 import { EXTENT_STORE_OPTIONS, openLevelObjectStore } from "../../osd/store/level-object-store.ts";
@@ -30,6 +30,8 @@ const SEQUENCER_COUNT = 16;
 const LARGE_BYTES = 4 << 20;
 const LARGE_IN_FLIGHT = 4;
 const EXTENT_BYTES = 256 << 10;
+/** Number of 4 MiB objects that receive random 4 KiB writes, as in a block volume. */
+const VOLUME_OBJECTS = 4;
 const EXTENTS_PER_BATCH = 4;
 
 const MIN_SMALL_RATIO = 0.8;
@@ -46,8 +48,16 @@ const SIZES = {
     smallCount: 1280,
     largeCount: 8,
     fillCount: 512,
+    overwriteCount: 8000,
   },
-  tiny: { roundCount: 1, sliceCount: 1, smallCount: 64, largeCount: 2, fillCount: 2 },
+  tiny: {
+    roundCount: 1,
+    sliceCount: 1,
+    smallCount: 64,
+    largeCount: 2,
+    fillCount: 2,
+    overwriteCount: 32,
+  },
 };
 type Sizes = typeof SIZES.full;
 
@@ -68,7 +78,9 @@ export const storeBench: Bench = {
       const rounds = await runRounds(directory, sizes, progress);
       progress(`${sizes.fillCount} objects of 4 MiB`);
       const written = await bytesWrittenPerByte(join(directory, "filled"), sizes.fillCount);
-      return [...report(rounds), ...written];
+      progress(`${sizes.overwriteCount} overwrites of 4 KiB`);
+      const overwrites = await measureOverwrites(join(directory, "volume"), sizes.overwriteCount);
+      return [...report(rounds), ...written, ...overwrites];
     }),
 };
 
@@ -192,6 +204,27 @@ class Workload {
     });
   }
 
+  async createVolume(store: ObjectStore): Promise<void> {
+    for (let index = 0; index < VOLUME_OBJECTS; index++) {
+      await writeObject(store, index, "volume", this.#large, []);
+    }
+  }
+
+  overwriteVolume(store: ObjectStore, count: number): Promise<void> {
+    return runConcurrently(1, count, () => {
+      const index = randomInt(this.#prng, VOLUME_OBJECTS);
+      const offset = SMALL_BYTES * randomInt(this.#prng, LARGE_BYTES / SMALL_BYTES);
+      return writeObject(
+        store,
+        index,
+        "volume",
+        this.#small,
+        [this.#logEntry(this.#next())],
+        offset,
+      );
+    });
+  }
+
   #next(): number {
     this.#count += 1;
     return this.#count;
@@ -202,23 +235,25 @@ class Workload {
   }
 }
 
+/** Replaces the object, or overwrites part of it if `offset` is given. */
 async function writeObject(
   store: ObjectStore,
   index: number,
   name: string,
   payload: Uint8Array,
   rows: readonly Write[],
+  offset?: number,
 ): Promise<void> {
   const hash = Math.imul(index % SMALL_OBJECTS, 0x9e3779b1) >>> 0;
   const object = await store.open({ pool: poolId(1), hash, name });
-  const size = payload.byteLength;
+  const keepBytes = offset === undefined ? 0 : (object.head?.size ?? 0);
   const change = {
     version: { epoch: epoch(1), number: index },
     exists: true,
     resetsObject: false,
-    keepBytes: 0,
-    size,
-    writes: [{ offset: 0, length: size }],
+    keepBytes,
+    size: Math.max(keepBytes, payload.byteLength),
+    writes: [{ offset: offset ?? 0, length: payload.byteLength }],
     attributes: [],
     removedRanges: [],
     rows: [],
@@ -239,6 +274,20 @@ async function bytesWrittenPerByte(directory: string, count: number): Promise<Me
   const value = (((await bytesWritten()) ?? 0) - before) / (count * LARGE_BYTES);
   const what = "write amplification of 4 MiB objects";
   return [{ what, unit: "x", value, atMost: MAX_WRITE_AMPLIFICATION }];
+}
+
+async function measureOverwrites(directory: string, count: number): Promise<Measurement[]> {
+  const store = await openLevelObjectStore({ directory });
+  const work = new Workload();
+  await work.createVolume(store);
+  const before = await bytesWritten();
+  const ms = await elapsedMs(() => work.overwriteVolume(store, count));
+  await store.close();
+  const what = "random 4 KiB overwrites of 4 MiB objects, 1 in flight";
+  const rate = { what, unit: "transactions/s", value: (count * 1000) / ms };
+  if (before === undefined) return [rate];
+  const value = (((await bytesWritten()) ?? 0) - before) / (count * SMALL_BYTES);
+  return [rate, { what: "write amplification of 4 KiB overwrites", unit: "x", value }];
 }
 
 async function bytesWritten(): Promise<number | undefined> {

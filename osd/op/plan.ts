@@ -26,11 +26,10 @@ import {
 import { MESSAGE_LIMITS } from "../../cluster/net/transport.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
 import type { ClassRegistry, Method } from "../class/object-class.ts";
-import { EXTENT_BYTES } from "../store/object-data.ts";
 import type { ObjectStore, OpenObject } from "../store/object-store.ts";
 import { DraftContext } from "./method-context.ts";
 import { attributesSize, type DraftedChange, ObjectDraft } from "./object-draft.ts";
-import { omapEntrySize } from "./omap-draft.ts";
+import { type OmapReader, omapEntrySize } from "./omap-draft.ts";
 import { checkLimit, fail, StepFailure } from "./step-failure.ts";
 import {
   CHANGE_HANDLERS,
@@ -55,7 +54,7 @@ export const MAX_CHANGE_RESULTS_SIZE = 64 << 10;
 const MAX_DETAIL_LENGTH = 500;
 
 export interface PlanContext {
-  readonly store: Pick<ObjectStore, "readParts" | "getRowNow" | "getRows" | "getRange">;
+  readonly store: OmapReader & Pick<ObjectStore, "readParts" | "canApply">;
   readonly classes: ClassRegistry;
   /** The authenticated name of the client. */
   readonly client: PeerName;
@@ -131,10 +130,10 @@ export async function plan(
   const { data } = state;
   if (!isChange) return { type: "read", results, data };
   const drafted = draft.finish();
-  for (const offset of findPartialOverwrites(drafted.change)) {
-    if ((await context.store.readParts(object, offset, 1)) === "corrupt")
-      return { type: "corrupt" };
-  }
+  // A write that merges a corrupt extent cannot commit until the object is repaired. If no replica
+  // had a good copy, it would block every later entry in the PG log, so find out before logging it.
+  const canApply = context.store.canApply(object, drafted.change);
+  if (canApply !== true && !(await canApply)) return { type: "corrupt" };
   return {
     type: "change",
     allowedWhenFull: isAllowedWhenFull(steps, context.classes),
@@ -144,24 +143,6 @@ export async function plan(
     payload: drafted.payload,
     changedOmapKeys: drafted.changedOmapKeys,
   };
-}
-
-/**
- * Returns the offset of one surviving byte in each extent that the change partially overwrites.
- *
- * The planner reads these bytes first to verify the extents. If one were corrupt and no replica had
- * a good copy, the change could never commit and would block every later entry in the PG log.
- */
-function findPartialOverwrites({ keepBytes, writes }: DraftedChange["change"]): Iterable<number> {
-  const survivingOffsets = new Map<number, number>();
-  for (const { offset, length } of writes) {
-    const end = offset + length;
-    const start = offset - (offset % EXTENT_BYTES);
-    if (start < Math.min(offset, keepBytes)) survivingOffsets.set(start, start);
-    if (end < keepBytes && end % EXTENT_BYTES > 0)
-      survivingOffsets.set(end - (end % EXTENT_BYTES), end);
-  }
-  return survivingOffsets.values();
 }
 
 interface PlanState {

@@ -4,16 +4,17 @@
  * written yet is served from memory.
  */
 
-import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
+import { concatBytes } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { freshXxh64 } from "../../cluster/wire/checksum.ts";
 import type { BlobStore, NumberedBlob } from "../blob/blob-store.ts";
 import {
-  applyPartialWrite,
-  EXTENT_BYTES,
+  type Chunk,
   type Extent,
-  type ExtentSlice,
+  findSegments,
+  gatherSegments,
   type PartialExtentWrite,
+  type Segment,
   setExtentBytes,
 } from "./object-data.ts";
 
@@ -26,7 +27,7 @@ export class ExtentStore {
   readonly #blobs: BlobStore;
   /**
    * The last large extent read. It is kept because operation planning reads an extent just before
-   * partially overwriting it.
+   * the store merges its chunk.
    */
   #lastRead: { readonly extent: Extent; readonly bytes: Uint8Array } | undefined;
 
@@ -54,32 +55,13 @@ export class ExtentStore {
    * as much as the read.
    */
   async readRange(
-    extentMap: readonly (ExtentSlice | undefined)[],
+    extentMap: readonly Chunk[],
     offset: number,
     end: number,
     bypassCache = false,
   ): Promise<readonly Uint8Array[] | "corrupt"> {
-    const first = Math.floor(offset / EXTENT_BYTES);
-    const slices = extentMap.slice(first, Math.ceil(end / EXTENT_BYTES));
-    const found = await Promise.all(
-      slices.map((slice) =>
-        slice === undefined ? EMPTY_BYTES : this.read(slice.extent, bypassCache),
-      ),
-    );
-    const parts: Uint8Array[] = [];
-    let at = offset;
-    for (const [index, extent] of found.entries()) {
-      if (extent === undefined) return "corrupt";
-      const start = (first + index) * EXTENT_BYTES;
-      const until = Math.min(start + EXTENT_BYTES, end);
-      const part = extent.subarray(at - start, Math.min(slices[index]?.length ?? 0, until - start));
-      if (part.byteLength > 0) parts.push(part);
-      at += part.byteLength;
-      // Holes and the unwritten tail of a chunk read as zeros.
-      if (at < until) parts.push(new Uint8Array(until - at));
-      at = until;
-    }
-    return parts;
+    const segments = findSegments(extentMap, offset, end);
+    return (await readSegments(segments, (extent) => this.read(extent, bypassCache))) ?? "corrupt";
   }
 
   /**
@@ -109,16 +91,15 @@ export class ExtentStore {
   }
 
   /**
-   * Starts a read-modify-write, which readers of the new extent wait for. If the old extent is
+   * Starts a read-modify-write, which readers of the new extent wait for. If any old extent is
    * corrupt, so is the new one.
    */
-  startPartialWrite(partialWrite: PartialExtentWrite, onCorrupt: () => void): void {
-    const { extent, old } = partialWrite;
-    const cached = this.#lastRead?.extent === old.extent ? this.#lastRead.bytes : undefined;
-    const reading = cached === undefined ? this.read(old.extent) : Promise.resolve(cached);
-    extent.pendingRead = reading.then((oldBytes) => {
-      if (oldBytes === undefined) onCorrupt();
-      else setExtentBytes(extent, applyPartialWrite(partialWrite, oldBytes));
+  startPartialWrite({ extent, segments }: PartialExtentWrite, onCorrupt: () => void): void {
+    const last = this.#lastRead;
+    const read = (old: Extent) => (old === last?.extent ? last.bytes : this.read(old));
+    extent.pendingRead = readSegments(segments, read).then((parts) => {
+      if (parts === undefined) onCorrupt();
+      else setExtentBytes(extent, concatBytes(...parts));
       extent.pendingRead = undefined;
     });
   }
@@ -140,6 +121,22 @@ export class ExtentStore {
       throw error;
     }
   }
+}
+
+/** Reads each extent once, although overlays may split it into several segments. */
+async function readSegments(
+  segments: readonly Segment[],
+  read: (extent: Extent) => Uint8Array | Promise<Uint8Array | undefined>,
+): Promise<Uint8Array[] | undefined> {
+  const indexes = new Map<Extent, number>();
+  const reads: ReturnType<typeof read>[] = [];
+  for (const { source } of segments) {
+    if (source === undefined || indexes.has(source.extent)) continue;
+    indexes.set(source.extent, reads.length);
+    reads.push(read(source.extent));
+  }
+  const found = await Promise.all(reads);
+  return gatherSegments(segments, (extent) => found[indexes.get(extent) as number]);
 }
 
 function hasBytes(extent: Extent): extent is Extent & NumberedBlob {

@@ -25,7 +25,6 @@ import { decodeHead, NO_OMAP, type StoredHead } from "./head-row.ts";
 import { readAllocatorState } from "./id-allocator.ts";
 import type { JournalFile } from "./journal-file.ts";
 import { kindRange, numberedKey, poolOfKey, positionOfKey, stripOmapPrefix } from "./meta-keys.ts";
-import { EXTENT_BYTES } from "./object-data.ts";
 import { referencedExtent } from "./omap-values.ts";
 import { decodePosition } from "./position.ts";
 import { recoverJournal } from "./write-ahead-log.ts";
@@ -299,14 +298,11 @@ class StoreChecker {
     const problems: string[] = [];
     if ("inline" in data) this.#bytes += data.inline.byteLength;
     else {
-      for (const [index, slice] of data.extentMap.entries()) {
-        if (slice === undefined) continue;
-        this.#referencedExtents.add(slice.extent.number);
-        this.#bytes += slice.length;
-        if ((await this.#extents.read(slice.extent)) !== undefined) continue;
-        problems.push(
-          `${slice.length} bytes at offset ${index * EXTENT_BYTES} are missing or corrupt`,
-        );
+      for (const { offset, length, extent } of data.extentMap.flat()) {
+        this.#referencedExtents.add(extent.number);
+        this.#bytes += length;
+        if ((await this.#extents.read(extent)) !== undefined) continue;
+        problems.push(`${length} bytes at offset ${offset} are missing or corrupt`);
       }
     }
     if (omap === NO_OMAP) return problems;

@@ -20,12 +20,21 @@ import {
 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import { Writer } from "../../cluster/wire/writer.ts";
-import { createExtent, EXTENT_BYTES, type ExtentSlice, type ObjectData } from "./object-data.ts";
+import { headRowV1 } from "./head-row-history.ts";
+import {
+  type Chunk,
+  chunkIndexOf,
+  createExtent,
+  EXTENT_BYTES,
+  HOLE,
+  MAX_OVERLAYS_PER_CHUNK,
+  type ObjectData,
+} from "./object-data.ts";
 import type { ObjectHead } from "./object-store.ts";
 
 /** Omap ID of an object without omap entries. */
 export const NO_OMAP = 0;
-const MAX_EXTENTS = Math.ceil(MAX_OBJECT_SIZE / EXTENT_BYTES);
+const MAX_EXTENTS = Math.ceil(MAX_OBJECT_SIZE / EXTENT_BYTES) * (1 + MAX_OVERLAYS_PER_CHUNK);
 
 /** An object's metadata. Immutable: a change replaces the whole head. */
 export interface StoredHead extends ObjectHead {
@@ -34,20 +43,31 @@ export interface StoredHead extends ObjectHead {
   readonly data: ObjectData;
 }
 
-const extentMapEntry = record({ index: u32, extent: u53, length: u32, checksum: u64 });
+const extentMapEntry = record({ offset: u32, extent: u53, length: u32, checksum: u64 });
 type ExtentMapEntry = TypeOf<typeof extentMapEntry>;
 const EMPTY_EXTENT_MAP: readonly ExtentMapEntry[] = [];
 
 const headRow = versioned(
-  1,
+  2,
   record({
     version: objectVersion,
     size: u53,
     omap: u53,
     attributes: map(str, bytes, { max: MAX_ATTRIBUTES }),
+    /** The entries of each chunk are listed oldest first. */
     extentMap: list(extentMapEntry, { max: MAX_EXTENTS }),
     inline: optional(bytes),
   }),
+  {
+    previous: headRowV1,
+    migrate: (old) => ({
+      ...old,
+      extentMap: old.extentMap.map(({ index, ...rest }) => ({
+        offset: index * EXTENT_BYTES,
+        ...rest,
+      })),
+    }),
+  },
 );
 
 /** Encoded heads are short-lived, so they share one large buffer. */
@@ -57,15 +77,19 @@ export function encodeHead(head: StoredHead): Uint8Array {
   const { version, size, omap, attributes, data } = head;
   const isInline = "inline" in data;
   const inline = isInline ? data.inline : undefined;
-  const extentMap = isInline ? EMPTY_EXTENT_MAP : data.extentMap.flatMap(toExtentMapEntries);
+  const extentMap = isInline ? EMPTY_EXTENT_MAP : toExtentMapEntries(data.extentMap);
   headRow.encode(out, { version, size, omap, attributes, extentMap, inline });
   return out.finish();
 }
 
-function toExtentMapEntries(slice: ExtentSlice | undefined, index: number): ExtentMapEntry[] {
-  if (slice === undefined) return [];
-  const { extent, length } = slice;
-  return [{ index, extent: extent.number, length, checksum: extent.checksum }];
+function toExtentMapEntries(extentMap: readonly Chunk[]): ExtentMapEntry[] {
+  const entries: ExtentMapEntry[] = [];
+  for (const chunk of extentMap) {
+    for (const { offset, length, extent } of chunk) {
+      entries.push({ offset, extent: extent.number, length, checksum: extent.checksum });
+    }
+  }
+  return entries;
 }
 
 /** Throws CodecError on malformed input. The result shares memory with `row`. */
@@ -73,9 +97,11 @@ export function decodeHead(row: Uint8Array): StoredHead {
   const { extentMap: entries, inline, ...head } = decode(headRow, row);
   if (inline !== undefined) return { ...head, data: { inline } };
   const chunkCount = Math.ceil(head.size / EXTENT_BYTES);
-  const extentMap = new Array<ExtentSlice | undefined>(chunkCount).fill(undefined);
-  for (const { index, extent, length, checksum } of entries) {
-    extentMap[index] = { extent: createExtent(extent, checksum), length };
+  const extentMap = new Array<Chunk>(chunkCount).fill(HOLE);
+  for (const { offset, extent, length, checksum } of entries) {
+    const index = chunkIndexOf(offset);
+    const slice = { offset, length, extent: createExtent(extent, checksum) };
+    extentMap[index] = (extentMap[index] ?? HOLE).concat(slice);
   }
   return { ...head, data: { extentMap } };
 }

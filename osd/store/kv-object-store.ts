@@ -19,6 +19,7 @@ import type { KeyRange, KeyValue, KvStore } from "../../cluster/kv/store.ts";
 import { VERSION_ZERO } from "../../cluster/message/object-version.ts";
 import type { OmapEntry } from "../../cluster/message/osd-op.ts";
 import type { BlobStore } from "../blob/blob-store.ts";
+import type { ObjectChange } from "../types/object-change.ts";
 import { type CompactionTarget, Compactor } from "./compactor.ts";
 import { DeferredDeletes, listReferences, ReadTracker } from "./deferred-deletes.ts";
 import { ExtentStore } from "./extent-store.ts";
@@ -35,7 +36,7 @@ import {
   positionOfKey,
   stripCallerPrefix,
 } from "./meta-keys.ts";
-import type { Extent } from "./object-data.ts";
+import { type Extent, listMergeInputs } from "./object-data.ts";
 import type {
   ListedObject,
   ObjectKey,
@@ -256,6 +257,18 @@ export class KvObjectStore implements ObjectStore {
         ? await Promise.all(values)
         : values;
       return rows.map(({ key }, index) => ({ key, value: read[index] as Uint8Array }));
+    });
+  }
+
+  canApply(object: OpenObject, change: Omit<ObjectChange, "version">): boolean | Promise<boolean> {
+    const { head } = asStored(object);
+    if (head === undefined || !change.exists || change.resetsObject) return true;
+    const inputs = listMergeInputs(head.data, change);
+    if (inputs.length === 0) return true;
+    this.#requireUsable();
+    return this.#guardedRead(async () => {
+      const found = await Promise.all(inputs.map((extent) => this.#extents.read(extent)));
+      return !found.includes(undefined);
     });
   }
 

@@ -1,13 +1,17 @@
 /**
  * Maps an object's data to extents. A small object keeps its data inline in its head (the onode). A
- * larger one is divided into 256 KiB chunks, each of which is an extent or a hole.
+ * larger one is divided into 256 KiB chunks, each of which is a stack of extents.
  *
- * Extents are immutable: a partial overwrite creates a new extent (copy-on-write), so a crash or a
- * concurrent reader sees either the old or the new bytes. This module performs no I/O; it returns
- * what has to be read, written and freed.
+ * Extents are immutable, so a crash or a concurrent reader sees either the old or the new bytes. A
+ * write becomes a new extent on top of the stack (an overlay), and extents that it hides completely
+ * are freed. If the stack would become too deep or waste too much space, the write instead merges
+ * the chunk into one extent, by a read-modify-write.
+ *
+ * The layout is local to a store: replicas of an object hold the same bytes in different stacks.
+ * This module performs no I/O; it returns what has to be read, written and freed.
  */
 import { assert } from "../../cluster/base/assert.ts";
-import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
+import { concatBytes, EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { cachedXxh64 } from "../../cluster/wire/checksum.ts";
 import type { ObjectChange } from "../types/object-change.ts";
 
@@ -18,6 +22,15 @@ export const EXTENT_BYTES = 256 << 10;
  * times, against twice for an extent.
  */
 export const MAX_INLINE_BYTES = 1 << 10;
+/**
+ * Maximum extents in a chunk besides the bottom one. Every write stores the whole head, at 24 bytes
+ * per extent, so beyond this depth the head would cost about as much as the rarer merges save.
+ */
+export const MAX_OVERLAYS_PER_CHUNK = 16;
+/** The chunks of an object over 16 MiB share this many overlays equally, to keep the head small. */
+const OVERLAYS_PER_OBJECT = 1024;
+/** A write merges a chunk whose extents would total more than this multiple of the range they span. */
+const MAX_SPACE_AMPLIFICATION = 1.5;
 
 export interface Extent {
   readonly number: number;
@@ -33,33 +46,39 @@ export function createExtent(number: number, checksum: bigint, bytes?: Uint8Arra
   return { number, checksum, bytes, pendingRead: undefined };
 }
 
-/**
- * An entry of the extent map: the first `length` bytes of an extent. The rest of the chunk reads as
- * zeros.
- */
-export interface ExtentSlice {
-  readonly extent: Extent;
+/** A range of an object's data. */
+interface ByteRange {
+  readonly offset: number;
   readonly length: number;
 }
 
+/** The first `length` bytes of an extent, placed at `offset` in the object. */
+export interface ExtentSlice extends ByteRange {
+  readonly extent: Extent;
+}
+
+/**
+ * The extents of one chunk, oldest first. Later ones hide earlier ones where they overlap, and bytes
+ * that none covers read as zeros. No extent is hidden completely, so a scrub reads all of them.
+ */
+export type Chunk = readonly ExtentSlice[];
+export const HOLE: Chunk = [];
+
 export type ObjectData =
   /** All of the object's data. Mutable only so that the buffer can be swapped for a copy. */
-  | { inline: Uint8Array }
-  /** The extent map: one entry per chunk, undefined for a hole. */
-  | { readonly extentMap: readonly (ExtentSlice | undefined)[] };
+  { inline: Uint8Array } | { readonly extentMap: readonly Chunk[] };
 
 export const NO_DATA: ObjectData = Object.freeze({ inline: EMPTY_BYTES });
 
-interface Part {
-  readonly offset: number;
-  readonly bytes: Uint8Array;
+/** A range whose bytes all come from one source, or are zeros if `source` is undefined. */
+export interface Segment<Source = ExtentSlice> extends ByteRange {
+  readonly source: Source | undefined;
 }
 
-/** A read-modify-write: `extent` will hold the bytes of `old`, overwritten with `parts`. */
+/** A read-modify-write: `extent` will hold the concatenated bytes of `segments`. */
 export interface PartialExtentWrite {
   readonly extent: Extent;
-  readonly old: ExtentSlice;
-  readonly parts: readonly Part[];
+  readonly segments: readonly Segment[];
 }
 
 export interface ChangedData {
@@ -71,7 +90,7 @@ export interface ChangedData {
   readonly freedExtents: readonly number[];
 }
 
-type DataChange = Pick<ObjectChange, "keepBytes" | "size" | "writes">;
+export type DataChange = Pick<ObjectChange, "keepBytes" | "size" | "writes">;
 
 export function changeData(
   old: ObjectData,
@@ -79,90 +98,57 @@ export function changeData(
   payload: Uint8Array,
   nextNumber: () => number,
 ): ChangedData {
-  const { size } = change;
-  const keepBytes = Math.min(change.keepBytes, size);
-  const parts = splitPayload(change, payload);
-  if (size <= MAX_INLINE_BYTES && ("inline" in old || keepBytes === 0)) {
-    const retained = "inline" in old ? old.inline.subarray(0, keepBytes) : EMPTY_BYTES;
-    const data = { inline: overlay(retained, parts, size) };
-    return { data, newExtents: [], partialWrites: [], freedExtents: listExtents(old) };
+  checkWrites(change, payload);
+  const { size, keepBytes } = change;
+  if (size > MAX_INLINE_BYTES || ("extentMap" in old && Math.min(keepBytes, size) > 0)) {
+    return new ExtentMapBuilder(payload, nextNumber).build(old, change);
   }
-  return new ExtentMapBuilder(old, nextNumber).build(parts, keepBytes, size);
+  const data = {
+    inline: changeInline("inline" in old ? old.inline : EMPTY_BYTES, change, payload),
+  };
+  return { data, newExtents: [], partialWrites: [], freedExtents: listExtents(old) };
+}
+
+/** Lists the extents that `changeData` would have to read to merge chunks. */
+export function listMergeInputs(old: ObjectData, change: DataChange): Extent[] {
+  if ("inline" in old || change.writes.length === 0) return [];
+  return planChunks(old.extentMap, change).flatMap(({ kept, shouldMerge }) =>
+    shouldMerge ? kept.map(({ extent }) => extent) : [],
+  );
 }
 
 /** Lists the numbers of all extents that the data references. */
 export function listExtents(data: ObjectData): number[] {
   const numbers: number[] = [];
   if ("inline" in data) return numbers;
-  for (const slice of data.extentMap) if (slice !== undefined) numbers.push(slice.extent.number);
+  for (const chunk of data.extentMap) for (const { extent } of chunk) numbers.push(extent.number);
   return numbers;
 }
 
-/** Computes the contents of the new extent from those of the old one. */
-export function applyPartialWrite(
-  { old, parts }: PartialExtentWrite,
-  oldBytes: Uint8Array,
-): Uint8Array {
-  return overlay(oldBytes.subarray(0, old.length), parts, contentEnd(old.length, parts));
+/** Divides the object data in [offset, end) into segments. */
+export function findSegments(extentMap: readonly Chunk[], offset: number, end: number): Segment[] {
+  const segments: Segment[] = [];
+  for (let index = chunkIndexOf(offset); index * EXTENT_BYTES < end; index++) {
+    const from = Math.max(offset, index * EXTENT_BYTES);
+    const until = Math.min(end, (index + 1) * EXTENT_BYTES);
+    segments.push(...flattenStack(extentMap[index] ?? HOLE, from, until));
+  }
+  return segments;
 }
 
-class ExtentMapBuilder {
-  readonly #old: readonly (ExtentSlice | undefined)[];
-  readonly #wasInline: boolean;
-  readonly #nextNumber: () => number;
-  readonly #newExtents: Extent[] = [];
-  readonly #partialWrites: PartialExtentWrite[] = [];
-
-  constructor(old: ObjectData, nextNumber: () => number) {
-    this.#wasInline = "inline" in old;
-    this.#old = "inline" in old ? [inlineSlice(old.inline)] : old.extentMap;
-    this.#nextNumber = nextNumber;
+/** Returns the bytes of each segment, or undefined if `bytesOf` lacks one of their extents. */
+export function gatherSegments(
+  segments: readonly Segment[],
+  bytesOf: (extent: Extent) => Uint8Array | undefined,
+): Uint8Array[] | undefined {
+  const parts: Uint8Array[] = [];
+  for (const { offset, length, source } of segments) {
+    const bytes = source === undefined ? new Uint8Array(length) : bytesOf(source.extent);
+    if (bytes === undefined) return undefined;
+    const from = source === undefined ? 0 : offset - source.offset;
+    parts.push(bytes.subarray(from, from + length));
   }
-
-  build(parts: readonly Part[], keepBytes: number, size: number): ChangedData {
-    const extentMap: (ExtentSlice | undefined)[] = [];
-    const freedExtents: number[] = [];
-    let next = 0;
-    for (let start = 0; start < size; start += EXTENT_BYTES) {
-      const end = Math.min(size, start + EXTENT_BYTES);
-      const chunkParts: Part[] = [];
-      for (let part = parts[next]; part !== undefined && part.offset < end; part = parts[next]) {
-        chunkParts.push(clipToChunk(part, start, end));
-        if (part.offset + part.bytes.byteLength > end) break;
-        next += 1;
-      }
-      const retained = truncateSlice(this.#old[extentMap.length], keepBytes - start);
-      extentMap.push(this.#buildSlice(retained, chunkParts));
-    }
-    if (!this.#wasInline) {
-      for (const [index, slice] of this.#old.entries()) {
-        if (slice === undefined || extentMap[index]?.extent === slice.extent) continue;
-        freedExtents.push(slice.extent.number);
-      }
-    }
-    return {
-      data: { extentMap },
-      newExtents: this.#newExtents,
-      partialWrites: this.#partialWrites,
-      freedExtents,
-    };
-  }
-
-  #buildSlice(retained: ExtentSlice | undefined, parts: readonly Part[]): ExtentSlice | undefined {
-    if (parts.length === 0 && !(this.#wasInline && retained !== undefined)) return retained;
-    const keptLength = retained?.length ?? 0;
-    const length = contentEnd(keptLength, parts);
-    const extent = createExtent(this.#nextNumber(), 0n);
-    this.#newExtents.push(extent);
-    const isReplaced = contiguousEnd(parts) >= keptLength;
-    const oldBytes = isReplaced ? EMPTY_BYTES : retained?.extent.bytes;
-    if (oldBytes !== undefined) {
-      setExtentBytes(extent, overlay(oldBytes.subarray(0, keptLength), parts, length));
-    } else if (retained !== undefined) {
-      this.#partialWrites.push({ extent, old: retained, parts });
-    }
-    return { extent, length };
-  }
+  return parts;
 }
 
 export function setExtentBytes(extent: Extent, bytes: Uint8Array): void {
@@ -170,62 +156,207 @@ export function setExtentBytes(extent: Extent, bytes: Uint8Array): void {
   extent.checksum = cachedXxh64(bytes);
 }
 
-/** Wraps inline data as a pseudo-extent. Any of it that is kept is copied to a real extent. */
-function inlineSlice(bytes: Uint8Array): ExtentSlice {
-  return { extent: createExtent(0, 0n, bytes), length: bytes.byteLength };
+export function chunkIndexOf(offset: number): number {
+  return Math.floor(offset / EXTENT_BYTES);
 }
 
-function splitPayload({ writes, size }: DataChange, payload: Uint8Array): Part[] {
-  const parts: Part[] = [];
-  let at = 0;
+/** The part of a write that falls into one chunk. */
+interface ChunkWrite extends ByteRange {
+  readonly payloadOffset: number;
+}
+
+interface ChunkPlan {
+  readonly index: number;
+  /** The old extents that remain visible, after truncation. */
+  readonly kept: Chunk;
+  readonly writes: readonly ChunkWrite[];
+  readonly shouldMerge: boolean;
+}
+
+/** Decides the new layout of each chunk that the change may truncate or write. */
+function planChunks(extentMap: readonly Chunk[], change: DataChange): ChunkPlan[] {
+  const keepBytes = Math.min(change.keepBytes, change.size);
+  const chunkCount = Math.ceil(change.size / EXTENT_BYTES);
+  const maxOverlays = Math.min(MAX_OVERLAYS_PER_CHUNK, OVERLAYS_PER_OBJECT / chunkCount);
+  const writesByChunk = splitWrites(change);
+  const plans: ChunkPlan[] = [];
+  for (let index = 0; index < chunkCount; index++) {
+    if (index < chunkIndexOf(keepBytes) && !writesByChunk.has(index)) continue;
+    const writes = writesByChunk.get(index) ?? [];
+    const kept = findVisible(extentMap[index] ?? HOLE, keepBytes, writes);
+    const shouldMerge = writes.length > 0 && exceedsLimits([...kept, ...writes], maxOverlays);
+    plans.push({ index, kept, writes, shouldMerge });
+  }
+  return plans;
+}
+
+function splitWrites({ writes }: DataChange): Map<number, ChunkWrite[]> {
+  const byChunk = new Map<number, ChunkWrite[]>();
+  let payloadOffset = 0;
+  for (const write of writes) {
+    for (let { offset } = write; offset < endOf(write); ) {
+      const index = chunkIndexOf(offset);
+      const length = Math.min(endOf(write), (index + 1) * EXTENT_BYTES) - offset;
+      const chunkWrites = byChunk.get(index) ?? [];
+      chunkWrites.push({ offset, length, payloadOffset });
+      byChunk.set(index, chunkWrites);
+      offset += length;
+      payloadOffset += length;
+    }
+  }
+  return byChunk;
+}
+
+/** Truncates a chunk at `keepBytes` and drops the extents that are hidden after the writes. */
+function findVisible(chunk: Chunk, keepBytes: number, writes: readonly ByteRange[]): Chunk {
+  const truncated = chunk
+    .filter(({ offset }) => offset < keepBytes)
+    .map((slice) =>
+      endOf(slice) <= keepBytes ? slice : { ...slice, length: keepBytes - slice.offset },
+    );
+  if (truncated.length === 0) return HOLE;
+  const segments = flattenStack([...truncated, ...writes], 0, keepBytes);
+  return truncated.filter((slice) => segments.some(({ source }) => source === slice));
+}
+
+function exceedsLimits(stack: readonly ByteRange[], maxOverlays: number): boolean {
+  if (stack.length - 1 > maxOverlays) return true;
+  const storedBytes = stack.reduce((sum, { length }) => sum + length, 0);
+  return storedBytes > MAX_SPACE_AMPLIFICATION * spanOf(stack).length;
+}
+
+/** Divides [from, until) into segments, each with the last range of `stack` that covers it. */
+function flattenStack<T extends ByteRange>(
+  stack: readonly T[],
+  from: number,
+  until: number,
+): Segment<T>[] {
+  const segments: Segment<T>[] = [];
+  for (let offset = from; offset < until; ) {
+    let source: T | undefined;
+    let end = until;
+    for (let level = stack.length - 1; level >= 0 && source === undefined; level--) {
+      const range = stack[level] as T;
+      if (range.offset > offset) end = Math.min(end, range.offset);
+      else if (endOf(range) > offset) source = range;
+    }
+    if (source !== undefined) end = Math.min(end, endOf(source));
+    segments.push({ offset, length: end - offset, source });
+    offset = end;
+  }
+  return segments;
+}
+
+class ExtentMapBuilder {
+  readonly #payload: Uint8Array;
+  readonly #nextNumber: () => number;
+  readonly #newExtents: Extent[] = [];
+  readonly #partialWrites: PartialExtentWrite[] = [];
+
+  constructor(payload: Uint8Array, nextNumber: () => number) {
+    this.#payload = payload;
+    this.#nextNumber = nextNumber;
+  }
+
+  build(old: ObjectData, change: DataChange): ChangedData {
+    const wasInline = "inline" in old;
+    const oldMap = wasInline ? [[memorySlice(0, old.inline)]] : old.extentMap;
+    const chunkCount = Math.ceil(change.size / EXTENT_BYTES);
+    const extentMap = oldMap.slice(0, chunkCount);
+    while (extentMap.length < chunkCount) extentMap.push(HOLE);
+    // Limiting `keepBytes` makes sure that the plan includes the chunk with the inline data.
+    const keepBytes = Math.min(change.keepBytes, wasInline ? old.inline.byteLength : change.size);
+    const plans = planChunks(oldMap, { keepBytes, size: change.size, writes: change.writes });
+    for (const { index, kept, writes, shouldMerge } of plans) {
+      // Inline data has no extent to lie beneath an overlay, so it is merged too.
+      extentMap[index] =
+        shouldMerge || (wasInline && kept.length > 0)
+          ? [this.#merge(kept, writes)]
+          : kept.concat(writes.map((write) => this.#createSlice(write, this.#bytesOf(write))));
+    }
+    return {
+      data: { extentMap },
+      newExtents: this.#newExtents,
+      partialWrites: this.#partialWrites,
+      freedExtents: wasInline ? [] : listFreed(oldMap, extentMap),
+    };
+  }
+
+  #merge(kept: Chunk, writes: readonly ChunkWrite[]): ExtentSlice {
+    const stack = kept.concat(writes.map((each) => memorySlice(each.offset, this.#bytesOf(each))));
+    const span = spanOf(stack);
+    const segments = flattenStack(stack, span.offset, endOf(span));
+    const parts = gatherSegments(segments, ({ bytes }) => bytes);
+    const slice = this.#createSlice(span, parts && concatBytes(...parts));
+    if (parts === undefined) this.#partialWrites.push({ extent: slice.extent, segments });
+    return slice;
+  }
+
+  #createSlice({ offset, length }: ByteRange, bytes: Uint8Array | undefined): ExtentSlice {
+    const extent = createExtent(this.#nextNumber(), 0n);
+    if (bytes !== undefined) setExtentBytes(extent, bytes);
+    this.#newExtents.push(extent);
+    return { offset, length, extent };
+  }
+
+  #bytesOf({ payloadOffset, length }: ChunkWrite): Uint8Array {
+    return this.#payload.subarray(payloadOffset, payloadOffset + length);
+  }
+}
+
+function listFreed(before: readonly Chunk[], after: readonly Chunk[]): number[] {
+  const numbers: number[] = [];
+  for (const [index, chunk] of before.entries()) {
+    if (chunk === after[index]) continue;
+    for (const { extent } of chunk) {
+      if (!after[index]?.some((slice) => slice.extent === extent)) numbers.push(extent.number);
+    }
+  }
+  return numbers;
+}
+
+/** Wraps bytes as a pseudo-extent that is never stored, to serve as the input of a merge. */
+function memorySlice(offset: number, bytes: Uint8Array): ExtentSlice {
+  return { offset, length: bytes.byteLength, extent: createExtent(0, 0n, bytes) };
+}
+
+function endOf({ offset, length }: ByteRange): number {
+  return offset + length;
+}
+
+/** Returns the smallest range that contains all of `ranges`, which must not be empty. */
+function spanOf(ranges: readonly ByteRange[]): ByteRange {
+  const offset = Math.min(...ranges.map((range) => range.offset));
+  return { offset, length: Math.max(...ranges.map(endOf)) - offset };
+}
+
+function checkWrites({ writes, size }: DataChange, payload: Uint8Array): void {
+  let total = 0;
   let end = 0;
   for (const { offset, length } of writes) {
     assert(offset >= end, "writes must be sorted and must not overlap");
     end = offset + length;
-    if (length > 0) parts.push({ offset, bytes: payload.subarray(at, at + length) });
-    at += length;
+    total += length;
   }
   assert(end <= size, "a write extends beyond the object size");
   assert(
-    at === payload.byteLength,
-    `writes total ${at} bytes but the payload has ${payload.length}`,
+    total === payload.byteLength,
+    `writes total ${total} bytes but the payload has ${payload.length}`,
   );
-  return parts;
 }
 
-/** Clips a part to the chunk [start, end) and makes its offset relative to the chunk. */
-function clipToChunk({ offset, bytes }: Part, start: number, end: number): Part {
-  const from = Math.max(offset, start);
-  return { offset: from - start, bytes: bytes.subarray(from - offset, end - offset) };
-}
-
-function truncateSlice(slice: ExtentSlice | undefined, length: number): ExtentSlice | undefined {
-  if (slice === undefined || length <= 0) return undefined;
-  return slice.length <= length ? slice : { extent: slice.extent, length };
-}
-
-/** Returns the length of the prefix that the parts cover without a gap. */
-function contiguousEnd(parts: readonly Part[]): number {
-  let end = 0;
-  for (const { offset, bytes } of parts) {
-    if (offset > end) break;
-    end = offset + bytes.byteLength;
-  }
-  return end;
-}
-
-function contentEnd(keptLength: number, parts: readonly Part[]): number {
-  const last = parts.at(-1);
-  return Math.max(keptLength, last === undefined ? 0 : last.offset + last.bytes.byteLength);
-}
-
-/** Writes the parts over the old bytes and fills gaps with zeros. Avoids a copy where possible. */
-function overlay(old: Uint8Array, parts: readonly Part[], size: number): Uint8Array {
-  const [only] = parts;
-  if (only !== undefined && only.bytes.byteLength === size) return only.bytes;
-  if (only === undefined && old.byteLength === size) return old;
+/** Applies a change to inline data. Avoids a copy where possible. */
+function changeInline(old: Uint8Array, change: DataChange, payload: Uint8Array): Uint8Array {
+  const { size, keepBytes, writes } = change;
+  if (payload.byteLength === size) return payload;
+  const kept = old.subarray(0, Math.min(keepBytes, size));
+  if (payload.byteLength === 0 && kept.byteLength === size) return kept;
   const bytes = new Uint8Array(size);
-  bytes.set(old.subarray(0, size));
-  for (const part of parts) bytes.set(part.bytes, part.offset);
+  bytes.set(kept);
+  let at = 0;
+  for (const { offset, length } of writes) {
+    bytes.set(payload.subarray(at, at + length), offset);
+    at += length;
+  }
   return bytes;
 }

@@ -61,8 +61,8 @@ export interface Transaction {
    */
   readonly rows?: readonly Write[];
   /**
-   * Called before the commit if a partial overwrite finds the old extent corrupt. The new extent is
-   * then corrupt too, and the object needs repair.
+   * Called before the commit if a write merges a chunk and finds an old extent corrupt. The merged
+   * extent is then corrupt too, and the object needs repair.
    */
   readonly onCorrupt?: () => void;
 }
@@ -162,6 +162,11 @@ export interface ObjectStore {
   /** Like `getRows`, but returns the first `limit` omap entries in [from, until), in key order. */
   getRange(object: OpenObject, range: OmapQuery): Promise<readonly OmapEntry[]>;
 
+  /**
+   * Reads the old data that committing `change` would read, and returns false if any is corrupt.
+   * Most changes read nothing, and then the result is not a promise.
+   */
+  canApply(object: OpenObject, change: Omit<ObjectChange, "version">): boolean | Promise<boolean>;
   /** Submits a transaction and resolves when it is durable. */
   commit(transaction: Transaction): Promise<void>;
 

@@ -8,7 +8,7 @@
 import { assert } from "../../cluster/base/assert.ts";
 import { decodeHead, type StoredHead } from "./head-row.ts";
 import { objectKey } from "./meta-keys.ts";
-import type { ExtentSlice } from "./object-data.ts";
+import type { Chunk } from "./object-data.ts";
 import type { ObjectKey, OpenObject } from "./object-store.ts";
 import { positionOf } from "./position.ts";
 
@@ -80,6 +80,8 @@ export class ObjectCache<T extends Cached<T>> {
 const OBJECT_BYTES = 700;
 const ATTRIBUTE_BYTES = 200;
 const EXTENT_MAP_ENTRY_BYTES = 150;
+/** Estimated memory overhead of the array that holds the extents of a chunk. */
+const CHUNK_BYTES = 50;
 
 /** The in-memory state of an object, shared by all callers that have it open. */
 export class StoredObject implements OpenObject, Cached<StoredObject> {
@@ -189,8 +191,8 @@ export class StoredObject implements OpenObject, Cached<StoredObject> {
     }
     if ("inline" in data) data.inline = copyIfSlice(data.inline);
     else {
-      for (const slice of data.extentMap) {
-        if (slice?.extent.bytes !== undefined) slice.extent.bytes = copyIfSlice(slice.extent.bytes);
+      for (const chunk of data.extentMap) {
+        for (const { extent } of chunk) extent.bytes &&= copyIfSlice(extent.bytes);
       }
     }
   }
@@ -204,9 +206,12 @@ function copyIfSlice(bytes: Uint8Array): Uint8Array {
   return isSlice(bytes) ? new Uint8Array(bytes) : bytes;
 }
 
-function extentMapBytes(extentMap: readonly (ExtentSlice | undefined)[]): number {
-  let bytes = extentMap.length * EXTENT_MAP_ENTRY_BYTES;
-  for (const slice of extentMap) bytes += slice?.extent.bytes?.byteLength ?? 0;
+function extentMapBytes(extentMap: readonly Chunk[]): number {
+  let bytes = extentMap.length * CHUNK_BYTES;
+  for (const chunk of extentMap) {
+    for (const { extent } of chunk)
+      bytes += EXTENT_MAP_ENTRY_BYTES + (extent.bytes?.byteLength ?? 0);
+  }
   return bytes;
 }
 

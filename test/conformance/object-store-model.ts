@@ -146,10 +146,13 @@ function randomChange(
   const writes: { offset: number; length: number }[] = [];
   const isFullWrite = randomChance(prng, 0.3);
   const limit = randomPick(prng, SIZE_LIMITS);
+  // Many small writes close together stack up overlays until their chunk is merged.
+  const isScattered = !isFullWrite && randomChance(prng, 0.5);
+  const maxGap = isScattered ? 2_000 : Math.max(limit, oldSize);
   let end = 0;
-  for (let count = randomInt(prng, 3); count > 0; count--) {
-    const offset = isFullWrite ? end : end + randomInt(prng, Math.max(limit, oldSize) + 1);
-    const length = randomInt(prng, limit);
+  for (let count = randomInt(prng, isScattered ? 16 : 3); count > 0; count--) {
+    const offset = isFullWrite ? end : end + randomInt(prng, maxGap + 1);
+    const length = randomInt(prng, isScattered ? 2_000 : limit);
     writes.push({ offset, length });
     end = offset + length;
   }

@@ -2,7 +2,7 @@
 import { describe, expect, test } from "vitest";
 import { compareBytes, decodeUtf8, EMPTY_BYTES, utf8 } from "../../cluster/base/bytes.ts";
 import { epoch, poolId } from "../../cluster/base/ids.ts";
-import { createPrng, forkPrng, type Prng, randomPick } from "../../cluster/base/prng.ts";
+import { createPrng, forkPrng, type Prng, randomInt, randomPick } from "../../cluster/base/prng.ts";
 import type { Write } from "../../cluster/kv/store.ts";
 import type { ObjectKey, ObjectStore, OpenObject } from "../../osd/store/object-store.ts";
 import { positionOf } from "../../osd/store/position.ts";
@@ -114,6 +114,30 @@ function data(check: DefineTest): void {
       object.close();
     }
   });
+
+  check(
+    "many small overwrites read back in any range, also after reopening",
+    async (store, harness) => {
+      const size = 300_000;
+      const prng = createPrng(1);
+      const object = await store.open(keyOf("a"));
+      const expected = patternOf(size, 1);
+      await writeFull(store, object, expected.slice());
+      for (let count = 0; count < 60; count++) {
+        // The writes overlap each other, and some cross the boundary between two chunks.
+        const offset = 230_000 + randomInt(prng, 50_000);
+        const part = patternOf(4096, count);
+        expected.set(part, offset);
+        const durable = write(store, object, part, { offset, keepBytes: size, size });
+        const from = offset - randomInt(prng, 10_000);
+        expectBytes(await store.read(object, from, 10_000), expected.subarray(from, from + 10_000));
+        await durable;
+      }
+      if (harness.persistent) await store.close();
+      const reopened = harness.persistent ? await harness.open() : store;
+      expectBytes(await reopened.readStored(await reopened.open(keyOf("a")), 0, size), expected);
+    },
+  );
 
   check("truncated data reads as zeros when the object grows again", async (store) => {
     for (const size of SIZES) {
@@ -377,7 +401,7 @@ function commitChange(
   return store.commit({ sequencer: SEQUENCER, changes: [{ object, change, payload }] });
 }
 
-function write(
+export function write(
   store: ObjectStore,
   object: OpenObject,
   payload: Uint8Array,

@@ -78,6 +78,28 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/sim/invariants/osd-store.test.ts", title: "a large object's extent" },
   },
   {
+    name: "journal/forgets-overlay-references",
+    invariant: "R3: removing an object frees its overlay extents too.",
+    file: "osd/store/object-data.ts",
+    find: "for (const { extent } of chunk) numbers.push(extent.number);",
+    replace: "for (const { extent } of chunk.slice(0, 1)) numbers.push(extent.number);",
+    killedBy: {
+      test: "test/osd/store/kv-object-store.crash.test.ts",
+      title: "a crash leaves a prefix of each sequencer and no leaks: seeds 1 to",
+    },
+  },
+  {
+    name: "journal/logs-merge-of-corrupt-extent",
+    invariant: "The primary verifies the extents that a write merges before it logs the write.",
+    file: "osd/store/kv-object-store.ts",
+    find: "return !found.includes(undefined);",
+    replace: "return found.length > 0;",
+    killedBy: {
+      test: "test/osd/pg/recovery/recovery.test.ts",
+      title: "does not block other objects when every copy is corrupt",
+    },
+  },
+  {
     name: "journal/created-without-dsync",
     invariant: "Writes to a new journal file are synchronous.",
     file: "osd/store/journal-file.ts",

@@ -17,6 +17,8 @@ import {
 } from "../../../osd/store/object-data.ts";
 
 const SIZE = 3 * EXTENT_BYTES;
+/** A write of this size is too large for an overlay, so it merges its chunk. */
+const MERGED_BYTES = 200_000;
 
 /** Injects one fault from `faults` into each read. */
 class FaultyStore extends MemoryStore {
@@ -93,16 +95,25 @@ test("reads span extents and holes", async () => {
   expect(await fixture.read(data, 2 * EXTENT_BYTES, 2 * EXTENT_BYTES + 1)).toEqual([0]);
 });
 
+test("a read fetches only the extents that are visible in its range, once each", async () => {
+  const fixture = new Fixture();
+  const { data, newExtents } = fixture.change(await fixture.write(), 2, 2);
+  await fixture.extents.write(newExtents);
+  expect([await fixture.read(data, 2, 4), fixture.disk.readCount]).toEqual([[4, 4], 1]);
+  // The overlay is cached now, and the extent beneath it supplies both ends.
+  expect([await fixture.read(data, 1, 5), fixture.disk.readCount]).toEqual([[1, 4, 4, 1], 2]);
+});
+
 test("a read waits for a read-modify-write in flight", async () => {
   const fixture = new Fixture();
-  const first = fixture.change(await fixture.write(), 1, 1);
+  const first = fixture.change(await fixture.write(), 1, MERGED_BYTES);
   for (const partialWrite of first.partialWrites)
     fixture.extents.startPartialWrite(partialWrite, () => expect.unreachable());
-  const second = fixture.change(first.data, 2, 1);
+  const second = fixture.change(first.data, 2, MERGED_BYTES);
   for (const partialWrite of second.partialWrites)
     fixture.extents.startPartialWrite(partialWrite, () => expect.unreachable());
   const early = fixture.read(second.data, 0, 4);
-  const patchedTwice = [1, 4, 5, 1];
+  const patchedTwice = [1, 4, 5, 5];
   await Promise.all([
     fixture.extents.write(first.newExtents),
     fixture.extents.write(second.newExtents),
@@ -111,11 +122,11 @@ test("a read waits for a read-modify-write in flight", async () => {
   expect(await fixture.read(second.data, 0, 4)).toEqual(patchedTwice);
 });
 
-test("a partial overwrite of a corrupt extent reports the corruption and affects only that extent", async () => {
+test("a merge of a corrupt extent reports the corruption and affects only that extent", async () => {
   const fixture = new Fixture();
   const old = await fixture.write();
   fixture.disk.faults = ["flipped", "flipped"];
-  const { data, newExtents, partialWrites } = fixture.change(old, 1, 1);
+  const { data, newExtents, partialWrites } = fixture.change(old, 1, MERGED_BYTES);
   let wasReported = false;
   for (const partialWrite of partialWrites) {
     fixture.extents.startPartialWrite(partialWrite, () => {
@@ -128,14 +139,14 @@ test("a partial overwrite of a corrupt extent reports the corruption and affects
   expect(await fixture.read(data, EXTENT_BYTES, EXTENT_BYTES + 1)).toEqual([1]);
 });
 
-test("a partial overwrite reuses the extent that was just read", async () => {
+test("a merge reuses the extent that was just read", async () => {
   const fixture = new Fixture();
   const data = await fixture.write();
   await fixture.read(data, 0, 1);
   await fixture.read(data, EXTENT_BYTES, EXTENT_BYTES + 1);
   const readCounts: number[] = [];
   for (const offset of [EXTENT_BYTES + 1, 1]) {
-    const { data: changed, newExtents, partialWrites } = fixture.change(data, offset, 1);
+    const { data: changed, newExtents, partialWrites } = fixture.change(data, offset, MERGED_BYTES);
     fixture.disk.readCount = 0;
     for (const partialWrite of partialWrites)
       fixture.extents.startPartialWrite(partialWrite, () => expect.unreachable());

@@ -4,11 +4,13 @@ import { AssertionError } from "../../../cluster/base/assert.ts";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import { xxh64 } from "../../../cluster/wire/checksum.ts";
 import {
-  applyPartialWrite,
   changeData,
   EXTENT_BYTES,
+  gatherSegments,
   listExtents,
+  listMergeInputs,
   MAX_INLINE_BYTES,
+  MAX_OVERLAYS_PER_CHUNK,
   NO_DATA,
   type ObjectData,
 } from "../../../osd/store/object-data.ts";
@@ -20,9 +22,8 @@ type Disk = Map<number, Uint8Array>;
 function bytesOf(data: ObjectData, size: number, disk: Disk): Uint8Array {
   if ("inline" in data) return data.inline;
   const bytes = new Uint8Array(size);
-  for (const [index, slice] of data.extentMap.entries()) {
-    const stored = slice && disk.get(slice.extent.number);
-    if (stored !== undefined) bytes.set(stored.subarray(0, slice?.length), index * EXTENT_BYTES);
+  for (const { offset, length, extent } of data.extentMap.flat()) {
+    bytes.set(disk.get(extent.number)?.subarray(0, length) ?? EMPTY_BYTES, offset);
   }
   return bytes;
 }
@@ -39,9 +40,12 @@ interface RandomChange {
   readonly writes: readonly { readonly gap: number; readonly length: number }[];
 }
 const anyChange = fc.record({
-  keepBytes: size,
+  keepBytes: fc.oneof(size, fc.constant(3 * EXTENT_BYTES)),
   extraBytes: fc.oneof(fc.constant(0), size),
-  writes: fc.array(fc.record({ gap: size, length: size }), { maxLength: 3 }),
+  writes: fc.oneof(
+    fc.array(fc.record({ gap: size, length: size }), { maxLength: 3 }),
+    fc.array(fc.record({ gap: fc.nat(500), length: fc.nat(500) }), { minLength: 6 }),
+  ),
   /** Whether the extents are written and dropped from memory before the next change. */
   dropsBytes: fc.boolean(),
 });
@@ -69,9 +73,13 @@ test("random changes have the same effect on extents as on a byte array", () => 
         const payloadSize = change.writes.reduce((sum, { length }) => sum + length, 0);
         const payload = new Uint8Array(payloadSize).fill(index + 1);
         const changed = changeData(data, change, payload, () => next++);
-        for (const partialWrite of changed.partialWrites) {
-          const old = disk.get(partialWrite.old.extent.number);
-          partialWrite.extent.bytes = applyPartialWrite(partialWrite, old ?? EMPTY_BYTES);
+        const mergeInputs = listMergeInputs(data, change);
+        for (const { extent, segments } of changed.partialWrites) {
+          const parts = gatherSegments(segments, (old) => {
+            if (old.bytes === undefined) expect(mergeInputs).toContain(old);
+            return old.bytes ?? disk.get(old.number);
+          });
+          extent.bytes = Buffer.concat(parts ?? []);
         }
         for (const { number, bytes } of changed.newExtents) {
           expect(disk.has(number)).toBe(false);
@@ -91,9 +99,12 @@ test("random changes have the same effect on extents as on a byte array", () => 
         expected = after;
         expect(Buffer.compare(bytesOf(data, change.size, disk), expected)).toBe(0);
         expect(listExtents(data).toSorted()).toEqual([...referenced].toSorted());
+        for (const chunk of "inline" in data ? [] : data.extentMap) {
+          expect(chunk.length).toBeLessThanOrEqual(1 + MAX_OVERLAYS_PER_CHUNK);
+        }
       }
     }),
-    { numRuns: 150 },
+    { numRuns: 80 },
   );
 });
 
@@ -128,7 +139,34 @@ describe("an object", () => {
       9,
     );
     expect(newExtents).toHaveLength(1);
-    expect(freedExtents).toEqual([original.newExtents[1]?.number]);
+    expect(newExtents[0]?.bytes).toHaveLength(9);
+    expect(freedExtents).toEqual([]);
+  });
+
+  test("frees an extent once later writes or a truncation hide all of it", () => {
+    const base = write(NO_DATA, 0, 0, EXTENT_BYTES);
+    const overlay = write(base.data, EXTENT_BYTES, 0, 200);
+    const left = write(overlay.data, EXTENT_BYTES, 0, 100);
+    expect(left.freedExtents).toEqual([]);
+    const right = write(left.data, EXTENT_BYTES, 100, 100);
+    expect(right.freedExtents).toEqual([overlay.newExtents[0]?.number]);
+    const truncated = write(right.data, 100, 0, 0);
+    expect(listExtents(truncated.data)).toEqual([left.newExtents[0]?.number]);
+  });
+
+  test.each([
+    [4, 16],
+    [32, 8],
+    [128, 2],
+  ])("of %i MiB merges a chunk that has %i overlays", (mebibytes, maxOverlays) => {
+    const size = mebibytes << 20;
+    let { data } = write(NO_DATA, 0, 0, EXTENT_BYTES, size);
+    for (let count = 1; count <= maxOverlays; count++)
+      ({ data } = write(data, size, 10 * count, 5));
+    expect(listExtents(data)).toHaveLength(1 + maxOverlays);
+    const merged = write(data, size, 0, 5);
+    expect(merged.freedExtents).toEqual(listExtents(data));
+    expect(listExtents(merged.data)).toHaveLength(1);
   });
 
   test("is truncated without writing any extent", () => {
@@ -144,10 +182,12 @@ describe("an object", () => {
     expect(freedExtents).toEqual(original.newExtents.slice(2).map(({ number }) => number));
   });
 
-  test("needs a read-modify-write only for a partial overwrite", () => {
+  test("needs a read-modify-write only if an overlay would waste too much space", () => {
     const original = write(NO_DATA, 0, 0, EXTENT_BYTES);
     for (const extent of original.newExtents) extent.bytes = undefined;
-    expect(write(original.data, EXTENT_BYTES, 1, EXTENT_BYTES - 1).partialWrites).toHaveLength(1);
+    const half = EXTENT_BYTES / 2;
+    expect(write(original.data, EXTENT_BYTES, 1, half).partialWrites).toEqual([]);
+    expect(write(original.data, EXTENT_BYTES, 1, half + 1).partialWrites).toHaveLength(1);
     expect(write(original.data, EXTENT_BYTES, 0, EXTENT_BYTES).partialWrites).toEqual([]);
   });
 

@@ -19,7 +19,7 @@ import {
   stripCallerPrefix,
   stripOmapPrefix,
 } from "../../../osd/store/meta-keys.ts";
-import { EXTENT_BYTES, type ExtentSlice } from "../../../osd/store/object-data.ts";
+import { type Chunk, createExtent, EXTENT_BYTES } from "../../../osd/store/object-data.ts";
 
 const anyNumber = fc.maxSafeNat();
 const anyBytes = fc.uint8Array({ maxLength: 10 });
@@ -80,7 +80,8 @@ test("a scan of non-object keys, such as the PG log, never includes the store's 
   expect(callerRange({ gte: a, lt: b })).toEqual({ gte: callerKey(a), lt: callerKey(b) });
 });
 
-const anySlice: fc.Arbitrary<ExtentSlice | undefined> = fc.option(
+/** The offsets are relative to the chunk. */
+const anyChunk: fc.Arbitrary<Chunk> = fc.array(
   fc.record({
     extent: fc.record({
       number: fc.maxSafeNat(),
@@ -88,10 +89,19 @@ const anySlice: fc.Arbitrary<ExtentSlice | undefined> = fc.option(
       bytes: fc.constant(undefined),
       pendingRead: fc.constant(undefined),
     }),
+    offset: fc.nat({ max: EXTENT_BYTES - 1 }),
     length: fc.nat({ max: EXTENT_BYTES }),
   }),
-  { nil: undefined },
+  { maxLength: 3 },
 );
+
+const anyExtentMap = fc
+  .array(anyChunk, { maxLength: 20 })
+  .map((chunks) =>
+    chunks.map((chunk, index) =>
+      chunk.map((slice) => ({ ...slice, offset: index * EXTENT_BYTES + slice.offset })),
+    ),
+  );
 
 const anyHead: fc.Arbitrary<StoredHead> = fc
   .record({
@@ -100,10 +110,7 @@ const anyHead: fc.Arbitrary<StoredHead> = fc
     attributes: fc
       .array(fc.tuple(fc.string(), fc.uint8Array()), { maxLength: 3 })
       .map((entries) => new Map(entries)),
-    data: fc.oneof(
-      fc.record({ inline: fc.uint8Array() }),
-      fc.record({ extentMap: fc.array(anySlice, { maxLength: 20 }) }),
-    ),
+    data: fc.oneof(fc.record({ inline: fc.uint8Array() }), fc.record({ extentMap: anyExtentMap })),
   })
   .map(({ data, ...rest }) => {
     const size = "inline" in data ? data.inline.byteLength : data.extentMap.length * EXTENT_BYTES;
@@ -116,6 +123,28 @@ test("object metadata (a head) round-trips through its encoding", () => {
       expect(decodeHead(encodeHead(head))).toEqual(head);
     }),
   );
+});
+
+test("a head in encoding version 1 is migrated", () => {
+  const row = Buffer.from(
+    "0103000000000000000700000000000000c02709000000000000000000000000000000000002000000" +
+      "000000000500000000000000000004000b00000000000000" +
+      "020000000600000000000000640000000c0000000000000000",
+    "hex",
+  );
+  expect(decodeHead(row)).toEqual({
+    version: { epoch: 3, number: 7 },
+    size: 600_000,
+    omap: 0,
+    attributes: new Map(),
+    data: {
+      extentMap: [
+        [{ offset: 0, length: EXTENT_BYTES, extent: createExtent(5, 11n) }],
+        [],
+        [{ offset: 2 * EXTENT_BYTES, length: 100, extent: createExtent(6, 12n) }],
+      ],
+    },
+  });
 });
 
 test("random bytes fail to decode", () => {

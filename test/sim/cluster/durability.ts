@@ -26,6 +26,7 @@ import { decodeHead, type StoredHead } from "../../../osd/store/head-row.ts";
 import { allocatorState } from "../../../osd/store/id-allocator.ts";
 import { findEntries } from "../../../osd/store/journal.ts";
 import { ALLOCATOR_KEY, callerKey, objectKey } from "../../../osd/store/meta-keys.ts";
+import { listExtents } from "../../../osd/store/object-data.ts";
 import { positionOf } from "../../../osd/store/position.ts";
 import { entryBody } from "../../../osd/store/write-ahead-log.ts";
 import type { LogEntry, ObjectRef } from "../../../osd/types/log-entry.ts";
@@ -236,8 +237,7 @@ class DurableReplica {
     if (version === undefined) {
       if (head !== undefined) this.#notDurable(`the removal of ${object.object}`);
     } else if (head !== undefined && isSameVersion(head.version, version)) {
-      const extentMap = "extentMap" in head.data ? head.data.extentMap : [];
-      if (extentMap.some((slice) => slice && !this.#disk.hasExtent(slice.extent.number))) {
+      if (listExtents(head.data).some((extent) => !this.#disk.hasExtent(extent))) {
         this.#notDurable(`the data of ${object.object}`);
       }
     } else if (!this.#mayBeRemovedAfter(object, number)) {

@@ -2,8 +2,13 @@ import { describe, expect, test, vi } from "vitest";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import type { OsdId } from "../../../../cluster/base/ids.ts";
 import type { OsdMessage } from "../../../../osd/message/peer-messages.ts";
+import { MAX_OVERLAYS_PER_CHUNK } from "../../../../osd/store/object-data.ts";
 import { positionsOfPg } from "../../../../osd/store/position.ts";
 import { PgCluster, type ThreeOsds, type TwoOsds } from "../pg-cluster.ts";
+
+/** A write that is too large for an overlay on a 200 kB object, so it has to read the old data. */
+const mergedData = "two,".repeat(40_000);
+const mergingWrite = [{ type: "write", offset: 0, length: mergedData.length }] as const;
 
 describe("a missing object", () => {
   test("is recovered before the next write to it", async () => {
@@ -278,17 +283,34 @@ describe("repair of an object that a write finds corrupt", () => {
   });
 
   test.each([0, 2])(
-    "finishes before the ack when a partial overwrite hits a corrupt extent (member %i)",
+    "finishes before the ack when a write merges a corrupt extent (member %i)",
     async (member) => {
       const cluster = await PgCluster.start({ osds: 3 });
       const data = "one,".repeat(50_000);
       await cluster.put("a", data);
       await cluster.corruptExtents(cluster.acting[member] as OsdId);
-      const write = [{ type: "write", offset: 0, length: 4 }] as const;
-      await cluster.execute("a", write, { data: "two," });
-      expect(await cluster.copiesOf("a")).toEqual(Array(3).fill(`two,${data.slice(4)}`));
+      await cluster.execute("a", mergingWrite, { data: mergedData });
+      const expected = mergedData + data.slice(mergedData.length);
+      expect(await cluster.copiesOf("a")).toEqual(Array(3).fill(expected));
     },
   );
+
+  test("finishes before the ack when only the corrupt replica merges", async () => {
+    const cluster = await PgCluster.start({ osds: 3 });
+    const [first, , third] = cluster.acting as ThreeOsds;
+    const overwrite = (index: number) =>
+      cluster.execute("a", [{ type: "write", offset: 4 * index, length: 4 }], { data: "two," });
+    await cluster.put("a", "one,".repeat(50_000));
+    for (let index = 0; index < MAX_OVERLAYS_PER_CHUNK; index++) await overwrite(index);
+    // The repair leaves the primary with one extent, while the replicas keep their overlays.
+    await cluster.corruptExtents(first);
+    await cluster.get("a");
+    await cluster.corruptExtents(third);
+    await overwrite(MAX_OVERLAYS_PER_CHUNK);
+    const count = MAX_OVERLAYS_PER_CHUNK + 1;
+    const expected = "two,".repeat(count) + "one,".repeat(50_000 - count);
+    expect(await cluster.copiesOf("a")).toEqual(Array(3).fill(expected));
+  });
 
   test.each([1, 3])(
     "does not block other objects when every copy is corrupt (size %i)",
@@ -296,8 +318,7 @@ describe("repair of an object that a write finds corrupt", () => {
       const cluster = await PgCluster.start({ osds: 3, size, minSize: 1 });
       await cluster.put("a", "one,".repeat(50_000));
       for (const osd of cluster.acting) await cluster.corruptExtents(osd);
-      const write = [{ type: "write", offset: 0, length: 4 }] as const;
-      const response = cluster.operate("a", write, { data: "two," });
+      const response = cluster.operate("a", mergingWrite, { data: mergedData });
       await cluster.advance(1_000);
       await cluster.put("b", "one");
       expect(await cluster.waitFor(response)).toMatchObject({ type: "failed", code: "UNFOUND" });
