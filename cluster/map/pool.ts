@@ -43,7 +43,7 @@ export function objectHashOf(
   { objectHash }: Pick<PlacementPool, "objectHash">,
   name: string,
 ): number {
-  return hashString(objectHash, utf8(name));
+  return hashString(objectHash, Buffer.from(name));
 }
 
 /** Returns the seed of the PG that contains this object hash. */

@@ -8,12 +8,12 @@ import { CodecError, type CodecErrorCode } from "./codec-error.ts";
 /** Up to this length, decoding ASCII by hand is faster than calling TextDecoder. */
 const MAX_SHORT_STRING_LENGTH = 12;
 const MAX_U53_HIGH_WORD = 2 ** 21 - 1;
+const word = new DataView(new ArrayBuffer(8));
 
 export class Reader {
   readonly #bytes: Uint8Array;
   readonly #size: number;
   #offset = 0;
-  #view: DataView | undefined;
   /** `#bytes.buffer`, which is slow to fetch for every field. */
   #buffer: ArrayBufferLike | undefined;
 
@@ -68,8 +68,7 @@ export class Reader {
   }
 
   i64be(): bigint {
-    const at = this.#advance(8);
-    return this.#dataView().getBigInt64(at, false);
+    return this.#word().getBigInt64(0, false);
   }
 
   u53(): number {
@@ -80,18 +79,15 @@ export class Reader {
   }
 
   u64(): bigint {
-    const at = this.#advance(8);
-    return this.#dataView().getBigUint64(at, true);
+    return this.#word().getBigUint64(0, true);
   }
 
   i64(): bigint {
-    const at = this.#advance(8);
-    return this.#dataView().getBigInt64(at, true);
+    return this.#word().getBigInt64(0, true);
   }
 
   f64(): number {
-    const at = this.#advance(8);
-    return this.#dataView().getFloat64(at, true);
+    return this.#word().getFloat64(0, true);
   }
 
   bool(): boolean {
@@ -158,10 +154,11 @@ export class Reader {
     return text;
   }
 
-  #dataView(): DataView {
-    const { buffer, byteOffset, byteLength } = this.#bytes;
-    this.#view ??= new DataView(buffer, byteOffset, byteLength);
-    return this.#view;
+  /** Copies the next eight bytes to a shared view, which is cheaper than a view of the input. */
+  #word(): DataView {
+    const at = this.#advance(8);
+    for (let index = 0; index < 8; index++) word.setUint8(index, this.#bytes[at + index] as number);
+    return word;
   }
 }
 

@@ -139,14 +139,15 @@ async function writeStripes(
   intents.push(id);
   let renewedAtMs = clock.nowMs();
   let storedBytes = 0;
-  let writing: Promise<void> = Promise.resolve();
+  const writes: Promise<void>[] = [];
   for (;;) {
     const prefetched = storedBytes === 0 ? first : [];
     const offset = storedBytes % STRIPE_BYTES;
     const chunkSize = Math.min(uploads.chunkBytes, STRIPE_BYTES - offset);
     const data = [...prefetched, ...(await source.next(chunkSize - sizeOf(prefetched)))];
-    // The previous chunk was being written while this one was received.
-    await writing;
+    // Earlier chunks were being written while this one was received.
+    const maxInFlight = data.length === 0 ? 0 : uploads.maxWritesInFlight - 1;
+    while (writes.length > maxInFlight) await writes.shift();
     if (data.length === 0) return { id, size: storedBytes };
     const index = Math.floor(storedBytes / STRIPE_BYTES);
     if (index >= count || clock.nowMs() - renewedAtMs > INTENT_RENEW_MS) {
@@ -156,9 +157,10 @@ async function writeStripes(
     }
     storedBytes += sizeOf(data);
     if (size === undefined) await reserve(storedBytes);
-    writing = writeStripe(stripes, { id, index, offset }, data);
-    // Avoids an unhandled rejection until the next iteration awaits the write.
-    writing.catch(() => {});
+    const write = writeStripe(stripes, { id, index, offset }, data);
+    // Avoids an unhandled rejection until a later iteration awaits the write.
+    write.catch(() => {});
+    writes.push(write);
   }
 }
 
@@ -200,12 +202,14 @@ export class CopyReader implements ByteSource {
 }
 
 const MAX_BUFFERED_BYTES = 64 << 20;
+const MAX_WRITES_PER_UPLOAD = 3;
 /** Minimum write size. It equals the OSDs' extent size, which avoids a read-modify-write. */
 export const MIN_CHUNK_BYTES = 256 << 10;
 
 /**
- * Divides a memory budget among concurrent uploads. When there are many, each writes smaller
- * chunks. Uploads never wait for memory, because a slow client could then stall all the others.
+ * Divides a memory budget among concurrent uploads. When there are few, each writes several
+ * stripes at once; when there are many, each writes one smaller chunk at a time.
+ * Uploads never wait for memory, because a slow client could then stall all the others.
  */
 export class UploadBudget {
   #count = 0;
@@ -220,7 +224,13 @@ export class UploadBudget {
     }
   }
 
-  /** The current write size. An upload buffers two chunks: one incoming and one outgoing. */
+  /** How many chunks an upload may be writing while it receives the next one. */
+  get maxWritesInFlight(): number {
+    const stripes = Math.floor(MAX_BUFFERED_BYTES / Math.max(1, this.#count) / STRIPE_BYTES);
+    return Math.max(1, Math.min(stripes - 1, MAX_WRITES_PER_UPLOAD));
+  }
+
+  /** The current write size, at which every upload can buffer at least two chunks. */
   get chunkBytes(): number {
     const share = MAX_BUFFERED_BYTES / (2 * Math.max(1, this.#count));
     const extents = Math.max(1, Math.floor(share / MIN_CHUNK_BYTES));

@@ -1,5 +1,6 @@
+import { setImmediate } from "node:timers/promises";
 import fc from "fast-check";
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { createPrng, randomBytes } from "../../../cluster/base/prng.ts";
 import {
   indexClass,
@@ -141,6 +142,29 @@ test("writes smaller chunks when many uploads are active", async () => {
   const read: Uint8Array[] = [];
   for await (const chunk of readStripes(stripes, stored.segments, range)) read.push(chunk);
   expect(Buffer.concat(read).equals(body)).toBe(true);
+});
+
+test("an upload writes three stripes at once and returns only when all are stored", async () => {
+  const { write } = await start();
+  const { client } = write.options;
+  const operate = client.operate.bind(client);
+  const blocked: (() => void)[] = [];
+  client.operate = async (at, steps, options) => {
+    if (at.pool === DATA_POOL) await new Promise<void>((resolve) => blocked.push(resolve));
+    return await operate(at, steps, options);
+  };
+  let isStored = false;
+  const storing = storeStripes(write, zeros(5 * STRIPE_BYTES), { size: 5 * STRIPE_BYTES });
+  void storing.then(() => {
+    isStored = true;
+  });
+  for (const inFlight of [3, 3, 3, 2, 1]) {
+    await vi.waitFor(() => expect(blocked).toHaveLength(inFlight), { interval: 1 });
+    await setImmediate();
+    expect([blocked.length, isStored]).toEqual([inFlight, false]);
+    blocked.shift()?.();
+  }
+  expect((await storing).size).toBe(5 * STRIPE_BYTES);
 });
 
 test("UploadBudget shrinks the chunk size as uploads are added", async () => {
