@@ -73,7 +73,8 @@ export function osdDaemon({ id, host }: OsdEntry, layout: Layout, directory: str
   const dataDirectory = osdDirectory(directory, id);
   const args = ["osd", "run", "--dir", dataDirectory, "--osd", `${id}`, "--host", host];
   args.push("--listen", `${hostAddressOf(layout, name)}:0`);
-  const { memory } = layout;
+  const { memory, blobStore } = layout;
+  if (blobStore !== undefined) args.push("--blob-store", blobStore);
   if (memory !== undefined) args.push("--memory", `${osdMemory(memory, layout)}`);
   return { name, layer: LAYER.osd, args: [...args, ...connectionArgs(layout, directory)] };
 }

@@ -10,6 +10,7 @@
  *   .kelp/log/osd.0.log  a daemon's log
  */
 import { join } from "node:path";
+import { type BlobStoreKind, DEFAULT_BLOB_STORE } from "../../osd/blob/blob-store.ts";
 import { formatQuantity } from "../output/format.ts";
 
 export const HOST = "127.0.0.1";
@@ -38,6 +39,8 @@ export interface Layout {
    * Memory budget in bytes for all daemons together. If undefined, each daemon uses its default.
    */
   readonly memory?: number | undefined;
+  /** The kind of store that new OSDs get. If undefined, they get the default. */
+  readonly blobStore?: BlobStoreKind | undefined;
   /** Keyed by listener name, e.g. "mon.1 peers". 0 means any free port. */
   readonly ports: Readonly<Record<string, number>>;
   /** Host addresses keyed by daemon name, for daemons that are not on loopback. */
@@ -52,10 +55,11 @@ export interface LayoutOptions {
   readonly hosts?: number | undefined;
   readonly port?: number | undefined;
   readonly memory?: number | undefined;
+  readonly blobStore?: BlobStoreKind | undefined;
 }
 
 export function newLayout(id: string, options: LayoutOptions): Layout {
-  const { monitors = 3, gateways = 1, osds = 4, port = S3_PORT, memory } = options;
+  const { monitors = 3, gateways = 1, osds = 4, port = S3_PORT, memory, blobStore } = options;
   const { hosts = Math.min(osds, 4) } = options;
   const entries = Array.from({ length: osds }, (_, osd) => ({
     id: osd,
@@ -63,7 +67,7 @@ export function newLayout(id: string, options: LayoutOptions): Layout {
     isKilled: false,
   }));
   const counts = { monitors, gateways, osds: entries } as const;
-  const layout = { format: FORMAT, id, ...counts, memory, ports: {} } as const;
+  const layout = { format: FORMAT, id, ...counts, memory, blobStore, ports: {} } as const;
   return withPorts(layout, port);
 }
 
@@ -76,6 +80,10 @@ export function findLayoutConflict(layout: Layout, options: LayoutOptions): stri
   }
   if (osds !== undefined && osds < layout.osds.length) {
     return `it has ${formatQuantity(layout.osds.length, "OSD")}, and reducing that number would lose data`;
+  }
+  const { blobStore = DEFAULT_BLOB_STORE } = layout;
+  if (options.blobStore !== undefined && options.blobStore !== blobStore) {
+    return `its OSDs use --blob-store ${blobStore}, and that cannot be changed`;
   }
   // `newLayout` caps the host count at the OSD count. Apply the same cap, so that the options that
   // created the cluster are accepted on restart.

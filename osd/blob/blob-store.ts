@@ -13,6 +13,11 @@
  *   corrupt blob, which is repaired from a peer (invariant R4).
  */
 
+/** Where an OSD keeps large extents: in LevelDB, or in segment files (segment-blob-store.ts). */
+export const BLOB_STORE_KINDS = ["leveldb", "files"] as const;
+export type BlobStoreKind = (typeof BLOB_STORE_KINDS)[number];
+export const DEFAULT_BLOB_STORE: BlobStoreKind = "leveldb";
+
 export interface NumberedBlob {
   readonly number: number;
   readonly bytes: Uint8Array;

@@ -7,7 +7,7 @@ import { type LevelStore, TABLE_ROW_OVERHEAD_BYTES } from "../../cluster/kv/leve
 import type { KvStore, Write } from "../../cluster/kv/store.ts";
 import type { BlobRange, BlobStore, CompactableBlobStore, NumberedBlob } from "./blob-store.ts";
 
-const KEY_SIZE = 8;
+export const BLOB_KEY_SIZE = 8;
 const DURABLE = { durable: true };
 const ANCHORS_PER_COMPACTION = 128;
 
@@ -90,7 +90,7 @@ export class LevelBlobStore extends KvBlobStore implements CompactableBlobStore 
 }
 
 export function blobKey(number: number): Uint8Array {
-  const key = Buffer.allocUnsafe(KEY_SIZE);
+  const key = Buffer.allocUnsafe(BLOB_KEY_SIZE);
   key.writeUInt32BE(Math.floor(number / 2 ** 32), 0);
   key.writeUInt32BE(number % 2 ** 32, 4);
   return key;

@@ -1,7 +1,7 @@
 /**
  * An OSD's data directory: an identity file and the object store.
  *
- *   osd.json    {"format": 1, "cluster": "...", "uuid": "...", "osd": 3}
+ *   osd.json    {"format": 1, "cluster": "...", "uuid": "...", "osd": 3, "blobStore": "leveldb"}
  *   store/
  *
  * The UUID is generated with the directory, and the OSD ID is recorded only once the store exists.
@@ -14,10 +14,13 @@ import { join } from "node:path";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { type OsdId, osdId } from "../../cluster/base/ids.ts";
 import { createDirectory, syncDirectory } from "../../cluster/kv/durable-directory.ts";
+import { BLOB_STORE_KINDS, type BlobStoreKind, DEFAULT_BLOB_STORE } from "../blob/blob-store.ts";
 
 const IDENTITY_FILE = "osd.json";
 const STORE_DIRECTORY = "store";
-const FORMAT = 1;
+/** Format 2 keeps a version without segment files from opening a store that has them. */
+const FORMATS: Readonly<Record<BlobStoreKind, number>> = { leveldb: 1, files: 2 };
+const MAX_FORMAT = 2;
 const TEMP_FILE_PATTERN = /^osd\.json\.[0-9a-f]+$/;
 /** Created by mkfs on a new file system. */
 const LOST_AND_FOUND = "lost+found";
@@ -28,6 +31,7 @@ export interface DataIdentity {
   readonly uuid: string;
   /** Undefined until the OSD has joined the cluster. */
   readonly osd: OsdId | undefined;
+  readonly blobStore: BlobStoreKind;
 }
 
 export function storeDirectory(directory: string): string {
@@ -53,12 +57,23 @@ export async function readIdentity(directory: string): Promise<DataIdentity | un
 
 /**
  * Reads the identity, or creates one in an empty directory. Throws CONFIG_INVALID if the directory
- * belongs to another cluster.
+ * belongs to another cluster, or if `blobStore` is given and the directory has another kind.
  */
-export async function claimDirectory(directory: string, cluster: string): Promise<DataIdentity> {
+export async function claimDirectory(
+  directory: string,
+  cluster: string,
+  blobStore?: BlobStoreKind,
+): Promise<DataIdentity> {
   const found = await readIdentity(directory);
-  const identity = found ?? (await createIdentity(directory, cluster));
-  if (identity.cluster === cluster) return identity;
+  const identity = found ?? (await createIdentity(directory, cluster, blobStore));
+  if (identity.cluster === cluster) {
+    if (blobStore === undefined || blobStore === identity.blobStore) return identity;
+    throw new ClusterError(
+      "CONFIG_INVALID",
+      `cannot use --blob-store ${blobStore}: ${directory} was created with --blob-store ${identity.blobStore}; ` +
+        "omit the option, or replace the OSD using an empty directory",
+    );
+  }
   const owner = identity.osd === undefined ? "an OSD" : `osd.${identity.osd}`;
   throw new ClusterError(
     "CONFIG_INVALID",
@@ -88,8 +103,12 @@ export async function removeIdentity(directory: string): Promise<void> {
 /**
  * If two processes race on an empty directory, one creates the file and both return its identity.
  */
-async function createIdentity(directory: string, cluster: string): Promise<DataIdentity> {
-  const identity = { cluster, uuid: randomUUID(), osd: undefined };
+async function createIdentity(
+  directory: string,
+  cluster: string,
+  blobStore = DEFAULT_BLOB_STORE,
+): Promise<DataIdentity> {
+  const identity = { cluster, uuid: randomUUID(), osd: undefined, blobStore };
   try {
     await createDirectory(directory);
     const tempFile = await writeTempFile(directory, identity);
@@ -115,7 +134,8 @@ async function writeTempFile(directory: string, identity: DataIdentity): Promise
   const path = join(directory, `${IDENTITY_FILE}.${randomBytes(6).toString("hex")}`);
   const file = await open(path, "wx");
   try {
-    await file.writeFile(`${JSON.stringify({ format: FORMAT, ...identity }, undefined, 2)}\n`);
+    const format = FORMATS[identity.blobStore];
+    await file.writeFile(`${JSON.stringify({ format, ...identity }, undefined, 2)}\n`);
     await file.sync();
   } finally {
     await file.close();
@@ -139,17 +159,21 @@ async function readIdentityFile(
 }
 
 function parseIdentity(text: string, path: string): DataIdentity {
-  const { format, cluster, uuid, osd } = parseObject(text);
-  if (typeof format === "number" && format > FORMAT) {
-    const message = `${path} has format ${format}, but this version supports only format ${FORMAT}; upgrade Kelp`;
+  const { format, cluster, uuid, osd, blobStore: kind = DEFAULT_BLOB_STORE } = parseObject(text);
+  if (typeof format === "number" && format > MAX_FORMAT) {
+    const message = `${path} has format ${format}, but this version supports only formats up to ${MAX_FORMAT}; upgrade Kelp`;
     throw new ClusterError("PROGRAM_OUTDATED", message);
   }
+  const blobStore = BLOB_STORE_KINDS.find((known) => known === kind);
   const isValid =
-    format === FORMAT &&
+    blobStore !== undefined &&
+    format === FORMATS[blobStore] &&
     typeof cluster === "string" &&
     typeof uuid === "string" &&
     (osd === undefined || (Number.isSafeInteger(osd) && Number(osd) >= 0));
-  if (isValid) return { cluster, uuid, osd: osd === undefined ? undefined : osdId(Number(osd)) };
+  if (isValid) {
+    return { cluster, uuid, osd: osd === undefined ? undefined : osdId(Number(osd)), blobStore };
+  }
   throw new ClusterError("STORE_CORRUPT", `${path} is not a valid OSD identity file`);
 }
 

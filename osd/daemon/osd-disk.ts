@@ -5,6 +5,7 @@ import { totalmem } from "node:os";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
 import { MemoryStore } from "../../cluster/kv/memory-store.ts";
+import { type BlobStoreKind, DEFAULT_BLOB_STORE } from "../blob/blob-store.ts";
 import { KvBlobStore } from "../blob/kv-blob-store.ts";
 import { memoryBudget } from "../config/osd-memory.ts";
 import type { JournalFile } from "../store/journal-file.ts";
@@ -26,12 +27,17 @@ export interface OsdDisk {
   record(identity: DataIdentity, osd: OsdId): Promise<DataIdentity>;
 }
 
-export function directoryDisk(directory: string, memory = memoryBudget()): OsdDisk {
+/** Without `requestedKind`, an existing directory keeps its kind and a new one gets the default. */
+export function directoryDisk(
+  directory: string,
+  memory = memoryBudget(),
+  requestedKind?: BlobStoreKind,
+): OsdDisk {
   return {
     name: directory,
-    claim: (cluster) => claimDirectory(directory, cluster),
-    open: ({ osd }) =>
-      openLevelObjectStore({ directory: storeDirectory(directory), memory }).catch(
+    claim: (cluster) => claimDirectory(directory, cluster, requestedKind),
+    open: ({ osd, blobStore }) =>
+      openLevelObjectStore({ directory: storeDirectory(directory), memory, blobStore }).catch(
         (error: unknown) => {
           throw addReplacementHint(error, osd);
         },
@@ -68,7 +74,7 @@ export function memoryDisk(name: string): OsdDisk {
   return {
     name,
     async claim(cluster) {
-      identity ??= { cluster, uuid: randomUUID(), osd: undefined };
+      identity ??= { cluster, uuid: randomUUID(), osd: undefined, blobStore: DEFAULT_BLOB_STORE };
       return identity;
     },
     async open() {

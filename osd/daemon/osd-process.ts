@@ -85,10 +85,15 @@ export async function runOsd(options: RunOsdOptions): Promise<RunningOsd> {
   const identity = await disk.claim(cluster.id);
   const store = await disk.open(identity);
   shutdown.register({ name: "store", phase: "close stores", close: () => store.close() });
-  const { uuid } = identity;
+  const { uuid, blobStore } = identity;
   const osd = identity.osd ?? (await joinCluster(client, { uuid, store }, options));
   if (identity.osd === undefined) await disk.record(identity, osd);
-  log.info(`starting as osd.${osd}`, { disk: disk.name, uuid, version: options.version });
+  log.info(`starting as osd.${osd}`, {
+    disk: disk.name,
+    uuid,
+    blobStore,
+    version: options.version,
+  });
   return await start({ osd, uuid, store, client }, options);
 }
 

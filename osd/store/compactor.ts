@@ -6,6 +6,7 @@
  * bytes with a scan and compacts the window only if enough of it is garbage, which bounds write
  * amplification. The garbage ledger says which windows of the extent database to measure. The
  * metadata database is much smaller and is measured as a whole, at startup and after enough writes.
+ * Segment files know their live bytes, so they need no scan; each is one window.
  */
 
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
@@ -17,6 +18,7 @@ import {
   TABLE_ROW_OVERHEAD_BYTES,
 } from "../../cluster/kv/level-store.ts";
 import type { CompactableBlobStore } from "../blob/blob-store.ts";
+import type { SegmentBlobStore, SegmentUsage } from "../blob/segment-blob-store.ts";
 import { type GarbageLedger, SEGMENT_EXTENTS } from "./garbage-ledger.ts";
 import type { ExtentRange, IdAllocator } from "./id-allocator.ts";
 import type { ReclaimOptions } from "./object-store.ts";
@@ -49,7 +51,8 @@ const MAX_ATTEMPTS = 3;
 
 export interface CompactionTarget {
   readonly meta: LevelStore;
-  readonly blobs: CompactableBlobStore;
+  readonly extents: CompactableBlobStore;
+  readonly segments?: SegmentBlobStore | undefined;
   /** Free space on the file system, including the reserve. */
   readonly freeBytes: () => Promise<number>;
 }
@@ -78,11 +81,22 @@ export class Compactor {
   #wasUrgent = false;
   /** Smallest amount of free space that a postponed compaction is waiting for. */
   #awaitedFreeBytes: number | undefined;
+  /** Live bytes of each segment that could not be read. It is tried again when they change. */
+  readonly #unreadableSegments = new Map<number, number>();
 
   constructor(target: CompactionTarget, ledger: GarbageLedger, allocator: IdAllocator) {
     this.#target = target;
     this.ledger = ledger;
     this.#allocator = allocator;
+  }
+
+  /** Upper estimate of the deleted data that still takes up disk space. */
+  get garbageBytes(): number {
+    let bytes = this.ledger.totalBytes;
+    for (const { diskBytes, liveBytes } of this.#target.segments?.usage() ?? []) {
+      bytes += diskBytes - liveBytes;
+    }
+    return bytes;
   }
 
   /** Runs one pass. Does not touch the databases if nothing has changed since the last pass. */
@@ -94,6 +108,8 @@ export class Compactor {
       this.#awaitedFreeBytes = undefined;
     }
     this.#wasUrgent = options.isUrgent;
+    const { segments } = this.#target;
+    if (segments !== undefined) await this.#reclaimSegments(segments, options);
     // Visit windows in descending order, because a scan runs past its upper bound until it finds a
     // live key. In ascending order, each window would read all the deleted data after it.
     let visitedFrom = Number.POSITIVE_INFINITY;
@@ -125,7 +141,7 @@ export class Compactor {
     };
     let count = SEGMENT_EXTENTS;
     while (count < this.#allocator.nextExtent) {
-      if ((await this.#target.blobs.diskBytes(aligned(2 * count))) > WINDOW_BYTES) break;
+      if ((await this.#target.extents.diskBytes(aligned(2 * count))) > WINDOW_BYTES) break;
       count *= 2;
     }
     return aligned(count);
@@ -135,27 +151,49 @@ export class Compactor {
     const estimate = this.ledger.entriesIn(window).reduce((sum, [, bytes]) => sum + bytes, 0);
     return (
       estimate >=
-      SCAN_HYSTERESIS * garbageThreshold(await this.#target.blobs.diskBytes(window), options)
+      SCAN_HYSTERESIS * garbageThreshold(await this.#target.extents.diskBytes(window), options)
     );
   }
 
   async #reclaimExtents(window: ExtentRange, options: ReclaimOptions): Promise<void> {
-    const { blobs } = this.#target;
-    await options.throttle(await blobs.diskBytes(window));
+    const { extents } = this.#target;
+    await options.throttle(await extents.diskBytes(window));
     const { first } = window;
     const end = Math.min(window.end, this.#allocator.nextExtent);
     const estimates = this.ledger.entriesIn(window);
     const range = { first, end };
-    const liveBytes = await skipIfUnreadable(blobs.liveBytes(range), options.log);
+    const liveBytes = await skipIfUnreadable(extents.liveBytes(range), options.log);
     // The ledger keeps its estimates, so an unreadable window is tried again after a restart.
     if (liveBytes === undefined) return;
-    const diskBytes = () => blobs.diskBytes(range);
-    const compact = () => blobs.compact(range);
+    const diskBytes = () => extents.diskBytes(range);
+    const compact = () => extents.compact(range);
     const left = await this.#compact(
       { liveBytes, outputBytes: liveBytes, diskBytes, compact },
       options,
     );
     await this.ledger.replace(estimates, [first, left]);
+  }
+
+  async #reclaimSegments(segments: SegmentBlobStore, options: ReclaimOptions): Promise<void> {
+    const isWorthCleaning = ({ segment, diskBytes, liveBytes }: SegmentUsage): boolean => {
+      if (this.#unreadableSegments.get(segment) === liveBytes) return false;
+      return liveBytes === 0 || diskBytes - liveBytes >= garbageThreshold(diskBytes, options);
+    };
+    const candidates = segments.usage().filter(isWorthCleaning);
+    // The cheapest segments come first, so that they make room for relocating the others.
+    candidates.sort((left, right) => left.liveBytes - right.liveBytes);
+    for (const { segment, liveBytes } of candidates) {
+      await options.throttle(liveBytes);
+      // Measure again, because the newest segment may have grown.
+      const [usage] = segments.usage([segment]).filter(isWorthCleaning);
+      if (usage === undefined) continue;
+      if (usage.liveBytes > 0 && !(await this.#hasSpaceFor(usage.liveBytes, options))) continue;
+      const error = await segments.clean(segment);
+      this.#unreadableSegments.delete(segment);
+      if (error === undefined) continue;
+      this.#unreadableSegments.set(segment, usage.liveBytes);
+      options.log.warn("compaction skipped an unreadable segment; run kelp osd fsck", { error });
+    }
   }
 
   async #reclaimMeta(options: ReclaimOptions): Promise<void> {
@@ -190,17 +228,20 @@ export class Compactor {
       const garbage = Math.max(0, size - liveBytes);
       if (garbage < garbageThreshold(size, options) || attempt === MAX_ATTEMPTS) return garbage;
       await options.throttle(liveBytes);
-      // A compaction that runs out of space makes LevelDB refuse all further writes.
-      const neededBytes = outputBytes + SPARE_BYTES;
-      if ((await this.#target.freeBytes()) < neededBytes) {
-        if (this.#awaitedFreeBytes === undefined) {
-          options.log.warn(`compaction postponed until ${neededBytes} bytes are free on the disk`);
-        }
-        this.#awaitedFreeBytes = Math.min(this.#awaitedFreeBytes ?? neededBytes, neededBytes);
-        return garbage;
-      }
+      if (!(await this.#hasSpaceFor(outputBytes, options))) return garbage;
       await window.compact();
     }
+  }
+
+  /** A compaction that runs out of space makes the store refuse all further writes. */
+  async #hasSpaceFor(outputBytes: number, { log }: ReclaimOptions): Promise<boolean> {
+    const neededBytes = outputBytes + SPARE_BYTES;
+    if ((await this.#target.freeBytes()) >= neededBytes) return true;
+    if (this.#awaitedFreeBytes === undefined) {
+      log.warn(`compaction postponed until ${neededBytes} bytes are free on the disk`);
+    }
+    this.#awaitedFreeBytes = Math.min(this.#awaitedFreeBytes ?? neededBytes, neededBytes);
+    return false;
   }
 }
 

@@ -12,43 +12,12 @@ import type { Write } from "../../cluster/kv/store.ts";
 import { decode, encode, list, record, type TypeOf, u53 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import type { BlobStore } from "../blob/blob-store.ts";
+import type { ReadTracker } from "../blob/read-tracker.ts";
 import type { GarbageLedger } from "./garbage-ledger.ts";
 import { NO_OMAP, type StoredHead } from "./head-row.ts";
 import { kindRange, numberedKey } from "./meta-keys.ts";
 import { listExtents } from "./object-data.ts";
 import { findReplacedExtents } from "./omap-values.ts";
-
-/** The reads that began between two calls of `ReadTracker.waitForEarlierReads`. */
-export interface ReadGroup {
-  count: number;
-  onDrained: (() => void) | undefined;
-}
-
-/** Waits for the reads in flight without blocking new ones, like an RCU grace period. */
-export class ReadTracker {
-  #group: ReadGroup = { count: 0, onDrained: undefined };
-
-  /** Registers a read. Pass the result to `end`. */
-  begin(): ReadGroup {
-    this.#group.count += 1;
-    return this.#group;
-  }
-
-  end(group: ReadGroup): void {
-    group.count -= 1;
-    if (group.count === 0) group.onDrained?.();
-  }
-
-  /** Resolves when all reads begun so far have ended. Calls must not overlap. */
-  waitForEarlierReads(): Promise<void> {
-    const group = this.#group;
-    this.#group = { count: 0, onDrained: undefined };
-    if (group.count === 0) return Promise.resolve();
-    return new Promise((resolve) => {
-      group.onDrained = resolve;
-    });
-  }
-}
 
 /** Upper bound for decoding; far more than one transaction can free. */
 const MAX_LIST_LENGTH = 1 << 24;

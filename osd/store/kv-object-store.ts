@@ -20,8 +20,9 @@ import { VERSION_ZERO } from "../../cluster/message/object-version.ts";
 import type { OmapEntry } from "../../cluster/message/osd-op.ts";
 import type { BlobStore } from "../blob/blob-store.ts";
 import type { ObjectChange } from "../types/object-change.ts";
+import { ReadTracker } from "../blob/read-tracker.ts";
 import { type CompactionTarget, Compactor } from "./compactor.ts";
-import { DeferredDeletes, listReferences, ReadTracker } from "./deferred-deletes.ts";
+import { DeferredDeletes, listReferences } from "./deferred-deletes.ts";
 import { ExtentStore } from "./extent-store.ts";
 import { GarbageLedger } from "./garbage-ledger.ts";
 import { decodeHead, NO_OMAP } from "./head-row.ts";
@@ -314,7 +315,7 @@ export class KvObjectStore implements ObjectStore {
   async space(): Promise<StoreSpace> {
     const space = await this.#space();
     if (this.#compactor === undefined) return space;
-    const garbageBytes = Math.min(this.#compactor.ledger.totalBytes, space.storeBytes ?? 0);
+    const garbageBytes = Math.min(this.#compactor.garbageBytes, space.storeBytes ?? 0);
     return { garbageBytes, ...space };
   }
 

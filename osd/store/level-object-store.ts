@@ -1,6 +1,7 @@
 /**
  * The on-disk object store of an OSD: two LevelDB databases, `meta/` and `extent/`, and the file
- * `journal`, all in one directory.
+ * `journal`, all in one directory. A store of the kind "files" keeps its large extents in `segments/`
+ * and their locations in a third database, `segment-index/`.
  *
  * LevelDB does not verify what it reads, so every value has its own checksum (invariant R4).
  * Checksums cannot reveal that a record is missing or that an older value has resurfaced. A corrupt
@@ -18,7 +19,10 @@ import {
   type LevelStoreOptions,
   openLevelStore,
 } from "../../cluster/kv/level-store.ts";
+import type { BlobStore, BlobStoreKind } from "../blob/blob-store.ts";
 import { LevelBlobStore } from "../blob/kv-blob-store.ts";
+import { SegmentBlobStore } from "../blob/segment-blob-store.ts";
+import { SegmentDirectory } from "../blob/segment-files.ts";
 import { type JournalFile, openJournalFile } from "./journal-file.ts";
 import { type KvObjectStore, openObjectStore } from "./kv-object-store.ts";
 import type { StoreSpace } from "./object-store.ts";
@@ -34,6 +38,11 @@ export const EXTENT_STORE_OPTIONS = {
   // LevelDB lets a table of tombstones overlap ten times this much data on the next level, and
   // rewrites all of it in one compaction. The table size therefore bounds the temporary space.
   tableBytes: 4 << 20,
+} as const;
+const SEGMENT_INDEX_OPTIONS = {
+  compression: false,
+  writeBufferBytes: 1 << 20,
+  verifyFiles: "indexes",
 } as const;
 const META_STORE_OPTIONS = {
   compression: false,
@@ -59,19 +68,25 @@ export interface LevelObjectStoreOptions {
   /** Created if missing. Only one process can open it at a time. */
   readonly directory: string;
   readonly memory?: StoreMemory;
+  /** Must be the kind that the store was created with. "leveldb" by default. */
+  readonly blobStore?: BlobStoreKind | undefined;
 }
 
 export interface LevelStores {
   readonly meta: LevelStore;
-  readonly blobs: LevelBlobStore;
+  /** All extents, wherever they are kept. Closing it closes `extents` and `segments`. */
+  readonly blobs: BlobStore;
+  readonly extents: LevelBlobStore;
+  readonly segments: SegmentBlobStore | undefined;
   readonly journal: JournalFile;
 }
 
 /** Opens the components of a store without recovering it, as fsck requires. */
 export async function openLevelStores(
   directory: string,
-  { metaBufferBytes = META_STORE_OPTIONS.writeBufferBytes }: Partial<StoreMemory> = {},
+  { memory, blobStore }: Omit<LevelObjectStoreOptions, "directory"> = {},
 ): Promise<LevelStores> {
+  const metaBufferBytes = memory?.metaBufferBytes ?? META_STORE_OPTIONS.writeBufferBytes;
   const open = (name: string, options: Omit<LevelStoreOptions, "directory">) =>
     openLevelStore({ ...options, directory: join(directory, name) });
   const opened: { close(): Promise<void> }[] = [];
@@ -81,11 +96,19 @@ export async function openLevelStores(
   };
   try {
     const metaOptions = { ...META_STORE_OPTIONS, writeBufferBytes: metaBufferBytes };
-    return {
-      meta: track(await open("meta", { ...metaOptions, verifyFiles: "indexes" })),
-      blobs: new LevelBlobStore(track(await open("extent", EXTENT_STORE_OPTIONS))),
-      journal: track(await openJournalFile(join(directory, "journal"))),
-    };
+    const meta = track(await open("meta", { ...metaOptions, verifyFiles: "indexes" }));
+    const extents = new LevelBlobStore(track(await open("extent", EXTENT_STORE_OPTIONS)));
+    const journal = track(await openJournalFile(join(directory, "journal")));
+    const segments =
+      blobStore === "files"
+        ? await SegmentBlobStore.open({
+            smallBlobs: extents,
+            index: track(await open("segment-index", SEGMENT_INDEX_OPTIONS)),
+            files: track(await SegmentDirectory.open(join(directory, "segments"))),
+            name: `the segment index in ${directory}`,
+          })
+        : undefined;
+    return { meta, blobs: segments ?? extents, extents, segments, journal };
   } catch (error) {
     await Promise.all(opened.map((store) => store.close()));
     throw error;
@@ -100,7 +123,7 @@ export async function openLevelObjectStore(
   options: LevelObjectStoreOptions,
 ): Promise<KvObjectStore> {
   const { directory, memory } = options;
-  const stores = await openLevelStores(directory, memory);
+  const stores = await openLevelStores(directory, options);
   const name = `the store in ${directory}`;
   try {
     const diskId = await identifyDisk(directory);
@@ -123,15 +146,20 @@ async function identifyDisk(directory: string): Promise<string> {
   return `${kernel.trim()}:${(await stat(directory)).dev}`;
 }
 
+/** Returns the disk space of the databases and segment files. */
+export async function measureStores({ meta, extents, segments }: LevelStores): Promise<number> {
+  const sizes = await Promise.all([meta.tableBytes(), extents.diskBytes(), segments?.diskBytes()]);
+  return sizes.reduce<number>((sum, size = 0) => sum + size, 0);
+}
+
 async function measureSpace(directory: string, stores: LevelStores): Promise<StoreSpace> {
-  const [{ usedBytes, freeBytes }, metaBytes, extentBytes] = await Promise.all([
+  const [{ usedBytes, freeBytes }, dataBytes] = await Promise.all([
     diskUsage(directory),
-    stores.meta.tableBytes(),
-    stores.blobs.diskBytes(),
+    measureStores(stores),
   ]);
   const diskBytes = usedBytes + freeBytes;
   const reserveBytes = Math.min(MAX_RESERVE_BYTES, Math.floor(diskBytes * MAX_RESERVE_SHARE));
-  const storeBytes = metaBytes + extentBytes + stores.journal.size;
+  const storeBytes = dataBytes + stores.journal.size;
   return { totalBytes: diskBytes - reserveBytes, usedBytes, storeBytes };
 }
 

@@ -8,6 +8,7 @@ import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { readClusterKey } from "../../../cluster/coordination/key-file.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { exitOnSignals, Shutdown } from "../../../cluster/runtime/shutdown.ts";
+import { blobStoreOption } from "../../args/blob-store-option.ts";
 import { CommandError, describeFailure, EXIT_CODE } from "../../args/errors.ts";
 import { parseCount, parsePositive, parseSize } from "../../args/parsers.ts";
 import { onParentExit } from "../../connect/foreground.ts";
@@ -71,6 +72,7 @@ export function registerUp(program: Command): void {
     .option("--hosts <n>", "number of simulated hosts (default: 4)", parsePositive)
     .option("--gateways <n>", "number of S3 gateways (default: 1)", parsePositive)
     .option("--memory <size>", "memory target for all daemons together, e.g. 2GiB", parseSize)
+    .addOption(blobStoreOption())
     .option("--fresh", "delete the existing cluster and create a new one")
     .option("--detach", "run in the background; stop with kelp down")
     .option("--json", "print the connection details as JSON when ready")
@@ -186,10 +188,11 @@ function fail(error: unknown): void {
 }
 
 function describeLayout(layout: Layout): string {
-  const { monitors, osds, gateways } = layout;
+  const { monitors, osds, gateways, blobStore } = layout;
+  const kind = blobStore === undefined ? "" : ` (blob store: ${blobStore})`;
   return [
     formatQuantity(monitors, "monitor"),
-    `${formatQuantity(osds.length, "OSD")} on ${formatQuantity(hostCount(layout), "host")}`,
+    `${formatQuantity(osds.length, "OSD")} on ${formatQuantity(hostCount(layout), "host")}${kind}`,
     formatQuantity(gateways, "gateway"),
   ].join(", ");
 }

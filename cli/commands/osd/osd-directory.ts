@@ -1,7 +1,7 @@
 /** `kelp osd mkfs` and `fsck`: offline operations on an OSD's data directory. */
 import type { Command } from "commander";
 import { type OsdId, osdId } from "../../../cluster/base/ids.ts";
-import type { LevelStore } from "../../../cluster/kv/level-store.ts";
+import type { BlobStoreKind } from "../../../osd/blob/blob-store.ts";
 import {
   claimDirectory,
   type DataIdentity,
@@ -13,9 +13,11 @@ import {
 import { type FsckProgress, fsck } from "../../../osd/store/fsck.ts";
 import {
   closeLevelStores,
+  measureStores,
   openLevelObjectStore,
   openLevelStores,
 } from "../../../osd/store/level-object-store.ts";
+import { blobStoreOption } from "../../args/blob-store-option.ts";
 import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import { parseOsd } from "../../args/parsers.ts";
 import {
@@ -35,6 +37,7 @@ const PROGRESS_INTERVAL_MS = 100;
 interface MkfsFlags extends ControllerFlags {
   readonly dir: string;
   readonly osd?: OsdId;
+  readonly blobStore?: BlobStoreKind;
 }
 
 interface FsckFlags extends OutputFlags {
@@ -52,6 +55,7 @@ export function registerOsdDirectory(osd: Command): void {
         "ID to a new disk.",
     )
     .option("--osd <osd>", "OSD ID to use: a destroyed OSD's or an unused one", parseOsd)
+    .addOption(blobStoreOption())
     .action(runMkfs);
   osd
     .command("fsck")
@@ -70,13 +74,13 @@ async function runMkfs(flags: MkfsFlags): Promise<void> {
   const { dir } = flags;
   await withController({ ...flags, dir: undefined }, async (controller) => {
     const isEmpty = (await readIdentity(dir)) === undefined;
-    const identity = await claimDirectory(dir, controller.session.cluster.id);
+    const identity = await claimDirectory(dir, controller.session.cluster.id, flags.blobStore);
     if (identity.osd !== undefined) checkOsdId(identity, flags);
     const osd = identity.osd ?? (await createOsd(controller, identity, { ...flags, isEmpty }));
     const outcome = identity.osd === undefined ? "created" : "already exists";
     const host = (await controller.map()).osds.get(osd)?.host;
     const run = `kelp osd run --dir ${dir}${host ? ` --host ${host}` : ""} --listen ADDRESS:PORT`;
-    await print(flags, { osd, uuid: identity.uuid, dir }, () => [
+    await print(flags, { osd, uuid: identity.uuid, dir, blobStore: identity.blobStore }, () => [
       `osd.${osd} ${outcome}; run it with ${run}\n`,
     ]);
   });
@@ -96,7 +100,8 @@ async function createOsd(
   try {
     const { json = "{}" } = await controller.execute({ type: "osdNew", uuid: identity.uuid, osd });
     const id = osdId(JSON.parse(json).osd);
-    const store = await openLevelObjectStore({ directory: storeDirectory(dir) });
+    const { blobStore } = identity;
+    const store = await openLevelObjectStore({ directory: storeDirectory(dir), blobStore });
     await store.close();
     await recordOsd(dir, identity, id);
     return id;
@@ -110,13 +115,13 @@ async function createOsd(
 }
 
 async function runFsck({ dir, json, repair: repairs = false }: FsckFlags): Promise<void> {
-  const osd = (await readIdentity(dir))?.osd;
+  const { osd, blobStore } = (await readIdentity(dir)) ?? {};
   if (osd === undefined)
     throw new CommandError(EXIT_CODE.failure, `${dir} is not an OSD data directory`);
-  const stores = await openLevelStores(storeDirectory(dir));
+  const stores = await openLevelStores(storeDirectory(dir), { blobStore });
   const progress = new Progress(`osd.${osd}`, process.stderr);
   try {
-    const total = await approximateSize([stores.meta, stores.blobs.database]);
+    const total = await measureStores(stores);
     let totals: FsckProgress = { objects: 0, bytes: 0 };
     let shownAtMs = Number.NEGATIVE_INFINITY;
     const onProgress = (now: FsckProgress): void => {
@@ -148,9 +153,3 @@ async function runFsck({ dir, json, repair: repairs = false }: FsckFlags): Promi
 const CORRUPTION_ADVICE =
   "found the corruption listed above. A running OSD repairs objects from its " +
   "replicas; if the store itself is corrupt, replace the OSD";
-
-async function approximateSize(stores: readonly LevelStore[]): Promise<number> {
-  const all = [new Uint8Array(0), new Uint8Array(16).fill(0xff)] as const;
-  const sizes = await Promise.all(stores.map((store) => store.approximateSize(...all)));
-  return sizes.reduce((sum, size) => sum + size, 0);
-}

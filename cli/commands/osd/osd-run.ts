@@ -8,10 +8,12 @@ import { keyToName } from "../../../cluster/config/config-reader.ts";
 import { readClusterKey } from "../../../cluster/coordination/key-file.ts";
 import { formatAddress, parseAddress } from "../../../cluster/net/tcp.ts";
 import { tuneGarbageCollector } from "../../../cluster/runtime/gc-tuning.ts";
+import type { BlobStoreKind } from "../../../osd/blob/blob-store.ts";
 import { osdConfig } from "../../../osd/config/osd-config.ts";
 import { MIN_OSD_MEMORY, memoryBudget } from "../../../osd/config/osd-memory.ts";
 import { directoryDisk } from "../../../osd/daemon/osd-disk.ts";
 import { OSD_SESSION_TIMEOUT_MS, runOsd } from "../../../osd/daemon/osd-process.ts";
+import { blobStoreOption } from "../../args/blob-store-option.ts";
 import { toUsageError } from "../../args/errors.ts";
 import { parseOsd, parseSize } from "../../args/parsers.ts";
 import {
@@ -39,6 +41,7 @@ interface Flags
   readonly class?: string;
   readonly osd?: OsdId;
   readonly memory?: number;
+  readonly blobStore?: BlobStoreKind;
 }
 
 export function registerOsdRun(osd: Command, version: () => string): void {
@@ -78,6 +81,7 @@ export function registerOsdRun(osd: Command, version: () => string): void {
       "memory target, e.g. 200MiB (default: about 400 MiB under load)",
       parseMemory,
     )
+    .addOption(blobStoreOption())
     .addHelpText("after", "\nEvery OSD setting is also accepted as an option; see kelp config ls.");
   for (const [key, { about }] of Object.entries(osdConfig)) {
     run.addOption(new Option(`--${keyToName(key)} <value>`, about).hideHelp());
@@ -107,7 +111,7 @@ async function startOsd(flags: Flags, version: string): Promise<void> {
     tuneGarbageCollector(memory);
     const osd = await runOsd({
       ...foreground,
-      disk: directoryDisk(dir, memory),
+      disk: directoryDisk(dir, memory, flags.blobStore),
       coordinator: location.coordinator,
       key,
       listen,

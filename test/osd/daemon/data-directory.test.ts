@@ -27,7 +27,11 @@ test("an empty directory gets an identity once and keeps it", async () => {
   const directory = join(newPath(), "deep", "below");
   expect(await readIdentity(directory)).toBeUndefined();
   const identity = await claimDirectory(directory, "ours");
-  expect(identity).toEqual({ cluster: "ours", uuid: expect.stringMatching(/^[0-9a-f-]{36}$/) });
+  expect(identity).toEqual({
+    cluster: "ours",
+    uuid: expect.stringMatching(/^[0-9a-f-]{36}$/),
+    blobStore: "leveldb",
+  });
   expect(await claimDirectory(directory, "ours")).toEqual(identity);
   await mkdir(storeDirectory(directory));
   await recordOsd(directory, identity, osdId(3));
@@ -35,6 +39,25 @@ test("an empty directory gets an identity once and keeps it", async () => {
   expect(await readdir(directory)).toEqual(["osd.json", "store"]);
   const text = await readFile(join(directory, "osd.json"), "utf8");
   expect(JSON.parse(text)).toEqual({ format: 1, ...identity, osd: 3 });
+});
+
+test("a directory keeps its kind of blob store and rejects another", async () => {
+  const directory = newPath();
+  const identity = await claimDirectory(directory, "ours", "files");
+  await expect(claimDirectory(directory, "ours", "leveldb")).rejects.toMatchObject({
+    code: "CONFIG_INVALID",
+    message: expect.stringContaining("was created with --blob-store files"),
+  });
+  expect(await claimDirectory(directory, "ours")).toEqual({ ...identity, blobStore: "files" });
+  // Versions without segment files accept only format 1.
+  expect(JSON.parse(await readFile(join(directory, "osd.json"), "utf8")).format).toBe(2);
+});
+
+test("an identity file that names no blob store means leveldb", async () => {
+  const directory = temporaryDirectory();
+  await writeFile(join(directory, "osd.json"), '{"format": 1, "cluster": "ours", "uuid": "u"}');
+  expect((await claimDirectory(directory, "ours")).blobStore).toBe("leveldb");
+  await expect(claimDirectory(directory, "ours", "files")).rejects.toThrow(/--blob-store leveldb/);
 });
 
 test("concurrent claims of an empty directory return the same identity", async () => {
@@ -91,7 +114,8 @@ test.each([
   ["null", "STORE_CORRUPT"],
   ['{"format": 1, "cluster": "ours"}', "STORE_CORRUPT"],
   ['{"format": 1, "cluster": "ours", "uuid": "u", "osd": -1}', "STORE_CORRUPT"],
-  ['{"format": 2}', "PROGRAM_OUTDATED"],
+  ['{"format": 2, "cluster": "ours", "uuid": "u", "blobStore": "tape"}', "STORE_CORRUPT"],
+  ['{"format": 3}', "PROGRAM_OUTDATED"],
 ])("rejects the identity file %j", async (text, code) => {
   const directory = newPath();
   await mkdir(directory);

@@ -107,7 +107,7 @@ test("rewrites a mostly live window only when the disk is nearly full", async ()
 
 test("postpones a compaction until its output fits on the disk", async () => {
   const store = await fillStore();
-  const compact = vi.spyOn(store.levels.blobs.database, "compact");
+  const compact = vi.spyOn(store.levels.extents.database, "compact");
   await store.remove((index) => index % 2 === 0);
   store.disk.freeBytes = 20 * MIB;
   await store.reclaim();
@@ -121,7 +121,7 @@ test("does not touch the databases when nothing has changed", async () => {
   const store = await fillStore({ count: 8 });
   await store.remove((index) => index < 4);
   await store.reclaim(true);
-  const calls = [store.levels.meta, store.levels.blobs.database].flatMap((level) =>
+  const calls = [store.levels.meta, store.levels.extents.database].flatMap((level) =>
     (["approximateSize", "iterate", "flush", "batch"] as const).map((name) =>
       vi.spyOn(level, name),
     ),
@@ -133,7 +133,7 @@ test("does not touch the databases when nothing has changed", async () => {
 test("retries a window that was unreadable after a restart", async () => {
   const store = await fillStore();
   await store.remove();
-  vi.spyOn(store.levels.blobs.database, "iterate").mockImplementation(() => {
+  vi.spyOn(store.levels.extents.database, "iterate").mockImplementation(() => {
     throw new ClusterError("STORE_FAILED", "read error");
   });
   await store.reclaim();

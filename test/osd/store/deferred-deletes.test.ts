@@ -4,11 +4,8 @@ import { ChecksummedStore } from "../../../cluster/kv/checksummed-store.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import type { KvStore, Write } from "../../../cluster/kv/store.ts";
 import { blobKey, KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
-import {
-  DeferredDeletes,
-  putDeleteList,
-  ReadTracker,
-} from "../../../osd/store/deferred-deletes.ts";
+import { ReadTracker } from "../../../osd/blob/read-tracker.ts";
+import { DeferredDeletes, putDeleteList } from "../../../osd/store/deferred-deletes.ts";
 import { numberedKey, omapKey } from "../../../osd/store/meta-keys.ts";
 import { encodeOmapValue } from "../../../osd/store/omap-values.ts";
 

@@ -1,0 +1,257 @@
+/**
+ * A blob store that keeps large blobs in append-only segment files and only their locations in a
+ * database (key-value separation, as in WiscKey). Small blobs go to another blob store.
+ *
+ * A write costs one sync, that of the log (segment-log.ts). Locations reach the index later, in a
+ * checkpoint (segment-index.ts). A delete only updates the index; `clean` frees the space by moving
+ * a segment's live blobs to the end of the log and removing the segment (invariant R7).
+ */
+import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
+import { openChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
+import type { KvStore } from "../../cluster/kv/store.ts";
+import type { BlobRange, BlobStore, NumberedBlob } from "./blob-store.ts";
+import { ReadTracker } from "./read-tracker.ts";
+import type { SegmentFiles } from "./segment-files.ts";
+import { type LocationChange, SegmentIndex } from "./segment-index.ts";
+import { SegmentLog } from "./segment-log.ts";
+
+/** Smaller blobs are cheaper to keep in a database than to index and read separately. */
+export const MIN_SEGMENT_BLOB_BYTES = 16 << 10;
+/** Writes wait for a checkpoint once this many blobs are unindexed. Bounds the replay at startup. */
+export const MAX_UNINDEXED_BLOBS = 512;
+/** Blobs that the cleaner holds in memory. Deletes and checkpoints wait for one such batch. */
+const BLOBS_PER_RELOCATION = 16;
+
+export interface SegmentBlobStoreOptions {
+  readonly smallBlobs: BlobStore;
+  readonly index: KvStore;
+  readonly files: SegmentFiles;
+  /** Used in error messages, for example "the segment index in /var/lib/kelp/osd.3". */
+  readonly name: string;
+}
+
+export interface SegmentUsage {
+  readonly segment: number;
+  readonly diskBytes: number;
+  readonly liveBytes: number;
+}
+
+export class SegmentBlobStore implements BlobStore {
+  readonly #smallBlobs: BlobStore;
+  readonly #files: SegmentFiles;
+  readonly #index: SegmentIndex;
+  readonly #log: SegmentLog;
+  readonly #readTracker = new ReadTracker();
+  /** The last queued user of the index lock. */
+  #lockTail: Promise<unknown> = Promise.resolve();
+  #failure: { readonly error: unknown } | undefined;
+  #closed: Promise<void> | undefined;
+
+  private constructor(options: SegmentBlobStoreOptions, index: SegmentIndex, log: SegmentLog) {
+    this.#smallBlobs = options.smallBlobs;
+    this.#files = options.files;
+    this.#index = index;
+    this.#log = log;
+  }
+
+  /** On success the store takes ownership of its components; on failure the caller closes them. */
+  static async open(options: SegmentBlobStoreOptions): Promise<SegmentBlobStore> {
+    const { name, files } = options;
+    const remedy = "recover this OSD from its peers";
+    const index = await SegmentIndex.open(
+      await openChecksummedStore(options.index, { name, remedy }),
+    );
+    const log = await SegmentLog.open(files, await index.readCheckpoint());
+    return new SegmentBlobStore(options, index, log);
+  }
+
+  async read(number: number): Promise<Uint8Array | undefined> {
+    this.#requireOpen();
+    const group = this.#readTracker.begin();
+    try {
+      const location = this.#log.unindexed.get(number) ?? (await this.#index.locate(number));
+      if (location === undefined) return await this.#smallBlobs.read(number);
+      return await this.#files.read(location.segment, location.offset, location.length);
+    } finally {
+      this.#readTracker.end(group);
+    }
+  }
+
+  write(blobs: readonly NumberedBlob[]): Promise<void> {
+    return this.#mutate(async () => {
+      const large = blobs.filter(isLarge);
+      const small = blobs.filter((blob) => !isLarge(blob));
+      await Promise.all([
+        large.length > 0 && this.#log.append(large),
+        small.length > 0 && this.#smallBlobs.write(small),
+      ]);
+      if (this.#log.unindexed.size < MAX_UNINDEXED_BLOBS || this.#closed !== undefined) return;
+      await this.#withIndexLock(() => this.#checkpoint(MAX_UNINDEXED_BLOBS));
+    });
+  }
+
+  delete(numbers: readonly number[], options: { readonly durable: boolean }): Promise<void> {
+    return this.#mutate(async () => {
+      const deleteLarge = async (): Promise<void> => {
+        // Move the checkpoint past the blobs first, or replay would resurrect them.
+        await this.#checkpoint();
+        await this.#index.update(numbers.map((number) => [number, undefined]));
+      };
+      await Promise.all([
+        this.#withIndexLock(deleteLarge),
+        this.#smallBlobs.delete(numbers, options),
+      ]);
+    });
+  }
+
+  async *list(range: BlobRange): AsyncIterable<number> {
+    await this.#indexAll();
+    yield* mergeAscending(this.#index.list(range), this.#smallBlobs.list(range));
+  }
+
+  async lastNumber(): Promise<number> {
+    await this.#indexAll();
+    return Math.max(await this.#index.lastNumber(), await this.#smallBlobs.lastNumber());
+  }
+
+  /** Reports all segments by default. Bytes that a crash left unreferenced are not live. */
+  usage(segments: Iterable<number> = this.#log.sizes.keys()): SegmentUsage[] {
+    const unindexedBytes = new Map<number, number>();
+    for (const { segment, length } of this.#log.unindexed.values()) {
+      unindexedBytes.set(segment, (unindexedBytes.get(segment) ?? 0) + length);
+    }
+    return Array.from(segments, (segment) => {
+      const diskBytes = this.#log.sizes.get(segment) ?? 0;
+      const liveBytes = this.#index.liveBytes(segment) + (unindexedBytes.get(segment) ?? 0);
+      return { segment, diskBytes, liveBytes: Math.min(liveBytes, diskBytes) };
+    });
+  }
+
+  /** Returns the disk space of the segments and their index, without the small blobs. */
+  async diskBytes(): Promise<number> {
+    let bytes = await this.#index.diskBytes();
+    for (const size of this.#log.sizes.values()) bytes += size;
+    return bytes;
+  }
+
+  /**
+   * Relocates a segment's live blobs and removes the segment. If a live blob is unreadable, keeps
+   * the segment and returns the read error. Calls must not overlap.
+   */
+  async clean(segment: number): Promise<ClusterError | undefined> {
+    await this.#mutate(() => this.#log.seal(segment));
+    await this.#indexAll();
+    const numbers = await this.#index.listSegment(segment).catch(asReadError);
+    if (numbers instanceof ClusterError) return numbers;
+    for (let from = 0; from < numbers.length; from += BLOBS_PER_RELOCATION) {
+      const batch = numbers.slice(from, from + BLOBS_PER_RELOCATION);
+      const error = await this.#withIndexLock(() => this.#relocate(segment, batch));
+      if (error !== undefined) return error;
+    }
+    await this.#readTracker.waitForEarlierReads();
+    await this.#withIndexLock(async () => {
+      await this.#index.dropSegment(segment);
+      await this.#files.remove(segment);
+    });
+    this.#log.sizes.delete(segment);
+    return undefined;
+  }
+
+  close(): Promise<void> {
+    this.#closed ??= this.#close();
+    return this.#closed;
+  }
+
+  async #close(): Promise<void> {
+    await this.#lockTail;
+    await this.#log.close();
+    await Promise.all([this.#index.close(), this.#smallBlobs.close(), this.#files.close()]);
+  }
+
+  /** Needs the index lock, which keeps a blob from being deleted between its read and its update. */
+  async #relocate(segment: number, numbers: readonly number[]): Promise<ClusterError | undefined> {
+    const readIfLive = async (number: number): Promise<NumberedBlob[]> => {
+      const location = await this.#index.locate(number);
+      if (location?.segment !== segment) return [];
+      return [{ number, bytes: await this.#files.read(segment, location.offset, location.length) }];
+    };
+    const live = await Promise.all(numbers.map(readIfLive)).catch(asReadError);
+    if (live instanceof ClusterError) return live;
+    const copy = async ({ number, bytes }: NumberedBlob): Promise<LocationChange> => [
+      number,
+      await this.#log.appendCopy(bytes),
+    ];
+    await this.#index.update(await Promise.all(live.flat().map(copy)));
+    return undefined;
+  }
+
+  /** Indexes the unindexed blobs if there are at least `minBlobs`. Needs the index lock. */
+  async #checkpoint(minBlobs = 1): Promise<void> {
+    const { unindexed, end } = this.#log;
+    if (unindexed.size < minBlobs) return;
+    const changes = [...unindexed];
+    await this.#index.update(changes, end);
+    for (const [number, location] of changes) {
+      if (unindexed.get(number) === location) unindexed.delete(number);
+    }
+  }
+
+  #indexAll(): Promise<void> {
+    return this.#withIndexLock(() => this.#checkpoint());
+  }
+
+  /** Serializes changes to the index. Appends and reads do not take this lock. */
+  #withIndexLock<T>(work: () => Promise<T>): Promise<T> {
+    const result = this.#lockTail.then(() => this.#recordFailure(work));
+    this.#lockTail = result.catch(() => undefined);
+    return result;
+  }
+
+  async #mutate(work: () => Promise<void>): Promise<void> {
+    this.#requireOpen();
+    await this.#recordFailure(work);
+  }
+
+  /** After a failed change, the state of the disk is unknown (invariant R5). */
+  async #recordFailure<T>(work: () => Promise<T>): Promise<T> {
+    if (this.#failure !== undefined) throw this.#failure.error;
+    try {
+      return await work();
+    } catch (error) {
+      this.#failure ??= { error };
+      throw error;
+    }
+  }
+
+  #requireOpen(): void {
+    if (this.#closed === undefined) return;
+    throw new ClusterError("STORE_CLOSED", "the blob store is closed");
+  }
+}
+
+function isLarge({ bytes }: NumberedBlob): boolean {
+  return bytes.byteLength >= MIN_SEGMENT_BLOB_BYTES;
+}
+
+/** Returns an I/O or corruption error, and throws any other. */
+function asReadError(error: unknown): ClusterError {
+  if (isClusterError(error, "STORE_CORRUPT") || isClusterError(error, "STORE_FAILED")) return error;
+  throw error;
+}
+
+async function* mergeAscending(
+  left: AsyncIterable<number>,
+  right: AsyncIterable<number>,
+): AsyncIterable<number> {
+  const others = right[Symbol.asyncIterator]();
+  try {
+    let other = await others.next();
+    for await (const number of left) {
+      for (; !other.done && other.value < number; other = await others.next()) yield other.value;
+      yield number;
+    }
+    for (; !other.done; other = await others.next()) yield other.value;
+  } finally {
+    await others.return?.();
+  }
+}

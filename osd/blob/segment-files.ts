@@ -1,0 +1,154 @@
+/** The directory of segment files, behind an interface that a simulated disk can implement too. */
+import { constants } from "node:fs";
+import { type FileHandle, open, readdir, rm, stat } from "node:fs/promises";
+import { join } from "node:path";
+import { ClusterError } from "../../cluster/base/error.ts";
+import {
+  createDirectory,
+  needsDriveCacheFlush,
+  syncDirectory,
+} from "../../cluster/kv/durable-directory.ts";
+import { isDiskFull } from "../../cluster/kv/level-store.ts";
+
+/** Maximum number of segments that are kept open for reading. */
+export const MAX_OPEN_SEGMENTS = 128;
+const NAME_DIGITS = 10;
+const NAME_PATTERN = /^\d+\.seg$/;
+const CREATE_FLAGS = constants.O_WRONLY | constants.O_CREAT | constants.O_EXCL | constants.O_DSYNC;
+
+export interface SegmentWriter {
+  /**
+   * Resolves when the bytes are durable. A crash during the call may persist any part of them.
+   * Calls must not overlap.
+   */
+  append(parts: readonly Uint8Array[]): Promise<void>;
+  close(): Promise<void>;
+}
+
+/** Errors are ClusterErrors. */
+export interface SegmentFiles {
+  /** Returns the size of each segment, by segment number. */
+  list(): Promise<Map<number, number>>;
+  /** Creates an empty segment. Resolves when its directory entry is durable. */
+  create(segment: number): Promise<SegmentWriter>;
+  /** Rejects with STORE_CORRUPT if the segment ends before the range does. */
+  read(segment: number, offset: number, length: number): Promise<Uint8Array>;
+  /** A crash may undo the removal. */
+  remove(segment: number): Promise<void>;
+  close(): Promise<void>;
+}
+
+export class SegmentDirectory implements SegmentFiles {
+  readonly #directory: string;
+  /** Read handles, least recently used first. */
+  readonly #handles = new Map<number, Promise<FileHandle>>();
+
+  private constructor(directory: string) {
+    this.#directory = directory;
+  }
+
+  /** Creates the directory if it is missing. */
+  static async open(directory: string): Promise<SegmentDirectory> {
+    await createDirectory(directory).catch(rethrow("create", directory));
+    return new SegmentDirectory(directory);
+  }
+
+  async list(): Promise<Map<number, number>> {
+    const fail = rethrow("list", this.#directory);
+    const sizes = new Map<number, number>();
+    for (const name of await readdir(this.#directory).catch(fail)) {
+      if (!NAME_PATTERN.test(name)) continue;
+      const { size } = await stat(join(this.#directory, name)).catch(fail);
+      sizes.set(Number.parseInt(name, 10), size);
+    }
+    return sizes;
+  }
+
+  async create(segment: number): Promise<SegmentWriter> {
+    const path = this.#pathOf(segment);
+    const handle = await open(path, CREATE_FLAGS).catch(rethrow("create", path));
+    try {
+      await syncDirectory(this.#directory);
+    } catch (error) {
+      await handle.close();
+      throw fileError(error, "create", path);
+    }
+    return {
+      append: (parts) => writeFully(handle, parts).catch(rethrow("write to", path)),
+      close: () => handle.close().catch(rethrow("close", path)),
+    };
+  }
+
+  async read(segment: number, offset: number, length: number): Promise<Uint8Array> {
+    const bytes = Buffer.allocUnsafeSlow(length);
+    let bytesRead: number;
+    try {
+      const handle = await this.#openHandle(segment);
+      ({ bytesRead } = await handle.read(bytes, 0, length, offset));
+    } catch (error) {
+      await this.#closeHandle(segment);
+      throw fileError(error, "read", this.#pathOf(segment));
+    }
+    if (bytesRead === length) return bytes;
+    const problem = `is truncated: cannot read ${length} bytes at offset ${offset}`;
+    throw new ClusterError("STORE_CORRUPT", `${this.#pathOf(segment)} ${problem}`);
+  }
+
+  async remove(segment: number): Promise<void> {
+    const path = this.#pathOf(segment);
+    await this.#closeHandle(segment);
+    await rm(path, { force: true }).catch(rethrow("remove", path));
+  }
+
+  async close(): Promise<void> {
+    await Promise.all([...this.#handles.keys()].map((segment) => this.#closeHandle(segment)));
+  }
+
+  #openHandle(segment: number): Promise<FileHandle> {
+    const handle = this.#handles.get(segment) ?? open(this.#pathOf(segment), "r");
+    this.#handles.delete(segment);
+    this.#handles.set(segment, handle);
+    if (this.#handles.size > MAX_OPEN_SEGMENTS) {
+      const [oldest = segment] = this.#handles.keys();
+      void this.#closeHandle(oldest);
+    }
+    return handle;
+  }
+
+  /**
+   * Safe while reads are in flight: reads that await the same promise start first, and
+   * `FileHandle.close` waits for them.
+   */
+  async #closeHandle(segment: number): Promise<void> {
+    const handle = this.#handles.get(segment);
+    this.#handles.delete(segment);
+    // A failed open has been reported to its readers, and closing a read handle loses no data.
+    await handle?.then((opened) => opened.close()).catch(() => undefined);
+  }
+
+  #pathOf(segment: number): string {
+    return join(this.#directory, `${String(segment).padStart(NAME_DIGITS, "0")}.seg`);
+  }
+}
+
+async function writeFully(handle: FileHandle, parts: readonly Uint8Array[]): Promise<void> {
+  let { bytesWritten } = await handle.writev(parts);
+  // A full disk first causes a short write. Writing the remainder reports the error.
+  for (const part of parts) {
+    if (bytesWritten < part.byteLength) await handle.writeFile(part.subarray(bytesWritten));
+    bytesWritten = Math.max(0, bytesWritten - part.byteLength);
+  }
+  if (needsDriveCacheFlush()) await handle.sync();
+}
+
+function rethrow(action: string, path: string): (error: unknown) => never {
+  return (error) => {
+    throw fileError(error, action, path);
+  };
+}
+
+function fileError(error: unknown, action: string, path: string): ClusterError {
+  const text = error instanceof Error ? error.message : String(error);
+  const code = isDiskFull(error) ? "STORE_FULL" : "STORE_FAILED";
+  return new ClusterError(code, `cannot ${action} ${path}: ${text}`, { cause: error });
+}
