@@ -91,11 +91,11 @@ export class Compactor {
   }
 
   /** Upper estimate of the deleted data that still takes up disk space. */
-  get garbageBytes(): number {
-    let bytes = this.ledger.totalBytes;
-    for (const { diskBytes, liveBytes } of this.#target.segments?.usage() ?? []) {
-      bytes += diskBytes - liveBytes;
-    }
+  async estimateGarbage(): Promise<number> {
+    const { extents, segments } = this.#target;
+    // The ledger also counts deleted extents that were in segment files, not in the database.
+    let bytes = Math.min(this.ledger.totalBytes, await extents.diskBytes());
+    for (const { diskBytes, liveBytes } of segments?.usage() ?? []) bytes += diskBytes - liveBytes;
     return bytes;
   }
 

@@ -315,8 +315,7 @@ export class KvObjectStore implements ObjectStore {
   async space(): Promise<StoreSpace> {
     const space = await this.#space();
     if (this.#compactor === undefined) return space;
-    const garbageBytes = Math.min(this.#compactor.garbageBytes, space.storeBytes ?? 0);
-    return { garbageBytes, ...space };
+    return { garbageBytes: await this.#compactor.estimateGarbage(), ...space };
   }
 
   async reclaim(options: ReclaimOptions): Promise<void> {

@@ -11,6 +11,7 @@ import { PEERING_MUTANTS } from "./catalog/peering.ts";
 import { REACHABILITY_MUTANTS } from "./catalog/reachability.ts";
 import { RECLAIM_MUTANTS } from "./catalog/reclaim.ts";
 import { REPLICATION_MUTANTS } from "./catalog/replication.ts";
+import { SEGMENT_MUTANTS } from "./catalog/segments.ts";
 import { ZOOKEEPER_MUTANTS } from "./catalog/zookeeper.ts";
 import type { Mutant } from "./mutant.ts";
 
@@ -28,5 +29,6 @@ export const MUTANTS: readonly Mutant[] = [
   ...RECLAIM_MUTANTS,
   ...REPLICATION_MUTANTS,
   ...CHECKSUMMED_STORE_MUTANTS,
+  ...SEGMENT_MUTANTS,
   ...ZOOKEEPER_MUTANTS,
 ];

@@ -5,7 +5,7 @@ import { assertDefined } from "../../cluster/base/assert.ts";
 
 export async function largestFile(
   directory: string,
-  extension: ".log" | ".ldb",
+  extension: ".log" | ".ldb" | ".seg",
 ): Promise<{ path: string; size: number }> {
   const names = (await readdir(directory)).filter((name) => name.endsWith(extension));
   const paths = names.map((name) => join(directory, name));

@@ -45,6 +45,14 @@ describe("a new cluster", () => {
 describe("an existing cluster", () => {
   const layout = { ...newLayout("x", {}), ports: { ...newLayout("x", {}).ports, "mon.1": 7 } };
 
+  test("keeps its blob store and passes it to added OSDs", () => {
+    expect(findLayoutConflict(layout, { blobStore: "leveldb" })).toBeUndefined();
+    expect(findLayoutConflict(layout, { blobStore: "files" })).toContain("--blob-store leveldb");
+    const grown = withOsd(updateLayout(newLayout("x", { blobStore: "files" }), {}), "h0");
+    const added = listDaemons(grown, "/data").find(({ name }) => name === "osd.4");
+    expect(added?.args.join(" ")).toContain("--blob-store files");
+  });
+
   test("keeps its layout", () => {
     expect(updateLayout(layout, {})).toEqual(layout);
     expect(parseLayout(formatLayout(layout))).toEqual(layout);

@@ -12,7 +12,7 @@ import { locate } from "../../../cluster/client/routing.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
 import { membersOf } from "../../../cluster/map/pg-interval.ts";
-import { storeDirectory } from "../../../osd/daemon/data-directory.ts";
+import { readIdentity, storeDirectory } from "../../../osd/daemon/data-directory.ts";
 import { openLevelObjectStore } from "../../../osd/store/level-object-store.ts";
 import type { ObjectKey, ObjectStore } from "../../../osd/store/object-store.ts";
 import type { OsdProcess, TestCluster } from "../../support/cluster/test-cluster.ts";
@@ -69,7 +69,8 @@ export async function expectOnDisk(
   pool: PoolId,
   contents: Contents,
 ): Promise<void> {
-  const store = await openLevelObjectStore({ directory: storeDirectory(directory) });
+  const blobStore = (await readIdentity(directory))?.blobStore;
+  const store = await openLevelObjectStore({ directory: storeDirectory(directory), blobStore });
   try {
     for (const [name, content] of contents) {
       const { hash, acting } = assertDefined(locate(map, pool, name), "the object's location");

@@ -1,10 +1,13 @@
 /** These tests run on real LevelDB and measure file sizes. */
-import { mkdtemp, rm } from "node:fs/promises";
+
+import { mkdtemp, readdir, rm, truncate } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { expect, onTestFinished, test, vi } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { assertDefined } from "../../../cluster/base/assert.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
+import { BLOB_STORE_KINDS, type BlobStoreKind } from "../../../osd/blob/blob-store.ts";
 import { openObjectStore } from "../../../osd/store/kv-object-store.ts";
 import { openLevelStores } from "../../../osd/store/level-object-store.ts";
 import {
@@ -22,11 +25,14 @@ const MIB = 1 << 20;
 /**
  * Writes `count` objects. With `hasLedger` false, deletes are not recorded in the garbage ledger.
  */
-async function fillStore({ count = 24, size = MIB, hasLedger = true } = {}) {
+async function fillStore(
+  blobStore: BlobStoreKind,
+  { count = 24, size = MIB, hasLedger = true } = {},
+) {
   const directory = await mkdtemp(join(tmpdir(), "kelp-compactor-"));
   const disk = { freeBytes: 1 << 30 };
   const open = async (compacts: boolean) => {
-    const levels = await openLevelStores(directory);
+    const levels = await openLevelStores(directory, { blobStore });
     const compaction = { ...levels, freeBytes: async () => disk.freeBytes };
     const space = async () => ({ totalBytes: 0, usedBytes: 0 });
     const store = await openObjectStore({ ...levels, space, ...(compacts && { compaction }) });
@@ -46,6 +52,7 @@ async function fillStore({ count = 24, size = MIB, hasLedger = true } = {}) {
   const object = (index: number) => store.open(keyOf(`object-${index}`));
   await Promise.all([...live].map(async (index) => writeFull(store, await object(index), bytes)));
   return {
+    directory,
     disk,
     levels,
     reclaim,
@@ -70,68 +77,71 @@ async function fillStore({ count = 24, size = MIB, hasLedger = true } = {}) {
   };
 }
 
-test.each([
-  ["several windows of large extents", 72, MIB],
-  ["small extents", 1_000, 8 << 10],
-  ["extents that are still in the memtable", 3, MIB],
-  ["objects stored in the metadata database", 4_000, 1_000],
-])("frees the space of %s", async (_, count, size) => {
-  const store = await fillStore({ count, size });
-  await store.remove();
-  await store.reclaim();
-  expect(store.mebibytes()).toBeLessThan((count * size) / MIB / 10);
-});
+describe.each(BLOB_STORE_KINDS)("with the %s blob store", (blobStore) => {
+  test.each([
+    ["several windows of large extents", 72, MIB],
+    ["small extents", 1_000, 8 << 10],
+    ["extents that are still in the memtable", 3, MIB],
+    ["objects stored in the metadata database", 4_000, 1_000],
+  ])("frees the space of %s", async (_, count, size) => {
+    const store = await fillStore(blobStore, { count, size });
+    await store.remove();
+    await store.reclaim();
+    expect(store.mebibytes()).toBeLessThan((count * size) / MIB / 10);
+  });
 
-test.each([
-  ["deleted before a restart", true],
-  ["leaked by a version without a ledger", false],
-])("frees space %s and keeps the live data", async (_, hasLedger) => {
-  const store = await fillStore({ hasLedger });
-  await store.remove((index) => index % 2 === 0);
-  await store.restart();
-  expect(store.mebibytes()).toBeGreaterThan(20);
-  await store.reclaim();
-  expect(store.mebibytes()).toBeLessThan(13);
-  await store.restart();
-  await store.verify();
-});
+  test.each([
+    ["deleted before a restart", true],
+    ["leaked by a version without a ledger", false],
+  ])("frees space %s and keeps the live data", async (_, hasLedger) => {
+    const store = await fillStore(blobStore, { hasLedger });
+    await store.remove((index) => index % 2 === 0);
+    await store.restart();
+    expect(store.mebibytes()).toBeGreaterThan(20);
+    await store.reclaim();
+    expect(store.mebibytes()).toBeLessThan(13);
+    await store.restart();
+    await store.verify();
+  });
 
-test("rewrites a mostly live window only when the disk is nearly full", async () => {
-  const store = await fillStore();
-  await store.remove((index) => index === 3 || index === 9);
-  await store.reclaim();
-  expect(store.mebibytes()).toBeGreaterThan(24);
-  await store.reclaim(true);
-  expect(store.mebibytes()).toBeLessThan(23);
-});
+  test("rewrites a mostly live window only when the disk is nearly full", async () => {
+    const store = await fillStore(blobStore);
+    await store.remove((index) => index === 3 || index === 9);
+    await store.reclaim();
+    expect(store.mebibytes()).toBeGreaterThan(24);
+    await store.reclaim(true);
+    expect(store.mebibytes()).toBeLessThan(23);
+  });
 
-test("postpones a compaction until its output fits on the disk", async () => {
-  const store = await fillStore();
-  const compact = vi.spyOn(store.levels.extents.database, "compact");
-  await store.remove((index) => index % 2 === 0);
-  store.disk.freeBytes = 20 * MIB;
-  await store.reclaim();
-  expect(compact).not.toHaveBeenCalled();
-  store.disk.freeBytes = 40 * MIB;
-  await store.reclaim();
-  expect(store.mebibytes()).toBeLessThan(13);
-});
+  test("postpones a compaction until its output fits on the disk", async () => {
+    const store = await fillStore(blobStore);
+    const { extents, segments } = store.levels;
+    const compact = segments ? vi.spyOn(segments, "clean") : vi.spyOn(extents.database, "compact");
+    await store.remove((index) => index % 2 === 0);
+    store.disk.freeBytes = 20 * MIB;
+    await store.reclaim();
+    expect(compact).not.toHaveBeenCalled();
+    store.disk.freeBytes = 40 * MIB;
+    await store.reclaim();
+    expect(store.mebibytes()).toBeLessThan(13);
+  });
 
-test("does not touch the databases when nothing has changed", async () => {
-  const store = await fillStore({ count: 8 });
-  await store.remove((index) => index < 4);
-  await store.reclaim(true);
-  const calls = [store.levels.meta, store.levels.extents.database].flatMap((level) =>
-    (["approximateSize", "iterate", "flush", "batch"] as const).map((name) =>
-      vi.spyOn(level, name),
-    ),
-  );
-  await store.reclaim(true);
-  for (const call of calls) expect(call).not.toHaveBeenCalled();
+  test("does not touch the databases when nothing has changed", async () => {
+    const store = await fillStore(blobStore, { count: 8 });
+    await store.remove((index) => index < 4);
+    await store.reclaim(true);
+    const calls = [store.levels.meta, store.levels.extents.database].flatMap((level) =>
+      (["approximateSize", "iterate", "flush", "batch"] as const).map((name) =>
+        vi.spyOn(level, name),
+      ),
+    );
+    await store.reclaim(true);
+    for (const call of calls) expect(call).not.toHaveBeenCalled();
+  });
 });
 
 test("retries a window that was unreadable after a restart", async () => {
-  const store = await fillStore();
+  const store = await fillStore("leveldb");
   await store.remove();
   vi.spyOn(store.levels.extents.database, "iterate").mockImplementation(() => {
     throw new ClusterError("STORE_FAILED", "read error");
@@ -141,4 +151,27 @@ test("retries a window that was unreadable after a restart", async () => {
   expect(store.mebibytes()).toBeGreaterThan(20);
   await store.reclaim();
   expect(store.mebibytes()).toBeLessThan(3);
+});
+
+test("removes a segment without live data even if the disk is full", async () => {
+  const store = await fillStore("files");
+  await store.remove();
+  store.disk.freeBytes = 0;
+  await store.reclaim();
+  expect(store.mebibytes()).toBeLessThan(1);
+});
+
+test("skips an unreadable segment until its live data changes", async () => {
+  const store = await fillStore("files");
+  const clean = vi.spyOn(assertDefined(store.levels.segments, "the segments"), "clean");
+  const directory = join(store.directory, "segments");
+  for (const name of await readdir(directory)) await truncate(join(directory, name), 20 * MIB);
+  await store.remove((index) => index < 20);
+  await store.reclaim();
+  await store.reclaim();
+  expect(clean).toHaveBeenCalledOnce();
+  expect(store.mebibytes()).toBeGreaterThan(20);
+  await store.remove();
+  await store.reclaim();
+  expect(store.mebibytes()).toBeLessThan(1);
 });

@@ -3,7 +3,8 @@
  * recovery. Each sequencer must keep a prefix of its transactions that includes all acknowledged
  * ones, and fsck must find no leaks.
  */
-import { expect, test } from "vitest";
+
+import { describe, expect, test } from "vitest";
 import { decodeUtf8, utf8 } from "../../../cluster/base/bytes.ts";
 import {
   createPrng,
@@ -12,6 +13,7 @@ import {
   randomInt,
   randomPick,
 } from "../../../cluster/base/prng.ts";
+import { BLOB_STORE_KINDS, type BlobStoreKind } from "../../../osd/blob/blob-store.ts";
 import { BLOCK_BYTES } from "../../../osd/store/journal-file.ts";
 import type { KvObjectStore } from "../../../osd/store/kv-object-store.ts";
 import { findDifference, RandomWorkload } from "../../conformance/object-store-model.ts";
@@ -50,7 +52,10 @@ class CrashRound {
         this.#acknowledged.set(workload, Math.max(count, this.#acknowledged.get(workload) ?? 0));
       });
       if (randomInt(this.#prng, 10) === 0) await this.#host.waitFor(acknowledged);
-      if (randomInt(this.#prng, 20) === 0) void store.sweep();
+      if (randomInt(this.#prng, 20) === 0) {
+        void store.sweep();
+        void this.#host.cleanSegments();
+      }
     }
     const { scheduler } = this.#host;
     await scheduler.run(() => false, scheduler.nowMs + randomInt(this.#prng, 3));
@@ -86,11 +91,11 @@ async function crashDuringRecovery(host: SimStoreHost, prng: Prng): Promise<void
   disk.crash();
 }
 
-async function runSeed(seed: number): Promise<string | undefined> {
+async function runSeed(seed: number, blobStore: BlobStoreKind): Promise<string | undefined> {
   const prng = createPrng(seed);
   const journalBytes = randomPick(prng, JOURNAL_BLOCKS) * BLOCK_BYTES;
   const cacheBytes = randomPick(prng, CACHE_BYTES);
-  const host = new SimStoreHost(seed, {}, { journalBytes, cacheBytes });
+  const host = new SimStoreHost(seed, {}, { journalBytes, cacheBytes, blobStore });
   const workloads = ["1", "2", "3"].map((name) => new RandomWorkload(name, forkPrng(prng)));
   let store = await host.open();
   for (let count = 0; count < RESTARTS; count++) {
@@ -108,21 +113,23 @@ async function runSeed(seed: number): Promise<string | undefined> {
   return (await host.runFsck())[0];
 }
 
-async function runSeeds(from: number, count: number): Promise<string[]> {
+async function runSeeds(from: number, count: number, blobStore: BlobStoreKind): Promise<string[]> {
   const found: string[] = [];
   for (let seed = from; seed < from + count; seed++) {
-    const problem = await runSeed(seed);
+    const problem = await runSeed(seed, blobStore);
     if (problem !== undefined) found.push(`seed ${seed}: ${problem}`);
   }
   return found;
 }
 
-test(`a crash leaves a prefix of each sequencer and no leaks: seeds 1 to ${SEEDS}`, {
-  timeout: TIMEOUT_MS,
-}, async () => {
-  expect(await runSeeds(1, SEEDS)).toEqual([]);
-});
+describe.each(BLOB_STORE_KINDS)("with the %s blob store", (blobStore) => {
+  test(`a crash leaves a prefix of each sequencer and no leaks: seeds 1 to ${SEEDS}`, {
+    timeout: TIMEOUT_MS,
+  }, async () => {
+    expect(await runSeeds(1, SEEDS, blobStore)).toEqual([]);
+  });
 
-test(`a crash leaves a prefix of each sequencer and no leaks: random seed ${RANDOM_SEED}`, async () => {
-  expect(await runSeeds(RANDOM_SEED, 5)).toEqual([]);
+  test(`a crash leaves a prefix of each sequencer and no leaks: random seed ${RANDOM_SEED}`, async () => {
+    expect(await runSeeds(RANDOM_SEED, 5, blobStore)).toEqual([]);
+  });
 });

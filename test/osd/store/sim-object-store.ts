@@ -2,13 +2,15 @@
 
 import { concatBytes } from "../../../cluster/base/bytes.ts";
 import type { KvStore } from "../../../cluster/kv/store.ts";
+import type { BlobStoreKind } from "../../../osd/blob/blob-store.ts";
 import { KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
+import { SegmentBlobStore } from "../../../osd/blob/segment-blob-store.ts";
 import { fsck } from "../../../osd/store/fsck.ts";
-import { BLOCK_BYTES } from "../../../osd/store/journal-file.ts";
 import { type KvObjectStore, openObjectStore } from "../../../osd/store/kv-object-store.ts";
 import type { DiskFaults } from "../../sim/engine/disk.ts";
 import { DiskFixture } from "../../sim/engine/disk-fixture.ts";
 import { prefixedStore } from "../../sim/engine/prefixed-store.ts";
+import { openStoredSegments } from "../blob/stored-segment-files.ts";
 import { storedJournalFile } from "./stored-journal-file.ts";
 
 const META = Uint8Array.of(1);
@@ -20,23 +22,32 @@ export function diskKeyOf(store: "meta" | "extents", key: Uint8Array): Uint8Arra
   return concatBytes(store === "meta" ? META : EXTENTS, key);
 }
 
-const SIZES = { journalBytes: 64 * BLOCK_BYTES, cacheBytes: 32 << 20 };
+interface SimStoreOptions {
+  readonly journalBytes?: number;
+  readonly cacheBytes?: number;
+  readonly blobStore?: BlobStoreKind;
+}
 
 export class SimStoreHost extends DiskFixture {
-  readonly #sizes: typeof SIZES;
+  readonly #options: SimStoreOptions;
+  /** The segments of the open store, unless they are being cleaned. */
+  #idleSegments: SegmentBlobStore | undefined;
 
-  constructor(seed: number, faults: Partial<DiskFaults> = {}, sizes = SIZES) {
+  constructor(seed: number, faults: Partial<DiskFaults> = {}, options: SimStoreOptions = {}) {
     super(seed, faults);
-    this.#sizes = sizes;
+    this.#options = options;
   }
 
   /** Starts to open the store. The caller must run the scheduler. */
   async startOpen(): Promise<KvObjectStore> {
     const disk = await this.disk.open();
+    const components = await this.#partition(disk);
+    const { blobs } = components;
+    this.#idleSegments = blobs instanceof SegmentBlobStore ? blobs : undefined;
     const store = await openObjectStore({
-      ...this.#partition(disk),
+      ...components,
       space: async () => ({ totalBytes: 1 << 30, usedBytes: 0 }),
-      cacheBytes: this.#sizes.cacheBytes,
+      cacheBytes: this.#options.cacheBytes ?? 32 << 20,
     });
     const close = store.close.bind(store);
     // The disk must be closed before it can be opened again.
@@ -48,24 +59,35 @@ export class SimStoreHost extends DiskFixture {
     return this.waitFor(this.startOpen());
   }
 
+  /** Rewrites every segment file, if the store has any. */
+  async cleanSegments(): Promise<void> {
+    const segments = this.#idleSegments;
+    if (segments === undefined) return;
+    this.#idleSegments = undefined;
+    for (const { segment } of segments.usage()) await segments.clean(segment);
+    this.#idleSegments = segments;
+  }
+
   /** Runs fsck. The store must not be open. */
   runFsck(): Promise<string[]> {
     const collect = async (): Promise<string[]> => {
       const disk = await this.disk.open();
       const found: string[] = [];
 
-      for await (const { text } of fsck(this.#partition(disk))) found.push(text);
+      for await (const { text } of fsck(await this.#partition(disk))) found.push(text);
       await disk.close();
       return found;
     };
     return this.waitFor(collect());
   }
 
-  #partition(disk: KvStore) {
+  async #partition(disk: KvStore) {
+    const { blobStore, journalBytes } = this.#options;
+    const extents = prefixedStore(disk, EXTENTS);
     return {
       meta: prefixedStore(disk, META),
-      blobs: new KvBlobStore(prefixedStore(disk, EXTENTS)),
-      journal: storedJournalFile(prefixedStore(disk, JOURNAL), this.#sizes.journalBytes),
+      blobs: blobStore === "files" ? await openStoredSegments(extents) : new KvBlobStore(extents),
+      journal: storedJournalFile(prefixedStore(disk, JOURNAL), journalBytes),
     };
   }
 }

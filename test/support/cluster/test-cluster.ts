@@ -11,6 +11,7 @@
  *
  * The benchmarks run outside vitest, so nothing in this folder may import it.
  */
+
 import { execFile } from "node:child_process";
 import { randomBytes, randomUUID } from "node:crypto";
 import { mkdtemp, rm } from "node:fs/promises";
@@ -65,6 +66,7 @@ import type { Registry } from "../../../cluster/wire/registry.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { POOLS } from "../../../gateway/store/pools.ts";
 import { controllerConfig } from "../../../monitor/controller/daemon/controller-config.ts";
+import type { BlobStoreKind } from "../../../osd/blob/blob-store.ts";
 import { osdConfig } from "../../../osd/config/osd-config.ts";
 import { claimDirectory } from "../../../osd/daemon/data-directory.ts";
 import { freePorts } from "../free-ports.ts";
@@ -115,6 +117,8 @@ export const STUB_OSD_SCRIPT = compiledPath("test/support/osd-stub-process.js");
 export interface TestClusterOptions {
   /** Number of OSDs to start, each in its own CRUSH host. */
   readonly osds?: number;
+  /** The kinds of store that OSDs get, in rotation. By default, all get the default kind. */
+  readonly blobStores?: readonly BlobStoreKind[];
   /** Runs one monitor in each of these three network namespaces. */
   readonly hosts?: readonly NetHost[];
   /**
@@ -228,6 +232,11 @@ export class TestCluster {
 
   osd(id: number): OsdProcess {
     return assertDefined(this.osds.get(osdId(id)), `osd.${id}`);
+  }
+
+  blobStoreOf(osd: OsdId): BlobStoreKind | undefined {
+    const { blobStores } = this.#options;
+    return blobStores?.[osd % blobStores.length];
   }
 
   /** Starts an OSD with the next id and waits until it is serving. */
@@ -499,7 +508,11 @@ export class OsdProcess {
 
   /** Registers the empty data directory under this OSD's id. */
   async provision(): Promise<void> {
-    const { uuid } = await claimDirectory(this.directory, this.#cluster.id);
+    const { uuid } = await claimDirectory(
+      this.directory,
+      this.#cluster.id,
+      this.#cluster.blobStoreOf(this.id),
+    );
     await this.#cluster.runCommand({ type: "osdNew", uuid, osd: this.id });
   }
 

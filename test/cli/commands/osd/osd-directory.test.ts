@@ -54,6 +54,14 @@ describe("kelp osd mkfs and fsck", () => {
     });
   });
 
+  test("mkfs records the blob store and rejects another", async () => {
+    await mkfs("files", "--blob-store", "files", "--osd", "20");
+    expect(await readdir(storeDirectory(at("files")))).toContain("segments");
+    expect((await mkfs("files", "--blob-store", "leveldb")).err).toContain("cannot use");
+    expect((await cluster.json("osd", "mkfs", "--dir", at("files"))).blobStore).toBe("files");
+    expect((await fsck("files")).exitCode).toBe(0);
+  });
+
   test("fsck lists corrupt objects and exits with 1", async () => {
     await mkfs("d");
     const directory = storeDirectory(at("d"));

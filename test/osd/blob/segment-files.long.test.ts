@@ -1,0 +1,41 @@
+import { expect, onTestFinished, test } from "vitest";
+import { MAX_OPEN_SEGMENTS, SegmentDirectory } from "../../../osd/blob/segment-files.ts";
+import { canMountTmpfs, SmallDisk } from "../../monitor/process/small-disk.ts";
+import { temporaryDirectory } from "../../support/temporary-directory.ts";
+
+async function openDirectory(directory: string): Promise<SegmentDirectory> {
+  const files = await SegmentDirectory.open(directory);
+  onTestFinished(() => files.close());
+  return files;
+}
+
+async function writeSegment(files: SegmentDirectory, segment: number, parts: Uint8Array[]) {
+  const writer = await files.create(segment);
+  await writer.append(parts).finally(() => writer.close());
+}
+
+test("reads concurrently from more segments than it keeps open", async () => {
+  const files = await openDirectory(temporaryDirectory());
+  const segments = Array.from({ length: MAX_OPEN_SEGMENTS + 20 }, (_, segment) => segment);
+  await Promise.all(segments.map((each) => writeSegment(files, each, [Uint8Array.of(0, each)])));
+  const twice = [...segments, ...segments];
+  const found = await Promise.all(twice.map((segment) => files.read(segment, 1, 1)));
+  expect(found.map(([byte]) => byte)).toEqual(twice);
+});
+
+test("reports a truncated or removed segment", async () => {
+  const files = await openDirectory(temporaryDirectory());
+  await writeSegment(files, 7, [new Uint8Array(4), new Uint8Array(6)]);
+  expect(await files.list()).toEqual(new Map([[7, 10]]));
+  await expect(files.read(7, 5, 6)).rejects.toMatchObject({ code: "STORE_CORRUPT" });
+  await files.remove(7);
+  await expect(files.read(7, 0, 1)).rejects.toMatchObject({ code: "STORE_FAILED" });
+});
+
+test.runIf(canMountTmpfs())("an append that only partly fits fails with STORE_FULL", async () => {
+  const disk = SmallDisk.mount(1 << 20);
+  onTestFinished(() => disk.unmount());
+  const parts = [new Uint8Array(700_000), new Uint8Array(700_000)];
+  const appending = writeSegment(await openDirectory(disk.directory), 1, parts);
+  await expect(appending).rejects.toMatchObject({ code: "STORE_FULL" });
+});
