@@ -1,4 +1,5 @@
 import { bucketsBench } from "./cluster/buckets.ts";
+import { budgetBench } from "./cluster/budget.ts";
 import { clusterBench } from "./cluster/cluster.ts";
 import { controllerBench } from "./cluster/controller.ts";
 import { healingBench } from "./cluster/healing.ts";
@@ -36,6 +37,7 @@ export const BENCHES: readonly Bench[] = [
   clusterBench,
   recoveryBench,
   s3Bench,
+  budgetBench,
   bucketsBench,
   healingBench,
   reclaimBench,

@@ -90,7 +90,7 @@ async function run({ benches, repeatCount, jsonFile, listOnly }: Request): Promi
     const skipped = bench.skippedParts?.() ?? [];
     const measurements = await measure(bench, repeatCount);
     results.push({ name: bench.name, measurements });
-    console.log(`\n${bench.name}\n${table(measurements)}`);
+    console.log(`\n${bench.name}\n${(bench.format ?? table)(measurements)}`);
     for (const part of skipped) console.log(`not measured: ${part}`);
   }
   if (jsonFile === undefined) return;

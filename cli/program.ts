@@ -45,9 +45,9 @@ const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandLoader>>>
     crush: async () => (await import("./commands/crush/crush.ts")).registerCrush,
     balancer: async () => (await import("./commands/map/balancer.ts")).registerBalancer,
     upmap: async () => (await import("./commands/map/upmap.ts")).registerUpmap,
-    bench: async () => (await import("./commands/bench/bench.ts")).registerBench,
   },
   "Other commands:": {
+    bench: async () => (await import("./commands/bench/bench.ts")).registerBench,
     map: async () => (await import("./commands/map/map.ts")).registerMap,
     epochs: async () => (await import("./commands/map/epochs.ts")).registerEpochs,
     znode: async () => (await import("./commands/znode/znode.ts")).registerZnode,

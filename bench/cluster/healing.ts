@@ -11,12 +11,12 @@ import { followCluster, type WatchedCluster } from "../../cli/commands/status/cl
 import { countPgKinds } from "../../cli/commands/status/pg-bar.ts";
 import { formatStatus } from "../../cli/commands/status/status-screen.ts";
 import { paintFor } from "../../cli/output/text.ts";
+import { expectStatus, S3Connection, type S3Endpoint } from "../../cli/s3-bench/connection.ts";
 import { startCluster } from "../../cli/testing/index.ts";
 import { createPrng, randomBytes } from "../../cluster/base/prng.ts";
 import type { ClusterEvent } from "../../cluster/coordination/cluster-log.ts";
 import { countRemappedBytes, type LocalKelp, withLocalKelp } from "../load/local-kelp.ts";
 import { cpuSeconds, processesWith, proportionalMiB } from "../load/processes.ts";
-import { expectStatus, S3Connection, type S3Endpoint } from "../load/s3-connection.ts";
 import { SteadyClients } from "../load/steady-clients.ts";
 import { type TerminalScreen, terminalSvg } from "../load/terminal-svg.ts";
 import type { Bench, Measurement, Progress } from "../support/bench.ts";

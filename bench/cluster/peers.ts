@@ -1,68 +1,75 @@
 /**
- * Compares Kelp with Ceph RGW, Apache ZooKeeper and crushtool (the "peers"), started from their
- * Debian packages. Peers that are not installed are skipped. A full run rewrites
- * docs/reference/benchmarks.md; a run limited by BENCH_PARTS=rgw,zookeeper,crushtool only prints.
+ * Compares Kelp with other S3 servers, Apache ZooKeeper and crushtool (the "peers"). Peers that are
+ * not installed are skipped. Each part that runs rewrites its own section of
+ * docs/reference/benchmarks.md; BENCH_PARTS=s3,zookeeper,crushtool selects the parts.
  */
-import { spawnSync } from "node:child_process";
 import { readFile, writeFile } from "node:fs/promises";
+import { dirname, join } from "node:path";
 import { compareWithCrushtool } from "../../cli/commands/bench/crushtool.ts";
 import { createCluster } from "../../cli/placement-bench/cluster.ts";
 import type { KelpTimings, TimingSummary } from "../../cli/placement-bench/report.ts";
 import { buildMap, RULE_ID } from "../../cli/placement-bench/topology.ts";
-import { CephCluster } from "../load/ceph-cluster.ts";
-import type { Bench, Progress, Scale } from "../support/bench.ts";
-import { type Comparison, toRatioMeasurement } from "../support/comparison.ts";
-import { thisMachine } from "../support/report.ts";
+import { CHART_FILE, drawS3Chart, formatS3Section } from "../s3/report.ts";
+import {
+  type Bench,
+  type Measurement,
+  type Progress,
+  type Scale,
+  selectCases,
+} from "../support/bench.ts";
+import { type Comparison, formatComparisons, toRatioMeasurement } from "../support/comparison.ts";
+import { debianVersion } from "../support/debian.ts";
+import { replaceSection } from "../support/markdown.ts";
+import { machineLine, thisMachine } from "../support/report.ts";
 import { compareWithZooKeeper } from "./paxos.ts";
-import { type PeerSection, peersDocument } from "./peers-document.ts";
-import { compareWithS3Server } from "./s3.ts";
+import { IS_COMPLETE_RUN, listMissingSides, measureS3, toMeasurements } from "./s3.ts";
 
 const { BENCH_PARTS, KELP_LONG } = process.env;
 const DOCUMENT = "docs/reference/benchmarks.md";
 
-interface PeerBench {
-  readonly name: string;
-  readonly peer: string;
+interface Part {
+  isAvailable(): boolean;
+  /** Returns the peers that are not installed, each with a hint. */
+  listMissing(): string[];
+  run(scale: Scale, progress: Progress): Promise<Measurement[]>;
+}
+
+interface DebianPeer {
+  readonly title: string;
   /** The first package determines the reported version. */
   readonly packages: readonly [string, ...string[]];
   readonly setUp: string;
   compare(scale: Scale, progress: Progress): Promise<Comparison[]>;
 }
 
-const PEER_BENCHES: readonly PeerBench[] = [
-  {
-    name: "rgw",
-    peer: "Ceph RGW",
-    packages: ["radosgw", "ceph-mon", "ceph-mgr", "ceph-osd"],
-    setUp:
-      "One gateway and three OSDs with three replicas and synced writes. Concurrency is 16, except 4 for 4 MiB objects\nand 1 for listings. CPU per request is summed over all daemons. Ceph runs with its defaults, except that cephx\nand request logging are off and `tcp_nodelay` is on.",
-    async compare(scale, progress) {
-      progress("starting");
-      const ceph = await CephCluster.start();
-      try {
-        return await compareWithS3Server(ceph, scale, progress);
-      } finally {
-        await ceph.close();
+const PARTS: Readonly<Record<string, Part>> = {
+  s3: {
+    isAvailable: () => true,
+    listMissing: listMissingSides,
+    async run(scale, progress) {
+      const results = await measureS3(scale, progress);
+      if (scale === "full" && IS_COMPLETE_RUN) {
+        await writeFile(join(dirname(DOCUMENT), CHART_FILE), drawS3Chart(results));
+        await writeSection("S3", formatS3Section(results));
       }
+      return toMeasurements(results);
     },
   },
-  {
-    name: "zookeeper",
-    peer: "Apache ZooKeeper",
+  zookeeper: createDebianPart({
+    title: "Apache ZooKeeper",
     packages: ["zookeeper", "libslf4j-java"],
     setUp:
       "Three servers with default settings and synced writes. Eight sessions each keep 64 requests in flight, or one\nin the latency rows. The write outage is the longest interval without an acknowledged create.",
     compare: compareWithZooKeeper,
-  },
-  {
-    name: "crushtool",
-    peer: "crushtool",
+  }),
+  crushtool: createDebianPart({
+    title: "crushtool",
     packages: ["ceph-base"],
     setUp:
       "One CRUSH map with 1,000 OSDs in 10 racks of 10 hosts, and three replicas on different hosts. Rates use the CPU\ntime of one thread, excluding process startup. crushtool's time includes its own bookkeeping.",
     compare: compareMappings,
-  },
-];
+  }),
+};
 
 const TOPOLOGY = {
   racks: 10,
@@ -81,59 +88,43 @@ const MAPPINGS = {
 
 export const peersBench: Bench = {
   name: "peers",
-  about: `comparison with Ceph RGW, Apache ZooKeeper and crushtool; rewrites ${DOCUMENT}`,
-  unavailable() {
-    const peerBenches = selectedPeers();
-    if (peerBenches.some((peerBench) => findMissingPackages(peerBench).length === 0))
-      return undefined;
-    return `no peer is installed; apt-get install ${peerBenches.flatMap(findMissingPackages).join(" ")}`;
-  },
-  skippedParts: () =>
-    selectedPeers().flatMap((peerBench) => {
-      const missing = findMissingPackages(peerBench);
-      return missing.length === 0 ? [] : `${peerBench.peer}; apt-get install ${missing.join(" ")}`;
-    }),
+  about: `comparison with other S3 servers, Apache ZooKeeper and crushtool; updates ${DOCUMENT}`,
+  skippedParts: () => selectCases(PARTS, BENCH_PARTS).flatMap((part) => part.listMissing()),
   async run(scale, progress) {
-    const peerBenches = selectedPeers();
-    const installed = peerBenches.filter(
-      (peerBench) => findMissingPackages(peerBench).length === 0,
-    );
-    // The smoke test runs only the last peer, which is the quickest.
-    const measured = scale === "full" || KELP_LONG ? installed : installed.slice(-1);
-    const sections: (PeerBench & PeerSection)[] = [];
-    for (const peerBench of peerBenches) {
-      const comparisons = measured.includes(peerBench)
-        ? await peerBench.compare(scale, (step) => progress(`${peerBench.peer}: ${step}`))
-        : [];
-      sections.push({ ...peerBench, version: versionOf(peerBench.packages[0]), comparisons });
-    }
-    if (scale === "full" && BENCH_PARTS === undefined) {
-      const { version } = JSON.parse(await readFile("package.json", "utf8"));
-      const date = new Date().toISOString().slice(0, "2000-01-01".length);
-      await writeFile(DOCUMENT, peersDocument({ date, version, machine: thisMachine(), sections }));
-    }
-    return sections.flatMap(({ name, comparisons }) =>
-      comparisons.map((comparison) => toRatioMeasurement(comparison, name)),
-    );
+    const available = selectCases(PARTS, BENCH_PARTS).filter((part) => part.isAvailable());
+    // The smoke test runs only the last part, which is the quickest.
+    const parts = scale === "full" || KELP_LONG ? available : available.slice(-1);
+    const measurements: Measurement[] = [];
+    for (const part of parts) measurements.push(...(await part.run(scale, progress)));
+    return measurements;
   },
 };
 
-function selectedPeers(): readonly PeerBench[] {
-  const names = BENCH_PARTS?.split(",");
-  return names === undefined
-    ? PEER_BENCHES
-    : PEER_BENCHES.filter(({ name }) => names.includes(name));
+function createDebianPart({ title, packages, setUp, compare }: DebianPeer): Part {
+  const isAvailable = () => packages.every(debianVersion);
+  return {
+    isAvailable,
+    listMissing: () => (isAvailable() ? [] : [`${title}; apt-get install ${packages.join(" ")}`]),
+    async run(scale, progress) {
+      const comparisons = await compare(scale, (step) => progress(`${title}: ${step}`));
+      if (scale === "full") {
+        const version = `The peer is Debian's ${packages[0]} ${debianVersion(packages[0])}.`;
+        await writeSection(
+          title,
+          `${version}\n${setUp}\n\n${formatComparisons(title, comparisons)}`,
+        );
+      }
+      return comparisons.map((comparison) => toRatioMeasurement(comparison, title));
+    },
+  };
 }
 
-function findMissingPackages({ packages }: PeerBench): readonly string[] {
-  return packages.filter((name) => versionOf(name) === undefined);
-}
-
-/** Returns undefined if the package is not installed or the system has no dpkg. */
-function versionOf(name: string): string | undefined {
-  const { stdout } = spawnSync("dpkg-query", ["--status", name], { encoding: "utf8" });
-  if (!/^Status: \w+ ok installed$/m.test(stdout ?? "")) return undefined;
-  return /^Version: (.+)$/m.exec(stdout)?.[1];
+async function writeSection(title: string, text: string): Promise<void> {
+  const { version } = JSON.parse(await readFile("package.json", "utf8"));
+  const date = new Date().toISOString().slice(0, "2000-01-01".length);
+  const origin = `Measured on ${date} with Kelp ${version} on ${machineLine(thisMachine())}.`;
+  const page = await readFile(DOCUMENT, "utf8");
+  await writeFile(DOCUMENT, replaceSection(page, title, `${origin}\n\n${text}`));
 }
 
 async function compareMappings(scale: Scale, progress: Progress): Promise<Comparison[]> {

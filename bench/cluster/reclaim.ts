@@ -8,9 +8,9 @@ import { randomBytes } from "node:crypto";
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
+import { expectStatus, S3Connection } from "../../cli/s3-bench/connection.ts";
 import { directoryBytes } from "../../test/support/directory-bytes.ts";
 import { type LocalKelp, withLocalKelp } from "../load/local-kelp.ts";
-import { expectStatus, S3Connection } from "../load/s3-connection.ts";
 import { type Bench, type Measurement, type Progress, selectCases } from "../support/bench.ts";
 
 const MIB = 1 << 20;

@@ -11,10 +11,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { promisify } from "node:util";
+import { S3Connection, type S3Endpoint } from "../../cli/s3-bench/connection.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { freePorts } from "../../test/support/free-ports.ts";
 import type { S3Server } from "./s3-cluster.ts";
-import { S3Connection, type S3Endpoint } from "./s3-connection.ts";
 
 const execute = promisify(execFile);
 

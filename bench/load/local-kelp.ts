@@ -6,9 +6,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import type { ConnectionInfo } from "../../cli/local-cluster/banner.ts";
+import type { S3Endpoint } from "../../cli/s3-bench/connection.ts";
 import { KELP_SCRIPT } from "../../test/support/kelp-script.ts";
 import { processesWith } from "./processes.ts";
-import type { S3Endpoint } from "./s3-connection.ts";
 
 /** One entry of the output of `kelp pg ls --json`. */
 export interface PgReplicas {

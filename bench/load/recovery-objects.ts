@@ -7,7 +7,7 @@ import { locate } from "../../cluster/client/routing.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { membersOf } from "../../cluster/map/pg-interval.ts";
 import type { TestCluster } from "../../test/support/cluster/test-cluster.ts";
-import { type Rate, runLoad } from "./latencies.ts";
+import { type Rate, runLoad } from "./closed-loop.ts";
 
 const SMALL = 4 << 10;
 const MEDIUM = 64 << 10;

@@ -1,24 +1,31 @@
 /** Starts a gateway process and a user on top of a test cluster. */
+
+import type { S3Endpoint } from "../../cli/s3-bench/connection.ts";
 import { TestCluster } from "../../test/support/cluster/test-cluster.ts";
 import { processesWith } from "./processes.ts";
-import type { S3Endpoint } from "./s3-connection.ts";
 
 export interface S3Server {
   readonly endpoint: S3Endpoint;
   /** Process ids of all its daemons. */
   readonly pids: readonly number[];
+  close(): Promise<void>;
 }
 
 export interface S3Cluster extends S3Server {
   readonly gatewayPid: number;
+  /** Ordered by OSD id. */
+  readonly osdPids: readonly number[];
   /** Runs a `kelp` command against the cluster and returns its output. */
   kelp(...args: string[]): Promise<string>;
-  close(): Promise<void>;
 }
 
 /** The pools' size equals the number of OSDs. */
-export async function startS3Cluster(osds: number, pgNum: number): Promise<S3Cluster> {
-  return await addGateway(await TestCluster.start({ osds }), pgNum);
+export async function startS3Cluster(
+  osds: number,
+  pgNum: number,
+  osdFlags: readonly string[] = [],
+): Promise<S3Cluster> {
+  return await addGateway(await TestCluster.start({ osds, osdFlags }), pgNum);
 }
 
 /** Takes ownership of the cluster. */
@@ -31,6 +38,7 @@ export async function addGateway(cluster: TestCluster, pgNum: number): Promise<S
     return {
       endpoint: { host: "127.0.0.1", port, ...keys },
       gatewayPid: daemon.pid,
+      osdPids: [...cluster.osds.values()].map(({ pid }) => pid),
       pids: processesWith(cluster.directory),
       kelp: (...args) => cluster.kelp(...args),
       close: () => cluster.close(),

@@ -31,21 +31,24 @@ export interface Bench {
   /** Returns the parts that are skipped on this machine, with the reason. */
   readonly skippedParts?: () => readonly string[];
   run(scale: Scale, progress: Progress): Promise<Measurement[]>;
+  /** Replaces the default table, which has one row per measurement. */
+  readonly format?: (measurements: readonly Measurement[]) => string;
 }
 
 export function summarize(values: readonly number[]): Pick<Measurement, "value" | "spread"> {
   return { value: median(values), spread: spread(values) };
 }
 
-/** Looks up a comma-separated list of case names, as given in BENCH_PARTS. */
+/** Looks up a comma-separated list of case names, as given in an environment variable. */
 export function selectCases<T>(
   cases: Readonly<Record<string, T>>,
   names = Object.keys(cases).join(),
+  variable = "BENCH_PARTS",
 ): T[] {
   return names.split(",").map((name) => {
     const found = cases[name];
     if (found !== undefined) return found;
-    throw new Error(`unknown case "${name}" in BENCH_PARTS; use ${Object.keys(cases).join(", ")}`);
+    throw new Error(`unknown case "${name}" in ${variable}; use ${Object.keys(cases).join(", ")}`);
   });
 }
 

@@ -1,8 +1,10 @@
 /** Compares Kelp with another program over alternating rounds. */
 
+import { figure } from "../../cli/placement-bench/figure.ts";
 import type { TimingSummary } from "../../cli/placement-bench/report.ts";
 import { median, spread } from "../../cli/placement-bench/statistics.ts";
 import type { Measurement } from "./bench.ts";
+import { markdownTable } from "./markdown.ts";
 
 export interface Comparison {
   readonly what: string;
@@ -48,6 +50,16 @@ export function toRatioMeasurement(
     spread: ratio.spread,
     ...(atLeast !== undefined && { atLeast }),
   };
+}
+
+/** Returns a Markdown table. */
+export function formatComparisons(peer: string, comparisons: readonly Comparison[]): string {
+  const rows = comparisons.map(({ what, unit, kelp, peer: other, ratio }) => [
+    what,
+    ...[kelp, other].map((side) => figure(side.median) + (unit === "/s" ? unit : ` ${unit}`)),
+    `**${figure(ratio.median)}** (${ratio.spread.map(figure).join("–")})`,
+  ]);
+  return markdownTable(["", "Kelp", peer, "ratio"], rows, "right");
 }
 
 function toTimingSummary(values: readonly number[]): TimingSummary {

@@ -47,6 +47,15 @@ export function parsePositive(text: string): number {
   throw new InvalidArgumentError("Expected a positive integer.");
 }
 
+/** Returns a parser for integers from 1 to `max`. */
+export function integerParser(max: number): (text: string) => number {
+  return (text) => {
+    const value = Number(text);
+    if (/^\d+$/.test(text) && value >= 1 && value <= max) return value;
+    throw new InvalidArgumentError(`Expected an integer from 1 to ${max}.`);
+  };
+}
+
 /** Accepts a size with a unit (`10GiB`) or a number of bytes. */
 export function parseSize(text: string): number {
   const value = SIZE.parse(text);

@@ -75,7 +75,7 @@ async function applySettings(
   }
 }
 
-async function findDefaultUser(users: UserStore): Promise<User | undefined> {
+export async function findDefaultUser(users: UserStore): Promise<User | undefined> {
   try {
     return await users.get(USER);
   } catch (error) {

@@ -3,13 +3,14 @@
  */
 
 import { appendFileSync } from "node:fs";
-import { type Command, InvalidArgumentError, Option } from "commander";
+import { type Command, Option } from "commander";
 import { plural } from "../../../cluster/base/plural.ts";
 import { CrushError } from "../../../crush/map/error.ts";
 import { findIdByName } from "../../../crush/map/map-draft.ts";
 import type { CrushMap } from "../../../crush/map/types.ts";
 import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import { readMapFile, withFile, writeOutput } from "../../args/map-file.ts";
+import { integerParser } from "../../args/parsers.ts";
 import { Progress } from "../../output/progress.ts";
 import {
   analyzeRule,
@@ -30,6 +31,7 @@ import {
   WEIGHTS,
 } from "../../placement-bench/topology.ts";
 import { compareWithCrushtool, requireCrushtool } from "./crushtool.ts";
+import { registerS3Bench } from "./s3.ts";
 
 /** Maximum cluster size. Rendezvous hashing visits every device for every PG and gets too slow. */
 const MAX_DEVICES = 100_000;
@@ -53,8 +55,9 @@ interface PlacementFlags extends Omit<Topology, "domain"> {
 export function registerBench(program: Command): void {
   const bench = program
     .command("bench")
-    .summary("benchmark data placement algorithms")
-    .description("Run benchmarks that do not need a running cluster.");
+    .summary("benchmark an S3 server or data placement")
+    .description("Benchmark an S3 server, or compare data placement algorithms.");
+  registerS3Bench(bench);
   bench
     .command("placement")
     .summary("compare CRUSH with other placement algorithms")
@@ -208,12 +211,4 @@ function domainName({ map, ruleId }: Cluster): string {
 /** Opens the file for appending, so that an earlier report survives until it is replaced. */
 function requireWritable(file: string): void {
   withFile(file, () => appendFileSync(file, ""));
-}
-
-function integerParser(max: number): (text: string) => number {
-  return (text) => {
-    const value = Number(text);
-    if (/^\d+$/.test(text) && value >= 1 && value <= max) return value;
-    throw new InvalidArgumentError(`Expected an integer from 1 to ${max}.`);
-  };
 }

@@ -1,8 +1,12 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { type PeerSection, peersDocument } from "../../../bench/cluster/peers-document.ts";
 import type { Measurement } from "../../../bench/support/bench.ts";
-import { compareRounds, toRatioMeasurement } from "../../../bench/support/comparison.ts";
+import {
+  compareRounds,
+  formatComparisons,
+  toRatioMeasurement,
+} from "../../../bench/support/comparison.ts";
+import { replaceSection } from "../../../bench/support/markdown.ts";
 import {
   combine,
   formatBenchList,
@@ -190,59 +194,22 @@ describe("compareRounds", () => {
   });
 });
 
-describe("the peers document", () => {
-  const GIB = 2 ** 30;
-  const measured: PeerSection = {
-    peer: "Ceph RGW",
-    packages: ["radosgw", "ceph-osd"],
-    version: "16.2.15",
-    setUp: "One gateway and three OSDs.",
-    comparisons: [
-      compareRounds({ what: "PUT 4 KiB", unit: "/s", rounds: [[1_000, 250]] }),
-      compareRounds({ what: "PUT 4 KiB, CPU per request", unit: "ms", rounds: [[2, 1]] }),
-    ],
-  };
-  const skipped: PeerSection = {
-    peer: "Apache ZooKeeper",
-    packages: ["zookeeper"],
-    version: undefined,
-    setUp: "Three servers.",
-    comparisons: [],
-  };
-  const text = peersDocument({
-    date: "2026-12-24",
-    version: "1.2.3",
-    machine: {
-      cpu: "AMD EPYC",
-      cores: 2,
-      memoryBytes: 24 * GIB,
-      node: "20.20.2",
-      platform: "linux",
-    },
-    sections: [measured, skipped],
-  });
-
-  test("contains a table of ratios for each peer", () => {
-    expect(text).toContain(`## Ceph RGW
-
-One gateway and three OSDs.
-
-| | Kelp | Ceph RGW | ratio |
+describe("the benchmarks page", () => {
+  test("has a table of ratios for a peer", () => {
+    const comparisons = [
+      compareRounds({ what: "creates", unit: "/s", rounds: [[1_000, 250]] }),
+      compareRounds({ what: "latency", unit: "ms", rounds: [[2, 1]] }),
+    ];
+    expect(formatComparisons("ZooKeeper", comparisons)).toBe(`|  | Kelp | ZooKeeper | ratio |
 |---|--:|--:|--:|
-| PUT 4 KiB | 1,000/s | 250/s | **4.00** (4.00–4.00) |
-| PUT 4 KiB, CPU per request | 2.00 ms | 1.00 ms | **0.500** (0.500–0.500) |
-`);
+| creates | 1,000/s | 250/s | **4.00** (4.00–4.00) |
+| latency | 2.00 ms | 1.00 ms | **0.500** (0.500–0.500) |`);
   });
 
-  test("notes peers that were not installed", () => {
-    expect(text).toContain("## Apache ZooKeeper\n\nNot measured: it was not installed.");
-    expect(text).not.toContain("Three servers.");
-  });
-
-  test("records the packages, machine and date", () => {
-    expect(text).toContain("apt-get install --no-install-recommends radosgw ceph-osd zookeeper\n");
-    expect(text).toContain("| date | 2026-12-24 |");
-    expect(text).toContain("| machine | AMD EPYC, 2 cores, 24 GiB, linux, Node 20.20.2 |");
-    expect(text).toContain("| Ceph RGW | Debian's radosgw 16.2.15 |");
+  test("keeps the other sections when one is replaced", () => {
+    const page = "# T\n\n## A\n\nold\n\n### A1\n\nold\n\n## B\n\nb\n";
+    expect(replaceSection(page, "A", "new")).toBe("# T\n\n## A\n\nnew\n\n## B\n\nb\n");
+    expect(replaceSection(page, "B", "b")).toBe(page);
+    expect(() => replaceSection(page, "A1", "new")).toThrow('no section "A1"');
   });
 });

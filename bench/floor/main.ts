@@ -1,0 +1,15 @@
+/**
+ * One process of the floor, which measures what Kelp's process layout costs in Node without the
+ * bookkeeping. The floor has the same HTTP server, hashes, network hops and synced writes, but no
+ * PGs, peering, recovery, journal replay, bucket index or access control. It is not a usable store.
+ *
+ *   main.js gateway PORT OSD_PORT...
+ *   main.js leveldb|files PORT PEER_PORT PEER_PORT PATH
+ */
+import { runGateway } from "./gateway.ts";
+import { type FloorStore, runOsd } from "./osd.ts";
+
+const [role, port, ...rest] = process.argv.slice(2);
+if (role === "gateway") await runGateway(Number(port), rest.map(Number));
+else await runOsd(role as FloorStore, `${rest.pop()}`, Number(port), rest.map(Number));
+console.log("listening");

@@ -1,0 +1,189 @@
+/**
+ * An OSD of the floor. A write is verified, replicated and made durable in a group commit. Its
+ * object row and log row reach LevelDB later, in batches.
+ */
+import { once } from "node:events";
+import { constants, readSync } from "node:fs";
+import { open } from "node:fs/promises";
+import { createServer } from "node:net";
+import { Level } from "level";
+import {
+  EMPTY_MESSAGE,
+  join,
+  Link,
+  MESSAGE_TYPES,
+  type Message,
+  sizeOf,
+  verifyChecksum,
+} from "./link.ts";
+
+/** Where object data is stored: in LevelDB values, or in a file that is also the journal. */
+export type FloorStore = "leveldb" | "files";
+
+const EXTENT_BYTES = 256 << 10;
+/** The size of a typical object row. Only the position, size and checksum are filled in. */
+const ROW_BYTES = 200;
+const ROW_OFFSETS = { position: 0, size: 8, checksum: 12 } as const;
+const ROWS_PER_BATCH = 256;
+
+interface Row {
+  readonly type: "put";
+  readonly key: string;
+  readonly value: Buffer;
+}
+
+interface Write {
+  readonly position: number;
+  readonly parts: readonly Buffer[];
+  readonly row: Buffer;
+}
+
+interface DataStore {
+  /** Durably stores writes with consecutive positions. */
+  append(writes: readonly Write[]): Promise<unknown>;
+  read(position: number, size: number): Buffer[];
+}
+
+/** Resolves when the OSD is listening on `port`. */
+export async function runOsd(
+  store: FloorStore,
+  path: string,
+  port: number,
+  peerPorts: readonly number[],
+): Promise<void> {
+  const data = await (store === "files" ? openFileStore : openLevelStore)(`${path}.data`);
+  const objects = new ObjectStore(await openLevel(`${path}.rows`), data);
+  let replicas: Link[] | undefined;
+  const handle = async (type: number, request: Message): Promise<Message> => {
+    if (type === MESSAGE_TYPES.get) return objects.read(request.key);
+    verifyChecksum(request);
+    if (type === MESSAGE_TYPES.replicate) {
+      await objects.write(request);
+      return EMPTY_MESSAGE;
+    }
+    // A primary must look up the version that it replaces.
+    objects.findRow(request.key);
+    replicas ??= peerPorts.map(Link.connect);
+    const copies = replicas.map((replica) => replica.request(MESSAGE_TYPES.replicate, request));
+    await Promise.all([...copies, objects.write(request)]);
+    return EMPTY_MESSAGE;
+  };
+  const server = createServer((socket) => new Link(socket, handle));
+  await once(server.listen(port, "127.0.0.1"), "listening");
+}
+
+class ObjectStore {
+  readonly #database: Level<string, Buffer>;
+  readonly #data: DataStore;
+  /** Object rows that LevelDB does not have yet. */
+  readonly #unapplied = new Map<string, Buffer>();
+  #rows: Row[] = [];
+  #queue: (Write & { readonly resolve: () => void })[] = [];
+  #isCommitting = false;
+  #end = 0;
+
+  constructor(database: Level<string, Buffer>, data: DataStore) {
+    this.#database = database;
+    this.#data = data;
+  }
+
+  findRow(key: string): Buffer | undefined {
+    return this.#unapplied.get(key) ?? this.#database.getSync(key);
+  }
+
+  read(key: string): Message {
+    const row = this.findRow(key);
+    if (row === undefined) throw new Error(`object "${key}" does not exist`);
+    const size = row.readUInt32LE(ROW_OFFSETS.size);
+    const parts = this.#data.read(row.readDoubleLE(ROW_OFFSETS.position), size);
+    const response = { key: "", checksum: row.readBigUInt64LE(ROW_OFFSETS.checksum), parts };
+    verifyChecksum(response);
+    return response;
+  }
+
+  write({ key, checksum, parts }: Message): Promise<void> {
+    const position = this.#end;
+    const size = sizeOf(parts);
+    this.#end += size + ROW_BYTES;
+    const row = Buffer.allocUnsafe(ROW_BYTES);
+    row.writeDoubleLE(position, ROW_OFFSETS.position);
+    row.writeUInt32LE(size, ROW_OFFSETS.size);
+    row.writeBigUInt64LE(checksum, ROW_OFFSETS.checksum);
+    this.#unapplied.set(key, row);
+    this.#rows.push(
+      { type: "put", key, value: row },
+      { type: "put", key: `log${positionKey(position)}`, value: row },
+    );
+    if (!this.#isCommitting) setImmediate(() => void this.#commit());
+    this.#isCommitting = true;
+    return new Promise((resolve) => this.#queue.push({ position, parts, row, resolve }));
+  }
+
+  async #commit(): Promise<void> {
+    while (this.#queue.length > 0) {
+      const group = this.#queue;
+      this.#queue = [];
+      await this.#data.append(group);
+      for (const { resolve } of group) resolve();
+      if (this.#rows.length >= ROWS_PER_BATCH) void this.#applyRows();
+    }
+    this.#isCommitting = false;
+  }
+
+  async #applyRows(): Promise<void> {
+    const rows = this.#rows;
+    this.#rows = [];
+    await this.#database.batch(rows, { sync: true });
+    for (const { key } of rows) this.#unapplied.delete(key);
+  }
+}
+
+async function openFileStore(path: string): Promise<DataStore> {
+  const file = await open(path, constants.O_CREAT | constants.O_RDWR | constants.O_DSYNC);
+  return {
+    append(writes) {
+      const buffers: Buffer[] = [];
+      for (const { parts, row } of writes) buffers.push(...parts, row);
+      return file.writev(buffers, writes[0]?.position);
+    },
+    read(position, size) {
+      const bytes = Buffer.allocUnsafe(size);
+      readSync(file.fd, bytes, 0, size, position);
+      return [bytes];
+    },
+  };
+}
+
+async function openLevelStore(path: string): Promise<DataStore> {
+  const database = await openLevel(path);
+  return {
+    append(writes) {
+      const extents: Row[] = [];
+      for (const { position, parts } of writes) {
+        const bytes = join(parts);
+        for (let at = 0; at < Math.max(bytes.length, 1); at += EXTENT_BYTES) {
+          const value = bytes.subarray(at, at + EXTENT_BYTES);
+          extents.push({ type: "put", key: positionKey(position + at), value });
+        }
+      }
+      return database.batch(extents, { sync: true });
+    },
+    read(position, size) {
+      const extents: Buffer[] = [];
+      for (let at = 0; at < size; at += EXTENT_BYTES) {
+        extents.push(database.getSync(positionKey(position + at)) as Buffer);
+      }
+      return extents;
+    },
+  };
+}
+
+async function openLevel(path: string): Promise<Level<string, Buffer>> {
+  const database = new Level<string, Buffer>(path, { valueEncoding: "buffer", compression: false });
+  await database.open();
+  return database;
+}
+
+function positionKey(position: number): string {
+  return String(position).padStart(16, "0");
+}

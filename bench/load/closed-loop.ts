@@ -1,0 +1,27 @@
+/** A closed-loop load that records latencies. */
+import { Latencies, type LatencySummary } from "../../cli/s3-bench/latencies.ts";
+
+export interface Rate extends LatencySummary {
+  readonly perSecond: number;
+}
+
+/** Keeps `inFlight` operations running for `durationMs`, or until `shouldStop` returns true. */
+export async function runLoad(
+  operation: () => Promise<unknown>,
+  inFlight: number,
+  durationMs: number,
+  shouldStop: () => boolean = () => false,
+): Promise<Rate> {
+  const latencies = new Latencies();
+  const startMs = performance.now();
+  const work = async (): Promise<void> => {
+    do {
+      const operationStartMs = performance.now();
+      await operation();
+      latencies.add(performance.now() - operationStartMs);
+    } while (performance.now() < startMs + durationMs && !shouldStop());
+  };
+  await Promise.all(Array.from({ length: inFlight }, work));
+  const seconds = (performance.now() - startMs) / 1_000;
+  return { ...latencies.summary(), perSecond: latencies.count / seconds };
+}

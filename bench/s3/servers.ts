@@ -1,0 +1,213 @@
+/** Starts MinIO, Garage, SeaweedFS and the floor on loopback, each in a temporary directory. */
+import { execFile } from "node:child_process";
+import { randomBytes } from "node:crypto";
+import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { promisify } from "node:util";
+import { Daemon } from "../../test/support/cluster/daemon.ts";
+import { freePorts } from "../../test/support/free-ports.ts";
+import { compiledPath } from "../../test/support/kelp-script.ts";
+import type { FloorStore } from "../floor/osd.ts";
+import type { S3Server } from "../load/s3-cluster.ts";
+
+const HOST = "127.0.0.1";
+/** These are in the format that Garage requires. */
+const KEYS = {
+  accessKey: `GK${randomBytes(12).toString("hex")}`,
+  secretKey: randomBytes(32).toString("hex"),
+};
+const COMMAND_TIMEOUT_MS = 60_000;
+const POLL = { intervalMs: 250 };
+const NODES = [0, 1, 2];
+
+/** The processes and files of one server. */
+class Deployment {
+  readonly directory: string;
+  readonly daemons: Daemon[] = [];
+
+  constructor(directory: string) {
+    this.directory = directory;
+  }
+
+  path(name: string): string {
+    return join(this.directory, name);
+  }
+
+  spawn(command: readonly string[], env: NodeJS.ProcessEnv = {}): Daemon {
+    const daemon = new Daemon(command, { env });
+    this.daemons.push(daemon);
+    return daemon;
+  }
+
+  async close(): Promise<void> {
+    await Promise.all(this.daemons.map((daemon) => daemon.kill()));
+    await rm(this.directory, { recursive: true, force: true });
+  }
+}
+
+/** `start` returns the S3 port. */
+async function deploy(start: (deployment: Deployment) => Promise<number>): Promise<S3Server> {
+  const deployment = new Deployment(await mkdtemp(join(tmpdir(), "kelp-peer-")));
+  try {
+    const endpoint = { host: HOST, port: await start(deployment), ...KEYS };
+    const pids = deployment.daemons.map(({ pid }) => pid);
+    return { endpoint, pids, close: () => deployment.close() };
+  } catch (error) {
+    await deployment.close();
+    throw error;
+  }
+}
+
+async function run([program = "", ...args]: readonly string[], input?: string): Promise<string> {
+  const running = promisify(execFile)(program, args, { timeout: COMMAND_TIMEOUT_MS });
+  // The exit status reports the failure of a program that did not read its input.
+  running.child.stdin?.on("error", () => {}).end(input);
+  return (await running).stdout.trim();
+}
+
+function retry(daemon: Daemon, command: readonly string[]): Promise<string> {
+  return daemon.until(`${command.join(" ")} succeeds`, () => run(command).catch(() => false), POLL);
+}
+
+async function waitForHttp(daemon: Daemon, url: string): Promise<void> {
+  const isOk = () =>
+    fetch(url).then(
+      ({ ok }) => ok,
+      () => false,
+    );
+  await daemon.until(`${url} responds`, isOk, POLL);
+}
+
+/** The pids are those of the primary, the two replicas and the gateway, in that order. */
+export function startFloor(store: FloorStore): Promise<S3Server> {
+  return deploy(async (deployment) => {
+    const [port = 0, ...osdPorts] = await freePorts(1 + NODES.length);
+    const start = (...args: readonly (string | number)[]) =>
+      deployment
+        .spawn([process.execPath, compiledPath("bench/floor/main.js"), ...args.map(String)])
+        .waitForLine(/listening/);
+    const startOsd = (own: number) => {
+      const peers = osdPorts.filter((other) => other !== own);
+      return start(store, own, ...peers, deployment.path(`osd-${own}`));
+    };
+    await Promise.all(osdPorts.map(startOsd));
+    await start("gateway", port, ...osdPorts);
+    return port;
+  });
+}
+
+export function startMinio(): Promise<S3Server> {
+  return deploy(async (deployment) => {
+    const [port = 0] = await freePorts(1);
+    const flags = ["--quiet", "--certs-dir", deployment.path("certs"), `--address=${HOST}:${port}`];
+    const daemon = deployment.spawn(["minio", "server", ...flags, deployment.path("d{1...4}")], {
+      MINIO_ROOT_USER: KEYS.accessKey,
+      MINIO_ROOT_PASSWORD: KEYS.secretKey,
+      MINIO_UPDATE: "off",
+      MINIO_BROWSER: "off",
+      // Allows the drives to be on the root file system.
+      MINIO_CI_CD: "1",
+    });
+    await waitForHttp(daemon, `http://${HOST}:${port}/minio/health/cluster`);
+    return port;
+  });
+}
+
+/** Garage has no setting for TCP_NODELAY, and without it each hop on loopback can take 40 ms. */
+const NO_DELAY_LIBRARY = `
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+int socket(int domain, int type, int protocol) {
+  int on = 1, fd = syscall(SYS_socket, domain, type, protocol);
+  if (fd >= 0) setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
+  return fd;
+}
+`;
+
+export function startGarage(): Promise<S3Server> {
+  return deploy(async (deployment) => {
+    const library = deployment.path("no-delay.so");
+    await run(["cc", "-shared", "-fPIC", "-o", library, "-xc", "-"], NO_DELAY_LIBRARY);
+    const s3Ports = await freePorts(NODES.length);
+    const rpcPorts = await freePorts(NODES.length);
+    const configOf = (node: number) => deployment.path(`${node}.toml`);
+    const garage = (node: number, ...args: string[]) => ["garage", "-c", configOf(node), ...args];
+    for (const node of NODES) {
+      const config = `metadata_dir = "${deployment.path(`meta${node}`)}"
+        data_dir = "${deployment.path(`data${node}`)}"
+        db_engine = "lmdb"
+        replication_factor = 3
+        metadata_fsync = true
+        data_fsync = true
+        compression_level = "none"
+        rpc_bind_addr = "${HOST}:${rpcPorts[node]}"
+        rpc_public_addr = "${HOST}:${rpcPorts[node]}"
+        rpc_secret = "${KEYS.secretKey}"
+        [s3_api]
+        s3_region = "us-east-1"
+        api_bind_addr = "${HOST}:${s3Ports[node]}"`;
+      await writeFile(configOf(node), config);
+      const env = { LD_PRELOAD: library, RUST_LOG: "warn" };
+      const daemon = deployment.spawn(garage(node, "server"), env);
+      await retry(daemon, garage(node, "status"));
+      const id = await run(garage(node, "node", "id", "-q"));
+      if (node > 0) await run(garage(0, "node", "connect", id));
+      const role = ["-z", `zone${node}`, "-c", "20G", id.slice(0, 16)];
+      await retry(daemon, garage(0, "layout", "assign", ...role));
+    }
+    await run(garage(0, "layout", "apply", "--version", "1"));
+    const importKey = garage(0, "key", "import", "--yes", "-n", "bench", ...Object.values(KEYS));
+    await retry(deployment.daemons[0] as Daemon, importKey);
+    await run(garage(0, "key", "allow", "--create-bucket", "bench"));
+    return s3Ports[0] as number;
+  });
+}
+
+export function startSeaweed(): Promise<S3Server> {
+  return deploy(async (deployment) => {
+    // Each service also listens for gRPC, on its port plus 10,000.
+    const [port = 0, masterPort, filerPort, ...volumePorts] = await freePorts(3 + NODES.length);
+    const master = `${HOST}:${masterPort}`;
+    const start = async (
+      service: string,
+      directoryFlag: string,
+      flags: Record<string, unknown>,
+    ) => {
+      const directory = deployment.path(`${service}${deployment.daemons.length}`);
+      await mkdir(directory);
+      const all = { ip: HOST, "ip.bind": HOST, [directoryFlag]: directory, ...flags };
+      const args = Object.entries(all).map(([name, value]) => `-${name}=${value}`);
+      return deployment.spawn(["weed", service, ...args]);
+    };
+    const masterDaemon = await start("master", "mdir", {
+      port: masterPort,
+      peers: "none",
+      telemetry: false,
+      defaultReplication: "002",
+      volumeSizeLimitMB: 2_000,
+    });
+    await waitForHttp(masterDaemon, `http://${master}/dir/status`);
+    for (const port of volumePorts) await start("volume", "dir", { port, max: 100, master });
+    const actions = ["Admin", "Read", "Write", "List"];
+    const identities = [{ name: "bench", credentials: [KEYS], actions }];
+    await writeFile(deployment.path("s3.json"), JSON.stringify({ identities }));
+    const filer = await start("filer", "defaultStoreDir", {
+      port: filerPort,
+      master,
+      s3: true,
+      "s3.port": port,
+      "s3.ip.bind": HOST,
+      "s3.port.iceberg": 0,
+      "s3.config": deployment.path("s3.json"),
+    });
+    await waitForHttp(filer, `http://${HOST}:${port}/status`);
+    const enableSync = "fs.configure -locationPrefix /buckets/ -fsync -apply\n";
+    await run(["weed", "shell", "-master", master], enableSync);
+    await waitForHttp(masterDaemon, `http://${master}/dir/assign`);
+    return port;
+  });
+}

@@ -1,0 +1,111 @@
+/** The systems that the S3 comparison can measure. */
+import { spawnSync } from "node:child_process";
+import { CephCluster } from "../load/ceph-cluster.ts";
+import { type S3Server, startS3Cluster } from "../load/s3-cluster.ts";
+import { debianVersion } from "../support/debian.ts";
+import { startFloor, startGarage, startMinio, startSeaweed } from "./servers.ts";
+
+export interface Side {
+  readonly title: string;
+  /** A `peer` can be the best peer of a workload. A `reference` is shown but not counted. */
+  readonly kind: "kelp" | "peer" | "reference" | "floor";
+  /** The processes and durability settings. */
+  readonly setUp: string;
+  /** Absent for sides that are part of this repository. */
+  readonly program?: {
+    /** Returns undefined if the program is not installed. */
+    findVersion(): string | undefined;
+    readonly hint: string;
+  };
+  start(pgNum: number): Promise<S3Server>;
+}
+
+const CEPH_PACKAGES = ["radosgw", "ceph-mon", "ceph-mgr", "ceph-osd"];
+
+export const SIDES = {
+  kelp: {
+    title: "Kelp",
+    kind: "kelp",
+    setUp: "A gateway, a monitor and 3 OSDs. Responds after 3 copies are synced.",
+    start: (pgNum) => startS3Cluster(3, pgNum),
+  },
+  "kelp-files": {
+    title: "Kelp, files",
+    kind: "kelp",
+    setUp: "Kelp with `--blob-store files`. Responds after 3 copies are synced.",
+    start: (pgNum) => startS3Cluster(3, pgNum, ["--blob-store", "files"]),
+  },
+  rgw: {
+    title: "Ceph RGW",
+    kind: "peer",
+    setUp:
+      "A gateway, a monitor, a manager and 3 BlueStore OSDs on files. Responds after 3 copies " +
+      "are synced. cephx and request logging are off, and `tcp_nodelay` is on.",
+    program: {
+      findVersion: () =>
+        CEPH_PACKAGES.every(debianVersion) ? debianVersion("radosgw") : undefined,
+      hint: `apt-get install ${CEPH_PACKAGES.join(" ")}`,
+    },
+    start: () => CephCluster.start(),
+  },
+  minio: {
+    title: "MinIO",
+    kind: "peer",
+    setUp:
+      "One process with 4 drives, so there is no network hop. Erasure code 2+2 stores 2 bytes " +
+      "per byte instead of 3. Default sync settings.",
+    program: {
+      findVersion: () => readOutput("minio", "--version")?.match(/RELEASE\.[\d-]+/)?.[0],
+      hint: "put minio on PATH (conda-forge package minio-server)",
+    },
+    start: startMinio,
+  },
+  garage: {
+    title: "Garage",
+    kind: "peer",
+    setUp:
+      "3 processes with LMDB. Stores 3 copies and responds after 2. `metadata_fsync` and " +
+      "`data_fsync` are on, which is not the default. Compression is off and `TCP_NODELAY` is on.",
+    program: {
+      findVersion: () =>
+        readOutput("cc", "--version") && readOutput("garage", "--version")?.split(" ")[1],
+      hint: "put garage (conda-forge package garage) and a C compiler on PATH",
+    },
+    start: startGarage,
+  },
+  seaweedfs: {
+    title: "SeaweedFS",
+    kind: "reference",
+    setUp:
+      "A master, 3 volume servers and a filer. Stores 3 copies of the data with `-fsync`, but " +
+      "only one copy of the metadata, so it does not count as the best peer.",
+    program: {
+      findVersion: () => readOutput("weed", "version")?.match(/ (\d+\.\d+) /)?.[1],
+      hint: "put weed on PATH (conda-forge package seaweedfs)",
+    },
+    start: startSeaweed,
+  },
+  floor: {
+    title: "Floor",
+    kind: "floor",
+    setUp:
+      "Not a usable store: Kelp's processes, hashes and 3 synced copies without the " +
+      "bookkeeping. Data is stored in LevelDB.",
+    start: () => startFloor("leveldb"),
+  },
+  "floor-files": {
+    title: "Floor, files",
+    kind: "floor",
+    setUp: "The floor with data in an append-only file.",
+    start: () => startFloor("files"),
+  },
+} as const satisfies Record<string, Side>;
+
+export function isInstalled({ program }: Side): boolean {
+  return program === undefined || program.findVersion() !== undefined;
+}
+
+function readOutput(program: string, ...args: string[]): string | undefined {
+  const { status, stdout } = spawnSync(program, args, { encoding: "utf8" });
+  return status === 0 ? stdout : undefined;
+}

@@ -1,0 +1,298 @@
+/**
+ * Closed-loop S3 load: each connection sends its next request when the previous one has completed.
+ *
+ * The generator works in a bucket of its own. It numbers the objects of each size consecutively:
+ * PUT adds the next one, GET and LIST read the oldest ones, and DELETE removes the oldest one.
+ * Objects that a workload needs are written before its clock starts. Every response is checked, and
+ * the first failure ends the workload.
+ */
+import { randomBytes } from "node:crypto";
+import { formatBytes } from "../output/format.ts";
+import {
+  DEFAULT_REGION,
+  expectStatus,
+  S3Connection,
+  type S3Endpoint,
+  S3RequestError,
+  xmlValue,
+} from "./connection.ts";
+import { Latencies, type LatencySummary } from "./latencies.ts";
+
+export const OPERATIONS = ["put", "get", "list", "delete"] as const;
+export const KEY_ORDERS = ["sequential", "random"] as const;
+export const DEFAULT_OBJECT_COUNT = 2_000;
+
+const KEYS_PER_PAGE = 1_000;
+/** Limits the default working set for large objects. */
+const MAX_WORKING_SET_BYTES = 128 << 20;
+/** Objects written for a DELETE workload, relative to the number that it is expected to need. */
+const DELETE_MARGIN = 1.2;
+const SETUP_CONCURRENCY = 16;
+/** Bodies are made unique at this interval, so that servers cannot deduplicate their blocks. */
+const STAMP_INTERVAL_BYTES = 64 << 10;
+const STAMP_BYTES = 4;
+
+export interface Workload {
+  readonly operation: (typeof OPERATIONS)[number];
+  /** Object size in bytes. */
+  readonly size: number;
+  readonly concurrency: number;
+}
+
+export interface WorkloadResult extends LatencySummary {
+  readonly seconds: number;
+  readonly perSecond: number;
+  /** Bodies of objects and listings, without headers. */
+  readonly bytesPerSecond: number;
+}
+
+export interface LoadOptions {
+  /** Number of objects that GET and LIST read. By default 2,000, or fewer if they are large. */
+  readonly objectCount?: number | undefined;
+  readonly keyOrder?: (typeof KEY_ORDERS)[number];
+  /** Ends a workload early, once its requests in flight have completed. */
+  readonly signal?: AbortSignal;
+  /** Called when the clock starts and stops, so that callers can measure the same intervals. */
+  readonly onClock?: (isRunning: boolean) => void;
+}
+
+/** The objects of one size. Those numbered from `first` to `next - 1` exist. */
+interface ObjectRange {
+  readonly size: number;
+  first: number;
+  next: number;
+  /** The rate of the latest DELETE workload. */
+  deletesPerSecond: number;
+}
+
+/** Sends one request and returns the size of the body that was transferred. */
+type Request = (connection: S3Connection) => Promise<number>;
+
+export function workloadName({ operation, size }: Workload): string {
+  if (operation === "list") return `LIST ${KEYS_PER_PAGE} keys`;
+  return `${operation.toUpperCase()} ${formatBytes(size).replace(".0 ", " ")}`;
+}
+
+export class LoadGenerator {
+  readonly bucket = `kelp-bench-${randomBytes(8).toString("hex")}`;
+  /** Requests completed so far, including those for setup and cleanup. */
+  requestCount = 0;
+  readonly #endpoint: S3Endpoint;
+  readonly #options: LoadOptions;
+  readonly #ranges = new Map<number, ObjectRange>();
+  #putCount = 0;
+
+  constructor(endpoint: S3Endpoint, options: LoadOptions = {}) {
+    this.#endpoint = endpoint;
+    this.#options = options;
+  }
+
+  async createBucket(): Promise<void> {
+    const { region = DEFAULT_REGION } = this.#endpoint;
+    const location = `<LocationConstraint>${region}</LocationConstraint>`;
+    const xml = `<CreateBucketConfiguration>${location}</CreateBucketConfiguration>`;
+    const body = region === DEFAULT_REGION ? undefined : Buffer.from(xml);
+    expectStatus(await this.#sendToBucket("PUT", "", body), 200, "CreateBucket");
+  }
+
+  /** Deletes the generator's objects and its bucket, even if the signal has been aborted. */
+  async deleteBucket(): Promise<void> {
+    // A listing also finds the objects of requests that failed after they took effect.
+    for (let deletedCount = 0; deletedCount < this.#putCount; ) {
+      const listing = await this.#sendToBucket("GET", "?list-type=2");
+      const { text = "" } = expectStatus(listing, 200, "ListObjectsV2");
+      const keys = text.match(/(?<=<Key>)\d+\/[0-9a-f]{8}(?=<)/g) ?? [];
+      if (keys.length === 0) break;
+      deletedCount += keys.length;
+      const request: Request = (connection) => this.#delete(connection, `${keys.pop()}`);
+      await this.#drive(
+        times(SETUP_CONCURRENCY, () => request),
+        () => keys.length > 0,
+      );
+    }
+    expectStatus(await this.#sendToBucket("DELETE"), 204, "DeleteBucket");
+  }
+
+  /** Writes the objects that the workload needs, unless they exist. `run` does this as well. */
+  async prepare(workload: Workload, durationMs: number): Promise<void> {
+    const range = this.#rangeOf(workload);
+    const count = this.#requiredCount(workload, durationMs);
+    const hasNext = () => range.next - range.first < count && !this.#options.signal?.aborted;
+    if (!hasNext()) return;
+    await this.#driveWorkload({ ...workload, operation: "put" }, hasNext);
+  }
+
+  /**
+   * If a DELETE workload runs out of objects, the clock stops while more are written, so the result
+   * always covers the whole duration.
+   */
+  async run(workload: Workload, durationMs: number): Promise<WorkloadResult> {
+    const { signal, onClock } = this.#options;
+    const range = this.#rangeOf(workload);
+    const isDelete = workload.operation === "delete";
+    const latencies = new Latencies();
+    let [elapsedMs, bytes] = [0, 0];
+    while (elapsedMs < durationMs && !signal?.aborted) {
+      await this.prepare(workload, durationMs - elapsedMs);
+      let startMs: number | undefined;
+      const hasNext = (): boolean => {
+        startMs ??= performance.now();
+        if (signal?.aborted || (isDelete && range.first === range.next)) return false;
+        return elapsedMs + performance.now() - startMs < durationMs;
+      };
+      onClock?.(true);
+      bytes += await this.#driveWorkload(workload, hasNext, latencies);
+      elapsedMs += performance.now() - (startMs ?? 0);
+      onClock?.(false);
+      if (isDelete) range.deletesPerSecond = (1_000 * latencies.count) / elapsedMs;
+    }
+    const seconds = elapsedMs / 1_000;
+    const perSecond = latencies.count / seconds;
+    return { ...latencies.summary(), seconds, perSecond, bytesPerSecond: bytes / seconds };
+  }
+
+  #rangeOf({ size }: Workload): ObjectRange {
+    const range = this.#ranges.get(size) ?? { size, first: 0, next: 0, deletesPerSecond: 0 };
+    this.#ranges.set(size, range);
+    return range;
+  }
+
+  #workingSetCount(size: number): number {
+    const limit = Math.ceil(MAX_WORKING_SET_BYTES / size);
+    return this.#options.objectCount ?? Math.min(DEFAULT_OBJECT_COUNT, limit);
+  }
+
+  #requiredCount(workload: Workload, durationMs: number): number {
+    const count = this.#workingSetCount(workload.size);
+    switch (workload.operation) {
+      case "put":
+        return 0;
+      case "get":
+        return count;
+      case "list":
+        return Math.max(count, KEYS_PER_PAGE);
+      case "delete": {
+        const expected = (this.#rangeOf(workload).deletesPerSecond * durationMs) / 1_000;
+        return Math.max(DELETE_MARGIN * expected || count, workload.concurrency);
+      }
+    }
+  }
+
+  async #driveWorkload(workload: Workload, hasNext: () => boolean, latencies?: Latencies) {
+    const range = this.#rangeOf(workload);
+    const { next } = range;
+    const requests = times(workload.concurrency, () => this.#createRequest(workload, range));
+    try {
+      return await this.#drive(requests, hasNext, latencies);
+    } catch (error) {
+      // A failed PUT leaves a gap, so later workloads must write these objects again.
+      range.next = next;
+      throw error;
+    }
+  }
+
+  /**
+   * Repeats each request on its own connection, and returns the bytes transferred. No request is in
+   * flight when this settles, so none can create an object after cleanup.
+   */
+  async #drive(requests: readonly Request[], hasNext: () => boolean, latencies?: Latencies) {
+    const errors: unknown[] = [];
+    let bytes = 0;
+    const repeat = async (request: Request): Promise<void> => {
+      const connection = new S3Connection(this.#endpoint);
+      try {
+        while (errors.length === 0 && hasNext()) {
+          const startMs = performance.now();
+          const length = await request(connection);
+          latencies?.add(performance.now() - startMs);
+          bytes += length;
+          this.requestCount += 1;
+        }
+      } catch (error) {
+        errors.push(error);
+      }
+      connection.close();
+    };
+    await Promise.all(requests.map(repeat));
+    if (errors.length > 0) throw errors[0];
+    return bytes;
+  }
+
+  #createRequest(workload: Workload, range: ObjectRange): Request {
+    switch (workload.operation) {
+      case "put":
+        return this.#createPut(range);
+      case "get":
+        return this.#createGet(range);
+      case "list":
+        return this.#createList(range, this.#requiredCount(workload, 0));
+      case "delete":
+        return (connection) => this.#delete(connection, this.#keyOf(range, range.first++));
+    }
+  }
+
+  #createPut(range: ObjectRange): Request {
+    const body = randomBytes(range.size);
+    return async (connection) => {
+      const stamp = this.#putCount++ >>> 0;
+      for (let at = 0; at + STAMP_BYTES <= body.length; at += STAMP_INTERVAL_BYTES) {
+        body.writeUInt32LE(stamp, at);
+      }
+      const path = `/${this.bucket}/${this.#keyOf(range, range.next++)}`;
+      expectStatus(await connection.send("PUT", path, body), 200, "PutObject");
+      return body.length;
+    };
+  }
+
+  #createGet(range: ObjectRange): Request {
+    const count = this.#workingSetCount(range.size);
+    return async (connection) => {
+      const key = this.#keyOf(range, range.first + Math.floor(Math.random() * count));
+      const response = await connection.send("GET", `/${this.bucket}/${key}`);
+      const { length } = expectStatus(response, 200, "GetObject");
+      if (length === range.size) return length;
+      throw new S3RequestError(`GetObject returned ${length} bytes instead of ${range.size}`);
+    };
+  }
+
+  /** Pages through the first `keyCount` keys repeatedly, requesting full pages only. */
+  #createList({ size }: ObjectRange, keyCount: number): Request {
+    const pageCount = Math.floor(keyCount / KEYS_PER_PAGE);
+    const query = `list-type=2&max-keys=${KEYS_PER_PAGE}&prefix=${size}%2F`;
+    let page = 0;
+    let token: string | undefined;
+    return async (connection) => {
+      const from = token === undefined ? "" : `continuation-token=${encodeURIComponent(token)}&`;
+      const response = await connection.send("GET", `/${this.bucket}?${from}${query}`);
+      const { text = "", length } = expectStatus(response, 200, "ListObjectsV2");
+      const count = text.split("<Key>").length - 1;
+      if (count !== KEYS_PER_PAGE) {
+        throw new S3RequestError(`ListObjectsV2 returned ${count} of ${KEYS_PER_PAGE} keys`);
+      }
+      page = (page + 1) % pageCount;
+      token = page === 0 ? undefined : xmlValue(text, "NextContinuationToken");
+      return length;
+    };
+  }
+
+  async #delete(connection: S3Connection, key: string): Promise<number> {
+    expectStatus(await connection.send("DELETE", `/${this.bucket}/${key}`), 204, "DeleteObject");
+    return 0;
+  }
+
+  #keyOf({ size }: ObjectRange, index: number): string {
+    // Multiplication by an odd number permutes the 32-bit integers.
+    const id = this.#options.keyOrder === "random" ? Math.imul(index, 0x9e3779b1) >>> 0 : index;
+    return `${size}/${id.toString(16).padStart(8, "0")}`;
+  }
+
+  #sendToBucket(method: string, query = "", body?: Uint8Array) {
+    const connection = new S3Connection(this.#endpoint);
+    const response = connection.send(method, `/${this.bucket}${query}`, body);
+    return response.finally(() => connection.close());
+  }
+}
+
+function times<T>(count: number, create: () => T): T[] {
+  return Array.from({ length: count }, create);
+}
