@@ -2,6 +2,7 @@ import { bucketsBench } from "./cluster/buckets.ts";
 import { budgetBench } from "./cluster/budget.ts";
 import { clusterBench } from "./cluster/cluster.ts";
 import { controllerBench } from "./cluster/controller.ts";
+import { growthBench } from "./cluster/growth.ts";
 import { healingBench } from "./cluster/healing.ts";
 import { paxosBench } from "./cluster/paxos.ts";
 import { peersBench } from "./cluster/peers.ts";
@@ -38,6 +39,7 @@ export const BENCHES: readonly Bench[] = [
   recoveryBench,
   s3Bench,
   budgetBench,
+  growthBench,
   bucketsBench,
   healingBench,
   reclaimBench,

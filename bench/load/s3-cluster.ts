@@ -19,7 +19,7 @@ export interface S3Cluster extends S3Server {
   kelp(...args: string[]): Promise<string>;
 }
 
-/** The pools' size equals the number of OSDs. */
+/** The pools have three replicas, or one per OSD if there are fewer. */
 export async function startS3Cluster(
   osds: number,
   pgNum: number,
@@ -30,9 +30,9 @@ export async function startS3Cluster(
 
 /** Takes ownership of the cluster. */
 export async function addGateway(cluster: TestCluster, pgNum: number): Promise<S3Cluster> {
-  const osds = cluster.osds.size;
+  const size = Math.min(cluster.osds.size, 3);
   try {
-    await cluster.createGatewayPools({ size: osds, minSize: Math.ceil(osds / 2), pgNum });
+    await cluster.createGatewayPools({ size, minSize: Math.ceil(size / 2), pgNum });
     const keys = await cluster.createUser("bench");
     const { daemon, port } = await cluster.addGateway("--log-level", "warn");
     return {

@@ -11,7 +11,7 @@ export const CHART_FILE = "benchmarks-s3.svg";
 
 export function formatS3Section(results: S3Results): string {
   const { sides, failures } = results;
-  const { roundCount, roundMs } = SIZES.full;
+  const { roundCount, readMs, writeMs } = SIZES.full;
   const absent = Object.values(SIDES).filter((side) => !sides.includes(side));
   const notes = [
     ...absent.map(({ title }) => `${title} was not measured.`),
@@ -25,9 +25,9 @@ export function formatS3Section(results: S3Results): string {
     `${figure(median(values))} (${spread(values).map(figure).join("–")})`;
   return [
     `![Requests per second for each workload and system](${CHART_FILE})`,
-    `After a warm-up, each system ran each workload for ${roundCount} rounds of ${roundMs / 1_000} s. ` +
+    `After a warm-up, each system ran each workload for ${roundCount} rounds of ${writeMs / 1_000} s (${readMs / 1_000} s for reads). ` +
       "Concurrency is 16, except 4 for 4 MiB objects\nand 1 for listings. " +
-      "Reads are served from memory, since they cover at most 128 MiB. The systems do not all give " +
+      "Reads are served from memory, since they cover at most 64 MiB. The systems do not all give " +
       "the same\ndurability guarantees:",
     markdownTable(["System", "Setup"], setUps),
     ...(notes.length === 0 ? [] : [notes.map((note) => `- ${note}`).join("\n")]),

@@ -11,8 +11,15 @@ import { type TargetWorkload, WORKLOADS } from "./workloads.ts";
 
 export const SIZES = {
   // The defaults keep a run with all sides under 12 minutes.
-  full: { roundCount: 3, roundMs: 2_000, warmUpMs: 1_000, pgNum: 32, objectCount: undefined },
-  tiny: { roundCount: 1, roundMs: 200, warmUpMs: 0, pgNum: 2, objectCount: 8 },
+  full: {
+    roundCount: 3,
+    readMs: 1_000,
+    writeMs: 2_000,
+    warmUpMs: 1_000,
+    pgNum: 32,
+    objectCount: undefined,
+  },
+  tiny: { roundCount: 1, readMs: 200, writeMs: 200, warmUpMs: 0, pgNum: 2, objectCount: 8 },
 };
 
 /** Warm-up factors for the first and later workloads. V8 needs time to optimize Node servers. */
@@ -84,7 +91,8 @@ async function measureWorkload(
   progress: Progress,
   failures: string[],
 ): Promise<Map<Side, Round[]>> {
-  const { roundCount, roundMs, warmUpMs } = SIZES[scale];
+  const { roundCount, readMs, writeMs, warmUpMs } = SIZES[scale];
+  const roundMs = isWrite(workload) ? writeMs : readMs;
   const name = workloadName(workload);
   const isTransfer = workload.operation === "put" || workload.operation === "get";
   const supported = running.filter(({ side }) => isTransfer || side.kind !== "floor");
@@ -149,8 +157,7 @@ class RunningSide {
   async measure(workload: Workload, durationMs: number): Promise<Round> {
     this.#timedCpuSeconds = 0;
     const { perSecond, p99Ms, count } = await this.#load.run(workload, durationMs);
-    const isWrite = workload.operation === "put" || workload.operation === "delete";
-    const seconds = this.#timedCpuSeconds + (isWrite ? await this.#settle() : 0);
+    const seconds = this.#timedCpuSeconds + (isWrite(workload) ? await this.#settle() : 0);
     return { perSecond, p99Ms, cpuMs: (1_000 * seconds) / count };
   }
 
@@ -168,6 +175,10 @@ class RunningSide {
   #cpuSeconds(): number {
     return this.server.pids.reduce((sum, pid) => sum + cpuSeconds(pid), 0);
   }
+}
+
+function isWrite({ operation }: Workload): boolean {
+  return operation === "put" || operation === "delete";
 }
 
 async function retry(description: string, attempt: () => Promise<unknown>): Promise<void> {

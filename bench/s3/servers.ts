@@ -206,7 +206,8 @@ export function startSeaweed(): Promise<S3Server> {
     });
     await waitForHttp(filer, `http://${HOST}:${port}/status`);
     const enableSync = "fs.configure -locationPrefix /buckets/ -fsync -apply\n";
-    await run(["weed", "shell", "-master", master], enableSync);
+    const output = await run(["weed", "shell", "-master", master], enableSync);
+    if (!/"fsync": +true/.test(output)) throw new Error(`could not enable fsync: ${output}`);
     await waitForHttp(masterDaemon, `http://${master}/dir/assign`);
     return port;
   });

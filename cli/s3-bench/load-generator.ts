@@ -24,7 +24,7 @@ export const DEFAULT_OBJECT_COUNT = 2_000;
 
 const KEYS_PER_PAGE = 1_000;
 /** Limits the default working set for large objects. */
-const MAX_WORKING_SET_BYTES = 128 << 20;
+const MAX_WORKING_SET_BYTES = 64 << 20;
 /** Objects written for a DELETE workload, relative to the number that it is expected to need. */
 const DELETE_MARGIN = 1.2;
 const SETUP_CONCURRENCY = 16;
@@ -119,7 +119,9 @@ export class LoadGenerator {
     const count = this.#requiredCount(workload, durationMs);
     const hasNext = () => range.next - range.first < count && !this.#options.signal?.aborted;
     if (!hasNext()) return;
-    await this.#driveWorkload({ ...workload, operation: "put" }, hasNext);
+    // Listings usually have one client, which would take too long to write their objects.
+    const concurrency = workload.operation === "list" ? SETUP_CONCURRENCY : workload.concurrency;
+    await this.#driveWorkload({ operation: "put", size: workload.size, concurrency }, hasNext);
   }
 
   /**

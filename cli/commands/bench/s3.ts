@@ -27,6 +27,8 @@ const MAX_DURATION_MS = 600_000;
 const MAX_BYTES_IN_FLIGHT = 2 ** 30;
 /** Objects of this size or more get fewer connections by default. */
 const LARGE_OBJECT_BYTES = 1 << 20;
+/** A listing needs at least 1,000 objects, so they must be small. */
+const MAX_LISTED_OBJECT_BYTES = 4 << 10;
 const PROGRESS_INTERVAL_MS = 500;
 const SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 
@@ -79,7 +81,7 @@ export function registerS3Bench(bench: Command): void {
     .addOption(option("--warm-up <time>", "unmeasured time per workload", parseDuration, "1s"))
     .option(
       "--objects <n>",
-      "objects that get and list read (default: 2000, or as many as fit in 128 MiB)",
+      "objects that get and list read (default: 2000, or as many as fit in 64 MiB)",
       integerParser(MAX_OBJECTS),
     )
     .addOption(new Option("--keys <order>", "key order").choices(KEY_ORDERS).default("sequential"))
@@ -113,11 +115,15 @@ function planWorkloads({ workloads, sizes, concurrency, duration, warmUp }: Flag
     }
     return workloads
       .filter((operation) => index === 0 || operation === "put" || operation === "get")
-      .map((operation) => ({
-        operation,
-        size,
-        concurrency: operation === "list" ? (concurrency ?? 1) : count,
-      }));
+      .map((operation) =>
+        operation === "list"
+          ? {
+              operation,
+              size: Math.min(size, MAX_LISTED_OBJECT_BYTES),
+              concurrency: concurrency ?? 1,
+            }
+          : { operation, size, concurrency: count },
+      );
   });
 }
 
