@@ -120,16 +120,19 @@ async function measureRecovery(sizes: Sizes, progress: Progress): Promise<Measur
         unit: "x normal",
         atMost: 2,
       }));
-      return [imbalance, ...latencies];
+      return [...imbalance, ...latencies];
     }),
   );
 }
 
-function measureImbalance({ rows }: OsdDf): Measurement {
+function measureImbalance({ rows }: OsdDf): Measurement[] {
   const usages = rows.map(storeUsage);
   const mean = usages.reduce((sum, usage) => sum + usage) / usages.length;
-  const value = 100 * Math.max(...usages.map((usage) => Math.abs(usage / mean - 1)));
-  return { what: "OSD usage, largest deviation from the mean", value, unit: "%", atMost: 15 };
+  const unit = "x the mean";
+  return [
+    { what: "usage of the fullest OSD", value: Math.max(...usages) / mean, unit, atMost: 1.15 },
+    { what: "usage of the emptiest OSD", value: Math.min(...usages) / mean, unit, atLeast: 0.85 },
+  ];
 }
 
 /** Writes the generator's working set. */
