@@ -1,6 +1,7 @@
 /** Starts a gateway process and a user on top of a test cluster. */
 
 import type { S3Endpoint } from "../../cli/s3-bench/connection.ts";
+import type { BlobStoreKind } from "../../osd/blob/blob-store.ts";
 import { TestCluster } from "../../test/support/cluster/test-cluster.ts";
 import { processesWith } from "./processes.ts";
 
@@ -23,9 +24,9 @@ export interface S3Cluster extends S3Server {
 export async function startS3Cluster(
   osds: number,
   pgNum: number,
-  osdFlags: readonly string[] = [],
+  blobStore: BlobStoreKind = "leveldb",
 ): Promise<S3Cluster> {
-  return await addGateway(await TestCluster.start({ osds, osdFlags }), pgNum);
+  return await addGateway(await TestCluster.start({ osds, blobStores: [blobStore] }), pgNum);
 }
 
 /** Takes ownership of the cluster. */

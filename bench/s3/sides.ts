@@ -33,7 +33,7 @@ export const SIDES = {
     title: "Kelp, files",
     kind: "kelp",
     setUp: "Kelp with `--blob-store files`. Responds after 3 copies are synced.",
-    start: (pgNum) => startS3Cluster(3, pgNum, ["--blob-store", "files"]),
+    start: (pgNum) => startS3Cluster(3, pgNum, "files"),
   },
   rgw: {
     title: "Ceph RGW",
