@@ -117,9 +117,9 @@ export class RequestTable<Message> {
     for (const correlation of [...this.#pending.keys()]) {
       const request = this.#pending.get(correlation);
       if (request === undefined) continue;
-      const message = `no response within ${Math.round(request.timeoutMs)} ms`;
-      if (request.deadlineMs <= nowMs) this.#abandon(correlation, "TIMEOUT", message);
-      else this.#wakeAt(request.deadlineMs);
+      const { deadlineMs, timeoutMs } = request;
+      if (deadlineMs > nowMs) this.#wakeAt(deadlineMs);
+      else this.#abandon(correlation, "TIMEOUT", `no response within ${Math.round(timeoutMs)} ms`);
     }
   }
 }

@@ -87,9 +87,9 @@ export class S3Server {
     this.#app.addHook("onRequest", ({ raw, originalUrl }, reply) => {
       const response = reply.hijack().raw;
       this.#handle(raw, originalUrl, response).catch((error: unknown) => {
-        options.gateway.log.error(`${raw.method} ${originalUrl}: cannot send the response`, {
-          error,
-        });
+        // Do not log the query: that of a presigned URL is a credential.
+        const { method, rawPath } = toHttpRequest(raw, originalUrl);
+        options.gateway.log.error(`${method} ${rawPath}: cannot send the response`, { error });
         response.destroy();
       });
     });

@@ -48,6 +48,8 @@ export interface DispatcherOptions {
 
 export class Dispatcher implements TransportHandler<OsdMessage> {
   readonly #options: DispatcherOptions;
+  /** Number of requests in `#findActivePrimary`, for any PG. */
+  #waitingCount = 0;
 
   constructor(options: DispatcherOptions) {
     this.#options = options;
@@ -250,10 +252,15 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
     handle: (primary: Primary) => Promise<OsdResponse>,
   ): Promise<OsdResponse> {
     try {
-      const pg = this.#options.pgs.get(target.pg);
-      const isActive =
-        pg?.primary?.phase === "active" && target.epoch >= pg.local.sameIntervalSince;
-      const primary = isActive ? pg.primary : await this.#findActivePrimary(target, context);
+      let primary = this.#findActivePrimaryNow(target);
+      if (primary === undefined) {
+        this.#waitingCount += 1;
+        try {
+          primary = await this.#findActivePrimary(target, context);
+        } finally {
+          this.#waitingCount -= 1;
+        }
+      }
       return primary === undefined ? this.#retarget() : await handle(primary);
     } catch (error) {
       if (!(error instanceof IntervalEnded)) throw error;
@@ -296,6 +303,17 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
     if (primary === undefined || primary.phase === "active") return primary;
     await primary.untilActive(context.signal);
     return context.signal.aborted ? undefined : primary;
+  }
+
+  /**
+   * Synchronous fast path of `#findActivePrimary`. It is disabled while requests wait, because it
+   * would overtake those that an activation has woken but that have not resumed yet.
+   */
+  #findActivePrimaryNow({ pg: id, epoch }: Pick<Operate, "pg" | "epoch">): Primary | undefined {
+    if (this.#waitingCount > 0) return undefined;
+    const pg = this.#options.pgs.get(id);
+    const isActive = pg?.primary?.phase === "active" && epoch >= pg.local.sameIntervalSince;
+    return isActive ? pg.primary : undefined;
   }
 
   #retarget(): OsdResponse & { readonly message: OsdMessageOf<"retarget"> } {

@@ -123,7 +123,8 @@ export class ReplicaStream {
         batch.push(next);
         bytes += size;
       }
-      if (isOpen && this.#sentCount > 0 && !isForced) return;
+      const canGrow = isOpen && batch.length < MAX_BATCH_WRITES && bytes < MAX_BATCH_BYTES;
+      if (canGrow && this.#sentCount > 0 && !isForced) return;
       if (this.#sentBytes > 0 && this.#sentBytes + bytes > WINDOW_BYTES) return;
       if (!this.#deliver(batch)) return;
       this.#sentCount += batch.length;
@@ -139,9 +140,11 @@ export class ReplicaStream {
 }
 
 /** Whether the write only sets or removes single xattrs and omap entries of an existing object. */
-function isBatchable({ change, payload }: ReplicatedWrite): boolean {
+function isBatchable({ entry, change, payload }: ReplicatedWrite): boolean {
   if (change?.exists !== true || change.resetsObject) return false;
-  return payload.length === 0 && change.removedRanges.length === 0;
+  const keepsData =
+    payload.length === 0 && entry.sizeDelta === 0 && change.keepBytes === change.size;
+  return keepsData && change.removedRanges.length === 0;
 }
 
 function estimateSize(write: ReplicatedWrite | undefined): number {

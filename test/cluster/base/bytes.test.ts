@@ -11,6 +11,7 @@ import {
   prefixEnd,
   toHex,
   toWellFormed,
+  transientBytes,
   trimTrailing,
   utf8,
   utf8Size,
@@ -183,4 +184,25 @@ test.each([
   ["a\u00a0", "a\u00a0"],
 ])("trimTrailing trims %j to %j", (text, trimmed) => {
   expect(trimTrailing(text, "/ ")).toBe(trimmed);
+});
+
+test("compareBytes agrees with Buffer.compare after a common prefix of any length", () => {
+  fc.assert(
+    fc.property(fc.integer({ min: 56, max: 70 }), anyBytes, anyBytes, (length, first, second) => {
+      const prefix = new Uint8Array(length).fill(7);
+      const [left, right] = [concatBytes(prefix, first), concatBytes(prefix, second)];
+      expect(compareBytes(left, right)).toBe(Buffer.compare(left, right));
+    }),
+    { numRuns: 1_000 },
+  );
+});
+
+test("transientBytes returns zeroed ranges that never overlap", () => {
+  const sizes = Array.from({ length: 100 }, (_, index) => index * 23);
+  const filled = sizes.map((size, index) => {
+    const allocated = transientBytes(size);
+    expect(toHex(allocated)).toBe("00".repeat(size));
+    return allocated.fill(index);
+  });
+  expect(filled.every((each, index) => each.every((byte) => byte === index))).toBe(true);
 });

@@ -73,6 +73,15 @@ test("returns the Content-Type verbatim, even if it is not valid", async () => {
   }
 });
 
+test.each(["GET", "HEAD"])("%s returns the bytes of a non-ASCII header unchanged", async (method) => {
+  const value = Buffer.from('attachment; filename="é€"').toString("latin1");
+  for (const size of [0, 4, 100_000]) {
+    await fixture.caller().put("/bucket/named", "x".repeat(size), { "content-disposition": value });
+    const { headers } = await fixture.send(signed(method, "/bucket/named"), new Uint8Array(0));
+    expect(headers).toMatchObject({ "content-disposition": value, "content-length": `${size}` });
+  }
+});
+
 test("sends 100 Continue before reading the body", async () => {
   const expecting = { expect: "100-continue", "content-length": "4" };
   const connection = await fixture.connect();

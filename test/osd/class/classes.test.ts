@@ -112,8 +112,11 @@ const methods = implement(fakeClass, {
 });
 const context = {} as MethodContext;
 
-test("implement registers methods as class.method with their declared flags", () => {
-  expect([...methods].map(([name, { isMutation }]) => [name, isMutation])).toEqual([
+test("implement registers methods by class and name with their declared flags", () => {
+  const registered = [...methods].flatMap(([className, byName]) =>
+    Array.from(byName, ([name, { isMutation }]) => [`${className}.${name}`, isMutation]),
+  );
+  expect(registered).toEqual([
     ["fake.double", false],
     ["fake.halve", true],
   ]);
@@ -121,8 +124,8 @@ test("implement registers methods as class.method with their declared flags", ()
 
 test("a synchronous method returns its output without a promise", async () => {
   const input = encode(number, { number: 8 });
-  const doubled = methods.get("fake.double")?.run(context, input) as Uint8Array;
+  const doubled = methods.get("fake")?.get("double")?.run(context, input) as Uint8Array;
   expect(decode(number, doubled)).toEqual({ number: 16 });
-  const halved = (await methods.get("fake.halve")?.run(context, input)) as Uint8Array;
+  const halved = (await methods.get("fake")?.get("halve")?.run(context, input)) as Uint8Array;
   expect(decode(number, halved)).toEqual({ number: 4 });
 });

@@ -1,10 +1,11 @@
 import { describe, expect, test, vi } from "vitest";
-import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
+import { EMPTY_BYTES, utf8 } from "../../../cluster/base/bytes.ts";
 import { epoch, type OsdId, peerName } from "../../../cluster/base/ids.ts";
 import { call } from "../../../cluster/client/class/class-method.ts";
 import { lockClass } from "../../../cluster/client/class/lock.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
-import { CREATE, PgCluster, type ThreeOsds, type TwoOsds } from "../pg/pg-cluster.ts";
+import { APPEND, CREATE, PgCluster, type ThreeOsds, type TwoOsds } from "../pg/pg-cluster.ts";
 
 const CLIENT = peerName("client.a");
 
@@ -29,6 +30,26 @@ describe("an operation", () => {
     const request = createRequest(cluster.pg, 1);
     const response = await cluster.waitFor(cluster.request(CLIENT, first, request, 1_000));
     expect(response?.message.type).toBe("retarget");
+  });
+
+  test("that arrives as its PG activates does not overtake one that was waiting", async () => {
+    const cluster = await PgCluster.start({ osds: 3 });
+    const [first, , third] = cluster.acting as ThreeOsds;
+    const previous = cluster.primary;
+    cluster.stop(third);
+    await cluster.until("a new interval", () => ![previous, undefined].includes(cluster.primary));
+    const primary = assertDefined(cluster.primary, "the primary");
+    expect(primary.phase).not.toBe("active");
+    const context = { signal: new AbortController().signal, deadlineMs: Number.POSITIVE_INFINITY };
+    const append = (sequence: number) => {
+      const { from, message } = createRequest(cluster.pg, cluster.map.epoch);
+      const payload = utf8(`${sequence}`);
+      const request = { from, message: { ...message, sequence, steps: APPEND }, payload };
+      return cluster.osd(first).handleRequest(request, context);
+    };
+    const later = primary.untilActive().then(() => append(2));
+    await cluster.waitFor(Promise.all([append(1), later]));
+    expect(await cluster.get("a")).toBe("12");
   });
 
   test("from a newer epoch waits for that map", async () => {

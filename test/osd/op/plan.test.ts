@@ -24,10 +24,11 @@ const call = (method: string, input = from): ObjectStep => ({
 function classOf(
   run: (context: MethodContext, input: Uint8Array) => Uint8Array | Promise<Uint8Array>,
 ): ClassRegistry {
-  return new Map([
-    ["fake.read", { isMutation: false, run }],
-    ["fake.change", { isMutation: true, run }],
+  const methods = new Map([
+    ["read", { isMutation: false, run }],
+    ["change", { isMutation: true, run }],
   ]);
+  return new Map([["fake", methods]]);
 }
 
 async function failureOf(

@@ -1,5 +1,7 @@
 import { describe, expect, test, vi } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
+import { EMPTY_BYTES, utf8 } from "../../../cluster/base/bytes.ts";
+import type { OsdId } from "../../../cluster/base/ids.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import type { OsdMessage } from "../../../osd/message/peer-messages.ts";
 import { APPEND, PgCluster, type ThreeOsds } from "./pg-cluster.ts";
@@ -51,7 +53,66 @@ describe("a delayed duplicate", () => {
   });
 });
 
+/** Concurrently sets one omap entry of object "a" per key. */
+function setRows(cluster: PgCluster, keys: string, client = "client.a"): Promise<unknown> {
+  const writes = Array.from(keys, (key, index) => {
+    const rows = [{ key: utf8(key), value: utf8(key) }];
+    return cluster.operate("a", [{ type: "setRows", rows }], { client, sequence: 100 + index });
+  });
+  return Promise.all(writes);
+}
+
+async function omapKeysOn(cluster: PgCluster, osd: OsdId): Promise<string> {
+  const { store } = cluster.osd(osd);
+  const object = await cluster.waitFor(store.open(cluster.keyOf("a")));
+  const rows = await cluster.waitFor(store.getRange(object, { from: EMPTY_BYTES, limit: 99 }));
+  object.close();
+  return Buffer.concat(rows.map(({ key }) => key)).toString();
+}
+
 describe("a replica", () => {
+  test("receives concurrent omap writes in one message and commits them together", async () => {
+    const cluster = await PgCluster.start({ osds: 3 });
+    const [, second] = cluster.acting as ThreeOsds;
+    await cluster.put("a", "one");
+    const batchSizes: number[] = [];
+    cluster.shouldDrop = (message, _, to) => {
+      if (message.type === "replicate" && to === second) batchSizes.push(message.writes.length);
+      return false;
+    };
+    const commit = vi.spyOn(cluster.osd(second).store, "commit");
+    await cluster.waitFor(setRows(cluster, "abcde"));
+    expect([batchSizes, commit.mock.calls.length]).toEqual([[5], 1]);
+    cluster.stop(second);
+    await cluster.restart(second);
+    expect(await omapKeysOn(cluster, second)).toBe("abcde");
+  });
+
+  test("applies the new writes of a resent batch that overlaps its log", async () => {
+    const cluster = await PgCluster.start({ osds: 3 });
+    const [, second] = cluster.acting as ThreeOsds;
+    await cluster.put("a", "one");
+    const received: number[][] = [];
+    cluster.shouldDrop = (message, _, to) => {
+      if (message.type !== "replicate" || to !== second) return message.type === "replicated";
+      const numbers = message.writes.map(({ entry }) => entry.version.number);
+      if (numbers[0] === 2) received.push(numbers);
+      return numbers[0] !== 2;
+    };
+    const first = setRows(cluster, "ab");
+    await cluster.advance(10);
+    const later = setRows(cluster, "cd", "client.b");
+    await cluster.until("a resend", () => received.length === 2);
+    await cluster.advance(10);
+    expect(received).toEqual([
+      [2, 3],
+      [2, 3, 4, 5],
+    ]);
+    expect(await omapKeysOn(cluster, second)).toBe("abcd");
+    cluster.shouldDrop = () => false;
+    await cluster.waitFor(Promise.all([first, later]));
+  });
+
   test("applies every write in order despite lost messages", async () => {
     const cluster = await PgCluster.start({ osds: 3 });
     let count = 0;

@@ -56,7 +56,7 @@ async function restart(): Promise<void> {
 function put(key: string, value: string | Uint8Array = key): Promise<void> {
   const bytes = typeof value === "string" ? utf8(value) : value;
   const writes = [{ type: "put", key: utf8(key), value: bytes }] as const;
-  return wal.submit({ writes, extents: [], allocated: undefined, onApplied: () => {} });
+  return wal.submit({ writes, heads: [], extents: [], allocated: undefined, onApplied: () => {} });
 }
 
 /** Like `put`, but also journals a new extent that holds "x". Returns the extent's number. */
@@ -65,6 +65,7 @@ async function putWithExtent(key: string, value: string): Promise<number> {
   allocator.holdLowWaterMark(first);
   await wal.submit({
     writes: [{ type: "put", key: utf8(key), value: utf8(value) }],
+    heads: [],
     extents: [createExtent(first, 0n, utf8("x"))],
     allocated: { first, end: first + 1 },
     onApplied: () => {},
@@ -86,6 +87,36 @@ test("concurrent transactions share a journal entry and are applied later", asyn
   expect([await stored("a"), await stored("c")]).toEqual(["a", "c"]);
   expect(inner.batches - before).toBe(1);
 });
+
+test.each([
+  ["replaced", ["1", "2", "3"]],
+  ["deleted", ["1", "2", undefined]],
+  ["created again", ["1", undefined, "3"]],
+])(
+  "only the newest write of a head that is %s is stored, even after a crash",
+  async (_, values) => {
+    const writeHead = (key: Uint8Array, value: string | undefined): Promise<void> => {
+      const head: Write =
+        value === undefined ? { type: "delete", key } : { type: "put", key, value: utf8(value) };
+      const rest = { writes: [], extents: [], allocated: undefined, onApplied: () => {} };
+      return wal.submit({ heads: [head], ...rest });
+    };
+    /** Writes the values in two journal entries. */
+    const writeAll = async (key: Uint8Array): Promise<void> => {
+      await writeHead(key, values[0]);
+      await Promise.all(values.slice(1).map((value) => writeHead(key, value)));
+    };
+    const batch = vi.spyOn(meta, "batch");
+    const applied = utf8("applied");
+    await writeAll(applied);
+    await wal.flush();
+    const written = batch.mock.calls.flatMap(([writes]) => writes);
+    expect(written.filter(({ key }) => key === applied)).toHaveLength(1);
+    await writeAll(utf8("crashed"));
+    await restart();
+    expect([await stored("applied"), await stored("crashed")]).toEqual([values[2], values[2]]);
+  },
+);
 
 test("the journal is applied automatically once enough has accumulated", async () => {
   for (let index = 0; index < 1_000; index++) await put(`${index}`);

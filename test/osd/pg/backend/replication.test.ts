@@ -3,6 +3,7 @@ import fc from "fast-check";
 import { beforeEach, describe, expect, test } from "vitest";
 import { EMPTY_BYTES } from "../../../../cluster/base/bytes.ts";
 import { epoch, type OsdId, osdId } from "../../../../cluster/base/ids.ts";
+import { MAX_BATCH_WRITES } from "../../../../osd/message/peer-messages.ts";
 import { Interval, IntervalEnded } from "../../../../osd/pg/backend/interval.ts";
 import type { PgHost } from "../../../../osd/pg/backend/pg-host.ts";
 import { PgPeer } from "../../../../osd/pg/backend/pg-peer.ts";
@@ -15,6 +16,7 @@ import {
 import { LocalPg } from "../../../../osd/pg/state/local-pg.ts";
 import { NOTHING_BACKFILLED } from "../../../../osd/pg/state/pg-info.ts";
 import type { OpenObject } from "../../../../osd/store/object-store.ts";
+import type { ObjectChange } from "../../../../osd/types/object-change.ts";
 import { Scheduler } from "../../../sim/engine/scheduler.ts";
 import { virtualClock } from "../../../support/virtual-clock.ts";
 import { entry, MAPPING } from "../entries.ts";
@@ -22,12 +24,13 @@ import { changeOf, POOL } from "../stored-objects.ts";
 
 const [REPLICA, TARGET] = [osdId(1), osdId(2)];
 
+let scheduler: Scheduler;
 let replication: Replication;
 let interval: Interval;
 let local: LocalPg;
 /** Callbacks that complete the primary's own commits, in write order. */
 let syncs: (() => void)[];
-/** For each message, its recipient and whether it carried data as well as the entry. */
+/** For each write sent, its recipient and whether it carried data as well as the entry. */
 let sent: [osd: number, isWithData: boolean][];
 let committed: string[];
 /** Reports the object of the latest write as corrupt on the primary. */
@@ -35,7 +38,8 @@ let reportCorruption: () => void;
 let repair: () => void;
 
 beforeEach(() => {
-  const clock = virtualClock(new Scheduler());
+  scheduler = new Scheduler();
+  const clock = virtualClock(scheduler);
   [syncs, sent, committed] = [[], [], []];
   const host: Partial<PgHost> = {
     clock,
@@ -49,7 +53,8 @@ beforeEach(() => {
       },
     } as Partial<PgHost["store"]> as PgHost["store"],
     send: (osd, message) => {
-      if (message.type === "replicate") sent.push([osd, message.change !== undefined]);
+      if (message.type !== "replicate") return true;
+      for (const { change } of message.writes) sent.push([osd, change !== undefined]);
       return true;
     },
   };
@@ -83,10 +88,11 @@ function write(number: number, name = "o"): void {
 
 test("a write commits once it is durable on every replica and backfill target", async () => {
   for (const number of [1, 2]) write(number);
+  await scheduler.run(() => false, 1);
   expect(sent).toEqual([
     [REPLICA, true],
-    [TARGET, false],
     [REPLICA, true],
+    [TARGET, false],
     [TARGET, false],
   ]);
   for (const sync of syncs) sync();
@@ -189,8 +195,16 @@ function ack(appliedUpTo: number, hasGap = false, loggedUpTo = appliedUpTo): Rep
 /** Creates a stream with three queued writes of `size` bytes. `sent` lists what it has sent. */
 function streamWithWrites(size: number) {
   const sent: number[] = [];
-  const stream = new ReplicaStream(0, ({ entry: { version } }) => sent.push(version.number) > 0);
+  const stream = new ReplicaStream(
+    0,
+    ([
+      {
+        entry: { version },
+      },
+    ]) => sent.push(version.number) > 0,
+  );
   for (const number of [1, 2, 3]) stream.push(replicatedWrite(number, size), 0);
+  stream.flush();
   return { stream, sent };
 }
 
@@ -226,12 +240,88 @@ describe("ReplicaStream", () => {
     let isOpen = false;
     const stream = new ReplicaStream(
       0,
-      ({ entry: { version } }) => isOpen && sent.push(version.number) > 0,
+      ([
+        {
+          entry: { version },
+        },
+      ]) => isOpen && sent.push(version.number) > 0,
     );
     stream.push(replicatedWrite(1), 0);
+    stream.flush();
     isOpen = true;
     stream.tick(100);
     expect(sent).toEqual([1]);
+  });
+});
+
+describe("batching", () => {
+  let stream: ReplicaStream;
+  /** The write numbers in each message. */
+  let batches: number[][];
+  let count: number;
+  beforeEach(() => {
+    [batches, count] = [[], 0];
+    const deliver = (batch: readonly ReplicatedWrite[]) =>
+      batches.push(batch.map((write) => write.entry.version.number)) > 0;
+    stream = new ReplicaStream(0, deliver);
+  });
+
+  interface Overrides {
+    readonly entry?: Partial<ReplicatedWrite["entry"]>;
+    readonly change?: Partial<ObjectChange>;
+    readonly payload?: Uint8Array;
+  }
+
+  /** Queues writes that set an omap entry of an existing object. */
+  function push(writes: number, overrides: Overrides = {}): void {
+    const change = { ...changeOf({ rows: { k: "v" } }), resetsObject: false, ...overrides.change };
+    const { payload = EMPTY_BYTES } = overrides;
+    for (let index = 0; index < writes; index++) {
+      stream.push({ entry: entry(`1'${++count}`, overrides.entry), change, payload, trimTo: 0 }, 0);
+    }
+  }
+
+  const rowOfSize = (size: number): Overrides => ({
+    change: { rows: [{ key: EMPTY_BYTES, value: new Uint8Array(size) }] },
+  });
+
+  test.each([
+    ["the ack", () => stream.handleAck(ack(2), 1)],
+    ["the next tick", () => stream.tick(1)],
+  ])("writes behind an unacknowledged batch accumulate until %s", (_, release) => {
+    for (const writes of [2, 1, 1]) {
+      push(writes);
+      stream.flush();
+    }
+    expect(batches.splice(0)).toEqual([[1, 2]]);
+    release();
+    expect(batches).toEqual([[3, 4]]);
+  });
+
+  test.each<[string, Overrides]>([
+    ["changes another object", { entry: { object: "other" } }],
+    ["has data", { payload: new Uint8Array(1) }],
+    ["truncates the object", { entry: { sizeDelta: -1 } }],
+    ["zeroes the end of the object", { change: { size: 2, keepBytes: 1 } }],
+    ["replaces the object", { change: { resetsObject: true } }],
+    ["removes the object", { change: { exists: false } }],
+    ["removes an omap range", { change: { removedRanges: [{ from: EMPTY_BYTES }] } }],
+  ])("a write that %s is sent alone", (_, overrides) => {
+    push(2);
+    push(1, overrides);
+    push(2);
+    stream.tick(1);
+    expect(batches).toEqual([[1, 2], [3], [4, 5]]);
+  });
+
+  test.each([
+    ["count", 2 * MAX_BATCH_WRITES, 0, [MAX_BATCH_WRITES, MAX_BATCH_WRITES]],
+    ["size", 5, 100 << 10, [2, 2]],
+    ["size with one write", 2, MIB, [1, 1]],
+  ])("a batch that is full by %s does not wait for an ack", (_, writes, size, expected) => {
+    push(writes, rowOfSize(size));
+    stream.flush();
+    expect(batches.map(({ length }) => length)).toEqual(expected);
   });
 });
 
@@ -255,7 +345,11 @@ test("a replica receives all writes in order despite loss, duplication and reord
       const acks: { readonly number: number; readonly hasGap: boolean }[] = [];
       const stream = new ReplicaStream(
         0,
-        ({ entry: { version } }) => inFlight.push(version.number) > 0,
+        ([
+          {
+            entry: { version },
+          },
+        ]) => inFlight.push(version.number) > 0,
       );
       let [pushed, applied, nowMs] = [0, 0, 0];
       /** Models a replica: it accepts only the next write and acks its position. */

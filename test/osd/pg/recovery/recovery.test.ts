@@ -266,7 +266,9 @@ describe("repair of an object that a write finds corrupt", () => {
       .mockImplementationOnce(batch)
       .mockImplementation(() => new Promise(() => {}));
     cluster.shouldDrop = (message, _, to) =>
-      message.type === "replicate" && to === second && message.entry.version.number === 3;
+      message.type === "replicate" &&
+      to === second &&
+      message.writes.some(({ entry }) => entry.version.number === 3);
     const writes = [
       cluster.operate("a", append, { data: "two," }),
       cluster.operate("a", append, { data: "six," }),
