@@ -74,10 +74,12 @@ test("returns the Content-Type verbatim, even if it is not valid", async () => {
 });
 
 test.each(["GET", "HEAD"])("%s returns the bytes of a non-ASCII header unchanged", async (method) => {
-  const value = Buffer.from('attachment; filename="é€"').toString("latin1");
+  const text = 'attachment; filename="é€"';
+  const value = Buffer.from(text).toString("latin1");
+  const path = `/bucket/named?response-content-disposition=${encodeURIComponent(text)}`;
   for (const size of [0, 4, 100_000]) {
-    await fixture.caller().put("/bucket/named", "x".repeat(size), { "content-disposition": value });
-    const { headers } = await fixture.send(signed(method, "/bucket/named"), new Uint8Array(0));
+    await fixture.caller().put("/bucket/named", "x".repeat(size));
+    const { headers } = await fixture.send(signed(method, path), new Uint8Array(0));
     expect(headers).toMatchObject({ "content-disposition": value, "content-length": `${size}` });
   }
 });
