@@ -80,10 +80,10 @@ test("batches the frames of one event loop iteration into one write", async () =
 
 test("flushes early when many frames are pending", async () => {
   const { framed, stream, advanceClock } = setUp();
-  for (let count = 0; count < 10; count++) framed.write([frameOf(300)]);
-  expect(stream.log).toEqual(["write 8"]);
+  for (let count = 0; count < 18; count++) framed.write([frameOf(300)]);
+  expect(stream.log).toEqual(["write 16"]);
   await advanceClock(1);
-  expect(stream.log).toEqual(["write 8", "write 2"]);
+  expect(stream.log).toEqual(["write 16", "write 2"]);
 });
 
 test("delivers frames individually and hides pings", () => {

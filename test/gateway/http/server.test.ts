@@ -73,16 +73,19 @@ test("returns the Content-Type verbatim, even if it is not valid", async () => {
   }
 });
 
-test.each(["GET", "HEAD"])("%s returns the bytes of a non-ASCII header unchanged", async (method) => {
-  const text = 'attachment; filename="é€"';
-  const value = Buffer.from(text).toString("latin1");
-  const path = `/bucket/named?response-content-disposition=${encodeURIComponent(text)}`;
-  for (const size of [0, 4, 100_000]) {
-    await fixture.caller().put("/bucket/named", "x".repeat(size));
-    const { headers } = await fixture.send(signed(method, path), new Uint8Array(0));
-    expect(headers).toMatchObject({ "content-disposition": value, "content-length": `${size}` });
-  }
-});
+test.each(["GET", "HEAD"])(
+  "%s returns the bytes of a non-ASCII header unchanged",
+  async (method) => {
+    const text = 'attachment; filename="é€"';
+    const value = Buffer.from(text).toString("latin1");
+    const path = `/bucket/named?response-content-disposition=${encodeURIComponent(text)}`;
+    for (const size of [0, 4, 100_000]) {
+      await fixture.caller().put("/bucket/named", "x".repeat(size));
+      const { headers } = await fixture.send(signed(method, path), new Uint8Array(0));
+      expect(headers).toMatchObject({ "content-disposition": value, "content-length": `${size}` });
+    }
+  },
+);
 
 test("sends 100 Continue before reading the body", async () => {
   const expecting = { expect: "100-continue", "content-length": "4" };

@@ -1,5 +1,5 @@
 /** The delayed-removal scenario, shared by the tests of invariants C5 and O5. */
-import { expect } from "vitest";
+import { expect, vi } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import { type OsdId, peerName } from "../../../cluster/base/ids.ts";
@@ -9,7 +9,7 @@ import { PgCluster, type TwoOsds } from "../../osd/pg/pg-cluster.ts";
 export interface LateRemoval {
   /** Rewrites the interval of the delayed message so that it passes the interval check (O5). */
   readonly claimsCurrentInterval?: boolean;
-  /** Called when the primary replicates the removal. */
+  /** Called when the primary sends the removal, which is not yet durable on its own disk. */
   readonly onReplicate?: (cluster: PgCluster, primary: OsdId) => void;
   /** Must end with the same primary and a log without the removal. */
   readonly interrupt: (cluster: PgCluster, primary: OsdId) => Promise<void>;
@@ -29,15 +29,14 @@ export async function afterLateRemoval({
   const [first, second] = cluster.acting as TwoOsds;
   await cluster.put("a", "old");
   let late: OsdMessageOf<"replicate"> | undefined;
-  cluster.shouldDrop = (message) => {
-    if (message.type !== "replicate") return false;
+  const send = vi.spyOn(cluster, "send").mockImplementation((_from, _to, { message }) => {
+    if (message.type !== "replicate") return;
     late = message;
     onReplicate?.(cluster, first);
-    return true;
-  };
+  });
   void cluster.sendOnce(first, "a", [{ type: "remove" }], { client: "client.b" });
   await cluster.advance(5);
-  cluster.shouldDrop = () => false;
+  send.mockRestore();
   await interrupt(cluster, first);
   await cluster.untilClean();
   expect(cluster.acting).toEqual([first, second]);
