@@ -1,6 +1,6 @@
 /**
- * One process of the floor, which measures what Kelp's process layout costs in Node without the
- * bookkeeping. The floor has the same HTTP server, hashes, network hops and synced writes, but no
+ * One process of the floor, a minimal S3 server that is the baseline for Kelp's throughput in
+ * Node. The floor has the same HTTP server, hashes, network hops and synced writes, but no
  * PGs, peering, recovery, journal replay, bucket index or access control. It is not a usable store.
  *
  *   main.js gateway PORT OSD_PORT...

@@ -7,7 +7,7 @@ import { startFloor, startGarage, startMinio, startSeaweed } from "./servers.ts"
 
 export interface Side {
   readonly title: string;
-  /** A `peer` can be the best peer of a workload. A `reference` is shown but not counted. */
+  /** The `bestPeer` targets use the fastest `peer`. A `reference` is only reported. */
   readonly kind: "kelp" | "peer" | "reference" | "floor";
   /** The processes and durability settings. */
   readonly setUp: string;

@@ -13,7 +13,7 @@ export interface Ratio {
 export interface Evaluation {
   /** The required ratios, except those to sides that were not measured. */
   readonly ratios: readonly Ratio[];
-  /** The ratio to the matching floor, which meets the target by itself. */
+  /** The ratio to the floor with the same blob store. Reaching it also meets the target. */
   readonly floorRatio: Ratio | undefined;
   readonly verdict: "met" | "missed" | "unknown";
 }

@@ -26,7 +26,7 @@ let slab = new ArrayBuffer(SLAB_SIZE);
 let slabUsed = 0;
 
 /**
- * Allocates zeroed bytes from a shared slab, which is ten times cheaper than a buffer of their own.
+ * Allocates zeroed bytes from a shared slab, which is ten times cheaper than a new ArrayBuffer.
  * The result keeps its slab in memory, so use it only for short-lived data.
  */
 export function transientBytes(size: number): Uint8Array {
@@ -39,7 +39,7 @@ export function transientBytes(size: number): Uint8Array {
   return new Uint8Array(slab, slabUsed - size, size);
 }
 
-/** Returns `bytes` after a one-byte tag, as transient bytes. */
+/** Returns a copy of `bytes` prefixed with `tag`, allocated with `transientBytes`. */
 export function prependByte(tag: number, bytes: Uint8Array): Uint8Array {
   const tagged = transientBytes(1 + bytes.length);
   tagged[0] = tag;

@@ -24,8 +24,8 @@ export const IDLE_TIMEOUT_MS = 5_000;
 /** Timer slack, so that an idle process checks all its connections in one wakeup. */
 const SLACK_MS = 500;
 /**
- * Flush early at these thresholds. Otherwise an OSD would sit idle while the gateway parses a long
- * run of requests, and the other way round.
+ * Flush early at these thresholds. Otherwise the receiver would be idle while the sender processes
+ * a long run of requests.
  */
 const FLUSH_BYTES = 64 << 10;
 const FLUSH_CHUNKS = 16;

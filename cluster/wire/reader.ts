@@ -14,7 +14,7 @@ export class Reader {
   readonly #bytes: Uint8Array;
   readonly #size: number;
   #offset = 0;
-  /** `#bytes.buffer`, which is slow to fetch for every field. */
+  /** Caches `#bytes.buffer`, whose getter is too slow to call for every field. */
   #buffer: ArrayBufferLike | undefined;
 
   constructor(bytes: Uint8Array) {

@@ -145,7 +145,7 @@ async function writeStripes(
     const offset = storedBytes % STRIPE_BYTES;
     const chunkSize = Math.min(uploads.chunkBytes, STRIPE_BYTES - offset);
     const data = [...prefetched, ...(await source.next(chunkSize - sizeOf(prefetched)))];
-    // Earlier chunks were being written while this one was received.
+    // Wait for a free write slot, or for all writes at the end of the body.
     const maxInFlight = data.length === 0 ? 0 : uploads.maxWritesInFlight - 1;
     while (writes.length > maxInFlight) await writes.shift();
     if (data.length === 0) return { id, size: storedBytes };
@@ -203,7 +203,7 @@ export class CopyReader implements ByteSource {
 
 const MAX_BUFFERED_BYTES = 64 << 20;
 const MAX_WRITES_PER_UPLOAD = 3;
-/** Minimum write size. It equals the OSDs' extent size, which avoids a read-modify-write. */
+/** Minimum write size. It equals the OSDs' extent size, so writes stay extent-aligned. */
 export const MIN_CHUNK_BYTES = 256 << 10;
 
 /**

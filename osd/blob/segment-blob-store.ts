@@ -17,9 +17,9 @@ import { SegmentLog } from "./segment-log.ts";
 
 /** Smaller blobs are cheaper to keep in a database than to index and read separately. */
 export const MIN_SEGMENT_BLOB_BYTES = 16 << 10;
-/** Writes wait for a checkpoint once this many blobs are unindexed. Bounds the replay at startup. */
+/** Writes wait for a checkpoint once this many blobs are unindexed. Bounds replay at startup. */
 export const MAX_UNINDEXED_BLOBS = 512;
-/** Blobs that the cleaner holds in memory. Deletes and checkpoints wait for one such batch. */
+/** Blobs that the cleaner moves per batch. Each batch blocks deletes and checkpoints. */
 const BLOBS_PER_RELOCATION = 16;
 
 export interface SegmentBlobStoreOptions {
@@ -42,7 +42,7 @@ export class SegmentBlobStore implements BlobStore {
   readonly #index: SegmentIndex;
   readonly #log: SegmentLog;
   readonly #readTracker = new ReadTracker();
-  /** The last queued user of the index lock. */
+  /** Settles when the last queued holder of the index lock has released it. */
   #lockTail: Promise<unknown> = Promise.resolve();
   #failure: { readonly error: unknown } | undefined;
   #closed: Promise<void> | undefined;
@@ -168,7 +168,7 @@ export class SegmentBlobStore implements BlobStore {
     await Promise.all([this.#index.close(), this.#smallBlobs.close(), this.#files.close()]);
   }
 
-  /** Needs the index lock, which keeps a blob from being deleted between its read and its update. */
+  /** The caller must hold the index lock, so that no blob is deleted while it is being moved. */
   async #relocate(segment: number, numbers: readonly number[]): Promise<ClusterError | undefined> {
     const readIfLive = async (number: number): Promise<NumberedBlob[]> => {
       const location = await this.#index.locate(number);

@@ -4,7 +4,7 @@
  *   "b" | u64 blob                  location of the blob
  *   "c"                             checkpoint: the log is indexed up to this position
  *   "s" | u64 segment | u64 blob    empty; lists a segment's blobs for the cleaner
- *   "u" | u64 segment               live bytes of the segment; steers the cleaner
+ *   "u" | u64 segment               live bytes of the segment; used to pick segments to clean
  */
 import { concatBytes, EMPTY_BYTES, utf8 } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";

@@ -5,8 +5,8 @@
  *   | u32 header size | header | u64 xxh64(position, header) | blob | blob | ... |
  *
  * The header lists the group's blobs, so the index can be updated later and in bulk. Startup reads
- * the headers that follow the index's checkpoint. A process never appends to a segment of an earlier
- * process, so only the last group of a segment can be torn.
+ * the headers that follow the index's checkpoint. Appends go to a new segment after each restart,
+ * so only the last group of a segment can be torn.
  */
 import { appendChecksum, verifyChecksum } from "../../cluster/kv/row-checksum.ts";
 import { decode, encode, list, record, u32, u53 } from "../../cluster/wire/codec.ts";

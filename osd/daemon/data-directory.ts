@@ -18,7 +18,7 @@ import { BLOB_STORE_KINDS, type BlobStoreKind, DEFAULT_BLOB_STORE } from "../blo
 
 const IDENTITY_FILE = "osd.json";
 const STORE_DIRECTORY = "store";
-/** Format 2 keeps a version without segment files from opening a store that has them. */
+/** Format 2 stops older Kelp versions, which cannot read segment files, from opening the store. */
 const FORMATS: Readonly<Record<BlobStoreKind, number>> = { leveldb: 1, files: 2 };
 const MAX_FORMAT = 2;
 const TEMP_FILE_PATTERN = /^osd\.json\.[0-9a-f]+$/;

@@ -306,8 +306,8 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
   }
 
   /**
-   * Synchronous fast path of `#findActivePrimary`. It is disabled while requests wait, because it
-   * would overtake those that an activation has woken but that have not resumed yet.
+   * Synchronous fast path of `#findActivePrimary`. It is disabled while any request is waiting, so
+   * that a new request cannot overtake one that PG activation has woken but that has not yet run.
    */
   #findActivePrimaryNow({ pg: id, epoch }: Pick<Operate, "pg" | "epoch">): Primary | undefined {
     if (this.#waitingCount > 0) return undefined;

@@ -130,8 +130,8 @@ const PEER_MESSAGES = {
 
   // Replication.
   /**
-   * Consecutive writes of a PG. A batch of several has no payload and only adds to or modifies one
-   * object, so that the replica can apply it as one transaction.
+   * Consecutive writes of a PG. A message with several writes has no payload and changes only the
+   * xattrs and omap entries of one object, so that the replica can apply it as one transaction.
    */
   replicate: {
     id: 0x0510,

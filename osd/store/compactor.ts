@@ -6,7 +6,7 @@
  * bytes with a scan and compacts the window only if enough of it is garbage, which bounds write
  * amplification. The garbage ledger says which windows of the extent database to measure. The
  * metadata database is much smaller and is measured as a whole, at startup and after enough writes.
- * Segment files know their live bytes, so they need no scan; each is one window.
+ * Segment files need no scan, because the segment index tracks the live bytes of each file.
  */
 
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";

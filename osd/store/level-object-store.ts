@@ -1,6 +1,6 @@
 /**
  * The on-disk object store of an OSD: two LevelDB databases, `meta/` and `extent/`, and the file
- * `journal`, all in one directory. A store of the kind "files" keeps its large extents in `segments/`
+ * `journal`, all in one directory. With `--blob-store files`, large extents are in `segments/`
  * and their locations in a third database, `segment-index/`.
  *
  * LevelDB does not verify what it reads, so every value has its own checksum (invariant R4).

@@ -7,7 +7,7 @@
  * are freed. If the stack would become too deep or waste too much space, the write instead merges
  * the chunk into one extent, by a read-modify-write.
  *
- * The layout is local to a store: replicas of an object hold the same bytes in different stacks.
+ * The layout is local to a store: replicas may hold the same bytes in different stacks.
  * This module performs no I/O; it returns what has to be read, written and freed.
  */
 import { assert } from "../../cluster/base/assert.ts";
@@ -24,12 +24,12 @@ export const EXTENT_BYTES = 256 << 10;
 export const MAX_INLINE_BYTES = 1 << 10;
 /**
  * Maximum extents in a chunk besides the bottom one. Every write stores the whole head, at 24 bytes
- * per extent, so beyond this depth the head would cost about as much as the rarer merges save.
+ * per extent, so a deeper stack would add about as many head bytes as it saves in merges.
  */
 export const MAX_OVERLAYS_PER_CHUNK = 16;
 /** The chunks of an object over 16 MiB share this many overlays equally, to keep the head small. */
 const OVERLAYS_PER_OBJECT = 1024;
-/** A write merges a chunk whose extents would total more than this multiple of the range they span. */
+/** A write merges a chunk if its stored bytes would exceed this multiple of the range it spans. */
 const MAX_SPACE_AMPLIFICATION = 1.5;
 
 export interface Extent {
@@ -58,8 +58,8 @@ export interface ExtentSlice extends ByteRange {
 }
 
 /**
- * The extents of one chunk, oldest first. Later ones hide earlier ones where they overlap, and bytes
- * that none covers read as zeros. No extent is hidden completely, so a scrub reads all of them.
+ * The extents of one chunk, oldest first. Later extents hide earlier ones where they overlap, and
+ * gaps read as zeros. No extent is hidden completely, so a deep scrub reads all of them.
  */
 export type Chunk = readonly ExtentSlice[];
 export const HOLE: Chunk = [];
@@ -70,7 +70,10 @@ export type ObjectData =
 
 export const NO_DATA: ObjectData = Object.freeze({ inline: EMPTY_BYTES });
 
-/** A range whose bytes all come from one source, or are zeros if `source` is undefined. */
+/**
+ * A range whose bytes all come from one source, or are zeros if `source` is undefined. Unrelated to
+ * the segment files of the blob store.
+ */
 export interface Segment<Source = ExtentSlice> extends ByteRange {
   readonly source: Source | undefined;
 }

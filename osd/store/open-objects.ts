@@ -121,7 +121,7 @@ export class StoredObject implements OpenObject, Cached<StoredObject> {
     this.#onReleased = options.onReleased;
   }
 
-  /** The database key of the head. It is the same array for as long as the object is in use. */
+  /** The database key of the head. Returns the same instance while the object is in use. */
   get rowKey(): Uint8Array {
     this.#rowKey ??= objectKey(this.key.pool, positionOf(this.key));
     return this.#rowKey;

@@ -63,8 +63,8 @@ export const entryBody = versioned(
 export interface PreparedTransaction {
   readonly writes: readonly Write[];
   /**
-   * Writes of object heads. Unapplied writes of one head must share the same key array, by which a
-   * batch keeps only the newest: a busy bucket index shard changes its head with every request.
+   * Writes of object heads. A batch keeps only the newest write of each head. It compares keys by
+   * identity, so all unapplied writes of one head must use the same `Uint8Array` instance.
    */
   readonly heads: readonly Write[];
   /** Extents to write through the journal. All must have their bytes. */

@@ -51,7 +51,7 @@ export type Headers = Readonly<Record<string, string | undefined>>;
 
 /** Checks everything but the signature. `text` is the header after the algorithm name. */
 export function parseHeaderV4(headers: Headers, text: string, nowMs: number): AuthorizationV4 {
-  // Clients put the signature last. What precedes it is the same for most of their requests.
+  // Clients put the signature last. The text before it rarely changes, so its parse is cached.
   const split = text.lastIndexOf(",");
   const [name, value] = parseHeaderPart(text.slice(split + 1));
   const isSignatureLast = name === "Signature";

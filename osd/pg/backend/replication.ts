@@ -45,9 +45,9 @@ export type ReplicaAck = Pick<OsdMessageOf<"replicated">, "appliedUpTo" | "logge
 /**
  * Sends a PG's writes to one peer in order, with cumulative acks and go-back-N retransmission.
  *
- * Small writes to one object are batched as in Nagle's algorithm: while the peer is syncing earlier
- * writes, later ones accumulate here. They would otherwise wait in the peer's journal queue, after
- * costing it a message and a transaction each.
+ * Xattr and omap writes to one object are batched as in Nagle's algorithm: while the peer is
+ * syncing earlier writes, later ones accumulate here. They would otherwise wait in the peer's
+ * journal queue, after costing it a message and a transaction each.
  */
 export class ReplicaStream {
   /** The peer has durably applied all writes up to this number. */
@@ -139,7 +139,7 @@ export class ReplicaStream {
   }
 }
 
-/** Whether the write only sets or removes single xattrs and omap entries of an existing object. */
+/** Whether the write only sets or removes individual xattrs and omap entries. */
 function isBatchable({ entry, change, payload }: ReplicatedWrite): boolean {
   if (change?.exists !== true || change.resetsObject) return false;
   const keepsData =
