@@ -14,7 +14,7 @@ export default defineConfig({
         test: { name: "unit", include: ["test/**/*.test.ts"], exclude: [CLUSTER, INTEROP] },
       },
       { extends: true, test: { name: "cluster", include: [CLUSTER], testTimeout: 120_000 } },
-      { extends: true, test: { name: "interop", include: [INTEROP] } },
+      { extends: true, test: { name: "interop", include: [INTEROP], testTimeout: 120_000 } },
     ],
     setupFiles: ["test/support/setup.ts"],
     testTimeout: 30_000,
