@@ -139,7 +139,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     invariant: "Journal space is reused only after LevelDB has its records.",
     file: "osd/store/write-ahead-log.ts",
     find: "journal.release(until);",
-    replace: "journal.release(this.#durable);",
+    replace: "journal.release(this.#durableSequence);",
     killedBy: {
       test: "test/osd/store/write-ahead-log.test.ts",
       title: "records appended during a flush",
@@ -149,8 +149,8 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     name: "journal/metadata-applied-without-sync",
     invariant: "LevelDB is synced before the journal records are released.",
     file: "osd/store/write-ahead-log.ts",
-    find: "await meta.batch(writes, DURABLE);\n    this.#applied",
-    replace: "await meta.batch(writes, { durable: false });\n    this.#applied",
+    find: "await meta.batch(writes, DURABLE);\n    this.#appliedSequence",
+    replace: "await meta.batch(writes, { durable: false });\n    this.#appliedSequence",
     killedBy: {
       test: "test/osd/store/kv-object-store.crash.test.ts",
       title: "a crash leaves a prefix of each sequencer and no leaks: seeds 1 to",
