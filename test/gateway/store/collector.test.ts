@@ -254,12 +254,13 @@ describe("collection without the grace period", () => {
     const before = stripeCount();
     const { client } = fixture.gateway;
     const operate = client.operate.bind(client);
+    // Stripes are written concurrently, so count the accepted writes and not the stored stripes.
+    let acceptedCount = 0;
     client.operate = async (at, steps, settings) => {
       const grows = steps.some((step) =>
         step.type === "call" ? step.method === "put" : step.type === "writeFull",
       );
-      if (!grows || stripeCount() < before + stripesWritten)
-        return await operate(at, steps, settings);
+      if (!grows || acceptedCount++ < stripesWritten) return await operate(at, steps, settings);
       return { type: "failed", failure: { code: "FULL", step: 0, detail: "osd.0 is full" } };
     };
     const { status } = await alice.put("/bucket/c", Buffer.alloc(STRIPE_BYTES + 1));
