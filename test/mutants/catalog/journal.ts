@@ -197,4 +197,24 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
       title: "reopening finds all unreleased entries",
     },
   },
+  {
+    name: "journal/applies-superseded-head",
+    invariant: "Of several unapplied writes of an object's head, the newest is stored.",
+    file: "osd/store/write-ahead-log.ts",
+    find: "of later.#heads.values()) this.#heads.set(head.key, head);",
+    replace:
+      "of later.#heads.values()) this.#heads.set(head.key, this.#heads.get(head.key) ?? head);",
+    killedBy: { test: "test/osd/store/write-ahead-log.test.ts", title: "head" },
+  },
+  {
+    name: "journal/sync-read-ignores-unapplied-rows",
+    invariant: "An omap read sees the transactions that are submitted but not yet applied.",
+    file: "osd/store/omap-store.ts",
+    find: "if (pending !== undefined || this.#getNow === undefined) return pending;",
+    replace: "if (this.#getNow === undefined) return pending;",
+    killedBy: {
+      test: "test/osd/store/kv-object-store.test.ts",
+      title: "getRowNow returns the current value",
+    },
+  },
 ];

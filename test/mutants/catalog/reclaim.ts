@@ -58,4 +58,15 @@ export const RECLAIM_MUTANTS: readonly Mutant[] = [
     replace: "Math.min(outputBytes, SPARE_BYTES)",
     killedBy: { test: "test/osd/store/compactor.long.test.ts", title: "postpones a compaction" },
   },
+  {
+    name: "reclaim/commits-before-stripes-are-stored",
+    invariant: "G4: an upload commits only after all its stripes are stored.",
+    file: "gateway/service/object-data.ts",
+    find: "data.length === 0 ? 0 : uploads",
+    replace: "data.length === 0 ? 1 : uploads",
+    killedBy: {
+      test: "test/gateway/service/object-data.test.ts",
+      title: "returns only when all are stored",
+    },
+  },
 ];

@@ -178,4 +178,15 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
       title: "completes if the ack after the repair is lost",
     },
   },
+  {
+    name: "replication/overtakes-waiting-operation",
+    invariant: "A client's operations on one object execute in the order in which they arrive.",
+    file: "osd/daemon/dispatcher.ts",
+    find: "if (this.#waitingCount > 0) return undefined;",
+    replace: "if (this.#waitingCount < 0) return undefined;",
+    killedBy: {
+      test: "test/osd/daemon/dispatcher.test.ts",
+      title: "does not overtake one that was waiting",
+    },
+  },
 ];
