@@ -202,6 +202,7 @@ function measure(scale: Scale, progress: Progress): Measurement[] {
       epochsKept: 1,
       minRequiredEpoch: minEpoch,
       poolSizeDefault: 3,
+      pgsPerOsdMax: 250,
     };
     times.step(`health, ${state}`, () => healthChecks(input));
     const emptyStats = createPgStats();

@@ -241,9 +241,11 @@ async function sendStream(
     }
     if (!out.headersSent) out.writeHead(status, headers);
     out.end();
-  } catch {
-    // `respond` has logged the error. Reset the connection, because the client could mistake an
-    // orderly close for the end of the body.
+  } catch (error) {
+    // The first chunk is prefetched, so an error before it is sent is not a read error.
+    if (!out.headersSent) throw error;
+    // `respond` has logged the read error. Reset the connection, because the client could mistake
+    // an orderly close for the end of the body.
     if (out.socket?.destroyed === false) out.socket.resetAndDestroy();
   }
 }

@@ -3,6 +3,7 @@
  * u64. The database holds nothing else and keys ascend, so new LevelDB tables rarely overlap old
  * ones and write amplification stays near 2 (invariant R3).
  */
+import { writeU53BE } from "../../cluster/base/bytes.ts";
 import { type LevelStore, TABLE_ROW_OVERHEAD_BYTES } from "../../cluster/kv/level-store.ts";
 import type { KvStore, Write } from "../../cluster/kv/store.ts";
 import type { BlobRange, BlobStore, CompactableBlobStore, NumberedBlob } from "./blob-store.ts";
@@ -91,8 +92,7 @@ export class LevelBlobStore extends KvBlobStore implements CompactableBlobStore 
 
 export function blobKey(number: number): Uint8Array {
   const key = Buffer.allocUnsafe(BLOB_KEY_SIZE);
-  key.writeUInt32BE(Math.floor(number / 2 ** 32), 0);
-  key.writeUInt32BE(number % 2 ** 32, 4);
+  writeU53BE(key, 0, number);
   return key;
 }
 

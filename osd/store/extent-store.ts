@@ -11,10 +11,10 @@ import type { BlobStore, NumberedBlob } from "../blob/blob-store.ts";
 import {
   type Chunk,
   type Extent,
-  findSegments,
-  gatherSegments,
+  type Fragment,
+  findFragments,
+  gatherFragments,
   type PartialExtentWrite,
-  type Segment,
   setExtentBytes,
 } from "./object-data.ts";
 
@@ -60,8 +60,10 @@ export class ExtentStore {
     end: number,
     bypassCache = false,
   ): Promise<readonly Uint8Array[] | "corrupt"> {
-    const segments = findSegments(extentMap, offset, end);
-    return (await readSegments(segments, (extent) => this.read(extent, bypassCache))) ?? "corrupt";
+    const fragments = findFragments(extentMap, offset, end);
+    return (
+      (await readFragments(fragments, (extent) => this.read(extent, bypassCache))) ?? "corrupt"
+    );
   }
 
   /**
@@ -94,10 +96,10 @@ export class ExtentStore {
    * Starts a read-modify-write, which readers of the new extent wait for. If any old extent is
    * corrupt, so is the new one.
    */
-  startPartialWrite({ extent, segments }: PartialExtentWrite, onCorrupt: () => void): void {
+  startPartialWrite({ extent, fragments }: PartialExtentWrite, onCorrupt: () => void): void {
     const last = this.#lastRead;
     const read = (old: Extent) => (old === last?.extent ? last.bytes : this.read(old));
-    extent.pendingRead = readSegments(segments, read).then((parts) => {
+    extent.pendingRead = readFragments(fragments, read).then((parts) => {
       if (parts === undefined) onCorrupt();
       else setExtentBytes(extent, concatBytes(...parts));
       extent.pendingRead = undefined;
@@ -123,20 +125,20 @@ export class ExtentStore {
   }
 }
 
-/** Reads each extent once, although overlays may split it into several segments. */
-async function readSegments(
-  segments: readonly Segment[],
+/** Reads each extent once, although overlays may split it into several fragments. */
+async function readFragments(
+  fragments: readonly Fragment[],
   read: (extent: Extent) => Uint8Array | Promise<Uint8Array | undefined>,
 ): Promise<Uint8Array[] | undefined> {
   const indexes = new Map<Extent, number>();
   const reads: ReturnType<typeof read>[] = [];
-  for (const { source } of segments) {
+  for (const { source } of fragments) {
     if (source === undefined || indexes.has(source.extent)) continue;
     indexes.set(source.extent, reads.length);
     reads.push(read(source.extent));
   }
   const found = await Promise.all(reads);
-  return gatherSegments(segments, (extent) => found[indexes.get(extent) as number]);
+  return gatherFragments(fragments, (extent) => found[indexes.get(extent) as number]);
 }
 
 function hasBytes(extent: Extent): extent is Extent & NumberedBlob {

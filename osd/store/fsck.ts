@@ -91,7 +91,7 @@ const NOT_DURABLE = { durable: false };
 const STORE_OPTIONS = { name: "the object store", remedy: "scrub its PGs" };
 
 export interface Finding {
-  /** What is affected. "row" is a metadata record; "unnamed" is orphaned data. */
+  /** The corrupt item's kind: "row" is a metadata record, and "unnamed" is orphaned data. */
   readonly kind: "store" | "object" | "row" | "unnamed";
   /** Human-readable description. */
   readonly text: string;

@@ -70,18 +70,15 @@ export type ObjectData =
 
 export const NO_DATA: ObjectData = Object.freeze({ inline: EMPTY_BYTES });
 
-/**
- * A range whose bytes all come from one source, or are zeros if `source` is undefined. Unrelated to
- * the segment files of the blob store.
- */
-export interface Segment<Source = ExtentSlice> extends ByteRange {
+/** A range whose bytes all come from one source, or are zeros if `source` is undefined. */
+export interface Fragment<Source = ExtentSlice> extends ByteRange {
   readonly source: Source | undefined;
 }
 
-/** A read-modify-write: `extent` will hold the concatenated bytes of `segments`. */
+/** A read-modify-write: `extent` will hold the concatenated bytes of `fragments`. */
 export interface PartialExtentWrite {
   readonly extent: Extent;
-  readonly segments: readonly Segment[];
+  readonly fragments: readonly Fragment[];
 }
 
 export interface ChangedData {
@@ -128,24 +125,28 @@ export function listExtents(data: ObjectData): number[] {
   return numbers;
 }
 
-/** Divides the object data in [offset, end) into segments. */
-export function findSegments(extentMap: readonly Chunk[], offset: number, end: number): Segment[] {
-  const segments: Segment[] = [];
+/** Divides the object data in [offset, end) into fragments. */
+export function findFragments(
+  extentMap: readonly Chunk[],
+  offset: number,
+  end: number,
+): Fragment[] {
+  const fragments: Fragment[] = [];
   for (let index = chunkIndexOf(offset); index * EXTENT_BYTES < end; index++) {
     const from = Math.max(offset, index * EXTENT_BYTES);
     const until = Math.min(end, (index + 1) * EXTENT_BYTES);
-    segments.push(...flattenStack(extentMap[index] ?? HOLE, from, until));
+    fragments.push(...flattenStack(extentMap[index] ?? HOLE, from, until));
   }
-  return segments;
+  return fragments;
 }
 
-/** Returns the bytes of each segment, or undefined if `bytesOf` lacks one of their extents. */
-export function gatherSegments(
-  segments: readonly Segment[],
+/** Returns the bytes of each fragment, or undefined if `bytesOf` lacks one of their extents. */
+export function gatherFragments(
+  fragments: readonly Fragment[],
   bytesOf: (extent: Extent) => Uint8Array | undefined,
 ): Uint8Array[] | undefined {
   const parts: Uint8Array[] = [];
-  for (const { offset, length, source } of segments) {
+  for (const { offset, length, source } of fragments) {
     const bytes = source === undefined ? new Uint8Array(length) : bytesOf(source.extent);
     if (bytes === undefined) return undefined;
     const from = source === undefined ? 0 : offset - source.offset;
@@ -218,8 +219,8 @@ function findVisible(chunk: Chunk, keepBytes: number, writes: readonly ByteRange
       endOf(slice) <= keepBytes ? slice : { ...slice, length: keepBytes - slice.offset },
     );
   if (truncated.length === 0) return HOLE;
-  const segments = flattenStack([...truncated, ...writes], 0, keepBytes);
-  return truncated.filter((slice) => segments.some(({ source }) => source === slice));
+  const fragments = flattenStack([...truncated, ...writes], 0, keepBytes);
+  return truncated.filter((slice) => fragments.some(({ source }) => source === slice));
 }
 
 function exceedsLimits(stack: readonly ByteRange[], maxOverlays: number): boolean {
@@ -228,13 +229,13 @@ function exceedsLimits(stack: readonly ByteRange[], maxOverlays: number): boolea
   return storedBytes > MAX_SPACE_AMPLIFICATION * spanOf(stack).length;
 }
 
-/** Divides [from, until) into segments, each with the last range of `stack` that covers it. */
+/** Divides [from, until) into fragments, each with the last range of `stack` that covers it. */
 function flattenStack<T extends ByteRange>(
   stack: readonly T[],
   from: number,
   until: number,
-): Segment<T>[] {
-  const segments: Segment<T>[] = [];
+): Fragment<T>[] {
+  const fragments: Fragment<T>[] = [];
   for (let offset = from; offset < until; ) {
     let source: T | undefined;
     let end = until;
@@ -244,10 +245,10 @@ function flattenStack<T extends ByteRange>(
       else if (endOf(range) > offset) source = range;
     }
     if (source !== undefined) end = Math.min(end, endOf(source));
-    segments.push({ offset, length: end - offset, source });
+    fragments.push({ offset, length: end - offset, source });
     offset = end;
   }
-  return segments;
+  return fragments;
 }
 
 class ExtentMapBuilder {
@@ -288,10 +289,10 @@ class ExtentMapBuilder {
   #merge(kept: Chunk, writes: readonly ChunkWrite[]): ExtentSlice {
     const stack = kept.concat(writes.map((each) => memorySlice(each.offset, this.#bytesOf(each))));
     const span = spanOf(stack);
-    const segments = flattenStack(stack, span.offset, endOf(span));
-    const parts = gatherSegments(segments, ({ bytes }) => bytes);
+    const fragments = flattenStack(stack, span.offset, endOf(span));
+    const parts = gatherFragments(fragments, ({ bytes }) => bytes);
     const slice = this.#createSlice(span, parts && concatBytes(...parts));
-    if (parts === undefined) this.#partialWrites.push({ extent: slice.extent, segments });
+    if (parts === undefined) this.#partialWrites.push({ extent: slice.extent, fragments });
     return slice;
   }
 

@@ -16,8 +16,6 @@ export const MAX_CACHED_KEYS = 4096;
 export class SigningKeys {
   readonly #keys = new Map<string, Uint8Array>();
   readonly #capacity: number;
-  /** The key added last, which the next request probably needs too. */
-  #last: { secretKey: string; scope: CredentialScope; key: Uint8Array } | undefined;
 
   constructor(capacity = MAX_CACHED_KEYS) {
     assert(capacity > 0, `the cache size must be positive, got ${capacity}`);
@@ -29,15 +27,11 @@ export class SigningKeys {
   }
 
   getOrDerive(secretKey: string, scope: CredentialScope): Uint8Array {
-    const last = this.#last;
-    if (last?.scope === scope && last.secretKey === secretKey) return last.key;
     return this.#keys.get(cacheKey(secretKey, scope)) ?? deriveSigningKey(secretKey, scope);
   }
 
   /** Evicts the oldest key if the cache is full. Keys are only useful for a day. */
   add(secretKey: string, scope: CredentialScope, key: Uint8Array): void {
-    if (key === this.#last?.key) return;
-    this.#last = { secretKey, scope, key };
     const name = cacheKey(secretKey, scope);
     if (this.#keys.has(name)) return;
     const [oldest] = this.#keys.keys();

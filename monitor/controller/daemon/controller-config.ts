@@ -1,7 +1,6 @@
 /** The controller's settings. All of them take effect at runtime. */
 import { defineConfig } from "../../../cluster/config/config.ts";
 import { boolean, choice, duration, integer, ratio } from "../../../cluster/config/config-value.ts";
-import { DEFAULT_PGS_PER_OSD_MAX } from "../health/health-input.ts";
 
 export const controllerConfig = defineConfig({
   heartbeatGrace: duration({
@@ -106,7 +105,7 @@ export const controllerConfig = defineConfig({
   pgsPerOsdMax: integer({
     about:
       "Maximum average number of PGs per OSD. Pool changes that would exceed it are rejected, and a cluster above it reports TOO_MANY_PGS.",
-    default: DEFAULT_PGS_PER_OSD_MAX,
+    default: 250,
     min: 1,
     max: 100_000,
     runtime: true,

@@ -9,8 +9,6 @@ import type { OsdStatsTable } from "../stats/osd-stats.ts";
 import type { PgNumRecommendation } from "../stats/pg-num-recommendation.ts";
 import type { PgStatsTable, PgSummary } from "../stats/pg-stats.ts";
 
-export const DEFAULT_PGS_PER_OSD_MAX = 250;
-
 export interface HealthInput {
   readonly map: OsdMap;
   readonly nowMs: number;
@@ -33,6 +31,6 @@ export interface HealthInput {
   /** The oldest epoch that any PG needs, or undefined if unknown (invariant C7). */
   readonly minRequiredEpoch: Epoch | undefined;
   readonly poolSizeDefault: number;
-  /** The `pgs-per-osd-max` setting. Defaults to DEFAULT_PGS_PER_OSD_MAX. */
-  readonly pgsPerOsdMax?: number;
+  /** The `pgs-per-osd-max` setting. */
+  readonly pgsPerOsdMax: number;
 }

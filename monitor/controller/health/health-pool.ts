@@ -7,7 +7,7 @@ import type { HealthCheck } from "../../../cluster/message/query.ts";
 import type { PgNumRecommendation } from "../stats/pg-num-recommendation.ts";
 import { osdFractions, quotaRatioOf } from "../stats/pool-df.ts";
 import { type HealthCode, healthCheck } from "./health-codes.ts";
-import { DEFAULT_PGS_PER_OSD_MAX, type HealthInput } from "./health-input.ts";
+import type { HealthInput } from "./health-input.ts";
 
 const QUOTA_NEARFULL = 0.8;
 
@@ -78,7 +78,7 @@ function* fullChecks(input: HealthInput): Generator<HealthCheck> {
 }
 
 function* pgCountChecks(input: HealthInput): Generator<HealthCheck> {
-  const { map, osdStats, pgsPerOsdMax = DEFAULT_PGS_PER_OSD_MAX } = input;
+  const { map, osdStats, pgsPerOsdMax } = input;
   let replicas = 0;
   for (const [id, { size }] of map.poolSettings) replicas += (map.pools.get(id)?.pgNum ?? 0) * size;
   const perOsd = Math.floor(replicas / Math.max(osdStats.in, 1));

@@ -48,14 +48,15 @@ export function countLines<Phrase extends string>(...phrases: Phrase[]) {
   return { counts, sink };
 }
 
-/** Runs seeds 1 to `lastSeed`, and returns the first result that did not pass. */
+/** Runs seeds 1 to `lastSeed`, and returns the first failure, of the given kind if one is given. */
 export async function findFirstFailure(
   createScenario: () => Scenario,
   lastSeed: number,
+  kind?: SimulationResult["outcome"],
 ): Promise<SimulationResult | undefined> {
   for (const seed of seedsUpTo(lastSeed)) {
     const result = await runSimulation(seed, createScenario());
-    if (result.outcome !== "passed") return result;
+    if (kind === undefined ? result.outcome !== "passed" : result.outcome === kind) return result;
   }
   return undefined;
 }

@@ -1,6 +1,11 @@
 import { describe, expect, test } from "vitest";
-import { IS_LONG_RUN, RANDOM_SEED, runSeeds, seedsUpTo } from "../engine/seeds.ts";
-import { runSimulation } from "../engine/simulation.ts";
+import {
+  findFirstFailure,
+  IS_LONG_RUN,
+  RANDOM_SEED,
+  runSeeds,
+  seedsUpTo,
+} from "../engine/seeds.ts";
 import { INJECTED_BUGS } from "./protocol.ts";
 import { transport } from "./transport.ts";
 
@@ -17,10 +22,7 @@ describe("the transport scenario", () => {
 
   test.each(INJECTED_BUGS)("detects the injected bug %s", async (injectedBug) => {
     // A seed in which the bug only stalls a connection says nothing about the safety checks.
-    let outcome = "passed";
-    for (let seed = 1; seed <= SEEDS && outcome !== "correctness"; seed++) {
-      ({ outcome } = await runSimulation(seed, transport(injectedBug)));
-    }
-    expect(outcome).toBe("correctness");
+    const failure = await findFirstFailure(() => transport(injectedBug), SEEDS, "correctness");
+    expect(failure?.outcome).toBe("correctness");
   });
 });

@@ -72,6 +72,7 @@ export function healthInput(given: GivenHealth = {}): HealthInput {
     epochsKept: 1,
     minRequiredEpoch: epoch(1),
     poolSizeDefault: 3,
+    pgsPerOsdMax: 250,
     ...rest,
   };
 }
