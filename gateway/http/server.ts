@@ -62,6 +62,8 @@ export class S3Server {
   readonly #pipelined = new WeakMap<Socket, number>();
   /** Connections whose latest response was a 503. */
   readonly #socketsAfter503 = new WeakSet<Socket>();
+  /** The latest streamed response of each connection. */
+  readonly #streamedResponses = new WeakMap<Socket, ServerResponse>();
 
   constructor(options: S3ServerOptions) {
     this.#options = options;
@@ -80,7 +82,12 @@ export class S3Server {
       rewriteUrl: () => "/",
       return503OnClosing: false,
       forceCloseConnections: "idle",
-      clientErrorHandler: (error, socket) => rejectConnection(error, socket, lingerMs),
+      clientErrorHandler: (error, socket) => {
+        // An error response would end up inside the body that is being streamed.
+        const isStreaming = this.#streamedResponses.get(socket)?.writableEnded === false;
+        if (!isStreaming) rejectConnection(error, socket, lingerMs);
+        else if (!socket.destroyed) socket.resetAndDestroy();
+      },
     });
     // Handle requests in the first hook, before Fastify validates method, type or length.
     // The response is hijacked, because Fastify would rewrite the Content-Type of stored objects.
@@ -162,6 +169,7 @@ export class S3Server {
     else if (raw.readableDidRead && !raw.readableEnded) raw.unpipe().resume();
     if (isStreamed(body)) {
       this.#setSendTimeout(out, socket);
+      this.#streamedResponses.set(socket, out);
       return await sendStream(out, status, headers, body);
     }
     out.writeHead(status, headers);

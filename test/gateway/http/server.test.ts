@@ -1,7 +1,8 @@
 import { IncomingMessage } from "node:http";
-import { Socket } from "node:net";
+import { connect, Socket } from "node:net";
 import fastify from "fastify";
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { parseAddress } from "../../../cluster/net/tcp.ts";
 import { listenAt, toHttpRequest } from "../../../gateway/http/listen.ts";
 import { chunkedBody, httpRequest, signV4 } from "../s3/auth/signer.ts";
 import { HttpFixture, headerText } from "./http-fixture.ts";
@@ -59,6 +60,20 @@ test("accepts an aws-chunked body inside HTTP chunks with different boundaries",
   }
   expect(await connection.statuses(2)).toEqual([200, 403]);
   expect(object.equals((await fixture.client().get("/bucket/chunked")).bytes)).toBe(true);
+});
+
+test("malformed HTTP during a download does not put an error response into its body", async () => {
+  const body = Buffer.alloc(20 << 20, "x");
+  await fixture.client().put("/bucket/streamed", body);
+  const socket = connect(parseAddress(fixture.host)).on("error", () => {});
+  const chunks: Buffer[] = [];
+  socket.on("data", (chunk) => chunks.push(chunk));
+  socket.once("data", () => socket.write("junk\r\n\r\n"));
+  socket.write(headerText(signed("GET", "/bucket/streamed")));
+  await new Promise((resolve) => socket.once("close", resolve));
+  const received = Buffer.concat(chunks).toString("latin1");
+  expect(received.match(/HTTP\/1\.1 \d+/g)).toEqual(["HTTP/1.1 200"]);
+  expect(received.length).toBeLessThan(body.length);
 });
 
 test("returns the Content-Type verbatim, even if it is not valid", async () => {
