@@ -56,11 +56,13 @@ export async function bootstrapCluster(
   { id, key, hostCount, settings = [] }: BootstrapOptions,
 ): Promise<UserKey> {
   const { acl } = deriveCoordinatorIdentity(key);
-  await initCluster(client, { id, wallMs: Date.now(), acl });
+  // Store the settings first, or a waiting gateway could create its pools with the wrong size.
+  const prepare = () => applySettings(client, [...localSettings(hostCount), ...settings]);
+  const { type } = await initCluster(client, { id, wallMs: Date.now(), acl, prepare });
   const users = new UserStore({ client, seal: new UserSeal(key), randomBytes });
   const user = await findDefaultUser(users);
-  // The user is created last, so its absence means that the settings may be incomplete.
-  if (user === undefined) await applySettings(client, [...localSettings(hostCount), ...settings]);
+  // A cluster that kelp cluster init created has neither the user nor the settings.
+  if (type === "exists" && user === undefined) await prepare();
   return await ensureKey(users, user);
 }
 

@@ -46,12 +46,14 @@ export interface InitOptions {
   readonly wallMs: number;
   /** The ACL of the client's own identity. */
   readonly acl: readonly Acl[];
+  /** Runs just before a new cluster becomes visible to the daemons that are waiting for it. */
+  readonly prepare?: () => Promise<void>;
 }
 
 /** Throws CONFIG_INVALID if /kelp has another owner or the chroot does not exist. */
 export async function initCluster(
   client: ZooKeeperClient,
-  { id, wallMs, acl }: InitOptions,
+  { id, wallMs, acl, prepare }: InitOptions,
 ): Promise<InitResult> {
   const existing = await readCluster(client);
   if (existing !== undefined) return { type: "exists", cluster: existing };
@@ -59,6 +61,7 @@ export async function initCluster(
   const { epoch, digest } = EMPTY_MAP;
   const start = { epoch, digest, checkpoint: epoch };
   await createPrivateNode(client, PATHS.mapEpoch, { acl, data: encode(epochNode, start) });
+  await prepare?.();
   const cluster = { id, createdMs: wallMs, format: LAYOUT_VERSION };
   await createPrivateNode(client, PATHS.cluster, { acl, data: encode(clusterNode, cluster) });
   const found = await readCluster(client);

@@ -10,6 +10,7 @@ import {
   deriveCoordinatorIdentity,
   openCoordinator,
 } from "../../../cluster/coordination/identity.ts";
+import { configPath, PATHS } from "../../../cluster/coordination/paths.ts";
 import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { controllerConfig } from "../../../monitor/controller/daemon/controller-config.ts";
@@ -43,6 +44,13 @@ test("applies additional settings to a new cluster", async () => {
   const settings = [{ who: "controller", name: "markdown-count-max", text: "9" }] as const;
   await bootstrapCluster(client, { id: "one", key, hostCount: 4, settings });
   expect(await listCentralConfig(client)).toEqual([INTERVAL, ...settings, BANDWIDTH]);
+});
+
+test("stores the settings before the daemons can see the cluster", async () => {
+  await bootstrapCluster(client, { id: "one", key, hostCount: 1 });
+  const poolSize = await client.getData(`${configPath("controller")}/pool-default-size`);
+  const cluster = await client.getData(PATHS.cluster);
+  expect(poolSize.stat.czxid).toBeLessThan(cluster.stat.czxid);
 });
 
 test("completes an interrupted initialization without overwriting settings", async () => {
