@@ -1,16 +1,23 @@
 /** StreamNetwork over node:net. */
-import { connect, createServer, type Server, type Socket } from "node:net";
+import { connect, createServer, type Server, Socket } from "node:net";
 import { ClusterError } from "../base/error.ts";
 import { uninitializedBytes } from "../wire/writer.ts";
 import type { ByteStream, Listener, StreamHandler, StreamNetwork } from "./stream.ts";
 
-const READ_BUFFER_SIZE = 64 << 10;
+/**
+ * All sockets read into this buffer, and each read is copied out before the next. It is large
+ * enough that a frame with a 64 KiB object usually arrives in one piece.
+ */
+const READ_BUFFER = uninitializedBytes(256 << 10);
 
 export const tcpNetwork: StreamNetwork = {
   listen(address, accept) {
     return new Promise<Listener>((resolve, reject) => {
       const { host, port } = parseAddress(address);
-      const server = createServer({ noDelay: true }, (socket) => accept(new TcpStream(socket)));
+      const server = createServer({ noDelay: true, pauseOnConnect: true }, (socket) => {
+        const reader = new SocketReader();
+        accept(new TcpStream(attachReader(socket, reader), reader));
+      });
       server.once("error", (cause: NodeJS.ErrnoException) => {
         const hint = cause.code === "EADDRINUSE" ? "address already in use" : cause.message;
         reject(
@@ -80,28 +87,47 @@ function toListener(server: Server): Listener {
 }
 
 /**
- * The `onread` option of a socket, which Node supports only for outbound connections. Without it,
- * every chunk is a new 64 KiB buffer, and allocation is two thirds of the cost of receiving 4 MiB.
+ * The `onread` option of a socket. It reads the rest of a large frame directly into the frame's
+ * buffer. Without it, every chunk is a new 64 KiB buffer that has to be copied, and allocation is
+ * two thirds of the cost of receiving 4 MiB.
  */
 class SocketReader {
   handler: StreamHandler | undefined;
-  readonly #sharedBuffer = uninitializedBytes(READ_BUFFER_SIZE);
 
-  readonly buffer = (): Uint8Array => this.handler?.receiveBuffer?.() ?? this.#sharedBuffer;
+  readonly buffer = (): Uint8Array => this.handler?.receiveBuffer?.() ?? READ_BUFFER;
 
   readonly callback = (count: number, bytes: Uint8Array): boolean => {
     const chunk = bytes.subarray(0, count);
-    this.handler?.data(bytes === this.#sharedBuffer ? chunk.slice() : chunk);
+    this.handler?.data(bytes === READ_BUFFER ? copyOf(chunk) : chunk);
     return true;
   };
+}
+
+/** Unlike `slice`, does not zero the new buffer first. */
+function copyOf(bytes: Uint8Array): Uint8Array {
+  const copy = uninitializedBytes(bytes.length);
+  copy.set(bytes);
+  return copy;
+}
+
+/**
+ * Returns a paused socket that replaces an accepted one. `createServer` has no `onread` option, so
+ * this moves the connection's handle to a new socket, as Node's child_process module does.
+ */
+function attachReader(accepted: Socket, reader: SocketReader): Socket {
+  const internals = accepted as Socket & { _handle: unknown };
+  const options = { handle: internals._handle, onread: reader, allowHalfOpen: false };
+  internals._handle = null;
+  accepted.destroy();
+  return new Socket(options).pause();
 }
 
 class TcpStream implements ByteStream {
   readonly remoteAddress: string;
   readonly #socket: Socket;
-  readonly #reader: SocketReader | undefined;
+  readonly #reader: SocketReader;
 
-  constructor(socket: Socket, reader?: SocketReader) {
+  constructor(socket: Socket, reader: SocketReader) {
     this.#socket = socket;
     this.#reader = reader;
     this.remoteAddress = formatAddress(socket.remoteAddress ?? "unknown", socket.remotePort ?? 0);
@@ -119,8 +145,7 @@ class TcpStream implements ByteStream {
     socket.on("error", (error) => {
       reason = error.message;
     });
-    if (this.#reader === undefined) socket.on("data", (chunk: Buffer) => handler.data(chunk));
-    else this.#reader.handler = handler;
+    this.#reader.handler = handler;
     socket.on("drain", () => handler.drain());
     socket.once("close", () => handler.close(reason));
     if (socket.destroyed) queueMicrotask(() => handler.close("the connection was already closed"));

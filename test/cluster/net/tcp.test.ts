@@ -71,20 +71,23 @@ test("delivers bytes in order", async () => {
   expect([server.received, client.received]).toEqual(["one two three", "four"]);
 });
 
-test("an outbound connection reads directly into receiveBuffer", async () => {
-  const { client, server } = await connectPair();
+test.each([
+  ["client", "server"],
+  ["server", "client"],
+] as const)("the %s reads directly into receiveBuffer", async (to, from) => {
+  const { [to]: receiver, [from]: sender } = await connectPair();
   const buffer = new Uint8Array(8);
-  client.buffer = buffer;
-  server.stream.write([utf8("a ")]); // The stream first calls receiveBuffer after this chunk.
-  await client.until((end) => end.received === "a ");
-  server.stream.write([utf8("one two ")]);
-  await client.until((end) => end.received === "a one two ");
+  receiver.buffer = buffer;
+  sender.stream.write([utf8("a ")]); // The stream first calls receiveBuffer after this chunk.
+  await receiver.until((end) => end.received === "a ");
+  sender.stream.write([utf8("one two ")]);
+  await receiver.until((end) => end.received === "a one two ");
   expect(decodeUtf8(buffer)).toBe("one two ");
-  client.buffer = undefined;
-  server.stream.write([utf8("3 ")]);
-  await client.until((end) => end.received.endsWith("3 "));
-  server.stream.write([utf8("four")]);
-  await client.until((end) => end.received === "a one two 3 four");
+  receiver.buffer = undefined;
+  sender.stream.write([utf8("3 ")]);
+  await receiver.until((end) => end.received.endsWith("3 "));
+  sender.stream.write([utf8("four")]);
+  await receiver.until((end) => end.received === "a one two 3 four");
   expect(decodeUtf8(buffer)).toBe("3 e two ");
 });
 
