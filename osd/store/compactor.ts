@@ -37,6 +37,12 @@ const SPARE_BYTES = 16 * MIB;
 /** Worst-case output of a metadata compaction: one 32 MiB table and the ten that it overlaps. */
 const MAX_META_OUTPUT_BYTES = 384 * MIB;
 
+/**
+ * The metadata database is scanned again after this many writes per live record. This keeps the
+ * cost of scans proportional to the writes, however large the database is.
+ */
+const META_WRITES_PER_RECORD = 0.5;
+
 const ANCHORS_PER_WINDOW = 128;
 /**
  * Windows scanned per pass for garbage that the ledger does not list. The limit keeps this audit
@@ -69,6 +75,7 @@ interface MeasuredWindow {
 interface MetaWindow {
   readonly to: Uint8Array;
   readonly liveBytes: number;
+  readonly recordCount: number;
   readonly anchors: readonly Uint8Array[];
 }
 
@@ -78,6 +85,7 @@ export class Compactor {
   readonly #allocator: IdAllocator;
   #rowsWrittenAtLastScan = Number.NEGATIVE_INFINITY;
   #metaBytes = 0;
+  #metaRecordCount = 0;
   #wasUrgent = false;
   /** Smallest amount of free space that a postponed compaction is waiting for. */
   #awaitedFreeBytes: number | undefined;
@@ -198,10 +206,13 @@ export class Compactor {
 
   async #reclaimMeta(options: ReclaimOptions): Promise<void> {
     const { meta } = this.#target;
+    const writeCount = meta.rowsWritten - this.#rowsWrittenAtLastScan;
+    if (!options.isUrgent && writeCount < META_WRITES_PER_RECORD * this.#metaRecordCount) return;
     // Each write makes at most one record obsolete, and large values are not in this database.
-    const estimate = (meta.rowsWritten - this.#rowsWrittenAtLastScan) * MAX_INLINE_VALUE_BYTES;
+    const estimate = writeCount * MAX_INLINE_VALUE_BYTES;
     if (estimate < garbageThreshold(Math.max(this.#metaBytes, WINDOW_BYTES), options)) return;
     this.#rowsWrittenAtLastScan = meta.rowsWritten;
+    this.#metaRecordCount = 0;
     await meta.flush();
     const totalBytes = await meta.tableBytes();
     for (let from: Uint8Array = EMPTY_BYTES; from !== END_KEY; ) {
@@ -209,6 +220,7 @@ export class Compactor {
       const window = await skipIfUnreadable(measureMetaWindow(meta, start), options.log);
       if (window === undefined) break;
       const { to, liveBytes, anchors } = window;
+      this.#metaRecordCount += window.recordCount;
       await options.throttle(liveBytes);
       const isOnlyWindow = start === EMPTY_BYTES && to === END_KEY;
       const outputBytes = isOnlyWindow ? liveBytes : Math.min(totalBytes, MAX_META_OUTPUT_BYTES);
@@ -255,13 +267,15 @@ function garbageThreshold(windowBytes: number, { isUrgent }: ReclaimOptions): nu
 /** Scans the metadata database from `from` until it has seen `WINDOW_BYTES` of live records. */
 async function measureMetaWindow(meta: LevelStore, from: Uint8Array): Promise<MetaWindow> {
   let liveBytes = 0;
+  let recordCount = 0;
   const anchors: Uint8Array[] = [];
   for await (const [key, value] of meta.iterate({ gte: from, lt: END_KEY })) {
-    if (liveBytes >= WINDOW_BYTES) return { to: key, liveBytes, anchors };
+    if (liveBytes >= WINDOW_BYTES) return { to: key, liveBytes, recordCount, anchors };
     if (liveBytes >= anchors.length * (WINDOW_BYTES / ANCHORS_PER_WINDOW)) anchors.push(key);
     liveBytes += key.byteLength + value.byteLength + TABLE_ROW_OVERHEAD_BYTES;
+    recordCount += 1;
   }
-  return { to: END_KEY, liveBytes, anchors };
+  return { to: END_KEY, liveBytes, recordCount, anchors };
 }
 
 /**

@@ -140,6 +140,18 @@ describe.each(BLOB_STORE_KINDS)("with the %s blob store", (blobStore) => {
   });
 });
 
+test("does not scan the metadata database again until a share of it has been written", async () => {
+  const store = await fillStore("leveldb", { count: 16_000, size: 10 });
+  await store.reclaim();
+  const scan = vi.spyOn(store.levels.meta, "iterate");
+  await store.remove((index) => index < 6_000);
+  await store.reclaim();
+  expect(scan).not.toHaveBeenCalled();
+  await store.remove((index) => index < 9_000);
+  await store.reclaim();
+  expect(scan).toHaveBeenCalled();
+});
+
 test("retries a window that was unreadable after a restart", async () => {
   const store = await fillStore("leveldb");
   await store.remove();
