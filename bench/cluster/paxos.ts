@@ -182,13 +182,13 @@ const WORKLOADS: {
   failover: runFailoverLoad,
 };
 
-function runSteadyLoad(
+async function runSteadyLoad(
   ensemble: Ensemble,
   { sessionCount, keyCount, measuredMs, warmUpMs }: Sizes,
   mode: SteadyMode,
   window: number,
 ): Promise<SteadyResult> {
-  return runLoadGenerator({
+  const result = await runLoadGenerator<SteadyResult>({
     load: "steady",
     mode,
     window,
@@ -200,11 +200,13 @@ function runSteadyLoad(
     dataBytes: VALUE_BYTES,
     pids: ensemble.members.map(({ daemon }) => daemon.pid),
   });
+  if (result.errorCount === 0) return result;
+  throw new Error(`${ensemble.kind.name}: ${result.errorCount} ${mode} requests failed`);
 }
 
 async function runFailoverLoad(ensemble: Ensemble, size: Sizes): Promise<FailoverResult> {
   const leader = await ensemble.leader();
-  return failoverLoad({
+  const result = await failoverLoad({
     servers: serversOf(ensemble),
     sessionCount: size.sessionCount,
     window: 1,
@@ -217,6 +219,10 @@ async function runFailoverLoad(ensemble: Ensemble, size: Sizes): Promise<Failove
       await leader.untilServing();
     },
   });
+  if (result.missingCount === 0) return result;
+  throw new Error(
+    `${ensemble.kind.name}: failover lost ${result.missingCount} acknowledged creates`,
+  );
 }
 
 function serversOf({ members }: Ensemble): Address[] {
