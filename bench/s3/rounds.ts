@@ -10,10 +10,10 @@ import type { Side } from "./sides.ts";
 import { type TargetWorkload, WORKLOADS } from "./workloads.ts";
 
 export const SIZES = {
-  // The defaults keep a run with all sides under 12 minutes.
+  // The defaults keep a run with all sides under 20 minutes.
   full: {
     roundCount: 3,
-    readMs: 1_000,
+    readMs: 2_000,
     writeMs: 2_000,
     warmUpMs: 1_000,
     pgNum: 32,
@@ -22,12 +22,16 @@ export const SIZES = {
   tiny: { roundCount: 1, readMs: 200, writeMs: 200, warmUpMs: 0, pgNum: 2, objectCount: 8 },
 };
 
-/** Warm-up factors for the first and later workloads. V8 needs time to optimize Node servers. */
+/**
+ * Warm-up factors for the first and later workloads. V8 optimizes a function only after thousands
+ * of calls, and each OSD needs that many as a primary. Until then, compilation and unoptimized code
+ * take a third of Kelp's CPU time.
+ */
 const WARM_UP_FACTORS = {
-  kelp: [15, 3],
-  floor: [4, 1],
-  peer: [2, 1],
-  reference: [2, 1],
+  kelp: [60, 8],
+  floor: [10, 2],
+  peer: [3, 1],
+  reference: [3, 1],
 } as const;
 
 /** After a round of writes, a server gets this long to finish its background work. */
