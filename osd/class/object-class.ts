@@ -41,10 +41,10 @@ export interface MethodContext {
   getRows(keys: readonly Uint8Array[]): Promise<readonly (Uint8Array | undefined)[]>;
   /** Reads omap entries in [from, until). Stops at a size limit, but not before the first entry. */
   getRange(
-    range: OmapQuery,
+    range: Omit<OmapQuery, "maxBytes">,
   ): Promise<{ readonly rows: readonly OmapEntry[]; readonly isComplete: boolean }>;
   setRow(key: Uint8Array, value: Uint8Array | undefined): void;
-  removeRange(range: Omit<OmapQuery, "limit">): void;
+  removeRange(range: Pick<OmapQuery, "from" | "until">): void;
 
   create(): void;
   remove(): void;

@@ -61,10 +61,7 @@ const MAX_READ_ROWS = MAX_CHANGED_OMAP_ENTRIES;
 const MAX_CHANGED_ROWS_SIZE = (MESSAGE_LIMITS.maxControlSize / 4) * 3;
 /** A range read stops at this size, but always returns at least one entry. */
 export const MAX_RANGE_SIZE = MESSAGE_LIMITS.maxControlSize / 4;
-/**
- * Omap entries per store read. Store reads have no byte limit, so the page size starts low and
- * grows if the entries are small.
- */
+/** Omap entries per store read. The page size starts low and grows if the entries are small. */
 const PAGE_ROWS = 256;
 const MAX_PAGE_ROWS = 1_024;
 /** Encoding overhead of an omap entry in a message. */
@@ -136,7 +133,7 @@ export class OmapDraft {
     return drafted.map((row) => (row === undefined ? stored[next++] : row.value));
   }
 
-  async getRange({ from, until, limit: maxRows }: OmapQuery): Promise<OmapPage> {
+  async getRange({ from, until, limit: maxRows, keysOnly }: OmapQuery): Promise<OmapPage> {
     checkRange({ from, until });
     const rows: OmapEntry[] = [];
     let size = 0;
@@ -147,7 +144,8 @@ export class OmapDraft {
       const neededRows = maxRows - rows.length + 1 + this.#changedRows.size;
       const rowsThatFit = rows.length === 0 ? PAGE_ROWS : (rows.length * MAX_RANGE_SIZE) / size;
       const pageRows = Math.max(PAGE_ROWS, Math.min(Math.floor(rowsThatFit), MAX_PAGE_ROWS));
-      const page = await this.#readPage({ from: at, until }, Math.min(neededRows, pageRows));
+      const limit = Math.min(neededRows, pageRows);
+      const page = await this.#readPage({ from: at, until, limit, keysOnly });
       for (const row of page.rows) {
         size += omapEntrySize(row);
         const isFull = rows.length === maxRows || (size > MAX_RANGE_SIZE && rows.length > 0);
@@ -200,7 +198,7 @@ export class OmapDraft {
     for (const { from, until } of this.#removedRanges) {
       let at = from.byteLength === 0 && until === undefined ? undefined : from;
       while (at !== undefined) {
-        const range = { from: at, until, limit: PAGE_ROWS };
+        const range = { from: at, until, limit: PAGE_ROWS, keysOnly: true };
         const page = await this.#store.getRange(this.#object, range);
         for (const { key } of page) size += key.byteLength + DELETE_OVERHEAD;
         checkLimit("omap removal too large", size, MAX_REMOVED_KEY_BYTES);
@@ -231,10 +229,10 @@ export class OmapDraft {
   /**
    * Reads the next page of a range. `end` is where to continue, or undefined after the last page.
    */
-  async #readPage(
-    { from, until }: OmapRange,
-    maxRows: number,
-  ): Promise<{ readonly rows: readonly OmapEntry[]; readonly end: Uint8Array | undefined }> {
+  async #readPage({ from, until, limit, keysOnly }: OmapQuery): Promise<{
+    readonly rows: readonly OmapEntry[];
+    readonly end: Uint8Array | undefined;
+  }> {
     const removed = this.#isReset ? { from } : findRangeAtOrAfter(this.#removedRanges, from);
     let end: Uint8Array | undefined;
     let stored: readonly OmapEntry[] = [];
@@ -242,18 +240,19 @@ export class OmapDraft {
     else {
       end = removed?.from;
       const storedUntil = compareEnds(end, until) < 0 ? end : until;
-      const range = { from, until: storedUntil, limit: maxRows };
+      const range = { from, until: storedUntil, limit, maxBytes: MAX_RANGE_SIZE, keysOnly };
       try {
         stored = await this.#store.getRange(this.#object, range);
       } catch (error) {
         this.#hasStoreFailed = true;
         throw error;
       }
-      const fetchedCount = stored.length;
-      stored = truncateToResponse(stored);
+      const fullAt = findEntryThatFillsResponse(stored);
+      const hasMore = stored.length >= limit || fullAt >= 0;
+      // Entries that cannot be returned must not count as read.
+      if (fullAt >= 0) stored = stored.slice(0, fullAt + 1);
       for (const { value } of stored) this.#countRead(value);
       const last = stored.at(-1);
-      const hasMore = fetchedCount >= maxRows || stored.length < fetchedCount;
       if (last !== undefined && hasMore) end = successorOf(last.key);
     }
     if (compareEnds(end, until) >= 0) end = undefined;
@@ -287,14 +286,13 @@ export function omapEntrySize({ key, value }: OmapEntry): number {
   return key.byteLength + value.byteLength + ROW_OVERHEAD;
 }
 
-/** Drops the entries after the one that fills the response, so that they do not count as read. */
-function truncateToResponse(rows: readonly OmapEntry[]): readonly OmapEntry[] {
+/** Returns the index of the entry with which a response exceeds its size limit, or -1. */
+function findEntryThatFillsResponse(rows: readonly OmapEntry[]): number {
   let size = 0;
-  const last = rows.findIndex((row) => {
+  return rows.findIndex((row) => {
     size += omapEntrySize(row);
     return size > MAX_RANGE_SIZE;
   });
-  return last < 0 ? rows : rows.slice(0, last + 1);
 }
 
 function checkKey(key: Uint8Array): void {

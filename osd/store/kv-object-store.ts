@@ -59,6 +59,8 @@ import { recoverJournal, WriteAheadLog } from "./write-ahead-log.ts";
 
 const DEFAULT_NAME = "the object store";
 const DEFAULT_CACHE_BYTES = 32 << 20;
+/** Omap values that a range read fetches at once. More would delay the journal in the thread pool. */
+const VALUES_PER_READ = 8;
 const REMEDY = "recover this OSD from its peers";
 /** Sequencer for the removal of abandoned temporary objects. */
 const DISCARD_SEQUENCER = "discarded temporary objects";
@@ -252,12 +254,8 @@ export class KvObjectStore implements ObjectStore {
     if (head === undefined || head.omap === NO_OMAP || range.limit === 0) return [];
     return this.#guardedRead(async () => {
       const rows = await this.#omaps.getRange(head.omap, range);
-      const readValue = (extent: Extent) => this.#values.read(extent);
-      const values = rows.map(({ value }) => this.#resolveValue(value, readValue));
-      const read = values.some((value) => value instanceof Promise)
-        ? await Promise.all(values)
-        : values;
-      return rows.map(({ key }, index) => ({ key, value: read[index] as Uint8Array }));
+      if (range.keysOnly) return rows.map(({ key }) => ({ key, value: EMPTY_BYTES }));
+      return await this.#resolveEntries(rows, range.maxBytes ?? Number.POSITIVE_INFINITY);
     });
   }
 
@@ -298,8 +296,8 @@ export class KvObjectStore implements ObjectStore {
     for await (const [rowKey, row] of this.#meta.iterateLenient({ ...range, limit })) {
       const position = positionOfKey(rowKey);
       const key = { pool, ...decodePosition(position) };
-      const { version, size } = row === undefined ? CORRUPT_LISTING : decodeHead(row);
-      listed.push({ key, position, version, size });
+      const { version, size, omap } = row === undefined ? CORRUPT_LISTING : decodeHead(row);
+      listed.push({ key, position, version, size, hasOmap: omap !== NO_OMAP });
     }
     return listed;
   }
@@ -343,6 +341,27 @@ export class KvObjectStore implements ObjectStore {
     await this.#deferredDeletes.close();
     await this.#meta.close();
     await this.#extents.close();
+  }
+
+  /** Resolves the values of stored entries, until their total size exceeds `maxBytes`. */
+  async #resolveEntries(stored: readonly OmapEntry[], maxBytes: number): Promise<OmapEntry[]> {
+    const read = (extent: Extent) => this.#values.read(extent);
+    const entries: OmapEntry[] = [];
+    let bytes = 0;
+    for (let from = 0; from < stored.length; from += VALUES_PER_READ) {
+      const group = stored.slice(from, from + VALUES_PER_READ);
+      const reads = group.map(({ value }) => this.#resolveValue(value, read));
+      const values = reads.some((each) => each instanceof Promise)
+        ? await Promise.all(reads)
+        : reads;
+      for (const [index, { key }] of group.entries()) {
+        const value = values[index] as Uint8Array;
+        entries.push({ key, value });
+        bytes += key.length + value.length;
+        if (bytes > maxBytes) return entries;
+      }
+    }
+    return entries;
   }
 
   /** Resolves a stored omap value. Avoids a promise if the value is inline or cached. */
@@ -426,7 +445,7 @@ function asCorruption(error: unknown): unknown {
 }
 
 /** Listing of an object with a corrupt head. Version zero makes every replica look newer. */
-const CORRUPT_LISTING = { version: VERSION_ZERO, size: 0 };
+const CORRUPT_LISTING = { version: VERSION_ZERO, size: 0, omap: NO_OMAP };
 
 function asStored(object: OpenObject): StoredObject {
   assert(object instanceof StoredObject, "object was not opened by this store");

@@ -75,7 +75,9 @@ export interface ListedObject {
   readonly position: Position;
   /** Version and size are zero if the head is corrupt, so that every replica looks newer. */
   readonly version: ObjectVersion;
+  /** Size of the data. It does not include the omap. */
   readonly size: number;
+  readonly hasOmap: boolean;
 }
 
 export interface ObjectRange {
@@ -91,6 +93,10 @@ export interface OmapQuery {
   readonly from: Uint8Array;
   readonly until?: Uint8Array | undefined;
   readonly limit: number;
+  /** Stop after the entry with which the keys and values exceed this size. */
+  readonly maxBytes?: number | undefined;
+  /** Return empty values. This saves one disk read for each large value. */
+  readonly keysOnly?: boolean | undefined;
 }
 
 export interface StoreSpace {

@@ -17,7 +17,7 @@ export interface PendingRow {
   readonly transaction: number;
 }
 
-export type OmapRange = Omit<OmapQuery, "limit">;
+export type OmapRange = Pick<OmapQuery, "from" | "until">;
 
 export interface PendingView {
   /** Pending changes in key order. */

@@ -160,7 +160,7 @@ export const splittingMethods = {
     if (to === undefined) return { isDone: true };
     for (const kind of ROW_KINDS) {
       const range = rangeOfKind(kind, { from: to, until: undefined });
-      const { rows } = await context.getRange({ ...range, limit: TRIM_PAGE_ROWS });
+      const { rows } = await context.getRange({ ...range, limit: TRIM_PAGE_ROWS, keysOnly: true });
       for (const { key } of rows) context.setRow(key, undefined);
       if (rows.length > 0) return { isDone: false };
     }
@@ -195,7 +195,8 @@ async function hasFewRowsFrom({ context, header }: Shard, at: IndexPosition): Pr
   let remainingRows = MAX_ROWS_TO_FREEZE;
   for (const kind of ROW_KINDS) {
     const range = rangeOfKind(kind, { from: at, until: header.to });
-    remainingRows -= (await context.getRange({ ...range, limit: remainingRows + 1 })).rows.length;
+    const { rows } = await context.getRange({ ...range, limit: remainingRows + 1, keysOnly: true });
+    remainingRows -= rows.length;
     if (remainingRows < 0) return false;
   }
   return true;

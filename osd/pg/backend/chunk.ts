@@ -21,6 +21,8 @@ export const MAX_CHUNK_BYTES = 4 << 20;
 
 /**
  * Returns the exclusive end of the next chunk, or undefined if the rest of the range fits in one.
+ * An object with an omap ends a chunk. Its size is unknown, and a bucket index shard holds up to
+ * 16 MiB.
  */
 export async function findChunkEnd(
   store: Pick<ObjectStore, "list">,
@@ -29,9 +31,10 @@ export async function findChunkEnd(
 ): Promise<Position | undefined> {
   const next = await store.list({ ...range, limit: MAX_CHUNK_OBJECTS });
   let bytes = 0;
-  for (const [index, { position, size }] of next.entries()) {
+  for (const [index, { position, size, hasOmap }] of next.entries()) {
     bytes += size;
-    if (index === MAX_CHUNK_OBJECTS - 1 || bytes >= maxBytes) return successorOf(position);
+    if (index === MAX_CHUNK_OBJECTS - 1 || bytes >= maxBytes || hasOmap)
+      return successorOf(position);
   }
   return undefined;
 }

@@ -29,6 +29,15 @@ export interface OmapDelta {
   readonly omapKeys: readonly Uint8Array[];
 }
 
+/** Returns the size of a chunk's data and omap entries, for throttling and statistics. */
+export function chunkBytes({ chunk, payload }: RecoveryChunkWithPayload): number {
+  return payload.byteLength + omapBytes(chunk.change.rows);
+}
+
+function omapBytes(rows: ObjectChange["rows"]): number {
+  return rows.reduce((sum, { key, value }) => sum + key.length + (value?.length ?? 0), 0);
+}
+
 /** Opens an object, or returns undefined if it is corrupt. */
 export function openReadable(store: ObjectStore, key: ObjectKey): Promise<OpenObject | undefined> {
   return store.open(key).catch((error: unknown) => {
@@ -95,22 +104,16 @@ async function buildOmapChunk(
   const rows = await store.getRange(object, {
     from: from ?? EMPTY_BYTES,
     limit: MAX_CHUNK_OMAP_ENTRIES,
+    maxBytes: MAX_CHUNK_OMAP_BYTES,
   });
-  let bytes = 0;
-  let count = 0;
-  for (const { key, value } of rows) {
-    if (count > 0 && bytes + value.byteLength > MAX_CHUNK_OMAP_BYTES) break;
-    bytes += key.byteLength + value.byteLength;
-    count += 1;
-  }
-  const isLast = count === rows.length && rows.length < MAX_CHUNK_OMAP_ENTRIES;
-  const lastKey = rows[count - 1]?.key;
+  const isLast = rows.length < MAX_CHUNK_OMAP_ENTRIES && omapBytes(rows) <= MAX_CHUNK_OMAP_BYTES;
+  const lastKey = rows.at(-1)?.key;
   const next = isLast || lastKey === undefined ? undefined : successorOf(lastKey);
   const change: ObjectChange = {
     ...baseChange(head, from === undefined && head.size === 0),
     keepBytes: head.size,
     size: head.size,
-    rows: rows.slice(0, count),
+    rows,
   };
   return toRecoveryChunk(object, change, next && { offset: head.size, omapKey: next }, EMPTY_BYTES);
 }

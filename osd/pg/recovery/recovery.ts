@@ -18,7 +18,7 @@ import type { PgPeer } from "../backend/pg-peer.ts";
 import { removalChange } from "../backend/pg-writer.ts";
 import type { Replication } from "../backend/replication.ts";
 import type { MissingObject } from "../state/missing-set.ts";
-import { buildRecoveryChunk, openReadable } from "./push-builder.ts";
+import { buildRecoveryChunk, chunkBytes, openReadable } from "./push-builder.ts";
 import { PushReceiver } from "./push-receiver.ts";
 
 export interface RecoveryContext extends PgContext {
@@ -230,7 +230,8 @@ export class Recovery {
         interval.throwIfEnded();
         if (next === "corrupt") return false;
         const { chunk, payload } = next;
-        if (kind !== "client") host.charge(kind, payload.byteLength);
+        const bytes = chunkBytes(next);
+        if (kind !== "client") host.charge(kind, bytes);
         const header = requestHeader(this.#context);
         const push = {
           type: "push",
@@ -241,7 +242,7 @@ export class Recovery {
         const response = await host.call(interval, peer.osd, push, "pushed", payload);
         if (response === undefined) return false;
         const { result } = response.message;
-        host.recordRecovery(result === "complete" ? 1 : 0, payload.byteLength);
+        host.recordRecovery(result === "complete" ? 1 : 0, bytes);
         if (result === "complete") break;
         cursor = result === "unexpected" ? undefined : chunk.next;
         if (result === "more") continue;
@@ -326,11 +327,12 @@ export class Recovery {
       const chunk = response?.message.chunk;
       if (response === undefined || chunk === undefined) return false;
       const { payload } = response;
-      if (kind !== "client") host.charge(kind, payload.byteLength);
+      const bytes = chunkBytes({ chunk, payload });
+      if (kind !== "client") host.charge(kind, bytes);
       interval.throwIfEnded();
       const result = await this.#receiver.receive({ chunk, payload }, need);
       interval.throwIfEnded();
-      host.recordRecovery(result === "complete" ? 1 : 0, payload.byteLength);
+      host.recordRecovery(result === "complete" ? 1 : 0, bytes);
       if (result === "complete") return true;
       if (result === "unexpected") isPartial = false;
       cursor = result === "unexpected" ? undefined : chunk.next;

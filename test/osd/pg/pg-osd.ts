@@ -130,6 +130,8 @@ export class PgOsd {
   readonly incarnation: Incarnation;
   readonly leases = new LeaseTable();
   readonly activity: OsdActivity;
+  /** Background work that PGs have reported to the scheduler. */
+  chargedBytes = 0;
   readonly #options: PgOsdOptions;
   readonly #maps: MapTracker;
   readonly #name: PeerName;
@@ -305,7 +307,9 @@ export class PgOsd {
       renewLeases: (members) => this.#renewLeases(members),
       admit: () => cluster.admit(),
       recordCommit: () => {},
-      charge: () => {},
+      charge: (_, bytes) => {
+        this.chargedBytes += bytes;
+      },
       recordRecovery: () => {},
       reserve: async () => () => {},
       unregisterPg: (pg) => this.pgs.unregister(pg),

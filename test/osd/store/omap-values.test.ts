@@ -113,6 +113,18 @@ test("a value's extent is freed when its omap entry is replaced or removed, or i
   expect(await count(extents)).toBe(0);
 });
 
+test("a range read skips the extents of values that it does not return", async () => {
+  await write(Array.from({ length: 100 }, (_, index) => ({ key: utf8(`${index}`), value: LARGE })));
+  await store.sweep();
+  const reads = vi.spyOn(extents, "get");
+  const all = { from: EMPTY_BYTES, limit: 100 };
+  expect(await store.getRange(object, { ...all, keysOnly: true })).toHaveLength(100);
+  expect(reads).not.toHaveBeenCalled();
+  const page = await store.getRange(object, { ...all, maxBytes: 10.5 * LARGE.byteLength });
+  expect(page.map(({ value }) => value)).toEqual(Array(11).fill(LARGE));
+  expect(reads.mock.calls.length).toBeLessThan(20);
+});
+
 test("recently read values are cached", async () => {
   const keys = Array.from({ length: 1_100 }, (_, index) => utf8(`${index}`));
   const value = new Uint8Array(16 << 10).fill(1);

@@ -38,6 +38,26 @@ test("backfill copies and removes objects, including those that change meanwhile
   }
 });
 
+test("backfill throttles omap data and blocks one object with an omap at a time", async () => {
+  const cluster = await PgCluster.start({ osds: 4 });
+  const rows = [{ key: Uint8Array.of(1), value: new Uint8Array(10_000) }];
+  for (const name of ["a", "b", "c"]) await cluster.execute(name, [{ type: "setRows", rows }]);
+  const [primary, , leaving] = cluster.acting as ThreeOsds;
+  let chunkCount = 0;
+  cluster.shouldDrop = ({ type }) => {
+    if (type === "backfillProgress") chunkCount += 1;
+    return false;
+  };
+  cluster.setWeight(leaving, 0);
+  await cluster.until(
+    "the backfill to end",
+    () => !cluster.acting.includes(leaving) && chunkCount > 0,
+  );
+  await cluster.untilClean();
+  expect(cluster.osds.get(primary)?.chargedBytes).toBeGreaterThan(30_000);
+  expect(chunkCount).toBeGreaterThanOrEqual(3);
+});
+
 test("backfill waits while the target is backfillfull", async () => {
   const cluster = await PgCluster.start({ osds: 4 });
   await cluster.put("a", "one");

@@ -67,7 +67,7 @@ describe("a push reproduces an object", () => {
     ],
     ["with exactly one chunk of data", { data: bytes(4 * MIB) }, 1],
     ["with many omap entries", { data: bytes(7), rows: rows(2_500, 5) }, 3],
-    ["with only large omap entries", { rows: rows(5, 700_000) }, 5],
+    ["with only large omap entries", { rows: rows(5, 700_000) }, 3],
   ])("%s", async (_, spec, chunkCount) => {
     const [from, to] = [await createMemoryObjectStore(), await createMemoryObjectStore()];
     await putObject(from, "o", spec);
@@ -109,7 +109,7 @@ describe("a push reproduces an object", () => {
     local.addMissing(
       entry("1'2", { prior: v("1'1"), omapKeys: Object.keys(rows(6, 1)).map(utf8) }),
     );
-    expect(await push(from, to, "o", local)).toBe(6);
+    expect(await push(from, to, "o", local)).toBe(4);
     expect(await getObject(to, "o")).toEqual(await getObject(from, "o"));
   });
 });
