@@ -23,6 +23,7 @@ import type { ListedObject, OpenObject, Position } from "../store/object-store.t
 import { type PositionRange, positionOf } from "../store/position.ts";
 import type { LogEntry, ObjectRef } from "../types/log-entry.ts";
 import type { ActiveContext } from "./recovery/recovery.ts";
+import { mayBeDiscarded } from "./recovery/unfound.ts";
 import type { RecordedResult } from "./state/duplicates.ts";
 import type { MissingObject } from "./state/missing-set.ts";
 
@@ -180,11 +181,8 @@ class RunningOperation {
     for (;;) {
       const unfound = this.#isRecovered() ? undefined : await this.#waitForRecovery();
       if (unfound !== undefined) {
-        // The unfound version may have been written by this very request, so its outcome is
-        // unknown. Make the client retry.
-        if (isMutation && this.#findRecordedResult() !== undefined) {
-          return { message: { type: "retarget", epoch: host.map.epoch } };
-        }
+        // The unfound version may have been written by this very request.
+        if (isMutation && this.#findRecordedResult() !== undefined) return this.#askToRetry();
         return { message: { type: "failed", ...unfound } };
       }
       const recorded = isMutation ? this.#replayDuplicate() : undefined;
@@ -244,12 +242,21 @@ class RunningOperation {
     return this.#isMutation ? !recovery.isDegraded(object) : recovery.isReadable(object);
   }
 
+  /** Whether the object is unfound, in which case its committed writes may have no readable copy. */
+  #isUnfound(): boolean {
+    return this.#context.recovery.unfound.has(this.#object.object);
+  }
+
+  /** Returns the response for an operation whose outcome is unknown (invariant O8). */
+  #askToRetry(): OsdResponse {
+    return { message: { type: "retarget", epoch: this.#context.host.map.epoch } };
+  }
+
   /** The result recorded in the log or the duplicate table, if this request is a retry. */
   #findRecordedResult(): RecordedResult | undefined {
     const { local } = this.#context;
     const { client, operation } = this.#request;
-    const request = { client, sequence: operation.sequence };
-    return local.log.findByRequest(request) ?? local.duplicates.get(request);
+    return local.findResult({ client, sequence: operation.sequence });
   }
 
   /**
@@ -268,9 +275,11 @@ class RunningOperation {
       return { message: { type: "failed", code: "INVALID", step: 0, detail } };
     }
     if (recorded === undefined) return undefined;
+    if (mayBeDiscarded(local, operation.object, recorded.version)) return this.#askToRetry();
     const version = recorded.isRemoval ? undefined : recorded.version;
     const message = { type: "operationResult", version, results: recorded.results } as const;
-    return replication.untilCommitted(recorded.version.number).then(() => ({ message }));
+    const committed = replication.untilCommitted(recorded.version.number);
+    return committed.then(() => (this.#isUnfound() ? this.#askToRetry() : { message }));
   }
 
   /** Opens the object. If it is corrupt, marks it missing and returns undefined. */
@@ -319,6 +328,7 @@ class RunningOperation {
     const committed = replication.submit({ object, entry, change, payload });
     release();
     await committed;
+    if (this.#isUnfound()) return this.#askToRetry();
     return {
       message: { type: "operationResult", version: change.exists ? version : undefined, results },
       payload: data,
@@ -353,6 +363,7 @@ class RunningOperation {
   ): Promise<OsdResponse> {
     const { interval } = this.#context;
     if (observedWrites !== undefined) await observedWrites;
+    if (this.#isUnfound()) return this.#askToRetry();
     if (!hasLease(this.#context)) await waitForLease(this.#context);
     interval.throwIfEnded();
     if (plan.type === "failed") return { message: { type: "failed", ...plan.failure } };

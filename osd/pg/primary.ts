@@ -170,12 +170,20 @@ export class Primary {
   handleAck(from: OsdId, message: OsdMessageOf<"replicated">): void {
     const services = this.#services;
     if (services === undefined) return;
-    services.replication.handleAck(from, message);
-    const peer = services.peers.find(({ osd }) => osd === from);
+    const { replication, recovery, peers } = services;
+    // Writes commit in log order, so waiting for an unfound object would block the whole PG. Its
+    // writes commit as log entries only, and are not reported as successful (invariant O8).
+    const awaitsRepair = message.corrupt.some(
+      ({ object }) => replication.hasUncommittedWrite(object) && !recovery.unfound.has(object),
+    );
+    const { loggedUpTo, hasGap } = message;
+    const appliedUpTo = awaitsRepair ? message.appliedUpTo : loggedUpTo;
+    replication.handleAck(from, { appliedUpTo, loggedUpTo, hasGap });
+    const peer = peers.find(({ osd }) => osd === from);
     if (peer === undefined) return;
     for (const object of message.corrupt) {
       if (peer.missing.has(object.object)) continue;
-      services.recovery.repair(object, peer).catch((error: unknown) => {
+      recovery.repair(object, peer).catch((error: unknown) => {
         if (!(error instanceof IntervalEnded)) this.#context.host.fail(error);
       });
     }

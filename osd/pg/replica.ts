@@ -223,7 +223,7 @@ export class Replica {
 
   /**
    * Records that a write found its object corrupt. The entry stays in the log, but the write is not
-   * acknowledged until the primary has pushed the full object.
+   * acknowledged as applied until the primary has pushed the full object.
    */
   #markCorrupt({ object, hash, version }: LogEntry): Write[] {
     this.#host.log.warn(`PG ${this.#local.name}: local copy of ${object} is corrupt; repairing`);
@@ -252,6 +252,10 @@ export class Replica {
   #acknowledge(): void {
     if (this.#interval.hasEnded) return;
     assert(this.#isActive, "a replica must be activated before it sends acks");
+    // Only committed entries are trimmed, so these objects are unfound and no longer hold up a write.
+    for (const { object, number } of this.#corrupt.values()) {
+      if (number <= this.#local.log.tail.number) this.#corrupt.delete(object);
+    }
     const corrupt = [...this.#corrupt.values()];
     const loggedUpTo = this.#durableNumber;
     this.#host.send(this.#primary, {

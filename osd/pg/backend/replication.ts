@@ -3,7 +3,8 @@
  *
  * A write goes to the local store and to all peers in parallel. It commits, and may be
  * acknowledged, only when it is durable on the primary, every replica and every backfill target
- * (invariant O6). Writes commit in log order.
+ * (invariant O6). Writes commit in log order. A write whose object turns out to be unfound commits
+ * once its log entry is durable, but must not be acknowledged (invariant O8).
  */
 
 import { assert, assertDefined } from "../../../cluster/base/assert.ts";
@@ -188,7 +189,10 @@ export class Replication {
   #committedNumber: number;
   #isFlushScheduled = false;
 
-  /** `repair` recovers an object that a write found to be corrupt on the primary. */
+  /**
+   * `repair` recovers an object that a write found to be corrupt on the primary. It also resolves
+   * if the object is unfound.
+   */
   constructor(
     host: PgHost,
     local: LocalPg,
@@ -268,6 +272,10 @@ export class Replication {
     return number === undefined ? undefined : this.#waitForCommit(number);
   }
 
+  hasUncommittedWrite(object: string): boolean {
+    return this.#inFlight.has(object);
+  }
+
   untilAllCommitted(): Promise<void> {
     return this.untilCommitted(this.#local.log.head.number);
   }
@@ -317,7 +325,7 @@ export class Replication {
     return this.#host.send(osd, { type: "replicate", ...header, writes, trimTo }, payload);
   }
 
-  /** Keeps a write from committing until its corrupt object has been repaired on the primary. */
+  /** Keeps a write from committing until its corrupt object is repaired or unfound. */
   #holdUntilRepaired(entry: LogEntry): void {
     const { number } = entry.version;
     this.#awaitingRepair.add(number);

@@ -78,8 +78,7 @@ export class Recovery {
     const { object: name } = object;
     await this.#context.replication.untilObjectCommitted(name);
     const outcome = await this.#pullAndPush(object, kind);
-    if (outcome === "unfound") this.unfound.add(name);
-    else this.unfound.delete(name);
+    if (outcome === "recovered") this.unfound.delete(name);
     return outcome;
   }
 
@@ -103,6 +102,7 @@ export class Recovery {
   async removeEverywhere(object: ObjectRef): Promise<boolean> {
     const { host, local, writer, peers, interval } = this.#context;
     await writer.remove([object], local.clearMissing(object.object));
+    this.unfound.delete(object.object);
     interval.throwIfEnded();
     const change = { ...removalChange(VERSION_ZERO), resetsObject: true };
     const chunk = { ...object, change, next: undefined, isPartial: false };
@@ -120,19 +120,20 @@ export class Recovery {
    *
    * That write cannot commit before the repair, so this waits neither for in-flight writes nor for
    * the lock. Later writes wait because the object is degraded.
+   *
+   * Gives up if the object is unfound. `recover` tries again after the write has committed, so the
+   * object is still unfound when the write's response is chosen (invariant O8).
    */
   async repair({ object, hash }: ObjectRef, peer?: PgPeer): Promise<void> {
-    const { interval, local } = this.#context;
+    const { local } = this.#context;
     const need = local.log.latestVersionOf(object);
     // The latest write removed the object.
     if (need === undefined) return;
     if (peer === undefined) await this.markCorrupt({ object, hash }, need);
     else peer.missing.set({ object, hash, need, have: undefined, omapKeys: [] });
     const { missing } = peer ?? local;
-    while (missing.has(object)) {
-      const outcome = await this.#pullAndPush({ object, hash }, "client");
-      // The source OSD may not have received the latest write yet.
-      if (outcome === "unfound") await interval.sleep(RETRY_MS);
+    while (missing.has(object) && !this.unfound.has(object)) {
+      await this.#pullAndPush({ object, hash }, "client");
     }
   }
 
@@ -286,7 +287,10 @@ export class Recovery {
     const { object: name } = object;
     for (;;) {
       const missing = local.missing.get(name);
-      if (missing !== undefined && !(await this.#pull(missing, kind))) return "unfound";
+      if (missing !== undefined && !(await this.#pull(missing, kind))) {
+        this.unfound.add(name);
+        return "unfound";
+      }
       interval.throwIfEnded();
       const hasSpace = (osd: OsdId): boolean => kind !== "recovery" || !this.#isFull(osd);
       const targets = peers.filter(({ osd, missing }) => missing.has(name) && hasSpace(osd));

@@ -10,9 +10,10 @@ import type { OsdId } from "../../../cluster/base/ids.ts";
 import { compareVersions, type ObjectVersion } from "../../../cluster/message/object-version.ts";
 import type { RecoveryCursor } from "../../message/peer-messages.ts";
 import type { OpenObject } from "../../store/object-store.ts";
-import type { ObjectRef } from "../../types/log-entry.ts";
+import type { ObjectRef, RequestId } from "../../types/log-entry.ts";
 import { rangeOfObject } from "../backend/chunk.ts";
 import { removalChange } from "../backend/pg-writer.ts";
+import type { LocalPg } from "../state/local-pg.ts";
 import type { MissingObject } from "../state/missing-set.ts";
 import { buildRecoveryChunk, openReadable } from "./push-builder.ts";
 import type { ActiveContext } from "./recovery.ts";
@@ -43,6 +44,23 @@ export async function markUnfoundLost(
     }
   }
   return counts;
+}
+
+/**
+ * Whether the object was reverted or deleted as unfound after the write with this version. The log
+ * does not record which version a revert restored, so the write may also have survived.
+ */
+export function mayBeDiscarded(local: LocalPg, object: string, version: ObjectVersion): boolean {
+  const givenUp = local.findResult(giveUpRequestId(object));
+  return givenUp !== undefined && compareVersions(version, givenUp.version) < 0;
+}
+
+/**
+ * Returns the request ID of the write that reverts or deletes an unfound object. With an ID, that
+ * write stays in the duplicate table for longer than clients retry earlier writes (invariant O8).
+ */
+function giveUpRequestId(object: string): RequestId {
+  return { client: `unfound ${object}`, sequence: 0, oldestInFlight: 0 };
 }
 
 /** Returns undefined if the object could be recovered after all. */
@@ -144,7 +162,7 @@ async function logLostObject(
       object: name,
       hash,
       isRemoval: !change.exists,
-      request: undefined,
+      request: giveUpRequestId(name),
       results: [],
       omapKeys: undefined,
       objectCountDelta: change.exists ? 0 : -1,

@@ -14,9 +14,9 @@ import { decode, encode } from "../../../cluster/wire/codec.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
 import { Writer } from "../../../cluster/wire/writer.ts";
 import { positionOf } from "../../store/position.ts";
-import type { ObjectRef } from "../../types/log-entry.ts";
+import type { ObjectRef, RequestId } from "../../types/log-entry.ts";
 import { type LogEntry, logEntry } from "../../types/log-entry.ts";
-import { type Duplicate, DuplicateTable, duplicate } from "./duplicates.ts";
+import { type Duplicate, DuplicateTable, duplicate, type RecordedResult } from "./duplicates.ts";
 import { type AuthoritativeLog, mergeLog } from "./merge-log.ts";
 import { MissingSet, missingObject } from "./missing-set.ts";
 import { EMPTY_PG_INFO, type PgInfo, pgInfo } from "./pg-info.ts";
@@ -79,6 +79,11 @@ export class LocalPg {
     if (lastBackfill === undefined) return true;
     return Buffer.compare(positionOf({ hash, name: object }), lastBackfill) < 0;
   };
+
+  /** Returns a request's result from the log or the duplicate table (invariant O4). */
+  findResult(request: Pick<RequestId, "client" | "sequence">): RecordedResult | undefined {
+    return this.log.findByRequest(request) ?? this.duplicates.get(request);
+  }
 
   updateInfo(changes: Partial<Omit<PgInfo, "lastUpdate" | "logTail">>): Write {
     this.#info = { ...this.#info, ...changes };

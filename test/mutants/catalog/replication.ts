@@ -179,6 +179,28 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     },
   },
   {
+    name: "replication/unfound-write-acknowledged",
+    invariant: "O8: no response reveals a write whose object is unfound.",
+    file: "osd/pg/client-operations.ts",
+    find: "this.#context.recovery.unfound.has(this.#object.object)",
+    replace: "false",
+    killedBy: {
+      test: "test/osd/pg/recovery/unfound.test.ts",
+      title: "is not revealed by its response",
+    },
+  },
+  {
+    name: "replication/discarded-write-acknowledged",
+    invariant: "O8: a retry does not succeed after its object was reverted or deleted as unfound.",
+    file: "osd/pg/recovery/unfound.ts",
+    find: "request: giveUpRequestId(name),",
+    replace: "request: undefined,",
+    killedBy: {
+      test: "test/osd/pg/recovery/unfound.test.ts",
+      title: "a retry of a reverted write",
+    },
+  },
+  {
     name: "replication/overtakes-waiting-operation",
     invariant: "A client's operations on one object execute in the order in which they arrive.",
     file: "osd/daemon/dispatcher.ts",

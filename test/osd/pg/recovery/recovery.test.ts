@@ -194,6 +194,19 @@ describe("repair of an object that a write finds corrupt", () => {
     expect(await cluster.get("a")).toBe(`${data}two,`);
   });
 
+  test("completes if the only good copy receives the write late", async () => {
+    const data = "one,".repeat(50_000);
+    const cluster = await withCorruptReplica(data);
+    const [first, second] = cluster.acting as ThreeOsds;
+    await cluster.corruptExtents(first);
+    cluster.shouldDrop = ({ type }, _, to) => type === "replicate" && to === second;
+    const response = cluster.operate("a", append, { data: "two," });
+    await cluster.untilUnfound(1);
+    cluster.shouldDrop = () => false;
+    expect(await cluster.waitFor(response)).toMatchObject({ type: "operationResult" });
+    expect(await cluster.copiesOf("a")).toEqual(Array(3).fill(`${data}two,`));
+  });
+
   test("completes if the next write removes the object", async () => {
     const cluster = await withCorruptReplica("one,");
     const writes = [

@@ -1,9 +1,10 @@
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import type { OsdId } from "../../../../cluster/base/ids.ts";
 import type { PgCommand } from "../../../../cluster/message/osd-op.ts";
 import { WEIGHT_ONE } from "../../../../crush/map/weight.ts";
 import { IntervalEnded } from "../../../../osd/pg/backend/interval.ts";
+import { MAX_OVERLAYS_PER_CHUNK } from "../../../../osd/store/object-data.ts";
 import { APPEND, PgCluster, type ThreeOsds, type TwoOsds } from "../pg-cluster.ts";
 
 /** Longer than the time for which operations wait for an unfound object. */
@@ -139,4 +140,87 @@ test("a retry of the write whose data is unfound gets neither a success nor a fa
     data: "two",
   });
   expect(await cluster.waitFor(other)).toMatchObject({ type: "failed", code: "UNFOUND" });
+});
+
+describe("a write that finds every copy corrupt after it is logged", () => {
+  const OVERWRITE = [{ type: "write", offset: 0, length: 4 }] as const;
+
+  /** The next overwrite of `a` is an overlay on the primary, but a merge on the replicas. */
+  async function withCorruptCopies() {
+    const cluster = await PgCluster.start({ osds: 3, logEntries: 50 });
+    const [primary] = cluster.acting as ThreeOsds;
+    await cluster.put("a", "one,".repeat(50_000));
+    for (let index = 1; index <= MAX_OVERLAYS_PER_CHUNK; index++) {
+      await cluster.execute("a", [{ ...OVERWRITE[0], offset: 4 * index }], { data: "two," });
+    }
+    // The repair leaves the primary with one extent, while the replicas keep their overlays.
+    await cluster.corruptExtents(primary);
+    await cluster.get("a");
+    await cluster.advance(PAST_GRACE_MS);
+    for (const osd of cluster.acting) await cluster.corruptExtents(osd);
+    const sendWrite = () =>
+      cluster.sendOnce(primary, "a", OVERWRITE, { ...LOST_WRITE, data: "six," });
+    return { cluster, primary, sendWrite };
+  }
+
+  test("does not block other objects", async () => {
+    const { cluster, sendWrite } = await withCorruptCopies();
+    void sendWrite();
+    await cluster.advance(10);
+    await cluster.put("b", "one");
+    expect(cluster.primary?.unfound).toEqual(["a"]);
+    expect(await cluster.get("a")).toBe("UNFOUND");
+  });
+
+  test("is not revealed by its response, a retry or a read (O8)", async () => {
+    const { cluster, primary, sendWrite } = await withCorruptCopies();
+    const sendRead = () => cluster.sendOnce(primary, "a", [{ type: "stat" }]);
+    const responses = await cluster.waitFor(Promise.all([sendWrite(), sendRead(), sendWrite()]));
+    responses.push(await cluster.waitFor(sendWrite()));
+    expect(responses.map((response) => response?.type)).toEqual(Array(4).fill("retarget"));
+  });
+
+  test("is no longer reported by the replicas once it is trimmed from the log", async () => {
+    const { cluster, sendWrite } = await withCorruptCopies();
+    await cluster.waitFor(sendWrite());
+    await cluster.overflowLog();
+    const counts: number[] = [];
+    cluster.shouldDrop = (message) => {
+      if (message.type === "replicated") counts.push(message.corrupt.length);
+      return false;
+    };
+    await cluster.put("b", "one");
+    expect(counts).toEqual([0, 0]);
+  });
+
+  test.each<PgCommand>(["revert-unfound", "delete-unfound"])(
+    "is discarded by %s and never acknowledged (O8)",
+    async (command) => {
+      const { cluster, sendWrite } = await withCorruptCopies();
+      await cluster.waitFor(sendWrite());
+      await cluster.runCommand(command);
+      await cluster.untilClean();
+      expect(await cluster.get("a")).toBe("NOT_FOUND");
+      expect(await cluster.waitFor(sendWrite())).toMatchObject({ type: "retarget" });
+      await cluster.put("a", "new");
+      expect(await cluster.copiesOf("a")).toEqual(["new", "new", "new"]);
+    },
+  );
+});
+
+test("a retry of a reverted write is not acknowledged, even after log trimming (O8)", async () => {
+  const { cluster, survivor } = await withUnfound();
+  const write = [{ type: "writeFull", length: 3 }] as const;
+  const send = (request = LOST_WRITE) =>
+    cluster.waitFor(cluster.sendOnce(survivor, "a", write, { ...request, data: "two" }));
+  await cluster.runCommand("revert-unfound");
+  await cluster.untilClean();
+  expect(await send()).toMatchObject({ type: "retarget" });
+  await cluster.overflowLog();
+  expect(await send()).toMatchObject({ type: "retarget" });
+  expect(await cluster.get("a")).toBe("one");
+  // Retries of later writes are unaffected.
+  const later = { client: "client.c", sequence: 1 };
+  const response = await send(later);
+  expect([response?.type, await send(later)]).toEqual(["operationResult", response]);
 });
