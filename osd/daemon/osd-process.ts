@@ -21,6 +21,7 @@ import { DEFAULT_MACHINE, type Machine } from "../../cluster/runtime/machine.ts"
 import { Metrics } from "../../cluster/runtime/metrics.ts";
 import type { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import type { BlobStoreKind } from "../blob/blob-store.ts";
 import { osdConfig } from "../config/osd-config.ts";
 import { osdRegistry } from "../message/peer-messages.ts";
 import type { ObjectStore, StoreSpace } from "../store/object-store.ts";
@@ -94,7 +95,7 @@ export async function runOsd(options: RunOsdOptions): Promise<RunningOsd> {
     blobStore,
     version: options.version,
   });
-  return await start({ osd, uuid, store, client }, options);
+  return await start({ osd, uuid, blobStore, store, client }, options);
 }
 
 /** Obtains an OSD ID. Idempotent: the controller returns the same ID for the same UUID. */
@@ -147,10 +148,15 @@ async function joinCluster(
   }
 }
 
-type OsdResources = Pick<OsdOptions, "osd" | "uuid" | "store" | "client">;
+type OsdResources = Pick<OsdOptions, "osd" | "uuid" | "store" | "client"> & {
+  readonly blobStore: BlobStoreKind;
+};
 
-async function start(resources: OsdResources, options: RunOsdOptions): Promise<RunningOsd> {
-  const { osd, store, client } = resources;
+async function start(
+  { blobStore, ...resources }: OsdResources,
+  options: RunOsdOptions,
+): Promise<RunningOsd> {
+  const { osd, uuid, store, client } = resources;
   const { machine = DEFAULT_MACHINE, key, config, log, shutdown, fail } = options;
   const name = peerName(`osd.${osd}`);
   const messengerOptions = { machine, name, clusterKey: key, log, fail };
@@ -207,7 +213,7 @@ async function start(resources: OsdResources, options: RunOsdOptions): Promise<R
       await running.close();
     },
   });
-  const httpAddress = await openHttp(running, store, options);
+  const httpAddress = await openHttp(running, store, { osd, uuid, blobStore, version }, options);
   while (!running.isUp) await running.pgs.nextChange();
   return { osd, daemon: running, address, httpAddress };
 }
@@ -225,9 +231,18 @@ function advertisedAddress(address: string, advertise: string | undefined): stri
   );
 }
 
+/** The contents of the `/status` page. */
+interface OsdStatus {
+  readonly osd: OsdId;
+  readonly uuid: string;
+  readonly blobStore: BlobStoreKind;
+  readonly version: string;
+}
+
 async function openHttp(
   running: Osd,
   store: ObjectStore,
+  status: OsdStatus,
   { http, shutdown }: RunOsdOptions,
 ): Promise<string | undefined> {
   if (http === undefined) return undefined;
@@ -244,7 +259,7 @@ async function openHttp(
       collect();
     },
     whyNotReady: () => (isServing() ? undefined : "the OSD is not up in the cluster map"),
-    pages: { "/slow": () => activity.operations.lists() },
+    pages: { "/status": () => status, "/slow": () => activity.operations.lists() },
   });
   const address = await port.listen(http);
   shutdown.register({ name: "http port", phase: "stop accepting", close: () => port.close() });

@@ -63,7 +63,10 @@ export function registerOsdRun(osd: Command, version: () => string): void {
       "address for heartbeats (default: a free port on the --listen host)",
     )
     .option("--advertise <host>", "host name or IP address that other hosts use to reach this OSD")
-    .option("--http <address>", "serve /metrics, /healthz, /readyz and /slow on this address")
+    .option(
+      "--http <address>",
+      "serve /metrics, /healthz, /readyz, /status and /slow on this address",
+    )
     .addOption(
       new Option("--host <name>", "host bucket in the CRUSH map").default(
         hostname().split(".")[0],

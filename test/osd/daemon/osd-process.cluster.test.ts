@@ -14,7 +14,7 @@ describe("an OSD process", () => {
   const cluster = (): TestCluster => assertDefined(started, "a cluster");
 
   beforeAll(async () => {
-    started = await TestCluster.start({ osds: 1 });
+    started = await TestCluster.start({ osds: 1, blobStores: ["files"] });
   }, START_TIMEOUT_MS);
   afterAll(() => started?.close());
 
@@ -48,13 +48,14 @@ describe("an OSD process", () => {
     expect(read).toMatchObject({ type: "done", data: utf8("hello") });
   });
 
-  test("serves /readyz, /metrics and /slow", async () => {
+  test("serves /readyz, /metrics, /status and /slow", async () => {
     const { http } = cluster().osd(0);
     const get = async (path: string) => (await fetch(`${http}${path}`)).text();
     expect(await get("/readyz")).toBe("ok\n");
     const metrics = await get("/metrics");
     expect(metrics).toContain("kelp_osd_serving 1");
     expect(metrics).toContain('kelp_osd_operations_total{kind="read"} 1');
+    expect(JSON.parse(await get("/status"))).toMatchObject({ osd: 0, blobStore: "files" });
     expect(JSON.parse(await get("/slow"))).toEqual({ inFlight: [], slowest: [] });
   });
 });
