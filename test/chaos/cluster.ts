@@ -37,6 +37,7 @@ import { tcpNetwork } from "../../cluster/net/tcp.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { controllerConfig } from "../../monitor/controller/daemon/controller-config.ts";
+import type { BlobStoreKind } from "../../osd/blob/blob-store.ts";
 import { canMountTmpfs, SmallDisk } from "../monitor/process/small-disk.ts";
 import { checkNamespaceSupport, type NetHost, NetHosts } from "../support/cluster/net-hosts.ts";
 import { KELP_SCRIPT } from "../support/kelp-script.ts";
@@ -152,7 +153,7 @@ export class ChaosCluster {
 
   /** All daemons that should be running. */
   get daemons(): readonly Daemon[] {
-    return listDaemons(this.#layout, this.directory).map((daemon) => this.#inNamespace(daemon));
+    return listDaemons(this.#layout, this.directory).map((daemon) => this.#customize(daemon));
   }
 
   /** Opens a ZooKeeper session with the monitors. */
@@ -205,7 +206,7 @@ export class ChaosCluster {
       this.net === undefined ? newLayout : assignAddresses(newLayout, this.net),
     );
     await this.#attachDisk(osd.id);
-    this.supervisor.run(this.#inNamespace(osdDaemon(osd, this.#layout, this.directory)));
+    this.supervisor.run(this.#customize(osdDaemon(osd, this.#layout, this.directory)));
     await this.supervisor.waitUntilReady(`osd.${osd.id}`);
     return osd.id;
   }
@@ -268,7 +269,7 @@ export class ChaosCluster {
       notify: print,
       agent: { register: () => {} },
       supervisor: {
-        run: (daemon) => this.supervisor.run(this.#inNamespace(daemon)),
+        run: (daemon) => this.supervisor.run(this.#customize(daemon)),
         waitUntilReady: (name) => this.supervisor.waitUntilReady(name),
       },
     });
@@ -323,6 +324,13 @@ export class ChaosCluster {
     await symlink(disk.directory, target);
   }
 
+  /** Adapts a daemon of `kelp up`, whose OSDs share one kind of blob store and one network. */
+  #customize(daemon: Daemon): Daemon {
+    const [kind, id] = daemon.name.split(".");
+    const options = kind === "osd" ? ["--blob-store", blobStoreOf(Number(id))] : [];
+    return this.#inNamespace({ ...daemon, args: [...daemon.args, ...options] });
+  }
+
   /**
    * Runs a daemon in its host's namespace. `ip netns exec` execs the daemon, so signals reach it
    * directly.
@@ -339,6 +347,10 @@ export class ChaosCluster {
 }
 
 class CommandRejectedError extends Error {}
+
+export function blobStoreOf(osd: number): BlobStoreKind {
+  return osd % 2 === 0 ? "leveldb" : "files";
+}
 
 /**
  * Returns a zero-based host index. Monitors fill hosts from the first and gateways from the last.

@@ -3,7 +3,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { corruptTable } from "../osd/process/corrupt-table.ts";
 import type { NetHost } from "../support/cluster/net-hosts.ts";
-import type { ChaosCluster } from "./cluster.ts";
+import { blobStoreOf, type ChaosCluster } from "./cluster.ts";
 import { CONTROLLER, type Fault, firewallRules } from "./fault.ts";
 
 const POLL_MS = 50;
@@ -106,7 +106,7 @@ async function corruptStore(cluster: ChaosCluster, osd: number): Promise<undefin
   try {
     await corruptTable(
       { directory: `${directory}/${name}` },
-      { store: "extent", part: "object records" },
+      { store: blobStoreOf(osd) === "files" ? "segments" : "extent", part: "object records" },
     );
   } finally {
     supervisor.run(daemon);

@@ -135,6 +135,8 @@ class Cluster implements Workload {
     return startOsds(this.#simulation, {
       streams: this.#streams,
       coordinator: this.#coordinator,
+      // A period of three is independent of the choice of synchronous reads by odd and even ID.
+      blobStores: ["files", "leveldb", "leveldb"],
       scrubInterval: kinds.includes("rot") ? SCRUB_INTERVAL_MS : 0,
       wrapHandler: (osdNode, handler) =>
         this.#primaries.wrapHandler(osdNode, this.#durability.checkResponses(osdNode, handler)),
