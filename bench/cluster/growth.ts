@@ -28,6 +28,7 @@ const RECOVERY_OSDS = 5;
 const RECOVERY_OBJECT_BYTES = 32 << 10;
 const RECOVERY_TIMEOUT_MS = 1_800_000;
 const PROGRESS_INTERVAL_MS = 1_000;
+const FILL_CONCURRENCY = 128;
 
 const CASES: Record<string, (sizes: Sizes, progress: Progress) => Promise<Measurement[]>> = {
   sequential: (sizes, progress) => measureGrowth("sequential", sizes, progress),
@@ -139,7 +140,7 @@ function measureImbalance({ rows }: OsdDf): Measurement[] {
 async function fill(load: LoadGenerator, size: number, progress: Progress): Promise<void> {
   const report = () => progress(`${load.requestCount} objects written`);
   const timer = setInterval(report, PROGRESS_INTERVAL_MS);
-  const filling = load.prepare({ operation: "get", size, concurrency: 32 }, 0);
+  const filling = load.prepare({ operation: "get", size, concurrency: FILL_CONCURRENCY }, 0);
   await filling.finally(() => clearInterval(timer));
 }
 
