@@ -80,7 +80,7 @@ export interface OmapPage {
   readonly isComplete: boolean;
 }
 
-export type OmapReader = Pick<ObjectStore, "getRowNow" | "getRows" | "getRange">;
+export type OmapReader = Pick<ObjectStore, "getRow" | "getRows" | "getRange">;
 
 export class OmapDraft {
   readonly #object: OpenObject;
@@ -105,10 +105,9 @@ export class OmapDraft {
     checkKey(key);
     const drafted = this.#lookUpDraft(key);
     if (drafted !== undefined) return drafted.value;
-    const stored = this.#store.getRowNow(this.#object, key);
-    if (stored === undefined) return this.getRows([key]).then(([value]) => value);
-    this.#countRead(stored.value);
-    return stored.value;
+    const stored = this.#store.getRow(this.#object, key);
+    if (!(stored instanceof Promise)) return this.#countRead(stored);
+    return stored.then((value) => this.#countRead(value), this.#onStoreError);
   }
 
   /** Returns one value per key, undefined for a missing key. */
@@ -119,13 +118,7 @@ export class OmapDraft {
     const stored: (Uint8Array | undefined)[] = [];
     while (stored.length < unchanged.length) {
       const page = unchanged.slice(stored.length, stored.length + PAGE_ROWS);
-      let values: readonly (Uint8Array | undefined)[];
-      try {
-        values = await this.#store.getRows(this.#object, page);
-      } catch (error) {
-        this.#hasStoreFailed = true;
-        throw error;
-      }
+      const values = await this.#store.getRows(this.#object, page).catch(this.#onStoreError);
       for (const value of values) this.#countRead(value);
       stored.push(...values);
     }
@@ -241,12 +234,7 @@ export class OmapDraft {
       end = removed?.from;
       const storedUntil = compareEnds(end, until) < 0 ? end : until;
       const range = { from, until: storedUntil, limit, maxBytes: MAX_RANGE_SIZE, keysOnly };
-      try {
-        stored = await this.#store.getRange(this.#object, range);
-      } catch (error) {
-        this.#hasStoreFailed = true;
-        throw error;
-      }
+      stored = await this.#store.getRange(this.#object, range).catch(this.#onStoreError);
       const fullAt = findEntryThatFillsResponse(stored);
       const hasMore = stored.length >= limit || fullAt >= 0;
       // Entries that cannot be returned must not count as read.
@@ -269,11 +257,18 @@ export class OmapDraft {
       .sort((left, right) => compareBytes(left.key, right.key));
   }
 
-  #countRead(value: Uint8Array | undefined): void {
+  readonly #onStoreError = (error: unknown): never => {
+    this.#hasStoreFailed = true;
+    throw error;
+  };
+
+  /** Enforces the read limits of an operation, and returns the value. */
+  #countRead(value: Uint8Array | undefined): Uint8Array | undefined {
     this.#readCount += 1;
     this.#readSize += value?.byteLength ?? 0;
     checkLimit("omap read too large", this.#readCount, MAX_READ_ROWS, "omap entries");
     checkLimit("omap read too large", this.#readSize, MAX_OPERATION_BYTES);
+    return value;
   }
 
   #countChange(size: number): void {

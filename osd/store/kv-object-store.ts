@@ -224,14 +224,21 @@ export class KvObjectStore implements ObjectStore {
     return this.#guardedRead(() => this.#extents.readRange(extentMap, offset, end, bypassCache));
   }
 
-  getRowNow(object: OpenObject, key: Uint8Array): ReturnType<ObjectStore["getRowNow"]> {
-    if (this.#unusableReason() !== undefined) return undefined;
+  getRow(object: OpenObject, key: Uint8Array): ReturnType<ObjectStore["getRow"]> {
+    const reason = this.#unusableReason();
+    if (reason !== undefined) return Promise.reject(reason.error);
     const { head } = asStored(object);
-    if (head === undefined || head.omap === NO_OMAP) return { value: undefined };
+    if (head === undefined || head.omap === NO_OMAP) return undefined;
     const row = this.#omaps.getRowNow(head.omap, key);
-    if (row?.value === undefined) return row;
-    const value = this.#values.resolveNow(row.value);
-    return value && { value };
+    if (row === undefined) return this.getRows(object, [key]).then(([value]) => value);
+    const stored = row.value;
+    if (stored === undefined) return undefined;
+    return (
+      this.#values.resolveNow(stored) ??
+      this.#guardedRead(async () =>
+        this.#resolveValue(stored, (extent) => this.#values.readCached(extent)),
+      )
+    );
   }
 
   async getRows(

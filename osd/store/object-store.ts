@@ -157,14 +157,11 @@ export interface ObjectStore {
     object: OpenObject,
     keys: readonly Uint8Array[],
   ): Promise<readonly (Uint8Array | undefined)[]>;
-  /**
-   * Synchronous fast path of `getRows` for one key. Returns undefined if it would have to wait or
-   * fails; call `getRows` then.
-   */
-  getRowNow(
+  /** Like `getRows` for one key, but returns a promise only if the read has to wait or fails. */
+  getRow(
     object: OpenObject,
     key: Uint8Array,
-  ): { readonly value: Uint8Array | undefined } | undefined;
+  ): Uint8Array | undefined | Promise<Uint8Array | undefined>;
   /** Like `getRows`, but returns the first `limit` omap entries in [from, until), in key order. */
   getRange(object: OpenObject, range: OmapQuery): Promise<readonly OmapEntry[]>;
 

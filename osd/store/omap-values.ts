@@ -14,6 +14,7 @@ import { decode, encode, record, u53, u64 } from "../../cluster/wire/codec.ts";
 import type { ExtentStore } from "./extent-store.ts";
 import { isOmapKey } from "./meta-keys.ts";
 import { createExtent, type Extent } from "./object-data.ts";
+import { type Cached, ObjectCache } from "./open-objects.ts";
 
 export const MAX_INLINE_VALUE_BYTES = 1 << 10;
 /** Values up to this size are cached: reading one from disk would dominate the request's cost. */
@@ -93,36 +94,36 @@ export class OmapValues {
   }
 }
 
+interface CachedValue extends Cached<CachedValue> {
+  /** The extent number. */
+  readonly id: number;
+  readonly value: Uint8Array;
+}
+
 /**
  * LRU cache of omap values by extent number. Extents are immutable, so it needs no invalidation.
  */
 class ValueCache {
-  /** Least recently used first. */
-  readonly #values = new Map<number, Uint8Array>();
-  readonly #maxBytes: number;
-  #bytes = 0;
+  readonly #items: ObjectCache<CachedValue>;
 
   constructor(maxBytes: number) {
-    this.#maxBytes = maxBytes;
+    this.#items = new ObjectCache(maxBytes);
   }
 
   get(number: number): Uint8Array | undefined {
-    const value = this.#values.get(number);
-    if (value === undefined) return undefined;
-    this.#values.delete(number);
-    this.#values.set(number, value);
-    return value;
+    const item = this.#items.get(number);
+    if (item === undefined) return undefined;
+    this.#items.use(item);
+    this.#items.release(item);
+    return item.value;
   }
 
-  add(number: number, value: Uint8Array): void {
-    if (value.byteLength > MAX_CACHED_VALUE_BYTES || this.#values.has(number)) return;
-    this.#values.set(number, value);
-    this.#bytes += value.byteLength;
-    for (const [oldest, { byteLength }] of this.#values) {
-      if (this.#bytes <= this.#maxBytes) return;
-      this.#values.delete(oldest);
-      this.#bytes -= byteLength;
-    }
+  add(id: number, value: Uint8Array): void {
+    const memoryBytes = value.byteLength;
+    if (memoryBytes > MAX_CACHED_VALUE_BYTES || this.#items.get(id) !== undefined) return;
+    const item = { id, value, memoryBytes, older: undefined, newer: undefined, idleBytes: 0 };
+    this.#items.add(item);
+    this.#items.release(item);
   }
 }
 

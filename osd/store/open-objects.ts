@@ -14,7 +14,7 @@ import { positionOf } from "./position.ts";
 
 /** An item of an `ObjectCache`. */
 export interface Cached<T> {
-  readonly id: string;
+  readonly id: string | number;
   /** Approximate memory use. */
   readonly memoryBytes: number;
   /** LRU links and the size charged while the item is idle. Only the cache uses these. */
@@ -26,7 +26,7 @@ export interface Cached<T> {
 /** Holds every item that is in use, and idle items up to a byte limit with LRU eviction. */
 export class ObjectCache<T extends Cached<T>> {
   readonly #maxIdleBytes: number;
-  readonly #items = new Map<string, T>();
+  readonly #items = new Map<T["id"], T>();
   #oldest: T | undefined;
   #newest: T | undefined;
   #idleBytes = 0;
@@ -35,7 +35,7 @@ export class ObjectCache<T extends Cached<T>> {
     this.#maxIdleBytes = maxIdleBytes;
   }
 
-  get(id: string): T | undefined {
+  get(id: T["id"]): T | undefined {
     return this.#items.get(id);
   }
 

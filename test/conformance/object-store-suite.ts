@@ -1,6 +1,5 @@
 /** Conformance tests for the ObjectStore contract in osd/store/object-store.ts. */
 import { describe, expect, test } from "vitest";
-import { assertDefined } from "../../cluster/base/assert.ts";
 import { compareBytes, decodeUtf8, EMPTY_BYTES, toHex, utf8 } from "../../cluster/base/bytes.ts";
 import { epoch, poolId } from "../../cluster/base/ids.ts";
 import { createPrng, forkPrng, type Prng, randomInt, randomPick } from "../../cluster/base/prng.ts";
@@ -229,29 +228,26 @@ function attributesAndRows(check: DefineTest): void {
     expect(await rowTexts(store, object)).toEqual([]);
   });
 
-  check("getRowNow returns the current value or defers to getRows", async (store) => {
+  check("getRow returns the current value, synchronously if it is pending", async (store) => {
     const object = await store.open(keyOf("a"));
     const key = utf8("row");
-    expect(store.getRowNow(object, key)).toEqual({ value: undefined });
+    expect(store.getRow(object, key)).toBeUndefined();
     for (const value of [utf8("1"), patternOf(5_000, 1), EMPTY_BYTES, undefined]) {
       const expected = value && toHex(value);
-      const hexOf = (row: { readonly value: Uint8Array | undefined }) =>
-        row.value && toHex(row.value);
+      const hexOf = (found: unknown) => (found instanceof Uint8Array ? toHex(found) : found);
       const durable = changeRows(store, object, { rows: [{ key, value }] });
-      expect(hexOf(assertDefined(store.getRowNow(object, key), "a pending row"))).toBe(expected);
+      expect(hexOf(store.getRow(object, key))).toBe(expected);
       await durable;
-      // Listing applies the journal, and `getRows` fills the value cache.
+      // Listing applies the journal, and the first read fills the value cache.
       await store.list({ pool: poolId(1), limit: 1 });
       for (const _ of ["uncached", "cached"]) {
-        const now = store.getRowNow(object, key);
-        const [stored] = await store.getRows(object, [key]);
-        expect(hexOf(now ?? { value: stored })).toBe(expected);
+        expect(hexOf(await store.getRow(object, key))).toBe(expected);
       }
     }
     await changeRows(store, object, { rows: [rowOf("row", "2")] });
     await store.list({ pool: poolId(1), limit: 1 });
     const removed = changeRows(store, object, { removedRanges: [{ from: key }] });
-    expect(store.getRowNow(object, key)).toEqual({ value: undefined });
+    expect(store.getRow(object, key)).toBeUndefined();
     await removed;
   });
 
@@ -372,7 +368,7 @@ function closing(check: DefineTest): void {
     await expect(store.open(keyOf("a"))).rejects.toMatchObject(closed);
     await expect(store.read(object, 0, 1)).rejects.toMatchObject(closed);
     await expect(store.getRows(object, [])).rejects.toMatchObject(closed);
-    expect(store.getRowNow(object, EMPTY_BYTES)).toBeUndefined();
+    await expect(store.getRow(object, EMPTY_BYTES)).rejects.toMatchObject(closed);
     await expect(store.commit({ sequencer: SEQUENCER })).rejects.toMatchObject(closed);
     await expect(store.list({ pool: poolId(1), limit: 1 })).rejects.toMatchObject(closed);
     await store.close();

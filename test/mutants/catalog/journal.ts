@@ -214,7 +214,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     replace: "if (this.#getNow === undefined) return pending;",
     killedBy: {
       test: "test/osd/store/kv-object-store.test.ts",
-      title: "getRowNow returns the current value",
+      title: "getRow returns the current value",
     },
   },
 ];

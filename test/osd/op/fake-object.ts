@@ -26,7 +26,7 @@ export const EMPTY_OBJECT: FakeObject = {
 export const VERSION: ObjectVersion = { epoch: epoch(3), number: 17 };
 export const CLIENT: PeerName = peerName("client.a");
 
-type RowStore = Pick<ObjectStore, "readParts" | "getRowNow" | "getRows" | "getRange" | "canApply">;
+type RowStore = Pick<ObjectStore, "readParts" | "getRow" | "getRows" | "getRange" | "canApply">;
 
 export function openFake(object: FakeObject | undefined, name = "o"): OpenObject {
   const head = object && {
@@ -41,7 +41,7 @@ export function fakeStore({ data, rows }: FakeObject): RowStore {
   return {
     readParts: async (_, offset, length) => [data.subarray(offset, offset + length)],
     canApply: () => true,
-    getRowNow: () => undefined,
+    getRow: async (_, key) => rows.get(toHex(key)),
     getRows: async (_, keys) => keys.map((key) => rows.get(toHex(key))),
     async getRange(_, { from, until, limit }) {
       const [first, end] = [toHex(from), until && toHex(until)];

@@ -25,10 +25,10 @@ function draftOf(
 ): { draft: OmapDraft; calls: string[] } {
   const keys = Array.from({ length: count }, (_, number) => toHex(key(number)));
   const object = { ...EMPTY_OBJECT, rows: new Map(keys.map((each) => [each, storedValue])) };
-  const { getRowNow, getRows, getRange } = fakeStore(object);
+  const { getRow, getRows, getRange } = fakeStore(object);
   const calls: string[] = [];
   const store = {
-    getRowNow,
+    getRow,
     getRows(...args: Parameters<typeof getRows>) {
       calls.push(`${args[1].length} rows`);
       return getRows(...args);
