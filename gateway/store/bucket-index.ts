@@ -26,6 +26,11 @@ const MAX_RETRY_MS = 10_000;
 const RETRY_DELAY_MS = 20;
 /** A split that blocks a key for this long is aborted, assuming that its gateway has crashed. */
 const STALLED_SPLIT_MS = 2_000;
+/**
+ * With uniformly distributed keys, all shards fill up at the same time. Splitting them all at once
+ * would overload the OSDs, so that writes wait for frozen shards until they time out.
+ */
+const MAX_CONCURRENT_SPLITS = 2;
 
 export interface BucketIndexOptions {
   readonly client: OsdClient;
@@ -93,10 +98,13 @@ export class BucketIndex {
     }
   }
 
-  /** Splits the shard that owns `key` online, unless it is already being split. */
+  /**
+   * Splits the shard that owns `key` online. Does nothing if that shard or too many others are
+   * being split; a later write to the shard tries again.
+   */
   async split(key: string): Promise<void> {
     const { object } = this.#ranges.find(positionOfKey(key));
-    if (this.#splitting.has(object)) return;
+    if (this.#splitting.has(object) || this.#splitting.size >= MAX_CONCURRENT_SPLITS) return;
     this.#splitting.add(object);
     try {
       await splitShard(this.#options, object, key);

@@ -130,8 +130,8 @@ export async function plan(
   const { data } = state;
   if (!isChange) return { type: "read", results, data };
   const drafted = draft.finish();
-  // A write that merges a corrupt extent cannot commit until the object is repaired. If no replica
-  // had a good copy, it would block every later entry in the PG log, so find out before logging it.
+  // A write that merges a corrupt extent cannot commit until the object is repaired. Find out before
+  // logging it, so that the write fails cleanly if no replica has a good copy (invariant O8).
   const canApply = context.store.canApply(object, drafted.change);
   if (canApply !== true && !(await canApply)) return { type: "corrupt" };
   return {

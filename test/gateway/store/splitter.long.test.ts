@@ -6,6 +6,7 @@ import {
   type GatewayFixture,
   runUntilDone,
   startBucket,
+  startShardedBucket,
 } from "../s3/handlers/gateway-fixture.ts";
 import { type FakeClient, INDEX_POOL } from "./fake-cluster.ts";
 
@@ -46,6 +47,19 @@ test("writes during a split are not lost", async () => {
   }
   const usage = await callers[0]?.head("/bucket?read-stats=true");
   expect(usage?.headers["x-rgw-object-count"]).toBe(String(KEYS.length + written.length));
+});
+
+test("a gateway splits only two shards of a bucket at a time", async () => {
+  const fixture = await startShardedBucket("b", "c", "d");
+  const starts = ["a", "b", "c", "d"];
+  for (const key of starts.flatMap((start) => [`${start}1`, `${start}2`])) {
+    await fixture.caller().put(`/bucket/${key}`, key);
+  }
+  const { index } = await fixture.gateway.buckets.get(NAME);
+  await Promise.all(starts.map((key) => index.split(key)));
+  expect(shardsOf(fixture)).toHaveLength(4 + 2);
+  await Promise.all(["c", "d"].map((key) => index.split(key)));
+  expect(shardsOf(fixture)).toHaveLength(4 + 4);
 });
 
 test("a crash at any step of a split loses nothing and allows another split", async () => {
