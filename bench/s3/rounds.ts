@@ -25,7 +25,7 @@ export const SIZES = {
 /**
  * Warm-up factors for the first and later workloads. V8 optimizes a function only after thousands
  * of calls, and each OSD needs that many as a primary. Until then, compilation and unoptimized code
- * take a third of Kelp's CPU time.
+ * take at least a third of Kelp's CPU time.
  */
 const WARM_UP_FACTORS = {
   kelp: [60, 8],

@@ -235,7 +235,7 @@ export class OmapDraft {
       const storedUntil = compareEnds(end, until) < 0 ? end : until;
       const range = { from, until: storedUntil, limit, maxBytes: MAX_RANGE_SIZE, keysOnly };
       stored = await this.#store.getRange(this.#object, range).catch(this.#onStoreError);
-      const fullAt = findEntryThatFillsResponse(stored);
+      const fullAt = findOverflowIndex(stored);
       const hasMore = stored.length >= limit || fullAt >= 0;
       // Entries that cannot be returned must not count as read.
       if (fullAt >= 0) stored = stored.slice(0, fullAt + 1);
@@ -281,8 +281,8 @@ export function omapEntrySize({ key, value }: OmapEntry): number {
   return key.byteLength + value.byteLength + ROW_OVERHEAD;
 }
 
-/** Returns the index of the entry with which a response exceeds its size limit, or -1. */
-function findEntryThatFillsResponse(rows: readonly OmapEntry[]): number {
+/** Returns the index at which the cumulative size first exceeds MAX_RANGE_SIZE, or -1. */
+function findOverflowIndex(rows: readonly OmapEntry[]): number {
   let size = 0;
   return rows.findIndex((row) => {
     size += omapEntrySize(row);

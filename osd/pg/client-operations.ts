@@ -23,7 +23,7 @@ import type { ListedObject, OpenObject, Position } from "../store/object-store.t
 import { type PositionRange, positionOf } from "../store/position.ts";
 import type { LogEntry, ObjectRef } from "../types/log-entry.ts";
 import type { ActiveContext } from "./recovery/recovery.ts";
-import { mayBeDiscarded } from "./recovery/unfound.ts";
+import { mayHaveBeenDiscarded } from "./recovery/unfound.ts";
 import type { RecordedResult } from "./state/duplicates.ts";
 import type { MissingObject } from "./state/missing-set.ts";
 
@@ -275,7 +275,7 @@ class RunningOperation {
       return { message: { type: "failed", code: "INVALID", step: 0, detail } };
     }
     if (recorded === undefined) return undefined;
-    if (mayBeDiscarded(local, operation.object, recorded.version)) return this.#askToRetry();
+    if (mayHaveBeenDiscarded(local, operation.object, recorded.version)) return this.#askToRetry();
     const version = recorded.isRemoval ? undefined : recorded.version;
     const message = { type: "operationResult", version, results: recorded.results } as const;
     const committed = replication.untilCommitted(recorded.version.number);

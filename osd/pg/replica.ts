@@ -252,7 +252,7 @@ export class Replica {
   #acknowledge(): void {
     if (this.#interval.hasEnded) return;
     assert(this.#isActive, "a replica must be activated before it sends acks");
-    // Only committed entries are trimmed, so these objects are unfound and no longer hold up a write.
+    // A trimmed write has committed, so stop reporting its object as corrupt.
     for (const { object, number } of this.#corrupt.values()) {
       if (number <= this.#local.log.tail.number) this.#corrupt.delete(object);
     }

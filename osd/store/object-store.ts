@@ -93,9 +93,9 @@ export interface OmapQuery {
   readonly from: Uint8Array;
   readonly until?: Uint8Array | undefined;
   readonly limit: number;
-  /** Stop after the entry with which the keys and values exceed this size. */
+  /** Stop once the keys and values exceed this size. The entry that exceeds it is included. */
   readonly maxBytes?: number | undefined;
-  /** Return empty values. This saves one disk read for each large value. */
+  /** Values may be returned empty, which saves one disk read for each large value. */
   readonly keysOnly?: boolean | undefined;
 }
 

@@ -324,7 +324,7 @@ export class ChaosCluster {
     await symlink(disk.directory, target);
   }
 
-  /** Adapts a daemon of `kelp up`, whose OSDs share one kind of blob store and one network. */
+  /** Sets an OSD's blob store and the daemon's network namespace. */
   #customize(daemon: Daemon): Daemon {
     const [kind, id] = daemon.name.split(".");
     const options = kind === "osd" ? ["--blob-store", blobStoreOf(Number(id))] : [];

@@ -21,8 +21,8 @@ export const MAX_CHUNK_BYTES = 4 << 20;
 
 /**
  * Returns the exclusive end of the next chunk, or undefined if the rest of the range fits in one.
- * An object with an omap ends a chunk. Its size is unknown, and a bucket index shard holds up to
- * 16 MiB.
+ * An object with an omap ends a chunk. Listings do not report omap sizes, and a bucket index shard
+ * can reach 16 MiB.
  */
 export async function findChunkEnd(
   store: Pick<ObjectStore, "list">,

@@ -121,8 +121,8 @@ export class Recovery {
    * That write cannot commit before the repair, so this waits neither for in-flight writes nor for
    * the lock. Later writes wait because the object is degraded.
    *
-   * Gives up if the object is unfound. `recover` tries again after the write has committed, so the
-   * object is still unfound when the write's response is chosen (invariant O8).
+   * Returns early if the object is unfound. It stays unfound until the write commits, so the write
+   * is not acknowledged (invariant O8).
    */
   async repair({ object, hash }: ObjectRef, peer?: PgPeer): Promise<void> {
     const { local } = this.#context;

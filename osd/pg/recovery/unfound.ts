@@ -50,7 +50,11 @@ export async function markUnfoundLost(
  * Whether the object was reverted or deleted as unfound after the write with this version. The log
  * does not record which version a revert restored, so the write may also have survived.
  */
-export function mayBeDiscarded(local: LocalPg, object: string, version: ObjectVersion): boolean {
+export function mayHaveBeenDiscarded(
+  local: LocalPg,
+  object: string,
+  version: ObjectVersion,
+): boolean {
   const givenUp = local.findResult(giveUpRequestId(object));
   return givenUp !== undefined && compareVersions(version, givenUp.version) < 0;
 }

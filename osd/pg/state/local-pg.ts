@@ -138,6 +138,9 @@ export class LocalPg {
     // Merge the duplicate tables instead of replacing the local one, which alone has the results of
     // log entries that only this OSD has trimmed.
     for (const result of authoritative.duplicates) {
+      // All reverts of an unfound object share a request ID, and the newest must be kept (O8).
+      const known = this.duplicates.get(result.request);
+      if (known !== undefined && compareVersions(known.version, result.version) > 0) continue;
       this.duplicates.add(result, nowMs);
       rows.push(this.#putDuplicate(result));
     }

@@ -135,7 +135,7 @@ class Cluster implements Workload {
     return startOsds(this.#simulation, {
       streams: this.#streams,
       coordinator: this.#coordinator,
-      // A period of three is independent of the choice of synchronous reads by odd and even ID.
+      // Every third OSD, so that both stores run with and without synchronous reads.
       blobStores: ["files", "leveldb", "leveldb"],
       scrubInterval: kinds.includes("rot") ? SCRUB_INTERVAL_MS : 0,
       wrapHandler: (osdNode, handler) =>

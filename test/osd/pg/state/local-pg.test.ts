@@ -153,6 +153,14 @@ describe("a request's result is remembered", () => {
     duplicates: [...local.duplicates] as Duplicate[],
   });
 
+  test("by its newest result if a merged log has an older one with the same ID (O8)", () => {
+    const local = pgWithEntries(200);
+    local.trimTo(100, 0);
+    const older = { request: request(50), version: v("1'7"), isRemoval: false, results: [] };
+    local.mergeLog({ ...logOf(local), duplicates: [older] }, 0);
+    expect(local.findResult(request(50))?.version).toEqual(v("1'50"));
+  });
+
   test("after trimming, even by an OSD backfilled from scratch (O4)", () => {
     const primary = pgWithEntries(200);
     primary.trimTo(100, 0);
