@@ -59,8 +59,12 @@ import { recoverJournal, WriteAheadLog } from "./write-ahead-log.ts";
 
 const DEFAULT_NAME = "the object store";
 const DEFAULT_CACHE_BYTES = 32 << 20;
-/** Omap values that a range read fetches at once. More would delay the journal in the thread pool. */
-const VALUES_PER_READ = 8;
+/**
+ * A range read fetches omap values in groups. Their sizes are not known in advance, so the first
+ * group is small, and later ones are sized from the mean so far. Each group takes an event loop
+ * turn, which is long on a busy OSD, and a scrub or recovery blocks writes for all of them.
+ */
+const VALUE_GROUP = { firstCount: 8, maxCount: 512, bytes: 2 << 20 } as const;
 const REMEDY = "recover this OSD from its peers";
 /** Sequencer for the removal of abandoned temporary objects. */
 const DISCARD_SEQUENCER = "discarded temporary objects";
@@ -355,8 +359,9 @@ export class KvObjectStore implements ObjectStore {
     const read = (extent: Extent) => this.#values.read(extent);
     const entries: OmapEntry[] = [];
     let bytes = 0;
-    for (let from = 0; from < stored.length; from += VALUES_PER_READ) {
-      const group = stored.slice(from, from + VALUES_PER_READ);
+    let count: number = VALUE_GROUP.firstCount;
+    while (entries.length < stored.length) {
+      const group = stored.slice(entries.length, entries.length + count);
       const reads = group.map(({ value }) => this.#resolveValue(value, read));
       const values = reads.some((each) => each instanceof Promise)
         ? await Promise.all(reads)
@@ -367,6 +372,8 @@ export class KvObjectStore implements ObjectStore {
         bytes += key.length + value.length;
         if (bytes > maxBytes) return entries;
       }
+      const wantedBytes = Math.min(VALUE_GROUP.bytes, maxBytes + 1 - bytes);
+      count = Math.min(Math.ceil((wantedBytes * entries.length) / bytes), VALUE_GROUP.maxCount);
     }
     return entries;
   }

@@ -125,6 +125,22 @@ test("a range read skips the extents of values that it does not return", async (
   expect(reads.mock.calls.length).toBeLessThan(20);
 });
 
+test("a range read fetches most of its values concurrently", async () => {
+  await write(Array.from({ length: 100 }, (_, index) => ({ key: utf8(`${index}`), value: LARGE })));
+  await store.sweep();
+  const get = extents.get.bind(extents);
+  let [inFlight, maxInFlight] = [0, 0];
+  vi.spyOn(extents, "get").mockImplementation((key) => {
+    inFlight += 1;
+    maxInFlight = Math.max(maxInFlight, inFlight);
+    return get(key).finally(() => {
+      inFlight -= 1;
+    });
+  });
+  expect(await store.getRange(object, { from: EMPTY_BYTES, limit: 100 })).toHaveLength(100);
+  expect(maxInFlight).toBeGreaterThan(80);
+});
+
 test("recently read values are cached", async () => {
   const keys = Array.from({ length: 1_100 }, (_, index) => utf8(`${index}`));
   const value = new Uint8Array(16 << 10).fill(1);
