@@ -36,6 +36,7 @@ export interface LevelStoreOptions {
 type Database = Level<Uint8Array, Uint8Array> & {
   approximateSize(from: Uint8Array, to: Uint8Array): Promise<number>;
   compactRange(from: Uint8Array, to: Uint8Array): Promise<void>;
+  getProperty(name: string): string;
 };
 type EntryIterator = LevelIterator<Database, Uint8Array, Uint8Array>;
 
@@ -86,6 +87,12 @@ export class LevelStore implements KvStore {
   /** Puts and deletes since the store was opened. */
   get rowsWritten(): number {
     return this.#rowsWritten;
+  }
+
+  /** Whether LevelDB's own compaction is falling behind. If it continues to, writes will stall. */
+  get isBacklogged(): boolean {
+    this.#requireOpen();
+    return hasCompactionBacklog(this.#database.getProperty("leveldb.stats"));
   }
 
   async get(key: Uint8Array): Promise<Uint8Array | undefined> {
@@ -265,6 +272,20 @@ async function openDatabase(options: LevelStoreOptions): Promise<Database> {
   });
   await database.open();
   return database as Database;
+}
+
+/** LevelDB compacts level 0 at 4 tables, slows writes at 8 and stops them at 12. */
+const BACKLOG_LEVEL_0_TABLES = 6;
+/** LevelDB compacts any other level n when it exceeds 10^n MiB. */
+const BACKLOG_EXCESS_MIB = 32;
+
+/** Each row of the `leveldb.stats` table starts with a level, its table count and its MiB. */
+export function hasCompactionBacklog(stats: string): boolean {
+  return [...stats.matchAll(/^ *(\d) +(\d+) +(\d+) /gm)].some(([, level, tables, mebibytes]) =>
+    level === "0"
+      ? Number(tables) >= BACKLOG_LEVEL_0_TABLES
+      : Number(mebibytes) >= 10 ** Number(level) + BACKLOG_EXCESS_MIB,
+  );
 }
 
 const CODES: Readonly<Record<string, ClusterErrorCode>> = {

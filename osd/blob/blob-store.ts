@@ -49,6 +49,8 @@ export interface BlobStore {
 
 /** A blob store in which deleted blobs take up disk space until their range is compacted. */
 export interface CompactableBlobStore extends BlobStore {
+  /** Whether more deletes or compactions now could stall writes. */
+  readonly isBacklogged: boolean;
   /** Estimates the disk space of a range, or of the whole store, including deleted blobs. */
   diskBytes(range?: BlobRange): Promise<number>;
   /** Measures the disk space that a range would take after compaction. */

@@ -63,6 +63,10 @@ export class LevelBlobStore extends KvBlobStore implements CompactableBlobStore 
     this.database = database;
   }
 
+  get isBacklogged(): boolean {
+    return this.database.isBacklogged;
+  }
+
   diskBytes(range?: BlobRange): Promise<number> {
     if (range === undefined) return this.database.tableBytes();
     return this.database.approximateSize(blobKey(range.first), blobKey(range.end));

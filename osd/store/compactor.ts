@@ -123,17 +123,24 @@ export class Compactor {
     let visitedFrom = Number.POSITIVE_INFINITY;
     for (const extent of ledger.takeDue()) {
       if (extent >= visitedFrom) continue;
+      if (this.#mustYield(options)) return ledger.markAllDue();
       const window = await this.#findWindow(extent);
       if (await this.#isWorthScanning(window, options)) await this.#reclaimExtents(window, options);
       visitedFrom = window.first;
     }
     for (let count = 0; count < AUDIT_WINDOWS_PER_PASS && ledger.auditEnd > 0; count++) {
+      if (this.#mustYield(options)) return;
       const window = await this.#findWindow(ledger.auditEnd - 1);
       await this.#reclaimExtents(window, options);
       await ledger.setAuditEnd(window.first);
     }
     // Metadata keys are written in random order, so under load LevelDB compacts them by itself.
     if (options.isIdle) await this.#reclaimMeta(options);
+  }
+
+  /** LevelDB has one compaction thread, and client writes stall if it cannot keep up with them. */
+  #mustYield({ isIdle, isUrgent }: ReclaimOptions): boolean {
+    return !isIdle && !isUrgent && this.#target.extents.isBacklogged;
   }
 
   async #hasAwaitedSpace(): Promise<boolean> {

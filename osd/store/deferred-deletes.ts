@@ -47,6 +47,7 @@ export class DeferredDeletes {
   readonly #meta: ChecksummedStore;
   readonly #blobs: BlobStore;
   readonly #ledger: GarbageLedger | undefined;
+  readonly #isBacklogged: () => boolean;
   readonly #readTracker: ReadTracker;
   readonly #fail: (error: unknown) => unknown;
   #queue: QueuedDeleteList[] = [];
@@ -58,6 +59,8 @@ export class DeferredDeletes {
     readonly meta: ChecksummedStore;
     readonly blobs: BlobStore;
     readonly ledger?: GarbageLedger | undefined;
+    /** While this returns true, only an explicit `sweep` deletes anything. */
+    readonly isBacklogged?: () => boolean;
     /** Tracks the reads in flight, which may still need the listed data. */
     readonly readTracker: ReadTracker;
     readonly fail: (error: unknown) => unknown;
@@ -65,6 +68,7 @@ export class DeferredDeletes {
     this.#meta = options.meta;
     this.#blobs = options.blobs;
     this.#ledger = options.ledger;
+    this.#isBacklogged = options.isBacklogged ?? (() => false);
     this.#readTracker = options.readTracker;
     this.#fail = options.fail;
   }
@@ -82,7 +86,8 @@ export class DeferredDeletes {
     this.#extentCount += extents.length;
     const isDue =
       this.#extentCount >= SWEEP_AFTER_EXTENTS || this.#queue.length >= SWEEP_AFTER_LISTS;
-    if (isDue && this.#running === undefined && !this.#isClosed) void this.sweep();
+    if (!isDue || this.#running !== undefined || this.#isClosed) return;
+    if (!this.#isBacklogged()) void this.sweep();
   }
 
   /** Deletes everything that has been queued so far. */

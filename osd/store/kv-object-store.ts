@@ -147,7 +147,15 @@ export class KvObjectStore implements ObjectStore {
     this.#compactor = compactor;
     const ledger = compactor?.ledger;
     const readTracker = this.#readTracker;
-    const deferredDeletes = new DeferredDeletes({ meta, blobs, ledger, readTracker, fail });
+    const isBacklogged = () => options.compaction?.extents.isBacklogged === true;
+    const deferredDeletes = new DeferredDeletes({
+      meta,
+      blobs,
+      ledger,
+      isBacklogged,
+      readTracker,
+      fail,
+    });
     this.#deferredDeletes = deferredDeletes;
     const shared = { extents: this.#extents, fail };
     this.#wal = new WriteAheadLog({ ...shared, journal, meta, allocator, deferredDeletes });

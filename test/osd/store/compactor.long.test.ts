@@ -43,8 +43,8 @@ async function fillStore(
     await store.close();
     await rm(directory, { recursive: true });
   });
-  const reclaim = (isUrgent = false) =>
-    store.reclaim({ isUrgent, isIdle: true, log: SILENT_LOG, throttle: async () => {} });
+  const reclaim = (isUrgent = false, isIdle = true) =>
+    store.reclaim({ isUrgent, isIdle, log: SILENT_LOG, throttle: async () => {} });
   // Completes the initial audit, which would otherwise find garbage without the ledger.
   await reclaim();
   const bytes = patternOf(size, 1);
@@ -150,6 +150,19 @@ test("does not scan the metadata database again until a share of it has been wri
   await store.remove((index) => index < 9_000);
   await store.reclaim();
   expect(scan).toHaveBeenCalled();
+});
+
+test("postpones compaction under client load while LevelDB has a backlog", async () => {
+  const store = await fillStore("leveldb");
+  const { database } = store.levels.extents;
+  const isBacklogged = vi.spyOn(database, "isBacklogged", "get").mockReturnValue(true);
+  const compact = vi.spyOn(database, "compact");
+  await store.remove();
+  await store.reclaim(false, false);
+  expect(compact).not.toHaveBeenCalled();
+  isBacklogged.mockRestore();
+  await store.reclaim(false, false);
+  expect(store.mebibytes()).toBeLessThan(3);
 });
 
 test("retries a window that was unreadable after a restart", async () => {

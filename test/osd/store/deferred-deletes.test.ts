@@ -28,6 +28,7 @@ class Fixture {
   );
   readonly extents = new MemoryStore();
   readonly readTracker = new ReadTracker();
+  isBacklogged = false;
   readonly deferredDeletes = this.open();
 
   open(): DeferredDeletes {
@@ -35,7 +36,9 @@ class Fixture {
     const fail = (error: unknown): void => {
       throw error;
     };
-    return new DeferredDeletes({ meta, blobs: new KvBlobStore(extents), readTracker, fail });
+    const blobs = new KvBlobStore(extents);
+    const isBacklogged = () => this.isBacklogged;
+    return new DeferredDeletes({ meta, blobs, isBacklogged, readTracker, fail });
   }
 
   /** Stores extents and omap entries, and queues a delete list for them. */
@@ -51,6 +54,17 @@ class Fixture {
     this.deferredDeletes.add(key, list);
   }
 }
+
+test("does not start a sweep while the blob store has a compaction backlog", async () => {
+  const fixture = new Fixture();
+  fixture.isBacklogged = true;
+  await fixture.addDeleteList(1, 600);
+  await new Promise(setImmediate);
+  expect(await countRows(fixture.extents)).toBe(600);
+  fixture.isBacklogged = false;
+  await fixture.addDeleteList(2, 1);
+  await expect.poll(() => countRows(fixture.extents)).toBe(0);
+});
 
 test("a sweep deletes the data in the delete lists and the lists themselves, and nothing else", async () => {
   const fixture = new Fixture();
