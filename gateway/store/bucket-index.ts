@@ -55,6 +55,8 @@ export class BucketIndex {
   readonly #ranges: ShardRanges;
   /** Shards that this gateway is currently splitting. */
   readonly #splitting = new Set<string>();
+  /** Header reads in flight, by shard. */
+  readonly #headerReads = new Map<string, Promise<void>>();
 
   constructor(options: BucketIndexOptions) {
     this.#options = options;
@@ -90,12 +92,34 @@ export class BucketIndex {
         const waitedMs = clock.nowMs() - startMs;
         if (waitedMs > MAX_RETRY_MS) throw indexBusy(error);
         if (error.code === "ELSEWHERE")
-          this.#ranges.recordSuccessor(await readHeader(this.#options, object));
+          await this.#findOwner(position, object, startMs + MAX_RETRY_MS);
         else await new Promise<void>((resolve) => clock.after(RETRY_DELAY_MS, resolve));
         if (error.code === "BUSY" && waitedMs > STALLED_SPLIT_MS)
           await recoverSplit(this.#options, object);
       }
     }
+  }
+
+  /** Follows the `next` links from the shard `from` to the one that owns `position`. */
+  async #findOwner(position: IndexPosition, from: string, deadlineMs: number): Promise<void> {
+    let object = from;
+    do {
+      await this.#loadSuccessor(object);
+      const owner = this.#ranges.find(position).object;
+      if (owner === object) return;
+      object = owner;
+    } while (this.#options.clock.nowMs() < deadlineMs);
+  }
+
+  /** Concurrent calls share one read, because all requests to a new gateway follow the same links. */
+  #loadSuccessor(object: string): Promise<void> {
+    const pending = this.#headerReads.get(object);
+    if (pending !== undefined) return pending;
+    const read = readHeader(this.#options, object)
+      .then((header) => this.#ranges.recordSuccessor(header))
+      .finally(() => this.#headerReads.delete(object));
+    this.#headerReads.set(object, read);
+    return read;
   }
 
   /**

@@ -1,4 +1,5 @@
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
+import { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
 import type { OsdClient } from "../../../gateway/store/operation.ts";
 import { splitShard } from "../../../gateway/store/splitter.ts";
 import {
@@ -60,6 +61,20 @@ test("a gateway splits only two shards of a bucket at a time", async () => {
   expect(shardsOf(fixture)).toHaveLength(4 + 2);
   await Promise.all(["c", "d"].map((key) => index.split(key)));
   expect(shardsOf(fixture)).toHaveLength(4 + 4);
+});
+
+test("concurrent requests to a new gateway discover each shard once", async () => {
+  const starts = Array.from({ length: 30 }, (_, index) => `k${10 + index}`);
+  const fixture = await startShardedBucket(...starts);
+  const { client, buckets } = fixture.startGateway();
+  const { index } = await buckets.get(NAME);
+  const operate = vi.spyOn(client, "operate");
+  const query = { selector: { type: "current" } } as const;
+  const lookUp = (key: string) =>
+    expect(index.callByKey(indexClass.get, key, query)).rejects.toMatchObject({ code: "NO_KEY" });
+  await Promise.all(starts.map(lookUp));
+  // Each request goes to the first shard and then to the right one. Each header is read once.
+  expect(operate).toHaveBeenCalledTimes(2 * 30 + 31);
 });
 
 test("a crash at any step of a split loses nothing and allows another split", async () => {
