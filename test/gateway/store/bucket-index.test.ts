@@ -26,8 +26,8 @@ test("follows shard links to find a key, and caches the ranges", async () => {
     expect(await index.callByKey(indexClass.get, key, CURRENT)).toMatchObject({ isCurrent: true });
     return called.join("");
   };
-  // Each wrong shard costs a failed call and a header read.
-  expect(await find("z")).toBe("00112");
+  // One failed call, a header read for each shard, and the call to the right shard.
+  expect(await find("z")).toBe("00122");
   expect([await find("z"), await find("h"), await find("a")]).toEqual(["2", "1", "0"]);
 });
 
