@@ -89,7 +89,7 @@ export class LevelStore implements KvStore {
     return this.#rowsWritten;
   }
 
-  /** Whether LevelDB's own compaction is falling behind. If it continues to, writes will stall. */
+  /** Whether LevelDB has a compaction backlog, which stalls writes if it keeps growing. */
   get isBacklogged(): boolean {
     this.#requireOpen();
     return hasCompactionBacklog(this.#database.getProperty("leveldb.stats"));

@@ -28,7 +28,7 @@ const RETRY_DELAY_MS = 20;
 const STALLED_SPLIT_MS = 2_000;
 /**
  * With uniformly distributed keys, all shards fill up at the same time. Splitting them all at once
- * would overload the OSDs, so that writes wait for frozen shards until they time out.
+ * would leave the OSDs little capacity for client writes.
  */
 const MAX_CONCURRENT_SPLITS = 2;
 
@@ -92,7 +92,7 @@ export class BucketIndex {
         const waitedMs = clock.nowMs() - startMs;
         if (waitedMs > MAX_RETRY_MS) throw indexBusy(error);
         if (error.code === "ELSEWHERE")
-          await this.#findOwner(position, object, startMs + MAX_RETRY_MS);
+          await this.#loadRanges(position, object, startMs + MAX_RETRY_MS);
         else await new Promise<void>((resolve) => clock.after(RETRY_DELAY_MS, resolve));
         if (error.code === "BUSY" && waitedMs > STALLED_SPLIT_MS)
           await recoverSplit(this.#options, object);
@@ -100,8 +100,8 @@ export class BucketIndex {
     }
   }
 
-  /** Follows the `next` links from the shard `from` to the one that owns `position`. */
-  async #findOwner(position: IndexPosition, from: string, deadlineMs: number): Promise<void> {
+  /** Caches the shard ranges from the shard `from` up to the one that owns `position`. */
+  async #loadRanges(position: IndexPosition, from: string, deadlineMs: number): Promise<void> {
     let object = from;
     do {
       await this.#loadSuccessor(object);

@@ -235,10 +235,10 @@ export class OmapDraft {
       const storedUntil = compareEnds(end, until) < 0 ? end : until;
       const range = { from, until: storedUntil, limit, maxBytes: MAX_RANGE_SIZE, keysOnly };
       stored = await this.#store.getRange(this.#object, range).catch(this.#onStoreError);
-      const fullAt = findOverflowIndex(stored);
-      const hasMore = stored.length >= limit || fullAt >= 0;
+      const overflowAt = findOverflowIndex(stored);
+      const hasMore = stored.length >= limit || overflowAt >= 0;
       // Entries that cannot be returned must not count as read.
-      if (fullAt >= 0) stored = stored.slice(0, fullAt + 1);
+      if (overflowAt >= 0) stored = stored.slice(0, overflowAt + 1);
       for (const { value } of stored) this.#countRead(value);
       const last = stored.at(-1);
       if (last !== undefined && hasMore) end = successorOf(last.key);

@@ -59,7 +59,7 @@ export class DeferredDeletes {
     readonly meta: ChecksummedStore;
     readonly blobs: BlobStore;
     readonly ledger?: GarbageLedger | undefined;
-    /** While this returns true, only an explicit `sweep` deletes anything. */
+    /** Whether the blob store has a compaction backlog. If so, `add` does not start a sweep. */
     readonly isBacklogged?: () => boolean;
     /** Tracks the reads in flight, which may still need the listed data. */
     readonly readTracker: ReadTracker;
