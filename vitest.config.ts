@@ -27,7 +27,7 @@ export default defineConfig({
     // Not an option of the reporter, which would take precedence over --outputFile.
     outputFile: { json: ".ci/out/vitest.json" },
     coverage: {
-      include: ["{cli,cluster,crush,gateway,monitor,osd}/**/*.ts"],
+      include: ["{admin,cli,cluster,crush,gateway,monitor,osd}/**/*.ts"],
       exclude: ["crush/simd/assembly", "cluster/wire/crc"],
       reporter: ["text-summary", "html"],
     },

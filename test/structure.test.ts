@@ -16,6 +16,9 @@ const cluster = (names: string): string[] => names.split(" ").map((name) => `clu
 /** The libraries that every daemon may use. */
 const COMMON = cluster("base wire config net runtime map message zookeeper coordination");
 
+const LIBRARIES = ["crush", ...COMMON, ...cluster("kv balancer client")];
+const DAEMONS = ["monitor", "osd", "gateway"];
+
 const LAYERS: Layers = {
   crush: [],
   "cluster/base": [],
@@ -33,7 +36,8 @@ const LAYERS: Layers = {
   monitor: ["crush", ...COMMON, ...cluster("kv balancer")],
   osd: [...COMMON, ...cluster("kv client")],
   gateway: [...COMMON, ...cluster("client")],
-  cli: ["crush", ...COMMON, ...cluster("kv balancer client"), "monitor", "osd", "gateway"],
+  admin: [...DAEMONS, ...LIBRARIES],
+  cli: ["admin", ...DAEMONS, ...LIBRARIES],
 };
 
 const PRODUCT_ENTRY_POINTS = [

@@ -8,13 +8,13 @@
 import { writeFile } from "node:fs/promises";
 import { setTimeout as delay } from "node:timers/promises";
 import { followCluster, type WatchedCluster } from "../../cli/commands/status/cluster-feed.ts";
-import { countPgKinds } from "../../cli/commands/status/pg-bar.ts";
 import { formatStatus } from "../../cli/commands/status/status-screen.ts";
 import { paintFor } from "../../cli/output/text.ts";
 import { expectStatus, S3Connection, type S3Endpoint } from "../../cli/s3-bench/connection.ts";
 import { startCluster } from "../../cli/testing/index.ts";
 import { createPrng, randomBytes } from "../../cluster/base/prng.ts";
 import type { ClusterEvent } from "../../cluster/coordination/cluster-log.ts";
+import { countPgKinds } from "../../cluster/map/pg-state.ts";
 import { countRemappedBytes, type LocalKelp, withLocalKelp } from "../load/local-kelp.ts";
 import { cpuSeconds, processesWith, proportionalMiB } from "../load/processes.ts";
 import { SteadyClients } from "../load/steady-clients.ts";

@@ -10,8 +10,8 @@
  *   .kelp/log/osd.0.log  a daemon's log
  */
 import { join } from "node:path";
+import { formatQuantity } from "../../cluster/base/format.ts";
 import { type BlobStoreKind, DEFAULT_BLOB_STORE } from "../../osd/blob/blob-store.ts";
-import { formatQuantity } from "../output/format.ts";
 
 export const HOST = "127.0.0.1";
 export const S3_PORT = 9000;

@@ -5,6 +5,7 @@
 
 import { randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
+import { formatBytes, formatQuantity } from "../../cluster/base/format.ts";
 import { createKeyFile } from "../../cluster/coordination/key-file.ts";
 import { EXIT_CODE, errorWithHint } from "../args/errors.ts";
 import { minimumMemory } from "../data-directory/daemons.ts";
@@ -24,7 +25,6 @@ import {
   newLayout,
   updateLayout,
 } from "../data-directory/layout.ts";
-import { formatBytes, formatQuantity } from "../output/format.ts";
 import { directoryBusyError, findRunningAgent } from "./agent-client.ts";
 import { assignPorts } from "./free-ports.ts";
 

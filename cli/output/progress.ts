@@ -2,7 +2,7 @@
  * Progress indicator on stderr. On a terminal it redraws one line; otherwise it prints a line for
  * every 10%, to keep logs short.
  */
-import { formatBar } from "./format.ts";
+import { formatBar } from "../../cluster/base/format.ts";
 
 export interface ProgressOutput {
   readonly isTTY?: boolean;

@@ -7,7 +7,7 @@
  * the first failure ends the workload.
  */
 import { randomBytes } from "node:crypto";
-import { formatBytes } from "../output/format.ts";
+import { formatBytes } from "../../cluster/base/format.ts";
 import {
   DEFAULT_REGION,
   expectStatus,

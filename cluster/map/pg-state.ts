@@ -48,3 +48,38 @@ export function formatPgState(state: PgState): string {
   const names = PG_STATES.filter((name) => isInState(state, name));
   return names.length === 0 ? "unknown" : names.join("+");
 }
+
+/** Categories of PG states for display. Each PG is in the most severe one that applies. */
+export const PG_KINDS = [
+  "clean",
+  /** Fully replicated, but some replicas are not yet on their target OSDs. */
+  "misplaced",
+  /** The acting set is smaller than the pool size, but no object is degraded. */
+  "undersized",
+  /** Some objects have too few replicas. */
+  "degraded",
+  /** Not yet active; I/O blocks briefly. */
+  "peering",
+  /** I/O blocks until an OSD returns. */
+  "down",
+  "unknown",
+] as const;
+export type PgKind = (typeof PG_KINDS)[number];
+export type PgKinds = Readonly<Record<PgKind, number>>;
+
+export function classifyPgState(state: PgState): PgKind {
+  const isIn = (...names: readonly PgStateName[]): boolean =>
+    names.some((name) => isInState(state, name));
+  if (state === 0) return "unknown";
+  if (isIn("down", "incomplete", "stale", "peered")) return "down";
+  if (!isIn("active")) return "peering";
+  if (isIn("degraded")) return "degraded";
+  if (isIn("undersized")) return "undersized";
+  return isIn("clean") ? "clean" : "misplaced";
+}
+
+export function countPgKinds(states: readonly { state: PgState; count: number }[]): PgKinds {
+  const kinds = Object.fromEntries(PG_KINDS.map((kind) => [kind, 0])) as Record<PgKind, number>;
+  for (const { state, count } of states) kinds[classifyPgState(state)] += count;
+  return kinds;
+}

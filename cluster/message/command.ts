@@ -152,7 +152,28 @@ export type Command = TypeOf<typeof commandCodec>;
 export type CommandName = Command["type"];
 export type CommandOf<Name extends CommandName> = Extract<Command, { readonly type: Name }>;
 
-/** The response is `commandDone`, `rejected` or `notController` (see osd-report.ts). */
+export const MAX_PREVIEWED_COMMANDS = 16;
+export const MAX_LISTED_UNAVAILABLE_PGS = 100;
+
+/** The predicted effect of a map change, once recovery and backfill have finished. */
+export const impactCodec = record({
+  /** What the commands would do, in the words of the map history. */
+  text: str,
+  /** PGs that would copy data, and the object replicas and bytes that they would copy. */
+  pgs: u32,
+  objects: f64,
+  bytes: f64,
+  /** The OSD with the highest utilization afterwards. Undefined if no OSD has reported its size. */
+  fullest: optional(record({ osd: osdIdCodec, dataBytes: f64, utilization: f64 })),
+  /** PGs that would newly have fewer replicas than their pool's size. */
+  undersizedCount: u32,
+  /** PGs that would newly fall below min_size and block I/O, and the first of them. */
+  belowMinSizeCount: u32,
+  belowMinSize: list(pgIdCodec, { max: MAX_LISTED_UNAVAILABLE_PGS }),
+});
+export type Impact = TypeOf<typeof impactCodec>;
+
+/** The response is `commandDone`, `impact`, `rejected` or `notController` (see osd-report.ts). */
 export const COMMAND_MESSAGES = {
   command: {
     id: 0x0340,
@@ -174,4 +195,15 @@ export const COMMAND_MESSAGES = {
       json: optional(str),
     }),
   },
+  /** Predicts the effect of applying the commands in order. Changes nothing. */
+  preview: {
+    id: 0x0342,
+    body: messageBody({
+      commands: list(commandCodec, { max: MAX_PREVIEWED_COMMANDS }),
+      force: optional(bool),
+      /** Also adds an OSD like the existing ones, by default to the host with the fewest OSDs. */
+      addOsd: optional(record({ host: optional(str) })),
+    }),
+  },
+  impact: { id: 0x0343, body: messageBody({ impact: impactCodec }) },
 } as const;

@@ -249,9 +249,40 @@ const clusterStatus = record({
   usedBytes: f64,
   totalBytes: f64,
   rates: ioRates,
+  /** Mean latency of recent client operations on the OSDs. Undefined if there were none. */
+  readLatencyMs: optional(f64),
+  writeLatencyMs: optional(f64),
   progress: progressEvents,
 });
 export type ClusterStatus = TypeOf<typeof clusterStatus>;
+
+export const MAX_LISTED_FLOWS = 256;
+
+/** The data that one OSD has yet to copy to another. */
+const dataFlow = record({
+  from: osdIdCodec,
+  to: osdIdCodec,
+  /** PGs that need this copy, and how many of them are recovering or backfilling right now. */
+  pgs: u32,
+  activePgs: u32,
+});
+export type DataFlow = TypeOf<typeof dataFlow>;
+
+/** The state of every PG, in a form that is small enough to poll. */
+export const pgMapCodec = record({
+  pools: list(
+    record({
+      pool: poolIdCodec,
+      name: str,
+      /** Run-length encoded states, in the order of the PG seeds. */
+      runs: list(record({ state: u32, count: u32 }), { max: 1 << 20 }),
+    }),
+    { max: MAX_LISTED_POOLS },
+  ),
+  /** Active flows first, then the largest. */
+  flows: list(dataFlow, { max: MAX_LISTED_FLOWS }),
+});
+export type PgMap = TypeOf<typeof pgMapCodec>;
 
 export const QUERIES = {
   queryStatus: { id: 0x0360, body: messageBody({}) },
@@ -265,6 +296,7 @@ export const QUERIES = {
   queryPoolDf: { id: 0x0364, body: messageBody({}) },
   queryProgress: { id: 0x0365, body: messageBody({}) },
   queryQuorum: { id: 0x0366, body: messageBody({}) },
+  queryPgMap: { id: 0x0367, body: messageBody({}) },
 } as const;
 
 /** A controller that is not the leader responds with `notController` (see osd-report.ts). */
@@ -283,4 +315,5 @@ export const QUERY_RESPONSES = {
   poolDf: { id: 0x0374, body: messageBody({ rows: list(poolDfRow, { max: MAX_LISTED_POOLS }) }) },
   progress: { id: 0x0375, body: messageBody({ events: progressEvents }) },
   quorum: { id: 0x0376, body: messageBody({ monitors }) },
+  pgMap: { id: 0x0377, body: messageBody({ pgMap: pgMapCodec }) },
 } as const;

@@ -1,8 +1,8 @@
 /** Generates the CLI and configuration references. `npm run docs` writes them to docs/reference. */
 
 import type { Command } from "commander";
+import { describeSettings } from "../../admin/view/settings.ts";
 import { EXIT_CODE_HELP } from "../../cli/args/errors.ts";
-import { describeSettings } from "../../cli/commands/cluster/settings.ts";
 import { createProgram } from "../../cli/program.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import type { ConfigTable } from "../../cluster/config/config-value.ts";

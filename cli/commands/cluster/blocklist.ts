@@ -1,5 +1,6 @@
 /** `kelp blocklist`: manages the list of clients that OSDs reject. */
 import type { Command } from "commander";
+import { formatDuration } from "../../../cluster/base/format.ts";
 import { parseDuration } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import {
@@ -8,7 +9,6 @@ import {
   runControllerCommand,
 } from "../../connect/controller.ts";
 import { addQueryOptions, type MapFlags, withMap } from "../../connect/latest-map.ts";
-import { formatDuration } from "../../output/format.ts";
 import { print } from "../../output/output.ts";
 import { formatTable } from "../../output/table.ts";
 

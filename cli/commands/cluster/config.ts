@@ -1,5 +1,15 @@
 /** `kelp config`: reads and changes the central configuration. */
 import type { Command } from "commander";
+import {
+  CONFIG_TABLES,
+  daemonTypeOf,
+  describeSettings,
+  type EffectiveSetting,
+  findOverrides,
+  parseSettingName,
+  resolveSettings,
+  type SettingHelp,
+} from "../../../admin/view/settings.ts";
 import type { ConfigTable } from "../../../cluster/config/config-value.ts";
 import {
   type CentralEntry,
@@ -17,16 +27,6 @@ import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
 import { type OutputFlags, print } from "../../output/output.ts";
 import { type Cell, formatFields, formatTable, type TableOptions } from "../../output/table.ts";
 import { wrapText } from "../../output/text.ts";
-import {
-  CONFIG_TABLES,
-  daemonTypeOf,
-  describeSettings,
-  type EffectiveSetting,
-  findOverrides,
-  parseSettingName,
-  resolveSettings,
-  type SettingHelp,
-} from "./settings.ts";
 
 const HELP_WIDTH = 76;
 

@@ -4,6 +4,7 @@ import { join, relative } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import type { Command } from "commander";
+import { formatQuantity } from "../../../cluster/base/format.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { readClusterKey } from "../../../cluster/coordination/key-file.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
@@ -34,7 +35,6 @@ import { sendToParent, startDetached } from "../../local-cluster/detached.ts";
 import { LocalCluster } from "../../local-cluster/local-cluster.ts";
 import { type PrepareOptions, prepareDirectory } from "../../local-cluster/prepare-directory.ts";
 import { Supervisor } from "../../local-cluster/supervisor.ts";
-import { formatQuantity } from "../../output/format.ts";
 import { type OutputFlags, printJson, terminalOptions, writeOut } from "../../output/output.ts";
 
 const MAIN = fileURLToPath(new URL("../../main.js", import.meta.url));

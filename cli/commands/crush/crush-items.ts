@@ -1,5 +1,6 @@
 /** Lists and formats the buckets, rules, tunables and hierarchy of a CRUSH map. */
 
+import { formatDecimalWeight } from "../../../cluster/base/format.ts";
 import { ruleLines } from "../../../crush/format/text-printer.ts";
 import { findRoots, shadowIdsOf } from "../../../crush/map/classes.ts";
 import { itemWeightsOf } from "../../../crush/map/make-bucket.ts";
@@ -14,7 +15,6 @@ import {
 import { formatWeight, WEIGHT_ONE } from "../../../crush/map/weight.ts";
 import { formatUnknownName } from "../../args/did-you-mean.ts";
 import { CommandError, EXIT_CODE } from "../../args/errors.ts";
-import { formatDecimalWeight } from "../../output/format.ts";
 import { type Column, formatTable, RIGHT, type TableOptions } from "../../output/table.ts";
 import { truncate } from "../../output/text.ts";
 

@@ -1,6 +1,7 @@
 /** The `kelp crush` subcommands that read or edit the CRUSH map of a running cluster. */
 
 import type { Command } from "commander";
+import { formatBytes } from "../../../cluster/base/format.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import { encodeCephOsdMap } from "../../../cluster/map/ceph/ceph-osdmap.ts";
 import type { Command as ControllerCommand } from "../../../cluster/message/command.ts";
@@ -19,7 +20,6 @@ import {
   runControllerCommand,
 } from "../../connect/controller.ts";
 import { addQueryOptions, type MapFlags, withMap } from "../../connect/latest-map.ts";
-import { formatBytes } from "../../output/format.ts";
 import { print, writeOut } from "../../output/output.ts";
 import { formatFields } from "../../output/table.ts";
 import {

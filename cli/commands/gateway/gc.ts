@@ -1,5 +1,6 @@
 /** `kelp gateway gc`: runs garbage collection in the CLI, concurrently with the gateways. */
 import { randomUUID } from "node:crypto";
+import { formatBytes } from "../../../cluster/base/format.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { surveyReads } from "../../../gateway/jobs/read-survey.ts";
 import {
@@ -12,7 +13,6 @@ import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import { readRecordedPools } from "../../../gateway/store/pools.ts";
 import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import type { OsdAccess } from "../../connect/osd-access.ts";
-import { formatBytes } from "../../output/format.ts";
 import { type OutputFlags, print } from "../../output/output.ts";
 import { Progress } from "../../output/progress.ts";
 import { sanitize } from "../../output/table.ts";

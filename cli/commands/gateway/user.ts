@@ -2,6 +2,7 @@
 import { randomBytes } from "node:crypto";
 import { readFileSync } from "node:fs";
 import type { Command } from "commander";
+import { formatCount, formatQuota, formatTime } from "../../../cluster/base/format.ts";
 import {
   createKeyPair,
   newUser,
@@ -24,7 +25,6 @@ import {
 } from "../../args/subcommand.ts";
 import { withCluster } from "../../connect/coordinator.ts";
 import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
-import { formatCount, formatQuota, formatTime } from "../../output/format.ts";
 import { print, terminalOptions } from "../../output/output.ts";
 import {
   type Cell,

@@ -1,6 +1,7 @@
 /** `kelp balancer`: toggles the controller's `balancer` setting and reports PG distribution. */
 
 import type { Command } from "commander";
+import { CONFIG_TABLES, findOverrides, resolveSettings } from "../../../admin/view/settings.ts";
 import { addTargets } from "../../../cluster/balancer/targets.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
 import {
@@ -26,7 +27,6 @@ import {
   RIGHT,
   type TableOptions,
 } from "../../output/table.ts";
-import { CONFIG_TABLES, findOverrides, resolveSettings } from "../cluster/settings.ts";
 
 export interface Distribution {
   /**

@@ -1,146 +1,12 @@
-/**
- * `kelp epochs show`: decodes the map entries that one epoch changed, with their previous values if
- * the undo record still exists.
- */
+/** `kelp epochs show`: formats the map entries that one epoch changed. */
 
-import { toHex } from "../../../cluster/base/bytes.ts";
+import type { EntryReport, EntryValue, EpochReport } from "../../../admin/view/epochs.ts";
+import { formatTime } from "../../../cluster/base/format.ts";
 import { plural } from "../../../cluster/base/plural.ts";
-import type { EpochRecord, UndoRecord } from "../../../cluster/map/epoch-record.ts";
-import { EMPTY_MAP, sectionOf, withRows } from "../../../cluster/map/incremental.ts";
-import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { type PgTable, pgEntries } from "../../../cluster/map/pg-table.ts";
-import { CodecError } from "../../../cluster/wire/codec-error.ts";
-import { itemWeightsOf } from "../../../crush/map/make-bucket.ts";
-import type { CrushBucket } from "../../../crush/map/types.ts";
-import { WEIGHT_ONE } from "../../../crush/map/weight.ts";
-import { formatTime } from "../../output/format.ts";
 import { formatFields, sanitize, type TableOptions } from "../../output/table.ts";
-
-export interface EntryKey {
-  readonly section: number;
-  readonly key: Uint8Array;
-}
-
-export type EntryValue = Readonly<Record<string, unknown>>;
-
-/** Returns a name such as "weight of osd 3". */
-export function formatEntryName({ section, key }: EntryKey): string {
-  const { name, describe } = sectionOf(section);
-  return `${name} ${describe(key)}`.trimEnd();
-}
-
-/** Returns undefined if the entry is absent or was encoded by an incompatible version. */
-export function decodeEntry(
-  entry: EntryKey,
-  bytes: Uint8Array | undefined,
-): EntryValue | undefined {
-  if (bytes === undefined) return undefined;
-  try {
-    // To decode the entry, apply it to an empty map and read back that map's only entry.
-    const map = withRows(EMPTY_MAP, [{ ...entry, value: bytes }]);
-    return DECODERS[sectionOf(entry.section).name]?.(map) ?? { bytes: bytes.byteLength };
-  } catch (error) {
-    if (error instanceof CodecError) return undefined;
-    throw error;
-  }
-}
-
-/** Keyed by section name. For other sections only the encoded size is shown. */
-const DECODERS: Readonly<Record<string, (map: OsdMap) => EntryValue>> = {
-  osd: ({ osds }) => ({ ...soleValue(osds) }),
-  "weight of osd": ({ reweights }) => {
-    const { weight = 0, primaryAffinity = 0 } = soleValue(reweights) ?? {};
-    return { weight: weight / WEIGHT_ONE, primaryAffinity: primaryAffinity / WEIGHT_ONE };
-  },
-  pool: ({ pools }) => ({ ...soleValue(pools) }),
-  "settings of pool": ({ poolSettings }) => ({ ...soleValue(poolSettings) }),
-  "last pool id": ({ poolIdMax }) => ({ id: poolIdMax }),
-  flag: () => ({ set: true }),
-  "full ratios": ({ ratios }) => ({ ...ratios }),
-  "upmap of PG": ({ pgUpmap }) => ({ osds: solePgValue(pgUpmap) }),
-  "upmap items of PG": ({ pgUpmapItems }) => ({
-    items: solePgValue(pgUpmapItems)?.map(({ from, to }) => `osd.${from} -> osd.${to}`),
-  }),
-  "temporary acting set of PG": ({ pgTemp }) => ({ osds: solePgValue(pgTemp) }),
-  "temporary primary of PG": ({ primaryTemp }) => ({ osd: solePgValue(primaryTemp) }),
-  "creation of PG": ({ creating }) => ({ epoch: solePgValue(creating) }),
-  "blocked client": ({ blocklist }) => ({ untilMs: soleValue(blocklist) }),
-  "CRUSH bucket": ({ crush }) => bucketValue(crush.buckets.find((bucket) => bucket !== undefined)),
-  "CRUSH rule": ({ crush }) => ({ ...crush.rules.find((rule) => rule !== undefined) }),
-  "name of CRUSH type": ({ crush }) => ({ name: soleValue(crush.typeNames) }),
-  "name of CRUSH item": ({ crush }) => ({ name: soleValue(crush.itemNames) }),
-  "name of CRUSH rule": ({ crush }) => ({ name: soleValue(crush.ruleNames) }),
-  "name of device class": ({ crush }) => ({ name: soleValue(crush.classNames) }),
-  "device class of CRUSH item": ({ crush }) => ({ class: soleValue(crush.itemClasses) }),
-  "shadow tree of CRUSH bucket": ({ crush }) => ({
-    byClass: Object.fromEntries(soleValue(crush.classBuckets) ?? []),
-  }),
-  "CRUSH tunables": ({ crush }) => ({ ...crush.tunables, maxDevices: crush.maxDevices }),
-};
-
-function bucketValue(bucket: CrushBucket | undefined): EntryValue {
-  if (bucket === undefined) return {};
-  const { type, alg, weight, items } = bucket;
-  const weights = itemWeightsOf(bucket).map((each) => each / WEIGHT_ONE);
-  return { type, alg, weight: weight / WEIGHT_ONE, items, weights };
-}
-
-function soleValue<V>(collection: ReadonlyMap<unknown, V>): V | undefined {
-  return [...collection.values()][0];
-}
-
-function solePgValue<V>(table: PgTable<V>): V | undefined {
-  for (const [, value] of pgEntries(table)) return value;
-  return undefined;
-}
 
 /** Entries shown per kind without --all. Creating a pool adds one entry for each of its PGs. */
 const MAX_ENTRIES_SHOWN = 5;
-
-export interface EntryReport {
-  /** Section name, e.g. "weight of osd". */
-  readonly kind: string;
-  /** Section name and key, e.g. "weight of osd 3". */
-  readonly what: string;
-  /**
-   * True for operator-controlled configuration, which has an undo record; false for observed state.
-   */
-  readonly isIntent: boolean;
-  /** Set only if an undo record covers the entry. Null if the entry did not exist. */
-  readonly before?: EntryValue | null;
-  /** Null if the entry was removed. */
-  readonly after: EntryValue | null;
-}
-
-export interface EpochReport {
-  readonly epoch: number;
-  readonly wallMs: number;
-  readonly controller: string;
-  readonly causes: EpochRecord["causes"];
-  readonly requests: readonly string[];
-  /** The map entries that the epoch changed. */
-  readonly rows: readonly EntryReport[];
-  /** True if the epoch's undo record (its inverse incremental) is still retained. */
-  readonly isInverseKept: boolean;
-}
-
-export function buildEpochReport(record: EpochRecord, undo: UndoRecord | undefined): EpochReport {
-  const { epoch, wallMs, controller, causes, requests } = record;
-  const undoRows = new Map(undo?.undoRows.map((row) => [entryId(row), row]));
-  const rows = record.rows.map((row): EntryReport => {
-    const undoEntry = undoRows.get(entryId(row));
-    const { name: kind, isUndoable: isIntent } = sectionOf(row.section);
-    return {
-      kind,
-      what: formatEntryName(row),
-      isIntent,
-      ...(undoEntry !== undefined && { before: decodeEntry(row, undoEntry.before) ?? null }),
-      after: decodeEntry(row, row.value) ?? null,
-    };
-  });
-  const isInverseKept = undo !== undefined;
-  return { epoch, wallMs, controller, causes, requests, rows, isInverseKept };
-}
 
 export function formatEpochReport(
   report: EpochReport,
@@ -228,8 +94,4 @@ function stringify(value: unknown): string {
 
 function sanitizeLine(line: string): string {
   return `${sanitize(line.slice(0, -1))}\n`;
-}
-
-function entryId({ section, key }: EntryKey): string {
-  return `${section}.${toHex(key)}`;
 }

@@ -1,5 +1,7 @@
 /** `kelp epochs`: shows the history of the cluster map. */
 import type { Command } from "commander";
+import { buildEpochReport, toEpochJson } from "../../../admin/view/epochs.ts";
+import { formatTime } from "../../../cluster/base/format.ts";
 import { type Epoch, epoch } from "../../../cluster/base/ids.ts";
 import { readEpochNode, readHistory, readUndo } from "../../../cluster/coordination/map-reader.ts";
 import { PATHS } from "../../../cluster/coordination/paths.ts";
@@ -11,10 +13,9 @@ import { parseCount, parsePositive } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { withCluster } from "../../connect/coordinator.ts";
 import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
-import { formatTime } from "../../output/format.ts";
 import { print, terminalOptions } from "../../output/output.ts";
 import { type Column, formatTable, type TableOptions } from "../../output/table.ts";
-import { buildEpochReport, formatEpochReport } from "./epoch-report.ts";
+import { formatEpochReport } from "./epoch-report.ts";
 
 const COLUMNS: readonly Column[] = [
   { title: "EPOCH", align: "right" },
@@ -35,11 +36,6 @@ export function formatEpochs(
     );
   });
   return formatTable(COLUMNS, rows, options);
-}
-
-export function toEpochJson(record: EpochRecord) {
-  const { epoch, wallMs, controller, causes, rows, digest } = record;
-  return { epoch, wallMs, controller, causes, rowCount: rows.length, digest };
 }
 
 const EPOCHS_SHOWN = 20;

@@ -1,5 +1,6 @@
 /** `kelp map`: prints the cluster map as JSON, with PG IDs as strings and weights as decimals. */
 import type { Command } from "commander";
+import { listPools } from "../../../admin/view/pools.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { formatPgId } from "../../../cluster/map/pg-id.ts";
 import { type PgTable, pgEntries } from "../../../cluster/map/pg-table.ts";
@@ -11,7 +12,6 @@ import { addQueryOptions, type MapFlags, withMap } from "../../connect/latest-ma
 import { print, printJson } from "../../output/output.ts";
 import { listCrushRules } from "../crush/crush-items.ts";
 import { osdIds } from "../osd/osd-state.ts";
-import { listPools } from "../pool/pool-list.ts";
 
 export function toMapJson(map: OsdMap): object {
   return {

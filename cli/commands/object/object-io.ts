@@ -7,11 +7,11 @@ import { once } from "node:events";
 import { type FileHandle, open } from "node:fs/promises";
 import type { Writable } from "node:stream";
 import { concatBytes } from "../../../cluster/base/bytes.ts";
+import { formatBytes } from "../../../cluster/base/format.ts";
 import type { ObjectChunk } from "../../../cluster/client/whole-object.ts";
 import { MAX_OBJECT_SIZE, MAX_OPERATION_BYTES } from "../../../cluster/message/osd-op.ts";
 import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import { toFileError } from "../../args/map-file.ts";
-import { formatBytes } from "../../output/format.ts";
 import { writeOut } from "../../output/output.ts";
 import { formatBytesForTerminal } from "../../output/printable.ts";
 

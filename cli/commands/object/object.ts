@@ -2,6 +2,7 @@
 
 import type { Command } from "commander";
 import { assertDefined } from "../../../cluster/base/assert.ts";
+import { formatBytes } from "../../../cluster/base/format.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
 import type { ClusterClient } from "../../../cluster/client/cluster-client.ts";
 import type { ListCursor, ListedObject, ListedPage } from "../../../cluster/client/list-page.ts";
@@ -14,7 +15,6 @@ import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { addQueryOptions, type MapFlags, withMap } from "../../connect/latest-map.ts";
 import { addOsdOptions, type OsdFlags, withOsds } from "../../connect/osd-access.ts";
-import { formatBytes } from "../../output/format.ts";
 import {
   formatJsonArray,
   pageOut,

@@ -1,7 +1,7 @@
 /** `kelp osd df`: formats OSD utilization as a table. */
 
+import { formatBytes, formatPercent } from "../../../cluster/base/format.ts";
 import type { OsdDf, OsdDfRow } from "../../../cluster/message/query.ts";
-import { formatBytes, formatPercent } from "../../output/format.ts";
 import {
   type Cell,
   type Column,

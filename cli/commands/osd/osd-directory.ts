@@ -1,5 +1,6 @@
 /** `kelp osd mkfs` and `fsck`: offline operations on an OSD's data directory. */
 import type { Command } from "commander";
+import { formatBytes, formatQuantity } from "../../../cluster/base/format.ts";
 import { type OsdId, osdId } from "../../../cluster/base/ids.ts";
 import type { BlobStoreKind } from "../../../osd/blob/blob-store.ts";
 import {
@@ -26,7 +27,6 @@ import {
   type ControllerSession,
   withController,
 } from "../../connect/controller.ts";
-import { formatBytes, formatQuantity } from "../../output/format.ts";
 import { type OutputFlags, print, printJson, writeOut } from "../../output/output.ts";
 import { Progress } from "../../output/progress.ts";
 import { sanitize } from "../../output/table.ts";

@@ -1,5 +1,6 @@
 /** `kelp osd info`: reports one OSD's entry in the cluster map. */
 
+import { formatDecimalWeight } from "../../../cluster/base/format.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import type { OsdInfo } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
@@ -7,7 +8,6 @@ import { shadowIdsOf } from "../../../crush/map/classes.ts";
 import { itemWeightsOf } from "../../../crush/map/make-bucket.ts";
 import type { CrushMap } from "../../../crush/map/types.ts";
 import { WEIGHT_ONE } from "../../../crush/map/weight.ts";
-import { formatDecimalWeight } from "../../output/format.ts";
 import { type Cell, formatFields, type TableOptions } from "../../output/table.ts";
 import { deviceClassOf } from "../crush/crush-items.ts";
 import { osdStatus, STATUS_STYLE } from "./osd-state.ts";

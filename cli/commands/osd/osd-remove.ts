@@ -5,10 +5,12 @@
 
 import { setTimeout as delay } from "node:timers/promises";
 import type { Command } from "commander";
+import { formatDuration, formatQuantity } from "../../../cluster/base/format.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import type { OsdInfo } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
+import { countPgKinds } from "../../../cluster/map/pg-state.ts";
 import { isOsd } from "../../../cluster/map/placement.ts";
 import { CommandError, EXIT_CODE, errorWithHint } from "../../args/errors.ts";
 import { parseOsd } from "../../args/parsers.ts";
@@ -24,10 +26,8 @@ import {
   requestAgent,
   runAgentCommand,
 } from "../../local-cluster/agent-client.ts";
-import { formatDuration, formatQuantity } from "../../output/format.ts";
 import { print } from "../../output/output.ts";
 import { Progress } from "../../output/progress.ts";
-import { countPgKinds } from "../status/pg-bar.ts";
 import { AGENT_TIMEOUT_MS, readAgents } from "./osd-agent.ts";
 import { unknownOsdError } from "./osd-state.ts";
 

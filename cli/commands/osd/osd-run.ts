@@ -2,6 +2,7 @@
 
 import { hostname } from "node:os";
 import { type Command, InvalidArgumentError, Option } from "commander";
+import { formatBytes } from "../../../cluster/base/format.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import { loadConfig } from "../../../cluster/config/config.ts";
 import { keyToName } from "../../../cluster/config/config-reader.ts";
@@ -26,7 +27,6 @@ import {
 import type { DaemonFlags } from "../../connect/foreground.ts";
 import { addDaemonOptions, rejectLoopback, runInForeground } from "../../connect/foreground.ts";
 import { DIRECTORY_VARIABLE } from "../../data-directory/data-directory.ts";
-import { formatBytes } from "../../output/format.ts";
 
 interface Flags
   extends CoordinatorFlags,

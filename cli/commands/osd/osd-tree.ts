@@ -1,12 +1,12 @@
 /** `kelp osd tree`: the CRUSH hierarchy with the status of each OSD. */
 
+import { formatDecimalWeight } from "../../../cluster/base/format.ts";
 import { osdId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { findRoots, shadowIdsOf } from "../../../crush/map/classes.ts";
 import { itemWeightsOf } from "../../../crush/map/make-bucket.ts";
 import { bucketOf } from "../../../crush/map/types.ts";
 import { WEIGHT_ONE } from "../../../crush/map/weight.ts";
-import { formatDecimalWeight } from "../../output/format.ts";
 import type { Cell, Column, TableOptions } from "../../output/table.ts";
 import { formatTable } from "../../output/table.ts";
 import { deviceClassOf, itemNameOf } from "../crush/crush-items.ts";

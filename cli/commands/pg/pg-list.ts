@@ -1,5 +1,6 @@
 /** `kelp pg ls`: builds the PG filter and formats the matching PGs as a table. */
 
+import { formatBytes, formatCount, formatDuration } from "../../../cluster/base/format.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { formatPgId } from "../../../cluster/map/pg-id.ts";
@@ -15,7 +16,6 @@ import type { PgFilter, PgRow, StuckState } from "../../../cluster/message/query
 import { NONE } from "../../../crush/map/types.ts";
 import { formatUnknownName } from "../../args/did-you-mean.ts";
 import { CommandError, EXIT_CODE } from "../../args/errors.ts";
-import { formatBytes, formatCount, formatDuration } from "../../output/format.ts";
 import {
   type Cell,
   type Column,

@@ -1,5 +1,6 @@
 /** The `kelp pg` subcommands that are sent to the PG's primary OSD: query, scrub and repair. */
 import type { Command } from "commander";
+import { formatBytes, formatCount } from "../../../cluster/base/format.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
 import type { PgCommand } from "../../../cluster/message/osd-op.ts";
 import { CommandError, EXIT_CODE } from "../../args/errors.ts";
@@ -11,7 +12,6 @@ import {
   subcommand,
 } from "../../args/subcommand.ts";
 import { addOsdOptions, type OsdFlags, withOsds } from "../../connect/osd-access.ts";
-import { formatBytes, formatCount } from "../../output/format.ts";
 import { print } from "../../output/output.ts";
 import { type Cell, formatFields, formatTable, type TableOptions } from "../../output/table.ts";
 import { checkPg } from "./pg-mapping.ts";

@@ -1,6 +1,7 @@
 /** `kelp df`: stored data, the disk space it uses, and the space that is yet to be reclaimed. */
 import type { Command } from "commander";
 import { isClusterError } from "../../../cluster/base/error.ts";
+import { formatBytes, formatPercent } from "../../../cluster/base/format.ts";
 import type { PoolDfRow } from "../../../cluster/message/query.ts";
 import { measureUsage } from "../../../gateway/store/collector.ts";
 import { subcommand } from "../../args/subcommand.ts";
@@ -10,7 +11,6 @@ import {
   withController,
 } from "../../connect/controller.ts";
 import { type OsdAccess, withOsds } from "../../connect/osd-access.ts";
-import { formatBytes, formatPercent } from "../../output/format.ts";
 import { print } from "../../output/output.ts";
 import { formatTable, type TableOptions } from "../../output/table.ts";
 import { openCollector } from "../gateway/gc.ts";

@@ -1,19 +1,17 @@
 /** Looks up pools in the cluster map, and formats the tables of `kelp pool ls` and `df`. */
 
-import type { PoolId } from "../../../cluster/base/ids.ts";
-import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
-import type { PoolInfo, PoolSettings } from "../../../cluster/map/pool-info.ts";
-import type { PoolDfRow } from "../../../cluster/message/query.ts";
-import { formatUnknownName } from "../../args/did-you-mean.ts";
-import { CommandError, EXIT_CODE } from "../../args/errors.ts";
+import { listPools, type PoolEntry } from "../../../admin/view/pools.ts";
 import {
   formatBytes,
   formatCount,
   formatPercent,
   formatQuantity,
   formatQuota,
-} from "../../output/format.ts";
+} from "../../../cluster/base/format.ts";
+import type { OsdMap } from "../../../cluster/map/osd-map.ts";
+import type { PoolDfRow } from "../../../cluster/message/query.ts";
+import { formatUnknownName } from "../../args/did-you-mean.ts";
+import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import {
   type Cell,
   type Column,
@@ -22,26 +20,6 @@ import {
   type TableOptions,
 } from "../../output/table.ts";
 
-export interface PoolEntry
-  extends Omit<PoolInfo, "hashpspool" | "objectHash">,
-    Omit<PoolSettings, "rule"> {
-  readonly pool: PoolId;
-  /** Rule name, or undefined if no rule matches the pool. */
-  readonly rule: string | undefined;
-}
-
-/** Returns the pools sorted by ID. */
-export function listPools(map: OsdMap): PoolEntry[] {
-  const ids = [...map.pools.keys()].sort((left, right) => left - right);
-  return ids.flatMap((id) => {
-    const info = map.pools.get(id);
-    const settings = map.poolSettings.get(id);
-    return info === undefined || settings === undefined
-      ? []
-      : [toPoolEntry(map, id, info, settings)];
-  });
-}
-
 /** Throws CommandError with a suggestion if the pool does not exist. */
 export function requirePool(map: OsdMap, name: string): PoolEntry {
   const pools = listPools(map);
@@ -49,13 +27,6 @@ export function requirePool(map: OsdMap, name: string): PoolEntry {
   if (found !== undefined) return found;
   const names = pools.map((pool) => pool.name);
   throw new CommandError(EXIT_CODE.rejected, formatUnknownName({ kind: "pool" }, name, names));
-}
-
-function toPoolEntry(map: OsdMap, id: PoolId, info: PoolInfo, settings: PoolSettings): PoolEntry {
-  const { hashpspool: _, objectHash: __, ...publicInfo } = info;
-  const ruleId = placementOf(map).ruleIdOf(id);
-  const rule = ruleId === undefined ? undefined : (map.crush.ruleNames.get(ruleId) ?? `${ruleId}`);
-  return { pool: id, ...settings, ...publicInfo, rule };
 }
 
 const COLUMNS: readonly Column[] = [

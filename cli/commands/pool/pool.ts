@@ -1,5 +1,6 @@
 /** `kelp pool`: creates, configures and deletes pools. */
 import type { Command } from "commander";
+import { listPools, type PoolEntry } from "../../../admin/view/pools.ts";
 import type { CommandOf } from "../../../cluster/message/command.ts";
 import { formatUnknownName } from "../../args/did-you-mean.ts";
 import { CommandError, EXIT_CODE } from "../../args/errors.ts";
@@ -15,7 +16,7 @@ import {
 import { addQueryOptions, type MapFlags, withMap } from "../../connect/latest-map.ts";
 import { print, terminalOptions } from "../../output/output.ts";
 import { formatFields } from "../../output/table.ts";
-import { formatPoolDf, formatPools, listPools, type PoolEntry, requirePool } from "./pool-list.ts";
+import { formatPoolDf, formatPools, requirePool } from "./pool-list.ts";
 
 type PoolSet = CommandOf<"poolSet">;
 export type PoolChange = Partial<Omit<PoolSet, "type" | "name" | "confirm">>;

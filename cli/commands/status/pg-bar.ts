@@ -1,44 +1,25 @@
 /** The PG state bar of `kelp status`. Each PG is counted once, in its most severe category. */
-import { isInState, type PgState, type PgStateName } from "../../../cluster/map/pg-state.ts";
+
+import { formatCount } from "../../../cluster/base/format.ts";
+import {
+  isInState,
+  type PgKind,
+  type PgKinds,
+  type PgStateName,
+} from "../../../cluster/map/pg-state.ts";
 import type { ClusterStatus } from "../../../cluster/message/query.ts";
-import { formatCount } from "../../output/format.ts";
 import { type Paint, plain, type Style } from "../../output/text.ts";
 
 /** The symbols distinguish the categories when color is off. */
 const KINDS = [
   { name: "clean", symbol: "#", style: "good" },
-  /** Fully replicated, but some replicas are not yet on their target OSDs. */
   { name: "misplaced", symbol: "~", style: "moving" },
-  /** The acting set is smaller than the pool size, but no object is degraded. */
   { name: "undersized", symbol: "u", style: "warning" },
-  /** Some objects have too few replicas. */
   { name: "degraded", symbol: "d", style: "warning" },
-  /** Not yet active; I/O blocks briefly. */
   { name: "peering", symbol: "p", style: "bad" },
-  /** I/O blocks until an OSD returns. */
   { name: "down", symbol: "X", style: "bad" },
   { name: "unknown", symbol: "?", style: "faint" },
-] as const satisfies readonly { name: string; symbol: string; style: Style }[];
-export type PgKind = (typeof KINDS)[number]["name"];
-
-export type PgKinds = Readonly<Record<PgKind, number>>;
-
-export function countPgKinds(states: ClusterStatus["pgStates"]): PgKinds {
-  const kinds = Object.fromEntries(KINDS.map(({ name }) => [name, 0])) as Record<PgKind, number>;
-  for (const { state, count } of states) kinds[classifyState(state)] += count;
-  return kinds;
-}
-
-function classifyState(state: PgState): PgKind {
-  const isIn = (...names: readonly PgStateName[]): boolean =>
-    names.some((name) => isInState(state, name));
-  if (state === 0) return "unknown";
-  if (isIn("down", "incomplete", "stale", "peered")) return "down";
-  if (!isIn("active")) return "peering";
-  if (isIn("degraded")) return "degraded";
-  if (isIn("undersized")) return "undersized";
-  return isIn("clean") ? "clean" : "misplaced";
-}
+] as const satisfies readonly { name: PgKind; symbol: string; style: Style }[];
 
 /** Counts the PGs that are in any of the given states. */
 export function countInStates(

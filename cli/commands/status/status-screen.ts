@@ -3,13 +3,6 @@
  * progress, OSDs and recent events. Lines that do not fit are dropped from the bottom.
  */
 
-import type {
-  ClusterEvent,
-  EventLevel,
-  NumberedEvent,
-} from "../../../cluster/coordination/cluster-log.ts";
-import type { ClusterStatus, OsdDfRow, ProgressEvent } from "../../../cluster/message/query.ts";
-import { HEALTH_CHECK_PREFIX } from "../../../monitor/controller/core/health-updates.ts";
 import {
   formatBar,
   formatBytes,
@@ -18,7 +11,15 @@ import {
   formatPercent,
   formatQuantity,
   formatTime,
-} from "../../output/format.ts";
+} from "../../../cluster/base/format.ts";
+import type {
+  ClusterEvent,
+  EventLevel,
+  NumberedEvent,
+} from "../../../cluster/coordination/cluster-log.ts";
+import { countPgKinds } from "../../../cluster/map/pg-state.ts";
+import type { ClusterStatus, OsdDfRow, ProgressEvent } from "../../../cluster/message/query.ts";
+import { HEALTH_CHECK_PREFIX } from "../../../monitor/controller/core/health-updates.ts";
 import {
   type Cell,
   type Column,
@@ -29,7 +30,7 @@ import {
 } from "../../output/table.ts";
 import { type Paint, plain, type Style, truncate } from "../../output/text.ts";
 import { formatHealthSummary, HEALTH_STYLE } from "./health.ts";
-import { countInStates, countPgKinds, formatPgBar } from "./pg-bar.ts";
+import { countInStates, formatPgBar } from "./pg-bar.ts";
 
 const PROGRESS_BAR_WIDTH = 24;
 

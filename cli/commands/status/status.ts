@@ -1,5 +1,6 @@
 /** `kelp status`, `health`, `progress` and `log`. */
 import type { Command } from "commander";
+import { formatQuantity } from "../../../cluster/base/format.ts";
 import {
   ClusterLogFollower,
   MAX_EVENTS,
@@ -21,7 +22,6 @@ import {
 } from "../../connect/controller.ts";
 import { withCluster } from "../../connect/coordinator.ts";
 import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
-import { formatQuantity } from "../../output/format.ts";
 import {
   formatJsonLine,
   print,

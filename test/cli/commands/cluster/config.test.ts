@@ -1,11 +1,5 @@
 import { beforeEach, describe, expect, test } from "vitest";
 import {
-  formatEffectiveSettings,
-  formatEntries,
-  formatSettingHelp,
-  formatSettingList,
-} from "../../../../cli/commands/cluster/config.ts";
-import {
   CONFIG_TABLES,
   daemonTypeOf,
   describeSettings,
@@ -13,7 +7,13 @@ import {
   parseSettingName,
   resolveSettings,
   scopesFor,
-} from "../../../../cli/commands/cluster/settings.ts";
+} from "../../../../admin/view/settings.ts";
+import {
+  formatEffectiveSettings,
+  formatEntries,
+  formatSettingHelp,
+  formatSettingList,
+} from "../../../../cli/commands/cluster/config.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";
 
 const cluster = KelpCluster.use(beforeEach, { withController: false });

@@ -1,5 +1,6 @@
 import { beforeAll, describe, expect, test } from "vitest";
-import { formatEpochs, toEpochJson } from "../../../../cli/commands/map/epochs.ts";
+import { toEpochJson } from "../../../../admin/view/epochs.ts";
+import { formatEpochs } from "../../../../cli/commands/map/epochs.ts";
 import { epoch } from "../../../../cluster/base/ids.ts";
 import type { EpochRecord } from "../../../../cluster/map/epoch-record.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";

@@ -1,12 +1,8 @@
 import { describe, expect, test } from "vitest";
+import { listPools } from "../../../../admin/view/pools.ts";
 import { formatSpaceReport } from "../../../../cli/commands/pool/df.ts";
-import {
-  formatPoolDf,
-  formatPools,
-  listPools,
-  requirePool,
-} from "../../../../cli/commands/pool/pool-list.ts";
-import { formatQuota } from "../../../../cli/output/format.ts";
+import { formatPoolDf, formatPools, requirePool } from "../../../../cli/commands/pool/pool-list.ts";
+import { formatQuota } from "../../../../cluster/base/format.ts";
 import { poolId } from "../../../../cluster/base/ids.ts";
 import { buildOsdMap } from "../../../cluster/map/osd-map-fixture.ts";
 

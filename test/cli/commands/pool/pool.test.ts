@@ -1,4 +1,5 @@
 import { beforeAll, describe, expect, test } from "vitest";
+import { listPools } from "../../../../admin/view/pools.ts";
 import {
   formatSettingsHelp,
   POOL_SETTINGS,
@@ -6,7 +7,6 @@ import {
   requirePoolSetting,
   SETTABLE,
 } from "../../../../cli/commands/pool/pool.ts";
-import { listPools } from "../../../../cli/commands/pool/pool-list.ts";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { buildOsdMap } from "../../../cluster/map/osd-map-fixture.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";

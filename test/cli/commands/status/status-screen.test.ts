@@ -1,11 +1,7 @@
 import { EventEmitter } from "node:events";
 import { beforeEach, describe, expect, test } from "vitest";
 import { formatHealth, formatHealthSummary } from "../../../../cli/commands/status/health.ts";
-import {
-  countInStates,
-  countPgKinds,
-  formatPgBar,
-} from "../../../../cli/commands/status/pg-bar.ts";
+import { countInStates, formatPgBar } from "../../../../cli/commands/status/pg-bar.ts";
 import {
   formatLog,
   formatOsdOverview,
@@ -22,7 +18,7 @@ import {
 } from "../../../../cli/commands/status/terminal.ts";
 import { epoch, osdId } from "../../../../cluster/base/ids.ts";
 import type { ClusterEvent } from "../../../../cluster/coordination/cluster-log.ts";
-import { type PgStateName, pgState } from "../../../../cluster/map/pg-state.ts";
+import { countPgKinds, type PgStateName, pgState } from "../../../../cluster/map/pg-state.ts";
 import type {
   ClusterStatus,
   HealthCheck,

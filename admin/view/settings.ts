@@ -1,18 +1,14 @@
 /** Resolves effective settings from the central configuration and the built-in defaults. */
 
-import { keyToName } from "../../../cluster/config/config-reader.ts";
-import {
-  type ConfigTable,
-  formatValue,
-  type Setting,
-} from "../../../cluster/config/config-value.ts";
+import { keyToName } from "../../cluster/config/config-reader.ts";
+import { type ConfigTable, formatValue, type Setting } from "../../cluster/config/config-value.ts";
 import {
   type CentralEntry,
   type ConfigTables,
   GLOBAL,
-} from "../../../cluster/coordination/central-config.ts";
-import { controllerConfig } from "../../../monitor/controller/daemon/controller-config.ts";
-import { osdConfig } from "../../../osd/config/osd-config.ts";
+} from "../../cluster/coordination/central-config.ts";
+import { controllerConfig } from "../../monitor/controller/daemon/controller-config.ts";
+import { osdConfig } from "../../osd/config/osd-config.ts";
 
 export interface EffectiveSetting {
   readonly name: string;

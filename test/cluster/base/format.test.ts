@@ -1,12 +1,4 @@
 import { describe, expect, test } from "vitest";
-import {
-  formatBytes,
-  formatCount,
-  formatDuration,
-  formatPercent,
-  formatQuantity,
-  formatTime,
-} from "../../../cli/output/format.ts";
 import { formatBytesForTerminal, printableText } from "../../../cli/output/printable.ts";
 import { Progress, type ProgressOutput } from "../../../cli/output/progress.ts";
 import { formatFields, formatTable, sanitize } from "../../../cli/output/table.ts";
@@ -19,6 +11,14 @@ import {
   wrapText,
 } from "../../../cli/output/text.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
+import {
+  formatBytes,
+  formatCount,
+  formatDuration,
+  formatPercent,
+  formatQuantity,
+  formatTime,
+} from "../../../cluster/base/format.ts";
 
 describe("formatting", () => {
   test.each([

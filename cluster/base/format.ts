@@ -43,6 +43,7 @@ export function formatDuration(durationMs: number): string {
 
 /** Formats a Unix time in UTC: "2026-11-25 15:49:09". */
 export function formatTime(wallMs: number): string {
+  // biome-ignore lint/style/noRestrictedGlobals: this does not read the clock.
   const date = new Date(wallMs);
   return Number.isNaN(date.getTime()) ? "?" : date.toISOString().slice(0, 19).replace("T", " ");
 }

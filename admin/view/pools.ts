@@ -1,0 +1,32 @@
+/** A pool as `kelp pool ls` and the admin API show it. */
+import type { PoolId } from "../../cluster/base/ids.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { placementOf } from "../../cluster/map/osd-map-placement.ts";
+import type { PoolInfo, PoolSettings } from "../../cluster/map/pool-info.ts";
+
+export interface PoolEntry
+  extends Omit<PoolInfo, "hashpspool" | "objectHash">,
+    Omit<PoolSettings, "rule"> {
+  readonly pool: PoolId;
+  /** Rule name, or undefined if no rule matches the pool. */
+  readonly rule: string | undefined;
+}
+
+/** Returns the pools sorted by ID. */
+export function listPools(map: OsdMap): PoolEntry[] {
+  const ids = [...map.pools.keys()].sort((left, right) => left - right);
+  return ids.flatMap((id) => {
+    const info = map.pools.get(id);
+    const settings = map.poolSettings.get(id);
+    return info === undefined || settings === undefined
+      ? []
+      : [toPoolEntry(map, id, info, settings)];
+  });
+}
+
+function toPoolEntry(map: OsdMap, id: PoolId, info: PoolInfo, settings: PoolSettings): PoolEntry {
+  const { hashpspool: _, objectHash: __, ...publicInfo } = info;
+  const ruleId = placementOf(map).ruleIdOf(id);
+  const rule = ruleId === undefined ? undefined : (map.crush.ruleNames.get(ruleId) ?? `${ruleId}`);
+  return { pool: id, ...settings, ...publicInfo, rule };
+}
