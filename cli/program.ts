@@ -14,6 +14,7 @@ const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandLoader>>>
     down: async () => (await import("./commands/cluster/down.ts")).registerDown,
   },
   "Monitoring:": {
+    dashboard: async () => (await import("./commands/status/dashboard.ts")).registerDashboardLink,
     status: loadStatus,
     "-s": loadStatus,
     health: loadStatus,

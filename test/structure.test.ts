@@ -37,13 +37,17 @@ const LAYERS: Layers = {
   osd: [...COMMON, ...cluster("kv client")],
   gateway: [...COMMON, ...cluster("client")],
   admin: [...DAEMONS, ...LIBRARIES],
+  dashboard: ["admin", "crush", ...cluster("base map balancer message coordination")],
   cli: ["admin", ...DAEMONS, ...LIBRARIES],
 };
 
 const PRODUCT_ENTRY_POINTS = [
+  "admin/daemon/main.ts",
   "cli/main.ts",
   "cli/testing/index.ts",
   "cluster/runtime/worker-thread.ts",
+  "dashboard/main.tsx",
+  "dashboard/vite.config.ts",
 ];
 
 /** Files that are started by npm scripts, by vitest or as child processes of tests. */

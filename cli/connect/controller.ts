@@ -23,7 +23,7 @@ import { print } from "../output/output.ts";
 import { sanitize } from "../output/table.ts";
 import { type ClusterSession, withCluster } from "./coordinator.ts";
 import { addQueryOptions, type MapFlags, readLatestMap } from "./latest-map.ts";
-import { withControllerClient } from "./messenger.ts";
+import { withControllerClient } from "../../cluster/coordination/client-messenger.ts";
 
 /** Default request timeout. A controller failover takes one session timeout plus about a second. */
 const TIMEOUT_MS = 15_000;

@@ -11,7 +11,7 @@ import { EXIT_CODE, errorWithHint } from "../args/errors.ts";
 import { parseDuration } from "../args/parsers.ts";
 import { type ClusterSession, withCluster } from "./coordinator.ts";
 import { addQueryOptions, type MapFlags, readLatestMap } from "./latest-map.ts";
-import { createCliMessenger } from "./messenger.ts";
+import { createClientMessenger } from "../../cluster/coordination/client-messenger.ts";
 
 /** Default request timeout, about twice the time needed to fail over from a dead OSD. */
 const TIMEOUT_MS = 30_000;
@@ -50,7 +50,7 @@ export async function withOsds<T>(
       client: zookeeper,
       clock: realClock,
       log: SILENT_LOG,
-      attach: (handler) => createCliMessenger(key, { registry: clientRegistry, handler }),
+      attach: (handler) => createClientMessenger(key, { registry: clientRegistry, handler }),
       onFailure,
     });
     try {

@@ -119,6 +119,8 @@ export function formatZooCfg(id: number, layout: Layout, directory: string): str
     `kelp.clusterKeyFile=${keyPath(directory)}`,
     `kelp.controllerAddress=${address}`,
     `kelp.controllerPort=${ports[`mon.${id} controller`]}`,
+    `kelp.dashboardAddress=${address}`,
+    `kelp.dashboardPort=${ports[`mon.${id} dashboard`]}`,
     ...(servers.length > 1
       ? servers
       : [`clientPortAddress=${address}`, `clientPort=${ports[`mon.${id}`]}`]),

@@ -188,6 +188,7 @@ function withPorts(layout: Layout, s3?: number): Layout {
     ports[`mon.${id}`] = defaultPort(2180 + id);
     ports[`mon.${id} peers`] = defaultPort(2887 + id);
     ports[`mon.${id} controller`] = defaultPort(6788 + id);
+    ports[`mon.${id} dashboard`] = defaultPort(9079 + id);
   }
   return { ...layout, ports: { ...ports, ...layout.ports, ...(s3 !== undefined && gateways) } };
 }

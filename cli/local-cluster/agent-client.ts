@@ -1,11 +1,9 @@
 /** Client for the agent, the process supervisor inside `kelp up` (see cluster/message/agent.ts). */
 
-import { isClusterError } from "../../cluster/base/error.ts";
-import { peerName } from "../../cluster/base/ids.ts";
+import { type AgentEndpoint, requestAgent } from "../../cluster/coordination/agent-requests.ts";
 import { readClusterKey } from "../../cluster/coordination/key-file.ts";
-import { type AgentDone, type AgentMessage, agentRegistry } from "../../cluster/message/agent.ts";
+import type { AgentDone, AgentMessage } from "../../cluster/message/agent.ts";
 import { CommandError, EXIT_CODE, errorWithHint } from "../args/errors.ts";
-import { createCliMessenger } from "../connect/messenger.ts";
 import { readLayout } from "../data-directory/data-directory.ts";
 import { addressOf, keyPath } from "../data-directory/layout.ts";
 import { isDirectoryLocked } from "../data-directory/lock.ts";
@@ -13,40 +11,6 @@ import { isPortFree } from "./free-ports.ts";
 
 /** Timeout for probing the local agent. If it expires, another program probably has the port. */
 const LOCAL_TIMEOUT_MS = 2_000;
-
-export interface AgentEndpoint {
-  readonly key: Uint8Array;
-  /** The UUID in the agent's registration. */
-  readonly uuid: string;
-  readonly address: string;
-}
-
-export const agentName = (uuid: string) => peerName(`agent.${uuid}`);
-
-/** Returns undefined if the agent is unreachable or does not respond in time. */
-export async function requestAgent(
-  { key, uuid, address }: AgentEndpoint,
-  message: AgentMessage,
-  timeoutMs: number,
-): Promise<AgentMessage | undefined> {
-  const messenger = createCliMessenger<AgentMessage>(key, {
-    registry: agentRegistry,
-    handler: {
-      receive: () => {},
-      handleRequest: async () => ({ message: { type: "agentError", message: "not an agent" } }),
-    },
-  });
-  const agent = agentName(uuid);
-  try {
-    messenger.route(agent, address);
-    return (await messenger.request(agent, { message }, { timeoutMs })).message;
-  } catch (error) {
-    if (isClusterError(error)) return undefined;
-    throw error;
-  } finally {
-    await messenger.close(0);
-  }
-}
 
 /** Throws CommandError if the agent rejects the command or does not respond. */
 export async function runAgentCommand(

@@ -27,7 +27,7 @@ import {
   withoutOsd,
   withStopped,
 } from "../data-directory/layout.ts";
-import { agentName } from "./agent-client.ts";
+import { agentName } from "../../cluster/coordination/agent-requests.ts";
 import type { Supervisor } from "./supervisor.ts";
 
 const HOST_NAME = /^[a-z0-9][a-z0-9._-]{0,62}$/i;

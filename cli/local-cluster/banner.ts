@@ -4,6 +4,8 @@
 import type { Paint } from "../output/text.ts";
 
 export interface ConnectionInfo {
+  /** A one-time sign-in link. */
+  readonly dashboard: string;
   readonly s3: {
     readonly endpoint: string;
     readonly accessKey: string;
@@ -28,7 +30,8 @@ export interface BannerOptions {
 }
 
 /** The banner must fit an 80x24 terminal. */
-export function formatBanner({ s3, zookeeper }: ConnectionInfo, options: BannerOptions): string[] {
+export function formatBanner(info: ConnectionInfo, options: BannerOptions): string[] {
+  const { dashboard, s3, zookeeper } = info;
   const { paint, tookMs, prefix, osd, isDetached } = options;
   const { endpoint, accessKey, secretKey } = s3;
   const seconds = (tookMs / 1_000).toFixed(1);
@@ -42,19 +45,17 @@ export function formatBanner({ s3, zookeeper }: ConnectionInfo, options: BannerO
     `  secret key  ${secretKey}`,
     `  ZooKeeper   ${zookeeper}`,
     "",
-    "Try it from another terminal. With the AWS CLI:",
-    `  export AWS_ACCESS_KEY_ID=${accessKey}`,
-    `  export AWS_SECRET_ACCESS_KEY=${secretKey}`,
-    `  aws --endpoint-url ${endpoint} s3 mb s3://photos`,
-    `  aws --endpoint-url ${endpoint} s3 cp README.md s3://photos/`,
+    "Open the dashboard. The link works once; kelp dashboard prints another.",
+    `  ${paint("strong", dashboard)}`,
     "",
-    "With curl:",
-    `  s3() { curl -sS --aws-sigv4 aws:amz:us-east-1:s3 \\`,
-    `    -H "x-amz-content-sha256: UNSIGNED-PAYLOAD" \\`,
-    `    --user ${accessKey}:${secretKey} "$@"; }`,
-    `  s3 -X PUT ${endpoint}/notes`,
-    `  s3 -T README.md ${endpoint}/notes/`,
-    `  s3 ${endpoint}/notes/README.md`,
+    "Or try it from another terminal:",
+    `  ${prefix}npx kelp s3 mb s3://photos`,
+    `  ${prefix}npx kelp s3 cp README.md s3://photos/`,
+    `  ${prefix}npx kelp s3 ls s3://photos`,
+    "",
+    "Use the AWS CLI or an SDK:",
+    `  eval "$(${prefix}npx kelp env)"`,
+    "  aws s3 ls",
     "",
     "Watch the cluster recover from a failure:",
     `  ${prefix}npx kelp watch`,

@@ -2,13 +2,14 @@
  * Starts a local cluster and waits until it is ready. All daemons are launched in parallel and
  * retry until their dependencies are up, because module loading dominates their startup time.
  */
+import { formatSignInLink, SignIns } from "../../admin/api/sign-ins.ts";
 import { setTimeout as delay } from "node:timers/promises";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { formatPgState, isInState } from "../../cluster/map/pg-state.ts";
 import type { ClusterStatus } from "../../cluster/message/query.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
-import { withControllerClient } from "../connect/messenger.ts";
+import { withControllerClient } from "../../cluster/coordination/client-messenger.ts";
 import { listDaemons, SESSION_MS } from "../data-directory/daemons.ts";
 import { addressOf, connectStringOf, hostCount, type Layout } from "../data-directory/layout.ts";
 import type { Agent } from "./agent.ts";
@@ -77,7 +78,9 @@ export class LocalCluster {
     await Promise.all(daemons.map(({ name }) => supervisor.waitUntilReady(name)));
     await this.#waitForClean();
     const endpoint = `http://${addressOf(layout, "gateway.1")}`;
+    const token = await new SignIns(this.#zookeeper, key).create("link", { accessKey, secretKey });
     return {
+      dashboard: formatSignInLink(`http://${addressOf(layout, "mon.1 dashboard")}`, token),
       s3: { endpoint, accessKey, secretKey: secretKey.reveal() },
       zookeeper: connectStringOf(layout),
       admin: `http://${addressOf(layout, "gateway.1 admin")}`,

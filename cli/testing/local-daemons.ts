@@ -19,7 +19,7 @@ import type { Osd } from "../../osd/daemon/osd.ts";
 import type { OsdDisk } from "../../osd/daemon/osd-disk.ts";
 import { runOsd } from "../../osd/daemon/osd-process.ts";
 import type { ObjectStore } from "../../osd/store/object-store.ts";
-import { withControllerClient } from "../connect/messenger.ts";
+import { withControllerClient } from "../../cluster/coordination/client-messenger.ts";
 import { HOST, hostCount, type OsdEntry } from "../data-directory/layout.ts";
 import { bootstrapCluster } from "../local-cluster/bootstrap.ts";
 import { KillableMachine } from "./killable-machine.ts";
@@ -138,7 +138,6 @@ export class LocalDaemons {
       ...this.#daemonOptions(),
       ...clientOptions,
       listen,
-      admin: undefined,
       http: undefined,
       domains: [],
       publicUrls: [],

@@ -8,6 +8,8 @@
  *   /kelp/map/undo/<e>        undo record of epoch e
  *   /kelp/map/chunk/<name>    chunks of large incrementals and undo records
  *   /kelp/osd/<id>, /kelp/gateway/<name>, /kelp/monitor/<name>, /kelp/agent/<host>    live daemons
+ *   /kelp/dashboard/<name>    the monitors and controllers that serve the dashboard
+ *   /kelp/sign-in/<name>      dashboard sessions and unused sign-in links
  *   /kelp/controller/...      controller election
  *   /kelp/janitor/...         election of the gateway that runs background jobs
  *   /kelp/job/<gateway>       outcome of the background jobs that this gateway runs
@@ -50,6 +52,9 @@ export const PATHS = {
 export const JANITOR_PATH = `${KELP}/janitor`;
 /** The job reports of gateways. Created on first use. */
 export const JOB_REPORTS_PATH = `${KELP}/job`;
+/** Created on first use. */
+export const DASHBOARDS_PATH = `${KELP}/dashboard`;
+export const SIGN_INS_PATH = `${KELP}/sign-in`;
 export const GC_REQUESTS_PATH = `${KELP}/gc/request`;
 export const GC_ROSTER_PATH = `${KELP}/gc/gateway`;
 

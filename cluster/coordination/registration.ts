@@ -7,35 +7,51 @@
  */
 import { assert } from "../base/assert.ts";
 import { equalBytes } from "../base/bytes.ts";
-import type { Log } from "../base/log.ts";
-import { encode, record, str, type TypeOf, tryDecode, u53 } from "../wire/codec.ts";
+import { type Log, SILENT_LOG } from "../base/log.ts";
+import { encode, optional, record, str, type TypeOf, tryDecode, u53 } from "../wire/codec.ts";
 import { versioned } from "../wire/versioned.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { MemberList, type Members, Registration } from "../zookeeper/recipe/service-registry.ts";
-import { PATHS } from "./paths.ts";
+import { DASHBOARDS_PATH, PATHS } from "./paths.ts";
 
 const DAEMON_PATHS = {
   osd: PATHS.osd,
   gateway: PATHS.gateway,
   monitor: PATHS.monitor,
   agent: PATHS.agent,
+  dashboard: DASHBOARDS_PATH,
 } as const;
 export type DaemonKind = keyof typeof DAEMON_PATHS;
 
+const FIRST_FIELDS = {
+  /** Comma-separated `host:port` addresses. */
+  address: str,
+  /** Random value that identifies this process. */
+  nonce: u53,
+  host: str,
+  version: str,
+  /** UUID of the daemon's store, or any unique value if the daemon has no store. */
+  uuid: str,
+};
 const registeredDaemon = versioned(
-  1,
+  2,
   record({
-    /** Comma-separated `host:port` addresses. */
-    address: str,
-    /** Random value that identifies this process. */
-    nonce: u53,
-    host: str,
-    version: str,
-    /** UUID of the daemon's store, or any unique value if the daemon has no store. */
-    uuid: str,
+    ...FIRST_FIELDS,
+    /** Where HTTP clients reach the daemon, if that is through a reverse proxy. */
+    publicUrl: optional(str),
   }),
+  { previous: versioned(1, record(FIRST_FIELDS)), migrate: (old) => old },
 );
 export type RegisteredDaemon = TypeOf<typeof registeredDaemon>;
+
+/**
+ * Returns the base URL of a gateway or dashboard. For a daemon that listens on all addresses,
+ * `hostName` replaces the wildcard.
+ */
+export function httpUrlOf(daemon: RegisteredDaemon, hostName = daemon.host): string {
+  const address = daemon.address.replace(/^(?:0\.0\.0\.0|\[::\])(?=:)/, () => hostName);
+  return daemon.publicUrl ?? `http://${address}`;
+}
 
 export interface DaemonRegistrationOptions {
   readonly client: ZooKeeperClient;
@@ -128,6 +144,22 @@ export class RegistrationWatch {
     this.#daemons = daemons;
     onChange(changes);
   }
+}
+
+/** Returns the daemons of one kind that are registered now, by name. */
+export async function readRegistrations(client: ZooKeeperClient, kind: DaemonKind): Promise<ReadonlyMap<string, RegisteredDaemon>> {
+  let watch: RegistrationWatch | undefined;
+  await new Promise<void>((resolve, reject) => {
+    watch = new RegistrationWatch({
+      client,
+      kind,
+      log: SILENT_LOG,
+      onChange: () => resolve(),
+      onFailure: reject,
+    });
+  });
+  await watch?.stop();
+  return watch?.daemons ?? new Map();
 }
 
 export function diffRegistrations(

@@ -57,7 +57,7 @@ const healthCheck = record({
 });
 export type HealthCheck = TypeOf<typeof healthCheck>;
 
-const healthReport = record({
+export const healthReport = record({
   /** The worst severity among the checks that are not muted. */
   status: oneOf(...HEALTH_STATUSES),
   checks: list(healthCheck, { max: MAX_HEALTH_CHECKS }),
@@ -67,7 +67,7 @@ export type HealthReport = TypeOf<typeof healthReport>;
 const stuckMs = optional(u53);
 
 /** One PG in the output of `kelp pg ls`. */
-const pgRow = record({
+export const pgRow = record({
   pg: pgIdCodec,
   state: u32,
   up: list(u32, { max: MAX_OSDS_PER_PG }),
@@ -146,7 +146,7 @@ const osdDfRow = record({
 });
 export type OsdDfRow = TypeOf<typeof osdDfRow>;
 
-const osdDf = record({
+export const osdDf = record({
   rows: list(osdDfRow, { max: MAX_LISTED_OSDS }),
   totalBytes: f64,
   usedBytes: f64,
@@ -159,7 +159,7 @@ const osdDf = record({
 export type OsdDf = TypeOf<typeof osdDf>;
 
 /** One pool in the output of `kelp pool df`. */
-const poolDfRow = record({
+export const poolDfRow = record({
   pool: poolIdCodec,
   name: str,
   pgNum: u32,
@@ -218,7 +218,7 @@ const monitorStatus = record({ name: str, isInQuorum: bool, isLeader: bool });
 export type MonitorStatus = TypeOf<typeof monitorStatus>;
 const monitors = list(monitorStatus, { max: MAX_LISTED_MONITORS });
 
-const clusterStatus = record({
+export const clusterStatus = record({
   clusterId: str,
   epoch: epochCodec,
   health: healthReport,

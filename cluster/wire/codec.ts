@@ -21,7 +21,7 @@
  * Decoding malformed input throws only CodecError, and allocates memory only in proportion to the
  * input. Encoding a value that does not match its declaration is a bug and fails an assertion.
  */
-import { AssertionError, assert } from "../base/assert.ts";
+import { AssertionError, assert, assertDefined } from "../base/assert.ts";
 import { CodecError, prependPath } from "./codec-error.ts";
 import { Reader } from "./reader.ts";
 import { Writer } from "./writer.ts";
@@ -31,6 +31,12 @@ export interface Codec<T> {
   decode(input: Reader): T;
   /** Minimum encoded size (default 0). Lets a list reject a count that exceeds the input. */
   readonly minSize?: number;
+  /** Describes the JSON form of the values, if they have one. The admin API uses it. */
+  readonly jsonSchema?: (() => object) | undefined;
+}
+
+export function jsonSchemaOf(codec: Codec<unknown>): object {
+  return assertDefined(codec.jsonSchema, "the JSON schema of a codec")();
 }
 
 export type TypeOf<C> = C extends Codec<infer T> ? T : never;
@@ -80,6 +86,7 @@ export const u32: Codec<number> = {
   encode: (out, value) => out.u32(value),
   decode: (input) => input.u32(),
   minSize: 4,
+  jsonSchema: () => ({ type: "integer", minimum: 0, maximum: 2 ** 32 - 1 }),
 };
 export const i32: Codec<number> = {
   encode: (out, value) => out.i32(value),
@@ -90,6 +97,7 @@ export const u53: Codec<number> = {
   encode: (out, value) => out.u53(value),
   decode: (input) => input.u53(),
   minSize: 8,
+  jsonSchema: () => ({ type: "integer", minimum: 0, maximum: Number.MAX_SAFE_INTEGER }),
 };
 export const u64: Codec<bigint> = {
   encode: (out, value) => out.u64(value),
@@ -105,22 +113,26 @@ export const f64: Codec<number> = {
   encode: (out, value) => out.f64(value),
   decode: (input) => input.f64(),
   minSize: 8,
+  jsonSchema: () => ({ type: "number" }),
 };
 export const bool: Codec<boolean> = {
   encode: (out, value) => out.bool(value),
   decode: (input) => input.bool(),
   minSize: 1,
+  jsonSchema: () => ({ type: "boolean" }),
 };
 /** Decoded as a view of the input. */
 export const bytes: Codec<Uint8Array> = {
   encode: (out, value) => out.bytes(value),
   decode: (input) => input.bytes(),
   minSize: 4,
+  jsonSchema: () => ({ type: "string", contentEncoding: "base64" }),
 };
 export const str: Codec<string> = {
   encode: (out, value) => out.str(value),
   decode: (input) => input.str(),
   minSize: 4,
+  jsonSchema: () => ({ type: "string" }),
 };
 
 /** Adds validation to `codec` and narrows its type. `parse` returns undefined to reject a value. */
@@ -142,6 +154,7 @@ export function checked<T extends Raw, Raw>(
       throw input.fail("OUT_OF_RANGE", "invalid value for this field", input.offset - from);
     },
     minSize: codec.minSize ?? 0,
+    jsonSchema: codec.jsonSchema,
   };
 }
 
@@ -167,8 +180,19 @@ export function record<const F extends Fields>(fields: F): Codec<RecordOf<F>> {
     encode: (out, value) => compile().encode(out, value),
     decode: (input) => compile().decode(input),
     minSize: sumMinSizes(Object.values(fields)),
+    jsonSchema: () => recordSchema(fields),
   };
   return codec;
+}
+
+function recordSchema(fields: Fields) {
+  const entries = Object.entries(fields);
+  return {
+    type: "object",
+    properties: Object.fromEntries(entries.map(([name, field]) => [name, jsonSchemaOf(field)])),
+    required: entries.flatMap(([name, field]) => ("isOptional" in field ? [] : [name])),
+    additionalProperties: false,
+  };
 }
 
 /**
@@ -247,6 +271,7 @@ export function list<T>(element: Codec<T>, { max }: CountLimit): Codec<readonly 
       return values;
     },
     minSize: 4,
+    jsonSchema: () => ({ type: "array", items: jsonSchemaOf(element), maxItems: max }),
   };
 }
 
@@ -283,14 +308,16 @@ export function map<K extends number | bigint | string, V>(
   };
 }
 
-export function optional<T>(codec: Codec<T>): Codec<T | undefined> {
+export function optional<T>(codec: Codec<T>): Codec<T | undefined> & { isOptional: true } {
   return {
+    isOptional: true,
     encode(out, value) {
       out.bool(value !== undefined);
       if (value !== undefined) codec.encode(out, value);
     },
     decode: (input) => (input.bool() ? codec.decode(input) : undefined),
     minSize: 1,
+    jsonSchema: codec.jsonSchema,
   };
 }
 
@@ -311,6 +338,7 @@ export function oneOf<const L extends readonly string[]>(...literals: L): Codec<
       throw input.fail("OUT_OF_RANGE", `invalid index ${index} for enum ${literals.join(", ")}`, 1);
     },
     minSize: 1,
+    jsonSchema: () => ({ type: "string", enum: literals }),
   };
 }
 
@@ -377,7 +405,17 @@ export function union<const V extends Variants>(variants: V): Codec<VariantOf<V>
     },
     decode: (input) => table.decode(input.u8(), input) as VariantOf<V>,
     minSize: 1,
+    jsonSchema: () => ({
+      oneOf: Object.entries(variants).map(([type, { body }]) => variantSchema(type, body)),
+      discriminator: { propertyName: "type" },
+    }),
   };
+}
+
+function variantSchema(type: string, body: Codec<object>): object {
+  const { properties, required, ...rest } = jsonSchemaOf(body) as ReturnType<typeof recordSchema>;
+  const tag = { type: "string", enum: [type] };
+  return { ...rest, properties: { type: tag, ...properties }, required: ["type", ...required] };
 }
 
 function sumMinSizes(codecs: readonly Codec<unknown>[]): number {

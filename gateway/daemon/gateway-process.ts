@@ -13,7 +13,7 @@ import { waitForCluster } from "../../cluster/coordination/cluster-node.ts";
 import { ControllerClient } from "../../cluster/coordination/controller-client.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
-import { registerDaemon } from "../../cluster/coordination/registration.ts";
+import { httpUrlOf, RegistrationWatch, registerDaemon } from "../../cluster/coordination/registration.ts";
 import { controllerRegistry } from "../../cluster/message/controller.ts";
 import { clientRegistry } from "../../cluster/message/osd-op.ts";
 import type { HealthReport } from "../../cluster/message/query.ts";
@@ -25,7 +25,7 @@ import { Metrics } from "../../cluster/runtime/metrics.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import type { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
-import type { AdminServerOptions } from "../admin/server.ts";
+import { signOrigin } from "../http/dashboard-access.ts";
 import { S3Server } from "../http/server.ts";
 import { clockCheck } from "../jobs/clock-check.ts";
 import { type Job, JobRunner } from "../jobs/job-runner.ts";
@@ -34,7 +34,7 @@ import { SurveyResponder, type SurveyResponderOptions } from "../jobs/read-surve
 import { Authenticator } from "../s3/auth/authenticator.ts";
 import { DocumentBudgets } from "../s3/body/upload-body.ts";
 import type { Gateway } from "../s3/handlers/gateway.ts";
-import type { PublicUrl } from "../s3/protocol/request.ts";
+import { formatPublicUrl, type PublicUrl } from "../s3/protocol/request.ts";
 import { XmlParseQueue } from "../s3/xml/xml-reader.ts";
 import { UploadBudget } from "../service/object-data.ts";
 import { ObjectService } from "../service/object-service.ts";
@@ -46,7 +46,6 @@ import { Quotas } from "../store/quotas.ts";
 import { ReadTracker } from "../store/read-tracker.ts";
 import { UserDirectory } from "../users/user-directory.ts";
 import { UserSeal } from "../users/user-seal.ts";
-import { UserStore } from "../users/user-store.ts";
 import { addGatewayMetrics } from "./gateway-metrics.ts";
 
 export const GATEWAY_SESSION_TIMEOUT_MS = 10_000;
@@ -63,8 +62,6 @@ export interface RunGatewayOptions {
   readonly coordinator: string;
   readonly key: Uint8Array;
   readonly listen: string;
-  /** Listen address of the admin API. Undefined disables it. */
-  readonly admin: string | undefined;
   /** Listen address for metrics and readiness probes. Undefined disables them. */
   readonly http: string | undefined;
   /** Domains for virtual-hosted-style requests (`bucket.domain`). */
@@ -85,7 +82,7 @@ export interface RunGatewayOptions {
 export interface RunningGateway {
   readonly name: string;
   readonly address: string;
-  readonly adminAddress: string | undefined;
+  readonly metrics: Metrics;
   readonly httpAddress: string | undefined;
 }
 
@@ -116,8 +113,6 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   const indexPool = { client: requestClient, pool: pools.index };
   const buckets = new Buckets({ ...indexPool, clock: realClock, newId });
   const metrics = new Metrics();
-  // Process metrics are global. Skip them if nothing exposes them, as in an embedded gateway.
-  if (options.http !== undefined || options.admin !== undefined) metrics.addProcessMetrics();
   const shared = {
     buckets,
     quotas: new Quotas(buckets, realClock),
@@ -138,6 +133,7 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
     domains: options.domains,
     publicUrls,
     dayMs: options.dayMs,
+    dashboard: watchDashboards(options, zookeeper),
     observe: addGatewayMetrics(metrics),
   };
   const health = () => withController({ endpoint, zookeeper }, requestHealth);
@@ -152,27 +148,21 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   const address = await server.listen();
   shutdown.register({ name: "S3 port", phase: "stop accepting", close: () => server.close() });
   const httpAddress = await startMetricsServer(options, metrics, users);
-  const adminAddress = await startAdminServer(options, {
-    gateway,
-    metrics,
-    store: new UserStore({ client: zookeeper, seal: new UserSeal(key), randomBytes }),
-    listing: { client, pool: pools.index },
-    health,
-  });
   register(options, zookeeper, { name, address });
-  return { name, address, adminAddress, httpAddress };
+  return { name, address, metrics, httpAddress };
 }
 
 function register(
-  { host, version, shutdown, fail }: RunGatewayOptions,
+  { host, version, publicUrls: [url], shutdown, fail }: RunGatewayOptions,
   zookeeper: ZooKeeperClient,
   { name, address }: Pick<RunningGateway, "name" | "address">,
 ): void {
+  const publicUrl = url && formatPublicUrl(url);
   const registration = registerDaemon({
     client: zookeeper,
     kind: "gateway",
     name,
-    daemon: { address, nonce: randomInt(1, MAX_NONCE), host, version, uuid: name },
+    daemon: { address, nonce: randomInt(1, MAX_NONCE), host, version, uuid: name, publicUrl },
     onFailure: fail,
   });
   shutdown.register({
@@ -180,6 +170,19 @@ function register(
     phase: "stop accepting",
     close: () => registration.stop(),
   });
+}
+
+function watchDashboards(
+  { key, log, shutdown, fail }: RunGatewayOptions,
+  client: ZooKeeperClient,
+): NonNullable<Gateway["dashboard"]> {
+  const options = { client, log, onChange: () => {}, onFailure: fail };
+  const watch = new RegistrationWatch({ ...options, kind: "dashboard" });
+  shutdown.register({ name: "dashboards", phase: "drain", close: () => watch.stop() });
+  return {
+    signOrigin: (origin) => signOrigin(key, origin),
+    listUrls: () => [...watch.daemons.values()].map((daemon) => httpUrlOf(daemon)).toSorted(),
+  };
 }
 
 async function joinCluster(options: RunGatewayOptions): Promise<ZooKeeperClient> {
@@ -250,19 +253,6 @@ async function startMetricsServer(
   const port = new HttpPort({ metrics, whyNotReady });
   const address = await port.listen(http);
   shutdown.register({ name: "http port", phase: "stop accepting", close: () => port.close() });
-  return address;
-}
-
-async function startAdminServer(
-  { admin, shutdown }: RunGatewayOptions,
-  options: AdminServerOptions,
-): Promise<string | undefined> {
-  if (admin === undefined) return undefined;
-  // Loaded lazily: the admin API and its dependencies are half of the code loaded at startup.
-  const { AdminServer } = await import("../admin/server.ts");
-  const server = await AdminServer.create(options);
-  const address = await server.listen(admin);
-  shutdown.register({ name: "admin port", phase: "stop accepting", close: () => server.close() });
   return address;
 }
 

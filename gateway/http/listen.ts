@@ -1,4 +1,4 @@
-/** Helpers shared by the S3 and admin HTTP servers. */
+/** Binding the S3 port, and converting Node's requests for signature verification. */
 import type { IncomingMessage } from "node:http";
 import type { FastifyInstance } from "fastify";
 import { assert } from "../../cluster/base/assert.ts";

@@ -3,6 +3,7 @@
  * headers. It does not depend on a socket or an HTTP framework.
  */
 
+import { dashboardCorsHeaders, dashboardPointer } from "./dashboard-access.ts";
 import type { Readable } from "node:stream";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { hasAction } from "../s3/access/actions.ts";
@@ -93,6 +94,10 @@ async function dispatch(
   const { hostBucket } = route;
   const identity = gateway.authenticator.authenticate(request, { nowMs, hostBucket });
   const { accessKey, headers } = identity;
+  if (operation === "ListBuckets" && accessKey === undefined) {
+    const page = dashboardPointer(gateway, request);
+    if (page !== undefined) return page;
+  }
   const user = accessKey === undefined ? undefined : gateway.users.byAccessKey(accessKey)?.user;
   const call = new ApiCall({
     gateway,
@@ -122,6 +127,8 @@ async function preflight(
   request: HttpRequest,
   route: Route,
 ): Promise<S3Response> {
+  const headers = dashboardCorsHeaders(gateway, request, route);
+  if (headers !== undefined) return { status: 200, headers };
   const bucket = await findBucket(gateway, request, route);
   const rules = bucket && getCorsRules(bucket);
   const configured = rules?.length === 0 ? undefined : rules;
@@ -133,6 +140,8 @@ async function lookUpCorsHeaders(
   request: HttpRequest,
   route: Route | undefined,
 ): Promise<Headers> {
+  const headers = dashboardCorsHeaders(gateway, request, route);
+  if (headers !== undefined) return headers;
   const bucket = route && (await findBucket(gateway, request, route).catch(() => undefined));
   return bucket === undefined ? {} : corsHeaders(getCorsRules(bucket), request);
 }

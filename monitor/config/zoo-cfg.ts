@@ -53,6 +53,8 @@ export interface ZooCfg {
   readonly http: HostPort | undefined;
   /** Listen address of the embedded controller. If unset, none is started. */
   readonly controller: HostPort | undefined;
+  /** Listen address of the dashboard and the admin API, and their URL behind a reverse proxy. */
+  readonly dashboard: (HostPort & { readonly url: string | undefined }) | undefined;
   /**
    * The client address from clientPort and clientPortAddress. A server line can specify it instead.
    */
@@ -315,6 +317,7 @@ function buildConfig(state: ParseState, path: string): ZooCfg | undefined {
       readListenAddress(state, "kelp.httpAddress", "kelp.httpPort") ??
       readListenAddress(state, "metricsProvider.httpHost", "metricsProvider.httpPort"),
     controller: readControllerAddress(state, path),
+    dashboard: readDashboard(state, path),
     client,
     servers,
     observers,
@@ -327,9 +330,10 @@ function readListenAddress(
   hostKey:
     | "clientPortAddress"
     | "kelp.controllerAddress"
+    | "kelp.dashboardAddress"
     | "kelp.httpAddress"
     | "metricsProvider.httpHost",
-  portKey: "clientPort" | "kelp.controllerPort" | "kelp.httpPort" | "metricsProvider.httpPort",
+  portKey: "clientPort" | "kelp.controllerPort" | "kelp.dashboardPort" | "kelp.httpPort" | "metricsProvider.httpPort",
 ): HostPort | undefined {
   const port = getSetting(state, portKey);
   const host = getSetting(state, hostKey) ?? ANY_HOST;
@@ -360,6 +364,26 @@ function readControllerAddress(state: ParseState, path: string): HostPort | unde
     );
   }
   return controller;
+}
+
+function readDashboard(state: ParseState, path: string): ZooCfg["dashboard"] {
+  const address = readListenAddress(state, "kelp.dashboardAddress", "kelp.dashboardPort");
+  const text = getSetting(state, "kelp.dashboardUrl");
+  const url = text === undefined ? undefined : parseOrigin(text);
+  if (text !== undefined && url === undefined) {
+    const expected = "a URL without a path, such as https://kelp.example.com";
+    state.problems.push(`${path}: kelp.dashboardUrl must be ${expected}, got "${text}"`);
+  }
+  if (address !== undefined && !state.entries.has("kelp.controllerPort")) {
+    state.problems.push(`${path}: kelp.dashboardPort requires kelp.controllerPort`);
+  }
+  return address && { ...address, url };
+}
+
+/** Returns undefined unless the text is an HTTP or HTTPS URL without a path. */
+export function parseOrigin(text: string): string | undefined {
+  const isOrigin = /^https?:\/\/[^/?#@]+\/?$/i.test(text) && URL.canParse(text);
+  return isOrigin ? new URL(text).origin : undefined;
 }
 
 function splitServersByRole(

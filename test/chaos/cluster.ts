@@ -8,7 +8,7 @@ import { rm, symlink } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { readLatestMap } from "../../cli/connect/latest-map.ts";
-import { createCliMessenger } from "../../cli/connect/messenger.ts";
+import { createClientMessenger } from "../../cluster/coordination/client-messenger.ts";
 import {
   type Daemon,
   listDaemons,
@@ -94,7 +94,7 @@ export class ChaosCluster {
     // Registered after the supervisor's exit handler, which kills the daemons first.
     process.once("exit", this.#removeDisks);
     this.#session = this.openSession();
-    this.#messenger = createCliMessenger<ControllerMessage>(resources.key, {
+    this.#messenger = createClientMessenger<ControllerMessage>(resources.key, {
       registry: controllerRegistry,
       handler: {
         receive: () => {},

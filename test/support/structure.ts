@@ -13,7 +13,7 @@ export type ImportGraph = ReadonlyMap<string, readonly string[]>;
 /** For each layer (a folder and everything below it), the other layers that it may import. */
 export type Layers = Readonly<Record<string, readonly string[]>>;
 
-const SOURCE_FOLDERS = "admin bench cli cluster crush docs gateway monitor osd test".split(" ");
+const SOURCE_FOLDERS = "admin bench cli cluster crush dashboard docs gateway monitor osd test".split(" ");
 
 export function readTree(): Tree {
   const entries = [
@@ -31,7 +31,7 @@ export function readTree(): Tree {
 export function buildImportGraph(tree: Tree): ImportGraph {
   const graph = new Map<string, string[]>();
   for (const [path, text] of tree) {
-    if (!path.endsWith(".ts")) continue;
+    if (!/\.tsx?$/.test(path)) continue;
     const { module } = parseSync(path, text);
     const specifiers = [
       ...module.staticImports.map(({ moduleRequest }) => moduleRequest.value),
@@ -42,7 +42,7 @@ export function buildImportGraph(tree: Tree): ImportGraph {
         text.slice(start + 1, end - 1),
       ),
     ];
-    const relative = specifiers.filter((specifier) => specifier.startsWith("."));
+    const relative = specifiers.filter((specifier) => /^\..*(?<!\.css)$/.test(specifier));
     graph.set(
       path,
       relative.map((specifier) => posix.join(posix.dirname(path), specifier)),

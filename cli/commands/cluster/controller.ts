@@ -1,5 +1,7 @@
 /** `kelp controller`: runs a standalone controller against Kelp's monitors or any ZooKeeper. */
 
+import { parseOrigin } from "../../../monitor/config/zoo-cfg.ts";
+import { openAdminPort, registerDashboard } from "../../../admin/daemon/admin-port.ts";
 import { hostname } from "node:os";
 import { type Command, Option } from "commander";
 import { readClusterKey } from "../../../cluster/coordination/key-file.ts";
@@ -20,6 +22,8 @@ interface Flags extends CoordinatorFlags, DaemonFlags {
   readonly name: string;
   readonly listen: string;
   readonly advertise?: string;
+  readonly dashboard?: string;
+  readonly dashboardUrl?: string;
 }
 
 export function registerController(program: Command): void {
@@ -45,6 +49,8 @@ export function registerController(program: Command): void {
       "--advertise <address>",
       "address that other hosts use to reach this controller (default: the --listen address)",
     )
+    .option("--dashboard <address>", "serve the dashboard and the admin API on this address")
+    .option("--dashboard-url <url>", "URL of the dashboard behind a reverse proxy", parseUrl)
     .action(run);
 }
 
@@ -62,7 +68,7 @@ async function run(flags: Flags): Promise<void> {
   const key = await readClusterKey(location.keyFile);
   const daemon = { name: `controller.${name}`, label: "the controller", level: logLevel };
   await runInForeground(daemon, async (foreground) => {
-    const { address } = await runController({
+    const { address, client } = await runController({
       ...foreground,
       name,
       coordinator: location.coordinator,
@@ -71,8 +77,23 @@ async function run(flags: Flags): Promise<void> {
       ...(advertise !== undefined && { advertise }),
       sessionTimeoutMs: sessionTimeout,
     });
-    process.stdout.write(`controller.${name}: listening on ${address}\n`);
+    let page = "";
+    if (flags.dashboard !== undefined) {
+      const settings = { name: daemon.name, publicUrl: flags.dashboardUrl, key, logLevel };
+      const options = { ...foreground, ...location, ...settings, listen: flags.dashboard };
+      const bound = await openAdminPort(options);
+      registerDashboard(client, settings, { ...foreground, address: bound });
+      page = `, dashboard at http://${bound}`;
+    }
+    process.stdout.write(`controller.${name}: listening on ${address}${page}\n`);
   });
+}
+
+function parseUrl(text: string): string {
+  const origin = parseOrigin(text);
+  if (origin !== undefined) return origin;
+  const expected = "a URL without a path, such as https://kelp.example.com";
+  throw new CommandError(EXIT_CODE.usage, `--dashboard-url must be ${expected}, got "${text}"`);
 }
 
 function defaultName(): string {

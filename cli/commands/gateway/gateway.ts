@@ -3,6 +3,7 @@
  * node:cluster. The primary process only distributes connections and restarts workers that exit.
  */
 
+import { openAdminPort } from "../../../admin/daemon/admin-port.ts";
 import cluster, { type Worker } from "node:cluster";
 import { hostname } from "node:os";
 import { type Command, Option } from "commander";
@@ -123,7 +124,7 @@ export function registerGateway(program: Command): void {
       "127.0.0.1:9000",
     )
     .addOption(
-      new Option("--admin [address]", "serve the admin API on this address").preset(ADMIN_ADDRESS),
+      new Option("--admin [address]", "serve the admin API and the dashboard on this address").preset(ADMIN_ADDRESS),
     )
     .option("--http <address>", "serve /metrics, /healthz and /readyz on this address")
     .addOption(
@@ -176,12 +177,11 @@ async function run(flags: Flags, version: string): Promise<void> {
       return;
     }
     tuneGarbageCollector();
-    const { name, address, adminAddress, httpAddress } = await runGateway({
+    const { name, address, metrics, httpAddress } = await runGateway({
       ...foreground,
       coordinator: location.coordinator,
       key,
       listen,
-      admin,
       http,
       domains: domain.map((each) => each.toLowerCase()),
       publicUrls: publicUrl,
@@ -191,6 +191,11 @@ async function run(flags: Flags, version: string): Promise<void> {
       sessionTimeoutMs: sessionTimeout,
       version,
     });
+    // Process metrics are global, so an embedded gateway does not collect them.
+    if (http !== undefined || admin !== undefined) metrics.addProcessMetrics();
+    const adminOptions = { ...foreground, ...location, key, metrics, logLevel };
+    const adminAddress =
+      admin && (await openAdminPort({ ...adminOptions, name: `gateway.${name}`, listen: admin }));
     const others = [
       ...(adminAddress === undefined ? [] : [`, admin API at http://${adminAddress}`]),
       ...(httpAddress === undefined ? [] : [`, metrics at http://${httpAddress}`]),

@@ -1,5 +1,7 @@
 /** `kelp monitor`: runs a monitor, or prepares one to rejoin its ensemble. */
 
+import { type LogLevel } from "../../../cluster/runtime/pino-log.ts";
+import { openAdminPort, registerDashboard } from "../../../admin/daemon/admin-port.ts";
 import { Argument, type Command } from "commander";
 import { readClusterKey } from "../../../cluster/coordination/key-file.ts";
 import { formatAddress } from "../../../cluster/net/tcp.ts";
@@ -18,7 +20,7 @@ import {
 } from "../../../monitor/daemon/monitor-process.ts";
 import { setStoreAside } from "../../../monitor/daemon/store-admin.ts";
 import { CommandError, EXIT_CODE } from "../../args/errors.ts";
-import type { DaemonFlags } from "../../connect/foreground.ts";
+import type { DaemonFlags, Foreground } from "../../connect/foreground.ts";
 import { addDaemonOptions, runInForeground } from "../../connect/foreground.ts";
 
 const ACTIONS = ["run", "form", "rejoin"] as const;
@@ -80,8 +82,26 @@ async function run(version: string, options: Options): Promise<void> {
   await runInForeground({ name, label: "the monitor", level: logLevel }, async (foreground) => {
     const running = await runMonitor({ ...foreground, config, absent, forceStandalone, version });
     const http = running.httpAddress === undefined ? "" : `, http://${running.httpAddress}`;
-    process.stdout.write(`${name}: listening on ${running.clientAddress}${http}\n`);
-    runController(config, { ...foreground, name, sessionTimeoutMs: sessionTimeout });
+    const dashboard = await openDashboard(config, { ...foreground, name, logLevel });
+    const page = dashboard === undefined ? "" : `, dashboard at http://${dashboard}`;
+    process.stdout.write(`${name}: listening on ${running.clientAddress}${http}${page}\n`);
+    runController(config, { ...foreground, name, sessionTimeoutMs: sessionTimeout }, dashboard);
+  });
+}
+
+/** Resolves with the bound address, or with undefined if zoo.cfg configures no dashboard. */
+async function openDashboard(
+  { cfg, member }: MonitorConfig,
+  options: Foreground & { readonly name: string; readonly logLevel: LogLevel },
+): Promise<string | undefined> {
+  const { dashboard, clusterKeyFile } = cfg;
+  if (dashboard === undefined || clusterKeyFile === undefined) return undefined;
+  return await openAdminPort({
+    ...options,
+    coordinator: buildConnectString(cfg, member),
+    key: await readClusterKey(clusterKeyFile),
+    listen: formatAddress(dashboard.host, dashboard.port),
+    publicUrl: dashboard.url,
   });
 }
 
@@ -92,11 +112,12 @@ async function run(version: string, options: Options): Promise<void> {
 function runController(
   { cfg, member }: MonitorConfig,
   options: Pick<RunControllerOptions, "name" | "sessionTimeoutMs" | "log" | "shutdown" | "fail">,
+  dashboardAddress: string | undefined,
 ): void {
   const { controller, clusterKeyFile } = cfg;
   if (controller === undefined || clusterKeyFile === undefined) return;
   const run = async (attempt: Pick<RunControllerOptions, "shutdown" | "fail">): Promise<void> => {
-    const { address } = await runControllerIn({
+    const { address, client } = await runControllerIn({
       ...options,
       ...attempt,
       // The lock on the monitor's store guarantees that this ID is unique.
@@ -106,6 +127,9 @@ function runController(
       listen: formatAddress(controller.host, controller.port),
     });
     options.log.info(`controller listening on ${address}`);
+    if (dashboardAddress === undefined) return;
+    const settings = { name: options.name, publicUrl: cfg.dashboard?.url };
+    registerDashboard(client, settings, { ...attempt, address: dashboardAddress });
   };
   superviseController({ ...options, run, clock: realClock });
 }

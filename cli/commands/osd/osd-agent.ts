@@ -3,16 +3,15 @@
  * process supervisor inside `kelp up`.
  */
 
+import { AGENT_TIMEOUT_MS, selectAgent } from "../../../cluster/coordination/agent-requests.ts";
 import type { Command } from "commander";
 import type { OsdId } from "../../../cluster/base/ids.ts";
-import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import {
   type RegisteredDaemon,
-  RegistrationWatch,
+  readRegistrations,
 } from "../../../cluster/coordination/registration.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { AgentMessage } from "../../../cluster/message/agent.ts";
-import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { EXIT_CODE, errorWithHint } from "../../args/errors.ts";
 import { parseOsdList } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
@@ -21,9 +20,6 @@ import { addQueryOptions, type MapFlags, readLatestMap } from "../../connect/lat
 import { runAgentCommand } from "../../local-cluster/agent-client.ts";
 import { print } from "../../output/output.ts";
 import { unknownOsdError } from "./osd-state.ts";
-
-/** Timeout of agent requests. A starting OSD needs time to load its store and catch up on maps. */
-export const AGENT_TIMEOUT_MS = 60_000;
 
 const PROCESS_HELP = `
 Works on OSDs started by kelp up. A stopped or killed OSD stays down until
@@ -40,7 +36,7 @@ export function registerOsdAgent(osd: Command): void {
       .action((ids: readonly OsdId[], flags: MapFlags) =>
         withCluster(flags, async (session) => {
           const map = await readLatestMap(session.client);
-          const agents = await readAgents(session.client);
+          const agents = await readRegistrations(session.client, "agent");
           // Resolve every ID first, so that a mistyped one changes nothing.
           const targets = new Map(ids.map((id) => [id, findAgent(hostOf(map, id), agents)]));
           for (const [id, agent] of targets)
@@ -56,7 +52,7 @@ export function registerOsdAgent(osd: Command): void {
     .action((flags: MapFlags & { readonly host?: string }) =>
       withCluster(flags, async (session) => {
         const { host } = flags;
-        const agent = findAgent(host, await readAgents(session.client));
+        const agent = findAgent(host, await readRegistrations(session.client, "agent"));
         await runAndPrint(flags, session, agent, { type: "addOsd", host });
       }),
     );
@@ -78,31 +74,12 @@ function hostOf(map: OsdMap, osd: OsdId): string {
   throw unknownOsdError(osd);
 }
 
-/** Finds the agent for a host. A sole agent also handles hosts that it has not registered. */
 function findAgent(host: string | undefined, agents: Agents): RegisteredDaemon {
-  const all = [...agents.values()];
-  const isSoleAgent = new Set(all.map(({ uuid }) => uuid)).size === 1;
-  const found = agents.get(host ?? "") ?? (isSoleAgent ? all[0] : undefined);
+  const found = selectAgent(host, agents);
   if (found !== undefined) return found;
   const problem =
     host === undefined ? "cannot choose a host; specify --host" : `no agent is running on ${host}`;
   const hint =
     "This command needs kelp up. In other clusters, start and stop kelp osd run yourself.";
   throw errorWithHint(EXIT_CODE.rejected, problem, hint);
-}
-
-/** Returns the registered agents, keyed by host. */
-export async function readAgents(client: ZooKeeperClient): Promise<Agents> {
-  let watch: RegistrationWatch | undefined;
-  await new Promise<void>((resolve, reject) => {
-    watch = new RegistrationWatch({
-      client,
-      kind: "agent",
-      log: SILENT_LOG,
-      onChange: () => resolve(),
-      onFailure: reject,
-    });
-  });
-  await watch?.stop();
-  return watch?.daemons ?? new Map();
 }

@@ -21,14 +21,12 @@ import {
   type ControllerSession,
   withController,
 } from "../../connect/controller.ts";
-import {
-  type AgentEndpoint,
-  requestAgent,
-  runAgentCommand,
-} from "../../local-cluster/agent-client.ts";
+import { type AgentEndpoint, requestAgent } from "../../../cluster/coordination/agent-requests.ts";
+import { runAgentCommand } from "../../local-cluster/agent-client.ts";
 import { print } from "../../output/output.ts";
 import { Progress } from "../../output/progress.ts";
-import { AGENT_TIMEOUT_MS, readAgents } from "./osd-agent.ts";
+import { AGENT_TIMEOUT_MS } from "../../../cluster/coordination/agent-requests.ts";
+import { readRegistrations } from "../../../cluster/coordination/registration.ts";
 import { unknownOsdError } from "./osd-state.ts";
 
 /**
@@ -82,7 +80,7 @@ async function remove(
   const { client, key } = controller.session;
   const map = await controller.map();
   const info = map.osds.get(osd);
-  const agents = await readAgents(client);
+  const agents = await readRegistrations(client, "agent");
   // If an earlier run already purged the OSD, its host is unknown. Use the first agent, which may
   // still have the OSD's data directory.
   const agent = info === undefined ? [...agents.values()][0] : agents.get(info.host);

@@ -51,5 +51,10 @@ export interface Gateway {
   readonly publicUrls: readonly PublicUrl[];
   /** Length of a lifecycle day. Tests shorten it. */
   readonly dayMs: number;
+  /** See gateway/http/dashboard-access.ts. */
+  readonly dashboard?: {
+    signOrigin(origin: string): string;
+    listUrls(): readonly string[];
+  };
   readonly observe: (event: CompletedRequest | AbortedResponse) => void;
 }

@@ -78,6 +78,10 @@ export function parsePublicUrl(text: string): PublicUrl | undefined {
   return { isSecure: protocol === "https:", host, pathPrefix: trimTrailing(pathname, "/") };
 }
 
+export function formatPublicUrl({ isSecure, host, pathPrefix }: PublicUrl): string {
+  return `${isSecure ? "https" : "http"}://${host}${pathPrefix}`;
+}
+
 /**
  * Finds the public URL that matches a Host header (without any bucket name). If a host is public
  * both with and without TLS, the scheme is unknown and the request is treated as insecure.

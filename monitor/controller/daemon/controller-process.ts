@@ -56,6 +56,7 @@ export interface RunControllerOptions {
 export interface RunningController {
   readonly controller: Controller;
   readonly address: string;
+  readonly client: ZooKeeperClient;
 }
 
 export async function runController(options: RunControllerOptions): Promise<RunningController> {
@@ -145,5 +146,5 @@ async function start(
       await messenger.close();
     },
   });
-  return { controller, address };
+  return { controller, address, client };
 }

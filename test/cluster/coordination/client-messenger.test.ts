@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { createCliMessenger } from "../../../cli/connect/messenger.ts";
+import { createClientMessenger } from "../../../cluster/coordination/client-messenger.ts";
 import { type ControllerMessage, controllerRegistry } from "../../../cluster/message/controller.ts";
 
 const handler = {
@@ -7,8 +7,8 @@ const handler = {
   handleRequest: async () => ({ message: { type: "notController" } as const }),
 };
 
-function messenger(secret: number): ReturnType<typeof createCliMessenger<ControllerMessage>> {
-  return createCliMessenger(new Uint8Array(32).fill(secret), {
+function messenger(secret: number): ReturnType<typeof createClientMessenger<ControllerMessage>> {
+  return createClientMessenger(new Uint8Array(32).fill(secret), {
     registry: controllerRegistry,
     handler,
   });

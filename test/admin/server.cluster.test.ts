@@ -1,23 +1,23 @@
 import { randomBytes } from "node:crypto";
 import { beforeAll, describe, expect, test, vi } from "vitest";
-import { SILENT_LOG } from "../../../cluster/base/log.ts";
-import type { HealthReport } from "../../../cluster/message/query.ts";
-import { Metrics } from "../../../cluster/runtime/metrics.ts";
-import { realClock } from "../../../cluster/runtime/real-clock.ts";
-import { AdminServer } from "../../../gateway/admin/server.ts";
-import { addGatewayMetrics } from "../../../gateway/daemon/gateway-metrics.ts";
-import { Authenticator } from "../../../gateway/s3/auth/authenticator.ts";
-import { DOCUMENT_TIMEOUT_MS } from "../../../gateway/s3/body/upload-body.ts";
-import type { Gateway } from "../../../gateway/s3/handlers/gateway.ts";
-import { createKeyPair, newUser } from "../../../gateway/users/user.ts";
-import { UserDirectory } from "../../../gateway/users/user-directory.ts";
-import { UserSeal } from "../../../gateway/users/user-seal.ts";
-import { UserStore } from "../../../gateway/users/user-store.ts";
-import { KelpCluster } from "../../cli/kelp-cluster.ts";
-import { sendHttp } from "../http/http-fixture.ts";
-import { GatewayFixture } from "../s3/handlers/gateway-fixture.ts";
-import { type ClientResponse, S3Caller, type Send } from "../s3/handlers/s3-caller.ts";
-import { INDEX_POOL } from "../store/fake-cluster.ts";
+import { SILENT_LOG } from "../../cluster/base/log.ts";
+import type { HealthReport } from "../../cluster/message/query.ts";
+import { Metrics } from "../../cluster/runtime/metrics.ts";
+import { realClock } from "../../cluster/runtime/real-clock.ts";
+import { AdminServer } from "../../admin/api/server.ts";
+import { addGatewayMetrics } from "../../gateway/daemon/gateway-metrics.ts";
+import { Authenticator } from "../../gateway/s3/auth/authenticator.ts";
+import { DOCUMENT_TIMEOUT_MS } from "../../gateway/s3/body/upload-body.ts";
+import type { Gateway } from "../../gateway/s3/handlers/gateway.ts";
+import { createKeyPair, newUser } from "../../gateway/users/user.ts";
+import { UserDirectory } from "../../gateway/users/user-directory.ts";
+import { UserSeal } from "../../gateway/users/user-seal.ts";
+import { UserStore } from "../../gateway/users/user-store.ts";
+import { KelpCluster } from "../cli/kelp-cluster.ts";
+import { sendHttp } from "../gateway/http/http-fixture.ts";
+import { GatewayFixture } from "../gateway/s3/handlers/gateway-fixture.ts";
+import { type ClientResponse, S3Caller, type Send } from "../gateway/s3/handlers/s3-caller.ts";
+import { INDEX_POOL } from "../gateway/store/fake-cluster.ts";
 
 const HEALTH: HealthReport = {
   status: "HEALTH_WARN",

@@ -1,0 +1,165 @@
+/**
+ * Authenticates and authorizes admin API requests (invariant A1).
+ *
+ * Scripts sign requests with SigV4. Browsers send a session cookie, which needs more care: cookies
+ * ignore ports, so a page that was uploaded to a bucket is same-site with the dashboard, and
+ * SameSite does not stop its requests. A request with a cookie must therefore come from the
+ * dashboard's exact origin and, unless it only reads, carry a CSRF token. The Host check prevents
+ * DNS rebinding.
+ */
+import { createHmac } from "node:crypto";
+import { hostname } from "node:os";
+import type { FastifyRequest } from "fastify";
+import { parseAddress } from "../../cluster/net/tcp.ts";
+import { toHttpRequest } from "../../gateway/http/listen.ts";
+import { Authenticator, type Identity } from "../../gateway/s3/auth/authenticator.ts";
+import type { KeyHolder } from "../../gateway/users/user-directory.ts";
+import type { AdminContext } from "./context.ts";
+import { ApiError } from "./errors.ts";
+import { claimedAccessKey } from "./sign-ins.ts";
+
+/**
+ * Who may call a route: admin users (the default), any user, the dashboard without a session, or
+ * any browser, which may have followed a link from another site.
+ */
+export type Audience = "admin" | "user" | "signedOut" | "public";
+
+export interface Caller extends KeyHolder {
+  readonly accessKey: string;
+  /** The session token. Undefined for a signed request. */
+  readonly session?: string;
+  /** How the caller appears in the cluster log and the map history. */
+  readonly author: string;
+}
+
+declare module "fastify" {
+  interface FastifyContextConfig {
+    readonly audience?: Audience;
+  }
+}
+
+const LOOPBACK_HOSTS = ["localhost", "127.0.0.1", "::1"];
+
+export class Access {
+  /** Contains a hash of the cluster key, so that clusters on the same host do not share cookies. */
+  readonly cookieName: string;
+  readonly #context: AdminContext;
+  readonly #authenticator: Authenticator;
+  readonly #hosts: ReadonlySet<string>;
+  readonly #callers = new WeakMap<FastifyRequest, Caller | undefined>();
+
+  constructor(context: AdminContext) {
+    const { listen } = context.options;
+    this.#context = context;
+    this.cookieName = `kelp-${this.deriveSecret("cookie name").slice(0, 8)}`;
+    this.#authenticator = new Authenticator({ findKey: (id) => context.users.byAccessKey(id) });
+    const names = [...LOOPBACK_HOSTS, hostname(), parseAddress(listen).host];
+    this.#hosts = new Set(names.map((name) => name.toLowerCase()));
+  }
+
+  deriveSecret(purpose: string): string {
+    const hmac = createHmac("sha256", this.#context.options.key);
+    return hmac.update(`admin API ${purpose}`).digest("hex");
+  }
+
+  /** Throws unless the request may use its route. Can be repeated to detect a revocation. */
+  async authorize(request: FastifyRequest): Promise<void> {
+    const { audience = "admin" } = request.routeOptions.config;
+    if (audience === "public") return void this.originOf(request);
+    const identity = this.verifySignature(request);
+    if (identity.accessKey === undefined) this.#checkOrigin(request);
+    this.#context.requireQuorum();
+    const caller =
+      identity.accessKey === undefined
+        ? await this.#findSession(request)
+        : this.#findSigner(request, identity);
+    this.#callers.set(request, caller);
+    if (audience === "signedOut") return;
+    if (caller === undefined) {
+      throw accessDenied("Sign in, or sign the request with AWS Signature Version 4.");
+    }
+    if (audience === "admin" && !caller.user.isAdmin) {
+      throw accessDenied(
+        `User ${caller.user.name} is not an admin. To change that, run kelp user modify --admin.`,
+      );
+    }
+  }
+
+  /** Returns the caller that `authorize` found. */
+  findCaller(request: FastifyRequest): Caller | undefined {
+    return this.#callers.get(request);
+  }
+
+  callerOf(request: FastifyRequest): Caller {
+    const caller = this.findCaller(request);
+    if (caller === undefined) throw accessDenied("Sign in first.");
+    return caller;
+  }
+
+  verifySignature(request: FastifyRequest): Identity {
+    const context = { nowMs: Date.now(), hostBucket: undefined };
+    const httpRequest = toHttpRequest(request.raw, request.originalUrl);
+    return this.#authenticator.authenticate(httpRequest, context);
+  }
+
+  /** Returns the origin at which the browser has opened the dashboard. Throws for another host. */
+  originOf({ host, socket }: FastifyRequest): string {
+    const { publicUrl } = this.#context.options;
+    if (publicUrl !== undefined && host === new URL(publicUrl).host) return publicUrl;
+    const url = URL.canParse(`http://${host}`) ? new URL(`http://${host}`) : undefined;
+    const name = url?.hostname.replace(/^\[(.*)\]$/, "$1") ?? "";
+    const isOwn = this.#hosts.has(name) || name === socket.localAddress?.replace(/^::ffff:/, "");
+    if (url !== undefined && isOwn) return url.origin;
+    throw accessDenied(
+      `Unknown host name "${host}". Use the daemon's IP address, or set kelp.dashboardUrl.`,
+    );
+  }
+
+  /** Returns the holder of an access key, unless the key is revoked or its user suspended. */
+  identify({ ip }: FastifyRequest, accessKey: string): Caller | undefined {
+    const holder = this.#context.users.byAccessKey(accessKey);
+    return holder && { ...holder, accessKey, author: `${holder.user.name}@${ip}` };
+  }
+
+  #checkOrigin(request: FastifyRequest): void {
+    const expected = this.originOf(request);
+    const { origin, "sec-fetch-site": site = "none" } = request.headers;
+    // Browsers omit Origin from same-origin reads.
+    const isSameOrigin =
+      origin === undefined
+        ? isRead(request) && (site === "same-origin" || site === "none")
+        : origin === expected;
+    if (isSameOrigin) return;
+    throw accessDenied(
+      `The request must come from ${expected} or be signed with AWS Signature Version 4.`,
+    );
+  }
+
+  #findSigner(request: FastifyRequest, { accessKey = "", scheme, body }: Identity) {
+    if (scheme === "v4" && body.type === "sha256") return this.identify(request, accessKey);
+    throw accessDenied("The request must use Signature Version 4 with a signed payload.");
+  }
+
+  async #findSession(request: FastifyRequest): Promise<Caller | undefined> {
+    const session = request.cookies[this.cookieName];
+    if (session === undefined) return undefined;
+    // A page on another port can set a second cookie, to make the user work in its own session.
+    if (request.headers.cookie?.split(`${this.cookieName}=`).length !== 2) {
+      throw accessDenied("The browser sent several session cookies. Clear this site's cookies.");
+    }
+    const claimed = this.identify(request, claimedAccessKey(session));
+    if (claimed === undefined) return undefined;
+    const isValid = await this.#context.signIns.isValid("session", session, claimed);
+    // Look the user up again, because it may have changed during the check.
+    const caller = isValid ? this.identify(request, claimed.accessKey) : undefined;
+    return caller && { ...caller, session };
+  }
+}
+
+export function isRead({ method }: FastifyRequest): boolean {
+  return method === "GET" || method === "HEAD";
+}
+
+export function accessDenied(message: string): ApiError {
+  return new ApiError(403, "AccessDenied", message);
+}

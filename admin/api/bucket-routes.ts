@@ -1,0 +1,224 @@
+/**
+ * Admin API routes for buckets and objects.
+ *
+ * The dashboard never holds a secret key. It asks for presigned URLs and sends its S3 requests
+ * directly to a gateway, which authorizes them as it does for any client. Only changes to a bucket
+ * itself are forwarded from here, so that their outcome can be recorded in the cluster log.
+ */
+import type { FastifyRequest } from "fastify";
+import { Type } from "typebox";
+import type { ListCursor } from "../../cluster/client/list-page.ts";
+import { httpUrlOf } from "../../cluster/coordination/registration.ts";
+import { ORIGIN_TOKEN_PARAMETER, signOrigin } from "../../gateway/http/dashboard-access.ts";
+import { presignUrl } from "../../gateway/s3/auth/presign.ts";
+import { checkKey, readBucketAddress } from "../../gateway/s3/protocol/names.ts";
+import { listBucketPage } from "../../gateway/store/bucket-record.ts";
+import { locateObject } from "../view/object-location.ts";
+import {
+  bucketChangeBody,
+  bucketPageView,
+  bucketView,
+  objectLocationView,
+  presignBody,
+  s3ResponseView,
+} from "../view/schemas.ts";
+import { accessDenied } from "./access.ts";
+import { ApiError } from "./errors.ts";
+import type { RouteContext } from "./routing.ts";
+import { listUrls } from "./session-routes.ts";
+
+const PRESIGNED_SECONDS = 900;
+const GATEWAY_TIMEOUT_MS = 25_000;
+const MAX_LOCATED_STRIPES = 1_000;
+/** Per user and monitor. It keeps one user from flushing the cluster log quickly. */
+const BUCKET_CHANGE_RATE = { max: 60, timeWindow: 60_000 };
+const USER_ROUTE = { audience: "user" } as const;
+
+const CURSOR = /^(\d{1,9})\.((?:[0-9a-f]{2})*)$/;
+const page = Type.Object({
+  after: Type.Optional(
+    Type.String({ pattern: CURSOR.source, description: "The `next` value of the previous page." }),
+  ),
+});
+const params = Type.Object({ bucket: Type.String() });
+const tenant = Type.Optional(Type.String());
+
+export function addBucketRoutes(routes: RouteContext): void {
+  const { app, context } = routes;
+  app.get(
+    "/v1/buckets",
+    {
+      schema: {
+        summary: "List all buckets, in unspecified order",
+        description: "A page can be empty even if more pages follow.",
+        querystring: page,
+        response: { 200: bucketPageView },
+      },
+    },
+    async ({ query: { after } }) => {
+      const { client, pools } = await context.openStorage();
+      const found = await listBucketPage({ client, pool: pools.index }, parseCursor(after));
+      const buckets = found.buckets.map(({ tenant, name }) => ({ tenant, name }));
+      return { buckets, next: found.cursor && formatCursor(found.cursor) };
+    },
+  );
+  app.get(
+    "/v1/buckets/:bucket",
+    {
+      config: USER_ROUTE,
+      schema: {
+        summary: "Get a bucket and its usage",
+        params,
+        querystring: Type.Object({ tenant }),
+        response: { 200: bucketView },
+      },
+    },
+    async (request) => {
+      const { bucket, buckets } = await openOwnBucket(routes, request);
+      const { tenant, name, owner, createdMs, versioning } = bucket;
+      return { tenant, name, owner, createdMs, versioning, usage: await buckets.usage(bucket) };
+    },
+  );
+  app.get(
+    "/v1/buckets/:bucket/location",
+    {
+      config: USER_ROUTE,
+      schema: {
+        summary: "Get the stripes, PGs and OSDs of an object",
+        params,
+        querystring: Type.Object({
+          tenant,
+          key: Type.String({ minLength: 1 }),
+          versionId: Type.Optional(Type.String({ maxLength: 256 })),
+        }),
+        response: { 200: objectLocationView },
+      },
+    },
+    async (request) => {
+      checkKey(request.query.key);
+      const source = await openOwnBucket(routes, request);
+      return await locateObject(source, request.query, MAX_LOCATED_STRIPES);
+    },
+  );
+  addPresignRoute(routes);
+  addBucketChangeRoute(routes);
+}
+
+function addPresignRoute(routes: RouteContext): void {
+  const { app, context, access } = routes;
+  const response = { 200: Type.Object({ url: Type.String() }) };
+  app.post(
+    "/v1/s3/presigned-urls",
+    { config: USER_ROUTE, schema: { summary: "Presign an S3 request", body: presignBody, response } },
+    async (request) => {
+      const { user, shareSeconds, ...target } = request.body;
+      const { method, key } = target;
+      if ((method === "PUT" || method === "DELETE") && !(target.bucket && key)) {
+        throw new ApiError(400, "INVALID", "To change a bucket, use POST /v1/s3/bucket-changes.");
+      }
+      if (shareSeconds !== undefined && method !== "GET") {
+        throw new ApiError(400, "INVALID", `A share link must use GET, not ${method}.`);
+      }
+      const [gateway] = listUrls(context.gateways, request.host);
+      if (gateway === undefined) throw noGateway();
+      const query = { ...target.query };
+      if (shareSeconds === undefined && access.callerOf(request).session !== undefined) {
+        query[ORIGIN_TOKEN_PARAMETER] = signOrigin(context.options.key, access.originOf(request));
+      }
+      const validity = { nowMs: Date.now(), expiresSeconds: shareSeconds ?? PRESIGNED_SECONDS };
+      const credentials = selectCredentials(routes, request, user);
+      return {
+        url: presignUrl({ ...target, ...validity, query, endpoint: gateway.url }, credentials),
+      };
+    },
+  );
+}
+
+function addBucketChangeRoute(routes: RouteContext): void {
+  const { app, context, access, audit } = routes;
+  const keyGenerator = (request: FastifyRequest) => access.callerOf(request).user.id;
+  app.post(
+    "/v1/s3/bucket-changes",
+    {
+      config: { ...USER_ROUTE, rateLimit: { ...BUCKET_CHANGE_RATE, keyGenerator } },
+      schema: {
+        summary: "Create, configure or delete a bucket, and record that in the cluster log",
+        body: bucketChangeBody,
+        response: { 200: s3ResponseView },
+      },
+    },
+    async (request) => {
+      const { user, method, bucket, setting, document = null } = request.body;
+      readBucketAddress(bucket);
+      const [gateway] = context.gateways.daemons.values();
+      if (gateway === undefined) throw noGateway();
+      const target = { endpoint: httpUrlOf(gateway), method, bucket };
+      const query = setting === undefined ? {} : { [setting]: "" };
+      const url = presignUrl(
+        { ...target, query, nowMs: Date.now(), expiresSeconds: PRESIGNED_SECONDS },
+        selectCredentials(routes, request, user),
+      );
+      const response = await forward(url, { method, body: document });
+      if (response.status < 300) {
+        const verbs = setting === undefined ? ["created", "deleted"] : ["set", "removed"];
+        const what = `${setting === undefined ? "" : `the ${setting} of `}bucket ${bucket}`;
+        const owner = user === undefined ? "" : ` as user ${user}`;
+        await audit(request, `${verbs[method === "PUT" ? 0 : 1]} ${what}${owner}`);
+      }
+      return response;
+    },
+  );
+}
+
+async function forward(url: string, init: RequestInit) {
+  try {
+    const signal = AbortSignal.timeout(GATEWAY_TIMEOUT_MS);
+    const response = await fetch(url, { ...init, signal, redirect: "error" });
+    return { status: response.status, document: await response.text() };
+  } catch (cause) {
+    const message = `The S3 gateway at ${new URL(url).host} did not respond. Try again.`;
+    throw new ApiError(503, "NoGateway", message, { cause });
+  }
+}
+
+/** An admin may act as another user, since an admin could also add a key to that user. */
+function selectCredentials(
+  { context, access }: RouteContext,
+  request: FastifyRequest,
+  userId: string | undefined,
+) {
+  const caller = access.callerOf(request);
+  const isOther = userId !== undefined && userId !== caller.user.id;
+  if (isOther && !caller.user.isAdmin) throw accessDenied("Only an admin can act as another user.");
+  const key = isOther ? context.users.byId(userId)?.keys[0] : caller;
+  if (key === undefined) {
+    throw new ApiError(404, "NOT_FOUND", `User ${userId} does not exist or has no access key.`);
+  }
+  return { accessKey: key.accessKey, secretKey: key.secretKey.reveal() };
+}
+
+async function openOwnBucket(
+  { context, access }: RouteContext,
+  request: FastifyRequest & { params: { bucket: string }; query: { tenant?: string } },
+) {
+  const { user } = access.callerOf(request);
+  const { params, query } = request;
+  const storage = await context.openStorage();
+  const bucket = await storage.buckets.get({ tenant: query.tenant ?? "", name: params.bucket });
+  if (user.isAdmin || bucket.owner === user.id) return { ...storage, bucket };
+  throw accessDenied(`Bucket ${bucket.name} belongs to another user.`);
+}
+
+function noGateway(): ApiError {
+  return new ApiError(503, "NoGateway", "No S3 gateway is running. Start one to use buckets.");
+}
+
+function formatCursor({ seed, pgCursor }: ListCursor): string {
+  return `${seed}.${Buffer.from(pgCursor ?? []).toString("hex")}`;
+}
+
+function parseCursor(text = ""): ListCursor | undefined {
+  const [, seed, hex = ""] = CURSOR.exec(text) ?? [];
+  if (seed === undefined) return undefined;
+  return { seed: Number(seed), pgCursor: hex === "" ? undefined : Buffer.from(hex, "hex") };
+}

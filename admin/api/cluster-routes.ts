@@ -1,0 +1,262 @@
+/** Admin API routes that the controller and the host agents serve. */
+import { randomUUID } from "node:crypto";
+import type { FastifyRequest } from "fastify";
+import { Type } from "typebox";
+import { AssertionError } from "../../cluster/base/assert.ts";
+import { osdId, poolId } from "../../cluster/base/ids.ts";
+import {
+  AGENT_TIMEOUT_MS,
+  requestAgent,
+  selectAgent,
+} from "../../cluster/coordination/agent-requests.ts";
+import { readNewestMap } from "../../cluster/coordination/map-reader.ts";
+import { PATHS } from "../../cluster/coordination/paths.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import type { AgentMessage } from "../../cluster/message/agent.ts";
+import { type Command, commandCodec } from "../../cluster/message/command.ts";
+import type { ControllerMessageOf } from "../../cluster/message/controller.ts";
+import { encode } from "../../cluster/wire/codec.ts";
+import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
+import { listPools } from "../view/pools.ts";
+import {
+  commandBody,
+  commandResultView,
+  healthView,
+  impactView,
+  muteBody,
+  OSD_ACTIONS,
+  osdDfView,
+  osdResultView,
+  pgView,
+  poolsView,
+  statusView,
+} from "../view/schemas.ts";
+import type { AdminContext } from "./context.ts";
+import { ApiError } from "./errors.ts";
+import { decimal, type RouteContext } from "./routing.ts";
+
+const AGENT_MESSAGES = {
+  start: "startOsd",
+  stop: "stopOsd",
+  kill: "killOsd",
+  corrupt: "corruptReplica",
+} as const;
+/** Lets the agent's own timeout expire first, because its error is more specific. */
+const AGENT_ROUTE = { handlerTimeout: 2 * AGENT_TIMEOUT_MS };
+
+const osdParameter = decimal("OSD ID.");
+const newOsd = Type.Object(
+  { host: Type.Optional(Type.String({ description: "By default, the one with the fewest OSDs." })) },
+  { additionalProperties: false },
+);
+const forceQuery = Type.Object({
+  force: Type.Optional(
+    Type.Enum(["true"], { description: "Proceed even if a pool could become unavailable." }),
+  ),
+});
+
+export function addClusterRoutes(routes: RouteContext): void {
+  addQueryRoutes(routes);
+  addHealthRoutes(routes);
+  addCommandRoutes(routes);
+  addOsdRoutes(routes);
+}
+
+export function readMap({ zookeeper }: AdminContext): Promise<OsdMap> {
+  return withRetries(zookeeper, async () => {
+    await zookeeper.sync(PATHS.mapEpoch);
+    return (await readNewestMap(zookeeper)).map;
+  });
+}
+
+function addQueryRoutes({ app, context }: RouteContext): void {
+  app.get(
+    "/v1/status",
+    { schema: { summary: "Get health, capacity and activity", response: { 200: statusView } } },
+    async () => (await context.request({ type: "queryStatus" }, "status")).status,
+  );
+  app.get(
+    "/v1/osds",
+    { schema: { summary: "List OSDs with their usage", response: { 200: osdDfView } } },
+    async () => (await context.request({ type: "queryOsdDf" }, "osdDf")).df,
+  );
+  app.get(
+    "/v1/pools",
+    { schema: { summary: "List pools with their usage", response: { 200: poolsView } } },
+    async () => {
+      const map = await readMap(context);
+      const { rows } = await context.request({ type: "queryPoolDf" }, "poolDf");
+      const usage = new Map(rows.map((row) => [row.pool, row]));
+      const pools = listPools(map).map((pool) => ({ ...pool, usage: usage.get(pool.pool) }));
+      return { pools, rules: [...map.crush.ruleNames.values()] };
+    },
+  );
+  const params = Type.Object({ pool: decimal("Pool ID."), seed: decimal("PG number, in decimal.") });
+  app.get(
+    "/v1/pools/:pool/pgs/:seed",
+    { schema: { summary: "Get a PG", params, response: { 200: pgView } } },
+    async (request) => {
+      const [pool, seed] = [Number(request.params.pool), Number(request.params.seed)];
+      const missing = new ApiError(404, "NOT_FOUND", `pool ${pool} has no PG ${seed}`);
+      const { pools } = await readMap(context);
+      const [id, info] = [...pools].find(([each]) => each === pool) ?? [];
+      if (id === undefined || seed >= (info?.pgNum ?? 0)) throw missing;
+      const filter = { pool: poolId(id), states: 0, unknown: false };
+      const after = seed === 0 ? undefined : { pool: id, seed: seed - 1 };
+      const { rows } = await context.request({ type: "queryPgs", filter, after, limit: 1 }, "pgs");
+      if (rows[0] === undefined) throw missing;
+      return rows[0];
+    },
+  );
+  const summary = "Get the metrics of the gateway that serves this port, in Prometheus format";
+  app.get(
+    "/v1/metrics",
+    { schema: { summary, response: { 200: Type.String() } } },
+    async (_request, reply) => {
+      const page = await context.options.readMetrics();
+      if (page !== undefined) return reply.type(page.contentType).send(page.text);
+      throw new ApiError(404, "NotFound", "A monitor serves its metrics on kelp.httpPort.");
+    },
+  );
+}
+
+function addHealthRoutes({ app, context, audit }: RouteContext): void {
+  const response = { 200: healthView };
+  const params = Type.Object({ code: Type.String({ pattern: "^[A-Z_]{1,64}$" }) });
+  app.get(
+    "/v1/health",
+    { schema: { summary: "Get cluster health", response } },
+    async () => (await context.request({ type: "queryHealth" }, "health")).health,
+  );
+  app.put(
+    "/v1/health/mutes/:code",
+    { schema: { summary: "Mute a health check", params, body: muteBody, response } },
+    async (request) => {
+      const { code } = request.params;
+      const mute = { type: "mute", code, isSticky: false, ...request.body } as const;
+      const { health } = await context.request(mute, "health");
+      await audit(request, `muted health check ${code}`);
+      return health;
+    },
+  );
+  app.delete(
+    "/v1/health/mutes/:code",
+    { schema: { summary: "Unmute a health check", params, response } },
+    async (request) => {
+      const { code } = request.params;
+      const { health } = await context.request({ type: "unmute", code }, "health");
+      await audit(request, `unmuted health check ${code}`);
+      return health;
+    },
+  );
+}
+
+function addCommandRoutes({ app, context, access }: RouteContext): void {
+  const schema = { body: commandBody, querystring: forceQuery };
+  const response = { 200: impactView };
+  const preview = async (request: Omit<ControllerMessageOf<"preview">, "type">) =>
+    (await context.request({ type: "preview", ...request }, "impact")).impact;
+  app.post(
+    "/v1/commands",
+    {
+      schema: { summary: "Change the cluster map", ...schema, response: { 200: commandResultView } },
+    },
+    async (request) => {
+      const { epoch, text } = await context.request(
+        {
+          type: "command",
+          requestId: `api-${randomUUID()}`,
+          author: access.callerOf(request).author,
+          command: toCommand(request.body),
+          force: request.query.force !== undefined,
+        },
+        "commandDone",
+      );
+      return { epoch, text };
+    },
+  );
+  app.post(
+    "/v1/previews/command",
+    { schema: { summary: "Predict the effect of a map change", ...schema, response } },
+    ({ body, query }) => preview({ commands: [toCommand(body)], force: query.force !== undefined }),
+  );
+  app.post(
+    "/v1/previews/new-osd",
+    { schema: { summary: "Predict the effect of adding an OSD", body: newOsd, response } },
+    ({ body }) => preview({ commands: [], addOsd: body }),
+  );
+  const params = Type.Object({ osd: osdParameter });
+  app.post(
+    "/v1/previews/failed-osd/:osd",
+    { schema: { summary: "Predict the effect of an OSD that stays down", params, response } },
+    async (request) => {
+      const osds = [(await findOsd(context, request.params.osd)).osd];
+      const commands = (["osdDown", "osdOut"] as const).map((type) => ({ type, osds }));
+      return await preview({ commands, force: true });
+    },
+  );
+}
+
+function addOsdRoutes(routes: RouteContext): void {
+  const { app, context } = routes;
+  const response = { 200: osdResultView };
+  app.post(
+    "/v1/osds",
+    { ...AGENT_ROUTE, schema: { summary: "Add an OSD (kelp up only)", body: newOsd, response } },
+    (request) => {
+      const { host } = request.body;
+      return runOnAgent(routes, request, host, { type: "addOsd", host });
+    },
+  );
+  const params = Type.Object({ osd: osdParameter, action: Type.Enum([...OSD_ACTIONS]) });
+  const summary = "Start, stop or kill an OSD, or corrupt one of its replicas (kelp up only)";
+  app.post(
+    "/v1/osds/:osd/:action",
+    { ...AGENT_ROUTE, schema: { summary, params, response } },
+    async (request) => {
+      const { osd, host } = await findOsd(context, request.params.osd);
+      const type = AGENT_MESSAGES[request.params.action];
+      return await runOnAgent(routes, request, host, { type, osd });
+    },
+  );
+}
+
+async function findOsd(context: AdminContext, id: string) {
+  const found = [...(await readMap(context)).osds].find(([osd]) => osd === Number(id));
+  if (found === undefined) throw new ApiError(404, "NOT_FOUND", `osd.${id} does not exist`);
+  return { osd: osdId(found[0]), host: found[1].host };
+}
+
+async function runOnAgent(
+  { context, audit }: RouteContext,
+  request: FastifyRequest,
+  host: string | undefined,
+  message: AgentMessage,
+) {
+  const agent = selectAgent(host, context.agents.daemons);
+  if (agent === undefined) {
+    const advice = "This needs kelp up. In other clusters, start and stop kelp osd run yourself.";
+    throw new ApiError(409, "NoAgent", advice);
+  }
+  const endpoint = { ...agent, key: context.options.key };
+  const response = await requestAgent(endpoint, message, AGENT_TIMEOUT_MS);
+  if (response?.type === "agentError") throw new ApiError(409, "Rejected", response.message);
+  if (response?.type !== "agentDone") {
+    throw new ApiError(503, "TIMEOUT", `The agent at ${agent.address} did not respond.`);
+  }
+  await audit(request, response.text);
+  return { osd: response.osd, text: response.text };
+}
+
+/** Converts a command that matches its JSON schema, which does not know the range of IDs. */
+function toCommand(json: Command): Command {
+  const command =
+    json.type === "crushSetMap" ? { ...json, map: Buffer.from(`${json.map}`, "base64") } : json;
+  try {
+    encode(commandCodec, command);
+    return command;
+  } catch (cause) {
+    if (!(cause instanceof AssertionError)) throw cause;
+    throw new ApiError(400, "INVALID", `invalid ${json.type} command: ${cause.message}`, { cause });
+  }
+}

@@ -1,0 +1,170 @@
+/** Admin API routes for what the coordinator stores: configuration, history, the log and znodes. */
+import { isUtf8 } from "node:buffer";
+import { Type } from "typebox";
+import { epoch } from "../../cluster/base/ids.ts";
+import {
+  listCentralConfig,
+  removeCentral,
+  setCentralConfig,
+} from "../../cluster/coordination/central-config.ts";
+import { MAX_EVENTS, readClusterLog } from "../../cluster/coordination/cluster-log.ts";
+import { readEpochNode, readHistory, readUndo } from "../../cluster/coordination/map-reader.ts";
+import type { EpochRecord } from "../../cluster/map/epoch-record.ts";
+import { sectionOf } from "../../cluster/map/incremental.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { formatPerms } from "../../cluster/zookeeper/protocol/acl.ts";
+import { validatePath } from "../../cluster/zookeeper/protocol/path.ts";
+import { ignoreError } from "../../cluster/zookeeper/recipe/retry.ts";
+import { buildEpochReport } from "../view/epochs.ts";
+import {
+  configView,
+  epochListView,
+  epochView,
+  logView,
+  type ZnodeView,
+  znodeView,
+} from "../view/schemas.ts";
+import { CONFIG_TABLES, describeSettings } from "../view/settings.ts";
+import { ApiError } from "./errors.ts";
+import { decimal, NO_CONTENT, type RouteContext } from "./routing.ts";
+
+const EPOCHS_PER_PAGE = 50;
+const MAX_EPOCH_ENTRIES = 500;
+const MAX_ZNODE_BYTES = 16 << 10;
+/** A longer list could exceed the coordinator's packet size, which closes the connection. */
+const MAX_ZNODE_CHILDREN = 10_000;
+
+export function addCoordinatorRoutes(routes: RouteContext): void {
+  const { app, context } = routes;
+  addConfigRoutes(routes);
+  addHistoryRoutes(routes);
+  app.get(
+    "/v1/log",
+    { schema: { summary: "Get the cluster log, oldest event first", response: { 200: logView } } },
+    () => readClusterLog(context.zookeeper, MAX_EVENTS),
+  );
+  const querystring = Type.Object({ path: Type.String({ maxLength: 4_096 }) });
+  app.get(
+    "/v1/znodes",
+    { schema: { summary: "Get a znode", querystring, response: { 200: znodeView } } },
+    ({ query }) => readZnode(context.zookeeper, query.path),
+  );
+}
+
+function addConfigRoutes({ app, context: { zookeeper }, audit }: RouteContext): void {
+  app.get(
+    "/v1/config",
+    { schema: { summary: "List all settings and their values", response: { 200: configView } } },
+    async () => ({
+      settings: describeSettings(CONFIG_TABLES),
+      entries: await listCentralConfig(zookeeper),
+    }),
+  );
+  const params = Type.Object({
+    who: Type.String({ description: "global, a daemon type (controller, osd) or a daemon (osd.3)." }),
+    name: Type.String(),
+  });
+  const body = Type.Object(
+    { text: Type.String({ maxLength: 1_024 }) },
+    { additionalProperties: false },
+  );
+  app.put(
+    "/v1/config/:who/:name",
+    { schema: { summary: "Set a setting", params, body, response: NO_CONTENT } },
+    async (request, reply) => {
+      const entry = { ...request.params, ...request.body };
+      await setCentralConfig(zookeeper, CONFIG_TABLES, entry);
+      await audit(request, `set ${entry.name} to ${entry.text} for ${entry.who}`);
+      return reply.status(204).send(null);
+    },
+  );
+  app.delete(
+    "/v1/config/:who/:name",
+    { schema: { summary: "Remove a setting", params, response: NO_CONTENT } },
+    async (request, reply) => {
+      const { who, name } = request.params;
+      const isRemoved = await removeCentral(zookeeper, { who, name });
+      if (isRemoved) await audit(request, `removed the setting ${name} for ${who}`);
+      return reply.status(204).send(null);
+    },
+  );
+}
+
+function addHistoryRoutes({ app, context: { zookeeper } }: RouteContext): void {
+  const readEpochs = async (from: number, to: number): Promise<EpochRecord[]> => {
+    const records: EpochRecord[] = [];
+    const range = { from: epoch(Math.max(0, from)), to: epoch(to) };
+    for await (const record of readHistory(zookeeper, range)) records.push(record);
+    return records;
+  };
+  app.get(
+    "/v1/epochs",
+    {
+      schema: {
+        summary: "List changes to the cluster map, newest first",
+        querystring: Type.Object({ to: Type.Optional(decimal("The newest epoch to list.")) }),
+        response: { 200: epochListView },
+      },
+    },
+    async ({ query }) => {
+      await zookeeper.sync();
+      const to = Number(query.to ?? (await readEpochNode(zookeeper)).epoch);
+      const records = await readEpochs(to - EPOCHS_PER_PAGE + 1, to);
+      return records.toReversed().map(({ epoch, wallMs, controller, causes, rows }) => {
+        const isUndoable = rows.some(({ section }) => sectionOf(section).isUndoable);
+        return { epoch, wallMs, controller, causes, isUndoable };
+      });
+    },
+  );
+  app.get(
+    "/v1/epochs/:epoch",
+    {
+      schema: {
+        summary: "Get the map entries that an epoch changed",
+        params: Type.Object({ epoch: decimal("Epoch number.") }),
+        response: { 200: epochView },
+      },
+    },
+    async ({ params }) => {
+      const [record] = await readEpochs(Number(params.epoch), Number(params.epoch));
+      if (record === undefined) {
+        throw new ApiError(404, "NOT_FOUND", `epoch ${params.epoch} does not exist or was trimmed`);
+      }
+      const shown = { ...record, rows: record.rows.slice(0, MAX_EPOCH_ENTRIES) };
+      const report = buildEpochReport(shown, await readUndo(zookeeper, record.epoch));
+      return { ...report, rowCount: record.rows.length };
+    },
+  );
+}
+
+async function readZnode(client: ZooKeeperClient, path: string): Promise<ZnodeView> {
+  const problem = validatePath(path);
+  if (problem !== undefined) throw new ApiError(400, "INVALID", `invalid znode path: ${problem}`);
+  const stat = await ignoreError("NOAUTH", client.exists(path).then((found) => found ?? null));
+  const missing = new ApiError(404, "NOT_FOUND", `znode ${path} does not exist`);
+  if (stat === null) throw missing;
+  if (stat === undefined) {
+    throw new ApiError(403, "AccessDenied", `the ACL of ${path} does not let Kelp read it`);
+  }
+  const read = <T>(result: Promise<T>) => ignoreError("NOAUTH", ignoreError("NONODE", result));
+  const [node, acl, listing] = await Promise.all([
+    read(client.getData(path)),
+    read(client.getAcl(path)),
+    stat.numChildren > MAX_ZNODE_CHILDREN ? undefined : read(client.getChildren(path)),
+  ]);
+  const data = node && Buffer.from(node.data);
+  const encoding = data && isUtf8(data) && !data.includes(0) ? "utf8" : "hex";
+  const { version, dataLength, numChildren, ephemeralOwner } = stat;
+  return {
+    path,
+    version,
+    dataLength,
+    numChildren,
+    createdMs: Number(stat.ctime),
+    modifiedMs: Number(stat.mtime),
+    ephemeralOwner: ephemeralOwner === 0n ? undefined : `0x${BigInt.asUintN(64, ephemeralOwner).toString(16)}`,
+    data: data && { encoding, text: data.toString(encoding, 0, MAX_ZNODE_BYTES) },
+    acl: acl?.acl.map(({ id, perms }) => ({ ...id, permissions: formatPerms(perms) })),
+    children: listing?.children.toSorted(),
+  };
+}

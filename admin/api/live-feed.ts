@@ -1,0 +1,167 @@
+/**
+ * `GET /v1/events`: the cluster's state as server-sent events.
+ *
+ * One loop polls the controller while any client is connected. Each event is the complete latest
+ * value of its topic, so a slow client skips values instead of queueing them.
+ */
+import type { ServerResponse } from "node:http";
+import { setTimeout as delay } from "node:timers/promises";
+import { Type } from "typebox";
+import { readClusterLog } from "../../cluster/coordination/cluster-log.ts";
+import { PATHS } from "../../cluster/coordination/paths.ts";
+import { HEARTBEAT_INTERVAL_MS, type LiveTopics } from "../view/live.ts";
+import type { AdminContext } from "./context.ts";
+import { ApiError, toErrorResponse } from "./errors.ts";
+import type { RouteContext } from "./routing.ts";
+
+const POLL_INTERVAL_MS = 250;
+const POLL_TIMEOUT_MS = 3_000;
+/** The OSD list is the largest topic. It is read this often, and whenever the map changes. */
+const OSD_INTERVAL_MS = 1_000;
+const RECENT_EVENTS = 100;
+const MAX_STREAMS_PER_USER = 32;
+/** A client that stops reading is disconnected after this long. */
+const SEND_TIMEOUT_MS = 30_000;
+
+type Topic = keyof LiveTopics;
+
+interface Stream {
+  readonly userId: string;
+  /** Other users receive only heartbeats. */
+  readonly isAdmin: boolean;
+  readonly response: ServerResponse;
+  readonly sent: Map<Topic, string>;
+}
+
+class LiveFeed {
+  readonly streams = new Set<Stream>();
+  readonly #context: AdminContext;
+  /** The latest event of each topic. */
+  readonly #events = new Map<Topic, string>();
+  #isPolling = false;
+  #polledAtMs = 0;
+  #problem: string | undefined;
+  #osds = { epoch: 0, readAtMs: 0 };
+  #logVersion: number | undefined;
+
+  constructor(context: AdminContext) {
+    this.#context = context;
+  }
+
+  add(stream: Stream): void {
+    this.streams.add(stream);
+    if (stream.isAdmin && !this.#isPolling) void this.#run();
+    this.sendHeartbeat(stream);
+    this.#flush(stream);
+  }
+
+  sendHeartbeat({ response, isAdmin }: Stream): void {
+    const isLate = performance.now() - this.#polledAtMs > POLL_TIMEOUT_MS;
+    const late = isLate ? "The controller is not responding." : undefined;
+    const problem = isAdmin ? (this.#problem ?? late) : undefined;
+    if (!response.writableNeedDrain) response.write(formatEvent("heartbeat", { problem }));
+  }
+
+  async #run(): Promise<void> {
+    this.#isPolling = true;
+    this.#polledAtMs = performance.now();
+    while ([...this.streams].some(({ isAdmin }) => isAdmin)) {
+      try {
+        await this.#poll();
+        this.#polledAtMs = performance.now();
+        this.#problem = undefined;
+      } catch (error) {
+        this.#problem = toErrorResponse(error as Error).message;
+      }
+      for (const stream of this.streams) this.#flush(stream);
+      await delay(POLL_INTERVAL_MS);
+    }
+    // The next client must not receive old values as if they were current.
+    this.#events.clear();
+    this.#osds = { epoch: 0, readAtMs: 0 };
+    this.#logVersion = undefined;
+    this.#problem = undefined;
+    this.#isPolling = false;
+  }
+
+  async #poll(): Promise<void> {
+    const context = this.#context;
+    context.requireQuorum();
+    const [{ status }, { pgMap }, log] = await Promise.all([
+      context.request({ type: "queryStatus" }, "status", POLL_TIMEOUT_MS),
+      context.request({ type: "queryPgMap" }, "pgMap", POLL_TIMEOUT_MS),
+      context.zookeeper.exists(PATHS.event),
+    ]);
+    this.#publish("status", status);
+    this.#publish("pgs", pgMap);
+    const nowMs = performance.now();
+    if (status.epoch !== this.#osds.epoch || nowMs - this.#osds.readAtMs >= OSD_INTERVAL_MS) {
+      const { df } = await context.request({ type: "queryOsdDf" }, "osdDf", POLL_TIMEOUT_MS);
+      this.#publish("osds", df);
+      this.#osds = { epoch: status.epoch, readAtMs: nowMs };
+    }
+    if (log?.cversion !== this.#logVersion) {
+      this.#publish("log", await readClusterLog(context.zookeeper, RECENT_EVENTS));
+      this.#logVersion = log?.cversion;
+    }
+  }
+
+  #publish<Name extends Topic>(topic: Name, value: LiveTopics[Name]): void {
+    this.#events.set(topic, formatEvent(topic, value));
+  }
+
+  #flush({ response, isAdmin, sent }: Stream): void {
+    if (!isAdmin || response.writableNeedDrain) return;
+    for (const [topic, event] of this.#events) {
+      if (sent.get(topic) !== event) response.write(event);
+      sent.set(topic, event);
+    }
+  }
+}
+
+function formatEvent<Name extends Topic>(topic: Name, value: LiveTopics[Name]): string {
+  return `event: ${topic}\ndata: ${JSON.stringify(value)}\n\n`;
+}
+
+const DESCRIPTION =
+  "Each event holds the latest value of one topic: status (as /v1/status), osds (as /v1/osds), pgs, log (the end of /v1/log) or heartbeat. A heartbeat with a problem means that the other values are stale. Users who are not admins receive only heartbeats.";
+
+export function addLiveFeed({ app, context, access }: RouteContext): void {
+  const feed = new LiveFeed(context);
+  const content = { "text/event-stream": { schema: Type.String() } };
+  const schema = {
+    summary: "Follow the cluster's state",
+    description: DESCRIPTION,
+    response: { 200: { content } },
+  };
+  const options = { config: { audience: "user" }, exposeHeadRoute: false, schema } as const;
+  app.get("/v1/events", options, async (request, reply) => {
+    const { id: userId, isAdmin } = access.callerOf(request).user;
+    if ([...feed.streams].filter((each) => each.userId === userId).length >= MAX_STREAMS_PER_USER) {
+      const message = `User ${userId} already has ${MAX_STREAMS_PER_USER} event streams open.`;
+      throw new ApiError(429, "SlowDown", message);
+    }
+    const response = reply.hijack().raw;
+    response.writeHead(200, {
+      "content-type": "text/event-stream",
+      "cache-control": "no-store",
+      "x-accel-buffering": "no",
+    });
+    response.setTimeout(SEND_TIMEOUT_MS);
+    const stream = { userId, isAdmin, response, sent: new Map() };
+    feed.add(stream);
+    try {
+      // The stream ends when the caller's permissions change. The client then reconnects.
+      while (!request.socket.destroyed && access.callerOf(request).user.isAdmin === isAdmin) {
+        feed.sendHeartbeat(stream);
+        await delay(HEARTBEAT_INTERVAL_MS);
+        await access.authorize(request);
+      }
+    } catch {
+      // The client gets the same error when it reconnects.
+    } finally {
+      feed.streams.delete(stream);
+      response.end();
+    }
+  });
+}

@@ -1,0 +1,202 @@
+/** The HTTP server of the admin API, which also serves the dashboard's files. */
+import type { IncomingMessage } from "node:http";
+import type { Readable } from "node:stream";
+import { fileURLToPath } from "node:url";
+import cookie from "@fastify/cookie";
+import csrfProtection from "@fastify/csrf-protection";
+import helmet from "@fastify/helmet";
+import rateLimit from "@fastify/rate-limit";
+import staticFiles from "@fastify/static";
+import swagger, { type FastifyDynamicSwaggerOptions } from "@fastify/swagger";
+import fastify, { type FastifyRequest } from "fastify";
+import { type TSchema, Type } from "typebox";
+import { realClock } from "../../cluster/runtime/real-clock.ts";
+import { DocumentBudgets, readDocument } from "../../gateway/s3/body/upload-body.ts";
+import { SHARED_SCHEMAS } from "../view/schemas.ts";
+import { Access, isRead } from "./access.ts";
+import { addBucketRoutes } from "./bucket-routes.ts";
+import { addClusterRoutes } from "./cluster-routes.ts";
+import type { AdminContext } from "./context.ts";
+import { addCoordinatorRoutes } from "./coordinator-routes.ts";
+import { ApiError, toErrorResponse } from "./errors.ts";
+import { addLiveFeed } from "./live-feed.ts";
+import { type AdminApp, type RouteContext, validate } from "./routing.ts";
+import { addSessionRoutes, cookieOptions, listUrls } from "./session-routes.ts";
+import { addUserRoutes } from "./user-routes.ts";
+
+const MAX_BODY_BYTES = 64 << 10;
+const REQUEST_TIMEOUT_MS = 20_000;
+const HANDLER_TIMEOUT_MS = 45_000;
+const DASHBOARD_DIRECTORY = fileURLToPath(new URL("../../dashboard", import.meta.url));
+
+export async function createAdminApp(context: AdminContext): Promise<AdminApp> {
+  const app: AdminApp = fastify({
+    requestTimeout: REQUEST_TIMEOUT_MS,
+    handlerTimeout: HANDLER_TIMEOUT_MS,
+    routerOptions: { maxParamLength: 512 },
+  });
+  const access = new Access(context);
+  const routes: RouteContext = {
+    app,
+    context,
+    access,
+    audit: (request, text) => context.audit(access.callerOf(request).author, text),
+  };
+  await addSecurity(routes);
+  addJson(routes);
+  await addDashboard(app);
+  await addOpenApi(app);
+  addSessionRoutes(routes);
+  addUserRoutes(routes);
+  addBucketRoutes(routes);
+  addClusterRoutes(routes);
+  addCoordinatorRoutes(routes);
+  addLiveFeed(routes);
+  await app.ready();
+  return app;
+}
+
+async function addSecurity({ app, context, access }: RouteContext): Promise<void> {
+  /** The dashboard's own origin and those of the registered daemons. */
+  const sources =
+    (...kinds: ("gateways" | "dashboards")[]) =>
+    ({ headers }: IncomingMessage) => {
+      const urls = kinds.flatMap((kind) => listUrls(context[kind], headers.host));
+      return ["'self'", ...new Set(urls.map(({ url }) => new URL(url).origin))].join(" ");
+    };
+  const directives = {
+    defaultSrc: ["'none'"],
+    // CRUSH computes hashes in WebAssembly.
+    scriptSrc: ["'self'", "'wasm-unsafe-eval'"],
+    styleSrc: ["'self'"],
+    connectSrc: [sources("gateways", "dashboards")],
+    imgSrc: [sources("gateways")],
+    mediaSrc: [sources("gateways")],
+    baseUri: ["'none'"],
+    formAction: ["'none'"],
+    frameAncestors: ["'none'"],
+  };
+  await app.register(helmet, {
+    contentSecurityPolicy: { useDefaults: false, directives },
+    strictTransportSecurity: false,
+  });
+  await app.register(cookie);
+  await app.register(csrfProtection, {
+    cookieKey: `${access.cookieName}-csrf`,
+    cookieOpts: cookieOptions(false),
+    getToken: ({ headers }) => String(headers["x-csrf-token"] ?? ""),
+    // Bind the token to the session, because a page on another port can overwrite the CSRF cookie.
+    getUserInfo: (request) => access.findCaller(request)?.session ?? "",
+    csrfOpts: { hmacKey: access.deriveSecret("CSRF") },
+  });
+  app.addHook("onRequest", async (request, reply) => {
+    reply.header("cache-control", "no-store");
+    await access.authorize(request);
+  });
+  app.addHook("onRequest", (request, reply, done) => {
+    const isSignIn = request.routeOptions.config.audience === "signedOut";
+    const hasSession = access.findCaller(request)?.session !== undefined;
+    if (hasSession && !isRead(request) && !isSignIn) app.csrfProtection(request, reply, done);
+    else done();
+  });
+  await app.register(rateLimit, {
+    global: false,
+    errorResponseBuilder: (_request, { after }) =>
+      new ApiError(429, "SlowDown", `Too many attempts. Try again in ${after}.`),
+  });
+}
+
+function addJson({ app, context, access }: RouteContext): void {
+  const budgets = new DocumentBudgets();
+  app.removeAllContentTypeParsers();
+  app.addContentTypeParser("*", async (request: FastifyRequest, source: Readable) => {
+    const { headers, body: payload } = access.verifySignature(request);
+    const budget = access.findCaller(request) === undefined ? budgets.anonymous : budgets.signed;
+    const options = { headers, payload, budget, maxBytes: MAX_BODY_BYTES, clock: realClock };
+    const bytes = await readDocument(source, options);
+    // The key, the session or the admin flag may have been revoked while the body was arriving.
+    await access.authorize(request);
+    return bytes.byteLength === 0 ? undefined : parseJson(bytes);
+  });
+  app.setValidatorCompiler<TSchema>(({ schema, httpPart }) => {
+    return (value) => validate(schema, value, httpPart);
+  });
+  app.setSerializerCompiler(() => JSON.stringify);
+  app.setErrorHandler(async (error: Error, { method, routeOptions }, reply) => {
+    const { status, ...body } = toErrorResponse(error);
+    if (status === 500) context.options.log.error(`${method} ${routeOptions.url}`, { error });
+    return reply.status(status).send(body);
+  });
+  app.setNotFoundHandler(async ({ method, url }) => {
+    throw new ApiError(404, "NotFound", `no route for ${method} ${url}; see GET /v1/openapi.json`);
+  });
+}
+
+function parseJson(bytes: Uint8Array): unknown {
+  try {
+    return JSON.parse(Buffer.from(bytes).toString(), (_name, value) => {
+      // The wire codecs cannot encode an unpaired surrogate.
+      if (typeof value === "string" && /\p{Surrogate}/u.test(value)) throw new SyntaxError();
+      return value;
+    });
+  } catch (cause) {
+    throw new ApiError(400, "InvalidRequest", "The request body is not valid JSON.", { cause });
+  }
+}
+
+async function addDashboard(app: AdminApp): Promise<void> {
+  await app.register(async (scope) => {
+    scope.addHook("onRoute", (route) => {
+      route.config = { ...route.config, audience: "public" };
+    });
+    // Lets a dashboard whose own monitor has failed find out whether this one responds.
+    const options = { helmet: { crossOriginResourcePolicy: false }, schema: { hide: true } };
+    scope.get("/healthz", options, async () => "ok\n");
+    await scope.register(staticFiles, {
+      root: DASHBOARD_DIRECTORY,
+      wildcard: false,
+      cacheControl: false,
+      // The names of assets contain a hash of their contents.
+      setHeaders(reply, path) {
+        if (!path.endsWith(".html")) reply.header("cache-control", "max-age=31536000, immutable");
+      },
+    });
+  });
+}
+
+async function addOpenApi(app: AdminApp): Promise<void> {
+  await app.register(swagger, {
+    openapi: OPENAPI_INFO,
+    refResolver: { buildLocalReference: ({ $id }) => String($id) },
+    transform: ({ url, schema, route: { config } }) => {
+      const response = { ...(schema.response as object), default: { $ref: "Failure#" } };
+      const audience = config?.audience ?? "admin";
+      return { url, schema: { ...schema, response, "x-audience": audience } };
+    },
+  });
+  for (const schema of SHARED_SCHEMAS) app.addSchema(schema);
+  const response = { 200: Type.Unknown({ description: "An OpenAPI 3.1 document." }) };
+  const schema = { summary: "Get this OpenAPI document", response };
+  app.get("/v1/openapi.json", { schema }, async () => app.swagger());
+}
+
+const OPENAPI_INFO: NonNullable<FastifyDynamicSwaggerOptions["openapi"]> = {
+  openapi: "3.1.0",
+  info: {
+    title: "Kelp admin API",
+    version: "1",
+    description:
+      "Inspect and change the cluster, its users and its configuration. Sign each request with AWS Signature Version 4 for the service s3. An operation whose x-audience is admin requires a user with the admin flag.",
+  },
+  components: {
+    securitySchemes: {
+      signature: {
+        type: "apiKey",
+        in: "header",
+        name: "authorization",
+        description: "AWS4-HMAC-SHA256, with the body's SHA-256 in x-amz-content-sha256",
+      },
+    },
+  },
+  security: [{ signature: [] }],
+};

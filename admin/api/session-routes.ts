@@ -1,0 +1,103 @@
+/** Signing in to the dashboard and out of it. */
+import { hash, timingSafeEqual } from "node:crypto";
+import { hostname } from "node:os";
+import type { FastifyReply, FastifyRequest } from "fastify";
+import { httpUrlOf, type RegistrationWatch } from "../../cluster/coordination/registration.ts";
+import { type SessionView, type SignInRequest, sessionView, signInBody } from "../view/schemas.ts";
+import type { Caller } from "./access.ts";
+import { ApiError } from "./errors.ts";
+import { NO_CONTENT, type RouteContext } from "./routing.ts";
+import { claimedAccessKey, LIFETIME_MS } from "./sign-ins.ts";
+
+/** Per client address and monitor. */
+const SIGN_IN_RATE = { max: 20, timeWindow: 60_000 };
+
+/** The path keeps browsers from sending the cookies with S3 requests: no bucket is named "v1". */
+export function cookieOptions(secure: boolean) {
+  return { path: "/v1", httpOnly: true, sameSite: "strict", secure } as const;
+}
+
+/**
+ * Returns the URLs at which a browser reaches the daemons. `host` is the request's Host header,
+ * which also names the daemons on this machine that listen on all addresses.
+ */
+export function listUrls({ daemons }: RegistrationWatch, host = ""): SessionView["dashboards"] {
+  const localName = /^([\w.-]+)(?::\d+)?$/.exec(host)?.[1];
+  const urls = [...daemons].map(([name, daemon]) => {
+    const isLocal = daemon.host.split(".")[0] === hostname().split(".")[0];
+    return { name, url: httpUrlOf(daemon, isLocal ? localName : undefined) };
+  });
+  const valid = urls.filter(({ url }) => URL.canParse(url));
+  return valid.toSorted((left, right) => left.name.localeCompare(right.name));
+}
+
+export function addSessionRoutes(routes: RouteContext): void {
+  const { app, context, access } = routes;
+  const response = { 200: sessionView };
+  app.get(
+    "/v1/session",
+    { config: { audience: "signedOut" }, schema: { summary: "Get the session", response } },
+    async (request, reply) => describeSession(routes, reply, access.findCaller(request)),
+  );
+  app.post(
+    "/v1/session",
+    {
+      config: { audience: "signedOut", rateLimit: SIGN_IN_RATE },
+      schema: { summary: "Sign in with a key pair or a link's token", body: signInBody, response },
+    },
+    async (request, reply) => {
+      const isSecure = access.originOf(request).startsWith("https:");
+      const caller = await checkCredentials(routes, request, request.body);
+      const session = await context.signIns.create("session", caller);
+      const maxAge = LIFETIME_MS.session / 1_000;
+      reply.setCookie(access.cookieName, session, { ...cookieOptions(isSecure), maxAge });
+      context.options.log.info("signed in", { author: caller.author });
+      return describeSession(routes, reply, { ...caller, session });
+    },
+  );
+  app.delete(
+    "/v1/session",
+    { config: { audience: "user" }, schema: { summary: "Sign out", response: NO_CONTENT } },
+    async (request, reply) => {
+      const caller = access.callerOf(request);
+      await context.signIns.consume("session", caller.session ?? "", caller);
+      return reply.clearCookie(access.cookieName, cookieOptions(false)).status(204).send(null);
+    },
+  );
+}
+
+async function checkCredentials(
+  { context, access }: RouteContext,
+  request: FastifyRequest,
+  { token, accessKey = "", secretKey = "" }: SignInRequest,
+): Promise<Caller> {
+  if (token !== undefined) {
+    const caller = access.identify(request, claimedAccessKey(token));
+    if (caller && (await context.signIns.consume("link", token, caller))) return caller;
+    const message = "This link has been used or has expired. For a new one, run kelp dashboard.";
+    throw new ApiError(403, "InvalidToken", message);
+  }
+  const caller = access.identify(request, accessKey);
+  const digest = (text = "") => hash("sha256", text, "buffer");
+  const isMatch = timingSafeEqual(digest(secretKey), digest(caller?.secretKey.reveal()));
+  if (caller !== undefined && isMatch) return caller;
+  const message = "The access key or the secret key is wrong, or the user is suspended.";
+  throw new ApiError(403, "InvalidCredentials", message);
+}
+
+function describeSession(
+  { context }: RouteContext,
+  reply: FastifyReply,
+  caller: Caller | undefined,
+): SessionView {
+  if (caller === undefined) return { dashboards: [], canManageOsds: false };
+  const { name, id, tenant, displayName, isAdmin } = caller.user;
+  const { host } = reply.request;
+  return {
+    user: { name, id, tenant, displayName, isAdmin },
+    csrfToken: caller.session && reply.generateCsrf({ userInfo: caller.session }),
+    s3Url: listUrls(context.gateways, host)[0]?.url,
+    dashboards: listUrls(context.dashboards, host),
+    canManageOsds: context.agents.daemons.size > 0,
+  };
+}

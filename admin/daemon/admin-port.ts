@@ -1,0 +1,138 @@
+/**
+ * The port on which a monitor, controller or gateway offers the admin API and the dashboard.
+ *
+ * The daemon only accepts connections. On the first one it starts a child process (main.ts), and it
+ * passes every socket to that process, as inetd does. HTTP requests therefore cannot delay Paxos or
+ * crash the daemon, and a dashboard that is never opened uses no memory. If the child exits, the
+ * next connection starts a new one.
+ */
+import { type ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { registerDaemon } from "../../cluster/coordination/registration.ts";
+import { type ChildProcess, fork } from "node:child_process";
+import { once } from "node:events";
+import { type AddressInfo, createServer, type Socket } from "node:net";
+import { hostname } from "node:os";
+import { ClusterError } from "../../cluster/base/error.ts";
+import type { Log } from "../../cluster/base/log.ts";
+import { formatAddress, parseAddress } from "../../cluster/net/tcp.ts";
+import type { Metrics } from "../../cluster/runtime/metrics.ts";
+import type { LogLevel } from "../../cluster/runtime/pino-log.ts";
+import type { Shutdown } from "../../cluster/runtime/shutdown.ts";
+
+/** Connections that have been accepted but not yet passed to the child. */
+const MAX_WAITING_CONNECTIONS = 256;
+const CHILD_MODULE = new URL("./main.js", import.meta.url);
+
+export interface AdminSettings {
+  /** The name of the daemon, such as "mon.1". */
+  readonly name: string;
+  readonly coordinator: string;
+  readonly key: Uint8Array;
+  /** `host:port`. Port 0 picks a free port. */
+  readonly listen: string;
+  /** The origin at which browsers reach this port through a reverse proxy. */
+  readonly publicUrl?: string | undefined;
+  readonly logLevel: LogLevel;
+}
+
+export interface AdminPortOptions extends AdminSettings {
+  /** The daemon's metrics, for `GET /v1/metrics`. */
+  readonly metrics?: Pick<Metrics, "expose">;
+  readonly log: Log;
+  readonly shutdown: Shutdown;
+}
+
+export type ToChild =
+  | { readonly type: "start"; readonly settings: AdminSettings }
+  | { readonly type: "connection" }
+  | { readonly type: "metrics"; readonly page?: Awaited<ReturnType<Metrics["expose"]>> | undefined };
+export type FromChild = { readonly type: "ready" | "readMetrics" };
+
+/** Resolves with the bound address. Rejects with CANNOT_LISTEN. */
+export async function openAdminPort(options: AdminPortOptions): Promise<string> {
+  const { listen, shutdown } = options;
+  let child: AdminChild | undefined;
+  const server = createServer({ pauseOnConnect: true, noDelay: true }, (socket) => {
+    socket.on("error", () => {});
+    if (child === undefined || child.hasExited) child = new AdminChild(options);
+    child.pass(socket);
+  });
+  server.maxConnections = MAX_WAITING_CONNECTIONS;
+  // Errors after binding come from accept(), such as EMFILE. Ignore them; the client retries.
+  server.on("error", () => {});
+  await once(server.listen(parseAddress(listen)), "listening").catch((cause: Error) => {
+    const message = `cannot listen on ${listen} for the admin API: ${cause.message}`;
+    throw new ClusterError("CANNOT_LISTEN", message, { cause });
+  });
+  const close = async (): Promise<void> => {
+    server.close();
+    child?.stop();
+  };
+  shutdown.register({ name: "admin port", phase: "stop accepting", close });
+  const { address, port } = server.address() as AddressInfo;
+  return formatAddress(address, port);
+}
+
+/** Lists the port in the coordinator, where gateways and `kelp dashboard` look for it. */
+export function registerDashboard(
+  client: ZooKeeperClient,
+  { name, publicUrl }: Pick<AdminSettings, "name" | "publicUrl">,
+  { address, shutdown, fail }: { address: string; shutdown: Shutdown; fail(error: unknown): void },
+): void {
+  const daemon = { address, publicUrl, nonce: process.pid, host: hostname(), version: "", uuid: name };
+  const registration = registerDaemon({ client, kind: "dashboard", name, daemon, onFailure: fail });
+  shutdown.register({ name: "dashboard", phase: "drain", close: () => registration.stop() });
+}
+
+class AdminChild {
+  hasExited = false;
+  readonly #process: ChildProcess;
+  /** Sockets that have not been passed yet. */
+  readonly #sockets = new Set<Socket>();
+  #isReady = false;
+
+  constructor(options: AdminPortOptions) {
+    const { name, coordinator, key, listen, publicUrl, logLevel, metrics, log } = options;
+    this.#process = fork(CHILD_MODULE, {
+      execArgv: [],
+      serialization: "advanced",
+      stdio: ["ignore", "ignore", "inherit", "ipc"],
+    });
+    const onExit = (reason: unknown): void => {
+      if (!this.hasExited) log.error("the admin API process ended", { reason });
+      this.stop();
+    };
+    this.#process.on("error", onExit).on("exit", (code, signal) => onExit(signal ?? code));
+    this.#process.on("message", ({ type }: FromChild) => {
+      if (type === "ready") {
+        this.#isReady = true;
+        for (const socket of this.#sockets) this.pass(socket);
+        return;
+      }
+      const send = (page?: Awaited<ReturnType<Metrics["expose"]>>) =>
+        this.#send({ type: "metrics", page });
+      Promise.resolve(metrics?.expose()).then(send, () => send());
+    });
+    this.#send({ type: "start", settings: { name, coordinator, key, listen, publicUrl, logLevel } });
+  }
+
+  pass(socket: Socket): void {
+    this.#sockets.add(socket);
+    if (this.#isReady) this.#send({ type: "connection" }, socket);
+  }
+
+  /** The child keeps no state, so it needs no graceful shutdown. */
+  stop(): void {
+    this.hasExited = true;
+    this.#process.kill("SIGKILL");
+    for (const socket of this.#sockets) socket.destroy();
+  }
+
+  /** A send fails only if the child has ended, which `onExit` handles. */
+  #send(message: ToChild, socket?: Socket): void {
+    if (!this.#process.connected) return;
+    this.#process.send(message, socket, (error) => {
+      if (socket !== undefined && error === null) this.#sockets.delete(socket);
+    });
+  }
+}

@@ -1,0 +1,50 @@
+/** The process that serves the admin API and the dashboard. admin-port.ts starts it. */
+import { EventEmitter, once } from "node:events";
+import type { Socket } from "node:net";
+import { createLog } from "../../cluster/runtime/pino-log.ts";
+import { EXIT_FAILED } from "../../cluster/runtime/shutdown.ts";
+import { openContext } from "../api/context.ts";
+import { createAdminApp } from "../api/server.ts";
+import type { AdminSettings, FromChild, ToChild } from "./admin-port.ts";
+
+const MAX_CONNECTIONS = 1_024;
+
+const messages = new EventEmitter().setMaxListeners(0);
+const send = (message: FromChild) => process.send?.(message);
+
+async function serve(settings: AdminSettings): Promise<void> {
+  const log = createLog({ name: `${settings.name}.admin`, level: settings.logLevel });
+  const context = await openContext({
+    ...settings,
+    log,
+    async readMetrics() {
+      send({ type: "readMetrics" });
+      const [{ page }] = await once(messages, "metrics");
+      return page;
+    },
+    fail(error) {
+      log.error("fatal error in the admin API; exiting", { error });
+      process.exit(EXIT_FAILED);
+    },
+  });
+  const { server } = await createAdminApp(context);
+  // Node enforces the header and request timeouts only after this event.
+  server.emit("listening");
+  let connectionCount = 0;
+  messages.on("connection", (_message: ToChild, socket: Socket | undefined) => {
+    if (socket === undefined) return; // The client has disconnected already.
+    connectionCount += 1;
+    socket.once("close", () => (connectionCount -= 1));
+    if (connectionCount > MAX_CONNECTIONS) socket.destroy();
+    else server.emit("connection", socket);
+  });
+  send({ type: "ready" });
+}
+
+process.on("message", (message: ToChild, socket) => messages.emit(message.type, message, socket));
+process.on("disconnect", () => process.exit());
+// Ctrl-C reaches the whole process group. The daemon ends this process when it shuts down.
+process.on("SIGINT", () => {});
+if (!process.connected) process.exit();
+const [{ settings }] = await once(messages, "start");
+await serve(settings);

@@ -1,0 +1,314 @@
+/**
+ * The requests and responses of the admin API. The schemas validate requests, feed the OpenAPI
+ * document and give the dashboard its types. Controller responses are passed through unchanged, as
+ * the CLI's `--json` does, so their schemas come from the wire codecs.
+ */
+
+import { type Static, type TSchema, Type } from "typebox";
+import { poolSettings } from "../../cluster/map/pool-info.ts";
+import { commandCodec, impactCodec } from "../../cluster/message/command.ts";
+import {
+  clusterStatus,
+  healthReport,
+  osdDf,
+  type PoolDfRow,
+  pgRow,
+  poolDfRow,
+} from "../../cluster/message/query.ts";
+import { type Codec, jsonSchemaOf } from "../../cluster/wire/codec.ts";
+import type { PoolEntry } from "./pools.ts";
+
+/** The type of a response: deeply read-only, and an optional property may be undefined. */
+export type View<Schema extends TSchema> = Loose<Static<Schema>>;
+type Loose<T> = T extends string | number | boolean | null | undefined
+  ? T
+  : unknown extends T
+    ? T
+    : { readonly [K in keyof T]: Loose<T[K]> | (undefined extends T[K] ? undefined : never) };
+
+function fromCodec<T>(codec: Codec<T>) {
+  return Type.Unsafe<T>(jsonSchemaOf(codec));
+}
+
+/** Schemas that appear once in the OpenAPI document, under their ID. */
+export const SHARED_SCHEMAS: object[] = [];
+
+function share<Schema extends TSchema>($id: string, schema: Schema) {
+  SHARED_SCHEMAS.push({ $id, ...schema });
+  return Type.Unsafe<Static<Schema>>({ $ref: `${$id}#` });
+}
+
+const noExtraProperties = { additionalProperties: false } as const;
+const count = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
+const timeMs = Type.Integer({ description: "Milliseconds since 1970-01-01 UTC." });
+
+const text = Type.String();
+const optionalText = Type.Optional(text);
+
+const failure = share(
+  "Failure",
+  Type.Object({ code: text, message: text, details: Type.Optional(Type.Record(text, text)) }),
+);
+export type Failure = View<typeof failure>;
+
+const quota = Type.Object(
+  { bytesMax: Type.Optional(count), objectsMax: Type.Optional(count) },
+  {
+    ...noExtraProperties,
+    description: "Limits on the total of all the user's buckets. An omitted limit means unlimited.",
+  },
+);
+
+/** Omits secret keys, which are returned only when they are created. */
+const user = Type.Object(
+  {
+    name: Type.String(),
+    id: Type.String({ description: "The owner ID shown in S3 responses." }),
+    displayName: Type.String(),
+    email: Type.String(),
+    tenant: Type.String(),
+    isAdmin: Type.Boolean(),
+    isSuspended: Type.Boolean(),
+    keys: Type.Array(Type.Object({ accessKey: Type.String(), createdMs: timeMs })),
+    bucketsMax: count,
+    quota,
+    createdMs: timeMs,
+  },
+);
+
+export const userView = share("User", user);
+export type UserView = View<typeof user>;
+
+const keyPairView = { accessKey: Type.String(), secretKey: Type.String() };
+export const keyView = Type.Object(keyPairView);
+export const createdUserView = Type.Object({ ...user.properties, ...keyPairView });
+
+const optionalKeyPair = {
+  accessKey: Type.Optional(Type.String({ description: "Generated if omitted." })),
+  secretKey: Type.Optional(Type.String({ description: "Generated if omitted." })),
+};
+export const newKey = Type.Object(optionalKeyPair, noExtraProperties);
+
+const editableFields = {
+  displayName: Type.Optional(Type.String()),
+  email: Type.Optional(Type.String()),
+  isAdmin: Type.Optional(Type.Boolean()),
+  isSuspended: Type.Optional(Type.Boolean()),
+  bucketsMax: Type.Optional(count),
+  quota: Type.Optional(quota),
+};
+export const newUserBody = Type.Object(
+  {
+    name: Type.String(),
+    id: Type.Optional(Type.String()),
+    reuseId: Type.Optional(
+      Type.Boolean({ description: "Allow the ID of a removed user, and inherit its buckets." }),
+    ),
+    tenant: Type.Optional(Type.String()),
+    ...editableFields,
+    ...optionalKeyPair,
+  },
+  noExtraProperties,
+);
+export const userChange = Type.Object(editableFields, noExtraProperties);
+
+export const usageView = Type.Object({ objects: count, bytes: count });
+
+const bucketName = { tenant: Type.String(), name: Type.String() };
+export const bucketPageView = Type.Object({
+  buckets: Type.Array(Type.Object(bucketName)),
+  next: Type.Optional(Type.String({ description: "Pass as `after` to get the next page." })),
+});
+export const bucketView = Type.Object({
+  ...bucketName,
+  owner: Type.String(),
+  createdMs: timeMs,
+  versioning: Type.String(),
+  usage: usageView,
+});
+
+export type BucketView = View<typeof bucketView>;
+
+export const objectLocationView = Type.Object({
+  size: count,
+  versionId: optionalText,
+  stripeCount: count,
+  pieces: Type.Array(
+    Type.Object({
+      role: Type.Enum(["index", "stripe"]),
+      object: text,
+      pool: text,
+      offset: count,
+      length: count,
+      pg: text,
+      up: Type.Array(count),
+      acting: Type.Array(count),
+    }),
+  ),
+});
+
+const actingUser = Type.Optional(
+  Type.String({ description: "The ID of the user to act as. Only for admins." }),
+);
+/** A name that a URL parser leaves unchanged. The gateway checks the rest. */
+const bucketAddress = Type.String({ pattern: "^[\\w:][\\w.:-]{2,320}$" });
+
+export const presignBody = Type.Object(
+  {
+    user: actingUser,
+    method: Type.Enum(["GET", "HEAD", "PUT", "POST", "DELETE"]),
+    bucket: Type.Optional(bucketAddress),
+    key: Type.Optional(Type.String({ maxLength: 1_024 })),
+    query: Type.Optional(Type.Record(text, text, { maxProperties: 32 })),
+    shareSeconds: Type.Optional(
+      Type.Integer({ minimum: 1, maximum: 604_800, description: "Makes a share link." }),
+    ),
+  },
+  noExtraProperties,
+);
+export type PresignRequest = View<typeof presignBody>;
+
+export const bucketChangeBody = Type.Object(
+  {
+    user: actingUser,
+    method: Type.Enum(["PUT", "DELETE"]),
+    bucket: bucketAddress,
+    setting: Type.Optional(
+      Type.Enum(["policy", "lifecycle", "versioning"], {
+        description: "The S3 subresource. Without it, the bucket is created or deleted.",
+      }),
+    ),
+    document: Type.Optional(Type.String({ description: "The body of the S3 request." })),
+  },
+  noExtraProperties,
+);
+export type BucketChange = View<typeof bucketChangeBody>;
+export const s3ResponseView = Type.Object(
+  { status: count, document: text },
+  { description: "The gateway's response, which may be an S3 error." },
+);
+
+export const signInBody = Type.Object(
+  { token: optionalText, accessKey: optionalText, secretKey: optionalText },
+  noExtraProperties,
+);
+export type SignInRequest = View<typeof signInBody>;
+
+export const sessionView = share(
+  "Session",
+  Type.Object({
+    user: Type.Optional(
+      Type.Pick(user, ["name", "id", "tenant", "displayName", "isAdmin"], {
+        description: "Omitted if the caller is not signed in.",
+      }),
+    ),
+    csrfToken: Type.Optional(Type.String({ description: "Send it as X-CSRF-Token." })),
+    s3Url: Type.Optional(Type.String({ description: "Omitted if no gateway is running." })),
+    dashboards: Type.Array(Type.Object({ name: text, url: text })),
+    canManageOsds: Type.Boolean({ description: "Whether an agent can start and stop OSDs." }),
+  }),
+);
+export type SessionView = View<typeof sessionView>;
+
+export const healthView = share("Health", fromCodec(healthReport));
+export const statusView = fromCodec(clusterStatus);
+export const osdDfView = fromCodec(osdDf);
+export const pgView = fromCodec(pgRow);
+export const impactView = share("Impact", fromCodec(impactCodec));
+export const commandBody = fromCodec(commandCodec);
+export const commandResultView = Type.Object({ epoch: count, text });
+export const muteBody = Type.Object(
+  { durationMs: Type.Optional(Type.Integer({ minimum: 1, maximum: 2 ** 40 })) },
+  noExtraProperties,
+);
+
+export const OSD_ACTIONS = ["start", "stop", "kill", "corrupt"] as const;
+export type OsdAction = (typeof OSD_ACTIONS)[number];
+export const osdResultView = Type.Object({ osd: Type.Optional(count), text });
+
+const { properties: settingSchemas } = jsonSchemaOf(poolSettings) as { properties: object };
+const poolEntry = Type.Unsafe<PoolEntry & { readonly usage?: PoolDfRow | undefined }>({
+  type: "object",
+  properties: { ...settingSchemas, pool: count, pgNum: count, rule: text, usage: fromCodec(poolDfRow) },
+});
+export const poolsView = Type.Object({
+  pools: Type.Array(poolEntry),
+  rules: Type.Array(text, { description: "The names of all CRUSH rules." }),
+});
+export type PoolsView = View<typeof poolsView>;
+
+export const logView = Type.Array(
+  Type.Object({ number: count, wallMs: timeMs, level: Type.Enum(["info", "warn", "error"]), text }),
+);
+
+export const configView = Type.Object({
+  settings: Type.Array(
+    Type.Object({
+      kind: Type.String({ description: "The daemon type that has the setting." }),
+      name: text,
+      default: text,
+      expects: text,
+      about: text,
+      isRuntime: Type.Boolean({ description: "Whether a change applies without a restart." }),
+    }),
+  ),
+  entries: Type.Array(Type.Object({ who: text, name: text, text })),
+});
+export type ConfigView = View<typeof configView>;
+
+const epochHeader = {
+  epoch: count,
+  wallMs: timeMs,
+  controller: text,
+  causes: Type.Array(Type.Object({ author: text, what: text })),
+};
+export const epochListView = Type.Array(
+  Type.Object({
+    ...epochHeader,
+    isUndoable: Type.Boolean({ description: "Whether the epoch changed any configuration." }),
+  }),
+);
+export type EpochListView = View<typeof epochListView>;
+
+const entryValue = Type.Union([Type.Record(text, Type.Unknown()), Type.Null()]);
+export const epochView = Type.Object({
+  ...epochHeader,
+  requests: Type.Array(text),
+  rowCount: Type.Integer({ description: "The number of changed entries; `rows` may omit some." }),
+  rows: Type.Array(
+    Type.Object({
+      kind: text,
+      what: text,
+      isIntent: Type.Boolean({ description: "True for configuration, false for observed state." }),
+      before: Type.Optional(entryValue),
+      after: entryValue,
+    }),
+  ),
+  isInverseKept: Type.Boolean({ description: "Whether the undo record is still retained." }),
+});
+export type EpochView = View<typeof epochView>;
+
+export const znodeView = Type.Object(
+  {
+    path: text,
+    version: Type.Integer(),
+    dataLength: count,
+    numChildren: count,
+    createdMs: timeMs,
+    modifiedMs: timeMs,
+    ephemeralOwner: optionalText,
+    data: Type.Optional(Type.Object({ encoding: Type.Enum(["utf8", "hex"]), text })),
+    acl: Type.Optional(Type.Array(Type.Object({ scheme: text, id: text, permissions: text }))),
+    children: Type.Optional(Type.Array(text)),
+  },
+  {
+    description:
+      "`data` holds the first 16 KiB. Parts that the ACL hides are omitted, as are more than 10,000 children.",
+  },
+);
+export type ZnodeView = View<typeof znodeView>;
+
+export type NewUser = View<typeof newUserBody>;
+export type UserChange = View<typeof userChange>;
+export type KeyView = View<typeof keyView>;
+export type UsageView = View<typeof usageView>;

@@ -1,0 +1,58 @@
+/** Connections from the CLI and the admin API to daemons. Each uses a new random client name. */
+import { randomBytes } from "node:crypto";
+import { toHex } from "../base/bytes.ts";
+import { peerName } from "../base/ids.ts";
+import { SILENT_LOG } from "../base/log.ts";
+import { ControllerClient } from "./controller-client.ts";
+import { PATHS } from "./paths.ts";
+import { type ControllerMessage, controllerRegistry } from "../message/controller.ts";
+import type { Messenger, MessengerOptions } from "../net/messenger.ts";
+import { createDeferredMessenger } from "../runtime/deferred-messenger.ts";
+import { realClock } from "../runtime/real-clock.ts";
+import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
+
+export function createClientMessenger<M>(
+  clusterKey: Uint8Array,
+  { registry, handler }: Pick<MessengerOptions<M>, "registry" | "handler">,
+): Messenger<M> {
+  const { attach } = createDeferredMessenger({
+    name: peerName(`client.${toHex(randomBytes(8))}`),
+    clusterKey,
+    registry,
+    log: SILENT_LOG,
+    fail: (error) => {
+      throw error;
+    },
+  });
+  return attach(handler);
+}
+
+export interface ControllerAccess {
+  readonly client: ZooKeeperClient;
+  readonly key: Uint8Array;
+}
+
+export function openControllerClient({ client, key }: ControllerAccess) {
+  const transport = createClientMessenger<ControllerMessage>(key, {
+    registry: controllerRegistry,
+    handler: {
+      receive: () => {},
+      handleRequest: async () => ({ message: { type: "notController" } }),
+    },
+  });
+  const path = PATHS.controller;
+  const controller = new ControllerClient({ client, transport, path, clock: realClock });
+  return { controller, close: () => transport.close(0) };
+}
+
+export async function withControllerClient<T>(
+  access: ControllerAccess,
+  body: (controller: ControllerClient) => Promise<T>,
+): Promise<T> {
+  const { controller, close } = openControllerClient(access);
+  try {
+    return await body(controller);
+  } finally {
+    await close();
+  }
+}

@@ -1,0 +1,82 @@
+/** The cluster's live state, from the admin API's event stream. */
+import { HEARTBEAT_INTERVAL_MS, type LiveTopics } from "../../admin/view/live.ts";
+import { describeError, refreshSession, session } from "./api.ts";
+import { Store } from "./store.ts";
+
+const RECONNECT_DELAY_MS = 1_000;
+const SILENCE_TIMEOUT_MS = 4 * HEARTBEAT_INTERVAL_MS;
+const UNREACHABLE = "The monitor is not responding.";
+
+const createTopic = <Name extends keyof LiveTopics>() =>
+  new Store<LiveTopics[Name] | undefined>(undefined);
+
+/** Each topic is undefined until its first event, and keeps its last value while stale. */
+export const live = {
+  status: createTopic<"status">(),
+  osds: createTopic<"osds">(),
+  pgs: createTopic<"pgs">(),
+  log: createTopic<"log">(),
+};
+
+export interface Staleness {
+  readonly sinceMs: number;
+  readonly reason: string;
+}
+
+/** Undefined while the live state is current. */
+export const staleness = new Store<Staleness | undefined>(undefined);
+
+function reportProblem(reason: string | undefined): void {
+  if (reason === staleness.value?.reason) return;
+  const sinceMs = staleness.value?.sinceMs ?? Date.now();
+  staleness.set(reason === undefined ? undefined : { sinceMs, reason });
+}
+
+/** Follows the event stream, reconnecting as needed. Returns a function that stops. */
+export function followCluster(): () => void {
+  let source: EventSource | undefined;
+  let timer: number | undefined;
+  let isStopped = false;
+
+  const disconnect = (): void => {
+    source?.close();
+    source = undefined;
+    clearTimeout(timer);
+  };
+  const schedule = (action: () => void, delayMs: number): void => {
+    clearTimeout(timer);
+    timer = window.setTimeout(action, delayMs);
+  };
+  const retry = (): void => {
+    disconnect();
+    reportProblem(staleness.value?.reason ?? UNREACHABLE);
+    // An EventSource does not say why it failed, but a request for the session does.
+    refreshSession().catch((error: unknown) => reportProblem(describeError(error)));
+    schedule(connect, RECONNECT_DELAY_MS);
+  };
+  const connect = (): void => {
+    disconnect();
+    // Browsers allow only six connections per server, so a hidden tab releases its own.
+    if (isStopped || document.hidden || session.value?.user === undefined) return;
+    source = new EventSource("/v1/events");
+    source.addEventListener("error", retry);
+    for (const [name, store] of Object.entries(live)) {
+      source.addEventListener(name, ({ data }) => store.set(JSON.parse(data)));
+    }
+    source.addEventListener("heartbeat", ({ data }) => {
+      const { problem }: LiveTopics["heartbeat"] = JSON.parse(data);
+      reportProblem(problem && describeError(problem));
+      schedule(retry, SILENCE_TIMEOUT_MS);
+    });
+    schedule(retry, SILENCE_TIMEOUT_MS);
+  };
+
+  connect();
+  document.addEventListener("visibilitychange", connect);
+  return () => {
+    isStopped = true;
+    document.removeEventListener("visibilitychange", connect);
+    disconnect();
+    staleness.set(undefined);
+  };
+}

@@ -1,0 +1,34 @@
+import { useEffect, useRef, useState } from "preact/hooks";
+import { staleness } from "./live.ts";
+
+export interface Query<T> {
+  /** Undefined until the first result for the current key. A failed reload keeps the old result. */
+  readonly data: T | undefined;
+  readonly error: unknown;
+  readonly reload: () => void;
+}
+
+/**
+ * Loads data for a component. A new `key` discards the result and loads again. A new `version`,
+ * such as the map epoch, loads again in the background, as does the recovery of the connection.
+ */
+export function useQuery<T>(key: string, load: () => Promise<T>, version?: unknown): Query<T> {
+  const [state, setState] = useState<{ key: string; data?: T | undefined; error?: unknown }>();
+  const [reloadCount, setReloadCount] = useState(0);
+  const reload = useRef(() => setReloadCount((count) => count + 1)).current;
+  // biome-ignore lint/correctness/useExhaustiveDependencies: `key` and `version` stand for `load`.
+  useEffect(() => {
+    let isCurrent = true;
+    load().then(
+      (data) => isCurrent && setState({ key, data }),
+      (error: unknown) =>
+        isCurrent && setState((old) => ({ key, error, data: old?.key === key ? old.data : undefined })),
+    );
+    return () => {
+      isCurrent = false;
+    };
+  }, [key, version, reloadCount]);
+  useEffect(() => staleness.subscribe((stale) => stale === undefined && reload()), [reload]);
+  const current = state?.key === key ? state : undefined;
+  return { data: current?.data, error: current?.error, reload };
+}

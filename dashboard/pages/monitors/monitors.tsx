@@ -1,0 +1,5 @@
+import { Page } from "../../ui/layout.tsx";
+
+export function MonitorsPage() {
+  return <Page title="Monitors" />;
+}

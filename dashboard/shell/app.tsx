@@ -1,0 +1,164 @@
+/** The frame around the pages: signing in, navigation and the theme. */
+import { LogOut, Menu as MenuIcon, SearchX, SunMoon } from "lucide";
+import { useEffect, useRef, useState } from "preact/hooks";
+import type { SessionView } from "../../admin/view/schemas.ts";
+import { describeError, refreshSession, session, signIn, signOut } from "../client/api.ts";
+import { followCluster, live, staleness } from "../client/live.ts";
+import { linkTo, route } from "../client/route.ts";
+import { useStore } from "../client/store.ts";
+import { useQuery } from "../client/use-query.ts";
+import { Button, Icon } from "../ui/controls.tsx";
+import { HEALTH } from "../ui/health.ts";
+import { Badge, Empty, Loaded, Loading, Notice, Page } from "../ui/layout.tsx";
+import { Dialog, OverlayHost, showError } from "../ui/overlays.tsx";
+import { PAGES, type PageEntry } from "./pages.ts";
+import { SignInForm, Splash } from "./sign-in.tsx";
+import { StaleBanner } from "./stale-banner.tsx";
+import "./shell.css";
+
+const RETRY_DELAY_MS = 2_000;
+const THEME_KEY = "theme";
+
+type User = NonNullable<SessionView["user"]>;
+
+export function App() {
+  const current = useStore(session);
+  const { page, item } = useStore(route);
+  const token = page === "sign-in" ? item : undefined;
+  const [error, setError] = useState<unknown>();
+  useEffect(() => {
+    if (token === undefined && session.value !== undefined) return;
+    let timer: number | undefined;
+    const start = () =>
+      startSession(token).then(setError, (failure: unknown) => {
+        setError(failure);
+        timer = window.setTimeout(() => void start(), RETRY_DELAY_MS);
+      });
+    void start();
+    return () => clearTimeout(timer);
+  }, [token]);
+  // If the session ends, the pages stay mounted, so that an open form keeps its input.
+  const lastUser = useRef<User | undefined>(undefined);
+  lastUser.current = current?.user ?? lastUser.current;
+  const notice = error !== undefined && <Notice tone="bad">{describeError(error)}</Notice>;
+  if (current === undefined || token !== undefined) {
+    return <Splash title="Kelp">{notice || <Loading />}</Splash>;
+  }
+  if (lastUser.current === undefined) {
+    return (
+      <Splash title="Sign in to Kelp">
+        <SignInForm notice={notice} />
+      </Splash>
+    );
+  }
+  return <Frame user={lastUser.current} isSignedIn={current.user !== undefined} />;
+}
+
+/** Resolves with the reason that the link's token was rejected, if it was. */
+async function startSession(token: string | undefined): Promise<unknown> {
+  await refreshSession();
+  if (token === undefined) return undefined;
+  const error = await signIn({ token }).catch((failure: unknown) => failure);
+  location.replace(linkTo(""));
+  return error;
+}
+
+function Frame({ user, isSignedIn }: { user: User; isSignedIn: boolean }) {
+  const { page } = useStore(route);
+  const pages = PAGES.filter(({ isForAllUsers }) => user.isAdmin || isForAllUsers);
+  const entry = page === "" ? pages[0] : pages.find(({ id }) => id === page);
+  const main = useRef<HTMLElement>(null);
+  useEffect(() => (isSignedIn ? followCluster() : undefined), [isSignedIn]);
+  return (
+    <div class="frame">
+      <button type="button" class="button skip-link" onClick={() => main.current?.focus()}>
+        Skip to content
+      </button>
+      <Sidebar user={user} pages={pages} current={entry} />
+      <main ref={main} tabIndex={-1}>
+        <StaleBanner />
+        {entry === undefined ? <NotFound /> : <LazyPage key={user.id} entry={entry} />}
+      </main>
+      <OverlayHost />
+      {!isSignedIn && (
+        <Dialog title="Your session has ended" onClose={() => session.value?.user ?? location.reload()}>
+          <SignInForm />
+        </Dialog>
+      )}
+    </div>
+  );
+}
+
+function Sidebar(props: { user: User; pages: readonly PageEntry[]; current: PageEntry | undefined }) {
+  const { user, pages, current } = props;
+  const [isOpen, setOpen] = useState(false);
+  return (
+    <header class={`sidebar ${isOpen ? "open" : ""}`}>
+      <div class="brand">
+        <img src="/logo.svg" alt="" width={28} height={28} />
+        <strong>Kelp</strong>
+        <HealthBadge />
+        <Button
+          kind="quiet"
+          icon={MenuIcon}
+          label="Menu"
+          aria-expanded={isOpen}
+          onClick={() => setOpen(!isOpen)}
+        />
+      </div>
+      <nav aria-label="Pages">
+        {pages.map((entry) => (
+          <a
+            key={entry.id}
+            href={linkTo(entry.id)}
+            aria-current={entry === current ? "page" : undefined}
+            onClick={() => setOpen(false)}
+          >
+            <Icon of={entry.icon} />
+            {entry.title}
+          </a>
+        ))}
+      </nav>
+      <div class="account">
+        <span>
+          <strong>{user.displayName}</strong>
+          <small>{user.isAdmin ? "Admin" : "User"}</small>
+        </span>
+        <Button kind="quiet" icon={SunMoon} label="Switch theme" onClick={switchTheme} />
+        <Button kind="quiet" icon={LogOut} label="Sign out" onClick={() => void signOut().catch(showError)} />
+      </div>
+    </header>
+  );
+}
+
+function HealthBadge() {
+  const status = useStore(live.status)?.health.status;
+  if (useStore(staleness) !== undefined) return <Badge>Stale</Badge>;
+  return status === undefined ? null : <Badge tone={HEALTH[status].tone}>{HEALTH[status].label}</Badge>;
+}
+
+function LazyPage({ entry }: { entry: PageEntry }) {
+  const query = useQuery(entry.id, async () => ({ Content: await entry.load() }));
+  // Browsers remember that a module failed to load, so only reloading the document retries it.
+  const withReload = { ...query, reload: () => location.reload() };
+  return <Loaded query={withReload}>{({ Content }) => <Content />}</Loaded>;
+}
+
+function NotFound() {
+  const description = "It does not exist, or only admins can open it.";
+  return (
+    <Page title="Not found">
+      <Empty icon={SearchX} title="This page is not available" description={description} />
+    </Page>
+  );
+}
+
+function switchTheme(): void {
+  const { style } = document.documentElement;
+  const system = matchMedia("(prefers-color-scheme: dark)").matches ? "dark" : "light";
+  const next = (style.colorScheme || system) === "dark" ? "light" : "dark";
+  style.colorScheme = next === system ? "" : next;
+  localStorage.setItem(THEME_KEY, style.colorScheme);
+}
+
+document.documentElement.style.colorScheme = localStorage.getItem(THEME_KEY) ?? "";

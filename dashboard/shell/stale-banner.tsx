@@ -1,0 +1,66 @@
+/** Says that the data is stale, and moves to another monitor if this one stays unreachable. */
+import { useEffect, useState } from "preact/hooks";
+import { session } from "../client/api.ts";
+import { staleness } from "../client/live.ts";
+import { useStore } from "../client/store.ts";
+import { Notice, Time } from "../ui/layout.tsx";
+import { dialogs } from "../ui/overlays.tsx";
+
+/** Long enough for a supervisor to restart the monitor. */
+const FAILOVER_DELAY_MS = 10_000;
+const PROBE_TIMEOUT_MS = 3_000;
+
+export function StaleBanner() {
+  const stale = useStore(staleness);
+  const [other, setOther] = useState<{ name: string; url: string }>();
+  const isStale = stale !== undefined;
+  useEffect(() => {
+    setOther(undefined);
+    if (!isStale) return;
+    const timer = setInterval(() => {
+      void findOtherDashboard().then((found) => {
+        setOther(found);
+        if (found !== undefined && canLeave()) location.assign(`${found.url}/${location.hash}`);
+      });
+    }, FAILOVER_DELAY_MS);
+    return () => clearInterval(timer);
+  }, [isStale]);
+  if (stale === undefined) return null;
+  return (
+    <div class="stale-banner">
+      <Notice
+        tone="warning"
+        action={other && <a href={`${other.url}/${location.hash}`}>Switch to {other.name}</a>}
+      >
+        <strong>
+          This data is stale since <Time ms={stale.sinceMs} />.
+        </strong>{" "}
+        {stale.reason} Reconnecting…
+      </Notice>
+    </div>
+  );
+}
+
+/** Returns another dashboard that responds, unless this one does. */
+async function findOtherDashboard() {
+  const probe = async (url: string): Promise<boolean> => {
+    const options = { mode: "no-cors", signal: AbortSignal.timeout(PROBE_TIMEOUT_MS) } as const;
+    return (await fetch(`${url}/healthz`, options).catch(() => undefined)) !== undefined;
+  };
+  if (await probe(location.origin)) return undefined;
+  for (const dashboard of session.value?.dashboards ?? []) {
+    if (!(await probe(dashboard.url))) continue;
+    // Cookies are per host name, so keep "localhost" if that is what the user typed.
+    const isLocalhost = location.hostname === "localhost";
+    const url = isLocalhost ? dashboard.url.replace("//127.0.0.1:", "//localhost:") : dashboard.url;
+    return { ...dashboard, url };
+  }
+  return undefined;
+}
+
+/** Leaving would lose an open form, or work that a page protects with a beforeunload listener. */
+function canLeave(): boolean {
+  const isStillStale = staleness.value !== undefined;
+  const event = new Event("beforeunload", { cancelable: true });
+  return isStillStale && dialogs.value.length === 0 && dispatchEvent(event);
+}

@@ -1,0 +1,94 @@
+/** Dialogs that show the predicted effect of a map change before they ask for confirmation. */
+import { Undo2 } from "lucide";
+import { useState } from "preact/hooks";
+import { describeImpact } from "../../admin/view/impact.ts";
+import type { Epoch } from "../../cluster/base/ids.ts";
+import type { Command, Impact } from "../../cluster/message/command.ts";
+import { capitalize, describeError, RequestError, request } from "../client/api.ts";
+import { type Query, useQuery } from "../client/use-query.ts";
+import { Button, Checkbox, Spinner } from "./controls.tsx";
+import { Facts, Notice } from "./layout.tsx";
+import { FormDialog, type FormDialogProps, openDialog, showToast } from "./overlays.tsx";
+
+/** The preview is requested when the input has not changed for this long. */
+const PREVIEW_DELAY_MS = 250;
+
+/** Requests a preview from `path`, and again whenever `body` changes. Undefined requests nothing. */
+export function usePreview(path: string | undefined, body?: unknown): Query<Impact | undefined> {
+  const [pending] = useState<{ timer?: number }>({});
+  return useQuery(JSON.stringify([path, body]), async () => {
+    const delayMs = pending.timer === undefined ? 0 : PREVIEW_DELAY_MS;
+    clearTimeout(pending.timer);
+    await new Promise((resolve) => (pending.timer = window.setTimeout(resolve, delayMs)));
+    return path === undefined ? undefined : await request<Impact>("POST", path, body);
+  });
+}
+
+export function ImpactPreview({ preview: { data, error } }: { preview: Query<Impact | undefined> }) {
+  if (error !== undefined) return <Notice tone="bad">{describeError(error)}</Notice>;
+  const rows = (data === undefined ? [] : describeImpact(data)).map(
+    ({ label, text, isWarning }) =>
+      [capitalize(`${label} `).trim(), isWarning ? <strong class="bad">{text}</strong> : text] as const,
+  );
+  return (
+    <section class="preview" aria-label="Preview" aria-live="polite">
+      <h3>Preview</h3>
+      {data === undefined ? (
+        <span class="row muted">
+          <Spinner /> Calculating…
+        </span>
+      ) : (
+        <Facts rows={rows} />
+      )}
+    </section>
+  );
+}
+
+interface CommandDialogProps extends Omit<FormDialogProps, "onSubmit" | "canSubmit"> {
+  /** Undefined while the form is incomplete. */
+  readonly command: Command | undefined;
+}
+
+/** A form for one controller command. It can be submitted once its preview is shown. */
+export function CommandDialog({ command, children, ...props }: CommandDialogProps) {
+  const [isForced, setForced] = useState(false);
+  const query = isForced ? "?force=true" : "";
+  const preview = usePreview(command && `/previews/command${query}`, command);
+  const isUnsafe = preview.error instanceof RequestError && preview.error.code === "UNSAFE";
+  const submit = async (): Promise<void> => {
+    const { epoch, text } = await request<{ epoch: Epoch; text: string }>(
+      "POST",
+      `/commands${query}`,
+      command,
+    );
+    showToast(text, "good", <UndoButton epoch={epoch} />);
+  };
+  return (
+    <FormDialog {...props} canSubmit={preview.data !== undefined} onSubmit={submit}>
+      {children}
+      {command !== undefined && <ImpactPreview preview={preview} />}
+      {(isUnsafe || isForced) && (
+        <Checkbox label="Force this change" checked={isForced} onChange={setForced} />
+      )}
+    </FormDialog>
+  );
+}
+
+export function UndoButton({ epoch }: { epoch: number }) {
+  const open = () =>
+    openDialog((close) => (
+      <CommandDialog
+        title={`Undo epoch ${epoch}`}
+        submitLabel="Undo"
+        command={{ type: "undo", epoch: epoch as Epoch }}
+        onClose={close}
+      >
+        <p>This restores the settings that epoch {epoch} changed. Later changes are kept.</p>
+      </CommandDialog>
+    ));
+  return (
+    <Button icon={Undo2} label={`Undo epoch ${epoch}`} onClick={open}>
+      Undo
+    </Button>
+  );
+}
