@@ -127,7 +127,7 @@ export class BucketIndex {
    * being split; a later write to the shard tries again.
    */
   async split(key: string): Promise<void> {
-    const { object } = this.#ranges.find(positionOfKey(key));
+    const object = this.shardOf(key);
     if (this.#splitting.has(object) || this.#splitting.size >= MAX_CONCURRENT_SPLITS) return;
     this.#splitting.add(object);
     try {
@@ -135,6 +135,11 @@ export class BucketIndex {
     } finally {
       this.#splitting.delete(object);
     }
+  }
+
+  /** Returns the cached name of the shard that owns `key`. A call for that key refreshes it. */
+  shardOf(key: string): string {
+    return this.#ranges.find(positionOfKey(key)).object;
   }
 
   /** Yields the current shards in key order. */

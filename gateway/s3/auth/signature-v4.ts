@@ -1,6 +1,6 @@
 /**
  * AWS Signature Version 4: parses the Authorization header or presigned URL, builds the canonical
- * request and verifies the signature.
+ * request and verifies or computes the signature.
  *
  * Any region is accepted. The keys are valid only in this cluster, so there is no other region to
  * protect, and unconfigured clients send "us-east-1" whatever the cluster's region is.
@@ -22,6 +22,7 @@ import {
 import { S3Error, type S3ErrorCode } from "../s3-error.ts";
 import {
   type CredentialScope,
+  deriveSigningKey,
   hmacHex,
   isSameSignature,
   type SigningKeys,
@@ -32,7 +33,7 @@ import {
 export const ALGORITHM = "AWS4-HMAC-SHA256";
 const ALGORITHM_ECDSA = "AWS4-ECDSA-P256-SHA256";
 const MAX_SKEW_MS = 15 * 60 * 1000;
-const MAX_EXPIRES_SECONDS = 7 * 24 * 3600;
+export const MAX_EXPIRES_SECONDS = 7 * 24 * 3600;
 
 export interface Credential {
   readonly accessKey: string;
@@ -209,7 +210,7 @@ interface RequestVariant extends Pick<PublicUrl, "host" | "pathPrefix"> {
 }
 
 export interface ReceivedRequest {
-  readonly request: HttpRequest;
+  readonly request: Pick<HttpRequest, "method" | "rawPath" | "headers">;
   readonly parameters: readonly QueryParameter[];
   /** The last line of the canonical request. */
   readonly payload: string;
@@ -232,7 +233,7 @@ export function verifyV4(
   let first: { readonly stringToSign: string; readonly canonicalRequest: string } | undefined;
   for (const variant of requestVariants(received.request.headers, publicUrls)) {
     const canonical = canonicalRequest(received, authorization.signedHeaders, variant);
-    const stringToSign = `${ALGORITHM}\n${timestamp}\n${scope}\n${sha256Hex(canonical)}`;
+    const stringToSign = formatStringToSign(timestamp, scope, canonical);
     if (isSameSignature(signature, hmacHex(key, stringToSign))) {
       keys.add(secretKey, scope, key);
       return key;
@@ -240,6 +241,25 @@ export function verifyV4(
     first ??= { stringToSign, canonicalRequest: canonical };
   }
   throw signatureDoesNotMatch({ accessKey, signature, stringToSign: "", ...first });
+}
+
+/** Computes the signature that a client sends. It covers all the headers of the request. */
+export function signV4(
+  unsigned: ReceivedRequest,
+  { scope, timestamp }: Pick<AuthorizationV4, "scope" | "timestamp">,
+  secretKey: string,
+): Pick<AuthorizationV4, "signedHeaders" | "signature"> {
+  const { headers } = unsigned.request;
+  const { host = "" } = headers;
+  const signedHeaders = Object.keys(headers).sort();
+  const variant = { host, pathPrefix: "", separator: ", " };
+  const canonical = canonicalRequest(unsigned, signedHeaders, variant);
+  const stringToSign = formatStringToSign(timestamp, scope, canonical);
+  return { signedHeaders, signature: hmacHex(deriveSigningKey(secretKey, scope), stringToSign) };
+}
+
+function formatStringToSign(timestamp: string, scope: CredentialScope, canonical: string): string {
+  return `${ALGORITHM}\n${timestamp}\n${scope}\n${sha256Hex(canonical)}`;
 }
 
 /** Yields the request as received, then variants that undo changes by proxies and libraries. */

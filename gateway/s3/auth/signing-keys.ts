@@ -44,7 +44,7 @@ function cacheKey(secretKey: string, scope: CredentialScope): string {
   return `${scope}/${secretKey}`;
 }
 
-function deriveSigningKey(secretKey: string, scope: CredentialScope): Uint8Array {
+export function deriveSigningKey(secretKey: string, scope: CredentialScope): Uint8Array {
   return scope
     .split("/")
     .reduce<Uint8Array>((key, part) => hmac(key, part), Buffer.from(`AWS4${secretKey}`));

@@ -1,0 +1,104 @@
+/** Where an S3 object is stored, as `kelp s3 locate` and the admin API show it. */
+import { assertDefined } from "../../cluster/base/assert.ts";
+import type { PoolId } from "../../cluster/base/ids.ts";
+import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
+import { stripeCount } from "../../cluster/client/class/bucket-index/index-rows.ts";
+import type { ClusterClient } from "../../cluster/client/cluster-client.ts";
+import { locate } from "../../cluster/client/routing.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { formatPgId } from "../../cluster/map/pg-id.ts";
+import { isOsd } from "../../cluster/map/placement.ts";
+import { formatVersionId, tryParseVersionId } from "../../gateway/s3/protocol/names.ts";
+import { ServiceError } from "../../gateway/service-error.ts";
+import type { Bucket } from "../../gateway/store/buckets.ts";
+import { isIndexError, toServiceError } from "../../gateway/store/operation.ts";
+import type { GatewayPools } from "../../gateway/store/pools.ts";
+import { mapToStripes } from "../../gateway/store/stripes.ts";
+
+export interface ObjectPiece {
+  readonly role: "index" | "stripe";
+  /** The name of the index shard or stripe in its pool. */
+  readonly object: string;
+  readonly pool: string;
+  /** The byte range of the S3 object that this piece holds. */
+  readonly offset: number;
+  readonly length: number;
+  readonly pg: string;
+  readonly up: readonly number[];
+  readonly acting: readonly number[];
+}
+
+export interface ObjectLocation {
+  readonly size: number;
+  /** Undefined if versioning was never enabled on the bucket. */
+  readonly versionId?: string | undefined;
+  /** The total number of stripes, including those that `pieces` omits. */
+  readonly stripeCount: number;
+  /** The index shard, whose length is 0 unless the data is inline, followed by the stripes. */
+  readonly pieces: readonly ObjectPiece[];
+}
+
+export interface LocationSource {
+  readonly client: ClusterClient;
+  readonly pools: GatewayPools;
+  readonly bucket: Bucket;
+}
+
+interface ObjectName {
+  readonly key: string;
+  readonly versionId?: string | undefined;
+}
+
+/** Returns at most `limit` stripes. Throws KEY_NOT_FOUND if the object or version does not exist. */
+export async function locateObject(
+  { client, pools, bucket }: LocationSource,
+  object: ObjectName,
+  limit: number,
+): Promise<ObjectLocation> {
+  const { version, data } = await readVersion(bucket, object);
+  const { size } = version.summary;
+  const map = await client.ready();
+  const segments = data.type === "striped" ? data.segments : [];
+  const shard = placeObject(map, pools.index, bucket.index.shardOf(object.key));
+  const pieces: ObjectPiece[] = [
+    { role: "index", offset: 0, length: data.type === "inline" ? size : 0, ...shard },
+  ];
+  let offset = 0;
+  for (const { object: stripe, length } of mapToStripes(segments, { offset: 0, length: size })) {
+    if (pieces.length > limit) break;
+    pieces.push({ role: "stripe", offset, length, ...placeObject(map, pools.data, stripe) });
+    offset += length;
+  }
+  return {
+    size,
+    versionId: bucket.versioning === "off" ? undefined : formatVersionId(version),
+    stripeCount: segments.reduce((sum, segment) => sum + stripeCount(segment.size), 0),
+    pieces,
+  };
+}
+
+async function readVersion(bucket: Bucket, { key, versionId }: ObjectName) {
+  const name = versionId === undefined ? "The object" : "The object version";
+  const notFound = () => new ServiceError("KEY_NOT_FOUND", `${name} does not exist.`, { key });
+  const selector = tryParseVersionId(versionId);
+  if (selector === undefined) throw notFound();
+  const { version, stored } = await bucket.index
+    .callByKey(indexClass.get, key, { selector })
+    .catch((error: unknown) => {
+      throw isIndexError(error, "NO_KEY", "NO_VERSION") ? notFound() : toServiceError(error, key);
+    });
+  // A delete marker has no data.
+  if (stored === undefined) throw notFound();
+  return { version, data: stored.data };
+}
+
+function placeObject(map: OsdMap, pool: PoolId, object: string) {
+  const { pg, up, acting } = assertDefined(locate(map, pool, object), `the PG of ${object}`);
+  return {
+    object,
+    pool: assertDefined(map.poolSettings.get(pool), `pool ${pool}`).name,
+    pg: formatPgId(pg),
+    up: up.osds.filter(isOsd),
+    acting: acting.osds.filter(isOsd),
+  };
+}

@@ -1,0 +1,58 @@
+/**
+ * Anonymous access to a bucket, stored as statements of its bucket policy.
+ *
+ * The statements are identified by their Sid. All other statements are preserved and ignored, so a
+ * handwritten policy or an ACL can still allow or deny more than the level reported here.
+ */
+
+/** "read" allows downloads and "read-write" also uploads. Neither allows listing or deletion. */
+export type PublicAccess = "private" | "read" | "read-write";
+
+const READ = { sid: "KelpPublicRead", actions: ["s3:GetObject"] };
+const WRITE = { sid: "KelpPublicWrite", actions: ["s3:PutObject", "s3:AbortMultipartUpload"] };
+const GRANTS = { private: [], read: [READ], "read-write": [READ, WRITE] };
+
+interface Statement {
+  readonly Sid?: string;
+}
+
+interface Policy {
+  readonly Statement?: Statement | readonly Statement[];
+}
+
+/** `policy` is the text that GetBucketPolicy returned, or undefined if the bucket has none. */
+export function readPublicAccess(policy: string | undefined): PublicAccess {
+  const sids = statementsOf(parsePolicy(policy)).map(({ Sid }) => Sid);
+  if (sids.includes(WRITE.sid)) return "read-write";
+  return sids.includes(READ.sid) ? "read" : "private";
+}
+
+/** Returns the new policy, or undefined if no statement remains and the policy must be deleted. */
+export function withPublicAccess(
+  policy: string | undefined,
+  bucket: string,
+  access: PublicAccess,
+): string | undefined {
+  const document = parsePolicy(policy);
+  const statements = [
+    ...statementsOf(document).filter(({ Sid }) => Sid !== READ.sid && Sid !== WRITE.sid),
+    ...GRANTS[access].map(({ sid, actions }) => ({
+      Sid: sid,
+      Effect: "Allow",
+      Principal: "*",
+      Action: actions,
+      Resource: `arn:aws:s3:::${bucket}/*`,
+    })),
+  ];
+  if (statements.length === 0) return undefined;
+  return JSON.stringify({ ...document, Statement: statements }, undefined, 2);
+}
+
+/** An existing policy keeps its Version, which determines whether `${...}` is a variable. */
+function parsePolicy(policy: string | undefined): Policy {
+  return policy === undefined ? ({ Version: "2012-10-17" } as Policy) : JSON.parse(policy);
+}
+
+function statementsOf({ Statement: statements = [] }: Policy): readonly Statement[] {
+  return [statements].flat();
+}
