@@ -16,7 +16,6 @@ import { Authenticator, type Identity } from "../../gateway/s3/auth/authenticato
 import type { KeyHolder } from "../../gateway/users/user-directory.ts";
 import type { AdminContext } from "./context.ts";
 import { ApiError } from "./errors.ts";
-import { claimedAccessKey } from "./sign-ins.ts";
 
 /**
  * Who may call a route: admin users (the default), any user, the dashboard without a session, or
@@ -147,11 +146,8 @@ export class Access {
     if (request.headers.cookie?.split(`${this.cookieName}=`).length !== 2) {
       throw accessDenied("The browser sent several session cookies. Clear this site's cookies.");
     }
-    const claimed = this.identify(request, claimedAccessKey(session));
-    if (claimed === undefined) return undefined;
-    const isValid = await this.#context.signIns.isValid("session", session, claimed);
-    // Look the user up again, because it may have changed during the check.
-    const caller = isValid ? this.identify(request, claimed.accessKey) : undefined;
+    const identify = (accessKey: string) => this.identify(request, accessKey);
+    const caller = await this.#context.signIns.verify("session", session, identify);
     return caller && { ...caller, session };
   }
 }

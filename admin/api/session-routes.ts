@@ -7,7 +7,7 @@ import { type SessionView, type SignInRequest, sessionView, signInBody } from ".
 import type { Caller } from "./access.ts";
 import { ApiError } from "./errors.ts";
 import { NO_CONTENT, type RouteContext } from "./routing.ts";
-import { claimedAccessKey, LIFETIME_MS } from "./sign-ins.ts";
+import { LIFETIME_MS } from "./sign-ins.ts";
 
 /** Per client address and monitor. */
 const SIGN_IN_RATE = { max: 20, timeWindow: 60_000 };
@@ -59,8 +59,7 @@ export function addSessionRoutes(routes: RouteContext): void {
     "/v1/session",
     { config: { audience: "user" }, schema: { summary: "Sign out", response: NO_CONTENT } },
     async (request, reply) => {
-      const caller = access.callerOf(request);
-      await context.signIns.consume("session", caller.session ?? "", caller);
+      await context.signIns.remove("session", access.callerOf(request).session ?? "");
       return reply.clearCookie(access.cookieName, cookieOptions(false)).status(204).send(null);
     },
   );
@@ -72,8 +71,8 @@ async function checkCredentials(
   { token, accessKey = "", secretKey = "" }: SignInRequest,
 ): Promise<Caller> {
   if (token !== undefined) {
-    const caller = access.identify(request, claimedAccessKey(token));
-    if (caller && (await context.signIns.consume("link", token, caller))) return caller;
+    const caller = await context.signIns.verify("link", token, (id) => access.identify(request, id));
+    if (caller !== undefined && (await context.signIns.remove("link", token))) return caller;
     const message = "This link has been used or has expired. For a new one, run kelp dashboard.";
     throw new ApiError(403, "InvalidToken", message);
   }

@@ -4,7 +4,7 @@ import { useState } from "preact/hooks";
 import { describeImpact } from "../../admin/view/impact.ts";
 import type { Epoch } from "../../cluster/base/ids.ts";
 import type { Command, Impact } from "../../cluster/message/command.ts";
-import { capitalize, describeError, RequestError, request } from "../client/api.ts";
+import { describeError, RequestError, request } from "../client/api.ts";
 import { type Query, useQuery } from "../client/use-query.ts";
 import { Button, Checkbox, Spinner } from "./controls.tsx";
 import { Facts, Notice } from "./layout.tsx";
@@ -28,7 +28,7 @@ export function ImpactPreview({ preview: { data, error } }: { preview: Query<Imp
   if (error !== undefined) return <Notice tone="bad">{describeError(error)}</Notice>;
   const rows = (data === undefined ? [] : describeImpact(data)).map(
     ({ label, text, isWarning }) =>
-      [capitalize(`${label} `).trim(), isWarning ? <strong class="bad">{text}</strong> : text] as const,
+      [label, isWarning ? <strong class="bad">{text}</strong> : text] as const,
   );
   return (
     <section class="preview" aria-label="Preview" aria-live="polite">

@@ -9,9 +9,10 @@ const READY = {
     accessKey: "A".repeat(20),
     secretKey: "s".repeat(40),
   },
+  dashboard: `http://127.0.0.1:65002/#/sign-in/${"t".repeat(32)}`,
   zookeeper: "127.0.0.1:62181,127.0.0.1:62182,127.0.0.1:62183",
   admin: "http://127.0.0.1:65001",
-  dir: "/work/.kelp",
+  dir: "/srv/.kelp",
 };
 
 test("the banner fits an 80x24 terminal", () => {
@@ -26,7 +27,7 @@ test("the banner fits an 80x24 terminal", () => {
   expect(lines.length).toBeLessThan(24);
   const text = lines.join("");
   expect(text).toMatch(/^Ready after 5\.2 s\. Press Ctrl-C to stop/);
-  for (const part of [READY.s3.endpoint, READY.s3.secretKey, READY.zookeeper, "kelp watch"]) {
+  for (const part of [READY.s3.endpoint, READY.s3.secretKey, READY.zookeeper, READY.dashboard, "kelp watch"]) {
     expect(text).toContain(part);
   }
 });
@@ -45,7 +46,7 @@ test("example commands set KELP_DIR for a non-default directory", () => {
   expect(text).toContain("Stop with KELP_DIR=/elsewhere npx kelp down");
 });
 
-test.each(["/work/.kelp", "/my files/$HOME", "/it's"])("quotes %s as one shell word", (text) => {
+test.each(["/srv/.kelp", "/my files/$HOME", "/it's"])("quotes %s as one shell word", (text) => {
   expect(execFileSync("sh", ["-c", `printf %s ${shellQuote(text)}`], { encoding: "utf8" })).toBe(
     text,
   );

@@ -1,0 +1,81 @@
+/** Drives the dashboard of a real cluster with Debian's Chromium. */
+import { join } from "node:path";
+import axe from "axe-core";
+import { type Browser, chromium, type Page } from "playwright-core";
+import { afterAll, beforeAll, expect, onTestFinished } from "vitest";
+import { assertDefined } from "../../cluster/base/assert.ts";
+import type { LocalCluster } from "../support/cluster/local-cluster.ts";
+import { interopTool } from "../support/interop.ts";
+
+const CHROMIUM = "/usr/bin/chromium";
+const TIMEOUT_MS = 60_000;
+const DESKTOP = { width: 1440, height: 900 };
+const PHONE = { width: 390, height: 844 };
+/** If set, `expectPresentable` saves its screenshots in this directory. */
+const { KELP_SCREENSHOTS } = process.env;
+
+export const describeInBrowser = interopTool({ command: CHROMIUM, debianPackage: "chromium" });
+
+export interface TabOptions {
+  /** The user to sign in as, by default the admin. Null stays signed out. */
+  readonly user?: string | null;
+  /** Matches the console errors that the test causes on purpose. Any other error fails the test. */
+  readonly expectedErrors?: RegExp;
+}
+
+/** Returns a function that opens a route, such as "#/pools", in a new browser profile. */
+export function useBrowser(cluster: LocalCluster) {
+  let browser: Browser | undefined;
+  beforeAll(async () => {
+    browser = await chromium.launch({ executablePath: CHROMIUM });
+  }, TIMEOUT_MS);
+  afterAll(() => browser?.close(), TIMEOUT_MS);
+  return async (route: string, { user = "default", expectedErrors }: TabOptions = {}) => {
+    const profile = await assertDefined(browser, "the browser").newContext({ viewport: DESKTOP });
+    profile.setDefaultTimeout(TIMEOUT_MS);
+    const errors: string[] = [];
+    profile.on("weberror", (event) => errors.push(`${event.error().stack}`));
+    profile.on("console", (message) => {
+      const text = `${message.text()} (${message.location().url})`;
+      if (message.type() === "error" && !expectedErrors?.test(text)) errors.push(text);
+    });
+    onTestFinished(async () => {
+      const seen = [...errors];
+      await profile.close();
+      expect(seen, "console errors").toEqual([]);
+    });
+    const page = await profile.newPage();
+    if (user !== null) {
+      await page.goto((await cluster.kelp("dashboard", "--user", user)).trim());
+      await page.getByRole("button", { name: "Sign out" }).waitFor();
+    }
+    await page.goto(`${new URL(cluster.info.dashboard).origin}/${route}`);
+    return page;
+  };
+}
+
+/** Checks accessibility and the page width, in both themes and at both screen sizes. */
+export async function expectPresentable(page: Page, name: string): Promise<void> {
+  await page.evaluate(axe.source);
+  const variants = [
+    { viewport: PHONE, colorScheme: "dark" },
+    { viewport: DESKTOP, colorScheme: "light" },
+  ] as const;
+  for (const { viewport, colorScheme } of variants) {
+    await page.setViewportSize(viewport);
+    await page.emulateMedia({ colorScheme });
+    const { violations } = await page.evaluate<axe.AxeResults>(
+      'axe.run({ resultTypes: ["violations"] })',
+    );
+    const label = `${name}-${colorScheme}`;
+    if (KELP_SCREENSHOTS) {
+      await page.screenshot({ path: join(KELP_SCREENSHOTS, `${label}.png`), fullPage: true });
+    }
+    const serious = violations
+      .filter(({ impact }) => impact === "serious" || impact === "critical")
+      .flatMap(({ id, nodes }) => nodes.map(({ html, failureSummary }) => [id, html, failureSummary]));
+    expect(serious, label).toEqual([]);
+    const width = await page.evaluate<number>("document.documentElement.scrollWidth");
+    expect(width, `the width of ${label}`).toBeLessThanOrEqual(viewport.width);
+  }
+}
