@@ -178,6 +178,7 @@ async function addOpenApi(app: AdminApp): Promise<void> {
   const response = { 200: Type.Unknown({ description: "An OpenAPI 3.1 document." }) };
   const schema = { summary: "Get this OpenAPI document", response };
   app.get("/v1/openapi.json", { schema }, async () => app.swagger());
+  app.get("/v1/openapi.yaml", { schema }, async () => app.swagger({ yaml: true }));
 }
 
 const OPENAPI_INFO: NonNullable<FastifyDynamicSwaggerOptions["openapi"]> = {

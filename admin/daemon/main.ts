@@ -38,6 +38,7 @@ async function serve(settings: AdminSettings): Promise<void> {
     if (connectionCount > MAX_CONNECTIONS) socket.destroy();
     else server.emit("connection", socket);
   });
+  log.info("serving the admin API");
   send({ type: "ready" });
 }
 

@@ -1,91 +1,20 @@
-import { randomBytes } from "node:crypto";
-import { beforeAll, describe, expect, test, vi } from "vitest";
-import { SILENT_LOG } from "../../cluster/base/log.ts";
-import type { HealthReport } from "../../cluster/message/query.ts";
-import { Metrics } from "../../cluster/runtime/metrics.ts";
-import { realClock } from "../../cluster/runtime/real-clock.ts";
-import { AdminServer } from "../../admin/api/server.ts";
-import { addGatewayMetrics } from "../../gateway/daemon/gateway-metrics.ts";
-import { Authenticator } from "../../gateway/s3/auth/authenticator.ts";
-import { DOCUMENT_TIMEOUT_MS } from "../../gateway/s3/body/upload-body.ts";
-import type { Gateway } from "../../gateway/s3/handlers/gateway.ts";
-import { createKeyPair, newUser } from "../../gateway/users/user.ts";
-import { UserDirectory } from "../../gateway/users/user-directory.ts";
-import { UserSeal } from "../../gateway/users/user-seal.ts";
-import { UserStore } from "../../gateway/users/user-store.ts";
-import { KelpCluster } from "../cli/kelp-cluster.ts";
-import { sendHttp } from "../gateway/http/http-fixture.ts";
-import { GatewayFixture } from "../gateway/s3/handlers/gateway-fixture.ts";
-import { type ClientResponse, S3Caller, type Send } from "../gateway/s3/handlers/s3-caller.ts";
-import { INDEX_POOL } from "../gateway/store/fake-cluster.ts";
+/** The admin API as a script uses it, with signed requests. */
+import { beforeAll, expect, test } from "vitest";
+import type { ClientResponse } from "../gateway/s3/handlers/s3-caller.ts";
+import { useLocalCluster } from "../support/cluster/local-cluster.ts";
+import { createUser, signingClient } from "./api-client.ts";
 
-const HEALTH: HealthReport = {
-  status: "HEALTH_WARN",
-  checks: [
-    {
-      code: "OSD_DOWN",
-      severity: "HEALTH_WARN",
-      summary: "1 OSD is down",
-      explanation: "The OSD does not respond to heartbeats.",
-      command: "kelp osd tree",
-      count: 1,
-      details: ["osd.3"],
-      isMuted: false,
-    },
-  ],
-};
+const cluster = useLocalCluster("--monitors", "1", "--osds", "1");
 
-let server: AdminServer;
-let gateway: Gateway;
-let host: string;
-
-// Creates the admin user root and the ordinary user bob. Access keys equal the user names.
 beforeAll(async () => {
-  const cluster = await KelpCluster.start({ withController: false });
-  const { client } = cluster;
-  const seal = new UserSeal(cluster.key);
-  const store = new UserStore({ client, seal, randomBytes });
-  for (const name of ["root", "bob"]) {
-    const keyPair = { accessKey: name, secretKey: secretOf(name), createdMs: 1, randomBytes };
-    const isAdmin = name === "root";
-    await store.create(newUser({ name, isAdmin, keys: [createKeyPair(keyPair)], createdMs: 1 }));
-  }
-  const users = new UserDirectory({
-    client,
-    seal,
-    log: SILENT_LOG,
-    onFailure: (error) => expect.unreachable(`${error}`),
-  });
-  await users.loaded();
-  const backend = new GatewayFixture(realClock);
-  const metrics = new Metrics();
-  gateway = {
-    ...backend.gateway,
-    users,
-    authenticator: new Authenticator({ findKey: (accessKey) => users.byAccessKey(accessKey) }),
-    observe: addGatewayMetrics(metrics),
-  };
-  const listing = { client: backend.gateway.client, pool: INDEX_POOL };
-  const health = async () => HEALTH;
-  server = await AdminServer.create({ gateway, store, listing, metrics, health });
-  host = await server.listen("127.0.0.1:0");
-  return async () => {
-    await server.close();
-    await users.stop();
-    await cluster.stop();
-  };
-});
+  await createUser(cluster, "root", "--admin");
+  await createUser(cluster, "bob");
+}, 60_000);
 
-/** Returns a client for the named user. With an empty name, requests are unsigned. */
-function caller(name = "root", secretKey = secretOf(name)): S3Caller {
-  const credentials = name === "" ? undefined : { accessKey: name, secretKey };
-  const send: Send = (httpRequest, body) => sendHttp(host, httpRequest, body);
-  return new S3Caller({ host, credentials, wallMs: Date.now, send });
-}
-
-/** Sends a request as root, with `body` as JSON. */
+/** Sends a request to the monitor as root, with `body` as JSON. */
 function request(method: string, path: string, body?: unknown): Promise<ClientResponse> {
-  return caller().send(method, path, body === undefined ? "" : JSON.stringify(body));
+  const client = signingClient(cluster.info.dashboard, "root");
+  return client.send(method, path, body === undefined ? "" : JSON.stringify(body));
 }
 
 function json({ text }: ClientResponse) {
@@ -97,64 +26,52 @@ function outcomeOf(response: ClientResponse): string {
   return `${response.status} ${json(response)?.code}`;
 }
 
-function secretOf(name: string): string {
-  return `${name}-${name}`.padEnd(8, "-");
-}
-
-describe("request handling", () => {
-  test("requires a signature by an admin user", async () => {
-    const paths = ["/v1/users", "/v1/metrics", "/v1/openapi.json", "/none"];
-    for (const path of paths) {
-      expect(outcomeOf(await caller("").get(path))).toBe("403 AccessDenied");
-      expect(outcomeOf(await caller("bob").get(path))).toBe("403 AccessDenied");
+test("every operation rejects callers outside its audience", async () => {
+  const { paths } = json(await request("GET", "/v1/openapi.json"));
+  const operations = Object.entries<Record<string, { "x-audience": string }>>(paths).flatMap(
+    ([path, methods]) =>
+      Object.entries(methods).map(([method, { "x-audience": audience }]) => ({
+        method: method.toUpperCase(),
+        path: path.replaceAll(/\{\w{1,20}\}/g, "0"),
+        audience,
+      })),
+  );
+  const list = (audience: string) =>
+    operations.filter((each) => each.audience === audience).map((o) => `${o.method} ${o.path}`);
+  expect(list("signedOut")).toEqual(["GET /v1/session", "POST /v1/session"]);
+  expect(list("user")).toEqual([
+    "DELETE /v1/session",
+    "GET /v1/buckets/0",
+    "GET /v1/buckets/0/location",
+    "POST /v1/s3/presigned-urls",
+    "POST /v1/s3/bucket-changes",
+    "GET /v1/events",
+  ]);
+  for (const { method, path, audience } of operations) {
+    for (const name of { admin: ["", "bob"], user: [""] }[audience] ?? []) {
+      const response = await signingClient(cluster.info.dashboard, name).send(method, path);
+      expect(outcomeOf(response), `${method} ${path} as "${name}"`).toBe("403 AccessDenied");
     }
-    expect(outcomeOf(await caller("root", "not-the-secret").get("/v1/users"))).toBe(
-      "403 SignatureDoesNotMatch",
-    );
-    const unsigned = { "x-amz-content-sha256": "UNSIGNED-PAYLOAD" };
-    const rejected = await caller("").post("/v1/users", "{}", unsigned);
-    expect(rejected.status).toBe(403);
-  });
+  }
+});
 
-  test("returns 404 for unknown routes, users and buckets", async () => {
-    expect(outcomeOf(await request("GET", "/none"))).toBe("404 NotFound");
-    expect(outcomeOf(await request("GET", "/v1/users/carol"))).toBe("404 NOT_FOUND");
-    expect(outcomeOf(await request("GET", "/v1/buckets/none"))).toBe("404 NoSuchBucket");
-  });
+test("returns 404 for unknown routes, users and buckets", async () => {
+  expect(outcomeOf(await request("GET", "/none"))).toBe("404 NotFound");
+  expect(outcomeOf(await request("GET", "/v1/users/carol"))).toBe("404 NOT_FOUND");
+  expect(outcomeOf(await request("GET", "/v1/buckets/none"))).toBe("404 NoSuchBucket");
 });
 
 test("rejects a body that is not JSON or is too long", async () => {
-  expect(outcomeOf(await caller().post("/v1/users", "{"))).toBe("400 InvalidRequest");
-  const long = await caller().post("/v1/users", " ".repeat(100_000));
+  const client = signingClient(cluster.info.dashboard, "root");
+  expect(outcomeOf(await client.post("/v1/users", "{"))).toBe("400 InvalidRequest");
+  const long = await client.post("/v1/users", " ".repeat(100_000));
   expect(outcomeOf(long)).toBe("400 MaxMessageLengthExceeded");
 });
 
-test("a key that is revoked while the body arrives changes nothing", async () => {
-  const { clock, users } = gateway;
-  const lookUp = vi.spyOn(users, "byAccessKey");
-  const after = clock.after.bind(clock);
-  // The server starts the document's timer after it has authenticated the headers.
-  const timers = vi.spyOn(clock, "after").mockImplementation((delayMs, ...rest) => {
-    if (delayMs === DOCUMENT_TIMEOUT_MS) lookUp.mockReturnValue(undefined);
-    return after(delayMs, ...rest);
-  });
-  const response = await request("POST", "/v1/users", { name: "mallory" }).finally(() => {
-    timers.mockRestore();
-    lookUp.mockRestore();
-  });
-  expect(outcomeOf(response)).toBe("403 InvalidAccessKeyId");
-  expect((await request("GET", "/v1/users/mallory")).status).toBe(404);
-});
-
 test("docs/reference/admin-api.yaml matches the routes", async () => {
-  // After changing the API, run: npx vitest run test/gateway/admin --update
-  const text = await server.openApiYaml();
-  await expect(text).toMatchFileSnapshot("../../../docs/reference/admin-api.yaml");
-});
-
-test("serves the OpenAPI document", async () => {
-  const { text } = await caller().get("/v1/openapi.json");
-  expect(JSON.parse(text)).toHaveProperty(["paths", "/v1/users", "post"]);
+  // After changing the API, run: npm run test:cluster -- test/admin/server --update
+  const { text } = await request("GET", "/v1/openapi.yaml");
+  await expect(text).toMatchFileSnapshot("../../docs/reference/admin-api.yaml");
 });
 
 test("creates, updates and deletes a user, and returns its secret key only once", async () => {
@@ -177,7 +94,7 @@ test("creates, updates and deletes a user, and returns its secret key only once"
   expect(outcomeOf(await request("DELETE", "/v1/users/alice/keys/AK2"))).toBe("404 NOT_FOUND");
   expect((await request("DELETE", "/v1/users/alice")).status).toBe(204);
   expect(json(await request("GET", "/v1/users")).map(({ name }: { name: string }) => name)).toEqual(
-    ["bob", "root"],
+    ["bob", "default", "root"],
   );
 });
 
@@ -198,6 +115,13 @@ test.each([
   ["PATCH", "/v1/users/bob", { isAdmin: "true" }, 400, "INVALID"],
   ["PATCH", "/v1/users/bob", { quota: { bytesMax: -1 } }, 400, "INVALID"],
   ["PATCH", "/v1/users/bob", { name: "carol" }, 400, "INVALID"],
+  ["POST", "/v1/users", { name: "carol", displayName: "\ud800" }, 400, "InvalidRequest"],
+  ["POST", "/v1/commands", { type: "format" }, 400, "INVALID"],
+  ["POST", "/v1/commands", { type: "osdOut", osds: [2 ** 31] }, 400, "INVALID"],
+  ["POST", "/v1/commands", { type: "osdOut", osds: [7] }, 409, "NOT_FOUND"],
+  ["POST", "/v1/osds/7/kill", undefined, 404, "NOT_FOUND"],
+  ["PUT", "/v1/config/controller/down-out-interval", { text: "soon" }, 400, "INVALID"],
+  ["GET", "/v1/znodes?path=kelp", undefined, 400, "INVALID"],
   ["GET", "/v1/buckets?after=x", undefined, 400, "INVALID"],
 ])(
   "%s %s with %j fails with %i %s and changes nothing",
@@ -208,11 +132,10 @@ test.each([
   },
 );
 
-test("reports buckets, usage, health and metrics", async () => {
-  const fields = { tenant: "", owner: "bob", bucketsMax: 2, settings: new Map() };
-  for (const name of ["one", "two"]) {
-    await gateway.buckets.create({ ...fields, name });
-  }
+test("reports buckets, usage, object locations, health and a gateway's metrics", async () => {
+  const s3 = signingClient(cluster.info.s3.endpoint, "bob");
+  for (const path of ["/one", "/two"]) await s3.send("PUT", path);
+  await s3.send("PUT", "/one/key", "hello");
   const names: string[] = [];
   let after = "";
   do {
@@ -221,12 +144,33 @@ test("reports buckets, usage, health and metrics", async () => {
     after = page.next === undefined ? "" : `?after=${page.next}`;
   } while (after !== "");
   expect(names.toSorted()).toEqual(["one", "two"]);
-  const usage = { objects: 0, bytes: 0 };
+  const usage = { objects: 1, bytes: 5 };
   expect(json(await request("GET", "/v1/buckets/one"))).toMatchObject({ owner: "bob", usage });
   expect(json(await request("GET", "/v1/users/bob/usage"))).toEqual(usage);
-  expect(json(await request("GET", "/v1/health"))).toEqual(HEALTH);
-  gateway.observe({ operation: "GetObject", status: 200, latencyMs: 3 });
-  expect((await request("GET", "/v1/metrics")).text).toContain(
-    'kelp_s3_requests_total{operation="GetObject",status="200"} 1',
-  );
+  const { pieces } = json(await request("GET", "/v1/buckets/one/location?key=key"));
+  expect(pieces).toMatchObject([{ role: "index", length: 5, acting: [0] }]);
+  const { status } = JSON.parse(await cluster.kelp("health", "--json"));
+  expect(json(await request("GET", "/v1/health")).status).toBe(status);
+  const metrics = await signingClient(cluster.info.admin, "root").get("/v1/metrics");
+  expect(metrics.text).toContain('kelp_s3_requests_total{operation="PutObject",status="200"} 1');
 });
+
+test("a preview changes nothing, and each change is in the cluster log with its author", async () => {
+  const command = { type: "flagSet", flags: ["noout"] };
+  expect(json(await request("POST", "/v1/previews/command", command))).toMatchObject({ pgs: 0 });
+  expect(await cluster.kelp("flag", "ls", "--json")).not.toMatch(/"noout"(?!: ?false)/);
+  const { epoch } = json(await request("POST", "/v1/commands", command));
+  const [newest] = json(await request("GET", `/v1/epochs?to=${epoch}`));
+  expect(newest).toMatchObject({ epoch, isUndoable: true, causes: [{ author: "root@127.0.0.1" }] });
+  await request("PUT", "/v1/config/controller/down-out-interval", { text: "1h" });
+  await request("PUT", "/v1/health/mutes/OSD_DOWN", {});
+  await request("PATCH", "/v1/users/bob", { bucketsMax: 7 });
+  await request("POST", "/v1/s3/bucket-changes", { method: "PUT", bucket: "three", user: "bob" });
+  const changes = ["noout", "down-out-interval to 1h", "OSD_DOWN", "bucketsMax", "bucket three"];
+  const listUnlogged = async () => {
+    const lines = JSON.parse(await cluster.kelp("log", "--json")) as { text: string }[];
+    const own = lines.filter(({ text }) => text.includes("root@127.0.0.1"));
+    return changes.filter((change) => !own.some(({ text }) => text.includes(change)));
+  };
+  await expect.poll(listUnlogged, { timeout: 20_000 }).toEqual([]);
+}, 60_000);

@@ -13,13 +13,15 @@ import {
 import type { Target } from "./runner.ts";
 
 const DICTIONARY = {
-  query: Object.entries({ after: "1.6162", tenant: "acme" }),
-  headers: Object.entries({ "content-type": "application/json", expect: "100-continue" }),
+  query: Object.entries({ after: "1.6162", tenant: "acme", force: "true", to: "0", path: "/" }),
+  headers: Object.entries({ "content-type": "application/json", expect: "100-continue", origin: "http://localhost", cookie: "kelp=1; kelp=2", range: "bytes=5-1", "sec-fetch-site": "same-site" }),
 };
 
+function json(line: string, body: object): Draft {
+  return createDraft(line, JSON.stringify(body), { "content-type": "application/json" });
+}
+
 function adminRequests(name: string): Record<string, Draft> {
-  const json = (line: string, body: object) =>
-    createDraft(line, JSON.stringify(body), { "content-type": "application/json" });
   const user = `/v1/users/${name}`;
   const settings = {
     displayName: "Fuzz",
@@ -47,6 +49,52 @@ function adminRequests(name: string): Record<string, Draft> {
     AdminGetHealth: createDraft("GET /v1/health"),
     AdminGetMetrics: createDraft("GET /v1/metrics"),
     AdminGetOpenApi: createDraft("GET /v1/openapi.json"),
+    AdminGetSession: createDraft("GET /v1/session"),
+    AdminSignOut: createDraft("DELETE /v1/session"),
+    AdminPresign: json("POST /v1/s3/presigned-urls", {
+      method: "PUT",
+      bucket: name,
+      key: "a/b c",
+      query: { partNumber: "1" },
+    }),
+    AdminChangeBucket: json("POST /v1/s3/bucket-changes", { method: "PUT", bucket: name }),
+    AdminGetStatus: createDraft("GET /v1/status"),
+    AdminListOsds: createDraft("GET /v1/osds"),
+    AdminListPools: createDraft("GET /v1/pools"),
+    AdminGetPg: createDraft("GET /v1/pools/1/pgs/1"),
+    AdminMute: json("PUT /v1/health/mutes/OSD_DOWN", { durationMs: 1_000 }),
+    AdminUnmute: createDraft("DELETE /v1/health/mutes/OSD_DOWN"),
+    // Mutations of this command cannot make the cluster unavailable.
+    AdminCommand: json("POST /v1/commands", { type: "flagUnset", flags: ["noout"] }),
+    AdminPreviewPool: json("POST /v1/previews/command?force=true", {
+      type: "poolCreate",
+      name,
+      pgNum: 8,
+      size: 1,
+      application: "",
+      confirm: true,
+    }),
+    AdminPreviewWeight: json("POST /v1/previews/command", { type: "osdReweight", osd: 0, weight: 0.5 }),
+    AdminPreviewNewOsd: json("POST /v1/previews/new-osd", { host: "h9" }),
+    AdminPreviewFailure: createDraft("POST /v1/previews/failed-osd/0"),
+    AdminGetConfig: createDraft("GET /v1/config"),
+    AdminSetConfig: json("PUT /v1/config/controller.none/down-out-interval", { text: "10m" }),
+    AdminRemoveConfig: createDraft("DELETE /v1/config/controller.none/down-out-interval"),
+    AdminListEpochs: createDraft("GET /v1/epochs?to=20"),
+    AdminGetEpoch: createDraft("GET /v1/epochs/2"),
+    AdminGetLog: createDraft("GET /v1/log"),
+    AdminGetZnode: createDraft("GET /v1/znodes?path=%2Fkelp"),
+    DashboardPage: createDraft("GET /index.html"),
+  };
+}
+
+/** These can fail even when intact: they are rate-limited, or need an agent or an object. */
+function optionalRequests(): Record<string, Draft> {
+  return {
+    AdminSignIn: json("POST /v1/session", { token: "none", accessKey: "a", secretKey: "b" }),
+    AdminAddOsd: json("POST /v1/osds", { host: "h9" }),
+    AdminStartOsd: createDraft("POST /v1/osds/0/start"),
+    AdminLocate: createDraft("GET /v1/buckets/fuzz-1/location?key=a&versionId=null"),
   };
 }
 
@@ -56,9 +104,10 @@ export function adminTarget(address: string, credentials: Credentials): Target {
     requiredOperations: Object.keys(adminRequests("")),
     *session(sessionPrng, number) {
       const connection = new HttpConnection(address);
+      const requests = { ...adminRequests(`fuzz${number}`), ...optionalRequests() };
       try {
         for (let round = 0; ; round++) {
-          for (const [operation, valid] of Object.entries(adminRequests(`fuzz${number}`))) {
+          for (const [operation, valid] of Object.entries(requests)) {
             const prng = forkPrng(sessionPrng);
             const chance = (probability: number) => round > 0 && randomChance(prng, probability);
             const draft = chance(0.6) ? mutateDraft(prng, valid, DICTIONARY) : valid;

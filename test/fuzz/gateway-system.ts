@@ -28,6 +28,7 @@ export async function startGatewaySystem(onFailure: (reason: string) => void): P
     process.stderr.write(`gateway: ${line}\n`);
     // A client that has disconnected never sees its 500.
     if (line.includes(S3_ERRORS.InternalError[1])) onFailure("the gateway logged an InternalError");
+    if (line.includes("admin API process ended")) onFailure("the admin API process ended");
   };
   const gateway = await startWatched(args, { onFailure, onLog }).finally(() =>
     rm(directory, { recursive: true }),

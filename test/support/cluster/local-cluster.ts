@@ -17,7 +17,7 @@ export interface LocalCluster {
   readonly info: ConnectionInfo;
   /** Runs a command and returns its output. Rejects if it fails. */
   kelp(...args: string[]): Promise<string>;
-  /** Returns the current process of a daemon, such as "mon.1". */
+  /** Returns the current process of a daemon, such as "mon.1", or its admin API, "mon.1.admin". */
   pidOf(daemon: string): Promise<number>;
 }
 
@@ -43,7 +43,8 @@ export function useLocalCluster(...options: string[]): LocalCluster {
       return (await promisify(execFile)(process.execPath, [KELP_SCRIPT, ...args], { env })).stdout;
     },
     async pidOf(daemon) {
-      const lines = (await readFile(join(directory, "log", `${daemon}.log`), "utf8")).split("\n");
+      const log = join(directory, "log", `${daemon.replace(/\.admin$/, "")}.log`);
+      const lines = (await readFile(log, "utf8")).split("\n");
       const last = lines.findLast((line) => line.includes(`"name":"${daemon}"`));
       return JSON.parse(assertDefined(last, `a log line of ${daemon}`)).pid;
     },

@@ -1,0 +1,79 @@
+/** Clients of the admin API: one that signs its requests, and one that acts like a browser. */
+import { request as httpRequest, type IncomingMessage } from "node:http";
+import { once } from "node:events";
+import { text } from "node:stream/consumers";
+import { sendHttp } from "../gateway/http/http-fixture.ts";
+import { S3Caller, type Send } from "../gateway/s3/handlers/s3-caller.ts";
+import type { LocalCluster } from "../support/cluster/local-cluster.ts";
+
+/** The access key of a test user is its name. */
+export function keyPairOf(name: string) {
+  return { accessKey: name, secretKey: `${name}-secret-key` };
+}
+
+export async function createUser(cluster: LocalCluster, name: string, ...options: string[]) {
+  const keys = ["--access-key", name, "--secret-key", keyPairOf(name).secretKey];
+  await cluster.kelp("user", "create", name, ...keys, ...options);
+}
+
+/** With an empty name, requests are unsigned. */
+export function signingClient(url: string, name: string): S3Caller {
+  const { host } = new URL(url);
+  const send: Send = (request, body) => sendHttp(host, request, body);
+  const credentials = name === "" ? undefined : keyPairOf(name);
+  return new S3Caller({ host, credentials, wallMs: Date.now, send });
+}
+
+/** Undefined removes a header that a browser would send. */
+type Headers = Readonly<Record<string, string | undefined>>;
+
+export class CookieClient {
+  origin: string;
+  csrfToken: string | undefined;
+  readonly cookies = new Map<string, string>();
+
+  constructor(url: string) {
+    this.origin = new URL(url).origin;
+  }
+
+  get cookieHeader(): string {
+    return [...this.cookies].map((pair) => pair.join("=")).join("; ");
+  }
+
+  async signIn(credentials: object) {
+    const response = await this.send("POST", "/v1/session", credentials);
+    this.csrfToken = response.json.csrfToken;
+    return response;
+  }
+
+  /** Starts a request. The caller sends its body. */
+  open(method: string, path: string, headers: Headers = {}) {
+    const all = {
+      cookie: this.cookieHeader,
+      origin: method === "GET" ? undefined : this.origin,
+      "sec-fetch-site": "same-origin",
+      "x-csrf-token": this.csrfToken,
+      ...headers,
+    };
+    const present = Object.entries(all).filter(([, value]) => value !== undefined);
+    const options = { method, headers: Object.fromEntries(present), agent: false };
+    const request = httpRequest(`${this.origin}${path}`, options);
+    const response = once(request, "response").then(([first]) => first as IncomingMessage);
+    return { request, response };
+  }
+
+  async send(method: string, path: string, body?: object, headers: Headers = {}) {
+    const type = body && "application/json";
+    const started = this.open(method, path, { "content-type": type, ...headers });
+    started.request.end(JSON.stringify(body));
+    const response = await started.response;
+    for (const line of response.headers["set-cookie"] ?? []) {
+      const [name = "", value = ""] = line.split(/[=;]/);
+      this.cookies.set(name, value);
+    }
+    const isJson = response.headers["content-type"]?.startsWith("application/json");
+    const content = await text(response);
+    const json = isJson ? JSON.parse(content) : undefined;
+    return { status: response.statusCode, headers: response.headers, json };
+  }
+}

@@ -1,0 +1,153 @@
+/** The admin API as a browser uses it, with a session cookie (invariant A1). */
+import { once } from "node:events";
+import { text } from "node:stream/consumers";
+import { beforeAll, describe, expect, test } from "vitest";
+import { useLocalCluster } from "../support/cluster/local-cluster.ts";
+import { CookieClient, createUser, keyPairOf, signingClient } from "./api-client.ts";
+
+const cluster = useLocalCluster("--osds", "1");
+const POLL = { timeout: 30_000 };
+let admin: CookieClient;
+let bob: CookieClient;
+
+async function signIn(name: string): Promise<CookieClient> {
+  const client = new CookieClient(cluster.info.dashboard);
+  await expect.poll(async () => (await client.signIn(keyPairOf(name))).status, POLL).toBe(200);
+  return client;
+}
+
+async function listUsers(): Promise<string[]> {
+  return (await admin.send("GET", "/v1/users")).json.map(({ name }: { name: string }) => name);
+}
+
+beforeAll(async () => {
+  await createUser(cluster, "root", "--admin");
+  await createUser(cluster, "bob");
+  [admin, bob] = [await signIn("root"), await signIn("bob")];
+}, 60_000);
+
+test("the link of kelp up signs in once, with an HttpOnly and SameSite cookie", async () => {
+  const token = cluster.info.dashboard.split("/").at(-1);
+  const attempts = await Promise.all(
+    [0, 1].map(() => new CookieClient(cluster.info.dashboard).signIn({ token })),
+  );
+  expect(attempts.map(({ status }) => status).toSorted()).toEqual([200, 403]);
+  const cookies = attempts.flatMap(({ headers }) => headers["set-cookie"] ?? []);
+  expect(cookies).toEqual([0, 1].map(() => expect.stringMatching(/HttpOnly; SameSite=Strict/)));
+});
+
+test("the page is public, under a strict content security policy", async () => {
+  const response = await fetch(cluster.info.dashboard);
+  const policy = response.headers.get("content-security-policy");
+  expect(await response.text()).toContain("<title>Kelp</title>");
+  expect(policy).toMatch(/^default-src 'none';script-src 'self' 'wasm-unsafe-eval';/);
+  expect(policy).not.toContain("unsafe-inline");
+});
+
+test("a browser that opens the S3 root is pointed to the dashboard", async () => {
+  const read = async (accept: string) =>
+    await (await fetch(cluster.info.s3.endpoint, { headers: { accept } })).text();
+  await expect.poll(() => read("text/html,*/*"), POLL).toContain(`href="${admin.origin}"`);
+  expect(await read("*/*")).toContain("<ListAllMyBucketsResult");
+});
+
+describe("a change with a valid cookie is rejected", () => {
+  test.each([
+    ["from a page on the S3 port", () => ({ origin: cluster.info.s3.endpoint })],
+    ["without an Origin", () => ({ origin: undefined })],
+    ["without a CSRF token", () => ({ "x-csrf-token": undefined })],
+    ["for a rebound host name", () => ({ host: "evil.test", origin: "http://evil.test" })],
+    ["beside another session's cookie", () => ({ cookie: `${admin.cookieHeader}; ${bob.cookieHeader}` })],
+    [
+      "with another session's CSRF cookie and token",
+      () => {
+        const mixed = [...admin.cookies].map(([name, value]) =>
+          name.endsWith("-csrf") ? `${name}=${bob.cookies.get(name)}` : `${name}=${value}`,
+        );
+        return { cookie: mixed.join("; "), "x-csrf-token": bob.csrfToken };
+      },
+    ],
+  ])("%s", async (_name, headers) => {
+    const { status } = await admin.send("POST", "/v1/users", { name: "mallory" }, headers());
+    expect(status).toBe(403);
+    expect(await listUsers()).not.toContain("mallory");
+  });
+});
+
+test("a read from a page on another port is rejected", async () => {
+  const response = await admin.send("GET", "/v1/users", undefined, { "sec-fetch-site": "same-site" });
+  expect(response.status).toBe(403);
+});
+
+test("losing the admin flag ends an event stream and stops a request whose body is arriving", async () => {
+  await createUser(cluster, "carol", "--admin");
+  const carol = await signIn("carol");
+  const stream = carol.open("GET", "/v1/events");
+  stream.request.end();
+  const events = text(await stream.response);
+  const held = carol.open("POST", "/v1/users", { "content-type": "application/json" });
+  held.request.write('{"name":');
+  await cluster.kelp("user", "modify", "carol", "--no-admin");
+  expect(await events).toContain("event: status");
+  held.request.end('"mallory"}');
+  expect((await held.response).statusCode).toBe(403);
+  expect(await listUsers()).not.toContain("mallory");
+});
+
+test("a session ends with signing out, and with its key even if that is created again", async () => {
+  await createUser(cluster, "dave");
+  const [first, second] = [await signIn("dave"), await signIn("dave")];
+  const userOf = async (cookie: string) =>
+    (await first.send("GET", "/v1/session", undefined, { cookie })).json.user?.name;
+  const stolen = first.cookieHeader;
+  await first.send("DELETE", "/v1/session");
+  expect([await userOf(stolen), await userOf(second.cookieHeader)]).toEqual([undefined, "dave"]);
+  await admin.send("DELETE", "/v1/users/dave/keys/dave");
+  await admin.send("POST", "/v1/users/dave/keys", { accessKey: "dave" });
+  expect(await userOf(second.cookieHeader)).toBeUndefined();
+});
+
+test("presigned URLs allow only the dashboard's origin, and only the user's own buckets", async () => {
+  await signingClient(cluster.info.s3.endpoint, "root").send("PUT", "/secrets");
+  const presign = (body: object) => bob.send("POST", "/v1/s3/presigned-urls", body);
+  const { url } = (await presign({ method: "GET", bucket: "secrets" })).json;
+  const send = async (origin: string) => {
+    const { status, headers } = await fetch(url, { headers: { origin } });
+    return [status, headers.get("access-control-allow-origin")];
+  };
+  expect(await send(bob.origin)).toEqual([403, bob.origin]);
+  expect(await send("http://evil.test")).toEqual([403, null]);
+  expect((await presign({ method: "GET", bucket: "secrets", user: "root" })).status).toBe(403);
+  expect((await presign({ method: "PUT", bucket: "unlogged" })).status).toBe(400);
+  expect((await bob.send("GET", "/v1/buckets/secrets")).status).toBe(403);
+  const stream = bob.open("GET", "/v1/events");
+  stream.request.end();
+  const response = await stream.response;
+  expect(`${await once(response, "data")}`).toMatch(/^event: heartbeat\ndata: \{\}/);
+  response.destroy();
+});
+
+test("a session is valid on every monitor, and survives a restart", async () => {
+  const { origin } = admin;
+  const { dashboards } = (await admin.send("GET", "/v1/session")).json;
+  expect(dashboards).toHaveLength(3);
+  for (const { url } of dashboards) {
+    admin.origin = url;
+    expect(await listUsers()).toContain("root");
+  }
+  admin.origin = origin;
+  const pid = await cluster.pidOf("mon.1");
+  process.kill(pid, "SIGKILL");
+  await expect.poll(() => cluster.pidOf("mon.1"), POLL).not.toBe(pid);
+  await expect.poll(listUsers, POLL).toContain("root");
+}, 120_000);
+
+test("sign-in attempts are rate-limited", async () => {
+  const client = new CookieClient(cluster.info.dashboard);
+  const statuses = new Set<number | undefined>();
+  for (let attempt = 0; attempt < 25; attempt++) {
+    statuses.add((await client.signIn({ accessKey: "root", secretKey: `guess-${attempt}` })).status);
+  }
+  expect([...statuses]).toEqual([403, 429]);
+  expect((await client.signIn(keyPairOf("root"))).status).toBe(429);
+});

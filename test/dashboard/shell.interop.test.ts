@@ -1,0 +1,63 @@
+import { readFileSync } from "node:fs";
+import { gzipSync } from "node:zlib";
+import { expect, test } from "vitest";
+import { useLocalCluster } from "../support/cluster/local-cluster.ts";
+import { describeInBrowser, expectPresentable, useBrowser } from "./browser.ts";
+
+const MAX_FIRST_PAGE_BYTES = 250_000;
+
+describeInBrowser("the dashboard's frame", () => {
+  const cluster = useLocalCluster("--osds", "1");
+  const open = useBrowser(cluster);
+
+  test("signs in and out with the keyboard, and loads little and nothing external", async () => {
+    const page = await open("", { user: null, expectedErrors: /403.*v1\/session/ });
+    const { accessKey, secretKey } = cluster.info.s3;
+    await page.getByLabel("Access key").fill(accessKey);
+    await page.keyboard.press("Tab");
+    await page.keyboard.type("wrong\n");
+    await page.getByRole("alert").getByText("secret key is wrong").waitFor();
+    expect(await page.getByLabel("Access key").inputValue()).toBe(accessKey);
+    await expectPresentable(page, "sign-in");
+    await page.getByLabel("Secret key").fill(secretKey);
+    await page.keyboard.press("Enter");
+    await page.getByRole("heading", { name: "Overview" }).waitFor();
+    const loaded = await page.evaluate<string[]>(
+      'performance.getEntriesByType("resource").map(({ name }) => name)',
+    );
+    const urls = loaded.map((url) => new URL(url));
+    expect(new Set(urls.map(({ origin }) => origin))).toEqual(new Set([new URL(page.url()).origin]));
+    const sizes = urls
+      .filter(({ pathname }) => pathname.endsWith(".js"))
+      .map(({ pathname }) => gzipSync(readFileSync(`dist/dashboard${pathname}`)).byteLength);
+    expect(sizes.reduce((sum, size) => sum + size)).toBeLessThan(MAX_FIRST_PAGE_BYTES);
+    await page.getByRole("button", { name: "Sign out" }).click();
+    await page.getByRole("heading", { name: "Sign in to Kelp" }).waitFor();
+  });
+
+  test("says that data is stale when its monitor dies, and recovers by itself", async () => {
+    const page = await open("#/monitors", { expectedErrors: /net::ERR_|status of 503/ });
+    await page.getByRole("heading", { name: "Monitors", level: 1 }).waitFor();
+    const banner = page.getByText("This data is stale");
+    process.kill(await cluster.pidOf("mon.1"), "SIGKILL");
+    await banner.waitFor();
+    await banner.waitFor({ state: "hidden" });
+    expect(page.url()).toMatch(/#\/monitors$/);
+  });
+
+  test("moves to another monitor if its own stays down", async () => {
+    const page = await open("#/pools", { expectedErrors: /net::ERR_|status of 503/ });
+    await page.getByRole("heading", { name: "Pools", level: 1 }).waitFor();
+    const { origin } = new URL(page.url());
+    const [monitor, server] = [await cluster.pidOf("mon.1"), await cluster.pidOf("mon.1.admin")];
+    process.kill(monitor, "SIGSTOP");
+    process.kill(server, "SIGKILL");
+    try {
+      await page.getByText("This data is stale").waitFor();
+      await page.waitForURL((url) => url.origin !== origin && url.hash === "#/pools");
+      await page.getByText("gateway.data").first().waitFor();
+    } finally {
+      process.kill(monitor, "SIGCONT");
+    }
+  });
+});
