@@ -1,3 +1,4 @@
+import { ADMIN_MUTANTS } from "./catalog/admin.ts";
 import { ACCESS_MUTANTS } from "./catalog/access.ts";
 import { BUCKET_INDEX_MUTANTS } from "./catalog/bucket-index.ts";
 import { CHECKSUMMED_STORE_MUTANTS } from "./catalog/checksummed-store.ts";
@@ -17,6 +18,7 @@ import type { Mutant } from "./mutant.ts";
 
 export const MUTANTS: readonly Mutant[] = [
   ...ACCESS_MUTANTS,
+  ...ADMIN_MUTANTS,
   ...BUCKET_INDEX_MUTANTS,
   ...COLLECTOR_MUTANTS,
   ...CONTROLLER_MUTANTS,
