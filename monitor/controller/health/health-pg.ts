@@ -27,12 +27,7 @@ export function* pgChecks(input: HealthInput): Generator<HealthCheck> {
   yield* degradedChecks(input);
   const { pgs } = input;
   yield* stateChecks(input, "PG_UNDERSIZED", "Degraded data redundancy", ["undersized"]);
-  yield* stateChecks(input, "PG_DAMAGED", "Possible data damage", [
-    "inconsistent",
-    "failed_repair",
-    "recovery_unfound",
-    "backfill_unfound",
-  ]);
+  yield* damageChecks(input);
   const lowSpace = (activity: string): string =>
     `Low space hindering ${activity} (add storage if this doesn't resolve itself)`;
   yield* stateChecks(input, "PG_RECOVERY_FULL", lowSpace("recovery"), ["recovery_toofull"]);
@@ -96,6 +91,21 @@ function* degradedChecks(input: HealthInput): Generator<HealthCheck> {
     details,
     detailCount,
   });
+}
+
+const DAMAGED_STATES = [
+  "inconsistent",
+  "failed_repair",
+  "recovery_unfound",
+  "backfill_unfound",
+] as const;
+
+/** `pg ls --state` selects PGs in all of the given states, so suggest one that PGs are in. */
+function* damageChecks(input: HealthInput): Generator<HealthCheck> {
+  const state = DAMAGED_STATES.find((name) => countPgsInState(input.pgs, name) > 0);
+  for (const check of stateChecks(input, "PG_DAMAGED", "Possible data damage", DAMAGED_STATES)) {
+    yield { ...check, command: `kelp pg ls --state ${state}` };
+  }
 }
 
 /** One check that covers several PG states. A PG in more than one of them counts once. */

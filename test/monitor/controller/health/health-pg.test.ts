@@ -122,6 +122,7 @@ test.each([
   expect(checkOf(given, "PG_DAMAGED")).toMatchObject({
     severity: "HEALTH_ERR",
     summary: `Possible data damage: ${text}`,
+    command: `kelp pg ls --state ${state}`,
     count: 1,
   });
 });
