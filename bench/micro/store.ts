@@ -252,6 +252,7 @@ async function writeObject(
     exists: true,
     resetsObject: false,
     keepBytes,
+    omapBytes: 0,
     size: Math.max(keepBytes, payload.byteLength),
     writes: [{ offset: offset ?? 0, length: payload.byteLength }],
     attributes: [],

@@ -74,7 +74,7 @@ const transcript = record({ hello: bytes, challenge: bytes });
 type Hello = TypeOf<typeof hello>;
 
 /** Increment on incompatible frame changes, so that mismatched daemons fail the handshake. */
-const WIRE_VERSION = 3;
+const WIRE_VERSION = 4;
 
 export interface HandshakeIdentity {
   readonly name: PeerName;

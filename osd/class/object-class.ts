@@ -45,6 +45,11 @@ export interface MethodContext {
   ): Promise<{ readonly rows: readonly OmapEntry[]; readonly isComplete: boolean }>;
   setRow(key: Uint8Array, value: Uint8Array | undefined): void;
   removeRange(range: Pick<OmapQuery, "from" | "until">): void;
+  /**
+   * States the total size of the omap's keys and values after this method, for statistics. Without
+   * it, the OSD reads every entry that the method replaces or removes.
+   */
+  declareOmapBytes(bytes: number): void;
 
   create(): void;
   remove(): void;

@@ -135,23 +135,11 @@ const PEER_MESSAGES = {
    */
   replicate: {
     id: 0x0510,
-    body: versioned(
-      2,
-      record({
-        ...pgHeader,
-        writes: list(replicatedWrite, { max: MAX_BATCH_WRITES }),
-        trimTo: u53,
-      }),
-      {
-        previous: message({
-          ...pgHeader,
-          entry: logEntry,
-          change: optional(objectChange),
-          trimTo: u53,
-        }),
-        migrate: ({ entry, change, ...rest }) => ({ ...rest, writes: [{ entry, change }] }),
-      },
-    ),
+    body: message({
+      ...pgHeader,
+      writes: list(replicatedWrite, { max: MAX_BATCH_WRITES }),
+      trimTo: u53,
+    }),
   },
   /** Cumulative ack of replicated writes. */
   replicated: {

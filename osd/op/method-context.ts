@@ -69,6 +69,10 @@ export class DraftContext implements MethodContext {
     if (this.#beginChange(false)) this.#draft.omap.removeRange(range);
   }
 
+  declareOmapBytes(bytes: number): void {
+    if (this.#beginChange(false)) this.#draft.omap.declareBytes(bytes);
+  }
+
   create(): void {
     this.#beginChange(true);
   }

@@ -196,7 +196,7 @@ export class ObjectDraft {
     if (!this.#exists) return REMOVAL;
     const resetsObject = this.#isReset;
     const { keepBytes, size, writes, payload } = this.data.finish();
-    const { removedRanges, rows } = this.omap.finish();
+    const { removedRanges, rows, omapBytes } = this.omap.finish();
     const attributes = this.#attributeChanges();
     const needsFullRecovery =
       resetsObject ||
@@ -213,6 +213,7 @@ export class ObjectDraft {
         attributes,
         removedRanges,
         rows,
+        omapBytes,
       },
       payload,
       changedOmapKeys: needsFullRecovery ? undefined : rows.map(({ key }) => key),

@@ -17,6 +17,7 @@ import type { TypeOf } from "../../cluster/wire/codec.ts";
 import type { ObjectStore, OmapQuery, OpenObject } from "../store/object-store.ts";
 import { compareEnds } from "../store/position.ts";
 import {
+  coversAllKeys,
   MAX_CHANGED_OMAP_ENTRIES,
   type ObjectChange,
   type rowRange,
@@ -64,6 +65,8 @@ export const MAX_RANGE_SIZE = MESSAGE_LIMITS.maxControlSize / 4;
 /** Omap entries per store read. The page size starts low and grows if the entries are small. */
 const PAGE_ROWS = 256;
 const MAX_PAGE_ROWS = 1_024;
+/** Replaced values that are read at once to measure them. Each can be MAX_OMAP_VALUE_SIZE. */
+const MEASURED_PAGE_ROWS = 16;
 /** Encoding overhead of an omap entry in a message. */
 const ROW_OVERHEAD = 9;
 /** Upper bound on the overhead of a delete in the store's batch. */
@@ -92,12 +95,16 @@ export class OmapDraft {
   #readCount = 0;
   #readSize = 0;
   #changedSize = 0;
+  /** The size of the stored entries that this draft is not known to replace or remove. */
+  #keptBytes: number;
+  #declaredBytes: number | undefined;
   #hasStoreFailed = false;
 
   constructor(object: OpenObject, store: OmapReader) {
     this.#object = object;
     this.#store = store;
     this.#isReset = object.head === undefined;
+    this.#keptBytes = object.head?.omapBytes ?? 0;
   }
 
   /** Looks up one value, without a promise unless the store has to wait for its disk. */
@@ -189,7 +196,7 @@ export class OmapDraft {
   async checkRemovalSize(): Promise<void> {
     let size = 0;
     for (const { from, until } of this.#removedRanges) {
-      let at = from.byteLength === 0 && until === undefined ? undefined : from;
+      let at = coversAllKeys({ from, until }) ? undefined : from;
       while (at !== undefined) {
         const range = { from: at, until, limit: PAGE_ROWS, keysOnly: true };
         const page = await this.#store.getRange(this.#object, range);
@@ -201,15 +208,64 @@ export class OmapDraft {
     }
   }
 
+  /** Records the omap's size after the operation, so that it does not have to be measured. */
+  declareBytes(bytes: number): void {
+    this.#declaredBytes = bytes;
+  }
+
+  /** Whether `finish` needs `measureReplaced` to compute the omap's size. */
+  get needsMeasuring(): boolean {
+    const isChanged = this.#changedRows.size > 0 || this.removesRanges;
+    return isChanged && this.#declaredBytes === undefined && this.#keptBytes > 0;
+  }
+
+  /**
+   * Reads the stored entries that the draft replaces or removes, and subtracts their size. An entry
+   * is replaced only once, so this reads no more in total than clients have written.
+   */
+  async measureReplaced(): Promise<void> {
+    const ranges = this.#removedRanges;
+    if (ranges.some(coversAllKeys)) {
+      this.#keptBytes = 0;
+      return;
+    }
+    for (const range of ranges) this.#keptBytes -= await this.#measureRange(range);
+    const keys = this.#changedRows
+      .values()
+      .flatMap(({ key }) => (isInRanges(ranges, key) ? [] : [key]));
+    for (let start = 0; start < keys.length; start += MEASURED_PAGE_ROWS) {
+      const page = keys.slice(start, start + MEASURED_PAGE_ROWS);
+      const values = await this.#store.getRows(this.#object, page);
+      this.#keptBytes -= sumOmapBytes(page.map((key, index) => ({ key, value: values[index] })));
+    }
+  }
+
   /** Discards all entries. Called when the object is removed. */
   clear(): void {
     this.#isReset = true;
     this.#removedRanges = [];
     this.#changedRows = new OrderedMap();
+    this.#keptBytes = 0;
+    this.#declaredBytes = undefined;
   }
 
-  finish(): Pick<ObjectChange, "removedRanges" | "rows"> {
-    return { removedRanges: this.#removedRanges, rows: this.#changedRows.values() };
+  finish(): Pick<ObjectChange, "removedRanges" | "rows" | "omapBytes"> {
+    const rows = this.#changedRows.values();
+    // `#keptBytes` is negative after removing entries that predate the counting of omap sizes.
+    const omapBytes = this.#declaredBytes ?? Math.max(0, this.#keptBytes) + sumOmapBytes(rows);
+    return { removedRanges: this.#removedRanges, rows, omapBytes };
+  }
+
+  async #measureRange({ from: start, until }: OmapRange): Promise<number> {
+    let bytes = 0;
+    for (let from = start; ; ) {
+      const query = { from, until, limit: PAGE_ROWS, maxBytes: MAX_RANGE_SIZE };
+      const page = await this.#store.getRange(this.#object, query);
+      const last = page.at(-1);
+      if (last === undefined) return bytes;
+      bytes += sumOmapBytes(page);
+      from = successorOf(last.key);
+    }
   }
 
   /** Returns the draft's value for a key, or undefined if the stored value applies. */
@@ -279,6 +335,15 @@ export class OmapDraft {
 
 export function omapEntrySize({ key, value }: OmapEntry): number {
   return key.byteLength + value.byteLength + ROW_OVERHEAD;
+}
+
+/** The size of the keys and values. A removal has no size. */
+function sumOmapBytes(rows: readonly OmapChange[]): number {
+  let bytes = 0;
+  for (const { key, value } of rows) {
+    if (value !== undefined) bytes += key.byteLength + value.byteLength;
+  }
+  return bytes;
 }
 
 /** Returns the index at which the cumulative size first exceeds MAX_RANGE_SIZE, or -1. */

@@ -120,6 +120,7 @@ export async function plan(
     }
     state.payload.finish();
     if (isChange && draft.omap.removesRanges) await draft.omap.checkRemovalSize();
+    if (isChange && draft.omap.needsMeasuring) await draft.omap.measureReplaced();
   } catch (error) {
     if (isClusterError(error, "STORE_CORRUPT")) return { type: "corrupt" };
     if (!(error instanceof StepFailure)) throw error;

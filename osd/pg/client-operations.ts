@@ -19,7 +19,7 @@ import type { Failure, Operate } from "../../cluster/message/osd-op.ts";
 import type { OutboundMessage } from "../../cluster/net/transport.ts";
 import type { OsdMessage, OsdMessageOf } from "../message/peer-messages.ts";
 import type { Plan } from "../op/plan.ts";
-import type { ListedObject, OpenObject, Position } from "../store/object-store.ts";
+import type { ListedObject, ObjectHead, OpenObject, Position } from "../store/object-store.ts";
 import { type PositionRange, positionOf } from "../store/position.ts";
 import type { LogEntry, ObjectRef } from "../types/log-entry.ts";
 import type { ActiveContext } from "./recovery/recovery.ts";
@@ -130,6 +130,10 @@ export function checkBlocklist({ blocklist }: OsdMap, client: PeerName): Failure
   if (!blocklist.has(client)) return undefined;
   const detail = `${client} is blocklisted; run kelp blocklist ls to see when the entry expires`;
   return { code: "BLOCKED", step: 0, detail };
+}
+
+function totalBytes({ size, omapBytes }: Pick<ObjectHead, "size" | "omapBytes">): number {
+  return size + omapBytes;
 }
 
 /** Returns the position after a full page, or undefined for the last page. */
@@ -323,7 +327,8 @@ class RunningOperation {
       results: results.slice(),
       omapKeys: changedOmapKeys,
       objectCountDelta: Number(change.exists) - Number(head !== undefined),
-      sizeDelta: (change.exists ? change.size : 0) - (head?.size ?? 0),
+      sizeDelta:
+        (change.exists ? totalBytes(change) : 0) - (head === undefined ? 0 : totalBytes(head)),
     };
     const committed = replication.submit({ object, entry, change, payload });
     release();

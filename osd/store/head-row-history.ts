@@ -12,9 +12,10 @@ import {
   u64,
 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
+import { EXTENT_BYTES } from "./object-data.ts";
 
 /** Each chunk has at most one extent, which starts at the beginning of the chunk. */
-export const headRowV1 = versioned(
+const headRowV1 = versioned(
   1,
   record({
     version: objectVersion,
@@ -24,4 +25,29 @@ export const headRowV1 = versioned(
     extentMap: list(record({ index: u32, extent: u53, length: u32, checksum: u64 }), { max: 512 }),
     inline: optional(bytes),
   }),
+);
+
+/** The size of the omap is not recorded. */
+export const headRowV2 = versioned(
+  2,
+  record({
+    version: objectVersion,
+    size: u53,
+    omap: u53,
+    attributes: map(str, bytes, { max: 256 }),
+    extentMap: list(record({ offset: u32, extent: u53, length: u32, checksum: u64 }), {
+      max: 8_704,
+    }),
+    inline: optional(bytes),
+  }),
+  {
+    previous: headRowV1,
+    migrate: (old) => ({
+      ...old,
+      extentMap: old.extentMap.map(({ index, ...rest }) => ({
+        offset: index * EXTENT_BYTES,
+        ...rest,
+      })),
+    }),
+  },
 );

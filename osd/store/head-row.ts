@@ -1,6 +1,6 @@
 /**
  * On-disk encoding of an object's head, the equivalent of BlueStore's onode: version, size, xattrs,
- * omap ID, and either the extent map or the inline data. Each head is one record ("row")
+ * omap ID and size, and either the extent map or the inline data. Each head is one record ("row")
  * in the metadata database.
  */
 import { objectVersion } from "../../cluster/message/object-version.ts";
@@ -20,7 +20,7 @@ import {
 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import { Writer } from "../../cluster/wire/writer.ts";
-import { headRowV1 } from "./head-row-history.ts";
+import { headRowV2 } from "./head-row-history.ts";
 import {
   type Chunk,
   chunkIndexOf,
@@ -48,37 +48,29 @@ type ExtentMapEntry = TypeOf<typeof extentMapEntry>;
 const EMPTY_EXTENT_MAP: readonly ExtentMapEntry[] = [];
 
 const headRow = versioned(
-  2,
+  3,
   record({
     version: objectVersion,
     size: u53,
     omap: u53,
+    omapBytes: u53,
     attributes: map(str, bytes, { max: MAX_ATTRIBUTES }),
     /** The entries of each chunk are listed oldest first. */
     extentMap: list(extentMapEntry, { max: MAX_EXTENTS }),
     inline: optional(bytes),
   }),
-  {
-    previous: headRowV1,
-    migrate: (old) => ({
-      ...old,
-      extentMap: old.extentMap.map(({ index, ...rest }) => ({
-        offset: index * EXTENT_BYTES,
-        ...rest,
-      })),
-    }),
-  },
+  { previous: headRowV2, migrate: (old) => ({ omapBytes: 0, ...old }) },
 );
 
 /** Encoded heads are short-lived, so they share one large buffer. */
 const out = new Writer(256 << 10);
 
 export function encodeHead(head: StoredHead): Uint8Array {
-  const { version, size, omap, attributes, data } = head;
+  const { version, size, omap, omapBytes, attributes, data } = head;
   const isInline = "inline" in data;
   const inline = isInline ? data.inline : undefined;
   const extentMap = isInline ? EMPTY_EXTENT_MAP : toExtentMapEntries(data.extentMap);
-  headRow.encode(out, { version, size, omap, attributes, extentMap, inline });
+  headRow.encode(out, { version, size, omap, omapBytes, attributes, extentMap, inline });
   return out.finish();
 }
 

@@ -28,6 +28,8 @@ export interface ObjectKey {
 export interface ObjectHead {
   readonly version: ObjectVersion;
   readonly size: number;
+  /** The `omapBytes` of the last change. The store does not verify it. */
+  readonly omapBytes: number;
   readonly attributes: ReadonlyMap<string, Uint8Array>;
 }
 

@@ -6,7 +6,7 @@
 import { assert } from "../../cluster/base/assert.ts";
 import type { Write } from "../../cluster/kv/store.ts";
 import { MAX_OPERATION_BYTES } from "../../cluster/message/osd-op.ts";
-import type { ObjectChange } from "../types/object-change.ts";
+import { coversAllKeys, type ObjectChange } from "../types/object-change.ts";
 import { type DeferredDeletes, type DeleteList, putDeleteList } from "./deferred-deletes.ts";
 import { encodeHead, NO_OMAP, type StoredHead } from "./head-row.ts";
 import type { ExtentRange, IdAllocator } from "./id-allocator.ts";
@@ -200,7 +200,7 @@ export class TransactionContext {
     change: ObjectChange,
     payload: Uint8Array,
   ): StoredHead {
-    const { version, size } = change;
+    const { version, size, omapBytes } = change;
     const allocateExtent = () => this.#allocator.allocateExtent();
     const changed = changeData(base?.data ?? NO_DATA, change, payload, allocateExtent);
     this.extents.push(...changed.newExtents);
@@ -208,7 +208,7 @@ export class TransactionContext {
     this.#freedExtents.push(...changed.freedExtents);
     const omap = this.#applyOmapChange(base?.omap ?? NO_OMAP, change);
     const attributes = applyAttributeChanges(base?.attributes ?? NO_ATTRIBUTES, change.attributes);
-    return { version, size, attributes, omap, data: changed.data };
+    return { version, size, omapBytes, attributes, omap, data: changed.data };
   }
 
   /** Applies the omap changes and returns the object's omap ID afterwards. */
@@ -262,10 +262,6 @@ export class TransactionContext {
     this.bytes += ROW_BYTES + write.key.byteLength;
     if (write.type === "put") this.bytes += write.value.byteLength;
   }
-}
-
-function coversAllKeys({ from, until }: OmapRange): boolean {
-  return from.byteLength === 0 && until === undefined;
 }
 
 const NO_ATTRIBUTES: ReadonlyMap<string, Uint8Array> = new Map();

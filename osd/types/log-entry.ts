@@ -43,7 +43,7 @@ export const logEntry = record({
    * listed keys and attributes.
    */
   omapKeys: optional(list(bytes, { max: MAX_LOGGED_OMAP_KEYS })),
-  /** Change in the PG's object count and size. */
+  /** Change in the PG's object count, and in the size of its data and omaps. */
   objectCountDelta: i32,
   sizeDelta: f64,
 });

@@ -31,6 +31,10 @@ export const MAX_CHANGED_OMAP_ENTRIES = 4 * MAX_OMAP_ENTRIES;
 
 export const rowRange = record({ from: bytes, until: optional(bytes) });
 
+export function coversAllKeys({ from, until }: TypeOf<typeof rowRange>): boolean {
+  return from.byteLength === 0 && until === undefined;
+}
+
 export const objectChange = record({
   version: objectVersion,
   /** If false, the object is removed and the remaining fields are ignored. */
@@ -45,6 +49,8 @@ export const objectChange = record({
   attributes: list(record({ name: str, value: optional(bytes) }), { max: 2 * MAX_ATTRIBUTES }),
   removedRanges: list(rowRange, { max: MAX_OPERATION_STEPS }),
   rows: list(record({ key: bytes, value: optional(bytes) }), { max: MAX_CHANGED_OMAP_ENTRIES }),
+  /** The size of the omap's keys and values afterwards. Used only for statistics. */
+  omapBytes: u53,
 });
 export type ObjectChange = TypeOf<typeof objectChange>;
 
@@ -58,4 +64,5 @@ export const EMPTY_CHANGE: Omit<ObjectChange, "version"> = {
   attributes: [],
   removedRanges: [],
   rows: [],
+  omapBytes: 0,
 };

@@ -169,6 +169,7 @@ function randomChange(
       exists: !randomChance(prng, 0.1),
       resetsObject: randomChance(prng, 0.1),
       keepBytes,
+      omapBytes: 0,
       size: Math.max(end, keepBytes) + growthBytes,
       writes,
       attributes: randomSubset(prng, ["x", "y"], 0.3).map((name) => ({

@@ -37,6 +37,7 @@ export function changeOf(
     exists: true,
     resetsObject: false,
     keepBytes: 0,
+    omapBytes: 0,
     writes: [],
     attributes: [],
     removedRanges: [],

@@ -57,7 +57,7 @@ async function showSpace(flags: ControllerFlags): Promise<void> {
   await print(flags, report, formatSpaceReport);
 }
 
-/** S3 data is summed from the indexes: pool statistics include garbage and omit inline objects. */
+/** S3 data is summed from the indexes: pool statistics include garbage and metadata. */
 async function measureStored(access: OsdAccess, pools: readonly PoolDfRow[]) {
   const sum = (rows: typeof pools) => rows.reduce((bytes, row) => bytes + row.storedBytes, 0);
   const collector = await openCollector(access);

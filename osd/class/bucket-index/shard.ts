@@ -133,6 +133,8 @@ export class Shard {
 
   save(): void {
     this.context.setAttribute(HEADER_XATTR, encode(storedHeader, this.header));
+    // During a split this omits the change log and the moved rows that await trimming.
+    this.context.declareOmapBytes(Math.max(0, this.#counts.rowBytes));
   }
 
   /**

@@ -156,8 +156,10 @@ export const splittingMethods = {
   },
 
   async trim(context, { bucket }) {
-    const { to } = openShard(context, bucket).header;
+    const { to, counts } = openShard(context, bucket).header;
     if (to === undefined) return { isDone: true };
+    // `closeSplit` has already subtracted the moved rows.
+    context.declareOmapBytes(Math.max(0, counts.rowBytes));
     for (const kind of ROW_KINDS) {
       const range = rangeOfKind(kind, { from: to, until: undefined });
       const { rows } = await context.getRange({ ...range, limit: TRIM_PAGE_ROWS, keysOnly: true });

@@ -141,11 +141,8 @@ export class ReplicaStream {
 }
 
 /** Whether the write only sets or removes individual xattrs and omap entries. */
-function isBatchable({ entry, change, payload }: ReplicatedWrite): boolean {
-  if (change?.exists !== true || change.resetsObject) return false;
-  const keepsData =
-    payload.length === 0 && entry.sizeDelta === 0 && change.keepBytes === change.size;
-  return keepsData && change.removedRanges.length === 0;
+function isBatchable({ entry, change }: ReplicatedWrite): boolean {
+  return change !== undefined && entry.omapKeys !== undefined;
 }
 
 function estimateSize(write: ReplicatedWrite | undefined): number {

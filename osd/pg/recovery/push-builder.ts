@@ -31,10 +31,10 @@ export interface OmapDelta {
 
 /** Returns the size of a chunk's data and omap entries, for throttling and statistics. */
 export function chunkBytes({ chunk, payload }: RecoveryChunkWithPayload): number {
-  return payload.byteLength + omapBytes(chunk.change.rows);
+  return payload.byteLength + rowBytes(chunk.change.rows);
 }
 
-function omapBytes(rows: ObjectChange["rows"]): number {
+function rowBytes(rows: ObjectChange["rows"]): number {
   return rows.reduce((sum, { key, value }) => sum + key.length + (value?.length ?? 0), 0);
 }
 
@@ -106,7 +106,7 @@ async function buildOmapChunk(
     limit: MAX_CHUNK_OMAP_ENTRIES,
     maxBytes: MAX_CHUNK_OMAP_BYTES,
   });
-  const isLast = rows.length < MAX_CHUNK_OMAP_ENTRIES && omapBytes(rows) <= MAX_CHUNK_OMAP_BYTES;
+  const isLast = rows.length < MAX_CHUNK_OMAP_ENTRIES && rowBytes(rows) <= MAX_CHUNK_OMAP_BYTES;
   const lastKey = rows.at(-1)?.key;
   const next = isLast || lastKey === undefined ? undefined : successorOf(lastKey);
   const change: ObjectChange = {
@@ -136,7 +136,8 @@ async function buildPartialChunk(
 
 function baseChange(head: ObjectHead, resetsObject: boolean): ObjectChange {
   const attributes = Array.from(head.attributes, ([name, value]) => ({ name, value }));
-  return { ...EMPTY_CHANGE, version: head.version, resetsObject, attributes };
+  const { version, omapBytes } = head;
+  return { ...EMPTY_CHANGE, version, resetsObject, attributes, omapBytes };
 }
 
 function toRecoveryChunk(

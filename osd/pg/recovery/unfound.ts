@@ -155,9 +155,15 @@ async function logLostObject(
     interval.throwIfEnded();
     const { head } = object;
     const version = { epoch: host.map.epoch, number: local.log.head.number + 1 };
-    const size = isReverted ? (head?.size ?? 0) : 0;
+    const { size = 0, omapBytes = 0 } = (isReverted ? head : undefined) ?? {};
     // A revert keeps the restored contents and changes only the version.
-    const change = { ...removalChange(version), exists: isReverted, keepBytes: size, size };
+    const change = {
+      ...removalChange(version),
+      exists: isReverted,
+      keepBytes: size,
+      size,
+      omapBytes,
+    };
     const entry = {
       version,
       // Record the lost version as the prior one, not the local version. If this entry becomes

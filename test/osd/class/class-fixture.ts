@@ -12,6 +12,8 @@ import { applyChange, type FakeObject, planFake } from "../op/fake-object.ts";
 export class ClassFixture {
   object: FakeObject | undefined;
   wallMs = 1_000_000;
+  /** The omap size that the last change recorded. */
+  omapBytes = 0;
 
   /** Returns the output, or else the method's error code or the operation's failure code. */
   async call<Input, Output>(
@@ -39,6 +41,7 @@ export class ClassFixture {
     if (planned.type === "failed") return planned.failure as Failure;
     if (planned.type === "change") {
       this.object = applyChange(object, planned.change, planned.payload);
+      this.omapBytes = planned.change.omapBytes;
     }
     return [...planned.results];
   }

@@ -28,10 +28,17 @@ export const CLIENT: PeerName = peerName("client.a");
 
 type RowStore = Pick<ObjectStore, "readParts" | "getRow" | "getRows" | "getRange" | "canApply">;
 
+export function omapBytesOf({ rows }: FakeObject): number {
+  let bytes = 0;
+  for (const [hexKey, value] of rows) bytes += hexKey.length / 2 + value.byteLength;
+  return bytes;
+}
+
 export function openFake(object: FakeObject | undefined, name = "o"): OpenObject {
   const head = object && {
     version: VERSION,
     size: object.data.byteLength,
+    omapBytes: omapBytesOf(object),
     attributes: object.attributes,
   };
   return { key: { pool: poolId(1), hash: 0, name }, head, close() {} };

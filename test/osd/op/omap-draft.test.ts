@@ -82,7 +82,7 @@ describe("a range read", () => {
     const range = { from: key(2), until: key(1), limit: 5 };
     expect(await draft.getRange(range)).toEqual({ rows: [], isComplete: true });
     draft.removeRange(range);
-    expect(draft.finish()).toEqual({ removedRanges: [], rows: [] });
+    expect(draft.finish()).toEqual({ removedRanges: [], rows: [], omapBytes: 18 });
     expect(calls).toEqual([]);
   });
 });
@@ -108,7 +108,7 @@ test("a cleared omap is empty", async () => {
   draft.clear();
   expect(await draft.getRows([key(1), key(7)])).toEqual([undefined, undefined]);
   expect(await draft.getRange(ALL)).toEqual({ rows: [], isComplete: true });
-  expect(draft.finish()).toEqual({ removedRanges: [], rows: [] });
+  expect(draft.finish()).toEqual({ removedRanges: [], rows: [], omapBytes: 0 });
   expect(calls).toEqual([]);
 });
 
@@ -247,4 +247,37 @@ test("merged ranges contain exactly the keys of the added ones", () => {
     }
   });
   fc.assert(property, { numRuns: 1_000 });
+});
+
+describe("the omap's size", () => {
+  const ENTRY_BYTES = key(0).byteLength + value.byteLength;
+
+  test("excludes replaced and removed entries, counting each once", async () => {
+    const { draft } = draftOf(600);
+    draft.set(key(5), Buffer.from("abc"));
+    draft.set(key(6), undefined);
+    draft.set(key(100), undefined);
+    draft.removeRange({ from: key(100), until: key(500) });
+    draft.set(key(101), value);
+    await draft.measureReplaced();
+    expect(draft.finish().omapBytes).toBe(200 * ENTRY_BYTES + 2);
+  });
+
+  test("needs no reads if a class method declares it", () => {
+    const { draft } = draftOf(10);
+    draft.set(key(5), undefined);
+    expect(draft.needsMeasuring).toBe(true);
+    draft.declareBytes(54);
+    expect([draft.needsMeasuring, draft.finish().omapBytes]).toEqual([false, 54]);
+  });
+
+  test("is not negative after removing entries that an older store did not count", async () => {
+    const object = { ...EMPTY_OBJECT, rows: new Map([[toHex(key(1)), new Uint8Array(100)]]) };
+    const opened = openFake(object);
+    const head = opened.head && { ...opened.head, omapBytes: 1 };
+    const draft = new OmapDraft({ ...opened, head }, fakeStore(object));
+    draft.set(key(1), undefined);
+    await draft.measureReplaced();
+    expect(draft.finish().omapBytes).toBe(0);
+  });
 });

@@ -7,7 +7,7 @@ import { encode } from "../../../cluster/wire/codec.ts";
 import { OBJECT_CLASSES } from "../../../osd/daemon/object-classes.ts";
 import { isMutation, type Plan } from "../../../osd/op/plan.ts";
 import { objectChange } from "../../../osd/types/object-change.ts";
-import { applyChange, type FakeObject, planFake, VERSION } from "./fake-object.ts";
+import { applyChange, type FakeObject, omapBytesOf, planFake, VERSION } from "./fake-object.ts";
 import { runModel } from "./reference-model.ts";
 
 const { KELP_LONG } = process.env;
@@ -114,6 +114,7 @@ function expectChange(
   after: FakeObject | undefined,
 ): void {
   expect(summarize(applyChange(before, change, payload))).toEqual(summarize(after));
+  expect(change.omapBytes).toBe(after === undefined ? 0 : omapBytesOf(after));
   // The change must be encodable.
   encode(objectChange, { version: VERSION, ...change });
   let end = -1;

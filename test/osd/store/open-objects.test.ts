@@ -19,6 +19,7 @@ const ROW = encodeHead({
   version: VERSION_ZERO,
   size: 0,
   attributes: new Map(),
+  omapBytes: 0,
   omap: NO_OMAP,
   data: NO_DATA,
 });
@@ -123,6 +124,7 @@ function objectWith(inline: Uint8Array): { object: StoredObject; releases: () =>
     size: inline.byteLength,
     attributes: new Map([["x", new Uint8Array(1000)]]),
     omap: 0,
+    omapBytes: 0,
     data: { inline },
   };
   return { object, releases: () => count };

@@ -107,6 +107,7 @@ const anyHead: fc.Arbitrary<StoredHead> = fc
   .record({
     version: fc.record({ epoch: fc.nat().map(epoch), number: fc.maxSafeNat() }),
     omap: fc.maxSafeNat(),
+    omapBytes: fc.maxSafeNat(),
     attributes: fc
       .array(fc.tuple(fc.string(), fc.uint8Array()), { maxLength: 3 })
       .map((entries) => new Map(entries)),
@@ -136,6 +137,7 @@ test("a head in encoding version 1 is migrated", () => {
     version: { epoch: 3, number: 7 },
     size: 600_000,
     omap: 0,
+    omapBytes: 0,
     attributes: new Map(),
     data: {
       extentMap: [
@@ -144,6 +146,18 @@ test("a head in encoding version 1 is migrated", () => {
         [{ offset: 2 * EXTENT_BYTES, length: 100, extent: createExtent(6, 12n) }],
       ],
     },
+  });
+});
+
+test("a head in encoding version 2 has an omap size of 0", () => {
+  const row = Buffer.from(
+    "020300000000000000070000000000000000000000000000000900000000000000000000000000000000",
+    "hex",
+  );
+  expect(decodeHead(row)).toMatchObject({
+    version: { epoch: 3, number: 7 },
+    omap: 9,
+    omapBytes: 0,
   });
 });
 

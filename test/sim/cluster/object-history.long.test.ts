@@ -15,6 +15,7 @@ import { OBJECT_CLASSES } from "../../../osd/daemon/object-classes.ts";
 import { isMutation, plan } from "../../../osd/op/plan.ts";
 import {
   applyChange,
+  omapBytesOf,
   EMPTY_OBJECT,
   type FakeObject,
   fakeStore,
@@ -83,7 +84,12 @@ class FakeServer {
     const planned = await plan(
       {
         key: { pool: poolId(1), hash: 0, name },
-        head: object && { version, size: object.data.byteLength, attributes: object.attributes },
+        head: object && {
+          version,
+          size: object.data.byteLength,
+          omapBytes: omapBytesOf(object),
+          attributes: object.attributes,
+        },
         close() {},
       },
       steps,

@@ -13,6 +13,7 @@ const CHANGE = {
   exists: true,
   resetsObject: true,
   keepBytes: 0,
+  omapBytes: 0,
   size: 100_000,
   writes: [{ offset: 0, length: 100_000 }],
   attributes: [],

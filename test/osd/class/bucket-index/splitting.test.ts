@@ -3,6 +3,7 @@ import { EMPTY_BYTES, equalBytes } from "../../../../cluster/base/bytes.ts";
 import { indexClass } from "../../../../cluster/client/class/bucket-index/index-class.ts";
 import { positionOfKey } from "../../../../cluster/client/class/bucket-index/index-keys.ts";
 import { NO_COUNTS } from "../../../../cluster/client/class/bucket-index/index-rows.ts";
+import { EMPTY_OBJECT, omapBytesOf } from "../../op/fake-object.ts";
 import { BUCKET, IndexFixture } from "./index-fixture.ts";
 
 const SPLIT = { bucket: BUCKET, token: "t" };
@@ -40,6 +41,15 @@ test("freezing blocks writes to the moving keys, and an aborted split has no eff
   expect(await fixture.put("e", "two")).toBeTypeOf("object");
   expect(await fixture.call(indexClass.closeSplit, { ...SPLIT, moved: NO_COUNTS })).toBe("GONE");
   expect(await fixture.header()).toMatchObject({ to: undefined, split: undefined });
+});
+
+test("a shard's declared omap size is exact after overwrites and an aborted split", async () => {
+  const fixture = await IndexFixture.start();
+  for (const key of KEYS) await fixture.put(key, "one");
+  await fixture.callOk(indexClass.beginSplit, { ...SPLIT, target: "n", triggerKey: "a" });
+  await fixture.put("e", "a longer value");
+  await fixture.callOk(indexClass.abortSplit, SPLIT);
+  expect(fixture.omapBytes).toBe(omapBytesOf(fixture.object ?? EMPTY_OBJECT));
 });
 
 test("a versioning change aborts a split", async () => {

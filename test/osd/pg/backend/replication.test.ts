@@ -269,15 +269,17 @@ describe("batching", () => {
   interface Overrides {
     readonly entry?: Partial<ReplicatedWrite["entry"]>;
     readonly change?: Partial<ObjectChange>;
-    readonly payload?: Uint8Array;
   }
 
   /** Queues writes that set an omap entry of an existing object. */
   function push(writes: number, overrides: Overrides = {}): void {
     const change = { ...changeOf({ rows: { k: "v" } }), resetsObject: false, ...overrides.change };
-    const { payload = EMPTY_BYTES } = overrides;
+    const fields = { omapKeys: [], sizeDelta: 2, ...overrides.entry };
     for (let index = 0; index < writes; index++) {
-      stream.push({ entry: entry(`1'${++count}`, overrides.entry), change, payload, trimTo: 0 }, 0);
+      stream.push(
+        { entry: entry(`1'${++count}`, fields), change, payload: EMPTY_BYTES, trimTo: 0 },
+        0,
+      );
     }
   }
 
@@ -300,12 +302,7 @@ describe("batching", () => {
 
   test.each<[string, Overrides]>([
     ["changes another object", { entry: { object: "other" } }],
-    ["has data", { payload: new Uint8Array(1) }],
-    ["truncates the object", { entry: { sizeDelta: -1 } }],
-    ["zeroes the end of the object", { change: { size: 2, keepBytes: 1 } }],
-    ["replaces the object", { change: { resetsObject: true } }],
-    ["removes the object", { change: { exists: false } }],
-    ["removes an omap range", { change: { removedRanges: [{ from: EMPTY_BYTES }] } }],
+    ["changes more than xattrs and omap entries", { entry: { omapKeys: undefined } }],
   ])("a write that %s is sent alone", (_, overrides) => {
     push(2);
     push(1, overrides);
