@@ -13,12 +13,14 @@ import type { ControllerClient } from "../../cluster/coordination/controller-cli
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import {
   type Command as ControllerCommand,
+  type Impact,
   MAX_COMMAND_NAME_LENGTH,
 } from "../../cluster/message/command.ts";
 import type { ControllerMessage } from "../../cluster/message/controller.ts";
 import { suggestNames } from "../args/did-you-mean.ts";
 import { CommandError, EXIT_CODE, errorWithHint } from "../args/errors.ts";
 import { parseDuration } from "../args/parsers.ts";
+import { type DryRunReport, printDryRun } from "../output/impact.ts";
 import { print } from "../output/output.ts";
 import { sanitize } from "../output/table.ts";
 import { type ClusterSession, withCluster } from "./coordinator.ts";
@@ -35,6 +37,7 @@ const UNKNOWN_OUTCOME_ADVICE =
 export interface ControllerFlags extends MapFlags {
   readonly timeout?: number;
   readonly force?: true;
+  readonly dryRun?: true;
 }
 
 export function addControllerOptions(command: Command): Command {
@@ -45,9 +48,17 @@ export function addControllerOptions(command: Command): Command {
   );
 }
 
-/** Like `addControllerOptions`, plus --force for commands that can endanger a pool. */
-export function addForceOptions(command: Command): Command {
+/** Like `addControllerOptions`, plus --dry-run for commands that change the cluster map. */
+export function addChangeOptions(command: Command): Command {
   return addControllerOptions(command).option(
+    "--dry-run",
+    "show what would move, without changing anything",
+  );
+}
+
+/** Like `addChangeOptions`, plus --force for commands that can endanger a pool. */
+export function addForceOptions(command: Command): Command {
+  return addChangeOptions(command).option(
     "--force",
     "proceed even if a pool could become unavailable",
   );
@@ -97,11 +108,41 @@ export class ControllerSession {
     const response = await this.#send(message, this.#timeoutMs);
     if (response.type === "commandDone") return response;
     if (response.type !== "rejected") return await this.request(message, "commandDone");
-    const map =
-      response.code === "NOT_FOUND" ? await readLatestMap(this.session.client) : undefined;
-    const suggestion = map === undefined ? undefined : suggestNames(map, command);
+    throw await this.#explainRejection(response, command);
+  }
+
+  async preview(change: Omit<ResponseOf<"preview">, "type">): Promise<Impact> {
+    return (await this.request({ type: "preview", ...change }, "impact")).impact;
+  }
+
+  /** Previews a command. If it needs confirmation, the warning is reported instead of thrown. */
+  async previewCommand(
+    command: ControllerCommand,
+    { force }: Pick<ControllerFlags, "force">,
+  ): Promise<DryRunReport> {
+    const change = { commands: [command], force };
+    const response = await this.#send({ type: "preview", ...change }, this.#timeoutMs);
+    if (response.type === "impact") return response.impact;
+    if (response.type !== "rejected") return await this.preview(change);
+    if (response.code !== "UNCONFIRMED" || !("confirm" in command)) {
+      throw await this.#explainRejection(response, command);
+    }
+    const impact = await this.preview({ commands: [{ ...command, confirm: true }], force });
+    return { ...impact, confirmation: response.message };
+  }
+
+  /** Records a change outside the cluster map in the cluster log. */
+  async audit(text: string): Promise<void> {
+    await this.request({ type: "audit", author: author(), text }, "ack");
+  }
+
+  async #explainRejection(
+    { code, message }: ResponseOf<"rejected">,
+    command: ControllerCommand,
+  ): Promise<CommandError> {
+    const suggestion = code === "NOT_FOUND" ? suggestNames(await this.map(), command) : undefined;
     const hint = suggestion === undefined ? "" : `\n  Did you mean ${suggestion}?`;
-    throw new CommandError(EXIT_CODE.rejected, `${response.message}${hint}`);
+    return new CommandError(EXIT_CODE.rejected, `${message}${hint}`);
   }
 
   map(): Promise<OsdMap> {
@@ -133,12 +174,16 @@ export async function withController<T>(
   );
 }
 
-/** Runs one controller command and prints the result. */
+/** Runs one controller command, or previews it with --dry-run, and prints the result. */
 export async function runControllerCommand(
   flags: ControllerFlags,
   command: ControllerCommand,
 ): Promise<void> {
   await withController(flags, async (controller) => {
+    if (flags.dryRun === true) {
+      await printDryRun(flags, await controller.previewCommand(command, flags));
+      return;
+    }
     const { epoch, text, json } = await controller.execute(command, flags);
     const found: unknown = json === undefined ? undefined : JSON.parse(json);
     await print(flags, { epoch, text, found }, () => [`epoch ${epoch}: ${sanitize(text)}\n`]);

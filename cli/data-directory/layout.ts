@@ -11,6 +11,7 @@
  */
 import { join } from "node:path";
 import { formatQuantity } from "../../cluster/base/format.ts";
+import { emptiestHost } from "../../cluster/map/osd-hosts.ts";
 import { type BlobStoreKind, DEFAULT_BLOB_STORE } from "../../osd/blob/blob-store.ts";
 
 export const HOST = "127.0.0.1";
@@ -99,7 +100,7 @@ export function findLayoutConflict(layout: Layout, options: LayoutOptions): stri
 export function updateLayout(layout: Layout, options: LayoutOptions): Layout {
   const { osds = 0, gateways = layout.gateways, port, memory = layout.memory } = options;
   let grown: Layout = { ...layout, gateways, memory };
-  while (grown.osds.length < osds) grown = withOsd(grown, emptiestHost(grown));
+  while (grown.osds.length < osds) grown = withOsd(grown, emptiestHost(grown.osds));
   return withPorts(grown, port);
 }
 
@@ -115,14 +116,6 @@ export function withoutOsd(layout: Layout, id: number): Layout {
 export function withStopped(layout: Layout, id: number, isStopped: boolean): Layout {
   const osds = layout.osds.map((osd) => (osd.id === id ? { ...osd, isKilled: isStopped } : osd));
   return { ...layout, osds };
-}
-
-/** Returns the first host with the fewest OSDs. `known` adds hosts that may have no OSDs left. */
-export function emptiestHost({ osds }: Layout, known: Iterable<string> = []): string {
-  const counts = new Map([...known].map((host) => [host, 0]));
-  for (const { host } of osds) counts.set(host, (counts.get(host) ?? 0) + 1);
-  const [least] = [...counts].toSorted((left, right) => left[1] - right[1]);
-  return least?.[0] ?? "h0";
 }
 
 export function hostCount({ osds }: Layout): number {

@@ -5,23 +5,25 @@
 import { randomInt } from "node:crypto";
 import { hostname } from "node:os";
 import { assertDefined } from "../../cluster/base/assert.ts";
-import { ClusterError } from "../../cluster/base/error.ts";
+import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { type OsdId, osdId } from "../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
 import { registerDaemon } from "../../cluster/coordination/registration.ts";
+import { emptiestHost, listEmptyHosts } from "../../cluster/map/osd-hosts.ts";
 import { type AgentMessage, agentRegistry } from "../../cluster/message/agent.ts";
 import {
   createDeferredMessenger,
   type DeferredMessenger,
 } from "../../cluster/runtime/deferred-messenger.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
 import type { Registration } from "../../cluster/zookeeper/recipe/service-registry.ts";
 import { CommandError } from "../args/errors.ts";
+import { readLatestMap } from "../connect/latest-map.ts";
 import { osdDaemon } from "../data-directory/daemons.ts";
 import { removeOsdDirectory, writeLayout } from "../data-directory/data-directory.ts";
 import {
   addressOf,
-  emptiestHost,
   type Layout,
   withOsd,
   withoutOsd,
@@ -108,8 +110,11 @@ export class Agent {
         return await this.#enqueue(() => this.#stopOsd(message.osd, "kill"));
       case "startOsd":
         return await this.#awaitReady(await this.#enqueue(() => this.#startOsd(message.osd)));
-      case "addOsd":
-        return await this.#awaitReady(await this.#enqueue(() => this.#addOsd(message.host)));
+      case "addOsd": {
+        const emptyHosts = message.host === undefined ? await this.#readEmptyHosts() : [];
+        const add = () => this.#addOsd(message.host ?? emptiestHost(this.#layout.osds, emptyHosts));
+        return await this.#awaitReady(await this.#enqueue(add));
+      }
       case "removeOsd":
         return await this.#enqueue(() => this.#removeOsd(message.osd));
       default:
@@ -154,9 +159,18 @@ export class Agent {
     return this.#launch(osd, `osd.${osd} started`);
   }
 
-  async #addOsd(
-    host = emptiestHost(this.#layout, this.#registrations.keys()),
-  ): Promise<AgentResponse | PendingStart> {
+  /** Returns none if the cluster map cannot be read, which must not prevent adding an OSD. */
+  async #readEmptyHosts(): Promise<string[]> {
+    if (this.#zookeeper === undefined) return [];
+    try {
+      return listEmptyHosts((await readLatestMap(this.#zookeeper)).crush);
+    } catch (error) {
+      if (isClusterError(error) || isZooKeeperError(error)) return [];
+      throw error;
+    }
+  }
+
+  async #addOsd(host: string): Promise<AgentResponse | PendingStart> {
     if (!HOST_NAME.test(host)) {
       const message = `invalid host name "${host}"; use letters, digits, ".", "_" and "-"`;
       return { type: "agentError", message };

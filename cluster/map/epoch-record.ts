@@ -5,7 +5,7 @@
 import { list, record, str, type TypeOf, u53, u64 } from "../wire/codec.ts";
 import { CodecError } from "../wire/codec-error.ts";
 import { versioned } from "../wire/versioned.ts";
-import { applyIncremental, incrementalRows, nextEpoch } from "./incremental.ts";
+import { applyIncremental, incrementalRows, nextEpoch, sectionOf } from "./incremental.ts";
 import { epochCodec } from "./osd-info.ts";
 import type { OsdMap } from "./osd-map.ts";
 import { undoRows } from "./undo.ts";
@@ -31,6 +31,11 @@ export const epochRecord = versioned(
   }),
 );
 export type EpochRecord = TypeOf<typeof epochRecord>;
+
+/** Whether a command, rather than the controller itself, may have changed configuration in it. */
+export function isConfigurationCommand({ requests, rows }: EpochRecord): boolean {
+  return requests.length > 0 && rows.some(({ section }) => sectionOf(section).isUndoable);
+}
 
 /**
  * Returns the next epoch's map. Throws CodecError if the record is not for the next epoch or the

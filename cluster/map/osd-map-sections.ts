@@ -109,17 +109,22 @@ function singleRow<V>(value: Codec<V>) {
 const UNDOABLE = true;
 const NOT_UNDOABLE = false;
 
+const REWEIGHTS_ID = 2;
+const POOL_SETTINGS_ID = 4;
+/** The undoable sections that have exactly one entry for each OSD or pool. */
+export const OWNED_SECTIONS: readonly number[] = [REWEIGHTS_ID, POOL_SETTINGS_ID];
+
 /** Incrementals are applied in this order. */
 export const SECTIONS: readonly Section[] = [
   field("osds", NOT_UNDOABLE, { id: 1, name: "osd", ...keyedRows(osdIdCodec, osdInfo) }),
   field("reweights", UNDOABLE, {
-    id: 2,
+    id: REWEIGHTS_ID,
     name: "weight of osd",
     ...keyedRows(osdIdCodec, reweightCodec),
   }),
   field("pools", NOT_UNDOABLE, { id: 3, name: "pool", ...keyedRows(poolIdCodec, poolInfo) }),
   field("poolSettings", UNDOABLE, {
-    id: 4,
+    id: POOL_SETTINGS_ID,
     name: "settings of pool",
     ...keyedRows(poolIdCodec, poolSettings),
   }),

@@ -7,10 +7,11 @@
  * pools.
  */
 import { equalBytes } from "../base/bytes.ts";
-import type { OsdId } from "../base/ids.ts";
+import { type Epoch, epoch, type OsdId } from "../base/ids.ts";
 import { bytes, list, optional, record, type TypeOf, u8 } from "../wire/codec.ts";
 import { MAX_ROW_COUNT, sectionOf, withRows } from "./incremental.ts";
 import type { OsdMap } from "./osd-map.ts";
+import { OWNED_SECTIONS } from "./osd-map-sections.ts";
 import { formatPgId, type PgId } from "./pg-id.ts";
 import { pgEntries, pgEntry } from "./pg-table.ts";
 import type { RowChange } from "./section.ts";
@@ -27,6 +28,27 @@ export type UndoRows = TypeOf<typeof undoRows>;
 
 export function selectUndoRows(changes: readonly RowChange[]): UndoRows {
   return changes.filter(({ section }) => sectionOf(section).isUndoable);
+}
+
+/** The description of an undo in the map history. `parseUndoneEpoch` reads it back. */
+export function describeUndo(undone: Epoch): string {
+  return `undid epoch ${undone}`;
+}
+
+/** Returns undefined unless the description is that of an undo. */
+export function parseUndoneEpoch(description: string): Epoch | undefined {
+  const digits = /^undid epoch (\d{1,15})$/.exec(description)?.[1];
+  return digits === undefined ? undefined : epoch(Number(digits));
+}
+
+/**
+ * Whether the rows could be undone, if nothing had changed since. The settings of an OSD or a pool
+ * are created and deleted only together with it, and that cannot be undone.
+ */
+export function isReversible(rows: UndoRows): boolean {
+  const isLifecycleChange = ({ section, before, after }: UndoRows[number]): boolean =>
+    OWNED_SECTIONS.includes(section) && (before === undefined || after === undefined);
+  return rows.length > 0 && !rows.some(isLifecycleChange);
 }
 
 export type UndoResult =

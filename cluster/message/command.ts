@@ -170,6 +170,10 @@ export const impactCodec = record({
   /** PGs that would newly fall below min_size and block I/O, and the first of them. */
   belowMinSizeCount: u32,
   belowMinSize: list(pgIdCodec, { max: MAX_LISTED_UNAVAILABLE_PGS }),
+  /** PGs whose size the controller does not know yet. They count as empty. */
+  unreportedCount: u32,
+  /** The change remaps PGs while the balancer is on, so more data may move later. */
+  mayRebalance: bool,
 });
 export type Impact = TypeOf<typeof impactCodec>;
 
@@ -203,6 +207,8 @@ export const COMMAND_MESSAGES = {
       force: optional(bool),
       /** Also adds an OSD like the existing ones, by default to the host with the fewest OSDs. */
       addOsd: optional(record({ host: optional(str) })),
+      /** The data movement of each command finishes before the next one, as in a drain. */
+      isStaged: optional(bool),
     }),
   },
   impact: { id: 0x0343, body: messageBody({ impact: impactCodec }) },

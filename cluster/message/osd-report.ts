@@ -28,6 +28,10 @@ const MAX_OSDS_PER_PG = 64;
 export const pgIdCodec: Codec<PgId> = record({ pool: poolIdCodec, seed: u32 });
 const osdList = list(osdIdCodec, { max: MAX_OSDS_PER_PG });
 
+/** An OSD that has yet to receive objects of a PG, and the OSD that it gets them from. */
+const transfer = record({ from: osdIdCodec, to: osdIdCodec });
+export type Transfer = TypeOf<typeof transfer>;
+
 /** PG statistics, reported by the primary. */
 const pgStat = record({
   pg: pgIdCodec,
@@ -40,12 +44,15 @@ const pgStat = record({
   /** Ceph's last_epoch_clean. The PG needs no maps from before this epoch (invariant C7). */
   lastClean: epochCodec,
   objects: u53,
+  /** The size of the objects' data and omaps. */
   bytes: u53,
   /** `degraded` and `misplaced` count replicas; `unfound` counts objects. */
   degraded: u53,
   misplaced: u53,
   unfound: u53,
   scrubErrors: u32,
+  /** Outstanding recovery and backfill. Each member of the up and acting sets can be a target. */
+  transfers: list(transfer, { max: 2 * MAX_OSDS_PER_PG }),
 });
 export type PgStat = TypeOf<typeof pgStat>;
 
@@ -70,6 +77,9 @@ const osdStat = record({
   writtenBytes: u53,
   recoveredObjects: u53,
   recoveredBytes: u53,
+  /** The total duration of the client operations in `readOps` and `writeOps`. */
+  readMs: f64,
+  writeMs: f64,
   commitMs: f64,
   /** The OSD's wall clock when it sent the report. */
   wallMs: f64,

@@ -88,6 +88,8 @@ export class OsdActivity {
       writtenBytes: counts.writtenBytes - before.writtenBytes,
       recoveredObjects: counts.recoveredObjects - before.recoveredObjects,
       recoveredBytes: counts.recoveredBytes - before.recoveredBytes,
+      readMs: counts.readMs - before.readMs,
+      writeMs: counts.writeMs - before.writeMs,
       commitMs: commits === 0 ? 0 : (counts.commitMs - before.commitMs) / commits,
     };
   }

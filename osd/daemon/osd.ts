@@ -10,6 +10,7 @@ import type { EpochRecord } from "../../cluster/map/epoch-record.ts";
 import { EMPTY_MAP } from "../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { membersOf } from "../../cluster/map/pg-interval.ts";
+import { type PgState, pgState } from "../../cluster/map/pg-state.ts";
 import { pgEntry } from "../../cluster/map/pg-table.ts";
 import type { ControllerMessage } from "../../cluster/message/controller.ts";
 import type { PgStat } from "../../cluster/message/osd-report.ts";
@@ -42,7 +43,9 @@ const TICK_MS = 250;
 const RENEW_MS = LEASE_MS / 2;
 /** Idle time after which leases are no longer renewed. The next read requests a new one. */
 const LEASE_IDLE_MS = 15_000;
+/** Interval of statistics reports. A change of a PG's state is reported on the next tick. */
 const REPORT_MS = 1_000;
+const ACTIVE_CLEAN = pgState("active", "clean");
 /** Every Nth report includes unchanged PGs, in case a new controller has taken over. */
 const FULL_REPORT_EVERY = 10;
 /** Minimum bytes written by clients between two early usage reports (see `#bytesUntilReport`). */
@@ -82,7 +85,8 @@ export class Osd {
   /** Local reservations: those held by PGs for which this OSD is the primary. */
   readonly #localReservations: Record<"backfill" | "scrub", Reservations>;
   readonly #renewalsInFlight = new Set<OsdId>();
-  readonly #reportedStats = new Map<string, string>();
+  /** The last report of each PG for which this OSD is the primary, by PG name. */
+  readonly #reportedStats = new Map<string, { readonly state: PgState; readonly json: string }>();
   #settings: OsdSettings;
   #timer: Timer | undefined;
   #isClosed = false;
@@ -92,6 +96,7 @@ export class Osd {
   #leaseNeededAtMs = 0;
   #nextReportAtMs = 0;
   #reportCount = 0;
+  #reportsInFlight = 0;
   /**
    * Bytes of client writes left until disk usage is reported ahead of schedule, so that fast
    * writers cannot overfill the disk.
@@ -226,17 +231,44 @@ export class Osd {
       this.#nextRenewalAtMs = nowMs + RENEW_MS;
       if (nowMs - this.#leaseNeededAtMs < LEASE_IDLE_MS) this.#renewAll();
     }
-    if (nowMs >= this.#nextReportAtMs && this.isUp) this.#startReport();
+    if (this.isUp && (nowMs >= this.#nextReportAtMs || this.#hasUnreportedState())) {
+      this.#startReport();
+    }
     this.#timer = clock.after(TICK_MS, () => this.#tick(), LONG_TICK_SLACK_MS);
+  }
+
+  /** False while a report is in flight, so that an unreachable controller is not flooded. */
+  #hasUnreportedState(): boolean {
+    if (this.#reportsInFlight > 0) return false;
+    for (const { local, primary } of this.pgs) {
+      if (primary === undefined) continue;
+      const reported = this.#reportedStats.get(local.name)?.state;
+      // This runs on every tick, so do not build the statistics of a PG that is at rest.
+      const isAtRest = primary.isClean && primary.scrubScheduler?.runningScrub === undefined;
+      if (isAtRest && reported === ACTIVE_CLEAN) continue;
+      if (this.#buildPgStat(local, primary).state !== reported) return true;
+    }
+    return false;
+  }
+
+  #buildPgStat(local: LocalPg, primary: Primary): Omit<PgStat, "sequence"> {
+    const isCreating = pgEntry(this.#maps.map.creating, local.pg) !== undefined;
+    return buildPgStat({ local, primary, isCreating });
   }
 
   #startReport(): void {
     this.#nextReportAtMs = this.#options.clock.nowMs() + REPORT_MS;
     this.#bytesUntilReport = Number.POSITIVE_INFINITY;
     // An unreachable controller is tolerated. A failure to read the disk usage is fatal.
-    this.#report().catch((error: unknown) => {
-      if (!this.#isClosed) this.#options.fail(error);
-    });
+    this.#reportsInFlight += 1;
+    this.#report().then(
+      () => {
+        this.#reportsInFlight -= 1;
+      },
+      (error: unknown) => {
+        if (!this.#isClosed) this.#options.fail(error);
+      },
+    );
   }
 
   #renewAll(): void {
@@ -277,10 +309,12 @@ export class Osd {
     const stat = { ...this.activity.report(), ...space, wallMs: clock.wallMs() };
     const pgs = this.#pgStats(isFullReport);
     try {
-      await this.membership.controller.request(
+      const response = await this.membership.controller.request(
         { type: "stats", osd, nonce, epoch: map.epoch, stat, pgs },
         { timeoutMs: REPORT_MS },
       );
+      // A report is rejected if the OSD saw a new epoch before the controller did.
+      if (response.type === "rejected") this.#reportedStats.clear();
     } catch (error) {
       this.#reportedStats.clear();
       this.#failUnlessTransient(error);
@@ -291,12 +325,14 @@ export class Osd {
   #pgStats(isFullReport: boolean): PgStat[] {
     const stats: PgStat[] = [];
     for (const { local, primary } of this.pgs) {
-      if (primary === undefined) continue;
-      const isCreating = pgEntry(this.#maps.map.creating, local.pg) !== undefined;
-      const stat = buildPgStat({ local, primary, isCreating });
-      const serialized = JSON.stringify(stat);
-      if (!isFullReport && this.#reportedStats.get(local.name) === serialized) continue;
-      this.#reportedStats.set(local.name, serialized);
+      if (primary === undefined) {
+        this.#reportedStats.delete(local.name);
+        continue;
+      }
+      const stat = this.#buildPgStat(local, primary);
+      const json = JSON.stringify(stat);
+      if (!isFullReport && this.#reportedStats.get(local.name)?.json === json) continue;
+      this.#reportedStats.set(local.name, { state: stat.state, json });
       this.#sequence += 1;
       const lastClean = this.#oldestNeededEpoch(primary, stat);
       stats.push({ ...stat, lastClean, sequence: this.#sequence });

@@ -7,7 +7,7 @@ import { utf8Size } from "../../cluster/base/bytes.ts";
 import { isSameList, membersOf } from "../../cluster/map/pg-interval.ts";
 import { formatPgState, type PgStateName, pgState } from "../../cluster/map/pg-state.ts";
 import { formatVersion } from "../../cluster/message/object-version.ts";
-import type { PgStat } from "../../cluster/message/osd-report.ts";
+import type { PgStat, Transfer } from "../../cluster/message/osd-report.ts";
 import type { ScrubbedObject } from "../message/peer-messages.ts";
 import type { PgPeer } from "../pg/backend/pg-peer.ts";
 import type { Primary } from "../pg/primary.ts";
@@ -37,7 +37,21 @@ export function buildPgStat(pg: PrimaryPg): Omit<PgStat, "sequence"> {
     ...redundancy,
     unfound: primary.unfoundCount,
     scrubErrors: primary.scrubScheduler?.errorCount ?? 0,
+    transfers: listTransfers(pg),
   };
+}
+
+/** The primary pushes objects to its peers, and pulls those that it is missing itself. */
+function listTransfers({ local, primary }: PrimaryPg): Transfer[] {
+  const self = primary.interval.mapping.acting.primary;
+  if (self === undefined) return [];
+  const needsObjects = ({ isComplete, missing }: PgPeer): boolean =>
+    !isComplete || missing.size > 0;
+  const pushes = primary.peers.filter(needsObjects).map(({ osd }) => ({ from: self, to: osd }));
+  if (local.missing.size <= primary.unfoundCount) return pushes;
+  // The source can differ per object. A peer that has every object stands for all of them.
+  const source = primary.peers.find((peer) => !needsObjects(peer));
+  return source === undefined ? pushes : [...pushes, { from: source.osd, to: self }];
 }
 
 function listStates(

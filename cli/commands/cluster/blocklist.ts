@@ -4,7 +4,7 @@ import { formatDuration } from "../../../cluster/base/format.ts";
 import { parseDuration } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import {
-  addControllerOptions,
+  addChangeOptions,
   type ControllerFlags,
   runControllerCommand,
 } from "../../connect/controller.ts";
@@ -17,7 +17,7 @@ export function registerBlocklist(program: Command): void {
     .command("blocklist")
     .summary("block or unblock clients")
     .description("Manage the list of client addresses whose requests OSDs reject.");
-  addControllerOptions(subcommand(blocklist, "add", "add a client to the blocklist"))
+  addChangeOptions(subcommand(blocklist, "add", "add a client to the blocklist"))
     .argument("<address>", "client address, as seen by the OSDs")
     .option(
       "--for <duration>",
@@ -27,7 +27,7 @@ export function registerBlocklist(program: Command): void {
     .action((address: string, flags: ControllerFlags & { readonly for?: number }) =>
       runControllerCommand(flags, { type: "blocklistAdd", address, durationMs: flags.for }),
     );
-  addControllerOptions(subcommand(blocklist, "rm", "remove a client from the blocklist"))
+  addChangeOptions(subcommand(blocklist, "rm", "remove a client from the blocklist"))
     .argument("<address>", "client address, as shown by kelp blocklist ls")
     .action((address: string, flags: ControllerFlags) =>
       runControllerCommand(flags, { type: "blocklistRemove", address }),

@@ -3,7 +3,7 @@ import { Argument, type Command } from "commander";
 import { MAP_FLAGS, type MapFlag } from "../../../cluster/map/osd-map.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import {
-  addControllerOptions,
+  addChangeOptions,
   type ControllerFlags,
   runControllerCommand,
 } from "../../connect/controller.ts";
@@ -30,12 +30,12 @@ export function registerFlag(program: Command): void {
     .summary("set or clear cluster flags such as noout")
     .description("Set or clear cluster-wide flags that suspend I/O or automatic actions.");
   const flagsArgument = (): Argument => new Argument("<flags...>", "flag names").choices(MAP_FLAGS);
-  addControllerOptions(subcommand(flag, "set", "set cluster flags"))
+  addChangeOptions(subcommand(flag, "set", "set cluster flags"))
     .addArgument(flagsArgument())
     .action((flags: readonly MapFlag[], options: ControllerFlags) =>
       runControllerCommand(options, { type: "flagSet", flags: [...new Set(flags)] }),
     );
-  addControllerOptions(subcommand(flag, "unset", "clear cluster flags"))
+  addChangeOptions(subcommand(flag, "unset", "clear cluster flags"))
     .addArgument(flagsArgument())
     .action((flags: readonly MapFlag[], options: ControllerFlags) =>
       runControllerCommand(options, { type: "flagUnset", flags: [...new Set(flags)] }),

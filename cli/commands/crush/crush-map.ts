@@ -14,7 +14,7 @@ import { readInput, writeOutput } from "../../args/map-file.ts";
 import { parseNumber, parseOsd, parseOsdList } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import {
-  addControllerOptions,
+  addChangeOptions,
   addForceOptions,
   type ControllerFlags,
   runControllerCommand,
@@ -179,9 +179,7 @@ function registerRules(crush: Command): void {
     );
   for (const ruleType of ["replicated", "erasure"] as const) {
     const poolKind = ruleType === "erasure" ? "erasure-coded" : "replicated";
-    addControllerOptions(
-      subcommand(rule, `create-${ruleType}`, `create a rule for ${poolKind} pools`),
-    )
+    addChangeOptions(subcommand(rule, `create-${ruleType}`, `create a rule for ${poolKind} pools`))
       .argument("<name>", "name of the new rule")
       .argument("<root>", "root bucket, e.g. default")
       .argument("<type>", "failure domain type, e.g. host")
@@ -191,7 +189,7 @@ function registerRules(crush: Command): void {
         return runControllerCommand(flags, { type: "crushCreateRule", ...settings });
       });
   }
-  addControllerOptions(subcommand(rule, "rm", "remove a rule that no pool uses"))
+  addChangeOptions(subcommand(rule, "rm", "remove a rule that no pool uses"))
     .argument("<rule>", "rule name")
     .action((name: string, flags: ControllerFlags) =>
       runControllerCommand(flags, { type: "crushRemoveRule", name }),

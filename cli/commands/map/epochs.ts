@@ -88,14 +88,17 @@ async function show(epochNumber: number, flags: MapFlags & { readonly all?: true
   });
 }
 
-async function newestEpoch(client: ZooKeeperClient): Promise<Epoch> {
+export async function newestEpoch(client: ZooKeeperClient): Promise<Epoch> {
   return await withRetries(client, async () => {
     await client.sync(PATHS.mapEpoch);
     return (await readEpochNode(client)).epoch;
   });
 }
 
-async function readEpoch(client: ZooKeeperClient, target: Epoch): Promise<EpochRecord | undefined> {
+export async function readEpoch(
+  client: ZooKeeperClient,
+  target: Epoch,
+): Promise<EpochRecord | undefined> {
   for await (const record of readHistory(client, { from: target, to: target })) return record;
   return undefined;
 }

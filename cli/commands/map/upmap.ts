@@ -8,7 +8,7 @@ import { MAX_POOL_SIZE } from "../../../cluster/map/validate.ts";
 import { parseOsd, parseOsdList, parsePg } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import {
-  addControllerOptions,
+  addChangeOptions,
   type ControllerFlags,
   runControllerCommand,
 } from "../../connect/controller.ts";
@@ -26,23 +26,21 @@ export function registerUpmap(program: Command): void {
     .command("upmap")
     .summary("override the CRUSH placement of a PG")
     .description("Manage explicit PG-to-OSD mappings that override CRUSH.");
-  addControllerOptions(
-    subcommand(upmap, "pg-upmap-items", "replace individual OSDs in a PG's mapping"),
-  )
+  addChangeOptions(subcommand(upmap, "pg-upmap-items", "replace individual OSDs in a PG's mapping"))
     .argument("<pg>", PG, parsePg)
     .argument("<pairs...>", "source and target OSDs, e.g. 3:7 4:8 or 3 7 4 8")
     .addHelpText("after", BALANCER_NOTE)
     .action((pg: PgId, args: readonly string[], flags: ControllerFlags) =>
       runControllerCommand(flags, { type: "upmapItemsSet", pg, items: parsePairs(args) }),
     );
-  addControllerOptions(subcommand(upmap, "pg-upmap", "replace a PG's entire mapping"))
+  addChangeOptions(subcommand(upmap, "pg-upmap", "replace a PG's entire mapping"))
     .argument("<pg>", PG, parsePg)
     .argument("<osds...>", "OSD IDs, primary first", parseOsdList)
     .addHelpText("after", BALANCER_NOTE)
     .action((pg: PgId, osds: readonly OsdId[], flags: ControllerFlags) =>
       runControllerCommand(flags, { type: "upmapSet", pg, osds: checkLength(osds) }),
     );
-  addControllerOptions(subcommand(upmap, "rm", "remove a PG's upmap"))
+  addChangeOptions(subcommand(upmap, "rm", "remove a PG's upmap"))
     .argument("<pg>", PG, parsePg)
     .option("--row", "remove the pg-upmap entry instead of pg-upmap-items")
     .action((pg: PgId, flags: ControllerFlags & { readonly row?: true }) =>

@@ -15,9 +15,15 @@ import type { AgentMessage } from "../../../cluster/message/agent.ts";
 import { EXIT_CODE, errorWithHint } from "../../args/errors.ts";
 import { parseOsdList } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
-import { type ClusterSession, withCluster } from "../../connect/coordinator.ts";
+import {
+  addChangeOptions,
+  type ControllerFlags,
+  withController,
+} from "../../connect/controller.ts";
+import type { ClusterSession } from "../../connect/coordinator.ts";
 import { addQueryOptions, type MapFlags, readLatestMap } from "../../connect/latest-map.ts";
 import { runAgentCommand } from "../../local-cluster/agent-client.ts";
+import { printDryRun } from "../../output/impact.ts";
 import { print } from "../../output/output.ts";
 import { unknownOsdError } from "./osd-state.ts";
 
@@ -30,15 +36,23 @@ type Agents = ReadonlyMap<string, RegisteredDaemon>;
 
 export function registerOsdAgent(osd: Command): void {
   const addCommand = (name: string, summary: string, type: ProcessCommand): void => {
-    addQueryOptions(subcommand(osd, name, summary))
+    // The data that a starting OSD needs depends on what it missed, which only peering finds out.
+    const addFlags = type === "startOsd" ? addQueryOptions : addChangeOptions;
+    addFlags(subcommand(osd, name, summary))
       .argument("<osds...>", "OSD IDs, e.g. 3 or osd.3", parseOsdList)
       .addHelpText("after", PROCESS_HELP)
-      .action((ids: readonly OsdId[], flags: MapFlags) =>
-        withCluster(flags, async (session) => {
+      .action((ids: readonly OsdId[], flags: ControllerFlags) =>
+        withController(flags, async (controller) => {
+          const { session } = controller;
           const map = await readLatestMap(session.client);
           const agents = await readRegistrations(session.client, "agent");
           // Resolve every ID first, so that a mistyped one changes nothing.
           const targets = new Map(ids.map((id) => [id, findAgent(hostOf(map, id), agents)]));
+          if (flags.dryRun === true) {
+            const commands = [{ type: "osdDown", osds: [...targets.keys()] } as const];
+            await printDryRun(flags, await controller.preview({ commands }));
+            return;
+          }
           for (const [id, agent] of targets)
             await runAndPrint(flags, session, agent, { type, osd: id });
         }),
@@ -47,12 +61,17 @@ export function registerOsdAgent(osd: Command): void {
   addCommand("stop", "shut down OSD processes gracefully", "stopOsd");
   addCommand("kill", "kill OSD processes, simulating a crash", "killOsd");
   addCommand("start", "restart OSDs that were stopped or killed", "startOsd");
-  addQueryOptions(subcommand(osd, "add", "add a new OSD to the local cluster (kelp up)"))
+  addChangeOptions(subcommand(osd, "add", "add a new OSD to the local cluster (kelp up)"))
     .option("--host <name>", "CRUSH host, new or existing (default: the host with the fewest OSDs)")
-    .action((flags: MapFlags & { readonly host?: string }) =>
-      withCluster(flags, async (session) => {
+    .action((flags: ControllerFlags & { readonly host?: string }) =>
+      withController(flags, async (controller) => {
+        const { session } = controller;
         const { host } = flags;
         const agent = findAgent(host, await readRegistrations(session.client, "agent"));
+        if (flags.dryRun === true) {
+          await printDryRun(flags, await controller.preview({ commands: [], addOsd: { host } }));
+          return;
+        }
         await runAndPrint(flags, session, agent, { type: "addOsd", host });
       }),
     );

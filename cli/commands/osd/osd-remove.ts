@@ -12,17 +12,19 @@ import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
 import { countPgKinds } from "../../../cluster/map/pg-state.ts";
 import { isOsd } from "../../../cluster/map/placement.ts";
+import type { Command as ControllerCommand, Impact } from "../../../cluster/message/command.ts";
 import { CommandError, EXIT_CODE, errorWithHint } from "../../args/errors.ts";
 import { parseOsd } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import {
-  addControllerOptions,
+  addChangeOptions,
   type ControllerFlags,
   type ControllerSession,
   withController,
 } from "../../connect/controller.ts";
 import { type AgentEndpoint, requestAgent } from "../../../cluster/coordination/agent-requests.ts";
 import { runAgentCommand } from "../../local-cluster/agent-client.ts";
+import { printDryRun } from "../../output/impact.ts";
 import { print } from "../../output/output.ts";
 import { Progress } from "../../output/progress.ts";
 import { AGENT_TIMEOUT_MS } from "../../../cluster/coordination/agent-requests.ts";
@@ -57,7 +59,7 @@ interface Flags extends ControllerFlags {
 }
 
 export function registerOsdRemove(osd: Command): void {
-  addControllerOptions(subcommand(osd, "rm", "permanently remove an OSD that is safe to destroy"))
+  addChangeOptions(subcommand(osd, "rm", "permanently remove an OSD that is safe to destroy"))
     .argument("<osd>", "OSD ID, e.g. 3 or osd.3", parseOsd)
     .option("--drain", "first mark the OSD out and wait for its data to migrate")
     .addHelpText(
@@ -66,10 +68,47 @@ export function registerOsdRemove(osd: Command): void {
     )
     .action((id: OsdId, flags: Flags) =>
       withController(flags, async (controller) => {
+        if (flags.dryRun === true) {
+          await printDryRun(flags, await previewRemoval(controller, id, flags));
+          return;
+        }
         const text = await remove(controller, id, flags);
         await print(flags, { osd: id, text }, () => [`${text}\n`]);
       }),
     );
+}
+
+/** Purging lowers the CRUSH weight of the OSD's host, which moves data again after the drain. */
+async function previewRemoval(
+  controller: ControllerSession,
+  osd: OsdId,
+  { drain }: Flags,
+): Promise<Impact> {
+  const map = await controller.map();
+  if (!map.osds.has(osd)) throw unknownOsdError(osd);
+  if (drain === true) requireDrainable(map, osd);
+  else await requireSafeToDestroy(controller, osd);
+  const commands: ControllerCommand[] = [
+    ...(drain === true ? [{ type: "osdOut", osds: [osd] } as const] : []),
+    { type: "osdDown", osds: [osd] },
+    { type: "osdPurge", osd, confirm: true },
+  ];
+  return await controller.preview({ commands, isStaged: true });
+}
+
+function requireDrainable(map: OsdMap, osd: OsdId): void {
+  const undersizedCount = countUndersizedWithout(map, osd);
+  if (undersizedCount === 0) return;
+  const problem = `cannot drain osd.${osd}: ${formatQuantity(undersizedCount, "PG")} would become undersized`;
+  const hint = "Add an OSD first, on a new host if necessary: kelp osd add --host NAME";
+  throw errorWithHint(EXIT_CODE.rejected, problem, hint);
+}
+
+async function requireSafeToDestroy(controller: ControllerSession, osd: OsdId): Promise<void> {
+  const reason = await whyUnsafeToDestroy(controller, osd);
+  if (reason === undefined) return;
+  const hint = `Run kelp osd rm ${osd} --drain to migrate its data first.`;
+  throw errorWithHint(EXIT_CODE.rejected, reason, hint);
 }
 
 async function remove(
@@ -87,12 +126,11 @@ async function remove(
   const endpoint =
     agent === undefined ? undefined : { key, uuid: agent.uuid, address: agent.address };
   if (info !== undefined) {
-    if (drain === true) await drainOsd(controller, osd, countUndersizedWithout(map, osd));
-    const reason = await whyUnsafeToDestroy(controller, osd);
-    if (reason !== undefined) {
-      const hint = `Run kelp osd rm ${osd} --drain to migrate its data first.`;
-      throw errorWithHint(EXIT_CODE.rejected, reason, hint);
+    if (drain === true) {
+      requireDrainable(map, osd);
+      await drainOsd(controller, osd);
     }
+    await requireSafeToDestroy(controller, osd);
     await killAndPurge(controller, osd, info, endpoint);
   }
   const removal = { type: "removeOsd", osd } as const;
@@ -140,16 +178,7 @@ async function whyUnsafeToDestroy(
 }
 
 /** Marks the OSD out and waits until it is safe to destroy. */
-async function drainOsd(
-  controller: ControllerSession,
-  osd: OsdId,
-  undersizedCount: number,
-): Promise<void> {
-  if (undersizedCount > 0) {
-    const problem = `cannot drain osd.${osd}: ${formatQuantity(undersizedCount, "PG")} would become undersized`;
-    const hint = "Add an OSD first, on a new host if necessary: kelp osd add --host NAME";
-    throw errorWithHint(EXIT_CODE.rejected, problem, hint);
-  }
+async function drainOsd(controller: ControllerSession, osd: OsdId): Promise<void> {
   await controller.execute({ type: "osdOut", osds: [osd] });
   const { stderr } = process;
   stderr.write(`marked osd.${osd} out and draining it; to cancel, run kelp osd in ${osd}\n`);

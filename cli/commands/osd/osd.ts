@@ -7,6 +7,7 @@ import type { Command as ControllerCommand } from "../../../cluster/message/comm
 import { parseNumber, parseOsd, parseOsdList } from "../../args/parsers.ts";
 import { addConfirmOption, type ConfirmFlags, subcommand } from "../../args/subcommand.ts";
 import {
+  addChangeOptions,
   addControllerOptions,
   addForceOptions,
   type ControllerFlags,
@@ -90,6 +91,10 @@ const OSD_LIST_COMMANDS = [
   ["in", "osdIn", "mark OSDs in, so that they receive data"],
   ["out", "osdOut", "mark OSDs out, migrating their data away"],
   ["down", "osdDown", "mark OSDs down; a running OSD rejoins automatically"],
+] as const;
+
+/** Like OSD_LIST_COMMANDS, but these change nothing. */
+const OSD_CHECK_COMMANDS = [
   ["ok-to-stop", "osdOkToStop", "check that stopping OSDs keeps all PGs available"],
   ["safe-to-destroy", "osdSafeToDestroy", "check that destroying OSDs does not reduce durability"],
 ] as const;
@@ -102,18 +107,23 @@ const DESTRUCTIVE_COMMANDS = [
 ] as const;
 
 function registerStateAndWeightCommands(osd: Command): void {
-  for (const [name, type, summary] of OSD_LIST_COMMANDS) {
-    addControllerOptions(subcommand(osd, name, summary))
-      .argument("<osds...>", OSDS, parseOsdList)
-      .action((osds: readonly OsdId[], flags: ControllerFlags) =>
-        runControllerCommand(flags, { type, osds }),
-      );
+  for (const [commands, addFlags] of [
+    [OSD_LIST_COMMANDS, addChangeOptions],
+    [OSD_CHECK_COMMANDS, addControllerOptions],
+  ] as const) {
+    for (const [name, type, summary] of commands) {
+      addFlags(subcommand(osd, name, summary))
+        .argument("<osds...>", OSDS, parseOsdList)
+        .action((osds: readonly OsdId[], flags: ControllerFlags) =>
+          runControllerCommand(flags, { type, osds }),
+        );
+    }
   }
   const addWeightCommand = (
     name: string,
     { summary, valueHelp }: { readonly summary: string; readonly valueHelp: string },
     toCommand: (osd: OsdId, value: number) => ControllerCommand,
-    addFlags = addControllerOptions,
+    addFlags = addChangeOptions,
   ): Command =>
     addFlags(subcommand(osd, name, summary))
       .argument("<osd>", OSD, parseOsd)
@@ -140,14 +150,14 @@ function registerStateAndWeightCommands(osd: Command): void {
 }
 
 function registerLifecycle(osd: Command): void {
-  addControllerOptions(subcommand(osd, "new", "allocate an OSD ID for a store UUID"))
+  addChangeOptions(subcommand(osd, "new", "allocate an OSD ID for a store UUID"))
     .argument("[uuid]", "store UUID (default: generated)")
     .option("--id <osd>", "allocate this OSD ID", parseOsd)
     .action((uuid: string | undefined, flags: ControllerFlags & { readonly id?: OsdId }) =>
       runControllerCommand(flags, { type: "osdNew", uuid: uuid ?? randomUUID(), osd: flags.id }),
     );
   for (const [name, type, summary] of DESTRUCTIVE_COMMANDS) {
-    addConfirmOption(addControllerOptions(subcommand(osd, name, summary)))
+    addConfirmOption(addChangeOptions(subcommand(osd, name, summary)))
       .argument("<osd>", OSD, parseOsd)
       .action((id: OsdId, flags: ControllerFlags & ConfirmFlags) =>
         runControllerCommand(flags, { type, osd: id, confirm: flags.yesIReallyMeanIt === true }),
@@ -162,7 +172,7 @@ interface RatioFlags extends ControllerFlags {
 }
 
 function registerRatios(osd: Command): void {
-  addControllerOptions(
+  addChangeOptions(
     subcommand(osd, "set-ratios", "show or set the nearfull, backfillfull and full ratios"),
   )
     .option("--nearfull <ratio>", "disk usage at which a health warning is raised", parseNumber)

@@ -14,6 +14,7 @@ import { parseDuration, parseOsd, parsePg } from "../../args/parsers.ts";
 import type { ConfirmFlags } from "../../args/subcommand.ts";
 import { addConfirmOption, subcommand } from "../../args/subcommand.ts";
 import {
+  addChangeOptions,
   addControllerOptions,
   type ControllerFlags,
   type ControllerSession,
@@ -43,13 +44,13 @@ export function registerPg(program: Command): void {
   registerListings(pg);
   registerPgPrimaryCommands(pg);
   const recreate = subcommand(pg, "recreate", "recreate a PG as empty after all its OSDs are lost");
-  addConfirmOption(addControllerOptions(recreate))
+  addConfirmOption(addChangeOptions(recreate))
     .argument("<pg>", PG, parsePg)
     .action((id: PgId, flags: ControllerFlags & ConfirmFlags) => {
       const confirm = flags.yesIReallyMeanIt === true;
       return runControllerCommand(flags, { type: "pgRecreate", pg: id, confirm });
     });
-  addControllerOptions(subcommand(pg, "clear-temp", "remove a PG's pg_temp entry"))
+  addChangeOptions(subcommand(pg, "clear-temp", "remove a PG's pg_temp entry"))
     .argument("<pg>", PG, parsePg)
     .addHelpText("after", "\nThe primary requests a new pg_temp entry if it still needs one.")
     .action((id: PgId, flags: ControllerFlags) =>

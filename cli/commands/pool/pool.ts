@@ -7,6 +7,7 @@ import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import { parseBoolean, parseCount, parsePositive, parseSize } from "../../args/parsers.ts";
 import { addConfirmOption, type ConfirmFlags, subcommand } from "../../args/subcommand.ts";
 import {
+  addChangeOptions,
   addControllerOptions,
   addForceOptions,
   type ControllerFlags,
@@ -169,7 +170,7 @@ interface CreateFlags extends ControllerFlags, ConfirmFlags {
 }
 
 function registerCreate(pool: Command): void {
-  addConfirmOption(addControllerOptions(subcommand(pool, "create", "create a pool")))
+  addConfirmOption(addChangeOptions(subcommand(pool, "create", "create a pool")))
     .argument("<name>", "pool name: letters, digits, -, _ and .")
     .argument(
       "[pg-num]",
@@ -225,7 +226,7 @@ function registerSettings(pool: Command): void {
         return runControllerCommand(flags, { type: "poolSet", ...change, name, confirm });
       },
     );
-  addControllerOptions(subcommand(pool, "set-quota", "set a pool's quota"))
+  addChangeOptions(subcommand(pool, "set-quota", "set a pool's quota"))
     .argument("<pool>", POOL)
     .option("--bytes <size>", "maximum size, e.g. 10GiB; 0 for no limit", parseSize)
     .option("--objects <n>", "maximum number of objects; 0 for no limit", parseCount)
@@ -238,7 +239,7 @@ function registerSettings(pool: Command): void {
       return runControllerCommand(flags, { type: "poolSet", ...change });
     });
   addConfirmOption(
-    addControllerOptions(
+    addChangeOptions(
       subcommand(pool, "application", "show or set the application that uses a pool"),
     ),
   )

@@ -1,6 +1,6 @@
 /** `kelp status`, `health`, `progress` and `log`. */
 import type { Command } from "commander";
-import { formatQuantity } from "../../../cluster/base/format.ts";
+import { formatDuration, formatQuantity } from "../../../cluster/base/format.ts";
 import {
   ClusterLogFollower,
   MAX_EVENTS,
@@ -156,6 +156,8 @@ function registerHealth(program: Command): void {
         const { for: durationMs, sticky: isSticky = false } = flags;
         const request = { type: "mute", code, durationMs, isSticky } as const;
         const { health: report } = await controller.request(request, "health");
+        const duration = durationMs === undefined ? "" : ` for ${formatDuration(durationMs)}`;
+        await controller.audit(`muted health check ${code}${duration}`);
         const isActive = report.checks.some((check) => check.code === code);
         // An inactive check is absent from the report, so confirm the mute explicitly.
         const notes = isActive ? [] : [`${code} is not active; it will be muted when raised\n`];
@@ -167,6 +169,7 @@ function registerHealth(program: Command): void {
     .action((code: string, flags: HealthFlags) =>
       withController(flags, async (controller) => {
         const { health: report } = await controller.request({ type: "unmute", code }, "health");
+        await controller.audit(`unmuted health check ${code}`);
         await printHealth(flags, report);
       }),
     );

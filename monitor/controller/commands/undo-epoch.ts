@@ -2,7 +2,7 @@
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { formatPgId } from "../../../cluster/map/pg-id.ts";
 import { pgEntries } from "../../../cluster/map/pg-table.ts";
-import { type UndoResult, type UndoRows, undo } from "../../../cluster/map/undo.ts";
+import { describeUndo, type UndoResult, type UndoRows, undo } from "../../../cluster/map/undo.ts";
 import type { CommandOf } from "../../../cluster/message/command.ts";
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
 import { edit, rejected } from "../edit/edit.ts";
@@ -34,7 +34,7 @@ export function undoEpoch(
   const conflicts =
     result.type === "rejected" ? result.conflicts : findNewOversizedUpmaps(pending, result.map);
   if (result.type === "undone" && conflicts.length === 0) {
-    return edit(result.map, `undid epoch ${epoch}`);
+    return edit(result.map, describeUndo(epoch));
   }
   return rejected("IN_USE", `cannot undo epoch ${epoch}: ${formatList(conflicts)}`);
 }

@@ -34,7 +34,7 @@ import type {
   LeaderState,
 } from "./controller-state.ts";
 import { controllerTick, proposeDownsAndOuts } from "./controller-tick.ts";
-import { NO_HEALTH, updateHealth } from "./health-updates.ts";
+import { expediteHealth, NO_HEALTH, updateHealth } from "./health-updates.ts";
 import { handleOperatorRequest } from "./operator-messages.ts";
 import { handleOsdRequest, retryBoots } from "./osd-messages.ts";
 import {
@@ -45,10 +45,11 @@ import {
   finishPublication,
   startPublication,
 } from "./pending-map.ts";
+import { advancePreview } from "./previews.ts";
 import { proposeEdit, sendResponse } from "./propose-edit.ts";
 import { RecentRequests } from "./recent-requests.ts";
 
-/** Only this many of the current leader's most recent epochs can be undone. */
+/** Only this many of the most recent epochs can be undone. */
 const MAX_UNDOABLE_EPOCHS = 1_000;
 
 /** Requests whose responses depend on the state of the monitors. */
@@ -142,6 +143,7 @@ function handleLeaderEvent(
       break;
     case "timerFired":
       leader.isWakeScheduled = false;
+      advancePreview(state, leader);
       break;
     case "tick":
       controllerTick(state, leader, event, nowMs);
@@ -151,7 +153,7 @@ function handleLeaderEvent(
 
 function onElected(
   state: ControllerState,
-  { map, requests, oldestEpoch, mutes }: ControllerEvent & { type: "elected" },
+  { map, requests, undoRecords, oldestEpoch, mutes }: ControllerEvent & { type: "elected" },
   nowMs: number,
 ): void {
   assert(state.leader === undefined, "an elected event must not arrive while already leading");
@@ -165,10 +167,11 @@ function onElected(
     osds: createOsdStats(),
     progress: createProgress(),
     requests: recent,
-    undoRowsByEpoch: new Map(),
+    undoRowsByEpoch: new Map(undoRecords.map(({ epoch, undoRows }) => [epoch, undoRows])),
     publishing: undefined,
     boots: new Map(),
     bootRetryBase: undefined,
+    previews: [],
     mutes,
     jobAlerts: [],
     health: NO_HEALTH,
@@ -197,7 +200,7 @@ function onDeposed(state: ControllerState): void {
   state.monitors = [];
   if (leader === undefined) return;
   state.leader = undefined;
-  const waiting = [...leader.boots.values(), ...leader.deferredHealthRequests];
+  const waiting = [...leader.boots.values(), ...leader.deferredHealthRequests, ...leader.previews];
   const callIds = [...abandonUnpublished(leader.pipeline), ...waiting.map(({ callId }) => callId)];
   for (const callId of callIds) sendResponse(state, callId, { type: "notController" });
 }
@@ -247,6 +250,7 @@ function onPublished(state: ControllerState, leader: LeaderState, nowMs: number)
   syncPgStats(leader.pgs, after, nowMs);
   syncOsdStats(leader.osds, after, nowMs);
   syncProgress(leader.progress, { before, after }, nowMs);
+  expediteHealth(leader, nowMs);
 }
 
 function onBalanced(
@@ -262,15 +266,18 @@ function onBalanced(
   proposeEdit(state, leader, makeEdit, { author }, nowMs);
 }
 
-/** Retries deferred boots, then publishes the pending map or schedules a wakeup to do so. */
+/**
+ * Retries deferred boots, then publishes the pending map. Schedules a wakeup if the pending map has
+ * to wait or a preview is running.
+ */
 function flushPending(state: ControllerState, leader: LeaderState, nowMs: number): void {
   const { pipeline } = leader;
   do {
     retryBoots(state, leader, nowMs);
     publish(state, leader, nowMs);
   } while (leader.bootRetryBase !== baseMapOf(pipeline));
-  if (pipeline.pending === undefined || pipeline.inFlight !== undefined || leader.isWakeScheduled)
-    return;
+  const isBatching = pipeline.pending !== undefined && pipeline.inFlight === undefined;
+  if (leader.isWakeScheduled || (!isBatching && leader.previews.length === 0)) return;
   leader.isWakeScheduled = true;
   state.out.push({ type: "wake", afterMs: BATCH_WINDOW_MS });
 }

@@ -2,15 +2,17 @@
 
 import type { UpmapChanges } from "../../../cluster/balancer/upmap-changes.ts";
 import type { Epoch, OsdId, PeerName } from "../../../cluster/base/ids.ts";
-import type { EpochRecord } from "../../../cluster/map/epoch-record.ts";
+import type { EpochRecord, UndoRecord } from "../../../cluster/map/epoch-record.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { UndoRows } from "../../../cluster/map/undo.ts";
+import type { Impact } from "../../../cluster/message/command.ts";
 import type { ControllerMessage } from "../../../cluster/message/controller.ts";
 import type { JobAlert } from "../../../cluster/message/job-report.ts";
 import type { BootMessage } from "../../../cluster/message/osd-report.ts";
 import type { HealthReport, MonitorStatus } from "../../../cluster/message/query.ts";
 import type { Tick } from "../../../cluster/runtime/core.ts";
 import type { CommandSettings } from "../commands/command-context.ts";
+import type { Rejection } from "../edit/edit.ts";
 import type { Mute } from "../health/mutes.ts";
 import type { Registration } from "../membership/membership.ts";
 import type { MembershipOptions } from "../membership/membership-options.ts";
@@ -64,6 +66,8 @@ export type ControllerEvent =
       readonly map: OsdMap;
       /** The request IDs in the stored history, oldest first. */
       readonly requests: readonly { readonly ids: readonly string[]; readonly epoch: Epoch }[];
+      /** The undo data of the latest operator commands, oldest first. */
+      readonly undoRecords: readonly UndoRecord[];
       readonly oldestEpoch: Epoch;
       readonly mutes: readonly Mute[];
     }
@@ -126,6 +130,11 @@ export interface PendingBoot {
   lastTriedAtMs: number;
 }
 
+export interface PendingPreview {
+  readonly callId: number;
+  readonly slices: Generator<void, Impact | Rejection>;
+}
+
 /** State that exists only while this controller is the leader. */
 export interface LeaderState {
   readonly electedAtMs: number;
@@ -135,13 +144,15 @@ export interface LeaderState {
   readonly osds: OsdStatsTable;
   readonly progress: Progress;
   readonly requests: RecentRequests;
-  /** The undo data of the epochs that this leader published. */
+  /** The undo data that was loaded at the election, and that of the epochs published since. */
   readonly undoRowsByEpoch: Map<Epoch, UndoRows>;
   /** Cluster log lines to write once the in-flight epoch is committed. */
   publishing: { readonly logLines: readonly string[]; readonly wallMs: number } | undefined;
   readonly boots: Map<OsdId, PendingBoot>;
   /** The published or in-flight map that was current when the deferred boots were last retried. */
   bootRetryBase: OsdMap | undefined;
+  /** Oldest first. Bounded by MAX_QUEUED_PREVIEWS. */
+  readonly previews: PendingPreview[];
   mutes: readonly Mute[];
   jobAlerts: readonly JobAlert[];
   health: HealthReport;

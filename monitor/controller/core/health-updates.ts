@@ -1,4 +1,7 @@
-/** Recomputes health at election and every second, logs the changes, and expires mutes. */
+/**
+ * Recomputes health at election, every second and soon after a change. Logs the changes and expires
+ * mutes.
+ */
 import type { HealthCheck, HealthReport } from "../../../cluster/message/query.ts";
 import { healthChecks, sortChecks } from "../health/health.ts";
 import type { HealthInput } from "../health/health-input.ts";
@@ -16,6 +19,13 @@ export const HEALTH_CHECK_PREFIX = "health check ";
 const REPLICA_CHECKS: readonly string[] = ["PG_DEGRADED", "PG_UNDERSIZED", "OBJECT_MISPLACED"];
 
 export const NO_HEALTH: HealthReport = { status: "HEALTH_OK", checks: [] };
+
+/** Delay from a change of the map or of a PG's state to the health update. It batches changes. */
+const EXPEDITED_HEALTH_MS = 200;
+
+export function expediteHealth(leader: LeaderState, nowMs: number): void {
+  leader.nextPeriodicAtMs = Math.min(leader.nextPeriodicAtMs, nowMs + EXPEDITED_HEALTH_MS);
+}
 
 export function updateHealth(
   state: ControllerState,

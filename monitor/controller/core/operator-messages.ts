@@ -1,5 +1,6 @@
-/** Handles operator requests: commands, mutes and read-only queries. */
-import type { Epoch } from "../../../cluster/base/ids.ts";
+/** Handles operator requests: commands, previews, mutes, audit records and queries. */
+import { toWellFormed } from "../../../cluster/base/bytes.ts";
+import type { Epoch, PeerName } from "../../../cluster/base/ids.ts";
 import type {
   ControllerMessage,
   ControllerMessageOf,
@@ -19,7 +20,8 @@ import { HEALTH_CODES } from "../health/health-codes.ts";
 import type { HealthInput } from "../health/health-input.ts";
 import { buildHealthReport, withMute, withoutMute } from "../health/mutes.ts";
 import { computeOsdDf, computeOsdLoads } from "../stats/osd-df.ts";
-import { clusterCapacity, clusterRates } from "../stats/osd-stats.ts";
+import { clusterCapacity, clusterLatencies, clusterRates } from "../stats/osd-stats.ts";
+import { buildPgMap } from "../stats/pg-map.ts";
 import { recommendPgNum } from "../stats/pg-num-recommendation.ts";
 import { listPgPage } from "../stats/pg-query.ts";
 import { summarizePgs } from "../stats/pg-stats.ts";
@@ -28,10 +30,14 @@ import { listProgressEvents } from "../stats/progress.ts";
 import type { ControllerState, LeaderState } from "./controller-state.ts";
 import type { ControllerRequest } from "./osd-messages.ts";
 import { attachToPendingRequest } from "./pending-map.ts";
-import { proposeEdit, sendRejection, sendResponse } from "./propose-edit.ts";
+import { queuePreview } from "./previews.ts";
+import { acknowledgment, proposeEdit, sendRejection, sendResponse } from "./propose-edit.ts";
 
 /** Maximum length of an unknown health code quoted in an error message. */
 const MAX_SHOWN_CODE_LENGTH = 64;
+/** Together these fit in one event of the cluster log, so a long text cannot hide its author. */
+const MAX_AUDIT_TEXT_LENGTH = 360;
+const MAX_AUTHOR_LENGTH = 128;
 
 /** Returns false if the message is not an operator request. */
 export function handleOperatorRequest(
@@ -43,6 +49,17 @@ export function handleOperatorRequest(
   switch (message.type) {
     case "command":
       handleCommand(state, leader, { from, message, callId }, nowMs);
+      return true;
+    case "preview": {
+      const context = {
+        force: message.force === true,
+        ...buildCommandContext(state, leader, nowMs),
+      };
+      queuePreview(state, leader, { message, callId, context });
+      return true;
+    }
+    case "audit":
+      handleAudit(state, leader, { from, message, callId }, nowMs);
       return true;
     case "mute":
     case "unmute":
@@ -89,7 +106,7 @@ function handleCommand(
     leader,
     (pending) =>
       applyCommand(pending, command, { force, ...buildCommandContext(state, leader, nowMs) }),
-    { author: author === "" ? from : author, requestId, callId },
+    { author: formatAuthor(author, from), requestId, callId },
     nowMs,
     (epoch, { description, reply }) => ({
       type: "commandDone",
@@ -98,6 +115,30 @@ function handleCommand(
       ...(reply !== undefined && { json: JSON.stringify(reply) }),
     }),
   );
+}
+
+/** Writes the same form of log line as a command does (see `propose`). */
+function handleAudit(
+  state: ControllerState,
+  leader: LeaderState,
+  { from, message, callId }: ControllerRequest & { readonly message: ControllerMessageOf<"audit"> },
+  nowMs: number,
+): void {
+  const author = formatAuthor(message.author, from);
+  const text = `${toLogText(message.text, MAX_AUDIT_TEXT_LENGTH)}, by ${author}`;
+  const wallMs = Math.max(0, Math.floor(nowMs + state.wallOffsetMs));
+  state.out.push({ type: "event", level: "info", text, wallMs });
+  sendResponse(state, callId, acknowledgment(leader.pipeline.published.epoch));
+}
+
+function formatAuthor(author: string, from: PeerName): string {
+  return toLogText(author, MAX_AUTHOR_LENGTH) || from;
+}
+
+/** Removes control characters, so that the text cannot forge a log line or drive a terminal. */
+function toLogText(text: string, maxLength: number): string {
+  const shortened = text.length <= maxLength ? text : `${text.slice(0, maxLength - 3)}...`;
+  return toWellFormed(shortened.replaceAll(/\p{Cc}/gu, ""));
 }
 
 function buildCommandContext(
@@ -191,6 +232,8 @@ function handleQuery(
       return { type: "health", health: leader.health };
     case "queryPgs":
       return { type: "pgs", ...listPgPage(pgs, map, message, nowMs) };
+    case "queryPgMap":
+      return { type: "pgMap", pgMap: buildPgMap(pgs, map) };
     case "queryOsdDf":
       return { type: "osdDf", df: computeOsdDf(osds, map, computeOsdLoads(pgs, map), nowMs) };
     case "queryPoolDf": {
@@ -252,6 +295,7 @@ export function buildStatus(input: StatusInput): ClusterStatus {
     storedBytes: bytes,
     ...clusterCapacity(osdStats),
     rates: clusterRates(osdStats, nowMs),
+    ...clusterLatencies(osdStats, nowMs),
     progress: input.progress,
   };
 }

@@ -24,6 +24,7 @@ import { recordOsdStat } from "../stats/osd-stats.ts";
 import { recordPgStats } from "../stats/pg-stats.ts";
 import { updateRemainingWork } from "../stats/progress.ts";
 import type { ControllerState, LeaderState, PendingBoot } from "./controller-state.ts";
+import { expediteHealth } from "./health-updates.ts";
 import { hasCapacity, pendingMapOf, propose } from "./pending-map.ts";
 import {
   acknowledgment,
@@ -226,6 +227,9 @@ function handleStats(
   nowMs: number,
 ): void {
   const { published } = leader.pipeline;
+  const isStateChange = message.pgs.some(
+    ({ pg, state: reported }) => leader.pgs.pools.get(pg.pool)?.states[pg.seed] !== reported,
+  );
   const result = recordPgStats(leader.pgs, published, message, nowMs);
   if (result.type !== "recorded") {
     const rejection =
@@ -235,6 +239,7 @@ function handleStats(
     sendRejection(state, callId, rejection);
     return;
   }
+  if (isStateChange) expediteHealth(leader, nowMs);
   recordStatsMessage(leader.membership, message.osd, nowMs);
   updateRemainingWork(leader.progress, result.work, nowMs);
   recordOsdStat(leader.osds, published, message, nowMs);

@@ -13,13 +13,14 @@ import type { Log } from "../../../cluster/base/log.ts";
 import { ClusterLogWriter } from "../../../cluster/coordination/cluster-log.ts";
 import { guardedWrite, type LeaderTerm } from "../../../cluster/coordination/guarded-write.ts";
 import { MapPublisher } from "../../../cluster/coordination/map-publisher.ts";
-import { readHistory, readNewestMap } from "../../../cluster/coordination/map-reader.ts";
+import { readHistory, readNewestMap, readUndo } from "../../../cluster/coordination/map-reader.ts";
 import { trimMap } from "../../../cluster/coordination/map-trimmer.ts";
 import { JOB_REPORTS_PATH, PATHS } from "../../../cluster/coordination/paths.ts";
 import {
   type RegistrationChange,
   RegistrationWatch,
 } from "../../../cluster/coordination/registration.ts";
+import { isConfigurationCommand, type UndoRecord } from "../../../cluster/map/epoch-record.ts";
 import { type JobAlert, jobReport } from "../../../cluster/message/job-report.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
@@ -111,7 +112,7 @@ export class ControllerTerm {
       await client.sync(PATHS.mapEpoch);
       return await readNewestMap(client);
     });
-    const { requests, oldestEpoch } = await withRetries(client, () =>
+    const { requests, undoRecords, oldestEpoch } = await withRetries(client, () =>
       this.#readHistory(newest.map.epoch),
     );
     const mutes = await withRetries(client, () => this.#readMutes());
@@ -123,7 +124,7 @@ export class ControllerTerm {
       log,
       ...(checkpointEpochs !== undefined && { checkpointEpochs }),
     });
-    this.#submit({ type: "elected", map: newest.map, requests, oldestEpoch, mutes });
+    this.#submit({ type: "elected", map: newest.map, requests, undoRecords, oldestEpoch, mutes });
     log.info(`elected as the active controller at epoch ${newest.map.epoch}`);
     this.#resources = {
       publisher,
@@ -134,9 +135,13 @@ export class ControllerTerm {
     };
   }
 
-  /** Loads the request IDs of recent epochs, to deduplicate retries (invariant C2). */
+  /**
+   * Loads the request IDs of recent epochs, to deduplicate retries (invariant C2), and the undo
+   * data of the latest commands.
+   */
   async #readHistory(newest: Epoch): Promise<{
     requests: { ids: readonly string[]; epoch: Epoch }[];
+    undoRecords: UndoRecord[];
     oldestEpoch: Epoch;
   }> {
     const { client } = this.#options;
@@ -144,10 +149,26 @@ export class ControllerTerm {
     const { children } = await client.getChildren(PATHS.mapInc);
     const oldestEpoch = children.length === 0 ? newest : Math.min(...children.map(Number));
     const from = epoch(Math.max(0, newest - HISTORY_EPOCHS));
+    const commandEpochs: Epoch[] = [];
     for await (const record of readHistory(client, { from, to: newest })) {
       requests.push({ ids: record.requests, epoch: record.epoch });
+      if (isConfigurationCommand(record)) commandEpochs.push(record.epoch);
     }
-    return { requests, oldestEpoch: epoch(oldestEpoch) };
+    const loaded = commandEpochs.slice(-MAX_LOADED_UNDO_RECORDS).map((of) => this.#readUndo(of));
+    const undoRecords = (await Promise.all(loaded)).filter((record) => record !== undefined);
+    return { requests, undoRecords, oldestEpoch: epoch(oldestEpoch) };
+  }
+
+  /** A corrupt record must not keep the cluster without a controller. */
+  async #readUndo(of: Epoch): Promise<UndoRecord | undefined> {
+    const { client, log } = this.#options;
+    try {
+      return await readUndo(client, of);
+    } catch (error) {
+      if (!isClusterError(error, "MAP_CORRUPT")) throw error;
+      log.warn(`epoch ${of} cannot be undone`, { error });
+      return undefined;
+    }
   }
 
   #watchRegistrations(): RegistrationWatch {
@@ -278,6 +299,8 @@ export class ControllerTerm {
 
 /** Number of recent epochs whose request IDs a new leader loads for deduplication. */
 const HISTORY_EPOCHS = 1_000;
+/** Number of the previous leaders' commands that a new leader can undo. */
+const MAX_LOADED_UNDO_RECORDS = 32;
 
 function* toSessions(change: RegistrationChange): Generator<[OsdId, Registration | undefined]> {
   const osd = /^\d{1,9}$/.test(change.name) ? osdId(Number(change.name)) : undefined;

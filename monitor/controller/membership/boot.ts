@@ -62,6 +62,19 @@ export function handleBootRequest(
   return buildBootEdit({ ...pending, crush }, boot, info);
 }
 
+/** Returns the edit of an OSD's first boot, without the checks that depend on its process. */
+export function previewFirstBoot(
+  pending: OsdMap,
+  boot: BootMessage,
+  updateOnStart: boolean,
+): EditResult {
+  const problem = checkMetadata(boot);
+  if (problem !== undefined) return problem;
+  const info = assertDefined(pending.osds.get(boot.osd), `osd.${boot.osd}`);
+  const crush = updateLocation(pending, boot, info, updateOnStart);
+  return "code" in crush ? crush : buildBootEdit({ ...pending, crush }, boot, info);
+}
+
 /** Checks that the store belongs to this OSD ID (invariant C6). */
 function checkStore(pending: OsdMap, { osd, uuid }: BootMessage): Rejection | undefined {
   const info = pending.osds.get(osd);

@@ -12,7 +12,7 @@ import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementOf, placementPoolOf } from "../../../cluster/map/osd-map-placement.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
 import { type PgTable, pgEntry } from "../../../cluster/map/pg-table.ts";
-import { isOsd } from "../../../cluster/map/placement.ts";
+import { isOsd, type OsdOrNone } from "../../../cluster/map/placement.ts";
 import type { PlacementPool } from "../../../cluster/map/pool.ts";
 import { NONE } from "../../../crush/map/types.ts";
 
@@ -96,6 +96,37 @@ export function poolMappings(
   const cached = pools.get(id);
   assert(cached !== undefined, "the pool must be in the mapping cache");
   return { mapped: cached.mapped, size: cached.pool.size };
+}
+
+/**
+ * Returns the PG's OSDs in any map, up or not. Avoids running CRUSH if the cache has the same
+ * mapping.
+ */
+export function mappedOsdsIn(cache: MappingCache, map: OsdMap, pg: PgId): OsdId[] {
+  const cached = cache.pools.get(pg.pool);
+  const isUsable = cache.map !== undefined && hasSameMappings(cache.map, map);
+  if (!isUsable || cached?.isCached[pg.seed] !== 1) {
+    return placementOf(map).pgToUpmap(pg).osds.filter(isOsd);
+  }
+  const { size } = cached.pool;
+  const osds: OsdId[] = [];
+  for (let index = pg.seed * size; index < (pg.seed + 1) * size; index++) {
+    const osd = cached.mapped[index] as OsdOrNone;
+    if (isOsd(osd)) osds.push(osd);
+  }
+  return osds;
+}
+
+/** True only if every PG is mapped to the same OSDs in both maps, whether they are up or not. */
+export function hasSameMappings(left: OsdMap, right: OsdMap): boolean {
+  return (
+    left.crush === right.crush &&
+    left.reweights === right.reweights &&
+    left.pools === right.pools &&
+    left.poolSettings === right.poolSettings &&
+    left.pgUpmap === right.pgUpmap &&
+    left.pgUpmapItems === right.pgUpmapItems
+  );
 }
 
 /** The number of PGs mapped to the OSD, or 0 while it is down. */

@@ -7,7 +7,7 @@
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { OsdStat } from "../../../cluster/message/osd-report.ts";
-import type { IoRates } from "../../../cluster/message/query.ts";
+import type { ClusterStatus, IoRates } from "../../../cluster/message/query.ts";
 import type { StatsReport } from "./pg-stats.ts";
 
 export const RATE_WINDOW_MS = 10_000;
@@ -24,12 +24,14 @@ const RATE_FIELDS = [
   "recoveredBytes",
 ] as const satisfies readonly (keyof OsdStat & keyof IoRates)[];
 
+const SAMPLED_FIELDS = [...RATE_FIELDS, "readMs", "writeMs"] as const;
+
 type Mutable<T> = { -readonly [K in keyof T]: T[K] };
 
 interface Sample {
   readonly fromMs: number;
   untilMs: number;
-  readonly counts: Mutable<IoRates>;
+  readonly counts: Record<(typeof SAMPLED_FIELDS)[number], number>;
 }
 
 export interface OsdEntry {
@@ -112,6 +114,27 @@ export function clusterRates(stats: OsdStatsTable, nowMs: number): IoRates {
   return sum;
 }
 
+/** The mean duration of the client operations of the last RATE_WINDOW_MS. */
+export function clusterLatencies(
+  stats: OsdStatsTable,
+  nowMs: number,
+): Pick<ClusterStatus, "readLatencyMs" | "writeLatencyMs"> {
+  const sums = { readOps: 0, readMs: 0, writeOps: 0, writeMs: 0 };
+  for (const { samples } of stats.entries.values()) {
+    for (const { untilMs, counts } of samples) {
+      if (nowMs - untilMs >= RATE_WINDOW_MS) continue;
+      sums.readOps += counts.readOps;
+      sums.readMs += counts.readMs;
+      sums.writeOps += counts.writeOps;
+      sums.writeMs += counts.writeMs;
+    }
+  }
+  return {
+    readLatencyMs: sums.readOps === 0 ? undefined : sums.readMs / sums.readOps,
+    writeLatencyMs: sums.writeOps === 0 ? undefined : sums.writeMs / sums.writeOps,
+  };
+}
+
 export interface Capacity {
   readonly totalBytes: number;
   readonly usedBytes: number;
@@ -156,12 +179,12 @@ function withSample({ samples, reportedAtMs }: OsdEntry, stat: OsdStat, nowMs: n
   const recentSamples = samples.filter(({ untilMs }) => nowMs - untilMs < RATE_WINDOW_MS);
   const last = recentSamples.at(-1);
   if (last !== undefined && nowMs - last.fromMs < MIN_SAMPLE_MS) {
-    for (const name of RATE_FIELDS) last.counts[name] += stat[name];
+    for (const name of SAMPLED_FIELDS) last.counts[name] += stat[name];
     last.untilMs = nowMs;
     return recentSamples;
   }
-  const counts = noRates();
-  for (const name of RATE_FIELDS) counts[name] = stat[name];
+  const counts = { readMs: 0, writeMs: 0, ...noRates() };
+  for (const name of SAMPLED_FIELDS) counts[name] = stat[name];
   return [...recentSamples, { fromMs: reportedAtMs, untilMs: nowMs, counts }];
 }
 

@@ -10,7 +10,7 @@ import {
   type PgStateName,
   pgState,
 } from "../../../cluster/map/pg-state.ts";
-import type { PgStat } from "../../../cluster/message/osd-report.ts";
+import type { PgStat, Transfer } from "../../../cluster/message/osd-report.ts";
 import { STUCK_STATES, type StuckState } from "../../../cluster/message/query.ts";
 
 /** The PG has not been reported, or the OSD that reported it is no longer its live primary. */
@@ -55,6 +55,8 @@ export interface PoolPgStats {
   readonly columns: Readonly<Record<SummedField, Float64Array>>;
   /** When each PG entered each stuck state, or NaN if it is not in that state. */
   readonly stuckSinceMs: Readonly<Record<StuckState, Float64Array>>;
+  /** Outstanding recovery and backfill by seed. PGs without any have no entry. */
+  readonly transfers: Map<number, readonly Transfer[]>;
   /** PGs per state. Zero counts are removed. */
   readonly counts: Map<PgState, number>;
   readonly sums: PgSums;
@@ -78,6 +80,7 @@ export function createPoolPgStats(pool: PoolId, pgNum: number, nowMs: number): P
     lastCleans: column(),
     columns: recordOf(SUMMED_FIELDS, column),
     stuckSinceMs: recordOf(STUCK_STATES, since),
+    transfers: new Map(),
     counts: new Map(pgNum === 0 ? [] : [[UNKNOWN, pgNum]]),
     sums: recordOf(SUMMED_FIELDS, () => 0),
     reportedCount: 0,
@@ -127,6 +130,8 @@ export function updatePg(
     stats.sums[name] += stat[name] - (column[seed] as number);
     column[seed] = stat[name];
   }
+  if (stat.transfers.length > 0) stats.transfers.set(seed, stat.transfers);
+  else stats.transfers.delete(seed);
   stats.reportedStates[seed] = stat.state;
   setState(stats, seed, stat.state, nowMs);
 }

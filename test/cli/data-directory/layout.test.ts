@@ -7,7 +7,6 @@ import {
 } from "../../../cli/data-directory/daemons.ts";
 import {
   connectStringOf,
-  emptiestHost,
   findLayoutConflict,
   formatLayout,
   newLayout,
@@ -17,6 +16,7 @@ import {
   withStopped,
 } from "../../../cli/data-directory/layout.ts";
 import { assignPorts } from "../../../cli/local-cluster/free-ports.ts";
+import { emptiestHost } from "../../../cluster/map/osd-hosts.ts";
 import { buildConnectString, parseZooCfg } from "../../../monitor/config/zoo-cfg.ts";
 import { MIN_OSD_MEMORY } from "../../../osd/config/osd-memory.ts";
 
@@ -89,7 +89,7 @@ test("an added OSD gets the next ID and can be marked as killed", () => {
     false,
     true,
   ]);
-  expect(emptiestHost(withOsd(one, "h0"))).toBe("h1");
+  expect(emptiestHost(withOsd(one, "h0").osds)).toBe("h1");
 });
 
 test("parseLayout rejects invalid text and other format versions", () => {

@@ -49,6 +49,8 @@ test("a report has the activity since the previous one and the current slow oper
     writtenBytes: 100,
     recoveredObjects: 1,
     recoveredBytes: 50,
+    readMs: 10,
+    writeMs: 10,
     commitMs: 6,
   };
   expect(activity.report()).toEqual(all);

@@ -1,7 +1,8 @@
 import { expect, test, vi } from "vitest";
+import { utf8 } from "../../../cluster/base/bytes.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import { messageSize } from "../../../cluster/net/transport.ts";
-import { describePg } from "../../../osd/daemon/pg-status.ts";
+import { buildPgStat, describePg } from "../../../osd/daemon/pg-status.ts";
 import { osdRegistry } from "../../../osd/message/peer-messages.ts";
 import { PgCluster, pgStatus, primaryPg, type ThreeOsds, type TwoOsds } from "../pg/pg-cluster.ts";
 
@@ -45,6 +46,36 @@ test("objects that move with full redundancy are misplaced, not degraded", async
   expect(pgStatus(cluster).states.split("+")).toEqual(
     expect.arrayContaining(["remapped", "misplaced"]),
   );
+});
+
+test("the primary reports a transfer until the backfill target has every object", async () => {
+  const cluster = await PgCluster.start({ osds: 4 });
+  await cluster.put("a", "one");
+  const before = cluster.acting as ThreeOsds;
+  const target = [...cluster.map.osds.keys()].find((osd) => !before.includes(osd));
+  cluster.shouldDrop = ({ type }) => type === "backfillProgress";
+  cluster.setWeight(before[2], 0);
+  await cluster.until("a backfill target", () => cluster.primary?.recoveryState === "backfill");
+  expect(buildPgStat(primaryPg(cluster)).transfers).toEqual([{ from: before[0], to: target }]);
+  cluster.shouldDrop = () => false;
+  await cluster.untilClean();
+  expect(buildPgStat(primaryPg(cluster)).transfers).toEqual([]);
+});
+
+test("a PG's size includes omaps, also on an OSD that received them by backfill", async () => {
+  const cluster = await PgCluster.start({ osds: 2, size: 1, minSize: 1 });
+  const setRow = (key: string, value: string) =>
+    cluster.execute("o", [{ type: "setRows", rows: [{ key: utf8(key), value: utf8(value) }] }]);
+  await cluster.put("o", "four");
+  await setRow("a", "12345");
+  await setRow("b", "12345");
+  expect(pgStatus(cluster).bytes).toBe(16);
+  cluster.setWeight(cluster.acting[0] as OsdId, 0);
+  await cluster.untilClean();
+  await setRow("a", "1");
+  expect(pgStatus(cluster).bytes).toBe(12);
+  await cluster.execute("o", [{ type: "remove" }]);
+  expect(pgStatus(cluster).bytes).toBe(0);
 });
 
 test("after backfill, only an unfound object counts as degraded", async () => {

@@ -183,6 +183,7 @@ class Reporter {
       misplaced: 0,
       unfound: 0,
       scrubErrors: 0,
+      transfers: [],
     };
   }
 
@@ -206,5 +207,7 @@ const IDLE_STATS = {
   writtenBytes: 0,
   recoveredObjects: 0,
   recoveredBytes: 0,
+  readMs: 0,
+  writeMs: 0,
   commitMs: 0,
 };

@@ -47,6 +47,14 @@ describe("kelp health", () => {
     await cluster.out("health", "unmute", "OSD_FULL");
   });
 
+  test("records a mute in the cluster log with its author", async () => {
+    await cluster.out("health", "mute", "SLOW_OPS", "--for", "1h");
+    await cluster.out("health", "unmute", "SLOW_OPS");
+    const logged =
+      / muted health check SLOW_OPS for 1h, by \S+@[\s\S]* unmuted health check SLOW_OPS, by \S+@/;
+    await vi.waitFor(async () => expect(await cluster.out("log")).toMatch(logged), WITHIN);
+  });
+
   test("rejects an unknown health code", async () => {
     const { err, exitCode } = await cluster.run("health", "mute", "OSD_DWON");
     expect(exitCode).toBe(2);

@@ -227,7 +227,7 @@ describe("a retried request", () => {
 });
 
 describe("undo", () => {
-  test("works only for epochs of the current term", () => {
+  test("needs undo data that this term published or loaded", () => {
     harness.sendCommand(NOOUT);
     harness.publishAll();
     const undo = { type: "undo", epoch: epoch(2) } as const;

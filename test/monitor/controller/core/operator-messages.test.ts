@@ -80,6 +80,7 @@ describe("a query", () => {
     [{ type: "queryStatus" }, "status"],
     [{ type: "queryHealth" }, "health"],
     [QUERY_PGS, "pgs"],
+    [{ type: "queryPgMap" }, "pgMap"],
     [{ type: "queryOsdDf" }, "osdDf"],
     [{ type: "queryPoolDf" }, "poolDf"],
     [{ type: "queryProgress" }, "progress"],
@@ -122,6 +123,33 @@ describe("a query", () => {
     harness.elect();
     expect(responseOf({ type: "queryQuorum" })).toEqual({ type: "quorum", monitors: [] });
   });
+});
+
+describe("the cluster log", () => {
+  test("names the author of a command, without control characters", () => {
+    const command = { type: "flagSet", flags: ["noout"] } as const;
+    harness.send(OPERATOR, { type: "command", requestId: "x", author: "a\nb", command });
+    harness.publishAll();
+    expect(harness.events).toContain("set noout, by ab");
+  });
+
+  test("records an audit message with its author", () => {
+    const response = responseOf({ type: "audit", author: "eve", text: "added\u001b[2J user\r\n" });
+    expect([response?.type, harness.events.at(-1)]).toEqual(["ack", "added[2J user, by eve"]);
+  });
+
+  test("keeps the author of an audit message that is too long for one event", () => {
+    responseOf({ type: "audit", author: "", text: "x".repeat(10_000) });
+    expect(harness.events.at(-1)).toMatch(/^x{1,400}\.{3}, by client\.ops$/);
+  });
+});
+
+test("health reflects a map change before the next periodic update", () => {
+  harness.advance(50);
+  harness.sendOsdDown(3);
+  harness.publishAll();
+  harness.advance(300);
+  expect(harness.term.health.checks.map(({ code }) => code)).toContain("OSD_DOWN");
 });
 
 describe("a mute", () => {

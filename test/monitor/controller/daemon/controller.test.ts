@@ -2,7 +2,7 @@ import { beforeEach, describe, expect, test } from "vitest";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { EMPTY_BYTES } from "../../../../cluster/base/bytes.ts";
 import { ClusterError } from "../../../../cluster/base/error.ts";
-import { osdId, peerName } from "../../../../cluster/base/ids.ts";
+import { epoch, osdId, peerName } from "../../../../cluster/base/ids.ts";
 import type { ControllerMessage } from "../../../../cluster/message/controller.ts";
 import type { TransportHandler } from "../../../../cluster/net/transport.ts";
 import { MAX_OUTSTANDING_REQUESTS } from "../../../../monitor/controller/daemon/controller.ts";
@@ -54,6 +54,18 @@ describe("a controller", () => {
     fixture.networkOf(first.client).open();
     await fixture.untilTrue(() => !first.controller.isLeading);
     expect([first.failures, second.failures]).toEqual([[], []]);
+  });
+
+  test("can undo a command that its predecessor executed", async () => {
+    const first = await fixture.leader();
+    const second = await fixture.run(SECOND);
+    const operator = fixture.createClient();
+    await fixture.sendCommand(operator, NOOUT);
+    fixture.networkOf(first.client).close();
+    fixture.server.expire(first.client.sessionId);
+    await fixture.untilTrue(() => second.controller.isLeading);
+    const response = await fixture.sendCommand(operator, { type: "undo", epoch: epoch(2) });
+    expect(response).toMatchObject({ type: "commandDone", text: "undid epoch 2" });
   });
 
   test("that is deposed while publishing lets its successor answer the retried command", async () => {

@@ -3,6 +3,7 @@ import { osdId } from "../../../../cluster/base/ids.ts";
 import type { OsdStat } from "../../../../cluster/message/osd-report.ts";
 import {
   clusterCapacity,
+  clusterLatencies,
   clusterRates,
   createOsdStats,
   isOsdIn,
@@ -40,6 +41,14 @@ function readOps(nowMs: number): number {
   const entry = stats.entries.get(osdId(0));
   return entry === undefined ? Number.NaN : ratesOf(entry, nowMs).readOps;
 }
+
+test("latency is the mean over the recent operations of all OSDs", () => {
+  for (const osd of [0, 1]) sendReport(osd, {}, 0);
+  sendReport(0, { readOps: 9, readMs: 9 }, 1_000);
+  sendReport(1, { readOps: 1, readMs: 21 }, 2_000);
+  expect(clusterLatencies(stats, 2_000)).toEqual({ readLatencyMs: 3, writeLatencyMs: undefined });
+  expect(clusterLatencies(stats, 1_000 + RATE_WINDOW_MS).readLatencyMs).toBe(21);
+});
 
 describe("rates", () => {
   test("ignore the first report", () => {

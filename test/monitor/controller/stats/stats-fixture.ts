@@ -129,6 +129,7 @@ export function pgStat(of: PgId, { states = CLEAN, ...given }: GivenStat = {}): 
     misplaced: 0,
     unfound: 0,
     scrubErrors: 0,
+    transfers: [],
     ...given,
   };
 }
@@ -146,6 +147,8 @@ export function osdStat(given: Partial<OsdStat> = {}): OsdStat {
     writtenBytes: 0,
     recoveredObjects: 0,
     recoveredBytes: 0,
+    readMs: 0,
+    writeMs: 0,
     commitMs: 0,
     ...given,
   };

@@ -1,0 +1,35 @@
+/** Prints the result of `--dry-run`. */
+import { describeImpact } from "../../admin/view/impact.ts";
+import type { Impact } from "../../cluster/message/command.ts";
+import { type OutputFlags, print } from "./output.ts";
+import { type Cell, formatTable, type TableOptions } from "./table.ts";
+
+const MAX_WIDTH = 80;
+
+export interface DryRunReport extends Impact {
+  /** The warning of a command that needs --yes-i-really-mean-it. */
+  readonly confirmation?: string;
+}
+
+export async function printDryRun(flags: OutputFlags, report: DryRunReport): Promise<void> {
+  await print(flags, report, formatDryRun);
+}
+
+function formatDryRun(report: DryRunReport, options: TableOptions): string[] {
+  const { text, confirmation } = report;
+  const lines = [
+    { label: "Change", text, isWarning: false },
+    ...describeImpact(report),
+    ...(confirmation === undefined
+      ? []
+      : [{ label: "Warning", text: confirmation, isWarning: true }]),
+  ];
+  const rows = lines.map(({ label, text, isWarning }): Cell[] => [
+    label,
+    isWarning ? { text, style: "warning" } : text,
+  ]);
+  const maxWidth = Math.min(options.maxWidth || MAX_WIDTH, MAX_WIDTH);
+  const columns = [{ title: "" }, { title: "" }];
+  const table = formatTable(columns, rows, { ...options, maxWidth, omitHeader: true });
+  return [...table, "Dry run: nothing was changed.\n"];
+}

@@ -1,0 +1,25 @@
+/** The default host for a new OSD. `kelp osd add` and its preview must choose the same one. */
+import { shadowIdsOf } from "../../crush/map/classes.ts";
+import type { CrushMap } from "../../crush/map/types.ts";
+
+/** Returns the first host with the fewest OSDs. `osds` must be in the order of their IDs. */
+export function emptiestHost(
+  osds: readonly { readonly host: string }[],
+  emptyHosts: readonly string[] = [],
+): string {
+  const counts = new Map(emptyHosts.map((host) => [host, 0]));
+  for (const { host } of osds) counts.set(host, (counts.get(host) ?? 0) + 1);
+  const [least] = [...counts].toSorted((left, right) => left[1] - right[1]);
+  return least?.[0] ?? "h0";
+}
+
+/** The names of the host buckets that contain nothing, such as those whose OSDs were removed. */
+export function listEmptyHosts(crush: CrushMap): string[] {
+  const shadowIds = shadowIdsOf(crush);
+  return crush.buckets.flatMap((bucket) => {
+    if (bucket === undefined || bucket.items.length > 0 || shadowIds.has(bucket.id)) return [];
+    return crush.typeNames.get(bucket.type) === "host"
+      ? (crush.itemNames.get(bucket.id) ?? [])
+      : [];
+  });
+}

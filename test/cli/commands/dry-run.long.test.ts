@@ -1,0 +1,159 @@
+import { join } from "node:path";
+import type { Command } from "commander";
+import { beforeAll, expect, test, vi } from "vitest";
+import { newLayout } from "../../../cli/data-directory/layout.ts";
+import { createProgram } from "../../../cli/program.ts";
+import { freePorts } from "../../support/free-ports.ts";
+import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+import { KelpCluster } from "../kelp-cluster.ts";
+import { startStubAgent } from "../local-cluster/stub-agent.ts";
+
+const kelp = KelpCluster.use(beforeAll, { osds: 5 });
+const directory = useTemporaryDirectory(beforeAll);
+
+/** The top-level commands whose subcommands can change the cluster map. */
+const GROUPS = ["osd", "pool", "crush", "upmap", "flag", "blocklist", "pg", "undo"];
+
+/** The commands in GROUPS that leave the map alone, or that run a daemon which changes it. */
+const WITHOUT_DRY_RUN = {
+  osd: "run mkfs fsck start tree ls info df ok-to-stop safe-to-destroy",
+  pool: "ls df get",
+  crush: "ls get-map export compile decompile test tree diff serve-vectors",
+  "crush rule": "ls dump",
+  upmap: "ls",
+  flag: "ls",
+  blocklist: "ls",
+  pg: "map ls dump query inconsistent scrub deep-scrub repair give-up-unfound",
+};
+
+/** Valid arguments for every command that changes the map. osd.4 is down, out and empty. */
+const ARGUMENTS: Readonly<Record<string, string>> = {
+  "osd in": "4",
+  "osd out": "0",
+  "osd down": "0",
+  "osd reweight": "0 0.5",
+  "osd primary-affinity": "0 0",
+  "osd crush-reweight": "0 2",
+  "osd new": "",
+  "osd add": "--host h9",
+  "osd kill": "0 1",
+  "osd stop": "0",
+  "osd rm": "0 --drain",
+  "osd destroy": "4",
+  "osd purge": "4",
+  "osd lost": "4",
+  "osd set-ratios": "--full 0.99",
+  "pool create": "other 8 --size 1",
+  "pool delete": "images images",
+  "pool rename": "images other",
+  "pool set": "images size 2",
+  "pool set-quota": "images --objects 5",
+  "pool application": "images s3",
+  "crush add-bucket": "r1 rack default",
+  "crush rename": "h0 other",
+  "crush swap": "h0 h1",
+  "crush add": "5 1 h0",
+  "crush move": "osd.0 h1",
+  "crush link": "osd.4 h1",
+  "crush unlink": "osd.0 h0",
+  "crush remove": "osd.0",
+  "crush reweight": "h0 2",
+  "crush set-device-class": "hdd 0",
+  "crush rm-device-class": "0",
+  "crush rule create-replicated": "other default host",
+  "crush rule create-erasure": "other default host",
+  "crush rule rm": "spare",
+  "crush tunables": "optimal",
+  "crush set-map": "MAP_FILE",
+  "upmap pg-upmap": "1.0 0 1 2",
+  "upmap pg-upmap-items": "1.1 1:0",
+  "upmap rm": "1.1",
+  "flag set": "noout",
+  "flag unset": "noscrub",
+  "blocklist add": "client.1",
+  "blocklist rm": "client.1",
+  "pg recreate": "1.0",
+  "pg clear-temp": "1.0",
+  undo: "",
+};
+
+const supervisorCalls: string[] = [];
+
+beforeAll(async () => {
+  for (const line of [
+    "osd down 4",
+    "osd out 4",
+    "osd new --id 5",
+    "pool create images 8",
+    "upmap pg-upmap 1.1 1 2 3",
+    "crush rule create-replicated spare default host",
+    "flag set noscrub",
+  ]) {
+    await kelp.out(...line.split(" "));
+  }
+  await kelp.out("crush", "get-map", "-o", join(directory, "map"));
+  await kelp.reportStats();
+  const [port = 0] = await freePorts(1);
+  const layout = { ...newLayout("one", {}), ports: { agent: port } };
+  const record = async (name: string) => void supervisorCalls.push(name);
+  const supervisor = { run: () => supervisorCalls.push("run"), stop: record, kill: record };
+  const agent = await startStubAgent({ directory, layout, key: kelp.key }, supervisor);
+  agent.register(kelp.client);
+  kelp.onStop(() => agent.close());
+  await vi.waitFor(() => kelp.out("osd", "start", "0"), { timeout: 20_000 });
+}, 60_000);
+
+function listLeaves(command: Command, path: string): (readonly [string, Command])[] {
+  if (command.commands.length === 0) return [[path, command]];
+  return command.commands.flatMap((child) => listLeaves(child, `${path} ${child.name()}`));
+}
+
+test("every command that changes the cluster map takes --dry-run", async () => {
+  const { commands } = await createProgram("1.2.3");
+  const leaves = commands
+    .filter((command) => GROUPS.includes(command.name()))
+    .flatMap((command) => listLeaves(command, command.name()));
+  const pathsWhere = (hasDryRun: boolean) =>
+    leaves
+      .filter(([, { options }]) => options.some(({ long }) => long === "--dry-run") === hasDryRun)
+      .map(([path]) => path)
+      .sort();
+  const exempt = Object.entries(WITHOUT_DRY_RUN).flatMap(([group, names]) =>
+    names.split(" ").map((name) => `${group} ${name}`),
+  );
+  expect(pathsWhere(false)).toEqual(exempt.sort());
+  expect(pathsWhere(true)).toEqual(Object.keys(ARGUMENTS).sort());
+});
+
+test.each(Object.entries(ARGUMENTS))("%s --dry-run changes nothing", async (path, given) => {
+  const args = `${path} ${given} --dry-run`
+    .split(" ")
+    .filter((arg) => arg !== "")
+    .map((arg) => (arg === "MAP_FILE" ? join(directory, "map") : arg));
+  const { epoch } = kelp.map;
+  const lines = (await kelp.out(...args)).trimEnd().split("\n");
+  expect(lines.at(-1)).toBe("Dry run: nothing was changed.");
+  expect(lines.filter(({ length }) => length > 80)).toEqual([]);
+  expect(await kelp.json(...args)).toMatchObject({ bytes: expect.any(Number) });
+  expect([kelp.map.epoch, supervisorCalls]).toEqual([epoch, []]);
+});
+
+test("a dry run shows the movement and the PGs that would block", async () => {
+  const onOsd = (await kelp.json("pg", "ls", "--osd", "0")).length;
+  const out = await kelp.out("osd", "out", "0", "--dry-run");
+  expect(out).toContain("Change        osd.0 marked out\n");
+  expect(out).toContain(`Data to move  ${onOsd}.0 MiB (${onOsd} objects in ${onOsd} PGs)\n`);
+  expect(out).toMatch(/\nFullest OSD {3}osd\.[1-3] with 8\.0 MiB, disk 10\.0% full\n/);
+  expect(await kelp.out("osd", "kill", "0", "1", "--dry-run")).toMatch(
+    /\nAvailability {2}\d PGs? would fall below min_size, which blocks I\/O: 1\./,
+  );
+});
+
+test("a dry run reports a missing confirmation, but fails without a required --force", async () => {
+  const { confirmation } = await kelp.json("osd", "purge", "4", "--dry-run");
+  expect(confirmation).toMatch(/cannot be undone.*--yes-i-really-mean-it/);
+  const unsafe = ["crush", "reweight", "default", "0"];
+  expect(await kelp.run(...unsafe, "--dry-run")).toEqual(await kelp.run(...unsafe));
+  // PG 1.1 keeps its OSDs because of its upmap.
+  expect((await kelp.json(...unsafe, "--dry-run", "--force")).belowMinSizeCount).toBe(7);
+});

@@ -1,0 +1,36 @@
+import { beforeEach, expect, test } from "vitest";
+import { osdId } from "../../../../cluster/base/ids.ts";
+import { uuidOf } from "../../../support/uuid-of.ts";
+import { KelpCluster } from "../../kelp-cluster.ts";
+
+const kelp = KelpCluster.use(beforeEach, { osds: 1 });
+
+const flags = () => [...kelp.map.flags].sort();
+
+test("each undo goes one command further back, and an undo can be redone", async () => {
+  const first = await kelp.json("flag", "set", "noout");
+  await kelp.out("flag", "set", "noscrub");
+  const undone = await kelp.json("undo");
+  expect(flags()).toEqual(["noout"]);
+  await kelp.out("undo", `${undone.epoch}`);
+  expect(flags()).toEqual(["noout", "noscrub"]);
+  await kelp.out("undo");
+  expect(await kelp.out("undo")).toContain(`undid epoch ${first.epoch} (set noout, by`);
+  expect(flags()).toEqual([]);
+  expect(await kelp.run("undo")).toMatchObject({
+    exitCode: 3,
+    err: expect.stringContaining("no recent command can be undone"),
+  });
+});
+
+test("undo skips boots and commands that cannot be undone", async () => {
+  const { epoch } = await kelp.json("flag", "set", "noout");
+  await kelp.out("osd", "new", uuidOf(1), "--id", "1");
+  await kelp.bootOsd(osdId(1));
+  await kelp.out("pool", "create", "images", "1");
+  await kelp.out("osd", "down", "0");
+  expect((await kelp.json("undo", "--dry-run")).text).toContain(`undid epoch ${epoch} (set noout`);
+  expect(flags()).toEqual(["noout"]);
+  expect(await kelp.json("undo")).toMatchObject({ target: epoch });
+  expect(flags()).toEqual([]);
+});
