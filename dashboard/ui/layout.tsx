@@ -157,6 +157,8 @@ export function Tabs(props: {
 
 export interface Column<Row> {
   readonly title: string;
+  /** Replaces the title in the header row. */
+  readonly header?: ComponentChildren;
   readonly cell: (row: Row) => ComponentChildren;
   /** `secondary` columns are hidden on narrow screens. An `actions` column has no visible title. */
   readonly kind?: "number" | "secondary" | "number secondary" | "actions";
@@ -175,9 +177,11 @@ export function Table<Row>(props: {
       <table>
         <thead>
           <tr>
-            {columns.map(({ title, kind }) => (
+            {columns.map(({ title, kind, header }) => (
               <th key={title} scope="col" class={kind}>
-                <span class={kind === "actions" ? "visually-hidden" : undefined}>{title}</span>
+                {header ?? (
+                  <span class={kind === "actions" ? "visually-hidden" : undefined}>{title}</span>
+                )}
               </th>
             ))}
           </tr>

@@ -13,6 +13,8 @@ const MAX_TOASTS = 4;
 type Overlays = Store<readonly { readonly id: number; readonly content: ComponentChildren }[]>;
 export const dialogs: Overlays = new Store([] as Overlays["value"]);
 const toasts: Overlays = new Store([] as Overlays["value"]);
+/** A panel that stays visible on every page, such as the progress of uploads. */
+export const tray = new Store<ComponentChildren>(null);
 let lastId = 0;
 
 function show(store: Overlays, render: (close: () => void) => ComponentChildren): () => void {
@@ -54,6 +56,7 @@ export function OverlayHost() {
     store.map(({ id, content }) => <Fragment key={id}>{content}</Fragment>);
   return (
     <>
+      {useStore(tray)}
       {list(useStore(dialogs))}
       <div class="toasts" aria-live="polite">
         {list(useStore(toasts).slice(-MAX_TOASTS))}
