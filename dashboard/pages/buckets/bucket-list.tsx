@@ -1,0 +1,167 @@
+/** The buckets of one user. */
+import { Archive, Plus, Settings, Sparkles, Trash } from "lucide";
+import type { BucketView, UserView } from "../../../admin/view/schemas.ts";
+import { formatBytes, formatCount } from "../../../cluster/base/format.ts";
+import { Button, Field, Icon, Menu, useInput } from "../../ui/controls.tsx";
+import { Badge, Card, type Column, Empty, Loaded, Page, Table, Time } from "../../ui/layout.tsx";
+import { FormDialog, openDialog, useSubmit } from "../../ui/overlays.tsx";
+import { confirmDeleteBucket } from "./delete-dialogs.tsx";
+import { linkToBucket, linkToBucketList } from "./names.tsx";
+import { Pager, readBucket, useListing, usePaging } from "./queries.tsx";
+import { actingUser, type Bucket, changeBucket, hasCode, type Owner, sendForXml } from "./s3.ts";
+import { loadSampleData } from "./sample-data.ts";
+import { textOf } from "./xml.ts";
+
+const PAGE_SIZE = 20;
+const NAME_RULE =
+  "3 to 63 lowercase letters, digits, hyphens and dots, starting and ending with a letter or digit";
+
+interface ListedBucket extends Bucket {
+  readonly createdMs: number;
+}
+
+async function listBuckets(owner: Owner, token = "") {
+  const query = { "max-buckets": `${PAGE_SIZE}`, "continuation-token": token };
+  const root = await sendForXml({ owner }, { method: "GET", query });
+  const buckets = [...root.querySelectorAll("Bucket")].map((item) => ({
+    owner,
+    name: textOf(item, "Name"),
+    createdMs: Date.parse(textOf(item, "CreationDate")),
+  }));
+  return { buckets, next: textOf(root, "ContinuationToken") || undefined };
+}
+
+export function BucketList({ owner, users }: { owner: Owner; users: readonly UserView[] }) {
+  const paging = usePaging<string>();
+  const query = useListing(paging.cursor ?? "", () => listBuckets(owner, paging.cursor));
+  const create = () => openDialog((close) => <CreateDialog owner={owner} onClose={close} />);
+  const selectOwner = (id: string) => location.assign(linkToBucketList({ ...owner, id }));
+  const actions = (
+    <>
+      {users.length > 1 && (
+        <label class="row">
+          <span class="muted">Owner</span>
+          <select value={owner.id} onChange={(event) => selectOwner(event.currentTarget.value)}>
+            {users.map(({ id, name }) => (
+              <option key={id} value={id}>
+                {name}
+              </option>
+            ))}
+          </select>
+        </label>
+      )}
+      <Button kind="primary" icon={Plus} onClick={create}>
+        Create bucket
+      </Button>
+    </>
+  );
+  return (
+    <Page title="Buckets" description="Store, browse and share objects." actions={actions}>
+      <Card>
+        <Loaded query={query}>
+          {({ buckets }) =>
+            buckets.length > 0 ? <BucketTable buckets={buckets} /> : <NoBuckets owner={owner} />
+          }
+        </Loaded>
+      </Card>
+      <Pager paging={paging} next={query.data?.next} />
+    </Page>
+  );
+}
+
+function NoBuckets({ owner }: { owner: Owner }) {
+  const { onSubmit, isBusy, errorNotice } = useSubmit(loadSampleData);
+  if (actingUser(owner) !== undefined)
+    return <Empty icon={Archive} title="This user has no buckets" />;
+  return (
+    <>
+      <Empty
+        icon={Archive}
+        title="No buckets yet"
+        description="Create a bucket for your own files, or start with 100 MB of generated images, text and random data."
+        actions={
+          <Button icon={Sparkles} isBusy={isBusy} onClick={onSubmit}>
+            Load sample data
+          </Button>
+        }
+      />
+      {errorNotice}
+    </>
+  );
+}
+
+function BucketTable({ buckets }: { buckets: readonly ListedBucket[] }) {
+  // A bucket whose index is unavailable is still listed, without its usage.
+  const { data: views } = useListing(buckets.map(({ name }) => name).join(), () =>
+    Promise.all(buckets.map((bucket) => readBucket(bucket).catch(() => undefined))),
+  );
+  const fromView =
+    (cell: (view: BucketView) => ReturnType<Column<Bucket>["cell"]>) => (bucket: Bucket) => {
+      const view = views?.find((each) => each?.name === bucket.name);
+      return view === undefined ? <span class="muted">{views ? "unknown" : "…"}</span> : cell(view);
+    };
+  const columns: Column<ListedBucket>[] = [
+    {
+      title: "Name",
+      cell: (bucket) => (
+        <a class="buckets-entry" href={linkToBucket(bucket)}>
+          <Icon of={Archive} />
+          {bucket.name}
+        </a>
+      ),
+    },
+    { title: "Objects", kind: "number", cell: fromView(({ usage }) => formatCount(usage.objects)) },
+    { title: "Size", kind: "number", cell: fromView(({ usage }) => formatBytes(usage.bytes)) },
+    {
+      title: "Versioning",
+      kind: "secondary",
+      cell: fromView(({ versioning }) => (
+        <Badge tone={versioning === "enabled" ? "good" : "neutral"}>{versioning}</Badge>
+      )),
+    },
+    { title: "Created", kind: "secondary", cell: ({ createdMs }) => <Time ms={createdMs} /> },
+    {
+      title: "Actions",
+      kind: "actions",
+      cell: (bucket) => (
+        <Menu
+          label={`Actions for ${bucket.name}`}
+          items={[
+            {
+              label: "Settings",
+              icon: Settings,
+              onSelect: () => location.assign(linkToBucket(bucket, { view: "settings" })),
+            },
+            {
+              label: "Delete bucket",
+              icon: Trash,
+              isDangerous: true,
+              onSelect: () => confirmDeleteBucket(bucket),
+            },
+          ]}
+        />
+      ),
+    },
+  ];
+  return <Table label="Buckets" columns={columns} rows={buckets} keyOf={({ name }) => name} />;
+}
+
+function CreateDialog({ owner, onClose }: { owner: Owner; onClose: () => void }) {
+  const name = useInput();
+  const create = async (): Promise<void> => {
+    const bucket = { owner, name: name.value.trim() };
+    const invalid = new Error(`"${bucket.name}" is not a valid bucket name. Use ${NAME_RULE}.`);
+    if (!/^[a-z0-9][a-z0-9.-]{2,62}$/.test(bucket.name)) throw invalid;
+    await changeBucket(bucket, { method: "PUT" }).catch((error: unknown) => {
+      throw hasCode(error, "InvalidBucketName") ? invalid : error;
+    });
+    location.assign(linkToBucket(bucket));
+  };
+  return (
+    <FormDialog title="Create bucket" submitLabel="Create" onSubmit={create} onClose={onClose}>
+      <Field label="Name" hint={`${NAME_RULE}.`}>
+        <input required autocapitalize="none" spellcheck={false} {...name} />
+      </Field>
+    </FormDialog>
+  );
+}

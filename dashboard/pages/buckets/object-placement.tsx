@@ -1,0 +1,154 @@
+/** Shows which PGs and OSDs hold an object's index entry and stripes. */
+import { HardDrive } from "lucide";
+import { useState } from "preact/hooks";
+import type { ObjectLocation, ObjectPiece } from "../../../admin/view/object-location.ts";
+import { formatBytes, formatCount, formatQuantity } from "../../../cluster/base/format.ts";
+import { path, request } from "../../client/api.ts";
+import { live } from "../../client/live.ts";
+import { useStore } from "../../client/store.ts";
+import { useQuery } from "../../client/use-query.ts";
+import { Icon } from "../../ui/controls.tsx";
+import { Badge, Card, type Column, Loaded, Table } from "../../ui/layout.tsx";
+import type { ObjectId } from "./objects.ts";
+import { Pager, usePaging } from "./queries.tsx";
+import type { Bucket } from "./s3.ts";
+
+const PIECES_PER_PAGE = 10;
+const MAX_OSD_TILES = 24;
+const MAX_LABELLED_STRIPES = 8;
+
+export function ObjectPlacement({ bucket, object }: { bucket: Bucket; object: ObjectId }) {
+  const { key, versionId } = object;
+  const url = path`/buckets/${bucket.name}/location?tenant=${bucket.owner.tenant}&key=${key}`;
+  const version = versionId === undefined ? "" : path`&versionId=${versionId}`;
+  const epoch = useStore(live.status)?.epoch;
+  const query = useQuery(url + version, () => request<ObjectLocation>("GET", url + version), epoch);
+  return (
+    <Card title="Placement" description={query.data && summarize(query.data)}>
+      <Loaded query={query}>{({ pieces }) => <Pieces pieces={pieces} />}</Loaded>
+    </Card>
+  );
+}
+
+function summarize({ stripeCount, pieces }: ObjectLocation): string {
+  if (stripeCount === 0) return "This object is small enough to be stored in its index entry.";
+  const shownCount = pieces.length - 1;
+  const omitted =
+    shownCount < stripeCount ? ` The first ${formatCount(shownCount)} are shown.` : "";
+  return `An index entry and ${formatQuantity(stripeCount, "stripe")}.${omitted} Select an OSD to see what it holds.`;
+}
+
+function Pieces({ pieces }: { pieces: readonly ObjectPiece[] }) {
+  // Only admins receive the state of OSDs.
+  const states = new Map(useStore(live.osds)?.rows.map((row) => [Number(row.osd), row]));
+  const [selected, setSelected] = useState<number>();
+  const paging = usePaging<number>();
+  const start = paging.cursor ?? 0;
+  const end = start + PIECES_PER_PAGE;
+  const stripes = pieces.filter(({ role }) => role === "stripe");
+  const osds = [...new Set(pieces.flatMap(({ acting }) => acting))].sort(
+    (left, right) => left - right,
+  );
+  const toneOf = (osd: number) => {
+    const state = states.get(osd);
+    return state === undefined ? "neutral" : state.isUp ? "good" : "bad";
+  };
+  const columns: Column<ObjectPiece>[] = [
+    {
+      title: "Piece",
+      cell: (piece) => (
+        <span title={piece.object}>
+          {piece.role === "index" ? "Index shard" : `Stripe ${stripes.indexOf(piece) + 1}`}
+        </span>
+      ),
+    },
+    {
+      title: "Size",
+      kind: "number secondary",
+      cell: ({ length }) => length > 0 && formatBytes(length),
+    },
+    { title: "Pool", kind: "secondary", cell: ({ pool }) => pool },
+    { title: "PG", cell: ({ pg }) => <code>{pg}</code> },
+    {
+      title: "OSDs (primary first)",
+      cell: ({ acting, up }) => (
+        <span class="row">
+          {acting.length === 0 && <Badge tone="bad">no OSD is up</Badge>}
+          {acting.map((osd) => (
+            <Badge key={osd} tone={osd === selected ? "moving" : toneOf(osd)}>
+              osd.{osd}
+              {toneOf(osd) === "bad" && " down"}
+            </Badge>
+          ))}
+          {up
+            .filter((osd) => !acting.includes(osd))
+            .map((osd) => (
+              <Badge key={osd} tone="moving">
+                moving to osd.{osd}
+              </Badge>
+            ))}
+        </span>
+      ),
+    },
+  ];
+  return (
+    <>
+      <div
+        class={`buckets-stripes ${stripes.length > MAX_LABELLED_STRIPES ? "buckets-dense" : ""}`}
+        aria-hidden="true"
+      >
+        {pieces.map(({ role, object, length, pg, acting }) => (
+          <span
+            key={object}
+            class={
+              selected !== undefined && acting.includes(selected)
+                ? "moving"
+                : role === "index"
+                  ? "neutral"
+                  : "good"
+            }
+            style={{ flexGrow: role === "index" && stripes.length > 0 ? 0 : length + 1 }}
+            title={`PG ${pg}`}
+          >
+            {role === "index" ? "Index" : stripes.length <= MAX_LABELLED_STRIPES && pg}
+          </span>
+        ))}
+      </div>
+      <div class="buckets-osds">
+        {osds.slice(0, MAX_OSD_TILES).map((osd) => {
+          const held = pieces.filter(({ acting }) => acting.includes(osd));
+          const state = states.get(osd);
+          return (
+            <button
+              key={osd}
+              type="button"
+              class={toneOf(osd)}
+              aria-pressed={osd === selected}
+              onClick={() => setSelected(osd === selected ? undefined : osd)}
+            >
+              <Icon of={HardDrive} />
+              <strong>osd.{osd}</strong>
+              {state && (
+                <small>
+                  {state.isUp ? "up" : "down"} on {state.host}
+                </small>
+              )}
+              <small>
+                {formatQuantity(held.length, "piece")} ·{" "}
+                {formatBytes(held.reduce((sum, { length }) => sum + length, 0))}
+              </small>
+            </button>
+          );
+        })}
+        {osds.length > MAX_OSD_TILES && <small>and {osds.length - MAX_OSD_TILES} more OSDs</small>}
+      </div>
+      <Table
+        label="Pieces"
+        columns={columns}
+        rows={pieces.slice(start, end)}
+        keyOf={({ object }) => object}
+      />
+      <Pager paging={paging} next={end < pieces.length ? end : undefined} />
+    </>
+  );
+}

@@ -1,0 +1,214 @@
+/**
+ * S3 requests from the browser. The admin API presigns each request, which then goes directly to a
+ * gateway, so the page holds no secret key and object data never passes through a monitor.
+ */
+import type { BucketChange, PresignRequest } from "../../../admin/view/schemas.ts";
+import { RequestError, request, session } from "../../client/api.ts";
+import { Store } from "../../client/store.ts";
+import { parseXml, textOf } from "./xml.ts";
+
+const MAX_KEY_BYTES = 1_024;
+const IDLE_TIMEOUT_MS = 120_000;
+const RETRY_DELAYS_MS = [500, 1_000, 2_000, 4_000, 8_000, 16_000];
+const TRANSIENT_CODES = [
+  "SlowDown",
+  "ServiceUnavailable",
+  "InternalError",
+  "RequestTimeout",
+  "NoGateway",
+  "GatewayUnreachable",
+  "Unreachable",
+];
+
+/** Replacements for S3's messages that do not tell the user what to do. */
+const MESSAGES: Readonly<Record<string, string>> = {
+  AccessDenied: "Access denied. The bucket belongs to another user, or its policy forbids this.",
+  BucketNotEmpty: "The bucket still holds objects or old versions. Delete them first.",
+  NoSuchKey: "This object does not exist. It may have been deleted.",
+  SlowDown: "The cluster is overloaded, or the OSDs that hold this data are down. Try again.",
+};
+
+/** The response to a HEAD request has no error document. 405 stands for a delete marker. */
+const CODES_BY_STATUS: Readonly<Record<number, string>> = {
+  403: "AccessDenied",
+  404: "NoSuchKey",
+  405: "NoSuchKey",
+  503: "SlowDown",
+};
+
+/** The user whose keys sign the requests. */
+export interface Owner {
+  readonly id: string;
+  readonly tenant: string;
+}
+
+export interface Bucket {
+  readonly owner: Owner;
+  readonly name: string;
+}
+
+type Target = Omit<PresignRequest, "user" | "bucket">;
+
+interface Transfer {
+  readonly headers?: Readonly<Record<string, string>> | undefined;
+  readonly body?: Blob | string;
+  readonly signal?: AbortSignal;
+  readonly onProgress?: (sentBytes: number) => void;
+}
+
+/**
+ * Whether the content security policy has blocked a gateway. The policy lists the gateways that
+ * were registered when the page loaded, so only a reload helps.
+ */
+export const isGatewayBlocked = new Store(false);
+let gatewayOrigin: string | undefined;
+document.addEventListener("securitypolicyviolation", ({ blockedURI }) => {
+  if (`${blockedURI}/`.startsWith(`${gatewayOrigin}/`)) isGatewayBlocked.set(true);
+});
+
+/** Returns undefined if the owner is the user who is signed in. */
+export function actingUser({ id }: Owner): string | undefined {
+  return id === session.value?.user?.id ? undefined : id;
+}
+
+/** Without a bucket name, the request addresses the service. */
+export async function presign(bucket: { owner: Owner; name?: string }, target: Target) {
+  if (target.key !== undefined) checkKey(target.key);
+  const body: PresignRequest = { ...target, user: bucket.owner.id, bucket: bucket.name };
+  const { url } = await request<{ url: string }>("POST", "/s3/presigned-urls", body);
+  gatewayOrigin = new URL(url).origin;
+  return url;
+}
+
+/** The gateway rejects an invalid key without CORS headers, which would hide the reason. */
+function checkKey(key: string): void {
+  const size = new TextEncoder().encode(key).length;
+  const message =
+    (size > MAX_KEY_BYTES && `The key has ${size} bytes, but the limit is ${MAX_KEY_BYTES}.`) ||
+    (/[\u0080-\u009f]/.test(key) && "The key contains a C1 control character. Remove it.") ||
+    (/^\.\.?$/.test(key) && `A browser cannot request the key "${key}". Use an S3 client.`);
+  if (message) throw new RequestError({ code: "InvalidKey", message });
+}
+
+/** Throws RequestError, or the signal's reason. */
+export async function send(
+  bucket: { owner: Owner; name?: string },
+  { headers, body, signal, onProgress, ...target }: Target & Transfer,
+): Promise<XMLHttpRequest> {
+  const url = await presign(bucket, target);
+  signal?.throwIfAborted();
+  // Unlike fetch, XMLHttpRequest reports the progress of an upload.
+  const xhr = new XMLHttpRequest();
+  const abort = () => xhr.abort();
+  let timer: number | undefined;
+  const restartTimer = (): void => {
+    clearTimeout(timer);
+    timer = window.setTimeout(abort, IDLE_TIMEOUT_MS);
+  };
+  xhr.open(target.method, url);
+  for (const [name, value] of Object.entries(headers ?? {})) xhr.setRequestHeader(name, value);
+  if (onProgress !== undefined) {
+    xhr.upload.addEventListener("progress", ({ loaded }) => {
+      restartTimer();
+      onProgress(loaded);
+    });
+  }
+  signal?.addEventListener("abort", abort);
+  restartTimer();
+  await new Promise((resolve) => {
+    xhr.addEventListener("loadend", resolve);
+    xhr.send(body);
+  });
+  clearTimeout(timer);
+  signal?.removeEventListener("abort", abort);
+  // A request that has succeeded counts, even if it was cancelled at the last moment.
+  if (xhr.status >= 200 && xhr.status < 300) return xhr;
+  signal?.throwIfAborted();
+  throw xhr.status === 0 ? networkError(url) : responseError(xhr.status, xhr.responseText);
+}
+
+export async function sendForXml(...args: Parameters<typeof send>): Promise<Element> {
+  return parseXml((await send(...args)).responseText);
+}
+
+function networkError(url: string): RequestError {
+  const gateway = `The S3 gateway at ${new URL(url).host}`;
+  return new RequestError(
+    isGatewayBlocked.value
+      ? { code: "Blocked", message: `${gateway} started after this page loaded. Reload the page.` }
+      : {
+          code: "GatewayUnreachable",
+          message: `${gateway} is not responding. Check that it is running and that this browser can reach it.`,
+        },
+  );
+}
+
+function responseError(status: number, document: string): RequestError {
+  // Chromium reports an XML syntax error with inline styles, which violate the security policy.
+  const root = parseXml(document.startsWith("<?xml") ? document : "<Error/>");
+  const code = textOf(root, "Code") || (CODES_BY_STATUS[status] ?? "Unknown");
+  const message = MESSAGES[code] ?? textOf(root, "Message");
+  return new RequestError({ code, message: message || `The gateway returned status ${status}.` });
+}
+
+export function hasCode(error: unknown, ...codes: readonly string[]): boolean {
+  return error instanceof RequestError && codes.includes(error.code);
+}
+
+/** Repeats a request after transient errors, with exponential backoff. */
+export async function withRetries<T>(attempt: () => Promise<T>, signal: AbortSignal): Promise<T> {
+  for (const delayMs of RETRY_DELAYS_MS) {
+    try {
+      return await attempt();
+    } catch (error) {
+      if (!hasCode(error, ...TRANSIENT_CODES)) throw error;
+    }
+    await sleep(delayMs, signal);
+  }
+  return await attempt();
+}
+
+async function sleep(delayMs: number, signal: AbortSignal): Promise<void> {
+  signal.throwIfAborted();
+  await new Promise<void>((resolve) => {
+    const wake = (): void => {
+      signal.removeEventListener("abort", wake);
+      resolve();
+    };
+    signal.addEventListener("abort", wake);
+    setTimeout(wake, delayMs);
+  });
+  signal.throwIfAborted();
+}
+
+/** Creates, configures or deletes a bucket. The admin API records that in the cluster log. */
+export async function changeBucket(bucket: Bucket, change: Omit<BucketChange, "user" | "bucket">) {
+  const body: BucketChange = { ...change, user: actingUser(bucket.owner), bucket: bucket.name };
+  const { status, document } = await request<{ status: number; document: string }>(
+    "POST",
+    "/s3/bucket-changes",
+    body,
+  );
+  if (status >= 300) throw responseError(status, document);
+}
+
+type Setting = NonNullable<BucketChange["setting"]>;
+
+/** Returns undefined if the bucket does not have the setting. */
+export async function readSetting(bucket: Bucket, setting: Setting): Promise<string | undefined> {
+  try {
+    return (await send(bucket, { method: "GET", query: { [setting]: "" } })).responseText;
+  } catch (error) {
+    if (hasCode(error, "NoSuchBucketPolicy", "NoSuchLifecycleConfiguration")) return undefined;
+    throw error;
+  }
+}
+
+/** An undefined document removes the setting. */
+export function writeSetting(bucket: Bucket, setting: Setting, document: string | undefined) {
+  return changeBucket(bucket, {
+    method: document === undefined ? "DELETE" : "PUT",
+    setting,
+    document,
+  });
+}

@@ -1,0 +1,104 @@
+/** Generates about 100 MB of objects in the browser, and uploads them to a bucket. */
+import { assertDefined } from "../../../cluster/base/assert.ts";
+import { formatCount } from "../../../cluster/base/format.ts";
+import { describeError, session } from "../../client/api.ts";
+import { refreshListings } from "./queries.tsx";
+import { changeBucket } from "./s3.ts";
+import { paintKelpForest } from "./sample-images.ts";
+import type { UploadSource } from "./upload-file.ts";
+import { whenSettled } from "./upload-queue.ts";
+import { startUploads } from "./upload-tray.tsx";
+
+const BUCKET = "sample-data";
+/** Each block is one stripe, so a pool with the default of 32 PGs gets about ten per PG. */
+const BLOCK_COUNT = 320;
+/** Objects of up to 64 KiB would be stored in the index instead of the data pool. */
+const BLOCK_BYTES = 256 << 10;
+const ARCHIVE_BYTES = 20 << 20;
+/** The limit of crypto.getRandomValues. */
+const RANDOM_CHUNK_BYTES = 64 << 10;
+const HUES = { lagoon: 172, "open-water": 205, twilight: 255, shallows: 140 };
+
+const README = `Sample data
+
+The Kelp dashboard generated these objects in your browser.
+
+  images/     pictures to preview and share
+  logs/       text files
+  readings/   JSON documents
+  archives/   an object of several stripes; open it to see its PGs and OSDs
+  blocks/     random data that spreads over the placement groups
+
+Kill an OSD on the Cluster page, and these objects stay readable while the cluster recovers.
+`;
+
+let loading: Promise<void> | undefined;
+
+/** Resolves when every object is stored. Concurrent calls share one upload. */
+export function loadSampleData(): Promise<void> {
+  loading ??= uploadSamples().finally(() => {
+    loading = undefined;
+  });
+  return loading;
+}
+
+async function uploadSamples(): Promise<void> {
+  const bucket = { owner: assertDefined(session.value?.user, "the user"), name: BUCKET };
+  // Creating a bucket that the user already owns succeeds.
+  await changeBucket(bucket, { method: "PUT" });
+  refreshListings();
+  const uploads = startUploads(bucket, await generateSamples());
+  await whenSettled(uploads);
+  const missing = uploads.filter(({ state }) => state !== "done");
+  if (missing.length === 0) return;
+  const failed = missing.find(({ state }) => state === "failed");
+  const reason = failed === undefined ? "The upload was cancelled." : describeError(failed.error);
+  throw new Error(
+    `${formatCount(missing.length)} of the sample objects were not stored. ${reason}`,
+  );
+}
+
+async function generateSamples(): Promise<UploadSource[]> {
+  const text = (key: string, type: string, content: string) => ({
+    key,
+    file: new Blob([content], { type }),
+  });
+  const images = Object.entries(HUES).map(async ([name, hue]) => ({
+    key: `images/${name}.jpg`,
+    file: await paintKelpForest(hue),
+  }));
+  const documents = ["north", "south", "reef"].flatMap((buoy) => {
+    const readings = Array.from({ length: 24 }, (_, hour) => ({
+      time: `${`${hour}`.padStart(2, "0")}:00`,
+      celsius: Number((13 - 2 * Math.cos((hour / 12) * Math.PI) + Math.random()).toFixed(1)),
+    }));
+    const lines = readings.map(({ time, celsius }) => `${time} buoy=${buoy} water=${celsius}C\n`);
+    return [
+      text(
+        `readings/${buoy}.json`,
+        "application/json",
+        JSON.stringify({ buoy, readings }, undefined, 2),
+      ),
+      text(`logs/${buoy}.log`, "text/plain", lines.join("")),
+    ];
+  });
+  const blocks = Array.from({ length: BLOCK_COUNT }, (_, index) => ({
+    key: `blocks/block-${`${index}`.padStart(3, "0")}.bin`,
+    file: randomBlob(BLOCK_BYTES),
+  }));
+  return [
+    text("README.txt", "text/plain", README),
+    ...(await Promise.all(images)),
+    ...documents,
+    { key: "archives/survey.bin", file: randomBlob(ARCHIVE_BYTES) },
+    ...blocks,
+  ];
+}
+
+function randomBlob(size: number): Blob {
+  const bytes = new Uint8Array(size);
+  for (let offset = 0; offset < size; offset += RANDOM_CHUNK_BYTES) {
+    crypto.getRandomValues(bytes.subarray(offset, offset + RANDOM_CHUNK_BYTES));
+  }
+  return new Blob([bytes]);
+}
