@@ -12,6 +12,7 @@ const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandLoader>>>
   "Local cluster:": {
     up: async () => (await import("./commands/cluster/up.ts")).registerUp,
     down: async () => (await import("./commands/cluster/down.ts")).registerDown,
+    env: async () => (await import("./commands/s3/env.ts")).registerEnv,
   },
   "Monitoring:": {
     dashboard: async () => (await import("./commands/status/dashboard.ts")).registerDashboardLink,
@@ -25,6 +26,7 @@ const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandLoader>>>
     quorum: async () => (await import("./commands/monitor/quorum.ts")).registerQuorum,
   },
   "Data and users:": {
+    s3: async () => (await import("./commands/s3/s3.ts")).registerS3,
     user: async () => (await import("./commands/gateway/user.ts")).registerUser,
     pool: async () => (await import("./commands/pool/pool.ts")).registerPool,
     object: async () => (await import("./commands/object/object.ts")).registerObject,

@@ -77,14 +77,14 @@ export async function writeOut(output: Writable, chunks: Iterable<string>): Prom
 /** Like `writeOut`, but writes each chunk as soon as it is produced. */
 export async function writeOutAsync(
   output: Writable,
-  chunks: AsyncIterable<string>,
+  chunks: AsyncIterable<string | Uint8Array>,
 ): Promise<void> {
   for await (const chunk of chunks) {
     if (!(await writeChunk(output, chunk))) return;
   }
 }
 
-async function writeChunk(output: Writable, chunk: string): Promise<boolean> {
+async function writeChunk(output: Writable, chunk: string | Uint8Array): Promise<boolean> {
   if (output.destroyed || output.errored) return false;
   if (output.write(chunk)) return true;
   const waiting = new AbortController();

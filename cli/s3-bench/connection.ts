@@ -7,10 +7,9 @@ import { hash } from "node:crypto";
 import { once } from "node:events";
 import { connect, isIP, type Socket } from "node:net";
 import { connect as connectTls } from "node:tls";
+import { DEFAULT_REGION } from "../../gateway/s3/auth/presign.ts";
 import { hmacHex, SigningKeys } from "../../gateway/s3/auth/signing-keys.ts";
 import { ResponseParser, type S3Response } from "./response-parser.ts";
-
-export const DEFAULT_REGION = "us-east-1";
 
 export interface S3Endpoint {
   readonly host: string;

@@ -8,8 +8,8 @@
  */
 import { randomBytes } from "node:crypto";
 import { formatBytes } from "../../cluster/base/format.ts";
+import { DEFAULT_REGION } from "../../gateway/s3/auth/presign.ts";
 import {
-  DEFAULT_REGION,
   expectStatus,
   S3Connection,
   type S3Endpoint,

@@ -3,7 +3,6 @@ import { type Command, InvalidArgumentError, Option } from "commander";
 import { formatBytes, formatCount } from "../../../cluster/base/format.ts";
 import { CommandError, EXIT_CODE, errorWithHint } from "../../args/errors.ts";
 import { integerParser, parseDuration, parseSize } from "../../args/parsers.ts";
-import { DIRECTORY_HELP } from "../../data-directory/data-directory.ts";
 import { type OutputFlags, printJson } from "../../output/output.ts";
 import { Progress } from "../../output/progress.ts";
 import { type Column, formatTable, RIGHT } from "../../output/table.ts";
@@ -17,7 +16,11 @@ import {
   type WorkloadResult,
   workloadName,
 } from "../../s3-bench/load-generator.ts";
-import { type EndpointFlags, parseEndpointUrl, resolveEndpoint } from "./s3-endpoint.ts";
+import {
+  addEndpointOptions,
+  type EndpointFlags,
+  resolveEndpoint,
+} from "../../s3-client/endpoint.ts";
 
 const MAX_CONCURRENCY = 1_024;
 const MAX_OBJECTS = 100_000_000;
@@ -54,22 +57,12 @@ interface Flags extends EndpointFlags, OutputFlags {
 export function registerS3Bench(bench: Command): void {
   const option = <T>(flags: string, help: string, parse: (text: string) => T, fallback: string) =>
     new Option(flags, help).argParser(parse).default(parse(fallback), fallback);
-  bench
-    .command("s3")
+  addEndpointOptions(bench.command("s3"), "the local cluster")
     .summary("measure the throughput and latency of an S3 server")
     .description(
       "Run PUT, GET, LIST and DELETE workloads against the local cluster or any S3 server. " +
         "The benchmark creates its own bucket and deletes it afterwards, also on Ctrl-C.",
     )
-    .addOption(
-      new Option("--endpoint <url>", "S3 server (default: the local cluster)")
-        .argParser(parseEndpointUrl)
-        .conflicts("dir"),
-    )
-    .option("--dir <path>", DIRECTORY_HELP)
-    .option("--access-key <key>", "access key (default with --endpoint: $AWS_ACCESS_KEY_ID)")
-    .option("--secret-key <key>", "secret key (default with --endpoint: $AWS_SECRET_ACCESS_KEY)")
-    .option("--region <name>", "region (default with --endpoint: $AWS_REGION or us-east-1)")
     .addOption(option("--workloads <list>", "operations", parseOperations, OPERATIONS.join()))
     .addOption(option("--sizes <list>", "object sizes", parseSizes, "4KiB,64KiB,4MiB"))
     .option(

@@ -107,7 +107,7 @@ export function registerObject(program: Command): void {
     .command("object")
     .summary("put, get, list and locate raw objects in a pool")
     .description(
-      "Put, get, list, remove and locate raw objects in a pool. For S3 objects, use an S3 client.",
+      "Put, get, list, remove and locate raw objects in a pool. For S3 objects, use kelp s3.",
     );
   registerTransfers(object);
   registerQueries(object);

@@ -1,5 +1,6 @@
 /** The client side of SigV4: presigned URLs and signed headers, for path-style requests. */
 import { trimTrailing } from "../../../cluster/base/bytes.ts";
+import { asHeaderValue } from "../protocol/object-headers.ts";
 import { encodeUri } from "../protocol/request.ts";
 import { formatBasic } from "../protocol/timestamp.ts";
 import { UNSIGNED_PAYLOAD } from "./payload-mode.ts";
@@ -46,6 +47,36 @@ export function presignUrl(
   return `${origin}${rawPath}?${canonicalQuery(parameters)}&X-Amz-Signature=${signature}`;
 }
 
+/** Returns the request target, and all headers to send. `headers` must have lowercase names. */
+export function signRequest(
+  request: UnsignedRequest & {
+    readonly headers: Readonly<Record<string, string>>;
+    /** The SHA-256 of the body, in hex. */
+    readonly payload: string;
+  },
+  { accessKey, secretKey }: Credentials,
+): { readonly path: string; readonly headers: Readonly<Record<string, string>> } {
+  const { method, query = {}, payload } = request;
+  const { host, rawPath, timestamp, scope } = resolveRequest(request);
+  const parameters = toParameters(query);
+  const headers = {
+    host,
+    "x-amz-content-sha256": payload,
+    "x-amz-date": timestamp,
+    ...request.headers,
+  };
+  const { signedHeaders, signature } = signV4(
+    { request: { method, rawPath, headers }, parameters, payload },
+    { scope, timestamp },
+    secretKey,
+  );
+  const credential = `Credential=${accessKey}/${scope}, SignedHeaders=${signedHeaders.join(";")}`;
+  return {
+    path: parameters.length === 0 ? rawPath : `${rawPath}?${canonicalQuery(parameters)}`,
+    headers: { authorization: `${ALGORITHM} ${credential}, Signature=${signature}`, ...headers },
+  };
+}
+
 function resolveRequest({ endpoint, bucket, key, nowMs, region }: UnsignedRequest) {
   const { origin, host, pathname } = new URL(endpoint);
   const resource = key === undefined ? "" : `/${encodeKey(key)}`;
@@ -63,9 +94,8 @@ function encodeKey(key: string): string {
 
 /** The signing code expects one character per byte. */
 function toParameters(query: Readonly<Record<string, string>>): QueryParameter[] {
-  const toLatin1 = (text: string) => Buffer.from(text).toString("latin1");
   return Object.entries(query).map(([name, value]) => ({
-    name: toLatin1(name),
-    value: toLatin1(value),
+    name: asHeaderValue(name),
+    value: asHeaderValue(value),
   }));
 }

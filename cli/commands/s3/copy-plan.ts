@@ -1,0 +1,208 @@
+/** Turns the arguments of `kelp s3 cp` into a stream of transfers, one per file or object. */
+import { createWriteStream } from "node:fs";
+import { realpath, stat } from "node:fs/promises";
+import { basename, dirname, join } from "node:path";
+import { addAbortSignal } from "node:stream";
+import { pipeline } from "node:stream/promises";
+import { CommandError, EXIT_CODE, errorWithHint } from "../../args/errors.ts";
+import { sanitize } from "../../output/table.ts";
+import { guessContentType } from "../../s3-client/content-type.ts";
+import { downloadObject } from "../../s3-client/download.ts";
+import { listObjects } from "../../s3-client/listing.ts";
+import {
+  createDirectories,
+  isSafePath,
+  replaceFile,
+  walkFiles,
+  withFileSource,
+} from "../../s3-client/local-files.ts";
+import { ignoreStatus } from "../../s3-client/client-error.ts";
+import type { S3Client } from "../../s3-client/s3-client.ts";
+import { asDirectory, formatS3Url, type S3Url } from "../../s3-client/s3-url.ts";
+import {
+  copyObject,
+  type TransferContext,
+  type UploadSource,
+  uploadObject,
+} from "../../s3-client/upload.ts";
+
+export const STANDARD_STREAM = "-";
+
+/** A string is a local path or STANDARD_STREAM. */
+export type Place = S3Url | string;
+
+export interface CopyRequest {
+  readonly sources: readonly Place[];
+  readonly target: Place;
+  readonly recursive?: true | undefined;
+  readonly contentType?: string | undefined;
+}
+
+export interface Transfer {
+  readonly source: Place;
+  readonly target: Place;
+  /** Undefined for a stream. */
+  readonly size: number | undefined;
+  run(context: TransferContext): Promise<void>;
+}
+
+/** A failed step makes the command fail. A skipped one is only a warning. */
+export type CopyStep =
+  | ({ readonly type: "transfer" } & Transfer)
+  | { readonly type: "skipped"; readonly source: Place; readonly reason: string }
+  | { readonly type: "failed"; readonly source: Place; readonly error: unknown };
+
+interface SourceObject extends S3Url {
+  readonly size: number;
+}
+
+export function formatPlace(place: Place): string {
+  return typeof place === "string" ? sanitize(place) : formatS3Url(place);
+}
+
+/** Has no side effects, so it can run a second time to count the work. */
+export async function* planCopy(client: S3Client, request: CopyRequest): AsyncGenerator<CopyStep> {
+  const { target } = request;
+  for (const source of request.sources) {
+    try {
+      if (typeof source !== "string") {
+        if (request.recursive) yield* planPrefix(client, asDirectory(source), target);
+        else yield await planObject(client, source, target);
+      } else if (typeof target !== "string") {
+        yield* planUploads(source, target, request);
+      }
+    } catch (error) {
+      yield { type: "failed", source, error };
+    }
+  }
+}
+
+async function* planUploads(
+  path: string,
+  target: S3Url,
+  { recursive, contentType }: CopyRequest,
+): AsyncGenerator<CopyStep> {
+  const found = path === STANDARD_STREAM ? undefined : await stat(path);
+  if (!found?.isDirectory()) {
+    const size = found?.isFile() ? found.size : undefined;
+    yield upload(path, size, resolveKey(target, basename(path)), contentType);
+    return;
+  }
+  if (!recursive) {
+    const problem = `${formatPlace(path)} is a directory`;
+    throw errorWithHint(EXIT_CODE.usage, problem, "Use -r to copy its contents.");
+  }
+  for await (const entry of walkFiles(path)) {
+    const source = join(path, entry.name);
+    yield entry.type === "file"
+      ? upload(source, entry.size, resolveKey(asDirectory(target), entry.name), contentType)
+      : { ...entry, source };
+  }
+}
+
+async function planObject(client: S3Client, url: S3Url, target: Place): Promise<CopyStep> {
+  const head = await ignoreStatus(client.send({ method: "HEAD", ...url }), 404);
+  if (head === undefined) {
+    const problem = `${formatS3Url(url)} does not exist`;
+    throw errorWithHint(EXIT_CODE.rejected, problem, "To copy a directory, use -r.");
+  }
+  const source = { ...url, size: Number(head.headers["content-length"]) };
+  const name = url.key.slice(url.key.lastIndexOf("/") + 1);
+  if (typeof target !== "string") return copy(source, resolveKey(target, name));
+  const existing = await stat(target).catch(() => undefined);
+  if (target.endsWith("/") || existing?.isDirectory()) return downloadInto(source, target, name);
+  return download(source, target, async (chunks, modifiedAt) => {
+    // A device or pipe, such as /dev/null, must not be replaced.
+    if (existing?.isFile() === false) return await pipeline(chunks, createWriteStream(target));
+    await createDirectories(dirname(target), []);
+    await replaceFile(existing ? await realpath(target) : target, chunks, modifiedAt);
+  });
+}
+
+async function* planPrefix(
+  client: S3Client,
+  prefix: S3Url,
+  target: Place,
+): AsyncGenerator<CopyStep> {
+  let isEmpty = true;
+  for await (const page of listObjects(client, prefix)) {
+    for (const { key, size } of page) {
+      isEmpty = false;
+      const source = { bucket: prefix.bucket, key, size };
+      const name = key.slice(prefix.key.length);
+      // Consoles represent a directory as an empty object whose key ends with a slash.
+      const isMarker = key.endsWith("/") && size === 0;
+      if (typeof target === "string") {
+        if (!isMarker) yield downloadInto(source, target, name);
+      } else if (name !== "" || target.key !== "") {
+        yield copy(source, resolveKey(asDirectory(target), name));
+      }
+    }
+  }
+  if (isEmpty && prefix.key !== "") {
+    throw new CommandError(EXIT_CODE.rejected, `no keys start with ${formatS3Url(prefix)}`);
+  }
+}
+
+/** Appends `name` if the target is a bucket or ends with a slash. */
+function resolveKey({ bucket, key }: S3Url, name: string): S3Url {
+  return { bucket, key: key === "" || key.endsWith("/") ? key + name : key };
+}
+
+function upload(
+  path: string,
+  size: number | undefined,
+  target: S3Url,
+  contentType: string | undefined,
+): CopyStep {
+  const headers = { "content-type": contentType ?? guessContentType(target.key, path) };
+  const run = (context: TransferContext): Promise<void> => {
+    const send = (source: UploadSource) => uploadObject(context, source, target, headers);
+    if (path !== STANDARD_STREAM) return withFileSource(path, send);
+    const input = addAbortSignal(
+      context.client.signal,
+      process.stdin.on("error", () => {}),
+    );
+    return send({ chunks: input, size });
+  };
+  return { type: "transfer", source: path, target, size, run };
+}
+
+function copy(source: SourceObject, target: S3Url): CopyStep {
+  const run = (context: TransferContext) => copyObject(context, source, target);
+  return { type: "transfer", source, target, size: source.size, run };
+}
+
+/** `name` comes from the object's key, so it must not lead out of `directory`. */
+function downloadInto(source: SourceObject, directory: string, name: string): CopyStep {
+  if (!isSafePath(name)) {
+    const message = `${formatS3Url(source)}: not downloaded, because the key is not a safe file name`;
+    return { type: "failed", source, error: new CommandError(EXIT_CODE.failure, message) };
+  }
+  const path = join(directory, name);
+  return download(source, path, async (chunks, modifiedAt) => {
+    await createDirectories(directory, name.split("/").slice(0, -1));
+    await replaceFile(path, chunks, modifiedAt);
+  });
+}
+
+function download(
+  source: SourceObject,
+  target: string,
+  save: (chunks: AsyncIterable<Uint8Array>, modifiedAt: () => Date) => Promise<void>,
+): CopyStep {
+  const run = ({ client, onProgress }: TransferContext): Promise<void> => {
+    let modifiedAtMs = 0;
+    async function* chunks(): AsyncGenerator<Uint8Array> {
+      const body = downloadObject(client, source, (headers) => {
+        modifiedAtMs = Date.parse(headers["last-modified"] ?? "") || Date.now();
+      });
+      for await (const chunk of body) {
+        onProgress(chunk.byteLength);
+        yield chunk;
+      }
+    }
+    return save(chunks(), () => new Date(modifiedAtMs));
+  };
+  return { type: "transfer", source, target, size: source.size, run };
+}

@@ -1,0 +1,242 @@
+/** `kelp s3 cp` and `kelp s3 cat`. */
+import { type Command, InvalidArgumentError, Option } from "commander";
+import { formatBytes, formatDuration, formatQuantity } from "../../../cluster/base/format.ts";
+import { CommandError, EXIT_CODE, errorWithHint, isSystemError } from "../../args/errors.ts";
+import { integerParser, parseSize } from "../../args/parsers.ts";
+import { printJson, writeOutAsync } from "../../output/output.ts";
+import { sanitize } from "../../output/table.ts";
+import { forEachConcurrently, Semaphore } from "../../s3-client/concurrency.ts";
+import { downloadObject } from "../../s3-client/download.ts";
+import { S3ClientError } from "../../s3-client/client-error.ts";
+import type { S3Client } from "../../s3-client/s3-client.ts";
+import {
+  asDirectory,
+  isS3Url,
+  parseObjectUrl,
+  parseS3Url,
+  type S3Url,
+} from "../../s3-client/s3-url.ts";
+import { JSON_OPTION, type S3Flags, s3Subcommand, warn, withS3 } from "./connect.ts";
+import {
+  type CopyRequest,
+  formatPlace,
+  type Place,
+  planCopy,
+  STANDARD_STREAM,
+} from "./copy-plan.ts";
+import { CopyProgress } from "./copy-progress.ts";
+
+const DEFAULT_CONCURRENCY = 8;
+const MAX_CONCURRENCY = 64;
+const MIN_PART_BYTES = 5 << 20;
+const MAX_PART_BYTES = 2 ** 30;
+const SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
+
+/** Errors that every remaining transfer would also run into. */
+const FATAL_CODES = [
+  ...["NoSuchBucket", "InvalidBucketName", "InvalidAccessKeyId", "SignatureDoesNotMatch"],
+  ...["RequestTimeTooSkewed", "QuotaExceeded", "ENOSPC"],
+];
+
+const HELP = `
+Each path is a local file, s3://BUCKET/KEY, or - for standard input or output.
+A target that ends with / is a directory. Existing targets are overwritten.
+
+Examples:
+  kelp s3 cp cat.jpg dog.jpg s3://photos/
+  kelp s3 cp -r s3://photos/2026 ./2026
+  tar -cz src | kelp s3 cp - s3://backups/src.tar.gz`;
+
+interface CopyFlags extends S3Flags {
+  readonly recursive?: true;
+  readonly contentType?: string;
+  readonly concurrency: number;
+  readonly partSize: number;
+  readonly quiet?: true;
+}
+
+export function registerCopy(s3: Command): void {
+  s3Subcommand(s3, "cp", "upload, download or copy objects")
+    .usage("[options] <source...> <target>")
+    .argument("<paths...>", "one or more sources, then the target", parsePlaces)
+    .option("-r, --recursive", "copy the contents of a directory or bucket")
+    .option("--content-type <type>", "type of uploads (default: by extension)", parseContentType)
+    .option(
+      "--concurrency <n>",
+      "transfers in flight",
+      integerParser(MAX_CONCURRENCY),
+      DEFAULT_CONCURRENCY,
+    )
+    .addOption(
+      new Option("--part-size <size>", "part size of multipart uploads")
+        .argParser(parsePartSize)
+        .default(parsePartSize("8MiB"), "8MiB"),
+    )
+    .option("-q, --quiet", "print only errors")
+    .option(...JSON_OPTION)
+    .addHelpText("after", HELP)
+    .action(async (places: readonly Place[], flags: CopyFlags) => {
+      const request = toCopyRequest(places, flags);
+      await withS3(flags, (client) =>
+        request.target === STANDARD_STREAM
+          ? printObjects(client, request.sources as readonly S3Url[])
+          : withInterrupt(client, () => copyAll(client, request, flags)),
+      );
+    });
+  s3Subcommand(s3, "cat", "write objects to standard output")
+    .argument("<urls...>", "s3://BUCKET/KEY", (text, urls: readonly S3Url[] = []) => [
+      ...urls,
+      parseObjectUrl(text),
+    ])
+    .addHelpText("after", "\nOn a terminal, control characters are replaced with question marks.")
+    .action((urls: readonly S3Url[], flags: S3Flags) =>
+      withS3(flags, (client) => printObjects(client, urls)),
+    );
+}
+
+function parsePlaces(text: string, previous: readonly Place[] = []): Place[] {
+  if (text === "") throw new InvalidArgumentError("Expected a path or s3://BUCKET/KEY.");
+  return [...previous, isS3Url(text) ? parseS3Url(text) : text];
+}
+
+function parsePartSize(text: string): number {
+  const size = parseSize(text);
+  if (size >= MIN_PART_BYTES && size <= MAX_PART_BYTES) return size;
+  throw new InvalidArgumentError("Expected a size from 5MiB to 1GiB.");
+}
+
+function parseContentType(text: string): string {
+  if (/^[\w.+-]+\/[ -~]+$/.test(text)) return text;
+  throw new InvalidArgumentError("Expected a media type such as text/plain.");
+}
+
+function toCopyRequest(places: readonly Place[], flags: CopyFlags): CopyRequest {
+  const { recursive, contentType, json } = flags;
+  const [sources, target = ""] = [places.slice(0, -1), places.at(-1)];
+  const isDirectory = (url: S3Url) => asDirectory(url).key === url.key;
+  const reject = (problem: string): never => {
+    throw new CommandError(EXIT_CODE.usage, problem);
+  };
+  if (sources.length === 0) reject("specify a source and a target");
+  if (recursive && sources.length > 1) reject("-r takes exactly one source");
+  if (recursive && places.includes(STANDARD_STREAM)) reject("-r cannot be used with -");
+  if (json && target === STANDARD_STREAM) reject("--json cannot be used with the target -");
+  for (const source of sources) {
+    const name = formatPlace(source);
+    if (typeof source === "string") {
+      if (typeof target === "string") reject(`either ${name} or the target must start with s3://`);
+      else if (source === STANDARD_STREAM && isDirectory(target)) {
+        reject("standard input has no name; specify a target such as s3://BUCKET/KEY");
+      }
+    } else if (contentType !== undefined) reject("--content-type applies only to uploads");
+    else if (!recursive && isDirectory(source)) reject(`${name} is a directory; use -r to copy it`);
+    else if (recursive && typeof target !== "string" && contains(source, target)) {
+      reject(`cannot copy ${name} into itself`);
+    }
+  }
+  if (sources.length === 1 || target === STANDARD_STREAM) {
+    return { sources, target, recursive, contentType };
+  }
+  if (sources.includes(STANDARD_STREAM)) reject("- cannot be combined with other sources");
+  const directory = typeof target === "string" ? `${target}/` : asDirectory(target);
+  return { sources, target: directory, contentType };
+}
+
+function contains(outer: S3Url, inner: S3Url): boolean {
+  return outer.bucket === inner.bucket && asDirectory(inner).key.startsWith(asDirectory(outer).key);
+}
+
+/** Lets `body` clean up after a signal. Repeats are ignored, because npx sends each one twice. */
+async function withInterrupt(client: S3Client, body: () => Promise<void>): Promise<void> {
+  const interrupt = () => client.interrupt();
+  for (const name of SIGNALS) process.on(name, interrupt);
+  try {
+    await body();
+  } catch (cause) {
+    if (!client.signal.aborted) throw cause;
+    throw new CommandError(EXIT_CODE.interrupted, "interrupted", { cause });
+  } finally {
+    for (const name of SIGNALS) process.off(name, interrupt);
+  }
+}
+
+/** When there are several files, an error in one of them does not stop the others. */
+async function copyAll(client: S3Client, request: CopyRequest, flags: CopyFlags): Promise<void> {
+  const isBatch = request.recursive || request.sources.length > 1;
+  const isVerbose = !flags.quiet && !flags.json;
+  const progress = new CopyProgress();
+  const context = {
+    client,
+    slots: new Semaphore(flags.concurrency),
+    partBytes: flags.partSize,
+    onProgress: (bytes: number) => {
+      progress.bytes += bytes;
+    },
+    warn,
+  };
+  let failed = 0;
+  if (process.stderr.isTTY && !flags.quiet) void progress.show(planCopy(client, request));
+  const steps = planCopy(client, request);
+  try {
+    await forEachConcurrently(steps, new Semaphore(flags.concurrency), async (step) => {
+      const source = formatPlace(step.source);
+      try {
+        client.signal.throwIfAborted();
+        if (step.type === "failed") throw step.error;
+        if (step.type === "skipped") return warn(`skipped ${source}: ${step.reason}`);
+        await step.run(context);
+        progress.files += 1;
+        if (isVerbose) progress.print(`${source} -> ${formatPlace(step.target)}`);
+      } catch (cause) {
+        const error = isSystemError(cause) ? fileError(source, cause) : cause;
+        const canContinue = isBatch && !client.signal.aborted && !isFatal(cause);
+        if (!canContinue || !(error instanceof CommandError)) throw error;
+        failed += 1;
+        warn(error.message);
+      }
+    });
+  } catch (error) {
+    if (progress.files === 0 || !(error instanceof CommandError)) throw error;
+    const note = `Stopped after copying ${formatQuantity(progress.files, "file")}.`;
+    throw errorWithHint(EXIT_CODE.failure, error.message, note, error);
+  } finally {
+    progress.stop();
+  }
+  const { files, bytes, elapsedMs, rate } = progress;
+  if (flags.json) await printJson({ files, bytes, failed });
+  if (isVerbose && (files > 0 || failed === 0)) {
+    const amount = `${formatQuantity(files, "file")}, ${formatBytes(bytes)}`;
+    progress.print(`copied ${amount} in ${formatDuration(elapsedMs)} (${rate})`);
+  }
+  if (failed > 0) {
+    throw new CommandError(EXIT_CODE.failure, `failed to copy ${formatQuantity(failed, "file")}`);
+  }
+}
+
+function isFatal(error: unknown): boolean {
+  if (error instanceof S3ClientError) return error.isTransient || FATAL_CODES.includes(error.code);
+  return isSystemError(error) && FATAL_CODES.includes(error.code ?? "");
+}
+
+/** The system's message can quote a path that was derived from an object key. */
+function fileError(source: string, cause: Error): CommandError {
+  const message = `cannot copy ${source}: ${sanitize(cause.message)}`;
+  return new CommandError(EXIT_CODE.failure, message, { cause });
+}
+
+async function printObjects(client: S3Client, urls: readonly S3Url[]): Promise<void> {
+  async function* chunks(): AsyncGenerator<Uint8Array> {
+    for (const url of urls) yield* downloadObject(client, url);
+  }
+  await writeOutAsync(process.stdout, process.stdout.isTTY ? toPrintable(chunks()) : chunks());
+}
+
+/** Keeps only tabs and line breaks of the control characters, so that data cannot send escapes. */
+async function* toPrintable(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<string> {
+  const decoder = new TextDecoder();
+  for await (const chunk of chunks) {
+    const text = decoder.decode(chunk, { stream: true }).replaceAll("\r", "");
+    yield text.replace(/[^\t\n]+/g, sanitize);
+  }
+  yield decoder.decode();
+}

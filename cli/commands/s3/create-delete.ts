@@ -1,0 +1,116 @@
+/** `kelp s3 mb`, `rb` and `rm`. */
+import type { Command } from "commander";
+import { formatQuantity } from "../../../cluster/base/format.ts";
+import { DEFAULT_REGION } from "../../../gateway/s3/auth/presign.ts";
+import { encodeXml } from "../../../gateway/s3/xml/xml-writer.ts";
+import { CommandError, EXIT_CODE, errorWithHint } from "../../args/errors.ts";
+import { print } from "../../output/output.ts";
+import { deleteObjects, emptyBucket } from "../../s3-client/deletion.ts";
+import { listObjects } from "../../s3-client/listing.ts";
+import { ignoreStatus } from "../../s3-client/client-error.ts";
+import type { S3Client } from "../../s3-client/s3-client.ts";
+import {
+  asDirectory,
+  formatS3Url,
+  parseBucketUrl,
+  parseS3Url,
+  type S3Url,
+} from "../../s3-client/s3-url.ts";
+import { JSON_OPTION, type S3Flags, s3Subcommand, withS3 } from "./connect.ts";
+
+export function registerCreateAndDelete(s3: Command): void {
+  s3Subcommand(s3, "mb", "create a bucket")
+    .argument("<bucket>", "s3://BUCKET", parseBucketUrl)
+    .option(...JSON_OPTION)
+    .action((url: S3Url, flags: S3Flags) =>
+      withS3(flags, (client) => createBucket(client, url, flags)),
+    );
+  s3Subcommand(s3, "rb", "delete a bucket")
+    .argument("<bucket>", "s3://BUCKET", parseBucketUrl)
+    .option("--force", "first delete all objects, versions and incomplete uploads")
+    .option(...JSON_OPTION)
+    .action((url: S3Url, flags: S3Flags & { readonly force?: true }) =>
+      withS3(flags, async (client) => {
+        const deleted = await countDeletions(async (onDeleted) => {
+          if (flags.force) await emptyBucket(client, url.bucket, onDeleted);
+          await client.send({ method: "DELETE", ...url });
+        });
+        const contents = deleted === 0 ? "" : ` and ${formatQuantity(deleted, "object version")}`;
+        await print(flags, { bucket: url.bucket, deleted }, () => [
+          `deleted ${formatS3Url(url)}${contents}\n`,
+        ]);
+      }),
+    );
+  s3Subcommand(s3, "rm", "delete an object or a directory")
+    .argument("<url>", "s3://BUCKET/KEY", parseS3Url)
+    .option("-r, --recursive", "delete all objects in a directory or bucket")
+    .option(...JSON_OPTION)
+    .addHelpText("after", "\nIn a versioned bucket, this adds delete markers and keeps the data.")
+    .action((url: S3Url, flags: S3Flags & { readonly recursive?: true }) =>
+      withS3(flags, (client) => (flags.recursive ? removeAll : removeOne)(client, url, flags)),
+    );
+}
+
+async function createBucket(client: S3Client, url: S3Url, flags: S3Flags): Promise<void> {
+  // CreateBucket also succeeds for a bucket that the user already owns.
+  const exists = await ignoreStatus(client.send({ method: "HEAD", ...url }), 400, 403, 404);
+  if (!exists) {
+    const { region } = client;
+    const location = encodeXml(["CreateBucketConfiguration", [["LocationConstraint", region]]]);
+    await client.send({ method: "PUT", ...url, body: region === DEFAULT_REGION ? [] : [location] });
+  }
+  await print(flags, { bucket: url.bucket, created: !exists }, () => [
+    exists ? `${formatS3Url(url)} already exists\n` : `created ${formatS3Url(url)}\n`,
+  ]);
+}
+
+async function removeOne(client: S3Client, url: S3Url, flags: S3Flags): Promise<void> {
+  const name = formatS3Url(url);
+  if (url.key === "") {
+    const hint = "Use -r to delete all its objects, or kelp s3 rb to delete the bucket.";
+    throw errorWithHint(EXIT_CODE.usage, `${name} is a bucket`, hint);
+  }
+  // DeleteObject also succeeds for a missing key. A user who may not read the key may delete it.
+  const head = ignoreStatus(client.send({ method: "HEAD", ...url }), 403).then(() => true);
+  if (!(await ignoreStatus(head, 404))) {
+    const hint = "To delete a directory, use -r.";
+    throw errorWithHint(EXIT_CODE.rejected, `${name} does not exist`, hint);
+  }
+  await client.send({ method: "DELETE", ...url });
+  await print(flags, { deleted: 1 }, () => [`deleted ${name}\n`]);
+}
+
+async function removeAll(client: S3Client, url: S3Url, flags: S3Flags): Promise<void> {
+  const directory = asDirectory(url);
+  const name = formatS3Url(directory);
+  const deleted = await countDeletions((onDeleted) =>
+    deleteObjects(client, url.bucket, listObjects(client, directory), onDeleted),
+  );
+  if (deleted === 0 && url.key !== "") {
+    throw new CommandError(EXIT_CODE.rejected, `no keys start with ${name}`);
+  }
+  await print(flags, { deleted }, () => [
+    `deleted ${formatQuantity(deleted, "object")} from ${name}\n`,
+  ]);
+}
+
+/** Shows a running count on a terminal, and adds it to the error if `body` fails midway. */
+async function countDeletions(
+  body: (onDeleted: (count: number) => void) => Promise<void>,
+): Promise<number> {
+  const show = (text: string) => process.stderr.isTTY && process.stderr.write(`\r\x1b[2K${text}`);
+  let deleted = 0;
+  try {
+    await body((count) => {
+      deleted += count;
+      show(`deleted ${formatQuantity(deleted, "object")}`);
+    });
+    return deleted;
+  } catch (error) {
+    if (deleted === 0 || !(error instanceof CommandError)) throw error;
+    const note = `Stopped after deleting ${formatQuantity(deleted, "object")}.`;
+    throw errorWithHint(EXIT_CODE.failure, error.message, note, error);
+  } finally {
+    show("");
+  }
+}

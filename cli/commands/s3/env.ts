@@ -1,0 +1,40 @@
+/** `kelp env`: prints the variables that point the aws CLI and SDKs at the local cluster. */
+import type { Command } from "commander";
+import { subcommand } from "../../args/subcommand.ts";
+import { DIRECTORY_HELP } from "../../data-directory/data-directory.ts";
+import { shellQuote } from "../../local-cluster/banner.ts";
+import { type OutputFlags, printJson, writeOut } from "../../output/output.ts";
+import { type EndpointFlags, resolveEndpoint } from "../../s3-client/endpoint.ts";
+
+/** Variables that would override the exported ones, or be sent along with the wrong keys. */
+const CONFLICTING = ["AWS_ENDPOINT_URL_S3", "AWS_PROFILE", "AWS_SESSION_TOKEN"];
+
+const HELP = `
+Apply the variables to the current shell:
+  eval "$(kelp env)"
+
+The aws CLI reads AWS_ENDPOINT_URL since versions 1.29 and 2.13. With an older
+one, add --endpoint-url "$AWS_ENDPOINT_URL" to each command.`;
+
+export function registerEnv(program: Command): void {
+  subcommand(program, "env", "print shell variables for the aws CLI and SDKs")
+    .option("--dir <path>", DIRECTORY_HELP)
+    .option("--json", "print the variables as JSON")
+    .addHelpText("after", HELP)
+    .action(async (flags: EndpointFlags & OutputFlags) => {
+      const [url, { accessKey, secretKey, region }] = await resolveEndpoint(flags);
+      const variables = {
+        AWS_ENDPOINT_URL: url.origin,
+        AWS_ACCESS_KEY_ID: accessKey,
+        AWS_SECRET_ACCESS_KEY: secretKey,
+        AWS_REGION: region,
+        AWS_DEFAULT_REGION: region,
+      };
+      if (flags.json) return await printJson(variables);
+      await writeOut(process.stdout, [
+        ...CONFLICTING.filter((name) => name in process.env).map((name) => `unset ${name};\n`),
+        ...Object.entries(variables).map(([name, text]) => `export ${name}=${shellQuote(text)}\n`),
+        process.stdout.isTTY ? '# To apply these variables, run: eval "$(kelp env)"\n' : "",
+      ]);
+    });
+}

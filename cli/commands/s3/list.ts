@@ -1,0 +1,122 @@
+/** `kelp s3 ls` and `kelp s3 du`. Both hold only one page of a listing in memory. */
+import type { Command } from "commander";
+import { formatBytes, formatCount, formatTime } from "../../../cluster/base/format.ts";
+import { CommandError, EXIT_CODE } from "../../args/errors.ts";
+import {
+  formatJsonArray,
+  pageOut,
+  print,
+  terminalOptions,
+  writeOutAsync,
+} from "../../output/output.ts";
+import { type Cell, type Column, formatTable, RIGHT } from "../../output/table.ts";
+import {
+  type ListedEntry,
+  listBuckets,
+  listEntries,
+  listObjects,
+} from "../../s3-client/listing.ts";
+import type { S3Client } from "../../s3-client/s3-client.ts";
+import { asDirectory, formatS3Url, parseS3Url, type S3Url } from "../../s3-client/s3-url.ts";
+import { JSON_OPTION, type S3Flags, s3Subcommand, withS3 } from "./connect.ts";
+
+const TIME_WIDTH = "2026-01-01 00:00:00".length;
+const SIZE_COLUMN = { title: "SIZE", minWidth: "1000 KiB".length, ...RIGHT };
+const BUCKET_COLUMNS = [{ title: "CREATED (UTC)", minWidth: TIME_WIDTH }, { title: "BUCKET" }];
+const ENTRY_COLUMNS = [
+  { title: "MODIFIED (UTC)", minWidth: TIME_WIDTH },
+  SIZE_COLUMN,
+  { title: "KEY" },
+];
+const USAGE_COLUMNS = [SIZE_COLUMN, { title: "OBJECTS", ...RIGHT }, { title: "LOCATION" }];
+
+interface ListFlags extends S3Flags {
+  readonly recursive?: true;
+}
+
+export function registerListings(s3: Command): void {
+  s3Subcommand(s3, "ls", "list buckets, or the objects with a prefix")
+    .argument("[url]", "s3://BUCKET or s3://BUCKET/PREFIX (default: list buckets)", parseS3Url)
+    .option("-r, --recursive", "list all keys instead of grouping them by directory")
+    .option(...JSON_OPTION)
+    .action((url: S3Url | undefined, flags: ListFlags) =>
+      withS3(flags, (client) => list(client, url, flags)),
+    );
+  s3Subcommand(s3, "du", "count the objects and bytes in buckets or a directory")
+    .argument("[url]", "s3://BUCKET or s3://BUCKET/DIRECTORY (default: each bucket)", parseS3Url)
+    .option(...JSON_OPTION)
+    .addHelpText("after", "\nNoncurrent versions and incomplete uploads are not counted.")
+    .action((url: S3Url | undefined, flags: S3Flags) =>
+      withS3(flags, (client) => printUsage(client, url, flags)),
+    );
+}
+
+async function list(client: S3Client, url: S3Url | undefined, flags: ListFlags): Promise<void> {
+  if (url === undefined) {
+    await printPages(flags, listBuckets(client), BUCKET_COLUMNS, ({ name, created }) => [
+      formatTime(Date.parse(created)),
+      name,
+    ]);
+    return;
+  }
+  const pages = listEntries(client, url, flags.recursive ? undefined : "/");
+  const count = await printPages(flags, pages, ENTRY_COLUMNS, formatEntry);
+  if (count === 0 && url.key !== "" && !flags.json) {
+    throw new CommandError(EXIT_CODE.failure, `no keys start with ${formatS3Url(url)}`);
+  }
+}
+
+function formatEntry(entry: ListedEntry): Cell[] {
+  if (entry.type === "prefix") return ["", "DIR", { text: entry.key, style: "strong" }];
+  return [formatTime(Date.parse(entry.modified)), formatBytes(entry.size), entry.key];
+}
+
+/** Prints each page as it arrives, and returns the number of items. */
+async function printPages<T>(
+  { json }: S3Flags,
+  pages: AsyncIterable<readonly T[]>,
+  columns: readonly Column[],
+  toRow: (item: T) => readonly Cell[],
+): Promise<number> {
+  let count = 0;
+  async function* formatRows(): AsyncGenerator<string> {
+    // No maximum width: a wrapped key could not be copied.
+    const { paint } = terminalOptions();
+    for await (const page of pages) {
+      const omitHeader = count > 0 || page.length === 0;
+      count += page.length;
+      yield formatTable(columns, page.map(toRow), { paint, omitHeader }).join("");
+    }
+  }
+  async function* formatJson(): AsyncGenerator<string> {
+    // JSON.stringify does not escape the C1 controls, which some terminals interpret.
+    const toEscape = (control: string) => `\\u00${control.charCodeAt(0).toString(16)}`;
+    for await (const text of formatJsonArray(pages)) yield text.replace(/[\x7f-\x9f]/g, toEscape);
+    yield "\n";
+  }
+  await (json ? writeOutAsync(process.stdout, formatJson()) : pageOut(formatRows()));
+  return count;
+}
+
+async function printUsage(client: S3Client, url: S3Url | undefined, flags: S3Flags): Promise<void> {
+  const usage = url === undefined ? [] : [await measure(client, url)];
+  for await (const buckets of url === undefined ? listBuckets(client) : []) {
+    for (const { name } of buckets) usage.push(await measure(client, { bucket: name, key: "" }));
+  }
+  const rows = usage.map((row) => [formatBytes(row.bytes), formatCount(row.objects), row.url]);
+  await print(flags, usage, () => formatTable(USAGE_COLUMNS, rows));
+}
+
+/** Counts the object at `url`, if there is one, and everything in the directory of that name. */
+async function measure(client: S3Client, url: S3Url) {
+  const directory = asDirectory(url).key;
+  const usage = { url: formatS3Url(url), objects: 0, bytes: 0 };
+  for await (const page of listObjects(client, url)) {
+    for (const { key, size } of page) {
+      if (key !== url.key && !key.startsWith(directory)) continue;
+      usage.objects += 1;
+      usage.bytes += size;
+    }
+  }
+  return usage;
+}

@@ -1,0 +1,98 @@
+/** `kelp s3 locate`: shows the PGs and OSDs of an S3 object. It reads the bucket index directly. */
+import { randomUUID } from "node:crypto";
+import type { Command } from "commander";
+import { locateObject, type ObjectLocation } from "../../../admin/view/object-location.ts";
+import { formatBytes, formatQuantity } from "../../../cluster/base/format.ts";
+import { realClock } from "../../../cluster/runtime/real-clock.ts";
+import { ServiceError } from "../../../gateway/service-error.ts";
+import { Buckets } from "../../../gateway/store/buckets.ts";
+import type { OsdClient } from "../../../gateway/store/operation.ts";
+import { readRecordedPools } from "../../../gateway/store/pools.ts";
+import { CommandError, EXIT_CODE } from "../../args/errors.ts";
+import { parseCount } from "../../args/parsers.ts";
+import { subcommand } from "../../args/subcommand.ts";
+import {
+  addOsdOptions,
+  type OsdAccess,
+  type OsdFlags,
+  withOsds,
+} from "../../connect/osd-access.ts";
+import { print } from "../../output/output.ts";
+import { formatTable, RIGHT } from "../../output/table.ts";
+import { formatS3Url, parseObjectUrl, type S3Url } from "../../s3-client/s3-url.ts";
+
+const DEFAULT_LIMIT = 16;
+
+const COLUMNS = [
+  { title: "PIECE" },
+  { title: "OFFSET", ...RIGHT },
+  { title: "SIZE", ...RIGHT },
+  { title: "PG" },
+  { title: "OSDS" },
+  { title: "OBJECT" },
+];
+
+interface Flags extends OsdFlags {
+  readonly versionId?: string;
+  readonly limit: number;
+}
+
+export function registerLocate(s3: Command): void {
+  addOsdOptions(subcommand(s3, "locate", "show the PGs and OSDs that store an object"))
+    .argument("<url>", "s3://BUCKET/KEY, or s3://TENANT:BUCKET/KEY", parseObjectUrl)
+    .option("--version-id <id>", "object version (default: the current one)")
+    .option("--limit <n>", "maximum number of stripes to show", parseCount, DEFAULT_LIMIT)
+    .addHelpText("after", "\nThis command needs the cluster key instead of S3 keys.")
+    .action((url: S3Url, flags: Flags) =>
+      withOsds(flags, async (access) => {
+        const location = await findLocation(access, url, flags).catch((cause: unknown) => {
+          if (!(cause instanceof ServiceError)) throw cause;
+          const message = `${formatS3Url(url)}: ${cause.message}`;
+          throw new CommandError(EXIT_CODE.rejected, message, { cause });
+        });
+        await print(flags, location, () => formatLocation(url, location));
+      }),
+    );
+}
+
+async function findLocation(
+  { zookeeper, client, map, timeoutMs }: OsdAccess,
+  url: S3Url,
+  { versionId, limit }: Flags,
+): Promise<ObjectLocation> {
+  const pools = await readRecordedPools(zookeeper);
+  if (pools === undefined || !map.pools.has(pools.index) || !map.pools.has(pools.data)) {
+    const message = "this cluster has no gateway pools; start a gateway with kelp gateway run";
+    throw new CommandError(EXIT_CODE.rejected, message);
+  }
+  const timed: OsdClient = { operate: (at, steps) => client.operate(at, steps, { timeoutMs }) };
+  const options = { client: timed, pool: pools.index, clock: realClock, newId: randomUUID };
+  const colon = url.bucket.indexOf(":");
+  const bucket = await new Buckets(options).get({
+    tenant: url.bucket.slice(0, Math.max(colon, 0)),
+    name: url.bucket.slice(colon + 1),
+  });
+  return await locateObject({ client, pools, bucket }, { key: url.key, versionId }, limit);
+}
+
+function formatLocation(url: S3Url, location: ObjectLocation): string[] {
+  const { size, versionId, stripeCount, pieces } = location;
+  const layout =
+    stripeCount === 0
+      ? "inline in the bucket index"
+      : `in ${formatQuantity(stripeCount, "stripe")}`;
+  const version = versionId === undefined ? "" : ` (version ${versionId})`;
+  const rows = pieces.map(({ role, offset, length, pg, up, acting, object }) => [
+    role,
+    ...(length === 0 ? ["-", "-"] : [formatBytes(offset), formatBytes(length)]),
+    pg,
+    `${acting.join() || "none"}${up.join() === acting.join() ? "" : ` -> ${up.join()}`}`,
+    object,
+  ]);
+  const omitted = stripeCount - (pieces.length - 1);
+  return [
+    `${formatS3Url(url)}${version}: ${formatBytes(size)} ${layout}\n\n`,
+    ...formatTable(COLUMNS, rows),
+    omitted > 0 ? `... and ${omitted} more; use --limit ${stripeCount} to show all\n` : "",
+  ];
+}

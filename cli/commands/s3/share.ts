@@ -1,0 +1,101 @@
+/** `kelp s3 share` and `kelp s3 public`: access for clients that have no keys. */
+import { type Command, InvalidArgumentError, Option } from "commander";
+import { type PublicAccess, withPublicAccess } from "../../../admin/view/public-access.ts";
+import { MAX_EXPIRES_SECONDS } from "../../../gateway/s3/auth/signature-v4.ts";
+import { parseDuration } from "../../args/parsers.ts";
+import { print, printJson, writeOut } from "../../output/output.ts";
+import { ignoreStatus } from "../../s3-client/client-error.ts";
+import { type S3Client, textOf } from "../../s3-client/s3-client.ts";
+import { formatS3Url, parseBucketUrl, parseObjectUrl, type S3Url } from "../../s3-client/s3-url.ts";
+import { JSON_OPTION, type S3Flags, s3Subcommand, withS3 } from "./connect.ts";
+
+interface ShareFlags extends S3Flags {
+  /** In seconds. */
+  readonly expires: number;
+  readonly upload?: true;
+}
+
+interface PublicFlags extends S3Flags {
+  readonly write?: true;
+  readonly off?: true;
+}
+
+export function registerSharing(s3: Command): void {
+  s3Subcommand(s3, "share", "print a temporary link to an object")
+    .argument("<url>", "s3://BUCKET/KEY", parseObjectUrl)
+    .addOption(
+      new Option("--expires <duration>", "how long the link is valid, at most 7d")
+        .argParser(parseExpiry)
+        .default(parseExpiry("1h"), "1h"),
+    )
+    .option("--upload", "create a link for uploading with PUT instead")
+    .option(...JSON_OPTION)
+    .action((url: S3Url, flags: ShareFlags) =>
+      withS3(flags, (client) => share(client, url, flags)),
+    );
+  s3Subcommand(s3, "public", "allow or stop anonymous access to a bucket")
+    .argument("<bucket>", "s3://BUCKET", parseBucketUrl)
+    .option("--write", "also allow anyone to upload and overwrite objects")
+    .addOption(new Option("--off", "remove the access again").conflicts("write"))
+    .option(...JSON_OPTION)
+    .addHelpText(
+      "after",
+      "\nAnyone can then download objects, but cannot list or delete them. Other\n" +
+        "statements in the bucket policy are kept.",
+    )
+    .action((url: S3Url, flags: PublicFlags) =>
+      withS3(flags, (client) => setPublicAccess(client, url, flags)),
+    );
+}
+
+function parseExpiry(text: string): number {
+  const seconds = Math.floor(parseDuration(text) / 1_000);
+  if (seconds >= 1 && seconds <= MAX_EXPIRES_SECONDS) return seconds;
+  throw new InvalidArgumentError("Expected a duration from 1s to 7d.");
+}
+
+async function share(client: S3Client, object: S3Url, flags: ShareFlags): Promise<void> {
+  const method = flags.upload ? "PUT" : "GET";
+  // Signing is local, so check that the link can work.
+  await client.send({ method: "HEAD", ...object, ...(flags.upload && { key: "" }) });
+  const nowMs = Date.now();
+  const url = client.presign(method, object, flags.expires, nowMs);
+  const expires = new Date(nowMs + flags.expires * 1_000).toISOString();
+  await (flags.json ? printJson({ url, method, expires }) : writeOut(process.stdout, [`${url}\n`]));
+}
+
+async function setPublicAccess(client: S3Client, url: S3Url, flags: PublicFlags): Promise<void> {
+  const granted = flags.write ? "read-write" : "read";
+  const access: PublicAccess = flags.off ? "private" : granted;
+  const request = { ...url, query: { policy: "" } };
+  const current = await ignoreStatus(client.send({ method: "GET", ...request }), 404);
+  // A policy names the bucket without its tenant.
+  const name = url.bucket.slice(url.bucket.indexOf(":") + 1);
+  const policy = withPublicAccess(current?.body.toString(), name, access);
+  await client.send(
+    policy === undefined
+      ? { method: "DELETE", ...request }
+      : { method: "PUT", ...request, body: [Buffer.from(policy)] },
+  );
+  const isPublic = access !== "private" || (await hasPublicStatus(client, url));
+  const [bucket, base] = [formatS3Url(url), `${client.url.origin}/${url.bucket}/`];
+  const messages = {
+    private: isPublic
+      ? `${bucket} is still public through its ACL or another policy statement\n`
+      : `${bucket} is private\n`,
+    read: `anyone can now download from ${bucket}:\n  curl ${base}KEY\n`,
+    "read-write":
+      `anyone can now download from and upload to ${bucket}:\n` +
+      `  curl ${base}KEY\n  curl -T FILE ${base}\n`,
+  };
+  await print(flags, { bucket: url.bucket, access, isPublic, url: base }, () => [messages[access]]);
+}
+
+async function hasPublicStatus(client: S3Client, url: S3Url): Promise<boolean> {
+  const status = client.sendForXml(
+    { method: "GET", ...url, query: { policyStatus: "" } },
+    "PolicyStatus",
+    (root) => textOf(root, "IsPublic").toLowerCase() === "true",
+  );
+  return (await ignoreStatus(status, 403, 404, 501)) ?? false;
+}

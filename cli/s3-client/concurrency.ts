@@ -1,0 +1,54 @@
+/** Bounded concurrency for transfers. */
+
+/** A counting semaphore that serves waiters in order. */
+export class Semaphore {
+  readonly #waiters: (() => void)[] = [];
+  #available: number;
+
+  constructor(count: number) {
+    this.#available = count;
+  }
+
+  async acquire(): Promise<void> {
+    if (this.#available > 0) this.#available -= 1;
+    else await new Promise<void>((resolve) => this.#waiters.push(resolve));
+  }
+
+  release(): void {
+    const next = this.#waiters.shift();
+    if (next === undefined) this.#available += 1;
+    else next();
+  }
+}
+
+/**
+ * Runs `task` for each item while holding a slot, and reads one item ahead. After a failure it
+ * starts no more tasks, waits for the running ones and throws the first error.
+ */
+export async function forEachConcurrently<T>(
+  items: AsyncIterable<T> | Iterable<T>,
+  slots: Semaphore,
+  task: (item: T) => Promise<unknown>,
+): Promise<void> {
+  const running = new Set<Promise<unknown>>();
+  const errors: unknown[] = [];
+  try {
+    for await (const item of items) {
+      await slots.acquire();
+      if (errors.length > 0) {
+        slots.release();
+        break;
+      }
+      const done: Promise<unknown> = task(item)
+        .catch((error: unknown) => errors.push(error))
+        .finally(() => {
+          running.delete(done);
+          slots.release();
+        });
+      running.add(done);
+    }
+  } finally {
+    await Promise.all(running);
+  }
+  if (errors.length > 0) throw errors[0];
+}

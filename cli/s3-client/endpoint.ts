@@ -1,0 +1,108 @@
+/** Finds the server and credentials for `kelp s3`, `kelp env` and `kelp bench s3`. */
+import { randomBytes } from "node:crypto";
+import { type Command, InvalidArgumentError, Option } from "commander";
+import { DEFAULT_REGION } from "../../gateway/s3/auth/presign.ts";
+import { UserSeal } from "../../gateway/users/user-seal.ts";
+import { UserStore } from "../../gateway/users/user-store.ts";
+import { CommandError, EXIT_CODE, errorWithHint } from "../args/errors.ts";
+import { withCluster } from "../connect/coordinator.ts";
+import { DIRECTORY_HELP, readLayout, resolveDirectory } from "../data-directory/data-directory.ts";
+import { addressOf } from "../data-directory/layout.ts";
+import { findDefaultUser } from "../local-cluster/bootstrap.ts";
+import type { S3Endpoint } from "../s3-bench/connection.ts";
+
+export interface EndpointFlags {
+  readonly endpoint?: URL | undefined;
+  readonly dir?: string;
+  readonly accessKey?: string;
+  readonly secretKey?: string;
+  readonly region?: string;
+}
+
+type Credentials = Pick<Required<S3Endpoint>, "accessKey" | "secretKey" | "sessionToken">;
+
+/** `fallback` describes the server that is used without --endpoint. */
+export function addEndpointOptions(command: Command, fallback: string): Command {
+  return command
+    .addOption(
+      new Option("--endpoint <url>", `S3 server (default: ${fallback})`)
+        .argParser((text) => parseEndpointUrl(text))
+        .conflicts("dir"),
+    )
+    .option("--dir <path>", DIRECTORY_HELP)
+    .option("--access-key <key>", "access key (default with an endpoint: $AWS_ACCESS_KEY_ID)")
+    .option("--secret-key <key>", "secret key (default with an endpoint: $AWS_SECRET_ACCESS_KEY)")
+    .option("--region <name>", "region (default with an endpoint: $AWS_REGION or us-east-1)");
+}
+
+function parseEndpointUrl(text: string, prefix = ""): URL {
+  const url = URL.canParse(text) ? new URL(text) : undefined;
+  if (url !== undefined && /^https?:$/.test(url.protocol) && url.href === `${url.origin}/`) {
+    return url;
+  }
+  const expected = "Expected a URL without a path, such as http://127.0.0.1:9000.";
+  throw new InvalidArgumentError(prefix + expected);
+}
+
+/** Applies the endpoint variables of the AWS SDKs, unless an option already selects a server. */
+export function withEndpointVariable(flags: EndpointFlags): EndpointFlags {
+  const name = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"].find((each) => process.env[each]);
+  if (name === undefined || flags.endpoint !== undefined || flags.dir !== undefined) return flags;
+  const text = process.env[name] ?? "";
+  return { ...flags, endpoint: parseEndpointUrl(text, `'${text}' is not valid for ${name}. `) };
+}
+
+/** The AWS_* keys apply only with an endpoint, since they may be meant for another server. */
+export async function resolveEndpoint(flags: EndpointFlags): Promise<[URL, Required<S3Endpoint>]> {
+  const url = flags.endpoint ?? findLocalGateway(flags.dir);
+  const env = flags.endpoint === undefined ? {} : process.env;
+  const isLocalUser = !(flags.endpoint || flags.accessKey || flags.secretKey);
+  const credentials = isLocalUser ? await readDefaultKey(flags.dir) : readCredentials(flags, env);
+  const { AWS_REGION, AWS_DEFAULT_REGION } = env;
+  const region = flags.region || AWS_REGION || AWS_DEFAULT_REGION || DEFAULT_REGION;
+  if (!/^[\w-]+$/.test(region))
+    throw new CommandError(EXIT_CODE.usage, `invalid region "${region}"`);
+  const isTls = url.protocol === "https:";
+  const host = url.hostname.replace(/^\[|\]$/g, "");
+  const port = Number(url.port || (isTls ? 443 : 80));
+  return [url, { host, port, isTls, region, ...credentials }];
+}
+
+function readCredentials(flags: EndpointFlags, env: NodeJS.ProcessEnv): Credentials {
+  const { AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN } = env;
+  const { accessKey = AWS_ACCESS_KEY_ID, secretKey = AWS_SECRET_ACCESS_KEY } = flags;
+  // A session token belongs to the access key in the environment.
+  const sessionToken = flags.accessKey === undefined ? AWS_SESSION_TOKEN : undefined;
+  if (accessKey && secretKey) return { accessKey, secretKey, sessionToken };
+  throw errorWithHint(
+    EXIT_CODE.usage,
+    `no ${accessKey ? "secret" : "access"} key specified`,
+    "Use --access-key and --secret-key. With an endpoint, you can set AWS_ACCESS_KEY_ID and " +
+      "AWS_SECRET_ACCESS_KEY instead.",
+  );
+}
+
+function findLocalGateway(dir: string | undefined): URL {
+  const directory = resolveDirectory(dir);
+  const layout = readLayout(directory);
+  if (layout?.gateways) return new URL(`http://${addressOf(layout, "gateway.1")}`);
+  throw errorWithHint(
+    EXIT_CODE.usage,
+    `no local cluster with a gateway exists in ${directory}`,
+    "Run kelp up, or pass its data directory with --dir PATH. For another S3 server, use " +
+      "--endpoint URL.",
+  );
+}
+
+function readDefaultKey(dir: string | undefined): Promise<Credentials> {
+  return withCluster({ dir: resolveDirectory(dir) }, async ({ client, key }) => {
+    const users = new UserStore({ client, seal: new UserSeal(key), randomBytes });
+    const [found] = (await findDefaultUser(users))?.keys ?? [];
+    if (found) {
+      const { accessKey, secretKey } = found;
+      return { accessKey, secretKey: secretKey.reveal(), sessionToken: undefined };
+    }
+    const problem = "the default user has no access key";
+    throw errorWithHint(EXIT_CODE.failure, problem, "Use --access-key and --secret-key.");
+  });
+}

@@ -1,0 +1,160 @@
+/** Listings of buckets, objects, versions and multipart uploads, one page at a time. */
+import { decodeForm } from "../../gateway/s3/protocol/request.ts";
+import { childrenNamed, requiredChild, type XmlElement } from "../../gateway/s3/xml/xml-reader.ts";
+import { CommandError, EXIT_CODE } from "../args/errors.ts";
+import { type S3Client, type S3Request, textOf } from "./s3-client.ts";
+import type { S3Url } from "./s3-url.ts";
+
+export interface ListedBucket {
+  readonly name: string;
+  /** ISO 8601. */
+  readonly created: string;
+}
+
+export interface ListedObject {
+  readonly type: "object";
+  readonly key: string;
+  readonly size: number;
+  /** ISO 8601. */
+  readonly modified: string;
+  readonly etag: string;
+}
+
+export type ListedEntry = ListedObject | { readonly type: "prefix"; readonly key: string };
+
+export interface ObjectVersion {
+  readonly key: string;
+  /** Undefined selects the current version. */
+  readonly versionId?: string;
+}
+
+type Query = Readonly<Record<string, string>>;
+
+interface Page<T> {
+  readonly items: readonly T[];
+  /** The parameters that select the next page, or undefined after the last page. */
+  readonly next: Query | undefined;
+}
+
+export function listBuckets(client: S3Client): AsyncGenerator<readonly ListedBucket[]> {
+  return paginate(client, { method: "GET" }, "ListAllMyBucketsResult", (root) => {
+    const token = textOf(root, "ContinuationToken");
+    return {
+      items: childrenNamed(requiredChild(root, "Buckets"), "Bucket").map((bucket) => ({
+        name: textOf(bucket, "Name"),
+        created: textOf(bucket, "CreationDate"),
+      })),
+      next: token === "" ? undefined : { "continuation-token": token },
+    };
+  });
+}
+
+/** With a delimiter, each page has its common prefixes first. */
+export function listEntries(
+  client: S3Client,
+  { bucket, key: prefix }: S3Url,
+  delimiter?: string,
+): AsyncGenerator<readonly ListedEntry[]> {
+  const query = { "list-type": "2", prefix, ...(delimiter && { delimiter }) };
+  return paginate<ListedEntry>(client, listRequest(bucket, query), "ListBucketResult", (root) => {
+    const keyOf = keyReader(root);
+    const prefixes = childrenNamed(root, "CommonPrefixes").map(
+      (element) => ({ type: "prefix", key: keyOf(element, "Prefix") }) as const,
+    );
+    const objects = childrenNamed(root, "Contents").map(
+      (element): ListedObject => ({
+        type: "object",
+        key: keyOf(element, "Key"),
+        size: Number(textOf(element, "Size")),
+        modified: textOf(element, "LastModified"),
+        etag: textOf(element, "ETag").replaceAll('"', ""),
+      }),
+    );
+    const next = { "continuation-token": textOf(root, "NextContinuationToken") };
+    return { items: [...prefixes, ...objects], next: ifTruncated(root, next) };
+  });
+}
+
+/** Lists the current objects whose keys start with the prefix. */
+export async function* listObjects(
+  client: S3Client,
+  prefix: S3Url,
+): AsyncGenerator<readonly ListedObject[]> {
+  for await (const page of listEntries(client, prefix)) {
+    yield page.filter((entry) => entry.type === "object");
+  }
+}
+
+/** Includes delete markers. */
+export function listVersions(
+  client: S3Client,
+  bucket: string,
+): AsyncGenerator<readonly ObjectVersion[]> {
+  return paginate(client, listRequest(bucket, { versions: "" }), "ListVersionsResult", (root) => {
+    const keyOf = keyReader(root);
+    const versions = [...childrenNamed(root, "Version"), ...childrenNamed(root, "DeleteMarker")];
+    return {
+      items: versions.map((element) => ({
+        key: keyOf(element, "Key"),
+        versionId: textOf(element, "VersionId"),
+      })),
+      next: ifTruncated(root, {
+        "key-marker": keyOf(root, "NextKeyMarker"),
+        "version-id-marker": textOf(root, "NextVersionIdMarker"),
+      }),
+    };
+  });
+}
+
+export function listUploads(
+  client: S3Client,
+  bucket: string,
+): AsyncGenerator<readonly { readonly key: string; readonly uploadId: string }[]> {
+  const request = listRequest(bucket, { uploads: "" });
+  return paginate(client, request, "ListMultipartUploadsResult", (root) => {
+    const keyOf = keyReader(root);
+    return {
+      items: childrenNamed(root, "Upload").map((element) => ({
+        key: keyOf(element, "Key"),
+        uploadId: textOf(element, "UploadId"),
+      })),
+      next: ifTruncated(root, {
+        "key-marker": keyOf(root, "NextKeyMarker"),
+        "upload-id-marker": textOf(root, "NextUploadIdMarker"),
+      }),
+    };
+  });
+}
+
+/** Requests URL-encoded keys, because XML cannot represent most control characters. */
+function listRequest(bucket: string, query: Query): S3Request {
+  return { method: "GET", bucket, query: { "encoding-type": "url", ...query } };
+}
+
+function keyReader(root: XmlElement): typeof textOf {
+  if (textOf(root, "EncodingType") !== "url") return textOf;
+  return (parent, name) => decodeForm(textOf(parent, name));
+}
+
+function ifTruncated(root: XmlElement, next: Query): Query | undefined {
+  return textOf(root, "IsTruncated") === "true" ? next : undefined;
+}
+
+async function* paginate<T>(
+  client: S3Client,
+  request: S3Request,
+  root: string,
+  parse: (root: XmlElement) => Page<T>,
+): AsyncGenerator<readonly T[]> {
+  let position: Query | undefined = {};
+  while (position !== undefined) {
+    const query: Query = { ...request.query, ...position };
+    const { items, next }: Page<T> = await client.sendForXml({ ...request, query }, root, parse);
+    if (JSON.stringify(next) === JSON.stringify(position)) {
+      const message = `${client.url.origin} returned the same page of a listing twice`;
+      throw new CommandError(EXIT_CODE.failure, message);
+    }
+    yield items;
+    position = next;
+  }
+}

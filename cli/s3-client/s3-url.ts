@@ -1,0 +1,46 @@
+/** Addresses of the form `s3://bucket/key`. Keys are literal: they are not percent-encoded. */
+import { InvalidArgumentError } from "commander";
+import { sanitize } from "../output/table.ts";
+
+const SCHEME = "s3://";
+/** Looser than the rules for new buckets, to allow `tenant:bucket` and other servers' names. */
+const BUCKET = /^[\w:][\w.:-]*$/;
+
+export interface S3Url {
+  readonly bucket: string;
+  /** A key or a prefix. Empty for the bucket itself. */
+  readonly key: string;
+}
+
+export function isS3Url(text: string): boolean {
+  return text.startsWith(SCHEME);
+}
+
+export function parseS3Url(text: string): S3Url {
+  const [bucket = "", ...segments] = text.slice(SCHEME.length).split("/");
+  if (isS3Url(text) && BUCKET.test(bucket)) return { bucket, key: segments.join("/") };
+  throw new InvalidArgumentError("Expected s3://BUCKET or s3://BUCKET/KEY.");
+}
+
+export function parseObjectUrl(text: string): S3Url {
+  const url = parseS3Url(text);
+  if (url.key !== "") return url;
+  throw new InvalidArgumentError("Expected an object, such as s3://photos/cat.jpg.");
+}
+
+/** Accepts `photos` or `s3://photos`. */
+export function parseBucketUrl(text: string): S3Url {
+  const url = parseS3Url(isS3Url(text) ? text : SCHEME + text);
+  if (url.key === "") return url;
+  throw new InvalidArgumentError("Expected a bucket without a key, such as s3://photos.");
+}
+
+/** The result is safe to print on a terminal. */
+export function formatS3Url({ bucket, key }: S3Url): string {
+  return sanitize(key === "" ? SCHEME + bucket : `${SCHEME}${bucket}/${key}`);
+}
+
+/** Appends a slash, so that the prefix `logs` does not match `logs-2024/`. */
+export function asDirectory({ bucket, key }: S3Url): S3Url {
+  return { bucket, key: key === "" || key.endsWith("/") ? key : `${key}/` };
+}
