@@ -38,9 +38,13 @@ export async function pageOut(
   // EPIPE only means that the user quit the pager.
   pager.stdin.on("error", () => {});
   const closed = once(pager, "close");
-  await writeOutAsync(pager.stdin, chunks);
-  pager.stdin.end();
-  await closed;
+  try {
+    await writeOutAsync(pager.stdin, chunks);
+  } finally {
+    // The pager keeps this process alive until its input ends.
+    pager.stdin.end();
+    await closed;
+  }
 }
 
 /** Returns undefined if the pager cannot be started. $PAGER is run as a shell command. */

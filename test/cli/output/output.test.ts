@@ -91,6 +91,18 @@ describe("pageOut", () => {
     expect(output.text).toBe("");
   });
 
+  test("closes the pager before it rethrows an error of the source", async () => {
+    const file = join(folder, "paged");
+    const env = { ...process.env, PAGER: `{ cat; echo end; } > '${file}'` };
+    async function* failing(): AsyncGenerator<string> {
+      yield* asyncLines(1);
+      throw new Error("listing failed");
+    }
+    const paged = pageOut(failing(), { isTerminal: true, env, output: new CapturingStream() });
+    await expect(paged).rejects.toThrow("listing failed");
+    expect(readFileSync(file, "utf8")).toBe("line 0\nend\n");
+  });
+
   test("writes directly if no pager is installed", async () => {
     const output = new CapturingStream();
     await pageOut(asyncLines(1), { isTerminal: true, env: { PATH: folder }, output });
