@@ -53,7 +53,7 @@ const EXTENSIONS = {
   "video/x-matroska": "mkv",
 };
 
-const TYPES = new Map(
+const TYPES = new Map<string, string>(
   Object.entries(EXTENSIONS).flatMap(([type, extensions]) =>
     extensions.split(" ").map((extension) => [`.${extension}`, type] as const),
   ),

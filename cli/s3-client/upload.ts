@@ -12,8 +12,8 @@ import { encodeUri } from "../../gateway/s3/protocol/request.ts";
 import { childrenNamed, requiredChild, requiredText } from "../../gateway/s3/xml/xml-reader.ts";
 import { encodeXml, fieldsXml, type XmlNode } from "../../gateway/s3/xml/xml-writer.ts";
 import { EXIT_CODE, errorWithHint } from "../args/errors.ts";
-import { forEachConcurrently, type Semaphore } from "./concurrency.ts";
 import { ignoreStatus } from "./client-error.ts";
+import { forEachConcurrently, type Semaphore } from "./concurrency.ts";
 import { type Headers, type S3Client, sizeOf, textOf } from "./s3-client.ts";
 import { formatS3Url, type S3Url } from "./s3-url.ts";
 

@@ -6,6 +6,7 @@ import { addAbortSignal } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { CommandError, EXIT_CODE, errorWithHint } from "../../args/errors.ts";
 import { sanitize } from "../../output/table.ts";
+import { ignoreStatus } from "../../s3-client/client-error.ts";
 import { guessContentType } from "../../s3-client/content-type.ts";
 import { downloadObject } from "../../s3-client/download.ts";
 import { listObjects } from "../../s3-client/listing.ts";
@@ -16,7 +17,6 @@ import {
   walkFiles,
   withFileSource,
 } from "../../s3-client/local-files.ts";
-import { ignoreStatus } from "../../s3-client/client-error.ts";
 import type { S3Client } from "../../s3-client/s3-client.ts";
 import { asDirectory, formatS3Url, type S3Url } from "../../s3-client/s3-url.ts";
 import {

@@ -5,9 +5,9 @@ import { CommandError, EXIT_CODE, errorWithHint, isSystemError } from "../../arg
 import { integerParser, parseSize } from "../../args/parsers.ts";
 import { printJson, writeOutAsync } from "../../output/output.ts";
 import { sanitize } from "../../output/table.ts";
+import { S3ClientError } from "../../s3-client/client-error.ts";
 import { forEachConcurrently, Semaphore } from "../../s3-client/concurrency.ts";
 import { downloadObject } from "../../s3-client/download.ts";
-import { S3ClientError } from "../../s3-client/client-error.ts";
 import type { S3Client } from "../../s3-client/s3-client.ts";
 import {
   asDirectory,
@@ -175,7 +175,10 @@ async function copyAll(client: S3Client, request: CopyRequest, flags: CopyFlags)
     warn,
   };
   let failed = 0;
-  if (process.stderr.isTTY && !flags.quiet) void progress.show(planCopy(client, request));
+  // The bar would overwrite input that is being typed.
+  const isTyping = request.sources.includes(STANDARD_STREAM) && process.stdin.isTTY;
+  if (process.stderr.isTTY && !flags.quiet && !isTyping)
+    void progress.show(planCopy(client, request));
   const steps = planCopy(client, request);
   try {
     await forEachConcurrently(steps, new Semaphore(flags.concurrency), async (step) => {

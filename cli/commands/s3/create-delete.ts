@@ -5,9 +5,9 @@ import { DEFAULT_REGION } from "../../../gateway/s3/auth/presign.ts";
 import { encodeXml } from "../../../gateway/s3/xml/xml-writer.ts";
 import { CommandError, EXIT_CODE, errorWithHint } from "../../args/errors.ts";
 import { print } from "../../output/output.ts";
+import { ignoreStatus } from "../../s3-client/client-error.ts";
 import { deleteObjects, emptyBucket } from "../../s3-client/deletion.ts";
 import { listObjects } from "../../s3-client/listing.ts";
-import { ignoreStatus } from "../../s3-client/client-error.ts";
 import type { S3Client } from "../../s3-client/s3-client.ts";
 import {
   asDirectory,

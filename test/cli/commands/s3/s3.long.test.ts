@@ -388,7 +388,7 @@ test.each([
   ["ls --secret-key wrong", 3, "SignatureDoesNotMatch"],
   ["ls --endpoint http://127.0.0.1:1", 75, "Check that the gateway is running"],
   ["mb Bad_Name", 3, "lowercase letters"],
-  ["rb s3://bucket/key --force", 2, "without a key"],
+  ["rb s3://bucket/key --force", 2, "Expected a bucket"],
   ["rm s3://bucket", 2, "is a bucket"],
   ["rm s3://bucket/none", 3, "does not exist"],
   ["cat s3://bucket/none", 3, "NoSuchKey"],
@@ -399,7 +399,7 @@ test.each([
   ["cp s3://bucket/dir/ .", 2, "use -r"],
   ["cp -r s3://bucket/a s3://bucket/a/b", 2, "into itself"],
   ["share s3://bucket/none", 3, "Not Found"],
-  ["share s3://bucket/key --expires 8d", 2, "from 1s to 7d"],
+  ["share s3://bucket/key --expires 8d", 2, "Expected a duration"],
   ["public nope", 3, "NoSuchBucket"],
 ])("%s exits with %i", async (command, exitCode, message) => {
   const outcome = await s3(...command.split(" "));
