@@ -38,9 +38,13 @@ export async function pageOut(
   // EPIPE only means that the user quit the pager.
   pager.stdin.on("error", () => {});
   const closed = once(pager, "close");
-  await writeOutAsync(pager.stdin, chunks);
-  pager.stdin.end();
-  await closed;
+  try {
+    await writeOutAsync(pager.stdin, chunks);
+  } finally {
+    // The pager keeps this process alive until its input ends.
+    pager.stdin.end();
+    await closed;
+  }
 }
 
 /** Returns undefined if the pager cannot be started. $PAGER is run as a shell command. */
@@ -77,14 +81,14 @@ export async function writeOut(output: Writable, chunks: Iterable<string>): Prom
 /** Like `writeOut`, but writes each chunk as soon as it is produced. */
 export async function writeOutAsync(
   output: Writable,
-  chunks: AsyncIterable<string>,
+  chunks: AsyncIterable<string | Uint8Array>,
 ): Promise<void> {
   for await (const chunk of chunks) {
     if (!(await writeChunk(output, chunk))) return;
   }
 }
 
-async function writeChunk(output: Writable, chunk: string): Promise<boolean> {
+async function writeChunk(output: Writable, chunk: string | Uint8Array): Promise<boolean> {
   if (output.destroyed || output.errored) return false;
   if (output.write(chunk)) return true;
   const waiting = new AbortController();
