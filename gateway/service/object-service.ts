@@ -11,6 +11,7 @@
 import {
   type IndexCondition,
   indexClass,
+  type SplitNeed,
   type VersionSelector,
 } from "../../cluster/client/class/bucket-index/index-class.ts";
 import type {
@@ -184,11 +185,11 @@ export class ObjectService {
       const data = await storeBody(write, body.source, body.size);
       const newVersion = await describe();
       await write.reserve(newVersion.size);
-      const { version, modifiedAtMs, needsSplit } = await this.commit(guard, (current) => {
+      const { version, modifiedAtMs, splitNeed } = await this.commit(guard, (current) => {
         const input = { data, ...toIndexEntry(newVersion, current) };
         return options.buckets.mutate(current, indexClass.put, key, input);
       });
-      if (needsSplit) this.#splitInBackground(write.bucket, key);
+      this.#splitIfNeeded(write.bucket, key, splitNeed);
       return { newVersion, version, modifiedAtMs };
     });
   }
@@ -226,7 +227,7 @@ export class ObjectService {
   ) {
     const options = this.#options;
     const bucket = guard.boundBucket;
-    const { version, needsSplit } = await withQuota({ options, bucket, key }, 1, async (write) => {
+    const { version, splitNeed } = await withQuota({ options, bucket, key }, 1, async (write) => {
       // The parts already count towards the byte quota.
       await write.reserve(0);
       return await this.commit(guard, (current) => {
@@ -234,7 +235,7 @@ export class ObjectService {
         return options.buckets.mutate(current, indexClass.completeUpload, key, input);
       });
     });
-    if (needsSplit) this.#splitInBackground(bucket, key);
+    this.#splitIfNeeded(bucket, key, splitNeed);
     return version;
   }
 
@@ -271,9 +272,10 @@ export class ObjectService {
     });
   }
 
-  /** A split that fails is retried after the next write to the shard. */
-  #splitInBackground({ index, name }: Bucket, key: string): void {
-    index.split(key).catch((error: unknown) => {
+  /** Splits in the background. A split that fails is retried after the next write to the shard. */
+  #splitIfNeeded({ index, name }: Bucket, key: string, need: SplitNeed): void {
+    if (need === "none") return;
+    index.split(key, { isOverdue: need === "overdue" }).catch((error: unknown) => {
       this.#options.log.warn(`failed to split an index shard of bucket ${name}`, { error });
     });
   }

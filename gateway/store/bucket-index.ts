@@ -8,6 +8,7 @@
 
 import { compareBytes } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
+import { isClusterError } from "../../cluster/base/error.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
 import {
@@ -28,7 +29,8 @@ const RETRY_DELAY_MS = 20;
 const STALLED_SPLIT_MS = 2_000;
 /**
  * With uniformly distributed keys, all shards fill up at the same time. Splitting them all at once
- * would leave the OSDs little capacity for client writes.
+ * would leave the OSDs little capacity for client writes. Overdue splits are exempt, or shards
+ * would grow without bound while writes outpace the splits.
  */
 const MAX_CONCURRENT_SPLITS = 2;
 
@@ -81,7 +83,8 @@ export class BucketIndex {
     input: Input,
   ): Promise<Output> {
     const { client, clock, pool } = this.#options;
-    const startMs = clock.nowMs();
+    const deadlineMs = clock.nowMs() + MAX_RETRY_MS;
+    let busySinceMs: number | undefined;
     for (;;) {
       const { object } = this.#ranges.find(position);
       try {
@@ -89,13 +92,17 @@ export class BucketIndex {
       } catch (error) {
         // ELSEWHERE: the key has moved to another shard. BUSY: a split is moving it.
         if (!isIndexError(error, "ELSEWHERE", "BUSY")) throw error;
-        const waitedMs = clock.nowMs() - startMs;
-        if (waitedMs > MAX_RETRY_MS) throw indexBusy(error);
-        if (error.code === "ELSEWHERE")
-          await this.#loadRanges(position, object, startMs + MAX_RETRY_MS);
-        else await new Promise<void>((resolve) => clock.after(RETRY_DELAY_MS, resolve));
-        if (error.code === "BUSY" && waitedMs > STALLED_SPLIT_MS)
-          await recoverSplit(this.#options, object);
+        const nowMs = clock.nowMs();
+        if (nowMs > deadlineMs) throw indexBusy(error);
+        if (error.code === "ELSEWHERE") {
+          busySinceMs = undefined;
+          await this.#loadRanges(position, object, deadlineMs);
+          continue;
+        }
+        // Time spent finding or reaching the shard is no evidence that its split has stalled.
+        busySinceMs ??= nowMs;
+        await new Promise<void>((resolve) => clock.after(RETRY_DELAY_MS, resolve));
+        if (nowMs - busySinceMs > STALLED_SPLIT_MS) await recoverSplit(this.#options, object);
       }
     }
   }
@@ -104,7 +111,7 @@ export class BucketIndex {
   async #loadRanges(position: IndexPosition, from: string, deadlineMs: number): Promise<void> {
     let object = from;
     do {
-      await this.#loadSuccessor(object);
+      await this.#loadSuccessor(object, deadlineMs);
       const owner = this.#ranges.find(position).object;
       if (owner === object) return;
       object = owner;
@@ -112,9 +119,16 @@ export class BucketIndex {
   }
 
   /** Concurrent calls share one read, because all requests to a new gateway follow the same links. */
-  #loadSuccessor(object: string): Promise<void> {
+  #loadSuccessor(object: string, deadlineMs: number): Promise<void> {
     const pending = this.#headerReads.get(object);
-    if (pending !== undefined) return pending;
+    if (pending !== undefined) {
+      // The shared read has the timeout of an earlier request. This request may have time to retry.
+      return pending.catch((error: unknown) => {
+        const hasTime = this.#options.clock.nowMs() < deadlineMs;
+        if (!hasTime || !isClusterError(error, "TIMEOUT")) throw error;
+        return this.#loadSuccessor(object, deadlineMs);
+      });
+    }
     const read = readHeader(this.#options, object)
       .then((header) => this.#ranges.recordSuccessor(header))
       .finally(() => this.#headerReads.delete(object));
@@ -123,12 +137,13 @@ export class BucketIndex {
   }
 
   /**
-   * Splits the shard that owns `key` online. Does nothing if that shard or too many others are
-   * being split; a later write to the shard tries again.
+   * Splits the shard that owns `key` online. Does nothing if that shard is being split, or if too
+   * many others are and this split is not overdue; a later write to the shard tries again.
    */
-  async split(key: string): Promise<void> {
+  async split(key: string, { isOverdue = false } = {}): Promise<void> {
     const object = this.shardOf(key);
-    if (this.#splitting.has(object) || this.#splitting.size >= MAX_CONCURRENT_SPLITS) return;
+    if (this.#splitting.has(object)) return;
+    if (!isOverdue && this.#splitting.size >= MAX_CONCURRENT_SPLITS) return;
     this.#splitting.add(object);
     try {
       await splitShard(this.#options, object, key);
@@ -184,7 +199,7 @@ export interface ShardRange {
 /** The gateway's cache of which shard owns which keys. */
 export class ShardRanges {
   /** Sorted by `from`. The first shard never changes, so all others can be found from it. */
-  #shards: readonly ShardRange[];
+  readonly #shards: ShardRange[];
 
   constructor(first: string) {
     this.#shards = [{ object: first, from: new Uint8Array(0) }];
@@ -192,6 +207,18 @@ export class ShardRanges {
 
   /** Returns the last known shard that starts at or before `position`. */
   find(position: IndexPosition): ShardRange {
+    return this.#shards[this.#findIndex(position)] as ShardRange;
+  }
+
+  /** Records the successor of a shard, from its header. A shard's `from` never changes. */
+  recordSuccessor({ to, next }: Pick<ShardHeader, "to" | "next">): void {
+    if (to === undefined || next === undefined) return;
+    const index = this.#findIndex(to);
+    if (this.#shards[index]?.object === next) return;
+    this.#shards.splice(index + 1, 0, { object: next, from: to });
+  }
+
+  #findIndex(position: IndexPosition): number {
     let [low, high] = [0, this.#shards.length - 1];
     while (low < high) {
       const middle = Math.ceil((low + high) / 2);
@@ -199,17 +226,7 @@ export class ShardRanges {
       if (compareBytes(from, position) <= 0) low = middle;
       else high = middle - 1;
     }
-    return this.#shards[low] as ShardRange;
-  }
-
-  /** Records the successor of a shard, from its header. */
-  recordSuccessor({ to, next }: Pick<ShardHeader, "to" | "next">): void {
-    if (to === undefined || next === undefined) return;
-    if (this.find(to).object === next) return;
-    const others = this.#shards.filter(({ object }) => object !== next);
-    this.#shards = [...others, { object: next, from: to }].toSorted((left, right) =>
-      compareBytes(left.from, right.from),
-    );
+    return low;
   }
 }
 

@@ -129,8 +129,8 @@ export const objectMethods = {
   },
 } satisfies Partial<MethodsOf<typeof indexClass>>;
 
-export function toWriteResult({ needsSplit }: Shard, version: IndexedVersion) {
-  return { version: toVersionRef(version), modifiedAtMs: version.modifiedAtMs, needsSplit };
+export function toWriteResult({ splitNeed }: Shard, version: IndexedVersion) {
+  return { version: toVersionRef(version), modifiedAtMs: version.modifiedAtMs, splitNeed };
 }
 
 function toVersionRef({ sequence, isNull, isDeleteMarker }: IndexedVersion) {

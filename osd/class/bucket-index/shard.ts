@@ -10,6 +10,7 @@ import {
   INDEX_ERRORS,
   type IndexErrorCode,
   type KeyMutation,
+  type SplitNeed,
 } from "../../../cluster/client/class/bucket-index/index-class.ts";
 import {
   type IndexPosition,
@@ -38,6 +39,8 @@ type Mutable<T> = { -readonly [K in keyof T]: T[K] };
 export const MAX_SINGLE_REMOVALS = 100;
 const SPLIT_THRESHOLD_ROWS = 10_000;
 const SPLIT_THRESHOLD_BYTES = 16 << 20;
+/** A split is overdue at this multiple of a threshold. */
+const OVERDUE_FACTOR = 4;
 
 /** Abort a split after this many concurrent changes. It is retried when the shard is less busy. */
 const MAX_SPLIT_CHANGES = 10_000;
@@ -120,9 +123,11 @@ export class Shard {
   }
 
   /** Whether the shard should be split. The limits bound the duration of a split or a recovery. */
-  get needsSplit(): boolean {
+  get splitNeed(): SplitNeed {
     const { rows, rowBytes } = this.#counts;
-    return rows > SPLIT_THRESHOLD_ROWS || rowBytes > SPLIT_THRESHOLD_BYTES;
+    const fill = Math.max(rows / SPLIT_THRESHOLD_ROWS, rowBytes / SPLIT_THRESHOLD_BYTES);
+    if (fill > OVERDUE_FACTOR) return "overdue";
+    return fill > 1 ? "due" : "none";
   }
 
   endSplit(): void {

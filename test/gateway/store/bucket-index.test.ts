@@ -4,7 +4,7 @@ import { utf8 } from "../../../cluster/base/bytes.ts";
 import { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
 import { collectPages, ShardRanges } from "../../../gateway/store/bucket-index.ts";
 import { callIndex, failureToError, isIndexError } from "../../../gateway/store/operation.ts";
-import { runUntilDone, startShardedBucket } from "../s3/handlers/gateway-fixture.ts";
+import { runUntilDone, startBucket, startShardedBucket } from "../s3/handlers/gateway-fixture.ts";
 import { FakeClient, FakeClock, FakeCluster, INDEX_POOL } from "./fake-cluster.ts";
 
 const NAME = { tenant: "", name: "bucket" };
@@ -29,6 +29,37 @@ test("follows shard links to find a key, and caches the ranges", async () => {
   // One failed call, a header read for each shard, and the call to the right shard.
   expect(await find("z")).toBe("00122");
   expect([await find("z"), await find("h"), await find("a")]).toEqual(["2", "1", "0"]);
+});
+
+test("a header read that times out fails only the request that started it", async () => {
+  const fixture = await startShardedBucket("g");
+  const { client, buckets } = fixture.startGateway();
+  const { index } = await buckets.get(NAME);
+  const lookUp = () => index.callByKey(indexClass.get, "z", CURRENT).catch(({ code }) => code);
+  let second: Promise<unknown> | undefined;
+  client.before("header", async () => {
+    second = lookUp();
+    await new Promise(setImmediate);
+    client.dropResponseTo(() => true);
+  });
+  expect([await lookUp(), await second]).toEqual(["TIMEOUT", "NO_KEY"]);
+});
+
+test("a request that was slow to reach a frozen shard does not abort its split", async () => {
+  const fixture = await startBucket("a", "b", "c", "d");
+  const splitter = fixture.startGateway();
+  const frozen = splitter.client.pauseFrom("closeSplit", 0);
+  const splitting = (await splitter.buckets.get(NAME)).index.split("a");
+  await frozen;
+  fixture.gateway.client.before("put", async () => fixture.clock.advance(3_000));
+  const put = fixture.caller().put("/bucket/d", "new");
+  for (let turn = 0; turn < 20; turn++) {
+    await new Promise(setImmediate);
+    fixture.clock.advance(20);
+  }
+  splitter.client.resume();
+  await splitting;
+  expect((await runUntilDone(fixture, put)).outcome).toBe("200");
 });
 
 test("retries while the key's shard is busy", async () => {

@@ -197,8 +197,11 @@ export type VersionRole = TypeOf<typeof versionRole>;
 const versionRef = record({ sequence: u53, isNull: bool, isDeleteMarker: bool });
 export type VersionRef = TypeOf<typeof versionRef>;
 
-/** The result of a write. `needsSplit` means that the shard has grown too large. */
-const writeResult = { version: versionRef, modifiedAtMs: u53, needsSplit: bool } as const;
+/** "due" if the shard is too large, and "overdue" if it is several times too large. */
+const splitNeed = oneOf("none", "due", "overdue");
+export type SplitNeed = TypeOf<typeof splitNeed>;
+
+const writeResult = { version: versionRef, modifiedAtMs: u53, splitNeed } as const;
 
 const pageFields = {
   bucket: id,
