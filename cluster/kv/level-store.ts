@@ -276,12 +276,12 @@ async function openDatabase(options: LevelStoreOptions): Promise<Database> {
 
 /** LevelDB compacts level 0 at 4 tables, slows writes at 8 and stops them at 12. */
 const BACKLOG_LEVEL_0_TABLES = 6;
-/** LevelDB compacts any other level n when it exceeds 10^n MiB. */
+/** LevelDB compacts level n from 1 to 5 when it exceeds 10^n MiB. Level 6 has no size limit. */
 const BACKLOG_EXCESS_MIB = 32;
 
 /** Each row of the `leveldb.stats` table starts with a level, its table count and its MiB. */
 export function hasCompactionBacklog(stats: string): boolean {
-  return [...stats.matchAll(/^ *(\d) +(\d+) +(\d+) /gm)].some(([, level, tables, mebibytes]) =>
+  return [...stats.matchAll(/^ *([0-5]) +(\d+) +(\d+) /gm)].some(([, level, tables, mebibytes]) =>
     level === "0"
       ? Number(tables) >= BACKLOG_LEVEL_0_TABLES
       : Number(mebibytes) >= 10 ** Number(level) + BACKLOG_EXCESS_MIB,

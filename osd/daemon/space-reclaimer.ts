@@ -39,8 +39,8 @@ export class SpaceReclaimer {
     this.#commits = commits;
     if (this.#isRunning) return;
     this.#msSinceLastRound += elapsedMs;
-    const isIdle = this.#idleMs >= QUIET_MS;
-    const delayMs = isUrgent || isIdle ? QUIET_MS : MAX_DELAY_MS;
+    const isIdle = () => this.#idleMs >= QUIET_MS;
+    const delayMs = isUrgent || isIdle() ? QUIET_MS : MAX_DELAY_MS;
     if (this.#msSinceLastRound < delayMs) return;
     this.#isRunning = true;
     this.#msSinceLastRound = 0;

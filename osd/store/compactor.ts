@@ -135,12 +135,12 @@ export class Compactor {
       await ledger.setAuditEnd(window.first);
     }
     // Metadata keys are written in random order, so under load LevelDB compacts them by itself.
-    if (options.isIdle) await this.#reclaimMeta(options);
+    if (options.isIdle()) await this.#reclaimMeta(options);
   }
 
-  /** LevelDB has one compaction thread, and client writes stall if it cannot keep up with them. */
+  /** Manual compactions share LevelDB's one compaction thread, so they would worsen a backlog. */
   #mustYield({ isIdle, isUrgent }: ReclaimOptions): boolean {
-    return !isIdle && !isUrgent && this.#target.extents.isBacklogged;
+    return !isIdle() && !isUrgent && this.#target.extents.isBacklogged;
   }
 
   async #hasAwaitedSpace(): Promise<boolean> {

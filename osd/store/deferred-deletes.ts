@@ -34,6 +34,8 @@ export type DeleteList = TypeOf<typeof deleteList>;
 /** Start a sweep once this many extents (up to 128 MiB) or delete lists are pending. */
 const SWEEP_AFTER_EXTENTS = 512;
 const SWEEP_AFTER_LISTS = 1024;
+/** A compaction backlog postpones a sweep until this many extents or delete lists are pending. */
+const MAX_POSTPONED_DELETES = 65_536;
 const ROWS_PER_BATCH = 1000;
 const OMAP_DELETE_CONCURRENCY = 64;
 const DURABLE = { durable: true };
@@ -59,7 +61,7 @@ export class DeferredDeletes {
     readonly meta: ChecksummedStore;
     readonly blobs: BlobStore;
     readonly ledger?: GarbageLedger | undefined;
-    /** Whether the blob store has a compaction backlog. If so, `add` does not start a sweep. */
+    /** Whether the blob store has a compaction backlog. If so, `add` postpones sweeps. */
     readonly isBacklogged?: () => boolean;
     /** Tracks the reads in flight, which may still need the listed data. */
     readonly readTracker: ReadTracker;
@@ -87,7 +89,8 @@ export class DeferredDeletes {
     const isDue =
       this.#extentCount >= SWEEP_AFTER_EXTENTS || this.#queue.length >= SWEEP_AFTER_LISTS;
     if (!isDue || this.#running !== undefined || this.#isClosed) return;
-    if (!this.#isBacklogged()) void this.sweep();
+    const isOverdue = Math.max(this.#extentCount, this.#queue.length) >= MAX_POSTPONED_DELETES;
+    if (isOverdue || !this.#isBacklogged()) void this.sweep();
   }
 
   /** Deletes everything that has been queued so far. */

@@ -115,8 +115,8 @@ export interface StoreSpace {
 export interface ReclaimOptions {
   /** The disk is nearly full, so even a small gain is worth a compaction. */
   readonly isUrgent: boolean;
-  /** No client has written for a few seconds. */
-  readonly isIdle: boolean;
+  /** Whether no client has written for a few seconds. This can change during a long pass. */
+  readonly isIdle: () => boolean;
   /** Resolves when this much background I/O may proceed. A rejection aborts `reclaim`. */
   readonly throttle: (bytes: number) => Promise<void>;
   readonly log: Log;

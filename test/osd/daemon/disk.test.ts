@@ -82,10 +82,19 @@ describe("SpaceReclaimer", () => {
       const { reclaimer, rounds } = start();
       for (let second = 1; second <= 3 * seconds; second++) {
         reclaimer.tick(1_000, { commits: isBusy ? second : 0, isUrgent });
-        expect(rounds).toMatchObject(second < seconds ? [] : [{ isUrgent, isIdle: !isBusy }]);
+        expect(rounds).toMatchObject(second < seconds ? [] : [{ isUrgent }]);
       }
+      expect(rounds[0]?.isIdle()).toBe(!isBusy);
     },
   );
+
+  test("tells a running round that clients have resumed writing", () => {
+    const { reclaimer, rounds } = start();
+    reclaimer.tick(MAX_DELAY_MS, { commits: 0, isUrgent: false });
+    expect(rounds[0]?.isIdle()).toBe(true);
+    reclaimer.tick(1_000, { commits: 1, isUrgent: false });
+    expect(rounds[0]?.isIdle()).toBe(false);
+  });
 
   test("charges all compaction I/O to the background scheduler", async () => {
     const { reclaimer, rounds, admitted } = start();

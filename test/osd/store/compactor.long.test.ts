@@ -44,7 +44,7 @@ async function fillStore(
     await rm(directory, { recursive: true });
   });
   const reclaim = (isUrgent = false, isIdle = true) =>
-    store.reclaim({ isUrgent, isIdle, log: SILENT_LOG, throttle: async () => {} });
+    store.reclaim({ isUrgent, isIdle: () => isIdle, log: SILENT_LOG, throttle: async () => {} });
   // Completes the initial audit, which would otherwise find garbage without the ledger.
   await reclaim();
   const bytes = patternOf(size, 1);

@@ -1,4 +1,4 @@
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { MARKER_COUNT } from "../../../cluster/kv/batch-markers.ts";
 import { ChecksummedStore } from "../../../cluster/kv/checksummed-store.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
@@ -64,6 +64,18 @@ test("does not start a sweep while the blob store has a compaction backlog", asy
   fixture.isBacklogged = false;
   await fixture.addDeleteList(2, 1);
   await expect.poll(() => countRows(fixture.extents)).toBe(0);
+});
+
+test("a compaction backlog postpones only a bounded number of deletes", () => {
+  const fixture = new Fixture();
+  fixture.isBacklogged = true;
+  const sweep = vi.spyOn(fixture.deferredDeletes, "sweep").mockResolvedValue();
+  const add = (count: number) =>
+    fixture.deferredDeletes.add(numberedKey("l", count), { extents: Array(count), omaps: [] });
+  add(65_535);
+  expect(sweep).not.toHaveBeenCalled();
+  add(1);
+  expect(sweep).toHaveBeenCalled();
 });
 
 test("a sweep deletes the data in the delete lists and the lists themselves, and nothing else", async () => {

@@ -105,7 +105,7 @@ describe("an on-disk store", () => {
     expect(await measureMebibytes()).toEqual([6, 4]);
     await store.reclaim({
       isUrgent: false,
-      isIdle: true,
+      isIdle: () => true,
       log: SILENT_LOG,
       throttle: async () => {},
     });
