@@ -62,9 +62,10 @@ const MAX_READ_ROWS = MAX_CHANGED_OMAP_ENTRIES;
 const MAX_CHANGED_ROWS_SIZE = (MESSAGE_LIMITS.maxControlSize / 4) * 3;
 /** A range read stops at this size, but always returns at least one entry. */
 export const MAX_RANGE_SIZE = MESSAGE_LIMITS.maxControlSize / 4;
-/** Omap entries per store read. The page size starts low and grows if the entries are small. */
-const PAGE_ROWS = 256;
-const MAX_PAGE_ROWS = 1_024;
+/** Omap entries per store read of a range. The store also stops at MAX_RANGE_SIZE. */
+const PAGE_ROWS = 1_024;
+/** Keys per store lookup. Lookups have no size limit, so the read limits are checked this often. */
+const LOOKUP_KEYS = 256;
 /** Replaced values that are read at once to measure them. Each can be MAX_OMAP_VALUE_SIZE. */
 const MEASURED_PAGE_ROWS = 16;
 /** Encoding overhead of an omap entry in a message. */
@@ -124,7 +125,7 @@ export class OmapDraft {
     const unchanged = keys.filter((_, index) => drafted[index] === undefined);
     const stored: (Uint8Array | undefined)[] = [];
     while (stored.length < unchanged.length) {
-      const page = unchanged.slice(stored.length, stored.length + PAGE_ROWS);
+      const page = unchanged.slice(stored.length, stored.length + LOOKUP_KEYS);
       const values = await this.#store.getRows(this.#object, page).catch(this.#onStoreError);
       for (const value of values) this.#countRead(value);
       stored.push(...values);
@@ -142,9 +143,7 @@ export class OmapDraft {
       // Read one extra entry to detect the end of the range, and one more per uncommitted change,
       // because each may delete a stored entry.
       const neededRows = maxRows - rows.length + 1 + this.#changedRows.size;
-      const rowsThatFit = rows.length === 0 ? PAGE_ROWS : (rows.length * MAX_RANGE_SIZE) / size;
-      const pageRows = Math.max(PAGE_ROWS, Math.min(Math.floor(rowsThatFit), MAX_PAGE_ROWS));
-      const limit = Math.min(neededRows, pageRows);
+      const limit = Math.min(neededRows, PAGE_ROWS);
       const page = await this.#readPage({ from: at, until, limit, keysOnly });
       for (const row of page.rows) {
         size += omapEntrySize(row);

@@ -50,7 +50,7 @@ import type {
   Transaction,
 } from "./object-store.ts";
 import { OmapStore } from "./omap-store.ts";
-import { OmapValues, referencedExtent } from "./omap-values.ts";
+import { isInlineValue, OmapValues, referencedExtent } from "./omap-values.ts";
 import { OpenObjects, StoredObject } from "./open-objects.ts";
 import { decodePosition } from "./position.ts";
 import { Sequencers } from "./sequencer.ts";
@@ -60,11 +60,11 @@ import { recoverJournal, WriteAheadLog } from "./write-ahead-log.ts";
 const DEFAULT_NAME = "the object store";
 const DEFAULT_CACHE_BYTES = 32 << 20;
 /**
- * A range read fetches omap values in groups. Their sizes are not known in advance, so the first
- * group is small, and later ones are sized from the mean so far. Each group takes an event loop
- * turn, which is long on a busy OSD, and a scrub or recovery blocks writes for all of them.
+ * A range read fetches the extents of its omap values in groups. Extent sizes are not known in
+ * advance, so the first group is small and later ones are sized from the mean so far. Large groups
+ * save event loop turns, during which a scrub or recovery blocks writes to the object.
  */
-const VALUE_GROUP = { firstCount: 8, maxCount: 512, bytes: 2 << 20 } as const;
+const EXTENT_GROUP = { firstCount: 8, maxCount: 128, bytes: 2 << 20 } as const;
 const REMEDY = "recover this OSD from its peers";
 /** Sequencer for the removal of abandoned temporary objects. */
 const DISCARD_SEQUENCER = "discarded temporary objects";
@@ -367,21 +367,25 @@ export class KvObjectStore implements ObjectStore {
     const read = (extent: Extent) => this.#values.read(extent);
     const entries: OmapEntry[] = [];
     let bytes = 0;
-    let count: number = VALUE_GROUP.firstCount;
+    let [extentCount, extentBytes] = [0, 0];
+    let count: number = EXTENT_GROUP.firstCount;
     while (entries.length < stored.length) {
-      const group = stored.slice(entries.length, entries.length + count);
+      const group = takeGroup(stored, entries.length, count);
       const reads = group.map(({ value }) => this.#resolveValue(value, read));
       const values = reads.some((each) => each instanceof Promise)
         ? await Promise.all(reads)
         : reads;
-      for (const [index, { key }] of group.entries()) {
+      for (const [index, { key, value: encoded }] of group.entries()) {
         const value = values[index] as Uint8Array;
         entries.push({ key, value });
         bytes += key.length + value.length;
         if (bytes > maxBytes) return entries;
+        if (isInlineValue(encoded)) continue;
+        extentCount += 1;
+        extentBytes += value.length;
       }
-      const wantedBytes = Math.min(VALUE_GROUP.bytes, maxBytes + 1 - bytes);
-      count = Math.min(Math.ceil((wantedBytes * entries.length) / bytes), VALUE_GROUP.maxCount);
+      const wantedBytes = Math.min(EXTENT_GROUP.bytes, maxBytes + 1 - bytes);
+      count = Math.min(Math.ceil((wantedBytes * extentCount) / extentBytes), EXTENT_GROUP.maxCount);
     }
     return entries;
   }
@@ -458,6 +462,15 @@ export class KvObjectStore implements ObjectStore {
       values: this.#values,
     });
   }
+}
+
+/** Returns consecutive entries from index `from`, of which at most `maxExtents` are in extents. */
+function takeGroup(stored: readonly OmapEntry[], from: number, maxExtents: number): OmapEntry[] {
+  let end = from;
+  for (let count = 0; end < stored.length && count < maxExtents; end++) {
+    if (!isInlineValue((stored[end] as OmapEntry).value)) count += 1;
+  }
+  return stored.slice(from, end);
 }
 
 /** Treats an I/O error on a read as corruption, so that the object is repaired from a peer. */

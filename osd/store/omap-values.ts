@@ -37,9 +37,13 @@ export function encodeOmapValue(value: Uint8Array, allocateExtent: () => number)
   return { stored: prependByte(IN_EXTENT, encode(extentReference, extent)), extent };
 }
 
+export function isInlineValue(stored: Uint8Array): boolean {
+  return stored[0] === INLINE;
+}
+
 /** Returns the extent that a stored value references, or undefined if the value is inline. */
 export function referencedExtent(stored: Uint8Array): Extent | undefined {
-  if (stored[0] === INLINE) return undefined;
+  if (isInlineValue(stored)) return undefined;
   const { number, checksum } = decode(extentReference, stored.subarray(1));
   return createExtent(number, checksum);
 }

@@ -45,9 +45,9 @@ const ALL = { from: Buffer.from(""), limit: 10_000 };
 
 describe("a range read", () => {
   test("spans several store reads", async () => {
-    const { draft } = draftOf(1_000);
+    const { draft } = draftOf(2_500);
     const { rows, isComplete } = await draft.getRange(ALL);
-    expect(rows.map((row) => numberOf(row.key))).toEqual([...Array(1_000).keys()]);
+    expect(rows.map((row) => numberOf(row.key))).toEqual([...Array(2_500).keys()]);
     expect(isComplete).toBe(true);
   });
 

@@ -125,6 +125,21 @@ test("a range read skips the extents of values that it does not return", async (
   expect(reads.mock.calls.length).toBeLessThan(20);
 });
 
+test("small values at the start of a range do not cause a read of all the large ones", async () => {
+  const valueAt = (index: number) => (index < 10 ? utf8("small") : LARGE);
+  await write(
+    Array.from({ length: 100 }, (_, index) => ({
+      key: Uint8Array.of(index),
+      value: valueAt(index),
+    })),
+  );
+  await store.sweep();
+  const reads = vi.spyOn(extents, "get");
+  const query = { from: EMPTY_BYTES, limit: 100, maxBytes: 10.5 * LARGE.byteLength };
+  expect(await store.getRange(object, query)).toHaveLength(10 + 11);
+  expect(reads).toHaveBeenCalledTimes(11);
+});
+
 test("a range read fetches most of its values concurrently", async () => {
   await write(Array.from({ length: 100 }, (_, index) => ({ key: utf8(`${index}`), value: LARGE })));
   await store.sweep();
