@@ -133,6 +133,8 @@ const PG_COMMANDS = [
   /** Ceph's mark_unfound_lost: revert to the newest surviving version, or delete the object. */
   "revert-unfound",
   "delete-unfound",
+  /** A deep scrub that reports every bad replica as inconsistent instead of repairing it. */
+  "deep-scrub-no-repair",
 ] as const;
 export type PgCommand = (typeof PG_COMMANDS)[number];
 

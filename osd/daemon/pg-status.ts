@@ -166,6 +166,7 @@ export function describePg(pg: PrimaryPg): object {
     unfound: truncateList(primary.unfound),
     pastIntervals: info.pastIntervals,
     lastScrub: info.lastScrub,
+    isScrubRequested: scrubScheduler?.isRequested ?? false,
     inconsistent: truncateList(
       (scrubScheduler?.lastResult?.inconsistent ?? []).map(({ object, copies }) => ({
         object,

@@ -163,6 +163,7 @@ export class Primary {
     services.scrubScheduler.request({
       isDeep: command !== "scrub",
       trustPrimary: command === "repair",
+      isReportOnly: command === "deep-scrub-no-repair",
     });
     return `PG ${name} will be scrubbed as soon as it is clean`;
   }

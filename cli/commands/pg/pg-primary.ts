@@ -145,7 +145,11 @@ export function registerPgPrimaryCommands(pg: Command): void {
     },
   );
   addScrubCommand(pg, "scrub", "compare object metadata across a PG's replicas");
-  addScrubCommand(pg, "deep-scrub", "compare object metadata and data across a PG's replicas");
+  addPgCommand(pg, "deep-scrub", "compare object metadata and data across a PG's replicas")
+    .option("--no-repair", "mark the PG inconsistent instead of repairing corrupt replicas")
+    .action((id: PgId, flags: OsdFlags & { readonly repair: boolean }) =>
+      sendToPrimary(id, flags.repair ? "deep-scrub" : "deep-scrub-no-repair", flags),
+    );
   addScrubCommand(pg, "repair", "deep-scrub and repair; the primary wins if replicas tie");
   // The equivalent of `ceph pg <pgid> mark_unfound_lost revert|delete`.
   addConfirmOption(addPgCommand(pg, "give-up-unfound", "revert or delete a PG's unfound objects"))

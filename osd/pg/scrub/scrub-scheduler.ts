@@ -22,6 +22,11 @@ export class ScrubScheduler {
     return this.lastResult?.inconsistentCount ?? 0;
   }
 
+  /** Whether a requested scrub has yet to finish. */
+  get isRequested(): boolean {
+    return this.#requested !== undefined;
+  }
+
   /** Requests a scrub, which starts once the PG is clean. */
   request(options: ScrubOptions): void {
     this.#requested = options;
@@ -40,7 +45,8 @@ export class ScrubScheduler {
       const result = await this.#scrub.run(options);
       if (result === undefined) return;
       this.lastResult = result;
-      this.#requested = undefined;
+      // A request that arrived during this scrub is still pending.
+      if (this.#requested === options) this.#requested = undefined;
       await this.#recordScrubTime(options);
       if (result.inconsistentCount === 0) return;
       const summary = `${result.inconsistentCount} inconsistent objects`;

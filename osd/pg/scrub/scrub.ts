@@ -36,6 +36,8 @@ export interface ScrubOptions {
   readonly isDeep: boolean;
   /** If the correct copy cannot be determined, use the primary's (`kelp pg repair`). */
   readonly trustPrimary: boolean;
+  /** Repair nothing, and report all differences as inconsistent. */
+  readonly isReportOnly?: boolean;
 }
 
 export interface InconsistentObject {
@@ -88,7 +90,7 @@ export class Scrub {
 
   async #scrubChunk(
     chunk: PositionRange,
-    { isDeep, trustPrimary }: ScrubOptions,
+    { isDeep, trustPrimary, isReportOnly }: ScrubOptions,
   ): Promise<Omit<ScrubResult, "inconsistentCount"> | undefined> {
     const { host, interval, writeBlocker } = this.#context;
     await host.admit("scrub", 0, interval.signal);
@@ -107,7 +109,8 @@ export class Scrub {
         if (verdict.type === "consistent") continue;
         const authoritative =
           verdict.type === "repairable" ? verdict.authoritative : trustPrimary ? [host.self] : [];
-        const isRepaired = await this.#repair({ object: name, hash }, copies, authoritative);
+        const isRepaired =
+          !isReportOnly && (await this.#repair({ object: name, hash }, copies, authoritative));
         if (isRepaired) repaired += 1;
         else inconsistent.push({ object: name, copies });
       }
@@ -192,7 +195,7 @@ function totalSize(objects: ReadonlyMap<string, ScrubbedObject> | undefined): nu
 }
 
 const READ_BYTES = 1 << 20;
-const OMAP_ENTRIES_PER_READ = 1_000;
+const OMAP_PAGE = { limit: 1_000, maxBytes: 4 << 20 } as const;
 
 /** Summarizes one object. A deep scrub also reads and checksums its data. */
 export async function scrubObject(
@@ -252,12 +255,15 @@ async function computeMetadataDigest(store: ObjectStore, object: OpenObject): Pr
   }
   let from: Uint8Array = EMPTY_BYTES;
   for (;;) {
-    const rows = await store.getRange(object, { from, limit: OMAP_ENTRIES_PER_READ });
+    const rows = await store.getRange(object, { from, ...OMAP_PAGE });
+    let bytes = 0;
     for (const { key, value } of rows) {
+      bytes += key.byteLength + value.byteLength;
       digest = combineDigests(digest, xxh64OfChunks([key, Uint8Array.of(0), value]));
     }
     const last = rows.at(-1);
-    if (rows.length < OMAP_ENTRIES_PER_READ || last === undefined) return digest;
+    const isFull = rows.length === OMAP_PAGE.limit || bytes > OMAP_PAGE.maxBytes;
+    if (!isFull || last === undefined) return digest;
     from = successorOf(last.key);
   }
 }

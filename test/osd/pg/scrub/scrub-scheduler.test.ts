@@ -13,11 +13,7 @@ const HOUR_MS = 3_600_000;
 const run = vi.spyOn(Scrub.prototype, "run");
 beforeEach(() => void run.mockReset().mockResolvedValue(undefined));
 
-/**
- * Runs the scheduler at `nowMs`. Returns the options of the scrub that it started, if any, and the
- * PG's last-scrub timestamps.
- */
-async function runSchedulerAt(
+function createScheduler(
   nowMs: number,
   lastScrub: { shallowMs: number; deepMs: number },
   flags: readonly string[] = [],
@@ -38,7 +34,15 @@ async function runSchedulerAt(
     updateInfo: async (changes: object) => void local.updateInfo(changes),
   } as Partial<PgWriter>;
   const context: object = { host, local, writer, peers: [] };
-  const scheduler = new ScrubScheduler(context as ActiveContext);
+  return { scheduler: new ScrubScheduler(context as ActiveContext), local };
+}
+
+/**
+ * Runs the scheduler at `nowMs`. Returns the options of the scrub that it started, if any, and the
+ * PG's last-scrub timestamps.
+ */
+async function runSchedulerAt(...args: Parameters<typeof createScheduler>) {
+  const { scheduler, local } = createScheduler(...args);
   await scheduler.runDue();
   return { options: run.mock.lastCall?.[0], lastScrub: local.info.lastScrub };
 }
@@ -65,4 +69,16 @@ test("a new PG is not due for a scrub", async () => {
     undefined,
     { shallowMs: 5 * HOUR_MS, deepMs: 5 * HOUR_MS },
   ]);
+});
+
+test("a scrub that is requested during another one runs afterwards", async () => {
+  const { scheduler } = createScheduler(HOUR_MS, { shallowMs: HOUR_MS, deepMs: HOUR_MS });
+  const deep = { isDeep: true, trustPrimary: false };
+  run.mockImplementation(async (options) => {
+    if (options !== deep) scheduler.request(deep);
+    return { objects: 0, repaired: 0, inconsistent: [], inconsistentCount: 0 };
+  });
+  scheduler.request({ isDeep: false, trustPrimary: false });
+  for (let round = 0; round < 3; round++) await scheduler.runDue();
+  expect(run.mock.calls.map(([{ isDeep }]) => isDeep)).toEqual([false, true]);
 });

@@ -1,4 +1,4 @@
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { EMPTY_BYTES } from "../../../../cluster/base/bytes.ts";
 import { type OsdId, osdId } from "../../../../cluster/base/ids.ts";
 import type { PgCommand } from "../../../../cluster/message/osd-op.ts";
@@ -91,6 +91,17 @@ describe("a scrub", () => {
     },
   );
 
+  test("without repair reports a bad copy and leaves it in place", async () => {
+    const cluster = await PgCluster.start({ osds: 3 });
+    const [, second] = cluster.acting as ThreeOsds;
+    await cluster.put("a", "one");
+    await tamper(cluster, second, "a", "bad");
+    const found = await scrub(cluster, "deep-scrub-no-repair");
+    expect(found).toMatchObject({ repaired: 0, inconsistentCount: 1 });
+    expect(pgStatus(cluster).states).toContain("inconsistent");
+    expect(await cluster.dataOn(second, "a")).toBe("bad");
+  });
+
   test("reports a tie as inconsistent until an operator runs repair", async () => {
     const cluster = await PgCluster.start({ osds: 2, size: 2 });
     const [first, second] = cluster.acting as ThreeOsds;
@@ -135,6 +146,20 @@ test.each<readonly [string, ObjectSpec, boolean, boolean]>([
       `${second?.metadataDigest} ${second?.dataDigest} ${second?.version.number}`;
     expect(hasSameContent).toBe(isEqual);
   }
+});
+
+test("a large omap is read in pages of bounded size, and all of it is compared", async () => {
+  const digestOf = async (lastValue: string) => {
+    const store = await createMemoryObjectStore();
+    const large = "x".repeat(1_000_000);
+    const rows = { a: large, b: large, c: large, d: large, e: large, f: large, g: lastValue };
+    await putObject(store, "o", { rows });
+    const getRange = vi.spyOn(store, "getRange");
+    const { metadataDigest } = await scrubObject(store, LISTED, false);
+    expect(getRange.mock.settledResults.map(({ value }) => value.length)).toEqual([5, 2]);
+    return metadataDigest;
+  };
+  expect(await digestOf("1")).not.toBe(await digestOf("2"));
 });
 
 test("an unreadable object is reported as corrupt", async () => {
