@@ -40,28 +40,40 @@ export async function withOsds<T>(
   flags: OsdFlags,
   body: (access: OsdAccess) => Promise<T>,
 ): Promise<T> {
-  return await withCluster(flags, async ({ client: zookeeper, key }) => {
+  return await withCluster(flags, async (session) => {
+    const { client: zookeeper } = session;
     const map = await readLatestMap(zookeeper);
-    let onFailure: (error: unknown) => void = () => {};
-    const failed = new Promise<never>((_, reject) => {
-      onFailure = reject;
-    });
-    const client = new ClusterClient({
-      client: zookeeper,
-      clock: realClock,
-      log: SILENT_LOG,
-      attach: (handler) => createClientMessenger(key, { registry: clientRegistry, handler }),
-      onFailure,
-    });
+    const timeoutMs = flags.timeout ?? TIMEOUT_MS;
     try {
-      const timeoutMs = flags.timeout ?? TIMEOUT_MS;
-      return await Promise.race([body({ zookeeper, client, map, timeoutMs }), failed]);
+      return await withClusterClient(session, (client) =>
+        body({ zookeeper, client, map, timeoutMs }),
+      );
     } catch (error) {
       if (!isClusterError(error, "TIMEOUT")) throw error;
       const hint = "Run kelp health --detail to diagnose the cluster.";
       throw errorWithHint(EXIT_CODE.noResponse, error.message, hint, error);
-    } finally {
-      await client.close();
     }
   });
+}
+
+export async function withClusterClient<T>(
+  { client: zookeeper, key }: Pick<ClusterSession, "client" | "key">,
+  body: (client: ClusterClient) => Promise<T>,
+): Promise<T> {
+  let onFailure: (error: unknown) => void = () => {};
+  const failed = new Promise<never>((_, reject) => {
+    onFailure = reject;
+  });
+  const client = new ClusterClient({
+    client: zookeeper,
+    clock: realClock,
+    log: SILENT_LOG,
+    attach: (handler) => createClientMessenger(key, { registry: clientRegistry, handler }),
+    onFailure,
+  });
+  try {
+    return await Promise.race([body(client), failed]);
+  } finally {
+    await client.close();
+  }
 }

@@ -12,6 +12,7 @@
 import { join } from "node:path";
 import { formatQuantity } from "../../cluster/base/format.ts";
 import { emptiestHost } from "../../cluster/map/osd-hosts.ts";
+import type { PgId } from "../../cluster/map/pg-id.ts";
 import { type BlobStoreKind, DEFAULT_BLOB_STORE } from "../../osd/blob/blob-store.ts";
 
 export const HOST = "127.0.0.1";
@@ -27,6 +28,13 @@ export interface OsdEntry {
    * `kelp osd start`. The name is part of the `cluster.json` format.
    */
   readonly isKilled: boolean;
+}
+
+/** One OSD's copy of an object. */
+export interface Replica {
+  readonly osd: number;
+  readonly pg: PgId;
+  readonly object: string;
 }
 
 export interface Layout {
@@ -46,6 +54,8 @@ export interface Layout {
   readonly ports: Readonly<Record<string, number>>;
   /** Host addresses keyed by daemon name, for daemons that are not on loopback. */
   readonly addresses?: Readonly<Record<string, string>>;
+  /** Set by `kelp osd corrupt` until the repair is done, so that a restart resumes the repair. */
+  readonly corruptReplica?: Replica | undefined;
 }
 
 /** Requested layout. Omitted fields keep their current or default values. */

@@ -1,9 +1,10 @@
 /**
- * The agent inside `kelp up`. It starts, stops, kills, adds and removes OSDs on request, and
- * registers once for each simulated host. Changes to the layout are serialized.
+ * The agent inside `kelp up`. On request it starts, stops, kills, adds and removes OSDs, and
+ * corrupts replicas. It registers once for each simulated host. Layout changes are serialized.
  */
 import { randomInt } from "node:crypto";
 import { hostname } from "node:os";
+import { setTimeout as delay } from "node:timers/promises";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { type OsdId, osdId } from "../../cluster/base/ids.ts";
@@ -25,6 +26,7 @@ import { removeOsdDirectory, writeLayout } from "../data-directory/data-director
 import {
   addressOf,
   type Layout,
+  osdDirectory,
   withOsd,
   withoutOsd,
   withStopped,
@@ -34,6 +36,10 @@ import type { Supervisor } from "./supervisor.ts";
 
 const HOST_NAME = /^[a-z0-9][a-z0-9._-]{0,62}$/i;
 const MAX_NONCE = 2 ** 48 - 1;
+const REPAIR_RETRY_MS = 1_000;
+
+/** Loaded on demand, because it needs LevelDB and the cluster client. */
+const loadCorruption = () => import("./replica-corruption.ts");
 
 export interface AgentOptions {
   readonly directory: string;
@@ -59,6 +65,7 @@ export class Agent {
   readonly #options: AgentOptions;
   readonly #messenger: DeferredMessenger<AgentMessage>;
   readonly #registrations = new Map<string, Registration>();
+  readonly #closing = new AbortController();
   #zookeeper: ZooKeeperClient | undefined;
   #layout: Layout;
   #queue: Promise<unknown> = Promise.resolve();
@@ -89,9 +96,11 @@ export class Agent {
   register(zookeeper: ZooKeeperClient): void {
     this.#zookeeper = zookeeper;
     for (const { host } of this.#layout.osds) this.#registerHost(host);
+    this.#startRepair(zookeeper);
   }
 
   async close(): Promise<void> {
+    this.#closing.abort();
     await Promise.all([...this.#registrations.values()].map((each) => each.stop()));
     await this.#messenger.messenger.close(0);
   }
@@ -117,6 +126,8 @@ export class Agent {
       }
       case "removeOsd":
         return await this.#enqueue(() => this.#removeOsd(message.osd));
+      case "corruptReplica":
+        return await this.#awaitReady(await this.#enqueue(() => this.#corruptReplica(message.osd)));
       default:
         throw new ClusterError("REMOTE_FAILED", `unsupported agent request ${message.type}`);
     }
@@ -198,6 +209,57 @@ export class Agent {
     return done(text, osd);
   }
 
+  async #corruptReplica(osd: OsdId): Promise<AgentResponse | PendingStart> {
+    const { supervisor, directory, key: clusterKey } = this.#options;
+    const { chooseReplica, corruptStoredObject, describeReplica } = await loadCorruption();
+    const entry = this.#findOsd(osd);
+    if (entry === undefined) return unknownOsd(osd);
+    if (entry.isKilled) return refuse(`osd.${osd} is stopped; start it with kelp osd start ${osd}`);
+    const { corruptReplica: earlier } = this.#layout;
+    if (earlier !== undefined) {
+      return refuse(`${describeReplica(earlier)} has not been repaired yet; try again shortly`);
+    }
+    const client = this.#zookeeper;
+    if (client === undefined) return refuse("the cluster is still starting; try again shortly");
+    const { replica, key } = await chooseReplica({ client, key: clusterKey }, osd);
+    await this.#saveLayout({ ...this.#layout, corruptReplica: replica });
+    const text = `corrupted ${describeReplica(replica)}; a deep scrub will now detect and repair it`;
+    let start: PendingStart;
+    try {
+      await supervisor.stop(`osd.${osd}`);
+      await corruptStoredObject(osdDirectory(directory, osd), key);
+    } finally {
+      start = this.#launch(osd, text);
+      this.#startRepair(client);
+    }
+    return start;
+  }
+
+  /** Repairs the layout's corrupt replica, if there is one, in the background. */
+  #startRepair(client: ZooKeeperClient): void {
+    this.#repair(client).catch((error: unknown) => {
+      if (!this.#closing.signal.aborted) this.#options.fail(error);
+    });
+  }
+
+  async #repair(client: ZooKeeperClient): Promise<void> {
+    const { key, notify } = this.#options;
+    const { signal } = this.#closing;
+    const { corruptReplica: replica } = this.#layout;
+    if (replica === undefined) return;
+    const { repairReplica } = await loadCorruption();
+    for (;;) {
+      try {
+        await repairReplica({ client, key }, replica, { signal, notify });
+        break;
+      } catch (error) {
+        if (!isExpected(error)) throw error;
+        await delay(REPAIR_RETRY_MS, undefined, { signal });
+      }
+    }
+    await this.#enqueue(() => this.#saveLayout({ ...this.#layout, corruptReplica: undefined }));
+  }
+
   #launch(osd: OsdId, text: string): PendingStart {
     const { supervisor, directory } = this.#options;
     const entry = assertDefined(this.#findOsd(osd), `the layout entry of osd.${osd}`);
@@ -255,8 +317,16 @@ function done(text: string, osd: OsdId): AgentResponse {
 
 /** Returns expected failures, such as a full disk, to the client as an error response. */
 function toErrorResponse(error: unknown): AgentResponse {
-  if (error instanceof CommandError) return { type: "agentError", message: error.message };
+  if (isExpected(error)) return refuse(error.message);
   throw error;
+}
+
+function isExpected(error: unknown): error is Error {
+  return error instanceof CommandError || isClusterError(error) || isZooKeeperError(error);
+}
+
+function refuse(message: string): AgentResponse {
+  return { type: "agentError", message };
 }
 
 function unknownOsd(osd: OsdId): AgentResponse {

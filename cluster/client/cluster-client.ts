@@ -181,18 +181,20 @@ export class ClusterClient {
         if (pgNum !== undefined) return pgNum;
         throw new ClusterError("REMOTE_FAILED", `pool ${pool} does not exist`);
       },
-      listPg: async (pg, page) => {
-        const buildRequest = ({ epoch }: OsdMap) =>
-          ({ type: "listObjects", pg, epoch, ...page }) as const;
-        const { objects, cursor: next } = await this.#requestPg(
-          pg,
-          buildRequest,
-          "objectList",
-          timeoutMs,
-        );
-        return { objects, cursor: next };
-      },
+      listPg: (pg, page) => this.listPg(pg, page, timeoutMs),
     });
+  }
+
+  /** Lists one page of a PG's objects. Call `ready` first. */
+  async listPg(
+    pg: PgId,
+    page: { readonly cursor?: Uint8Array | undefined; readonly limit: number },
+    timeoutMs = OPERATION_TIMEOUT_MS,
+  ): Promise<ListedPage<Uint8Array>> {
+    const buildRequest = ({ epoch }: OsdMap) =>
+      ({ type: "listObjects", pg, epoch, ...page }) as const;
+    const { objects, cursor } = await this.#requestPg(pg, buildRequest, "objectList", timeoutMs);
+    return { objects, cursor };
   }
 
   /** Returns the primary's description of a PG as JSON, like `ceph pg query`. */

@@ -1,6 +1,6 @@
 /**
- * `kelp osd stop`, `kill`, `start` and `add`. They are executed by the agent of the OSD's host, the
- * process supervisor inside `kelp up`.
+ * `kelp osd stop`, `kill`, `start`, `add` and `corrupt`. They are executed by the agent of the
+ * OSD's host, the process supervisor inside `kelp up`.
  */
 
 import { AGENT_TIMEOUT_MS, selectAgent } from "../../../cluster/coordination/agent-requests.ts";
@@ -13,7 +13,7 @@ import {
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { AgentMessage } from "../../../cluster/message/agent.ts";
 import { EXIT_CODE, errorWithHint } from "../../args/errors.ts";
-import { parseOsdList } from "../../args/parsers.ts";
+import { parseOsd, parseOsdList } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import {
   addChangeOptions,
@@ -30,6 +30,11 @@ import { unknownOsdError } from "./osd-state.ts";
 const PROCESS_HELP = `
 Works on OSDs started by kelp up. A stopped or killed OSD stays down until
 kelp osd start. Prints one line per OSD, also with --json.`;
+
+const CORRUPT_HELP = `
+Works on OSDs started by kelp up. Stops the OSD, changes one stored byte of one
+object and restarts the OSD. A deep scrub then marks the PG inconsistent, and a
+second one repairs it. Requires a clean cluster and two other good replicas.`;
 
 type ProcessCommand = "stopOsd" | "killOsd" | "startOsd";
 type Agents = ReadonlyMap<string, RegisteredDaemon>;
@@ -73,6 +78,16 @@ export function registerOsdAgent(osd: Command): void {
           return;
         }
         await runAndPrint(flags, session, agent, { type: "addOsd", host });
+      }),
+    );
+  addQueryOptions(subcommand(osd, "corrupt", "corrupt one object replica, to demonstrate scrub"))
+    .argument("<osd>", "OSD ID, e.g. 3 or osd.3", parseOsd)
+    .addHelpText("after", CORRUPT_HELP)
+    .action((id: OsdId, flags: MapFlags) =>
+      withCluster(flags, async (session) => {
+        const host = hostOf(await readLatestMap(session.client), id);
+        const agent = findAgent(host, await readRegistrations(session.client, "agent"));
+        await runAndPrint(flags, session, agent, { type: "corruptReplica", osd: id });
       }),
     );
 }

@@ -7,6 +7,7 @@ import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import type { KvStore } from "../../../cluster/kv/store.ts";
 import { BLOB_STORE_KINDS, type BlobStore } from "../../../osd/blob/blob-store.ts";
 import { KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
+import { corruptObject } from "../../../osd/store/corrupt-object.ts";
 import { type FsckProgress, fsck, NumberRuns } from "../../../osd/store/fsck.ts";
 import type { JournalFile } from "../../../osd/store/journal-file.ts";
 import type { KvObjectStore } from "../../../osd/store/kv-object-store.ts";
@@ -114,6 +115,16 @@ describe.each(BLOB_STORE_KINDS)("with the %s blob store", (blobStore) => {
         'object: object "large" in pool 1: head is corrupt',
         "unnamed: 3 orphaned extents",
         "unnamed: 1 orphaned omap entries",
+      ]);
+    });
+
+    test("the one extent that corruptObject has changed", async () => {
+      const corrupt = (name: string) => corruptObject({ meta, blobs, journal }, keyOf(name));
+      expect([await corrupt("small"), await corrupt("gone")]).toEqual([false, false]);
+      expect(await runFsck()).toEqual([]);
+      expect(await corrupt("large")).toBe(true);
+      expect(await runFsck()).toEqual([
+        'object: object "large" in pool 1: 75712 bytes at offset 524288 are missing or corrupt',
       ]);
     });
 
