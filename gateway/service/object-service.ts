@@ -274,6 +274,7 @@ export class ObjectService {
 
   /** Splits in the background. A split that fails is retried after the next write to the shard. */
   #splitIfNeeded({ index, name }: Bucket, key: string, need: SplitNeed): void {
+    index.setThrottled(key, need !== "none");
     if (need === "none") return;
     index.split(key, { isOverdue: need === "overdue" }).catch((error: unknown) => {
       this.#options.log.warn(`failed to split an index shard of bucket ${name}`, { error });

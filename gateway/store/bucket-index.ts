@@ -18,8 +18,8 @@ import {
 } from "../../cluster/client/class/bucket-index/index-keys.ts";
 import type { ShardHeader } from "../../cluster/client/class/bucket-index/index-rows.ts";
 import type { ClassMethod } from "../../cluster/client/class/class-method.ts";
-import { ServiceError } from "../service-error.ts";
 import { callIndex, isIndexError, type OsdClient } from "./operation.ts";
+import { indexBusy, ShardThrottle } from "./shard-throttle.ts";
 import { recoverSplit, splitShard } from "./splitter.ts";
 
 /** How long a call is retried while its key is moving between shards. */
@@ -57,6 +57,8 @@ export class BucketIndex {
   readonly #ranges: ShardRanges;
   /** Shards that this gateway is currently splitting. */
   readonly #splitting = new Set<string>();
+  /** Throttles of the shards that were too large at their last write. */
+  readonly #throttles = new Map<string, ShardThrottle>();
   /** Header reads in flight, by shard. */
   readonly #headerReads = new Map<string, Promise<void>>();
 
@@ -82,11 +84,12 @@ export class BucketIndex {
     position: IndexPosition,
     input: Input,
   ): Promise<Output> {
-    const { client, clock, pool } = this.#options;
+    const { clock, pool } = this.#options;
     const deadlineMs = clock.nowMs() + MAX_RETRY_MS;
     let busySinceMs: number | undefined;
     for (;;) {
       const { object } = this.#ranges.find(position);
+      const client = this.#throttles.get(object)?.clientUntil(deadlineMs) ?? this.#options.client;
       try {
         return await callIndex(client, { pool, object }, method, input);
       } catch (error) {
@@ -134,6 +137,15 @@ export class BucketIndex {
       .finally(() => this.#headerReads.delete(object));
     this.#headerReads.set(object, read);
     return read;
+  }
+
+  /** Starts or stops throttling the calls to the shard that owns `key`. */
+  setThrottled(key: string, isThrottled: boolean): void {
+    if (!isThrottled && this.#throttles.size === 0) return;
+    const object = this.shardOf(key);
+    if (!isThrottled) this.#throttles.delete(object);
+    else if (!this.#throttles.has(object))
+      this.#throttles.set(object, new ShardThrottle(this.#options));
   }
 
   /**
@@ -185,10 +197,6 @@ export async function readHeader(
   object: string,
 ): Promise<ShardHeader> {
   return (await callIndex(client, { pool, object }, indexClass.header, {})).header;
-}
-
-function indexBusy(cause: Error): ServiceError {
-  return new ServiceError("INDEX_BUSY", "The bucket index is busy.", { cause });
 }
 
 export interface ShardRange {

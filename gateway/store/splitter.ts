@@ -122,8 +122,8 @@ async function copyChanges(
     after = page.lastChange;
     if (page.remaining <= backlog) return after;
     // Without this check, a steady stream of writes could keep the split running forever.
-    const isConvergingSlowly = page.remaining >= previousBacklog / 2;
-    if (backlog > 0 && isConvergingSlowly && page.remaining <= MAX_FREEZE_BACKLOG) return after;
+    const isConverging = page.remaining < previousBacklog;
+    if (backlog > 0 && !isConverging && page.remaining <= MAX_FREEZE_BACKLOG) return after;
     previousBacklog = page.remaining;
   }
 }

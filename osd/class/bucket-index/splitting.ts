@@ -27,7 +27,7 @@ import {
 } from "../../../cluster/client/class/bucket-index/index-keys.ts";
 import type { ShardCounts } from "../../../cluster/client/class/bucket-index/index-rows.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
-import type { MethodsOf } from "../object-class.ts";
+import type { MethodContext, MethodsOf } from "../object-class.ts";
 import { entryRow, noncurrentRow } from "./key-versions.ts";
 import { failWith, openShard, type Shard } from "./shard.ts";
 import { countPart, partRow } from "./uploads.ts";
@@ -35,6 +35,9 @@ import { countPart, partRow } from "./uploads.ts";
 /** A split that has not frozen the shard within this time can be replaced by a new one. */
 const SPLIT_TIMEOUT_MS = 60_000;
 const PAGE_ROWS = 1_000;
+/** Size of a page of changed rows. It must fit in one response, and in one `fill` operation. */
+const CHANGED_PAGE_BYTES = 2 << 20;
+const CHANGES_PER_LOOKUP = 32;
 const TRIM_PAGE_ROWS = 2_000;
 /** The tail of a shard is the last sixteenth of its keys. */
 const TAIL_DIVISOR = 16;
@@ -84,14 +87,12 @@ export const splittingMethods = {
     const from = concatBytes(SPLIT_LOG_PREFIX, sequenceSuffix(after + 1));
     const range = { from, until: prefixEnd(SPLIT_LOG_PREFIX), limit: PAGE_ROWS };
     const { rows } = await context.getRange(range);
-    // Return each changed row once, with its current value.
-    const keys = [...new Map(rows.map(({ value }) => [toHex(value), value])).values()];
-    const values = await context.getRows(keys);
-    return {
-      rows: keys.map((key, index) => ({ key, value: values[index] })),
-      lastChange: after + rows.length,
-      remaining: changes - after - rows.length,
-    };
+    const page = await readChangedRows(
+      context,
+      rows.map(({ value }) => value),
+    );
+    const lastChange = after + page.changeCount;
+    return { rows: page.rows, lastChange, remaining: changes - lastChange };
   },
 
   async fill(context, { bucket, token, rows }) {
@@ -173,6 +174,27 @@ export const splittingMethods = {
 function requireSplit({ context, header }: Shard, token: string) {
   const { split } = header;
   return split?.token === token ? split : failWith(context, "GONE", "the split was aborted");
+}
+
+/**
+ * Reads the current values of the logged keys until the page is full, and returns each row once.
+ * `changeCount` is the number of log entries that the page covers.
+ */
+async function readChangedRows(context: MethodContext, logged: readonly Uint8Array[]) {
+  const rows = new Map<string, { key: Uint8Array; value: Uint8Array | undefined }>();
+  let [changeCount, bytes] = [0, 0];
+  while (changeCount < logged.length) {
+    const keys = logged.slice(changeCount, changeCount + CHANGES_PER_LOOKUP);
+    const values = await context.getRows(keys);
+    for (const [index, key] of keys.entries()) {
+      const value = values[index];
+      bytes += key.byteLength + (value?.byteLength ?? 0);
+      if (bytes > CHANGED_PAGE_BYTES) return { rows: [...rows.values()], changeCount };
+      rows.set(toHex(key), { key, value });
+      changeCount += 1;
+    }
+  }
+  return { rows: [...rows.values()], changeCount };
 }
 
 /**

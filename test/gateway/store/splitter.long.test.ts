@@ -50,6 +50,44 @@ test("writes during a split are not lost", async () => {
   expect(usage?.headers["x-rgw-object-count"]).toBe(String(KEYS.length + written.length));
 });
 
+test("a split copies more changed data than fits in one response", async () => {
+  const fixture = await startBucket(...KEYS);
+  const alice = fixture.caller();
+  const keys = Array.from({ length: 70 }, (_, index) => `z${10 + index}`);
+  const bodyOf = (key: string) => key.repeat(20_000);
+  await split(fixture, (client) =>
+    client.before("readChanged", async () => {
+      for (const key of keys) await alice.put(`/bucket/${key}`, bodyOf(key));
+    }),
+  );
+  expect(shardsOf(fixture)).toHaveLength(2);
+  for (const key of keys) expect((await alice.get(`/bucket/${key}`)).text).toBe(bodyOf(key));
+});
+
+test("large writes are throttled while their shard needs a split", async () => {
+  const fixture = await startBucket();
+  const { client, buckets } = fixture.gateway;
+  const { index } = await buckets.get(NAME);
+  let [inFlight, maxInFlight] = [0, 0];
+  const operate = client.operate.bind(client);
+  client.operate = async (...args) => {
+    maxInFlight = Math.max(maxInFlight, ++inFlight);
+    await new Promise(setImmediate);
+    return await operate(...args).finally(() => inFlight--);
+  };
+  const measureConcurrency = async () => {
+    maxInFlight = 0;
+    const put = (key: number) => fixture.caller().put(`/bucket/${key}`, Buffer.alloc(64 << 10));
+    const responses = await Promise.all(Array.from({ length: 20 }, (_, key) => put(key)));
+    expect(responses.map(({ outcome }) => outcome)).toEqual(Array(20).fill("200"));
+    return maxInFlight;
+  };
+  index.setThrottled("a", true);
+  expect(await measureConcurrency()).toBe(8);
+  // The responses have reported that the shard is small.
+  expect(await measureConcurrency()).toBe(20);
+});
+
 test("a gateway splits only two shards of a bucket at a time", async () => {
   const fixture = await startShardedBucket("b", "c", "d");
   const starts = ["a", "b", "c", "d"];

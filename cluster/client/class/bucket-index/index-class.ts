@@ -74,7 +74,7 @@ const maintenanceMethods = {
       after: optional(bytes),
     },
   ),
-  /** Returns the rows changed during the split, starting after change number `after`. */
+  /** Returns a page of the rows changed during the split, after change number `after`. */
   readChanged: query(
     { ...splitFields, after: u32 },
     { rows: list(movedRow, { max: MAX_PAGE_ITEMS }), lastChange: u32, remaining: u32 },
