@@ -23,7 +23,10 @@ import { closeLevelStores, openLevelStores } from "../../osd/store/level-object-
 import { MAX_INLINE_BYTES } from "../../osd/store/object-data.ts";
 import type { ObjectKey } from "../../osd/store/object-store.ts";
 import { CommandError, EXIT_CODE } from "../args/errors.ts";
-import { type ControllerAccess, withControllerClient } from "../../cluster/coordination/client-messenger.ts";
+import {
+  type ControllerAccess,
+  withControllerClient,
+} from "../../cluster/coordination/client-messenger.ts";
 import { withClusterClient } from "../connect/osd-access.ts";
 import type { Replica } from "../data-directory/layout.ts";
 

@@ -20,7 +20,7 @@ import {
   type ControllerFlags,
   withController,
 } from "../../connect/controller.ts";
-import type { ClusterSession } from "../../connect/coordinator.ts";
+import { type ClusterSession, withCluster } from "../../connect/coordinator.ts";
 import { addQueryOptions, type MapFlags, readLatestMap } from "../../connect/latest-map.ts";
 import { runAgentCommand } from "../../local-cluster/agent-client.ts";
 import { printDryRun } from "../../output/impact.ts";
