@@ -1,6 +1,6 @@
 import { expect, test, vi } from "vitest";
 import { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
-import type { OsdClient } from "../../../gateway/store/operation.ts";
+import { callIndex, type OsdClient } from "../../../gateway/store/operation.ts";
 import { splitShard } from "../../../gateway/store/splitter.ts";
 import {
   DAY_MS,
@@ -50,6 +50,44 @@ test("writes during a split are not lost", async () => {
   expect(usage?.headers["x-rgw-object-count"]).toBe(String(KEYS.length + written.length));
 });
 
+test("a split copies more changed data than fits in one response", async () => {
+  const fixture = await startBucket(...KEYS);
+  const alice = fixture.caller();
+  const keys = Array.from({ length: 70 }, (_, index) => `z${10 + index}`);
+  const bodyOf = (key: string) => key.repeat(20_000);
+  await split(fixture, (client) =>
+    client.before("readChanged", async () => {
+      for (const key of keys) await alice.put(`/bucket/${key}`, bodyOf(key));
+    }),
+  );
+  expect(shardsOf(fixture)).toHaveLength(2);
+  for (const key of keys) expect((await alice.get(`/bucket/${key}`)).text).toBe(bodyOf(key));
+});
+
+test("large writes are throttled while their shard needs a split", async () => {
+  const fixture = await startBucket();
+  const { client, buckets } = fixture.gateway;
+  const { index } = await buckets.get(NAME);
+  let [inFlight, maxInFlight] = [0, 0];
+  const operate = client.operate.bind(client);
+  client.operate = async (...args) => {
+    maxInFlight = Math.max(maxInFlight, ++inFlight);
+    await new Promise(setImmediate);
+    return await operate(...args).finally(() => inFlight--);
+  };
+  const measureConcurrency = async () => {
+    maxInFlight = 0;
+    const put = (key: number) => fixture.caller().put(`/bucket/${key}`, Buffer.alloc(64 << 10));
+    const responses = await Promise.all(Array.from({ length: 20 }, (_, key) => put(key)));
+    expect(responses.map(({ outcome }) => outcome)).toEqual(Array(20).fill("200"));
+    return maxInFlight;
+  };
+  index.setThrottled("a", true);
+  expect(await measureConcurrency()).toBe(8);
+  // The responses have reported that the shard is small.
+  expect(await measureConcurrency()).toBe(20);
+});
+
 test("a gateway splits only two shards of a bucket at a time", async () => {
   const fixture = await startShardedBucket("b", "c", "d");
   const starts = ["a", "b", "c", "d"];
@@ -61,6 +99,30 @@ test("a gateway splits only two shards of a bucket at a time", async () => {
   expect(shardsOf(fixture)).toHaveLength(4 + 2);
   await Promise.all(["c", "d"].map((key) => index.split(key)));
   expect(shardsOf(fixture)).toHaveLength(4 + 4);
+});
+
+test.each([
+  { rows: 10_000, splitCount: 2 },
+  { rows: 40_000, splitCount: 4 },
+])("writes to four shards of $rows rows start $splitCount splits", async ({ rows, splitCount }) => {
+  const fixture = await startShardedBucket("b", "c", "d");
+  const { client, buckets } = fixture.gateway;
+  for await (const { object, header } of (await buckets.get(NAME)).index.shards()) {
+    const at = { pool: INDEX_POOL, object };
+    await client.operate(at, [{ type: "remove" }]);
+    const counts = { ...header.counts, rows };
+    await callIndex(client, at, indexClass.create, { header: { ...header, counts } });
+  }
+  let started = 0;
+  const operate = client.operate.bind(client);
+  client.operate = (at, steps, options) => {
+    const [step] = steps;
+    if (step?.type !== "call" || step.method !== "beginSplit") return operate(at, steps, options);
+    started += 1;
+    return new Promise(() => {});
+  };
+  for (const key of ["a", "b", "c", "d"]) await fixture.caller().put(`/bucket/${key}`, key);
+  expect(started).toBe(splitCount);
 });
 
 test("concurrent requests to a new gateway discover each shard once", async () => {

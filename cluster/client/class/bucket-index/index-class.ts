@@ -74,7 +74,7 @@ const maintenanceMethods = {
       after: optional(bytes),
     },
   ),
-  /** Returns the rows changed during the split, starting after change number `after`. */
+  /** Returns a page of the rows changed during the split, after change number `after`. */
   readChanged: query(
     { ...splitFields, after: u32 },
     { rows: list(movedRow, { max: MAX_PAGE_ITEMS }), lastChange: u32, remaining: u32 },
@@ -197,8 +197,11 @@ export type VersionRole = TypeOf<typeof versionRole>;
 const versionRef = record({ sequence: u53, isNull: bool, isDeleteMarker: bool });
 export type VersionRef = TypeOf<typeof versionRef>;
 
-/** The result of a write. `needsSplit` means that the shard has grown too large. */
-const writeResult = { version: versionRef, modifiedAtMs: u53, needsSplit: bool } as const;
+/** "due" if the shard is too large, and "overdue" if it is several times too large. */
+const splitNeed = oneOf("none", "due", "overdue");
+export type SplitNeed = TypeOf<typeof splitNeed>;
+
+const writeResult = { version: versionRef, modifiedAtMs: u53, splitNeed } as const;
 
 const pageFields = {
   bucket: id,
