@@ -1,0 +1,61 @@
+/** The cluster log, newest event first. */
+import type { NumberedEvent } from "../../../cluster/coordination/cluster-log.ts";
+import { capitalize, request } from "../../client/api.ts";
+import { live } from "../../client/live.ts";
+import { useStore } from "../../client/store.ts";
+import { useQuery } from "../../client/use-query.ts";
+import { Button, Icon, useInput } from "../../ui/controls.tsx";
+import { Card, Loaded, Loading, Time, TONE_ICONS } from "../../ui/layout.tsx";
+import { Dialog, openDialog } from "../../ui/overlays.tsx";
+import "./activity.css";
+
+const RECENT_EVENTS = 5;
+const LEVEL_TONES = { info: "neutral", warn: "warning", error: "bad" } as const;
+
+export function EventsCard() {
+  const events = useStore(live.log);
+  const showAll = (
+    <Button kind="quiet" onClick={() => openDialog((close) => <LogDialog onClose={close} />)}>
+      Show all
+    </Button>
+  );
+  return (
+    <Card title="Events" actions={showAll}>
+      {events === undefined ? <Loading /> : <EventList events={events.slice(-RECENT_EVENTS)} />}
+    </Card>
+  );
+}
+
+function EventList({ events }: { events: readonly NumberedEvent[] }) {
+  if (events.length === 0) return <p class="muted">No events.</p>;
+  return (
+    <ol class="events" aria-label="Events">
+      {events.toReversed().map(({ number, wallMs, level, text }) => (
+        <li key={number} class={LEVEL_TONES[level]}>
+          <Icon of={TONE_ICONS[LEVEL_TONES[level]]} />
+          <span>
+            {level !== "info" && <span class="visually-hidden">{level}: </span>}
+            {capitalize(text)}
+          </span>
+          <Time ms={wallMs} />
+        </li>
+      ))}
+    </ol>
+  );
+}
+
+function LogDialog({ onClose }: { onClose: () => void }) {
+  const query = useQuery("log", () => request<NumberedEvent[]>("GET", "/log"));
+  const filter = useInput();
+  const isMatch = ({ text }: NumberedEvent) =>
+    text.toLowerCase().includes(filter.value.toLowerCase());
+  return (
+    <Dialog title="Cluster log" isWide onClose={onClose}>
+      <input type="search" aria-label="Filter events" placeholder="Filter events" {...filter} />
+      {/* biome-ignore lint/a11y/noNoninteractiveTabindex: keyboard users must be able to scroll it. */}
+      <section class="events-log" aria-label="All events" tabIndex={0}>
+        <Loaded query={query}>{(events) => <EventList events={events.filter(isMatch)} />}</Loaded>
+      </section>
+    </Dialog>
+  );
+}

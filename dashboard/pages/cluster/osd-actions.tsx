@@ -1,0 +1,229 @@
+/** What an operator can do to an OSD. Actions that move data show a preview first. */
+import { Bug, CircleMinus, CirclePlus, Droplets, Play, Power, Scale, Weight, Zap } from "lucide";
+import type { ComponentType } from "preact";
+import type { OsdAction } from "../../../admin/view/schemas.ts";
+import type { OsdId } from "../../../cluster/base/ids.ts";
+import type { Command } from "../../../cluster/message/command.ts";
+import type { OsdDfRow } from "../../../cluster/message/query.ts";
+import { request, session } from "../../client/api.ts";
+import { live } from "../../client/live.ts";
+import { Field, Menu, useInput } from "../../ui/controls.tsx";
+import { CommandDialog, ImpactPreview, usePreview } from "../../ui/map-change.tsx";
+import { FormDialog, openDialog, showError, showToast } from "../../ui/overlays.tsx";
+
+interface OsdDialogProps {
+  readonly osd: OsdId;
+  readonly onClose: () => void;
+}
+
+export function OsdMenu({ row: { osd, isUp, reweight, crushWeight } }: { row: OsdDfRow }) {
+  const canManage = session.value?.canManageOsds === true;
+  const open = (Dialog: ComponentType<OsdDialogProps>) => () =>
+    openDialog((close) => <Dialog osd={osd} onClose={close} />);
+  const start = (): void => {
+    showToast(`Starting osd.${osd}…`, "neutral");
+    runAction(osd, "start").catch(showError);
+  };
+  const items = [
+    canManage && !isUp && { label: "Start", icon: Play, onSelect: start },
+    reweight > 0
+      ? { label: "Mark out", icon: CircleMinus, onSelect: open(OutDialog) }
+      : { label: "Mark in", icon: CirclePlus, onSelect: open(InDialog) },
+    { label: "Reweight", icon: Scale, onSelect: open(ReweightDialog) },
+    { label: "Set CRUSH weight", icon: Weight, onSelect: open(CrushWeightDialog) },
+    crushWeight > 0 && { label: "Drain", icon: Droplets, onSelect: open(DrainDialog) },
+    ...(canManage && isUp
+      ? [
+          { label: "Stop", icon: Power, onSelect: () => openStopDialog(osd, "stop") },
+          {
+            label: "Corrupt a replica",
+            icon: Bug,
+            isDangerous: true,
+            onSelect: open(CorruptDialog),
+          },
+          {
+            label: "Kill",
+            icon: Zap,
+            isDangerous: true,
+            onSelect: () => openStopDialog(osd, "kill"),
+          },
+        ]
+      : []),
+  ];
+  return <Menu label={`Actions for osd.${osd}`} items={items} />;
+}
+
+async function runAction(osd: OsdId, action: OsdAction): Promise<void> {
+  showToast((await request<{ text: string }>("POST", `/osds/${osd}/${action}`)).text);
+}
+
+function findOsd(osd: OsdId): OsdDfRow | undefined {
+  return live.osds.value?.rows.find((row) => row.osd === osd);
+}
+
+export function OutDialog({ osd, onClose }: OsdDialogProps) {
+  const command: Command = { type: "osdOut", osds: [osd] };
+  return (
+    <CommandDialog title={`Mark osd.${osd} out`} submitLabel="Mark out" {...{ command, onClose }}>
+      <p>Its PGs move to other OSDs. It stays out until you mark it in.</p>
+    </CommandDialog>
+  );
+}
+
+function InDialog({ osd, onClose }: OsdDialogProps) {
+  const command: Command = { type: "osdIn", osds: [osd] };
+  return (
+    <CommandDialog title={`Mark osd.${osd} in`} submitLabel="Mark in" {...{ command, onClose }}>
+      <p>Its share of the PGs moves back to it.</p>
+    </CommandDialog>
+  );
+}
+
+function DrainDialog({ osd, onClose }: OsdDialogProps) {
+  const command: Command = { type: "crushReweight", item: `osd.${osd}`, weight: 0 };
+  return (
+    <CommandDialog title={`Drain osd.${osd}`} submitLabel="Drain" {...{ command, onClose }}>
+      <p>
+        This sets its CRUSH weight to 0, so all of its data moves to other OSDs. Once it is empty,
+        you can remove it with <code>kelp osd rm {osd}</code> without moving data again.
+      </p>
+    </CommandDialog>
+  );
+}
+
+/** `weight` is undefined while the input is empty. The controller checks the range. */
+function useWeight(initial = 0) {
+  const input = useInput(`${Number(initial.toFixed(5))}`);
+  return { input, weight: input.value === "" ? undefined : Number(input.value) };
+}
+
+function ReweightDialog({ osd, onClose }: OsdDialogProps) {
+  const { input, weight } = useWeight(findOsd(osd)?.reweight);
+  const command =
+    weight === undefined ? undefined : ({ type: "osdReweight", osd, weight } as const);
+  return (
+    <CommandDialog title={`Reweight osd.${osd}`} submitLabel="Reweight" {...{ command, onClose }}>
+      <Field label="Reweight" hint="The fraction of its PGs that the OSD keeps, from 0 to 1.">
+        <input type="number" required min={0} max={1} step="any" {...input} />
+      </Field>
+    </CommandDialog>
+  );
+}
+
+function CrushWeightDialog({ osd, onClose }: OsdDialogProps) {
+  const { input, weight } = useWeight(findOsd(osd)?.crushWeight);
+  const item = `osd.${osd}`;
+  const command =
+    weight === undefined ? undefined : ({ type: "crushReweight", item, weight } as const);
+  return (
+    <CommandDialog
+      title={`Set the CRUSH weight of ${item}`}
+      submitLabel="Set weight"
+      {...{ command, onClose }}
+    >
+      <Field
+        label="CRUSH weight"
+        hint="OSDs receive data in proportion to this. It is usually the disk size in TiB."
+      >
+        <input type="number" required min={0} step="any" {...input} />
+      </Field>
+    </CommandDialog>
+  );
+}
+
+const STOP_METHODS = {
+  kill: { verb: "Kill", description: "The process ends without warning, as in a crash." },
+  stop: { verb: "Stop", description: "The OSD asks to be marked down, then exits cleanly." },
+} as const;
+
+export function openStopDialog(osd: OsdId, method: keyof typeof STOP_METHODS): void {
+  openDialog((close) => <StopDialog osd={osd} method={method} onClose={close} />);
+}
+
+function StopDialog({
+  osd,
+  method,
+  onClose,
+}: OsdDialogProps & { method: keyof typeof STOP_METHODS }) {
+  const { verb, description } = STOP_METHODS[method];
+  const preview = usePreview(`/previews/failed-osd/${osd}`);
+  return (
+    <FormDialog
+      title={`${verb} osd.${osd}`}
+      submitLabel={verb}
+      isDangerous
+      // The agent can stop a process even if no controller responds to the preview.
+      canSubmit={preview.data !== undefined || preview.error !== undefined}
+      onSubmit={() => runAction(osd, method)}
+      onClose={onClose}
+    >
+      <p>
+        {description} Its data stays on disk, and you can start it again. If it stays down, it is
+        marked out with this effect:
+      </p>
+      <ImpactPreview preview={preview} />
+    </FormDialog>
+  );
+}
+
+function CorruptDialog({ osd, onClose }: OsdDialogProps) {
+  return (
+    <FormDialog
+      title={`Corrupt a replica on osd.${osd}`}
+      submitLabel="Corrupt"
+      isDangerous
+      onSubmit={() => runAction(osd, "corrupt")}
+      onClose={onClose}
+    >
+      <p>
+        This stops the OSD, damages its replica of one object and starts it again. A deep scrub then
+        marks the PG inconsistent and repairs it from the other replicas.
+      </p>
+    </FormDialog>
+  );
+}
+
+export function openAddDialog(): void {
+  openDialog((close) => <AddDialog onClose={close} />);
+}
+
+/** Not a valid host name. */
+const NEW_HOST = "+";
+
+function AddDialog({ onClose }: { onClose: () => void }) {
+  const hosts = new Set(live.osds.value?.rows.flatMap(({ host }) => host || []));
+  const choice = useInput();
+  const newName = useInput(`h${hosts.size}`);
+  const isNewHost = choice.value === NEW_HOST;
+  const host = isNewHost ? newName.value.trim() : choice.value || undefined;
+  const preview = usePreview(host === "" ? undefined : "/previews/new-osd", { host });
+  const submit = async () =>
+    showToast((await request<{ text: string }>("POST", "/osds", { host })).text);
+  return (
+    <FormDialog
+      title="Add an OSD"
+      submitLabel="Add"
+      canSubmit={preview.data !== undefined}
+      onSubmit={submit}
+      onClose={onClose}
+    >
+      <Field label="Host">
+        <select {...choice}>
+          <option value="">The host with the fewest OSDs</option>
+          <option value={NEW_HOST}>A new host</option>
+          {[...hosts].map((name) => (
+            <option key={name} value={name}>
+              {name}
+            </option>
+          ))}
+        </select>
+      </Field>
+      {isNewHost && (
+        <Field label="Name of the new host">
+          <input required spellcheck={false} {...newName} />
+        </Field>
+      )}
+      {host !== "" && <ImpactPreview preview={preview} />}
+    </FormDialog>
+  );
+}

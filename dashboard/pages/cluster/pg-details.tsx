@@ -1,0 +1,65 @@
+import { useEffect, useState } from "preact/hooks";
+import { formatBytes, formatQuantity } from "../../../cluster/base/format.ts";
+import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
+import { formatPgState, type PgState } from "../../../cluster/map/pg-state.ts";
+import type { PgRow } from "../../../cluster/message/query.ts";
+import { describeError, request } from "../../client/api.ts";
+import { live } from "../../client/live.ts";
+import { Store, useStore } from "../../client/store.ts";
+import { useQuery } from "../../client/use-query.ts";
+
+/** A PG is requested only after the pointer has rested on it for this long. */
+const REQUEST_DELAY_MS = 100;
+
+/** The PG whose OSDs are highlighted. */
+export const inspectedPg = new Store<PgRow | undefined>(undefined);
+
+export function PgDetails({ pg, state }: { pg: PgId; state: PgState }) {
+  const id = formatPgId(pg);
+  const [restingId, setRestingId] = useState<string>();
+  useEffect(() => {
+    const timer = setTimeout(() => setRestingId(id), REQUEST_DELAY_MS);
+    return () => clearTimeout(timer);
+  }, [id]);
+  return (
+    <>
+      <div>
+        <strong>PG {id}</strong> <code>{formatPgState(state)}</code>
+      </div>
+      {restingId === id && <Placement pg={pg} state={state} />}
+    </>
+  );
+}
+
+function Placement({ pg, state }: { pg: PgId; state: PgState }) {
+  const epoch = useStore(live.status)?.epoch;
+  const { data, error } = useQuery(
+    formatPgId(pg),
+    () => request<PgRow>("GET", `/pools/${pg.pool}/pgs/${pg.seed}`),
+    `${state} ${epoch}`,
+  );
+  useEffect(() => {
+    inspectedPg.set(data);
+    return () => inspectedPg.set(undefined);
+  }, [data]);
+  if (error !== undefined) return <strong class="bad">{describeError(error)}</strong>;
+  return data === undefined ? null : <div class="muted">{describePg(data).join(" · ")}</div>;
+}
+
+function describePg(row: PgRow): string[] {
+  const { acting, up, objects, bytes } = row;
+  const list = (osds: readonly number[]) => osds.map((osd) => `osd.${osd}`).join(", ");
+  const targets = up.filter((osd) => !acting.includes(osd));
+  const problems = [
+    [row.degraded, "degraded replica"],
+    [row.misplaced, "misplaced replica"],
+    [row.unfound, "unfound object"],
+    [row.scrubErrors, "scrub error"],
+  ] as const;
+  return [
+    `On ${list(acting) || "no OSD"}`,
+    ...(targets.length > 0 ? [`moving to ${list(targets)}`] : []),
+    `${formatQuantity(objects, "object")}, ${formatBytes(bytes)}`,
+    ...problems.flatMap(([count, noun]) => (count > 0 ? formatQuantity(count, noun) : [])),
+  ];
+}

@@ -1,0 +1,130 @@
+/** The progress of recovery and rebalancing, or the reason that there is none. */
+import { CircleCheck } from "lucide";
+import {
+  formatBytes,
+  formatCount,
+  formatDuration,
+  formatPercent,
+  formatQuantity,
+} from "../../../cluster/base/format.ts";
+import { countPgKinds } from "../../../cluster/map/pg-state.ts";
+import type { ClusterStatus, ProgressEvent } from "../../../cluster/message/query.ts";
+import { live } from "../../client/live.ts";
+import { useStore } from "../../client/store.ts";
+import { Button, Icon } from "../../ui/controls.tsx";
+import { Card, Facts, Loading, Meter, Notice } from "../../ui/layout.tsx";
+import { openDialog } from "../../ui/overlays.tsx";
+import { OutDialog } from "./osd-actions.tsx";
+import "./activity.css";
+
+const MAX_PROGRESS_BARS = 4;
+
+export function RecoveryCard() {
+  const status = useStore(live.status);
+  return (
+    <Card title="Recovery">
+      {status === undefined ? <Loading /> : <Recovery status={status} />}
+    </Card>
+  );
+}
+
+function Recovery({ status }: { status: ClusterStatus }) {
+  const { progress, pgStates, pgCount, copies, degraded, misplaced, unfound, rates } = status;
+  const uncleanCount = pgCount - countPgKinds(pgStates).clean;
+  if (uncleanCount === 0) return <Idle progress={progress} />;
+  const active = progress.filter(
+    ({ done, total, finishedAgoMs }) => finishedAgoMs === undefined && done < total,
+  );
+  // The event that counts PGs summarizes all others, so it is shown only if there are none.
+  const specific = active.filter(({ unit }) => unit === "copies");
+  const ofReplicas = (count: number) =>
+    `${formatQuantity(count, "replica")} (${formatPercent(count / Math.max(copies, count))})`;
+  const rows: (readonly [string, string] | false)[] = [
+    ["Not clean", `${formatCount(uncleanCount)} of ${formatQuantity(pgCount, "PG")}`],
+    degraded > 0 && ["Degraded", ofReplicas(degraded)],
+    misplaced > 0 && ["Misplaced", ofReplicas(misplaced)],
+    unfound > 0 && ["Unfound", formatQuantity(unfound, "object")],
+    rates.recoveredObjects > 0 && ["Copying", `${formatBytes(rates.recoveredBytes)}/s`],
+  ];
+  return (
+    <>
+      <DownOsdNotice />
+      {(specific.length > 0 ? specific : active.filter(({ done }) => done > 0))
+        .slice(-MAX_PROGRESS_BARS)
+        .map((event) => (
+          <ProgressBar key={event.id} event={event} />
+        ))}
+      <Facts rows={rows.filter((row) => row !== false)} />
+    </>
+  );
+}
+
+function titleOf({ unit, title }: ProgressEvent): string {
+  return unit === "pgs" ? "Recovering PGs" : title;
+}
+
+function Idle({ progress }: { progress: readonly ProgressEvent[] }) {
+  const last = progress.find(({ unit }) => unit === "copies");
+  const { startedAgoMs = 0, finishedAgoMs } = last ?? {};
+  return (
+    <div class="recovery-idle good">
+      <Icon of={CircleCheck} />
+      <div>
+        <strong>All PGs are clean</strong>
+        <p class="muted">
+          {last === undefined || finishedAgoMs === undefined
+            ? "Every object has all of its replicas."
+            : `${last.title}. Finished ${formatDuration(finishedAgoMs)} ago, after ${formatDuration(Math.max(0, startedAgoMs - finishedAgoMs))}.`}
+        </p>
+      </div>
+    </div>
+  );
+}
+
+function ProgressBar({ event }: { event: ProgressEvent }) {
+  const { fraction, done, total, unit, etaMs, perSecond } = event;
+  const unknownEta = perSecond > 0 ? "estimating…" : "waiting";
+  return (
+    <div class="recovery-progress">
+      <div>
+        <span>{titleOf(event)}</span>
+        <strong>{Math.floor(fraction * 100)}%</strong>
+      </div>
+      <Meter label={titleOf(event)} fraction={fraction} tone="moving" />
+      <div>
+        <small>
+          {formatCount(Math.floor(done))} of{" "}
+          {formatQuantity(Math.ceil(total), unit === "pgs" ? "PG" : "replica")}
+        </small>
+        <small>
+          {etaMs === undefined ? unknownEta : `${formatDuration(Math.max(etaMs, 1_000))} left`}
+        </small>
+      </div>
+    </div>
+  );
+}
+
+/** Explains why no data moves right after a failure. */
+function DownOsdNotice() {
+  const waiting =
+    useStore(live.osds)?.rows.filter(({ isUp, reweight }) => !isUp && reweight > 0) ?? [];
+  const [first] = waiting;
+  if (first === undefined) return null;
+  const markOut = () => openDialog((close) => <OutDialog osd={first.osd} onClose={close} />);
+  const others = waiting.length > 1 ? ` and ${formatCount(waiting.length - 1)} more are` : " is";
+  return (
+    <Notice tone="warning">
+      <p>
+        <strong>
+          osd.{first.osd}
+          {others} down.
+        </strong>{" "}
+        A down OSD's data is copied to other OSDs once it is marked out, which normally happens
+        after <code>down-out-interval</code>.
+      </p>
+      <span class="recovery-action">
+        <Button onClick={markOut}>Mark osd.{first.osd} out now</Button>
+      </span>
+    </Notice>
+  );
+}

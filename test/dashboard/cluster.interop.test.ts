@@ -1,0 +1,109 @@
+/** The Overview and Cluster pages. The tests share one cluster and run in order. */
+import { randomBytes } from "node:crypto";
+import {
+  CreateBucketCommand,
+  GetObjectCommand,
+  PutObjectCommand,
+  S3Client,
+} from "@aws-sdk/client-s3";
+import type { Page } from "playwright-core";
+import { expect, onTestFinished, test } from "vitest";
+import type { PgMapping } from "../../cli/commands/pg/pg-mapping.ts";
+import type { HealthReport, OsdDf } from "../../cluster/message/query.ts";
+import { useLocalCluster } from "../support/cluster/local-cluster.ts";
+import { describeInBrowser, expectPresentable, useBrowser } from "./browser.ts";
+
+describeInBrowser("the dashboard", () => {
+  const cluster = useLocalCluster("--monitors", "1");
+  const open = useBrowser(cluster);
+  const query = async <T>(...args: string[]): Promise<T> =>
+    JSON.parse(await cluster.kelp(...args, "--json"));
+
+  test("Overview explains a failing health check, mutes it and logs that", async () => {
+    const page = await open("#/overview");
+    await page.getByRole("heading", { name: "Get started" }).waitFor();
+    await cluster.kelp("flag", "set", "noout");
+    const check = page.getByRole("article", { name: "OSDMAP_FLAGS" });
+    await check.getByText("kelp flag unset").waitFor();
+    await expectPresentable(page, "overview");
+
+    await check.getByRole("button", { name: "Mute" }).click();
+    await check.getByRole("button", { name: "Unmute" }).waitFor();
+    const { checks } = await query<HealthReport>("health");
+    expect(checks).toContainEqual(expect.objectContaining({ code: "OSDMAP_FLAGS", isMuted: true }));
+    await page
+      .getByRole("list", { name: "Events" })
+      .getByText(/muted health check/i)
+      .waitFor();
+
+    await cluster.kelp("flag", "unset", "noout");
+    await page.getByText("All health checks pass.").waitFor();
+  });
+
+  test("Cluster shows a killed OSD's data being restored, and the object survives", async () => {
+    const { endpoint, accessKey: accessKeyId, secretKey: secretAccessKey } = cluster.info.s3;
+    const credentials = { accessKeyId, secretAccessKey };
+    const s3 = new S3Client({ endpoint, region: "us-east-1", forcePathStyle: true, credentials });
+    onTestFinished(() => s3.destroy());
+    const object = { Bucket: "photos", Key: "kelp.bin" };
+    const body = randomBytes(1 << 20);
+    await s3.send(new CreateBucketCommand({ Bucket: object.Bucket }));
+    await s3.send(new PutObjectCommand({ ...object, Body: body }));
+    const { rows } = await query<OsdDf>("osd", "df");
+    await cluster.kelp("config", "set", "controller", "down-out-interval", "1s");
+    // Recovery is paused, because it could finish before the page has shown it.
+    await cluster.kelp("flag", "set", "norecover", "nobackfill");
+
+    const page = await open("#/cluster");
+    const victim = `osd.${rows.toSorted((left, right) => right.dataBytes - left.dataBytes)[0]?.osd}`;
+    await chooseAction(page, victim, "Kill");
+    await confirm(page, "Kill");
+    await page.getByRole("article", { name: victim }).getByText("down, out").waitFor();
+    const legend = page.getByRole("list", { name: "PG states" });
+    await legend.getByText("degraded").waitFor();
+    const flows = page.getByRole("img", { name: /^Data to copy/ });
+    await flows.waitFor();
+    await expectPresentable(page, "cluster");
+
+    await cluster.kelp("flag", "unset", "norecover", "nobackfill");
+    await page.getByText("All PGs are clean").waitFor();
+    await flows.waitFor({ state: "detached" });
+    const { Body } = await s3.send(new GetObjectCommand(object));
+    expect(body.equals((await Body?.transformToByteArray()) ?? Buffer.of())).toBe(true);
+
+    await page.getByRole("application").first().press("Home");
+    await page.keyboard.press("ArrowRight");
+    const { acting } = await query<PgMapping>("pg", "map", "1.1");
+    await page.getByText(`On ${acting.osds.map((osd) => `osd.${osd}`).join(", ")}`).waitFor();
+    await page
+      .getByRole("article", { name: `osd.${acting.primary}` })
+      .getByText("primary")
+      .waitFor();
+  });
+
+  test("Cluster adds an OSD on a new host and drains it", async () => {
+    const page = await open("#/cluster");
+    await page.getByRole("button", { name: "Add OSD" }).click();
+    await page.getByRole("combobox").selectOption("A new host");
+    await page.getByLabel("Name of the new host").fill("spare");
+    await confirm(page, "Add");
+    await page.getByRole("article", { name: "osd.4" }).getByText("up", { exact: true }).waitFor();
+    await chooseAction(page, "osd.4", "Drain");
+    await confirm(page, "Drain");
+    const { rows } = await query<OsdDf>("osd", "df");
+    expect(rows[4]).toMatchObject({ host: "spare", crushWeight: 0, reweight: 1 });
+  });
+});
+
+async function chooseAction(page: Page, osd: string, action: string): Promise<void> {
+  await page.getByRole("button", { name: `Actions for ${osd}` }).click();
+  await page.getByRole("button", { name: action, exact: true }).click();
+}
+
+/** Waits for the open dialog's preview, then submits the dialog. */
+async function confirm(page: Page, label: string): Promise<void> {
+  const dialog = page.getByRole("dialog");
+  await dialog.getByText("Data to move").waitFor();
+  await dialog.getByRole("button", { name: label, exact: true }).click();
+  await dialog.waitFor({ state: "detached" });
+}
