@@ -1,11 +1,7 @@
 /** The Overview and Cluster pages. The tests share one cluster and run in order. */
 import { randomBytes } from "node:crypto";
-import {
-  CreateBucketCommand,
-  GetObjectCommand,
-  PutObjectCommand,
-  S3Client,
-} from "@aws-sdk/client-s3";
+import { buffer } from "node:stream/consumers";
+import { S3 } from "@aws-sdk/client-s3";
 import type { Page } from "playwright-core";
 import { expect, onTestFinished, test } from "vitest";
 import type { PgMapping } from "../../cli/commands/pg/pg-mapping.ts";
@@ -38,23 +34,31 @@ describeInBrowser("the dashboard", () => {
 
     await cluster.kelp("flag", "unset", "noout");
     await page.getByText("All health checks pass.").waitFor();
+
+    const readBackground = () => page.evaluate("getComputedStyle(document.body).backgroundColor");
+    const light = await readBackground();
+    await page.getByRole("button", { name: "Switch theme" }).click();
+    expect(await readBackground()).not.toBe(light);
   });
 
   test("Cluster shows a killed OSD's data being restored, and the object survives", async () => {
     const { endpoint, accessKey: accessKeyId, secretKey: secretAccessKey } = cluster.info.s3;
     const credentials = { accessKeyId, secretAccessKey };
-    const s3 = new S3Client({ endpoint, region: "us-east-1", forcePathStyle: true, credentials });
+    const s3 = new S3({ endpoint, region: "us-east-1", forcePathStyle: true, credentials });
     onTestFinished(() => s3.destroy());
-    const object = { Bucket: "photos", Key: "kelp.bin" };
-    const body = randomBytes(1 << 20);
-    await s3.send(new CreateBucketCommand({ Bucket: object.Bucket }));
-    await s3.send(new PutObjectCommand({ ...object, Body: body }));
+    await s3.createBucket({ Bucket: "photos" });
+    const page = await open("#/buckets/photos");
+    const file = { name: "kelp.bin", mimeType: "", buffer: randomBytes(1 << 20) };
+    await page.getByLabel("Upload files").setInputFiles(file);
+    await page.getByText("1 file uploaded").waitFor();
+    await page.getByRole("button", { name: "Clear uploads" }).click();
+    await page.getByRole("link", { name: "Cluster", exact: true }).click();
+    await page.getByRole("article").getByText("1.0 MiB").first().waitFor();
     const { rows } = await query<OsdDf>("osd", "df");
     await cluster.kelp("config", "set", "controller", "down-out-interval", "1s");
     // Recovery is paused, because it could finish before the page has shown it.
     await cluster.kelp("flag", "set", "norecover", "nobackfill");
 
-    const page = await open("#/cluster");
     const victim = `osd.${rows.toSorted((left, right) => right.dataBytes - left.dataBytes)[0]?.osd}`;
     await chooseAction(page, victim, "Kill");
     await confirm(page, "Kill");
@@ -68,8 +72,6 @@ describeInBrowser("the dashboard", () => {
     await cluster.kelp("flag", "unset", "norecover", "nobackfill");
     await page.getByText("All PGs are clean").waitFor();
     await flows.waitFor({ state: "detached" });
-    const { Body } = await s3.send(new GetObjectCommand(object));
-    expect(body.equals((await Body?.transformToByteArray()) ?? Buffer.of())).toBe(true);
 
     await page.getByRole("application").first().press("Home");
     await page.keyboard.press("ArrowRight");
@@ -79,6 +81,13 @@ describeInBrowser("the dashboard", () => {
       .getByRole("article", { name: `osd.${acting.primary}` })
       .getByText("primary")
       .waitFor();
+
+    await page.goBack();
+    await page.getByRole("main").getByRole("link", { name: file.name, exact: true }).click();
+    const download = page.waitForEvent("download");
+    await page.getByRole("button", { name: "Download", exact: true }).click();
+    const downloaded = await buffer(await (await download).createReadStream());
+    expect(downloaded.equals(file.buffer)).toBe(true);
   });
 
   test("Cluster adds an OSD on a new host and drains it", async () => {

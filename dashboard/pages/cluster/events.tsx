@@ -12,8 +12,13 @@ import "./activity.css";
 const RECENT_EVENTS = 5;
 const LEVEL_TONES = { info: "neutral", warn: "warning", error: "bad" } as const;
 
+/** One failure raises and clears several health checks, which would push its cause out of view. */
+function isNotable({ level, text }: NumberedEvent): boolean {
+  return level === "error" || !text.startsWith("health check ");
+}
+
 export function EventsCard() {
-  const events = useStore(live.log);
+  const events = useStore(live.log)?.filter(isNotable);
   const showAll = (
     <Button kind="quiet" onClick={() => openDialog((close) => <LogDialog onClose={close} />)}>
       Show all

@@ -72,7 +72,7 @@ function placeArrows(parent: Element, flows: readonly DataFlow[]): Arrow[] {
   });
 }
 
-/** Returns a curve below two boxes in the same row, or else between the edges that face each other. */
+/** Returns a curve below two boxes in the same row, or else between their facing edges. */
 function connect(source: DOMRect, target: DOMRect): string {
   // Starting and ending off center keeps the arrows of opposite directions apart.
   const direction = target.x >= source.x ? 1 : -1;

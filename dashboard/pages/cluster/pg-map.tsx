@@ -22,7 +22,7 @@ import {
 import { PgDetails } from "./pg-details.tsx";
 
 const MAX_POOLS = 64;
-/** Cells shrink, within the limits of the pitch, until all of them fit in this many square pixels. */
+/** Cells shrink, down to MIN_PITCH, until all of them fit in this many square pixels. */
 const TARGET_AREA = 120_000;
 const MIN_PITCH = 4;
 const MAX_PITCH = 24;

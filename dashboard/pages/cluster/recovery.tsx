@@ -30,13 +30,15 @@ export function RecoveryCard() {
 
 function Recovery({ status }: { status: ClusterStatus }) {
   const { progress, pgStates, pgCount, copies, degraded, misplaced, unfound, rates } = status;
+  const flows = useStore(live.pgs)?.flows ?? [];
   const uncleanCount = pgCount - countPgKinds(pgStates).clean;
   if (uncleanCount === 0) return <Idle progress={progress} />;
   const active = progress.filter(
     ({ done, total, finishedAgoMs }) => finishedAgoMs === undefined && done < total,
   );
-  // The event that counts PGs summarizes all others, so it is shown only if there are none.
+  // The event that counts PGs summarizes the others, and it stays open while nothing can move.
   const specific = active.filter(({ unit }) => unit === "copies");
+  const shown = specific.length > 0 || flows.length === 0 ? specific : active;
   const ofReplicas = (count: number) =>
     `${formatQuantity(count, "replica")} (${formatPercent(count / Math.max(copies, count))})`;
   const rows: (readonly [string, string] | false)[] = [
@@ -49,11 +51,9 @@ function Recovery({ status }: { status: ClusterStatus }) {
   return (
     <>
       <DownOsdNotice />
-      {(specific.length > 0 ? specific : active.filter(({ done }) => done > 0))
-        .slice(-MAX_PROGRESS_BARS)
-        .map((event) => (
-          <ProgressBar key={event.id} event={event} />
-        ))}
+      {shown.slice(-MAX_PROGRESS_BARS).map((event) => (
+        <ProgressBar key={event.id} event={event} />
+      ))}
       <Facts rows={rows.filter((row) => row !== false)} />
     </>
   );

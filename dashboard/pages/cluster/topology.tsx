@@ -18,7 +18,7 @@ const HOST_ORDER = new Intl.Collator("en", { numeric: true });
 
 interface OsdProps {
   readonly row: OsdDfRow;
-  /** The OSD's data relative to the OSD that has the most. Unlike utilization, it differs between OSDs that share a disk. */
+  /** Data relative to the fullest OSD. Utilization is the same for all OSDs that share a disk. */
   readonly share: number;
   /** The OSD's role in the inspected PG. */
   readonly role: string | undefined;

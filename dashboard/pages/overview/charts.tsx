@@ -103,11 +103,11 @@ function createOptions({ series, format, minRange, increments }: ChartSpec, pale
   };
   return {
     ms: 1,
-    padding: [8, 4, 0, 0],
+    padding: [8, 30, 0, 0],
     legend: { show: false },
     cursor: { y: false, drag: { x: false } },
     scales: {
-      x: { range: (_, first, last) => [Math.min(first, last - MIN_SPAN_MS), last] },
+      x: { range: (_, first) => [Math.min(first, Date.now() - MIN_SPAN_MS), Date.now()] },
       y: { range: (_, _min, max) => [0, Math.max(minRange, 1.1 * max)] },
     },
     axes: [
