@@ -16,7 +16,7 @@ const cluster = (names: string): string[] => names.split(" ").map((name) => `clu
 /** The libraries that every daemon may use. */
 const COMMON = cluster("base wire config net runtime map message zookeeper coordination");
 
-const LIBRARIES = ["crush", ...COMMON, ...cluster("kv balancer client")];
+const LIBRARIES = ["crush", ...COMMON, ...cluster("kv balancer client placement-bench")];
 const DAEMONS = ["monitor", "osd", "gateway"];
 
 const LAYERS: Layers = {
@@ -29,6 +29,7 @@ const LAYERS: Layers = {
   "cluster/runtime": cluster("base wire config kv net"),
   "cluster/map": ["crush", ...cluster("base wire")],
   "cluster/balancer": ["crush", ...cluster("base map")],
+  "cluster/placement-bench": ["crush", ...cluster("base map balancer")],
   "cluster/message": cluster("base wire map"),
   "cluster/zookeeper": cluster("base wire net runtime"),
   "cluster/coordination": COMMON,

@@ -5,8 +5,8 @@
 import { spawnSync } from "node:child_process";
 import { availableParallelism } from "node:os";
 import { compareWithCrushtool } from "../../cli/commands/bench/crushtool.ts";
-import { createCluster } from "../../cli/placement-bench/cluster.ts";
-import type { KelpTimings } from "../../cli/placement-bench/report.ts";
+import { createCluster } from "../../cluster/placement-bench/cluster.ts";
+import type { KelpTimings } from "../../cluster/placement-bench/report.ts";
 import { poolId } from "../../cluster/base/ids.ts";
 import type { PlacementPool } from "../../cluster/map/pool.ts";
 import { WorkerPool } from "../../cluster/runtime/worker-pool.ts";

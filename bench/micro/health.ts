@@ -3,7 +3,7 @@
  * tick. The incremental summary is compared with a full scan.
  */
 
-import { median } from "../../cli/placement-bench/statistics.ts";
+import { median } from "../../cluster/placement-bench/statistics.ts";
 import { type OsdId, osdId, type PoolId } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { placementOf } from "../../cluster/map/osd-map-placement.ts";

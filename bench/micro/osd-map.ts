@@ -3,7 +3,7 @@
  * OSD map in which every PG has an upmap.
  */
 
-import { median } from "../../cli/placement-bench/statistics.ts";
+import { median } from "../../cluster/placement-bench/statistics.ts";
 import { assert, assertDefined } from "../../cluster/base/assert.ts";
 import { osdId, poolId } from "../../cluster/base/ids.ts";
 import { applyRecord, type EpochRecord, epochRecord } from "../../cluster/map/epoch-record.ts";

@@ -3,7 +3,7 @@
  * target, upmap items used, and run time. osdmaptool's time includes about 20 ms to read the map.
  */
 import { spawnSync } from "node:child_process";
-import { median } from "../../cli/placement-bench/statistics.ts";
+import { median } from "../../cluster/placement-bench/statistics.ts";
 import { balanceUpmaps } from "../../cluster/balancer/upmap.ts";
 import { withUpmapChanges } from "../../cluster/balancer/upmap-changes.ts";
 import { poolId } from "../../cluster/base/ids.ts";

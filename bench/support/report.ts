@@ -2,7 +2,7 @@
 
 import { availableParallelism, cpus, totalmem } from "node:os";
 import { type Column, formatTable } from "../../cli/output/table.ts";
-import { median, spread } from "../../cli/placement-bench/statistics.ts";
+import { median, spread } from "../../cluster/placement-bench/statistics.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import type { Bench, Measurement } from "./bench.ts";
 

@@ -2,9 +2,9 @@
  * SVG charts for the HTML report. Colors come from CSS variables, so they work in light and dark
  * mode.
  */
-import type { Balance, RandomBaseline } from "./balance.ts";
-import { figure, movementRatio, percent } from "./figure.ts";
-import type { OptimalMovement, PlacementReport, SchemeResult } from "./report.ts";
+import type { Balance, RandomBaseline } from "../../cluster/placement-bench/balance.ts";
+import { figure, movementRatio, percent } from "../../cluster/placement-bench/figure.ts";
+import type { OptimalMovement, PlacementReport, SchemeResult } from "../../cluster/placement-bench/report.ts";
 
 /** Escapes text and attribute values. Names come from user-supplied maps. */
 export function escapeHtml(text: string): string {

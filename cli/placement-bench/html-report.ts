@@ -1,9 +1,9 @@
 /** Renders the report as one self-contained HTML page, with no scripts or external resources. */
-import type { Balance } from "./balance.ts";
+import type { Balance } from "../../cluster/placement-bench/balance.ts";
 import { balanceChart, escapeHtml, movementChart, rateChart, tallestBar } from "./chart.ts";
-import { count, figure, movementRatio, percent } from "./figure.ts";
-import type { KelpTimings, PeerComparison, TimingSummary } from "./report.ts";
-import { movementNoise, type PlacementReport, type SchemeResult } from "./report.ts";
+import { count, figure, movementRatio, percent } from "../../cluster/placement-bench/figure.ts";
+import type { KelpTimings, PeerComparison, TimingSummary } from "../../cluster/placement-bench/report.ts";
+import { movementNoise, type PlacementReport, type SchemeResult } from "../../cluster/placement-bench/report.ts";
 import { describeScheme } from "./text-report.ts";
 
 /** Stylesheet of the HTML report. Colors are variables that dark mode overrides. */

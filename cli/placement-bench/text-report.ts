@@ -1,10 +1,10 @@
 /** Formats the benchmark report for an 80-column terminal. */
 import { type Column, formatTable } from "../output/table.ts";
 import { truncate, wrapHanging } from "../output/text.ts";
-import type { Balance } from "./balance.ts";
-import { count, duration, figure, movementRatio, percent } from "./figure.ts";
-import type { KelpTimings, PeerComparison, TimingSummary } from "./report.ts";
-import { movementNoise, type PlacementReport, type SchemeResult } from "./report.ts";
+import type { Balance } from "../../cluster/placement-bench/balance.ts";
+import { count, duration, figure, movementRatio, percent } from "../../cluster/placement-bench/figure.ts";
+import type { KelpTimings, PeerComparison, TimingSummary } from "../../cluster/placement-bench/report.ts";
+import { movementNoise, type PlacementReport, type SchemeResult } from "../../cluster/placement-bench/report.ts";
 
 const WIDTH = 80;
 

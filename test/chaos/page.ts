@@ -1,6 +1,6 @@
 /** Renders the report as a self-contained HTML page, styled like that of `kelp bench placement`. */
 import { escapeHtml, fixed, label, svg } from "../../cli/placement-bench/chart.ts";
-import { count } from "../../cli/placement-bench/figure.ts";
+import { count } from "../../cluster/placement-bench/figure.ts";
 import { STYLE, section, table, tile } from "../../cli/placement-bench/html-report.ts";
 import { ANOMALY_KINDS } from "./checker.ts";
 import {

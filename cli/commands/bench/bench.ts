@@ -17,11 +17,11 @@ import {
   type Cluster,
   createCluster,
   requireDevices,
-} from "../../placement-bench/cluster.ts";
+} from "../../../cluster/placement-bench/cluster.ts";
 import { formatHtmlReport } from "../../placement-bench/html-report.ts";
-import { measurePlacement, type Step } from "../../placement-bench/measure.ts";
-import type { PlacementReport, PlacementResults } from "../../placement-bench/report.ts";
-import { catchCrushError } from "../../placement-bench/scheme.ts";
+import { measurePlacement, type Step } from "../../../cluster/placement-bench/measure.ts";
+import type { PlacementReport, PlacementResults } from "../../../cluster/placement-bench/report.ts";
+import { catchCrushError } from "../../../cluster/placement-bench/scheme.ts";
 import { formatPartialReport, formatReport } from "../../placement-bench/text-report.ts";
 import {
   buildMap,
@@ -29,7 +29,7 @@ import {
   RULE_ID,
   type Topology,
   WEIGHTS,
-} from "../../placement-bench/topology.ts";
+} from "../../../cluster/placement-bench/topology.ts";
 import { compareWithCrushtool, requireCrushtool } from "./crushtool.ts";
 import { registerS3Bench } from "./s3.ts";
 

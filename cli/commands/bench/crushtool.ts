@@ -11,12 +11,12 @@ import { chooseArgsFor, DEFAULT_CHOOSE_ARGS } from "../../../crush/map/types.ts"
 import { compile } from "../../../crush/mapper/compiled.ts";
 import { simdMapper } from "../../../crush/simd/simd.ts";
 import { CommandError, EXIT_CODE } from "../../args/errors.ts";
-import type { Cluster } from "../../placement-bench/cluster.ts";
+import type { Cluster } from "../../../cluster/placement-bench/cluster.ts";
 import {
   type PeerComparison,
   type PeerRound,
   summarizeRounds,
-} from "../../placement-bench/report.ts";
+} from "../../../cluster/placement-bench/report.ts";
 
 export interface PeerRun {
   readonly mappingCount: number;

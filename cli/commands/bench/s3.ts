@@ -7,7 +7,7 @@ import { DIRECTORY_HELP } from "../../data-directory/data-directory.ts";
 import { type OutputFlags, printJson } from "../../output/output.ts";
 import { Progress } from "../../output/progress.ts";
 import { type Column, formatTable, RIGHT } from "../../output/table.ts";
-import { figure } from "../../placement-bench/figure.ts";
+import { figure } from "../../../cluster/placement-bench/figure.ts";
 import { S3RequestError } from "../../s3-bench/connection.ts";
 import {
   KEY_ORDERS,

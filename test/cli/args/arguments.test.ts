@@ -17,7 +17,7 @@ import {
   parsePositive,
   parseSize,
 } from "../../../cli/args/parsers.ts";
-import { buildMap } from "../../../cli/placement-bench/topology.ts";
+import { buildMap } from "../../../cluster/placement-bench/topology.ts";
 import type { Command } from "../../../cluster/message/command.ts";
 import { encodeBinary } from "../../../crush/format/binary.ts";
 import { printText } from "../../../crush/format/text-printer.ts";

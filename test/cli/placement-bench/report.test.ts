@@ -7,18 +7,18 @@ import {
   rateMovement,
   tallestBar,
 } from "../../../cli/placement-bench/chart.ts";
-import { duration, figure, movementRatio, percent } from "../../../cli/placement-bench/figure.ts";
+import { duration, figure, movementRatio, percent } from "../../../cluster/placement-bench/figure.ts";
 import { formatHtmlReport } from "../../../cli/placement-bench/html-report.ts";
-import { measurePlacement } from "../../../cli/placement-bench/measure.ts";
+import { measurePlacement } from "../../../cluster/placement-bench/measure.ts";
 import {
   movementNoise,
   type PlacementReport,
   type SchemeResult,
   summarizeRounds,
-} from "../../../cli/placement-bench/report.ts";
-import { median, spread } from "../../../cli/placement-bench/statistics.ts";
+} from "../../../cluster/placement-bench/report.ts";
+import { median, spread } from "../../../cluster/placement-bench/statistics.ts";
 import { formatPartialReport, formatReport } from "../../../cli/placement-bench/text-report.ts";
-import { generateCluster } from "./topology-fixture.ts";
+import { generateCluster } from "../../cluster/placement-bench/topology-fixture.ts";
 
 /** Builds a small report with every optional section, using a fake clock. */
 function sampleReport(): PlacementReport {

@@ -7,7 +7,7 @@ import { printText } from "../../../../crush/format/text-printer.ts";
 import { type RunResult, runKelp } from "../../../support/run-kelp.ts";
 import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
 import { unwrap } from "../../kelp-command.ts";
-import { generateMap } from "../../placement-bench/topology-fixture.ts";
+import { generateMap } from "../../../cluster/placement-bench/topology-fixture.ts";
 
 const TINY = ["--racks", "2", "--hosts", "2", "--osds", "2", "--pgs", "64", "--replicas", "2"];
 

@@ -2,8 +2,8 @@
  * The topology changes that the benchmark applies. At each level of the hierarchy, the seed picks
  * one item, which is cloned, removed, marked out, and reweighted to half.
  */
-import { assertDefined } from "../../cluster/base/assert.ts";
-import { createPrng, type Prng, randomPick } from "../../cluster/base/prng.ts";
+import { assertDefined } from "../base/assert.ts";
+import { createPrng, type Prng, randomPick } from "../base/prng.ts";
 import { unlinkItem } from "../../crush/map/builder.ts";
 import { shadowIdsOf } from "../../crush/map/classes.ts";
 import { editMap } from "../../crush/map/edit.ts";

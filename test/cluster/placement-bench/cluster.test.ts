@@ -6,7 +6,7 @@ import {
   type Device,
   FULL_WEIGHT,
   requireDevices,
-} from "../../../cli/placement-bench/cluster.ts";
+} from "../../../cluster/placement-bench/cluster.ts";
 import {
   countMissing,
   countMoved,
@@ -15,8 +15,8 @@ import {
   type Mapper,
   type Mapping,
   mapRange,
-} from "../../../cli/placement-bench/mapping.ts";
-import { fairShares, optimalMovement } from "../../../cli/placement-bench/shares.ts";
+} from "../../../cluster/placement-bench/mapping.ts";
+import { fairShares, optimalMovement } from "../../../cluster/placement-bench/shares.ts";
 import { compileText } from "../../../crush/format/text.ts";
 import { printText } from "../../../crush/format/text-printer.ts";
 import { CrushError } from "../../../crush/map/error.ts";

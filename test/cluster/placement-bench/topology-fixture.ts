@@ -1,5 +1,5 @@
-import { type Cluster, createCluster } from "../../../cli/placement-bench/cluster.ts";
-import { buildMap, RULE_ID, type Topology } from "../../../cli/placement-bench/topology.ts";
+import { type Cluster, createCluster } from "../../../cluster/placement-bench/cluster.ts";
+import { buildMap, RULE_ID, type Topology } from "../../../cluster/placement-bench/topology.ts";
 import type { CrushMap } from "../../../crush/map/types.ts";
 
 /** Defaults to two racks of two hosts of two equal OSDs, with the host as failure domain. */

@@ -1,15 +1,15 @@
 /** CRUSH schemes: the same hierarchy and rule, rebuilt with each bucket algorithm. */
 
-import { balanceUpmaps } from "../../cluster/balancer/upmap.ts";
-import { withUpmapChanges } from "../../cluster/balancer/upmap-changes.ts";
-import { poolId } from "../../cluster/base/ids.ts";
-import { pgTable } from "../../cluster/map/pg-table.ts";
+import { balanceUpmaps } from "../balancer/upmap.ts";
+import { withUpmapChanges } from "../balancer/upmap-changes.ts";
+import { poolId } from "../base/ids.ts";
+import { pgTable } from "../map/pg-table.ts";
 import {
   CrushMapper,
   Placement as PgPlacement,
   type PlacementMap,
-} from "../../cluster/map/placement.ts";
-import { type PlacementPool, ruleIdOf } from "../../cluster/map/pool.ts";
+} from "../map/placement.ts";
+import { type PlacementPool, ruleIdOf } from "../map/pool.ts";
 import { itemWeightsOf, makeBucket } from "../../crush/map/make-bucket.ts";
 import {
   type Algorithm,

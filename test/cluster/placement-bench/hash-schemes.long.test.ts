@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import type { Cluster, Device } from "../../../cli/placement-bench/cluster.ts";
+import type { Cluster, Device } from "../../../cluster/placement-bench/cluster.ts";
 import {
   jump,
   jumpScheme,
@@ -10,9 +10,9 @@ import {
   ringScheme,
   unitInterval,
   updateSlots,
-} from "../../../cli/placement-bench/hash-schemes.ts";
-import type { Placement, Scheme } from "../../../cli/placement-bench/scheme.ts";
-import { RULE_ID } from "../../../cli/placement-bench/topology.ts";
+} from "../../../cluster/placement-bench/hash-schemes.ts";
+import type { Placement, Scheme } from "../../../cluster/placement-bench/scheme.ts";
+import { RULE_ID } from "../../../cluster/placement-bench/topology.ts";
 import { generateMap } from "./topology-fixture.ts";
 
 /** Builds a cluster for schemes that use only the device list. Its CRUSH map is a placeholder. */

@@ -2,7 +2,7 @@
  * The benchmark's cluster model: a CRUSH map with one rule, and a flat device list derived from
  * them for the non-hierarchical schemes. Changes edit the map and then derive the list again.
  */
-import { assert } from "../../cluster/base/assert.ts";
+import { assert } from "../base/assert.ts";
 import { CrushError } from "../../crush/map/error.ts";
 import { itemWeightsOf } from "../../crush/map/make-bucket.ts";
 import { bucketOf, type CrushMap, OPCODE, type RuleStep } from "../../crush/map/types.ts";

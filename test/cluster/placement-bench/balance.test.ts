@@ -3,7 +3,7 @@ import {
   chooseHistogramSpan,
   computeRandomBaseline,
   measureBalance,
-} from "../../../cli/placement-bench/balance.ts";
+} from "../../../cluster/placement-bench/balance.ts";
 import { createPrng, randomInt } from "../../../cluster/base/prng.ts";
 
 /** Returns a map keyed by device ID. */

@@ -1,5 +1,5 @@
 /** Generates CRUSH maps with one root, one rule, and a hierarchy of racks, hosts and OSDs. */
-import { createPrng, randomPick } from "../../cluster/base/prng.ts";
+import { createPrng, randomPick } from "../base/prng.ts";
 import { addRule } from "../../crush/map/builder.ts";
 import { makeBucket } from "../../crush/map/make-bucket.ts";
 import { MapDraft } from "../../crush/map/map-draft.ts";

@@ -1,5 +1,5 @@
 /** The schemes that CRUSH is compared with: rendezvous, ring and jump hashing. */
-import { assert } from "../../cluster/base/assert.ts";
+import { assert } from "../base/assert.ts";
 import type { Cluster, Device } from "./cluster.ts";
 import type { Placement, Scheme } from "./scheme.ts";
 

@@ -3,7 +3,7 @@
  * same cluster, PGs and changes. All results except timings are determined by the scenario.
  */
 
-import { assert } from "../../cluster/base/assert.ts";
+import { assert } from "../base/assert.ts";
 import { CrushError } from "../../crush/map/error.ts";
 import { NONE } from "../../crush/map/types.ts";
 import { VACANT } from "../../crush/simd/simd.ts";

@@ -1,17 +1,17 @@
 import { describe, expect, test } from "vitest";
-import { type Change, generateChanges } from "../../../cli/placement-bench/change.ts";
-import { rendezvousScheme } from "../../../cli/placement-bench/hash-schemes.ts";
+import { type Change, generateChanges } from "../../../cluster/placement-bench/change.ts";
+import { rendezvousScheme } from "../../../cluster/placement-bench/hash-schemes.ts";
 import {
   measurePlacement,
   type PreparedChange,
   SchemeBench,
   type Step,
   schemesFor,
-} from "../../../cli/placement-bench/measure.ts";
-import type { SchemeResult } from "../../../cli/placement-bench/report.ts";
-import type { Placement, Scheme } from "../../../cli/placement-bench/scheme.ts";
-import { fairShares } from "../../../cli/placement-bench/shares.ts";
-import type { Topology } from "../../../cli/placement-bench/topology.ts";
+} from "../../../cluster/placement-bench/measure.ts";
+import type { SchemeResult } from "../../../cluster/placement-bench/report.ts";
+import type { Placement, Scheme } from "../../../cluster/placement-bench/scheme.ts";
+import { fairShares } from "../../../cluster/placement-bench/shares.ts";
+import type { Topology } from "../../../cluster/placement-bench/topology.ts";
 import { CrushError } from "../../../crush/map/error.ts";
 import type { CrushMap } from "../../../crush/map/types.ts";
 import { generateCluster } from "./topology-fixture.ts";

@@ -1,18 +1,18 @@
 import { describe, expect, test } from "vitest";
-import { createCluster } from "../../../cli/placement-bench/cluster.ts";
+import { createCluster } from "../../../cluster/placement-bench/cluster.ts";
 import {
   balancePool,
   crushSchemes,
   withAlgorithm,
-} from "../../../cli/placement-bench/crush-scheme.ts";
+} from "../../../cluster/placement-bench/crush-scheme.ts";
 import {
   countMoved,
   countReplicas,
   emptyMapping,
   mapRange,
   pgInputs,
-} from "../../../cli/placement-bench/mapping.ts";
-import { RULE_ID } from "../../../cli/placement-bench/topology.ts";
+} from "../../../cluster/placement-bench/mapping.ts";
+import { RULE_ID } from "../../../cluster/placement-bench/topology.ts";
 import { CrushError } from "../../../crush/map/error.ts";
 import { itemWeightsOf } from "../../../crush/map/make-bucket.ts";
 import { ALGORITHM, type Algorithm, type CrushMap } from "../../../crush/map/types.ts";
