@@ -38,7 +38,11 @@ const LAYERS: Layers = {
   osd: [...COMMON, ...cluster("kv client")],
   gateway: [...COMMON, ...cluster("client")],
   admin: [...DAEMONS, ...LIBRARIES],
-  dashboard: ["admin", "crush", ...cluster("base map balancer message coordination")],
+  dashboard: [
+    "admin",
+    "crush",
+    ...cluster("base map balancer message coordination placement-bench"),
+  ],
   cli: ["admin", ...DAEMONS, ...LIBRARIES],
 };
 
@@ -48,6 +52,7 @@ const PRODUCT_ENTRY_POINTS = [
   "cli/testing/index.ts",
   "cluster/runtime/worker-thread.ts",
   "dashboard/main.tsx",
+  "dashboard/pages/placement/worker.ts",
   "dashboard/vite.config.ts",
 ];
 

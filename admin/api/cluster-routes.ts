@@ -17,6 +17,7 @@ import { type Command, commandCodec } from "../../cluster/message/command.ts";
 import type { ControllerMessageOf } from "../../cluster/message/controller.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
+import { describePlacement } from "../view/placement.ts";
 import { listPools } from "../view/pools.ts";
 import {
   commandBody,
@@ -28,6 +29,7 @@ import {
   osdDfView,
   osdResultView,
   pgView,
+  placementView,
   poolsView,
   statusView,
 } from "../view/schemas.ts";
@@ -90,6 +92,11 @@ function addQueryRoutes({ app, context }: RouteContext): void {
       const pools = listPools(map).map((pool) => ({ ...pool, usage: usage.get(pool.pool) }));
       return { pools, rules: [...map.crush.ruleNames.values()] };
     },
+  );
+  app.get(
+    "/v1/placement",
+    { schema: { summary: "Get the inputs of CRUSH", response: { 200: placementView } } },
+    async () => describePlacement(await readMap(context)),
   );
   const params = Type.Object({ pool: decimal("Pool ID."), seed: decimal("PG number, in decimal.") });
   app.get(

@@ -237,6 +237,15 @@ export const poolsView = Type.Object({
 });
 export type PoolsView = View<typeof poolsView>;
 
+export const placementView = Type.Object({
+  crush: Type.String({ description: "The CRUSH map in Ceph's binary format, as base64." }),
+  reweights: Type.Array(count, { description: "By OSD ID, in 16.16 fixed point. 0 means out." }),
+  pools: Type.Array(
+    Type.Object({ pool: count, name: text, pgNum: count, size: count, ruleId: Type.Optional(count) }),
+  ),
+});
+export type PlacementView = View<typeof placementView>;
+
 export const logView = Type.Array(
   Type.Object({ number: count, wallMs: timeMs, level: Type.Enum(["info", "warn", "error"]), text }),
 );

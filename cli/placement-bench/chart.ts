@@ -4,7 +4,11 @@
  */
 import type { Balance, RandomBaseline } from "../../cluster/placement-bench/balance.ts";
 import { figure, movementRatio, percent } from "../../cluster/placement-bench/figure.ts";
-import type { OptimalMovement, PlacementReport, SchemeResult } from "../../cluster/placement-bench/report.ts";
+import type {
+  OptimalMovement,
+  PlacementReport,
+  SchemeResult,
+} from "../../cluster/placement-bench/report.ts";
 
 /** Escapes text and attribute values. Names come from user-supplied maps. */
 export function escapeHtml(text: string): string {

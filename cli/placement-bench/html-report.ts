@@ -2,8 +2,16 @@
 import type { Balance } from "../../cluster/placement-bench/balance.ts";
 import { balanceChart, escapeHtml, movementChart, rateChart, tallestBar } from "./chart.ts";
 import { count, figure, movementRatio, percent } from "../../cluster/placement-bench/figure.ts";
-import type { KelpTimings, PeerComparison, TimingSummary } from "../../cluster/placement-bench/report.ts";
-import { movementNoise, type PlacementReport, type SchemeResult } from "../../cluster/placement-bench/report.ts";
+import type {
+  KelpTimings,
+  PeerComparison,
+  TimingSummary,
+} from "../../cluster/placement-bench/report.ts";
+import {
+  movementNoise,
+  type PlacementReport,
+  type SchemeResult,
+} from "../../cluster/placement-bench/report.ts";
 import { describeScheme } from "./text-report.ts";
 
 /** Stylesheet of the HTML report. Colors are variables that dark mode overrides. */

@@ -2,9 +2,23 @@
 import { type Column, formatTable } from "../output/table.ts";
 import { truncate, wrapHanging } from "../output/text.ts";
 import type { Balance } from "../../cluster/placement-bench/balance.ts";
-import { count, duration, figure, movementRatio, percent } from "../../cluster/placement-bench/figure.ts";
-import type { KelpTimings, PeerComparison, TimingSummary } from "../../cluster/placement-bench/report.ts";
-import { movementNoise, type PlacementReport, type SchemeResult } from "../../cluster/placement-bench/report.ts";
+import {
+  count,
+  duration,
+  figure,
+  movementRatio,
+  percent,
+} from "../../cluster/placement-bench/figure.ts";
+import type {
+  KelpTimings,
+  PeerComparison,
+  TimingSummary,
+} from "../../cluster/placement-bench/report.ts";
+import {
+  movementNoise,
+  type PlacementReport,
+  type SchemeResult,
+} from "../../cluster/placement-bench/report.ts";
 
 const WIDTH = 80;
 

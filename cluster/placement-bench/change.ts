@@ -34,12 +34,15 @@ export function generateChanges({ map, ruleId }: Cluster, seed: number): Change[
       name: `${level} ${kind}`,
       kind,
       type,
-      apply: (cluster: Cluster) => EDITS[kind](cluster, victim),
+      apply: (cluster: Cluster) => EDITS[kind](cluster, victim, 0.5),
     }));
   });
 }
 
-const EDITS: Readonly<Record<ChangeKind, (cluster: Cluster, item: number) => Cluster>> = {
+/** `factor` applies to reweighting only. Throws CrushError if the map cannot hold the result. */
+type Edit = (cluster: Cluster, item: number, factor: number) => Cluster;
+
+export const EDITS: Readonly<Record<ChangeKind, Edit>> = {
   added: (cluster, item) => withMap(cluster, cloneItem(cluster.map, item)),
   removed: (cluster, item) => withMap(cluster, removeItem(cluster.map, item)),
   "marked out": (cluster, item) => {
@@ -47,7 +50,7 @@ const EDITS: Readonly<Record<ChangeKind, (cluster: Cluster, item: number) => Clu
     for (const device of devicesBelow(cluster.map, item)) deviceWeights[device] = 0;
     return createCluster(cluster.map, cluster, deviceWeights);
   },
-  reweighted: (cluster, item) => withMap(cluster, halveWeight(cluster.map, item)),
+  reweighted: (cluster, item, factor) => withMap(cluster, scaleWeight(cluster.map, item, factor)),
 };
 
 /** Devices added by the edit are fully in. */
@@ -81,7 +84,7 @@ function pickWeighted(map: CrushMap, items: readonly number[], prng: Prng): numb
 }
 
 /** Maps a shadow bucket to its original. Shadow trees are rebuilt after each edit. */
-function originalOf(map: CrushMap, item: number): number {
+export function originalOf(map: CrushMap, item: number): number {
   for (const [original, shadows] of map.classBuckets) {
     for (const shadow of shadows.values()) if (shadow === item) return original;
   }
@@ -94,6 +97,13 @@ function cloneItem(map: CrushMap, item: number): CrushMap {
   return editMap(map, (edit) => {
     const { draft } = edit;
     let device = map.maxDevices;
+    const names = new Set(map.itemNames.values());
+    const createName = (prefix: string, first: number): string => {
+      let number = first;
+      while (names.has(`${prefix}${number}`)) number++;
+      names.add(`${prefix}${number}`);
+      return `${prefix}${number}`;
+    };
     const clone = (original: number): number => {
       const bucket = bucketOf(map, original);
       const items = bucket?.items.map(clone) ?? [];
@@ -102,7 +112,8 @@ function cloneItem(map: CrushMap, item: number): CrushMap {
       if (bucket !== undefined) draft.addBucket({ ...bucket, id, items });
       const deviceClass = map.itemClasses.get(original);
       if (deviceClass !== undefined) draft.itemClasses.set(id, deviceClass);
-      draft.itemNames.set(id, `${nameOf(map, original)}-clone`);
+      const typeName = bucket && (map.typeNames.get(bucket.type) ?? "bucket");
+      draft.itemNames.set(id, typeName ? createName(typeName, 0) : createName("osd.", id));
       return id;
     };
     const parent = parentOf(map, item);
@@ -115,13 +126,13 @@ function removeItem(map: CrushMap, item: number): CrushMap {
   return unlinkItem(map, { item: nameOf(map, item), parent });
 }
 
-function halveWeight(map: CrushMap, item: number): CrushMap {
+function scaleWeight(map: CrushMap, item: number, factor: number): CrushMap {
   return editMap(map, (edit) => {
     const devices = edit.devicesBelow(item);
     for (const bucket of edit.draft.buckets) {
       if (bucket === undefined || !bucket.items.some((id) => devices.has(id))) continue;
       const weights = itemWeightsOf(bucket).map((weight, index) =>
-        devices.has(bucket.items[index] as number) ? Math.round(weight / 2) : weight,
+        devices.has(bucket.items[index] as number) ? Math.round(weight * factor) : weight,
       );
       edit.setContent(bucket, { items: bucket.items, weights });
     }

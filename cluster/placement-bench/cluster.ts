@@ -81,6 +81,16 @@ export function analyzeRule(map: CrushMap, ruleId: number): RuleShape {
   };
 }
 
+/**
+ * Whether the rule only puts each replica into a different failure domain. The fair shares and the
+ * non-CRUSH schemes cannot model other rules, such as "two racks, and two hosts in each".
+ */
+export function hasSimpleRule({ map, ruleId, replicas }: Cluster): boolean {
+  const [first, ...rest] = map.rules[ruleId]?.steps.filter(isChooseStep) ?? [];
+  const choosesAll = first !== undefined && (first.arg1 === 0 || first.arg1 >= replicas);
+  return choosesAll && rest.every(({ arg1, arg2 }) => arg1 === 1 && arg2 === 0);
+}
+
 function isChooseStep({ op }: RuleStep): boolean {
   return (
     op === OPCODE.chooseFirstn ||

@@ -25,20 +25,24 @@ import { type Cluster, FULL_WEIGHT } from "./cluster.ts";
 import type { BalancedPool, Placement, Pool, Scheme } from "./scheme.ts";
 
 /**
- * Runs Kelp's upmap balancer on the pool. Returns undefined if a pool of this type and size would
- * not select the cluster's rule.
+ * Runs Kelp's upmap balancer on the pool, starting from `upmaps`. Returns undefined if a pool of
+ * this type and size would not select the cluster's rule.
  */
-export function balancePool(cluster: Cluster, pool: Pool): BalancedPool | undefined {
-  const map = toPlacementMap(cluster, pool);
+export function balancePool(
+  cluster: Cluster,
+  pool: Pool,
+  upmaps: BalancedPool["upmaps"] = pgTable(),
+): BalancedPool | undefined {
+  const map = toPlacementMap(cluster, pool, upmaps);
   if (map === undefined) return undefined;
   const { changes, movedCount } = balanceUpmaps(map);
-  const id = poolId(pool.id);
-  const { osds } = new PgPlacement(withUpmapChanges(map, changes)).mapPool(id, "upmap");
+  const balanced = withUpmapChanges(map, changes);
+  const { osds } = new PgPlacement(balanced).mapPool(poolId(pool.id), "upmap");
   const mapping = { devices: osds, replicas: cluster.replicas };
-  return { mapping, movedCount, pgCount: changes.set.length };
+  return { mapping, upmaps: balanced.pgUpmapItems, movedCount, pgCount: changes.set.length };
 }
 
-function toPlacementMap(cluster: Cluster, { id, pgCount }: Pool): PlacementMap | undefined {
+function toPlacementMap(cluster: Cluster, { id, pgCount }: Pool, pgUpmapItems: BalancedPool["upmaps"]): PlacementMap | undefined {
   const { map, ruleId, replicas, deviceWeights } = cluster;
   const rule = map.rules[ruleId];
   if (rule === undefined) return undefined;
@@ -63,7 +67,7 @@ function toPlacementMap(cluster: Cluster, { id, pgCount }: Pool): PlacementMap |
     })),
     pools: new Map([[pool.id, pool]]),
     pgUpmap: pgTable(),
-    pgUpmapItems: pgTable(),
+    pgUpmapItems,
     pgTemp: pgTable(),
     primaryTemp: pgTable(),
   };

@@ -239,7 +239,7 @@ export class SchemeBench {
   }
 }
 
-function convertCluster({ convertMap }: Scheme, cluster: Cluster): Cluster {
+export function convertCluster({ convertMap }: Scheme, cluster: Cluster): Cluster {
   return convertMap === undefined ? cluster : { ...cluster, map: convertMap(cluster.map) };
 }
 

@@ -1,6 +1,7 @@
 /**
  * The interface of a placement scheme: a function from an input x to devices, with no lookup table.
  */
+import type { PlacementMap } from "../map/placement.ts";
 import { CrushError } from "../../crush/map/error.ts";
 import type { CrushMap } from "../../crush/map/types.ts";
 import type { BulkMapper } from "../../crush/simd/simd.ts";
@@ -15,6 +16,7 @@ export interface Pool {
 /** A pool's mapping after the upmap balancer has run. */
 export interface BalancedPool {
   readonly mapping: Mapping;
+  readonly upmaps: PlacementMap["pgUpmapItems"];
   /**
    * Number of PGs that received upmaps. `movedCount` is the number of replicas that those upmaps
    * move.

@@ -14,7 +14,14 @@ import type { Target } from "./runner.ts";
 
 const DICTIONARY = {
   query: Object.entries({ after: "1.6162", tenant: "acme", force: "true", to: "0", path: "/" }),
-  headers: Object.entries({ "content-type": "application/json", expect: "100-continue", origin: "http://localhost", cookie: "kelp=1; kelp=2", range: "bytes=5-1", "sec-fetch-site": "same-site" }),
+  headers: Object.entries({
+    "content-type": "application/json",
+    expect: "100-continue",
+    origin: "http://localhost",
+    cookie: "kelp=1; kelp=2",
+    range: "bytes=5-1",
+    "sec-fetch-site": "same-site",
+  }),
 };
 
 function json(line: string, body: object): Draft {
@@ -61,6 +68,7 @@ function adminRequests(name: string): Record<string, Draft> {
     AdminGetStatus: createDraft("GET /v1/status"),
     AdminListOsds: createDraft("GET /v1/osds"),
     AdminListPools: createDraft("GET /v1/pools"),
+    AdminGetPlacement: createDraft("GET /v1/placement"),
     AdminGetPg: createDraft("GET /v1/pools/1/pgs/1"),
     AdminMute: json("PUT /v1/health/mutes/OSD_DOWN", { durationMs: 1_000 }),
     AdminUnmute: createDraft("DELETE /v1/health/mutes/OSD_DOWN"),
@@ -74,7 +82,11 @@ function adminRequests(name: string): Record<string, Draft> {
       application: "",
       confirm: true,
     }),
-    AdminPreviewWeight: json("POST /v1/previews/command", { type: "osdReweight", osd: 0, weight: 0.5 }),
+    AdminPreviewWeight: json("POST /v1/previews/command", {
+      type: "osdReweight",
+      osd: 0,
+      weight: 0.5,
+    }),
     AdminPreviewNewOsd: json("POST /v1/previews/new-osd", { host: "h9" }),
     AdminPreviewFailure: createDraft("POST /v1/previews/failed-osd/0"),
     AdminGetConfig: createDraft("GET /v1/config"),

@@ -7,7 +7,12 @@ import {
   rateMovement,
   tallestBar,
 } from "../../../cli/placement-bench/chart.ts";
-import { duration, figure, movementRatio, percent } from "../../../cluster/placement-bench/figure.ts";
+import {
+  duration,
+  figure,
+  movementRatio,
+  percent,
+} from "../../../cluster/placement-bench/figure.ts";
 import { formatHtmlReport } from "../../../cli/placement-bench/html-report.ts";
 import { measurePlacement } from "../../../cluster/placement-bench/measure.ts";
 import {

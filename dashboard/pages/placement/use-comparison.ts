@@ -1,0 +1,28 @@
+import { useEffect, useState } from "preact/hooks";
+import type { ComparisonUpdate, SchemeRow } from "../../../cluster/placement-bench/compare.ts";
+import type { WhatIf } from "../../../cluster/placement-bench/what-if.ts";
+
+export interface Comparison extends ComparisonUpdate {
+  readonly error?: string;
+}
+
+/** Returns the results so far. A new `whatIf` cancels the worker and discards its results. */
+export function useComparison(whatIf: WhatIf): Comparison {
+  const [state, setState] = useState<Comparison & { whatIf?: WhatIf }>({ rows: [], progress: 0 });
+  useEffect(() => {
+    const worker = new Worker(new URL("./worker.ts", import.meta.url), { type: "module" });
+    const rows = new Map<string, SchemeRow>();
+    worker.onmessage = ({ data }: MessageEvent<ComparisonUpdate>) => {
+      for (const row of data.rows) rows.set(row.name, { ...rows.get(row.name), ...row });
+      setState({ whatIf, rows: [...rows.values()], progress: data.progress });
+    };
+    // If the script cannot be loaded, the event has no message.
+    worker.onerror = ({ message = "its code could not be loaded from the monitor" }) =>
+      setState({ whatIf, rows: [], progress: 0, error: message });
+    worker.postMessage(whatIf);
+    return () => worker.terminate();
+  }, [whatIf]);
+  if (state.whatIf === whatIf) return state;
+  // Keeping the names keeps the table from collapsing until the new worker has started.
+  return { rows: state.rows.map(({ name, description }) => ({ name, description })), progress: 0 };
+}

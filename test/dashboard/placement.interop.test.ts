@@ -1,0 +1,124 @@
+import type { Page } from "playwright-core";
+import { expect, test } from "vitest";
+import { formatPercent } from "../../cluster/base/format.ts";
+import { figure } from "../../cluster/placement-bench/figure.ts";
+import type { PlacementReport } from "../../cluster/placement-bench/report.ts";
+import { useLocalCluster } from "../support/cluster/local-cluster.ts";
+import { describeInBrowser, expectPresentable, useBrowser } from "./browser.ts";
+
+const TEST = { timeout: 300_000 };
+const POLL = { timeout: 60_000 };
+
+/** Reads the PG count of each OSD that has one from the topology's tooltips. */
+async function readPgCounts(page: Page): Promise<Record<string, number>> {
+  const titles = await page.evaluate<string[]>(
+    '[...document.querySelectorAll(".placement-osd")].map((cell) => cell.title)',
+  );
+  const matches = titles.map((title) => /^osd\.(\d+), [^:]*: (\d+) PG/.exec(title));
+  return Object.fromEntries(
+    matches.flatMap((match) => (match ? [[match[1], Number(match[2])]] : [])),
+  );
+}
+
+function countPgs(upSets: readonly number[][]): Record<string, number> {
+  const counts: Record<string, number> = {};
+  for (const osd of upSets.flat()) counts[osd] = (counts[osd] ?? 0) + 1;
+  return counts;
+}
+
+async function simulate(page: Page, item: string, action: string): Promise<void> {
+  await page.getByLabel("OSD or bucket to change").selectOption(item);
+  await page.getByRole("button", { name: action, exact: true }).click();
+}
+
+const finished = (page: Page) => page.getByText("Calculated in this browser").waitFor();
+const rowOf = (page: Page, scheme: string) =>
+  page.locator("tr", { has: page.getByText(scheme, { exact: true }) });
+
+describeInBrowser("the Placement page", () => {
+  const cluster = useLocalCluster("--monitors", "1", "--osds", "4");
+  const open = useBrowser(cluster);
+  const readUpSets = async (): Promise<number[][]> => {
+    const pgs: { up: number[] }[] = JSON.parse(
+      await cluster.kelp("pg", "ls", "--pool", "lab", "--json"),
+    );
+    return pgs.map(({ up }) => up);
+  };
+
+  test("predicts where the live cluster puts PGs, without changing it", TEST, async () => {
+    await cluster.kelp("balancer", "off");
+    await cluster.kelp("pool", "create", "lab", "24", "--size", "2");
+    await cluster.kelp("osd", "reweight", "1", "0.5");
+    const before = await readUpSets();
+    const page = await open("#/placement");
+    await page.getByLabel("Pool").selectOption({ label: "lab" });
+    await expect.poll(() => readPgCounts(page), POLL).toEqual(countPgs(before));
+
+    await page.locator('[data-name="osd.2"]').click();
+    await page.getByRole("button", { name: "Mark out" }).click();
+    await page.getByText("osd.2 marked out").waitFor();
+    await finished(page);
+    const predicted = await readPgCounts(page);
+    const movement = await page.getByText(/, or \d+ PG replicas/).innerText();
+    expect(await rowOf(page, "jump").innerText()).toContain("the OSDs have different weights");
+    await expectPresentable(page, "placement-live");
+    expect(await readUpSets()).toEqual(before);
+
+    await cluster.kelp("osd", "out", "2");
+    const after = await readUpSets();
+    expect(predicted).toEqual(countPgs(after));
+    const moved = after.flatMap((up, pg) => up.filter((osd) => !before[pg]?.includes(osd)));
+    expect(movement).toContain(`or ${moved.length} PG replicas`);
+    // The page follows the live map, on which the simulated change no longer moves anything.
+    await page.getByText(", or 0 PG replicas").waitFor();
+  });
+
+  test("agrees with kelp bench placement on a made-up cluster", TEST, async () => {
+    const options = "--racks 1 --hosts 6 --osds 4 --pgs 1024 --json".split(" ");
+    const report: PlacementReport = JSON.parse(
+      await cluster.kelp("bench", "placement", ...options),
+    );
+    const page = await open("#/placement/made-up", { expectedErrors: /worker/ });
+    await finished(page);
+    const balances = [
+      ...report.schemes.map(({ name, balance }) => [name, balance] as const),
+      ["straw2 + upmap", report.schemes[0]?.upmap?.balance] as const,
+    ];
+    for (const [name, { stddev = 0, max = 0 } = {}] of balances) {
+      const cells = await rowOf(page, name).locator("td").allInnerTexts();
+      expect([cells[2], cells[3]?.split("\n")[0]], name).toEqual([
+        `${figure(stddev)} PGs`,
+        formatPercent(max),
+      ]);
+    }
+    await expectPresentable(page, "placement-small");
+
+    // Each of these steps cancels the calculation that the previous one started.
+    await page.getByRole("button", { name: "1,000 OSDs" }).click();
+    await simulate(page, "rack3", "Remove");
+    await simulate(page, "host0", "Add a copy");
+    await simulate(page, "host11", "Mark out");
+    await page.getByText("host11 marked out").waitFor();
+    await finished(page);
+    const counts = Object.values(await readPgCounts(page));
+    expect(counts).toHaveLength(900);
+    expect(counts.reduce((sum, count) => sum + count)).toBe(3 * 32_768);
+    await expectPresentable(page, "placement-large");
+
+    await page.getByRole("button", { name: "24 OSDs" }).click();
+    await page.getByText("skipped: rack3 is not in the topology").waitFor();
+    await page.getByLabel("Racks").fill("1000");
+    await page.getByText("24,000 OSDs exceed the limit of 4,096").waitFor();
+    await simulate(page, "rack0", "Remove");
+    await page.getByText("no OSD would be left to store data").waitFor();
+    await page.route(/worker/, (route) => route.abort());
+    await simulate(page, "host1", "Reweight");
+    await page.getByRole("button", { name: "Simulate" }).click();
+    await page.getByText("The simulation failed").waitFor();
+    await expectPresentable(page, "placement-failing");
+    await page.unrouteAll();
+    await page.getByRole("button", { name: "Retry" }).click();
+    await finished(page);
+    await page.getByText("host1 reweighted to 50%").waitFor();
+  });
+});
