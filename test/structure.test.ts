@@ -16,7 +16,7 @@ const cluster = (names: string): string[] => names.split(" ").map((name) => `clu
 /** The libraries that every daemon may use. */
 const COMMON = cluster("base wire config net runtime map message zookeeper coordination");
 
-const LIBRARIES = ["crush", ...COMMON, ...cluster("kv balancer client")];
+const LIBRARIES = ["crush", ...COMMON, ...cluster("kv balancer client placement-bench")];
 const DAEMONS = ["monitor", "osd", "gateway"];
 
 const LAYERS: Layers = {
@@ -29,6 +29,7 @@ const LAYERS: Layers = {
   "cluster/runtime": cluster("base wire config kv net"),
   "cluster/map": ["crush", ...cluster("base wire")],
   "cluster/balancer": ["crush", ...cluster("base map")],
+  "cluster/placement-bench": ["crush", ...cluster("base map balancer")],
   "cluster/message": cluster("base wire map"),
   "cluster/zookeeper": cluster("base wire net runtime"),
   "cluster/coordination": COMMON,
@@ -37,7 +38,11 @@ const LAYERS: Layers = {
   osd: [...COMMON, ...cluster("kv client")],
   gateway: [...COMMON, ...cluster("client")],
   admin: [...DAEMONS, ...LIBRARIES],
-  dashboard: ["admin", "crush", ...cluster("base map balancer message coordination")],
+  dashboard: [
+    "admin",
+    "crush",
+    ...cluster("base map balancer message coordination placement-bench"),
+  ],
   cli: ["admin", ...DAEMONS, ...LIBRARIES],
 };
 
@@ -47,6 +52,7 @@ const PRODUCT_ENTRY_POINTS = [
   "cli/testing/index.ts",
   "cluster/runtime/worker-thread.ts",
   "dashboard/main.tsx",
+  "dashboard/pages/placement/worker.ts",
   "dashboard/vite.config.ts",
 ];
 

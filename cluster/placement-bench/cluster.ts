@@ -2,7 +2,7 @@
  * The benchmark's cluster model: a CRUSH map with one rule, and a flat device list derived from
  * them for the non-hierarchical schemes. Changes edit the map and then derive the list again.
  */
-import { assert } from "../../cluster/base/assert.ts";
+import { assert } from "../base/assert.ts";
 import { CrushError } from "../../crush/map/error.ts";
 import { itemWeightsOf } from "../../crush/map/make-bucket.ts";
 import { bucketOf, type CrushMap, OPCODE, type RuleStep } from "../../crush/map/types.ts";
@@ -79,6 +79,16 @@ export function analyzeRule(map: CrushMap, ruleId: number): RuleShape {
     domainType: last.arg2,
     isPositional: last.op === OPCODE.chooseIndep || last.op === OPCODE.chooseleafIndep,
   };
+}
+
+/**
+ * Whether the rule only puts each replica into a different failure domain. The fair shares and the
+ * non-CRUSH schemes cannot model other rules, such as "two racks, and two hosts in each".
+ */
+export function hasSimpleRule({ map, ruleId, replicas }: Cluster): boolean {
+  const [first, ...rest] = map.rules[ruleId]?.steps.filter(isChooseStep) ?? [];
+  const choosesAll = first !== undefined && (first.arg1 === 0 || first.arg1 >= replicas);
+  return choosesAll && rest.every(({ arg1, arg2 }) => arg1 === 1 && arg2 === 0);
 }
 
 function isChooseStep({ op }: RuleStep): boolean {
