@@ -20,31 +20,16 @@ import { childPath } from "../zookeeper/protocol/path.ts";
 import { ensurePath } from "../zookeeper/recipe/ensure-path.ts";
 import { ignoreError, withRetries } from "../zookeeper/recipe/retry.ts";
 import { MemberList } from "../zookeeper/recipe/service-registry.ts";
+import { type CentralEntry, daemonTypeOf, GLOBAL, scopesFor } from "./config-scopes.ts";
 import { configPath, PATHS } from "./paths.ts";
 import { readExistingNodes } from "./read-many.ts";
 
-export const GLOBAL = "global";
 /** Patterns for targets and setting names, which must be valid znode names. */
 const TARGET_PATTERN = /^[a-z][a-z0-9._-]*$/;
 const NAME_PATTERN = /^[a-z][a-z0-9-]*$/;
 
 /** The configuration table of each daemon type. */
 export type ConfigTables = Readonly<Record<string, ConfigTable>>;
-
-export interface CentralEntry {
-  readonly who: string;
-  readonly name: string;
-  readonly text: string;
-}
-
-/** Returns the levels that apply to `daemon`, least specific first. */
-export function levelsOf(daemon: PeerName): string[] {
-  return [GLOBAL, daemonTypeOf(daemon), daemon];
-}
-
-function daemonTypeOf(who: string): string {
-  return who.split(".", 1)[0] ?? "";
-}
 
 /** Returns why the entry is invalid for `table`, or undefined. */
 function validateEntry(
@@ -199,7 +184,7 @@ export class CentralConfigWatch<T extends ConfigTable> {
   constructor(options: CentralConfigWatchOptions<T>) {
     const { client, daemon, table, onFailure } = options;
     this.#options = options;
-    const levels = levelsOf(daemon);
+    const levels = scopesFor(daemon);
     // Unknown names are not errors: they may be meant for another daemon type or version.
     this.#merger = new LevelMerger(levels.length, (name, text) =>
       hasSetting(table, name) ? validateEntry(table, { name, text }) : undefined,

@@ -2,23 +2,25 @@
 import type { Command } from "commander";
 import {
   CONFIG_TABLES,
-  daemonTypeOf,
   describeSettings,
-  type EffectiveSetting,
-  findOverrides,
   parseSettingName,
   resolveSettings,
   type SettingHelp,
 } from "../../../admin/view/settings.ts";
 import type { ConfigTable } from "../../../cluster/config/config-value.ts";
 import {
-  type CentralEntry,
-  GLOBAL,
   hasSetting,
   listCentralConfig,
   removeCentral,
   setCentralConfig,
 } from "../../../cluster/coordination/central-config.ts";
+import {
+  type CentralEntry,
+  daemonTypeOf,
+  type EffectiveSetting,
+  findOverrides,
+  GLOBAL,
+} from "../../../cluster/coordination/config-scopes.ts";
 import { formatUnknownName } from "../../args/did-you-mean.ts";
 import { CommandError, EXIT_CODE, toUsageError } from "../../args/errors.ts";
 import { subcommand } from "../../args/subcommand.ts";

@@ -1,13 +1,14 @@
 /** `kelp balancer`: toggles the controller's `balancer` setting and reports PG distribution. */
 
 import type { Command } from "commander";
-import { CONFIG_TABLES, findOverrides, resolveSettings } from "../../../admin/view/settings.ts";
+import { CONFIG_TABLES, resolveSettings } from "../../../admin/view/settings.ts";
 import { addTargets } from "../../../cluster/balancer/targets.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
 import {
   listCentralConfig,
   setCentralConfig,
 } from "../../../cluster/coordination/central-config.ts";
+import { findOverrides } from "../../../cluster/coordination/config-scopes.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
 import type { PoolMappings } from "../../../cluster/map/placement.ts";

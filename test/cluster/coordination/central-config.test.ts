@@ -6,13 +6,13 @@ import { type Config, defineConfig, loadConfig } from "../../../cluster/config/c
 import { duration, integer } from "../../../cluster/config/config-value.ts";
 import {
   CentralConfigWatch,
-  type CentralEntry,
   checkEntry,
   LevelMerger,
   listCentralConfig,
   removeCentral,
   setCentralConfig,
 } from "../../../cluster/coordination/central-config.ts";
+import type { CentralEntry } from "../../../cluster/coordination/config-scopes.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { ACL, MapFixture } from "./map-fixture.ts";
 

@@ -1,12 +1,9 @@
 import { beforeEach, describe, expect, test } from "vitest";
 import {
   CONFIG_TABLES,
-  daemonTypeOf,
   describeSettings,
-  findOverrides,
   parseSettingName,
   resolveSettings,
-  scopesFor,
 } from "../../../../admin/view/settings.ts";
 import {
   formatEffectiveSettings,
@@ -14,6 +11,11 @@ import {
   formatSettingHelp,
   formatSettingList,
 } from "../../../../cli/commands/cluster/config.ts";
+import {
+  daemonTypeOf,
+  findOverrides,
+  scopesFor,
+} from "../../../../cluster/coordination/config-scopes.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";
 
 const cluster = KelpCluster.use(beforeEach, { withController: false });
