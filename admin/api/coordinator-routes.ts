@@ -9,8 +9,9 @@ import {
 } from "../../cluster/coordination/central-config.ts";
 import { MAX_EVENTS, readClusterLog } from "../../cluster/coordination/cluster-log.ts";
 import { readEpochNode, readHistory, readUndo } from "../../cluster/coordination/map-reader.ts";
-import type { EpochRecord } from "../../cluster/map/epoch-record.ts";
+import type { EpochRecord, UndoRecord } from "../../cluster/map/epoch-record.ts";
 import { sectionOf } from "../../cluster/map/incremental.ts";
+import { isReversible } from "../../cluster/map/undo.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { formatPerms } from "../../cluster/zookeeper/protocol/acl.ts";
 import { validatePath } from "../../cluster/zookeeper/protocol/path.ts";
@@ -110,10 +111,11 @@ function addHistoryRoutes({ app, context: { zookeeper } }: RouteContext): void {
       await zookeeper.sync();
       const to = Number(query.to ?? (await readEpochNode(zookeeper)).epoch);
       const records = await readEpochs(to - EPOCHS_PER_PAGE + 1, to);
-      return records.toReversed().map(({ epoch, wallMs, controller, causes, rows }) => {
-        const isUndoable = rows.some(({ section }) => sectionOf(section).isUndoable);
-        return { epoch, wallMs, controller, causes, isUndoable };
+      const summaries = records.toReversed().map(async (record) => {
+        const undo = isConfiguration(record) ? await readUndo(zookeeper, record.epoch) : undefined;
+        return summarizeEpoch(record, undo);
       });
+      return await Promise.all(summaries);
     },
   );
   app.get(
@@ -131,10 +133,21 @@ function addHistoryRoutes({ app, context: { zookeeper } }: RouteContext): void {
         throw new ApiError(404, "NOT_FOUND", `epoch ${params.epoch} does not exist or was trimmed`);
       }
       const shown = { ...record, rows: record.rows.slice(0, MAX_EPOCH_ENTRIES) };
-      const report = buildEpochReport(shown, await readUndo(zookeeper, record.epoch));
-      return { ...report, rowCount: record.rows.length };
+      const undo = await readUndo(zookeeper, record.epoch);
+      const report = buildEpochReport(shown, undo);
+      return { ...report, ...summarizeEpoch(record, undo), rowCount: record.rows.length };
     },
   );
+}
+
+function isConfiguration({ rows }: EpochRecord): boolean {
+  return rows.some(({ section }) => sectionOf(section).isUndoable);
+}
+
+function summarizeEpoch(record: EpochRecord, undo: UndoRecord | undefined) {
+  const { epoch, wallMs, controller, causes } = record;
+  const isUndoable = isReversible(undo?.undoRows ?? []);
+  return { epoch, wallMs, controller, causes, isConfiguration: isConfiguration(record), isUndoable };
 }
 
 async function readZnode(client: ZooKeeperClient, path: string): Promise<ZnodeView> {

@@ -261,13 +261,10 @@ const epochHeader = {
   wallMs: timeMs,
   controller: text,
   causes: Type.Array(Type.Object({ author: text, what: text })),
+  isConfiguration: Type.Boolean({ description: "Whether the epoch changed any configuration." }),
+  isUndoable: Type.Boolean({ description: "An undo may still conflict with a later epoch." }),
 };
-export const epochListView = Type.Array(
-  Type.Object({
-    ...epochHeader,
-    isUndoable: Type.Boolean({ description: "Whether the epoch changed any configuration." }),
-  }),
-);
+export const epochListView = Type.Array(Type.Object(epochHeader));
 export type EpochListView = View<typeof epochListView>;
 
 const entryValue = Type.Union([Type.Record(text, Type.Unknown()), Type.Null()]);
