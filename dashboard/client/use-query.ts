@@ -32,3 +32,13 @@ export function useQuery<T>(key: string, load: () => Promise<T>, version?: unkno
   const current = state?.key === key ? state : undefined;
   return { data: current?.data, error: current?.error, reload };
 }
+
+/** Returns a `version` for data that has no live topic. It changes only while the tab is visible. */
+export function usePolling(intervalMs: number): number {
+  const [count, setCount] = useState(0);
+  useEffect(() => {
+    const timer = setInterval(() => document.hidden || setCount((old) => old + 1), intervalMs);
+    return () => clearInterval(timer);
+  }, [intervalMs]);
+  return count;
+}

@@ -3,7 +3,7 @@ import { Undo2 } from "lucide";
 import { useState } from "preact/hooks";
 import { describeImpact } from "../../admin/view/impact.ts";
 import type { Epoch } from "../../cluster/base/ids.ts";
-import type { Command, Impact } from "../../cluster/message/command.ts";
+import type { Command, CommandName, Impact } from "../../cluster/message/command.ts";
 import { describeError, RequestError, request } from "../client/api.ts";
 import { type Query, useQuery } from "../client/use-query.ts";
 import { Button, Checkbox, Spinner } from "./controls.tsx";
@@ -12,6 +12,12 @@ import { FormDialog, type FormDialogProps, openDialog, showToast } from "./overl
 
 /** The preview is requested when the input has not changed for this long. */
 const PREVIEW_DELAY_MS = 250;
+const IRREVERSIBLE_COMMANDS = new Set<CommandName | undefined>([
+  "poolCreate",
+  "poolDelete",
+  "osdDestroy",
+  "osdPurge",
+]);
 
 /** Requests a preview from `path`, and again whenever `body` changes. Undefined requests nothing. */
 export function usePreview(path: string | undefined, body?: unknown): Query<Impact | undefined> {
@@ -24,8 +30,13 @@ export function usePreview(path: string | undefined, body?: unknown): Query<Impa
   });
 }
 
+/** Omits the controller's advice to add --force: the dialog has a checkbox for that. */
+function describeRejection(error: unknown): string {
+  return describeError(error).replace("; nothing was changed, add --force to override", "");
+}
+
 export function ImpactPreview({ preview: { data, error } }: { preview: Query<Impact | undefined> }) {
-  if (error !== undefined) return <Notice tone="bad">{describeError(error)}</Notice>;
+  if (error !== undefined) return <Notice tone="bad">{describeRejection(error)}</Notice>;
   const rows = (data === undefined ? [] : describeImpact(data)).map(
     ({ label, text, isWarning }) =>
       [label, isWarning ? <strong class="bad">{text}</strong> : text] as const,
@@ -44,13 +55,13 @@ export function ImpactPreview({ preview: { data, error } }: { preview: Query<Imp
   );
 }
 
-interface CommandDialogProps extends Omit<FormDialogProps, "onSubmit" | "canSubmit"> {
+interface CommandDialogProps extends Omit<FormDialogProps, "onSubmit"> {
   /** Undefined while the form is incomplete. */
   readonly command: Command | undefined;
 }
 
 /** A form for one controller command. It can be submitted once its preview is shown. */
-export function CommandDialog({ command, children, ...props }: CommandDialogProps) {
+export function CommandDialog({ command, canSubmit = true, children, ...props }: CommandDialogProps) {
   const [isForced, setForced] = useState(false);
   const query = isForced ? "?force=true" : "";
   const preview = usePreview(command && `/previews/command${query}`, command);
@@ -61,10 +72,11 @@ export function CommandDialog({ command, children, ...props }: CommandDialogProp
       `/commands${query}`,
       command,
     );
-    showToast(text, "good", <UndoButton epoch={epoch} />);
+    const isFinal = IRREVERSIBLE_COMMANDS.has(command?.type);
+    showToast(text, "good", isFinal ? undefined : <UndoButton epoch={epoch} />);
   };
   return (
-    <FormDialog {...props} canSubmit={preview.data !== undefined} onSubmit={submit}>
+    <FormDialog {...props} canSubmit={canSubmit && preview.data !== undefined} onSubmit={submit}>
       {children}
       {command !== undefined && <ImpactPreview preview={preview} />}
       {(isUnsafe || isForced) && (
