@@ -1,5 +1,120 @@
-import { Page } from "../../ui/layout.tsx";
+/** The epochs of the cluster map, newest first. `#/history/12` shows one epoch. */
+import { History } from "lucide";
+import { useRef } from "preact/hooks";
+import type { EpochListView } from "../../../admin/view/schemas.ts";
+import { path, request } from "../../client/api.ts";
+import { live } from "../../client/live.ts";
+import { linkTo, route } from "../../client/route.ts";
+import { useStore } from "../../client/store.ts";
+import { useQuery } from "../../client/use-query.ts";
+import { Card, type Column, Empty, Loaded, Page, Table, Tabs, Time } from "../../ui/layout.tsx";
+import { UndoButton } from "../../ui/map-change.tsx";
+import { authorsOf, Causes, EpochPage } from "./epoch.tsx";
+import "./history.css";
+
+const EPOCHS_PER_PAGE = 50;
+/** Bounds the search for configuration changes. The next page continues it. */
+const MAX_SEARCHED_EPOCHS = 500;
+
+type EpochSummary = EpochListView[number];
 
 export function HistoryPage() {
-  return <Page title="Map history" />;
+  const { item, query } = useStore(route);
+  if (item !== "") return <EpochPage epoch={item} />;
+  return <EpochListPage to={query.get("to") ?? ""} only={query.get("only") ?? ""} />;
+}
+
+const COLUMNS: readonly Column<EpochSummary>[] = [
+  { title: "Epoch", cell: ({ epoch }) => <a href={linkTo("history", `${epoch}`)}>{epoch}</a> },
+  { title: "Time", kind: "secondary", cell: ({ wallMs }) => <Time ms={wallMs} /> },
+  { title: "Author", kind: "secondary", cell: authorsOf },
+  { title: "Change", cell: ({ causes }) => <Causes causes={causes} max={3} /> },
+  {
+    title: "Actions",
+    kind: "actions",
+    cell: ({ epoch, isUndoable }) => isUndoable && <UndoButton epoch={epoch} />,
+  },
+];
+
+function EpochListPage({ to, only }: { to: string; only: string }) {
+  const newest = useStore(live.status)?.epoch;
+  const isShown = ({ isConfiguration }: EpochSummary) => only === "" || isConfiguration;
+  const known = useRef<EpochListView>([]);
+  const load = async () => (known.current = await readEpochs(to, isShown, known.current));
+  const query = useQuery(`${to} ${only}`, load, to || newest);
+  const tabs = [
+    { label: "All epochs", href: linkTo("history"), isCurrent: only === "" },
+    {
+      label: "Configuration changes",
+      href: linkTo("history", "", { only: "configuration" }),
+      isCurrent: only !== "",
+    },
+  ];
+  const rows = query.data?.filter(isShown) ?? [];
+  const older = (query.data?.at(-1)?.epoch ?? 0) - 1;
+  return (
+    <Page title="Map history" description="Every change to the cluster map starts a new epoch.">
+      <Tabs label="Filter" tabs={tabs} />
+      <Loaded query={query}>
+        {(epochs) => (
+          <Card>
+            {rows.length > 0 && (
+              <Table label="Epochs" columns={COLUMNS} rows={rows} keyOf={({ epoch }) => epoch} />
+            )}
+            {rows.length === 0 && <NoEpochs searchedCount={epochs.length} />}
+          </Card>
+        )}
+      </Loaded>
+      <div class="row end">
+        {to !== "" && (
+          <a class="button" href={linkTo("history", "", { only })}>
+            Newest
+          </a>
+        )}
+        {older > 0 && (
+          <a class="button" href={linkTo("history", "", { only, to: `${older}` })}>
+            Older
+          </a>
+        )}
+      </div>
+    </Page>
+  );
+}
+
+function NoEpochs({ searchedCount }: { searchedCount: number }) {
+  const [title, description] =
+    searchedCount === 0
+      ? ["No older epochs", "Old epochs are trimmed. The epochs-kept setting says how many remain."]
+      : [
+          "No configuration changes",
+          "The epochs on this page only record the state of OSDs and PGs.",
+        ];
+  return <Empty icon={History} title={title} description={description} />;
+}
+
+/**
+ * Returns consecutive epochs from `to` backwards, until a page of them is shown. Epochs never
+ * change, so a live update requests only the newest ones and takes the rest from `known`.
+ */
+async function readEpochs(
+  to: string,
+  isShown: (epoch: EpochSummary) => boolean,
+  known: EpochListView,
+): Promise<EpochListView> {
+  const read = (last: string) =>
+    request<EpochListView>("GET", last === "" ? "/epochs" : path`/epochs?to=${last}`);
+  const epochs: EpochSummary[] = [];
+  let shownCount = 0;
+  for (let batch = await read(to); batch.length > 0; ) {
+    for (const epoch of batch) {
+      epochs.push(epoch);
+      if (isShown(epoch)) shownCount += 1;
+      const isFull = shownCount === EPOCHS_PER_PAGE || epochs.length === MAX_SEARCHED_EPOCHS;
+      if (isFull || epoch.epoch <= 1) return epochs;
+    }
+    const next = (batch.at(-1)?.epoch ?? 0) - 1;
+    const at = known.findIndex(({ epoch }) => epoch === next);
+    batch = at < 0 ? await read(`${next}`) : known.slice(at);
+  }
+  return epochs;
 }

@@ -1,5 +1,157 @@
-import { Page } from "../../ui/layout.tsx";
+/** The pools, with their usage and settings. */
+import { Database, Pencil, Plus, TextCursorInput, Trash2 } from "lucide";
+import type { ComponentType } from "preact";
+import type { PoolsView } from "../../../admin/view/schemas.ts";
+import {
+  formatBytes,
+  formatCount,
+  formatPercent,
+  formatQuantity,
+} from "../../../cluster/base/format.ts";
+import { request } from "../../client/api.ts";
+import { live } from "../../client/live.ts";
+import { useStore } from "../../client/store.ts";
+import { usePolling, useQuery } from "../../client/use-query.ts";
+import { Button, Menu } from "../../ui/controls.tsx";
+import { Badge, Card, type Column, Empty, Loaded, Meter, Page, Table } from "../../ui/layout.tsx";
+import { openDialog } from "../../ui/overlays.tsx";
+import { describeQuota, toneOfUsage } from "../../ui/quota.tsx";
+import { useSearch } from "../../ui/search.tsx";
+import {
+  CreatePoolDialog,
+  DeletePoolDialog,
+  EditPoolDialog,
+  type Pool,
+  type PoolDialogProps,
+  quotaOf,
+  RenamePoolDialog,
+} from "./pool-dialogs.tsx";
+import "./pools.css";
+
+const USAGE_INTERVAL_MS = 5_000;
 
 export function PoolsPage() {
-  return <Page title="Pools" />;
+  const version = `${useStore(live.status)?.epoch} ${usePolling(USAGE_INTERVAL_MS)}`;
+  const query = useQuery("pools", () => request<PoolsView>("GET", "/pools"), version);
+  const rules = query.data?.rules ?? [];
+  const create = () => openDialog((close) => <CreatePoolDialog rules={rules} onClose={close} />);
+  return (
+    <Page
+      title="Pools"
+      description="A pool sets how many replicas its objects have and where they are placed."
+      actions={
+        <Button kind="primary" icon={Plus} disabled={query.data === undefined} onClick={create}>
+          Create pool
+        </Button>
+      }
+    >
+      <Loaded query={query}>{(view) => <PoolList {...view} />}</Loaded>
+    </Page>
+  );
+}
+
+const COLUMNS: readonly Column<Pool>[] = [
+  { title: "Pool", cell: (pool) => <PoolName pool={pool} /> },
+  { title: "Usage", cell: (pool) => <PoolUsage pool={pool} /> },
+  {
+    title: "Objects",
+    kind: "number secondary",
+    cell: ({ usage }) => usage && formatCount(usage.objects),
+  },
+  {
+    title: "Replicas",
+    kind: "number secondary",
+    cell: ({ size, minSize }) => (
+      <>
+        {size} <small>(min {minSize})</small>
+      </>
+    ),
+  },
+  { title: "PGs", kind: "number secondary", cell: ({ pgNum }) => formatCount(pgNum) },
+  { title: "Rule", kind: "secondary", cell: ({ rule }) => rule ?? <Badge tone="bad">None</Badge> },
+  { title: "Quota", kind: "secondary", cell: (pool) => describeQuota(quotaOf(pool)) },
+];
+
+function PoolList({ pools, rules }: PoolsView) {
+  const { input, matches, footer } = useSearch({
+    label: "Search pools",
+    items: pools,
+    textOf: ({ name }) => name,
+  });
+  const menu: Column<Pool> = {
+    title: "Actions",
+    kind: "actions",
+    cell: (pool) => <PoolMenu pool={pool} rules={rules} />,
+  };
+  return (
+    <Card title={formatQuantity(pools.length, "pool")} actions={input}>
+      {pools.length === 0 && (
+        <Empty
+          icon={Database}
+          title="No pools yet"
+          description="Create a pool to store objects in it."
+        />
+      )}
+      {matches.length > 0 && (
+        <Table
+          label="Pools"
+          columns={[...COLUMNS, menu]}
+          rows={matches}
+          keyOf={({ pool }) => pool}
+        />
+      )}
+      {footer}
+    </Card>
+  );
+}
+
+function PoolName({ pool }: { pool: Pool }) {
+  const { name, application, nodelete, isQuotaFull, size, usage } = pool;
+  return (
+    <div class="pools-name">
+      <strong>{name}</strong>
+      <div class="row">
+        <small>ID {pool.pool}</small>
+        {application && <Badge>{application}</Badge>}
+        {nodelete && <Badge tone="moving">Protected</Badge>}
+        {size === 1 && <Badge tone="warning">No redundancy</Badge>}
+        {(usage?.degraded ?? 0) > 0 && <Badge tone="warning">Degraded</Badge>}
+        {isQuotaFull && <Badge tone="bad">Quota reached</Badge>}
+      </div>
+    </div>
+  );
+}
+
+/** The bar shows whichever limit is closer: the free space or the quota. */
+function PoolUsage({ pool: { name, usage } }: { pool: Pool }) {
+  if (usage === undefined) return <span class="muted">Not reported yet</span>;
+  const { storedBytes, usedBytes, maxAvailBytes, usedRatio, quotaRatio = -1 } = usage;
+  const ratio = Math.max(usedRatio, quotaRatio);
+  const available = maxAvailBytes === undefined ? "" : `, ${formatBytes(maxAvailBytes)} available`;
+  return (
+    <div class="pools-usage">
+      <div class="section-header">
+        {formatBytes(storedBytes)}
+        <small>
+          {formatPercent(ratio)}
+          {ratio === quotaRatio && " of quota"}
+        </small>
+      </div>
+      <Meter label={`Usage of ${name}`} fraction={ratio} tone={toneOfUsage(ratio)} />
+      <small>
+        {formatBytes(usedBytes)} with replicas{available}
+      </small>
+    </div>
+  );
+}
+
+function PoolMenu(props: Omit<PoolDialogProps, "onClose">) {
+  const opener = (Dialog: ComponentType<PoolDialogProps>) => () =>
+    openDialog((close) => <Dialog {...props} onClose={close} />);
+  const items = [
+    { label: "Edit", icon: Pencil, onSelect: opener(EditPoolDialog) },
+    { label: "Rename", icon: TextCursorInput, onSelect: opener(RenamePoolDialog) },
+    { label: "Delete", icon: Trash2, isDangerous: true, onSelect: opener(DeletePoolDialog) },
+  ];
+  return <Menu label={`Actions for ${props.pool.name}`} items={items} />;
 }

@@ -1,5 +1,74 @@
-import { Page } from "../../ui/layout.tsx";
+/** The list of users. `#/users/NAME` shows one user. */
+import { UserPlus } from "lucide";
+import type { UserView } from "../../../admin/view/schemas.ts";
+import { formatQuantity } from "../../../cluster/base/format.ts";
+import { request } from "../../client/api.ts";
+import { linkTo, route } from "../../client/route.ts";
+import { useStore } from "../../client/store.ts";
+import { useQuery } from "../../client/use-query.ts";
+import { Button } from "../../ui/controls.tsx";
+import { Card, type Column, Loaded, Page, Table, Time } from "../../ui/layout.tsx";
+import { openDialog } from "../../ui/overlays.tsx";
+import { describeQuota } from "../../ui/quota.tsx";
+import { useSearch } from "../../ui/search.tsx";
+import { UserBadges, UserMenu, UserPage } from "./user.tsx";
+import { CreateUserDialog } from "./user-dialogs.tsx";
+import "./users.css";
 
 export function UsersPage() {
-  return <Page title="Users" />;
+  const { item } = useStore(route);
+  return item === "" ? <UserListPage /> : <UserPage name={item} />;
+}
+
+function UserListPage() {
+  const query = useQuery("users", () => request<UserView[]>("GET", "/users"));
+  const create = () => openDialog((close) => <CreateUserDialog onClose={close} />);
+  return (
+    <Page
+      title="Users"
+      description="Users own buckets and sign S3 requests with their access keys."
+      actions={
+        <Button kind="primary" icon={UserPlus} onClick={create}>
+          Create user
+        </Button>
+      }
+    >
+      <Loaded query={query}>{(users) => <UserList users={users} onChange={query.reload} />}</Loaded>
+    </Page>
+  );
+}
+
+function UserList({ users, onChange }: { users: readonly UserView[]; onChange: () => void }) {
+  const { input, matches, footer } = useSearch({
+    label: "Search users and keys",
+    items: users,
+    textOf: ({ name, id, displayName, email, keys }) =>
+      [name, id, displayName, email, ...keys.map(({ accessKey }) => accessKey)].join(" "),
+  });
+  const columns: Column<UserView>[] = [
+    { title: "User", cell: (user) => <UserName user={user} /> },
+    { title: "Access", cell: (user) => <UserBadges user={user} /> },
+    { title: "Keys", kind: "number secondary", cell: ({ keys }) => keys.length },
+    { title: "Quota", kind: "secondary", cell: ({ quota }) => describeQuota(quota) },
+    { title: "Created", kind: "secondary", cell: ({ createdMs }) => <Time ms={createdMs} /> },
+    { title: "Actions", kind: "actions", cell: (user) => <UserMenu {...{ user, onChange }} /> },
+  ];
+  return (
+    <Card title={formatQuantity(users.length, "user")} actions={input}>
+      {matches.length > 0 && (
+        <Table label="Users" columns={columns} rows={matches} keyOf={({ name }) => name} />
+      )}
+      {footer}
+    </Card>
+  );
+}
+
+function UserName({ user: { name, displayName, email } }: { user: UserView }) {
+  const details = [displayName !== name && displayName, email].filter(Boolean);
+  return (
+    <div class="users-name">
+      <a href={linkTo("users", name)}>{name}</a>
+      <small>{details.join(" · ")}</small>
+    </div>
+  );
 }

@@ -1,0 +1,197 @@
+/** The dialogs that create, change and delete pools. */
+import { useState } from "preact/hooks";
+import type { PoolsView } from "../../../admin/view/schemas.ts";
+import { formatBytes, formatQuantity } from "../../../cluster/base/format.ts";
+import type { Command } from "../../../cluster/message/command.ts";
+import { linkTo } from "../../client/route.ts";
+import { Checkbox, Field, useInput } from "../../ui/controls.tsx";
+import { Notice } from "../../ui/layout.tsx";
+import { CommandDialog } from "../../ui/map-change.tsx";
+import { type Quota, useQuotaFields } from "../../ui/quota.tsx";
+
+export type Pool = PoolsView["pools"][number];
+
+export interface PoolDialogProps {
+  readonly pool: Pool;
+  readonly rules: readonly string[];
+  readonly onClose: () => void;
+}
+
+const DELETE_SETTING = "pool-delete-allowed";
+
+export function quotaOf({ quotaBytes, quotaObjects }: Pool): Quota {
+  return { bytesMax: quotaBytes || undefined, objectsMax: quotaObjects || undefined };
+}
+
+const toNumber = ({ value }: { value: string }) => (value === "" ? undefined : Number(value));
+const ifChanged = <T,>(value: T, old: T) => (value === old ? undefined : value);
+
+/**
+ * The controller chooses the values of empty fields. It rejects size 1 without `confirm`; the form
+ * always sets `confirm`, and asks for the confirmation itself.
+ */
+function useReplicationFields(rules: readonly string[], pool?: Pool) {
+  const sizeInput = useInput(pool && String(pool.size));
+  const minSizeInput = useInput();
+  const ruleInput = useInput(pool?.rule);
+  const [isRiskAccepted, setRiskAccepted] = useState(false);
+  const size = ifChanged(toNumber(sizeInput), pool?.size);
+  const minSize = toNumber(minSizeInput);
+  const rule = ifChanged(ruleInput.value || undefined, pool?.rule);
+  const keptMinSize = size === undefined ? pool?.minSize : undefined;
+  const fields = (
+    <>
+      <div class="fields">
+        <Field label="Replicas (size)" hint="Copies of each object.">
+          <input
+            type="number"
+            min={1}
+            placeholder={String(pool?.size ?? "Default")}
+            {...sizeInput}
+          />
+        </Field>
+        <Field label="Minimum (min_size)" hint="With fewer copies, I/O blocks.">
+          <input
+            type="number"
+            min={1}
+            placeholder={String(keptMinSize ?? "Automatic")}
+            {...minSizeInput}
+          />
+        </Field>
+      </div>
+      {size === 1 && (
+        <Checkbox
+          label="I accept that any disk failure loses data"
+          hint="A pool with one replica has no redundancy."
+          checked={isRiskAccepted}
+          onChange={setRiskAccepted}
+        />
+      )}
+      <Field label="CRUSH rule" hint="Decides which OSDs may hold the copies.">
+        <select {...ruleInput}>
+          {pool?.rule === undefined && <option value="">Default</option>}
+          {rules.map((name) => (
+            <option key={name} value={name}>
+              {name}
+            </option>
+          ))}
+        </select>
+      </Field>
+    </>
+  );
+  return { fields, settings: { size, minSize, rule }, canSubmit: size !== 1 || isRiskAccepted };
+}
+
+export function CreatePoolDialog({ rules, onClose }: Omit<PoolDialogProps, "pool">) {
+  const nameInput = useInput();
+  const pgNum = useInput();
+  const { fields, settings, canSubmit } = useReplicationFields(rules);
+  const name = nameInput.value.trim();
+  const command: Command = {
+    type: "poolCreate",
+    name,
+    pgNum: toNumber(pgNum),
+    ...settings,
+    application: "",
+    confirm: true,
+  };
+  return (
+    <CommandDialog
+      title="Create a pool"
+      submitLabel="Create"
+      command={name === "" ? undefined : command}
+      canSubmit={canSubmit}
+      onClose={onClose}
+    >
+      <div class="fields">
+        <Field label="Name">
+          <input autocapitalize="off" spellcheck={false} {...nameInput} />
+        </Field>
+        <Field label="Placement groups" hint="A power of two. Cannot be changed.">
+          <input type="number" min={1} placeholder="Default" {...pgNum} />
+        </Field>
+      </div>
+      {fields}
+    </CommandDialog>
+  );
+}
+
+export function EditPoolDialog({ pool, rules, onClose }: PoolDialogProps) {
+  const { fields, settings, canSubmit } = useReplicationFields(rules, pool);
+  const { fields: quotaFields, quota } = useQuotaFields(quotaOf(pool));
+  const [nodelete, setNodelete] = useState(pool.nodelete);
+  // Only changed settings are sent, so that concurrent changes to the others are kept.
+  const changes = {
+    ...settings,
+    minSize: ifChanged(settings.minSize, settings.size === undefined ? pool.minSize : undefined),
+    quotaBytes: ifChanged(quota?.bytesMax ?? 0, pool.quotaBytes),
+    quotaObjects: ifChanged(quota?.objectsMax ?? 0, pool.quotaObjects),
+    nodelete: ifChanged(nodelete, pool.nodelete),
+  };
+  const isReady = quota !== undefined && Object.values(changes).some((each) => each !== undefined);
+  return (
+    <CommandDialog
+      title={`Edit ${pool.name}`}
+      submitLabel="Save"
+      command={
+        isReady ? { type: "poolSet", name: pool.name, ...changes, confirm: true } : undefined
+      }
+      canSubmit={canSubmit}
+      onClose={onClose}
+    >
+      {fields}
+      {quotaFields}
+      <Checkbox label="Protect from deletion" checked={nodelete} onChange={setNodelete} />
+    </CommandDialog>
+  );
+}
+
+export function RenamePoolDialog({ pool: { name: from }, onClose }: PoolDialogProps) {
+  const input = useInput(from);
+  const to = input.value.trim();
+  return (
+    <CommandDialog
+      title={`Rename ${from}`}
+      submitLabel="Rename"
+      command={to === "" || to === from ? undefined : { type: "poolRename", from, to }}
+      onClose={onClose}
+    >
+      <Field label="New name">
+        <input autocapitalize="off" spellcheck={false} {...input} />
+      </Field>
+    </CommandDialog>
+  );
+}
+
+export function DeletePoolDialog({ pool: { name, usage, nodelete }, onClose }: PoolDialogProps) {
+  const typed = useInput();
+  const contents =
+    usage && ` (${formatQuantity(usage.objects, "object")}, ${formatBytes(usage.storedBytes)})`;
+  const settingLink = linkTo("configuration", "", { search: DELETE_SETTING });
+  return (
+    <CommandDialog
+      title={`Delete ${name}?`}
+      submitLabel="Delete pool"
+      isDangerous
+      command={nodelete ? undefined : { type: "poolDelete", name, nameAgain: name, confirm: true }}
+      canSubmit={typed.value === name}
+      onClose={onClose}
+    >
+      <Notice tone="warning">
+        {nodelete
+          ? "This pool is protected from deletion. Edit it to remove the protection first."
+          : `All data in this pool${contents ?? ""} will be lost. This cannot be undone.`}
+      </Notice>
+      <Field label={`Type ${name} to confirm`}>
+        <input autocapitalize="off" spellcheck={false} disabled={nodelete} {...typed} />
+      </Field>
+      <p class="muted">
+        Pools can be deleted only while the setting{" "}
+        <a href={settingLink} onClick={onClose}>
+          {DELETE_SETTING}
+        </a>{" "}
+        is true.
+      </p>
+    </CommandDialog>
+  );
+}

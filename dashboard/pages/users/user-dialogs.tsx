@@ -1,0 +1,225 @@
+/** The dialogs that create, change and delete users and their keys. */
+import { useState } from "preact/hooks";
+import type { KeyView, NewUser, UserChange, UserView } from "../../../admin/view/schemas.ts";
+import { path, RequestError, refreshSession, request, session } from "../../client/api.ts";
+import { linkTo, route } from "../../client/route.ts";
+import { Button, Checkbox, Copyable, Field, useInput } from "../../ui/controls.tsx";
+import { Notice } from "../../ui/layout.tsx";
+import { Dialog, FormDialog, openDialog, showError, showToast } from "../../ui/overlays.tsx";
+import { useQuotaFields } from "../../ui/quota.tsx";
+
+export interface UserProps {
+  readonly user: UserView;
+  readonly onChange: () => void;
+}
+
+export interface UserDialogProps extends UserProps {
+  readonly onClose: () => void;
+}
+
+export const userPath = ({ name }: { name: string }) => path`/users/${name}`;
+export const isSelf = ({ id }: UserView) => id === session.value?.user?.id;
+
+export async function changeUser({ user, onChange }: UserProps, change: UserChange): Promise<void> {
+  await request("PATCH", userPath(user), change);
+  onChange();
+  if (isSelf(user)) refreshSession().catch(showError);
+}
+
+function useProfileFields(user?: UserView) {
+  const displayName = useInput(user?.displayName);
+  const email = useInput(user?.email);
+  const [isAdmin, setAdmin] = useState(user?.isAdmin ?? false);
+  const fields = (
+    <>
+      <Field label="Display name" hint="Optional. Shown as the owner in S3 responses.">
+        <input {...displayName} />
+      </Field>
+      <Field label="Email" hint="Optional. ACL grants can refer to it.">
+        <input inputMode="email" {...email} />
+      </Field>
+      <Checkbox
+        label="Admin"
+        hint="Can manage the cluster and all users, and open every bucket."
+        checked={isAdmin}
+        onChange={setAdmin}
+      />
+    </>
+  );
+  const profileOf = (name: string) => ({
+    displayName: displayName.value.trim() || name,
+    email: email.value.trim(),
+    isAdmin,
+  });
+  return { fields, isAdmin, profileOf };
+}
+
+export function CreateUserDialog({ onClose }: { onClose: () => void }) {
+  const input = useInput();
+  const name = input.value.trim();
+  const { fields, profileOf } = useProfileFields();
+  // The consent to reuse the ID of a deleted user applies only to the name that it was given for.
+  const [retired, setRetired] = useState<{ name: string; isReused: boolean }>();
+  const isRetired = retired?.name === name;
+  const submit = async (): Promise<void> => {
+    const body: NewUser = { name, reuseId: isRetired && retired.isReused, ...profileOf(name) };
+    try {
+      const created = await request<UserView & KeyView>("POST", "/users", body);
+      location.assign(linkTo("users", created.name));
+      showNewKey(created, created);
+    } catch (cause) {
+      if (!(cause instanceof RequestError) || cause.code !== "ID_RETIRED") throw cause;
+      setRetired({ name, isReused: false });
+      const message = `A deleted user was named ${name}. Choose another name, or confirm above.`;
+      throw new Error(message, { cause });
+    }
+  };
+  return (
+    <FormDialog title="Create a user" submitLabel="Create" onSubmit={submit} onClose={onClose}>
+      <Field label="User name" hint="Letters, digits and _.@+=,- only. It cannot be changed later.">
+        <input required autocapitalize="off" spellcheck={false} {...input} />
+      </Field>
+      {fields}
+      {isRetired && (
+        <Checkbox
+          label="Inherit the deleted user's buckets and permissions"
+          checked={retired.isReused}
+          onChange={(isReused) => setRetired({ name, isReused })}
+        />
+      )}
+    </FormDialog>
+  );
+}
+
+export function showNewKey({ name }: UserView, { accessKey, secretKey }: KeyView): void {
+  const s3Url = session.value?.s3Url;
+  openDialog((close) => (
+    <Dialog title={`New access key for ${name}`} onClose={close}>
+      <Notice tone="warning">Copy the secret key now. The dashboard does not show it again.</Notice>
+      <div class="users-secrets">
+        <span>Access key</span>
+        <Copyable text={accessKey} label="Copy access key" />
+        <span>Secret key</span>
+        <Copyable text={secretKey} label="Copy secret key" />
+        {s3Url && <span>S3 endpoint</span>}
+        {s3Url && <Copyable text={s3Url} label="Copy endpoint" />}
+      </div>
+      <footer class="row end">
+        <Button kind="primary" onClick={close}>
+          Done
+        </Button>
+      </footer>
+    </Dialog>
+  ));
+}
+
+function LockoutWarning({ user, effect }: { user: UserView; effect: string }) {
+  if (!isSelf(user)) return null;
+  return (
+    <Notice tone="warning">
+      <strong>This is your own account.</strong> {effect} To get access again, you need another
+      admin or the <code>kelp user</code> command.
+    </Notice>
+  );
+}
+
+export function EditUserDialog(props: UserDialogProps) {
+  const { user, onClose } = props;
+  const { fields, isAdmin, profileOf } = useProfileFields(user);
+  const submit = () => changeUser(props, profileOf(user.name));
+  return (
+    <FormDialog title={`Edit ${user.name}`} submitLabel="Save" onSubmit={submit} onClose={onClose}>
+      {fields}
+      {!isAdmin && <LockoutWarning user={user} effect="You will see only your own buckets." />}
+    </FormDialog>
+  );
+}
+
+export function QuotaDialog(props: UserDialogProps) {
+  const { user, onClose } = props;
+  const { fields, quota } = useQuotaFields(user.quota);
+  const buckets = useInput(String(user.bucketsMax));
+  return (
+    <FormDialog
+      title={`Quota of ${user.name}`}
+      submitLabel="Save"
+      canSubmit={quota !== undefined}
+      onSubmit={() => changeUser(props, { quota, bucketsMax: Number(buckets.value) })}
+      onClose={onClose}
+    >
+      <p>The limits apply to the total of all the user's buckets. Uploads that exceed one fail.</p>
+      {fields}
+      <Field label="Bucket limit">
+        <input type="number" min={0} required {...buckets} />
+      </Field>
+    </FormDialog>
+  );
+}
+
+export function SuspendDialog(props: UserDialogProps) {
+  const { user, onClose } = props;
+  return (
+    <FormDialog
+      title={`Suspend ${user.name}?`}
+      submitLabel="Suspend"
+      isDangerous
+      onSubmit={() => changeUser(props, { isSuspended: true })}
+      onClose={onClose}
+    >
+      <p>The user's keys and share links stop working until you resume it. No data is deleted.</p>
+      <LockoutWarning user={user} effect="You will be signed out." />
+    </FormDialog>
+  );
+}
+
+export function DeleteUserDialog({ user, onChange, onClose }: UserDialogProps) {
+  const submit = async (): Promise<void> => {
+    await request("DELETE", userPath(user));
+    showToast(`Deleted ${user.name}.`);
+    if (route.value.item === "") onChange();
+    else location.replace(linkTo("users"));
+  };
+  return (
+    <FormDialog
+      title={`Delete ${user.name}?`}
+      submitLabel="Delete"
+      isDangerous
+      onSubmit={submit}
+      onClose={onClose}
+    >
+      <p>
+        The user and its keys are deleted permanently. Its buckets remain and keep using space, so
+        delete them first if you no longer need them.
+      </p>
+      <LockoutWarning user={user} effect="You will be signed out." />
+    </FormDialog>
+  );
+}
+
+export function RevokeKeyDialog(props: UserDialogProps & { accessKey: string }) {
+  const { user, accessKey, onChange, onClose } = props;
+  const submit = () => request("DELETE", userPath(user) + path`/keys/${accessKey}`).then(onChange);
+  return (
+    <FormDialog
+      title="Revoke this key?"
+      submitLabel="Revoke"
+      isDangerous
+      onSubmit={submit}
+      onClose={onClose}
+    >
+      <p>
+        Clients, share links and dashboard sessions that use{" "}
+        <code class="users-key">{accessKey}</code> stop working. This cannot be undone.
+      </p>
+      {user.keys.length === 1 ? (
+        <LockoutWarning user={user} effect="It has no other key, so you will be signed out." />
+      ) : (
+        isSelf(user) && (
+          <Notice tone="warning">
+            If your session uses this key, you will have to sign in with another.
+          </Notice>
+        )
+      )}
+    </FormDialog>
+  );
+}

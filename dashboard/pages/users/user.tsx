@@ -1,0 +1,196 @@
+/** One user: profile, usage against the quota, and access keys. */
+import { Ban, FolderOpen, Gauge, KeyRound, Pencil, Play, Plus, Trash2 } from "lucide";
+import type { ComponentType } from "preact";
+import type { KeyView, UsageView, UserView } from "../../../admin/view/schemas.ts";
+import { formatBytes, formatCount } from "../../../cluster/base/format.ts";
+import { request } from "../../client/api.ts";
+import { linkTo } from "../../client/route.ts";
+import { useQuery } from "../../client/use-query.ts";
+import { Button, Icon, Menu } from "../../ui/controls.tsx";
+import {
+  Badge,
+  Card,
+  type Column,
+  Empty,
+  Facts,
+  Loaded,
+  Page,
+  Table,
+  Time,
+} from "../../ui/layout.tsx";
+import { openDialog, showError, showToast, useSubmit } from "../../ui/overlays.tsx";
+import { UsageMeter } from "../../ui/quota.tsx";
+import {
+  changeUser,
+  DeleteUserDialog,
+  EditUserDialog,
+  isSelf,
+  QuotaDialog,
+  RevokeKeyDialog,
+  SuspendDialog,
+  showNewKey,
+  type UserDialogProps,
+  type UserProps,
+  userPath,
+} from "./user-dialogs.tsx";
+
+const opener = (Dialog: ComponentType<UserDialogProps>, props: UserProps) => () =>
+  openDialog((close) => <Dialog {...props} onClose={close} />);
+
+const bucketsLink = ({ id }: UserView) => linkTo("buckets", "", { user: id });
+
+export function UserPage({ name }: { name: string }) {
+  const query = useQuery(name, () => request<UserView>("GET", userPath({ name })));
+  const { data: user, reload: onChange } = query;
+  const actions = user && (
+    <>
+      <a class="button" href={bucketsLink(user)}>
+        <Icon of={FolderOpen} /> Browse buckets
+      </a>
+      <UserMenu user={user} onChange={onChange} />
+    </>
+  );
+  return (
+    <Page title={name} description={<a href={linkTo("users")}>All users</a>} actions={actions}>
+      <Loaded query={query}>
+        {(loaded) => (
+          <>
+            <div class="columns">
+              <ProfileCard user={loaded} onChange={onChange} />
+              <UsageCard user={loaded} onChange={onChange} />
+            </div>
+            <KeysCard user={loaded} onChange={onChange} />
+          </>
+        )}
+      </Loaded>
+    </Page>
+  );
+}
+
+export function UserBadges({ user }: { user: UserView }) {
+  return (
+    <div class="row">
+      {user.isAdmin ? <Badge tone="moving">Admin</Badge> : <Badge>User</Badge>}
+      {user.isSuspended && <Badge tone="warning">Suspended</Badge>}
+      {isSelf(user) && <Badge tone="good">You</Badge>}
+    </div>
+  );
+}
+
+export function UserMenu(props: UserProps) {
+  const { user } = props;
+  const resume = () =>
+    void changeUser(props, { isSuspended: false }).then(
+      () => showToast(`Resumed ${user.name}.`),
+      showError,
+    );
+  const items = [
+    {
+      label: "Browse buckets",
+      icon: FolderOpen,
+      onSelect: () => location.assign(bucketsLink(user)),
+    },
+    { label: "Edit profile", icon: Pencil, onSelect: opener(EditUserDialog, props) },
+    { label: "Edit quota", icon: Gauge, onSelect: opener(QuotaDialog, props) },
+    user.isSuspended
+      ? { label: "Resume", icon: Play, onSelect: resume }
+      : { label: "Suspend", icon: Ban, onSelect: opener(SuspendDialog, props) },
+    { label: "Delete", icon: Trash2, isDangerous: true, onSelect: opener(DeleteUserDialog, props) },
+  ];
+  return <Menu label={`Actions for ${user.name}`} items={items} />;
+}
+
+function ProfileCard(props: UserProps) {
+  const { user } = props;
+  const none = <span class="muted">None</span>;
+  return (
+    <Card
+      title="Profile"
+      actions={<Button onClick={opener(EditUserDialog, props)}>Edit profile</Button>}
+    >
+      <Facts
+        rows={[
+          ["Access", <UserBadges key="access" user={user} />],
+          ["Display name", user.displayName],
+          ["Email", user.email || none],
+          ["Owner ID", user.id],
+          ["Tenant", user.tenant || none],
+          ["Created", <Time key="created" ms={user.createdMs} />],
+        ]}
+      />
+    </Card>
+  );
+}
+
+function UsageCard(props: UserProps) {
+  const { name, quota, bucketsMax } = props.user;
+  const query = useQuery(name, () => request<UsageView>("GET", `${userPath({ name })}/usage`));
+  return (
+    <Card title="Usage" actions={<Button onClick={opener(QuotaDialog, props)}>Edit quota</Button>}>
+      <Loaded query={query}>
+        {({ bytes, objects }) => (
+          <>
+            <UsageMeter label="Size" used={bytes} limit={quota.bytesMax} format={formatBytes} />
+            <UsageMeter
+              label="Objects"
+              used={objects}
+              limit={quota.objectsMax}
+              format={formatCount}
+            />
+          </>
+        )}
+      </Loaded>
+      <p class="muted">Bucket limit: {formatCount(bucketsMax)}</p>
+    </Card>
+  );
+}
+
+function KeysCard(props: UserProps) {
+  const { user, onChange } = props;
+  const { onSubmit, isBusy, errorNotice } = useSubmit(async () => {
+    showNewKey(user, await request<KeyView>("POST", `${userPath(user)}/keys`, {}));
+    onChange();
+  });
+  const revoke = (accessKey: string) =>
+    openDialog((close) => <RevokeKeyDialog {...props} accessKey={accessKey} onClose={close} />);
+  const columns: Column<UserView["keys"][number]>[] = [
+    { title: "Access key", cell: ({ accessKey }) => <code class="users-key">{accessKey}</code> },
+    { title: "Created", kind: "secondary", cell: ({ createdMs }) => <Time ms={createdMs} /> },
+    {
+      title: "Actions",
+      kind: "actions",
+      cell: ({ accessKey }) => (
+        <Button label={`Revoke ${accessKey}`} onClick={() => revoke(accessKey)}>
+          Revoke
+        </Button>
+      ),
+    },
+  ];
+  return (
+    <Card
+      title="Access keys"
+      description="To rotate a key, add a new one, update your clients, and revoke the old one."
+      actions={
+        <Button icon={Plus} isBusy={isBusy} onClick={onSubmit}>
+          Add key
+        </Button>
+      }
+    >
+      {errorNotice}
+      {user.keys.length === 0 ? (
+        <Empty
+          icon={KeyRound}
+          title="No access keys"
+          description="This user needs a key to use S3 or to sign in."
+        />
+      ) : (
+        <Table
+          label="Access keys"
+          columns={columns}
+          rows={user.keys}
+          keyOf={(key) => key.accessKey}
+        />
+      )}
+    </Card>
+  );
+}

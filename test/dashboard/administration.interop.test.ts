@@ -1,0 +1,252 @@
+import {
+  CreateBucketCommand,
+  ListBucketsCommand,
+  PutObjectCommand,
+  S3Client,
+} from "@aws-sdk/client-s3";
+import type { Locator, Page } from "playwright-core";
+import { expect, onTestFinished, test } from "vitest";
+import { useLocalCluster } from "../support/cluster/local-cluster.ts";
+import { waitFor } from "../support/cluster/wait.ts";
+import { describeInBrowser, expectPresentable, useBrowser } from "./browser.ts";
+
+const HOSTILE = '<img src=x onerror="alert(1)">';
+const POLL = { intervalMs: 200 };
+
+const button = (scope: Page | Locator, name: string) =>
+  scope.getByRole("button", { name, exact: true });
+const link = (page: Page, name: string) =>
+  page.getByRole("main").getByRole("link", { name, exact: true });
+const row = (page: Page, hasText: string) => page.getByRole("row").filter({ hasText });
+const dialogOf = (page: Page) => page.getByRole("dialog");
+const alertOf = (page: Page, hasText: string) => page.getByRole("alert").filter({ hasText });
+
+async function chooseAction(page: Page, subject: string, action: string): Promise<void> {
+  await button(page, `Actions for ${subject}`).click();
+  await button(page.locator(":popover-open"), action).click();
+}
+
+async function submit(page: Page, label: string): Promise<void> {
+  await button(dialogOf(page), label).click();
+  await dialogOf(page).waitFor({ state: "hidden" });
+}
+
+describeInBrowser("the administration pages", () => {
+  const cluster = useLocalCluster("--monitors", "1", "--osds", "2");
+  const open = useBrowser(cluster);
+  const json = async (...args: string[]) => JSON.parse(await cluster.kelp(...args, "--json"));
+  const findPool = async (name: string) =>
+    (await json("pool", "ls", "--detail")).find((pool: { name: string }) => pool.name === name);
+
+  test("manages a user, its quota and its keys", async () => {
+    const page = await open("#/users", { expectedErrors: /status of (?:400|409).*\/v1\/users\)/ });
+    const dialog = dialogOf(page);
+    await chooseAction(page, "default", "Edit profile");
+    await dialog.getByRole("checkbox", { name: "Admin" }).uncheck();
+    await dialog.getByText("This is your own account.").waitFor();
+    await submit(page, "Cancel");
+
+    await button(page, "Create user").click();
+    await dialog.getByLabel("User name").fill("a/b");
+    await dialog.getByLabel("Display name").fill(HOSTILE);
+    await button(dialog, "Create").click();
+    await alertOf(page, "User name must be").waitFor();
+    await expectPresentable(page, "users-invalid");
+    await dialog.getByLabel("User name").fill("alice");
+    await button(dialog, "Create").click();
+    await button(dialog, "Copy secret key").click();
+    const [accessKeyId = "", secretAccessKey = "", endpoint = ""] = await dialog
+      .locator("code")
+      .allTextContents();
+    await expectPresentable(page, "users-secret");
+    await submit(page, "Done");
+
+    const credentials = { accessKeyId, secretAccessKey };
+    const s3 = new S3Client({ endpoint, region: "us-east-1", forcePathStyle: true, credentials });
+    onTestFinished(() => s3.destroy());
+    const canList = () => s3.send(new ListBucketsCommand()).then(Boolean, () => false);
+    const expectAccess = (isAllowed: boolean) =>
+      waitFor(`access is ${isAllowed}`, async () => (await canList()) === isAllowed, POLL);
+    await expectAccess(true);
+    await s3.send(new CreateBucketCommand({ Bucket: "photos" }));
+    await s3.send(new PutObjectCommand({ Bucket: "photos", Key: "a", Body: "x".repeat(768) }));
+
+    await button(page, "Edit quota").click();
+    await dialog.getByLabel("Size limit").fill("lots");
+    await dialog.getByText("Enter a size").waitFor();
+    expect(await button(dialog, "Save").isDisabled()).toBe(true);
+    await dialog.getByLabel("Size limit").fill("1.5 KiB");
+    await submit(page, "Save");
+    const alice = await json("user", "info", "alice");
+    expect(alice).toMatchObject({
+      displayName: HOSTILE,
+      isAdmin: false,
+      quota: { bytesMax: 1536 },
+    });
+
+    await link(page, "All users").click();
+    await page.getByText(HOSTILE).waitFor();
+    await chooseAction(page, "alice", "Suspend");
+    await submit(page, "Suspend");
+    await expectAccess(false);
+    await expectPresentable(page, "users");
+    await page.getByRole("searchbox").fill(accessKeyId.toLowerCase());
+    await row(page, "default").waitFor({ state: "hidden" });
+    await chooseAction(page, "alice", "Resume");
+    await expectAccess(true);
+
+    await link(page, "alice").click();
+    await page.getByText("50.0% of 1.5 KiB").waitFor();
+    expect(await link(page, "Browse buckets").getAttribute("href")).toBe("#/buckets?user=alice");
+    await button(page, "Add key").click();
+    await submit(page, "Done");
+    await expectPresentable(page, "user");
+    await button(page, `Revoke ${accessKeyId}`).click();
+    await submit(page, "Revoke");
+    await expectAccess(false);
+    expect((await json("user", "info", "alice")).keys).toHaveLength(1);
+
+    await chooseAction(page, "alice", "Delete");
+    await submit(page, "Delete");
+    await expect(cluster.kelp("user", "info", "alice")).rejects.toThrow("not found");
+    await button(page, "Create user").click();
+    await dialog.getByLabel("User name").fill("alice");
+    await button(dialog, "Create").click();
+    await dialog.getByLabel("Inherit the deleted user's buckets").check();
+    await button(dialog, "Create").click();
+    await button(dialog, "Done").waitFor();
+  });
+
+  test("creates, changes and deletes a pool", async () => {
+    const page = await open("#/pools", { expectedErrors: /status of 409.*\/previews\/command/ });
+    const dialog = dialogOf(page);
+    await button(page, "Create pool").click();
+    await dialog.getByLabel("Name").fill("scratch");
+    await dialog.getByLabel("Placement groups").fill("4");
+    await dialog.getByLabel("Replicas").fill("1");
+    await dialog.getByText("Data to move").waitFor();
+    expect(await button(dialog, "Create").isDisabled()).toBe(true);
+    await dialog.getByLabel("I accept").check();
+    await expectPresentable(page, "pools-create");
+    await submit(page, "Create");
+    expect(await page.getByRole("button", { name: "Undo" }).count()).toBe(0);
+    expect(await findPool("scratch")).toMatchObject({ size: 1, pgNum: 4 });
+
+    await chooseAction(page, "scratch", "Edit");
+    await dialog.getByLabel("Replicas").fill("2");
+    await dialog.getByLabel("Size limit").fill("2 GB");
+    await submit(page, "Save");
+    await chooseAction(page, "scratch", "Rename");
+    await dialog.getByLabel("New name").fill("archive");
+    await submit(page, "Rename");
+    expect(await findPool("archive")).toMatchObject({ size: 2, minSize: 1, quotaBytes: 2e9 });
+    await row(page, "archive").waitFor();
+    await expectPresentable(page, "pools");
+
+    const [{ name: s3Pool }] = await json("pool", "ls", "--detail");
+    await chooseAction(page, s3Pool, "Rename");
+    await dialog.getByLabel("New name").fill("renamed");
+    await dialog.getByLabel("Force this change").waitFor();
+    expect(await alertOf(page, "holds S3 data").textContent()).not.toContain("--force");
+    await expectPresentable(page, "pools-unsafe");
+    await submit(page, "Cancel");
+
+    await chooseAction(page, "archive", "Delete");
+    await alertOf(page, "Pool deletion is disabled").waitFor();
+    await expectPresentable(page, "pools-delete");
+    await submit(page, "Cancel");
+    await cluster.kelp("config", "set", "controller", "pool-delete-allowed", "true");
+    await chooseAction(page, "archive", "Delete");
+    await dialog.getByText("Data to move").waitFor();
+    expect(await button(dialog, "Delete pool").isDisabled()).toBe(true);
+    await dialog.getByLabel("Type archive").fill("archive");
+    await submit(page, "Delete pool");
+    await row(page, "archive").waitFor({ state: "hidden" });
+    expect(await findPool("archive")).toBeUndefined();
+  });
+
+  test("shows the quorum and browses znodes", async () => {
+    const page = await open("#/monitors", { expectedErrors: /status of 404.*\/v1\/znodes/ });
+    await row(page, cluster.info.zookeeper).getByText("Leader").waitFor();
+    await row(page, "mon.1").getByText("Active controller").waitFor();
+    await expectPresentable(page, "monitors");
+
+    await cluster.kelp("config", "set", "osd.1", "slow-operation", "7s");
+    for (const name of ["Znodes", "kelp", "config", "osd.1", "slow-operation"]) {
+      await link(page, name).click();
+    }
+    await page.reload();
+    await page.getByText("7s", { exact: true }).waitFor();
+    await page.getByLabel("Hex dump").check();
+    await page.getByText("0000 37 73").waitFor();
+
+    await link(page, "kelp").click();
+    await page.getByLabel("Filter children").fill("us");
+    await link(page, "config").waitFor({ state: "hidden" });
+    await link(page, "cluster").waitFor();
+    await expectPresentable(page, "znodes");
+    await link(page, "cluster").click();
+    await page.getByText("binary").waitFor();
+    await expectPresentable(page, "znode");
+    await page.evaluate('location.hash = "#/monitors/znodes?path=/kelp/missing"');
+    await alertOf(page, "/kelp/missing does not exist").waitFor();
+  });
+
+  test("sets and resets a setting", async () => {
+    const page = await open("#/configuration", { expectedErrors: /status of 400.*\/v1\/config/ });
+    const dialog = dialogOf(page);
+    const effective = (who: string) => json("config", "get", who, "backfills-max");
+    const edit = button(page, "Edit backfills-max for all OSDs");
+    await edit.click();
+    await dialog.getByLabel("Applies to").selectOption("One OSD");
+    await dialog.getByLabel("Daemon name").fill("1");
+    await dialog.getByLabel("Value").fill("0");
+    await button(dialog, "Save").click();
+    await alertOf(page, '"0" is not valid').waitFor();
+    await expectPresentable(page, "configuration-invalid");
+    await dialog.getByLabel("Value").fill("4");
+    await submit(page, "Save");
+    const reset = button(page, "Reset backfills-max for osd.1");
+    await reset.waitFor();
+
+    await edit.click();
+    await dialog.getByText("remains in effect for osd.1").waitFor();
+    await dialog.getByLabel("Value").fill("2");
+    await submit(page, "Save");
+    await page.getByRole("listitem").filter({ has: edit }).getByText("Default: 1").waitFor();
+    await expectPresentable(page, "configuration");
+    expect(await effective("osd.1")).toMatchObject({ value: "4", source: "osd.1" });
+
+    await page.getByRole("searchbox").fill("concurrent backfills");
+    await page.getByText("Controller settings").waitFor({ state: "hidden" });
+    await reset.click();
+    await reset.waitFor({ state: "hidden" });
+    expect(await effective("osd.1")).toMatchObject({ value: "2", source: "osd" });
+  });
+
+  test("shows a map change as it happens, and undoes it", async () => {
+    const page = await open("#/history");
+    await page.getByRole("table").waitFor();
+    const { epoch } = await json("osd", "reweight", "1", "0.5");
+    await button(page, `Undo epoch ${epoch}`).waitFor();
+    await expectPresentable(page, "history");
+
+    await link(page, "Configuration changes").click();
+    await link(page, `${epoch}`).click();
+    await row(page, "Weight of osd 1").getByText("1 → 0.5").waitFor();
+    await expectPresentable(page, "epoch");
+    await button(page, `Undo epoch ${epoch}`).click();
+    await dialogOf(page).getByText("Data to move").waitFor();
+    await submit(page, "Undo");
+    expect(await cluster.kelp("epochs")).toMatch(/default@\S+ +undid epoch/);
+
+    await page.evaluate(`location.hash = "#/history?to=${epoch - 1}"`);
+    await link(page, `${epoch - 1}`).waitFor();
+    expect(await link(page, `${epoch}`).count()).toBe(0);
+    const creation = row(page, "Created pool").last();
+    expect(await creation.getByRole("button").count()).toBe(0);
+    await creation.getByRole("link").click();
+    await page.getByText("Not possible: this epoch created").waitFor();
+    await expectPresentable(page, "epoch-pool");
+  });
+});
