@@ -109,7 +109,10 @@ function addPresignRoute(routes: RouteContext): void {
   const response = { 200: Type.Object({ url: Type.String() }) };
   app.post(
     "/v1/s3/presigned-urls",
-    { config: USER_ROUTE, schema: { summary: "Presign an S3 request", body: presignBody, response } },
+    {
+      config: USER_ROUTE,
+      schema: { summary: "Presign an S3 request", body: presignBody, response },
+    },
     async (request) => {
       const { user, shareSeconds, ...target } = request.body;
       const { method, key } = target;
@@ -150,7 +153,8 @@ function addBucketChangeRoute(routes: RouteContext): void {
     async (request) => {
       const { user, method, bucket, setting, document = null } = request.body;
       readBucketAddress(bucket);
-      const [gateway] = context.gateways.daemons.values();
+      // Use the gateway that the browser reads from, whose cache then has the new setting.
+      const gateway = context.gateways.daemons.get(listUrls(context.gateways)[0]?.name ?? "");
       if (gateway === undefined) throw noGateway();
       const target = { endpoint: httpUrlOf(gateway), method, bucket };
       const query = setting === undefined ? {} : { [setting]: "" };

@@ -48,7 +48,9 @@ const AGENT_ROUTE = { handlerTimeout: 2 * AGENT_TIMEOUT_MS };
 
 const osdParameter = decimal("OSD ID.");
 const newOsd = Type.Object(
-  { host: Type.Optional(Type.String({ description: "By default, the one with the fewest OSDs." })) },
+  {
+    host: Type.Optional(Type.String({ description: "By default, the one with the fewest OSDs." })),
+  },
   { additionalProperties: false },
 );
 const forceQuery = Type.Object({
@@ -98,7 +100,10 @@ function addQueryRoutes({ app, context }: RouteContext): void {
     { schema: { summary: "Get the inputs of CRUSH", response: { 200: placementView } } },
     async () => describePlacement(await readMap(context)),
   );
-  const params = Type.Object({ pool: decimal("Pool ID."), seed: decimal("PG number, in decimal.") });
+  const params = Type.Object({
+    pool: decimal("Pool ID."),
+    seed: decimal("PG number, in decimal."),
+  });
   app.get(
     "/v1/pools/:pool/pgs/:seed",
     { schema: { summary: "Get a PG", params, response: { 200: pgView } } },
@@ -166,7 +171,11 @@ function addCommandRoutes({ app, context, access }: RouteContext): void {
   app.post(
     "/v1/commands",
     {
-      schema: { summary: "Change the cluster map", ...schema, response: { 200: commandResultView } },
+      schema: {
+        summary: "Change the cluster map",
+        ...schema,
+        response: { 200: commandResultView },
+      },
     },
     async (request) => {
       const { epoch, text } = await context.request(

@@ -99,7 +99,11 @@ export class AdminContext {
     const response = await this.#controller.request(request, { timeoutMs });
     if (response.type === type) return response as ControllerMessageOf<Type>;
     if (response.type === "rejected") throw new ApiError(409, response.code, response.message);
-    throw new ApiError(502, "BadResponse", `unexpected response ${response.type} to ${request.type}`);
+    throw new ApiError(
+      502,
+      "BadResponse",
+      `unexpected response ${response.type} to ${request.type}`,
+    );
   }
 
   /**
@@ -130,7 +134,13 @@ export class AdminContext {
     const registry = clientRegistry;
     const { attach } = createDeferredMessenger({ name, clusterKey, registry, log, fail });
     const clock = realClock;
-    const client = new ClusterClient({ client: this.zookeeper, clock, log, attach, onFailure: fail });
+    const client = new ClusterClient({
+      client: this.zookeeper,
+      clock,
+      log,
+      attach,
+      onFailure: fail,
+    });
     const indexPool = { client: withRequestTimeout(client), pool: pools.index };
     const buckets = new Buckets({ ...indexPool, clock, newId });
     return { client, pools, buckets, quotas: new Quotas(buckets, clock) };

@@ -62,7 +62,9 @@ function addConfigRoutes({ app, context: { zookeeper }, audit }: RouteContext): 
     }),
   );
   const params = Type.Object({
-    who: Type.String({ description: "global, a daemon type (controller, osd) or a daemon (osd.3)." }),
+    who: Type.String({
+      description: "global, a daemon type (controller, osd) or a daemon (osd.3).",
+    }),
     name: Type.String(),
   });
   const body = Type.Object(
@@ -147,13 +149,23 @@ function isConfiguration({ rows }: EpochRecord): boolean {
 function summarizeEpoch(record: EpochRecord, undo: UndoRecord | undefined) {
   const { epoch, wallMs, controller, causes } = record;
   const isUndoable = isReversible(undo?.undoRows ?? []);
-  return { epoch, wallMs, controller, causes, isConfiguration: isConfiguration(record), isUndoable };
+  return {
+    epoch,
+    wallMs,
+    controller,
+    causes,
+    isConfiguration: isConfiguration(record),
+    isUndoable,
+  };
 }
 
 async function readZnode(client: ZooKeeperClient, path: string): Promise<ZnodeView> {
   const problem = validatePath(path);
   if (problem !== undefined) throw new ApiError(400, "INVALID", `invalid znode path: ${problem}`);
-  const stat = await ignoreError("NOAUTH", client.exists(path).then((found) => found ?? null));
+  const stat = await ignoreError(
+    "NOAUTH",
+    client.exists(path).then((found) => found ?? null),
+  );
   const missing = new ApiError(404, "NOT_FOUND", `znode ${path} does not exist`);
   if (stat === null) throw missing;
   if (stat === undefined) {
@@ -175,7 +187,8 @@ async function readZnode(client: ZooKeeperClient, path: string): Promise<ZnodeVi
     numChildren,
     createdMs: Number(stat.ctime),
     modifiedMs: Number(stat.mtime),
-    ephemeralOwner: ephemeralOwner === 0n ? undefined : `0x${BigInt.asUintN(64, ephemeralOwner).toString(16)}`,
+    ephemeralOwner:
+      ephemeralOwner === 0n ? undefined : `0x${BigInt.asUintN(64, ephemeralOwner).toString(16)}`,
     data: data && { encoding, text: data.toString(encoding, 0, MAX_ZNODE_BYTES) },
     acl: acl?.acl.map(({ id, perms }) => ({ ...id, permissions: formatPerms(perms) })),
     children: listing?.children.toSorted(),

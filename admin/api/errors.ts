@@ -43,7 +43,8 @@ export function toErrorResponse(
     return { status: s3Error.status, code, message: s3Error.message, details };
   }
   // Fastify and its plugins set these statuses.
-  if (status < 500) return { status, code: status === 403 ? "AccessDenied" : "BadRequest", message };
+  if (status < 500)
+    return { status, code: status === 403 ? "AccessDenied" : "BadRequest", message };
   if (status === 503) {
     const timeout = "The cluster did not respond in time. The request may still take effect.";
     return { status, code: "TIMEOUT", message: timeout };

@@ -52,7 +52,11 @@ interface TaggedUnion {
  * Validates without converting types or dropping unknown properties. The schemas are interpreted,
  * because compiling them all would delay the first request.
  */
-export function validate(schema: TSchema, value: unknown, part = "request"): true | { error: Error } {
+export function validate(
+  schema: TSchema,
+  value: unknown,
+  part = "request",
+): true | { error: Error } {
   const invalid = (problem: string) => ({ error: new ApiError(400, "INVALID", problem) });
   const variants = (schema as TaggedUnion).oneOf;
   if (variants !== undefined) {

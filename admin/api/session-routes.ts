@@ -71,7 +71,9 @@ async function checkCredentials(
   { token, accessKey = "", secretKey = "" }: SignInRequest,
 ): Promise<Caller> {
   if (token !== undefined) {
-    const caller = await context.signIns.verify("link", token, (id) => access.identify(request, id));
+    const caller = await context.signIns.verify("link", token, (id) =>
+      access.identify(request, id),
+    );
     if (caller !== undefined && (await context.signIns.remove("link", token))) return caller;
     const message = "This link has been used or has expired. For a new one, run kelp dashboard.";
     throw new ApiError(403, "InvalidToken", message);

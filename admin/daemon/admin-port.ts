@@ -6,18 +6,19 @@
  * crash the daemon, and a dashboard that is never opened uses no memory. If the child exits, the
  * next connection starts a new one.
  */
-import { type ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
-import { registerDaemon } from "../../cluster/coordination/registration.ts";
+
 import { type ChildProcess, fork } from "node:child_process";
 import { once } from "node:events";
 import { type AddressInfo, createServer, type Socket } from "node:net";
 import { hostname } from "node:os";
 import { ClusterError } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
+import { registerDaemon } from "../../cluster/coordination/registration.ts";
 import { formatAddress, parseAddress } from "../../cluster/net/tcp.ts";
 import type { Metrics } from "../../cluster/runtime/metrics.ts";
 import type { LogLevel } from "../../cluster/runtime/pino-log.ts";
 import type { Shutdown } from "../../cluster/runtime/shutdown.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 
 /** Connections that have been accepted but not yet passed to the child. */
 const MAX_WAITING_CONNECTIONS = 256;
@@ -45,7 +46,10 @@ export interface AdminPortOptions extends AdminSettings {
 export type ToChild =
   | { readonly type: "start"; readonly settings: AdminSettings }
   | { readonly type: "connection" }
-  | { readonly type: "metrics"; readonly page?: Awaited<ReturnType<Metrics["expose"]>> | undefined };
+  | {
+      readonly type: "metrics";
+      readonly page?: Awaited<ReturnType<Metrics["expose"]>> | undefined;
+    };
 export type FromChild = { readonly type: "ready" | "readMetrics" };
 
 /** Resolves with the bound address. Rejects with CANNOT_LISTEN. */
@@ -79,7 +83,14 @@ export function registerDashboard(
   { name, publicUrl }: Pick<AdminSettings, "name" | "publicUrl">,
   { address, shutdown, fail }: { address: string; shutdown: Shutdown; fail(error: unknown): void },
 ): void {
-  const daemon = { address, publicUrl, nonce: process.pid, host: hostname(), version: "", uuid: name };
+  const daemon = {
+    address,
+    publicUrl,
+    nonce: process.pid,
+    host: hostname(),
+    version: "",
+    uuid: name,
+  };
   const registration = registerDaemon({ client, kind: "dashboard", name, daemon, onFailure: fail });
   shutdown.register({ name: "dashboard", phase: "drain", close: () => registration.stop() });
 }
@@ -113,7 +124,10 @@ class AdminChild {
         this.#send({ type: "metrics", page });
       Promise.resolve(metrics?.expose()).then(send, () => send());
     });
-    this.#send({ type: "start", settings: { name, coordinator, key, listen, publicUrl, logLevel } });
+    this.#send({
+      type: "start",
+      settings: { name, coordinator, key, listen, publicUrl, logLevel },
+    });
   }
 
   pass(socket: Socket): void {

@@ -1,6 +1,7 @@
 /** The parts of the cluster map that a client needs to run CRUSH itself. */
-import { placementMapOf, poolRuleIdOf } from "../../cluster/map/osd-map-placement.ts";
+
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { placementMapOf, poolRuleIdOf } from "../../cluster/map/osd-map-placement.ts";
 import { encodeBinary } from "../../crush/format/binary.ts";
 import { listPools } from "./pools.ts";
 import type { PlacementView } from "./schemas.ts";

@@ -60,21 +60,19 @@ const quota = Type.Object(
 );
 
 /** Omits secret keys, which are returned only when they are created. */
-const user = Type.Object(
-  {
-    name: Type.String(),
-    id: Type.String({ description: "The owner ID shown in S3 responses." }),
-    displayName: Type.String(),
-    email: Type.String(),
-    tenant: Type.String(),
-    isAdmin: Type.Boolean(),
-    isSuspended: Type.Boolean(),
-    keys: Type.Array(Type.Object({ accessKey: Type.String(), createdMs: timeMs })),
-    bucketsMax: count,
-    quota,
-    createdMs: timeMs,
-  },
-);
+const user = Type.Object({
+  name: Type.String(),
+  id: Type.String({ description: "The owner ID shown in S3 responses." }),
+  displayName: Type.String(),
+  email: Type.String(),
+  tenant: Type.String(),
+  isAdmin: Type.Boolean(),
+  isSuspended: Type.Boolean(),
+  keys: Type.Array(Type.Object({ accessKey: Type.String(), createdMs: timeMs })),
+  bucketsMax: count,
+  quota,
+  createdMs: timeMs,
+});
 
 export const userView = share("User", user);
 export type UserView = View<typeof user>;
@@ -229,7 +227,13 @@ export const osdResultView = Type.Object({ osd: Type.Optional(count), text });
 const { properties: settingSchemas } = jsonSchemaOf(poolSettings) as { properties: object };
 const poolEntry = Type.Unsafe<PoolEntry & { readonly usage?: PoolDfRow | undefined }>({
   type: "object",
-  properties: { ...settingSchemas, pool: count, pgNum: count, rule: text, usage: fromCodec(poolDfRow) },
+  properties: {
+    ...settingSchemas,
+    pool: count,
+    pgNum: count,
+    rule: text,
+    usage: fromCodec(poolDfRow),
+  },
 });
 export const poolsView = Type.Object({
   pools: Type.Array(poolEntry),
@@ -241,7 +245,13 @@ export const placementView = Type.Object({
   crush: Type.String({ description: "The CRUSH map in Ceph's binary format, as base64." }),
   reweights: Type.Array(count, { description: "By OSD ID, in 16.16 fixed point. 0 means out." }),
   pools: Type.Array(
-    Type.Object({ pool: count, name: text, pgNum: count, size: count, ruleId: Type.Optional(count) }),
+    Type.Object({
+      pool: count,
+      name: text,
+      pgNum: count,
+      size: count,
+      ruleId: Type.Optional(count),
+    }),
   ),
 });
 export type PlacementView = View<typeof placementView>;

@@ -5,10 +5,10 @@
 import { spawnSync } from "node:child_process";
 import { availableParallelism } from "node:os";
 import { compareWithCrushtool } from "../../cli/commands/bench/crushtool.ts";
-import { createCluster } from "../../cluster/placement-bench/cluster.ts";
-import type { KelpTimings } from "../../cluster/placement-bench/report.ts";
 import { poolId } from "../../cluster/base/ids.ts";
 import type { PlacementPool } from "../../cluster/map/pool.ts";
+import { createCluster } from "../../cluster/placement-bench/cluster.ts";
+import type { KelpTimings } from "../../cluster/placement-bench/report.ts";
 import { WorkerPool } from "../../cluster/runtime/worker-pool.ts";
 import { compileText } from "../../crush/format/text.ts";
 import type { CrushMap } from "../../crush/map/types.ts";

@@ -3,7 +3,6 @@
  * OSD map in which every PG has an upmap.
  */
 
-import { median } from "../../cluster/placement-bench/statistics.ts";
 import { assert, assertDefined } from "../../cluster/base/assert.ts";
 import { osdId, poolId } from "../../cluster/base/ids.ts";
 import { applyRecord, type EpochRecord, epochRecord } from "../../cluster/map/epoch-record.ts";
@@ -20,6 +19,7 @@ import { placementOf } from "../../cluster/map/osd-map-placement.ts";
 import { pgTable, updatePgTable } from "../../cluster/map/pg-table.ts";
 import type { UpmapPair } from "../../cluster/map/placement.ts";
 import type { Row } from "../../cluster/map/section.ts";
+import { median } from "../../cluster/placement-bench/statistics.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
 import { reweightItem } from "../../crush/map/builder.ts";
 import { buildOsdMap } from "../../test/cluster/map/osd-map-fixture.ts";

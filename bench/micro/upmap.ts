@@ -3,12 +3,12 @@
  * target, upmap items used, and run time. osdmaptool's time includes about 20 ms to read the map.
  */
 import { spawnSync } from "node:child_process";
-import { median } from "../../cluster/placement-bench/statistics.ts";
 import { balanceUpmaps } from "../../cluster/balancer/upmap.ts";
 import { withUpmapChanges } from "../../cluster/balancer/upmap-changes.ts";
 import { poolId } from "../../cluster/base/ids.ts";
 import { pgEntries } from "../../cluster/map/pg-table.ts";
 import type { PlacementMap } from "../../cluster/map/placement.ts";
+import { median } from "../../cluster/placement-bench/statistics.ts";
 import {
   buildPlacementMap,
   countsOf,

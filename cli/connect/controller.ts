@@ -9,6 +9,7 @@ import { hostname, userInfo } from "node:os";
 import type { Command } from "commander";
 import { toHex } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
+import { withControllerClient } from "../../cluster/coordination/client-messenger.ts";
 import type { ControllerClient } from "../../cluster/coordination/controller-client.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import {
@@ -25,7 +26,6 @@ import { print } from "../output/output.ts";
 import { sanitize } from "../output/table.ts";
 import { type ClusterSession, withCluster } from "./coordinator.ts";
 import { addQueryOptions, type MapFlags, readLatestMap } from "./latest-map.ts";
-import { withControllerClient } from "../../cluster/coordination/client-messenger.ts";
 
 /** Default request timeout. A controller failover takes one session timeout plus about a second. */
 const TIMEOUT_MS = 15_000;

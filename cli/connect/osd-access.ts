@@ -4,6 +4,7 @@ import type { Command } from "commander";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
 import { ClusterClient } from "../../cluster/client/cluster-client.ts";
+import { createClientMessenger } from "../../cluster/coordination/client-messenger.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { clientRegistry } from "../../cluster/message/osd-op.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
@@ -11,7 +12,6 @@ import { EXIT_CODE, errorWithHint } from "../args/errors.ts";
 import { parseDuration } from "../args/parsers.ts";
 import { type ClusterSession, withCluster } from "./coordinator.ts";
 import { addQueryOptions, type MapFlags, readLatestMap } from "./latest-map.ts";
-import { createClientMessenger } from "../../cluster/coordination/client-messenger.ts";
 
 /** Default request timeout, about twice the time needed to fail over from a dead OSD. */
 const TIMEOUT_MS = 30_000;

@@ -9,6 +9,7 @@ import { assertDefined } from "../../cluster/base/assert.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { type OsdId, osdId } from "../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
+import { agentName } from "../../cluster/coordination/agent-requests.ts";
 import { registerDaemon } from "../../cluster/coordination/registration.ts";
 import { emptiestHost, listEmptyHosts } from "../../cluster/map/osd-hosts.ts";
 import { type AgentMessage, agentRegistry } from "../../cluster/message/agent.ts";
@@ -31,7 +32,6 @@ import {
   withoutOsd,
   withStopped,
 } from "../data-directory/layout.ts";
-import { agentName } from "../../cluster/coordination/agent-requests.ts";
 import type { Supervisor } from "./supervisor.ts";
 
 const HOST_NAME = /^[a-z0-9][a-z0-9._-]{0,62}$/i;

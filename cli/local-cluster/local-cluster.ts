@@ -2,14 +2,15 @@
  * Starts a local cluster and waits until it is ready. All daemons are launched in parallel and
  * retry until their dependencies are up, because module loading dominates their startup time.
  */
-import { formatSignInLink, SignIns } from "../../admin/api/sign-ins.ts";
+
 import { setTimeout as delay } from "node:timers/promises";
+import { formatSignInLink, SignIns } from "../../admin/api/sign-ins.ts";
+import { withControllerClient } from "../../cluster/coordination/client-messenger.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { formatPgState, isInState } from "../../cluster/map/pg-state.ts";
 import type { ClusterStatus } from "../../cluster/message/query.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
-import { withControllerClient } from "../../cluster/coordination/client-messenger.ts";
 import { listDaemons, SESSION_MS } from "../data-directory/daemons.ts";
 import { addressOf, connectStringOf, hostCount, type Layout } from "../data-directory/layout.ts";
 import type { Agent } from "./agent.ts";

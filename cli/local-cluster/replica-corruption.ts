@@ -9,6 +9,10 @@ import { ClusterError } from "../../cluster/base/error.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
 import type { ClusterClient } from "../../cluster/client/cluster-client.ts";
 import { locate } from "../../cluster/client/routing.ts";
+import {
+  type ControllerAccess,
+  withControllerClient,
+} from "../../cluster/coordination/client-messenger.ts";
 import type { ControllerClient } from "../../cluster/coordination/controller-client.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { placementOf } from "../../cluster/map/osd-map-placement.ts";
@@ -23,10 +27,6 @@ import { closeLevelStores, openLevelStores } from "../../osd/store/level-object-
 import { MAX_INLINE_BYTES } from "../../osd/store/object-data.ts";
 import type { ObjectKey } from "../../osd/store/object-store.ts";
 import { CommandError, EXIT_CODE } from "../args/errors.ts";
-import {
-  type ControllerAccess,
-  withControllerClient,
-} from "../../cluster/coordination/client-messenger.ts";
 import { withClusterClient } from "../connect/osd-access.ts";
 import type { Replica } from "../data-directory/layout.ts";
 

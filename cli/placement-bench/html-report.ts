@@ -1,6 +1,5 @@
 /** Renders the report as one self-contained HTML page, with no scripts or external resources. */
 import type { Balance } from "../../cluster/placement-bench/balance.ts";
-import { balanceChart, escapeHtml, movementChart, rateChart, tallestBar } from "./chart.ts";
 import { count, figure, movementRatio, percent } from "../../cluster/placement-bench/figure.ts";
 import type {
   KelpTimings,
@@ -12,6 +11,7 @@ import {
   type PlacementReport,
   type SchemeResult,
 } from "../../cluster/placement-bench/report.ts";
+import { balanceChart, escapeHtml, movementChart, rateChart, tallestBar } from "./chart.ts";
 import { describeScheme } from "./text-report.ts";
 
 /** Stylesheet of the HTML report. Colors are variables that dark mode overrides. */

@@ -1,6 +1,5 @@
 /** Formats the benchmark report for an 80-column terminal. */
-import { type Column, formatTable } from "../output/table.ts";
-import { truncate, wrapHanging } from "../output/text.ts";
+
 import type { Balance } from "../../cluster/placement-bench/balance.ts";
 import {
   count,
@@ -19,6 +18,8 @@ import {
   type PlacementReport,
   type SchemeResult,
 } from "../../cluster/placement-bench/report.ts";
+import { type Column, formatTable } from "../output/table.ts";
+import { truncate, wrapHanging } from "../output/text.ts";
 
 const WIDTH = 80;
 

@@ -3,13 +3,13 @@ import { randomBytes } from "node:crypto";
 import { toHex } from "../base/bytes.ts";
 import { peerName } from "../base/ids.ts";
 import { SILENT_LOG } from "../base/log.ts";
-import { ControllerClient } from "./controller-client.ts";
-import { PATHS } from "./paths.ts";
 import { type ControllerMessage, controllerRegistry } from "../message/controller.ts";
 import type { Messenger, MessengerOptions } from "../net/messenger.ts";
 import { createDeferredMessenger } from "../runtime/deferred-messenger.ts";
 import { realClock } from "../runtime/real-clock.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
+import { ControllerClient } from "./controller-client.ts";
+import { PATHS } from "./paths.ts";
 
 export function createClientMessenger<M>(
   clusterKey: Uint8Array,

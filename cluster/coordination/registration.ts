@@ -147,7 +147,10 @@ export class RegistrationWatch {
 }
 
 /** Returns the daemons of one kind that are registered now, by name. */
-export async function readRegistrations(client: ZooKeeperClient, kind: DaemonKind): Promise<ReadonlyMap<string, RegisteredDaemon>> {
+export async function readRegistrations(
+  client: ZooKeeperClient,
+  kind: DaemonKind,
+): Promise<ReadonlyMap<string, RegisteredDaemon>> {
   let watch: RegistrationWatch | undefined;
   await new Promise<void>((resolve, reject) => {
     watch = new RegistrationWatch({

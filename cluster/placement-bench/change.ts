@@ -2,13 +2,14 @@
  * The topology changes that the benchmark applies. At each level of the hierarchy, the seed picks
  * one item, which is cloned, removed, marked out, and reweighted to half.
  */
-import { assertDefined } from "../base/assert.ts";
-import { createPrng, type Prng, randomPick } from "../base/prng.ts";
+
 import { unlinkItem } from "../../crush/map/builder.ts";
 import { shadowIdsOf } from "../../crush/map/classes.ts";
 import { editMap } from "../../crush/map/edit.ts";
 import { itemWeightsOf } from "../../crush/map/make-bucket.ts";
 import { bucketOf, type CrushBucket, type CrushMap } from "../../crush/map/types.ts";
+import { assertDefined } from "../base/assert.ts";
+import { createPrng, type Prng, randomPick } from "../base/prng.ts";
 import { analyzeRule, type Cluster, createCluster, FULL_WEIGHT } from "./cluster.ts";
 
 const CHANGE_KINDS = ["added", "removed", "marked out", "reweighted"] as const;

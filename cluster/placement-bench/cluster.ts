@@ -2,10 +2,11 @@
  * The benchmark's cluster model: a CRUSH map with one rule, and a flat device list derived from
  * them for the non-hierarchical schemes. Changes edit the map and then derive the list again.
  */
-import { assert } from "../base/assert.ts";
+
 import { CrushError } from "../../crush/map/error.ts";
 import { itemWeightsOf } from "../../crush/map/make-bucket.ts";
 import { bucketOf, type CrushMap, OPCODE, type RuleStep } from "../../crush/map/types.ts";
+import { assert } from "../base/assert.ts";
 
 /** The reweight of a device that is fully in: 1.0 in 16.16 fixed point. */
 export const FULL_WEIGHT = 0x10000;

@@ -1,15 +1,5 @@
 /** CRUSH schemes: the same hierarchy and rule, rebuilt with each bucket algorithm. */
 
-import { balanceUpmaps } from "../balancer/upmap.ts";
-import { withUpmapChanges } from "../balancer/upmap-changes.ts";
-import { poolId } from "../base/ids.ts";
-import { pgTable } from "../map/pg-table.ts";
-import {
-  CrushMapper,
-  Placement as PgPlacement,
-  type PlacementMap,
-} from "../map/placement.ts";
-import { type PlacementPool, ruleIdOf } from "../map/pool.ts";
 import { itemWeightsOf, makeBucket } from "../../crush/map/make-bucket.ts";
 import {
   type Algorithm,
@@ -21,6 +11,12 @@ import {
 import { compile } from "../../crush/mapper/compiled.ts";
 import { STRING_HASH } from "../../crush/mapper/hash.ts";
 import { simdMapper } from "../../crush/simd/simd.ts";
+import { balanceUpmaps } from "../balancer/upmap.ts";
+import { withUpmapChanges } from "../balancer/upmap-changes.ts";
+import { poolId } from "../base/ids.ts";
+import { pgTable } from "../map/pg-table.ts";
+import { CrushMapper, Placement as PgPlacement, type PlacementMap } from "../map/placement.ts";
+import { type PlacementPool, ruleIdOf } from "../map/pool.ts";
 import { type Cluster, FULL_WEIGHT } from "./cluster.ts";
 import type { BalancedPool, Placement, Pool, Scheme } from "./scheme.ts";
 
@@ -42,7 +38,11 @@ export function balancePool(
   return { mapping, upmaps: balanced.pgUpmapItems, movedCount, pgCount: changes.set.length };
 }
 
-function toPlacementMap(cluster: Cluster, { id, pgCount }: Pool, pgUpmapItems: BalancedPool["upmaps"]): PlacementMap | undefined {
+function toPlacementMap(
+  cluster: Cluster,
+  { id, pgCount }: Pool,
+  pgUpmapItems: BalancedPool["upmaps"],
+): PlacementMap | undefined {
   const { map, ruleId, replicas, deviceWeights } = cluster;
   const rule = map.rules[ruleId];
   if (rule === undefined) return undefined;

@@ -3,10 +3,10 @@
  * same cluster, PGs and changes. All results except timings are determined by the scenario.
  */
 
-import { assert } from "../base/assert.ts";
 import { CrushError } from "../../crush/map/error.ts";
 import { NONE } from "../../crush/map/types.ts";
 import { VACANT } from "../../crush/simd/simd.ts";
+import { assert } from "../base/assert.ts";
 import {
   type Balance,
   type BalanceTarget,

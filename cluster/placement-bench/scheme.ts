@@ -1,10 +1,11 @@
 /**
  * The interface of a placement scheme: a function from an input x to devices, with no lookup table.
  */
-import type { PlacementMap } from "../map/placement.ts";
+
 import { CrushError } from "../../crush/map/error.ts";
 import type { CrushMap } from "../../crush/map/types.ts";
 import type { BulkMapper } from "../../crush/simd/simd.ts";
+import type { PlacementMap } from "../map/placement.ts";
 import type { Cluster } from "./cluster.ts";
 import type { Mapper, Mapping } from "./mapping.ts";
 

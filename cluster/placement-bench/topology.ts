@@ -1,11 +1,12 @@
 /** Generates CRUSH maps with one root, one rule, and a hierarchy of racks, hosts and OSDs. */
-import { createPrng, randomPick } from "../base/prng.ts";
+
 import { addRule } from "../../crush/map/builder.ts";
 import { makeBucket } from "../../crush/map/make-bucket.ts";
 import { MapDraft } from "../../crush/map/map-draft.ts";
 import { OPTIMAL_TUNABLES } from "../../crush/map/tunables.ts";
 import type { CrushMap } from "../../crush/map/types.ts";
 import { WEIGHT_ONE } from "../../crush/map/weight.ts";
+import { createPrng, randomPick } from "../base/prng.ts";
 
 export const WEIGHTS = ["equal", "uneven"] as const;
 const TYPES = ["osd", "host", "rack", "root"] as const;

@@ -22,7 +22,8 @@ export function useQuery<T>(key: string, load: () => Promise<T>, version?: unkno
     load().then(
       (data) => isCurrent && setState({ key, data }),
       (error: unknown) =>
-        isCurrent && setState((old) => ({ key, error, data: old?.key === key ? old.data : undefined })),
+        isCurrent &&
+        setState((old) => ({ key, error, data: old?.key === key ? old.data : undefined })),
     );
     return () => {
       isCurrent = false;

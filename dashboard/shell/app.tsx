@@ -81,7 +81,10 @@ function Frame({ user, isSignedIn }: { user: User; isSignedIn: boolean }) {
       </main>
       <OverlayHost />
       {!isSignedIn && (
-        <Dialog title="Your session has ended" onClose={() => session.value?.user ?? location.reload()}>
+        <Dialog
+          title="Your session has ended"
+          onClose={() => session.value?.user ?? location.reload()}
+        >
           <SignInForm />
         </Dialog>
       )}
@@ -89,7 +92,11 @@ function Frame({ user, isSignedIn }: { user: User; isSignedIn: boolean }) {
   );
 }
 
-function Sidebar(props: { user: User; pages: readonly PageEntry[]; current: PageEntry | undefined }) {
+function Sidebar(props: {
+  user: User;
+  pages: readonly PageEntry[];
+  current: PageEntry | undefined;
+}) {
   const { user, pages, current } = props;
   const [isOpen, setOpen] = useState(false);
   return (
@@ -125,7 +132,12 @@ function Sidebar(props: { user: User; pages: readonly PageEntry[]; current: Page
           <small>{user.isAdmin ? "Admin" : "User"}</small>
         </span>
         <Button kind="quiet" icon={SunMoon} label="Switch theme" onClick={switchTheme} />
-        <Button kind="quiet" icon={LogOut} label="Sign out" onClick={() => void signOut().catch(showError)} />
+        <Button
+          kind="quiet"
+          icon={LogOut}
+          label="Sign out"
+          onClick={() => void signOut().catch(showError)}
+        />
       </div>
     </header>
   );
@@ -134,7 +146,9 @@ function Sidebar(props: { user: User; pages: readonly PageEntry[]; current: Page
 function HealthBadge() {
   const status = useStore(live.status)?.health.status;
   if (useStore(staleness) !== undefined) return <Badge>Stale</Badge>;
-  return status === undefined ? null : <Badge tone={HEALTH[status].tone}>{HEALTH[status].label}</Badge>;
+  return status === undefined ? null : (
+    <Badge tone={HEALTH[status].tone}>{HEALTH[status].label}</Badge>
+  );
 }
 
 function LazyPage({ entry }: { entry: PageEntry }) {

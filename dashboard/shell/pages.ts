@@ -23,13 +23,59 @@ export interface PageEntry {
 }
 
 export const PAGES: readonly PageEntry[] = [
-  { id: "overview", title: "Overview", icon: Gauge, load: async () => (await import("../pages/overview/overview.tsx")).OverviewPage },
-  { id: "cluster", title: "Cluster", icon: Server, load: async () => (await import("../pages/cluster/cluster.tsx")).ClusterPage },
-  { id: "buckets", title: "Buckets", icon: FolderOpen, isForAllUsers: true, load: async () => (await import("../pages/buckets/buckets.tsx")).BucketsPage },
-  { id: "placement", title: "Placement", icon: Shuffle, load: async () => (await import("../pages/placement/placement.tsx")).PlacementPage },
-  { id: "users", title: "Users", icon: Users, load: async () => (await import("../pages/users/users.tsx")).UsersPage },
-  { id: "pools", title: "Pools", icon: Database, load: async () => (await import("../pages/pools/pools.tsx")).PoolsPage },
-  { id: "monitors", title: "Monitors", icon: Network, load: async () => (await import("../pages/monitors/monitors.tsx")).MonitorsPage },
-  { id: "configuration", title: "Configuration", icon: SlidersHorizontal, load: async () => (await import("../pages/configuration/configuration.tsx")).ConfigurationPage },
-  { id: "history", title: "Map history", icon: History, load: async () => (await import("../pages/history/history.tsx")).HistoryPage },
+  {
+    id: "overview",
+    title: "Overview",
+    icon: Gauge,
+    load: async () => (await import("../pages/overview/overview.tsx")).OverviewPage,
+  },
+  {
+    id: "cluster",
+    title: "Cluster",
+    icon: Server,
+    load: async () => (await import("../pages/cluster/cluster.tsx")).ClusterPage,
+  },
+  {
+    id: "buckets",
+    title: "Buckets",
+    icon: FolderOpen,
+    isForAllUsers: true,
+    load: async () => (await import("../pages/buckets/buckets.tsx")).BucketsPage,
+  },
+  {
+    id: "placement",
+    title: "Placement",
+    icon: Shuffle,
+    load: async () => (await import("../pages/placement/placement.tsx")).PlacementPage,
+  },
+  {
+    id: "users",
+    title: "Users",
+    icon: Users,
+    load: async () => (await import("../pages/users/users.tsx")).UsersPage,
+  },
+  {
+    id: "pools",
+    title: "Pools",
+    icon: Database,
+    load: async () => (await import("../pages/pools/pools.tsx")).PoolsPage,
+  },
+  {
+    id: "monitors",
+    title: "Monitors",
+    icon: Network,
+    load: async () => (await import("../pages/monitors/monitors.tsx")).MonitorsPage,
+  },
+  {
+    id: "configuration",
+    title: "Configuration",
+    icon: SlidersHorizontal,
+    load: async () => (await import("../pages/configuration/configuration.tsx")).ConfigurationPage,
+  },
+  {
+    id: "history",
+    title: "Map history",
+    icon: History,
+    load: async () => (await import("../pages/history/history.tsx")).HistoryPage,
+  },
 ];

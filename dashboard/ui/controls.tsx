@@ -68,7 +68,13 @@ export function Menu(props: { label: string; items: readonly (MenuItem | false |
   };
   return (
     <>
-      <Button kind="quiet" icon={Ellipsis} label={props.label} popovertarget={id} onClick={toggle} />
+      <Button
+        kind="quiet"
+        icon={Ellipsis}
+        label={props.label}
+        popovertarget={id}
+        onClick={toggle}
+      />
       <div id={id} ref={list} popover="auto" class="menu">
         {props.items.map(
           (item) =>
@@ -90,7 +96,11 @@ export function Menu(props: { label: string; items: readonly (MenuItem | false |
 }
 
 /** Labels the input, select or textarea inside it. */
-export function Field(props: { label: string; hint?: ComponentChildren; children: ComponentChildren }) {
+export function Field(props: {
+  label: string;
+  hint?: ComponentChildren;
+  children: ComponentChildren;
+}) {
   return (
     // biome-ignore lint/a11y/noLabelWithoutControl: the control is among the children.
     <label class="field">
@@ -110,7 +120,11 @@ export function Checkbox(props: {
   const { label, hint, checked, onChange } = props;
   return (
     <label class="checkbox">
-      <input type="checkbox" checked={checked} onChange={(e) => onChange(e.currentTarget.checked)} />
+      <input
+        type="checkbox"
+        checked={checked}
+        onChange={(e) => onChange(e.currentTarget.checked)}
+      />
       <span>
         {label}
         {hint && <small>{hint}</small>}

@@ -52,7 +52,11 @@ export function Card({ title, description, actions, children }: Partial<SectionP
   );
 }
 
-export function Stat(props: { label: string; value: ComponentChildren; children?: ComponentChildren }) {
+export function Stat(props: {
+  label: string;
+  value: ComponentChildren;
+  children?: ComponentChildren;
+}) {
   return (
     <div class="card stat">
       <span class="muted">{props.label}</span>
@@ -62,7 +66,13 @@ export function Stat(props: { label: string; value: ComponentChildren; children?
   );
 }
 
-export function Badge({ tone = "neutral", children }: { tone?: Tone; children: ComponentChildren }) {
+export function Badge({
+  tone = "neutral",
+  children,
+}: {
+  tone?: Tone;
+  children: ComponentChildren;
+}) {
   return <span class={`badge ${tone}`}>{children}</span>;
 }
 
@@ -74,7 +84,11 @@ export const TONE_ICONS: Readonly<Record<Tone, IconNode>> = {
   neutral: Info,
 };
 
-export function Notice(props: { tone?: Tone; action?: ComponentChildren; children: ComponentChildren }) {
+export function Notice(props: {
+  tone?: Tone;
+  action?: ComponentChildren;
+  children: ComponentChildren;
+}) {
   const { tone = "neutral", action, children } = props;
   return (
     <div class={`notice ${tone}`} role={tone === "bad" ? "alert" : "status"}>

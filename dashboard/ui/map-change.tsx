@@ -35,7 +35,11 @@ function describeRejection(error: unknown): string {
   return describeError(error).replace("; nothing was changed, add --force to override", "");
 }
 
-export function ImpactPreview({ preview: { data, error } }: { preview: Query<Impact | undefined> }) {
+export function ImpactPreview({
+  preview: { data, error },
+}: {
+  preview: Query<Impact | undefined>;
+}) {
   if (error !== undefined) return <Notice tone="bad">{describeRejection(error)}</Notice>;
   const rows = (data === undefined ? [] : describeImpact(data)).map(
     ({ label, text, isWarning }) =>
@@ -61,7 +65,12 @@ interface CommandDialogProps extends Omit<FormDialogProps, "onSubmit"> {
 }
 
 /** A form for one controller command. It can be submitted once its preview is shown. */
-export function CommandDialog({ command, canSubmit = true, children, ...props }: CommandDialogProps) {
+export function CommandDialog({
+  command,
+  canSubmit = true,
+  children,
+  ...props
+}: CommandDialogProps) {
   const [isForced, setForced] = useState(false);
   const query = isForced ? "?force=true" : "";
   const preview = usePreview(command && `/previews/command${query}`, command);

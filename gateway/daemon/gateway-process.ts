@@ -13,7 +13,11 @@ import { waitForCluster } from "../../cluster/coordination/cluster-node.ts";
 import { ControllerClient } from "../../cluster/coordination/controller-client.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
-import { httpUrlOf, RegistrationWatch, registerDaemon } from "../../cluster/coordination/registration.ts";
+import {
+  httpUrlOf,
+  RegistrationWatch,
+  registerDaemon,
+} from "../../cluster/coordination/registration.ts";
 import { controllerRegistry } from "../../cluster/message/controller.ts";
 import { clientRegistry } from "../../cluster/message/osd-op.ts";
 import type { HealthReport } from "../../cluster/message/query.ts";

@@ -3,7 +3,6 @@
  * headers. It does not depend on a socket or an HTTP framework.
  */
 
-import { dashboardCorsHeaders, dashboardPointer } from "./dashboard-access.ts";
 import type { Readable } from "node:stream";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { hasAction } from "../s3/access/actions.ts";
@@ -20,6 +19,7 @@ import { S3Error, toS3Error } from "../s3/s3-error.ts";
 import { fieldsXml, writeXml, type XmlNode } from "../s3/xml/xml-writer.ts";
 import type { Bucket } from "../store/buckets.ts";
 import { toServiceError } from "../store/operation.ts";
+import { dashboardCorsHeaders, dashboardPointer } from "./dashboard-access.ts";
 
 /** How long a 503 response may wait for the lookup of its bucket's CORS rules. */
 const CORS_AFTER_503_MS = 1_000;

@@ -333,7 +333,12 @@ function readListenAddress(
     | "kelp.dashboardAddress"
     | "kelp.httpAddress"
     | "metricsProvider.httpHost",
-  portKey: "clientPort" | "kelp.controllerPort" | "kelp.dashboardPort" | "kelp.httpPort" | "metricsProvider.httpPort",
+  portKey:
+    | "clientPort"
+    | "kelp.controllerPort"
+    | "kelp.dashboardPort"
+    | "kelp.httpPort"
+    | "metricsProvider.httpPort",
 ): HostPort | undefined {
   const port = getSetting(state, portKey);
   const host = getSetting(state, hostKey) ?? ANY_HOST;

@@ -3,8 +3,8 @@
  * works on the store of a stopped OSD. The daemon does not use it.
  */
 import { openChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
-import type { ObjectStoreOptions } from "./kv-object-store.ts";
 import { decodeHead } from "./head-row.ts";
+import type { ObjectStoreOptions } from "./kv-object-store.ts";
 import { objectKey } from "./meta-keys.ts";
 import type { ObjectKey } from "./object-store.ts";
 import { positionOf } from "./position.ts";

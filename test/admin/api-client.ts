@@ -1,6 +1,7 @@
 /** Clients of the admin API: one that signs its requests, and one that acts like a browser. */
-import { request as httpRequest, type IncomingMessage } from "node:http";
+
 import { once } from "node:events";
+import { request as httpRequest, type IncomingMessage } from "node:http";
 import { text } from "node:stream/consumers";
 import { sendHttp } from "../gateway/http/http-fixture.ts";
 import { S3Caller, type Send } from "../gateway/s3/handlers/s3-caller.ts";

@@ -57,7 +57,10 @@ describe("a change with a valid cookie is rejected", () => {
     ["without an Origin", () => ({ origin: undefined })],
     ["without a CSRF token", () => ({ "x-csrf-token": undefined })],
     ["for a rebound host name", () => ({ host: "evil.test", origin: "http://evil.test" })],
-    ["beside another session's cookie", () => ({ cookie: `${admin.cookieHeader}; ${bob.cookieHeader}` })],
+    [
+      "beside another session's cookie",
+      () => ({ cookie: `${admin.cookieHeader}; ${bob.cookieHeader}` }),
+    ],
     [
       "with another session's CSRF cookie and token",
       () => {
@@ -75,7 +78,9 @@ describe("a change with a valid cookie is rejected", () => {
 });
 
 test("a read from a page on another port is rejected", async () => {
-  const response = await admin.send("GET", "/v1/users", undefined, { "sec-fetch-site": "same-site" });
+  const response = await admin.send("GET", "/v1/users", undefined, {
+    "sec-fetch-site": "same-site",
+  });
   expect(response.status).toBe(403);
 });
 
@@ -146,7 +151,9 @@ test("sign-in attempts are rate-limited", async () => {
   const client = new CookieClient(cluster.info.dashboard);
   const statuses = new Set<number | undefined>();
   for (let attempt = 0; attempt < 25; attempt++) {
-    statuses.add((await client.signIn({ accessKey: "root", secretKey: `guess-${attempt}` })).status);
+    statuses.add(
+      (await client.signIn({ accessKey: "root", secretKey: `guess-${attempt}` })).status,
+    );
   }
   expect([...statuses]).toEqual([403, 429]);
   expect((await client.signIn(keyPairOf("root"))).status).toBe(429);

@@ -8,7 +8,6 @@ import { rm, symlink } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { readLatestMap } from "../../cli/connect/latest-map.ts";
-import { createClientMessenger } from "../../cluster/coordination/client-messenger.ts";
 import {
   type Daemon,
   listDaemons,
@@ -24,6 +23,7 @@ import { Supervisor } from "../../cli/local-cluster/supervisor.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { osdId } from "../../cluster/base/ids.ts";
 import { setCentralConfig } from "../../cluster/coordination/central-config.ts";
+import { createClientMessenger } from "../../cluster/coordination/client-messenger.ts";
 import { ControllerClient } from "../../cluster/coordination/controller-client.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { readClusterKey } from "../../cluster/coordination/key-file.ts";

@@ -1,7 +1,7 @@
 /** Renders the report as a self-contained HTML page, styled like that of `kelp bench placement`. */
 import { escapeHtml, fixed, label, svg } from "../../cli/placement-bench/chart.ts";
-import { count } from "../../cluster/placement-bench/figure.ts";
 import { STYLE, section, table, tile } from "../../cli/placement-bench/html-report.ts";
+import { count } from "../../cluster/placement-bench/figure.ts";
 import { ANOMALY_KINDS } from "./checker.ts";
 import {
   type ChaosReport,

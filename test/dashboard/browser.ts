@@ -73,7 +73,9 @@ export async function expectPresentable(page: Page, name: string): Promise<void>
     }
     const serious = violations
       .filter(({ impact }) => impact === "serious" || impact === "critical")
-      .flatMap(({ id, nodes }) => nodes.map(({ html, failureSummary }) => [id, html, failureSummary]));
+      .flatMap(({ id, nodes }) =>
+        nodes.map(({ html, failureSummary }) => [id, html, failureSummary]),
+      );
     expect(serious, label).toEqual([]);
     const width = await page.evaluate<number>("document.documentElement.scrollWidth");
     expect(width, `the width of ${label}`).toBeLessThanOrEqual(viewport.width);

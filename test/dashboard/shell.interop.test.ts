@@ -26,7 +26,9 @@ describeInBrowser("the dashboard's frame", () => {
       'performance.getEntriesByType("resource").map(({ name }) => name)',
     );
     const urls = loaded.map((url) => new URL(url));
-    expect(new Set(urls.map(({ origin }) => origin))).toEqual(new Set([new URL(page.url()).origin]));
+    expect(new Set(urls.map(({ origin }) => origin))).toEqual(
+      new Set([new URL(page.url()).origin]),
+    );
     const sizes = urls
       .filter(({ pathname }) => pathname.endsWith(".js"))
       .map(({ pathname }) => gzipSync(readFileSync(`dist/dashboard${pathname}`)).byteLength);

@@ -1,5 +1,5 @@
-import { ADMIN_MUTANTS } from "./catalog/admin.ts";
 import { ACCESS_MUTANTS } from "./catalog/access.ts";
+import { ADMIN_MUTANTS } from "./catalog/admin.ts";
 import { BUCKET_INDEX_MUTANTS } from "./catalog/bucket-index.ts";
 import { CHECKSUMMED_STORE_MUTANTS } from "./catalog/checksummed-store.ts";
 import { COLLECTOR_MUTANTS } from "./catalog/collector.ts";

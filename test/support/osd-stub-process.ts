@@ -3,10 +3,11 @@
  * allocates an id, registers, boots and sends heartbeats like a real OSD. It prints "osd.N up"
  * whenever it is marked up, and "epoch E" for every map.
  */
-import { withControllerClient } from "../../cluster/coordination/client-messenger.ts";
+
 import { assert } from "../../cluster/base/assert.ts";
 import { peerName } from "../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
+import { withControllerClient } from "../../cluster/coordination/client-messenger.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { readClusterKey } from "../../cluster/coordination/key-file.ts";
 import { controllerRegistry } from "../../cluster/message/controller.ts";

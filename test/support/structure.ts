@@ -13,7 +13,8 @@ export type ImportGraph = ReadonlyMap<string, readonly string[]>;
 /** For each layer (a folder and everything below it), the other layers that it may import. */
 export type Layers = Readonly<Record<string, readonly string[]>>;
 
-const SOURCE_FOLDERS = "admin bench cli cluster crush dashboard docs gateway monitor osd test".split(" ");
+const SOURCE_FOLDERS =
+  "admin bench cli cluster crush dashboard docs gateway monitor osd test".split(" ");
 
 export function readTree(): Tree {
   const entries = [

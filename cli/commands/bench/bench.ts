@@ -5,24 +5,15 @@
 import { appendFileSync } from "node:fs";
 import { type Command, Option } from "commander";
 import { plural } from "../../../cluster/base/plural.ts";
-import { CrushError } from "../../../crush/map/error.ts";
-import { findIdByName } from "../../../crush/map/map-draft.ts";
-import type { CrushMap } from "../../../crush/map/types.ts";
-import { CommandError, EXIT_CODE } from "../../args/errors.ts";
-import { readMapFile, withFile, writeOutput } from "../../args/map-file.ts";
-import { integerParser } from "../../args/parsers.ts";
-import { Progress } from "../../output/progress.ts";
 import {
   analyzeRule,
   type Cluster,
   createCluster,
   requireDevices,
 } from "../../../cluster/placement-bench/cluster.ts";
-import { formatHtmlReport } from "../../placement-bench/html-report.ts";
 import { measurePlacement, type Step } from "../../../cluster/placement-bench/measure.ts";
 import type { PlacementReport, PlacementResults } from "../../../cluster/placement-bench/report.ts";
 import { catchCrushError } from "../../../cluster/placement-bench/scheme.ts";
-import { formatPartialReport, formatReport } from "../../placement-bench/text-report.ts";
 import {
   buildMap,
   DOMAINS,
@@ -30,6 +21,15 @@ import {
   type Topology,
   WEIGHTS,
 } from "../../../cluster/placement-bench/topology.ts";
+import { CrushError } from "../../../crush/map/error.ts";
+import { findIdByName } from "../../../crush/map/map-draft.ts";
+import type { CrushMap } from "../../../crush/map/types.ts";
+import { CommandError, EXIT_CODE } from "../../args/errors.ts";
+import { readMapFile, withFile, writeOutput } from "../../args/map-file.ts";
+import { integerParser } from "../../args/parsers.ts";
+import { Progress } from "../../output/progress.ts";
+import { formatHtmlReport } from "../../placement-bench/html-report.ts";
+import { formatPartialReport, formatReport } from "../../placement-bench/text-report.ts";
 import { compareWithCrushtool, requireCrushtool } from "./crushtool.ts";
 import { registerS3Bench } from "./s3.ts";
 

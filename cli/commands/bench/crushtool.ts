@@ -6,17 +6,17 @@ import { execFileSync, spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { encodeBinary } from "../../../crush/format/binary.ts";
-import { chooseArgsFor, DEFAULT_CHOOSE_ARGS } from "../../../crush/map/types.ts";
-import { compile } from "../../../crush/mapper/compiled.ts";
-import { simdMapper } from "../../../crush/simd/simd.ts";
-import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import type { Cluster } from "../../../cluster/placement-bench/cluster.ts";
 import {
   type PeerComparison,
   type PeerRound,
   summarizeRounds,
 } from "../../../cluster/placement-bench/report.ts";
+import { encodeBinary } from "../../../crush/format/binary.ts";
+import { chooseArgsFor, DEFAULT_CHOOSE_ARGS } from "../../../crush/map/types.ts";
+import { compile } from "../../../crush/mapper/compiled.ts";
+import { simdMapper } from "../../../crush/simd/simd.ts";
+import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 
 export interface PeerRun {
   readonly mappingCount: number;

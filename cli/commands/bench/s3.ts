@@ -1,12 +1,12 @@
 /** `kelp bench s3`: measures the throughput and latency of an S3 server. */
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { formatBytes, formatCount } from "../../../cluster/base/format.ts";
+import { figure } from "../../../cluster/placement-bench/figure.ts";
 import { CommandError, EXIT_CODE, errorWithHint } from "../../args/errors.ts";
 import { integerParser, parseDuration, parseSize } from "../../args/parsers.ts";
 import { type OutputFlags, printJson } from "../../output/output.ts";
 import { Progress } from "../../output/progress.ts";
 import { type Column, formatTable, RIGHT } from "../../output/table.ts";
-import { figure } from "../../../cluster/placement-bench/figure.ts";
 import { S3RequestError } from "../../s3-bench/connection.ts";
 import {
   KEY_ORDERS,

@@ -1,10 +1,10 @@
 /** `kelp controller`: runs a standalone controller against Kelp's monitors or any ZooKeeper. */
 
-import { parseOrigin } from "../../../monitor/config/zoo-cfg.ts";
-import { openAdminPort, registerDashboard } from "../../../admin/daemon/admin-port.ts";
 import { hostname } from "node:os";
 import { type Command, Option } from "commander";
+import { openAdminPort, registerDashboard } from "../../../admin/daemon/admin-port.ts";
 import { readClusterKey } from "../../../cluster/coordination/key-file.ts";
+import { parseOrigin } from "../../../monitor/config/zoo-cfg.ts";
 import {
   CONTROLLER_SESSION_TIMEOUT_MS,
   runController,

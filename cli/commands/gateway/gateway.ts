@@ -3,10 +3,10 @@
  * node:cluster. The primary process only distributes connections and restarts workers that exit.
  */
 
-import { openAdminPort } from "../../../admin/daemon/admin-port.ts";
 import cluster, { type Worker } from "node:cluster";
 import { hostname } from "node:os";
 import { type Command, Option } from "commander";
+import { openAdminPort } from "../../../admin/daemon/admin-port.ts";
 import { readClusterKey } from "../../../cluster/coordination/key-file.ts";
 import { tuneGarbageCollector } from "../../../cluster/runtime/gc-tuning.ts";
 import { GATEWAY_SESSION_TIMEOUT_MS, runGateway } from "../../../gateway/daemon/gateway-process.ts";
@@ -124,7 +124,10 @@ export function registerGateway(program: Command): void {
       "127.0.0.1:9000",
     )
     .addOption(
-      new Option("--admin [address]", "serve the admin API and the dashboard on this address").preset(ADMIN_ADDRESS),
+      new Option(
+        "--admin [address]",
+        "serve the admin API and the dashboard on this address",
+      ).preset(ADMIN_ADDRESS),
     )
     .option("--http <address>", "serve /metrics, /healthz and /readyz on this address")
     .addOption(

@@ -1,10 +1,10 @@
 /** `kelp monitor`: runs a monitor, or prepares one to rejoin its ensemble. */
 
-import { type LogLevel } from "../../../cluster/runtime/pino-log.ts";
-import { openAdminPort, registerDashboard } from "../../../admin/daemon/admin-port.ts";
 import { Argument, type Command } from "commander";
+import { openAdminPort, registerDashboard } from "../../../admin/daemon/admin-port.ts";
 import { readClusterKey } from "../../../cluster/coordination/key-file.ts";
 import { formatAddress } from "../../../cluster/net/tcp.ts";
+import type { LogLevel } from "../../../cluster/runtime/pino-log.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { buildConnectString } from "../../../monitor/config/zoo-cfg.ts";
 import {

@@ -3,9 +3,9 @@
  * OSD's host, the process supervisor inside `kelp up`.
  */
 
-import { AGENT_TIMEOUT_MS, selectAgent } from "../../../cluster/coordination/agent-requests.ts";
 import type { Command } from "commander";
 import type { OsdId } from "../../../cluster/base/ids.ts";
+import { AGENT_TIMEOUT_MS, selectAgent } from "../../../cluster/coordination/agent-requests.ts";
 import {
   type RegisteredDaemon,
   readRegistrations,

@@ -7,6 +7,12 @@ import { setTimeout as delay } from "node:timers/promises";
 import type { Command } from "commander";
 import { formatDuration, formatQuantity } from "../../../cluster/base/format.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
+import {
+  AGENT_TIMEOUT_MS,
+  type AgentEndpoint,
+  requestAgent,
+} from "../../../cluster/coordination/agent-requests.ts";
+import { readRegistrations } from "../../../cluster/coordination/registration.ts";
 import type { OsdInfo } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
@@ -22,13 +28,10 @@ import {
   type ControllerSession,
   withController,
 } from "../../connect/controller.ts";
-import { type AgentEndpoint, requestAgent } from "../../../cluster/coordination/agent-requests.ts";
 import { runAgentCommand } from "../../local-cluster/agent-client.ts";
 import { printDryRun } from "../../output/impact.ts";
 import { print } from "../../output/output.ts";
 import { Progress } from "../../output/progress.ts";
-import { AGENT_TIMEOUT_MS } from "../../../cluster/coordination/agent-requests.ts";
-import { readRegistrations } from "../../../cluster/coordination/registration.ts";
 import { unknownOsdError } from "./osd-state.ts";
 
 /**

@@ -17,8 +17,8 @@ import {
   parsePositive,
   parseSize,
 } from "../../../cli/args/parsers.ts";
-import { buildMap } from "../../../cluster/placement-bench/topology.ts";
 import type { Command } from "../../../cluster/message/command.ts";
+import { buildMap } from "../../../cluster/placement-bench/topology.ts";
 import { encodeBinary } from "../../../crush/format/binary.ts";
 import { printText } from "../../../crush/format/text-printer.ts";
 import { buildOsdMap } from "../../cluster/map/osd-map-fixture.ts";

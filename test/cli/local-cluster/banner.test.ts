@@ -27,7 +27,13 @@ test("the banner fits an 80x24 terminal", () => {
   expect(lines.length).toBeLessThan(24);
   const text = lines.join("");
   expect(text).toMatch(/^Ready after 5\.2 s\. Press Ctrl-C to stop/);
-  for (const part of [READY.s3.endpoint, READY.s3.secretKey, READY.zookeeper, READY.dashboard, "kelp watch"]) {
+  for (const part of [
+    READY.s3.endpoint,
+    READY.s3.secretKey,
+    READY.zookeeper,
+    READY.dashboard,
+    "kelp watch",
+  ]) {
     expect(text).toContain(part);
   }
 });

@@ -7,13 +7,14 @@ import {
   rateMovement,
   tallestBar,
 } from "../../../cli/placement-bench/chart.ts";
+import { formatHtmlReport } from "../../../cli/placement-bench/html-report.ts";
+import { formatPartialReport, formatReport } from "../../../cli/placement-bench/text-report.ts";
 import {
   duration,
   figure,
   movementRatio,
   percent,
 } from "../../../cluster/placement-bench/figure.ts";
-import { formatHtmlReport } from "../../../cli/placement-bench/html-report.ts";
 import { measurePlacement } from "../../../cluster/placement-bench/measure.ts";
 import {
   movementNoise,
@@ -22,7 +23,6 @@ import {
   summarizeRounds,
 } from "../../../cluster/placement-bench/report.ts";
 import { median, spread } from "../../../cluster/placement-bench/statistics.ts";
-import { formatPartialReport, formatReport } from "../../../cli/placement-bench/text-report.ts";
 import { generateCluster } from "../../cluster/placement-bench/topology-fixture.ts";
 
 /** Builds a small report with every optional section, using a fake clock. */

@@ -1,10 +1,10 @@
 import { describe, expect, test } from "vitest";
+import { createPrng, randomInt } from "../../../cluster/base/prng.ts";
 import {
   chooseHistogramSpan,
   computeRandomBaseline,
   measureBalance,
 } from "../../../cluster/placement-bench/balance.ts";
-import { createPrng, randomInt } from "../../../cluster/base/prng.ts";
 
 /** Returns a map keyed by device ID. */
 function byDeviceId(...values: number[]): Map<number, number> {

@@ -1,6 +1,10 @@
 import { describe, expect, test } from "vitest";
 import { type Change, generateChanges } from "../../../cluster/placement-bench/change.ts";
-import { type Cluster, createCluster, FULL_WEIGHT } from "../../../cluster/placement-bench/cluster.ts";
+import {
+  type Cluster,
+  createCluster,
+  FULL_WEIGHT,
+} from "../../../cluster/placement-bench/cluster.ts";
 import { addRule, setDeviceClass } from "../../../crush/map/builder.ts";
 import { bucketOf } from "../../../crush/map/types.ts";
 import { findProblem } from "../../../crush/map/validate.ts";

@@ -15,10 +15,10 @@ import { OBJECT_CLASSES } from "../../../osd/daemon/object-classes.ts";
 import { isMutation, plan } from "../../../osd/op/plan.ts";
 import {
   applyChange,
-  omapBytesOf,
   EMPTY_OBJECT,
   type FakeObject,
   fakeStore,
+  omapBytesOf,
   rethrow,
 } from "../../osd/op/fake-object.ts";
 import { ObjectHistory } from "./object-history.ts";

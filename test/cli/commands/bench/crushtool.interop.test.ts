@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { compareWithCrushtool, parseTimes } from "../../../../cli/commands/bench/crushtool.ts";
-import { interopTool } from "../../../support/interop.ts";
 import { generateCluster } from "../../../cluster/placement-bench/topology-fixture.ts";
+import { interopTool } from "../../../support/interop.ts";
 
 describe("parseTimes", () => {
   test.each([
