@@ -23,7 +23,7 @@ import {
   s3ResponseView,
 } from "../view/schemas.ts";
 import { accessDenied } from "./access.ts";
-import { ApiError } from "./errors.ts";
+import { invalidRequest, ApiError } from "./errors.ts";
 import type { RouteContext } from "./routing.ts";
 import { listUrls } from "./session-routes.ts";
 
@@ -117,10 +117,10 @@ function addPresignRoute(routes: RouteContext): void {
       const { user, shareSeconds, ...target } = request.body;
       const { method, key } = target;
       if ((method === "PUT" || method === "DELETE") && !(target.bucket && key)) {
-        throw new ApiError(400, "INVALID", "To change a bucket, use POST /v1/s3/bucket-changes.");
+        throw invalidRequest("To change a bucket, use POST /v1/s3/bucket-changes.");
       }
       if (shareSeconds !== undefined && method !== "GET") {
-        throw new ApiError(400, "INVALID", `A share link must use GET, not ${method}.`);
+        throw invalidRequest(`A share link must use GET, not ${method}.`);
       }
       const [gateway] = listUrls(context.gateways, request.host);
       if (gateway === undefined) throw noGateway();
@@ -180,8 +180,7 @@ async function forward(url: string, init: RequestInit) {
     const response = await fetch(url, { ...init, signal, redirect: "error" });
     return { status: response.status, document: await response.text() };
   } catch (cause) {
-    const message = `The S3 gateway at ${new URL(url).host} did not respond. Try again.`;
-    throw new ApiError(503, "NoGateway", message, { cause });
+    throw noGateway(`The S3 gateway at ${new URL(url).host} did not respond. Try again.`, cause);
   }
 }
 
@@ -213,8 +212,8 @@ async function openOwnBucket(
   throw accessDenied(`Bucket ${bucket.name} belongs to another user.`);
 }
 
-function noGateway(): ApiError {
-  return new ApiError(503, "NoGateway", "No S3 gateway is running. Start one to use buckets.");
+function noGateway(message = "No S3 gateway is running. Start one to use buckets.", cause?: unknown): ApiError {
+  return new ApiError(503, "NoGateway", message, { cause });
 }
 
 function formatCursor({ seed, pgCursor }: ListCursor): string {

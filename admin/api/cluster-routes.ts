@@ -3,13 +3,13 @@ import { randomUUID } from "node:crypto";
 import type { FastifyRequest } from "fastify";
 import { Type } from "typebox";
 import { AssertionError } from "../../cluster/base/assert.ts";
-import { osdId, poolId } from "../../cluster/base/ids.ts";
+import { type Epoch, osdId, poolId } from "../../cluster/base/ids.ts";
 import {
   AGENT_TIMEOUT_MS,
   requestAgent,
   selectAgent,
 } from "../../cluster/coordination/agent-requests.ts";
-import { readNewestMap } from "../../cluster/coordination/map-reader.ts";
+import { readHistory, readNewestMap } from "../../cluster/coordination/map-reader.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { AgentMessage } from "../../cluster/message/agent.ts";
@@ -34,7 +34,7 @@ import {
   statusView,
 } from "../view/schemas.ts";
 import type { AdminContext } from "./context.ts";
-import { ApiError } from "./errors.ts";
+import { invalidRequest, ApiError } from "./errors.ts";
 import { decimal, type RouteContext } from "./routing.ts";
 
 const AGENT_MESSAGES = {
@@ -178,17 +178,18 @@ function addCommandRoutes({ app, context, access }: RouteContext): void {
       },
     },
     async (request) => {
+      const requestId = `api-${randomUUID()}`;
       const { epoch, text } = await context.request(
         {
           type: "command",
-          requestId: `api-${randomUUID()}`,
+          requestId,
           author: access.callerOf(request).author,
           command: toCommand(request.body),
           force: request.query.force !== undefined,
         },
         "commandDone",
       );
-      return { epoch, text };
+      return { epoch, text, isChanged: await isRecorded(context, epoch, requestId) };
     },
   );
   app.post(
@@ -237,6 +238,15 @@ function addOsdRoutes(routes: RouteContext): void {
   );
 }
 
+/** For a command without effect, the controller returns an epoch that has another cause. */
+async function isRecorded({ zookeeper }: AdminContext, epoch: Epoch, requestId: string) {
+  await withRetries(zookeeper, () => zookeeper.sync(PATHS.mapEpoch));
+  for await (const { requests } of readHistory(zookeeper, { from: epoch, to: epoch })) {
+    return requests.includes(requestId);
+  }
+  return false;
+}
+
 async function findOsd(context: AdminContext, id: string) {
   const found = [...(await readMap(context)).osds].find(([osd]) => osd === Number(id));
   if (found === undefined) throw new ApiError(404, "NOT_FOUND", `osd.${id} does not exist`);
@@ -273,6 +283,6 @@ function toCommand(json: Command): Command {
     return command;
   } catch (cause) {
     if (!(cause instanceof AssertionError)) throw cause;
-    throw new ApiError(400, "INVALID", `invalid ${json.type} command: ${cause.message}`, { cause });
+    throw invalidRequest(`invalid ${json.type} command: ${cause.message}`, cause);
   }
 }

@@ -26,7 +26,7 @@ import {
   znodeView,
 } from "../view/schemas.ts";
 import { CONFIG_TABLES, describeSettings } from "../view/settings.ts";
-import { ApiError } from "./errors.ts";
+import { invalidRequest, ApiError } from "./errors.ts";
 import { decimal, NO_CONTENT, type RouteContext } from "./routing.ts";
 
 const EPOCHS_PER_PAGE = 50;
@@ -161,7 +161,7 @@ function summarizeEpoch(record: EpochRecord, undo: UndoRecord | undefined) {
 
 async function readZnode(client: ZooKeeperClient, path: string): Promise<ZnodeView> {
   const problem = validatePath(path);
-  if (problem !== undefined) throw new ApiError(400, "INVALID", `invalid znode path: ${problem}`);
+  if (problem !== undefined) throw invalidRequest(`invalid znode path: ${problem}`);
   const stat = await ignoreError(
     "NOAUTH",
     client.exists(path).then((found) => found ?? null),

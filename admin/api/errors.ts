@@ -18,6 +18,10 @@ export class ApiError extends Error {
   }
 }
 
+export function invalidRequest(message: string, cause?: unknown): ApiError {
+  return new ApiError(400, "INVALID", message, { cause });
+}
+
 const USER_STATUS: Readonly<Record<UserErrorCode, number>> = {
   INVALID: 400,
   NOT_FOUND: 404,

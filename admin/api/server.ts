@@ -8,7 +8,7 @@ import helmet from "@fastify/helmet";
 import rateLimit from "@fastify/rate-limit";
 import staticFiles from "@fastify/static";
 import swagger, { type FastifyDynamicSwaggerOptions } from "@fastify/swagger";
-import fastify, { type FastifyRequest } from "fastify";
+import fastify, { type FastifyPluginAsync, type FastifyRequest } from "fastify";
 import { type TSchema, Type } from "typebox";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { DocumentBudgets, readDocument } from "../../gateway/s3/body/upload-body.ts";
@@ -18,7 +18,7 @@ import { addBucketRoutes } from "./bucket-routes.ts";
 import { addClusterRoutes } from "./cluster-routes.ts";
 import type { AdminContext } from "./context.ts";
 import { addCoordinatorRoutes } from "./coordinator-routes.ts";
-import { ApiError, toErrorResponse } from "./errors.ts";
+import { invalidRequest, ApiError, toErrorResponse } from "./errors.ts";
 import { addLiveFeed } from "./live-feed.ts";
 import { type AdminApp, type RouteContext, validate } from "./routing.ts";
 import { addSessionRoutes, cookieOptions, listUrls } from "./session-routes.ts";
@@ -140,12 +140,12 @@ function parseJson(bytes: Uint8Array): unknown {
       return value;
     });
   } catch (cause) {
-    throw new ApiError(400, "InvalidRequest", "The request body is not valid JSON.", { cause });
+    throw invalidRequest("The request body is not valid JSON.", cause);
   }
 }
 
 async function addDashboard(app: AdminApp): Promise<void> {
-  await app.register(async (scope) => {
+  const plugin: FastifyPluginAsync = async (scope) => {
     scope.addHook("onRoute", (route) => {
       route.config = { ...route.config, audience: "public" };
     });
@@ -161,7 +161,8 @@ async function addDashboard(app: AdminApp): Promise<void> {
         if (!path.endsWith(".html")) reply.header("cache-control", "max-age=31536000, immutable");
       },
     });
-  });
+  };
+  await app.register(plugin);
 }
 
 async function addOpenApi(app: AdminApp): Promise<void> {

@@ -214,7 +214,12 @@ export const osdDfView = fromCodec(osdDf);
 export const pgView = fromCodec(pgRow);
 export const impactView = share("Impact", fromCodec(impactCodec));
 export const commandBody = fromCodec(commandCodec);
-export const commandResultView = Type.Object({ epoch: count, text });
+export const commandResultView = Type.Object({
+  epoch: count,
+  text,
+  isChanged: Type.Boolean({ description: "False if the map was already as requested." }),
+});
+export type CommandResultView = View<typeof commandResultView>;
 export const muteBody = Type.Object(
   { durationMs: Type.Optional(Type.Integer({ minimum: 1, maximum: 2 ** 40 })) },
   noExtraProperties,

@@ -12,7 +12,7 @@ import {
   readXml,
   type XmlElement,
 } from "../../gateway/s3/xml/xml-reader.ts";
-import { CommandError, EXIT_CODE } from "../args/errors.ts";
+import { CommandError, EXIT_CODE, errorWithHint } from "../args/errors.ts";
 import type { S3Endpoint } from "../s3-bench/connection.ts";
 import { S3ClientError } from "./client-error.ts";
 import { formatS3Url, type S3Url } from "./s3-url.ts";
@@ -112,8 +112,8 @@ export class S3Client {
       return parse(readXml(body, root));
     } catch (cause) {
       if (!(cause instanceof S3Error)) throw cause;
-      const message = `${this.url.origin} did not return a valid ${root}; is it an S3 server?`;
-      throw new CommandError(EXIT_CODE.failure, message, { cause });
+      const problem = `${this.url.origin} did not return a valid ${root}`;
+      throw errorWithHint(EXIT_CODE.failure, problem, "Check that it is an S3 server.", cause);
     }
   }
 

@@ -16,7 +16,7 @@ export function useQuery<T>(key: string, load: () => Promise<T>, version?: unkno
   const [state, setState] = useState<{ key: string; data?: T | undefined; error?: unknown }>();
   const [reloadCount, setReloadCount] = useState(0);
   const reload = useRef(() => setReloadCount((count) => count + 1)).current;
-  // biome-ignore lint/correctness/useExhaustiveDependencies: `key` and `version` stand for `load`.
+  // `key` and `version` stand for `load`.
   useEffect(() => {
     let isCurrent = true;
     load().then(

@@ -1,4 +1,5 @@
 /** Dialogs that show the predicted effect of a map change before they ask for confirmation. */
+import { type CommandResultView } from "../../admin/view/schemas.ts";
 import { Undo2 } from "lucide";
 import { useState } from "preact/hooks";
 import { describeImpact } from "../../admin/view/impact.ts";
@@ -76,12 +77,12 @@ export function CommandDialog({
   const preview = usePreview(command && `/previews/command${query}`, command);
   const isUnsafe = preview.error instanceof RequestError && preview.error.code === "UNSAFE";
   const submit = async (): Promise<void> => {
-    const { epoch, text } = await request<{ epoch: Epoch; text: string }>(
+    const { epoch, text, isChanged } = await request<CommandResultView>(
       "POST",
       `/commands${query}`,
       command,
     );
-    const isFinal = IRREVERSIBLE_COMMANDS.has(command?.type);
+    const isFinal = !isChanged || IRREVERSIBLE_COMMANDS.has(command?.type);
     showToast(text, "good", isFinal ? undefined : <UndoButton epoch={epoch} />);
   };
   return (

@@ -63,7 +63,7 @@ test("returns 404 for unknown routes, users and buckets", async () => {
 
 test("rejects a body that is not JSON or is too long", async () => {
   const client = signingClient(cluster.info.dashboard, "root");
-  expect(outcomeOf(await client.post("/v1/users", "{"))).toBe("400 InvalidRequest");
+  expect(outcomeOf(await client.post("/v1/users", "{"))).toBe("400 INVALID");
   const long = await client.post("/v1/users", " ".repeat(100_000));
   expect(outcomeOf(long)).toBe("400 MaxMessageLengthExceeded");
 });
@@ -115,7 +115,7 @@ test.each([
   ["PATCH", "/v1/users/bob", { isAdmin: "true" }, 400, "INVALID"],
   ["PATCH", "/v1/users/bob", { quota: { bytesMax: -1 } }, 400, "INVALID"],
   ["PATCH", "/v1/users/bob", { name: "carol" }, 400, "INVALID"],
-  ["POST", "/v1/users", { name: "carol", displayName: "\ud800" }, 400, "InvalidRequest"],
+  ["POST", "/v1/users", { name: "carol", displayName: "\ud800" }, 400, "INVALID"],
   ["POST", "/v1/commands", { type: "format" }, 400, "INVALID"],
   ["POST", "/v1/commands", { type: "osdOut", osds: [2 ** 31] }, 400, "INVALID"],
   ["POST", "/v1/commands", { type: "osdOut", osds: [7] }, 409, "NOT_FOUND"],
@@ -159,7 +159,9 @@ test("a preview changes nothing, and each change is in the cluster log with its 
   const command = { type: "flagSet", flags: ["noout"] };
   expect(json(await request("POST", "/v1/previews/command", command))).toMatchObject({ pgs: 0 });
   expect(await cluster.kelp("flag", "ls", "--json")).not.toMatch(/"noout"(?!: ?false)/);
-  const { epoch } = json(await request("POST", "/v1/commands", command));
+  const { epoch, isChanged } = json(await request("POST", "/v1/commands", command));
+  const repeated = json(await request("POST", "/v1/commands", command));
+  expect([isChanged, repeated.isChanged]).toEqual([true, false]);
   const [newest] = json(await request("GET", `/v1/epochs?to=${epoch}`));
   expect(newest).toMatchObject({ epoch, isUndoable: true, causes: [{ author: "root@127.0.0.1" }] });
   await request("PUT", "/v1/config/controller/down-out-interval", { text: "1h" });

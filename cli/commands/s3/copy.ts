@@ -153,8 +153,8 @@ async function withInterrupt(client: S3Client, body: () => Promise<void>): Promi
   try {
     await body();
   } catch (cause) {
-    if (!client.signal.aborted) throw cause;
-    throw new CommandError(EXIT_CODE.interrupted, "interrupted", { cause });
+    const isInterrupted = client.signal.aborted;
+    throw isInterrupted ? new CommandError(EXIT_CODE.interrupted, "interrupted", { cause }) : cause;
   } finally {
     for (const name of SIGNALS) process.off(name, interrupt);
   }

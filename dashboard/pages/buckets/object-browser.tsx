@@ -119,7 +119,7 @@ export function ObjectBrowser(props: FolderProps) {
 
 function SearchBox({ initial, onSearch }: { initial: string; onSearch: (text: string) => void }) {
   const [text, setText] = useState(initial);
-  // biome-ignore lint/correctness/useExhaustiveDependencies: only typing restarts the delay.
+  // Only typing restarts the delay.
   useEffect(() => {
     const timer = setTimeout(() => onSearch(text), SEARCH_DELAY_MS);
     return () => clearTimeout(timer);

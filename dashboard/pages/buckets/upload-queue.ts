@@ -33,10 +33,12 @@ const publishSoon = throttle(publish, PUBLISH_INTERVAL_MS);
 const refreshSoon = throttle(refreshListings, REFRESH_INTERVAL_MS);
 
 function throttle(action: () => void, delayMs: number): () => void {
-  let timer: number | undefined;
+  let isScheduled = false;
   return () => {
-    timer ??= window.setTimeout(() => {
-      timer = undefined;
+    if (isScheduled) return;
+    isScheduled = true;
+    setTimeout(() => {
+      isScheduled = false;
       action();
     }, delayMs);
   };

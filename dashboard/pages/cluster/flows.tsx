@@ -21,7 +21,7 @@ export function Flows({ layout }: { layout: unknown }) {
   const flows = useStore(live.pgs)?.flows;
   const [overlay, width] = useWidth();
   const [arrows, setArrows] = useState<readonly Arrow[]>([]);
-  // biome-ignore lint/correctness/useExhaustiveDependencies: `layout` and `width` move the OSDs.
+  // `layout` and `width` move the OSDs.
   useEffect(() => {
     const parent = overlay.current?.parentElement;
     if (parent) setArrows(placeArrows(parent, flows?.slice(0, MAX_ARROWS) ?? []));

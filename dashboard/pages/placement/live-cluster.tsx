@@ -59,7 +59,7 @@ function PoolChooser({ view }: { view: PlacementView }) {
 }
 
 function PoolSimulation({ view, pool }: { view: PlacementView; pool: LivePool }) {
-  // biome-ignore lint/correctness/useExhaustiveDependencies: most epochs leave the contents equal.
+  // Most epochs leave the contents equal.
   const cluster = useMemo(
     () => catchCrushError(() => toCluster(view, pool)),
     [view.crush, view.reweights.join(), pool.pool, pool.size, pool.ruleId],
