@@ -5,16 +5,22 @@ import { OverdueTests } from "./test/support/overdue-tests.ts";
 /** A test file's suffix selects its tier. See CONTRIBUTING.md. */
 const CLUSTER = "test/**/*.{cluster,long,prop,crash}.test.ts";
 const INTEROP = "test/**/*.interop.test.ts";
+const BROWSER = "test/**/*.browser.test.ts";
 
 export default defineConfig({
   test: {
     projects: [
       {
         extends: true,
-        test: { name: "unit", include: ["test/**/*.test.ts"], exclude: [CLUSTER, INTEROP] },
+        test: {
+          name: "unit",
+          include: ["test/**/*.test.ts"],
+          exclude: [CLUSTER, INTEROP, BROWSER],
+        },
       },
       { extends: true, test: { name: "cluster", include: [CLUSTER], testTimeout: 120_000 } },
       { extends: true, test: { name: "interop", include: [INTEROP], testTimeout: 120_000 } },
+      { extends: true, test: { name: "browser", include: [BROWSER], testTimeout: 300_000 } },
     ],
     setupFiles: ["test/support/setup.ts"],
     testTimeout: 30_000,

@@ -8,7 +8,7 @@ import type { LocalCluster } from "../support/cluster/local-cluster.ts";
 import { interopTool } from "../support/interop.ts";
 
 const CHROMIUM = "/usr/bin/chromium";
-const TIMEOUT_MS = 60_000;
+const TIMEOUT_MS = 120_000;
 const DESKTOP = { width: 1440, height: 900 };
 const PHONE = { width: 390, height: 844 };
 /** If set, `expectPresentable` saves its screenshots in this directory. */

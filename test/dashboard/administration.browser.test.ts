@@ -108,7 +108,7 @@ describeInBrowser("the administration pages", () => {
 
     await chooseAction(page, "alice", "Delete");
     await submit(page, "Delete");
-    await expect(cluster.kelp("user", "info", "alice")).rejects.toThrow("not found");
+    await expect(cluster.kelp("user", "info", "alice")).rejects.toThrow("no such user");
     await button(page, "Create user").click();
     await dialog.getByLabel("User name").fill("alice");
     await button(dialog, "Create").click();

@@ -39,6 +39,11 @@ function isUnloadPrevented(page: Page): Promise<boolean> {
   return page.evaluate('!dispatchEvent(new Event("beforeunload", { cancelable: true }))');
 }
 
+async function expectImageWidth(page: Page, width: number): Promise<void> {
+  const read = () => page.evaluate('document.querySelector("main img")?.naturalWidth');
+  await expect.poll(read, { timeout: 60_000 }).toBe(width);
+}
+
 describeInBrowser("the Buckets page", () => {
   const cluster = useLocalCluster("--monitors", "1", "--osds", "3");
   const open = useBrowser(cluster);
@@ -74,7 +79,7 @@ describeInBrowser("the Buckets page", () => {
     await link(page, "sample-data").click();
     await link(page, "images/").click();
     await link(page, "lagoon.jpg").click();
-    await page.waitForFunction('document.querySelector("main img")?.naturalWidth === 1440');
+    await expectImageWidth(page, 1440);
     await page.getByRole("button", { name: /osd\.0 up on/ }).waitFor();
     await expectPresentable(page, "buckets-image");
 
@@ -173,7 +178,7 @@ describeInBrowser("the Buckets page", () => {
     expect(`${await download(page)}`).toBe(SCRIPT);
     await page.goBack();
     await link(page, "image.svg").click();
-    await page.waitForFunction('document.querySelector("main img")?.naturalWidth === 9');
+    await expectImageWidth(page, 9);
 
     const visit = (key: string) =>
       page.evaluate(`location.hash = "#/buckets/hostile?${new URLSearchParams({ key })}"`);

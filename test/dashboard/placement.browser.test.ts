@@ -6,7 +6,6 @@ import type { PlacementReport } from "../../cluster/placement-bench/report.ts";
 import { useLocalCluster } from "../support/cluster/local-cluster.ts";
 import { describeInBrowser, expectPresentable, useBrowser } from "./browser.ts";
 
-const TEST = { timeout: 300_000 };
 const POLL = { timeout: 60_000 };
 
 /** Reads the PG count of each OSD that has one from the topology's tooltips. */
@@ -45,7 +44,7 @@ describeInBrowser("the Placement page", () => {
     return pgs.map(({ up }) => up);
   };
 
-  test("predicts where the live cluster puts PGs, without changing it", TEST, async () => {
+  test("predicts where the live cluster puts PGs, without changing it", async () => {
     await cluster.kelp("balancer", "off");
     await cluster.kelp("pool", "create", "lab", "24", "--size", "2");
     await cluster.kelp("osd", "reweight", "1", "0.5");
@@ -73,7 +72,7 @@ describeInBrowser("the Placement page", () => {
     await page.getByText(", or 0 PG replicas").waitFor();
   });
 
-  test("agrees with kelp bench placement on a made-up cluster", TEST, async () => {
+  test("agrees with kelp bench placement on a made-up cluster", async () => {
     const options = "--racks 1 --hosts 6 --osds 4 --pgs 1024 --json".split(" ");
     const report: PlacementReport = JSON.parse(
       await cluster.kelp("bench", "placement", ...options),
