@@ -18,8 +18,9 @@ import type { AdminContext } from "./context.ts";
 import { ApiError } from "./errors.ts";
 
 /**
- * Who may call a route: admin users (the default), any user, the dashboard without a session, or
- * any browser, which may have followed a link from another site.
+ * Who may call a route. "admin" (the default) requires the admin flag, and "user" any user.
+ * "signedOut" requires the dashboard's origin but no session. "public" checks only the Host header,
+ * because the browser may have followed a link from another site.
  */
 export type Audience = "admin" | "user" | "signedOut" | "public";
 
@@ -101,7 +102,7 @@ export class Access {
     return this.#authenticator.authenticate(httpRequest, context);
   }
 
-  /** Returns the origin at which the browser has opened the dashboard. Throws for another host. */
+  /** Returns the origin at which the browser opened the dashboard. Throws for an unknown Host. */
   originOf({ host, socket }: FastifyRequest): string {
     const { publicUrl } = this.#context.options;
     if (publicUrl !== undefined && host === new URL(publicUrl).host) return publicUrl;
@@ -142,7 +143,7 @@ export class Access {
   async #findSession(request: FastifyRequest): Promise<Caller | undefined> {
     const session = request.cookies[this.cookieName];
     if (session === undefined) return undefined;
-    // A page on another port can set a second cookie, to make the user work in its own session.
+    // A page on another port could add a cookie with an attacker's session (session fixation).
     if (request.headers.cookie?.split(`${this.cookieName}=`).length !== 2) {
       throw accessDenied("The browser sent several session cookies. Clear this site's cookies.");
     }

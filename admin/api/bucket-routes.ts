@@ -30,7 +30,7 @@ import { listUrls } from "./session-routes.ts";
 const PRESIGNED_SECONDS = 900;
 const GATEWAY_TIMEOUT_MS = 25_000;
 const MAX_LOCATED_STRIPES = 1_000;
-/** Per user and monitor. It keeps one user from flushing the cluster log quickly. */
+/** Limit per user and monitor, so that one user cannot flood the cluster log. */
 const BUCKET_CHANGE_RATE = { max: 60, timeWindow: 60_000 };
 const USER_ROUTE = { audience: "user" } as const;
 

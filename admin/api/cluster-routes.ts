@@ -238,7 +238,7 @@ function addOsdRoutes(routes: RouteContext): void {
   );
 }
 
-/** For a command without effect, the controller returns an epoch that has another cause. */
+/** Whether the request created `epoch`. A no-op command returns an existing epoch. */
 async function isRecorded({ zookeeper }: AdminContext, epoch: Epoch, requestId: string) {
   await withRetries(zookeeper, () => zookeeper.sync(PATHS.mapEpoch));
   for await (const { requests } of readHistory(zookeeper, { from: epoch, to: epoch })) {
@@ -274,7 +274,7 @@ async function runOnAgent(
   return { osd: response.osd, text: response.text };
 }
 
-/** Converts a command that matches its JSON schema, which does not know the range of IDs. */
+/** Converts a JSON command. Encoding it checks the ID ranges, which the JSON schema omits. */
 function toCommand(json: Command): Command {
   const command =
     json.type === "crushSetMap" ? { ...json, map: Buffer.from(`${json.map}`, "base64") } : json;

@@ -27,7 +27,7 @@ type Topic = keyof LiveTopics;
 
 interface Stream {
   readonly userId: string;
-  /** Other users receive only heartbeats. */
+  /** Users who are not admins receive only heartbeats. */
   readonly isAdmin: boolean;
   readonly response: ServerResponse;
   readonly sent: Map<Topic, string>;

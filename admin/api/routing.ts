@@ -33,7 +33,7 @@ export interface RouteContext {
   readonly app: AdminApp;
   readonly context: AdminContext;
   readonly access: Access;
-  /** Records a change that the request has made in the cluster log. */
+  /** Writes an audit record to the cluster log, with the request's caller as its author. */
   readonly audit: (request: FastifyRequest, text: string) => Promise<void>;
 }
 

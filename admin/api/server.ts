@@ -57,7 +57,7 @@ export async function createAdminApp(context: AdminContext): Promise<AdminApp> {
 }
 
 async function addSecurity({ app, context, access }: RouteContext): Promise<void> {
-  /** The dashboard's own origin and those of the registered daemons. */
+  /** Builds a CSP source list from the dashboard's origin and those of the registered daemons. */
   const sources =
     (...kinds: ("gateways" | "dashboards")[]) =>
     ({ headers }: IncomingMessage) => {

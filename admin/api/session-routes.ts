@@ -9,7 +9,7 @@ import { ApiError } from "./errors.ts";
 import { NO_CONTENT, type RouteContext } from "./routing.ts";
 import { LIFETIME_MS } from "./sign-ins.ts";
 
-/** Per client address and monitor. */
+/** Limit of sign-in attempts per client address and monitor. */
 const SIGN_IN_RATE = { max: 20, timeWindow: 60_000 };
 
 /** The path keeps browsers from sending the cookies with S3 requests: no bucket is named "v1". */
@@ -19,7 +19,7 @@ export function cookieOptions(secure: boolean) {
 
 /**
  * Returns the URLs at which a browser reaches the daemons. `host` is the request's Host header,
- * which also names the daemons on this machine that listen on all addresses.
+ * whose name is used for the daemons on this machine that listen on a wildcard address.
  */
 export function listUrls({ daemons }: RegistrationWatch, host = ""): SessionView["dashboards"] {
   const localName = /^([\w.-]+)(?::\d+)?$/.exec(host)?.[1];

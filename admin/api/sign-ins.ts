@@ -78,7 +78,7 @@ export class SignIns {
     return holder && this.#digestSecret(token, holder) === found.secretDigest ? holder : undefined;
   }
 
-  /** Ends a session or uses up a link. Of concurrent calls, only one returns true. */
+  /** Ends a session or consumes a link. If calls race, only one returns true. */
   async remove(kind: Kind, token: string): Promise<boolean> {
     const isDeleted = this.#client.delete(this.#pathOf(kind, token)).then(() => true);
     return (await ignoreError("NONODE", isDeleted)) ?? false;

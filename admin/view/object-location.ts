@@ -49,7 +49,7 @@ interface ObjectName {
   readonly versionId?: string | undefined;
 }
 
-/** Returns at most `limit` stripes. Throws KEY_NOT_FOUND if the object or version does not exist. */
+/** Returns at most `limit` stripes. Throws KEY_NOT_FOUND for a missing object or version. */
 export async function locateObject(
   { client, pools, bucket }: LocationSource,
   object: ObjectName,

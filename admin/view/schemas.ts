@@ -148,7 +148,7 @@ export const objectLocationView = Type.Object({
 const actingUser = Type.Optional(
   Type.String({ description: "The ID of the user to act as. Only for admins." }),
 );
-/** A name that a URL parser leaves unchanged. The gateway checks the rest. */
+/** A bucket name that is safe in a URL path. The gateway enforces the other naming rules. */
 const bucketAddress = Type.String({ pattern: "^[\\w:][\\w.:-]{2,320}$" });
 
 export const presignBody = Type.Object(

@@ -131,7 +131,7 @@ export class ControllerSession {
     return { ...impact, confirmation: response.message };
   }
 
-  /** Records a change outside the cluster map in the cluster log. */
+  /** Adds a cluster log event for a change that does not affect the cluster map. */
   async audit(text: string): Promise<void> {
     await this.request({ type: "audit", author: author(), text }, "ack");
   }

@@ -170,7 +170,7 @@ export class Agent {
     return this.#launch(osd, `osd.${osd} started`);
   }
 
-  /** Returns none if the cluster map cannot be read, which must not prevent adding an OSD. */
+  /** Returns an empty list if the cluster map is unreadable, so that an OSD can still be added. */
   async #readEmptyHosts(): Promise<string[]> {
     if (this.#zookeeper === undefined) return [];
     try {

@@ -30,7 +30,7 @@ import { CommandError, EXIT_CODE } from "../args/errors.ts";
 import { withClusterClient } from "../connect/osd-access.ts";
 import type { Replica } from "../data-directory/layout.ts";
 
-/** The corrupt replica and two good ones. */
+/** A PG needs two good replicas besides the one that is corrupted. */
 const MIN_REPLICAS = 3;
 const MAX_CANDIDATES_PER_PG = 100;
 const REQUEST_TIMEOUT_MS = 10_000;
@@ -39,7 +39,7 @@ const VERIFY_TIMEOUT_MS = 20_000;
 const POLL_INTERVAL_MS = 250;
 /** How long the repair waits for the controller to report the PG as inconsistent. */
 const REPORT_TIMEOUT_MS = 10_000;
-/** How long the PG then stays inconsistent, so that an operator can see it. */
+/** Delay before the repair, so that an operator can see the PG as inconsistent. */
 const INCONSISTENT_MS = 3_000;
 const AUTHOR = "kelp osd corrupt";
 

@@ -36,7 +36,7 @@ function fitsInXml({ key }: ObjectVersion): boolean {
   return !escapeXml(key).includes("\ufffd");
 }
 
-/** Stays one page behind the listing, because a version marker must exist when it is used. */
+/** Stays one page behind the listing, so that a version marker still exists when it is used. */
 async function* toBatches<T>(pages: AsyncIterable<readonly T[]>): AsyncGenerator<readonly T[]> {
   function* split(page: readonly T[]) {
     for (let at = 0; at < page.length; at += MAX_BATCH_KEYS) {

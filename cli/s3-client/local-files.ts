@@ -36,7 +36,7 @@ export async function* walkFiles(root: string, directory = ""): AsyncGenerator<W
   }
 }
 
-/** The source fails before its end if a regular file is modified while it is read. */
+/** Opens a file for upload. Reading throws if a regular file is modified during the upload. */
 export async function withFileSource(
   path: string,
   body: (source: UploadSource) => Promise<void>,

@@ -32,7 +32,7 @@ export const epochRecord = versioned(
 );
 export type EpochRecord = TypeOf<typeof epochRecord>;
 
-/** Whether a command, rather than the controller itself, may have changed configuration in it. */
+/** Whether the epoch both contains an operator's command and changes configuration. */
 export function isConfigurationCommand({ requests, rows }: EpochRecord): boolean {
   return requests.length > 0 && rows.some(({ section }) => sectionOf(section).isUndoable);
 }

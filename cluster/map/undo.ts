@@ -43,7 +43,7 @@ export function parseUndoneEpoch(description: string): Epoch | undefined {
 
 /**
  * Whether the rows could be undone, if nothing had changed since. The settings of an OSD or a pool
- * are created and deleted only together with it, and that cannot be undone.
+ * are added or removed only when the OSD or pool is created or deleted, which cannot be undone.
  */
 export function isReversible(rows: UndoRows): boolean {
   const isLifecycleChange = ({ section, before, after }: UndoRows[number]): boolean =>

@@ -23,7 +23,7 @@ export const agentRegistry = createRegistry({
   removeOsd: { id: 0x0605, body: messageBody({ osd: osdIdCodec }) },
   /** Stops an OSD gracefully. It stays down until `startOsd`. */
   stopOsd: { id: 0x0606, body: messageBody({ osd: osdIdCodec }) },
-  /** Corrupts one object replica on an OSD and starts a scrub that repairs it. For demonstrations. */
+  /** Corrupts one replica on an OSD and starts a scrub that repairs it, as a demonstration. */
   corruptReplica: { id: 0x0607, body: messageBody({ osd: osdIdCodec }) },
 
   agentDone: { id: 0x0610, body: versioned(1, done) },

@@ -157,7 +157,7 @@ export const MAX_LISTED_UNAVAILABLE_PGS = 100;
 
 /** The predicted effect of a map change, once recovery and backfill have finished. */
 export const impactCodec = record({
-  /** What the commands would do, in the words of the map history. */
+  /** The description that the commands would have in the map history. */
   text: str,
   /** PGs that would copy data, and the object replicas and bytes that they would copy. */
   pgs: u32,
@@ -167,7 +167,7 @@ export const impactCodec = record({
   fullest: optional(record({ osd: osdIdCodec, dataBytes: f64, utilization: f64 })),
   /** PGs that would newly have fewer replicas than their pool's size. */
   undersizedCount: u32,
-  /** PGs that would newly fall below min_size and block I/O, and the first of them. */
+  /** The number of PGs that would newly fall below min_size, and a truncated list of them. */
   belowMinSizeCount: u32,
   belowMinSize: list(pgIdCodec, { max: MAX_LISTED_UNAVAILABLE_PGS }),
   /** PGs whose size the controller does not know yet. They count as empty. */

@@ -27,7 +27,7 @@ export const controllerRegistry = createRegistry({
   ...QUERIES,
   ...QUERY_RESPONSES,
   ...MUTE_MESSAGES,
-  /** Records a change outside the map in the cluster log. The response is `ack`. */
+  /** Adds a cluster log event for a change that does not affect the map. The response is `ack`. */
   audit: { id: 0x0382, body: messageBody({ author: str, text: str }) },
 });
 export type ControllerMessage = MessageOf<typeof controllerRegistry>;

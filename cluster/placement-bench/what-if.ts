@@ -60,7 +60,7 @@ export function listItems(root: TopologyItem): TopologyItem[] {
   return root.children.flatMap((child) => [child, ...listItems(child)]);
 }
 
-/** Applies the changes in order. A change that is not possible is skipped and has a problem. */
+/** Applies the changes in order. An impossible change is skipped, with its reason in `problems`. */
 export function applyChanges(
   before: Cluster,
   changes: readonly ItemChange[],

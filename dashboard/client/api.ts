@@ -1,4 +1,4 @@
-/** Requests to the admin API, and the session that they are sent in. */
+/** Requests to the admin API, and the state of the current session. */
 import type { Failure, SessionView, SignInRequest } from "../../admin/view/schemas.ts";
 import { Store } from "./store.ts";
 
@@ -67,7 +67,7 @@ export async function signIn(credentials: SignInRequest): Promise<void> {
 
 export async function signOut(): Promise<void> {
   await request("DELETE", "/session");
-  // Reloading drops everything that the user has seen.
+  // Reloading clears the user's data from the page's memory.
   location.reload();
 }
 

@@ -32,7 +32,7 @@ function reportProblem(reason: string | undefined): void {
   staleness.set(reason === undefined ? undefined : { sinceMs, reason });
 }
 
-/** Follows the event stream, reconnecting as needed. Returns a function that stops. */
+/** Follows the event stream, reconnecting as needed. Returns a function that closes it. */
 export function followCluster(): () => void {
   let source: EventSource | undefined;
   let timer: number | undefined;
@@ -56,7 +56,7 @@ export function followCluster(): () => void {
   };
   const connect = (): void => {
     disconnect();
-    // Browsers allow only six connections per server, so a hidden tab releases its own.
+    // Browsers allow only six connections per server, so a hidden tab closes its stream.
     if (isStopped || document.hidden || session.value?.user === undefined) return;
     source = new EventSource("/v1/events");
     source.addEventListener("error", retry);

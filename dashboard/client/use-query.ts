@@ -16,7 +16,7 @@ export function useQuery<T>(key: string, load: () => Promise<T>, version?: unkno
   const [state, setState] = useState<{ key: string; data?: T | undefined; error?: unknown }>();
   const [reloadCount, setReloadCount] = useState(0);
   const reload = useRef(() => setReloadCount((count) => count + 1)).current;
-  // `key` and `version` stand for `load`.
+  // `load` is a new closure on every render, so `key` and `version` are the dependencies instead.
   useEffect(() => {
     let isCurrent = true;
     load().then(
@@ -34,7 +34,7 @@ export function useQuery<T>(key: string, load: () => Promise<T>, version?: unkno
   return { data: current?.data, error: current?.error, reload };
 }
 
-/** Returns a `version` for data that has no live topic. It changes only while the tab is visible. */
+/** Returns a `version` for data without a live topic. It advances only in a visible tab. */
 export function usePolling(intervalMs: number): number {
   const [count, setCount] = useState(0);
   useEffect(() => {

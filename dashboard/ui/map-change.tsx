@@ -20,7 +20,7 @@ const IRREVERSIBLE_COMMANDS = new Set<CommandName | undefined>([
   "osdPurge",
 ]);
 
-/** Requests a preview from `path`, and again whenever `body` changes. Undefined requests nothing. */
+/** Requests a preview whenever `path` or `body` changes, unless `path` is undefined. */
 export function usePreview(path: string | undefined, body?: unknown): Query<Impact | undefined> {
   const [pending] = useState<{ timer?: number }>({});
   return useQuery(JSON.stringify([path, body]), async () => {

@@ -1,4 +1,4 @@
-/** Dialogs and toasts. They are rendered outside the pages, so that live updates leave them alone. */
+/** Dialogs and toasts. They are rendered outside the pages, so live updates do not reset them. */
 import { X } from "lucide";
 import { type ComponentChildren, Fragment } from "preact";
 import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";

@@ -1,8 +1,8 @@
 /**
- * What the gateway does for the dashboard: it accepts the dashboard's cross-origin requests, and
- * points browsers to it.
+ * Gateway support for the dashboard: CORS headers for the dashboard's requests, and a landing page
+ * that links to the dashboard.
  *
- * The dashboard sends presigned requests, whatever the bucket's CORS rules are. The admin API adds
+ * The dashboard's presigned requests must work without CORS rules on a bucket. The admin API adds
  * a token to each URL, an HMAC of the dashboard's origin, and the gateway allows that origin only.
  * The token grants no access to data: the request is authenticated and authorized as usual.
  */

@@ -102,7 +102,7 @@ export class BucketIndex {
           await this.#loadRanges(position, object, deadlineMs);
           continue;
         }
-        // Time spent finding or reaching the shard is no evidence that its split has stalled.
+        // Measure the stall from the first BUSY response, excluding the time to reach the shard.
         busySinceMs ??= nowMs;
         await new Promise<void>((resolve) => clock.after(RETRY_DELAY_MS, resolve));
         if (nowMs - busySinceMs > STALLED_SPLIT_MS) await recoverSplit(this.#options, object);

@@ -9,7 +9,7 @@ import { Waiters } from "../../cluster/base/waiters.ts";
 import { ServiceError } from "../service-error.ts";
 import type { OsdClient } from "./operation.ts";
 
-/** Eight objects of the largest inline size. Writes of small objects rarely reach this. */
+/** Room for eight objects of the largest inline size, so small writes are rarely throttled. */
 const MAX_BYTES_IN_FLIGHT = 512 << 10;
 
 export class ShardThrottle {

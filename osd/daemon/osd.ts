@@ -243,7 +243,7 @@ export class Osd {
     for (const { local, primary } of this.pgs) {
       if (primary === undefined) continue;
       const reported = this.#reportedStats.get(local.name)?.state;
-      // This runs on every tick, so do not build the statistics of a PG that is at rest.
+      // This runs on every tick, so skip clean PGs that are not being scrubbed.
       const isAtRest = primary.isClean && primary.scrubScheduler?.runningScrub === undefined;
       if (isAtRest && reported === ACTIVE_CLEAN) continue;
       if (this.#buildPgStat(local, primary).state !== reported) return true;

@@ -49,7 +49,7 @@ function listTransfers({ local, primary }: PrimaryPg): Transfer[] {
     !isComplete || missing.size > 0;
   const pushes = primary.peers.filter(needsObjects).map(({ osd }) => ({ from: self, to: osd }));
   if (local.missing.size <= primary.unfoundCount) return pushes;
-  // The source can differ per object. A peer that has every object stands for all of them.
+  // The source can differ per object. For simplicity, report one peer that has every object.
   const source = primary.peers.find((peer) => !needsObjects(peer));
   return source === undefined ? pushes : [...pushes, { from: source.osd, to: self }];
 }

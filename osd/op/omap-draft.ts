@@ -66,7 +66,7 @@ export const MAX_RANGE_SIZE = MESSAGE_LIMITS.maxControlSize / 4;
 const PAGE_ROWS = 1_024;
 /** Keys per store lookup. Lookups have no size limit, so the read limits are checked this often. */
 const LOOKUP_KEYS = 256;
-/** Replaced values that are read at once to measure them. Each can be MAX_OMAP_VALUE_SIZE. */
+/** Keys per lookup when measuring replaced values. Each value can be MAX_OMAP_VALUE_SIZE. */
 const MEASURED_PAGE_ROWS = 16;
 /** Encoding overhead of an omap entry in a message. */
 const ROW_OVERHEAD = 9;

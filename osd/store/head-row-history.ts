@@ -27,7 +27,7 @@ const headRowV1 = versioned(
   }),
 );
 
-/** The size of the omap is not recorded. */
+/** Version 2 of the head row, which does not record the omap's size. */
 export const headRowV2 = versioned(
   2,
   record({

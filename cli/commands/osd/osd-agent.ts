@@ -41,7 +41,7 @@ type Agents = ReadonlyMap<string, RegisteredDaemon>;
 
 export function registerOsdAgent(osd: Command): void {
   const addCommand = (name: string, summary: string, type: ProcessCommand): void => {
-    // The data that a starting OSD needs depends on what it missed, which only peering finds out.
+    // `start` has no --dry-run: only peering can determine which writes the OSD has missed.
     const addFlags = type === "startOsd" ? addQueryOptions : addChangeOptions;
     addFlags(subcommand(osd, name, summary))
       .argument("<osds...>", "OSD IDs, e.g. 3 or osd.3", parseOsdList)

@@ -234,7 +234,7 @@ async function printObjects(client: S3Client, urls: readonly S3Url[]): Promise<v
   await writeOutAsync(process.stdout, process.stdout.isTTY ? toPrintable(chunks()) : chunks());
 }
 
-/** Keeps only tabs and line breaks of the control characters, so that data cannot send escapes. */
+/** Replaces control characters other than tab and newline, to block terminal escape sequences. */
 async function* toPrintable(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<string> {
   const decoder = new TextDecoder();
   for await (const chunk of chunks) {

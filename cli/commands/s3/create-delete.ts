@@ -70,7 +70,7 @@ async function removeOne(client: S3Client, url: S3Url, flags: S3Flags): Promise<
     const hint = "Use -r to delete all its objects, or kelp s3 rb to delete the bucket.";
     throw errorWithHint(EXIT_CODE.usage, `${name} is a bucket`, hint);
   }
-  // DeleteObject also succeeds for a missing key. A user who may not read the key may delete it.
+  // DeleteObject succeeds for a missing key, so check first. Ignore 403: deleting may be allowed.
   const head = ignoreStatus(client.send({ method: "HEAD", ...url }), 403).then(() => true);
   if (!(await ignoreStatus(head, 404))) {
     const hint = "To delete a directory, use -r.";

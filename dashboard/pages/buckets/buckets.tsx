@@ -15,7 +15,7 @@ import "./buckets.css";
 
 export function BucketsPage() {
   const { item, query } = useStore(route);
-  // The frame mounts the page anew for each user, and keeps it mounted if the session ends.
+  // Capture the user once: the page is remounted for a new user, but not when the session ends.
   const self = useRef(session.value?.user).current;
   const users = useQuery("users", async () =>
     self?.isAdmin ? await request<readonly UserView[]>("GET", "/users") : [],

@@ -2,7 +2,7 @@
 import { linkTo } from "../../client/route.ts";
 import { actingUser, type Bucket } from "./s3.ts";
 
-/** Control, bidi and other invisible characters. Joiners are exempt: emoji and Persian need them. */
+/** Control, bidi and other invisible characters, except the joiners that emoji and Persian use. */
 const INVISIBLE = /(?!\u200c|\u200d)[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu;
 
 /** Spells out the characters that could make one key look like another. */

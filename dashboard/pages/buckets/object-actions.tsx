@@ -12,7 +12,7 @@ const EXPIRY_SECONDS = { "15 minutes": 900, "1 hour": 3_600, "1 day": 86_400, "7
 
 /** The browser streams the object to disk. */
 export function download(bucket: Bucket, object: ObjectId): void {
-  // A download starts as a navigation, for which this tab would ask whether to abandon its uploads.
+  // A download is a navigation and fires beforeunload, so use a new tab while uploads are running.
   const start = (url: string) =>
     isUploading() ? open(url, "_blank", "noopener") : location.assign(url);
   presignDownload(bucket, object).then(start, showError);

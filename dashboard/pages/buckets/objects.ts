@@ -35,7 +35,7 @@ interface ListOptions {
   readonly cursor: Cursor | undefined;
 }
 
-/** Returns one page, with folders first. Keys are URL-encoded because XML cannot hold all of them. */
+/** Returns one page, folders first. Requests URL-encoded keys, since XML cannot hold every key. */
 export async function listPage(bucket: Bucket, options: ListOptions): Promise<Listing> {
   const { prefix, delimiter = "", withVersions, limit, cursor } = options;
   const operation = withVersions ? { versions: "" } : { "list-type": "2" };

@@ -1,4 +1,4 @@
-/** Queries that follow the changes made in this tab, and paging through listings. */
+/** Queries that reload after a change made in this tab, and paging through listings. */
 import { ChevronLeft, ChevronRight } from "lucide";
 import { useEffect, useRef, useState } from "preact/hooks";
 import type { BucketView } from "../../../admin/view/schemas.ts";
@@ -15,7 +15,7 @@ export function refreshListings(): void {
   changeCount.set(changeCount.value + 1);
 }
 
-/** Like useQuery, and follows refreshListings. A refresh waits for the load that is in flight. */
+/** Like useQuery, but also reloads on refreshListings, after any load that is in flight. */
 export function useListing<T>(key: string, load: () => Promise<T>): Query<T> {
   const [version, setVersion] = useState(changeCount.value);
   const pendingCount = useRef(0);

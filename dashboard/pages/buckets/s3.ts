@@ -28,7 +28,7 @@ const MESSAGES: Readonly<Record<string, string>> = {
   SlowDown: "The cluster is overloaded, or the OSDs that hold this data are down. Try again.",
 };
 
-/** The response to a HEAD request has no error document. 405 stands for a delete marker. */
+/** Error codes for HEAD responses, which have no body. A delete marker returns 405. */
 const CODES_BY_STATUS: Readonly<Record<number, string>> = {
   403: "AccessDenied",
   404: "NoSuchKey",

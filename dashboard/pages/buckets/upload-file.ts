@@ -5,7 +5,7 @@
 import { type Bucket, send, sendForXml, withRetries } from "./s3.ts";
 import { element, textOf } from "./xml.ts";
 
-/** Across all files. Browsers allow six connections per server; two remain for browsing. */
+/** Limit for all files together. Browsers allow six connections per server; browsing needs two. */
 export const MAX_CONCURRENT_PUTS = 4;
 const PART_BYTES = 16 << 20;
 const MAX_PARTS = 10_000;
@@ -18,7 +18,7 @@ export interface UploadSource {
 interface Job extends UploadSource {
   readonly bucket: Bucket;
   readonly signal: AbortSignal;
-  /** The count is negative when a failed request gives up its progress. */
+  /** Reports progress. The count is negative when the bytes of a failed request are subtracted. */
   readonly onSent: (byteCount: number) => void;
 }
 

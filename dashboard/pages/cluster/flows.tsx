@@ -21,7 +21,7 @@ export function Flows({ layout }: { layout: unknown }) {
   const flows = useStore(live.pgs)?.flows;
   const [overlay, width] = useWidth();
   const [arrows, setArrows] = useState<readonly Arrow[]>([]);
-  // `layout` and `width` move the OSDs.
+  // The OSD elements move when `layout` or `width` changes, so measure them again.
   useEffect(() => {
     const parent = overlay.current?.parentElement;
     if (parent) setArrows(placeArrows(parent, flows?.slice(0, MAX_ARROWS) ?? []));

@@ -187,7 +187,7 @@ export function openAddDialog(): void {
   openDialog((close) => <AddDialog onClose={close} />);
 }
 
-/** Not a valid host name. */
+/** The value of the "A new host" option. It cannot collide with a valid host name. */
 const NEW_HOST = "+";
 
 function AddDialog({ onClose }: { onClose: () => void }) {

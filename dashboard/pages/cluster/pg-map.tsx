@@ -168,7 +168,7 @@ function PoolGrid({ pool, maxPitch, cursor, onHover, onSelect }: PoolGridProps) 
   );
 }
 
-/** Lists the kinds and marks that some PG has. */
+/** Lists the PG categories and marks that apply to at least one PG. */
 function Legend() {
   const states = useStore(live.status)?.pgStates ?? [];
   const kinds = countPgKinds(states);

@@ -36,7 +36,7 @@ function Recovery({ status }: { status: ClusterStatus }) {
   const active = progress.filter(
     ({ done, total, finishedAgoMs }) => finishedAgoMs === undefined && done < total,
   );
-  // The event that counts PGs summarizes the others, and it stays open while nothing can move.
+  // Prefer events that count replicas. The PG event duplicates them, and stays open when stalled.
   const specific = active.filter(({ unit }) => unit === "copies");
   const shown = specific.length > 0 || flows.length === 0 ? specific : active;
   const ofReplicas = (count: number) =>

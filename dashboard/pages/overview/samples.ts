@@ -5,7 +5,7 @@ import { Store } from "../../client/store.ts";
 
 const SAMPLE_INTERVAL_MS = 1_000;
 const MAX_HISTORY_MS = 600_000;
-/** An older status is not sampled. A hidden tab receives none, but does not count as stale. */
+/** Maximum age of a sampled status. A hidden tab gets no updates, but is not marked stale. */
 const MAX_STATUS_AGE_MS = 3_000;
 
 export type Activity = Pick<ClusterStatus, "rates" | "readLatencyMs" | "writeLatencyMs">;

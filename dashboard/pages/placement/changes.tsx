@@ -1,4 +1,4 @@
-/** The controls that add and take back simulated changes. */
+/** The controls that add and remove simulated changes. */
 import { CircleOff, CopyPlus, Scale, Trash2, X } from "lucide";
 import { useMemo } from "preact/hooks";
 import { formatCount } from "../../../cluster/base/format.ts";

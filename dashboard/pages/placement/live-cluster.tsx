@@ -59,7 +59,7 @@ function PoolChooser({ view }: { view: PlacementView }) {
 }
 
 function PoolSimulation({ view, pool }: { view: PlacementView; pool: LivePool }) {
-  // Most epochs leave the contents equal.
+  // Depend on the view's contents instead of its identity, because most epochs do not change them.
   const cluster = useMemo(
     () => catchCrushError(() => toCluster(view, pool)),
     [view.crush, view.reweights.join(), pool.pool, pool.size, pool.ruleId],

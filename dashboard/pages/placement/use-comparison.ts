@@ -23,6 +23,6 @@ export function useComparison(whatIf: WhatIf): Comparison {
     return () => worker.terminate();
   }, [whatIf]);
   if (state.whatIf === whatIf) return state;
-  // Keeping the names keeps the table from collapsing until the new worker has started.
+  // Retain the scheme names, so that the table does not collapse while the new worker starts.
   return { rows: state.rows.map(({ name, description }) => ({ name, description })), progress: 0 };
 }

@@ -151,7 +151,7 @@ export interface LeaderState {
   readonly boots: Map<OsdId, PendingBoot>;
   /** The published or in-flight map that was current when the deferred boots were last retried. */
   bootRetryBase: OsdMap | undefined;
-  /** Oldest first. Bounded by MAX_QUEUED_PREVIEWS. */
+  /** Queued previews, oldest first. Bounded by MAX_QUEUED_PREVIEWS. */
   readonly previews: PendingPreview[];
   mutes: readonly Mute[];
   jobAlerts: readonly JobAlert[];

@@ -35,7 +35,7 @@ import { acknowledgment, proposeEdit, sendRejection, sendResponse } from "./prop
 
 /** Maximum length of an unknown health code quoted in an error message. */
 const MAX_SHOWN_CODE_LENGTH = 64;
-/** Together these fit in one event of the cluster log, so a long text cannot hide its author. */
+/** Text and author together fit in one cluster log event, so the author is never cut off. */
 const MAX_AUDIT_TEXT_LENGTH = 360;
 const MAX_AUTHOR_LENGTH = 128;
 

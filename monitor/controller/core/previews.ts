@@ -63,7 +63,7 @@ function* computePreview(
   }
   const before = pendingMapOf(leader.pipeline);
   const edits: Edit[] = [];
-  // Real commands would be published in separate epochs, and some must be (invariant C5).
+  // Give each command its own epoch: an OSD's state changes only once per epoch (invariant C5).
   const latest = (): OsdMap => {
     const map = edits.at(-1)?.map;
     return map === undefined ? before : { ...map, epoch: nextEpoch(map) };

@@ -100,7 +100,7 @@ const DAMAGED_STATES = [
   "backfill_unfound",
 ] as const;
 
-/** `pg ls --state` selects PGs in all of the given states, so suggest one that PGs are in. */
+/** `pg ls --state` requires all listed states, so the hint names just one that some PG is in. */
 function* damageChecks(input: HealthInput): Generator<HealthCheck> {
   const state = DAMAGED_STATES.find((name) => countPgsInState(input.pgs, name) > 0);
   for (const check of stateChecks(input, "PG_DAMAGED", "Possible data damage", DAMAGED_STATES)) {

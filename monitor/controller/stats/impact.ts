@@ -20,7 +20,7 @@ export const MAPPINGS_PER_SLICE = 1_000;
 
 export interface MapChange {
   readonly before: OsdMap;
-  /** The maps that follow. Data movement finishes in each one before the next takes effect. */
+  /** The maps after the change, in order. Data movement finishes before the next one applies. */
   readonly stages: readonly OsdMap[];
   /** An OSD that the change adds, and an existing OSD whose disk it will be on. */
   readonly added?: { readonly osd: OsdId; readonly beside: OsdId } | undefined;
@@ -164,7 +164,7 @@ function isUndersized({ map, mapped }: PgPlacement, { pool }: PgId): boolean {
   return countUp(map, mapped) < (map.poolSettings.get(pool)?.size ?? 0);
 }
 
-/** A PG needs min_size running OSDs to be mapped to, and as many that already have its data. */
+/** A PG must be mapped to min_size running OSDs, and min_size running OSDs must hold its data. */
 function isBelowMinSize({ map, mapped, holders }: PgPlacement, { pool }: PgId): boolean {
   const available = Math.min(countUp(map, mapped), countUp(map, holders));
   return available < (map.poolSettings.get(pool)?.minSize ?? 0);

@@ -6,7 +6,7 @@ import { pgState } from "../../../cluster/map/pg-state.ts";
 import { type DataFlow, MAX_LISTED_FLOWS, type PgMap } from "../../../cluster/message/query.ts";
 import type { PgStatsTable } from "./pg-stats.ts";
 
-/** The names of this many pools fit in a frame together with one run for every possible PG. */
+/** Keeps the response within one frame, even if every PG needs its own run-length entry. */
 export const MAX_PG_MAP_POOLS = 8_192;
 
 const COPYING = pgState("recovering", "backfilling");
