@@ -111,7 +111,7 @@ export class Access {
     const isOwn = this.#hosts.has(name) || name === socket.localAddress?.replace(/^::ffff:/, "");
     if (url !== undefined && isOwn) return url.origin;
     throw accessDenied(
-      `Unknown host name "${host}". Use the daemon's IP address, or set kelp.dashboardUrl.`,
+      `Unknown host name "${host}". Use the daemon's IP address, or name the URL in kelp.dashboardUrl (monitors) or --dashboard-url (controllers).`,
     );
   }
 

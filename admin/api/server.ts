@@ -33,6 +33,8 @@ export async function createAdminApp(context: AdminContext): Promise<AdminApp> {
   const app: AdminApp = fastify({
     requestTimeout: REQUEST_TIMEOUT_MS,
     handlerTimeout: HANDLER_TIMEOUT_MS,
+    // Any other client could forge X-Forwarded-For to escape the sign-in rate limit.
+    trustProxy: context.options.publicUrl !== undefined && "loopback",
     routerOptions: { maxParamLength: 512 },
   });
   const access = new Access(context);

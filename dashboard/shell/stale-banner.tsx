@@ -10,6 +10,12 @@ import { dialogs } from "../ui/overlays.tsx";
 const FAILOVER_DELAY_MS = 10_000;
 const PROBE_TIMEOUT_MS = 3_000;
 
+/** The form that the user typed in last. It may hold unsaved input for as long as it is shown. */
+let editedForm: Element | null = null;
+addEventListener("input", ({ target }) => {
+  editedForm = (target as Element).closest("form") ?? editedForm;
+});
+
 export function StaleBanner() {
   const stale = useStore(staleness);
   const [other, setOther] = useState<{ name: string; url: string }>();
@@ -62,5 +68,5 @@ async function findOtherDashboard() {
 function canLeave(): boolean {
   const isStillStale = staleness.value !== undefined;
   const event = new Event("beforeunload", { cancelable: true });
-  return isStillStale && dialogs.value.length === 0 && dispatchEvent(event);
+  return isStillStale && dialogs.value.length === 0 && !editedForm?.isConnected && dispatchEvent(event);
 }

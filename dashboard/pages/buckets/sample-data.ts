@@ -3,7 +3,7 @@ import { assertDefined } from "../../../cluster/base/assert.ts";
 import { formatCount } from "../../../cluster/base/format.ts";
 import { describeError, session } from "../../client/api.ts";
 import { refreshListings } from "./queries.tsx";
-import { changeBucket } from "./s3.ts";
+import { type Bucket, changeBucket, hasCode } from "./s3.ts";
 import { paintKelpForest } from "./sample-images.ts";
 import type { UploadSource } from "./upload-file.ts";
 import { whenSettled } from "./upload-queue.ts";
@@ -42,10 +42,21 @@ export function loadSampleData(): Promise<void> {
   return loading;
 }
 
+async function createBucket(): Promise<Bucket> {
+  const owner = assertDefined(session.value?.user, "the user");
+  const create = async (name: string): Promise<Bucket> => {
+    // Creating a bucket that the user already owns succeeds.
+    await changeBucket({ owner, name }, { method: "PUT" });
+    return { owner, name };
+  };
+  return await create(BUCKET).catch((error: unknown) => {
+    if (!hasCode(error, "BucketAlreadyExists")) throw error;
+    return create(`${BUCKET}-${Date.now().toString(36)}`);
+  });
+}
+
 async function uploadSamples(): Promise<void> {
-  const bucket = { owner: assertDefined(session.value?.user, "the user"), name: BUCKET };
-  // Creating a bucket that the user already owns succeeds.
-  await changeBucket(bucket, { method: "PUT" });
+  const bucket = await createBucket();
   refreshListings();
   const uploads = startUploads(bucket, await generateSamples());
   await whenSettled(uploads);

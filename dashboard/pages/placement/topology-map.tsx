@@ -70,7 +70,7 @@ function drawItems(
             {name}
             {isNew && " (new)"}
           </span>
-          <div>{children.map(draw)}</div>
+          <div>{sortByName(children).map(draw)}</div>
         </div>
       );
     }
@@ -89,5 +89,11 @@ function drawItems(
       </span>
     );
   };
-  return root.children.map(draw);
+  return sortByName(root.children).map(draw);
+}
+
+const NAME_ORDER = new Intl.Collator("en", { numeric: true });
+
+function sortByName<Item extends { readonly name: string }>(items: readonly Item[]): Item[] {
+  return items.toSorted((left, right) => NAME_ORDER.compare(left.name, right.name));
 }
