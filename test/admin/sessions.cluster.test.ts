@@ -1,18 +1,20 @@
 /** The admin API as a browser uses it, with a session cookie (invariant A1). */
 import { once } from "node:events";
 import { text } from "node:stream/consumers";
-import { beforeAll, describe, expect, test } from "vitest";
+import { beforeAll, describe, expect, test, vi } from "vitest";
 import { useLocalCluster } from "../support/cluster/local-cluster.ts";
 import { CookieClient, createUser, keyPairOf, signingClient } from "./api-client.ts";
 
 const cluster = useLocalCluster("--osds", "1");
 const POLL = { timeout: 30_000 };
+/** A new key reaches the monitor within milliseconds, and attempts are rate-limited. */
+const RETRY = { timeout: 10_000, interval: 1_000 };
 let admin: CookieClient;
 let bob: CookieClient;
 
 async function signIn(name: string): Promise<CookieClient> {
   const client = new CookieClient(cluster.info.dashboard);
-  await expect.poll(async () => (await client.signIn(keyPairOf(name))).status, POLL).toBe(200);
+  await vi.waitUntil(async () => (await client.signIn(keyPairOf(name))).status === 200, RETRY);
   return client;
 }
 

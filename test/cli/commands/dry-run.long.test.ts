@@ -16,7 +16,7 @@ const GROUPS = ["osd", "pool", "crush", "upmap", "flag", "blocklist", "pg", "und
 
 /** The commands in GROUPS that leave the map alone, or that run a daemon which changes it. */
 const WITHOUT_DRY_RUN = {
-  osd: "run mkfs fsck start tree ls info df ok-to-stop safe-to-destroy",
+  osd: "run mkfs fsck corrupt start tree ls info df ok-to-stop safe-to-destroy",
   pool: "ls df get",
   crush: "ls get-map export compile decompile test tree diff serve-vectors",
   "crush rule": "ls dump",
@@ -33,7 +33,7 @@ const ARGUMENTS: Readonly<Record<string, string>> = {
   "osd down": "0",
   "osd reweight": "0 0.5",
   "osd primary-affinity": "0 0",
-  "osd crush-reweight": "0 2",
+  "osd crush-reweight": "0 0",
   "osd new": "",
   "osd add": "--host h9",
   "osd kill": "0 1",
@@ -52,12 +52,12 @@ const ARGUMENTS: Readonly<Record<string, string>> = {
   "crush add-bucket": "r1 rack default",
   "crush rename": "h0 other",
   "crush swap": "h0 h1",
-  "crush add": "5 1 h0",
+  "crush add": "5 0 h0",
   "crush move": "osd.0 h1",
   "crush link": "osd.4 h1",
   "crush unlink": "osd.0 h0",
   "crush remove": "osd.0",
-  "crush reweight": "h0 2",
+  "crush reweight": "h0 0",
   "crush set-device-class": "hdd 0",
   "crush rm-device-class": "0",
   "crush rule create-replicated": "other default host",
