@@ -150,16 +150,18 @@ export function addLiveFeed({ app, context, access }: RouteContext): void {
     response.setTimeout(SEND_TIMEOUT_MS);
     const stream = { userId, isAdmin, response, sent: new Map() };
     feed.add(stream);
+    // Heartbeats have their own timer, because `authorize` can wait for a stalled coordinator.
+    const timer = setInterval(() => feed.sendHeartbeat(stream), HEARTBEAT_INTERVAL_MS);
     try {
       // The stream ends when the caller's permissions change. The client then reconnects.
       while (!request.socket.destroyed && access.callerOf(request).user.isAdmin === isAdmin) {
-        feed.sendHeartbeat(stream);
         await delay(HEARTBEAT_INTERVAL_MS);
         await access.authorize(request);
       }
     } catch {
       // The client gets the same error when it reconnects.
     } finally {
+      clearInterval(timer);
       feed.streams.delete(stream);
       response.end();
     }

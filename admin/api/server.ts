@@ -16,6 +16,7 @@ import { SHARED_SCHEMAS } from "../view/schemas.ts";
 import { Access, isRead } from "./access.ts";
 import { addBucketRoutes } from "./bucket-routes.ts";
 import { addClusterRoutes } from "./cluster-routes.ts";
+import { limitConnections, serializePipelinedRequests } from "./connections.ts";
 import type { AdminContext } from "./context.ts";
 import { addCoordinatorRoutes } from "./coordinator-routes.ts";
 import { invalidRequest, ApiError, toErrorResponse } from "./errors.ts";
@@ -26,11 +27,14 @@ import { addUserRoutes } from "./user-routes.ts";
 
 const MAX_BODY_BYTES = 64 << 10;
 const REQUEST_TIMEOUT_MS = 20_000;
+/** How often Node checks for requests that have exceeded REQUEST_TIMEOUT_MS. */
+const TIMEOUT_POLL_MS = 2_000;
 const HANDLER_TIMEOUT_MS = 45_000;
 const DASHBOARD_DIRECTORY = fileURLToPath(new URL("../../dashboard", import.meta.url));
 
 export async function createAdminApp(context: AdminContext): Promise<AdminApp> {
   const app: AdminApp = fastify({
+    http: { headersTimeout: REQUEST_TIMEOUT_MS, connectionsCheckingInterval: TIMEOUT_POLL_MS },
     requestTimeout: REQUEST_TIMEOUT_MS,
     handlerTimeout: HANDLER_TIMEOUT_MS,
     // Any other client could forge X-Forwarded-For to escape the sign-in rate limit.
@@ -44,6 +48,8 @@ export async function createAdminApp(context: AdminContext): Promise<AdminApp> {
     access,
     audit: (request, text) => context.audit(access.callerOf(request).author, text),
   };
+  limitConnections(routes);
+  serializePipelinedRequests(routes);
   await addSecurity(routes);
   addJson(routes);
   await addDashboard(app);

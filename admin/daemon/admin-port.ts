@@ -3,8 +3,8 @@
  *
  * The daemon only accepts connections. On the first one it starts a child process (main.ts), and it
  * passes every socket to that process, as inetd does. HTTP requests therefore cannot delay Paxos or
- * crash the daemon, and a dashboard that is never opened uses no memory. If the child exits, the
- * next connection starts a new one.
+ * crash the daemon, and a dashboard that is never opened uses no memory. If the child exits or
+ * hangs, the next connection starts a new one.
  */
 
 import { type ChildProcess, fork } from "node:child_process";
@@ -22,6 +22,8 @@ import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 
 /** Connections that have been accepted but not yet passed to the child. */
 const MAX_WAITING_CONNECTIONS = 256;
+/** The child is killed if it takes no connection for this long while one is waiting. */
+const CHILD_TIMEOUT_MS = 30_000;
 const CHILD_MODULE = new URL("./main.js", import.meta.url);
 
 export interface AdminSettings {
@@ -45,12 +47,14 @@ export interface AdminPortOptions extends AdminSettings {
 
 export type ToChild =
   | { readonly type: "start"; readonly settings: AdminSettings }
-  | { readonly type: "connection" }
+  | { readonly type: "connection"; readonly id: number }
   | {
       readonly type: "metrics";
       readonly page?: Awaited<ReturnType<Metrics["expose"]>> | undefined;
     };
-export type FromChild = { readonly type: "ready" | "readMetrics" };
+export type FromChild =
+  | { readonly type: "ready" | "readMetrics" }
+  | { readonly type: "accepted"; readonly id: number };
 
 /** Resolves with the bound address. Rejects with CANNOT_LISTEN. */
 export async function openAdminPort(options: AdminPortOptions): Promise<string> {
@@ -98,31 +102,36 @@ export function registerDashboard(
 class AdminChild {
   hasExited = false;
   readonly #process: ChildProcess;
-  /** Sockets that have not been passed yet. */
-  readonly #sockets = new Set<Socket>();
+  /** Sockets that the child has not accepted yet, by connection ID. */
+  readonly #sockets = new Map<number, Socket>();
+  readonly #log: Log;
+  #nextId = 0;
   #isReady = false;
+  #watchdog: NodeJS.Timeout | undefined;
 
   constructor(options: AdminPortOptions) {
     const { name, coordinator, key, listen, publicUrl, logLevel, metrics, log } = options;
+    this.#log = log;
     this.#process = fork(CHILD_MODULE, {
       execArgv: [],
       serialization: "advanced",
       stdio: ["ignore", "ignore", "inherit", "ipc"],
     });
-    const onExit = (reason: unknown): void => {
-      if (!this.hasExited) log.error("the admin API process ended", { reason });
-      this.stop();
-    };
-    this.#process.on("error", onExit).on("exit", (code, signal) => onExit(signal ?? code));
-    this.#process.on("message", ({ type }: FromChild) => {
-      if (type === "ready") {
+    this.#process.on("error", (error) => this.#fail(error));
+    this.#process.on("exit", (code, signal) => this.#fail(signal ?? code));
+    this.#process.on("message", (message: FromChild) => {
+      if (message.type === "accepted") {
+        this.#sockets.get(message.id)?.destroy();
+        this.#sockets.delete(message.id);
+        this.#restartWatchdog();
+      } else if (message.type === "ready") {
         this.#isReady = true;
-        for (const socket of this.#sockets) this.pass(socket);
-        return;
+        for (const [id, socket] of this.#sockets) this.#send({ type: "connection", id }, socket);
+      } else {
+        const send = (page?: Awaited<ReturnType<Metrics["expose"]>>) =>
+          this.#send({ type: "metrics", page });
+        Promise.resolve(metrics?.expose()).then(send, () => send());
       }
-      const send = (page?: Awaited<ReturnType<Metrics["expose"]>>) =>
-        this.#send({ type: "metrics", page });
-      Promise.resolve(metrics?.expose()).then(send, () => send());
     });
     this.#send({
       type: "start",
@@ -131,22 +140,34 @@ class AdminChild {
   }
 
   pass(socket: Socket): void {
-    this.#sockets.add(socket);
-    if (this.#isReady) this.#send({ type: "connection" }, socket);
+    const id = this.#nextId++;
+    this.#sockets.set(id, socket);
+    if (this.#sockets.size === 1) this.#restartWatchdog();
+    if (this.#isReady) this.#send({ type: "connection", id }, socket);
   }
 
   /** The child keeps no state, so it needs no graceful shutdown. */
   stop(): void {
     this.hasExited = true;
     this.#process.kill("SIGKILL");
-    for (const socket of this.#sockets) socket.destroy();
+    for (const socket of this.#sockets.values()) socket.destroy();
   }
 
-  /** A send fails only if the child has ended, which `onExit` handles. */
+  #restartWatchdog(): void {
+    clearTimeout(this.#watchdog);
+    if (this.#sockets.size === 0) return;
+    this.#watchdog = setTimeout(() => this.#fail("not responding"), CHILD_TIMEOUT_MS).unref();
+  }
+
+  #fail(reason: unknown): void {
+    if (!this.hasExited) this.#log.error("the admin API process ended", { reason });
+    this.stop();
+  }
+
+  /** A send fails only if the child has ended, which `#fail` handles. */
   #send(message: ToChild, socket?: Socket): void {
     if (!this.#process.connected) return;
-    this.#process.send(message, socket, (error) => {
-      if (socket !== undefined && error === null) this.#sockets.delete(socket);
-    });
+    // Without keepOpen, Node takes the socket and never closes it if the child dies first.
+    this.#process.send(message, socket, { keepOpen: true }, () => {});
   }
 }

@@ -7,8 +7,6 @@ import { openContext } from "../api/context.ts";
 import { createAdminApp } from "../api/server.ts";
 import type { AdminSettings, FromChild, ToChild } from "./admin-port.ts";
 
-const MAX_CONNECTIONS = 1_024;
-
 const messages = new EventEmitter().setMaxListeners(0);
 const send = (message: FromChild) => process.send?.(message);
 
@@ -30,13 +28,10 @@ async function serve(settings: AdminSettings): Promise<void> {
   const { server } = await createAdminApp(context);
   // Node enforces the header and request timeouts only after this event.
   server.emit("listening");
-  let connectionCount = 0;
-  messages.on("connection", (_message: ToChild, socket: Socket | undefined) => {
+  messages.on("connection", ({ id }: { id: number }, socket: Socket | undefined) => {
+    send({ type: "accepted", id });
     if (socket === undefined) return; // The client has disconnected already.
-    connectionCount += 1;
-    socket.once("close", () => (connectionCount -= 1));
-    if (connectionCount > MAX_CONNECTIONS) socket.destroy();
-    else server.emit("connection", socket);
+    server.emit("connection", socket);
   });
   log.info("serving the admin API");
   send({ type: "ready" });

@@ -157,7 +157,14 @@ export const presignBody = Type.Object(
     method: Type.Enum(["GET", "HEAD", "PUT", "POST", "DELETE"]),
     bucket: Type.Optional(bucketAddress),
     key: Type.Optional(Type.String({ maxLength: 1_024 })),
-    query: Type.Optional(Type.Record(text, text, { maxProperties: 32 })),
+    // Type.Record would not check the value of a name that contains a line break.
+    query: Type.Optional(
+      Type.Unsafe<Record<string, string>>({
+        type: "object",
+        additionalProperties: text,
+        maxProperties: 32,
+      }),
+    ),
     shareSeconds: Type.Optional(
       Type.Integer({ minimum: 1, maximum: 604_800, description: "Makes a share link." }),
     ),

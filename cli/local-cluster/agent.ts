@@ -11,7 +11,7 @@ import { type OsdId, osdId } from "../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
 import { agentName } from "../../cluster/coordination/agent-requests.ts";
 import { registerDaemon } from "../../cluster/coordination/registration.ts";
-import { emptiestHost, listEmptyHosts } from "../../cluster/map/osd-hosts.ts";
+import { emptiestHost, isUsableAsHost, listEmptyHosts } from "../../cluster/map/osd-hosts.ts";
 import { type AgentMessage, agentRegistry } from "../../cluster/message/agent.ts";
 import {
   createDeferredMessenger,
@@ -20,6 +20,7 @@ import {
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
 import type { Registration } from "../../cluster/zookeeper/recipe/service-registry.ts";
+import type { CrushMap } from "../../crush/map/types.ts";
 import { CommandError } from "../args/errors.ts";
 import { readLatestMap } from "../connect/latest-map.ts";
 import { osdDaemon } from "../data-directory/daemons.ts";
@@ -120,8 +121,9 @@ export class Agent {
       case "startOsd":
         return await this.#awaitReady(await this.#enqueue(() => this.#startOsd(message.osd)));
       case "addOsd": {
-        const emptyHosts = message.host === undefined ? await this.#readEmptyHosts() : [];
-        const add = () => this.#addOsd(message.host ?? emptiestHost(this.#layout.osds, emptyHosts));
+        const isKnownHost = this.#layout.osds.some(({ host }) => host === message.host);
+        const crush = isKnownHost ? undefined : await this.#readCrush();
+        const add = () => this.#addOsd(message.host, crush);
         return await this.#awaitReady(await this.#enqueue(add));
       }
       case "removeOsd":
@@ -170,20 +172,26 @@ export class Agent {
     return this.#launch(osd, `osd.${osd} started`);
   }
 
-  /** Returns an empty list if the cluster map is unreadable, so that an OSD can still be added. */
-  async #readEmptyHosts(): Promise<string[]> {
-    if (this.#zookeeper === undefined) return [];
+  /** Returns undefined if the cluster map is unreadable, so that an OSD can still be added. */
+  async #readCrush(): Promise<CrushMap | undefined> {
+    if (this.#zookeeper === undefined) return undefined;
     try {
-      return listEmptyHosts((await readLatestMap(this.#zookeeper)).crush);
+      return (await readLatestMap(this.#zookeeper)).crush;
     } catch (error) {
-      if (isClusterError(error) || isZooKeeperError(error)) return [];
+      if (isClusterError(error) || isZooKeeperError(error)) return undefined;
       throw error;
     }
   }
 
-  async #addOsd(host: string): Promise<AgentResponse | PendingStart> {
+  async #addOsd(requestedHost?: string, crush?: CrushMap): Promise<AgentResponse | PendingStart> {
+    const host = requestedHost ?? emptiestHost(this.#layout.osds, crush && listEmptyHosts(crush));
     if (!HOST_NAME.test(host)) {
       const message = `invalid host name "${host}"; use letters, digits, ".", "_" and "-"`;
+      return { type: "agentError", message };
+    }
+    // The controller would reject the OSD's boot, and the OSD would be restarted forever.
+    if (crush !== undefined && !isUsableAsHost(crush, host)) {
+      const message = `CRUSH item "${host}" is not a host; choose another host name`;
       return { type: "agentError", message };
     }
     const layout = withOsd(this.#layout, host);

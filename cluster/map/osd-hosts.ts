@@ -1,6 +1,7 @@
 /** The default host for a new OSD. `kelp osd add` and its preview must choose the same one. */
 import { shadowIdsOf } from "../../crush/map/classes.ts";
-import type { CrushMap } from "../../crush/map/types.ts";
+import { findIdByName } from "../../crush/map/map-draft.ts";
+import { bucketOf, type CrushMap } from "../../crush/map/types.ts";
 
 /** Returns the first host with the fewest OSDs. `osds` must be in the order of their IDs. */
 export function emptiestHost(
@@ -22,4 +23,10 @@ export function listEmptyHosts(crush: CrushMap): string[] {
       ? (crush.itemNames.get(bucket.id) ?? [])
       : [];
   });
+}
+
+/** Returns false if the name belongs to a device or to a bucket of another type. */
+export function isUsableAsHost(crush: CrushMap, name: string): boolean {
+  const id = findIdByName(crush.itemNames, name);
+  return id === undefined || crush.typeNames.get(bucketOf(crush, id)?.type ?? 0) === "host";
 }

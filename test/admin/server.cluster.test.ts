@@ -1,5 +1,10 @@
 /** The admin API as a script uses it, with signed requests. */
-import { beforeAll, expect, test } from "vitest";
+import { once } from "node:events";
+import { readdir, readlink } from "node:fs/promises";
+import { connect, type Socket } from "node:net";
+import { text as readText } from "node:stream/consumers";
+import { beforeAll, expect, onTestFinished, test } from "vitest";
+import { MAX_CONNECTIONS } from "../../admin/api/connections.ts";
 import type { ClientResponse } from "../gateway/s3/handlers/s3-caller.ts";
 import { useLocalCluster } from "../support/cluster/local-cluster.ts";
 import { createUser, signingClient } from "./api-client.ts";
@@ -68,6 +73,46 @@ test("rejects a body that is not JSON or is too long", async () => {
   expect(outcomeOf(long)).toBe("400 MaxMessageLengthExceeded");
 });
 
+function openSocket(): Socket {
+  const { hostname, port } = new URL(cluster.info.dashboard);
+  const socket = connect(Number(port), hostname).on("error", () => {});
+  onTestFinished(() => void socket.destroy());
+  return socket;
+}
+
+const GET_LOGO = "GET /logo.svg HTTP/1.1\r\nHost: localhost\r\n\r\n";
+
+test("answers pipelined requests", async () => {
+  const socket = openSocket();
+  socket.write(GET_LOGO.repeat(3) + GET_LOGO.replace("Host", "Connection: close\r\nHost"));
+  expect((await readText(socket)).match(/HTTP\/1\.1 200/g)).toHaveLength(4);
+});
+
+test.runIf(process.platform === "linux")("aborted pipelined requests leak no file", async () => {
+  for (const count of [5, 5, 5, 500]) {
+    const socket = openSocket();
+    socket.write(GET_LOGO.repeat(count));
+    await new Promise((resolve) => socket.once("data", resolve).once("close", resolve));
+    socket.destroy();
+  }
+  await request("GET", "/v1/users");
+  const directory = `/proc/${await cluster.pidOf("mon.1.admin")}/fd`;
+  const listFiles = async () => {
+    const read = (name: string) => readlink(`${directory}/${name}`).catch(() => "");
+    return await Promise.all((await readdir(directory)).map(read));
+  };
+  await expect.poll(listFiles).not.toContainEqual(expect.stringContaining("logo.svg"));
+});
+
+test("idle connections do not lock out an admin", async () => {
+  for (let count = 0; count < MAX_CONNECTIONS; count++) {
+    const socket = openSocket();
+    socket.write("GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n");
+    await once(socket, "data");
+  }
+  expect((await request("GET", "/v1/users")).status).toBe(200);
+}, 60_000);
+
 test("docs/reference/admin-api.yaml matches the routes", async () => {
   // After changing the API, run: npm run test:cluster -- test/admin/server --update
   const { text } = await request("GET", "/v1/openapi.yaml");
@@ -120,6 +165,8 @@ test.each([
   ["POST", "/v1/commands", { type: "osdOut", osds: [2 ** 31] }, 400, "INVALID"],
   ["POST", "/v1/commands", { type: "osdOut", osds: [7] }, 409, "NOT_FOUND"],
   ["POST", "/v1/osds/7/kill", undefined, 404, "NOT_FOUND"],
+  ["POST", "/v1/osds", { host: "default" }, 409, "Rejected"],
+  ["POST", "/v1/s3/presigned-urls", { method: "GET", query: { "a\n": 1 } }, 400, "INVALID"],
   ["PUT", "/v1/config/controller/down-out-interval", { text: "soon" }, 400, "INVALID"],
   ["GET", "/v1/znodes?path=kelp", undefined, 400, "INVALID"],
   ["GET", "/v1/buckets?after=x", undefined, 400, "INVALID"],
@@ -175,4 +222,16 @@ test("a preview changes nothing, and each change is in the cluster log with its 
     return changes.filter((change) => !own.some(({ text }) => text.includes(change)));
   };
   await expect.poll(listUnlogged, { timeout: 20_000 }).toEqual([]);
+}, 60_000);
+
+test("a connection that is waiting for the API process closes when that process dies", async () => {
+  const pid = await cluster.pidOf("mon.1.admin");
+  process.kill(pid, "SIGSTOP");
+  const socket = openSocket().resume();
+  await once(socket, "connect");
+  // The monitor passes the socket on before it serves this command.
+  await cluster.kelp("health", "--json");
+  process.kill(pid, "SIGKILL");
+  await expect.poll(() => socket.destroyed, { timeout: 10_000 }).toBe(true);
+  expect((await request("GET", "/v1/users")).status).toBe(200);
 }, 60_000);

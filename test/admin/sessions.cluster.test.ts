@@ -2,6 +2,7 @@
 import { once } from "node:events";
 import { text } from "node:stream/consumers";
 import { beforeAll, describe, expect, test, vi } from "vitest";
+import { formatBasic } from "../../gateway/s3/protocol/timestamp.ts";
 import { useLocalCluster } from "../support/cluster/local-cluster.ts";
 import { CookieClient, createUser, keyPairOf, signingClient } from "./api-client.ts";
 
@@ -84,6 +85,19 @@ test("a read from a page on another port is rejected", async () => {
     "sec-fetch-site": "same-site",
   });
   expect(response.status).toBe(403);
+});
+
+test("a signature error does not disclose the cookie", async () => {
+  const date = formatBasic(Date.now());
+  const credential = `Credential=root/${date.slice(0, 8)}/us-east-1/s3/aws4_request`;
+  const signature = `SignedHeaders=cookie;host;x-amz-date, Signature=${"0".repeat(64)}`;
+  const headers = {
+    authorization: `AWS4-HMAC-SHA256 ${credential}, ${signature}`,
+    "x-amz-date": date,
+  };
+  const { json } = await admin.send("GET", "/v1/users", undefined, headers);
+  expect(json.code).toBe("SignatureDoesNotMatch");
+  expect(JSON.stringify(json)).not.toContain(admin.cookieHeader);
 });
 
 test("losing the admin flag ends an event stream and stops a request whose body is arriving", async () => {

@@ -80,7 +80,10 @@ export interface Mismatch {
   readonly canonicalRequest?: string;
 }
 
-/** Includes the string to sign, so that the client can see what differs. */
+/**
+ * Includes the string to sign, so that the client can see what differs. A canonical request with a
+ * Cookie header is omitted, because a script could read an HttpOnly cookie from it.
+ */
 export function signatureDoesNotMatch(mismatch: Mismatch): S3Error {
   const { accessKey, signature, stringToSign, canonicalRequest } = mismatch;
   return new S3Error("SignatureDoesNotMatch", undefined, {
@@ -89,7 +92,7 @@ export function signatureDoesNotMatch(mismatch: Mismatch): S3Error {
       StringToSign: latin1ToUtf8(stringToSign),
       SignatureProvided: signature,
       StringToSignBytes: hexBytes(stringToSign),
-      ...(canonicalRequest === undefined
+      ...(canonicalRequest === undefined || /^cookie:/im.test(canonicalRequest)
         ? {}
         : {
             CanonicalRequest: latin1ToUtf8(canonicalRequest),

@@ -1,6 +1,5 @@
 /** Handles operator requests: commands, previews, mutes, audit records and queries. */
-import { toWellFormed } from "../../../cluster/base/bytes.ts";
-import type { Epoch, PeerName } from "../../../cluster/base/ids.ts";
+import type { Epoch } from "../../../cluster/base/ids.ts";
 import type {
   ControllerMessage,
   ControllerMessageOf,
@@ -28,6 +27,7 @@ import { summarizePgs } from "../stats/pg-stats.ts";
 import { computePoolDf } from "../stats/pool-df.ts";
 import { listProgressEvents } from "../stats/progress.ts";
 import type { ControllerState, LeaderState } from "./controller-state.ts";
+import { formatAuthor, formatChange } from "./log-text.ts";
 import type { ControllerRequest } from "./osd-messages.ts";
 import { attachToPendingRequest } from "./pending-map.ts";
 import { queuePreview } from "./previews.ts";
@@ -35,9 +35,6 @@ import { acknowledgment, proposeEdit, sendRejection, sendResponse } from "./prop
 
 /** Maximum length of an unknown health code quoted in an error message. */
 const MAX_SHOWN_CODE_LENGTH = 64;
-/** Text and author together fit in one cluster log event, so the author is never cut off. */
-const MAX_AUDIT_TEXT_LENGTH = 360;
-const MAX_AUTHOR_LENGTH = 128;
 
 /** Returns false if the message is not an operator request. */
 export function handleOperatorRequest(
@@ -117,28 +114,16 @@ function handleCommand(
   );
 }
 
-/** Writes the same form of log line as a command does (see `propose`). */
 function handleAudit(
   state: ControllerState,
   leader: LeaderState,
   { from, message, callId }: ControllerRequest & { readonly message: ControllerMessageOf<"audit"> },
   nowMs: number,
 ): void {
-  const author = formatAuthor(message.author, from);
-  const text = `${toLogText(message.text, MAX_AUDIT_TEXT_LENGTH)}, by ${author}`;
+  const text = formatChange(message.text, formatAuthor(message.author, from));
   const wallMs = Math.max(0, Math.floor(nowMs + state.wallOffsetMs));
   state.out.push({ type: "event", level: "info", text, wallMs });
   sendResponse(state, callId, acknowledgment(leader.pipeline.published.epoch));
-}
-
-function formatAuthor(author: string, from: PeerName): string {
-  return toLogText(author, MAX_AUTHOR_LENGTH) || from;
-}
-
-/** Removes control characters, so that the text cannot forge a log line or drive a terminal. */
-function toLogText(text: string, maxLength: number): string {
-  const shortened = text.length <= maxLength ? text : `${text.slice(0, maxLength - 3)}...`;
-  return toWellFormed(shortened.replaceAll(/\p{Cc}/gu, ""));
 }
 
 function buildCommandContext(

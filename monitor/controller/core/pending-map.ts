@@ -13,6 +13,7 @@ import { diffMaps, toIncremental } from "../../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { selectUndoRows, type UndoRows } from "../../../cluster/map/undo.ts";
 import type { Edit } from "../edit/edit.ts";
+import { formatChange } from "./log-text.ts";
 
 /** Edits within this time of the first one share an epoch. */
 export const BATCH_WINDOW_MS = 2;
@@ -116,8 +117,8 @@ export function propose<Reply>(
   pending.causes.push({ author, what: edit.description });
   // Name the author only for operator commands, which are the edits with a request ID. The
   // descriptions of other edits already name the OSD.
-  const suffix = requestId === undefined ? "" : `, by ${author}`;
-  if (edit.isRoutine !== true) pending.logLines.push(`${edit.description}${suffix}`);
+  const line = requestId === undefined ? edit.description : formatChange(edit.description, author);
+  if (edit.isRoutine !== true) pending.logLines.push(line);
   if (requestId !== undefined) pending.requests.push(requestId);
   if (waiter !== undefined) pending.waiters.push(waiter);
   pipeline.pending = pending;

@@ -133,6 +133,13 @@ describe("the cluster log", () => {
     expect(harness.events).toContain("set noout, by ab");
   });
 
+  test("keeps the author of a command that is too long for one event", () => {
+    const command = { type: "crushAddBucket", name: "x".repeat(600), bucketType: "host" } as const;
+    harness.send(OPERATOR, { type: "command", requestId: "x", author: "eve", command });
+    harness.publishAll();
+    expect(harness.events).toContainEqual(expect.stringMatching(/^added .{1,400}, by eve$/));
+  });
+
   test("records an audit message with its author", () => {
     const response = responseOf({ type: "audit", author: "eve", text: "added\u001b[2J user\r\n" });
     expect([response?.type, harness.events.at(-1)]).toEqual(["ack", "added[2J user, by eve"]);

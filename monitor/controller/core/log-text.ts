@@ -1,0 +1,21 @@
+/** Formats an operator's change for the cluster log. */
+import { toWellFormed } from "../../../cluster/base/bytes.ts";
+import type { PeerName } from "../../../cluster/base/ids.ts";
+
+/** Text and author together fit in one cluster log event, so the author is never cut off. */
+const MAX_CHANGE_LENGTH = 360;
+const MAX_AUTHOR_LENGTH = 128;
+
+export function formatChange(text: string, author: string): string {
+  return `${toLogText(text, MAX_CHANGE_LENGTH)}, by ${author}`;
+}
+
+export function formatAuthor(author: string, from: PeerName): string {
+  return toLogText(author, MAX_AUTHOR_LENGTH) || from;
+}
+
+/** Removes control characters, so that the text cannot forge a log line or drive a terminal. */
+function toLogText(text: string, maxLength: number): string {
+  const shortened = text.length <= maxLength ? text : `${text.slice(0, maxLength - 3)}...`;
+  return toWellFormed(shortened.replaceAll(/\p{Cc}/gu, ""));
+}
