@@ -2,9 +2,9 @@ openapi: 3.1.0
 info:
   title: Kelp admin API
   version: "1"
-  description: Manage users and quotas, and query buckets, usage, health and
-    metrics. Sign each request with AWS Signature Version 4 for the service s3,
-    as a user with the admin flag.
+  description: Inspect and change the cluster, its users and its configuration.
+    Sign each request with AWS Signature Version 4 for the service s3. An
+    operation whose x-audience is admin requires a user with the admin flag.
 components:
   securitySchemes:
     signature:
@@ -91,27 +91,232 @@ components:
         createdMs:
           type: integer
           description: Milliseconds since 1970-01-01 UTC.
+    Session:
+      type: object
+      required:
+        - dashboards
+        - canManageOsds
+      properties:
+        user:
+          type: object
+          required:
+            - name
+            - id
+            - displayName
+            - tenant
+            - isAdmin
+          properties:
+            name:
+              type: string
+            id:
+              type: string
+              description: The owner ID shown in S3 responses.
+            displayName:
+              type: string
+            tenant:
+              type: string
+            isAdmin:
+              type: boolean
+          description: Omitted if the caller is not signed in.
+        csrfToken:
+          type: string
+          description: Send it as X-CSRF-Token.
+        s3Url:
+          type: string
+          description: Omitted if no gateway is running.
+        dashboards:
+          type: array
+          items:
+            type: object
+            required:
+              - name
+              - url
+            properties:
+              name:
+                type: string
+              url:
+                type: string
+        canManageOsds:
+          type: boolean
+          description: Whether an agent can start and stop OSDs.
+    Health:
+      type: object
+      properties:
+        status:
+          type: string
+          enum:
+            - HEALTH_OK
+            - HEALTH_WARN
+            - HEALTH_ERR
+        checks:
+          type: array
+          items:
+            type: object
+            properties:
+              code:
+                type: string
+              severity:
+                type: string
+                enum:
+                  - HEALTH_OK
+                  - HEALTH_WARN
+                  - HEALTH_ERR
+              summary:
+                type: string
+              explanation:
+                type: string
+              command:
+                type: string
+              count:
+                type: number
+              details:
+                type: array
+                items:
+                  type: string
+                maxItems: 51
+              isMuted:
+                type: boolean
+            required:
+              - code
+              - severity
+              - summary
+              - explanation
+              - command
+              - count
+              - details
+              - isMuted
+            additionalProperties: false
+          maxItems: 128
+      required:
+        - status
+        - checks
+      additionalProperties: false
+    Impact:
+      type: object
+      properties:
+        text:
+          type: string
+        pgs:
+          type: integer
+          minimum: 0
+          maximum: 4294967295
+        objects:
+          type: number
+        bytes:
+          type: number
+        fullest:
+          type: object
+          properties:
+            osd:
+              type: integer
+              minimum: 0
+              maximum: 4294967295
+            dataBytes:
+              type: number
+            utilization:
+              type: number
+          required:
+            - osd
+            - dataBytes
+            - utilization
+          additionalProperties: false
+        undersizedCount:
+          type: integer
+          minimum: 0
+          maximum: 4294967295
+        belowMinSizeCount:
+          type: integer
+          minimum: 0
+          maximum: 4294967295
+        belowMinSize:
+          type: array
+          items:
+            type: object
+            properties:
+              pool:
+                type: integer
+                minimum: 0
+                maximum: 9007199254740991
+              seed:
+                type: integer
+                minimum: 0
+                maximum: 4294967295
+            required:
+              - pool
+              - seed
+            additionalProperties: false
+          maxItems: 100
+        unreportedCount:
+          type: integer
+          minimum: 0
+          maximum: 4294967295
+        mayRebalance:
+          type: boolean
+      required:
+        - text
+        - pgs
+        - objects
+        - bytes
+        - undersizedCount
+        - belowMinSizeCount
+        - belowMinSize
+        - unreportedCount
+        - mayRebalance
+      additionalProperties: false
 paths:
   /v1/openapi.json:
     get:
       summary: Get this OpenAPI document
+      x-audience: admin
       responses:
         "200":
-          description: Default Response
+          description: An OpenAPI 3.1 document.
           content:
             application/json:
               schema:
-                type: object
-                additionalProperties: true
+                description: An OpenAPI 3.1 document.
         default:
           description: Default Response
           content:
             application/json:
               schema:
                 $ref: "#/components/schemas/Failure"
-  /v1/users/{user}/keys:
+  /v1/openapi.yaml:
+    get:
+      summary: Get this OpenAPI document
+      x-audience: admin
+      responses:
+        "200":
+          description: An OpenAPI 3.1 document.
+          content:
+            application/json:
+              schema:
+                description: An OpenAPI 3.1 document.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/session:
+    get:
+      summary: Get the session
+      x-audience: signedOut
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Session"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
     post:
-      summary: Add a key pair to a user
+      summary: Sign in with a key pair or a link's token
       requestBody:
         required: true
         content:
@@ -119,56 +324,30 @@ paths:
             schema:
               type: object
               properties:
+                token:
+                  type: string
                 accessKey:
                   type: string
-                  description: Generated if omitted.
                 secretKey:
                   type: string
-                  description: Generated if omitted.
               additionalProperties: false
-      parameters:
-        - schema:
-            type: string
-          in: path
-          name: user
-          required: true
-          description: User name or ID.
+      x-audience: signedOut
       responses:
-        "201":
+        "200":
           description: Default Response
           content:
             application/json:
               schema:
-                type: object
-                required:
-                  - accessKey
-                  - secretKey
-                properties:
-                  accessKey:
-                    type: string
-                  secretKey:
-                    type: string
+                $ref: "#/components/schemas/Session"
         default:
           description: Default Response
           content:
             application/json:
               schema:
                 $ref: "#/components/schemas/Failure"
-  /v1/users/{user}/keys/{accessKey}:
     delete:
-      summary: Revoke an access key
-      parameters:
-        - schema:
-            type: string
-          in: path
-          name: user
-          required: true
-          description: User name or ID.
-        - schema:
-            type: string
-          in: path
-          name: accessKey
-          required: true
+      summary: Sign out
+      x-audience: user
       responses:
         "204":
           description: Done.
@@ -181,6 +360,7 @@ paths:
   /v1/users:
     get:
       summary: List users
+      x-audience: admin
       responses:
         "200":
           description: Default Response
@@ -249,6 +429,7 @@ paths:
                   type: string
                   description: Generated if omitted.
               additionalProperties: false
+      x-audience: admin
       responses:
         "201":
           description: Default Response
@@ -340,6 +521,7 @@ paths:
           name: user
           required: true
           description: User name or ID.
+      x-audience: admin
       responses:
         "200":
           description: Default Response
@@ -396,6 +578,7 @@ paths:
           name: user
           required: true
           description: User name or ID.
+      x-audience: admin
       responses:
         "200":
           description: Default Response
@@ -418,6 +601,7 @@ paths:
           name: user
           required: true
           description: User name or ID.
+      x-audience: admin
       responses:
         "204":
           description: Done.
@@ -437,6 +621,7 @@ paths:
           name: user
           required: true
           description: User name or ID.
+      x-audience: admin
       responses:
         "200":
           description: Default Response
@@ -462,6 +647,77 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/Failure"
+  /v1/users/{user}/keys:
+    post:
+      summary: Add a key pair to a user
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                accessKey:
+                  type: string
+                  description: Generated if omitted.
+                secretKey:
+                  type: string
+                  description: Generated if omitted.
+              additionalProperties: false
+      parameters:
+        - schema:
+            type: string
+          in: path
+          name: user
+          required: true
+          description: User name or ID.
+      x-audience: admin
+      responses:
+        "201":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - accessKey
+                  - secretKey
+                properties:
+                  accessKey:
+                    type: string
+                  secretKey:
+                    type: string
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/users/{user}/keys/{accessKey}:
+    delete:
+      summary: Revoke an access key
+      parameters:
+        - schema:
+            type: string
+          in: path
+          name: user
+          required: true
+          description: User name or ID.
+        - schema:
+            type: string
+          in: path
+          name: accessKey
+          required: true
+      x-audience: admin
+      responses:
+        "204":
+          description: Done.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
   /v1/buckets:
     get:
       summary: List all buckets, in unspecified order
@@ -474,6 +730,7 @@ paths:
           name: after
           required: false
           description: The `next` value of the previous page.
+      x-audience: admin
       responses:
         "200":
           description: Default Response
@@ -511,15 +768,15 @@ paths:
       parameters:
         - schema:
             type: string
-            default: ""
           in: query
           name: tenant
-          required: true
+          required: false
         - schema:
             type: string
           in: path
           name: bucket
           required: true
+      x-audience: user
       responses:
         "200":
           description: Default Response
@@ -566,9 +823,33 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/Failure"
-  /v1/health:
+  /v1/buckets/{bucket}/location:
     get:
-      summary: Get cluster health
+      summary: Get the stripes, PGs and OSDs of an object
+      parameters:
+        - schema:
+            type: string
+          in: query
+          name: tenant
+          required: false
+        - schema:
+            type: string
+            minLength: 1
+          in: query
+          name: key
+          required: true
+        - schema:
+            type: string
+            maxLength: 256
+          in: query
+          name: versionId
+          required: false
+        - schema:
+            type: string
+          in: path
+          name: bucket
+          required: true
+      x-audience: user
       responses:
         "200":
           description: Default Response
@@ -577,50 +858,950 @@ paths:
               schema:
                 type: object
                 required:
-                  - status
-                  - checks
+                  - size
+                  - stripeCount
+                  - pieces
                 properties:
-                  status:
-                    enum:
-                      - HEALTH_OK
-                      - HEALTH_WARN
-                      - HEALTH_ERR
-                  checks:
+                  size:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  versionId:
+                    type: string
+                  stripeCount:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  pieces:
                     type: array
                     items:
                       type: object
                       required:
-                        - code
-                        - severity
-                        - summary
-                        - explanation
-                        - command
-                        - count
-                        - details
-                        - isMuted
+                        - role
+                        - object
+                        - pool
+                        - offset
+                        - length
+                        - pg
+                        - up
+                        - acting
                       properties:
-                        code:
-                          type: string
-                        severity:
+                        role:
                           enum:
-                            - HEALTH_OK
-                            - HEALTH_WARN
-                            - HEALTH_ERR
-                        summary:
+                            - index
+                            - stripe
+                        object:
                           type: string
-                        explanation:
+                        pool:
                           type: string
-                        command:
+                        offset:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        length:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        pg:
                           type: string
-                          description: A command that fixes or diagnoses the problem.
-                        count:
-                          type: number
-                        details:
+                        up:
                           type: array
                           items:
-                            type: string
-                        isMuted:
+                            type: integer
+                            minimum: 0
+                            maximum: 9007199254740991
+                        acting:
+                          type: array
+                          items:
+                            type: integer
+                            minimum: 0
+                            maximum: 9007199254740991
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/s3/presigned-urls:
+    post:
+      summary: Presign an S3 request
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required:
+                - method
+              properties:
+                user:
+                  type: string
+                  description: The ID of the user to act as. Only for admins.
+                method:
+                  enum:
+                    - GET
+                    - HEAD
+                    - PUT
+                    - POST
+                    - DELETE
+                bucket:
+                  type: string
+                  pattern: ^[\w:][\w.:-]{2,320}$
+                key:
+                  type: string
+                  maxLength: 1024
+                query:
+                  type: object
+                  additionalProperties:
+                    type: string
+                  maxProperties: 32
+                shareSeconds:
+                  type: integer
+                  minimum: 1
+                  maximum: 604800
+                  description: Makes a share link.
+              additionalProperties: false
+      x-audience: user
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - url
+                properties:
+                  url:
+                    type: string
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/s3/bucket-changes:
+    post:
+      summary: Create, configure or delete a bucket, and record that in the cluster log
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required:
+                - method
+                - bucket
+              properties:
+                user:
+                  type: string
+                  description: The ID of the user to act as. Only for admins.
+                method:
+                  enum:
+                    - PUT
+                    - DELETE
+                bucket:
+                  type: string
+                  pattern: ^[\w:][\w.:-]{2,320}$
+                setting:
+                  enum:
+                    - policy
+                    - lifecycle
+                    - versioning
+                  description: The S3 subresource. Without it, the bucket is created or deleted.
+                document:
+                  type: string
+                  description: The body of the S3 request.
+              additionalProperties: false
+      x-audience: user
+      responses:
+        "200":
+          description: The gateway's response, which may be an S3 error.
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - status
+                  - document
+                properties:
+                  status:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  document:
+                    type: string
+                description: The gateway's response, which may be an S3 error.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/status:
+    get:
+      summary: Get health, capacity and activity
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  clusterId:
+                    type: string
+                  epoch:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  health:
+                    type: object
+                    properties:
+                      status:
+                        type: string
+                        enum:
+                          - HEALTH_OK
+                          - HEALTH_WARN
+                          - HEALTH_ERR
+                      checks:
+                        type: array
+                        items:
+                          type: object
+                          properties:
+                            code:
+                              type: string
+                            severity:
+                              type: string
+                              enum:
+                                - HEALTH_OK
+                                - HEALTH_WARN
+                                - HEALTH_ERR
+                            summary:
+                              type: string
+                            explanation:
+                              type: string
+                            command:
+                              type: string
+                            count:
+                              type: number
+                            details:
+                              type: array
+                              items:
+                                type: string
+                              maxItems: 51
+                            isMuted:
+                              type: boolean
+                          required:
+                            - code
+                            - severity
+                            - summary
+                            - explanation
+                            - command
+                            - count
+                            - details
+                            - isMuted
+                          additionalProperties: false
+                        maxItems: 128
+                    required:
+                      - status
+                      - checks
+                    additionalProperties: false
+                  monitors:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        name:
+                          type: string
+                        isInQuorum:
                           type: boolean
+                        isLeader:
+                          type: boolean
+                      required:
+                        - name
+                        - isInQuorum
+                        - isLeader
+                      additionalProperties: false
+                    maxItems: 64
+                  controller:
+                    type: object
+                    properties:
+                      name:
+                        type: string
+                      electedAgoMs:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                    required:
+                      - name
+                      - electedAgoMs
+                    additionalProperties: false
+                  osds:
+                    type: object
+                    properties:
+                      count:
+                        type: integer
+                        minimum: 0
+                        maximum: 4294967295
+                      up:
+                        type: integer
+                        minimum: 0
+                        maximum: 4294967295
+                      in:
+                        type: integer
+                        minimum: 0
+                        maximum: 4294967295
+                      upChangedAgoMs:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                      inChangedAgoMs:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                    required:
+                      - count
+                      - up
+                      - in
+                    additionalProperties: false
+                  poolCount:
+                    type: integer
+                    minimum: 0
+                    maximum: 4294967295
+                  pgCount:
+                    type: integer
+                    minimum: 0
+                    maximum: 4294967295
+                  pgStates:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        state:
+                          type: integer
+                          minimum: 0
+                          maximum: 4294967295
+                        count:
+                          type: integer
+                          minimum: 0
+                          maximum: 4294967295
+                      required:
+                        - state
+                        - count
+                      additionalProperties: false
+                    maxItems: 4096
+                  objects:
+                    type: number
+                  copies:
+                    type: number
+                  degraded:
+                    type: number
+                  misplaced:
+                    type: number
+                  unfound:
+                    type: number
+                  storedBytes:
+                    type: number
+                  usedBytes:
+                    type: number
+                  totalBytes:
+                    type: number
+                  rates:
+                    type: object
+                    properties:
+                      readOps:
+                        type: number
+                      writeOps:
+                        type: number
+                      readBytes:
+                        type: number
+                      writtenBytes:
+                        type: number
+                      recoveredObjects:
+                        type: number
+                      recoveredBytes:
+                        type: number
+                    required:
+                      - readOps
+                      - writeOps
+                      - readBytes
+                      - writtenBytes
+                      - recoveredObjects
+                      - recoveredBytes
+                    additionalProperties: false
+                  readLatencyMs:
+                    type: number
+                  writeLatencyMs:
+                    type: number
+                  progress:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        id:
+                          type: string
+                        title:
+                          type: string
+                        startedAgoMs:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        finishedAgoMs:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        unit:
+                          type: string
+                          enum:
+                            - copies
+                            - pgs
+                        done:
+                          type: number
+                        total:
+                          type: number
+                        grown:
+                          type: number
+                        fraction:
+                          type: number
+                        perSecond:
+                          type: number
+                        etaMs:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                      required:
+                        - id
+                        - title
+                        - startedAgoMs
+                        - unit
+                        - done
+                        - total
+                        - grown
+                        - fraction
+                        - perSecond
+                      additionalProperties: false
+                    maxItems: 128
+                required:
+                  - clusterId
+                  - epoch
+                  - health
+                  - monitors
+                  - controller
+                  - osds
+                  - poolCount
+                  - pgCount
+                  - pgStates
+                  - objects
+                  - copies
+                  - degraded
+                  - misplaced
+                  - unfound
+                  - storedBytes
+                  - usedBytes
+                  - totalBytes
+                  - rates
+                  - progress
+                additionalProperties: false
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/osds:
+    get:
+      summary: List OSDs with their usage
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  rows:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        osd:
+                          type: integer
+                          minimum: 0
+                          maximum: 4294967295
+                        host:
+                          type: string
+                        deviceClass:
+                          type: string
+                        crushWeight:
+                          type: number
+                        reweight:
+                          type: number
+                        isUp:
+                          type: boolean
+                        totalBytes:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        usedBytes:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        storeBytes:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        garbageBytes:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        utilization:
+                          type: number
+                        variance:
+                          type: number
+                        pgCount:
+                          type: integer
+                          minimum: 0
+                          maximum: 4294967295
+                        dataBytes:
+                          type: number
+                        rates:
+                          type: object
+                          properties:
+                            readOps:
+                              type: number
+                            writeOps:
+                              type: number
+                            readBytes:
+                              type: number
+                            writtenBytes:
+                              type: number
+                            recoveredObjects:
+                              type: number
+                            recoveredBytes:
+                              type: number
+                          required:
+                            - readOps
+                            - writeOps
+                            - readBytes
+                            - writtenBytes
+                            - recoveredObjects
+                            - recoveredBytes
+                          additionalProperties: false
+                        isHeard:
+                          type: boolean
+                      required:
+                        - osd
+                        - host
+                        - deviceClass
+                        - crushWeight
+                        - reweight
+                        - isUp
+                        - totalBytes
+                        - usedBytes
+                        - utilization
+                        - variance
+                        - pgCount
+                        - dataBytes
+                        - rates
+                        - isHeard
+                      additionalProperties: false
+                    maxItems: 32768
+                  totalBytes:
+                    type: number
+                  usedBytes:
+                    type: number
+                  utilization:
+                    type: number
+                  minVariance:
+                    type: number
+                  maxVariance:
+                    type: number
+                  deviation:
+                    type: number
+                required:
+                  - rows
+                  - totalBytes
+                  - usedBytes
+                  - utilization
+                  - minVariance
+                  - maxVariance
+                  - deviation
+                additionalProperties: false
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    post:
+      summary: Add an OSD (kelp up only)
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                host:
+                  type: string
+                  description: By default, the one with the fewest OSDs.
+              additionalProperties: false
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - text
+                properties:
+                  osd:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  text:
+                    type: string
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/pools:
+    get:
+      summary: List pools with their usage
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - pools
+                  - rules
+                properties:
+                  pools:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        name:
+                          type: string
+                        size:
+                          type: integer
+                          minimum: 0
+                          maximum: 4294967295
+                        minSize:
+                          type: integer
+                          minimum: 0
+                          maximum: 4294967295
+                        rule:
+                          type: string
+                        application:
+                          type: string
+                        nodelete:
+                          type: boolean
+                        quotaBytes:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        quotaObjects:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        pool:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        pgNum:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        usage:
+                          type: object
+                          properties:
+                            pool:
+                              type: integer
+                              minimum: 0
+                              maximum: 9007199254740991
+                            name:
+                              type: string
+                            pgNum:
+                              type: integer
+                              minimum: 0
+                              maximum: 4294967295
+                            objects:
+                              type: number
+                            storedBytes:
+                              type: number
+                            usedBytes:
+                              type: number
+                            maxAvailBytes:
+                              type: number
+                            usedRatio:
+                              type: number
+                            quotaBytes:
+                              type: integer
+                              minimum: 0
+                              maximum: 9007199254740991
+                            quotaObjects:
+                              type: integer
+                              minimum: 0
+                              maximum: 9007199254740991
+                            quotaRatio:
+                              type: number
+                            degraded:
+                              type: number
+                            misplaced:
+                              type: number
+                            unfound:
+                              type: number
+                            advice:
+                              type: object
+                              properties:
+                                pgNum:
+                                  type: integer
+                                  minimum: 0
+                                  maximum: 4294967295
+                                isFarOff:
+                                  type: boolean
+                              required:
+                                - pgNum
+                                - isFarOff
+                              additionalProperties: false
+                          required:
+                            - pool
+                            - name
+                            - pgNum
+                            - objects
+                            - storedBytes
+                            - usedBytes
+                            - usedRatio
+                            - quotaBytes
+                            - quotaObjects
+                            - degraded
+                            - misplaced
+                            - unfound
+                          additionalProperties: false
+                  rules:
+                    type: array
+                    items:
+                      type: string
+                    description: The names of all CRUSH rules.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/placement:
+    get:
+      summary: Get the inputs of CRUSH
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - crush
+                  - reweights
+                  - pools
+                properties:
+                  crush:
+                    type: string
+                    description: The CRUSH map in Ceph's binary format, as base64.
+                  reweights:
+                    type: array
+                    items:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                    description: By OSD ID, in 16.16 fixed point. 0 means out.
+                  pools:
+                    type: array
+                    items:
+                      type: object
+                      required:
+                        - pool
+                        - name
+                        - pgNum
+                        - size
+                      properties:
+                        pool:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        name:
+                          type: string
+                        pgNum:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        size:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        ruleId:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/pools/{pool}/pgs/{seed}:
+    get:
+      summary: Get a PG
+      parameters:
+        - schema:
+            type: string
+            pattern: ^[0-9]{1,15}$
+          in: path
+          name: pool
+          required: true
+          description: Pool ID.
+        - schema:
+            type: string
+            pattern: ^[0-9]{1,15}$
+          in: path
+          name: seed
+          required: true
+          description: PG number, in decimal.
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  pg:
+                    type: object
+                    properties:
+                      pool:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                      seed:
+                        type: integer
+                        minimum: 0
+                        maximum: 4294967295
+                    required:
+                      - pool
+                      - seed
+                    additionalProperties: false
+                  state:
+                    type: integer
+                    minimum: 0
+                    maximum: 4294967295
+                  up:
+                    type: array
+                    items:
+                      type: integer
+                      minimum: 0
+                      maximum: 4294967295
+                    maxItems: 64
+                  upPrimary:
+                    type: integer
+                    minimum: 0
+                    maximum: 4294967295
+                  acting:
+                    type: array
+                    items:
+                      type: integer
+                      minimum: 0
+                      maximum: 4294967295
+                    maxItems: 64
+                  actingPrimary:
+                    type: integer
+                    minimum: 0
+                    maximum: 4294967295
+                  objects:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  bytes:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  degraded:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  misplaced:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  unfound:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  scrubErrors:
+                    type: integer
+                    minimum: 0
+                    maximum: 4294967295
+                  reportEpoch:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  sequence:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  lastClean:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  troubleMs:
+                    type: object
+                    properties:
+                      inactive:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                      unclean:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                      undersized:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                      stale:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                    required: []
+                    additionalProperties: false
+                required:
+                  - pg
+                  - state
+                  - up
+                  - acting
+                  - objects
+                  - bytes
+                  - degraded
+                  - misplaced
+                  - unfound
+                  - scrubErrors
+                  - reportEpoch
+                  - sequence
+                  - lastClean
+                  - troubleMs
+                additionalProperties: false
         default:
           description: Default Response
           content:
@@ -629,12 +1810,2335 @@ paths:
                 $ref: "#/components/schemas/Failure"
   /v1/metrics:
     get:
-      summary: Get the metrics of this gateway in Prometheus format
+      summary: Get the metrics of the gateway that serves this port, in Prometheus
+        format
+      x-audience: admin
       responses:
         "200":
           description: Default Response
           content:
             application/json:
+              schema:
+                type: string
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/health:
+    get:
+      summary: Get cluster health
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Health"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/health/mutes/{code}:
+    put:
+      summary: Mute a health check
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                durationMs:
+                  type: integer
+                  minimum: 1
+                  maximum: 1099511627776
+              additionalProperties: false
+      parameters:
+        - schema:
+            type: string
+            pattern: ^[A-Z_]{1,64}$
+          in: path
+          name: code
+          required: true
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Health"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    delete:
+      summary: Unmute a health check
+      parameters:
+        - schema:
+            type: string
+            pattern: ^[A-Z_]{1,64}$
+          in: path
+          name: code
+          required: true
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Health"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/commands:
+    post:
+      summary: Change the cluster map
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              oneOf:
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - osdNew
+                    uuid:
+                      type: string
+                    osd:
+                      type: integer
+                      minimum: 0
+                      maximum: 4294967295
+                  required:
+                    - type
+                    - uuid
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - osdIn
+                    osds:
+                      type: array
+                      items:
+                        type: integer
+                        minimum: 0
+                        maximum: 4294967295
+                      maxItems: 1024
+                  required:
+                    - type
+                    - osds
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - osdOut
+                    osds:
+                      type: array
+                      items:
+                        type: integer
+                        minimum: 0
+                        maximum: 4294967295
+                      maxItems: 1024
+                  required:
+                    - type
+                    - osds
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - osdDown
+                    osds:
+                      type: array
+                      items:
+                        type: integer
+                        minimum: 0
+                        maximum: 4294967295
+                      maxItems: 1024
+                  required:
+                    - type
+                    - osds
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - osdReweight
+                    osd:
+                      type: integer
+                      minimum: 0
+                      maximum: 4294967295
+                    weight:
+                      type: number
+                  required:
+                    - type
+                    - osd
+                    - weight
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - osdPrimaryAffinity
+                    osd:
+                      type: integer
+                      minimum: 0
+                      maximum: 4294967295
+                    affinity:
+                      type: number
+                  required:
+                    - type
+                    - osd
+                    - affinity
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - osdDestroy
+                    osd:
+                      type: integer
+                      minimum: 0
+                      maximum: 4294967295
+                    confirm:
+                      type: boolean
+                  required:
+                    - type
+                    - osd
+                    - confirm
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - osdPurge
+                    osd:
+                      type: integer
+                      minimum: 0
+                      maximum: 4294967295
+                    confirm:
+                      type: boolean
+                  required:
+                    - type
+                    - osd
+                    - confirm
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - osdLost
+                    osd:
+                      type: integer
+                      minimum: 0
+                      maximum: 4294967295
+                    confirm:
+                      type: boolean
+                  required:
+                    - type
+                    - osd
+                    - confirm
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - osdSafeToDestroy
+                    osds:
+                      type: array
+                      items:
+                        type: integer
+                        minimum: 0
+                        maximum: 4294967295
+                      maxItems: 1024
+                  required:
+                    - type
+                    - osds
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - osdOkToStop
+                    osds:
+                      type: array
+                      items:
+                        type: integer
+                        minimum: 0
+                        maximum: 4294967295
+                      maxItems: 1024
+                  required:
+                    - type
+                    - osds
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - poolCreate
+                    name:
+                      type: string
+                    pgNum:
+                      type: integer
+                      minimum: 0
+                      maximum: 4294967295
+                    size:
+                      type: integer
+                      minimum: 0
+                      maximum: 4294967295
+                    minSize:
+                      type: integer
+                      minimum: 0
+                      maximum: 4294967295
+                    rule:
+                      type: string
+                    application:
+                      type: string
+                    confirm:
+                      type: boolean
+                  required:
+                    - type
+                    - name
+                    - application
+                    - confirm
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - poolDelete
+                    name:
+                      type: string
+                    nameAgain:
+                      type: string
+                    confirm:
+                      type: boolean
+                  required:
+                    - type
+                    - name
+                    - nameAgain
+                    - confirm
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - poolRename
+                    from:
+                      type: string
+                    to:
+                      type: string
+                  required:
+                    - type
+                    - from
+                    - to
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - poolSet
+                    name:
+                      type: string
+                    size:
+                      type: integer
+                      minimum: 0
+                      maximum: 4294967295
+                    minSize:
+                      type: integer
+                      minimum: 0
+                      maximum: 4294967295
+                    rule:
+                      type: string
+                    application:
+                      type: string
+                    nodelete:
+                      type: boolean
+                    quotaBytes:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                    quotaObjects:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                    confirm:
+                      type: boolean
+                  required:
+                    - type
+                    - name
+                    - confirm
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - crushAddBucket
+                    name:
+                      type: string
+                    bucketType:
+                      type: string
+                    parent:
+                      type: string
+                  required:
+                    - type
+                    - name
+                    - bucketType
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - crushAdd
+                    osd:
+                      type: integer
+                      minimum: 0
+                      maximum: 4294967295
+                    weight:
+                      type: number
+                    parent:
+                      type: string
+                    deviceClass:
+                      type: string
+                  required:
+                    - type
+                    - osd
+                    - weight
+                    - parent
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - crushMove
+                    item:
+                      type: string
+                    parent:
+                      type: string
+                  required:
+                    - type
+                    - item
+                    - parent
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - crushLink
+                    item:
+                      type: string
+                    parent:
+                      type: string
+                  required:
+                    - type
+                    - item
+                    - parent
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - crushUnlink
+                    item:
+                      type: string
+                    parent:
+                      type: string
+                  required:
+                    - type
+                    - item
+                    - parent
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - crushRemove
+                    item:
+                      type: string
+                  required:
+                    - type
+                    - item
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - crushRename
+                    from:
+                      type: string
+                    to:
+                      type: string
+                  required:
+                    - type
+                    - from
+                    - to
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - crushSwap
+                    first:
+                      type: string
+                    second:
+                      type: string
+                  required:
+                    - type
+                    - first
+                    - second
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - crushReweight
+                    item:
+                      type: string
+                    weight:
+                      type: number
+                  required:
+                    - type
+                    - item
+                    - weight
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - crushSetDeviceClass
+                    osds:
+                      type: array
+                      items:
+                        type: integer
+                        minimum: 0
+                        maximum: 4294967295
+                      maxItems: 1024
+                    deviceClass:
+                      type: string
+                  required:
+                    - type
+                    - osds
+                    - deviceClass
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - crushRemoveDeviceClass
+                    osds:
+                      type: array
+                      items:
+                        type: integer
+                        minimum: 0
+                        maximum: 4294967295
+                      maxItems: 1024
+                  required:
+                    - type
+                    - osds
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - crushCreateRule
+                    name:
+                      type: string
+                    ruleType:
+                      type: string
+                      enum:
+                        - replicated
+                        - erasure
+                    root:
+                      type: string
+                    failureDomain:
+                      type: string
+                    deviceClass:
+                      type: string
+                  required:
+                    - type
+                    - name
+                    - ruleType
+                    - root
+                    - failureDomain
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - crushRemoveRule
+                    name:
+                      type: string
+                  required:
+                    - type
+                    - name
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - crushTunables
+                    profile:
+                      type: string
+                  required:
+                    - type
+                    - profile
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - crushSetMap
+                    map:
+                      type: string
+                      format: byte
+                  required:
+                    - type
+                    - map
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - flagSet
+                    flags:
+                      type: array
+                      items:
+                        type: string
+                        enum:
+                          - pause
+                          - noup
+                          - nodown
+                          - noin
+                          - noout
+                          - nobackfill
+                          - norebalance
+                          - norecover
+                          - noscrub
+                          - nodeep-scrub
+                      maxItems: 256
+                  required:
+                    - type
+                    - flags
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - flagUnset
+                    flags:
+                      type: array
+                      items:
+                        type: string
+                        enum:
+                          - pause
+                          - noup
+                          - nodown
+                          - noin
+                          - noout
+                          - nobackfill
+                          - norebalance
+                          - norecover
+                          - noscrub
+                          - nodeep-scrub
+                      maxItems: 256
+                  required:
+                    - type
+                    - flags
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - ratiosSet
+                    nearfull:
+                      type: number
+                    backfillfull:
+                      type: number
+                    full:
+                      type: number
+                  required:
+                    - type
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - blocklistAdd
+                    address:
+                      type: string
+                    durationMs:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                  required:
+                    - type
+                    - address
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - blocklistRemove
+                    address:
+                      type: string
+                  required:
+                    - type
+                    - address
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - upmapSet
+                    pg:
+                      type: object
+                      properties:
+                        pool:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        seed:
+                          type: integer
+                          minimum: 0
+                          maximum: 4294967295
+                      required:
+                        - pool
+                        - seed
+                      additionalProperties: false
+                    osds:
+                      type: array
+                      items:
+                        type: integer
+                        minimum: 0
+                        maximum: 4294967295
+                      maxItems: 64
+                  required:
+                    - type
+                    - pg
+                    - osds
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - upmapRemove
+                    pg:
+                      type: object
+                      properties:
+                        pool:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        seed:
+                          type: integer
+                          minimum: 0
+                          maximum: 4294967295
+                      required:
+                        - pool
+                        - seed
+                      additionalProperties: false
+                  required:
+                    - type
+                    - pg
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - upmapItemsSet
+                    pg:
+                      type: object
+                      properties:
+                        pool:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        seed:
+                          type: integer
+                          minimum: 0
+                          maximum: 4294967295
+                      required:
+                        - pool
+                        - seed
+                      additionalProperties: false
+                    items:
+                      type: array
+                      items:
+                        type: object
+                        properties:
+                          from:
+                            type: integer
+                            minimum: 0
+                            maximum: 4294967295
+                          to:
+                            type: integer
+                            minimum: 0
+                            maximum: 4294967295
+                        required:
+                          - from
+                          - to
+                        additionalProperties: false
+                      maxItems: 64
+                  required:
+                    - type
+                    - pg
+                    - items
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - upmapItemsRemove
+                    pg:
+                      type: object
+                      properties:
+                        pool:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        seed:
+                          type: integer
+                          minimum: 0
+                          maximum: 4294967295
+                      required:
+                        - pool
+                        - seed
+                      additionalProperties: false
+                  required:
+                    - type
+                    - pg
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - pgTempClear
+                    pg:
+                      type: object
+                      properties:
+                        pool:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        seed:
+                          type: integer
+                          minimum: 0
+                          maximum: 4294967295
+                      required:
+                        - pool
+                        - seed
+                      additionalProperties: false
+                  required:
+                    - type
+                    - pg
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - pgRecreate
+                    pg:
+                      type: object
+                      properties:
+                        pool:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        seed:
+                          type: integer
+                          minimum: 0
+                          maximum: 4294967295
+                      required:
+                        - pool
+                        - seed
+                      additionalProperties: false
+                    confirm:
+                      type: boolean
+                  required:
+                    - type
+                    - pg
+                    - confirm
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - undo
+                    epoch:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                  required:
+                    - type
+                    - epoch
+              discriminator:
+                propertyName: type
+      parameters:
+        - schema:
+            enum:
+              - "true"
+          in: query
+          name: force
+          required: false
+          description: Proceed even if a pool could become unavailable.
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - epoch
+                  - text
+                  - isChanged
+                properties:
+                  epoch:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  text:
+                    type: string
+                  isChanged:
+                    type: boolean
+                    description: False if the map was already as requested.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/previews/command:
+    post:
+      summary: Predict the effect of a map change
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              oneOf:
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - osdNew
+                    uuid:
+                      type: string
+                    osd:
+                      type: integer
+                      minimum: 0
+                      maximum: 4294967295
+                  required:
+                    - type
+                    - uuid
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - osdIn
+                    osds:
+                      type: array
+                      items:
+                        type: integer
+                        minimum: 0
+                        maximum: 4294967295
+                      maxItems: 1024
+                  required:
+                    - type
+                    - osds
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - osdOut
+                    osds:
+                      type: array
+                      items:
+                        type: integer
+                        minimum: 0
+                        maximum: 4294967295
+                      maxItems: 1024
+                  required:
+                    - type
+                    - osds
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - osdDown
+                    osds:
+                      type: array
+                      items:
+                        type: integer
+                        minimum: 0
+                        maximum: 4294967295
+                      maxItems: 1024
+                  required:
+                    - type
+                    - osds
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - osdReweight
+                    osd:
+                      type: integer
+                      minimum: 0
+                      maximum: 4294967295
+                    weight:
+                      type: number
+                  required:
+                    - type
+                    - osd
+                    - weight
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - osdPrimaryAffinity
+                    osd:
+                      type: integer
+                      minimum: 0
+                      maximum: 4294967295
+                    affinity:
+                      type: number
+                  required:
+                    - type
+                    - osd
+                    - affinity
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - osdDestroy
+                    osd:
+                      type: integer
+                      minimum: 0
+                      maximum: 4294967295
+                    confirm:
+                      type: boolean
+                  required:
+                    - type
+                    - osd
+                    - confirm
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - osdPurge
+                    osd:
+                      type: integer
+                      minimum: 0
+                      maximum: 4294967295
+                    confirm:
+                      type: boolean
+                  required:
+                    - type
+                    - osd
+                    - confirm
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - osdLost
+                    osd:
+                      type: integer
+                      minimum: 0
+                      maximum: 4294967295
+                    confirm:
+                      type: boolean
+                  required:
+                    - type
+                    - osd
+                    - confirm
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - osdSafeToDestroy
+                    osds:
+                      type: array
+                      items:
+                        type: integer
+                        minimum: 0
+                        maximum: 4294967295
+                      maxItems: 1024
+                  required:
+                    - type
+                    - osds
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - osdOkToStop
+                    osds:
+                      type: array
+                      items:
+                        type: integer
+                        minimum: 0
+                        maximum: 4294967295
+                      maxItems: 1024
+                  required:
+                    - type
+                    - osds
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - poolCreate
+                    name:
+                      type: string
+                    pgNum:
+                      type: integer
+                      minimum: 0
+                      maximum: 4294967295
+                    size:
+                      type: integer
+                      minimum: 0
+                      maximum: 4294967295
+                    minSize:
+                      type: integer
+                      minimum: 0
+                      maximum: 4294967295
+                    rule:
+                      type: string
+                    application:
+                      type: string
+                    confirm:
+                      type: boolean
+                  required:
+                    - type
+                    - name
+                    - application
+                    - confirm
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - poolDelete
+                    name:
+                      type: string
+                    nameAgain:
+                      type: string
+                    confirm:
+                      type: boolean
+                  required:
+                    - type
+                    - name
+                    - nameAgain
+                    - confirm
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - poolRename
+                    from:
+                      type: string
+                    to:
+                      type: string
+                  required:
+                    - type
+                    - from
+                    - to
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - poolSet
+                    name:
+                      type: string
+                    size:
+                      type: integer
+                      minimum: 0
+                      maximum: 4294967295
+                    minSize:
+                      type: integer
+                      minimum: 0
+                      maximum: 4294967295
+                    rule:
+                      type: string
+                    application:
+                      type: string
+                    nodelete:
+                      type: boolean
+                    quotaBytes:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                    quotaObjects:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                    confirm:
+                      type: boolean
+                  required:
+                    - type
+                    - name
+                    - confirm
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - crushAddBucket
+                    name:
+                      type: string
+                    bucketType:
+                      type: string
+                    parent:
+                      type: string
+                  required:
+                    - type
+                    - name
+                    - bucketType
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - crushAdd
+                    osd:
+                      type: integer
+                      minimum: 0
+                      maximum: 4294967295
+                    weight:
+                      type: number
+                    parent:
+                      type: string
+                    deviceClass:
+                      type: string
+                  required:
+                    - type
+                    - osd
+                    - weight
+                    - parent
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - crushMove
+                    item:
+                      type: string
+                    parent:
+                      type: string
+                  required:
+                    - type
+                    - item
+                    - parent
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - crushLink
+                    item:
+                      type: string
+                    parent:
+                      type: string
+                  required:
+                    - type
+                    - item
+                    - parent
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - crushUnlink
+                    item:
+                      type: string
+                    parent:
+                      type: string
+                  required:
+                    - type
+                    - item
+                    - parent
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - crushRemove
+                    item:
+                      type: string
+                  required:
+                    - type
+                    - item
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - crushRename
+                    from:
+                      type: string
+                    to:
+                      type: string
+                  required:
+                    - type
+                    - from
+                    - to
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - crushSwap
+                    first:
+                      type: string
+                    second:
+                      type: string
+                  required:
+                    - type
+                    - first
+                    - second
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - crushReweight
+                    item:
+                      type: string
+                    weight:
+                      type: number
+                  required:
+                    - type
+                    - item
+                    - weight
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - crushSetDeviceClass
+                    osds:
+                      type: array
+                      items:
+                        type: integer
+                        minimum: 0
+                        maximum: 4294967295
+                      maxItems: 1024
+                    deviceClass:
+                      type: string
+                  required:
+                    - type
+                    - osds
+                    - deviceClass
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - crushRemoveDeviceClass
+                    osds:
+                      type: array
+                      items:
+                        type: integer
+                        minimum: 0
+                        maximum: 4294967295
+                      maxItems: 1024
+                  required:
+                    - type
+                    - osds
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - crushCreateRule
+                    name:
+                      type: string
+                    ruleType:
+                      type: string
+                      enum:
+                        - replicated
+                        - erasure
+                    root:
+                      type: string
+                    failureDomain:
+                      type: string
+                    deviceClass:
+                      type: string
+                  required:
+                    - type
+                    - name
+                    - ruleType
+                    - root
+                    - failureDomain
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - crushRemoveRule
+                    name:
+                      type: string
+                  required:
+                    - type
+                    - name
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - crushTunables
+                    profile:
+                      type: string
+                  required:
+                    - type
+                    - profile
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - crushSetMap
+                    map:
+                      type: string
+                      format: byte
+                  required:
+                    - type
+                    - map
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - flagSet
+                    flags:
+                      type: array
+                      items:
+                        type: string
+                        enum:
+                          - pause
+                          - noup
+                          - nodown
+                          - noin
+                          - noout
+                          - nobackfill
+                          - norebalance
+                          - norecover
+                          - noscrub
+                          - nodeep-scrub
+                      maxItems: 256
+                  required:
+                    - type
+                    - flags
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - flagUnset
+                    flags:
+                      type: array
+                      items:
+                        type: string
+                        enum:
+                          - pause
+                          - noup
+                          - nodown
+                          - noin
+                          - noout
+                          - nobackfill
+                          - norebalance
+                          - norecover
+                          - noscrub
+                          - nodeep-scrub
+                      maxItems: 256
+                  required:
+                    - type
+                    - flags
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - ratiosSet
+                    nearfull:
+                      type: number
+                    backfillfull:
+                      type: number
+                    full:
+                      type: number
+                  required:
+                    - type
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - blocklistAdd
+                    address:
+                      type: string
+                    durationMs:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                  required:
+                    - type
+                    - address
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - blocklistRemove
+                    address:
+                      type: string
+                  required:
+                    - type
+                    - address
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - upmapSet
+                    pg:
+                      type: object
+                      properties:
+                        pool:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        seed:
+                          type: integer
+                          minimum: 0
+                          maximum: 4294967295
+                      required:
+                        - pool
+                        - seed
+                      additionalProperties: false
+                    osds:
+                      type: array
+                      items:
+                        type: integer
+                        minimum: 0
+                        maximum: 4294967295
+                      maxItems: 64
+                  required:
+                    - type
+                    - pg
+                    - osds
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - upmapRemove
+                    pg:
+                      type: object
+                      properties:
+                        pool:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        seed:
+                          type: integer
+                          minimum: 0
+                          maximum: 4294967295
+                      required:
+                        - pool
+                        - seed
+                      additionalProperties: false
+                  required:
+                    - type
+                    - pg
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - upmapItemsSet
+                    pg:
+                      type: object
+                      properties:
+                        pool:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        seed:
+                          type: integer
+                          minimum: 0
+                          maximum: 4294967295
+                      required:
+                        - pool
+                        - seed
+                      additionalProperties: false
+                    items:
+                      type: array
+                      items:
+                        type: object
+                        properties:
+                          from:
+                            type: integer
+                            minimum: 0
+                            maximum: 4294967295
+                          to:
+                            type: integer
+                            minimum: 0
+                            maximum: 4294967295
+                        required:
+                          - from
+                          - to
+                        additionalProperties: false
+                      maxItems: 64
+                  required:
+                    - type
+                    - pg
+                    - items
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - upmapItemsRemove
+                    pg:
+                      type: object
+                      properties:
+                        pool:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        seed:
+                          type: integer
+                          minimum: 0
+                          maximum: 4294967295
+                      required:
+                        - pool
+                        - seed
+                      additionalProperties: false
+                  required:
+                    - type
+                    - pg
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - pgTempClear
+                    pg:
+                      type: object
+                      properties:
+                        pool:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        seed:
+                          type: integer
+                          minimum: 0
+                          maximum: 4294967295
+                      required:
+                        - pool
+                        - seed
+                      additionalProperties: false
+                  required:
+                    - type
+                    - pg
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - pgRecreate
+                    pg:
+                      type: object
+                      properties:
+                        pool:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        seed:
+                          type: integer
+                          minimum: 0
+                          maximum: 4294967295
+                      required:
+                        - pool
+                        - seed
+                      additionalProperties: false
+                    confirm:
+                      type: boolean
+                  required:
+                    - type
+                    - pg
+                    - confirm
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - undo
+                    epoch:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                  required:
+                    - type
+                    - epoch
+              discriminator:
+                propertyName: type
+      parameters:
+        - schema:
+            enum:
+              - "true"
+          in: query
+          name: force
+          required: false
+          description: Proceed even if a pool could become unavailable.
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Impact"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/previews/new-osd:
+    post:
+      summary: Predict the effect of adding an OSD
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                host:
+                  type: string
+                  description: By default, the one with the fewest OSDs.
+              additionalProperties: false
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Impact"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/previews/failed-osd/{osd}:
+    post:
+      summary: Predict the effect of an OSD that stays down
+      parameters:
+        - schema:
+            type: string
+            pattern: ^[0-9]{1,15}$
+          in: path
+          name: osd
+          required: true
+          description: OSD ID.
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Impact"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/osds/{osd}/{action}:
+    post:
+      summary: Start, stop or kill an OSD, or corrupt one of its replicas (kelp up only)
+      parameters:
+        - schema:
+            type: string
+            pattern: ^[0-9]{1,15}$
+          in: path
+          name: osd
+          required: true
+          description: OSD ID.
+        - schema:
+            enum:
+              - start
+              - stop
+              - kill
+              - corrupt
+          in: path
+          name: action
+          required: true
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - text
+                properties:
+                  osd:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  text:
+                    type: string
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/config:
+    get:
+      summary: List all settings and their values
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - settings
+                  - entries
+                properties:
+                  settings:
+                    type: array
+                    items:
+                      type: object
+                      required:
+                        - kind
+                        - name
+                        - default
+                        - expects
+                        - about
+                        - isRuntime
+                      properties:
+                        kind:
+                          type: string
+                          description: The daemon type that has the setting.
+                        name:
+                          type: string
+                        default:
+                          type: string
+                        expects:
+                          type: string
+                        about:
+                          type: string
+                        isRuntime:
+                          type: boolean
+                          description: Whether a change applies without a restart.
+                  entries:
+                    type: array
+                    items:
+                      type: object
+                      required:
+                        - who
+                        - name
+                        - text
+                      properties:
+                        who:
+                          type: string
+                        name:
+                          type: string
+                        text:
+                          type: string
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/config/{who}/{name}:
+    put:
+      summary: Set a setting
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required:
+                - text
+              properties:
+                text:
+                  type: string
+                  maxLength: 1024
+              additionalProperties: false
+      parameters:
+        - schema:
+            type: string
+          in: path
+          name: who
+          required: true
+          description: global, a daemon type (controller, osd) or a daemon (osd.3).
+        - schema:
+            type: string
+          in: path
+          name: name
+          required: true
+      x-audience: admin
+      responses:
+        "204":
+          description: Done.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    delete:
+      summary: Remove a setting
+      parameters:
+        - schema:
+            type: string
+          in: path
+          name: who
+          required: true
+          description: global, a daemon type (controller, osd) or a daemon (osd.3).
+        - schema:
+            type: string
+          in: path
+          name: name
+          required: true
+      x-audience: admin
+      responses:
+        "204":
+          description: Done.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/epochs:
+    get:
+      summary: List changes to the cluster map, newest first
+      parameters:
+        - schema:
+            type: string
+            pattern: ^[0-9]{1,15}$
+          in: query
+          name: to
+          required: false
+          description: The newest epoch to list.
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: array
+                items:
+                  type: object
+                  required:
+                    - epoch
+                    - wallMs
+                    - controller
+                    - causes
+                    - isConfiguration
+                    - isUndoable
+                  properties:
+                    epoch:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                    wallMs:
+                      type: integer
+                      description: Milliseconds since 1970-01-01 UTC.
+                    controller:
+                      type: string
+                    causes:
+                      type: array
+                      items:
+                        type: object
+                        required:
+                          - author
+                          - what
+                        properties:
+                          author:
+                            type: string
+                          what:
+                            type: string
+                    isConfiguration:
+                      type: boolean
+                      description: Whether the epoch changed any configuration.
+                    isUndoable:
+                      type: boolean
+                      description: An undo may still conflict with a later epoch.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/epochs/{epoch}:
+    get:
+      summary: Get the map entries that an epoch changed
+      parameters:
+        - schema:
+            type: string
+            pattern: ^[0-9]{1,15}$
+          in: path
+          name: epoch
+          required: true
+          description: Epoch number.
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - epoch
+                  - wallMs
+                  - controller
+                  - causes
+                  - isConfiguration
+                  - isUndoable
+                  - requests
+                  - rowCount
+                  - rows
+                  - isInverseKept
+                properties:
+                  epoch:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  wallMs:
+                    type: integer
+                    description: Milliseconds since 1970-01-01 UTC.
+                  controller:
+                    type: string
+                  causes:
+                    type: array
+                    items:
+                      type: object
+                      required:
+                        - author
+                        - what
+                      properties:
+                        author:
+                          type: string
+                        what:
+                          type: string
+                  isConfiguration:
+                    type: boolean
+                    description: Whether the epoch changed any configuration.
+                  isUndoable:
+                    type: boolean
+                    description: An undo may still conflict with a later epoch.
+                  requests:
+                    type: array
+                    items:
+                      type: string
+                  rowCount:
+                    type: integer
+                    description: The number of changed entries; `rows` may omit some.
+                  rows:
+                    type: array
+                    items:
+                      type: object
+                      required:
+                        - kind
+                        - what
+                        - isIntent
+                        - after
+                      properties:
+                        kind:
+                          type: string
+                        what:
+                          type: string
+                        isIntent:
+                          type: boolean
+                          description: True for configuration, false for observed state.
+                        before:
+                          anyOf:
+                            - type: object
+                              additionalProperties: {}
+                            - type: "null"
+                        after:
+                          anyOf:
+                            - type: object
+                              additionalProperties: {}
+                            - type: "null"
+                  isInverseKept:
+                    type: boolean
+                    description: Whether the undo record is still retained.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/log:
+    get:
+      summary: Get the cluster log, oldest event first
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: array
+                items:
+                  type: object
+                  required:
+                    - number
+                    - wallMs
+                    - level
+                    - text
+                  properties:
+                    number:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                    wallMs:
+                      type: integer
+                      description: Milliseconds since 1970-01-01 UTC.
+                    level:
+                      enum:
+                        - info
+                        - warn
+                        - error
+                    text:
+                      type: string
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/znodes:
+    get:
+      summary: Get a znode
+      parameters:
+        - schema:
+            type: string
+            maxLength: 4096
+          in: query
+          name: path
+          required: true
+      x-audience: admin
+      responses:
+        "200":
+          description: "`data` holds the first 16 KiB. Parts that the ACL hides are
+            omitted, as are more than 10,000 children."
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - path
+                  - version
+                  - dataLength
+                  - numChildren
+                  - createdMs
+                  - modifiedMs
+                properties:
+                  path:
+                    type: string
+                  version:
+                    type: integer
+                  dataLength:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  numChildren:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  createdMs:
+                    type: integer
+                    description: Milliseconds since 1970-01-01 UTC.
+                  modifiedMs:
+                    type: integer
+                    description: Milliseconds since 1970-01-01 UTC.
+                  ephemeralOwner:
+                    type: string
+                  data:
+                    type: object
+                    required:
+                      - encoding
+                      - text
+                    properties:
+                      encoding:
+                        enum:
+                          - utf8
+                          - hex
+                      text:
+                        type: string
+                  acl:
+                    type: array
+                    items:
+                      type: object
+                      required:
+                        - scheme
+                        - id
+                        - permissions
+                      properties:
+                        scheme:
+                          type: string
+                        id:
+                          type: string
+                        permissions:
+                          type: string
+                  children:
+                    type: array
+                    items:
+                      type: string
+                description: "`data` holds the first 16 KiB. Parts that the ACL hides are
+                  omitted, as are more than 10,000 children."
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/events:
+    get:
+      summary: Follow the cluster's state
+      description: "Each event holds the latest value of one topic: status (as
+        /v1/status), osds (as /v1/osds), pgs, log (the end of /v1/log) or
+        heartbeat. A heartbeat with a problem means that the other values are
+        stale. Users who are not admins receive only heartbeats."
+      x-audience: user
+      responses:
+        "200":
+          description: Default Response
+          content:
+            text/event-stream:
               schema:
                 type: string
         default:
