@@ -96,7 +96,7 @@ function adminRequests(name: string): Record<string, Draft> {
     AdminGetEpoch: createDraft("GET /v1/epochs/2"),
     AdminGetLog: createDraft("GET /v1/log"),
     AdminGetZnode: createDraft("GET /v1/znodes?path=%2Fkelp"),
-    DashboardPage: createDraft("GET /index.html"),
+    DashboardPage: createDraft("GET /index.html", "", { host: "localhost" }),
   };
 }
 
