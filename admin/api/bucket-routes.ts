@@ -23,7 +23,7 @@ import {
   s3ResponseView,
 } from "../view/schemas.ts";
 import { accessDenied } from "./access.ts";
-import { invalidRequest, ApiError } from "./errors.ts";
+import { ApiError, invalidRequest } from "./errors.ts";
 import type { RouteContext } from "./routing.ts";
 import { listUrls } from "./session-routes.ts";
 
@@ -212,7 +212,10 @@ async function openOwnBucket(
   throw accessDenied(`Bucket ${bucket.name} belongs to another user.`);
 }
 
-function noGateway(message = "No S3 gateway is running. Start one to use buckets.", cause?: unknown): ApiError {
+function noGateway(
+  message = "No S3 gateway is running. Start one to use buckets.",
+  cause?: unknown,
+): ApiError {
   return new ApiError(503, "NoGateway", message, { cause });
 }
 

@@ -34,7 +34,7 @@ import {
   statusView,
 } from "../view/schemas.ts";
 import type { AdminContext } from "./context.ts";
-import { invalidRequest, ApiError } from "./errors.ts";
+import { ApiError, invalidRequest } from "./errors.ts";
 import { decimal, type RouteContext } from "./routing.ts";
 
 const AGENT_MESSAGES = {

@@ -26,7 +26,7 @@ import {
   znodeView,
 } from "../view/schemas.ts";
 import { CONFIG_TABLES, describeSettings } from "../view/settings.ts";
-import { invalidRequest, ApiError } from "./errors.ts";
+import { ApiError, invalidRequest } from "./errors.ts";
 import { decimal, NO_CONTENT, type RouteContext } from "./routing.ts";
 
 const EPOCHS_PER_PAGE = 50;

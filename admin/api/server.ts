@@ -19,7 +19,7 @@ import { addClusterRoutes } from "./cluster-routes.ts";
 import { limitConnections, serializePipelinedRequests } from "./connections.ts";
 import type { AdminContext } from "./context.ts";
 import { addCoordinatorRoutes } from "./coordinator-routes.ts";
-import { invalidRequest, ApiError, toErrorResponse } from "./errors.ts";
+import { ApiError, invalidRequest, toErrorResponse } from "./errors.ts";
 import { addLiveFeed } from "./live-feed.ts";
 import { type AdminApp, type RouteContext, validate } from "./routing.ts";
 import { addSessionRoutes, cookieOptions, listUrls } from "./session-routes.ts";

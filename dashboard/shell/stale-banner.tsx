@@ -68,5 +68,7 @@ async function findOtherDashboard() {
 function canLeave(): boolean {
   const isStillStale = staleness.value !== undefined;
   const event = new Event("beforeunload", { cancelable: true });
-  return isStillStale && dialogs.value.length === 0 && !editedForm?.isConnected && dispatchEvent(event);
+  return (
+    isStillStale && dialogs.value.length === 0 && !editedForm?.isConnected && dispatchEvent(event)
+  );
 }

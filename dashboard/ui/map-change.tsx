@@ -1,8 +1,9 @@
 /** Dialogs that show the predicted effect of a map change before they ask for confirmation. */
-import { type CommandResultView } from "../../admin/view/schemas.ts";
+
 import { Undo2 } from "lucide";
 import { useState } from "preact/hooks";
 import { describeImpact } from "../../admin/view/impact.ts";
+import type { CommandResultView } from "../../admin/view/schemas.ts";
 import type { Epoch } from "../../cluster/base/ids.ts";
 import type { Command, CommandName, Impact } from "../../cluster/message/command.ts";
 import { describeError, RequestError, request } from "../client/api.ts";
