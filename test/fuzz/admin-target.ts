@@ -112,7 +112,7 @@ function optionalRequests(): Record<string, Draft> {
 
 export function adminTarget(address: string, credentials: Credentials): Target {
   return {
-    weight: 1,
+    weight: 4,
     requiredOperations: Object.keys(adminRequests("")),
     *session(sessionPrng, number) {
       const connection = new HttpConnection(address);

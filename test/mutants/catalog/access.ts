@@ -37,7 +37,7 @@ export const ACCESS_MUTANTS: readonly Mutant[] = [
     file: "gateway/s3/handlers/call.ts",
     find: "this.checkAccessKey();",
     replace: "",
-    killedBy: { scenario, seed: 3 },
+    killedBy: { scenario, seed: 4 },
   },
   {
     name: "access/quota-not-reserved",
@@ -53,7 +53,7 @@ export const ACCESS_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/expiration.ts",
     find: "if (successor === undefined) return false;",
     replace: "if (successor === undefined) return true;",
-    killedBy: { scenario, seed: 3 },
+    killedBy: { scenario, seed: 4 },
   },
   {
     name: "lifecycle/old-rules",
@@ -61,7 +61,7 @@ export const ACCESS_MUTANTS: readonly Mutant[] = [
     file: "gateway/store/buckets.ts",
     find: '["cors", "tags"]',
     replace: '["cors", "tags", "lifecycle"]',
-    killedBy: { scenario, seed: 1 },
+    killedBy: { scenario, seed: 2 },
   },
   {
     name: "lifecycle/trusts-osd-clock",
