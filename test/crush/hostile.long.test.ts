@@ -14,7 +14,8 @@ import { randomMapText, tryCompile } from "./random-text.ts";
 
 const MIB = 2 ** 20;
 const SIZE = 50 * MIB;
-const TIMEOUT_MS = 10_000;
+/** A linear pass takes up to 12 s on a busy machine, and a quadratic one would take hours. */
+const TIMEOUT_MS = 60_000;
 const TYPES = "type 0 osd\ntype 1 root\n";
 
 function repeated(unit: string, head = ""): string {
