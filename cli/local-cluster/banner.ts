@@ -55,7 +55,8 @@ export function formatBanner(info: ConnectionInfo, options: BannerOptions): stri
     "",
     "Use the AWS CLI or an SDK:",
     `  eval "$(${prefix}npx kelp env)"`,
-    "  aws s3 ls",
+    // Older versions ignore AWS_ENDPOINT_URL and would send the request to Amazon.
+    `  aws --endpoint-url ${endpoint} s3 ls`,
     "",
     "Watch the cluster recover from a failure:",
     `  ${prefix}npx kelp watch`,

@@ -8,6 +8,7 @@ import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { type Daemon, spawnKelp } from "../../../support/cluster/daemon.ts";
 import { interopTool } from "../../../support/interop.ts";
+import { KELP_SCRIPT } from "../../../support/kelp-script.ts";
 
 const README = "what is stored\n";
 const START_TIMEOUT_MS = 60_000;
@@ -32,21 +33,24 @@ describe("the examples printed by kelp up", () => {
     const lines = up?.stdout.split("\n") ?? [];
     const first = lines.findIndex((line) => heading.test(line)) + 1;
     const script = lines.slice(first, lines.indexOf("", first)).join("\n");
+    // Outside the repository, the real npx would look for kelp in the registry.
+    const npx = 'npx() { shift; "$NODE" "$KELP" "$@"; }';
     const { PATH } = process.env;
-    const env = { PATH, HOME: directory, LANG: "C.UTF-8" };
+    const env = {
+      PATH,
+      HOME: directory,
+      LANG: "C.UTF-8",
+      NODE: process.execPath,
+      KELP: KELP_SCRIPT,
+    };
     const options = { cwd: directory, env };
-    return (await promisify(execFile)("sh", ["-eux", "-c", script], options)).stdout;
+    return (await promisify(execFile)("sh", ["-eux", "-c", `${npx}\n${script}`], options)).stdout;
   }
 
   interopTool({ command: "aws", debianPackage: "awscli" })("with the aws CLI", () => {
-    test("upload a file", async () => {
-      expect(await paste(/With the AWS CLI:$/)).toMatch(/upload: .* s3:\/\/photos\/README/);
-    });
-  });
-
-  interopTool({ command: "curl", debianPackage: "curl" })("with curl", () => {
-    test("upload and download a file", async () => {
-      expect(await paste(/^With curl:$/)).toBe(README);
+    test("upload a file with kelp s3 and list its bucket", async () => {
+      expect(await paste(/from another terminal:$/)).toMatch(/README\.md\n$/);
+      expect(await paste(/^Use the AWS CLI/)).toMatch(/ photos\n$/);
     });
   });
 });
