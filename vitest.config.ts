@@ -20,7 +20,11 @@ export default defineConfig({
       },
       { extends: true, test: { name: "cluster", include: [CLUSTER], testTimeout: 120_000 } },
       { extends: true, test: { name: "interop", include: [INTEROP], testTimeout: 120_000 } },
-      { extends: true, test: { name: "browser", include: [BROWSER], testTimeout: 300_000 } },
+      {
+        extends: true,
+        // One cluster and one Chromium already keep two cores busy.
+        test: { name: "browser", include: [BROWSER], testTimeout: 300_000, fileParallelism: false },
+      },
     ],
     setupFiles: ["test/support/setup.ts"],
     testTimeout: 30_000,
