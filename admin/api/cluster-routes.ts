@@ -3,15 +3,14 @@ import { randomUUID } from "node:crypto";
 import type { FastifyRequest } from "fastify";
 import { Type } from "typebox";
 import { AssertionError } from "../../cluster/base/assert.ts";
-import { type Epoch, osdId, poolId } from "../../cluster/base/ids.ts";
+import type { Epoch } from "../../cluster/base/ids.ts";
 import {
   AGENT_TIMEOUT_MS,
   requestAgent,
   selectAgent,
 } from "../../cluster/coordination/agent-requests.ts";
-import { readHistory, readNewestMap } from "../../cluster/coordination/map-reader.ts";
+import { readHistory, readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
-import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { AgentMessage } from "../../cluster/message/agent.ts";
 import { type Command, commandCodec } from "../../cluster/message/command.ts";
 import type { ControllerMessageOf } from "../../cluster/message/controller.ts";
@@ -66,13 +65,6 @@ export function addClusterRoutes(routes: RouteContext): void {
   addOsdRoutes(routes);
 }
 
-export function readMap({ zookeeper }: AdminContext): Promise<OsdMap> {
-  return withRetries(zookeeper, async () => {
-    await zookeeper.sync(PATHS.mapEpoch);
-    return (await readNewestMap(zookeeper)).map;
-  });
-}
-
 function addQueryRoutes({ app, context }: RouteContext): void {
   app.get(
     "/v1/status",
@@ -88,7 +80,7 @@ function addQueryRoutes({ app, context }: RouteContext): void {
     "/v1/pools",
     { schema: { summary: "List pools with their usage", response: { 200: poolsView } } },
     async () => {
-      const map = await readMap(context);
+      const map = await readLatestMap(context.zookeeper);
       const { rows } = await context.request({ type: "queryPoolDf" }, "poolDf");
       const usage = new Map(rows.map((row) => [row.pool, row]));
       const pools = listPools(map).map((pool) => ({ ...pool, usage: usage.get(pool.pool) }));
@@ -98,7 +90,7 @@ function addQueryRoutes({ app, context }: RouteContext): void {
   app.get(
     "/v1/placement",
     { schema: { summary: "Get the inputs of CRUSH", response: { 200: placementView } } },
-    async () => describePlacement(await readMap(context)),
+    async () => describePlacement(await readLatestMap(context.zookeeper)),
   );
   const params = Type.Object({
     pool: decimal("Pool ID."),
@@ -110,10 +102,10 @@ function addQueryRoutes({ app, context }: RouteContext): void {
     async (request) => {
       const [pool, seed] = [Number(request.params.pool), Number(request.params.seed)];
       const missing = new ApiError(404, "NOT_FOUND", `pool ${pool} has no PG ${seed}`);
-      const { pools } = await readMap(context);
+      const { pools } = await readLatestMap(context.zookeeper);
       const [id, info] = [...pools].find(([each]) => each === pool) ?? [];
       if (id === undefined || seed >= (info?.pgNum ?? 0)) throw missing;
-      const filter = { pool: poolId(id), states: 0, unknown: false };
+      const filter = { pool: id, states: 0, unknown: false };
       const after = seed === 0 ? undefined : { pool: id, seed: seed - 1 };
       const { rows } = await context.request({ type: "queryPgs", filter, after, limit: 1 }, "pgs");
       if (rows[0] === undefined) throw missing;
@@ -248,9 +240,11 @@ async function isRecorded({ zookeeper }: AdminContext, epoch: Epoch, requestId: 
 }
 
 async function findOsd(context: AdminContext, id: string) {
-  const found = [...(await readMap(context)).osds].find(([osd]) => osd === Number(id));
+  const found = [...(await readLatestMap(context.zookeeper)).osds].find(
+    ([osd]) => osd === Number(id),
+  );
   if (found === undefined) throw new ApiError(404, "NOT_FOUND", `osd.${id} does not exist`);
-  return { osd: osdId(found[0]), host: found[1].host };
+  return { osd: found[0], host: found[1].host };
 }
 
 async function runOnAgent(

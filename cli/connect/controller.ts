@@ -11,6 +11,7 @@ import { toHex } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { withControllerClient } from "../../cluster/coordination/client-messenger.ts";
 import type { ControllerClient } from "../../cluster/coordination/controller-client.ts";
+import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import {
   type Command as ControllerCommand,
@@ -25,7 +26,7 @@ import { type DryRunReport, printDryRun } from "../output/impact.ts";
 import { print } from "../output/output.ts";
 import { sanitize } from "../output/table.ts";
 import { type ClusterSession, withCluster } from "./coordinator.ts";
-import { addQueryOptions, type MapFlags, readLatestMap } from "./latest-map.ts";
+import { addQueryOptions, type MapFlags } from "./latest-map.ts";
 
 /** Default request timeout. A controller failover takes one session timeout plus about a second. */
 const TIMEOUT_MS = 15_000;

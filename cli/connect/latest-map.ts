@@ -2,11 +2,8 @@
  * Reads the cluster map directly from the coordinator, for commands that do not need a controller.
  */
 import type { Command } from "commander";
-import { readNewestMap } from "../../cluster/coordination/map-reader.ts";
-import { PATHS } from "../../cluster/coordination/paths.ts";
+import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
-import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
-import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
 import type { OutputFlags } from "../output/output.ts";
 import {
   addClusterOptions,
@@ -19,14 +16,6 @@ export interface MapFlags extends CoordinatorFlags, OutputFlags {}
 
 export function addQueryOptions(command: Command): Command {
   return addClusterOptions(command).option("--json", "print the result as JSON");
-}
-
-/** Syncs first, so the result includes every epoch published before the call. */
-export async function readLatestMap(client: ZooKeeperClient): Promise<OsdMap> {
-  return await withRetries(client, async () => {
-    await client.sync(PATHS.mapEpoch);
-    return (await readNewestMap(client)).map;
-  });
 }
 
 export async function withMap<T>(

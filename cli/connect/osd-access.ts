@@ -5,13 +5,14 @@ import { isClusterError } from "../../cluster/base/error.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
 import { ClusterClient } from "../../cluster/client/cluster-client.ts";
 import { createClientMessenger } from "../../cluster/coordination/client-messenger.ts";
+import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { clientRegistry } from "../../cluster/message/osd-op.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { EXIT_CODE, errorWithHint } from "../args/errors.ts";
 import { parseDuration } from "../args/parsers.ts";
 import { type ClusterSession, withCluster } from "./coordinator.ts";
-import { addQueryOptions, type MapFlags, readLatestMap } from "./latest-map.ts";
+import { addQueryOptions, type MapFlags } from "./latest-map.ts";
 
 /** Default request timeout, about twice the time needed to fail over from a dead OSD. */
 const TIMEOUT_MS = 30_000;

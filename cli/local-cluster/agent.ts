@@ -10,6 +10,7 @@ import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { type OsdId, osdId } from "../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
 import { agentName } from "../../cluster/coordination/agent-requests.ts";
+import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import { registerDaemon } from "../../cluster/coordination/registration.ts";
 import { emptiestHost, isUsableAsHost, listEmptyHosts } from "../../cluster/map/osd-hosts.ts";
 import { type AgentMessage, agentRegistry } from "../../cluster/message/agent.ts";
@@ -22,7 +23,6 @@ import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
 import type { Registration } from "../../cluster/zookeeper/recipe/service-registry.ts";
 import type { CrushMap } from "../../crush/map/types.ts";
 import { CommandError } from "../args/errors.ts";
-import { readLatestMap } from "../connect/latest-map.ts";
 import { osdDaemon } from "../data-directory/daemons.ts";
 import { removeOsdDirectory, writeLayout } from "../data-directory/data-directory.ts";
 import {

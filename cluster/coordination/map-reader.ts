@@ -127,6 +127,14 @@ export function decodeIncremental(body: Uint8Array): Incremental {
   return { record: decode(epochRecord, bytes), bytes };
 }
 
+/** Syncs first, so the result includes every epoch published before the call. */
+export async function readLatestMap(client: ZooKeeperClient): Promise<OsdMap> {
+  return await withRetries(client, async () => {
+    await client.sync(PATHS.mapEpoch);
+    return (await readNewestMap(client)).map;
+  });
+}
+
 /** Yields the retained epochs of the range, oldest first. Throws MAP_CORRUPT. */
 export async function* readHistory(
   client: ZooKeeperClient,

@@ -7,7 +7,6 @@ import { randomUUID } from "node:crypto";
 import { rm, symlink } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { readLatestMap } from "../../cli/connect/latest-map.ts";
 import {
   type Daemon,
   listDaemons,
@@ -27,6 +26,7 @@ import { createClientMessenger } from "../../cluster/coordination/client-messeng
 import { ControllerClient } from "../../cluster/coordination/controller-client.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { readClusterKey } from "../../cluster/coordination/key-file.ts";
+import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { Command } from "../../cluster/message/command.ts";

@@ -6,6 +6,7 @@
 import type { Command } from "commander";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import { AGENT_TIMEOUT_MS, selectAgent } from "../../../cluster/coordination/agent-requests.ts";
+import { readLatestMap } from "../../../cluster/coordination/map-reader.ts";
 import {
   type RegisteredDaemon,
   readRegistrations,
@@ -21,7 +22,7 @@ import {
   withController,
 } from "../../connect/controller.ts";
 import { type ClusterSession, withCluster } from "../../connect/coordinator.ts";
-import { addQueryOptions, type MapFlags, readLatestMap } from "../../connect/latest-map.ts";
+import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
 import { runAgentCommand } from "../../local-cluster/agent-client.ts";
 import { printDryRun } from "../../output/impact.ts";
 import { print } from "../../output/output.ts";
