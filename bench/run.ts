@@ -14,6 +14,7 @@ import { combine, formatBenchList, machineLine, table, thisMachine } from "./sup
 const USAGE = "usage: npm run bench -- [name ...] [--json FILE] [--repeat N] [--list]";
 const MAX_REPEAT_COUNT = 100;
 const EXIT_USAGE = 2;
+const PROGRESS_LOG_INTERVAL_MS = 60_000;
 
 interface Request {
   readonly benches: readonly Bench[];
@@ -58,10 +59,17 @@ function parseOptions(args: string[]) {
   }
 }
 
-/** Overwrites a single status line, on a terminal only. */
+let progressLoggedAtMs = performance.now();
+
+/** Overwrites a single status line on a terminal. Elsewhere, logs a line at intervals. */
 function showProgress(text: string): void {
   const { stderr } = process;
-  if (stderr.isTTY) stderr.write(`\r\x1b[2K${text.slice(0, (stderr.columns ?? 80) - 1)}`);
+  if (stderr.isTTY) {
+    stderr.write(`\r\x1b[2K${text.slice(0, (stderr.columns ?? 80) - 1)}`);
+  } else if (text !== "" && performance.now() - progressLoggedAtMs >= PROGRESS_LOG_INTERVAL_MS) {
+    progressLoggedAtMs = performance.now();
+    stderr.write(`${text}\n`);
+  }
 }
 
 async function measure(bench: Bench, repeatCount: number): Promise<Measurement[]> {
