@@ -1,4 +1,4 @@
-/** Fuzzes the admin API. Each session works on a user of its own. */
+/** Fuzzes the admin API. Each session works on a user and a bucket of its own. */
 import { forkPrng, randomChance, randomPick } from "../../cluster/base/prng.ts";
 import type { Credentials } from "../gateway/s3/auth/signer.ts";
 import { HttpConnection } from "./http-connection.ts";
@@ -52,7 +52,6 @@ function adminRequests(name: string): Record<string, Draft> {
     AdminDeleteUser: createDraft(`DELETE ${user}`),
     AdminListUsers: createDraft("GET /v1/users"),
     AdminListBuckets: createDraft("GET /v1/buckets?after=0."),
-    AdminGetBucket: createDraft("GET /v1/buckets/fuzz-1?tenant="),
     AdminGetHealth: createDraft("GET /v1/health"),
     AdminGetMetrics: createDraft("GET /v1/metrics"),
     AdminGetOpenApi: createDraft("GET /v1/openapi.json"),
@@ -65,6 +64,7 @@ function adminRequests(name: string): Record<string, Draft> {
       query: { partNumber: "1" },
     }),
     AdminChangeBucket: json("POST /v1/s3/bucket-changes", { method: "PUT", bucket: name }),
+    AdminGetBucket: createDraft(`GET /v1/buckets/${name}?tenant=`),
     AdminGetStatus: createDraft("GET /v1/status"),
     AdminListOsds: createDraft("GET /v1/osds"),
     AdminListPools: createDraft("GET /v1/pools"),
@@ -101,12 +101,12 @@ function adminRequests(name: string): Record<string, Draft> {
 }
 
 /** These can fail even when intact: they are rate-limited, or need an agent or an object. */
-function optionalRequests(): Record<string, Draft> {
+function optionalRequests(name: string): Record<string, Draft> {
   return {
     AdminSignIn: json("POST /v1/session", { token: "none", accessKey: "a", secretKey: "b" }),
     AdminAddOsd: json("POST /v1/osds", { host: "h9" }),
     AdminStartOsd: createDraft("POST /v1/osds/0/start"),
-    AdminLocate: createDraft("GET /v1/buckets/fuzz-1/location?key=a&versionId=null"),
+    AdminLocate: createDraft(`GET /v1/buckets/${name}/location?key=a&versionId=null`),
   };
 }
 
@@ -116,7 +116,8 @@ export function adminTarget(address: string, credentials: Credentials): Target {
     requiredOperations: Object.keys(adminRequests("")),
     *session(sessionPrng, number) {
       const connection = new HttpConnection(address);
-      const requests = { ...adminRequests(`fuzz${number}`), ...optionalRequests() };
+      const name = `fuzz${number}`;
+      const requests = { ...adminRequests(name), ...optionalRequests(name) };
       try {
         for (let round = 0; ; round++) {
           for (const [operation, valid] of Object.entries(requests)) {
