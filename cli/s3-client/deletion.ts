@@ -1,11 +1,12 @@
 /** Deletes many objects with DeleteObjects, and empties buckets. */
 import { hash } from "node:crypto";
+import { Semaphore } from "../../cluster/base/waiters.ts";
 import { childrenNamed } from "../../gateway/s3/xml/xml-reader.ts";
 import { encodeXml, escapeXml, fieldsXml, type XmlNode } from "../../gateway/s3/xml/xml-writer.ts";
 import { CommandError, EXIT_CODE } from "../args/errors.ts";
 import { sanitize } from "../output/table.ts";
 import { ignoreStatus } from "./client-error.ts";
-import { forEachConcurrently, Semaphore } from "./concurrency.ts";
+import { forEachConcurrently } from "./concurrency.ts";
 import { listUploads, listVersions, type ObjectVersion } from "./listing.ts";
 import { type S3Client, textOf } from "./s3-client.ts";
 import { formatS3Url } from "./s3-url.ts";

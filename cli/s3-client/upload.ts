@@ -5,6 +5,7 @@
  * becomes visible, and stores it for downloads to check.
  */
 import { formatBytes } from "../../cluster/base/format.ts";
+import type { Semaphore } from "../../cluster/base/waiters.ts";
 import { MAX_PARTS } from "../../cluster/client/class/bucket-index/index-rows.ts";
 import { startHash } from "../../gateway/s3/body/checksums.ts";
 import { selectStoredHeaders } from "../../gateway/s3/protocol/object-headers.ts";
@@ -13,7 +14,7 @@ import { childrenNamed, requiredChild, requiredText } from "../../gateway/s3/xml
 import { encodeXml, fieldsXml, type XmlNode } from "../../gateway/s3/xml/xml-writer.ts";
 import { EXIT_CODE, errorWithHint } from "../args/errors.ts";
 import { ignoreStatus } from "./client-error.ts";
-import { forEachConcurrently, type Semaphore } from "./concurrency.ts";
+import { forEachConcurrently } from "./concurrency.ts";
 import { type Headers, type S3Client, sizeOf, textOf } from "./s3-client.ts";
 import { formatS3Url, type S3Url } from "./s3-url.ts";
 

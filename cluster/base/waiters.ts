@@ -54,3 +54,24 @@ export class Latch {
     this.#resolve();
   };
 }
+
+/** A counting semaphore that serves waiters in order. */
+export class Semaphore {
+  readonly #waiters: (() => void)[] = [];
+  #available: number;
+
+  constructor(count: number) {
+    this.#available = count;
+  }
+
+  async acquire(): Promise<void> {
+    if (this.#available > 0) this.#available -= 1;
+    else await new Promise<void>((resolve) => this.#waiters.push(resolve));
+  }
+
+  release(): void {
+    const next = this.#waiters.shift();
+    if (next === undefined) this.#available += 1;
+    else next();
+  }
+}

@@ -2,6 +2,7 @@
  * Uploads one file. A large file becomes a multipart upload whose parts are slices of the file,
  * which the browser streams from disk.
  */
+import { Semaphore } from "../../../cluster/base/waiters.ts";
 import { type Bucket, send, sendForXml, withRetries } from "./s3.ts";
 import { element, textOf } from "./xml.ts";
 
@@ -22,19 +23,11 @@ interface Job extends UploadSource {
   readonly onSent: (byteCount: number) => void;
 }
 
-let activePutCount = 0;
-const waitingPuts: (() => void)[] = [];
+const putSlots = new Semaphore(MAX_CONCURRENT_PUTS);
 
 async function withPutSlot<T>(action: () => Promise<T>): Promise<T> {
-  if (activePutCount < MAX_CONCURRENT_PUTS) activePutCount += 1;
-  else await new Promise<void>((resolve) => waitingPuts.push(resolve));
-  try {
-    return await action();
-  } finally {
-    const next = waitingPuts.shift();
-    if (next === undefined) activePutCount -= 1;
-    else next();
-  }
+  await putSlots.acquire();
+  return await action().finally(() => putSlots.release());
 }
 
 export async function uploadFile(job: Job): Promise<void> {
