@@ -247,8 +247,14 @@ function requireNewName(edit: Edit, name: string): void {
   throw new CrushError("DUPLICATE", `a device or bucket is already named "${name}"`);
 }
 
+const MAX_NAME_LENGTH = 255;
+
 /** Names must be representable in the text format. */
 export function requireValidName(name: string): void {
+  if (name.length > MAX_NAME_LENGTH) {
+    const problem = `name is ${name.length} characters long; the limit is ${MAX_NAME_LENGTH}`;
+    throw new CrushError("SYNTAX", problem);
+  }
   if (/^[A-Za-z0-9_.-]+$/.test(name)) return;
   const found = JSON.stringify(name);
   throw new CrushError(

@@ -321,6 +321,7 @@ describe("a new rule", () => {
   test.each<[Partial<NewRule>, string]>([
     [{ name: "all" }, "DUPLICATE"],
     [{ name: "a b" }, "SYNTAX"],
+    [{ name: "x".repeat(256) }, "SYNTAX"],
     [{ root: "nowhere" }, "UNKNOWN"],
     [{ root: "osd.0" }, "MISPLACED"],
     [{ failureDomain: "rack" }, "UNKNOWN"],

@@ -134,7 +134,9 @@ describe("the cluster log", () => {
   });
 
   test("keeps the author of a command that is too long for one event", () => {
-    const command = { type: "crushAddBucket", name: "x".repeat(600), bucketType: "host" } as const;
+    const [name, parent] = ["x".repeat(255), "y".repeat(255)];
+    harness.sendCommand({ type: "crushAddBucket", name: parent, bucketType: "rack" });
+    const command = { type: "crushAddBucket", name, bucketType: "host", parent } as const;
     harness.send(OPERATOR, { type: "command", requestId: "x", author: "eve", command });
     harness.publishAll();
     expect(harness.events).toContainEqual(expect.stringMatching(/^added .{1,400}, by eve$/));
