@@ -13,6 +13,7 @@ import { ORIGIN_TOKEN_PARAMETER, signOrigin } from "../../gateway/http/dashboard
 import { presignUrl } from "../../gateway/s3/auth/presign.ts";
 import { checkKey, readBucketAddress } from "../../gateway/s3/protocol/names.ts";
 import { listBucketPage } from "../../gateway/store/bucket-record.ts";
+import { CLUSTER_TIMEOUT_MS } from "../../gateway/store/operation.ts";
 import { locateObject } from "../view/object-location.ts";
 import {
   bucketChangeBody,
@@ -57,7 +58,8 @@ export function addBucketRoutes(routes: RouteContext): void {
     },
     async ({ query: { after } }) => {
       const { client, pools } = await context.openStorage();
-      const found = await listBucketPage({ client, pool: pools.index }, parseCursor(after));
+      const scan = { client, pool: pools.index, timeoutMs: CLUSTER_TIMEOUT_MS };
+      const found = await listBucketPage(scan, parseCursor(after));
       const buckets = found.buckets.map(({ tenant, name }) => ({ tenant, name }));
       return { buckets, next: found.cursor && formatCursor(found.cursor) };
     },
@@ -152,7 +154,7 @@ function addBucketChangeRoute(routes: RouteContext): void {
     },
     async (request) => {
       const { user, method, bucket, setting, document = null } = request.body;
-      readBucketAddress(bucket);
+      const address = readBucketAddress(bucket);
       // Use the gateway that the browser reads from, whose cache then has the new setting.
       const gateway = context.gateways.daemons.get(listUrls(context.gateways)[0]?.name ?? "");
       if (gateway === undefined) throw noGateway();
@@ -165,7 +167,10 @@ function addBucketChangeRoute(routes: RouteContext): void {
       const response = await forward(url, { method, body: document });
       if (response.status < 300) {
         const verbs = setting === undefined ? ["created", "deleted"] : ["set", "removed"];
-        const what = `${setting === undefined ? "" : `the ${setting} of `}bucket ${bucket}`;
+        const actor = context.users.byId(user ?? access.callerOf(request).user.id);
+        const tenant = address.tenant ?? actor?.tenant;
+        const name = tenant ? `${tenant}:${address.bucket}` : address.bucket;
+        const what = `${setting === undefined ? "" : `the ${setting} of `}bucket ${name}`;
         const owner = user === undefined ? "" : ` as user ${user}`;
         await audit(request, `${verbs[method === "PUT" ? 0 : 1]} ${what}${owner}`);
       }

@@ -111,6 +111,8 @@ export interface BucketScanOptions {
   readonly client: Pick<ClusterClient, "list">;
   /** The index pool. */
   readonly pool: PoolId;
+  /** How long to wait for each PG. */
+  readonly timeoutMs?: number;
 }
 
 export interface BucketPage {
@@ -120,10 +122,10 @@ export interface BucketPage {
 }
 
 export async function listBucketPage(
-  { client, pool }: BucketScanOptions,
+  { client, pool, ...timeout }: BucketScanOptions,
   cursor?: ListCursor,
 ): Promise<BucketPage> {
-  const page = await client.list(pool, { limit: PAGE_SIZE, ...(cursor && { cursor }) });
+  const page = await client.list(pool, { limit: PAGE_SIZE, ...timeout, ...(cursor && { cursor }) });
   const buckets = page.objects.flatMap(({ name }) => parseBucketObjectName(name) ?? []);
   return { buckets, cursor: page.cursor };
 }

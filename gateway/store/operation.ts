@@ -22,7 +22,7 @@ export type OsdClient = Pick<ClusterClient, "operate">;
  * How long a client request waits for one cluster operation. It is longer than a failover, and
  * short enough that a request with two such waits still gets its 503 within 30 s.
  */
-const CLUSTER_TIMEOUT_MS = 14_000;
+export const CLUSTER_TIMEOUT_MS = 14_000;
 const DEFAULT_OPTIONS = { timeoutMs: CLUSTER_TIMEOUT_MS };
 
 /**
