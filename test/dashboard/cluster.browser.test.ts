@@ -90,6 +90,19 @@ describeInBrowser("the dashboard", () => {
     expect(downloaded.equals(file.buffer)).toBe(true);
   });
 
+  test("Cluster corrupts a replica and shows that scrub repaired it", async () => {
+    const { rows } = await query<OsdDf>("osd", "df");
+    const victim = `osd.${rows.find(({ isUp }) => isUp)?.osd}`;
+    // Otherwise the OSD would be marked out while it restarts.
+    await cluster.kelp("config", "set", "controller", "down-out-interval", "10m");
+    const page = await open("#/cluster");
+    await chooseAction(page, victim, "Corrupt a replica");
+    await page.getByRole("dialog").getByRole("button", { name: "Corrupt", exact: true }).click();
+    const events = page.getByRole("list", { name: "Events" });
+    const repair = await events.getByText(/deep scrub repaired/i).textContent();
+    expect(repair).toContain(`on ${victim}`);
+  });
+
   test("Cluster adds an OSD on a new host and drains it", async () => {
     const page = await open("#/cluster");
     await page.getByRole("button", { name: "Add OSD" }).click();

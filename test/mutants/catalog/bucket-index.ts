@@ -107,4 +107,12 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     replace: "",
     killedBy: { test: "test/gateway/s3/handlers/delete-object.test.ts", title: "conditions" },
   },
+  {
+    name: "bucket-index/oversized-shard-not-throttled",
+    invariant: "Writes to a shard that needs a split are throttled, so that the split can finish.",
+    file: "gateway/store/shard-throttle.ts",
+    find: "this.#bytesInFlight += bytes;",
+    replace: "",
+    killedBy: { test: "test/gateway/store/splitter.long.test.ts", title: "are throttled" },
+  },
 ];
