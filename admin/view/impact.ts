@@ -9,8 +9,6 @@ import { formatPgId } from "../../cluster/map/pg-id.ts";
 import type { Impact } from "../../cluster/message/command.ts";
 
 const MAX_NAMED_PGS = 8;
-/** The default nearfull ratio. */
-const WARNING_UTILIZATION = 0.85;
 
 export interface ImpactLine {
   readonly label: string;
@@ -27,9 +25,9 @@ export function describeImpact(impact: Impact): ImpactLine[] {
     lines.push(line("Unknown", text, true));
   }
   if (fullest !== undefined) {
-    const { osd, dataBytes, utilization } = fullest;
+    const { osd, dataBytes, utilization, isNearfull } = fullest;
     const text = `osd.${osd} with ${formatBytes(dataBytes)}, disk ${formatPercent(utilization)} full`;
-    lines.push(line("Fullest OSD", text, utilization >= WARNING_UTILIZATION));
+    lines.push(line("Fullest OSD", text, isNearfull));
   }
   if (undersizedCount > 0) {
     const text = `${formatQuantity(undersizedCount, "PG")} would be undersized (too few running OSDs)`;

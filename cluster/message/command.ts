@@ -164,7 +164,9 @@ export const impactCodec = record({
   objects: f64,
   bytes: f64,
   /** The OSD with the highest utilization afterwards. Undefined if no OSD has reported its size. */
-  fullest: optional(record({ osd: osdIdCodec, dataBytes: f64, utilization: f64 })),
+  fullest: optional(
+    record({ osd: osdIdCodec, dataBytes: f64, utilization: f64, isNearfull: bool }),
+  ),
   /** PGs that would newly have fewer replicas than their pool's size. */
   undersizedCount: u32,
   /** The number of PGs that would newly fall below min_size, and a truncated list of them. */

@@ -155,6 +155,8 @@ export const osdDf = record({
   maxVariance: f64,
   /** The standard deviation of the utilization, from 0 to 1. */
   deviation: f64,
+  /** The utilization at which an OSD is nearfull. */
+  nearfullRatio: f64,
 });
 export type OsdDf = TypeOf<typeof osdDf>;
 

@@ -215,10 +215,13 @@ components:
               type: number
             utilization:
               type: number
+            isNearfull:
+              type: boolean
           required:
             - osd
             - dataBytes
             - utilization
+            - isNearfull
           additionalProperties: false
         undersizedCount:
           type: integer
@@ -1421,6 +1424,8 @@ paths:
                     type: number
                   deviation:
                     type: number
+                  nearfullRatio:
+                    type: number
                 required:
                   - rows
                   - totalBytes
@@ -1429,6 +1434,7 @@ paths:
                   - minVariance
                   - maxVariance
                   - deviation
+                  - nearfullRatio
                 additionalProperties: false
         default:
           description: Default Response

@@ -12,8 +12,6 @@ import { OsdMenu } from "./osd-actions.tsx";
 import { inspectedPg } from "./pg-details.tsx";
 
 const MAX_TILES = 18;
-/** The default nearfull ratio. */
-const WARNING_UTILIZATION = 0.85;
 const HOST_ORDER = new Intl.Collator("en", { numeric: true });
 
 interface OsdProps {
@@ -120,7 +118,8 @@ function describeState(row: OsdDfRow): { label: string; tone: Tone } {
       tone: pgCount > 0 ? "moving" : "neutral",
     };
   }
-  return { label: "up", tone: utilization >= WARNING_UTILIZATION ? "warning" : "good" };
+  const isNearfull = utilization >= (live.osds.value?.nearfullRatio ?? 1);
+  return { label: "up", tone: isNearfull ? "warning" : "good" };
 }
 
 function OsdTile({ row, share, role }: OsdProps) {

@@ -150,9 +150,10 @@ class ImpactTally {
       let usedBytes = stat.usedBytes;
       for (const osd of running) usedBytes += bytesAfter(osd) - (this.#bytesBefore.get(osd) ?? 0);
       const utilization = ratio(Math.max(0, usedBytes), stat.totalBytes);
+      const isNearfull = utilization >= after.ratios.nearfull;
       return running
         .filter((osd) => stat.totalBytes > 0 && isOsdIn(after, osd))
-        .map((osd) => ({ osd, dataBytes: bytesAfter(osd), utilization }));
+        .map((osd) => ({ osd, dataBytes: bytesAfter(osd), utilization, isNearfull }));
     });
     return candidates.sort(
       (left, right) => right.utilization - left.utilization || right.dataBytes - left.dataBytes,

@@ -100,7 +100,15 @@ export function computeOsdDf(
   });
   const counted = rows.filter(({ osd }) => isCounted(osd));
   const utilization = ratio(usedBytes, totalBytes);
-  return { rows, totalBytes, usedBytes, utilization, ...computeSpread(counted, average) };
+  const spread = computeSpread(counted, average);
+  return {
+    rows,
+    totalBytes,
+    usedBytes,
+    utilization,
+    ...spread,
+    nearfullRatio: map.ratios.nearfull,
+  };
 }
 
 /**

@@ -162,6 +162,7 @@ test.each<ControllerMessage>([
       minVariance: 1,
       maxVariance: 1,
       deviation: 0,
+      nearfullRatio: 0.85,
     },
   },
 ])("$type round-trips", (message) => {

@@ -159,6 +159,7 @@ test("osd df fits 80 columns and shows dashes for OSDs without statistics", () =
     totalBytes: 10 * 2 ** 40,
     usedBytes: 50 * GIB,
     utilization: 0.005,
+    nearfullRatio: 0.85,
     minVariance: 1,
     maxVariance: 1.234,
     deviation: 0.0321,

@@ -97,6 +97,13 @@ test("a preview predicts the movement and the fullest OSD, and changes nothing",
   expect(pgsOn(after, impact.fullest?.osd ?? -1)).toHaveLength(mostPgs);
 });
 
+test("a preview compares the fullest OSD with the map's nearfull ratio", () => {
+  const isNearfull = () => impactOf({ commands: [out(3)] }).fullest?.isNearfull;
+  expect(isNearfull()).toBe(false);
+  apply({ type: "ratiosSet", nearfull: PG_BYTES / TIB });
+  expect(isNearfull()).toBe(true);
+});
+
 test("down OSDs move nothing and count as unavailable, but only new problems are reported", () => {
   const [first = 0, second = 0] = osdsOf(MAP, 0);
   apply(down(first));
