@@ -49,9 +49,6 @@ import { advancePreview } from "./previews.ts";
 import { proposeEdit, sendResponse } from "./propose-edit.ts";
 import { RecentRequests } from "./recent-requests.ts";
 
-/** Only this many of the most recent epochs can be undone. */
-const MAX_UNDOABLE_EPOCHS = 1_000;
-
 /** Requests whose responses depend on the state of the monitors. */
 const HEALTH_REQUESTS: readonly ControllerMessage["type"][] = [
   "queryStatus",
@@ -153,7 +150,7 @@ function handleLeaderEvent(
 
 function onElected(
   state: ControllerState,
-  { map, requests, undoRecords, oldestEpoch, mutes }: ControllerEvent & { type: "elected" },
+  { map, requests, oldestEpoch, mutes }: ControllerEvent & { type: "elected" },
   nowMs: number,
 ): void {
   assert(state.leader === undefined, "an elected event must not arrive while already leading");
@@ -167,7 +164,6 @@ function onElected(
     osds: createOsdStats(),
     progress: createProgress(),
     requests: recent,
-    undoRowsByEpoch: new Map(undoRecords.map(({ epoch, undoRows }) => [epoch, undoRows])),
     publishing: undefined,
     boots: new Map(),
     bootRetryBase: undefined,
@@ -220,17 +216,17 @@ function onMonitorsPolled(
 
 function onRequest(
   state: ControllerState,
-  { from, message, callId }: ControllerEvent & { type: "request" },
+  request: ControllerEvent & { type: "request" },
   nowMs: number,
 ): void {
+  const { message, callId } = request;
   const { leader } = state;
   if (leader === undefined) {
     sendResponse(state, callId, { type: "notController" });
     return;
   }
-  const request = { from, message, callId };
   if (state.isAwaitingMonitors && HEALTH_REQUESTS.includes(message.type)) {
-    leader.deferredHealthRequests.push({ type: "request", ...request });
+    leader.deferredHealthRequests.push(request);
     return;
   }
   if (handleOsdRequest(state, leader, request, nowMs)) return;
@@ -290,11 +286,6 @@ function publish(state: ControllerState, leader: LeaderState, nowMs: number): vo
   if (publication === undefined) return;
   const { record, undoRows, map, logLines } = publication;
   leader.requests.add(record.requests, record.epoch);
-  leader.undoRowsByEpoch.set(record.epoch, undoRows);
-  for (const epoch of leader.undoRowsByEpoch.keys()) {
-    if (leader.undoRowsByEpoch.size <= MAX_UNDOABLE_EPOCHS) break;
-    leader.undoRowsByEpoch.delete(epoch);
-  }
   leader.publishing = { logLines, wallMs };
   state.out.push({ type: "publish", map, record, undoRows });
 }

@@ -59,6 +59,15 @@ export type LeaderEvent =
   | { readonly type: "timerFired" }
   | Tick;
 
+export interface ControllerRequest {
+  readonly from: PeerName;
+  readonly message: ControllerMessage;
+  /** Matches the response to this request. */
+  readonly callId: number;
+  /** The stored undo record of the epoch that the request undoes. */
+  readonly undo?: UndoRecord | undefined;
+}
+
 export type ControllerEvent =
   /** This controller became the leader. Until `deposed`, no other controller can change the map. */
   | {
@@ -66,21 +75,13 @@ export type ControllerEvent =
       readonly map: OsdMap;
       /** The request IDs in the stored history, oldest first. */
       readonly requests: readonly { readonly ids: readonly string[]; readonly epoch: Epoch }[];
-      /** The undo data of the latest operator commands, oldest first. */
-      readonly undoRecords: readonly UndoRecord[];
       readonly oldestEpoch: Epoch;
       readonly mutes: readonly Mute[];
     }
   | { readonly type: "deposed" }
   /** The in-flight epoch was committed. */
   | { readonly type: "published" }
-  | {
-      readonly type: "request";
-      readonly from: PeerName;
-      readonly message: ControllerMessage;
-      /** Matches the response to this request. */
-      readonly callId: number;
-    }
+  | ({ readonly type: "request" } & ControllerRequest)
   | { readonly type: "settingsChanged"; readonly settings: ControllerSettings }
   /** Sent before `elected`. Health is unknown until the first `monitorsPolled`. */
   | { readonly type: "monitorPollStarted" }
@@ -144,8 +145,6 @@ export interface LeaderState {
   readonly osds: OsdStatsTable;
   readonly progress: Progress;
   readonly requests: RecentRequests;
-  /** The undo data that was loaded at the election, and that of the epochs published since. */
-  readonly undoRowsByEpoch: Map<Epoch, UndoRows>;
   /** Cluster log lines to write once the in-flight epoch is committed. */
   publishing: { readonly logLines: readonly string[]; readonly wallMs: number } | undefined;
   readonly boots: Map<OsdId, PendingBoot>;

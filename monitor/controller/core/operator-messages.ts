@@ -1,5 +1,6 @@
 /** Handles operator requests: commands, previews, mutes, audit records and queries. */
 import type { Epoch } from "../../../cluster/base/ids.ts";
+import type { UndoRecord } from "../../../cluster/map/epoch-record.ts";
 import type {
   ControllerMessage,
   ControllerMessageOf,
@@ -26,9 +27,8 @@ import { listPgPage } from "../stats/pg-query.ts";
 import { summarizePgs } from "../stats/pg-stats.ts";
 import { computePoolDf } from "../stats/pool-df.ts";
 import { listProgressEvents } from "../stats/progress.ts";
-import type { ControllerState, LeaderState } from "./controller-state.ts";
+import type { ControllerRequest, ControllerState, LeaderState } from "./controller-state.ts";
 import { formatAuthor, formatChange } from "./log-text.ts";
-import type { ControllerRequest } from "./osd-messages.ts";
 import { attachToPendingRequest } from "./pending-map.ts";
 import { queuePreview } from "./previews.ts";
 import { acknowledgment, proposeEdit, sendRejection, sendResponse } from "./propose-edit.ts";
@@ -40,17 +40,17 @@ const MAX_SHOWN_CODE_LENGTH = 64;
 export function handleOperatorRequest(
   state: ControllerState,
   leader: LeaderState,
-  { from, message, callId }: ControllerRequest,
+  { from, message, callId, undo }: ControllerRequest,
   nowMs: number,
 ): boolean {
   switch (message.type) {
     case "command":
-      handleCommand(state, leader, { from, message, callId }, nowMs);
+      handleCommand(state, leader, { from, message, callId, undo }, nowMs);
       return true;
     case "preview": {
       const context = {
         force: message.force === true,
-        ...buildCommandContext(state, leader, nowMs),
+        ...buildCommandContext(state, leader, undo, nowMs),
       };
       queuePreview(state, leader, { message, callId, context });
       return true;
@@ -79,6 +79,7 @@ function handleCommand(
     from,
     message,
     callId,
+    undo,
   }: ControllerRequest & { readonly message: ControllerMessageOf<"command"> },
   nowMs: number,
 ): void {
@@ -102,7 +103,7 @@ function handleCommand(
     state,
     leader,
     (pending) =>
-      applyCommand(pending, command, { force, ...buildCommandContext(state, leader, nowMs) }),
+      applyCommand(pending, command, { force, ...buildCommandContext(state, leader, undo, nowMs) }),
     { author: formatAuthor(author, from), requestId, callId },
     nowMs,
     (epoch, { description, reply }) => ({
@@ -129,13 +130,14 @@ function handleAudit(
 function buildCommandContext(
   state: ControllerState,
   leader: LeaderState,
+  undo: UndoRecord | undefined,
   nowMs: number,
 ): Omit<CommandContext, "force"> {
   return {
     wallMs: Math.max(0, Math.floor(nowMs + state.wallOffsetMs)),
     stats: { reports: () => listPgReports(leader, nowMs), remappedAt: leader.pgs.remappedAt },
     settings: state.settings,
-    findUndoRows: (epoch) => leader.undoRowsByEpoch.get(epoch),
+    findUndoRows: (epoch) => (epoch === undo?.epoch ? undo.undoRows : undefined),
   };
 }
 

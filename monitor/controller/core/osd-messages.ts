@@ -1,10 +1,7 @@
 /** Handles requests from OSDs. The OSD ID in a request must match the authenticated peer. */
 
 import type { PeerName } from "../../../cluster/base/ids.ts";
-import type {
-  ControllerMessage,
-  ControllerMessageOf,
-} from "../../../cluster/message/controller.ts";
+import type { ControllerMessageOf } from "../../../cluster/message/controller.ts";
 import { edit, type Rejection, rejected } from "../edit/edit.ts";
 import { handleBootRequest, handleOsdCreate } from "../membership/boot.ts";
 import {
@@ -23,7 +20,12 @@ import {
 import { recordOsdStat } from "../stats/osd-stats.ts";
 import { recordPgStats } from "../stats/pg-stats.ts";
 import { updateRemainingWork } from "../stats/progress.ts";
-import type { ControllerState, LeaderState, PendingBoot } from "./controller-state.ts";
+import type {
+  ControllerRequest,
+  ControllerState,
+  LeaderState,
+  PendingBoot,
+} from "./controller-state.ts";
 import { expediteHealth } from "./health-updates.ts";
 import { hasCapacity, pendingMapOf, propose } from "./pending-map.ts";
 import {
@@ -44,13 +46,6 @@ const MAX_BOOT_WAIT_MS = 30_000;
  * expiry of an old session.
  */
 const BOOT_RETRY_MS = 100;
-
-export interface ControllerRequest {
-  readonly from: PeerName;
-  readonly message: ControllerMessage;
-  /** Matches the response to this request. */
-  readonly callId: number;
-}
 
 /** Returns false if the message is not an OSD request. */
 export function handleOsdRequest(

@@ -20,7 +20,7 @@ import {
   type RegistrationChange,
   RegistrationWatch,
 } from "../../../cluster/coordination/registration.ts";
-import { isConfigurationCommand, type UndoRecord } from "../../../cluster/map/epoch-record.ts";
+import type { UndoRecord } from "../../../cluster/map/epoch-record.ts";
 import { type JobAlert, jobReport } from "../../../cluster/message/job-report.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
@@ -105,6 +105,20 @@ export class ControllerTerm {
     }
   }
 
+  /** Returns undefined if the record does not exist or is corrupt. */
+  async readUndo(of: Epoch): Promise<UndoRecord | undefined> {
+    const { client, log } = this.#options;
+    try {
+      // An earlier controller may have written the record through another monitor.
+      await withRetries(client, () => client.sync(PATHS.mapUndo));
+      return await readUndo(client, of);
+    } catch (error) {
+      if (!isClusterError(error, "MAP_CORRUPT")) throw error;
+      log.warn(`epoch ${of} cannot be undone`, { error });
+      return undefined;
+    }
+  }
+
   async #start(): Promise<void> {
     const { client, acl, log, checkpointEpochs } = this.#options;
     const newest = await withRetries(client, async () => {
@@ -112,7 +126,7 @@ export class ControllerTerm {
       await client.sync(PATHS.mapEpoch);
       return await readNewestMap(client);
     });
-    const { requests, undoRecords, oldestEpoch } = await withRetries(client, () =>
+    const { requests, oldestEpoch } = await withRetries(client, () =>
       this.#readHistory(newest.map.epoch),
     );
     const mutes = await withRetries(client, () => this.#readMutes());
@@ -124,7 +138,7 @@ export class ControllerTerm {
       log,
       ...(checkpointEpochs !== undefined && { checkpointEpochs }),
     });
-    this.#submit({ type: "elected", map: newest.map, requests, undoRecords, oldestEpoch, mutes });
+    this.#submit({ type: "elected", map: newest.map, requests, oldestEpoch, mutes });
     log.info(`elected as the active controller at epoch ${newest.map.epoch}`);
     this.#resources = {
       publisher,
@@ -135,13 +149,9 @@ export class ControllerTerm {
     };
   }
 
-  /**
-   * Loads the request IDs of recent epochs, to deduplicate retries (invariant C2), and the undo
-   * data of the latest commands.
-   */
+  /** Loads the request IDs of recent epochs, to deduplicate retries (invariant C2). */
   async #readHistory(newest: Epoch): Promise<{
     requests: { ids: readonly string[]; epoch: Epoch }[];
-    undoRecords: UndoRecord[];
     oldestEpoch: Epoch;
   }> {
     const { client } = this.#options;
@@ -149,26 +159,10 @@ export class ControllerTerm {
     const { children } = await client.getChildren(PATHS.mapInc);
     const oldestEpoch = children.length === 0 ? newest : Math.min(...children.map(Number));
     const from = epoch(Math.max(0, newest - HISTORY_EPOCHS));
-    const commandEpochs: Epoch[] = [];
     for await (const record of readHistory(client, { from, to: newest })) {
       requests.push({ ids: record.requests, epoch: record.epoch });
-      if (isConfigurationCommand(record)) commandEpochs.push(record.epoch);
     }
-    const loaded = commandEpochs.slice(-MAX_LOADED_UNDO_RECORDS).map((of) => this.#readUndo(of));
-    const undoRecords = (await Promise.all(loaded)).filter((record) => record !== undefined);
-    return { requests, undoRecords, oldestEpoch: epoch(oldestEpoch) };
-  }
-
-  /** A corrupt record must not keep the cluster without a controller. */
-  async #readUndo(of: Epoch): Promise<UndoRecord | undefined> {
-    const { client, log } = this.#options;
-    try {
-      return await readUndo(client, of);
-    } catch (error) {
-      if (!isClusterError(error, "MAP_CORRUPT")) throw error;
-      log.warn(`epoch ${of} cannot be undone`, { error });
-      return undefined;
-    }
+    return { requests, oldestEpoch: epoch(oldestEpoch) };
   }
 
   #watchRegistrations(): RegistrationWatch {
@@ -299,8 +293,6 @@ export class ControllerTerm {
 
 /** Number of recent epochs whose request IDs a new leader loads for deduplication. */
 const HISTORY_EPOCHS = 1_000;
-/** Number of the previous leaders' commands that a new leader can undo. */
-const MAX_LOADED_UNDO_RECORDS = 32;
 
 function* toSessions(change: RegistrationChange): Generator<[OsdId, Registration | undefined]> {
   const osd = /^\d{1,9}$/.test(change.name) ? osdId(Number(change.name)) : undefined;

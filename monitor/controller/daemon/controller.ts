@@ -7,12 +7,13 @@ import type { UpmapChanges } from "../../../cluster/balancer/upmap-changes.ts";
 import { unreachable } from "../../../cluster/base/assert.ts";
 import type { Clock, Timer } from "../../../cluster/base/clock.ts";
 import { ClusterError, isClusterError } from "../../../cluster/base/error.ts";
-import type { PeerName } from "../../../cluster/base/ids.ts";
+import type { Epoch, PeerName } from "../../../cluster/base/ids.ts";
 import { peerName } from "../../../cluster/base/ids.ts";
 import type { Log } from "../../../cluster/base/log.ts";
 import { PATHS } from "../../../cluster/coordination/paths.ts";
 import { probe } from "../../../cluster/coordination/probe.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
+import type { UndoRecord } from "../../../cluster/map/epoch-record.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { type ControllerMessage, controllerAddress } from "../../../cluster/message/controller.ts";
 import type { StreamNetwork } from "../../../cluster/net/stream.ts";
@@ -27,6 +28,7 @@ import { Loop } from "../../../cluster/runtime/loop.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import type { Acl } from "../../../cluster/zookeeper/protocol/acl.ts";
+import { isZooKeeperError } from "../../../cluster/zookeeper/protocol/errors.ts";
 import {
   type ElectionRole,
   LeaderElection,
@@ -35,6 +37,7 @@ import { createController, stepController } from "../core/controller-core.ts";
 import type {
   ControllerEffect,
   ControllerEvent,
+  ControllerRequest,
   ControllerSettings,
   ControllerState,
 } from "../core/controller-state.ts";
@@ -43,6 +46,7 @@ import { ControllerTerm } from "./controller-term.ts";
 /** Maximum outstanding requests. They pile up while the coordinator is unavailable. */
 export const MAX_OUTSTANDING_REQUESTS = 16_384;
 const QUEUE_CAPACITY = 2 * MAX_OUTSTANDING_REQUESTS;
+const MAX_UNDO_READS = 32;
 const WALL_CLOCK_INTERVAL_MS = 1_000;
 /**
  * The delay before resuming leadership after a term ended while the election znode may still exist.
@@ -87,6 +91,7 @@ export class Controller {
   /** Internal events that found the queue full. Requests never go here, so peers cannot grow it. */
   readonly #overflow: ControllerEvent[] = [];
   #lastCallId = 0;
+  #undoReadCount = 0;
   #term: { readonly term: ControllerTerm; readonly path: string } | undefined;
   #wallClockTimer: Timer | undefined;
 
@@ -211,16 +216,35 @@ export class Controller {
     this.#options.log.info("no longer the active controller");
   }
 
-  #handleRequest({
+  async #handleRequest({
     from,
     message,
   }: InboundMessage<ControllerMessage>): Promise<OutboundMessage<ControllerMessage>> {
+    const undone = findUndoneEpoch(message);
+    if (undone === undefined) return await this.#call({ from, message });
+    // Undo records can be large and are rarely used, so the controller does not cache them.
+    if (this.#undoReadCount >= MAX_UNDO_READS) throw overloaded();
+    this.#undoReadCount += 1;
+    let undo: UndoRecord | undefined;
+    try {
+      undo = await this.#term?.term.readUndo(undone);
+    } catch (error) {
+      if (!isZooKeeperError(error) && !isClusterError(error)) throw error;
+      // The coordinator is unavailable. The client finds the active controller again and retries.
+      return { message: { type: "notController" } };
+    } finally {
+      this.#undoReadCount -= 1;
+    }
+    return await this.#call({ from, message, undo });
+  }
+
+  #call(request: Omit<ControllerRequest, "callId">): Promise<OutboundMessage<ControllerMessage>> {
     return new Promise((resolve, reject) => {
       const callId = this.#lastCallId + 1;
-      const event = { type: "request", from, message, callId } as const;
+      const event = { type: "request", callId, ...request } as const;
       const canAccept = this.#calls.size < MAX_OUTSTANDING_REQUESTS && this.#overflow.length === 0;
       if (!canAccept || !this.#loop.submit(event)) {
-        reject(new ClusterError("OVERLOADED", "the controller has too many outstanding requests"));
+        reject(overloaded());
         return;
       }
       this.#lastCallId = callId;
@@ -289,4 +313,15 @@ export class Controller {
     };
     this.#wallClockTimer = clock.after(WALL_CLOCK_INTERVAL_MS, update, LONG_TICK_SLACK_MS);
   }
+}
+
+/** A preview can contain several commands, but only its first undo is supported. */
+function findUndoneEpoch(message: ControllerMessage): Epoch | undefined {
+  if (message.type !== "command" && message.type !== "preview") return undefined;
+  const commands = message.type === "command" ? [message.command] : message.commands;
+  return commands.find((command) => command.type === "undo")?.epoch;
+}
+
+function overloaded(): ClusterError {
+  return new ClusterError("OVERLOADED", "the controller has too many outstanding requests");
 }

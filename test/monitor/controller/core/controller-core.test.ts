@@ -226,20 +226,6 @@ describe("a retried request", () => {
   });
 });
 
-describe("undo", () => {
-  test("needs undo data that this term published or loaded", () => {
-    harness.sendCommand(NOOUT);
-    harness.publishAll();
-    const undo = { type: "undo", epoch: epoch(2) } as const;
-    const callId = harness.sendCommand(undo);
-    harness.publishAll();
-    expect(harness.responseTo(callId)).toMatchObject({ ...commandDone(3), text: "undid epoch 2" });
-    expect(harness.map.flags.size).toBe(0);
-    const next = new ControllerHarness({ elected: { map: harness.map } });
-    expect(next.execute(undo)).toMatchObject({ type: "rejected", code: "NOT_FOUND" });
-  });
-});
-
 describe("changed settings", () => {
   test("take effect immediately", () => {
     harness.step({

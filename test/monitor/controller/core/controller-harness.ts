@@ -71,11 +71,10 @@ export class ControllerHarness {
   elect({
     map = MAP,
     requests = [],
-    undoRecords = [],
     oldestEpoch = epoch(1),
     mutes = [],
   }: Partial<Elected> = {}): void {
-    this.step({ type: "elected", map, requests, undoRecords, oldestEpoch, mutes });
+    this.step({ type: "elected", map, requests, oldestEpoch, mutes });
     const up = [...map.osds].filter(([, info]) => info.up);
     this.step({
       type: "registrationsListed",

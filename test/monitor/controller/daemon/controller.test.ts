@@ -56,16 +56,22 @@ describe("a controller", () => {
     expect([first.failures, second.failures]).toEqual([[], []]);
   });
 
-  test("can undo a command that its predecessor executed", async () => {
+  test("can undo any retained command that its predecessor executed", async () => {
     const first = await fixture.leader();
     const second = await fixture.run(SECOND);
     const operator = fixture.createClient();
     await fixture.sendCommand(operator, NOOUT);
+    for (let count = 0; count < 40; count++) {
+      const type = count % 2 === 0 ? "flagSet" : "flagUnset";
+      await fixture.sendCommand(operator, { type, flags: ["noin"] });
+    }
     fixture.networkOf(first.client).close();
     fixture.server.expire(first.client.sessionId);
     await fixture.untilTrue(() => second.controller.isLeading);
-    const response = await fixture.sendCommand(operator, { type: "undo", epoch: epoch(2) });
-    expect(response).toMatchObject({ type: "commandDone", text: "undid epoch 2" });
+    const undo = (of: number) => fixture.sendCommand(operator, { type: "undo", epoch: epoch(of) });
+    expect(await undo(2)).toMatchObject({ type: "commandDone", text: "undid epoch 2" });
+    expect(second.controller.state.leader?.pipeline.published.flags.size).toBe(0);
+    expect(await undo(99)).toMatchObject({ type: "rejected", code: "NOT_FOUND" });
   });
 
   test("that is deposed while publishing lets its successor answer the retried command", async () => {
