@@ -106,6 +106,7 @@ export const ZOO_SETTINGS = {
   quorumListenOnAllIPs: flag(false),
   "4lw.commands.whitelist": commandList,
   "DigestAuthenticationProvider.superDigest": digest,
+  allowSaslFailedClients: flag(false),
   skipACL: skipAcl,
   extendedTypesEnabled: flag(false),
   "jute.maxbuffer": juteMaxBuffer,
@@ -121,6 +122,7 @@ export const ZOO_SETTINGS = {
   "kelp.dataDir": text(undefined, "a directory"),
   "kelp.httpAddress": text(undefined, "a local address"),
   "kelp.httpPort": port,
+  "kelp.jaasFile": text(undefined, "the path of a JAAS file"),
   "kelp.maxTreeMiB": integer({ min: 0, default: 0 }),
   /** How often the leader deletes empty container znodes and expired TTL znodes. */
   "kelp.reapIntervalMs": integer({ min: MIN_REAP_INTERVAL_MS, default: REAP_INTERVAL_MS }),
@@ -134,7 +136,7 @@ export type ZooKey = keyof typeof ZOO_SETTINGS;
  */
 export const UNSUPPORTED_SECURITY_SETTINGS: ReadonlyMap<string, string> = new Map([
   ["enforce.auth.enabled", "enforcing client authentication is not supported"],
-  ["sessionRequireClientSASLAuth", "SASL is not supported"],
+  ["sessionRequireClientSASLAuth", "enforcing client authentication is not supported"],
   ["sslQuorum", "peer encryption is not supported; authenticate peers with kelp.clusterKeyFile"],
   ["quorum.auth.serverRequireSasl", "peers do not use SASL; use kelp.clusterKeyFile"],
   ["quorum.auth.learnerRequireSasl", "peers do not use SASL; use kelp.clusterKeyFile"],
@@ -152,9 +154,10 @@ const IGNORED_PREFIXES: readonly (readonly [start: string, reason: string])[] = 
   ["admin.", "there is no AdminServer; metrics and health checks are on kelp.httpPort"],
   ["secureClientPort", "TLS is not supported; no secure port is opened"],
   ["ssl.", "TLS is not supported"],
-  ["authProvider.", "only the world, auth, digest, ip and super schemes are supported"],
-  ["kerberos.", "SASL is not supported"],
-  ["sasl", "SASL is not supported"],
+  ["authProvider.", "the digest and ip schemes are built in, and kelp.jaasFile enables sasl"],
+  ["kerberos.", "Kerberos is not supported"],
+  ["sasl", "SASL users are read from the Server section of kelp.jaasFile"],
+  ["java.security.auth.login.config", "name the JAAS file with kelp.jaasFile"],
   ["quorum.auth.", "peers do not use SASL; use kelp.clusterKeyFile"],
   ["quorum.cnxn", "Kelp has no quorum connection threads"],
   ["reconfigEnabled", "dynamic reconfiguration is not supported"],

@@ -43,6 +43,10 @@ export interface ZooCfg {
   readonly reapIntervalMs: number;
   readonly commandWhitelist: ReadonlySet<string>;
   readonly superDigest: string | undefined;
+  /** The file that lists the SASL users. If unset, SASL is disabled. */
+  readonly jaasFile: string | undefined;
+  readonly saslSuperUsers: ReadonlySet<string>;
+  readonly allowSaslFailedClients: boolean;
   readonly skipAcl: boolean;
   readonly extendedTypes: boolean;
   readonly quorumListenOnAllIps: boolean;
@@ -83,6 +87,8 @@ interface ParseState {
   readonly entries: Map<ZooKey, ZooCfgEntry>;
   readonly values: Map<ZooKey, unknown>;
   readonly servers: Map<number, ServerLine>;
+  /** The values of `superUser` and `superUser.SUFFIX`, by key. */
+  readonly superUsers: Map<string, string>;
   readonly problems: string[];
   readonly warnings: string[];
 }
@@ -98,6 +104,7 @@ export function parseZooCfg(main: ConfigText, dynamic?: ConfigText): ZooCfg {
     entries: new Map(),
     values: new Map(),
     servers: new Map(),
+    superUsers: new Map(),
     problems: [],
     warnings: [],
   };
@@ -194,6 +201,7 @@ function readEntry(state: ParseState, entry: ZooCfgEntry): void {
       `${formatPosition(entry.position)}: ${entry.key}: ${reason}; remove the line`,
     );
   } else if (isZooKey(key)) readSetting(state, entry, key);
+  else if (/^superUser(?:\.|$)/.test(key)) state.superUsers.set(key, entry.value);
   else readUnknownKey(state, entry, key);
 }
 
@@ -307,6 +315,9 @@ function buildConfig(state: ParseState, path: string): ZooCfg | undefined {
     reapIntervalMs: getSetting(state, "kelp.reapIntervalMs"),
     commandWhitelist: getSetting(state, "4lw.commands.whitelist"),
     superDigest: getSetting(state, "DigestAuthenticationProvider.superDigest"),
+    jaasFile: getSetting(state, "kelp.jaasFile"),
+    saslSuperUsers: new Set(state.superUsers.values()),
+    allowSaslFailedClients: getSetting(state, "allowSaslFailedClients"),
     skipAcl: getSetting(state, "skipACL"),
     extendedTypes: getSetting(state, "extendedTypesEnabled"),
     quorumListenOnAllIps: getSetting(state, "quorumListenOnAllIPs"),

@@ -25,6 +25,7 @@ import { Metrics } from "../../cluster/runtime/metrics.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import type { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import { CLUSTER_KEY_SIZE, SUPPORTED_PROTOCOL } from "../../cluster/wire/handshake.ts";
+import { parseJaasUsers } from "../config/jaas.ts";
 import type { ConfigText } from "../config/properties.ts";
 import {
   findDynamicConfigFile,
@@ -39,8 +40,9 @@ import type { NodeId } from "../paxos/state.ts";
 import { REJOIN_HINT } from "../replica/storage.ts";
 import { isClusterClient } from "../tree/quota.ts";
 import type { TreeSettings } from "../tree/settings.ts";
+import type { SaslOptions } from "../zookeeper/sasl.ts";
 import { ClientPort, capConnections, MAX_CONNECTIONS, readMaxOpenFiles } from "./client-port.ts";
-import { Monitor, monitorName } from "./monitor.ts";
+import { Monitor, type MonitorOptions, monitorName } from "./monitor.ts";
 import { deriveKeyFromServers, KnownHosts, restrictToKnownHosts } from "./peer-network.ts";
 import { ServerInfoCollector } from "./server-info.ts";
 import { addServerMetrics } from "./server-metrics.ts";
@@ -130,6 +132,7 @@ async function run(options: RunOptions): Promise<RunningMonitor> {
   for (const warning of cfg.warnings) log.warn(warning);
   const key = options.clusterKey ?? (await loadClusterKey(cfg, log));
   const settings = buildTreeSettings(cfg, key);
+  const server = await buildServerOptions(cfg);
   const store = options.store ?? (await openStore(cfg));
   shutdown.register({ name: "store", phase: "close stores", close: () => store.close() });
 
@@ -146,12 +149,7 @@ async function run(options: RunOptions): Promise<RunningMonitor> {
     randomNumber,
     attach: peers.attach,
     performClient: (effect) => clients.perform(effect),
-    server: {
-      minSessionTimeoutMs: cfg.minSessionTimeoutMs,
-      maxSessionTimeoutMs: cfg.maxSessionTimeoutMs,
-      commandWhitelist: cfg.commandWhitelist,
-      limits: { requests: cfg.globalOutstandingLimit, watchBytes: MEMORY_BUDGET_BYTES },
-    },
+    server,
     settings,
     reapIntervalMs: cfg.reapIntervalMs,
     fail,
@@ -192,6 +190,26 @@ async function run(options: RunOptions): Promise<RunningMonitor> {
   const { host, port } = member.client;
   const clientAddress = await clients.listen(formatAddress(host, port));
   return { monitor, clientAddress, httpAddress };
+}
+
+async function buildServerOptions(cfg: ZooCfg): Promise<MonitorOptions["server"]> {
+  return {
+    minSessionTimeoutMs: cfg.minSessionTimeoutMs,
+    maxSessionTimeoutMs: cfg.maxSessionTimeoutMs,
+    commandWhitelist: cfg.commandWhitelist,
+    limits: { requests: cfg.globalOutstandingLimit, watchBytes: MEMORY_BUDGET_BYTES },
+    sasl: await loadSaslOptions(cfg),
+  };
+}
+
+async function loadSaslOptions(cfg: ZooCfg): Promise<SaslOptions | undefined> {
+  if (cfg.jaasFile === undefined) return undefined;
+  return {
+    users: parseJaasUsers(await readText(cfg.jaasFile, "kelp.jaasFile")),
+    superUsers: cfg.saslSuperUsers,
+    allowFailedClients: cfg.allowSaslFailedClients,
+    randomBytes: (size) => randomBytes(size),
+  };
 }
 
 /**
@@ -332,6 +350,7 @@ export function buildTreeSettings(cfg: ZooCfg, key?: Uint8Array): TreeSettings {
     skipAcl: cfg.skipAcl,
     extendedTypes: cfg.extendedTypes,
     ipv6Acls: true,
+    saslAcls: cfg.jaasFile !== undefined,
     quota: {
       maxBytes: cfg.maxTreeBytes || MEMORY_BUDGET_BYTES,
       clusterDigest: key === undefined ? "" : deriveCoordinatorIdentity(key).digest,
@@ -340,10 +359,10 @@ export function buildTreeSettings(cfg: ZooCfg, key?: Uint8Array): TreeSettings {
   };
 }
 
-async function readText(path: string): Promise<ConfigText> {
+async function readText(path: string, description = "the configuration"): Promise<ConfigText> {
   const text = await readFile(path, "utf8").catch((cause: unknown) => {
     const reason = cause instanceof Error ? cause.message : String(cause);
-    throw new ClusterError("CONFIG_INVALID", `cannot read the configuration: ${reason}`, { cause });
+    throw new ClusterError("CONFIG_INVALID", `cannot read ${description}: ${reason}`, { cause });
   });
   return { path, text };
 }

@@ -69,10 +69,7 @@ export interface MonitorOptions extends MembersOptions {
   readonly attach: (handler: TransportHandler<MonitorMessage>) => Transport<MonitorMessage>;
   /** Performs an effect on a client connection. */
   readonly performClient: (effect: ClientEffect) => void;
-  readonly server: Pick<
-    ServerOptions,
-    "minSessionTimeoutMs" | "maxSessionTimeoutMs" | "commandWhitelist" | "limits"
-  >;
+  readonly server: Omit<ServerOptions, "serverId" | "tree">;
   readonly settings: TreeSettings;
   /**
    * How often the leader scans for empty containers and expired TTL znodes. Defaults to one minute.

@@ -1,6 +1,6 @@
 /**
  * Access control lists, with the schemes that Apache ZooKeeper enables by default: world, auth,
- * digest, ip and (as an identity only) super.
+ * digest, ip and (as an identity only) super. The sasl scheme is optional.
  *
  * ZooKeeper's quirks are reproduced: an empty list allows everything, and id validation follows
  * Java's String.split and Integer.parseInt.
@@ -49,8 +49,8 @@ export function isAllowed(list: readonly Acl[], request: AccessRequest): boolean
 }
 
 /**
- * Removes duplicates and expands "auth" to the client's digest identities, like ZooKeeper's
- * fixupACL. Returns undefined if the list is invalid.
+ * Removes duplicates and expands "auth" to the client's digest and SASL identities, like
+ * ZooKeeper's fixupACL. Returns undefined if the list is invalid.
  */
 export function fixupAcl(
   list: readonly Acl[],
@@ -64,7 +64,7 @@ export function fixupAcl(
   if (unique.length > MAX_ACL_ENTRIES) return undefined;
   for (const acl of unique) {
     if (acl.id.scheme === "auth") {
-      const authenticated = identities.filter(({ scheme }) => scheme === "digest");
+      const authenticated = identities.filter(({ scheme }) => ["digest", "sasl"].includes(scheme));
       if (authenticated.length === 0) return undefined;
       for (const id of authenticated) fixed.push({ perms: acl.perms, id });
     } else {
@@ -109,6 +109,7 @@ function isAnyone({ scheme, id }: Id): boolean {
 
 function isValid({ scheme, id }: Id, settings: TreeSettings): boolean {
   if (scheme === "digest") return isDigestId(id);
+  if (scheme === "sasl") return settings.saslAcls === true && isPrincipalName(id);
   return scheme === "ip" && isAddressPattern(id, settings);
 }
 
@@ -120,9 +121,16 @@ function isDigestId(id: string): boolean {
   return /^[^:]*:[^:]+:*$/.test(id);
 }
 
+/** ZooKeeper requires a SASL id with an "@" to have the Kerberos form `name[/host]@realm`. */
+function isPrincipalName(id: string): boolean {
+  return !id.includes("@") || /^[^/@]*(?:\/[^/@]*)?@[^/@]*$/.test(id);
+}
+
 function matches(identity: Identity, { scheme, id }: Id, settings: TreeSettings): boolean {
   if (identity.scheme !== scheme) return false;
   if (scheme === "digest") return identity.id === id;
+  // As in ZooKeeper, the SASL user named "super" matches every sasl entry.
+  if (scheme === "sasl") return identity.id === id || identity.id === "super";
   return scheme === "ip" && matchesAddress(identity.id, id, settings);
 }
 

@@ -22,7 +22,7 @@ const FIELDS_V1 = {
 /** The settings in version 1 of batches and of the meta record. */
 export const treeSettingsV1 = record(FIELDS_V1);
 
-export const treeSettings = record({
+const FIELDS_V2 = {
   ...FIELDS_V1,
   /** See quota.ts. Absent in version 1, whose batches must replay without a limit. */
   quota: optional(
@@ -32,6 +32,16 @@ export const treeSettings = record({
       clusterDigest: str,
     }),
   ),
+};
+
+/** The settings in version 2 of batches and of the meta record. */
+export const treeSettingsV2 = record(FIELDS_V2);
+
+/** The fields added in version 3 are absent in older batches, which must replay without them. */
+export const treeSettings = record({
+  ...FIELDS_V2,
+  /** Allows "sasl" entries in new ACLs. */
+  saslAcls: optional(bool),
 });
 export type TreeSettings = TypeOf<typeof treeSettings>;
 
@@ -51,6 +61,7 @@ export function isSameSettings(left: TreeSettings, right: TreeSettings): boolean
     left.ipv6Acls === right.ipv6Acls &&
     left.quota?.maxBytes === right.quota?.maxBytes &&
     left.quota?.clusterDigest === right.quota?.clusterDigest &&
+    left.saslAcls === right.saslAcls &&
     Buffer.compare(left.config, right.config) === 0
   );
 }

@@ -83,6 +83,7 @@ export function computeDigest({ sum, hasher, ...tree }: Tree): bigint {
     hasher.number(settings.quota.maxBytes);
     hasher.text(settings.quota.clusterDigest);
   }
+  if (settings.saslAcls !== undefined) hasher.word(packFlags([settings.saslAcls]));
   hasher.finish();
   const total = { ...sum };
   addHash(total, hasher);

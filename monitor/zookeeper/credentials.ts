@@ -60,7 +60,16 @@ export function authenticate(
   if (scheme !== "digest" || auth === undefined) return undefined;
   const id = digestId(decodeUtf8Lossy(auth));
   const isSuper = superDigest !== "" && id === superDigest;
-  const added = withIdentity(client.identities, { scheme: "digest", id });
+  return addIdentity(client.identities, { scheme: "digest", id }, isSuper);
+}
+
+/** Returns undefined if the identities would exceed their limits. */
+export function addIdentity(
+  identities: readonly Identity[],
+  identity: Identity,
+  isSuper: boolean,
+): readonly Identity[] | undefined {
+  const added = withIdentity(identities, identity);
   if (added === undefined || !isSuper) return added;
   return withIdentity(added, { scheme: "super", id: "" }, MAX_IDENTITIES);
 }

@@ -4,6 +4,7 @@
  */
 
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
+import { encode } from "../../cluster/wire/codec.ts";
 import { viewOf } from "../../cluster/wire/reader.ts";
 import { ERRORS } from "../../cluster/zookeeper/protocol/errors.ts";
 import {
@@ -11,6 +12,7 @@ import {
   getSASLRequest,
   OPCODES,
   reconfigRequest,
+  setSASLResponse,
 } from "../../cluster/zookeeper/protocol/records.ts";
 import { lastZxid } from "../tree/state.ts";
 import {
@@ -31,12 +33,13 @@ import { executeLocal } from "./local-requests.ts";
 import { isOutputFull, writeReply } from "./output.ts";
 import type { PendingRequest, RequestKind } from "./request-queue.ts";
 import { isExpensiveRead, isReadThrottled, isWrite, routeOf } from "./request-queue.ts";
+import { evaluateSaslToken } from "./sasl.ts";
 import type { Client, ServerState } from "./server-state.ts";
 import { addLatency } from "./server-state.ts";
 
 const HEADER_SIZE = 8;
 const MAX_BACKLOGS_PER_STEP = 256;
-/** ZooKeeper's response to SASL when it is disabled: a null token. */
+/** ZooKeeper's response to SASL when it is disabled or has failed: a null token. */
 const NULL_BUFFER = new Uint8Array([0xff, 0xff, 0xff, 0xff]);
 
 type ParsedRequest = Pick<PendingRequest, "xid" | "op" | "body" | "receivedAtMs">;
@@ -217,11 +220,38 @@ function handleAuth(state: ServerState, client: Client, parsed: ParsedRequest): 
 
 function handleSasl(state: ServerState, client: Client, parsed: ParsedRequest): void {
   // ZooKeeper also closes the connection on a null token.
-  if (tryDecode(getSASLRequest, parsed.body)?.token === undefined) {
+  const token = tryDecode(getSASLRequest, parsed.body)?.token;
+  if (token === undefined) {
     destroyClient(state, client, "malformed SASL token");
     return;
   }
-  queueResponse(state, client, parsed, { zxid: 0, error: ERRORS.OK, response: NULL_BUFFER });
+  const { sasl } = state.options;
+  if (sasl === undefined) {
+    queueResponse(state, client, parsed, { zxid: 0, error: ERRORS.OK, response: NULL_BUFFER });
+    return;
+  }
+  const wasFinished = client.sasl.phase === "finished";
+  const result = evaluateSaslToken(sasl, client, token);
+  if ("token" in result) {
+    const response = encode(setSASLResponse, { token: result.token });
+    queueResponse(state, client, parsed, { zxid: 0, error: ERRORS.OK, response });
+    return;
+  }
+  // Report one failure per connection: a client that stays connected could flood the log.
+  if (!wasFinished) {
+    state.counts.authFailures += 1;
+    const message = `SASL authentication failed: ${result.problem}`;
+    state.effects.push({
+      type: "log",
+      level: "warn",
+      message,
+      fields: { address: client.address },
+    });
+  }
+  const error = sasl.allowFailedClients ? ERRORS.OK : ERRORS.AUTHFAILED;
+  const isLast = error !== ERRORS.OK;
+  if (isLast) client.ignoresInput = true;
+  queueResponse(state, client, parsed, { zxid: 0, error, response: NULL_BUFFER, isLast });
 }
 
 /** Queues a response that is already known. */

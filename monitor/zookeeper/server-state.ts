@@ -7,6 +7,7 @@ import type { Entry, Identity } from "../tree/batch.ts";
 import { allowedShare } from "../tree/quota.ts";
 import type { Tree } from "../tree/state.ts";
 import { type PendingRequest, RequestQueue } from "./request-queue.ts";
+import { NEW_EXCHANGE, type SaslExchange, type SaslOptions } from "./sasl.ts";
 import { WatchTable } from "./watch-table.ts";
 
 export interface ServerLimits {
@@ -68,6 +69,8 @@ export interface ServerOptions {
   /** The allowed four-letter commands, or "*" for all. */
   readonly commandWhitelist: ReadonlySet<string>;
   readonly limits?: Partial<ServerLimits>;
+  /** If absent, SASL is disabled. */
+  readonly sasl?: SaslOptions | undefined;
 }
 
 /**
@@ -96,6 +99,7 @@ export interface Client {
    */
   sentReadOnly: boolean;
   identities: readonly Identity[];
+  sasl: SaslExchange;
   /** The createSession or attachSession entry in flight. */
   handshakeEntry: Entry | undefined;
   /** Sequence number of the last write. */
@@ -274,6 +278,7 @@ export function newClient(
     timeoutMs: 0,
     sentReadOnly: false,
     identities: [],
+    sasl: NEW_EXCHANGE,
     handshakeEntry: undefined,
     sequence: 0,
     syncCount: 0,

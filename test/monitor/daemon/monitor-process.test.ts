@@ -176,6 +176,13 @@ describe("a running monitor", () => {
     await Promise.all([outsider.close(), daemon.close()]);
   });
 
+  test("refuses to run with a missing or invalid JAAS file", async () => {
+    const file = join(directory, "jaas.conf");
+    await expect(run(`kelp.jaasFile=${file}`)).rejects.toThrow("cannot read kelp.jaasFile: ENOENT");
+    await writeFile(file, "Server {");
+    await expect(run(`kelp.jaasFile=${file}`)).rejects.toThrow(`${file}:1:9: expected a login`);
+  });
+
   test("releases its ports and store on shutdown", async () => {
     const { port } = await run();
     await shutdown.close();

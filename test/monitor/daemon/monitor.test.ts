@@ -159,11 +159,11 @@ describe("Monitor", () => {
     void handler.receive({ from: monitorName(2), message: HELLO, payload: EMPTY });
     const entries = [{ round: 1, size: 1 }];
     const message = { type: "chosen", prevSlot: 0, commit: 1, entries } as const;
-    void handler.receive({ from: monitorName(2), message, payload: Uint8Array.of(3) });
+    void handler.receive({ from: monitorName(2), message, payload: Uint8Array.of(99) });
     await run(100);
     expect(failures).toHaveLength(1);
     expect(String(failures[0])).toMatch(
-      /wrote slot 1: unsupported version 3, .*; upgrade Kelp on this member$/,
+      /wrote slot 1: unsupported version 99, .*; upgrade Kelp on this member$/,
     );
     expect(failures[0]).toMatchObject({ code: "PROGRAM_OUTDATED" });
   });

@@ -303,6 +303,7 @@ describe("batch encoding", () => {
     { quota: { maxBytes: 1, clusterDigest: "" } },
     { extendedTypes: true },
     { ipv6Acls: false },
+    { saslAcls: true },
     { config: Uint8Array.of(1) },
   ])("settings differ if %j differs", (difference) => {
     expect(isSameSettings(DEFAULT_SETTINGS, { ...DEFAULT_SETTINGS, ...difference })).toBe(false);

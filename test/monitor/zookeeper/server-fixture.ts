@@ -30,6 +30,7 @@ import type { ServerEffect } from "../../../monitor/zookeeper/server-state.ts";
 import {
   createServer,
   type ServerLimits,
+  type ServerOptions,
   type ServerState,
 } from "../../../monitor/zookeeper/server-state.ts";
 
@@ -175,6 +176,7 @@ export interface ServerFixtureOptions {
   readonly limits?: Partial<ServerLimits>;
   readonly commands?: readonly string[];
   readonly isServing?: boolean;
+  readonly server?: Partial<ServerOptions>;
 }
 
 /** The client's connection as log entries identify it. */
@@ -203,6 +205,7 @@ export class ServerFixture {
         maxSessionTimeoutMs: 40_000,
         commandWhitelist: new Set(options.commands ?? ["*"]),
         limits: options.limits ?? {},
+        ...options.server,
       },
       this.nowMs,
     );
