@@ -71,16 +71,26 @@ const juteMaxBuffer: Setting<number> = {
 
 /** A session timeout. As in ZooKeeper, -1 selects the default. */
 const timeoutMs = integer({ min: -1, default: -1 });
+
+function splitList(value: string): string[] {
+  return value
+    .split(",")
+    .map((item) => item.trim())
+    .filter((item) => item);
+}
+
 const commandList: Setting<ReadonlySet<string>> = {
   default: new Set(["srvr"]),
   expects: "a comma-separated list of four-letter commands, or *",
-  parse: (value) =>
-    new Set(
-      value
-        .split(",")
-        .map((command) => command.trim())
-        .filter((command) => command),
-    ),
+  parse: (value) => new Set(splitList(value)),
+};
+const schemeList: Setting<readonly string[]> = {
+  default: [],
+  expects: "a comma-separated list of digest, sasl or ip",
+  parse: (value) => {
+    const schemes = splitList(value);
+    return schemes.every((name) => ["digest", "sasl", "ip"].includes(name)) ? schemes : undefined;
+  },
 };
 const digest: Setting<string | undefined> = {
   default: undefined,
@@ -107,6 +117,9 @@ export const ZOO_SETTINGS = {
   "4lw.commands.whitelist": commandList,
   "DigestAuthenticationProvider.superDigest": digest,
   allowSaslFailedClients: flag(false),
+  sessionRequireClientSASLAuth: flag(false),
+  "enforce.auth.enabled": flag(false),
+  "enforce.auth.schemes": schemeList,
   skipACL: skipAcl,
   extendedTypesEnabled: flag(false),
   "jute.maxbuffer": juteMaxBuffer,
@@ -135,8 +148,6 @@ export type ZooKey = keyof typeof ZOO_SETTINGS;
  * file asks for, so enabling one is an error.
  */
 export const UNSUPPORTED_SECURITY_SETTINGS: ReadonlyMap<string, string> = new Map([
-  ["enforce.auth.enabled", "enforcing client authentication is not supported"],
-  ["sessionRequireClientSASLAuth", "enforcing client authentication is not supported"],
   ["sslQuorum", "peer encryption is not supported; authenticate peers with kelp.clusterKeyFile"],
   ["quorum.auth.serverRequireSasl", "peers do not use SASL; use kelp.clusterKeyFile"],
   ["quorum.auth.learnerRequireSasl", "peers do not use SASL; use kelp.clusterKeyFile"],

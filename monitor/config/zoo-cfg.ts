@@ -47,6 +47,8 @@ export interface ZooCfg {
   readonly jaasFile: string | undefined;
   readonly saslSuperUsers: ReadonlySet<string>;
   readonly allowSaslFailedClients: boolean;
+  /** Clients must authenticate with one of these schemes. If unset, they need not. */
+  readonly requiredSchemes: readonly string[] | undefined;
   readonly skipAcl: boolean;
   readonly extendedTypes: boolean;
   readonly quorumListenOnAllIps: boolean;
@@ -318,6 +320,7 @@ function buildConfig(state: ParseState, path: string): ZooCfg | undefined {
     jaasFile: getSetting(state, "kelp.jaasFile"),
     saslSuperUsers: new Set(state.superUsers.values()),
     allowSaslFailedClients: getSetting(state, "allowSaslFailedClients"),
+    requiredSchemes: readRequiredSchemes(state, path),
     skipAcl: getSetting(state, "skipACL"),
     extendedTypes: getSetting(state, "extendedTypesEnabled"),
     quorumListenOnAllIps: getSetting(state, "quorumListenOnAllIPs"),
@@ -361,6 +364,33 @@ function readListenAddress(
     state.problems.push(`${formatPosition(entry.position)}: ${problem}`);
   }
   return undefined;
+}
+
+/** As in ZooKeeper, `sessionRequireClientSASLAuth` overrides `enforce.auth.*`. */
+function readRequiredSchemes(state: ParseState, path: string): readonly string[] | undefined {
+  const requiresSasl = getSetting(state, "sessionRequireClientSASLAuth");
+  if (!requiresSasl && !getSetting(state, "enforce.auth.enabled")) return undefined;
+  const schemes = requiresSasl ? ["sasl"] : getSetting(state, "enforce.auth.schemes");
+  if (schemes.length === 0) {
+    state.problems.push(
+      `${path}: enforce.auth.enabled requires enforce.auth.schemes; set it to sasl or digest`,
+    );
+  }
+  if (schemes.includes("sasl") && !state.entries.has("kelp.jaasFile")) {
+    state.problems.push(`${path}: clients must use SASL, but it is disabled; set kelp.jaasFile`);
+  }
+  const openScheme = schemes.find((scheme) => scheme !== "sasl");
+  if (openScheme !== undefined) {
+    state.warnings.push(
+      `${path}: enforce.auth.schemes includes ${openScheme}, in which any client can obtain an ` +
+        "identity; list only sasl to keep unknown clients out",
+    );
+  } else if (!state.entries.has("kelp.clusterKeyFile")) {
+    state.warnings.push(
+      `${path}: Kelp's daemons do not use SASL and will be rejected; set kelp.clusterKeyFile to admit them`,
+    );
+  }
+  return schemes;
 }
 
 /** The controller authenticates to OSDs and operators, so it requires the cluster key. */

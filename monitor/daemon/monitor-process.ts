@@ -132,7 +132,7 @@ async function run(options: RunOptions): Promise<RunningMonitor> {
   for (const warning of cfg.warnings) log.warn(warning);
   const key = options.clusterKey ?? (await loadClusterKey(cfg, log));
   const settings = buildTreeSettings(cfg, key);
-  const server = await buildServerOptions(cfg);
+  const server = await buildServerOptions(cfg, key);
   const store = options.store ?? (await openStore(cfg));
   shutdown.register({ name: "store", phase: "close stores", close: () => store.close() });
 
@@ -192,13 +192,18 @@ async function run(options: RunOptions): Promise<RunningMonitor> {
   return { monitor, clientAddress, httpAddress };
 }
 
-async function buildServerOptions(cfg: ZooCfg): Promise<MonitorOptions["server"]> {
+async function buildServerOptions(
+  cfg: ZooCfg,
+  key?: Uint8Array,
+): Promise<MonitorOptions["server"]> {
+  const clusterDigest = key && deriveCoordinatorIdentity(key).digest;
   return {
     minSessionTimeoutMs: cfg.minSessionTimeoutMs,
     maxSessionTimeoutMs: cfg.maxSessionTimeoutMs,
     commandWhitelist: cfg.commandWhitelist,
     limits: { requests: cfg.globalOutstandingLimit, watchBytes: MEMORY_BUDGET_BYTES },
     sasl: await loadSaslOptions(cfg),
+    requiredAuth: cfg.requiredSchemes && { schemes: cfg.requiredSchemes, clusterDigest },
   };
 }
 

@@ -74,6 +74,30 @@ export function addIdentity(
   return withIdentity(added, { scheme: "super", id: "" }, MAX_IDENTITIES);
 }
 
+/** ZooKeeper's `enforce.auth.*` settings. */
+export interface RequiredAuth {
+  /** A client needs an identity in one of these schemes. */
+  readonly schemes: readonly string[];
+  /** The digest identity that is derived from the cluster key, if this monitor has the key. */
+  readonly clusterDigest: string | undefined;
+}
+
+/**
+ * Kelp's daemons and CLI have only digest credentials, so the cluster's identity and the super user
+ * are accepted whichever schemes are required.
+ */
+export function hasRequiredAuth(
+  { schemes, clusterDigest }: RequiredAuth,
+  identities: readonly Identity[],
+): boolean {
+  return identities.some(
+    ({ scheme, id }) =>
+      schemes.includes(scheme) ||
+      scheme === "super" ||
+      (scheme === "digest" && id === clusterDigest),
+  );
+}
+
 /** The user name that whoAmI reports. For a digest identity it omits the hash. */
 export function formatUserName({ scheme, id }: Identity): string {
   if (scheme === "digest") return id.split(":")[0] ?? "";

@@ -26,7 +26,7 @@ import {
   setBacklog,
   touchSession,
 } from "./connection.ts";
-import { authenticate } from "./credentials.ts";
+import { authenticate, hasRequiredAuth } from "./credentials.ts";
 import { forwardHeldWrites, forwardNewWrite, scheduleSync } from "./forwarding.ts";
 import { tryDecode } from "./handshake.ts";
 import { executeLocal } from "./local-requests.ts";
@@ -124,7 +124,12 @@ function processPacket(
   const op = int32At(packet, 4);
   const body = viewOf(packet, HEADER_SIZE, packet.byteLength - HEADER_SIZE);
   const parsed = { xid, op, body, receivedAtMs: nowMs };
-  switch (routeOf(op)) {
+  const route = routeOf(op);
+  if (route !== "auth" && route !== "sasl" && !maySendRequests(state, client)) {
+    rejectUnauthenticated(state, client, parsed);
+    return;
+  }
+  switch (route) {
     case "read":
       handleLocal(state, client, parsed);
       return;
@@ -154,6 +159,18 @@ function processPacket(
       queueResponse(state, client, parsed, { zxid: -1, error: ERRORS.UNIMPLEMENTED, isLast: true });
       return;
   }
+}
+
+function maySendRequests({ options: { requiredAuth } }: ServerState, client: Client): boolean {
+  return requiredAuth === undefined || hasRequiredAuth(requiredAuth, client.identities);
+}
+
+/** As in ZooKeeper, the error is the same for all schemes, and the session is left to expire. */
+function rejectUnauthenticated(state: ServerState, client: Client, parsed: ParsedRequest): void {
+  state.counts.authFailures += 1;
+  client.ignoresInput = true;
+  const error = ERRORS.SESSIONCLOSEDREQUIRESASLAUTH;
+  queueResponse(state, client, parsed, { zxid: 0, error, isLast: true });
 }
 
 function handleLocal(state: ServerState, client: Client, parsed: ParsedRequest): void {
@@ -225,7 +242,7 @@ function handleSasl(state: ServerState, client: Client, parsed: ParsedRequest): 
     destroyClient(state, client, "malformed SASL token");
     return;
   }
-  const { sasl } = state.options;
+  const { sasl, requiredAuth } = state.options;
   if (sasl === undefined) {
     queueResponse(state, client, parsed, { zxid: 0, error: ERRORS.OK, response: NULL_BUFFER });
     return;
@@ -248,7 +265,9 @@ function handleSasl(state: ServerState, client: Client, parsed: ParsedRequest): 
       fields: { address: client.address },
     });
   }
-  const error = sasl.allowFailedClients ? ERRORS.OK : ERRORS.AUTHFAILED;
+  const optionalError = sasl.allowFailedClients ? ERRORS.OK : ERRORS.AUTHFAILED;
+  const isRequired = requiredAuth?.schemes.includes("sasl") === true;
+  const error = isRequired ? ERRORS.SESSIONCLOSEDREQUIRESASLAUTH : optionalError;
   const isLast = error !== ERRORS.OK;
   if (isLast) client.ignoresInput = true;
   queueResponse(state, client, parsed, { zxid: 0, error, response: NULL_BUFFER, isLast });
@@ -301,6 +320,8 @@ function drainQueue(state: ServerState, client: Client, nowMs: number): void {
     if (isExpensiveRead(op)) client.expensiveReadCount -= 1;
     if (!isLast) continue;
     if (error === ERRORS.AUTHFAILED) endClient(state, client, "authentication failed", "warn");
+    else if (error === ERRORS.SESSIONCLOSEDREQUIRESASLAUTH)
+      endClient(state, client, "the client has not authenticated with a required scheme", "warn");
     else if (error === ERRORS.SESSIONEXPIRED) endClient(state, client, "session expired");
     else endClient(state, client, `closed after the response to opcode ${op}`, "debug");
     return;

@@ -6,6 +6,7 @@ import type { Writer } from "../../cluster/wire/writer.ts";
 import type { Entry, Identity } from "../tree/batch.ts";
 import { allowedShare } from "../tree/quota.ts";
 import type { Tree } from "../tree/state.ts";
+import type { RequiredAuth } from "./credentials.ts";
 import { type PendingRequest, RequestQueue } from "./request-queue.ts";
 import { NEW_EXCHANGE, type SaslExchange, type SaslOptions } from "./sasl.ts";
 import { WatchTable } from "./watch-table.ts";
@@ -71,6 +72,8 @@ export interface ServerOptions {
   readonly limits?: Partial<ServerLimits>;
   /** If absent, SASL is disabled. */
   readonly sasl?: SaslOptions | undefined;
+  /** If absent, clients need not authenticate. */
+  readonly requiredAuth?: RequiredAuth | undefined;
 }
 
 /**

@@ -71,7 +71,9 @@ async function readOrCreateKey({
   keyFile,
 }: ClusterLocation): Promise<{ readonly isNew: boolean; readonly key: Uint8Array }> {
   if (existsSync(keyFile)) return { isNew: false, key: await readClusterKey(keyFile) };
-  await withClient({ server: coordinator, flag: "--coordinator" }, async (client) => {
+  // There is no key yet. A server that requires the digest scheme accepts any password.
+  const auth = ["digest:kelp-init:"];
+  await withClient({ server: coordinator, flag: "--coordinator", auth }, async (client) => {
     if ((await client.exists(PATHS.cluster)) !== undefined)
       throw clusterExistsError({ coordinator, keyFile });
   });

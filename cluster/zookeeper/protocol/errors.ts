@@ -71,7 +71,8 @@ export const ERROR_DESCRIPTIONS: Readonly<Record<ErrorName, string>> = {
   NOWATCHER: "there is no such watch",
   REQUESTTIMEOUT: "the request timed out; it may or may not have taken effect",
   RECONFIGDISABLED: "reconfiguration is disabled on the server",
-  SESSIONCLOSEDREQUIRESASLAUTH: "the server requires SASL authentication",
+  SESSIONCLOSEDREQUIRESASLAUTH:
+    "the server requires authentication; Kelp's daemons and commands need the key in the monitors' kelp.clusterKeyFile, and kelp znode needs --auth",
   QUOTAEXCEEDED:
     "the tree or this path is over its quota; delete znodes or raise the quota (kelp.maxTreeMiB on Kelp monitors)",
   THROTTLEDOP: "the server is overloaded and did not execute the request; retry later",

@@ -158,6 +158,13 @@ describe("errors are reported with their position", () => {
       ["sslQuorum=true"],
       [/^zoo\.cfg:2:1: sslQuorum: peer encryption/],
     ],
+    [
+      "enforcement without schemes",
+      ["enforce.auth.enabled=true"],
+      [/requires enforce.auth.schemes/],
+    ],
+    ["an unknown scheme", ["enforce.auth.schemes=sasl,x509"], [/list of digest, sasl or ip/]],
+    ["required SASL without users", ["sessionRequireClientSASLAuth=true"], [/set kelp.jaasFile/]],
     ["only observers", ["server.1=a:1:2:observer"], [/all servers are observers/]],
     ["several at once", ["tickTime=0", "clientPort="], [/tickTime is "0"/, /clientPort is ""/]],
   ];
@@ -361,6 +368,21 @@ test("parses any text, with positions inside it", () => {
       }
     }),
   );
+});
+
+describe("required authentication", () => {
+  const ENFORCE = ["enforce.auth.enabled=true", "enforce.auth.schemes=sasl, digest"];
+
+  test.each<[string[], string[] | undefined, RegExp]>([
+    [["enforce.auth.schemes=digest"], undefined, /^$/],
+    [ENFORCE, ["sasl", "digest"], /includes digest, in which any client/],
+    [[...ENFORCE, "sessionRequireClientSASLAuth=true"], ["sasl"], /set kelp.clusterKeyFile/],
+    [["sessionRequireClientSASLAuth=true", "kelp.clusterKeyFile=key"], ["sasl"], /^$/],
+  ])("%j requires %j", (lines, schemes, warning) => {
+    const cfg = parse("kelp.jaasFile=jaas.conf", ...lines);
+    expect(cfg.requiredSchemes).toEqual(schemes);
+    expect(cfg.warnings.join()).toMatch(warning);
+  });
 });
 
 describe("zoo.cfg keys", () => {

@@ -183,6 +183,23 @@ describe("a running monitor", () => {
     await expect(run(`kelp.jaasFile=${file}`)).rejects.toThrow(`${file}:1:9: expected a login`);
   });
 
+  test("admits only the cluster key without SASL when SASL is required", async () => {
+    const [keyFile, jaasFile] = [join(directory, "key"), join(directory, "jaas.conf")];
+    const key = await createKeyFile(keyFile);
+    await writeFile(jaasFile, 'Server { DigestLoginModule required user_a="b"; };');
+    const { running } = await run(
+      `kelp.clusterKeyFile=${keyFile}`,
+      `kelp.jaasFile=${jaasFile}`,
+      "sessionRequireClientSASLAuth=true",
+    );
+    const options = { network: tcpNetwork, clock: realClock, coordinator: running.clientAddress };
+    const daemon = openCoordinator({ ...options, key });
+    const outsider = openCoordinator({ ...options, key: new Uint8Array(key.byteLength) });
+    await daemon.create("/a");
+    await expect(outsider.exists("/a")).rejects.toThrow("kelp.clusterKeyFile");
+    await Promise.all([daemon.close(), outsider.close()]);
+  });
+
   test("releases its ports and store on shutdown", async () => {
     const { port } = await run();
     await shutdown.close();

@@ -2,9 +2,10 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { EMPTY_BYTES, utf8 } from "../../../cluster/base/bytes.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
-import { PERMS } from "../../../cluster/zookeeper/protocol/acl.ts";
+import { digestId, OPEN_ACL, PERMS } from "../../../cluster/zookeeper/protocol/acl.ts";
 import { ERRORS } from "../../../cluster/zookeeper/protocol/errors.ts";
 import { setSASLResponse, whoAmIResponse } from "../../../cluster/zookeeper/protocol/records.ts";
+import { DEFAULT_SETTINGS } from "../../../monitor/tree/settings.ts";
 import { MAX_RESPONSE_BYTES, verifyResponse } from "../../../monitor/zookeeper/digest-md5.ts";
 import type { SaslOptions } from "../../../monitor/zookeeper/sasl.ts";
 import type { ServerOptions } from "../../../monitor/zookeeper/server-state.ts";
@@ -132,6 +133,51 @@ describe("a SASL exchange", () => {
         expect(verifyResponse(hostile, "n", USERS)).toHaveProperty("problem");
       }),
     );
+  });
+});
+
+describe("required authentication", () => {
+  const REJECTED = ERRORS.SESSIONCLOSEDREQUIRESASLAUTH;
+  const CREATE = { path: "/a", data: EMPTY_BYTES, acl: OPEN_ACL, flags: 0 };
+  const requiring = (scheme: string) =>
+    setUp(
+      { allowFailedClients: true },
+      { requiredAuth: { schemes: [scheme], clusterDigest: digestId("kelp:key") } },
+    );
+
+  test.each<[string, (client: TestClient) => Uint8Array]>([
+    ["a read", (client) => client.packet("getData", { path: "/", watch: true })],
+    ["a write", (client) => client.packet("create", CREATE)],
+    ["a sync", (client) => client.packet("sync", { path: "/" })],
+    ["a ping", (client) => client.packet("ping", {})],
+  ])("rejects %s from an unauthenticated client and disconnects it", (_, packet) => {
+    const { fixture, client } = requiring("sasl");
+    client.send(packet(client), client.packet("create", CREATE));
+    expect([client.take(), client.state]).toEqual([[`1:${REJECTED}`], "ended"]);
+    expect([fixture.forwarded, fixture.syncs]).toEqual([[], []]);
+  });
+
+  test.each([
+    ["digest", "anyone:x", ERRORS.OK],
+    ["sasl", "kelp:key", ERRORS.OK],
+    ["sasl", "super:x", ERRORS.OK],
+    ["sasl", "kelp:guess", REJECTED],
+  ])("with scheme %s, the digest credentials %s give %i", (scheme, credentials, error) => {
+    const { fixture, client } = requiring(scheme);
+    const settings = { ...DEFAULT_SETTINGS, superDigest: digestId("super:x") };
+    fixture.apply([{ type: "settings", settings }]);
+    client.request("auth", { type: 0, scheme: "digest", auth: utf8(credentials) });
+    client.request("exists", { path: "/", watch: false });
+    expect(client.lastReply().err).toBe(error);
+  });
+
+  test("admits a SASL user, and overrides allowSaslFailedClients", () => {
+    const { fixture, client } = requiring("sasl");
+    logIn(client, ALICE);
+    expect(whoAmI(client)).toEqual(["sasl:alice"]);
+    const intruder = fixture.session();
+    expect(logIn(intruder, { ...ALICE, password: "guess" }).err).toBe(REJECTED);
+    expect(intruder.state).toBe("ended");
   });
 });
 

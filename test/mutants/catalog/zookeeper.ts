@@ -128,6 +128,14 @@ export const ZOOKEEPER_MUTANTS: readonly Mutant[] = [
     },
   },
   {
+    name: "zookeeper/unauthenticated-write",
+    invariant: "With enforce.auth, an unauthenticated client's request is not executed.",
+    file: "monitor/zookeeper/requests.ts",
+    find: 'route !== "sasl" && !maySendRequests',
+    replace: 'route !== "sasl" && routeOf(op) !== "write" && !maySendRequests',
+    killedBy: { test: "test/monitor/zookeeper/sasl.test.ts", title: "rejects a write" },
+  },
+  {
     name: "zookeeper/unconfirmed-sync",
     invariant: "A sync completes only after a quorum has confirmed the leader (M9).",
     file: "monitor/core/syncs.ts",
