@@ -122,6 +122,7 @@ export const ZOO_SETTINGS = {
   "enforce.auth.schemes": schemeList,
   skipACL: skipAcl,
   extendedTypesEnabled: flag(false),
+  enforceQuota: flag(false),
   "jute.maxbuffer": juteMaxBuffer,
   "metricsProvider.httpHost": text("0.0.0.0", "a local address"),
   "metricsProvider.httpPort": port,

@@ -51,6 +51,7 @@ export interface ZooCfg {
   readonly requiredSchemes: readonly string[] | undefined;
   readonly skipAcl: boolean;
   readonly extendedTypes: boolean;
+  readonly enforceQuota: boolean;
   readonly quorumListenOnAllIps: boolean;
   readonly clusterKeyFile: string | undefined;
   readonly allowUnauthenticatedPeers: boolean;
@@ -323,6 +324,7 @@ function buildConfig(state: ParseState, path: string): ZooCfg | undefined {
     requiredSchemes: readRequiredSchemes(state, path),
     skipAcl: getSetting(state, "skipACL"),
     extendedTypes: getSetting(state, "extendedTypesEnabled"),
+    enforceQuota: getSetting(state, "enforceQuota"),
     quorumListenOnAllIps: getSetting(state, "quorumListenOnAllIPs"),
     clusterKeyFile: getSetting(state, "kelp.clusterKeyFile"),
     allowUnauthenticatedPeers: getSetting(state, "kelp.allowUnauthenticatedPeers"),

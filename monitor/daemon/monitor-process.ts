@@ -356,6 +356,7 @@ export function buildTreeSettings(cfg: ZooCfg, key?: Uint8Array): TreeSettings {
     extendedTypes: cfg.extendedTypes,
     ipv6Acls: true,
     saslAcls: cfg.jaasFile !== undefined,
+    pathQuotas: { isEnforced: cfg.enforceQuota },
     quota: {
       maxBytes: cfg.maxTreeBytes || MEMORY_BUDGET_BYTES,
       clusterDigest: key === undefined ? "" : deriveCoordinatorIdentity(key).digest,

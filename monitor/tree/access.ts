@@ -15,6 +15,8 @@ export interface WriteContext extends Transaction {
   readonly identities: readonly Identity[];
   /** Remaining budget, in bytes, for the ACLs that this request assigns (see `aclBudget`). */
   aclBytesLeft: number;
+  /** Describes a quota that the request exceeded without being rejected. */
+  quotaWarning: string | undefined;
 }
 
 /**

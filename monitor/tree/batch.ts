@@ -161,6 +161,8 @@ export interface Outcome {
   /** The session that the entry refers to, if any. */
   readonly session?: SessionId | undefined;
   readonly triggers: readonly Trigger[];
+  /** Describes a quota that the entry exceeded without being rejected. */
+  readonly quotaWarning?: string | undefined;
 }
 
 /** A rejected batch changes nothing (invariant M2). Any other batch has one outcome per entry. */

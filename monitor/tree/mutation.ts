@@ -1,6 +1,7 @@
 /**
  * The primitive tree mutations. Callers validate first. These functions maintain the derived state:
- * the digest, the dirty set, the owner indexes, the undo log of a multi and the watch triggers.
+ * the digest, the dirty set, the owner indexes, quota usage, the undo log of a multi and the watch
+ * triggers.
  */
 
 import { assertDefined } from "../../cluster/base/assert.ts";
@@ -14,6 +15,14 @@ import {
   javaHash,
   MIN_CHILDREN_LOG2,
 } from "./java-order.ts";
+import {
+  encodeUsage,
+  findPathQuota,
+  measureSubtree,
+  parseStatsPath,
+  readUsage,
+  type Usage,
+} from "./path-quota.ts";
 import type { Session } from "./session-table.ts";
 import type { Tree } from "./state.ts";
 import {
@@ -81,6 +90,8 @@ export function createZnode(tree: Tree, transaction: Transaction, node: NewZnode
   afterChange(tree, id);
   countCreation(tree, parent, zxid);
   afterChange(tree, parent);
+  addUsage(tree, node.path, { count: 1, bytes: node.data?.byteLength ?? 0 });
+  recountUsage(tree, id);
   triggers.push(buildTrigger(tree, id, { type: "nodeCreated", zxid }));
   triggers.push(buildTrigger(tree, parent, { type: "nodeChildrenChanged", zxid }));
   return id;
@@ -124,6 +135,7 @@ export function deleteZnode(tree: Tree, { zxid, triggers }: Transaction, id: Zno
   tree.removedPaths.add(path);
   znodes.setDouble(parent, PZXID, Math.max(zxid, znodes.double(parent, PZXID)));
   afterChange(tree, parent);
+  addUsage(tree, path, { count: -1, bytes: -packedSize(znodes.data(id)) });
   if (undo === undefined) {
     tree.acls.release(znodes.int(id, ACL));
     znodes.free(id);
@@ -144,6 +156,8 @@ export function changeData(
   { data, version }: DataChange,
 ): void {
   const { znodes } = tree;
+  const growth = (data?.byteLength ?? 0) - packedSize(znodes.data(id));
+  if (growth !== 0) addUsage(tree, znodes.pathOf(id), { count: 0, bytes: growth });
   beforeChange(tree, id);
   setData(tree, id, data);
   znodes.setInt(id, VERSION, version);
@@ -229,6 +243,31 @@ function hashZnode({ znodes, acls, hasher }: Tree, id: ZnodeId): void {
   hasher.word(znodes.int(id, OP_INDEX));
   hasher.word(znodes.int(id, CHILDREN_LOG2));
   hasher.finish();
+}
+
+// Quota usage (see path-quota.ts).
+
+function addUsage(tree: Tree, path: string, change: Usage): void {
+  const quota = findPathQuota(tree, path);
+  if (quota === undefined) return;
+  const { count, bytes } = readUsage(tree, quota.stats);
+  writeUsage(tree, quota.stats, { count: count + change.count, bytes: bytes + change.bytes });
+}
+
+/** If the znode is the stats znode of a quota, sets it to the current usage. */
+export function recountUsage(tree: Tree, id: ZnodeId): void {
+  const path = parseStatsPath(tree, tree.znodes.pathOf(id));
+  if (path === undefined) return;
+  const usage = measureSubtree(tree, path);
+  tree.countedInBatch += usage.count;
+  writeUsage(tree, id, usage);
+}
+
+/** As in ZooKeeper, this changes neither the version nor the mzxid, and fires no watch. */
+function writeUsage(tree: Tree, stats: ZnodeId, usage: Usage): void {
+  beforeChange(tree, stats);
+  setData(tree, stats, encodeUsage(usage));
+  afterChange(tree, stats);
 }
 
 // Ephemeral znodes of a session.

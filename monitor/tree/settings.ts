@@ -42,6 +42,8 @@ export const treeSettings = record({
   ...FIELDS_V2,
   /** Allows "sasl" entries in new ACLs. */
   saslAcls: optional(bool),
+  /** Enables quota accounting (see path-quota.ts), and optionally hard limits. */
+  pathQuotas: optional(record({ isEnforced: bool })),
 });
 export type TreeSettings = TypeOf<typeof treeSettings>;
 
@@ -62,6 +64,7 @@ export function isSameSettings(left: TreeSettings, right: TreeSettings): boolean
     left.quota?.maxBytes === right.quota?.maxBytes &&
     left.quota?.clusterDigest === right.quota?.clusterDigest &&
     left.saslAcls === right.saslAcls &&
+    left.pathQuotas?.isEnforced === right.pathQuotas?.isEnforced &&
     Buffer.compare(left.config, right.config) === 0
   );
 }

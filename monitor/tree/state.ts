@@ -48,6 +48,8 @@ export interface Tree {
   /** The lower half of the last zxid. */
   counter: number;
   rulesVersion: number;
+  /** Znodes visited to count quota usage since the start of the current batch. */
+  countedInBatch: number;
   /** Set while a multi is being applied. */
   undo: UndoLog | undefined;
 }
@@ -72,6 +74,7 @@ export function createState(): Tree {
     nextIndex: 0,
     counter: 0,
     rulesVersion: RULES_VERSION,
+    countedInBatch: 0,
     undo: undefined,
   };
 }

@@ -6,7 +6,8 @@
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { EMPTY_BYTES, equalBytes } from "../../cluster/base/bytes.ts";
 import { type Acl, OPEN_ACL, READ_ACL } from "../../cluster/zookeeper/protocol/acl.ts";
-import { addZnode, afterChange, changeData, type Transaction } from "./mutation.ts";
+import { addZnode, afterChange, changeData, recountUsage, type Transaction } from "./mutation.ts";
+import { QUOTA_ROOT, walkSubtree } from "./path-quota.ts";
 import type { TreeSettings } from "./settings.ts";
 import type { Tree } from "./state.ts";
 import { AVERSION, NO_OWNER, NO_ZNODE, OP_INDEX, unpackBytes, type ZnodeId } from "./znode.ts";
@@ -15,7 +16,7 @@ import { AVERSION, NO_OWNER, NO_ZNODE, OP_INDEX, unpackBytes, type ZnodeId } fro
 export const SYSTEM_PATHS = {
   root: "/",
   zookeeper: "/zookeeper",
-  quota: "/zookeeper/quota",
+  quota: QUOTA_ROOT,
   config: "/zookeeper/config",
 } as const;
 
@@ -52,7 +53,10 @@ export function addSystemNodes(tree: Tree): void {
 export function applySettings(tree: Tree, transaction: Transaction, settings: TreeSettings): void {
   // Copy, so that the decoded view does not keep the whole batch alive.
   const config = Uint8Array.from(settings.config);
+  const wasCounting = tree.settings.pathQuotas !== undefined;
   tree.settings = { ...settings, config };
+  // Quotas that were created before accounting was enabled have stale stats.
+  if (!wasCounting) for (const id of walkSubtree(tree, QUOTA_ROOT)) recountUsage(tree, id);
   const id = assertDefined(tree.znodes.find(SYSTEM_PATHS.config), "the config znode");
   const current = unpackBytes(tree.znodes.data(id)) ?? EMPTY_BYTES;
   if (equalBytes(current, config)) return;

@@ -55,6 +55,7 @@ export function applyBatch(tree: Tree, batch: Batch, observe?: EntryObserver): B
     tree.counter = 0;
   }
   tree.nextIndex = batch.index + 1;
+  tree.countedInBatch = 0;
   const outcomes = batch.entries.map((entry) => {
     const outcome = applyEntry(tree, entry, batch);
     observe?.(entry, outcome);
@@ -84,6 +85,7 @@ export function computeDigest({ sum, hasher, ...tree }: Tree): bigint {
     hasher.text(settings.quota.clusterDigest);
   }
   if (settings.saslAcls !== undefined) hasher.word(packFlags([settings.saslAcls]));
+  if (settings.pathQuotas !== undefined) hasher.word(packFlags([settings.pathQuotas.isEnforced]));
   hasher.finish();
   const total = { ...sum };
   addHash(total, hasher);
@@ -204,7 +206,7 @@ function runTransaction(
 ): Outcome {
   tree.counter += 1;
   const triggers: Trigger[] = [];
-  const { error, response } = apply({
+  const context: WriteContext = {
     zxid: lastZxid(tree),
     wallMs,
     opIndex: 0,
@@ -212,9 +214,19 @@ function runTransaction(
     session,
     identities,
     aclBytesLeft,
-  });
+    quotaWarning: undefined,
+  };
+  const { error, response } = apply(context);
   const sessionId = session === NO_CLIENT.session ? undefined : session;
-  return { kind: "applied", zxid: lastZxid(tree), error, response, session: sessionId, triggers };
+  return {
+    kind: "applied",
+    zxid: lastZxid(tree),
+    error,
+    response,
+    session: sessionId,
+    triggers,
+    quotaWarning: context.quotaWarning,
+  };
 }
 
 /** The outcome of an entry that consumes no zxid. */

@@ -19,6 +19,7 @@ import {
 import { aclCost } from "./acl.ts";
 import type { EntryOf } from "./batch.ts";
 import { changeAcl, changeData, createZnode, deleteZnode, type Transaction } from "./mutation.ts";
+import { exceedsPathQuota, validateQuotaZnode } from "./path-quota.ts";
 import { allowedShare, exceedsQuota, ZNODE_OVERHEAD } from "./quota.ts";
 import type { Tree } from "./state.ts";
 import { isSystemPath } from "./system-nodes.ts";
@@ -107,7 +108,11 @@ export function applyCreate(
   if (error !== undefined) return { error };
   const maxCount = MAX_ZNODES * allowedShare(tree.settings, identities);
   if (tree.znodes.count >= maxCount) return { error: ERRORS.SYSTEMERROR };
-  const growth = ZNODE_OVERHEAD + path.length + (command.data?.byteLength ?? 0) + aclCost(acl);
+  const bytes = command.data?.byteLength ?? 0;
+  if (exceedsPathQuota(tree, context, path, { count: 1, bytes })) {
+    return { error: ERRORS.QUOTAEXCEEDED };
+  }
+  const growth = ZNODE_OVERHEAD + path.length + bytes + aclCost(acl);
   if (exceedsQuota(tree, identities, growth)) return { error: ERRORS.QUOTAEXCEEDED };
   const id = createZnode(tree, context, {
     path,
@@ -128,7 +133,7 @@ function validateNewPath(
   if (!isValidPath(path)) return ERRORS.BADARGUMENTS;
   if (znodes.find(path) !== undefined) return ERRORS.NODEEXISTS;
   if (isEphemeral(znodes.double(parent, OWNER), settings)) return ERRORS.NOCHILDRENFOREPHEMERALS;
-  return undefined;
+  return validateQuotaZnode(tree, path);
 }
 
 /** Rejects createTTL without a TTL, which ZooKeeper accepts and then crashes on. */
@@ -234,9 +239,12 @@ export function applySetData(
   if (!isValidPath(command.path)) return { error: ERRORS.BADARGUMENTS };
   const found = findAccessible(tree, command.path, context.identities, PERMS.WRITE);
   if (found.error !== ERRORS.OK) return found;
+  const growth = (command.data?.byteLength ?? 0) - packedSize(tree.znodes.data(found.id));
+  if (exceedsPathQuota(tree, context, command.path, { count: 0, bytes: growth })) {
+    return { error: ERRORS.QUOTAEXCEEDED };
+  }
   const current = tree.znodes.int(found.id, VERSION);
   if (!matchesVersion(current, command.version)) return { error: ERRORS.BADVERSION };
-  const growth = (command.data?.byteLength ?? 0) - packedSize(tree.znodes.data(found.id));
   if (exceedsQuota(tree, context.identities, growth)) return { error: ERRORS.QUOTAEXCEEDED };
   changeData(tree, context, found.id, { data: command.data, version: nextVersion(current) });
   return found;

@@ -19,6 +19,8 @@ import { encodeEvent, writeEvent } from "./output.ts";
 import { sendReadyResponses } from "./requests.ts";
 import type { Client, ServerState } from "./server-state.ts";
 
+export const QUOTA_WARNING_INTERVAL_MS = 10_000;
+
 export function onEntryApplied(
   state: ServerState,
   entry: Entry,
@@ -77,6 +79,7 @@ function onRequestApplied(
   const client =
     entry.serverId === state.options.serverId ? state.clients.get(entry.connection) : undefined;
   if (client !== undefined && client.session === entry.session) {
+    logQuotaWarning(state, client, outcome, nowMs);
     completeWrite(state, client, { sequence: entry.sequence, outcome, nowMs });
   }
   if (entry.op !== OPCODES.closeSession || outcome.kind !== "applied") return;
@@ -84,6 +87,18 @@ function onRequestApplied(
   // The connection that sent closeSession is closed after its response instead.
   const attached = state.clientsBySession.get(entry.session);
   if (attached !== client) disconnectSession(state, entry.session, "session closed");
+}
+
+function logQuotaWarning(
+  state: ServerState,
+  { address }: Client,
+  { quotaWarning: message }: Outcome,
+  nowMs: number,
+): void {
+  if (message === undefined) return;
+  if (nowMs - state.lastQuotaWarningAtMs < QUOTA_WARNING_INTERVAL_MS) return;
+  state.lastQuotaWarningAtMs = nowMs;
+  state.effects.push({ type: "log", level: "warn", message, fields: { address } });
 }
 
 function completeWrite(

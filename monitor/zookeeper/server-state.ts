@@ -212,6 +212,7 @@ export interface ServerState {
   syncRequestedAtMs: number;
   readonly syncs: PendingSync[];
   lastScanAtMs: number;
+  lastQuotaWarningAtMs: number;
   readonly counts: ServerCounts;
   /** Scratch state of the current step. */
   effects: ServerEffect[];
@@ -255,6 +256,7 @@ export function createServer(options: ServerOptions, nowMs: number): ServerState
     syncRequestedAtMs: nowMs,
     syncs: [],
     lastScanAtMs: nowMs,
+    lastQuotaWarningAtMs: Number.NEGATIVE_INFINITY,
     counts: newCounts(nowMs),
     effects: [],
     entriesToForward: [],

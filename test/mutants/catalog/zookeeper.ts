@@ -136,6 +136,22 @@ export const ZOOKEEPER_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/monitor/zookeeper/sasl.test.ts", title: "rejects a write" },
   },
   {
+    name: "zookeeper/quota-counted-in-old-log",
+    invariant: "A log that predates quota accounting replays without it (M5).",
+    file: "monitor/tree/path-quota.ts",
+    find: "  if (settings.pathQuotas === undefined) return undefined;\n  let quota",
+    replace: "  if (settings.quota === undefined) return undefined;\n  let quota",
+    killedBy: { test: "test/monitor/tree/path-quota.test.ts", title: "its original digest" },
+  },
+  {
+    name: "zookeeper/quota-blocks-cluster",
+    invariant: "A quota, which any client can create, does not stop the cluster's writes.",
+    file: "monitor/tree/path-quota.ts",
+    find: "isClusterClient(settings, writer.identities)",
+    replace: "isClusterClient(settings, [])",
+    killedBy: { test: "test/monitor/tree/path-quota.test.ts", title: "the cluster's daemons" },
+  },
+  {
     name: "zookeeper/unconfirmed-sync",
     invariant: "A sync completes only after a quorum has confirmed the leader (M9).",
     file: "monitor/core/syncs.ts",
