@@ -86,7 +86,10 @@ export async function isHung(member: ProbedMember, timeoutMs: number): Promise<b
 /** Explains why there is no quorum. Returns undefined if a majority is serving requests. */
 export function describeQuorumLoss(members: readonly ProbedMember[]): string | undefined {
   const majority = Math.floor(members.length / 2) + 1;
-  if (members.filter(({ report }) => report !== undefined).length >= majority) return undefined;
+  const serving = members.filter(
+    ({ report }) => report !== undefined && report.mode !== "read-only",
+  );
+  if (serving.length >= majority) return undefined;
   const down = members.filter((member) => !isRunning(member));
   const runningCount = members.length - down.length;
   const running = `${runningCount} of ${plural(members.length, "member")} running`;

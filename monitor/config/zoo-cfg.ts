@@ -52,6 +52,7 @@ export interface ZooCfg {
   readonly skipAcl: boolean;
   readonly extendedTypes: boolean;
   readonly enforceQuota: boolean;
+  readonly readOnlyMode: boolean;
   readonly quorumListenOnAllIps: boolean;
   readonly clusterKeyFile: string | undefined;
   readonly allowUnauthenticatedPeers: boolean;
@@ -325,6 +326,7 @@ function buildConfig(state: ParseState, path: string): ZooCfg | undefined {
     skipAcl: getSetting(state, "skipACL"),
     extendedTypes: getSetting(state, "extendedTypesEnabled"),
     enforceQuota: getSetting(state, "enforceQuota"),
+    readOnlyMode: getSetting(state, "readonlymode.enabled"),
     quorumListenOnAllIps: getSetting(state, "quorumListenOnAllIPs"),
     clusterKeyFile: getSetting(state, "kelp.clusterKeyFile"),
     allowUnauthenticatedPeers: getSetting(state, "kelp.allowUnauthenticatedPeers"),

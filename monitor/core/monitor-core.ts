@@ -115,7 +115,7 @@ export function createMonitor(options: {
     treeReplaced: (tree) => {
       // Disconnect all clients: their watches did not fire for the changes that the snapshot
       // skipped.
-      if (state.isServing) runServer(state, { type: "servingChanged", isServing: false });
+      runServer(state, { type: "servingChanged", isServing: false });
       state.isServing = false;
       state.server.tree = tree;
     },

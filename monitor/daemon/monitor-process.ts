@@ -49,6 +49,8 @@ import { addServerMetrics } from "./server-metrics.ts";
 
 const ANY_HOST = "0.0.0.0";
 const STORE_CACHE_BYTES = 8 << 20;
+/** As in ZooKeeper, read-only mode starts after a tick without a quorum, but no sooner than this. */
+const MIN_READ_ONLY_DELAY_MS = 2_000;
 /**
  * Default memory budget for the znode tree, and separately for watches. It is a small share of the
  * heap, because real usage can be several times the accounted bytes, and a snapshot transfer holds
@@ -200,8 +202,12 @@ async function buildServerOptions(
   return {
     minSessionTimeoutMs: cfg.minSessionTimeoutMs,
     maxSessionTimeoutMs: cfg.maxSessionTimeoutMs,
-    commandWhitelist: cfg.commandWhitelist,
+    // Read-only clients poll with isro to find a server that has a quorum.
+    commandWhitelist: new Set([...cfg.commandWhitelist, ...(cfg.readOnlyMode ? ["isro"] : [])]),
     limits: { requests: cfg.globalOutstandingLimit, watchBytes: MEMORY_BUDGET_BYTES },
+    readOnlyDelayMs: cfg.readOnlyMode
+      ? Math.max(cfg.tickTimeMs, MIN_READ_ONLY_DELAY_MS)
+      : undefined,
     sasl: await loadSaslOptions(cfg),
     requiredAuth: cfg.requiredSchemes && { schemes: cfg.requiredSchemes, clusterDigest },
   };

@@ -4,6 +4,8 @@
  * Pending requests are limited per connection and in total. At a limit the server stops reading
  * from the socket, and TCP backpressure throttles the client.
  */
+import { javaHex } from "./java-format.ts";
+import { hasLocalSession } from "./read-only.ts";
 import { type PendingRequest, requestBytes } from "./request-queue.ts";
 import type { Client, ServerState } from "./server-state.ts";
 
@@ -85,7 +87,7 @@ export function pauseClient(state: ServerState, client: Client): void {
  */
 export function touchSession(state: ServerState, client: Client, nowMs: number): void {
   client.lastActivityAtMs = nowMs;
-  if (client.isTouched || client.phase !== "open") return;
+  if (client.isTouched || client.phase !== "open" || hasLocalSession(client)) return;
   client.isTouched = true;
   state.touchedSessions.push(client.session);
 }
@@ -125,7 +127,7 @@ function beginClose(state: ServerState, client: Client, reason: string, level: L
   releaseClient(state, client);
   if (client.phase === "ending") return;
   client.phase = "ending";
-  const fields = { address: client.address, session: `0x${client.session.toString(16)}` };
+  const fields = { address: client.address, session: `0x${javaHex(client.session)}` };
   const message = `closing client connection: ${reason}`;
   state.effects.push({ type: "log", level, message, fields });
 }

@@ -11,6 +11,7 @@ import { listEphemerals } from "../tree/mutation.ts";
 import { lastZxid } from "../tree/state.ts";
 import { splitAddress } from "./credentials.ts";
 import { javaDate, javaDouble, javaHex } from "./java-format.ts";
+import { hasLocalSession } from "./read-only.ts";
 import {
   averageMs,
   type Client,
@@ -62,7 +63,7 @@ interface CommandContext {
   readonly now: ClockReading;
 }
 
-/** Commands that need a quorum. Without one they print NOT_SERVING. */
+/** Commands that need a quorum or read-only mode. Otherwise they print NOT_SERVING. */
 const SERVING_COMMANDS: Readonly<Record<string, (context: CommandContext) => void>> = {
   conf: printConf,
   cons: (context) => {
@@ -119,7 +120,7 @@ const PROCESS_COMMANDS: Readonly<Record<string, (context: CommandContext) => voi
     for (const [name, value] of info.environment) text.line(`${name}=${value}`);
   },
   ruok: ({ text }) => text.print("imok"),
-  isro: ({ text, state }) => text.print(state.isServing ? "rw" : "null"),
+  isro: ({ text, state }) => text.print(state.isServing ? "rw" : state.isReadOnly ? "ro" : "null"),
   /** Kelp has no trace mask. */
   gtmk: ({ text }) => text.print("0"),
   stmk: () => {},
@@ -154,7 +155,7 @@ export function runFourLetterCommand(
   if (!isWhitelisted(state, command)) {
     text.line(`${command} is not executed because it is not in the whitelist.`);
   } else if (servingCommand === undefined) PROCESS_COMMANDS[command]?.(context);
-  else if (state.isServing) servingCommand(context);
+  else if (state.isServing || state.isReadOnly) servingCommand(context);
   else text.line(NOT_SERVING);
   return text.toBytes();
 }
@@ -168,6 +169,7 @@ function printServer(context: CommandContext, withClients: boolean): void {
   const { counts } = state;
   const { minMs, maxMs } = counts.latency;
   text.line(`Zookeeper version: ${info.version}`);
+  if (state.isReadOnly) text.line("READ-ONLY mode; serving only read-only clients");
   if (withClients) {
     text.line("Clients:");
     listConnections(context, { isBrief: true });
@@ -180,11 +182,15 @@ function printServer(context: CommandContext, withClients: boolean): void {
   text.line(`Connections: ${state.clients.size}`);
   text.line(`Outstanding: ${state.outstanding}`);
   text.line(`Zxid: 0x${javaHex(lastZxid(state.tree))}`);
-  text.line(`Mode: ${info.mode}`);
+  text.line(`Mode: ${formatMode(state, info)}`);
   text.line(`Node count: ${nodeCount(state)}`);
   if (info.mode !== "leader" || info.leader === undefined) return;
   const { last, min, max } = info.leader.proposalSizes;
   text.line(`Proposal sizes last/min/max: ${last}/${min}/${max}`);
+}
+
+function formatMode({ isReadOnly }: ServerState, { mode }: ServerInfo): string {
+  return isReadOnly ? "read-only" : mode;
 }
 
 function printConf({ text, info }: CommandContext): void {
@@ -437,8 +443,8 @@ export function collectMntrValues(
   const { counts, tree, watches } = state;
   return [
     ["version", info.version],
-    ["server_state", info.mode],
-    ...peerState(info),
+    ["server_state", formatMode(state, info)],
+    ...(state.isReadOnly ? [] : peerState(info)),
     ["ephemerals_count", tree.ephemeralCount],
     ["num_alive_connections", state.clients.size],
     ["avg_latency", javaDouble(averageMs(counts.latency))],
@@ -448,7 +454,7 @@ export function collectMntrValues(
     ["znode_count", nodeCount(state)],
     ["approximate_data_size", tree.dataSize],
     ["global_sessions", tree.sessions.count],
-    ["local_sessions", 0],
+    ["local_sessions", [...state.clients.values()].filter(hasLocalSession).length],
     ["watch_count", watches.size],
     ["packets_sent", counts.packetsSent],
     ["packets_received", counts.packetsReceived],

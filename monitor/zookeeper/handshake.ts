@@ -24,6 +24,7 @@ import { lastZxid } from "../tree/state.ts";
 import { destroyClient, endClient, resumeClient } from "./connection.ts";
 import { addressIdentity } from "./credentials.ts";
 import { writeRaw } from "./output.ts";
+import { hasLocalSession, localSessionId } from "./read-only.ts";
 import type { Client, ServerState } from "./server-state.ts";
 
 const LENGTH_PREFIX_SIZE = 4;
@@ -53,9 +54,26 @@ export function startHandshake(state: ServerState, client: Client, packet: Uint8
     rejectSession(state, client, "invalid session id or password");
     return;
   }
+  if (state.isReadOnly) {
+    openLocalSession(state, client, request);
+    return;
+  }
   client.phase = "connecting";
   client.handshakeEntry = entry;
   state.entriesToForward.push(entry);
+}
+
+function openLocalSession(state: ServerState, client: Client, request: ConnectRequest): void {
+  if (request.readOnly !== true) {
+    destroyClient(state, client, "this server has no quorum and is read-only", "debug");
+  } else if (request.sessionId !== NO_SESSION) {
+    // Without a quorum, this member can neither renew the session nor declare it expired.
+    destroyClient(state, client, "a session cannot be resumed in read-only mode", "debug");
+  } else {
+    client.session = localSessionId(state, client);
+    client.phase = "open";
+    writeResponse(state, client, client.password);
+  }
 }
 
 /** Completes the handshake with the outcome of its log entry. */
@@ -165,7 +183,7 @@ function writeResponse(state: ServerState, client: Client, passwd: Uint8Array): 
     timeOut: client.timeoutMs,
     sessionId: BigInt(client.session),
     passwd,
-    readOnly: client.sentReadOnly ? false : undefined,
+    readOnly: client.sentReadOnly ? hasLocalSession(client) : undefined,
   });
   const packet = new Uint8Array(LENGTH_PREFIX_SIZE + body.byteLength);
   new DataView(packet.buffer).setInt32(0, body.byteLength, false);

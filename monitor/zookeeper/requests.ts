@@ -31,6 +31,7 @@ import { forwardHeldWrites, forwardNewWrite, scheduleSync } from "./forwarding.t
 import { tryDecode } from "./handshake.ts";
 import { executeLocal } from "./local-requests.ts";
 import { isOutputFull, writeReply } from "./output.ts";
+import { hasLocalSession } from "./read-only.ts";
 import type { PendingRequest, RequestKind } from "./request-queue.ts";
 import { isExpensiveRead, isReadThrottled, isWrite, routeOf } from "./request-queue.ts";
 import { evaluateSaslToken } from "./sasl.ts";
@@ -129,6 +130,10 @@ function processPacket(
     rejectUnauthenticated(state, client, parsed);
     return;
   }
+  if (hasLocalSession(client) && (isWrite(op) || route === "sync")) {
+    handleWithoutQuorum(state, client, parsed);
+    return;
+  }
   switch (route) {
     case "read":
       handleLocal(state, client, parsed);
@@ -171,6 +176,14 @@ function rejectUnauthenticated(state: ServerState, client: Client, parsed: Parse
   client.ignoresInput = true;
   const error = ERRORS.SESSIONCLOSEDREQUIRESASLAUTH;
   queueResponse(state, client, parsed, { zxid: 0, error, isLast: true });
+}
+
+/** Handles a local session's request that would need the leader. Only closeSession succeeds. */
+function handleWithoutQuorum(state: ServerState, client: Client, parsed: ParsedRequest): void {
+  const isLast = parsed.op === OPCODES.closeSession;
+  if (isLast) client.ignoresInput = true;
+  const error = isLast ? ERRORS.OK : ERRORS.NOTREADONLY;
+  queueResponse(state, client, parsed, { zxid: undefined, error, isLast });
 }
 
 function handleLocal(state: ServerState, client: Client, parsed: ParsedRequest): void {

@@ -32,6 +32,7 @@ import type { ServerInfo } from "./four-letter-commands.ts";
 import { runFourLetterCommand } from "./four-letter-commands.ts";
 import { startHandshake } from "./handshake.ts";
 import { flushOutputs, isOutputFull, setUnsent, writeRaw } from "./output.ts";
+import { startReadOnlyIfDue } from "./read-only.ts";
 import { processBacklogs, processPackets, sendReadyResponses } from "./requests.ts";
 import type { ServerEffect } from "./server-state.ts";
 import { type Client, newClient, type ServerState } from "./server-state.ts";
@@ -122,7 +123,7 @@ function handle(state: ServerState, event: ServerEvent | Tick, nowMs: number): v
       resendAll(state, nowMs);
       return;
     case "servingChanged":
-      onServingChanged(state, event.isServing);
+      onServingChanged(state, event.isServing, nowMs);
       return;
     case "tick":
       tick(state, event.lateMs, nowMs);
@@ -138,7 +139,7 @@ function onPackets(
 ): void {
   const client = state.clients.get(id);
   if (client === undefined || client.ignoresInput) return;
-  if (!state.isServing) {
+  if (!state.isServing && !state.isReadOnly) {
     destroyClient(state, client, "this server has no quorum");
     return;
   }
@@ -207,14 +208,19 @@ function onSyncDone(state: ServerState, syncId: number, nowMs: number): void {
 
 /**
  * Disconnects clients when the member loses its quorum. A client that stayed connected could have
- * its session expired without noticing (invariant M7).
+ * its session expired without noticing (invariant M7). Also disconnects read-only clients when
+ * the quorum returns, so that they open replicated sessions.
  */
-function onServingChanged(state: ServerState, isServing: boolean): void {
+function onServingChanged(state: ServerState, isServing: boolean, nowMs: number): void {
+  const wasReadOnly = state.isReadOnly;
   state.isServing = isServing;
-  if (isServing) return;
+  state.servingChangedAtMs = nowMs;
+  state.isReadOnly = false;
+  if (isServing && !wasReadOnly) return;
+  const reason = wasReadOnly ? "read-only mode has ended" : "this server has no quorum";
   for (const client of [...state.clients.values()]) {
     if (client.phase === "new") continue; // It may still send a four-letter command.
-    destroyClient(state, client, "this server has no quorum", "debug");
+    destroyClient(state, client, reason, "debug");
   }
   state.syncs.length = 0;
   state.touchedSessions = [];
@@ -225,6 +231,7 @@ function tick(state: ServerState, lateMs: number, nowMs: number): void {
     // This process stalled, so client packets may be waiting unread (invariant R6).
     for (const client of state.clients.values()) client.lastActivityAtMs += lateMs;
   }
+  startReadOnlyIfDue(state, nowMs);
   resumeExpensiveReads(state, nowMs);
   resendSkipped(state, nowMs);
   if (nowMs - state.lastScanAtMs < SCAN_INTERVAL_MS) return;

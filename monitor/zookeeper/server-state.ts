@@ -74,6 +74,8 @@ export interface ServerOptions {
   readonly sasl?: SaslOptions | undefined;
   /** If absent, clients need not authenticate. */
   readonly requiredAuth?: RequiredAuth | undefined;
+  /** Time without a quorum after which read-only mode starts. If absent, it never does. */
+  readonly readOnlyDelayMs?: number | undefined;
 }
 
 /**
@@ -93,7 +95,7 @@ export interface Client {
   /** The password to use if the client creates a session. */
   readonly password: Uint8Array;
   phase: ClientPhase;
-  /** 0 until the handshake completes. */
+  /** 0 until the handshake completes. Negative for a local session (see read-only.ts). */
   session: number;
   timeoutMs: number;
   /**
@@ -183,6 +185,9 @@ export interface ServerState {
   readonly clientsBySession: Map<number, Client>;
   readonly watches: WatchTable;
   isServing: boolean;
+  servingChangedAtMs: number;
+  /** Whether read-only mode is active. Never true while `isServing` is. */
+  isReadOnly: boolean;
   /** Pending requests of all clients. */
   outstanding: number;
   /** Memory charged for all pending requests. */
@@ -240,6 +245,8 @@ export function createServer(options: ServerOptions, nowMs: number): ServerState
       shareOf: (id) => allowedShare(state.tree.settings, state.clients.get(id)?.identities ?? []),
     }),
     isServing: false,
+    servingChangedAtMs: nowMs,
+    isReadOnly: false,
     outstanding: 0,
     requestBytes: 0,
     backlogBytes: 0,

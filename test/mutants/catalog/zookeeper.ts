@@ -79,6 +79,14 @@ export const ZOOKEEPER_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/sim/invariants/monitor.test.ts", title: "disconnects its clients" },
   },
   {
+    name: "zookeeper/read-only-serves-any-client",
+    invariant: "Only a client that asks for read-only mode is served without a quorum (M7).",
+    file: "monitor/zookeeper/handshake.ts",
+    find: "request.readOnly !== true",
+    replace: "request.readOnly === undefined",
+    killedBy: { test: "test/monitor/zookeeper/read-only.test.ts", title: "gets no session" },
+  },
+  {
     name: "zookeeper/new-leader-expires-sessions",
     invariant: "A new leader gives every session a full timeout (M8).",
     file: "monitor/core/sessions.ts",

@@ -198,6 +198,11 @@ test.each<[string, readonly ProbedMember[], RegExp]>([
     [member(1, "follower"), member(2, "follower")],
     /no leader.*mon.1, mon.2$/,
   ],
+  [
+    "read-only members",
+    [member(1, "read-only"), member(2, "read-only"), member(3)],
+    /^no quorum: 2 of 3/,
+  ],
   ["two leaders", [member(1, "leader"), member(2, "leader")], /^multiple leaders: mon.1, mon.2/],
   [
     "a standalone member",
