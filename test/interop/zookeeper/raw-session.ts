@@ -37,6 +37,7 @@ export interface ConnectOptions {
   readonly credentials?: SessionCredentials;
   readonly lastZxidSeen?: number;
   readonly timeoutMs?: number;
+  readonly readOnly?: boolean;
   /**
    * Ping at this interval while a response is outstanding. An Apache ZooKeeper ensemble
    * occasionally holds a request until the next one arrives.
@@ -190,6 +191,7 @@ export class RawSession {
     credentials,
     lastZxidSeen = 0,
     timeoutMs = SESSION_TIMEOUT_MS,
+    readOnly = false,
   }: ConnectOptions): Promise<void> {
     this.#encoder.append((out) =>
       connectRequest.encode(out, {
@@ -198,7 +200,7 @@ export class RawSession {
         timeOut: timeoutMs,
         sessionId: credentials?.id ?? NO_SESSION,
         passwd: credentials?.password ?? NO_PASSWORD,
-        readOnly: false,
+        readOnly,
       }),
     );
     this.#socket.write(this.#encoder.take());

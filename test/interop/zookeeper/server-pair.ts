@@ -1,0 +1,76 @@
+/** Runs Apache ZooKeeper and Kelp with the same optional features, for hand-written comparisons. */
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterAll, beforeAll, expect } from "vitest";
+import { assertDefined } from "../../../cluster/base/assert.ts";
+import { Ensemble, type EnsembleOptions } from "../../support/cluster/ensemble.ts";
+import { APACHE, INTEROP_SETTINGS, KELP } from "../../support/cluster/server-kind.ts";
+import type { RawReply, RawSession } from "./raw-session.ts";
+import { type ScriptRequest, toRaw } from "./script.ts";
+
+const START_TIMEOUT_MS = 60_000;
+
+export interface PairOptions extends Pick<EnsembleOptions, "size" | "settings"> {
+  /** The contents of a JAAS file, which enables SASL. */
+  readonly jaas?: string;
+  /** Settings that Apache ZooKeeper reads only from system properties. */
+  readonly jvmOptions?: readonly string[];
+}
+
+export interface ServerPair {
+  /** The path of the JAAS file. */
+  jaasFile: string;
+  /** Runs a scenario on both servers, and returns its result after checking that they agree. */
+  compare<T>(scenario: (ensemble: Ensemble) => Promise<T>): Promise<T>;
+}
+
+/** Starts both ensembles for the enclosing suite. */
+export function useServerPair({ size, settings, jaas, jvmOptions = [] }: PairOptions): ServerPair {
+  const ensembles: Ensemble[] = [];
+  let directory: string | undefined;
+  const pair: ServerPair = {
+    jaasFile: "",
+    async compare(scenario) {
+      const run = (index: number) => scenario(assertDefined(ensembles[index], "the ensemble"));
+      const [expected, actual] = await Promise.all([run(0), run(1)]);
+      expect(actual).toEqual(expected);
+      return actual;
+    },
+  };
+  beforeAll(async () => {
+    const properties = [...jvmOptions];
+    const allSettings: Record<string, string | number | boolean> = {
+      ...INTEROP_SETTINGS,
+      ...settings,
+    };
+    if (jaas !== undefined) {
+      directory = await mkdtemp(join(tmpdir(), "kelp-jaas-"));
+      pair.jaasFile = join(directory, "jaas.conf");
+      await writeFile(pair.jaasFile, jaas);
+      properties.push(`-Djava.security.auth.login.config=${pair.jaasFile}`);
+      allSettings["kelp.jaasFile"] = pair.jaasFile;
+      allSettings["authProvider.1"] = "org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
+    }
+    // JVM options go before the main class.
+    const apache = { ...APACHE, command: APACHE.command.toSpliced(-1, 0, ...properties) };
+    await Promise.all(
+      [apache, KELP].map(async (kind, index) => {
+        ensembles[index] = await Ensemble.start({ kind, size, settings: allSettings });
+      }),
+    );
+  }, START_TIMEOUT_MS);
+  afterAll(async () => {
+    await Promise.all(ensembles.map((ensemble) => ensemble.close()));
+    if (directory !== undefined) await rm(directory, { recursive: true });
+  });
+  return pair;
+}
+
+/** Sends one request and returns its reply. */
+export async function exchange(session: RawSession, request: ScriptRequest): Promise<RawReply> {
+  session.send([toRaw(request, "", session.lastZxid)]);
+  await session.waitForResponses();
+  const reply = session.takeArrivals().find((arrival) => arrival.kind === "reply");
+  return assertDefined(reply, `the reply to ${request.op}`);
+}
