@@ -48,6 +48,8 @@ export interface ConnectionFlags extends ServerFlags {
   readonly auth?: readonly string[];
   /** The option that names the server, for error messages. */
   readonly flag?: string;
+  /** The server's jute.maxbuffer, if it is not the default. */
+  readonly maxRequestSize?: number;
 }
 
 export async function withClient<T>(
@@ -57,7 +59,7 @@ export async function withClient<T>(
 ): Promise<T> {
   const { flag = "--server" } = flags;
   const { server, remedy } = resolveServer(flags);
-  const client = createClient(server, onStatus);
+  const client = createClient(server, flags, onStatus);
   try {
     await waitForSession(client, { server, flag, remedy });
     for (const auth of flags.auth ?? []) await authenticate(client, auth);
@@ -67,12 +69,17 @@ export async function withClient<T>(
   }
 }
 
-function createClient(servers: string, onStatus: StatusListener | undefined): ZooKeeperClient {
+function createClient(
+  servers: string,
+  { maxRequestSize }: ConnectionFlags,
+  onStatus: StatusListener | undefined,
+): ZooKeeperClient {
   try {
     return new ZooKeeperClient({
       servers,
       ...DEFAULT_MACHINE,
       seed: randomBytes(6).readUIntBE(0, 6),
+      ...(maxRequestSize === undefined ? {} : { maxRequestSize }),
       ...(onStatus === undefined ? {} : { onStatus }),
     });
   } catch (error) {

@@ -1,7 +1,7 @@
 /** `kelp znode`: a zkCli-style client for Kelp's monitors or any ZooKeeper. */
 
 import { readFileSync } from "node:fs";
-import { type Command, InvalidArgumentError } from "commander";
+import { type Command, InvalidArgumentError, Option } from "commander";
 import { EMPTY_BYTES, utf8 } from "../../../cluster/base/bytes.ts";
 import { plural } from "../../../cluster/base/plural.ts";
 import type { WatchEvent, ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
@@ -18,6 +18,7 @@ import { ANY_VERSION } from "../../../cluster/zookeeper/protocol/records.ts";
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
 import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import { withFile } from "../../args/map-file.ts";
+import { parseSize } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { addServerOptions, type ConnectionFlags, withClient } from "../../connect/zookeeper.ts";
 import { formatJsonLine, pageOut, writeOut } from "../../output/output.ts";
@@ -32,6 +33,8 @@ import {
   parseAcl,
   statJson,
 } from "./format.ts";
+import { COUNTER_MODES } from "./import.ts";
+import { runExport, runImport } from "./migrate.ts";
 import { deleteAll, drawTree, listSubtree } from "./subtree.ts";
 
 export interface WatchOptions {
@@ -97,6 +100,7 @@ export function registerZnode(program: Command): void {
   registerWriting(znode);
   registerDeleting(znode);
   registerAcl(znode);
+  registerMigration(znode);
 }
 
 /** Declares a subcommand with a path argument and the common options. */
@@ -106,8 +110,11 @@ function addPathCommand(
   summary: string,
   parse: (path: string) => string = parsePath,
 ): Command {
+  return addCommand(znode, name, summary).argument("<path>", "znode path, e.g. /kelp/map", parse);
+}
+
+function addCommand(znode: Command, name: string, summary: string): Command {
   return addServerOptions(subcommand(znode, name, summary))
-    .argument("<path>", "znode path, e.g. /kelp/map", parse)
     .option("--auth <scheme:credentials...>", "authenticate, e.g. digest:user:password")
     .option("--json", "print one JSON value per line");
 }
@@ -351,6 +358,28 @@ function registerAcl(znode: Command): void {
           print(flags.json ? json : acl.map((entry) => `${formatAcl(entry)}\n`).join(""));
         }),
     );
+}
+
+function registerMigration(znode: Command): void {
+  addPathCommand(znode, "export", "write a subtree with its ACLs to a file")
+    .argument("<file>", "file to write; - for standard output")
+    .option(
+      "--exclude <path...>",
+      "leave out these subtrees",
+      (path: string, earlier: readonly string[] = []) => [...earlier, parsePath(path)],
+    )
+    .action(runExport);
+  addCommand(znode, "import", "create the znodes of an exported subtree")
+    .argument("<file>", "file from kelp znode export; - for standard input")
+    .option("--to <path>", "new path of the subtree (default: its old path)", parsePath)
+    .option("--overwrite", "replace the data and ACLs of existing znodes")
+    .addOption(
+      new Option("--counters <mode>", "how far to advance sequence counters")
+        .choices(COUNTER_MODES)
+        .default("children"),
+    )
+    .option("--max-request-size <size>", "the server's jute.maxbuffer, if raised", parseSize)
+    .action(runImport);
 }
 
 /** Returns undefined if neither an argument nor a file was given. */

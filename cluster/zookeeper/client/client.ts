@@ -204,10 +204,10 @@ export class ZooKeeperClient {
   /** Returns the created path, which includes the suffix of a sequential znode. */
   async create(
     path: string,
-    data: Uint8Array = EMPTY_BYTES,
+    data: Uint8Array | null = EMPTY_BYTES,
     options: CreateOptions = {},
   ): Promise<{ path: string; stat: Stat }> {
-    const { type, ...op } = createOp(path, data, { acl: this.#acl, ...options });
+    const { type, ...op } = createOp(path, data ?? undefined, { acl: this.#acl, ...options });
     const sequential = isSequential(op.flags);
     const body = { ...op, path: this.#serverPath(path, type, { sequential }) };
     // All create variants used here have the same response type.
@@ -238,8 +238,18 @@ export class ZooKeeperClient {
     return { data, stat };
   }
 
-  async setData(path: string, data: Uint8Array, version: number = ANY_VERSION): Promise<Stat> {
-    const body = { path: this.#serverPath(path, "setData"), data, version };
+  /** Like `getData`, but distinguishes null data from empty data. */
+  async getNullableData(path: string): Promise<{ data: Uint8Array | null; stat: Stat }> {
+    const { data = null, stat } = await this.#read("getData", path, undefined);
+    return { data, stat };
+  }
+
+  async setData(
+    path: string,
+    data: Uint8Array | null,
+    version: number = ANY_VERSION,
+  ): Promise<Stat> {
+    const body = { path: this.#serverPath(path, "setData"), data: data ?? undefined, version };
     return (await this.#request("setData", body, { path })).stat;
   }
 

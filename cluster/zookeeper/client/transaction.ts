@@ -58,7 +58,11 @@ export class Transaction {
 
 export type CreateOp = Extract<MultiOp, { type: "create2" | "createContainer" | "createTTL" }>;
 
-export function createOp(path: string, data: Uint8Array, options: CreateOptions): CreateOp {
+export function createOp(
+  path: string,
+  data: Uint8Array | undefined,
+  options: CreateOptions,
+): CreateOp {
   const { mode = "PERSISTENT", acl = OPEN_ACL, ttlMs = 0 } = options;
   const flags = CREATE_FLAGS[mode];
   switch (mode) {

@@ -44,6 +44,14 @@ export const stat = record({
 export type Stat = TypeOf<typeof stat>;
 
 /**
+ * The number that the znode's next sequential child gets, which is the count of children ever
+ * created. `cversion` counts both creations and deletions, modulo 2^32.
+ */
+export function sequenceCounter({ cversion, numChildren }: Stat): number {
+  return (cversion + numChildren) >>> 1;
+}
+
+/**
  * With `ustring`, a null path is rejected like an empty one. `nonNullUstring` is used where the
  * empty path is an alias of the root, or where ZooKeeper distinguishes null from empty.
  */
