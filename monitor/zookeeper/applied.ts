@@ -76,13 +76,18 @@ function onRequestApplied(
   outcome: Outcome,
   nowMs: number,
 ): void {
-  const client =
-    entry.serverId === state.options.serverId ? state.clients.get(entry.connection) : undefined;
+  const isLocal = entry.serverId === state.options.serverId;
+  const client = isLocal ? state.clients.get(entry.connection) : undefined;
   if (client !== undefined && client.session === entry.session) {
     logQuotaWarning(state, client, outcome, nowMs);
     completeWrite(state, client, { sequence: entry.sequence, outcome, nowMs });
   }
   if (entry.op !== OPCODES.closeSession || outcome.kind !== "applied") return;
+  if (isLocal && outcome.error === ERRORS.SESSIONMOVED) {
+    // As in ZooKeeper, closeSession ends the session even if it has moved since. A client that
+    // takes over a session in order to close it races with the previous owner's reconnect.
+    state.entriesToForward.push({ type: "expireSession", session: entry.session });
+  }
   if (outcome.error !== ERRORS.OK) return;
   // The connection that sent closeSession is closed after its response instead.
   const attached = state.clientsBySession.get(entry.session);

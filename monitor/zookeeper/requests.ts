@@ -13,6 +13,7 @@ import {
   OPCODES,
   reconfigRequest,
   setSASLResponse,
+  XIDS,
 } from "../../cluster/zookeeper/protocol/records.ts";
 import { lastZxid } from "../tree/state.ts";
 import {
@@ -121,8 +122,9 @@ function processPacket(
     destroyClient(state, client, "packet is shorter than the request header");
     return;
   }
-  const xid = int32At(packet, 0);
   const op = int32At(packet, 4);
+  // As in ZooKeeper, the response to a ping has the reserved xid even if the request does not.
+  const xid = op === OPCODES.ping ? XIDS.ping : int32At(packet, 0);
   const body = viewOf(packet, HEADER_SIZE, packet.byteLength - HEADER_SIZE);
   const parsed = { xid, op, body, receivedAtMs: nowMs };
   const route = routeOf(op);

@@ -34,6 +34,10 @@ export class InteractiveProcess {
     this.#child.stdin?.write(`${line}\n`);
   }
 
+  signal(signal: NodeJS.Signals): void {
+    this.#child.kill(signal);
+  }
+
   /** Consumes and returns output up to the end of the next match. */
   async expectOutput(pattern: RegExp): Promise<string> {
     const deadlineMs = performance.now() + TIMEOUT_MS;

@@ -48,6 +48,8 @@ export interface ConnectOptions {
 export interface RawRequest {
   readonly type: number;
   readonly body: Uint8Array;
+  /** Replaces the xid in the request header. The response must still have the usual one. */
+  readonly xid?: number;
 }
 
 export interface RawReply {
@@ -146,7 +148,7 @@ export class RawSession {
       const xid = FIXED_XIDS.get(type) ?? this.#nextXid++;
       this.#pending.push({ xid, request });
       this.#encoder.append((out) => {
-        requestHeader.encode(out, { xid, type });
+        requestHeader.encode(out, { xid: request.xid ?? xid, type });
         out.raw(body);
       });
     }

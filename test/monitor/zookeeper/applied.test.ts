@@ -49,6 +49,34 @@ test("session expiry fires watches on its ephemeral znodes", () => {
   expect(watcher.take()).toEqual(["/e nodeDeleted", "/ nodeChildrenChanged"]);
 });
 
+describe("a request that is applied after its session has moved", () => {
+  /** A second client takes over the session, and the owner reconnects just before `send`. */
+  function raceWithReconnect(send: (intruder: TestClient) => void) {
+    const { fixture, client: owner } = withClient();
+    owner.send(createPacket(owner, "/e", 1));
+    fixture.commit();
+    const credentials = { sessionId: owner.session, passwd: owner.connected?.passwd };
+    const intruder = fixture.session(credentials);
+    const reconnected = fixture.open();
+    reconnected.connect(credentials);
+    send(intruder);
+    fixture.commit();
+    return { state: reconnected.state, hasEphemeral: fixture.tree.ephemeralCount > 0 };
+  }
+
+  test("ends the session if it is closeSession", () => {
+    const result = raceWithReconnect((intruder) => intruder.request("closeSession", {}));
+    expect(result).toEqual({ state: "destroyed", hasEphemeral: false });
+  });
+
+  test("has no effect otherwise", () => {
+    const result = raceWithReconnect((intruder) =>
+      intruder.request("delete", { path: "/e", version: -1 }),
+    );
+    expect(result).toEqual({ state: "open", hasEphemeral: true });
+  });
+});
+
 test("requests from another server's clients are not answered here", () => {
   const fixture = new ServerFixture();
   const watcher = fixture.session();

@@ -33,6 +33,14 @@ test("a write is forwarded verbatim with the client's identities", () => {
   expect(client.take()).toEqual(["9:0", `10:${ERRORS.NODEEXISTS}`]);
 });
 
+test("a ping is answered with xid -2, whatever its own xid", () => {
+  const { fixture, client } = withClient();
+  const ping = (xid: number) => client.packet("ping", {}, xid);
+  client.send(ping(7), rawPacket(8, OPCODES.create, body), ping(9));
+  fixture.commit();
+  expect(client.take()).toEqual(["-2:0", "8:0", "-2:0"]);
+});
+
 test("malformed writes fail through the log, as in ZooKeeper", () => {
   const { fixture, client } = withClient();
   const before = fixture.zxid;

@@ -9,7 +9,11 @@ import { expect, test } from "vitest";
 import { createPrng, type Prng, randomInt } from "../../../cluster/base/prng.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
 import { OPEN_ACL } from "../../../cluster/zookeeper/protocol/acl.ts";
-import { getDataResponse, setDataResponse } from "../../../cluster/zookeeper/protocol/records.ts";
+import {
+  getDataResponse,
+  setDataResponse,
+  XIDS,
+} from "../../../cluster/zookeeper/protocol/records.ts";
 import type { Entry } from "../../../monitor/tree/batch.ts";
 import { type Received, ServerFixture, type TestClient } from "./server-fixture.ts";
 
@@ -73,7 +77,7 @@ function sendRandomRequests(model: ClientModel, prng: Prng): void {
     const kind = (["set", "get", "get", "ping", "sync"] as const)[randomInt(prng, 5)] ?? "get";
     const xid = client.nextXid();
     const watch = randomInt(prng, 2) === 0;
-    model.pending.push({ xid, kind, path, watch });
+    model.pending.push({ xid: kind === "ping" ? XIDS.ping : xid, kind, path, watch });
     if (kind === "set") {
       const data = new Uint8Array(8);
       new DataView(data.buffer).setUint32(0, client.id);

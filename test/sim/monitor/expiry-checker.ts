@@ -6,6 +6,7 @@
  *   know of. A follower reports activity before it acknowledges a heartbeat, and later heartbeats
  *   confirm the acknowledgement. Only activity before that confirmed time counts here.
  * - A session is never expired by a decision made before its client reconnected.
+ * - Neither rule applies once the client has sent closeSession.
  *
  * Runs with message loss skip this checker, because activity reports can be lost.
  */
@@ -30,6 +31,8 @@ export class ExpiryChecker {
   /** Activity times of each client, starting with the last one that the leader knows of. */
   readonly #activity = new WeakMap<Client, number[]>();
   readonly #decisions = new Map<number, Decision[]>();
+  /** Sessions whose closeSession arrived after they had moved. An expiry completes the close. */
+  readonly #closing = new Set<number>();
 
   constructor(running: () => Iterable<Member>, reportViolation: (reason: string) => void) {
     this.#running = running;
@@ -63,15 +66,15 @@ export class ExpiryChecker {
 
   /** Called for each applied log entry. */
   applied(entry: Entry, { kind, error }: Outcome, epoch: number): void {
+    const isClose = entry.type === "request" && entry.op === OPCODES.closeSession;
+    if (isClose && error === ERRORS.SESSIONMOVED) this.#closing.add(entry.session);
     if (kind !== "applied" || error !== ERRORS.OK) return;
-    if (entry.type === "attachSession") this.#decisions.delete(entry.session);
-    if (entry.type === "request" && entry.op === OPCODES.closeSession) {
-      this.#decisions.delete(entry.session);
-    }
+    if (entry.type === "attachSession" || isClose) this.#decisions.delete(entry.session);
     if (entry.type !== "expireSession") return;
     const decisions = this.#decisions.get(entry.session) ?? [];
     const decision = decisions.findLast((each) => each.epoch === epoch);
     this.#decisions.delete(entry.session);
+    if (this.#closing.delete(entry.session)) return;
     const violation =
       decision === undefined ? "after its client had reconnected" : decision.violation;
     if (violation !== undefined)
