@@ -23,18 +23,19 @@ export interface HttpPortOptions {
   readonly pages?: Readonly<Record<string, () => unknown>>;
 }
 
-interface PageResponse {
+export interface PageResponse {
   readonly status: number;
   readonly contentType: string;
   readonly text: string;
 }
 
-export class HttpPort {
-  readonly #options: HttpPortOptions;
+type Route = (path: string) => PageResponse | Promise<PageResponse>;
+
+/** A server for GET requests, with limits on connections, header size and time. */
+export class HttpServer {
   readonly #server: Server;
 
-  constructor(options: HttpPortOptions) {
-    this.#options = options;
+  constructor(route: Route) {
     this.#server = createServer(
       {
         requestTimeout: REQUEST_TIMEOUT_MS,
@@ -42,7 +43,7 @@ export class HttpPort {
         maxHeaderSize: MAX_HEADER_SIZE,
       },
       (request, response) => {
-        this.#route(request).then(
+        respond(request, route).then(
           (result) => send(request, response, result),
           (error: unknown) =>
             send(request, response, textResponse(500, `internal error: ${error}`)),
@@ -75,42 +76,47 @@ export class HttpPort {
       this.#server.closeAllConnections();
     });
   }
+}
 
-  async #route({ method, url }: IncomingMessage): Promise<PageResponse> {
-    if (method !== "GET" && method !== "HEAD")
-      return textResponse(405, "method not allowed; use GET or HEAD");
-    const { metrics, collect, whyNotReady, pages = {} } = this.#options;
-    const path = url?.split("?")[0] ?? "";
-    switch (path) {
-      case "/metrics": {
-        await collect?.();
-        const { contentType, text } = await metrics.expose();
-        return { status: 200, contentType, text };
-      }
-      case "/healthz":
-        return textResponse(200, "ok");
-      case "/readyz": {
-        const reason = whyNotReady();
-        return reason === undefined ? textResponse(200, "ok") : textResponse(503, reason);
-      }
-      default: {
-        const page = Object.hasOwn(pages, path) ? pages[path] : undefined;
-        if (page === undefined)
-          return textResponse(
-            404,
-            `not found; available paths: ${[...PATHS, ...Object.keys(pages)].join(", ")}`,
-          );
-        return {
-          status: 200,
-          contentType: "application/json",
-          text: `${JSON.stringify(page())}\n`,
-        };
-      }
+export class HttpPort extends HttpServer {
+  constructor(options: HttpPortOptions) {
+    super((path) => routeMonitoring(options, path));
+  }
+}
+
+async function routeMonitoring(options: HttpPortOptions, path: string): Promise<PageResponse> {
+  const { metrics, collect, whyNotReady, pages = {} } = options;
+  switch (path) {
+    case "/metrics": {
+      await collect?.();
+      const { contentType, text } = await metrics.expose();
+      return { status: 200, contentType, text };
+    }
+    case "/healthz":
+      return textResponse(200, "ok");
+    case "/readyz": {
+      const reason = whyNotReady();
+      return reason === undefined ? textResponse(200, "ok") : textResponse(503, reason);
+    }
+    default: {
+      const page = Object.hasOwn(pages, path) ? pages[path] : undefined;
+      if (page !== undefined) return jsonResponse(page());
+      const paths = [...PATHS, ...Object.keys(pages)];
+      return textResponse(404, `not found; available paths: ${paths.join(", ")}`);
     }
   }
 }
 
-function textResponse(status: number, text: string): PageResponse {
+async function respond({ method, url }: IncomingMessage, route: Route): Promise<PageResponse> {
+  if (method === "GET" || method === "HEAD") return await route(url?.split("?")[0] ?? "");
+  return textResponse(405, "method not allowed; use GET or HEAD");
+}
+
+export function jsonResponse(value: unknown): PageResponse {
+  return { status: 200, contentType: "application/json", text: `${JSON.stringify(value)}\n` };
+}
+
+export function textResponse(status: number, text: string): PageResponse {
   return { status, contentType: "text/plain; charset=utf-8", text: `${text}\n` };
 }
 

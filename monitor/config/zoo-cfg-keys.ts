@@ -2,6 +2,7 @@
  * The zoo.cfg settings that Kelp supports, rejects or ignores. ZooKeeper turns an unknown key into
  * the Java property `zookeeper.<key>`, so keys are accepted with or without that prefix.
  */
+import { trimTrailing } from "../../cluster/base/bytes.ts";
 import { MAX_REQUEST_BYTES } from "../message/limits.ts";
 import { parsePort } from "./zoo-cfg-server.ts";
 
@@ -98,6 +99,12 @@ const digest: Setting<string | undefined> = {
   parse: (value) => (/^[^:]+:[A-Za-z0-9+/]+=*$/.test(value) ? value : undefined),
 };
 
+const urlPath: Setting<string> = {
+  default: "/commands",
+  expects: "a URL path such as /commands",
+  parse: (value) => (/^\/[\w./-]*$/.test(value) ? trimTrailing(value, "/") : undefined),
+};
+
 export const ZOO_SETTINGS = {
   dataDir: text(undefined, "a directory"),
   dataLogDir: text(undefined, "a directory"),
@@ -125,6 +132,11 @@ export const ZOO_SETTINGS = {
   enforceQuota: flag(false),
   "readonlymode.enabled": flag(false),
   "jute.maxbuffer": juteMaxBuffer,
+  "admin.enableServer": flag(true),
+  "admin.serverAddress": text(undefined, "a local address"),
+  /** As in ZooKeeper, 0 selects any free port. */
+  "admin.serverPort": integer({ min: 0, max: 65_535, default: 8080 }),
+  "admin.commandURL": urlPath,
   "metricsProvider.httpHost": text("0.0.0.0", "a local address"),
   "metricsProvider.httpPort": port,
   "kelp.allowUnauthenticatedPeers": flag(false),
@@ -153,6 +165,7 @@ export const UNSUPPORTED_SECURITY_SETTINGS: ReadonlyMap<string, string> = new Ma
   ["sslQuorum", "peer encryption is not supported; authenticate peers with kelp.clusterKeyFile"],
   ["quorum.auth.serverRequireSasl", "peers do not use SASL; use kelp.clusterKeyFile"],
   ["quorum.auth.learnerRequireSasl", "peers do not use SASL; use kelp.clusterKeyFile"],
+  ["admin.forceHttps", "the AdminServer does not support TLS"],
 ]);
 
 /** Ignored key prefixes, with the reason to log. The first match applies. */
@@ -164,7 +177,6 @@ const IGNORED_PREFIXES: readonly (readonly [start: string, reason: string])[] = 
   ["preAllocSize", "LevelDB manages the log files"],
   ["forceSync", "Kelp always syncs a write before acknowledging it"],
   ["fsync.", "Kelp always syncs a write before acknowledging it"],
-  ["admin.", "there is no AdminServer; metrics and health checks are on kelp.httpPort"],
   ["secureClientPort", "TLS is not supported; no secure port is opened"],
   ["ssl.", "TLS is not supported"],
   ["authProvider.", "the digest and ip schemes are built in, and kelp.jaasFile enables sasl"],

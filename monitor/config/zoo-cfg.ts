@@ -59,6 +59,8 @@ export interface ZooCfg {
   /** Size limit of the znode tree. 0 derives it from the heap size. */
   readonly maxTreeBytes: number;
   readonly http: HostPort | undefined;
+  /** Listen address and path prefix of the AdminServer. If unset, none is started. */
+  readonly adminServer: (HostPort & { readonly commandUrl: string }) | undefined;
   /** Listen address of the embedded controller. If unset, none is started. */
   readonly controller: HostPort | undefined;
   /** Listen address of the dashboard and the admin API, and their URL behind a reverse proxy. */
@@ -334,6 +336,7 @@ function buildConfig(state: ParseState, path: string): ZooCfg | undefined {
     http:
       readListenAddress(state, "kelp.httpAddress", "kelp.httpPort") ??
       readListenAddress(state, "metricsProvider.httpHost", "metricsProvider.httpPort"),
+    adminServer: readAdminServer(state),
     controller: readControllerAddress(state, path),
     dashboard: readDashboard(state, path),
     client,
@@ -395,6 +398,18 @@ function readRequiredSchemes(state: ParseState, path: string): readonly string[]
     );
   }
   return schemes;
+}
+
+/** Unlike ZooKeeper, Kelp starts the AdminServer only if zoo.cfg enables it or gives it a port. */
+function readAdminServer(state: ParseState): ZooCfg["adminServer"] {
+  const { entries } = state;
+  const isRequested = entries.has("admin.enableServer") || entries.has("admin.serverPort");
+  if (!isRequested || !getSetting(state, "admin.enableServer")) return undefined;
+  return {
+    host: getSetting(state, "admin.serverAddress") ?? ANY_HOST,
+    port: getSetting(state, "admin.serverPort"),
+    commandUrl: getSetting(state, "admin.commandURL"),
+  };
 }
 
 /** The controller authenticates to OSDs and operators, so it requires the cluster key. */

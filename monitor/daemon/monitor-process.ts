@@ -41,6 +41,7 @@ import { REJOIN_HINT } from "../replica/storage.ts";
 import { isClusterClient } from "../tree/quota.ts";
 import type { TreeSettings } from "../tree/settings.ts";
 import type { SaslOptions } from "../zookeeper/sasl.ts";
+import { createAdminServer } from "./admin-server.ts";
 import { ClientPort, capConnections, MAX_CONNECTIONS, readMaxOpenFiles } from "./client-port.ts";
 import { Monitor, type MonitorOptions, monitorName } from "./monitor.ts";
 import { deriveKeyFromServers, KnownHosts, restrictToKnownHosts } from "./peer-network.ts";
@@ -189,6 +190,7 @@ async function run(options: RunOptions): Promise<RunningMonitor> {
   shutdown.register({ name: "client port", phase: "stop accepting", close: () => clients.close() });
   await peers.open();
   const httpAddress = await openHttp(cfg, { monitor, clients, shutdown });
+  await openAdminServer(options, monitor, serverInfo);
   const { host, port } = member.client;
   const clientAddress = await clients.listen(formatAddress(host, port));
   return { monitor, clientAddress, httpAddress };
@@ -352,6 +354,23 @@ async function openHttp(
   const address = await http.listen(formatAddress(cfg.http.host, cfg.http.port));
   shutdown.register({ name: "http port", phase: "stop accepting", close: () => http.close() });
   return address;
+}
+
+async function openAdminServer(
+  { config, log, shutdown }: RunOptions,
+  monitor: Monitor,
+  serverInfo: ServerInfoCollector,
+): Promise<void> {
+  if (config.cfg.adminServer === undefined) return;
+  const { host, port, commandUrl } = config.cfg.adminServer;
+  const server = createAdminServer(commandUrl, () => ({
+    state: monitor.state.server,
+    info: serverInfo.collect(),
+    nowMs: realClock.nowMs(),
+  }));
+  const address = await server.listen(formatAddress(host, port));
+  shutdown.register({ name: "admin server", phase: "stop accepting", close: () => server.close() });
+  log.info(`AdminServer listening on http://${address}${commandUrl}`);
 }
 
 export function buildTreeSettings(cfg: ZooCfg, key?: Uint8Array): TreeSettings {

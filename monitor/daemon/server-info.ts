@@ -56,6 +56,7 @@ export class ServerInfoCollector {
       openFileCount: this.#sample.openFileCount,
       maxOpenFiles: this.#sources.maxOpenFiles ?? DEFAULT_MAX_OPEN_FILES,
       rejectedCount: this.#sources.rejectedCount(),
+      leaderId: this.#sources.state.replica.consensus.leader,
       leader: this.#leader(nowMs),
     };
   }

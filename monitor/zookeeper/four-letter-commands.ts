@@ -39,6 +39,8 @@ export interface ServerInfo {
   readonly maxOpenFiles: number;
   /** Connections rejected by the client port. */
   readonly rejectedCount: number;
+  /** The current leader's member id, if known. */
+  readonly leaderId?: number | undefined;
   /** Set only on the leader. */
   readonly leader?: LeaderInfo | undefined;
 }
@@ -54,7 +56,7 @@ export interface LeaderInfo {
   readonly proposalSizes: { readonly last: number; readonly min: number; readonly max: number };
 }
 
-const NOT_SERVING = "This ZooKeeper instance is not currently serving requests";
+export const NOT_SERVING = "This ZooKeeper instance is not currently serving requests";
 
 interface CommandContext {
   readonly text: CommandOutput;
@@ -71,16 +73,7 @@ const SERVING_COMMANDS: Readonly<Record<string, (context: CommandContext) => voi
     context.text.line();
   },
   crst: ({ text, state }) => {
-    for (const { counts } of state.clients.values()) {
-      counts.packetsReceived = 0;
-      counts.packetsSent = 0;
-      counts.lastOp = 0;
-      counts.lastXid = -1;
-      counts.lastZxid = -1;
-      counts.lastResponseAtMs = 0;
-      counts.lastLatencyMs = 0;
-      resetLatency(counts.latency);
-    }
+    resetConnectionStats(state);
     text.line("Connection stats reset.");
   },
   dirs: ({ text, info }) => {
@@ -93,12 +86,8 @@ const SERVING_COMMANDS: Readonly<Record<string, (context: CommandContext) => voi
       text.line(`zk_${name}\t${value}`);
     }
   },
-  srst: ({ text, state: { counts } }) => {
-    for (const latency of [counts.latency, counts.readLatency, counts.writeLatency]) {
-      resetLatency(latency);
-    }
-    counts.packetsReceived = 0;
-    counts.packetsSent = 0;
+  srst: ({ text, state }) => {
+    resetServerStats(state);
     text.line("Server stats reset.");
   },
   srvr: (context) => printServer(context, false),
@@ -162,6 +151,27 @@ export function runFourLetterCommand(
 
 function isWhitelisted({ options: { commandWhitelist } }: ServerState, command: string): boolean {
   return command === "srvr" || commandWhitelist.has(command) || commandWhitelist.has("*");
+}
+
+export function resetConnectionStats(state: ServerState): void {
+  for (const { counts } of state.clients.values()) {
+    counts.packetsReceived = 0;
+    counts.packetsSent = 0;
+    counts.lastOp = 0;
+    counts.lastXid = -1;
+    counts.lastZxid = -1;
+    counts.lastResponseAtMs = 0;
+    counts.lastLatencyMs = 0;
+    resetLatency(counts.latency);
+  }
+}
+
+export function resetServerStats({ counts }: ServerState): void {
+  for (const latency of [counts.latency, counts.readLatency, counts.writeLatency]) {
+    resetLatency(latency);
+  }
+  counts.packetsReceived = 0;
+  counts.packetsSent = 0;
 }
 
 function printServer(context: CommandContext, withClients: boolean): void {
@@ -308,13 +318,20 @@ function listConnections(
   }
 }
 
-function formatConnection({ limits }: ServerState, client: Client): string {
-  const { counts, requests, unsentBytes } = client;
+/** ZooKeeper reports the NIO interest set: OP_READ is 1 and OP_WRITE is 4. */
+export function interestOps({ limits }: ServerState, client: Client): number {
   const reading = client.isPaused || client.phase === "new" ? 0 : 1;
-  // ZooKeeper prints the NIO interest set: OP_READ is 1 and OP_WRITE is 4.
-  const interest = reading + (unsentBytes >= limits.pauseOutputBytes ? 4 : 0);
+  return reading + (client.unsentBytes >= limits.pauseOutputBytes ? 4 : 0);
+}
+
+export function lastOperation({ counts }: Client): string {
+  return OP_LABELS.get(counts.lastOp) ?? "NA";
+}
+
+function formatConnection(state: ServerState, client: Client): string {
+  const { counts, requests } = client;
   return (
-    ` ${javaAddress(client.address)}[${interest}]` +
+    ` ${javaAddress(client.address)}[${interestOps(state, client)}]` +
     `(queued=${requests.length},recved=${counts.packetsReceived},sent=${counts.packetsSent}`
   );
 }
@@ -325,7 +342,7 @@ function formatConnectionDetails(client: Client, { nowMs, wallMs }: ClockReading
   const established = Math.floor(wallMs - nowMs + client.openedAtMs);
   const lastXid = counts.lastXid >= 0 ? `,lcxid=0x${javaHex(counts.lastXid)}` : "";
   return (
-    `,sid=0x${javaHex(client.session)},lop=${OP_LABELS.get(counts.lastOp) ?? "NA"}` +
+    `,sid=0x${javaHex(client.session)},lop=${lastOperation(client)}` +
     `,est=${established},to=${client.timeoutMs}${lastXid}` +
     `,lzxid=0x${javaHex(counts.lastZxid)},lresp=${Math.floor(counts.lastResponseAtMs)}` +
     `,llat=${Math.floor(counts.lastLatencyMs)},minlat=${Math.floor(counts.latency.minMs)}` +
@@ -369,24 +386,32 @@ function listTimeouts(text: CommandOutput, { tree }: ServerState): void {
   }
 }
 
-/** Groups deadlines by second, where ZooKeeper groups them by tick. */
+/** Groups entries by their deadline in Unix time, rounded up to a second. ZooKeeper uses ticks. */
+export function groupByDeadline<T extends { readonly deadlineMs: number }>(
+  entries: readonly T[],
+  now: ClockReading,
+): Map<number, T[]> {
+  const sets = new Map<number, T[]>();
+  for (const entry of entries) {
+    const wallMs = 1000 * Math.ceil((now.wallMs - now.nowMs + entry.deadlineMs) / 1000);
+    const set = sets.get(wallMs);
+    if (set === undefined) sets.set(wallMs, [entry]);
+    else set.push(entry);
+  }
+  return sets;
+}
+
 function listDeadlines(
   text: CommandOutput,
   title: string,
   entries: readonly { readonly label: string; readonly deadlineMs: number }[],
   now: ClockReading,
 ): void {
-  const sets = new Map<number, string[]>();
-  for (const { label, deadlineMs } of entries) {
-    const second = Math.ceil((now.wallMs - now.nowMs + deadlineMs) / 1000);
-    const set = sets.get(second);
-    if (set === undefined) sets.set(second, [label]);
-    else set.push(label);
-  }
+  const sets = groupByDeadline(entries, now);
   text.line(`${title} Sets (${sets.size})/(${entries.length}):`);
-  for (const [second, labels] of sets) {
-    text.line(`${labels.length} expire at ${javaDate(second * 1000)}:`);
-    for (const label of labels) {
+  for (const [wallMs, set] of sets) {
+    text.line(`${set.length} expire at ${javaDate(wallMs)}:`);
+    for (const { label } of set) {
       if (text.isTruncated) return;
       text.line(`\t${label}`);
     }
@@ -475,7 +500,7 @@ export function collectMntrValues(
 }
 
 /** ZooKeeper counts the root twice, as "" and as "/". */
-function nodeCount({ tree }: ServerState): number {
+export function nodeCount({ tree }: ServerState): number {
   return tree.znodes.count + 1;
 }
 

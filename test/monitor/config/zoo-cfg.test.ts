@@ -123,6 +123,19 @@ test("parses kelp.* settings, and falls back to metricsProvider.httpPort", () =>
   expect(parse("metricsProvider.httpPort=7001").http).toEqual({ host: "0.0.0.0", port: 7001 });
 });
 
+test.each([
+  [[], undefined],
+  [["admin.serverAddress=a"], undefined],
+  [["admin.enableServer=false", "admin.serverPort=1"], undefined],
+  [["admin.enableServer=true"], { host: "0.0.0.0", port: 8080, commandUrl: "/commands" }],
+  [
+    ["admin.serverPort=1", "admin.serverAddress=a", "admin.commandURL=/zk/"],
+    { host: "a", port: 1, commandUrl: "/zk" },
+  ],
+])("configures the AdminServer from %j", (lines, expected) => {
+  expect(parse(...lines).adminServer).toEqual(expected);
+});
+
 describe("errors are reported with their position", () => {
   const cases: [what: string, lines: string[], problems: RegExp[]][] = [
     ["a value", ["clientPort=x"], [/^zoo\.cfg:2:12: clientPort is "x", expected a port from 1 /]],
@@ -140,6 +153,7 @@ describe("errors are reported with their position", () => {
       ["server.1=a:1:2", "server.1=b:1:2"],
       [/^zoo\.cfg:3:1: server\.1 is .* twice/],
     ],
+    ["a URL path", ['admin.commandURL=/"a'], [/^zoo\.cfg:2:18: .* expected a URL path/]],
     ["groups", ["group.1=1:2:3"], [/^zoo\.cfg:2:1: group\.1: quorum groups and weights/]],
     [
       "a misspelt kelp.* key",

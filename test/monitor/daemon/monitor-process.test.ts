@@ -140,6 +140,15 @@ describe("a running monitor", () => {
     await client.close();
   });
 
+  test("serves the AdminServer's commands", async () => {
+    const { port } = await run("admin.serverPort=0", "admin.serverAddress=127.0.0.1");
+    await expect.poll(() => lines).toContain("serving clients");
+    const url = /^AdminServer listening on (.*)$/m.exec(lines.join("\n"))?.[1];
+    expect(await (await fetch(`${url}/conf`)).json()).toMatchObject({ client_port: port });
+    expect(await (await fetch(`${url}`)).text()).toContain('<a href="/commands/ruok">ruok</a>');
+    expect((await fetch(`${url}x`)).status).toBe(404);
+  });
+
   test("logs its identity, ignored settings and the start of service", async () => {
     await run("autopurge.purgeInterval=1");
     expect(lines[0]).toBe("starting mon.0 (standalone)");

@@ -13,6 +13,7 @@ const JAVA = "/usr/bin/java";
 const CLASS_PATH = [
   "zookeeper",
   "slf4j-simple",
+  "servlet-api",
   "netty-all",
   "netty-codec",
   "netty-handler",
