@@ -7,6 +7,7 @@ import { listEphemerals } from "../tree/mutation.ts";
 import { lastZxid } from "../tree/state.ts";
 import {
   collectMntrValues,
+  formatMode,
   groupByDeadline,
   interestOps,
   lastOperation,
@@ -90,7 +91,8 @@ export function runAdminCommand(name: string, context: AdminContext): Fields {
   );
   if (found === undefined) return { command: name, error: `Unknown command: ${name}` };
   const [command, { isAlwaysAvailable, run }] = found;
-  if (!isAlwaysAvailable && !context.state.isServing) return { command: name, error: NOT_SERVING };
+  const { isServing, isReadOnly } = context.state;
+  if (!isAlwaysAvailable && !isServing && !isReadOnly) return { command: name, error: NOT_SERVING };
   return { command, error: null, ...run(context) };
 }
 
@@ -108,8 +110,8 @@ function describeConfiguration({ info: { cfg, client, memberId } }: AdminContext
   };
 }
 
-function describeReadOnly(): Fields {
-  return { read_only: false };
+function describeReadOnly({ state }: Pick<AdminContext, "state">): Fields {
+  return { read_only: state.isReadOnly };
 }
 
 /** `mntr` formats averages as text. */
@@ -127,7 +129,7 @@ function describeServer({ state, info, nowMs }: AdminContext): Fields {
   const proposalSizes = info.mode === "leader" ? info.leader?.proposalSizes : undefined;
   return {
     version: info.version,
-    ...describeReadOnly(),
+    ...describeReadOnly({ state }),
     server_stats: {
       packets_sent: counts.packetsSent,
       packets_received: counts.packetsReceived,
@@ -135,7 +137,7 @@ function describeServer({ state, info, nowMs }: AdminContext): Fields {
       data_dir_size: info.dataBytes,
       log_dir_size: info.logBytes,
       provider_null: false,
-      server_state: info.mode,
+      server_state: formatMode(state, info),
       last_processed_zxid: lastZxid(state.tree),
       outstanding_requests: state.outstanding,
       avg_latency: Number(javaDouble(averageMs(counts.latency))),

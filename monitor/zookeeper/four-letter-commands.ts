@@ -199,7 +199,7 @@ function printServer(context: CommandContext, withClients: boolean): void {
   text.line(`Proposal sizes last/min/max: ${last}/${min}/${max}`);
 }
 
-function formatMode({ isReadOnly }: ServerState, { mode }: ServerInfo): string {
+export function formatMode({ isReadOnly }: ServerState, { mode }: ServerInfo): string {
   return isReadOnly ? "read-only" : mode;
 }
 

@@ -30,6 +30,15 @@ test("without a quorum, only commands that describe the process succeed", () => 
   });
 });
 
+test("a read-only server responds and reports its mode", () => {
+  const fixture = new ServerFixture({ isServing: false });
+  fixture.server.isReadOnly = true;
+  expect(run(fixture, "srvr")).toMatchObject({
+    read_only: true,
+    server_stats: { server_state: "read-only" },
+  });
+});
+
 test("a follower names its leader", () => {
   const info = serverInfo({ mode: "follower", memberId: 2, leaderId: 1 }, ...ENSEMBLE);
   expect(run(new ServerFixture(), "leader", info)).toMatchObject({
