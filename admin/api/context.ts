@@ -67,6 +67,7 @@ export class AdminContext {
   constructor(options: ContextOptions) {
     const { coordinator, key, log, fail } = options;
     const client = openCoordinator({ ...DEFAULT_MACHINE, coordinator, key, log });
+    client.followEnsemble();
     const seal = new UserSeal(key);
     this.options = options;
     this.zookeeper = client;

@@ -21,6 +21,7 @@ export interface ProbedMember {
   /** "mon.1", or the address if the server ID is unknown. */
   readonly name: string;
   readonly address: string;
+  readonly isObserver?: boolean;
   readonly report?: MemberReport;
   readonly problem?: string;
 }
@@ -84,7 +85,11 @@ export async function isHung(member: ProbedMember, timeoutMs: number): Promise<b
 }
 
 /** Explains why there is no quorum. Returns undefined if a majority is serving requests. */
-export function describeQuorumLoss(members: readonly ProbedMember[]): string | undefined {
+export function describeQuorumLoss(servers: readonly ProbedMember[]): string | undefined {
+  const voters = servers.filter(
+    ({ isObserver, report }) => !isObserver && report?.mode !== "observer",
+  );
+  const members = voters.length > 0 ? voters : servers;
   const majority = Math.floor(members.length / 2) + 1;
   const serving = members.filter(
     ({ report }) => report !== undefined && report.mode !== "read-only",

@@ -200,6 +200,7 @@ async function joinCluster(options: RunGatewayOptions): Promise<ZooKeeperClient>
     log,
     onStatus: ({ status, reason }) => log.info(`session: ${status}`, { reason }),
   });
+  zookeeper.followEnsemble();
   shutdown.register({ name: "session", phase: "close stores", close: () => zookeeper.close() });
   await waitForCluster(zookeeper, { log, shutdown, clock: realClock });
   return zookeeper;

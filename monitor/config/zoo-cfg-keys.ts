@@ -105,6 +105,13 @@ const urlPath: Setting<string> = {
   parse: (value) => (/^\/[\w./-]*$/.test(value) ? trimTrailing(value, "/") : undefined),
 };
 
+/** As in ZooKeeper, the role in the server line takes precedence. */
+const peerType: Setting<string> = {
+  default: "participant",
+  expects: "participant or observer",
+  parse: (value) => ["participant", "observer"].find((role) => role === value.toLowerCase()),
+};
+
 export const ZOO_SETTINGS = {
   dataDir: text(undefined, "a directory"),
   dataLogDir: text(undefined, "a directory"),
@@ -121,6 +128,8 @@ export const ZOO_SETTINGS = {
   maxCnxns: integer({ min: 0, default: 0 }),
   globalOutstandingLimit: integer({ min: 1, default: 10_000 }),
   quorumListenOnAllIPs: flag(false),
+  reconfigEnabled: flag(false),
+  peerType,
   "4lw.commands.whitelist": commandList,
   "DigestAuthenticationProvider.superDigest": digest,
   allowSaslFailedClients: flag(false),
@@ -185,20 +194,18 @@ const IGNORED_PREFIXES: readonly (readonly [start: string, reason: string])[] = 
   ["java.security.auth.login.config", "name the JAAS file with kelp.jaasFile"],
   ["quorum.auth.", "peers do not use SASL; use kelp.clusterKeyFile"],
   ["quorum.cnxn", "Kelp has no quorum connection threads"],
-  ["reconfigEnabled", "dynamic reconfiguration is not supported"],
   ["localSessions", "sessions are local in read-only mode, and global otherwise"],
   ["standaloneEnabled", "a single server is an ensemble of one"],
   ["electionAlg", "Kelp uses Paxos for leader election"],
   ["leaderServes", "the leader always serves clients"],
   ["cnxTimeout", "Kelp's transport has its own timeouts"],
   ["multiAddress.", "multiple addresses per server are always accepted"],
-  ["observerMasterPort", "observers are not supported"],
-  ["syncEnabled", "observers are not supported"],
-  ["peerType", "the role is taken from the server line"],
+  ["observerMasterPort", "observers always follow the leader"],
+  ["syncEnabled", "observers always sync their log"],
   ["metricsProvider.", "Prometheus metrics are served on kelp.httpPort"],
   ["serverCnxnFactory", "Kelp has a single connection implementation"],
   ["jvm.", "there is no JVM"],
-  ["version", "Kelp does not version the membership"],
+  ["version", "the version of the membership is kept in the store"],
 ];
 
 export function findIgnoreReason(key: string): string | undefined {

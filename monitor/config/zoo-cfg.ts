@@ -3,9 +3,7 @@
  * line and column. An unknown key is only a warning, since ZooKeeper accepts it too; an unknown
  * `kelp.` key is an error.
  *
- * Observer lines are ignored with a warning, because observers do not affect quorums. Starting as
- * an observer is an error (see `identifyMember`), since running it as a participant would change
- * the quorums. Groups and weights are rejected for the same reason.
+ * Groups and weights are rejected, because ignoring them would change the quorums.
  */
 import { assert } from "../../cluster/base/assert.ts";
 import { trimTrailing } from "../../cluster/base/bytes.ts";
@@ -54,6 +52,7 @@ export interface ZooCfg {
   readonly enforceQuota: boolean;
   readonly readOnlyMode: boolean;
   readonly quorumListenOnAllIps: boolean;
+  readonly reconfigEnabled: boolean;
   readonly clusterKeyFile: string | undefined;
   readonly allowUnauthenticatedPeers: boolean;
   /** Size limit of the znode tree. 0 derives it from the heap size. */
@@ -122,6 +121,11 @@ export function parseZooCfg(main: ConfigText, dynamic?: ConfigText): ZooCfg {
   return cfg;
 }
 
+/** Returns the participants and the observers, in id order. */
+export function listServers({ servers, observers }: ZooCfg): ServerLine[] {
+  return [...servers, ...observers].sort((left, right) => left.id - right.id);
+}
+
 /** Returns a ZooKeeper connect string for the ensemble, with this member first. */
 export function buildConnectString({ servers, client }: ZooCfg, self: LocalMember): string {
   const ownAddress = {
@@ -161,17 +165,13 @@ export function identifyMember(
   if (cfg.servers.length === 0)
     return { id: id ?? 0, client: resolveClientAddress(cfg, undefined) };
   if (id === undefined) {
-    const ids = cfg.servers.map((server) => server.id).join(", ");
+    const ids = listServers(cfg)
+      .map((server) => server.id)
+      .join(", ");
     throw configError(`${myid.path} is missing; create it with this server's id (one of ${ids})`);
   }
-  const line = cfg.servers.find((server) => server.id === id);
+  const line = listServers(cfg).find((server) => server.id === id);
   if (line !== undefined) return { id, client: resolveClientAddress(cfg, line) };
-  if (cfg.observers.some((server) => server.id === id)) {
-    throw configError(
-      `server.${id} is an observer, which Kelp does not support; ` +
-        "remove its line or make it a participant in every member's zoo.cfg",
-    );
-  }
   throw configError(`${myid.path}:1:1: zoo.cfg has no server.${id} line; add it or correct the id`);
 }
 
@@ -330,6 +330,7 @@ function buildConfig(state: ParseState, path: string): ZooCfg | undefined {
     enforceQuota: getSetting(state, "enforceQuota"),
     readOnlyMode: getSetting(state, "readonlymode.enabled"),
     quorumListenOnAllIps: getSetting(state, "quorumListenOnAllIPs"),
+    reconfigEnabled: getSetting(state, "reconfigEnabled"),
     clusterKeyFile: getSetting(state, "kelp.clusterKeyFile"),
     allowUnauthenticatedPeers: getSetting(state, "kelp.allowUnauthenticatedPeers"),
     maxTreeBytes: getSetting(state, "kelp.maxTreeMiB") * 2 ** 20,
@@ -461,9 +462,9 @@ function splitServersByRole(
   if (servers.length === 0 && observers.length > 0) {
     state.problems.push(`${path}: all servers are observers; make them participants`);
   }
-  for (const { id } of observers) {
+  if (getSetting(state, "peerType") === "observer" && observers.length === 0) {
     state.warnings.push(
-      `${path}: server.${id} is an observer and is ignored: observers are not supported`,
+      `${path}: peerType=observer has no effect; append :observer to this server's line`,
     );
   }
   if (servers.length > 0 && servers.length % 2 === 0) {

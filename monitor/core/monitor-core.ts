@@ -9,11 +9,14 @@
  * own clock and regardless of message delay, that its leader recently had a quorum.
  */
 import { unreachable } from "../../cluster/base/assert.ts";
+import { utf8 } from "../../cluster/base/bytes.ts";
 import type { Persist, Tick } from "../../cluster/runtime/core.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
+import { OPCODES } from "../../cluster/zookeeper/protocol/records.ts";
 import { MAX_ENTRY_BYTES } from "../message/limits.ts";
 import { renewRound } from "../paxos/election.ts";
 import { resign } from "../paxos/leader.ts";
+import { isMember } from "../paxos/membership.ts";
 import type { NodeId } from "../paxos/state.ts";
 import { logInvalidMessage } from "../paxos/validation.ts";
 import {
@@ -41,7 +44,13 @@ import {
   splitEntries,
   unmarkSubmitted,
 } from "./forwarding.ts";
-import type { MonitorEffect, MonitorEvent, MonitorState } from "./monitor-state.ts";
+import type {
+  MonitorEffect,
+  MonitorEvent,
+  MonitorState,
+  ReconfigOptions,
+} from "./monitor-state.ts";
+import { decideReconfig, mayReconfigure } from "./reconfig.ts";
 import {
   reportTouchedSessions,
   startTracking,
@@ -78,16 +87,18 @@ export function createMonitor(options: {
   readonly server: ServerState;
   readonly tracker: SessionTracker;
   readonly settings: TreeSettings;
+  readonly reconfig?: ReconfigOptions | undefined;
   readonly quorumLeaseMs: number;
   readonly reapIntervalMs: number;
   readonly nowMs: number;
   /** Random seed for `syncIdBase`, in [1, 2^53). */
   readonly syncIdSeed: number;
 }): MonitorState {
-  const { syncIdSeed, ...parts } = options;
+  const { syncIdSeed, reconfig = { isEnabled: false, servers: [] }, ...parts } = options;
   const { stateMachine, nowMs } = parts;
   const state: MonitorState = {
     ...parts,
+    reconfig,
     // Halved so that adding a sync id still gives a safe integer.
     syncIdBase: Math.floor(syncIdSeed / 2),
     isServing: false,
@@ -231,7 +242,11 @@ function submitAll(state: MonitorState, entries: readonly Entry[]): boolean {
   if (state.isResigning) return false;
   return entries.every((entry) => {
     if (isSubmitted(state.submitted, entry)) return true;
-    const isAccepted = submitEntry(state.replica, { entry, bytes: entryBytes(entry) }, state.out);
+    const isReconfig = entry.type === "request" && entry.op === OPCODES.reconfig;
+    const decide =
+      isReconfig && mayReconfigure(state, entry) ? () => decideReconfig(state, entry) : undefined;
+    const pending = { entry, bytes: entryBytes(entry), decide };
+    const isAccepted = submitEntry(state.replica, pending, state.out);
     if (isAccepted) markSubmitted(state.submitted, entry);
     return isAccepted;
   });
@@ -241,7 +256,7 @@ function onSessionMessage(
   state: MonitorState,
   { from, message, payload }: MonitorEvent & { type: "sessionMessage" },
 ): void {
-  // Ignore senders that are not configured members, even if they have the cluster key.
+  // Ignore senders that are neither members nor guests.
   if (!state.replica.consensus.others.includes(from)) return;
   switch (message.type) {
     case "forward":
@@ -349,16 +364,19 @@ function updateLeadership(state: MonitorState): void {
 /**
  * A member that is already serving continues through a short election: writes wait for the next
  * leader, and reads are at most `quorumLeaseMs` stale. To start serving, a member must know the
- * leader and have caught up with it.
+ * leader and have caught up with it. A removed member lets its lease run out, which gives it time
+ * to respond to the requests in flight.
  */
 function mayServe(state: MonitorState): boolean {
   const { consensus, applied } = state.replica;
   const { role, leader, memberState } = consensus;
   const isLeading = role.type === "leader";
-  state.quorumConfirmedAtMs = Math.max(
-    state.quorumConfirmedAtMs,
-    isLeading ? role.quorumConfirmedAtMs : consensus.quorumConfirmedAtMs,
-  );
+  if (isMember(consensus, consensus.self)) {
+    state.quorumConfirmedAtMs = Math.max(
+      state.quorumConfirmedAtMs,
+      isLeading ? role.quorumConfirmedAtMs : consensus.quorumConfirmedAtMs,
+    );
+  }
   if (memberState !== "acceptor" || state.nowMs - state.quorumConfirmedAtMs > state.quorumLeaseMs)
     return false;
   if (state.isServing) return true;
@@ -367,14 +385,15 @@ function mayServe(state: MonitorState): boolean {
 }
 
 function proposeSettings(state: MonitorState): void {
-  const { settings } = state;
+  const { version, config } = state.replica.consensus.membership;
+  const settings = version === 0 ? state.settings : { ...state.settings, config: utf8(config) };
   if (isSameSettings(state.stateMachine.tree.settings, settings)) return;
   submitAll(state, [{ type: "settings", settings }]);
 }
 
 function tryResign(state: MonitorState): void {
   const { consensus } = state.replica;
-  if (consensus.role.type === "leader" && consensus.others.length > 0) {
+  if (consensus.role.type === "leader" && consensus.membership.voters.length > 1) {
     if (!resign(consensus, state.nowMs, state.out)) return;
   }
   state.isResigning = false;

@@ -1,6 +1,7 @@
 /** State, events and effects of `stepMonitor`. */
 import type { Persist } from "../../cluster/runtime/core.ts";
 import type { VariantOf } from "../../cluster/wire/codec.ts";
+import type { ServerLine } from "../config/zoo-cfg-server.ts";
 import type { SESSION_MESSAGES } from "../message/registry.ts";
 import type { NodeId } from "../paxos/state.ts";
 import type { ReplicaEffect, ReplicaEvent, ReplicaState } from "../replica/replica.ts";
@@ -39,6 +40,13 @@ export type MonitorEffect =
   /** This member no longer leads, or has no peer to transfer leadership to. */
   | { readonly type: "resigned" };
 
+export interface ReconfigOptions {
+  /** Whether clients without the cluster key may send `reconfig` while this member leads. */
+  readonly isEnabled: boolean;
+  /** The participants and observers in zoo.cfg. */
+  readonly servers: readonly ServerLine[];
+}
+
 export interface MonitorState {
   readonly replica: ReplicaState<Entry>;
   readonly stateMachine: TreeStateMachine;
@@ -46,6 +54,7 @@ export interface MonitorState {
   readonly tracker: SessionTracker;
   /** The znode tree settings that this member proposes when it becomes leader. */
   readonly settings: TreeSettings;
+  readonly reconfig: ReconfigOptions;
   /** How long this member keeps serving after the leader's last confirmed quorum (invariant M7). */
   readonly quorumLeaseMs: number;
   /** How often the leader scans for empty containers and expired TTL znodes. */

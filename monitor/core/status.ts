@@ -1,4 +1,5 @@
 /** Log messages about a member's status: its leader, and why it is not serving clients. */
+import { isMember, isVoter, majorityOf } from "../paxos/membership.ts";
 import { type ConsensusState, type LogEffect, logEffect, type NodeId } from "../paxos/state.ts";
 
 export function buildFollowingLog({ promise }: ConsensusState, leader: NodeId): LogEffect {
@@ -14,7 +15,8 @@ export function buildServingLog(
 }
 
 export function whyNotServing(state: ConsensusState, applied: number): string {
-  const { memberState, leader, members, majority, catchUpSlot, rejoinTarget } = state;
+  const { memberState, leader, membership, catchUpSlot, rejoinTarget } = state;
+  const members = membership.voters;
   switch (memberState) {
     case "empty":
       return `the store is empty; waiting for all members to bootstrap the ensemble${describeMissingPeers(state)}`;
@@ -27,9 +29,11 @@ export function whyNotServing(state: ConsensusState, applied: number): string {
     case "acceptor":
       break;
   }
+  if (!isMember(state, state.self))
+    return `not among the members ${members.join(", ")}; run "kelp monitor add", or stop this monitor`;
   if (leader === undefined) {
-    const needed = `a quorum needs ${majority} of the members ${members.join(", ")}`;
-    return members.length === 1
+    const needed = `a quorum needs ${majorityOf(membership)} of the members ${members.join(", ")}`;
+    return members.length === 1 && isVoter(state, state.self)
       ? "leader election in progress"
       : `no leader: ${needed}${describeMissingPeers(state)}`;
   }
@@ -38,9 +42,11 @@ export function whyNotServing(state: ConsensusState, applied: number): string {
   return `no recent quorum confirmation from the leader, ${monitorName(leader)}`;
 }
 
-/** Lists the members that have not contacted this process since it started. */
-function describeMissingPeers({ others, peers }: ConsensusState): string {
-  const missing = others.filter((node) => (peers.get(node)?.incarnation ?? 0) === 0);
+/** Lists the voters that have not contacted this process since it started. */
+function describeMissingPeers({ self, membership, peers }: ConsensusState): string {
+  const missing = membership.voters.filter(
+    (node) => node !== self && (peers.get(node)?.incarnation ?? 0) === 0,
+  );
   return missing.length === 0 ? "" : `; no contact yet with ${missing.map(monitorName).join(", ")}`;
 }
 

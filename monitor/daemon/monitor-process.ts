@@ -25,16 +25,19 @@ import { Metrics } from "../../cluster/runtime/metrics.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import type { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import { CLUSTER_KEY_SIZE, SUPPORTED_PROTOCOL } from "../../cluster/wire/handshake.ts";
+import { formatEnsembleConfig, idsWithRole, peerAddressOf } from "../config/ensemble-config.ts";
 import { parseJaasUsers } from "../config/jaas.ts";
 import type { ConfigText } from "../config/properties.ts";
 import {
   findDynamicConfigFile,
   identifyMember,
   type LocalMember,
+  listServers,
   parseZooCfg,
   type ZooCfg,
 } from "../config/zoo-cfg.ts";
-import { formatServer } from "../config/zoo-cfg-server.ts";
+import { currentServers } from "../core/reconfig.ts";
+import type { Membership } from "../message/paxos.ts";
 import { type MonitorMessage, monitorRegistry } from "../message/registry.ts";
 import type { NodeId } from "../paxos/state.ts";
 import { REJOIN_HINT } from "../replica/storage.ts";
@@ -144,6 +147,8 @@ async function run(options: RunOptions): Promise<RunningMonitor> {
   const monitor: Monitor = await Monitor.start({
     self: member.id,
     members,
+    ...membershipOptions(config),
+    onMembership: peers.route,
     absent: options.absent ?? [],
     forceStandalone: options.forceStandalone,
     store,
@@ -188,7 +193,7 @@ async function run(options: RunOptions): Promise<RunningMonitor> {
   shutdown.register({ name: "members", phase: "drain", close: () => peers.close() });
   shutdown.register({ name: "monitor", phase: "drain", close: () => monitor.close() });
   shutdown.register({ name: "client port", phase: "stop accepting", close: () => clients.close() });
-  await peers.open();
+  await peers.open(monitor.state.replica.consensus.membership);
   const httpAddress = await openHttp(cfg, { monitor, clients, shutdown });
   await openAdminServer(options, monitor, serverInfo);
   const { host, port } = member.client;
@@ -222,6 +227,27 @@ async function loadSaslOptions(cfg: ZooCfg): Promise<SaslOptions | undefined> {
     superUsers: cfg.saslSuperUsers,
     allowFailedClients: cfg.allowSaslFailedClients,
     randomBytes: (size) => randomBytes(size),
+  };
+}
+
+function membershipOptions({
+  cfg,
+  member,
+}: MonitorConfig): Pick<MonitorOptions, "address" | "observers" | "reconfig"> {
+  const lines = listServers(cfg);
+  const own = lines.find(({ id }) => id === member.id);
+  // Clients learn addresses from the server lines, so the first change writes clientPort into
+  // them. Servers that share a host cannot all have that port.
+  const servers = lines.map((server) => {
+    const host = server.addresses[0]?.host ?? "";
+    const isAlone = lines.every((other) => other === server || other.addresses[0]?.host !== host);
+    if (server.client !== undefined || cfg.client === undefined || !isAlone) return server;
+    return { ...server, client: { host, port: cfg.client.port } };
+  });
+  return {
+    address: own && peerAddressOf(own),
+    observers: cfg.observers.map(({ id }) => id),
+    reconfig: { isEnabled: cfg.reconfigEnabled, servers },
   };
 }
 
@@ -265,7 +291,8 @@ async function openStore(cfg: ZooCfg): Promise<KvStore> {
 
 interface Peers {
   readonly attach: (handler: TransportHandler<MonitorMessage>) => Messenger<MonitorMessage>;
-  open(): Promise<void>;
+  open(membership: Membership): Promise<void>;
+  readonly route: (membership: Membership) => void;
   close(): Promise<void>;
 }
 
@@ -275,7 +302,7 @@ interface Peers {
  */
 async function loadClusterKey(cfg: ZooCfg, log: Log): Promise<Uint8Array | undefined> {
   if (cfg.clusterKeyFile !== undefined) return await readClusterKey(cfg.clusterKeyFile);
-  if (cfg.servers.length <= 1) return undefined;
+  if (listServers(cfg).length <= 1) return undefined;
   if (!cfg.allowUnauthenticatedPeers) {
     throw new ClusterError(
       "CONFIG_INVALID",
@@ -299,7 +326,21 @@ function createPeers(
   const clusterKey = key ?? deriveKeyFromServers(servers);
   const peerNetwork = key === undefined ? memberOnlyNetwork(network, cfg, log) : network;
   let messenger: Messenger<MonitorMessage> | undefined;
+  let routed: readonly NodeId[] = [];
+  // A guest has no route, so that it is reached over its own connection, wherever it runs.
+  const route = (membership: Membership): void => {
+    const attached = assertDefined(messenger, "the monitor's messenger");
+    const current = currentServers(membership, listServers(cfg));
+    const others = current.filter(({ id }) => id !== member.id);
+    const ids = others.map(({ id }) => id);
+    for (const id of routed) if (!ids.includes(id)) attached.route(monitorName(id), undefined);
+    for (const server of others) attached.route(monitorName(server.id), peerAddressOf(server));
+    routed = ids;
+    if (idsWithRole(current, "participant").join() === servers.map(({ id }) => id).join()) return;
+    log.warn("zoo.cfg lists other members than /zookeeper/config; update its server lines");
+  };
   return {
+    route,
     attach: (handler) => {
       messenger = new Messenger({
         identity: {
@@ -318,25 +359,19 @@ function createPeers(
       });
       return messenger;
     },
-    async open() {
-      const attached = assertDefined(messenger, "the monitor's messenger");
-      for (const server of servers) {
-        const [address] = server.addresses;
-        if (address === undefined) continue;
-        if (server.id !== member.id) {
-          attached.route(monitorName(server.id), formatAddress(address.host, address.peerPort));
-          continue;
-        }
-        const host = cfg.quorumListenOnAllIps ? ANY_HOST : address.host;
-        await attached.listen(formatAddress(host, address.peerPort));
-      }
+    async open(membership) {
+      route(membership);
+      const address = listServers(cfg).find(({ id }) => id === member.id)?.addresses[0];
+      if (address === undefined) return;
+      const host = cfg.quorumListenOnAllIps ? ANY_HOST : address.host;
+      await messenger?.listen(formatAddress(host, address.peerPort));
     },
     close: async () => messenger?.close(),
   };
 }
 
 function memberOnlyNetwork(network: StreamNetwork, cfg: ZooCfg, log: Log): StreamNetwork {
-  const hosts = cfg.servers.flatMap(({ addresses }) => addresses.map(({ host }) => host));
+  const hosts = listServers(cfg).flatMap(({ addresses }) => addresses.map(({ host }) => host));
   const knownHosts = new KnownHosts(hosts, realClock);
   return restrictToKnownHosts(network, { knownHosts, log, clock: realClock });
 }
@@ -374,7 +409,7 @@ async function openAdminServer(
 }
 
 export function buildTreeSettings(cfg: ZooCfg, key?: Uint8Array): TreeSettings {
-  const lines = cfg.servers.map((server) => `server.${server.id}=${formatServer(server)}`);
+  const servers = listServers(cfg);
   return {
     superDigest: cfg.superDigest ?? "",
     skipAcl: cfg.skipAcl,
@@ -386,7 +421,7 @@ export function buildTreeSettings(cfg: ZooCfg, key?: Uint8Array): TreeSettings {
       maxBytes: cfg.maxTreeBytes || MEMORY_BUDGET_BYTES,
       clusterDigest: key === undefined ? "" : deriveCoordinatorIdentity(key).digest,
     },
-    config: Buffer.from(lines.length === 0 ? "" : `${lines.join("\n")}\nversion=0`),
+    config: Buffer.from(servers.length === 0 ? "" : formatEnsembleConfig(servers, 0)),
   };
 }
 

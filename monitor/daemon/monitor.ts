@@ -22,15 +22,21 @@ import type {
   MonitorEffect,
   MonitorEvent,
   MonitorState,
+  ReconfigOptions,
   SessionMessage,
 } from "../core/monitor-state.ts";
 import { whyNotServing } from "../core/status.ts";
 import { TreeStateMachine } from "../core/tree-state-machine.ts";
-import { CONSENSUS_MESSAGES } from "../message/paxos.ts";
+import { CONSENSUS_MESSAGES, type Membership } from "../message/paxos.ts";
 import type { MonitorMessage } from "../message/registry.ts";
 import { SESSION_MESSAGES } from "../message/registry.ts";
 import type { Identity } from "../paxos/keys.ts";
-import { type ConsensusMessage, createConsensus, type NodeId } from "../paxos/state.ts";
+import {
+  type ConfiguredMembers,
+  type ConsensusMessage,
+  createConsensus,
+  type NodeId,
+} from "../paxos/state.ts";
 import { createReplica } from "../replica/replica.ts";
 import { sendSnapshot } from "../replica/snapshot-transfer.ts";
 import { REJOIN_HINT, recoverReplica, snapshotRange } from "../replica/storage.ts";
@@ -57,20 +63,20 @@ const MIN_QUORUM_LEASE_MS = 500;
 /** How long a leader tries to transfer leadership before shutting down anyway. */
 const RESIGN_TIMEOUT_MS = 1_000;
 
-export interface MonitorOptions extends MembersOptions {
-  readonly self: NodeId;
+export interface MonitorOptions extends MembersOptions, ConfiguredMembers {
   /** Members to exclude when bootstrapping the ensemble. */
   readonly absent?: readonly NodeId[];
   readonly clock: Clock;
   readonly log: Log;
-  /** Returns a random integer in [1, 2^53), for unique ids and seeds. */
-  readonly randomNumber: () => number;
   /** Registers the message handler and returns the transport. */
   readonly attach: (handler: TransportHandler<MonitorMessage>) => Transport<MonitorMessage>;
   /** Performs an effect on a client connection. */
   readonly performClient: (effect: ClientEffect) => void;
   readonly server: Omit<ServerOptions, "serverId" | "tree">;
   readonly settings: TreeSettings;
+  readonly reconfig?: ReconfigOptions;
+  /** Updates the routes to the peers after a membership change. */
+  readonly onMembership?: (membership: Membership) => void;
   /**
    * How often the leader scans for empty containers and expired TTL znodes. Defaults to one minute.
    */
@@ -126,11 +132,11 @@ export class Monitor {
     const stateMachine = new TreeStateMachine();
     const recovered = await recoverReplica(store, stateMachine);
     verifyStoreOwner(recovered.consensus.identity, options.self);
-    await verifyMembers(recovered.consensus.identity, stateMachine.tree.settings, options);
+    const verified = await verifyMembers(recovered.consensus, stateMachine.tree.settings, options);
     const nowMs = clock.nowMs();
     const consensus = createConsensus({
       ...options,
-      recovered: recovered.consensus,
+      recovered: verified,
       incarnation: randomNumber(),
       seed: randomNumber(),
       newEnsembleId: randomNumber(),
@@ -155,6 +161,7 @@ export class Monitor {
       server,
       tracker: new SessionTracker(),
       settings: options.settings,
+      reconfig: options.reconfig,
       reapIntervalMs: options.reapIntervalMs ?? REAP_INTERVAL_MS,
       quorumLeaseMs: Math.max(options.server.minSessionTimeoutMs / 3, MIN_QUORUM_LEASE_MS),
       syncIdSeed: randomNumber(),
@@ -258,6 +265,9 @@ export class Monitor {
       case "transfer":
         void this.#sendSnapshot(effect.node);
         return;
+      case "membershipChanged":
+        this.#options.onMembership?.(effect.membership);
+        return;
       case "ackSnapshotChunk":
         assertDefined(
           this.#snapshotCalls.get(effect.callId),
@@ -302,7 +312,8 @@ export class Monitor {
         transport: this.#transport,
         peer: monitorName(node),
         transfer: randomNumber(),
-        message: (chunk) => chunk,
+        message: (chunk) =>
+          chunk.isLast ? { membership: replica.consensus.membership, ...chunk } : chunk,
         isAccepted: (response) => response.type === "snapshotAck" && response.ok,
         log: this.#options.log,
       });

@@ -2,8 +2,10 @@
 import { readdir, stat } from "node:fs/promises";
 import { hostname, release } from "node:os";
 import { join } from "node:path";
+import { parseEnsembleConfig } from "../config/ensemble-config.ts";
 import type { HostPort, ZooCfg } from "../config/zoo-cfg.ts";
 import type { MonitorState } from "../core/monitor-state.ts";
+import { isVoter } from "../paxos/membership.ts";
 import type { LeaderInfo, ServerInfo } from "../zookeeper/four-letter-commands.ts";
 
 /** The ZooKeeper version whose behaviour Kelp implements. Some clients parse it. */
@@ -40,7 +42,7 @@ export class ServerInfoCollector {
   }
 
   collect(): ServerInfo {
-    const { cfg, memberId, client, version, clock } = this.#sources;
+    const { memberId, client, version, clock } = this.#sources;
     const nowMs = clock.nowMs();
     if (nowMs - this.#sampledAtMs > SAMPLE_INTERVAL_MS) void this.#takeSample(nowMs);
     return {
@@ -48,7 +50,8 @@ export class ServerInfoCollector {
       mode: this.#mode(),
       wallMs: clock.wallMs(),
       environment: environment(version),
-      cfg,
+      cfg: this.#currentCfg(),
+      configVersion: this.#sources.state.replica.consensus.membership.version,
       memberId,
       client,
       dataBytes: this.#sample.dataBytes,
@@ -61,25 +64,40 @@ export class ServerInfoCollector {
     };
   }
 
+  /** After a membership change, the server lines in zoo.cfg no longer apply. */
+  #currentCfg(): ZooCfg {
+    const { cfg, state } = this.#sources;
+    const { version, config } = state.replica.consensus.membership;
+    if (version === 0) return cfg;
+    const all = parseEnsembleConfig(config);
+    const servers = all.filter(({ role }) => role === "participant");
+    return { ...cfg, servers, observers: all.filter(({ role }) => role === "observer") };
+  }
+
   #mode(): ServerInfo["mode"] {
     const { consensus } = this.#sources.state.replica;
-    if (consensus.members.length === 1) return "standalone";
+    const { voters, observers } = consensus.membership;
+    if (!isVoter(consensus, consensus.self)) return "observer";
+    if (voters.length + observers.length === 1) return "standalone";
     return consensus.role.type === "leader" ? "leader" : "follower";
   }
 
   #leader(nowMs: number): LeaderInfo | undefined {
     const { replica, leaderEpoch, tracker, syncs } = this.#sources.state;
-    const { role, log } = replica.consensus;
+    const { role, log, membership } = replica.consensus;
     if (role.type !== "leader") return undefined;
     if (this.#leaderEpoch !== leaderEpoch) {
       this.#leaderEpoch = leaderEpoch;
       this.#electedAtMs = nowMs;
     }
     const followers = [...role.followers.values()];
+    const countSynced = (nodes: readonly number[]): number =>
+      nodes.filter((node) => (role.followers.get(node)?.match ?? -1) >= log.last).length;
     return {
       electedAtMs: this.#electedAtMs,
       followerCount: followers.filter(({ match }) => match > 0).length,
-      syncedFollowerCount: followers.filter(({ match }) => match >= log.last).length,
+      syncedFollowerCount: countSynced(membership.voters),
+      syncedObserverCount: countSynced(membership.observers),
       pendingSyncCount: syncs.waiting.length + (syncs.confirming?.waiters.length ?? 0),
       deadlines: tracker.deadlines(),
       proposalSizes: replica.proposalSizes,

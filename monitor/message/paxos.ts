@@ -13,6 +13,7 @@ import {
   oneOf,
   optional,
   record,
+  str,
   type TypeOf,
   u32,
   u53,
@@ -38,6 +39,20 @@ export type BallotPromise = TypeOf<typeof promiseCodec>;
 const MAX_MEMBERS = 1_024;
 export const membersCodec = list(u32, { max: MAX_MEMBERS });
 
+/** The members of the ensemble (see paxos/membership.ts). */
+export const membershipCodec = record({
+  /** The slot in which this membership was chosen, or 0 for the initial one. */
+  slot: u53,
+  /** ZooKeeper's configuration version. While it is 0, addresses and observers are in zoo.cfg. */
+  version: u53,
+  /** Member ids, ascending. */
+  voters: membersCodec,
+  observers: membersCodec,
+  /** The contents of /zookeeper/config, or empty if `version` is 0. */
+  config: str,
+});
+export type Membership = TypeOf<typeof membershipCodec>;
+
 const acceptedEntry = record({ round: u53, size: u32 });
 
 export const CONSENSUS_MESSAGES = {
@@ -51,7 +66,7 @@ export const CONSENSUS_MESSAGES = {
   hello: {
     id: 0x0200,
     body: versioned(
-      2,
+      3,
       record({
         incarnation: u53,
         replyTo: u53,
@@ -63,8 +78,9 @@ export const CONSENSUS_MESSAGES = {
         last: u53,
         commit: u53,
         isLeader: bool,
-        /** The sender's member ids, ascending. */
-        members: membersCodec,
+        membership: membershipCodec,
+        /** The sender's peer address, from its own zoo.cfg. */
+        address: str,
       }),
     ),
   },

@@ -10,6 +10,7 @@ import {
   decode,
   encode,
   list,
+  optional,
   record,
   tuple,
   u32,
@@ -17,7 +18,7 @@ import {
 } from "../../cluster/wire/codec.ts";
 import { createRegistry, type MessageOf } from "../../cluster/wire/registry.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
-import { CONSENSUS_MESSAGES } from "./paxos.ts";
+import { CONSENSUS_MESSAGES, membershipCodec } from "./paxos.ts";
 
 // Snapshot transfer. `snapshotAck` acknowledges a `snapshotChunk` once it is durable. Records
 // travel in the payload because one record can exceed the message body limit.
@@ -35,9 +36,13 @@ export function decodeSnapshotChunk(payload: Uint8Array): readonly KeyValue[] {
 }
 
 export const SNAPSHOT_MESSAGES = {
+  /** The last chunk carries the sender's membership. */
   snapshotChunk: {
     id: 0x0240,
-    body: versioned(1, record({ transfer: u53, index: u32, isLast: bool })),
+    body: versioned(
+      2,
+      record({ transfer: u53, index: u32, isLast: bool, membership: optional(membershipCodec) }),
+    ),
   },
   snapshotAck: { id: 0x0241, body: versioned(1, record({ ok: bool })) },
 } as const;

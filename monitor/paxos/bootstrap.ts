@@ -30,6 +30,12 @@
  * candidate. Hence all members must report. The exception is a member that is itself rejoining: it
  * has nothing to report, and does not block the rejoin while a majority of acceptors remains.
  *
+ * Membership. "All members" are the voters of the latest membership, which a rejoining member takes
+ * from the acceptors' hellos and from the log, never from its zoo.cfg. If it learns of a change, it
+ * starts over with the new voters. A non-voter, such as a monitor that is about to be added, takes
+ * the same path but needs reports from only a majority. They cover every chosen change, so they
+ * prove that its id is not a voter's, and a dead voter does not block its own replacement.
+ *
  * Incarnations. All of this depends on knowing each member's current incarnation, so a delayed
  * message from an old incarnation must never replace a newer one. A hello with an unfamiliar
  * incarnation is challenged with a new hello request. The incarnation is recorded only if it
@@ -38,10 +44,11 @@
  */
 
 import type { Write } from "../../cluster/kv/store.ts";
-import type { BallotPromise, MemberState } from "../message/paxos.ts";
+import type { BallotPromise, MemberState, Membership } from "../message/paxos.ts";
 import { type Identity, identityWrite, promiseWrite } from "./keys.ts";
 import { resetFollower } from "./leader.ts";
 import { fetchFrom } from "./learner.ts";
+import { isVoter, majorityOf, setMembership } from "./membership.ts";
 import {
   type ConsensusEffect,
   type ConsensusState,
@@ -59,7 +66,8 @@ export function memberStateTick(state: ConsensusState, nowMs: number, out: Effec
   advanceMemberState(state, nowMs, out);
   if (nowMs < state.helloDueAtMs) return;
   state.helloDueAtMs = nowMs + HELLO_INTERVAL_MS;
-  const isVoting = state.memberState === "acceptor";
+  // A non-voter keeps announcing itself, because any voter may become leader without knowing it.
+  const isVoting = state.memberState === "acceptor" && isVoter(state, state.self);
   for (const node of state.others) {
     const peer = getPeer(state, node);
     if (isVoting && peer.knowsOurIncarnation && peer.memberState === "acceptor") continue;
@@ -87,14 +95,15 @@ export function sendHello(
       incarnation,
       replyTo: request?.incarnation ?? 0,
       helloSeq: request?.helloSeq ?? state.lastHelloSeq,
-      peerIncarnation: getPeer(state, to).incarnation,
+      peerIncarnation: state.peers.get(to)?.incarnation ?? 0,
       memberState,
       ensembleId,
       promise,
       last: log.last,
       commit,
       isLeader: role.type === "leader",
-      members: state.members,
+      membership: state.membership,
+      address: state.address,
     },
   };
   out.push({ type: "persist", writes: [], then: [hello] });
@@ -127,14 +136,45 @@ export function onHello(
   updatePeer(peer, message);
   if (peerIncarnation === state.incarnation) peer.knowsOurIncarnation = true;
   if (isForeign(state, peer)) reportForeignEnsemble(state, from, out);
+  if (state.memberState === "empty" && peer.memberState === "acceptor")
+    bootstrapOrRejoin(state, out);
+  if (message.memberState === "acceptor" && isInSameEnsemble(state, from))
+    learnMembership(state, from, message.membership, nowMs, out);
   advanceMemberState(state, nowMs, out);
+}
+
+/**
+ * A rejoining member adopts an acceptor's membership. An acceptor changes its own only by applying
+ * the log, so without a leader it fetches the missing slots.
+ */
+function learnMembership(
+  state: ConsensusState,
+  from: NodeId,
+  theirs: Membership,
+  nowMs: number,
+  out: Effects,
+): void {
+  const ours = state.membership;
+  if (state.memberState === "acceptor") {
+    if (theirs.slot > ours.slot && state.leader === undefined) fetchFrom(state, from, nowMs, out);
+    return;
+  }
+  const isNews = theirs.slot > ours.slot || contradicts(theirs, ours);
+  if (state.memberState !== "rejoining" || !isNews) return;
+  const { observers } = theirs.version === 0 ? ours : theirs;
+  setMembership(state, { ...theirs, observers }, nowMs, out);
+}
+
+function contradicts(left: Membership, right: Membership): boolean {
+  return left.slot === right.slot && left.voters.join() !== right.voters.join();
 }
 
 /**
  * Checks that the sender has the same member set. Quorums of different sets need not intersect, so
  * a sender with another set is treated as belonging to no ensemble and is never counted. Dropping
  * its hello would not be enough, because the member state recorded for its previous incarnation
- * would remain in effect.
+ * would remain in effect. A monitor that joins an existing ensemble may have any member set, since
+ * it adopts the ensemble's.
  */
 function checkMemberSet(
   state: ConsensusState,
@@ -143,8 +183,11 @@ function checkMemberSet(
   nowMs: number,
   out: Effects,
 ): MessageOf<"hello"> {
-  const [theirMembers, ourMembers] = [hello.members.join(", "), state.members.join(", ")];
-  if (theirMembers === ourMembers) return hello;
+  const states = [hello.memberState, state.memberState];
+  const mustAgree = states.every(isBootstrapping) || states.every((each) => each === "acceptor");
+  if (!mustAgree || !contradicts(hello.membership, state.membership)) return hello;
+  const theirMembers = hello.membership.voters.join(", ");
+  const ourMembers = state.membership.voters.join(", ");
   if (nowMs >= state.errorLogDueAtMs) {
     state.errorLogDueAtMs = nowMs + ERROR_LOG_INTERVAL_MS;
     const message =
@@ -155,6 +198,10 @@ function checkMemberSet(
   return { ...hello, memberState: "empty", ensembleId: undefined, peerIncarnation: 0 };
 }
 
+function isBootstrapping(memberState: MemberState): boolean {
+  return memberState === "empty" || memberState === "forming";
+}
+
 export function onForm(
   state: ConsensusState,
   from: NodeId,
@@ -162,9 +209,8 @@ export function onForm(
   nowMs: number,
   out: Effects,
 ): void {
-  const isBootstrapping = state.memberState === "empty" || state.memberState === "forming";
   if (
-    !isBootstrapping ||
+    !isBootstrapping(state.memberState) ||
     message.incarnation !== state.incarnation ||
     from !== bootstrapLeader(state)
   )
@@ -193,11 +239,11 @@ function isForeign(state: ConsensusState, peer: PeerInfo): boolean {
  */
 function reportForeignEnsemble(state: ConsensusState, from: NodeId, out: Effects): void {
   const { ensembleId } = getPeer(state, from);
-  const foreignMembers = state.others.filter((node) => {
+  const foreignMembers = otherVoters(state).filter((node) => {
     const peer = getPeer(state, node);
     return isForeign(state, peer) && peer.ensembleId === ensembleId;
   });
-  if (foreignMembers.length < state.majority) {
+  if (foreignMembers.length < majorityOf(state.membership)) {
     const message = `mon.${from} belongs to another ensemble; check dataDir on both monitors`;
     out.push(logEffect("warn", message));
     return;
@@ -241,18 +287,23 @@ function bootstrapOrRejoin(state: ConsensusState, out: Effects): void {
 }
 
 /** The member that bootstraps the ensemble: the lowest id that the operator has not excluded. */
-function bootstrapLeader({ members, absent }: ConsensusState): NodeId | undefined {
-  return members.find((node) => !absent.has(node));
+function bootstrapLeader({ membership, absent }: ConsensusState): NodeId | undefined {
+  return membership.voters.find((node) => !absent.has(node));
+}
+
+function otherVoters(state: ConsensusState): NodeId[] {
+  return state.others.filter((node) => isVoter(state, node));
 }
 
 function bootstrapPeers(state: ConsensusState): PeerInfo[] {
-  return state.others.filter((node) => !state.absent.has(node)).map((node) => getPeer(state, node));
+  return otherVoters(state)
+    .filter((node) => !state.absent.has(node))
+    .map((node) => getPeer(state, node));
 }
 
 function canBootstrapWith(peers: readonly PeerInfo[]): boolean {
   return peers.every(
-    ({ knowsOurIncarnation, memberState }) =>
-      knowsOurIncarnation && (memberState === "empty" || memberState === "forming"),
+    ({ knowsOurIncarnation, memberState }) => knowsOurIncarnation && isBootstrapping(memberState),
   );
 }
 
@@ -270,7 +321,9 @@ function finishBootstrap(state: ConsensusState, out: Effects): void {
   if (self !== bootstrapLeader(state)) return;
   const missing = peers.filter(
     ({ node, peer }) =>
-      !state.absent.has(node) && (peer.memberState !== "forming" || peer.ensembleId !== ensembleId),
+      isVoter(state, node) &&
+      !state.absent.has(node) &&
+      (peer.memberState !== "forming" || peer.ensembleId !== ensembleId),
   );
   if (missing.length === 0) {
     setMemberState(state, { memberState: "acceptor", ensembleId }, out);
@@ -289,19 +342,19 @@ function finishBootstrap(state: ConsensusState, out: Effects): void {
 function rejoin(state: ConsensusState, nowMs: number, out: Effects): void {
   const { ensembleId } = state;
   if (ensembleId === undefined) return;
-  const peers = state.others.map((node) => getPeer(state, node));
+  const peers = otherVoters(state).map((node) => getPeer(state, node));
   const hasReported = (peer: PeerInfo, memberState: MemberState): boolean =>
     peer.knowsOurIncarnation && peer.memberState === memberState && peer.ensembleId === ensembleId;
   const acceptors = peers.filter((peer) => hasReported(peer, "acceptor"));
-  if (acceptors.length < state.majority) return;
+  if (acceptors.length < majorityOf(state.membership)) return;
   // A peer that also lost its disk has nothing to report, and the promises and prepares of its old
   // incarnation no longer count.
   const haveAllReported = peers.every(
     (peer) => hasReported(peer, "acceptor") || hasReported(peer, "rejoining"),
   );
-  if (!haveAllReported) return;
+  if (!haveAllReported && isVoter(state, state.self)) return;
   state.rejoinTarget ??= {
-    slot: Math.max(...acceptors.map(({ last }) => last)),
+    slot: Math.max(state.membership.slot, ...acceptors.map(({ last }) => last)),
     promise: highestPromise(acceptors),
   };
   const { slot, promise } = state.rejoinTarget;
@@ -311,6 +364,8 @@ function rejoin(state: ConsensusState, nowMs: number, out: Effects): void {
     if (source !== undefined) fetchFrom(state, source, nowMs, out, slot);
     return;
   }
+  // After a restart, the commit index is the snapshot's slot. It must not precede the membership.
+  if (state.snapshotSlot < state.membership.slot) return;
   const writes: Write[] = [];
   if (promise.round > state.promise.round) {
     state.promise = promise;
@@ -338,7 +393,7 @@ function setMemberState(
     ensembleId,
     node: state.self,
     memberState,
-    members: state.members,
+    members: state.membership.voters,
   });
   out.push({ type: "persist", writes: [...writes, identity], then: [] });
   out.push(logEffect("info", `member state is now ${memberState} (ensemble ${ensembleId})`));
@@ -372,6 +427,7 @@ function updatePeer(peer: PeerInfo, message: MessageOf<"hello">): void {
     peer.memberState = message.memberState;
     peer.ensembleId = message.ensembleId;
   }
+  peer.address = message.address;
   peer.last = Math.max(peer.last, message.last);
   peer.commit = Math.max(peer.commit, message.commit);
   if (message.promise.round >= peer.promise.round) peer.promise = message.promise;

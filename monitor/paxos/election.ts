@@ -7,10 +7,12 @@
  */
 import { assert, assertDefined } from "../../cluster/base/assert.ts";
 import { randomInt } from "../../cluster/base/prng.ts";
+import type { Membership } from "../message/paxos.ts";
 import { promiseWrite } from "./keys.ts";
-import { becomeLeader } from "./leader.ts";
+import { becomeLeader, resign } from "./leader.ts";
 import { fetchFrom } from "./learner.ts";
 import type { LogEntry } from "./log.ts";
+import { decodeChange, isQuorum, isVoter } from "./membership.ts";
 import {
   becomeFollower,
   type CandidateRole,
@@ -36,10 +38,11 @@ export function electionTick(state: ConsensusState, nowMs: number, out: Effects)
   if (!isAcceptor(state) || state.role.type === "leader" || nowMs < state.electionDueAtMs) return;
   restartElectionTimer(state, nowMs);
   state.leader = undefined;
+  if (!isVoter(state, state.self)) return;
   const round = nextRound(state);
   state.role = { type: "preCandidate", round, granted: new Set([state.self]) };
   for (const node of state.others) {
-    send(out, node, { type: "preVote", round, commit: state.commit });
+    if (isVoter(state, node)) send(out, node, { type: "preVote", round, commit: state.commit });
   }
   maybePrepare(state, nowMs, out);
 }
@@ -50,7 +53,7 @@ export function electionTick(state: ConsensusState, nowMs: number, out: Effects)
 export function onLeaderDisconnected(state: ConsensusState, nowMs: number): void {
   state.leader = undefined;
   state.leaderContactAtMs = Number.NEGATIVE_INFINITY;
-  const rank = state.members.indexOf(state.self);
+  const rank = state.membership.voters.indexOf(state.self);
   const delayMs =
     (rank * FAST_ELECTION_DELAY_MS) / 2 + randomInt(state.prng, FAST_ELECTION_DELAY_MS / 4);
   state.electionDueAtMs = Math.min(state.electionDueAtMs, nowMs + delayMs);
@@ -133,6 +136,7 @@ export function onTakeOver(
   out: Effects,
 ): void {
   if (!isAcceptor(state) || state.promise.round !== round || state.promise.node !== from) return;
+  if (!isVoter(state, state.self)) return;
   const message = `taking over leadership from mon.${from}`;
   out.push(logEffect("info", message));
   prepare(state, nowMs, out);
@@ -141,7 +145,18 @@ export function onTakeOver(
 /** Makes the leader run for a new round, which restarts batch indexes and zxid counters. */
 export function renewRound(state: ConsensusState, nowMs: number, out: Effects): void {
   assert(state.role.type === "leader", "cannot renew the round: not the leader");
+  restartElectionTimer(state, nowMs);
   prepare(state, nowMs, out);
+}
+
+/** Ends the leader's round after its membership change has taken effect (invariant M10). */
+export function endRound(state: ConsensusState, nowMs: number, out: Effects): void {
+  if (isVoter(state, state.self)) {
+    renewRound(state, nowMs, out);
+    return;
+  }
+  const hasResigned = resign(state, nowMs, out);
+  assert(hasResigned, "a majority of the new voters must hold a chosen change");
 }
 
 export function onPromise(
@@ -168,14 +183,15 @@ export function onPromise(
 
 function maybePrepare(state: ConsensusState, nowMs: number, out: Effects): void {
   const { role } = state;
-  if (role.type !== "preCandidate" || role.granted.size < state.majority) return;
+  if (role.type !== "preCandidate" || !isQuorum(state, role.granted)) return;
   restartElectionTimer(state, nowMs);
   prepare(state, nowMs, out);
 }
 
 /**
  * Starts phase 1. Prepares are sent only after the candidate's own promise is durable, so that it
- * cannot reuse the round after a restart and confuse the responses.
+ * cannot reuse the round after a restart and confuse the responses. Non-voters are asked too, in
+ * case the promises reveal a change that makes them voters.
  */
 function prepare(state: ConsensusState, nowMs: number, out: Effects): void {
   const round = nextRound(state);
@@ -207,18 +223,28 @@ export function recordPromise(
   out: Effects,
 ): void {
   role.promises.set(from, entries);
-  if (role.promises.size < state.majority || !role.promises.has(state.self)) return;
+  if (!isQuorum(state, role.promises) || !role.promises.has(state.self)) return;
   const { commit, log } = state;
   assert(commit === role.preparedCommit, "a candidate's commit index must not change");
   const ownEntries = log.slice(commit + 1, log.last, Number.POSITIVE_INFINITY);
   const accepted = [ownEntries, ...role.promises.values()];
+  const values = selectHighestRoundValues(accepted);
+  const change = findPendingChange(state, values);
+  if (!isQuorum(state, role.promises, change)) return;
+  // Later slots belong to the new voters, whose accepted values these promises may not include.
+  if (change !== undefined) values.length = change.slot - commit;
   const { round, preparedAtMs } = role;
-  becomeLeader(
-    state,
-    { round, preparedAtMs, values: selectHighestRoundValues(accepted) },
-    nowMs,
-    out,
-  );
+  becomeLeader(state, { round, preparedAtMs, values, change }, nowMs, out);
+}
+
+/** Returns the first change among the values that has not already taken effect. */
+function findPendingChange(
+  state: ConsensusState,
+  values: readonly Uint8Array[],
+): Membership | undefined {
+  return values
+    .map((value) => decodeChange(value)?.membership)
+    .find((change) => change !== undefined && change.slot > state.membership.slot);
 }
 
 /**

@@ -2,6 +2,7 @@
  * On-disk format of the Paxos state. All keys begin with "c".
  *
  *   c i                          identity: ensemble id, own id, member state, member ids
+ *   c m                          membership, unless it is still the one in the identity
  *   c p                          promise: round, node
  *   c l slot (u64, big-endian)   accepted entry: round, then the value
  */
@@ -18,7 +19,13 @@ import {
   u53,
 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
-import { type BallotPromise, membersCodec, promiseCodec } from "../message/paxos.ts";
+import {
+  type BallotPromise,
+  type Membership,
+  membersCodec,
+  membershipCodec,
+  promiseCodec,
+} from "../message/paxos.ts";
 import type { LogEntry } from "./log.ts";
 
 const PAXOS_PREFIX = 0x63; // "c"
@@ -27,6 +34,7 @@ const LOG_KEY_SIZE = 10;
 const ROUND_SIZE = 8;
 
 export const IDENTITY_KEY = Uint8Array.of(PAXOS_PREFIX, 0x69);
+export const MEMBERSHIP_KEY = Uint8Array.of(PAXOS_PREFIX, 0x6d);
 export const PROMISE_KEY = Uint8Array.of(PAXOS_PREFIX, 0x70);
 /** Key range of the log entries. */
 export const LOG_KEYS = {
@@ -47,6 +55,7 @@ const identityCodec = versioned(2, record({ ...IDENTITY_V1, members: optional(me
 /** A member's durable identity. An empty member has none. */
 export type Identity = TypeOf<typeof identityCodec>;
 const storedPromise = versioned(1, promiseCodec);
+const storedMembership = versioned(1, membershipCodec);
 
 export function identityWrite(identity: Identity): Write {
   return { type: "put", key: IDENTITY_KEY, value: encode(identityCodec, identity) };
@@ -54,6 +63,14 @@ export function identityWrite(identity: Identity): Write {
 
 export function readIdentity(value: Uint8Array): Identity {
   return decode(identityCodec, value);
+}
+
+export function membershipWrite(membership: Membership): Write {
+  return { type: "put", key: MEMBERSHIP_KEY, value: encode(storedMembership, membership) };
+}
+
+export function readMembership(value: Uint8Array): Membership {
+  return decode(storedMembership, value);
 }
 
 export function promiseWrite(promise: BallotPromise): Write {

@@ -8,8 +8,10 @@
  */
 import { assert } from "../../cluster/base/assert.ts";
 import type { Write } from "../../cluster/kv/store.ts";
+import type { Membership } from "../message/paxos.ts";
 import { entryWrite } from "./keys.ts";
 import { isTransferring, startTransfer } from "./learner.ts";
+import { encodeChange, isQuorum, isVoter, majorityOf } from "./membership.ts";
 import {
   becomeFollower,
   type ConsensusState,
@@ -25,6 +27,7 @@ import {
   type MessageOf,
   MIN_ELECTION_TIMEOUT_MS,
   type NodeId,
+  newProgress,
   type Progress,
   progressOf,
   RESEND_MS,
@@ -38,6 +41,8 @@ import {
 const DUPLICATE_GAP_WINDOW_MS = 50;
 /** Maximum unconfirmed heartbeats to track. Older ones are dropped. */
 const MAX_PENDING_HEARTBEATS = 64;
+/** How far a follower may be behind the commit index and still count as caught up. */
+const MAX_CAUGHT_UP_LAG_SLOTS = 64;
 
 /**
  * Takes leadership and proposes `values`, recovered from the promises, in the slots after `commit`.
@@ -52,11 +57,13 @@ export function becomeLeader(
      */
     readonly preparedAtMs: number;
     readonly values: readonly Uint8Array[];
+    /** Set if the last value is a membership change. */
+    readonly change?: Membership | undefined;
   },
   nowMs: number,
   out: Effects,
 ): void {
-  const { round, preparedAtMs, values } = options;
+  const { round, preparedAtMs, values, change } = options;
   const { commit, log } = state;
   const writes: Write[] = [];
   for (const [index, value] of values.entries()) {
@@ -65,14 +72,18 @@ export function becomeLeader(
     writes.push(entryWrite(slot, { round, value }));
   }
   const last = commit + values.length;
-  assert(last === log.last, "the recovered values must cover the leader's own log");
-  state.accepting = { round, upTo: log.last };
+  assert(
+    last === (change?.slot ?? log.last),
+    "the recovered values must cover the leader's own log",
+  );
+  state.accepting = { round, upTo: last };
   state.leader = state.self;
   state.role = {
     type: "leader",
     round,
     quorumCheckStartAtMs: nowMs,
     durableUpTo: commit,
+    change,
     followers: new Map(state.others.map((node) => [node, newProgress(commit + 1, nowMs)])),
     sequence: 0,
     heartbeats: [],
@@ -80,13 +91,19 @@ export function becomeLeader(
     confirmedSequence: 0,
     quorumConfirmedAtMs: preparedAtMs,
   };
-  out.push({ type: "persist", writes, then: [{ type: "durable", round, upTo: log.last }] });
+  out.push({ type: "persist", writes, then: [{ type: "durable", round, upTo: last }] });
   out.push(logEffect("info", `elected leader of round ${round}, starting at slot ${commit + 1}`));
+}
+
+/** Whether this member leads a round that has not ended with a membership change. */
+export function canPropose({ role }: ConsensusState): boolean {
+  return role.type === "leader" && role.change === undefined;
 }
 
 export function propose(state: ConsensusState, value: Uint8Array, out: Effects): number {
   const { role, log } = state;
   assert(role.type === "leader", "cannot propose: not the leader");
+  assert(role.change === undefined, "cannot propose after a membership change");
   const slot = log.last + 1;
   const entry = { round: role.round, value };
   log.put(slot, entry);
@@ -97,6 +114,30 @@ export function propose(state: ConsensusState, value: Uint8Array, out: Effects):
     then: [{ type: "durable", round: role.round, upTo: slot }],
   });
   return slot;
+}
+
+/** Proposes a batch that also changes the membership. It is the last proposal of the round. */
+export function proposeChange(
+  state: ConsensusState,
+  { change, batch }: { readonly change: Omit<Membership, "slot">; readonly batch: Uint8Array },
+  out: Effects,
+): void {
+  const { role, log } = state;
+  assert(role.type === "leader", "cannot change the membership: not the leader");
+  const membership = { slot: log.last + 1, ...change };
+  propose(state, encodeChange({ membership, batch }), out);
+  role.change = membership;
+}
+
+/** Whether the leader could count on this monitor's vote without a noticeable wait. */
+export function isCaughtUp(state: ConsensusState, node: NodeId, nowMs: number): boolean {
+  const { role, commit } = state;
+  if (node === state.self) return true;
+  const peer = state.peers.get(node);
+  if (role.type !== "leader" || peer?.memberState !== "acceptor") return false;
+  const { match } = progressOf(role, node);
+  const isResponsive = nowMs - peer.heardAtMs < MIN_ELECTION_TIMEOUT_MS;
+  return isResponsive && match > 0 && match >= commit - MAX_CAUGHT_UP_LAG_SLOTS;
 }
 
 export function onAccepted(
@@ -142,7 +183,7 @@ export function onHeartbeatAck(
   const heartbeat = role.heartbeats[index];
   if (heartbeat === undefined) return;
   heartbeat.acknowledged.add(from);
-  if (heartbeat.acknowledged.size < state.majority) return;
+  if (!isQuorum(state, heartbeat.acknowledged, role.change)) return;
   confirmHeartbeat(role, heartbeat);
   role.heartbeats.splice(0, index + 1);
 }
@@ -207,11 +248,12 @@ export function leaderTick(state: ConsensusState, nowMs: number, out: Effects): 
     becomeFollower(state, nowMs);
     return;
   }
+  const last = lastProposedSlot(state, role);
   for (const progress of role.followers.values()) {
     const { match, lastProgressAtMs, resendDelayMs } = progress;
     // A follower that is up to date is idle, not stalled. Keep its resend timer fresh.
-    if (match >= state.log.last) progress.lastProgressAtMs = nowMs;
-    if (match >= state.log.last || nowMs - lastProgressAtMs < resendDelayMs) continue;
+    if (match >= last) progress.lastProgressAtMs = nowMs;
+    if (match >= last || nowMs - lastProgressAtMs < resendDelayMs) continue;
     progress.next = Math.min(progress.next, Math.max(match + 1, state.log.first));
     // Force an accept even if there are no entries to send: the response reveals any gap.
     progress.sentCommit = 0;
@@ -227,14 +269,14 @@ export function commitAndReplicate(state: ConsensusState, role: LeaderRole, out:
 }
 
 /**
- * Transfers leadership to an up-to-date follower. Returns false if there is none or slots are in
+ * Transfers leadership to an up-to-date voter. Returns false if there is none or slots are in
  * flight.
  */
 export function resign(state: ConsensusState, nowMs: number, out: Effects): boolean {
-  const { role, log, commit } = state;
-  if (role.type !== "leader" || commit < log.last) return false;
+  const { role, commit } = state;
+  if (role.type !== "leader" || commit < lastProposedSlot(state, role)) return false;
   for (const [node, { match }] of role.followers) {
-    if (match < log.last) continue;
+    if (match < commit || !isVoter(state, node)) continue;
     send(out, node, { type: "takeOver", round: role.round });
     state.leader = undefined;
     becomeFollower(state, nowMs);
@@ -247,11 +289,29 @@ export function resign(state: ConsensusState, nowMs: number, out: Effects): bool
  * The highest slot that a quorum holds durably. All slots after `commit` belong to this leader's
  * round.
  */
-function quorumMatchSlot({ majority }: ConsensusState, role: LeaderRole): number {
-  const matches = [role.durableUpTo];
-  for (const { match } of role.followers.values()) matches.push(match);
+function quorumMatchSlot(state: ConsensusState, role: LeaderRole): number {
+  const slot = majorityMatchSlot(state, role, state.membership);
+  const { change } = role;
+  if (change === undefined) return slot;
+  const isHeldByNewVoters = majorityMatchSlot(state, role, change) >= change.slot;
+  return Math.min(slot, isHeldByNewVoters ? change.slot : change.slot - 1);
+}
+
+function majorityMatchSlot(
+  { self }: ConsensusState,
+  { durableUpTo, followers }: LeaderRole,
+  membership: Membership,
+): number {
+  const matches = membership.voters.map((node) =>
+    node === self ? durableUpTo : (followers.get(node)?.match ?? 0),
+  );
   matches.sort((left, right) => right - left);
-  return matches[majority - 1] ?? 0;
+  return matches[majorityOf(membership) - 1] ?? 0;
+}
+
+/** Beyond a recovered change, the leader's log may still hold entries from other rounds. */
+function lastProposedSlot({ log }: ConsensusState, { change }: LeaderRole): number {
+  return change?.slot ?? log.last;
 }
 
 function replicate(
@@ -266,7 +326,8 @@ function replicate(
     startTransfer(state, node, out);
     return;
   }
-  const to = Math.min(log.last, Math.max(progress.match, commit) + MAX_SLOTS_IN_FLIGHT);
+  const last = lastProposedSlot(state, role);
+  const to = Math.min(last, Math.max(progress.match, commit) + MAX_SLOTS_IN_FLIGHT);
   do {
     const end = Math.min(to, progress.next + MAX_MESSAGE_SLOTS - 1);
     const entries = log.slice(progress.next, end, MAX_MESSAGE_BYTES);
@@ -293,7 +354,7 @@ function sendHeartbeats(
     sentAtMs: nowMs,
     acknowledged: new Set([state.self]),
   };
-  if (state.majority === 1) confirmHeartbeat(role, heartbeat);
+  if (isQuorum(state, heartbeat.acknowledged, role.change)) confirmHeartbeat(role, heartbeat);
   else role.heartbeats.push(heartbeat);
   if (role.heartbeats.length > MAX_PENDING_HEARTBEATS) role.heartbeats.shift();
   const { slot, digest } = state.applied;
@@ -318,17 +379,4 @@ function confirmHeartbeat(
 ): void {
   role.confirmedSequence = Math.max(role.confirmedSequence, sequence);
   role.quorumConfirmedAtMs = Math.max(role.quorumConfirmedAtMs, sentAtMs);
-}
-
-function newProgress(next: number, nowMs: number): Progress {
-  return {
-    match: 0,
-    next,
-    lastProgressAtMs: nowMs,
-    resendDelayMs: RESEND_MS,
-    rewoundAtMs: Number.NEGATIVE_INFINITY,
-    rewoundTo: 0,
-    sentCommit: 0,
-    lastAckAtMs: Number.NEGATIVE_INFINITY,
-  };
 }

@@ -14,7 +14,6 @@ import {
   MAX_MESSAGE_SLOTS,
   type MessageOf,
   type NodeId,
-  progressOf,
   send,
   splitPayload,
 } from "./state.ts";
@@ -186,9 +185,8 @@ export function onTransferEnded(
   const transfer = state.transfers.get(node);
   if (transfer !== undefined) transfer.pinnedUntilMs = nowMs + LOG_PIN_MS;
   const { role } = state;
-  if (role.type !== "leader") return;
-  const progress = progressOf(role, node);
-  progress.next = Math.max(progress.next, slot + 1);
+  const progress = role.type === "leader" ? role.followers.get(node) : undefined;
+  if (progress !== undefined) progress.next = Math.max(progress.next, slot + 1);
 }
 
 /** Cancels the backoff of a failed transfer when the member reconnects. */

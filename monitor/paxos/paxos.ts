@@ -28,13 +28,15 @@ import {
   resetFollower,
 } from "./leader.ts";
 import { expireTransfers, onChosen, onFetch, onTransferEnded, retryTransfer } from "./learner.ts";
-import type {
-  ConsensusEffect,
-  ConsensusEvent,
-  ConsensusMessage,
-  ConsensusState,
-  Effects,
-  NodeId,
+import { admitGuest, expireGuests } from "./membership.ts";
+import {
+  type ConsensusEffect,
+  type ConsensusEvent,
+  type ConsensusMessage,
+  type ConsensusState,
+  type Effects,
+  getPeer,
+  type NodeId,
 } from "./state.ts";
 import { logInvalidMessage, validateMessage } from "./validation.ts";
 
@@ -63,6 +65,7 @@ export function stepConsensus(
       state.electionDueAtMs += event.lateMs;
       if (event.lateMs > 0) extendFollowerDeadlines(state, event.lateMs);
       expireTransfers(state, nowMs);
+      expireGuests(state, nowMs);
       leaderTick(state, nowMs, out);
       electionTick(state, nowMs, out);
       memberStateTick(state, nowMs, out);
@@ -86,13 +89,19 @@ function onMessage(
   nowMs: number,
   out: Effects,
 ): void {
-  // Ignore senders that are not configured members, even if they have the cluster key.
-  if (!state.others.includes(from)) return;
+  if (from === state.self) return;
   const problem = validateMessage(state, { message, payload }, nowMs);
   if (problem !== undefined) {
     logInvalidMessage(state, { node: from, problem: `${message.type}: ${problem}` }, nowMs, out);
     return;
   }
+  if (!state.others.includes(from)) {
+    if (message.type === "hello") admitGuest(state, from, message, nowMs);
+    // The sender may have joined through a change that this member has not learned yet.
+    else sendHello(state, from, out);
+    if (!state.others.includes(from)) return;
+  }
+  getPeer(state, from).heardAtMs = nowMs;
   if (message.type === "hello") {
     onHello(state, from, message, nowMs, out);
     return;

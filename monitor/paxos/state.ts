@@ -15,7 +15,12 @@ import { assert, assertDefined } from "../../cluster/base/assert.ts";
 import { createPrng, type Prng, randomBetween } from "../../cluster/base/prng.ts";
 import type { Persist } from "../../cluster/runtime/core.ts";
 import type { VariantOf } from "../../cluster/wire/codec.ts";
-import type { BallotPromise, CONSENSUS_MESSAGES, MemberState } from "../message/paxos.ts";
+import type {
+  BallotPromise,
+  CONSENSUS_MESSAGES,
+  MemberState,
+  Membership,
+} from "../message/paxos.ts";
 import type { Identity } from "./keys.ts";
 import { Log, type LogEntry } from "./log.ts";
 
@@ -70,6 +75,10 @@ export interface PeerInfo {
   commit: number;
   /** The peer has recorded our current incarnation and ignores messages from earlier ones. */
   knowsOurIncarnation: boolean;
+  /** The peer address that the peer reported for itself. */
+  address: string;
+  /** When the peer's last message arrived. */
+  heardAtMs: number;
 }
 
 /** Replication progress of one follower. It has durably accepted all slots up to `match`. */
@@ -115,6 +124,8 @@ export interface LeaderRole {
   quorumCheckStartAtMs: number;
   /** The leader's own log is durable up to this slot. */
   durableUpTo: number;
+  /** The membership change that this round has proposed. No slot after it may be proposed. */
+  change: Membership | undefined;
   readonly followers: Map<NodeId, Progress>;
   sequence: number;
   readonly heartbeats: PendingHeartbeat[];
@@ -142,10 +153,12 @@ export type Role =
 
 export interface ConsensusState {
   readonly self: NodeId;
-  /** All member ids including `self`, ascending. */
-  readonly members: readonly NodeId[];
-  readonly others: readonly NodeId[];
-  readonly majority: number;
+  /** This monitor's peer address. */
+  readonly address: string;
+  /** The membership at the commit index. A rejoining member may know a later one. */
+  membership: Membership;
+  /** The monitors that this one exchanges messages with: the other members, and guests. */
+  others: readonly NodeId[];
   readonly incarnation: number;
   /** The random id to use if this member bootstraps the ensemble. */
   readonly newEnsembleId: number;
@@ -235,6 +248,8 @@ export type ConsensusEffect =
    * Send a snapshot to a member that is behind the start of the log. Results in `transferEnded`.
    */
   | { readonly type: "transfer"; readonly node: NodeId }
+  /** Update the routes to the members. */
+  | { readonly type: "membershipChanged"; readonly membership: Membership }
   | FatalEffect
   | LogEffect;
 
@@ -261,39 +276,49 @@ export interface Effects {
 export interface RecoveredConsensus {
   readonly identity: Identity | undefined;
   readonly promise: BallotPromise | undefined;
+  /** If present, it overrides the configured members. */
+  readonly membership?: Membership | undefined;
   /** In order, without gaps. */
   readonly entries: readonly { readonly slot: number; readonly entry: LogEntry }[];
   /** The slot of the on-disk snapshot. */
   readonly applied: number;
 }
 
-export function createConsensus(options: {
+/** The members according to zoo.cfg. */
+export interface ConfiguredMembers {
   readonly self: NodeId;
+  readonly address?: string | undefined;
+  /** The voters. */
   readonly members: readonly NodeId[];
-  readonly incarnation: number;
-  readonly seed: number;
-  readonly newEnsembleId: number;
-  readonly absent?: readonly NodeId[];
-  readonly recovered: RecoveredConsensus;
-  readonly nowMs: number;
-}): ConsensusState {
-  const { self, members, recovered, nowMs } = options;
-  assert(members.includes(self), `member ${self} is not among the members ${members.join(", ")}`);
-  assert(new Set(members).size === members.length, "duplicate member id");
+  readonly observers?: readonly NodeId[];
+}
+
+export function createConsensus(
+  options: ConfiguredMembers & {
+    readonly incarnation: number;
+    readonly seed: number;
+    readonly newEnsembleId: number;
+    readonly absent?: readonly NodeId[];
+    readonly recovered: RecoveredConsensus;
+    readonly nowMs: number;
+  },
+): ConsensusState {
+  const { self, recovered, nowMs } = options;
+  const membership = recoverMembership(options, recovered.membership);
+  const { voters, observers } = membership;
   const { absent = [] } = options;
   assert(!absent.includes(self), "a member cannot exclude itself from bootstrap");
   const { identity, applied } = recovered;
   const promise = recovered.promise ?? { round: 0, node: 0 };
   const prng = createPrng(options.seed);
   // Stagger the first election of members that start together. A single member need not wait.
-  const electionDelayMs =
-    members.length === 1 ? 0 : randomBetween(prng, 1, MIN_ELECTION_TIMEOUT_MS);
+  const electionDelayMs = voters.length === 1 ? 0 : randomBetween(prng, 1, MIN_ELECTION_TIMEOUT_MS);
   const log = recoverLog(recovered);
   return {
     self,
-    members: [...members].sort((left, right) => left - right),
-    others: members.filter((member) => member !== self),
-    majority: Math.floor(members.length / 2) + 1,
+    address: options.address ?? "",
+    membership,
+    others: [...new Set([...voters, ...observers])].filter((member) => member !== self),
     incarnation: options.incarnation,
     newEnsembleId: options.newEnsembleId,
     absent: new Set(absent),
@@ -324,6 +349,18 @@ export function createConsensus(options: {
     leaderApplied: { slot: 0, digest: 0 },
     errorLogDueAtMs: Number.NEGATIVE_INFINITY,
   };
+}
+
+function recoverMembership(
+  { self, members, observers = [] }: ConfiguredMembers,
+  stored: Membership | undefined,
+): Membership {
+  const all = [...members, ...observers];
+  assert(all.includes(self), `member ${self} is not among the members ${all.join(", ")}`);
+  assert(new Set(all).size === all.length, "duplicate member id");
+  if (stored !== undefined) return stored.version === 0 ? { ...stored, observers } : stored;
+  const voters = members.toSorted((left, right) => left - right);
+  return { slot: 0, version: 0, voters, observers, config: "" };
 }
 
 function recoverLog({ entries, applied }: RecoveredConsensus): Log {
@@ -371,10 +408,25 @@ export function getPeer(state: ConsensusState, node: NodeId): PeerInfo {
       last: 0,
       commit: 0,
       knowsOurIncarnation: false,
+      address: "",
+      heardAtMs: Number.NEGATIVE_INFINITY,
     };
     state.peers.set(node, peer);
   }
   return peer;
+}
+
+export function newProgress(next: number, nowMs: number): Progress {
+  return {
+    match: 0,
+    next,
+    lastProgressAtMs: nowMs,
+    resendDelayMs: RESEND_MS,
+    rewoundAtMs: Number.NEGATIVE_INFINITY,
+    rewoundTo: 0,
+    sentCommit: 0,
+    lastAckAtMs: Number.NEGATIVE_INFINITY,
+  };
 }
 
 export function progressOf(role: LeaderRole, node: NodeId): Progress {

@@ -86,7 +86,11 @@ function promisedRound(message: ConsensusMessage): number {
   return "promisedRound" in message ? message.promisedRound : 0;
 }
 
-function validateHello({ memberState, ensembleId, last }: MessageOf<"hello">): string | undefined {
+function validateHello(hello: MessageOf<"hello">): string | undefined {
+  const { memberState, ensembleId, last, membership } = hello;
+  if (membership.voters.length === 0) return "the membership has no voters";
+  if (memberState === "acceptor" && membership.slot > last)
+    return `the membership's slot ${membership.slot} is beyond the last slot ${last}`;
   if (last > MAX_SLOT) return `last slot ${last} is out of range`;
   if ((memberState === "empty") === (ensembleId === undefined)) return undefined;
   return `member state ${memberState} contradicts ensemble id ${ensembleId ?? "none"}`;

@@ -9,10 +9,12 @@
 import { assert } from "../../cluster/base/assert.ts";
 import type { Persist, Tick } from "../../cluster/runtime/core.ts";
 import { MAX_ENTRY_BYTES } from "../message/limits.ts";
-import { renewRound } from "../paxos/election.ts";
-import { propose } from "../paxos/leader.ts";
+import type { Membership } from "../message/paxos.ts";
+import { endRound, renewRound } from "../paxos/election.ts";
+import { canPropose, propose, proposeChange } from "../paxos/leader.ts";
 import { firstPinnedSlot, trimLog } from "../paxos/learner.ts";
 import type { Log } from "../paxos/log.ts";
+import { decodeChange, setMembership } from "../paxos/membership.ts";
 import { advanceLeader, stepConsensus } from "../paxos/paxos.ts";
 import {
   type ConsensusEffect,
@@ -48,13 +50,28 @@ export const MAX_BATCH_ENTRIES = 4_096;
 /** Maximum size of the entries waiting for a batch. Further entries are rejected. */
 export const MAX_PENDING_BYTES = 32 << 20;
 
+export interface PendingEntry<Entry> {
+  readonly entry: Entry;
+  readonly bytes: number;
+  /**
+   * Set for an entry that may change the membership. It is called once all earlier slots are
+   * applied, and its result is proposed in a batch of its own.
+   */
+  readonly decide?: (() => Decision<Entry>) | undefined;
+}
+
+export interface Decision<Entry> {
+  readonly entry: Entry;
+  readonly change?: Omit<Membership, "slot">;
+}
+
 export interface ReplicaState<Entry> extends SnapshotState {
   readonly stateMachine: StateMachine<Entry>;
   readonly logSlotsKept: number;
   /** The slot after `applied` needs a newer version of Kelp. */
   isOutdated: boolean;
   /** Entries waiting for a batch. */
-  pending: { readonly entry: Entry; readonly bytes: number }[];
+  pending: PendingEntry<Entry>[];
   pendingBytes: number;
   isFlushScheduled: boolean;
   /** The round that this member leads, or 0. `index` counts the batches proposed in it. */
@@ -159,12 +176,13 @@ export function isLeader<Entry>({ consensus }: ReplicaState<Entry>): boolean {
  */
 export function submitEntry<Entry>(
   state: ReplicaState<Entry>,
-  { entry, bytes }: { readonly entry: Entry; readonly bytes: number },
+  pending: PendingEntry<Entry>,
   out: ReplicaEffects,
 ): boolean {
+  const { bytes } = pending;
   if (!isLeader(state) || bytes > MAX_ENTRY_BYTES) return false;
   if (state.pendingBytes + bytes > MAX_PENDING_BYTES) return false;
-  state.pending.push({ entry, bytes });
+  state.pending.push(pending);
   state.pendingBytes += bytes;
   if (!state.isFlushScheduled) {
     state.isFlushScheduled = true;
@@ -189,16 +207,17 @@ function applyAndPropose<Entry>(
     if (!state.isFlushScheduled) proposePendingEntries(state, nowMs, out);
     if (isCheckpointUrgent(state)) checkpoint(state, nowMs, out);
   }
-  const { role, log, commit, wantedSlot } = consensus;
-  if (role.type === "leader" && wantedSlot > log.last && commit === log.last) {
-    proposeBatch(state, [], nowMs, out);
+  const { log, commit, wantedSlot } = consensus;
+  if (canPropose(consensus) && wantedSlot > log.last && commit === log.last) {
+    propose(consensus, encodeBatch(state, [], nowMs), out);
   }
   advanceLeader(consensus, out);
 }
 
 /**
  * Resets the batch state after a role change. A new leader first proposes an empty batch. Once that
- * is chosen, so are all earlier slots (invariant M2).
+ * is chosen, so are all earlier slots (invariant M2). A leader that recovered a membership change
+ * only completes it.
  */
 function syncWithRole<Entry>(state: ReplicaState<Entry>, nowMs: number, out: ReplicaEffects): void {
   const { role } = state.consensus;
@@ -211,18 +230,20 @@ function syncWithRole<Entry>(state: ReplicaState<Entry>, nowMs: number, out: Rep
   if (state.epoch === role.round) return;
   state.epoch = role.round;
   state.index = 0;
-  proposeBatch(state, [], nowMs, out);
+  if (canPropose(state.consensus)) propose(state.consensus, encodeBatch(state, [], nowMs), out);
 }
 
 function applyChosen<Entry>(state: ReplicaState<Entry>, nowMs: number, out: ReplicaEffects): void {
   const { consensus, stateMachine, digests } = state;
   if (state.applied === consensus.commit || state.isOutdated) return;
   let sawUndecodable = false;
+  const oldMembership = consensus.membership;
   while (state.applied < consensus.commit) {
     const slot = state.applied + 1;
     const entry = consensus.log.entry(slot);
     assert(entry !== undefined, `chosen slot ${slot} is missing from the log`);
-    const failure = stateMachine.apply(slot, entry.value);
+    const change = decodeChange(entry.value);
+    const failure = stateMachine.apply(slot, change?.batch ?? entry.value);
     if (failure?.isNewer) {
       // Upgraded members apply this slot, so skipping it would make the states diverge.
       state.isOutdated = true;
@@ -235,12 +256,18 @@ function applyChosen<Entry>(state: ReplicaState<Entry>, nowMs: number, out: Repl
       const message = `cannot decode slot ${slot}; treating it as a no-op: ${failure.reason}`;
       out.push(logEffect("error", message, { ...entry }));
     }
+    if (change !== undefined && slot > consensus.membership.slot)
+      setMembership(consensus, change.membership, nowMs, out);
     state.applied = slot;
     state.bytesSinceCheckpoint += entry.value.byteLength;
     digests.set(slot, stateMachine.digest());
     digests.delete(slot - LOG_SLOTS_KEPT);
   }
   consensus.applied = { slot: state.applied, digest: stateMachine.digest() };
+  if (consensus.membership !== oldMembership) {
+    checkpoint(state, nowMs, out);
+    if (consensus.role.type === "leader") endRound(consensus, nowMs, out);
+  }
   // If this leader proposed the undecodable value, its batch index is missing, so its later batches
   // are rejected as out of sequence (invariant M2). Only a new round restarts the sequence.
   if (sawUndecodable && consensus.role.type === "leader") renewRound(consensus, nowMs, out);
@@ -265,7 +292,18 @@ function proposePendingEntries<Entry>(
   out: ReplicaEffects,
 ): void {
   const { consensus } = state;
-  while (state.pending.length > 0 && consensus.role.type === "leader") {
+  while (state.pending.length > 0 && canPropose(consensus)) {
+    const [first] = state.pending;
+    if (first?.decide !== undefined) {
+      if (state.applied < consensus.log.last) return;
+      state.pending.shift();
+      state.pendingBytes -= first.bytes;
+      const { entry, change } = first.decide();
+      const batch = encodeBatch(state, [entry], nowMs);
+      if (change === undefined) propose(consensus, batch, out);
+      else proposeChange(consensus, { change, batch }, out);
+      continue;
+    }
     const inFlight = bytesInFlight(consensus);
     if (inFlight === undefined) return;
     const { count, bytes } = nextBatch(state);
@@ -274,7 +312,7 @@ function proposePendingEntries<Entry>(
     const entries = state.pending.slice(0, count).map(({ entry }) => entry);
     state.pending = state.pending.slice(count);
     state.pendingBytes -= bytes;
-    proposeBatch(state, entries, nowMs, out);
+    propose(consensus, encodeBatch(state, entries, nowMs), out);
   }
 }
 
@@ -291,7 +329,8 @@ function bytesInFlight({ log, commit }: ConsensusState): number | undefined {
 function nextBatch<Entry>({ pending }: ReplicaState<Entry>): { count: number; bytes: number } {
   let count = 0;
   let bytes = 0;
-  for (const { bytes: size } of pending) {
+  for (const { bytes: size, decide } of pending) {
+    if (decide !== undefined) break;
     if (count >= MAX_BATCH_ENTRIES || (count > 0 && bytes + size > MAX_BATCH_BYTES)) break;
     bytes += size;
     count += 1;
@@ -299,12 +338,12 @@ function nextBatch<Entry>({ pending }: ReplicaState<Entry>): { count: number; by
   return { count, bytes };
 }
 
-function proposeBatch<Entry>(
+/** Encodes the next batch of this round, which the caller must propose. */
+function encodeBatch<Entry>(
   state: ReplicaState<Entry>,
   entries: readonly Entry[],
   nowMs: number,
-  out: ReplicaEffects,
-): void {
+): Uint8Array {
   const { epoch, index } = state;
   const wallMs = Math.floor(nowMs + state.wallOffsetMs);
   const value = state.stateMachine.encode({ epoch, index, wallMs }, entries);
@@ -313,7 +352,7 @@ function proposeBatch<Entry>(
   sizes.min = sizes.last < 0 ? value.byteLength : Math.min(sizes.min, value.byteLength);
   sizes.max = Math.max(sizes.max, value.byteLength);
   sizes.last = value.byteLength;
-  propose(state.consensus, value, out);
+  return value;
 }
 
 function isCheckpointUrgent<Entry>(state: ReplicaState<Entry>): boolean {

@@ -15,10 +15,18 @@ import type { KeyRange, KeyValue, KvStore, Write } from "../../cluster/kv/store.
 import { MESSAGE_LIMITS, type Transport } from "../../cluster/net/transport.ts";
 import type { Persist } from "../../cluster/runtime/core.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
+import type { Membership } from "../message/paxos.ts";
 import { decodeSnapshotChunk, encodeSnapshotChunk } from "../message/registry.ts";
 import { isInSameEnsemble } from "../paxos/bootstrap.ts";
 import { canInstallSnapshot, installSnapshot } from "../paxos/learner.ts";
-import { type ConsensusState, type LogEffect, logEffect, type NodeId } from "../paxos/state.ts";
+import { setMembership } from "../paxos/membership.ts";
+import {
+  type ConsensusEffect,
+  type ConsensusState,
+  type LogEffect,
+  logEffect,
+  type NodeId,
+} from "../paxos/state.ts";
 import { logInvalidMessage } from "../paxos/validation.ts";
 import type { SnapshotLoader, StateMachine } from "./state-machine.ts";
 import { generationWrite, parseSnapshotKey, snapshotWrite } from "./storage.ts";
@@ -55,6 +63,8 @@ export interface SnapshotChunkEvent {
   /** The encoded records. */
   readonly payload: Uint8Array;
   readonly isLast: boolean;
+  /** In the last chunk: the sender's membership when it sent the chunk. */
+  readonly membership?: Membership | undefined;
   /** Identifies the request to respond to. */
   readonly callId: number;
 }
@@ -66,8 +76,10 @@ export type SnapshotEffect =
   /** Delete an obsolete snapshot generation. */
   | { readonly type: "deleteSnapshot"; readonly generation: number };
 
+type Effect = SnapshotEffect | ConsensusEffect;
+
 interface Effects {
-  push(...effects: (SnapshotEffect | Persist<SnapshotEffect>)[]): unknown;
+  push(...effects: (Effect | Persist<Effect>)[]): unknown;
 }
 
 export function receiveSnapshotChunk(
@@ -91,7 +103,7 @@ export function receiveSnapshotChunk(
   }
   receiving.nextIndex += 1;
   try {
-    const writes = loadChunk(state, receiving, event, out);
+    const writes = loadChunk(state, receiving, event, nowMs, out);
     out.push({ type: "persist", writes, then: [{ type: "ackSnapshotChunk", callId, ok: true }] });
   } catch (error) {
     // The bad data came from the sender; the local store is intact.
@@ -107,7 +119,8 @@ export function receiveSnapshotChunk(
 function loadChunk(
   state: SnapshotState,
   receiving: IncomingSnapshot,
-  { payload, isLast }: SnapshotChunkEvent,
+  { payload, isLast, membership = state.consensus.membership }: SnapshotChunkEvent,
+  nowMs: number,
   out: Effects,
 ): Write[] {
   const { loader, generation } = receiving;
@@ -116,7 +129,7 @@ function loadChunk(
     loader.add([key, value]);
     writes.push(snapshotWrite(generation, { type: "put", key, value }));
   }
-  if (isLast) writes.push(...finishReceiving(state, receiving, out));
+  if (isLast) writes.push(...finishReceiving(state, receiving, membership, nowMs, out));
   return writes;
 }
 
@@ -137,18 +150,23 @@ function startReceiving(
 function finishReceiving(
   state: SnapshotState,
   { loader, generation }: IncomingSnapshot,
+  membership: Membership,
+  nowMs: number,
   out: Effects,
 ): Write[] {
   const { consensus } = state;
   state.receiving = undefined;
   const { slot } = loader;
-  if (!canInstallSnapshot(consensus, slot)) {
-    // This member already has the slot, or became leader during the transfer.
+  const hasNewMembership = membership.slot > consensus.membership.slot;
+  if (!canInstallSnapshot(consensus, slot) || (hasNewMembership && membership.slot > slot)) {
+    // This member already has the slot or became leader, or the membership changed during the
+    // transfer. In the last case the membership at `slot` is unknown, so it needs a later snapshot.
     out.push({ type: "deleteSnapshot", generation });
     return [];
   }
   loader.finish();
   const writes = [generationWrite(generation), ...installSnapshot(consensus, slot)];
+  if (hasNewMembership) setMembership(consensus, membership, nowMs, out);
   const oldGeneration = state.generation;
   state.generation = generation;
   state.applied = slot;

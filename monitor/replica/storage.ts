@@ -16,9 +16,11 @@ import { versioned } from "../../cluster/wire/versioned.ts";
 import {
   IDENTITY_KEY,
   LOG_KEYS,
+  MEMBERSHIP_KEY,
   PROMISE_KEY,
   readEntry,
   readIdentity,
+  readMembership,
   readPromise,
 } from "../paxos/keys.ts";
 import type { RecoveredConsensus } from "../paxos/state.ts";
@@ -93,10 +95,12 @@ export async function recoverReplica<Entry>(
   const applied = await loadSnapshot(store, stateMachine, generation);
   const identity = await store.get(IDENTITY_KEY);
   const promise = await store.get(PROMISE_KEY);
+  const membership = await store.get(MEMBERSHIP_KEY);
   return {
     consensus: {
       identity: identity && readIdentity(identity),
       promise: promise && readPromise(promise),
+      membership: membership && readMembership(membership),
       entries: await readLog(store),
       applied,
     },

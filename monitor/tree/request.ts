@@ -22,6 +22,7 @@ import {
 import type { WriteContext, ZnodeResult } from "./access.ts";
 import { beginMulti, commitMulti, rollBackMulti } from "./mutation.ts";
 import { statOf } from "./read.ts";
+import { applyReconfig, RECONFIG_RESULT_OP, reconfigResult } from "./reconfig.ts";
 import type { Tree } from "./state.ts";
 import {
   applyCheck,
@@ -92,7 +93,10 @@ function dispatch(tree: Tree, context: WriteContext, op: number, input: Reader):
       // connect response, which no client can parse.
       return { error: ERRORS.MARSHALLINGERROR };
     case OPCODES.reconfig:
+      // The leader replaces a request that it permits with its result.
       return { error: ERRORS.RECONFIGDISABLED };
+    case RECONFIG_RESULT_OP:
+      return applyReconfig(tree, context, reconfigResult.decode(input));
     default:
       return { error: ERRORS.UNIMPLEMENTED };
   }

@@ -5,8 +5,8 @@
  */
 import { EMPTY_BYTES, utf8 } from "../../cluster/base/bytes.ts";
 import { OPCODES } from "../../cluster/zookeeper/protocol/records.ts";
-import type { HostPort, ZooCfg } from "../config/zoo-cfg.ts";
-import { formatServer } from "../config/zoo-cfg-server.ts";
+import { formatEnsembleConfig } from "../config/ensemble-config.ts";
+import { type HostPort, listServers, type ZooCfg } from "../config/zoo-cfg.ts";
 import { listEphemerals } from "../tree/mutation.ts";
 import { lastZxid } from "../tree/state.ts";
 import { splitAddress } from "./credentials.ts";
@@ -25,12 +25,14 @@ import type { SessionDeadline } from "./session-tracker.ts";
 export interface ServerInfo {
   /** Starts with the emulated ZooKeeper version: "3.8.0-kelp-0.1.0, built on ...". */
   readonly version: string;
-  readonly mode: "leader" | "follower" | "standalone";
+  readonly mode: "leader" | "follower" | "observer" | "standalone";
   /** The current Unix time. */
   readonly wallMs: number;
   /** The lines that `envi` prints, in order. */
   readonly environment: readonly (readonly [name: string, value: string])[];
   readonly cfg: ZooCfg;
+  /** The version of the server lines in `cfg`. Defaults to 0. */
+  readonly configVersion?: number;
   readonly memberId: number;
   readonly client: HostPort;
   readonly dataBytes: number;
@@ -49,6 +51,7 @@ export interface LeaderInfo {
   readonly electedAtMs: number;
   readonly followerCount: number;
   readonly syncedFollowerCount: number;
+  readonly syncedObserverCount?: number;
   readonly pendingSyncCount: number;
   /** Session deadlines on the monotonic clock, ascending. */
   readonly deadlines: readonly SessionDeadline[];
@@ -217,8 +220,9 @@ function printConf({ text, info }: CommandContext): void {
   text.line(`maxSessionTimeout=${cfg.maxSessionTimeoutMs}`);
   text.line("clientPortListenBacklog=-1");
   text.line(`serverId=${memberId}`);
-  const ownServer = cfg.servers.find(({ id }) => id === memberId);
-  if (cfg.servers.length < 2 || ownServer === undefined) return;
+  const servers = listServers(cfg);
+  const ownServer = servers.find(({ id }) => id === memberId);
+  if (servers.length < 2 || ownServer === undefined) return;
   text.line(`initLimit=${cfg.initLimit}`);
   text.line(`syncLimit=${cfg.syncLimit}`);
   text.line("electionAlg=3");
@@ -226,10 +230,9 @@ function printConf({ text, info }: CommandContext): void {
     `electionPort=${ownServer.addresses.map(({ electionPort }) => electionPort).join("|")}`,
   );
   text.line(`quorumPort=${ownServer.addresses.map(({ peerPort }) => peerPort).join("|")}`);
-  text.line("peerType=0");
+  text.line(`peerType=${ownServer.role === "observer" ? 1 : 0}`);
   text.line("membership: ");
-  for (const server of cfg.servers) text.line(`server.${server.id}=${formatServer(server)}`);
-  text.print("version=0");
+  text.print(formatEnsembleConfig(servers, info.configVersion ?? 0));
 }
 
 function encodeCommand(command: string): number {
@@ -506,7 +509,7 @@ export function nodeCount({ tree }: ServerState): number {
 
 function peerState({ mode, cfg }: ServerInfo): MntrValue[] {
   if (mode === "standalone") return [];
-  const role = mode === "leader" ? "leading" : "following";
+  const role = { leader: "leading", follower: "following", observer: "observing" }[mode];
   return [
     ["peer_state", `${role} - broadcast`],
     ["quorum_size", cfg.servers.length],
@@ -528,7 +531,7 @@ function leaderValues({ leader, mode }: ServerInfo, nowMs: number): MntrValue[] 
   return [
     ["learners", leader.followerCount],
     ["synced_followers", leader.syncedFollowerCount],
-    ["synced_observers", 0],
+    ["synced_observers", leader.syncedObserverCount ?? 0],
     ["synced_non_voting_followers", 0],
     ["pending_syncs", leader.pendingSyncCount],
     ["leader_uptime", Math.floor(nowMs - leader.electedAtMs)],

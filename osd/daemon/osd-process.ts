@@ -81,6 +81,7 @@ export async function runOsd(options: RunOsdOptions): Promise<RunningOsd> {
     log,
     onStatus: ({ status, reason }) => log.info(`session: ${status}`, { reason }),
   });
+  client.followEnsemble();
   shutdown.register({ name: "session", phase: "close stores", close: () => client.close() });
   const cluster = await waitForCluster(client, { log, shutdown, clock });
   const identity = await disk.claim(cluster.id);

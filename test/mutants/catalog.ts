@@ -6,6 +6,7 @@ import { COLLECTOR_MUTANTS } from "./catalog/collector.ts";
 import { CONTROLLER_MUTANTS } from "./catalog/controller.ts";
 import { INPUT_MUTANTS } from "./catalog/input.ts";
 import { JOURNAL_MUTANTS } from "./catalog/journal.ts";
+import { MEMBERSHIP_MUTANTS } from "./catalog/membership.ts";
 import { OPERATOR_MUTANTS } from "./catalog/operator.ts";
 import { PAXOS_MUTANTS } from "./catalog/paxos.ts";
 import { PEERING_MUTANTS } from "./catalog/peering.ts";
@@ -25,6 +26,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...INPUT_MUTANTS,
   ...JOURNAL_MUTANTS,
   ...PAXOS_MUTANTS,
+  ...MEMBERSHIP_MUTANTS,
   ...OPERATOR_MUTANTS,
   ...PEERING_MUTANTS,
   ...REACHABILITY_MUTANTS,

@@ -34,6 +34,7 @@ const SCENARIOS: readonly Scenario[] = [
   ensemble(),
   ensemble({ losesDisks: true }),
   monitors(),
+  monitors({ reconfigures: true }),
   controllers(),
   cluster(),
   grayFailure(),

@@ -1,4 +1,4 @@
-/** `kelp monitor`: runs a monitor, or prepares one to rejoin its ensemble. */
+/** `kelp monitor`: runs a monitor, prepares one to rejoin its ensemble, or changes the members. */
 
 import { Argument, type Command } from "commander";
 import { openAdminPort, registerDashboard } from "../../../admin/daemon/admin-port.ts";
@@ -22,6 +22,7 @@ import { setStoreAside } from "../../../monitor/daemon/store-admin.ts";
 import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import type { DaemonFlags, Foreground } from "../../connect/foreground.ts";
 import { addDaemonOptions, runInForeground } from "../../connect/foreground.ts";
+import { registerMemberCommands } from "./members.ts";
 
 const ACTIONS = ["run", "form", "rejoin"] as const;
 
@@ -41,7 +42,9 @@ interface Options extends DaemonFlags {
 
 export function registerMonitor(program: Command): void {
   const timeoutHelp = "ZooKeeper session timeout of the embedded controller";
-  addDaemonOptions(program.command("monitor"), CONTROLLER_SESSION_TIMEOUT_MS, timeoutHelp)
+  const monitor = program.command("monitor");
+  registerMemberCommands(monitor);
+  addDaemonOptions(monitor, CONTROLLER_SESSION_TIMEOUT_MS, timeoutHelp)
     .summary("run a monitor (a ZooKeeper-compatible server)")
     .description(
       "Run a monitor in the foreground, configured by a standard zoo.cfg. Monitors serve " +
@@ -56,11 +59,14 @@ export function registerMonitor(program: Command): void {
         .choices(ACTIONS)
         .default("run"),
     )
-    .requiredOption("--config <file>", "path to zoo.cfg")
+    // Commander would demand a required option of the subcommands too.
+    .option("--config <file>", "path to zoo.cfg (required)")
     .option("--without <ids>", "with form: IDs of the absent members, e.g. 3 or 3,5", parseIds)
     .option("--force-standalone", "disaster recovery: permanently drop all other members")
     .addHelpText("after", ACTIONS_HELP)
     .action(async (action: (typeof ACTIONS)[number], options: Options) => {
+      if (monitor.getOptionValue("config") === undefined)
+        throw new CommandError(EXIT_CODE.usage, "required option '--config <file>' not specified");
       if ((action === "form") !== (options.without !== undefined)) {
         const example = "kelp monitor form --without 3 --config zoo.cfg";
         const problem =
@@ -136,7 +142,7 @@ function runController(
 
 async function rejoin({ config: path }: Options): Promise<void> {
   const { cfg, member } = await readMonitorConfig(path);
-  if (cfg.servers.length < 2) {
+  if (cfg.servers.every(({ id }) => id === member.id)) {
     throw new CommandError(
       EXIT_CODE.failure,
       `mon.${member.id} is the only member, so it has no peer to sync from. Restore ` +

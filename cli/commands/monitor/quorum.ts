@@ -2,7 +2,13 @@
 
 import type { Command } from "commander";
 import { formatAddress, parseAddress } from "../../../cluster/net/tcp.ts";
-import type { ZooCfg } from "../../../monitor/config/zoo-cfg.ts";
+import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
+import { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
+import {
+  readEnsembleConfig,
+  reconfiguredServers,
+} from "../../../cluster/zookeeper/client/ensemble-config.ts";
+import { listServers, type ZooCfg } from "../../../monitor/config/zoo-cfg.ts";
 import { readZooCfg } from "../../../monitor/daemon/monitor-process.ts";
 import { CommandError, EXIT_CODE, toUsageError } from "../../args/errors.ts";
 import {
@@ -35,7 +41,7 @@ interface Flags extends ServerFlags {
   readonly json?: true;
 }
 
-type MemberAddress = Pick<ProbedMember, "name" | "address">;
+type MemberAddress = Pick<ProbedMember, "name" | "address" | "isObserver">;
 
 export function registerQuorum(program: Command): void {
   const quorum = program
@@ -54,13 +60,40 @@ export function registerQuorum(program: Command): void {
 }
 
 async function status(flags: Flags): Promise<void> {
-  const members = await Promise.all(
-    (await resolveMembers(flags)).map((member) => probeMember(member, PROBE_TIMEOUT_MS)),
-  );
+  const probe = (addresses: readonly MemberAddress[]): Promise<ProbedMember[]> =>
+    Promise.all(addresses.map((member) => probeMember(member, PROBE_TIMEOUT_MS)));
+  const listed = await probe(await resolveMembers(flags));
+  const serving = listed.find(({ report }) => report !== undefined);
+  const current = serving && (await readReconfiguredMembers(serving.address));
+  const members = current === undefined ? listed : await probe(current);
   const problem = findQuorumProblem(members);
   const output = flags.json === true ? [formatJson(members, problem)] : formatMembers(members);
   await writeOut(process.stdout, output);
   if (problem !== undefined) throw new CommandError(EXIT_CODE.failure, problem);
+}
+
+/** Returns undefined if the members have never changed, or the server does not give a session. */
+async function readReconfiguredMembers(server: string): Promise<MemberAddress[] | undefined> {
+  const { network, clock } = DEFAULT_MACHINE;
+  let attemptCount = 0;
+  const client: ZooKeeperClient = new ZooKeeperClient({
+    servers: server,
+    clock,
+    seed: 1,
+    sessionTimeoutMs: PROBE_TIMEOUT_MS,
+    network: {
+      listen: (address, accept) => network.listen(address, accept),
+      connect: (address, signal) => {
+        // Give up instead of reconnecting: this command is most needed when servers are failing.
+        if (++attemptCount > 1) void client.close();
+        return network.connect(address, signal);
+      },
+    },
+  });
+  const data = await client.getConfig().catch(() => undefined);
+  await client.close();
+  const servers = data && reconfiguredServers(readEnsembleConfig(data));
+  return servers?.map(({ id, ...member }) => ({ name: `mon.${id}`, ...member }));
 }
 
 async function resolveMembers({ config, ...flags }: Flags): Promise<MemberAddress[]> {
@@ -93,12 +126,16 @@ export function membersFromConfig(cfg: ZooCfg, path: string): MemberAddress[] {
     const host = WILDCARDS.has(defaultClient.host) ? "127.0.0.1" : defaultClient.host;
     return [parseMember(formatAddress(host, defaultClient.port))];
   }
-  const members = cfg.servers.map(({ id, addresses, client }) => {
+  const members = listServers(cfg).map(({ id, addresses, role, client }) => {
     const port = client?.port ?? defaultClient?.port;
     const peerHost = addresses[0]?.host;
     if (port === undefined || peerHost === undefined) throw ambiguousConfigError(path);
     const host = client === undefined || WILDCARDS.has(client.host) ? peerHost : client.host;
-    return { name: `mon.${id}`, address: formatAddress(host, port) };
+    return {
+      name: `mon.${id}`,
+      address: formatAddress(host, port),
+      ...(role === "observer" && { isObserver: true }),
+    };
   });
   if (new Set(members.map(({ address }) => address)).size < members.length)
     throw ambiguousConfigError(path);

@@ -32,6 +32,7 @@ import {
   type WatcherType,
 } from "../protocol/records.ts";
 import { Chroot, parseConnectString } from "./connect-string.ts";
+import { CONFIG_PATH, type EnsembleConfig, readEnsembleConfig } from "./ensemble-config.ts";
 import type { OperationName, RequestOf, ResponseOf } from "./operations.ts";
 import { SessionShell } from "./session-shell.ts";
 import {
@@ -119,6 +120,7 @@ export class ZooKeeperClient {
   readonly #pending = new Map<number, PendingCall>();
   readonly #status = new StatusFeed();
   readonly #onError: ZooKeeperClientOptions["onError"];
+  #ensemble: EnsembleConfig = { version: 0, servers: [] };
   #lastId = 0;
   #isClosing = false;
 
@@ -350,6 +352,45 @@ export class ZooKeeperClient {
     await this.#track("auth", undefined, (id) => {
       this.#shell.submit({ type: "authRequested", id, body });
     });
+  }
+
+  /** Reads /zookeeper/config, regardless of the chroot. */
+  async getConfig({ watch }: WatchOption = {}): Promise<Uint8Array> {
+    const request = { path: CONFIG_PATH, watch: watch !== undefined };
+    const response = this.#track("getData", CONFIG_PATH, (id) => {
+      const event = { type: "requested", id, operation: "getData", body: request } as const;
+      this.#shell.submit({ ...event, path: CONFIG_PATH, watcher: watch });
+    });
+    return ((await response) as ResponseOf<"getData">).data ?? EMPTY_BYTES;
+  }
+
+  /**
+   * Watches /zookeeper/config, and after a reconfiguration also connects to the servers that it
+   * lists. The connect string's addresses stay in use, since they may be proxies. Call it once.
+   */
+  followEnsemble(): void {
+    const seeds = this.#state.servers;
+    const update = (data: Uint8Array): void => {
+      const ensemble = readEnsembleConfig(data);
+      if (ensemble.version === this.#ensemble.version) return;
+      this.#ensemble = ensemble;
+      const learned = ensemble.servers.flatMap(({ address }) => address ?? []);
+      this.#shell.submit({ type: "serversChanged", servers: [...new Set([...seeds, ...learned])] });
+    };
+    // A read that fails is repeated on the next connection.
+    const read = (): void => void this.getConfig({ watch }).then(update, () => {});
+    const watch: WatchListener = ({ type }) => {
+      if (type !== "none") read();
+    };
+    this.onStatus(({ status }) => {
+      if (status === "connected") read();
+    });
+    if (this.status === "connected") read();
+  }
+
+  /** The last reconfiguration that `followEnsemble` has seen. Its version is 0 if there is none. */
+  get ensemble(): EnsembleConfig {
+    return this.#ensemble;
   }
 
   /** Changes the ensemble's membership, if the server allows it. Returns the new configuration. */

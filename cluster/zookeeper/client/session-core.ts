@@ -18,6 +18,7 @@
  *   fate of the session's ephemeral znodes is unknown.
  */
 import { unreachable } from "../../base/assert.ts";
+import { randomShuffle } from "../../base/prng.ts";
 import type { Tick } from "../../runtime/core.ts";
 import { CodecError } from "../../wire/codec-error.ts";
 import { Reader } from "../../wire/reader.ts";
@@ -98,6 +99,9 @@ function handleEvent(
       break;
     case "authRequested":
       addAuth(state, event, nowMs, effects);
+      break;
+    case "serversChanged":
+      state.servers = randomShuffle(state.prng, [...event.servers]);
       break;
     case "closeRequested":
       startClosing(state, nowMs, effects);

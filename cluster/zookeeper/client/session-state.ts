@@ -102,7 +102,7 @@ export interface SessionState {
   readonly config: SessionConfig;
   status: SessionStatus;
   /** Shuffled, to spread clients over the servers. */
-  readonly servers: readonly string[];
+  servers: readonly string[];
   nextServer: number;
   /** Failed attempts since the last stable connection. */
   failureCount: number;
@@ -147,6 +147,8 @@ export type SessionEvent =
       readonly id: RequestId;
       readonly body: RequestOf<"auth">;
     }
+  /** Replaces the servers for later connection attempts. */
+  | { readonly type: "serversChanged"; readonly servers: readonly string[] }
   | { readonly type: "closeRequested" };
 
 export type Outcome =

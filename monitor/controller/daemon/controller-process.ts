@@ -21,6 +21,7 @@ import type { Shutdown } from "../../../cluster/runtime/shutdown.ts";
 import { WorkerPool } from "../../../cluster/runtime/worker-pool.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { parseConnectString } from "../../../cluster/zookeeper/client/connect-string.ts";
+import { reconfiguredServers } from "../../../cluster/zookeeper/client/ensemble-config.ts";
 import { type BalanceTask, buildBalanceTask } from "./balancer-worker.ts";
 import { Controller } from "./controller.ts";
 import { controllerConfig } from "./controller-config.ts";
@@ -70,6 +71,7 @@ export async function runController(options: RunControllerOptions): Promise<Runn
     log,
     onStatus: ({ status, reason }) => log.info(`session: ${status}`, { reason }),
   });
+  client.followEnsemble();
   shutdown.register({ name: "session", phase: "close stores", close: () => client.close() });
   const cluster = await waitForCluster(client, { log, shutdown, clock: machine.clock });
   return await start(client, cluster, options);
@@ -103,7 +105,10 @@ async function start(
   let quorum: QuorumWatch | undefined;
   const watchQuorum = (): QuorumWatch =>
     new QuorumWatch({
-      servers: parseConnectString(coordinator).servers,
+      get servers() {
+        const members = reconfiguredServers(client.ensemble)?.map((member) => member.address);
+        return members ?? parseConnectString(coordinator).servers;
+      },
       network: machine.network,
       clock: machine.clock,
       onStatus: (monitors) => controller.submit({ type: "monitorsPolled", monitors }),

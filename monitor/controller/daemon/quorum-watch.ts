@@ -13,7 +13,7 @@ const LEADER_MODES = ["leader", "standalone"];
 const QUORUM_MODES = [...LEADER_MODES, "follower", "observer"];
 
 export interface QuorumWatchOptions {
-  /** The `host:port` of each server. */
+  /** The `host:port` of each server. It is read again for every poll. */
   readonly servers: readonly string[];
   readonly network: StreamNetwork;
   readonly clock: Clock;

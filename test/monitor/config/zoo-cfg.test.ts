@@ -213,12 +213,10 @@ describe("warnings", () => {
     expect(parse(line).warnings).toEqual([expect.stringMatching(warning)]);
   });
 
-  test("observers are ignored", () => {
-    const cfg = parse(...ENSEMBLE);
-    expect(cfg.servers.map(({ id }) => id)).toEqual([1, 2]);
-    expect(cfg.warnings).toContain(
-      "zoo.cfg: server.3 is an observer and is ignored: observers are not supported",
-    );
+  test("peerType without an observer line", () => {
+    const isWarned = (...lines: string[]): boolean =>
+      parse("peerType=observer", ...lines).warnings.some((text) => text.includes("peerType"));
+    expect([isWarned("server.1=a:1:2"), isWarned(...ENSEMBLE)]).toEqual([true, false]);
   });
 });
 
@@ -235,6 +233,10 @@ describe("identifyMember", () => {
     expect(identify(plain, "1")).toEqual({ id: 1, client: { host: "0.0.0.0", port: 5 } });
   });
 
+  test("accepts an observer", () => {
+    expect(identify(parse(...ENSEMBLE), "3")).toMatchObject({ id: 3, client: { port: 2183 } });
+  });
+
   test("needs no myid for a standalone monitor", () => {
     expect(identify(parse("clientPort=5"), undefined)).toMatchObject({
       id: 0,
@@ -246,7 +248,6 @@ describe("identifyMember", () => {
     [[...ENSEMBLE], undefined, /myid is missing; .*one of 1, 2/],
     [[...ENSEMBLE], "x", /myid:1:1: invalid server id "x"/],
     [[...ENSEMBLE], "9", /has no server\.9 line/],
-    [[...ENSEMBLE], "3", /server\.3 is an observer/],
     [
       ["clientPort=9", ...ENSEMBLE],
       "1",

@@ -80,7 +80,12 @@ export class CoreFixture {
       consensus.memberState = "acceptor";
       consensus.ensembleId = 9;
       for (const node of consensus.others) {
-        const fields = { members, incarnation: 100 + node, peerIncarnation: 7, helloSeq: 0 };
+        const fields = {
+          membership: consensus.membership,
+          incarnation: 100 + node,
+          peerIncarnation: 7,
+          helloSeq: 0,
+        };
         core.receive(node, hello(fields));
       }
       core.accept(1, []);

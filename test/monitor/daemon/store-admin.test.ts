@@ -18,7 +18,13 @@ const MEMBER = { ...V1_IDENTITY, members: [1, 2, 3] };
 async function verify(identity: Identity | undefined, members: number[], forceStandalone = false) {
   const store = new MemoryStore();
   const settings = { ...DEFAULT_SETTINGS, config: CONFIG };
-  await verifyMembers(identity, settings, { store, members, forceStandalone });
+  const recovered = { identity, promise: undefined, entries: [], applied: 0 };
+  await verifyMembers(recovered, settings, {
+    store,
+    members,
+    forceStandalone,
+    randomNumber: () => 5,
+  });
   const written = await store.get(IDENTITY_KEY);
   return written && readIdentity(written);
 }
@@ -28,8 +34,8 @@ test("a version 1 store takes its members from /zookeeper/config", async () => {
   expect(await verify(V1_IDENTITY, [1, 2, 3])).toEqual(MEMBER);
 });
 
-test("--force-standalone records the monitor as the only member", async () => {
-  expect(await verify(MEMBER, [3], true)).toEqual({ ...V1_IDENTITY, members: [3] });
+test("--force-standalone records the monitor as the only member of a new ensemble", async () => {
+  expect(await verify(MEMBER, [3], true)).toEqual({ ...V1_IDENTITY, ensembleId: 5, members: [3] });
 });
 
 test.each<[string, Identity | undefined, number[]]>([

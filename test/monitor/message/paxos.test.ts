@@ -27,8 +27,11 @@ function u53(...values: number[]): string {
 }
 
 const promise = { round: 3, node: 2 };
+const membership = { slot: 1, version: 2, voters: [3], observers: [], config: "c" };
+const MEMBERSHIP_HEX = `${u53(1, 2)}0100000003000000000000000100000063`;
 const hello = {
-  members: [3],
+  membership,
+  address: "a",
   incarnation: 1,
   replyTo: 2,
   helloSeq: 9,
@@ -56,11 +59,11 @@ const heartbeat = {
 const GOLDEN: readonly [ConsensusMessage, string][] = [
   [
     { type: "hello", ...hello },
-    `02${u53(1, 2, 9, 8)}0301${u53(4, 3)}02000000${u53(5, 6)}010100000003000000`,
+    `03${u53(1, 2, 9, 8)}0301${u53(4, 3)}02000000${u53(5, 6)}01${MEMBERSHIP_HEX}0100000061`,
   ],
   [
     { type: "hello", ...hello, memberState: "empty", ensembleId: undefined, isLeader: false },
-    `02${u53(1, 2, 9, 8)}0000${u53(3)}02000000${u53(5, 6)}000100000003000000`,
+    `03${u53(1, 2, 9, 8)}0000${u53(3)}02000000${u53(5, 6)}00${MEMBERSHIP_HEX}0100000061`,
   ],
   [{ type: "form", ensembleId: 1, incarnation: 2 }, `01${u53(1, 2)}`],
   [{ type: "preVote", round: 1, commit: 2 }, `01${u53(1, 2)}`],
@@ -132,9 +135,9 @@ describe("Paxos messages", () => {
 const { snapshotChunk, snapshotAck } = SNAPSHOT_MESSAGES;
 
 test("golden encoding of a snapshot chunk", () => {
-  const chunk = { transfer: 1, index: 2, isLast: true };
+  const chunk = { transfer: 1, index: 2, isLast: true, membership };
   const bytes = encode(snapshotChunk.body, chunk);
-  expect(toHex(bytes)).toBe("01010000000000000002000000" + "01");
+  expect(toHex(bytes)).toBe(`020100000000000000020000000101${MEMBERSHIP_HEX}`);
   expect(decode(snapshotChunk.body, bytes)).toEqual(chunk);
   const records = [[utf8("k"), utf8("v")] as const];
   expect(toHex(encodeSnapshotChunk(records))).toBe("0100000001000000" + "6b0100000076");

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { isInSameEnsemble } from "../../../monitor/paxos/bootstrap.ts";
 import type { MessageOf, NodeId } from "../../../monitor/paxos/state.ts";
-import { FIVE, THREE } from "./builders.ts";
+import { FIVE, initialMembership, THREE } from "./builders.ts";
 import { ScriptedEnsemble } from "./scripted-ensemble.ts";
 
 type Hello = MessageOf<"hello">;
@@ -38,7 +38,8 @@ function helloOf(
     last: log.last,
     commit,
     isLeader: false,
-    members: cluster.members,
+    membership: initialMembership(cluster.members),
+    address: "",
     ...changes,
   };
 }
@@ -303,7 +304,7 @@ describe("incarnations", () => {
 describe("a monitor with a different member set", () => {
   test("does not count towards forming an ensemble", () => {
     const cluster = new ScriptedEnsemble(THREE);
-    Object.assign(cluster.state(3), { members: FIVE });
+    cluster.state(3).membership = initialMembership(FIVE);
     run(cluster, 2_000);
     expect(memberStates(cluster)).toEqual(["empty", "empty", "empty"]);
   });
@@ -312,7 +313,7 @@ describe("a monitor with a different member set", () => {
     const cluster = ScriptedEnsemble.formed(THREE);
     cluster.crash(3);
     cluster.restart(3);
-    Object.assign(cluster.state(3), { members: FIVE });
+    cluster.state(3).membership = initialMembership(FIVE);
     run(cluster, 2_000);
     expect([2, 3].map((node) => isInSameEnsemble(cluster.state(1), node))).toEqual([true, false]);
     expect(isInSameEnsemble(cluster.state(3), 1)).toBe(false);

@@ -1,4 +1,5 @@
 /** Builders of Paxos state and messages, with defaults for the fields that a test ignores. */
+import type { Membership } from "../../../monitor/message/paxos.ts";
 import {
   type ConsensusState,
   createConsensus,
@@ -9,6 +10,10 @@ import {
 
 export const THREE = [1, 2, 3];
 export const FIVE = [1, 2, 3, 4, 5];
+
+export function initialMembership(voters: readonly NodeId[]): Membership {
+  return { slot: 0, version: 0, voters, observers: [], config: "" };
+}
 
 /** The state of member 1, in incarnation 7. Its store is empty unless `recovered` fills it. */
 export function createMember(
@@ -31,7 +36,8 @@ export function createMember(
 export function hello(fields: Partial<MessageOf<"hello">> = {}): MessageOf<"hello"> {
   return {
     type: "hello",
-    members: THREE,
+    membership: initialMembership(THREE),
+    address: "",
     incarnation: 5,
     replyTo: 0,
     helloSeq: 1,

@@ -93,7 +93,7 @@ describe("a node that is not a configured member", () => {
     expect(cluster.state(1).commit).toBe(commit);
     expect(cluster.state(1).role).toMatchObject({ type: "leader" });
     expect(cluster.state(1).role).not.toMatchObject({ confirmedSequence: sequence });
-    expect(cluster.state(1).peers.has(NON_MEMBER)).toBe(false);
+    expect(cluster.state(1).membership.voters).toEqual(THREE);
   });
 });
 

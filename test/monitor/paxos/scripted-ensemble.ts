@@ -10,15 +10,25 @@ import { assert, assertDefined } from "../../../cluster/base/assert.ts";
 import { decodeUtf8, EMPTY_BYTES, toHex, utf8 } from "../../../cluster/base/bytes.ts";
 import type { Write } from "../../../cluster/kv/store.ts";
 import type { Persist, Tick } from "../../../cluster/runtime/core.ts";
+import type { Membership } from "../../../monitor/message/paxos.ts";
+import { endRound } from "../../../monitor/paxos/election.ts";
 import {
   IDENTITY_KEY,
+  MEMBERSHIP_KEY,
   PROMISE_KEY,
   readEntry,
   readIdentity,
+  readMembership,
   readPromise,
 } from "../../../monitor/paxos/keys.ts";
-import { propose, requestConfirmation, resign } from "../../../monitor/paxos/leader.ts";
+import {
+  propose,
+  proposeChange,
+  requestConfirmation,
+  resign,
+} from "../../../monitor/paxos/leader.ts";
 import { canInstallSnapshot, installSnapshot, trimLog } from "../../../monitor/paxos/learner.ts";
+import { decodeChange, setMembership } from "../../../monitor/paxos/membership.ts";
 import { advanceLeader, stepConsensus } from "../../../monitor/paxos/paxos.ts";
 import {
   type ConsensusEffect,
@@ -258,6 +268,17 @@ export class ScriptedEnsemble {
     return slot;
   }
 
+  proposeChange(node: NodeId, voters: readonly NodeId[]): number {
+    const state = this.state(node);
+    const slot = state.log.last + 1;
+    const out: (ConsensusEffect | Persist<ConsensusEffect>)[] = [];
+    const change = { version: slot, voters, observers: [], config: "" };
+    proposeChange(state, { change, batch: utf8(`voters ${voters.join()}`) }, out);
+    advanceLeader(state, out);
+    this.#perform(node, out);
+    return slot;
+  }
+
   resign(node: NodeId): boolean {
     const out: (ConsensusEffect | Persist<ConsensusEffect>)[] = [];
     const hasResigned = resign(this.state(node), this.clockOf(node), out);
@@ -362,6 +383,7 @@ export class ScriptedEnsemble {
         case "transfer":
           host.transfers.push(effect.node);
           break;
+        case "membershipChanged":
         case "log":
           break;
       }
@@ -375,11 +397,13 @@ export class ScriptedEnsemble {
 
   #check(node: NodeId, host: Host): void {
     const { log, commit, quorumConfirmedAtMs } = host.state;
+    let membership: Membership | undefined;
     for (; host.checkedSlot < commit; host.checkedSlot++) {
       const slot = host.checkedSlot + 1;
-      const text = decodeUtf8(
-        assertDefined(log.entry(slot), `slot ${slot} of member ${node}`).value,
-      );
+      const { value } = assertDefined(log.entry(slot), `slot ${slot} of member ${node}`);
+      const change = decodeChange(value);
+      const text = decodeUtf8(change?.batch ?? value);
+      membership = change?.membership ?? membership;
       const chosenText = this.chosen.get(slot);
       if (chosenText === undefined) this.chosen.set(slot, text);
       else if (chosenText !== text) {
@@ -391,6 +415,18 @@ export class ScriptedEnsemble {
     if (quorumConfirmedAtMs > this.clockOf(node)) {
       this.violations.push(`member ${node} has a quorum confirmation time in the future`);
     }
+    if (membership !== undefined) this.#applyChange(node, host, membership);
+  }
+
+  /** Does what the replica does when it applies a change. */
+  #applyChange(node: NodeId, { state, persists }: Host, membership: Membership): void {
+    const out: (ConsensusEffect | Persist<ConsensusEffect>)[] = [];
+    state.snapshotSlot = state.commit;
+    persists.push({ type: "persist", writes: [], then: [], snapshotSlot: state.commit });
+    if (membership.slot <= state.membership.slot) return;
+    setMembership(state, membership, this.clockOf(node), out);
+    if (state.role.type === "leader") endRound(state, this.clockOf(node), out);
+    this.#perform(node, out);
   }
 }
 
@@ -398,10 +434,12 @@ function recoverState(host: Host | undefined): RecoveredConsensus {
   const disk: Host["disk"] = host?.disk ?? new Map();
   const identity = disk.get(toHex(IDENTITY_KEY));
   const promise = disk.get(toHex(PROMISE_KEY));
+  const membership = disk.get(toHex(MEMBERSHIP_KEY));
   const keys = [...disk.keys()].filter((key) => key.startsWith(LOG_PREFIX)).sort();
   return {
     identity: identity && readIdentity(identity.value),
     promise: promise && readPromise(promise.value),
+    membership: membership && readMembership(membership.value),
     entries: keys.map((key) => {
       const stored = assertDefined(disk.get(key), "a log record");
       return readEntry(stored.key, stored.value);

@@ -2,6 +2,7 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { AssertionError } from "../../../cluster/base/assert.ts";
 import { toHex, utf8 } from "../../../cluster/base/bytes.ts";
+import { majorityOf } from "../../../monitor/paxos/membership.ts";
 import { type RecoveredConsensus, splitPayload } from "../../../monitor/paxos/state.ts";
 import { createMember, THREE } from "./builders.ts";
 
@@ -12,9 +13,8 @@ function entries(...slots: number[]): RecoveredConsensus["entries"] {
 describe("createConsensus", () => {
   test("sorts the members", () => {
     expect(createMember([3, 1, 2])).toMatchObject({
-      members: [1, 2, 3],
-      others: [3, 2],
-      majority: 2,
+      membership: { voters: [1, 2, 3] },
+      others: [2, 3],
     });
   });
 
@@ -27,7 +27,7 @@ describe("createConsensus", () => {
     [7, 4],
   ])("gives %i members a quorum of %i", (count, majority) => {
     const members = Array.from({ length: count }, (_, index) => index + 1);
-    expect(createMember(members).majority).toBe(majority);
+    expect(majorityOf(createMember(members).membership)).toBe(majority);
   });
 
   test.each([[[2, 3]], [[1, 2, 2]]])("rejects the members %j", (members) => {

@@ -5,6 +5,7 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { ConsensusMessage } from "../../../monitor/paxos/state.ts";
+import { initialMembership } from "./builders.ts";
 import { ScriptedEnsemble } from "./scripted-ensemble.ts";
 
 const RUNS = 2_000;
@@ -28,7 +29,8 @@ const literal = <Type extends string>(type: Type) => fc.constant(type);
 const messages = fc.oneof(
   fc.record({
     type: literal("hello"),
-    members: fc.constantFrom([1, 2, 3], [1, 2]),
+    membership: fc.constantFrom([1, 2, 3], [1, 2], []).map(initialMembership),
+    address: fc.constant(""),
     incarnation: incarnations,
     replyTo: incarnations,
     helloSeq: numbers,

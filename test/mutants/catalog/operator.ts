@@ -6,7 +6,7 @@ export const OPERATOR_MUTANTS: readonly Mutant[] = [
     name: "operator/changed-members",
     invariant: "A monitor starts only with the member set recorded in its store.",
     file: "monitor/paxos/bootstrap.ts",
-    find: "memberState,\n    members: state.members,\n  }",
+    find: "memberState,\n    members: state.membership.voters,\n  }",
     replace: "memberState }",
     killedBy: {
       test: "test/monitor/daemon/monitor.test.ts",

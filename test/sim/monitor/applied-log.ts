@@ -70,8 +70,10 @@ export class AppliedLog {
       },
     };
     stateMachine.apply = (slot, value) => {
-      for (const listener of this.#slotListeners) listener(replica.consensus.self, slot, value);
-      const hash = xxh64(value);
+      // The log's value also includes the membership change, if the batch has one.
+      const logged = replica.consensus.log.entry(slot)?.value ?? value;
+      for (const listener of this.#slotListeners) listener(replica.consensus.self, slot, logged);
+      const hash = xxh64(logged);
       const known = this.#slots[slot - 1];
       isFirst = known === undefined;
       if (known === undefined) this.#addSlot(name, slot, hash);

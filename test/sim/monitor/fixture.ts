@@ -37,6 +37,10 @@ export interface FixtureOptions {
   /** A small value forces snapshot transfers. */
   readonly logSlotsKept?: number;
   readonly crash?: CrashPoint;
+  readonly isReconfigEnabled?: boolean;
+  readonly observers?: readonly number[];
+  /** Further monitors, which run and wait to be added. */
+  readonly spares?: readonly number[];
 }
 
 export interface ObservedClient {
@@ -84,7 +88,8 @@ export class MonitorFixture {
     };
     this.nodes = Array.from({ length: size }, (_, index) => index + 1);
     this.#appliedLog.onApplied((...applied) => this.#expiry.applied(...applied));
-    for (const node of this.nodes) this.#addMember(node, options);
+    const { observers = [], spares = [] } = options;
+    for (const node of [...this.nodes, ...observers, ...spares]) this.#addMember(node, options);
   }
 
   /** Starts an ensemble and waits until all members serve clients. */
@@ -192,9 +197,10 @@ export class MonitorFixture {
     return promise;
   }
 
-  #addMember(self: number, { crash, ...rest }: FixtureOptions): void {
+  #addMember(self: number, { crash, spares, ...rest }: FixtureOptions): void {
     const name = monitorName(self);
-    const { scheduler, network, streams, nodes: members } = this;
+    const { scheduler, network, streams, nodes } = this;
+    const members = spares?.includes(self) ? [...nodes, self] : nodes;
     const common = { scheduler, prng: this.#prng, trace: NO_TRACE, name };
     const process: SimProcess<MonitorMessage> = new SimProcess<MonitorMessage>({
       ...common,

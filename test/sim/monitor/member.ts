@@ -9,9 +9,15 @@ import { openChecksummedStore } from "../../../cluster/kv/checksummed-store.ts";
 import { stripChecksum } from "../../../cluster/kv/row-checksum.ts";
 import type { Transport } from "../../../cluster/net/transport.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
+import { digestId } from "../../../cluster/zookeeper/protocol/acl.ts";
+import {
+  formatEnsembleConfig,
+  parseEnsembleConfig,
+} from "../../../monitor/config/ensemble-config.ts";
 import type { MonitorState } from "../../../monitor/core/monitor-state.ts";
 import { ClientPort } from "../../../monitor/daemon/client-port.ts";
 import { Monitor, monitorName } from "../../../monitor/daemon/monitor.ts";
+import type { Membership } from "../../../monitor/message/paxos.ts";
 import type { MonitorMessage } from "../../../monitor/message/registry.ts";
 import type { NodeId } from "../../../monitor/paxos/state.ts";
 import { REJOIN_HINT } from "../../../monitor/replica/storage.ts";
@@ -21,6 +27,9 @@ import type { DiskFormat } from "../paxos/acceptor-disk.ts";
 import type { AppliedLog } from "./applied-log.ts";
 
 const CLIENT_PORT = 2181;
+const PEER_PORT = 2888;
+/** Credentials that permit `reconfig`. */
+export const SUPER_USER = "super:secret";
 /**
  * Minimum session timeout. It is short enough for sessions to expire within a run, while a third of
  * it (the quorum lease) still exceeds the election time.
@@ -43,7 +52,10 @@ export interface Member {
 
 export interface MemberOptions {
   readonly self: NodeId;
+  /** The participants in this monitor's zoo.cfg. */
   readonly members: readonly NodeId[];
+  readonly observers?: readonly NodeId[];
+  readonly isReconfigEnabled?: boolean;
   readonly appliedLog: AppliedLog;
   readonly logSlotsKept?: number;
   readonly minSessionTimeoutMs?: number;
@@ -59,9 +71,33 @@ export async function bootMember(
   });
   let transport: Transport<MonitorMessage> | undefined;
   let port: ClientPort | undefined;
+  const { observers = [], isReconfigEnabled = false } = rest;
+  const servers = parseEnsembleConfig(
+    [
+      ...members.map((id) => serverLineOf(id)),
+      ...observers.map((id) => serverLineOf(id, "observer")),
+    ].join("\n"),
+  );
+  let routed: NodeId[] = [];
+  const route = (membership: Membership): void => {
+    const attached = assertDefined(transport, "the transport");
+    const listed =
+      membership.version === 0
+        ? [...members, ...observers]
+        : [...membership.voters, ...membership.observers];
+    const others = listed.filter((node) => node !== self);
+    for (const node of routed)
+      if (!others.includes(node)) attached.route(monitorName(node), undefined);
+    for (const node of others) attached.route(monitorName(node), monitorName(node));
+    routed = others;
+  };
   const monitor = await Monitor.start({
     self,
+    address: `${monitorName(self)}:${PEER_PORT}`,
     members,
+    observers,
+    reconfig: { isEnabled: isReconfigEnabled, servers },
+    onMembership: route,
     store,
     clock: env.clock,
     log: env.log,
@@ -77,20 +113,17 @@ export async function bootMember(
       commandWhitelist: new Set(),
     },
     settings: {
-      superDigest: "",
+      superDigest: isReconfigEnabled ? digestId(SUPER_USER) : "",
       skipAcl: false,
       extendedTypes: true,
       ipv6Acls: true,
-      config: utf8("simulated"),
+      config: utf8(isReconfigEnabled ? formatEnsembleConfig(servers, 0) : "simulated"),
     },
     fail: env.exit,
     ...(logSlotsKept !== undefined && { logSlotsKept }),
   });
   appliedLog.instrument(env.name, monitor.state);
-  const others = members.filter((member) => member !== self);
-  for (const other of others) {
-    assertDefined(transport, "the transport").route(monitorName(other), monitorName(other));
-  }
+  route(monitor.state.replica.consensus.membership);
   port = new ClientPort({
     network: env.streams,
     clock: env.clock,
@@ -111,4 +144,8 @@ export async function bootMember(
 
 export function clientAddressOf(node: NodeId): string {
   return `${monitorName(node)}:${CLIENT_PORT}`;
+}
+
+export function serverLineOf(node: NodeId, role = "participant"): string {
+  return `server.${node}=${monitorName(node)}:${PEER_PORT}:3888:${role};${clientAddressOf(node)}`;
 }

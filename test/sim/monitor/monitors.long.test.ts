@@ -30,3 +30,17 @@ describe("the monitors scenario", { timeout: 300_000 }, () => {
     await runSeeds(monitors, [RANDOM_SEED]);
   });
 });
+
+describe("the monitors-reconfig scenario", { timeout: 300_000 }, () => {
+  const scenario = () => monitors({ reconfigures: true });
+
+  test(`passes seeds 1 to ${SEEDS} and changes the membership amid faults`, async () => {
+    const { counts, sink } = countLines("disk replaced", "installed snapshot", "taking over");
+    const summaries = await runSeeds(scenario, seedsUpTo(SEEDS), sink);
+    expect(sumCounter(summaries, "changes")).toBeGreaterThan(100);
+    expect(sumCounter(summaries, "writes")).toBeGreaterThan(1_000);
+    expect(counts["disk replaced"]).toBeGreaterThan(3);
+    expect(counts["installed snapshot"]).toBeGreaterThan(3);
+    expect(counts["taking over"]).toBeGreaterThan(10);
+  });
+});

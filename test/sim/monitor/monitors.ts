@@ -8,6 +8,9 @@
  *   should;
  * - lock-checker.ts: the lock recipe is mutually exclusive;
  * - client-history.ts: acknowledged writes were applied, and registers are linearizable.
+ *
+ * `monitors-reconfig` runs seven monitors, of which one, three or five are voters at first. An
+ * operator keeps changing the membership. A monitor's zoo.cfg is never updated.
  */
 
 import { isClusterError } from "../../../cluster/base/error.ts";
@@ -15,6 +18,7 @@ import { peerName } from "../../../cluster/base/ids.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { monitorName } from "../../../monitor/daemon/monitor.ts";
 import { type MonitorMessage, monitorRegistry } from "../../../monitor/message/registry.ts";
+import { isMember } from "../../../monitor/paxos/membership.ts";
 import { checkLinearizable } from "../checker/linearizability.ts";
 import type { SimEnv, SimNode } from "../engine/process.ts";
 import type { Scenario, Simulation, Workload } from "../engine/simulation.ts";
@@ -30,24 +34,39 @@ import { runClient } from "./client.ts";
 import { ClientHistory, registerModel } from "./client-history.ts";
 import { ExpiryChecker } from "./expiry-checker.ts";
 import { LockChecker } from "./lock-checker.ts";
-import { bootMember, clientAddressOf, type Member, MONITOR_FORMAT } from "./member.ts";
+import {
+  bootMember,
+  clientAddressOf,
+  type Member,
+  type MemberOptions,
+  MONITOR_FORMAT,
+} from "./member.ts";
+import { runOperator } from "./operator.ts";
 import { SessionChecker } from "./session-checker.ts";
 
 const MAX_SEGMENT_BYTES = 4_096;
+const CANDIDATES = [1, 2, 3, 4, 5, 6];
+/** A permanent observer. It also makes the rounds of a sole voter visible to PaxosChecker. */
+const OBSERVER = 7;
 
-export function monitors(): Scenario {
+export function monitors({ reconfigures = false } = {}): Scenario {
   return {
-    name: "monitors",
-    description: "monitors with ZooKeeper clients",
+    name: reconfigures ? "monitors-reconfig" : "monitors",
+    description: reconfigures
+      ? "monitors with membership changes"
+      : "monitors with ZooKeeper clients",
     // A corrupt store needs an operator, so DiskLossNemesis injects corruption separately.
     tolerates: FAULTS_EXCEPT_CORRUPTION,
-    build: (simulation) => new Ensemble(simulation),
+    build: (simulation) => new Ensemble(simulation, reconfigures),
   };
 }
 
 class Ensemble implements Workload {
   readonly #simulation: Simulation;
+  readonly #reconfigures: boolean;
+  readonly #initialVoters: readonly number[];
   readonly #nodeIds: readonly number[];
+  readonly #paxos: PaxosChecker;
   readonly #clientCount: number;
   readonly #runningMembers = new Map<number, Member>();
   readonly #finishedClients = new Map<string, ZooKeeperClient>();
@@ -56,11 +75,14 @@ class Ensemble implements Workload {
   readonly #expiry: ExpiryChecker;
   readonly #history: ClientHistory;
 
-  constructor(simulation: Simulation) {
+  constructor(simulation: Simulation, reconfigures: boolean) {
     this.#simulation = simulation;
     const { reportViolation } = simulation;
-    this.#nodeIds =
-      simulation.choose("tolerated failures", 1, 2) === 1 ? [1, 2, 3] : [1, 2, 3, 4, 5];
+    const toleratedCount = simulation.choose("tolerated failures", reconfigures ? 0 : 1, 2);
+    this.#reconfigures = reconfigures;
+    this.#initialVoters = CANDIDATES.slice(0, 2 * toleratedCount + 1);
+    this.#nodeIds = reconfigures ? [...CANDIDATES, OBSERVER] : this.#initialVoters;
+    this.#paxos = new PaxosChecker(reportViolation, this.#initialVoters);
     this.#clientCount = simulation.choose("clients", 2, 5);
     this.#appliedLog = new AppliedLog(reportViolation);
     this.#sessions = new SessionChecker(reportViolation);
@@ -83,7 +105,9 @@ class Ensemble implements Workload {
     }
     const { lastSlot } = this.#appliedLog;
     for (const { state } of this.#runningMembers.values()) {
-      if (!state.isServing || state.replica.applied !== lastSlot) return false;
+      const { consensus, applied } = state.replica;
+      if (state.isServing !== isMember(consensus, consensus.self) || applied !== lastSlot)
+        return false;
     }
     const clients = [...this.#finishedClients.values()];
     const { live } = this.#sessions;
@@ -105,6 +129,7 @@ class Ensemble implements Workload {
     this.#simulation.recordSummary([
       `${this.#appliedLog.lastSlot} slots, ${acknowledgedCount} writes, ${eventCount} events`,
       `${lock.acquiredCount} locks, ${expiredCount} expired, ${closedCount} closed`,
+      `${this.#paxos.changes.length} changes`,
     ]);
   }
 
@@ -115,13 +140,14 @@ class Ensemble implements Workload {
     const streams = simulation.streamNetwork({ maxSegmentBytes: MAX_SEGMENT_BYTES });
     // A short log forces snapshot transfers.
     const logSlotsKept = simulation.choose("log slots kept", 1, 100);
-    const paxos = new PaxosChecker(simulation.reportViolation);
+    const paxos = this.#paxos;
     const duels = new LeaderDuels({ simulation, network, members });
     this.#appliedLog.onApplying((...slot) => paxos.applying(...slot));
     const processes = new Map<number, SimNode>();
     const diskLoss = new DiskLossNemesis(simulation, {
       processes,
       mayCorrupt: true,
+      voters: () => paxos.votersOf(Number.POSITIVE_INFINITY),
       consensusOf: (node) => this.#runningMembers.get(node)?.state.replica.consensus,
       onCrash: (node) => this.#runningMembers.delete(node),
       onWipe: (node) => paxos.diskReplaced(node),
@@ -131,7 +157,7 @@ class Ensemble implements Workload {
       const boot = async (env: SimEnv<MonitorMessage>): Promise<void> => {
         this.#runningMembers.delete(self);
         const { appliedLog } = this.#history;
-        const options = { self, members, appliedLog, logSlotsKept };
+        const options = { self, appliedLog, logSlotsKept, ...this.#zooCfgOf(self) };
         const exit = (reason: unknown): void => {
           if (isClusterError(reason, "STORE_CORRUPT")) diskLoss.onCorruptStore(self, reason);
           else env.exit(reason);
@@ -151,8 +177,30 @@ class Ensemble implements Workload {
       processes.set(self, process);
       paxos.addMember(self, new AcceptorDisk(process.disk.image, MONITOR_FORMAT));
     }
-    if (simulation.choose("loses disks", 0, 1) === 1) diskLoss.schedule();
+    // An ensemble of one or two voters does not survive the loss of a disk.
+    const losesDisks =
+      this.#initialVoters.length > 1 && simulation.choose("loses disks", 0, 1) === 1;
+    if (losesDisks) diskLoss.schedule();
+    if (this.#reconfigures) this.#startOperator(streams, losesDisks ? 3 : 1);
     return streams;
+  }
+
+  /** A monitor that is to be added lists the initial voters and itself. */
+  #zooCfgOf(self: number): Pick<MemberOptions, "members" | "observers" | "isReconfigEnabled"> {
+    const voters = this.#initialVoters;
+    if (!this.#reconfigures) return { members: voters };
+    const members = self === OBSERVER || voters.includes(self) ? voters : [...voters, self];
+    return { members, observers: [OBSERVER], isReconfigEnabled: true };
+  }
+
+  #startOperator(streams: SimStreamNetwork, minVoters: number): void {
+    const isOver = this.#simulation.isHealed;
+    this.#simulation.process<never>({
+      name: peerName("client.0"),
+      streams,
+      boot: (env) =>
+        runOperator(env, { candidates: CANDIDATES, observer: OBSERVER, minVoters, isOver }),
+    });
   }
 
   #startClients(streams: SimStreamNetwork): void {

@@ -19,6 +19,8 @@ interface DiskLossOptions {
   readonly mayCorrupt: boolean;
   /** Returns undefined if the member is not running. */
   readonly consensusOf: (node: NodeId) => ConsensusState | undefined;
+  /** The current voters, if not all processes are. */
+  readonly voters?: () => readonly NodeId[];
   readonly onCrash: (node: NodeId) => void;
   readonly onWipe: (node: NodeId) => void;
 }
@@ -51,7 +53,7 @@ export class DiskLossNemesis {
   }
 
   #inject(node: NodeId): void {
-    const nodes = [...this.#options.processes.keys()];
+    const nodes = this.#voters();
     const isAllowed =
       this.#lastVictim === undefined
         ? nodes.every((each) => this.#isKnownAcceptor(each))
@@ -86,6 +88,10 @@ export class DiskLossNemesis {
     scheduler.after(randomExponential(prng, REPLACEMENT_MS_MEAN), () => process.start());
   }
 
+  #voters(): readonly NodeId[] {
+    return this.#options.voters?.() ?? [...this.#options.processes.keys()];
+  }
+
   #processOf(node: NodeId): SimNode {
     return assertDefined(this.#options.processes.get(node), "a member");
   }
@@ -95,10 +101,10 @@ export class DiskLossNemesis {
    * only when its acceptor state is durable.
    */
   #isKnownAcceptor(node: NodeId): boolean {
-    const { consensusOf, processes } = this.#options;
+    const { consensusOf } = this.#options;
     const incarnation = consensusOf(node)?.incarnation;
     if (incarnation === undefined) return false;
-    return [...processes.keys()].every((other) => {
+    return this.#voters().every((other) => {
       if (other === node) return true;
       const peer = consensusOf(other)?.peers.get(node);
       return peer?.incarnation === incarnation && peer.memberState === "acceptor";

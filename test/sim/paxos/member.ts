@@ -167,6 +167,8 @@ export async function bootMember(
       case "deleteSnapshot":
         deleteSnapshot(effect.generation).catch(env.exit);
         break;
+      case "membershipChanged":
+        throw new Error("this scenario proposes no membership changes");
       case "log":
         env.log[effect.level](effect.message, effect.fields);
         break;

@@ -6,7 +6,9 @@
  */
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { equalBytes } from "../../../cluster/base/bytes.ts";
+import type { Membership } from "../../../monitor/message/paxos.ts";
 import type { LogEntry } from "../../../monitor/paxos/log.ts";
+import { decodeChange } from "../../../monitor/paxos/membership.ts";
 import { type ConsensusState, type NodeId, splitPayload } from "../../../monitor/paxos/state.ts";
 import type { AcceptorDisk } from "./acceptor-disk.ts";
 import type { Envelope, MessageObserver } from "./message-tap.ts";
@@ -34,6 +36,8 @@ interface Election {
 
 interface LeaderTerm extends Election {
   readonly leader: NodeId;
+  /** The slot of the membership change that the leader has proposed, or infinity. */
+  changeSlot: number;
   readonly proposals: Map<number, Uint8Array>;
   /** Last slot that each follower has acknowledged. */
   readonly acknowledgedTo: Map<NodeId, number>;
@@ -45,9 +49,20 @@ export class PaxosChecker implements MessageObserver {
   /** The rounds that have had a leader. */
   readonly #terms = new Map<number, LeaderTerm>();
   readonly #committed = new Map<number, LogEntry>();
+  readonly #initialVoters: readonly NodeId[] | undefined;
+  /** The committed membership changes, in order. */
+  readonly changes: Membership[] = [];
 
-  constructor(reportViolation: (reason: string) => void) {
+  /** By default, all members are voters. */
+  constructor(reportViolation: (reason: string) => void, initialVoters?: readonly NodeId[]) {
     this.#reportViolation = reportViolation;
+    this.#initialVoters = initialVoters;
+  }
+
+  /** The voters that govern a slot whose predecessors are committed. */
+  votersOf(slot: number): readonly NodeId[] {
+    const change = this.changes.findLast((each) => each.slot < slot);
+    return change?.voters ?? this.#initialVoters ?? [...this.#members.keys()];
   }
 
   addMember(node: NodeId, disk: AcceptorDisk): void {
@@ -96,11 +111,26 @@ export class PaxosChecker implements MessageObserver {
       this.#fail(node, `applied a second value in slot ${slot}`);
       return;
     }
+    this.#recordOwnProposal(node, slot);
     const round = [...this.#terms.keys()].findLast((round) =>
       this.#isChosen(slot, { round, value }),
     );
-    if (round === undefined) this.#fail(node, `committed slot ${slot} without a durable majority`);
-    else this.#committed.set(slot, { round, value: Uint8Array.from(value) });
+    if (round === undefined) {
+      this.#fail(node, `committed slot ${slot} without a durable majority`);
+      return;
+    }
+    this.#committed.set(slot, { round, value: Uint8Array.from(value) });
+    const change = decodeChange(value)?.membership;
+    if (change !== undefined) this.changes.push({ ...change, slot });
+  }
+
+  /** A sole voter commits without sending an accept, so its disk is the only evidence. */
+  #recordOwnProposal(node: NodeId, slot: number): void {
+    if (this.votersOf(slot).join() !== `${node}`) return;
+    const entry = this.#member(node).disk.entry(slot);
+    if (entry === undefined) return;
+    this.#checkLeader(node, entry.round);
+    this.#checkProposal(node, slot, entry);
   }
 
   #checkPrepare({ from, message: { round, commit } }: Envelope<"prepare">): void {
@@ -167,10 +197,17 @@ export class PaxosChecker implements MessageObserver {
     const election = this.#member(node).elections.get(round);
     if (term !== undefined) {
       this.#fail(node, `leads round ${round}, which belongs to mon.${term.leader}`);
-    } else if (election === undefined || !this.#isMajority(election.promises.size)) {
+    } else if (
+      election === undefined ||
+      !isMajority(this.votersOf(election.baseSlot + 1), (voter) => election.promises.has(voter))
+    ) {
       this.#fail(node, `leads round ${round} without promises from a majority`);
     } else {
-      const progress = { proposals: new Map(), acknowledgedTo: new Map() };
+      const progress = {
+        proposals: new Map(),
+        acknowledgedTo: new Map(),
+        changeSlot: Number.POSITIVE_INFINITY,
+      };
       this.#terms.set(round, { leader: node, ...election, ...progress });
     }
   }
@@ -181,19 +218,43 @@ export class PaxosChecker implements MessageObserver {
     payload,
   }: Envelope<"accept">): void {
     this.#checkLeader(from, round);
-    const term = this.#terms.get(round);
-    if (term === undefined) return;
     for (const [index, value] of assertDefined(
       splitPayload(sizes, payload),
       "the values",
     ).entries()) {
-      const slot = prevSlot + 1 + index;
-      const problem = this.#proposalProblem(term, slot, { round, value });
-      if (problem !== undefined) {
-        this.#fail(from, `proposed a value for slot ${slot} in round ${round} that ${problem}`);
-      }
-      term.proposals.set(slot, value);
+      this.#checkProposal(from, prevSlot + 1 + index, { round, value });
     }
+  }
+
+  #checkProposal(from: NodeId, slot: number, { round, value }: LogEntry): void {
+    const term = this.#terms.get(round);
+    if (term === undefined) return;
+    const problem =
+      this.#membershipProblem(term, slot, value) ??
+      this.#proposalProblem(term, slot, { round, value });
+    if (problem !== undefined) {
+      this.#fail(from, `proposed a value for slot ${slot} in round ${round} that ${problem}`);
+    }
+    term.proposals.set(slot, value);
+  }
+
+  /** Checks the rules of invariant M10, and records the round's change. */
+  #membershipProblem(term: LeaderTerm, slot: number, value: Uint8Array): string | undefined {
+    if (slot <= term.baseSlot) return undefined;
+    const hasPassedChange = this.changes.some(
+      (each) => each.slot > term.baseSlot && each.slot < slot,
+    );
+    if (slot > term.changeSlot || hasPassedChange) return "follows a membership change";
+    const change = decodeChange(value)?.membership;
+    if (change === undefined) return undefined;
+    term.changeSlot = slot;
+    const isRecovered = [...term.promises.values()].some((entries) => {
+      const entry = entries.get(slot);
+      return entry !== undefined && equalBytes(entry.value, value);
+    });
+    if (!isRecovered || isMajority(change.voters, (voter) => term.promises.has(voter)))
+      return undefined;
+    return "is a recovered change, without promises from the new voters";
   }
 
   #proposalProblem(term: LeaderTerm, slot: number, { round, value }: LogEntry): string | undefined {
@@ -210,8 +271,13 @@ export class PaxosChecker implements MessageObserver {
     const valueRound = Math.max(
       ...reports.map((entry) => (entry && equalBytes(entry.value, value) ? entry.round : 0)),
     );
-    const compatible = reports.filter((entry) => (entry?.round ?? 0) <= valueRound);
-    return this.#isMajority(compatible.length) ? undefined : "is not the highest round's";
+    const isCompatible = (voter: NodeId): boolean => {
+      const entries = term.promises.get(voter);
+      return entries !== undefined && (entries.get(slot)?.round ?? 0) <= valueRound;
+    };
+    return isMajority(this.votersOf(term.baseSlot + 1), isCompatible)
+      ? undefined
+      : "is not the highest round's";
   }
 
   /** Whether `entry` is the round's proposal for the slot, or has legitimately replaced it. */
@@ -223,7 +289,8 @@ export class PaxosChecker implements MessageObserver {
 
   /**
    * Whether a majority has synced this proposal. An acknowledgement was checked against the disk
-   * when it was sent, so it still counts after a later round overwrites the entry.
+   * when it was sent, so it still counts after a later round overwrites the entry. A membership
+   * change also needs a majority of the new voters.
    */
   #isChosen(slot: number, proposal: LogEntry): boolean {
     if (!this.#wasProposed(slot, proposal)) return false;
@@ -231,11 +298,12 @@ export class PaxosChecker implements MessageObserver {
       this.#terms.get(proposal.round),
       "the proposal's term",
     );
-    const voters = [...this.#members].filter(
-      ([node, { disk }]) =>
-        (acknowledgedTo.get(node) ?? 0) >= slot || disk.entry(slot)?.round === proposal.round,
-    );
-    return this.#isMajority(voters.length);
+    const hasSynced = (node: NodeId): boolean =>
+      (acknowledgedTo.get(node) ?? 0) >= slot ||
+      this.#member(node).disk.entry(slot)?.round === proposal.round;
+    const voters = this.votersOf(slot);
+    const newVoters = decodeChange(proposal.value)?.membership.voters ?? voters;
+    return isMajority(voters, hasSynced) && isMajority(newVoters, hasSynced);
   }
 
   #wasProposed(slot: number, { round, value }: LogEntry): boolean {
@@ -248,10 +316,6 @@ export class PaxosChecker implements MessageObserver {
     return committed !== undefined && equalBytes(committed.value, value);
   }
 
-  #isMajority(count: number): boolean {
-    return 2 * count > this.#members.size;
-  }
-
   #member(node: NodeId): Member {
     return assertDefined(this.#members.get(node), `member ${node}`);
   }
@@ -259,6 +323,10 @@ export class PaxosChecker implements MessageObserver {
   #fail(node: NodeId, problem: string): void {
     this.#reportViolation(`mon.${node} ${problem}`);
   }
+}
+
+function isMajority(voters: readonly NodeId[], counts: (voter: NodeId) => boolean): boolean {
+  return 2 * voters.filter(counts).length > voters.length;
 }
 
 function promisedEntries({ message, payload }: Envelope<"promise">): EntriesBySlot {

@@ -37,7 +37,7 @@ const MAX_STARTUP_MS = 5_000;
 const IDLE_VERSION_MS = 500;
 
 export interface EnsembleOptions {
-  readonly size: 1 | 3;
+  readonly size: 1 | 3 | 5;
   /** Defaults to Kelp. */
   readonly kind?: ServerKind;
   /** Additional zoo.cfg settings. */
