@@ -359,8 +359,10 @@ function rejoin(state: ConsensusState, nowMs: number, out: Effects): void {
   };
   const { slot, promise } = state.rejoinTarget;
   if (state.commit < slot) {
-    const source =
-      state.leader ?? state.others.find((node) => getPeer(state, node).commit > state.commit);
+    // The holder of the highest promise is probably the leader. Switching to the leader later would
+    // restart a snapshot transfer.
+    const isAhead = (node: NodeId): boolean => (state.peers.get(node)?.commit ?? 0) > state.commit;
+    const source = state.leader ?? [promise.node, ...state.others].find(isAhead);
     if (source !== undefined) fetchFrom(state, source, nowMs, out, slot);
     return;
   }
