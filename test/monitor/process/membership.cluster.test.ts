@@ -7,6 +7,7 @@ import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.t
 import { spawnKelp } from "../../support/cluster/daemon.ts";
 import { Ensemble, type Member } from "../../support/cluster/ensemble.ts";
 import { waitFor } from "../../support/cluster/wait.ts";
+import { freePorts } from "../../support/free-ports.ts";
 
 /** Creates sequential znodes one after another, and measures the longest gap between them. */
 class Writer {
@@ -60,9 +61,14 @@ test("grows from one monitor to three, replaces a dead one and removes the leade
   const member = (id: number): Member => ensemble.member(id);
   const keyFile = join(ensemble.directory, "key");
   await createKeyFile(keyFile);
+  const [controllerPort] = await freePorts(1);
   const start = async (id: number, ...listed: number[]): Promise<void> => {
     const lines = [...listed, id].map((each) => lineOf(member(each)));
     await member(id).writeConfig([`kelp.clusterKeyFile=${keyFile}`, ...lines]);
+    if (id === 1) {
+      await member(id).addLine(`kelp.controllerPort=${controllerPort}`);
+      await member(id).addLine("kelp.controllerAddress=127.0.0.1");
+    }
     member(id).start();
   };
   const kelp = (...args: string[]) =>
@@ -75,6 +81,7 @@ test("grows from one monitor to three, replaces a dead one and removes the leade
 
   await start(1);
   await member(1).untilServing();
+  expect(await kelp("cluster", "init")).toMatchObject({ code: 0 });
   const client = ensemble.client([member(1)]);
   client.followEnsemble();
   const writer = new Writer(client);
@@ -86,6 +93,9 @@ test("grows from one monitor to three, replaces a dead one and removes the leade
   await change("add", lineOf(member(2)), lineOf(member(3)));
 
   await member(3).kill();
+  await waitFor("health reports the dead member", async () =>
+    (await kelp("health")).stdout.includes("1/3 mons down"),
+  );
   expect(await kelp("monitor", "rm", "9")).toMatchObject({ code: 2 });
   await start(4, 1, 2, 3);
   await change("rm", "mon.3");
