@@ -16,6 +16,7 @@ export const CLUSTER_ERRORS = {
   POOL_MISSING: "a pool that this daemon needs no longer exists",
   PROGRAM_OUTDATED: "the data was written by a newer version of Kelp; upgrade this program",
   REMOTE_FAILED: "the request failed on the remote side",
+  SNAPSHOT_INVALID: "the snapshot is damaged or belongs to another cluster; use another one",
   STORE_CLOSED: "the store is closed",
   STORE_CORRUPT: "the store is corrupt; do not write to it, restore it from a peer",
   STORE_FAILED: "a disk read or write failed; check the disk's health, free space and permissions",

@@ -30,6 +30,11 @@ export const HEADER_SIZE = 48;
 const HEADER_CHECKSUM_OFFSET = 40;
 const MAGIC = 0x31504c4b; // "KLP1"
 
+/** Whether the bytes begin with the magic number of a frame. */
+export function startsWithFrame(bytes: Uint8Array): boolean {
+  return bytes.byteLength >= 4 && new Reader(bytes).u32() === MAGIC;
+}
+
 /** Frame types reserved for the transport, all below FIRST_MESSAGE_ID. */
 export const TRANSPORT_FRAMES = {
   HELLO: 1,

@@ -20,7 +20,12 @@ import { readFile } from "node:fs/promises";
 import { assert } from "../../cluster/base/assert.ts";
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
 import type { Log } from "../../cluster/base/log.ts";
-import type { ByteStream, Listener, StreamNetwork } from "../../cluster/net/stream.ts";
+import type {
+  ByteStream,
+  Listener,
+  StreamHandler,
+  StreamNetwork,
+} from "../../cluster/net/stream.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { PacketDecoder } from "../../cluster/zookeeper/protocol/packets.ts";
 import { PUBLIC_SHARE } from "../tree/quota.ts";
@@ -29,6 +34,7 @@ import type { ServerInfo } from "../zookeeper/four-letter-commands.ts";
 import { decodeFourLetterCommand } from "../zookeeper/four-letter-commands.ts";
 import type { ServerEvent } from "../zookeeper/server-core.ts";
 import type { ClientEffect } from "../zookeeper/server-state.ts";
+import { startWithProtocolSwitch } from "./protocol-switch.ts";
 
 export const MAX_CONNECTIONS = 20_000;
 /**
@@ -58,6 +64,8 @@ export interface ClientPortOptions {
   readonly maxConnections: number;
   /** Whether a connection authenticated with the cluster key. If absent, nothing is reserved. */
   readonly isClusterClient?: ((connection: number) => boolean) | undefined;
+  /** Takes over connections that use Kelp's own protocol. If absent, they are closed. */
+  readonly acceptFramed?: ((stream: ByteStream) => void) | undefined;
   /** Defaults to MAX_PARTIAL_BYTES. */
   readonly maxPartialBytes?: number;
   /** Submits an event to the core's loop. Returns false if its queue is full. */
@@ -203,11 +211,12 @@ export class ClientPort {
       address: stream.remoteAddress,
       password: this.#options.randomBytes(PASSWORD_SIZE),
     });
-    stream.start({
+    const handler: StreamHandler = {
       data: (chunk) => this.#receive(connection, chunk),
       drain: () => this.#reportDrain(connection, 1),
       close: () => this.#onClosed(connection),
-    });
+    };
+    startWithProtocolSwitch(stream, handler, this.#options.acceptFramed);
   }
 
   get #maxConnections(): number {

@@ -16,7 +16,7 @@ import { openChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
 import { type LevelStore, openLevelStore } from "../../cluster/kv/level-store.ts";
 import type { KvStore } from "../../cluster/kv/store.ts";
 import { Messenger } from "../../cluster/net/messenger.ts";
-import type { StreamNetwork } from "../../cluster/net/stream.ts";
+import type { ByteStream, StreamNetwork } from "../../cluster/net/stream.ts";
 import { formatAddress } from "../../cluster/net/tcp.ts";
 import type { TransportHandler } from "../../cluster/net/transport.ts";
 import { HttpPort } from "../../cluster/runtime/http-port.ts";
@@ -25,6 +25,7 @@ import { Metrics } from "../../cluster/runtime/metrics.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import type { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import { CLUSTER_KEY_SIZE, SUPPORTED_PROTOCOL } from "../../cluster/wire/handshake.ts";
+import { BackupService } from "../backup/backup-service.ts";
 import { formatEnsembleConfig, idsWithRole, peerAddressOf } from "../config/ensemble-config.ts";
 import { parseJaasUsers } from "../config/jaas.ts";
 import type { ConfigText } from "../config/properties.ts";
@@ -183,6 +184,7 @@ async function run(options: RunOptions): Promise<RunningMonitor> {
     isClusterClient:
       key &&
       ((id) => isClusterClient(settings, monitor.state.server.clients.get(id)?.identities ?? [])),
+    acceptFramed: key && (await serveBackups(store, key, options)),
     submit: (event) => monitor.submit(event),
     waitForCapacity: () => monitor.waitForCapacity(),
     serverInfo: () => serverInfo.collect(),
@@ -271,8 +273,19 @@ function resolveMaxConnections(
   return allowedCount;
 }
 
+/** Returns the function through which the client port hands over a backup's connection. */
+async function serveBackups(
+  store: KvStore,
+  key: Uint8Array,
+  { log, shutdown, fail }: RunOptions,
+): Promise<(stream: ByteStream) => void> {
+  const backups = await BackupService.start({ store, key, clock: realClock, log, fail });
+  shutdown.register({ name: "backups", phase: "stop accepting", close: () => backups.close() });
+  return (stream) => backups.accept(stream);
+}
+
 /** Opens the store, locking it against other processes. */
-async function openStore(cfg: ZooCfg): Promise<KvStore> {
+export async function openStore(cfg: ZooCfg): Promise<KvStore> {
   const inner: LevelStore = await openLevelStore({
     directory: cfg.storeDir,
     cacheBytes: STORE_CACHE_BYTES,

@@ -273,7 +273,12 @@ function advanceMemberState(state: ConsensusState, nowMs: number, out: Effects):
 
 function bootstrapOrRejoin(state: ConsensusState, out: Effects): void {
   const peers = state.others.map((node) => getPeer(state, node));
-  const ensembleId = peers.find(({ memberState }) => memberState === "acceptor")?.ensembleId;
+  // A restored store starts with a promise above every round of the ensemble that it replaces, and
+  // must not join a survivor of that ensemble (invariant C9).
+  const ensembleId = peers.find(
+    ({ memberState, promise }) =>
+      memberState === "acceptor" && promise.round >= state.promise.round,
+  )?.ensembleId;
   if (ensembleId !== undefined) {
     const message =
       "the store is empty but the ensemble exists; rejoining as a non-voting member until caught up";

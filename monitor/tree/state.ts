@@ -80,7 +80,7 @@ export function createState(): Tree {
 }
 
 /** The zxid of the last transaction. */
-export function lastZxid({ epoch, counter }: Tree): number {
+export function lastZxid({ epoch, counter }: Pick<Tree, "epoch" | "counter">): number {
   return epoch * 2 ** 32 + counter;
 }
 

@@ -22,6 +22,7 @@ import { setStoreAside } from "../../../monitor/daemon/store-admin.ts";
 import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import type { DaemonFlags, Foreground } from "../../connect/foreground.ts";
 import { addDaemonOptions, runInForeground } from "../../connect/foreground.ts";
+import { registerMonitorBackup } from "./backup.ts";
 import { registerMemberCommands } from "./members.ts";
 
 const ACTIONS = ["run", "form", "rejoin"] as const;
@@ -44,7 +45,9 @@ export function registerMonitor(program: Command): void {
   const timeoutHelp = "ZooKeeper session timeout of the embedded controller";
   const monitor = program.command("monitor");
   registerMemberCommands(monitor);
+  registerMonitorBackup(monitor);
   addDaemonOptions(monitor, CONTROLLER_SESSION_TIMEOUT_MS, timeoutHelp)
+    .usage("[options] [action | command]")
     .summary("run a monitor (a ZooKeeper-compatible server)")
     .description(
       "Run a monitor in the foreground, configured by a standard zoo.cfg. Monitors serve " +
@@ -59,14 +62,13 @@ export function registerMonitor(program: Command): void {
         .choices(ACTIONS)
         .default("run"),
     )
-    // Commander would demand a required option of the subcommands too.
     .option("--config <file>", "path to zoo.cfg (required)")
     .option("--without <ids>", "with form: IDs of the absent members, e.g. 3 or 3,5", parseIds)
     .option("--force-standalone", "disaster recovery: permanently drop all other members")
     .addHelpText("after", ACTIONS_HELP)
     .action(async (action: (typeof ACTIONS)[number], options: Options) => {
-      if (monitor.getOptionValue("config") === undefined)
-        throw new CommandError(EXIT_CODE.usage, "required option '--config <file>' not specified");
+      // Commander would demand a required option of the subcommands too.
+      if (!("config" in options)) monitor.error("error: option '--config <file>' is required");
       if ((action === "form") !== (options.without !== undefined)) {
         const example = "kelp monitor form --without 3 --config zoo.cfg";
         const problem =

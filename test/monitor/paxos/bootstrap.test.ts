@@ -166,6 +166,24 @@ describe("bootstrap", () => {
   });
 });
 
+test("restored members do not join a survivor of the ensemble that they replace", () => {
+  const cluster = ScriptedEnsemble.formed(THREE);
+  cluster.elect(3);
+  const { ensembleId: oldId } = cluster.state(3);
+  const restore = (node: NodeId): void => {
+    cluster.wipe(node);
+    cluster.state(node).promise = { round: 10_000, node: 0 };
+  };
+  restore(1);
+  restore(2);
+  run(cluster, 1_000);
+  expect(memberStates(cluster)).toEqual(["empty", "empty", "acceptor"]);
+  restore(3);
+  run(cluster, 500);
+  expect(memberStates(cluster)).toEqual(["acceptor", "acceptor", "acceptor"]);
+  expect(cluster.state(1).ensembleId).not.toBe(oldId);
+});
+
 describe("a member that lost its disk", () => {
   /** Slots 1 to 4 are chosen in round 1, and member 3 has been wiped. */
   function withWipedMember(members: readonly NodeId[] = THREE): ScriptedEnsemble {

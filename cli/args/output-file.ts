@@ -1,0 +1,34 @@
+/** Writes a command's output file so that it is either complete and durable, or absent. */
+import { randomBytes } from "node:crypto";
+import { open, rename, rm, writeFile } from "node:fs/promises";
+import { dirname } from "node:path";
+import { syncDirectory } from "../../cluster/kv/durable-directory.ts";
+import { CommandError, EXIT_CODE, isSystemError } from "./errors.ts";
+
+const OWNER_ONLY = 0o600;
+
+/** `verify` may inspect the temporary file. If it throws, an existing file stays as it was. */
+export async function writeOutputFile<T = undefined>(
+  path: string,
+  chunks: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
+  verify?: (temporaryPath: string) => Promise<T>,
+): Promise<T> {
+  const temporary = `${path}.${randomBytes(6).toString("hex")}`;
+  try {
+    const file = await open(temporary, "wx", OWNER_ONLY);
+    await writeFile(file, chunks)
+      .then(() => file.sync())
+      .finally(() => file.close());
+    const result = await verify?.(temporary);
+    await rename(temporary, path);
+    await syncDirectory(dirname(path));
+    return result as T;
+  } catch (cause) {
+    await rm(temporary, { force: true }).catch(() => {});
+    throw isSystemError(cause) ? writeError(path, cause) : cause;
+  }
+}
+
+function writeError(path: string, cause: Error): CommandError {
+  return new CommandError(EXIT_CODE.failure, `cannot write ${path}: ${cause.message}`, { cause });
+}

@@ -1,0 +1,57 @@
+/** Backup and restore of a stopped monitor's store directory. */
+import { existsSync } from "node:fs";
+import { rename, rm } from "node:fs/promises";
+import { dirname } from "node:path";
+import { trimTrailing } from "../../cluster/base/bytes.ts";
+import { ClusterError } from "../../cluster/base/error.ts";
+import { syncDirectory } from "../../cluster/kv/durable-directory.ts";
+import { type RestoredTree, writeRestoredTree } from "../backup/restore.ts";
+import type { ZooCfg } from "../config/zoo-cfg.ts";
+import { TreeStateMachine } from "../core/tree-state-machine.ts";
+import { recoverReplica } from "../replica/storage.ts";
+import type { Tree } from "../tree/state.ts";
+import { openStore } from "./monitor-process.ts";
+import { setStoreAside } from "./store-admin.ts";
+
+/**
+ * Loads the checkpoint and applies the log that follows it. The last entries may not have been
+ * chosen, but leaving them out could lose acknowledged writes. Throws STORE_LOCKED if the monitor
+ * is running.
+ */
+export async function readStoppedTree(cfg: ZooCfg): Promise<Tree> {
+  if (!existsSync(cfg.storeDir)) {
+    throw new ClusterError("CONFIG_INVALID", `${cfg.storeDir} does not exist; check dataDir`);
+  }
+  const store = await openStore(cfg);
+  try {
+    const stateMachine = new TreeStateMachine();
+    const { entries, applied } = (await recoverReplica(store, stateMachine)).consensus;
+    for (const { slot, entry } of entries) {
+      if (slot <= applied || stateMachine.apply(slot, entry.value)?.isNewer !== true) continue;
+      throw new ClusterError("PROGRAM_OUTDATED", `a newer version of Kelp wrote slot ${slot}`);
+    }
+    return stateMachine.tree;
+  } finally {
+    await store.close();
+  }
+}
+
+/**
+ * Replaces the store, and returns the path to which an existing one was moved. The new store is
+ * built under another name, so a crash cannot leave a partial one. Throws STORE_LOCKED if the
+ * monitor is running.
+ */
+export async function restoreStore(cfg: ZooCfg, tree: RestoredTree): Promise<string | undefined> {
+  const storeDir = `${trimTrailing(cfg.storeDir, "/")}.restoring`;
+  await rm(storeDir, { recursive: true, force: true });
+  try {
+    const store = await openStore({ ...cfg, storeDir });
+    await writeRestoredTree(store, tree).finally(() => store.close());
+    const movedTo = await setStoreAside(cfg.storeDir);
+    await rename(storeDir, cfg.storeDir);
+    await syncDirectory(dirname(storeDir));
+    return movedTo;
+  } finally {
+    await rm(storeDir, { recursive: true, force: true });
+  }
+}
