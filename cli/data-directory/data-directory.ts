@@ -156,6 +156,11 @@ export async function writeLayout(directory: string, layout: Layout): Promise<vo
   });
 }
 
+/** Counts the monitors whose store directory exists. */
+export function countMonitorStores(directory: string, layout: Layout): number {
+  return monitorIds(layout).filter((id) => existsSync(join(directory, `mon.${id}`, "kelp"))).length;
+}
+
 export async function removeOsdDirectory(directory: string, osd: number): Promise<void> {
   const path = osdDirectory(directory, osd);
   await withDirectoryErrors(path, () => rm(path, { recursive: true, force: true }));

@@ -11,6 +11,7 @@ import { formatPgState, isInState } from "../../cluster/map/pg-state.ts";
 import type { ClusterStatus } from "../../cluster/message/query.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { POOLS } from "../../gateway/store/pools.ts";
 import { listDaemons, SESSION_MS } from "../data-directory/daemons.ts";
 import { addressOf, connectStringOf, hostCount, type Layout } from "../data-directory/layout.ts";
 import type { Agent } from "./agent.ts";
@@ -39,6 +40,9 @@ export function whyNotReady(
 const POLL_INTERVAL_MS = 100;
 /** How long to wait for clean PGs before reporting ready anyway; they may be recovering. */
 const CLEAN_TIMEOUT_MS = 30_000;
+
+/** Snapshots share the gateway's index pool, so they add no PGs and no time to the first start. */
+const SNAPSHOTS = [{ who: "controller", name: "snapshot-pool", text: POOLS.index }] as const;
 
 export interface LocalClusterOptions {
   readonly directory: string;
@@ -73,7 +77,7 @@ export class LocalCluster {
     const daemons = listDaemons(layout, directory);
     for (const daemon of daemons) supervisor.run(daemon);
     await this.#zookeeper.connected();
-    const options = { id: layout.id, key, hostCount: hostCount(layout) };
+    const options = { id: layout.id, key, hostCount: hostCount(layout), settings: SNAPSHOTS };
     const { accessKey, secretKey } = await bootstrapCluster(this.#zookeeper, options);
     agent.register(this.#zookeeper);
     await Promise.all(daemons.map(({ name }) => supervisor.waitUntilReady(name)));

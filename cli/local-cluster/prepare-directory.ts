@@ -7,9 +7,11 @@ import { randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
 import { formatBytes, formatQuantity } from "../../cluster/base/format.ts";
 import { createKeyFile } from "../../cluster/coordination/key-file.ts";
+import { storeDirectory } from "../../osd/daemon/data-directory.ts";
 import { EXIT_CODE, errorWithHint } from "../args/errors.ts";
 import { minimumMemory } from "../data-directory/daemons.ts";
 import {
+  countMonitorStores,
   createDirectory,
   emptyDirectory,
   hasCluster,
@@ -23,6 +25,7 @@ import {
   type Layout,
   type LayoutOptions,
   newLayout,
+  osdDirectory,
   updateLayout,
 } from "../data-directory/layout.ts";
 import { directoryBusyError, findRunningAgent } from "./agent-client.ts";
@@ -68,6 +71,7 @@ export async function prepareDirectory(
   const layout =
     existing === undefined ? newLayout(randomUUID(), options) : updateLayout(existing, options);
   requireMemory(layout);
+  if (existing !== undefined) requireMonitorStores(directory, existing);
   // Validation is complete; the steps below modify the directory.
   const exists = hasCluster(directory);
   if (!exists) await createDirectory(directory);
@@ -87,6 +91,19 @@ export async function prepareDirectory(
   const final = { ...layout, ports };
   await writeLayout(directory, final);
   return final;
+}
+
+/** Empty monitors would create a new map under the cluster's ID, which the OSDs must not follow. */
+function requireMonitorStores(directory: string, layout: Layout): void {
+  const hasOsdStore = layout.osds.some(({ id }) =>
+    existsSync(storeDirectory(osdDirectory(directory, id))),
+  );
+  if (!hasOsdStore || countMonitorStores(directory, layout) > 0) return;
+  throw errorWithHint(
+    EXIT_CODE.rejected,
+    `the monitors in ${directory} have lost their stores`,
+    `Rebuild them from the OSDs with kelp cluster recover --dir ${directory}`,
+  );
 }
 
 function requireMemory(layout: Layout): void {

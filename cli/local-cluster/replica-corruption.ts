@@ -4,6 +4,7 @@
  * steps, and stops and starts the OSD.
  */
 import { setTimeout as delay } from "node:timers/promises";
+import { SNAPSHOT_OBJECT_PREFIX } from "../../admin/backup/snapshot-pool.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
@@ -176,7 +177,10 @@ async function findReplica(osds: ClusterClient, map: OsdMap, osd: OsdId): Promis
       if (!acting.includes(osd)) continue;
       const page = await osds.listPg(pg, { limit: MAX_CANDIDATES_PER_PG }, REQUEST_TIMEOUT_MS);
       // Smaller objects are stored in their metadata record, and have no extent.
-      const found = page.objects.find(({ size }) => size > MAX_INLINE_BYTES);
+      // A snapshot could be deleted before the scrub has found the corruption.
+      const found = page.objects.find(
+        ({ name, size }) => size > MAX_INLINE_BYTES && !name.startsWith(SNAPSHOT_OBJECT_PREFIX),
+      );
       if (found === undefined) continue;
       if (acting.length >= MIN_REPLICAS) return { osd, pg, object: found.name };
       problem = `the objects on osd.${osd} have fewer than two other replicas; use a pool of size ${MIN_REPLICAS} or more`;

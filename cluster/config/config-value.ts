@@ -159,6 +159,18 @@ export function choice<
   return setting(type, options);
 }
 
+/** The name of something in the cluster, such as a pool. */
+export function identifier<const O extends SettingOptions<string>>(
+  options: O,
+): Setting<ValueWith<string, O>> {
+  const type: SettingType<string> = {
+    expects: "a name",
+    parse: (text) => (/^[\w.-]{1,128}$/.test(text) ? text : undefined),
+    format: (text) => text,
+  };
+  return setting(type, options);
+}
+
 function setting<T, O extends SettingOptions<Literal>>(
   type: SettingType<T>,
   options: O,

@@ -12,13 +12,14 @@
  *   /kelp/sign-in/<name>      dashboard sessions and unused sign-in links
  *   /kelp/controller/...      controller election
  *   /kelp/janitor/...         election of the gateway that runs background jobs
- *   /kelp/job/<gateway>       outcome of the background jobs that this gateway runs
+ *   /kelp/job/<name>          outcome of the background jobs of a gateway or controller
  *   /kelp/gateway-pools       ids of the pools that hold S3 data
  *   /kelp/gc/...              reports of reads in flight, for `kelp gateway gc --now`
  *   /kelp/config/<who>/<key>  central configuration
  *   /kelp/user/<name>         gateway users
  *   /kelp/event/<first>.<n>   cluster log
  *   /kelp/mutes               muted health checks
+ *   /kelp/recoveries          the runs of `kelp cluster recover`, if there were any
  */
 import { type Epoch, epoch } from "../base/ids.ts";
 
@@ -55,6 +56,7 @@ export const JOB_REPORTS_PATH = `${KELP}/job`;
 /** Created on first use. */
 export const DASHBOARDS_PATH = `${KELP}/dashboard`;
 export const SIGN_INS_PATH = `${KELP}/sign-in`;
+export const RECOVERIES_PATH = `${KELP}/recoveries`;
 export const GC_REQUESTS_PATH = `${KELP}/gc/request`;
 export const GC_ROSTER_PATH = `${KELP}/gc/gateway`;
 

@@ -1,10 +1,15 @@
-/** The outcome of a gateway's background jobs, as published for the controller and the CLI. */
+/** The outcome of a daemon's background jobs, as published for the controller and the CLI. */
 import { list, oneOf, record, str, type TypeOf, u53 } from "../wire/codec.ts";
 import { versioned } from "../wire/versioned.ts";
 import { MAX_HEALTH_DETAILS } from "./query.ts";
 
 /** Health codes that a job can raise. Codes are encoded by position, so only append. */
-export const JOB_HEALTH_CODES = ["GC_FAILED", "LIFECYCLE_FAILED", "GATEWAY_CLOCK_SKEW"] as const;
+export const JOB_HEALTH_CODES = [
+  "GC_FAILED",
+  "LIFECYCLE_FAILED",
+  "GATEWAY_CLOCK_SKEW",
+  "SNAPSHOT_STALE",
+] as const;
 export type JobHealthCode = (typeof JOB_HEALTH_CODES)[number];
 
 const MAX_ALERTS = 64;

@@ -32,6 +32,8 @@ export interface DataIdentity {
   /** Undefined until the OSD has joined the cluster. */
   readonly osd: OsdId | undefined;
   readonly blobStore: BlobStoreKind;
+  /** The last disaster recovery that the OSD has joined, if any (invariant C10). */
+  readonly recoveryZxid?: number;
 }
 
 export function storeDirectory(directory: string): string {
@@ -159,7 +161,8 @@ async function readIdentityFile(
 }
 
 function parseIdentity(text: string, path: string): DataIdentity {
-  const { format, cluster, uuid, osd, blobStore: kind = DEFAULT_BLOB_STORE } = parseObject(text);
+  const fields = parseObject(text);
+  const { format, cluster, uuid, osd, recoveryZxid, blobStore: kind = DEFAULT_BLOB_STORE } = fields;
   if (typeof format === "number" && format > MAX_FORMAT) {
     const message = `${path} has format ${format}, but this version supports only formats up to ${MAX_FORMAT}; upgrade Kelp`;
     throw new ClusterError("PROGRAM_OUTDATED", message);
@@ -170,9 +173,12 @@ function parseIdentity(text: string, path: string): DataIdentity {
     format === FORMATS[blobStore] &&
     typeof cluster === "string" &&
     typeof uuid === "string" &&
+    (recoveryZxid === undefined || Number.isSafeInteger(recoveryZxid)) &&
     (osd === undefined || (Number.isSafeInteger(osd) && Number(osd) >= 0));
   if (isValid) {
-    return { cluster, uuid, osd: osd === undefined ? undefined : osdId(Number(osd)), blobStore };
+    const id = osd === undefined ? undefined : osdId(Number(osd));
+    const recovery = recoveryZxid === undefined ? {} : { recoveryZxid: Number(recoveryZxid) };
+    return { cluster, uuid, osd: id, blobStore, ...recovery };
   }
   throw new ClusterError("STORE_CORRUPT", `${path} is not a valid OSD identity file`);
 }

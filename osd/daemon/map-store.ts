@@ -1,5 +1,5 @@
 /**
- * Persists the cluster map in the OSD's store, as a full map (checkpoint) plus the later
+ * Persists the cluster map in the OSD's store, as a full map (checkpoint) plus recent
  * incrementals. After a restart the OSD resumes from the newest stored epoch, so its PGs miss no
  * interval (invariant C7).
  *
@@ -26,6 +26,8 @@ import type { ObjectStore } from "../store/object-store.ts";
 
 /** Number of incrementals between checkpoints. */
 const CHECKPOINT_EPOCHS = 100;
+/** Incrementals kept. Those before the checkpoint serve only to rebuild the monitors' history. */
+export const EPOCHS_KEPT = 500;
 
 const TAG = 0x6d;
 const ALL_KEYS = { gte: Uint8Array.of(TAG), lt: Uint8Array.of(TAG + 1) };
@@ -38,31 +40,29 @@ const checkpoint = versioned(
 );
 
 export class MapStore {
-  /** Epochs of the incrementals stored since the checkpoint. */
-  #epochs: number[];
+  /** Epochs of the stored incrementals, oldest first. */
+  readonly #epochs: number[];
+  #checkpointEpoch: number;
 
-  constructor(epochs: readonly number[]) {
+  constructor(epochs: readonly number[], checkpointEpoch = 0) {
     this.#epochs = [...epochs];
+    this.#checkpointEpoch = checkpointEpoch;
   }
 
-  /**
-   * Returns the writes that persist `map`: the incremental if possible, otherwise a new checkpoint.
-   */
+  /** Returns the writes that persist `map`. `incremental` is undefined if epochs were skipped. */
   writesFor(map: OsdMap, incremental: EpochRecord | undefined): Write[] {
-    if (incremental !== undefined && this.#epochs.length < CHECKPOINT_EPOCHS) {
+    const keptCount = incremental === undefined ? 0 : EPOCHS_KEPT - 1;
+    const writes: Write[] = this.#epochs
+      .splice(0, this.#epochs.length - keptCount)
+      .map((epoch) => ({ type: "delete", key: incrementalKey(epoch) }));
+    if (incremental !== undefined) {
       this.#epochs.push(map.epoch);
-      return [
-        { type: "put", key: incrementalKey(map.epoch), value: encode(epochRecord, incremental) },
-      ];
+      const value = encode(epochRecord, incremental);
+      writes.push({ type: "put", key: incrementalKey(map.epoch), value });
+      if (map.epoch - this.#checkpointEpoch <= CHECKPOINT_EPOCHS) return writes;
     }
-    const rows = Array.from(mapRows(map), ({ section, key, value }) => ({ section, key, value }));
-    const value = encode(checkpoint, { epoch: map.epoch, digest: map.digest, rows });
-    const old: Write[] = this.#epochs.map((epoch) => ({
-      type: "delete",
-      key: incrementalKey(epoch),
-    }));
-    this.#epochs = [];
-    return [...old, { type: "put", key: CHECKPOINT_KEY, value }];
+    this.#checkpointEpoch = map.epoch;
+    return [...writes, { type: "put", key: CHECKPOINT_KEY, value: encodeCheckpoint(map) }];
   }
 }
 
@@ -71,20 +71,32 @@ export async function loadMap(
   store: ObjectStore,
 ): Promise<{ readonly map: OsdMap | undefined; readonly mapStore: MapStore }> {
   let map: OsdMap | undefined;
+  let checkpointEpoch = 0;
   const epochs: number[] = [];
   try {
     for await (const [key, value] of store.scanRows(ALL_KEYS)) {
-      if (key[1] === CHECKPOINT_KEY[1]) map = decodeCheckpoint(value);
-      else {
-        const next = decode(epochRecord, Uint8Array.from(value));
-        epochs.push(next.epoch);
-        if (map !== undefined) map = applyRecord(map, next);
+      if (key[1] === CHECKPOINT_KEY[1]) {
+        map = decodeCheckpoint(value);
+        checkpointEpoch = map.epoch;
+        continue;
       }
+      const next = decode(epochRecord, Uint8Array.from(value));
+      epochs.push(next.epoch);
+      if (map !== undefined && next.epoch > checkpointEpoch) map = applyRecord(map, next);
     }
   } catch (error) {
     throw error instanceof CodecError ? corruptMapError(error) : error;
   }
-  return { map, mapStore: new MapStore(epochs) };
+  return { map, mapStore: new MapStore(epochs, checkpointEpoch) };
+}
+
+/** Returns the stored incrementals, oldest first. Call `loadMap` first, which verifies them. */
+export async function loadIncrementals(store: ObjectStore): Promise<EpochRecord[]> {
+  const records: EpochRecord[] = [];
+  for await (const [, value] of store.scanRows({ ...ALL_KEYS, gte: INCREMENTAL_PREFIX })) {
+    records.push(decode(epochRecord, Uint8Array.from(value)));
+  }
+  return records;
 }
 
 function corruptMapError(cause: CodecError): ClusterError {
@@ -92,7 +104,12 @@ function corruptMapError(cause: CodecError): ClusterError {
   return new ClusterError("STORE_CORRUPT", message, { cause });
 }
 
-function decodeCheckpoint(value: Uint8Array): OsdMap {
+export function encodeCheckpoint(map: OsdMap): Uint8Array {
+  const rows = Array.from(mapRows(map), ({ section, key, value }) => ({ section, key, value }));
+  return encode(checkpoint, { epoch: map.epoch, digest: map.digest, rows });
+}
+
+export function decodeCheckpoint(value: Uint8Array): OsdMap {
   const { epoch, digest, rows } = decode(checkpoint, Uint8Array.from(value));
   const map = mapFromRows(epoch, rows as readonly Row[]);
   if (map.digest === digest) return map;

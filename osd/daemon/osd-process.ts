@@ -13,6 +13,7 @@ import { waitForCluster } from "../../cluster/coordination/cluster-node.ts";
 import { ControllerClient } from "../../cluster/coordination/controller-client.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
+import { readRecoveries } from "../../cluster/coordination/recoveries.ts";
 import { type ControllerMessage, controllerRegistry } from "../../cluster/message/controller.ts";
 import { formatAddress, parseAddress } from "../../cluster/net/tcp.ts";
 import { createDeferredMessenger } from "../../cluster/runtime/deferred-messenger.ts";
@@ -29,6 +30,7 @@ import { OBJECT_CLASSES } from "./object-classes.ts";
 import { Osd, type OsdOptions } from "./osd.ts";
 import { addOsdMetrics } from "./osd-activity.ts";
 import { addReplacementHint, type OsdDisk } from "./osd-disk.ts";
+import { checkRecoveries } from "./recovery-fence.ts";
 
 export const OSD_SESSION_TIMEOUT_MS = 10_000;
 const MAX_NONCE = 2 ** 48 - 1;
@@ -84,12 +86,14 @@ export async function runOsd(options: RunOsdOptions): Promise<RunningOsd> {
   client.followEnsemble();
   shutdown.register({ name: "session", phase: "close stores", close: () => client.close() });
   const cluster = await waitForCluster(client, { log, shutdown, clock });
-  const identity = await disk.claim(cluster.id);
-  const store = await disk.open(identity);
+  const recoveries = await readRecoveries(client);
+  const claimed = await disk.claim(cluster.id);
+  const store = await disk.open(claimed);
   shutdown.register({ name: "store", phase: "close stores", close: () => store.close() });
+  const identity = await checkRecoveries(claimed, store, recoveries);
   const { uuid, blobStore } = identity;
   const osd = identity.osd ?? (await joinCluster(client, { uuid, store }, options));
-  if (identity.osd === undefined) await disk.record(identity, osd);
+  if (identity.osd === undefined || identity !== claimed) await disk.record(identity, osd);
   log.info(`starting as osd.${osd}`, {
     disk: disk.name,
     uuid,

@@ -12,6 +12,7 @@ import { PAXOS_MUTANTS } from "./catalog/paxos.ts";
 import { PEERING_MUTANTS } from "./catalog/peering.ts";
 import { REACHABILITY_MUTANTS } from "./catalog/reachability.ts";
 import { RECLAIM_MUTANTS } from "./catalog/reclaim.ts";
+import { RECOVERY_MUTANTS } from "./catalog/recovery.ts";
 import { REPLICATION_MUTANTS } from "./catalog/replication.ts";
 import { SEGMENT_MUTANTS } from "./catalog/segments.ts";
 import { ZOOKEEPER_MUTANTS } from "./catalog/zookeeper.ts";
@@ -31,6 +32,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...PEERING_MUTANTS,
   ...REACHABILITY_MUTANTS,
   ...RECLAIM_MUTANTS,
+  ...RECOVERY_MUTANTS,
   ...REPLICATION_MUTANTS,
   ...CHECKSUMMED_STORE_MUTANTS,
   ...SEGMENT_MUTANTS,

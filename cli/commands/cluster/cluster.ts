@@ -1,11 +1,11 @@
 /**
- * `kelp cluster`: creates a cluster in the monitors or an external ZooKeeper, and shows its
- * identity.
+ * `kelp cluster`: creates a cluster in the monitors or an external ZooKeeper, shows its identity,
+ * and recovers it.
  */
 
 import { randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
-import type { Command } from "commander";
+import { type Command, Option } from "commander";
 import { type InitResult, initCluster } from "../../../cluster/coordination/cluster-node.ts";
 import { deriveCoordinatorIdentity } from "../../../cluster/coordination/identity.ts";
 import { createKeyFile, readClusterKey } from "../../../cluster/coordination/key-file.ts";
@@ -30,8 +30,8 @@ import { formatFields } from "../../output/table.ts";
 export function registerCluster(program: Command): void {
   const cluster = program
     .command("cluster")
-    .summary("create a cluster or show its identity")
-    .description("Create a cluster on a coordinator, or show its identity.");
+    .summary("create, identify or recover a cluster")
+    .description("Create a cluster on a coordinator, show its identity, or recover its monitors.");
   addQueryOptions(cluster.command("init"))
     .summary("create a cluster and, if needed, its key file")
     .description(
@@ -45,6 +45,41 @@ export function registerCluster(program: Command): void {
     .summary("show the cluster ID, creation time and epoch")
     .description("Show the cluster ID, its creation time and the current map epoch.")
     .action(info);
+  registerRecovery(cluster);
+}
+
+/** The actions are loaded on demand, because they import most of the monitor and the OSD. */
+function registerRecovery(cluster: Command): void {
+  addQueryOptions(cluster.command("snapshots"))
+    .summary("list the snapshots of the znode tree in the pool")
+    .description("List the scheduled snapshots of the znode tree, newest first.")
+    .action(async (flags) => (await import("./snapshots.ts")).listSnapshots(flags));
+  const rebuildOptions = ["out", "snapshot", "withoutSnapshot", "chroot", "force"];
+  addQueryOptions(cluster.command("recover"))
+    .summary("rebuild lost monitors from the OSDs")
+    .description(
+      "Rebuild the monitors' state from stopped OSDs and the cluster key: the map from the " +
+        "OSDs, and everything else from the newest snapshot in their pools. Without " +
+        "arguments, recovers the local cluster in place. Otherwise, writes a file for kelp " +
+        "monitor restore. Reports what may have been lost.",
+    )
+    .argument("[osds...]", "OSD data directories, or files from kelp osd extract")
+    .option("--out <file>", "snapshot file to write")
+    .option("--snapshot <file>", "use this file from kelp monitor backup, not the pool's snapshot")
+    .addOption(
+      new Option("--without-snapshot", "recover only the map and lose all users").conflicts(
+        "snapshot",
+      ),
+    )
+    .option("--chroot <path>", "the path in the cluster's connect string, if it has one")
+    .option("--force", "continue although OSDs are missing or monitors still have stores")
+    .addOption(
+      new Option(
+        "--repair-map",
+        "only replace missing map incrementals, in a cluster that has a quorum",
+      ).conflicts(rebuildOptions),
+    )
+    .action(async (osds, flags) => (await import("./recover.ts")).recover(osds, flags));
 }
 
 async function init(flags: MapFlags): Promise<void> {

@@ -2,6 +2,7 @@
 
 import { hostname } from "node:os";
 import { type Command, Option } from "commander";
+import { SnapshotScheduler } from "../../../admin/backup/snapshot-scheduler.ts";
 import { openAdminPort, registerDashboard } from "../../../admin/daemon/admin-port.ts";
 import { readClusterKey } from "../../../cluster/coordination/key-file.ts";
 import { parseOrigin } from "../../../monitor/config/zoo-cfg.ts";
@@ -76,6 +77,7 @@ async function run(flags: Flags): Promise<void> {
       listen,
       ...(advertise !== undefined && { advertise }),
       sessionTimeoutMs: sessionTimeout,
+      startLeaderJob: (context) => new SnapshotScheduler(context),
     });
     let page = "";
     if (flags.dashboard !== undefined) {

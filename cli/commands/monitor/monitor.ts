@@ -1,6 +1,7 @@
 /** `kelp monitor`: runs a monitor, prepares one to rejoin its ensemble, or changes the members. */
 
 import { Argument, type Command } from "commander";
+import { SnapshotScheduler } from "../../../admin/backup/snapshot-scheduler.ts";
 import { openAdminPort, registerDashboard } from "../../../admin/daemon/admin-port.ts";
 import { readClusterKey } from "../../../cluster/coordination/key-file.ts";
 import { formatAddress } from "../../../cluster/net/tcp.ts";
@@ -133,6 +134,7 @@ function runController(
       coordinator: buildConnectString(cfg, member),
       key: await readClusterKey(clusterKeyFile),
       listen: formatAddress(controller.host, controller.port),
+      startLeaderJob: (context) => new SnapshotScheduler(context),
     });
     options.log.info(`controller listening on ${address}`);
     if (dashboardAddress === undefined) return;

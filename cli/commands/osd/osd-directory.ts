@@ -1,4 +1,4 @@
-/** `kelp osd mkfs` and `fsck`: offline operations on an OSD's data directory. */
+/** `kelp osd mkfs`, `fsck` and `extract`: offline operations on an OSD's data directory. */
 import type { Command } from "commander";
 import { formatBytes, formatQuantity } from "../../../cluster/base/format.ts";
 import { type OsdId, osdId } from "../../../cluster/base/ids.ts";
@@ -20,6 +20,7 @@ import {
 } from "../../../osd/store/level-object-store.ts";
 import { blobStoreOption } from "../../args/blob-store-option.ts";
 import { CommandError, EXIT_CODE } from "../../args/errors.ts";
+import { writeOutputFile } from "../../args/output-file.ts";
 import { parseOsd } from "../../args/parsers.ts";
 import {
   addControllerOptions,
@@ -45,6 +46,11 @@ interface FsckFlags extends OutputFlags {
   readonly repair?: boolean;
 }
 
+interface ExtractFlags extends OutputFlags {
+  readonly dir: string;
+  readonly out: string;
+}
+
 export function registerOsdDirectory(osd: Command): void {
   const directory = "data directory; must be empty or not exist";
   addControllerOptions(osd.command("mkfs").requiredOption("--dir <path>", directory))
@@ -68,6 +74,28 @@ export function registerOsdDirectory(osd: Command): void {
     .option("--repair", "delete orphaned data, unless a corrupt record may reference it")
     .option("--json", "print one JSON line per finding, then a summary line")
     .action(runFsck);
+  osd
+    .command("extract")
+    .summary("copy what kelp cluster recover needs from a stopped OSD")
+    .description(
+      "Copy a stopped OSD's cluster map and its replicas of the monitors' snapshots to a file, " +
+        "for kelp cluster recover on another host. The snapshots stay encrypted.",
+    )
+    .requiredOption("--dir <path>", "OSD data directory")
+    .requiredOption("--out <file>", "file to write")
+    .option("--json", "print the result as JSON")
+    .action(runExtract);
+}
+
+async function runExtract(flags: ExtractFlags): Promise<void> {
+  const { encodeExtract, openExtract } = await import("../../../admin/backup/osd-extract.ts");
+  const extract = await openExtract(flags.dir);
+  await writeOutputFile(flags.out, encodeExtract(extract)).finally(() => extract.close());
+  const { osd, map, parts } = extract;
+  const result = { osd, epoch: map?.epoch ?? 0, snapshotParts: parts.length, file: flags.out };
+  await print(flags, result, ({ epoch, file }) => [
+    `osd.${osd}: wrote epoch ${epoch} and ${formatQuantity(parts.length, "snapshot part")} to ${file}\n`,
+  ]);
 }
 
 async function runMkfs(flags: MkfsFlags): Promise<void> {

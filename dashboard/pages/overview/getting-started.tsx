@@ -11,8 +11,8 @@ import { Card } from "../../ui/layout.tsx";
 import { openStopDialog } from "../cluster/osd-actions.tsx";
 import { SampleDataButton } from "../cluster/sample-data-button.tsx";
 
-/** A cluster without buckets still stores some metadata. */
-const MAX_EMPTY_BYTES = 64 << 10;
+/** A cluster without buckets still stores some metadata, and snapshots of the znode tree. */
+const MAX_EMPTY_BYTES = 1 << 20;
 
 /** Undefined until the first status arrives. */
 const isShown = new Store<boolean | undefined>(undefined);

@@ -1,6 +1,13 @@
 /** The controller's settings. All of them take effect at runtime. */
 import { defineConfig } from "../../../cluster/config/config.ts";
-import { boolean, choice, duration, integer, ratio } from "../../../cluster/config/config-value.ts";
+import {
+  boolean,
+  choice,
+  duration,
+  identifier,
+  integer,
+  ratio,
+} from "../../../cluster/config/config-value.ts";
 
 export const controllerConfig = defineConfig({
   heartbeatGrace: duration({
@@ -115,6 +122,26 @@ export const controllerConfig = defineConfig({
     default: 500,
     min: 1,
     max: 1_000_000,
+    runtime: true,
+  }),
+  snapshotPool: identifier({
+    about:
+      "The pool that stores snapshots of the znode tree for disaster recovery. If unset, none are taken.",
+    runtime: true,
+  }),
+  snapshotInterval: duration({
+    about:
+      "How often to take a snapshot of the znode tree. Changes to users or settings cause one sooner.",
+    default: "1h",
+    min: "1s",
+    max: "7d",
+    runtime: true,
+  }),
+  snapshotsKept: integer({
+    about: "The number of snapshots of the znode tree to keep.",
+    default: 8,
+    min: 1,
+    max: 15,
     runtime: true,
   }),
 });

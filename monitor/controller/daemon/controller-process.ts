@@ -4,9 +4,9 @@
  */
 import { randomBytes } from "node:crypto";
 import type { UpmapChanges } from "../../../cluster/balancer/upmap-changes.ts";
-import { peerName } from "../../../cluster/base/ids.ts";
+import { type PeerName, peerName } from "../../../cluster/base/ids.ts";
 import type { Log } from "../../../cluster/base/log.ts";
-import { loadConfig } from "../../../cluster/config/config.ts";
+import { type Config, loadConfig } from "../../../cluster/config/config.ts";
 import { CentralConfigWatch } from "../../../cluster/coordination/central-config.ts";
 import type { ClusterIdentity } from "../../../cluster/coordination/cluster-node.ts";
 import { waitForCluster } from "../../../cluster/coordination/cluster-node.ts";
@@ -14,14 +14,14 @@ import {
   deriveCoordinatorIdentity,
   openCoordinator,
 } from "../../../cluster/coordination/identity.ts";
+import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { controllerRegistry } from "../../../cluster/message/controller.ts";
 import { createDeferredMessenger } from "../../../cluster/runtime/deferred-messenger.ts";
 import { DEFAULT_MACHINE, type Machine } from "../../../cluster/runtime/machine.ts";
 import type { Shutdown } from "../../../cluster/runtime/shutdown.ts";
 import { WorkerPool } from "../../../cluster/runtime/worker-pool.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
-import { parseConnectString } from "../../../cluster/zookeeper/client/connect-string.ts";
-import { reconfiguredServers } from "../../../cluster/zookeeper/client/ensemble-config.ts";
+import { listEnsembleServers } from "../../../cluster/zookeeper/client/ensemble-config.ts";
 import { type BalanceTask, buildBalanceTask } from "./balancer-worker.ts";
 import { Controller } from "./controller.ts";
 import { controllerConfig } from "./controller-config.ts";
@@ -52,6 +52,17 @@ export interface RunControllerOptions {
   readonly shutdown: Shutdown;
   /** Called on a fatal error. Must end the process. */
   readonly fail: (error: unknown) => void;
+  /** Starts background work that runs for as long as this controller is the active one. */
+  readonly startLeaderJob?: (context: LeaderJobContext) => { stop(): void };
+}
+
+export interface LeaderJobContext
+  extends Pick<RunControllerOptions, "coordinator" | "key" | "log" | "fail"> {
+  readonly name: PeerName;
+  readonly client: ZooKeeperClient;
+  readonly settings: () => Config<typeof controllerConfig>["values"];
+  /** The published map, or undefined until the controller has loaded it. */
+  readonly map: () => OsdMap | undefined;
 }
 
 export interface RunningController {
@@ -82,15 +93,10 @@ async function start(
   cluster: ClusterIdentity,
   options: RunControllerOptions,
 ): Promise<RunningController> {
-  const { machine = DEFAULT_MACHINE, coordinator, key, log, shutdown, fail } = options;
+  const { machine = DEFAULT_MACHINE, key, log, shutdown, fail } = options;
   const name = peerName(`controller.${options.name}`);
   const config = loadConfig(controllerConfig, {});
-  const pool = new WorkerPool<BalanceTask, UpmapChanges>({
-    module: BALANCER_MODULE,
-    threadCount: 1,
-    maxQueuedTasks: 1,
-  });
-  shutdown.register({ name: "balancer", phase: "drain", close: () => pool.close() });
+  const pool = startBalancerThread(shutdown);
   // The election znode contains the address, so listen first. Early requests are queued.
   const { attach, messenger } = createDeferredMessenger({
     machine,
@@ -102,18 +108,9 @@ async function start(
   });
   const boundAddress = await messenger.listen(options.listen);
   const address = options.advertise ?? boundAddress;
-  let quorum: QuorumWatch | undefined;
-  const watchQuorum = (): QuorumWatch =>
-    new QuorumWatch({
-      get servers() {
-        const members = reconfiguredServers(client.ensemble)?.map((member) => member.address);
-        return members ?? parseConnectString(coordinator).servers;
-      },
-      network: machine.network,
-      clock: machine.clock,
-      onStatus: (monitors) => controller.submit({ type: "monitorsPolled", monitors }),
-    });
-  const controller = new Controller({
+  let leaderJobs: readonly { stop(): void }[] = [];
+  const context = { ...options, name, client, settings: () => config.values };
+  const controller: Controller = new Controller({
     name,
     id: options.id ?? randomBytes(ID_SIZE).toString("hex"),
     clusterId: cluster.id,
@@ -127,9 +124,8 @@ async function start(
     settings: config.values,
     balance: (map, { maxMisplacedRatio }) => pool.run(buildBalanceTask(map, maxMisplacedRatio)),
     onLeading: (isLeading) => {
-      quorum?.stop();
-      if (isLeading) controller.submit({ type: "monitorPollStarted" });
-      quorum = isLeading ? watchQuorum() : undefined;
+      for (const job of leaderJobs) job.stop();
+      leaderJobs = isLeading ? startLeaderJobs(controller, context) : [];
     },
     fail,
   });
@@ -152,4 +148,32 @@ async function start(
     },
   });
   return { controller, address, client };
+}
+
+function startBalancerThread(shutdown: Shutdown): WorkerPool<BalanceTask, UpmapChanges> {
+  const pool = new WorkerPool<BalanceTask, UpmapChanges>({
+    module: BALANCER_MODULE,
+    threadCount: 1,
+    maxQueuedTasks: 1,
+  });
+  shutdown.register({ name: "balancer", phase: "drain", close: () => pool.close() });
+  return pool;
+}
+
+function startLeaderJobs(
+  controller: Controller,
+  context: Omit<LeaderJobContext, "map"> & Pick<RunControllerOptions, "machine" | "startLeaderJob">,
+): { stop(): void }[] {
+  const { machine = DEFAULT_MACHINE, client, coordinator, startLeaderJob } = context;
+  controller.submit({ type: "monitorPollStarted" });
+  const quorum = new QuorumWatch({
+    get servers() {
+      return listEnsembleServers(client, coordinator);
+    },
+    network: machine.network,
+    clock: machine.clock,
+    onStatus: (monitors) => controller.submit({ type: "monitorsPolled", monitors }),
+  });
+  const map = (): OsdMap | undefined => controller.state.leader?.pipeline.published;
+  return startLeaderJob === undefined ? [quorum] : [quorum, startLeaderJob({ ...context, map })];
 }

@@ -234,6 +234,12 @@ export const HEALTH_CODES = {
       "Lifecycle rules could not be applied to some buckets, so their objects expire late.",
     command: "kelp health --detail",
   },
+  SNAPSHOT_STALE: {
+    severity: WARN,
+    explanation:
+      "Snapshots of the znode tree cannot be stored. If all monitors are lost now, so are recent changes to users and settings.",
+    command: "kelp cluster snapshots",
+  },
 } as const satisfies Readonly<Record<string, HealthCodeInfo>>;
 
 export type HealthCode = keyof typeof HEALTH_CODES;

@@ -68,6 +68,7 @@ const JOB_SUMMARIES: Readonly<Record<JobHealthCode, string>> = {
   GC_FAILED: "the last garbage collection pass had errors",
   GATEWAY_CLOCK_SKEW: "clock skew detected on gateways",
   LIFECYCLE_FAILED: "the last lifecycle pass had errors",
+  SNAPSHOT_STALE: "the snapshot for disaster recovery is overdue",
 };
 
 function* jobChecks({ jobAlerts }: HealthInput): Generator<HealthCheck> {

@@ -105,6 +105,8 @@ test("the previews of osd out and osd add are within 5% of the bytes that then m
   onTestFinished(async () => void (await spawnKelp("down")), 60_000);
   const { s3 } = await up();
   await run("balancer", "off");
+  // A new snapshot would count as data that has moved.
+  await run("config", "rm", "controller", "snapshot-pool");
   await storeObjects(s3);
   const initial = await stopAndMeasure();
 

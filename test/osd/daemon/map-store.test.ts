@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { loadMap } from "../../../osd/daemon/map-store.ts";
+import { EPOCHS_KEPT, loadIncrementals, loadMap } from "../../../osd/daemon/map-store.ts";
 import type { ObjectStore } from "../../../osd/store/object-store.ts";
 import { applyStep, EDIT_NAMES, startMap } from "../../cluster/map/random-edits.ts";
 import { type PublishedMap, publishEpoch } from "../pg/pg-cluster.ts";
@@ -56,20 +56,22 @@ describe("a restarted OSD loads its last map", () => {
     );
   });
 
-  test("from a recent checkpoint", async () => {
+  test("from a recent checkpoint, and keeps a bounded history before it", async () => {
     const store = await createMemoryObjectStore();
     const epochs: PublishedMap[] = [{ map: startMap(), record: undefined }];
-    for (let seed = 0; epochs.length < 250; seed++) {
+    for (let seed = 0; epochs.length < 650; seed++) {
       const published = applyEdit((epochs.at(-1) as PublishedMap).map, "blocklist", seed);
       if (published !== undefined) epochs.push(published);
     }
-    // Writing a full map (a checkpoint) deletes all earlier incrementals.
-    expect(await persist(store, epochs, 1_000)).toBe(101);
-    let rows = 0;
-    for await (const _ of store.scanRows({ gte: Uint8Array.of(0), lt: Uint8Array.of(255) }))
-      rows += 1;
-    expect(rows).toBeLessThan(100);
-    expect((await loadMap(store)).map?.epoch).toBe(250);
+    // At most: the new incremental, a checkpoint, and the removal of the oldest incremental.
+    expect(await persist(store, epochs, 170)).toBe(3);
+    const history = epochs.slice(-EPOCHS_KEPT).map(({ map }) => map.epoch);
+    expect((await loadIncrementals(store)).map(({ epoch }) => epoch)).toEqual(history);
+    const { map, mapStore } = await loadMap(store);
+    expect(map?.digest).toBe(epochs.at(-1)?.map.digest);
+    // The history is no longer consecutive after a gap, so it is dropped.
+    await store.commit({ sequencer: "map", rows: mapStore.writesFor(startMap(), undefined) });
+    expect(await loadIncrementals(store)).toEqual([]);
   });
 
   test("after a gap in the epochs", async () => {

@@ -98,6 +98,7 @@ const INPUT_BY_CODE: Readonly<Record<HealthCode, GivenHealth>> = {
   GC_FAILED: { jobAlerts: [{ code: "GC_FAILED", count: 1, details: ["timeout"] }] },
   GATEWAY_CLOCK_SKEW: { jobAlerts: [{ code: "GATEWAY_CLOCK_SKEW", count: 1, details: ["h1"] }] },
   LIFECYCLE_FAILED: { jobAlerts: [{ code: "LIFECYCLE_FAILED", count: 1, details: ["timeout"] }] },
+  SNAPSHOT_STALE: { jobAlerts: [{ code: "SNAPSHOT_STALE", count: 1, details: ["timeout"] }] },
   EPOCH_HISTORY_LONG: { epochsKept: 10_001 },
 };
 

@@ -1,0 +1,167 @@
+/** Reads and repairs the map's incrementals in the coordinator, using the copies that OSDs keep. */
+import { randomBytes } from "node:crypto";
+import { toHex } from "../../cluster/base/bytes.ts";
+import { isClusterError } from "../../cluster/base/error.ts";
+import { type Epoch, epoch, peerName } from "../../cluster/base/ids.ts";
+import { readCheckpoint } from "../../cluster/coordination/checkpoint.ts";
+import { createClientMessenger } from "../../cluster/coordination/client-messenger.ts";
+import { prepareBody } from "../../cluster/coordination/map-nodes.ts";
+import {
+  isCorruption,
+  listChildEpochs,
+  readEpochNode,
+  readIncrementals,
+} from "../../cluster/coordination/map-reader.ts";
+import { chunkPath, incPath, PATHS } from "../../cluster/coordination/paths.ts";
+import { applyRecord, type EpochRecord, epochRecord } from "../../cluster/map/epoch-record.ts";
+import { EMPTY_MAP, sectionOf, withRows } from "../../cluster/map/incremental.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { type ControllerMessage, controllerRegistry } from "../../cluster/message/controller.ts";
+import { encode, tryDecode } from "../../cluster/wire/codec.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { ignoreError } from "../../cluster/zookeeper/recipe/retry.ts";
+
+const PROBE_TIMEOUT_MS = 2_000;
+
+export type Incrementals = Map<number, EpochRecord>;
+
+/** Returns the stored incrementals by epoch, without those that cannot be decoded. */
+export async function readStoredIncrementals(client: ZooKeeperClient): Promise<Incrementals> {
+  const records: Incrementals = new Map();
+  for (const stored of await listChildEpochs(client, PATHS.mapInc)) {
+    if (stored === 0) continue;
+    const node = { epoch: stored, digest: 0n, checkpoint: stored };
+    const read = readIncrementals(client, { after: epoch(stored - 1), node });
+    const [incremental] = (await unlessCorrupt(read)) ?? [];
+    if (incremental !== undefined) records.set(stored, incremental.record);
+  }
+  return records;
+}
+
+/** Creates or replaces the incremental of a published epoch. */
+export async function writeIncremental(
+  client: ZooKeeperClient,
+  record: EpochRecord,
+): Promise<void> {
+  const options = { mapEpoch: record.epoch, token: toHex(randomBytes(8)) };
+  const { node, chunks } = prepareBody(encode(epochRecord, record), options);
+  for (const { name, data } of chunks) await client.create(chunkPath(name), data);
+  const path = incPath(record.epoch);
+  if ((await ignoreError("NODEEXISTS", client.create(path, node))) !== undefined) return;
+  await client.setData(path, node);
+}
+
+/** Returns the next map, or undefined if the record does not follow from `map`. */
+export function tryApply(map: OsdMap, record: EpochRecord | undefined): OsdMap | undefined {
+  try {
+    return record && applyRecord(map, record);
+  } catch (error) {
+    if (!isCorruption(error)) throw error;
+    return undefined;
+  }
+}
+
+export interface RepairReport {
+  readonly repaired: readonly Epoch[];
+  /** Epochs that no source had. The epochs up to the next checkpoint were not examined. */
+  readonly unavailable: readonly Epoch[];
+}
+
+/**
+ * Replaces missing and corrupt incrementals in a running cluster. A replacement comes from
+ * `offered` or from a running OSD. It is written only if the epochs after it lead to the digest of
+ * the next checkpoint or of the newest map.
+ */
+export async function repairIncrementals(
+  { client, key }: { readonly client: ZooKeeperClient; readonly key: Uint8Array },
+  offered: readonly EpochRecord[],
+): Promise<RepairReport> {
+  await client.sync(PATHS.mapEpoch);
+  const node = await readEpochNode(client);
+  const stored = await readStoredIncrementals(client);
+  const bases: OsdMap[] = [];
+  for (const checkpoint of await listChildEpochs(client, PATHS.mapFull)) {
+    const map = await unlessCorrupt(readCheckpoint(client, checkpoint));
+    if (map !== undefined && map.epoch <= node.epoch) bases.push(map);
+  }
+  if (bases.length === 0) bases.push(EMPTY_MAP);
+  const osds = latestOsds(bases.at(-1) ?? EMPTY_MAP, stored);
+  const findReplacement = async (map: OsdMap): Promise<EpochRecord | undefined> =>
+    offered.find((record) => tryApply(map, record)) ?? (await fetchFromOsds(map, osds, key));
+  const repaired: Epoch[] = [];
+  const unavailable: Epoch[] = [];
+  for (const [index, base] of bases.entries()) {
+    const end = bases[index + 1] ?? node;
+    const replacements: EpochRecord[] = [];
+    let map = base;
+    while (map.epoch < end.epoch) {
+      let next = tryApply(map, stored.get(map.epoch + 1));
+      if (next === undefined) {
+        const replacement = await findReplacement(map);
+        if (replacement === undefined) break;
+        replacements.push(replacement);
+        next = applyRecord(map, replacement);
+      }
+      map = next;
+    }
+    if (map.epoch < end.epoch || map.digest !== end.digest) {
+      unavailable.push(epoch(Math.min(map.epoch + 1, end.epoch)));
+      continue;
+    }
+    for (const record of replacements) await writeIncremental(client, record);
+    repaired.push(...replacements.map((record) => record.epoch));
+  }
+  return { repaired, unavailable };
+}
+
+/** An incremental holds whole OSD entries, so the latest addresses are known despite a gap. */
+function latestOsds(base: OsdMap, stored: Incrementals): OsdMap["osds"] {
+  const rows = [...stored.values()].flatMap((record) =>
+    record.epoch > base.epoch ? record.rows : [],
+  );
+  const osdRows = rows.filter(({ section }) => sectionOf(section).name === "osd");
+  return osdRows.reduce((map, row) => withRows(map, [row]), base).osds;
+}
+
+/** Asks OSDs for the incremental that follows `map`, as a lagging peer's heartbeat does. */
+async function fetchFromOsds(
+  map: OsdMap,
+  osds: OsdMap["osds"],
+  key: Uint8Array,
+): Promise<EpochRecord | undefined> {
+  const messenger = createClientMessenger<ControllerMessage>(key, {
+    registry: controllerRegistry,
+    handler: {
+      receive: () => {},
+      handleRequest: async () => ({ message: { type: "notController" } }),
+    },
+  });
+  try {
+    for (const [osd, { heartbeatAddress }] of osds) {
+      if (heartbeatAddress === "") continue;
+      const peer = peerName(`osd.${osd}`);
+      messenger.route(peer, heartbeatAddress);
+      const probe = { message: { type: "probe", epoch: map.epoch } } as const;
+      const response = await messenger
+        .request(peer, probe, { timeoutMs: PROBE_TIMEOUT_MS })
+        .catch((error: unknown) => {
+          if (!isClusterError(error)) throw error;
+        });
+      const [first] = response?.message.type === "probed" ? response.message.records : [];
+      const record = first && tryDecode(epochRecord, Uint8Array.from(first));
+      if (tryApply(map, record) !== undefined) return record;
+    }
+    return undefined;
+  } finally {
+    await messenger.close(0);
+  }
+}
+
+async function unlessCorrupt<T>(read: Promise<T>): Promise<T | undefined> {
+  try {
+    return await read;
+  } catch (error) {
+    if (!isCorruption(error)) throw error;
+    return undefined;
+  }
+}

@@ -1,0 +1,230 @@
+/**
+ * What recovery needs from a stopped OSD: its map, its recent incrementals and its replicas of
+ * snapshot parts. These are read from the OSD's directory, or from an extract file that was made
+ * on the OSD's host:
+ *
+ *   "KELPOSDX" | the parts' data | index | u32 index size | u64 xxh64 of the index
+ *
+ * An extract needs no key. The parts in it stay encrypted.
+ */
+import { type FileHandle, open, stat } from "node:fs/promises";
+import { concatBytes, equalBytes, utf8 } from "../../cluster/base/bytes.ts";
+import { ClusterError, type ClusterErrorCode, isClusterError } from "../../cluster/base/error.ts";
+import type { OsdId } from "../../cluster/base/ids.ts";
+import { type EpochRecord, epochRecord } from "../../cluster/map/epoch-record.ts";
+import { osdIdCodec } from "../../cluster/map/osd-info.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { objectHashOf } from "../../cluster/map/pool.ts";
+import { xxh64 } from "../../cluster/wire/checksum.ts";
+import {
+  bytes,
+  decode,
+  encode,
+  list,
+  optional,
+  record,
+  str,
+  u32,
+  u53,
+  u64,
+} from "../../cluster/wire/codec.ts";
+import { CodecError } from "../../cluster/wire/codec-error.ts";
+import { versioned } from "../../cluster/wire/versioned.ts";
+import { readIdentity, storeDirectory } from "../../osd/daemon/data-directory.ts";
+import {
+  decodeCheckpoint,
+  EPOCHS_KEPT,
+  encodeCheckpoint,
+  loadIncrementals,
+  loadMap,
+} from "../../osd/daemon/map-store.ts";
+import { openLevelObjectStore } from "../../osd/store/level-object-store.ts";
+import type { ObjectKey, ObjectStore, OpenObject } from "../../osd/store/object-store.ts";
+import {
+  MAX_PARTS,
+  PART_BYTES,
+  type PartLabel,
+  partLabel,
+  partName,
+  readLabel,
+  SLOT_COUNT,
+} from "./snapshot-pool.ts";
+
+export interface PartReplica {
+  readonly label: PartLabel;
+  readonly index: number;
+  /** Returns undefined if this replica is corrupt. */
+  read(): Promise<Uint8Array | undefined>;
+}
+
+export interface OsdExtract {
+  readonly cluster: string;
+  readonly osd: OsdId;
+  readonly uuid: string;
+  /** The last recovery that the OSD joined, or 0. */
+  readonly recoveryZxid: number;
+  /** Undefined if the OSD has never received a map. */
+  readonly map: OsdMap | undefined;
+  readonly incrementals: readonly EpochRecord[];
+  readonly parts: readonly PartReplica[];
+  close(): Promise<void>;
+}
+
+const MAGIC = utf8("KELPOSDX");
+const MAX_INDEX_BYTES = 1 << 30;
+const MAX_EXTRACT_PARTS = 1 << 20;
+
+const extractIndex = versioned(
+  1,
+  record({
+    cluster: str,
+    osd: osdIdCodec,
+    uuid: str,
+    recoveryZxid: u53,
+    map: optional(bytes),
+    incrementals: list(epochRecord, { max: EPOCHS_KEPT }),
+    parts: list(record({ label: partLabel, index: u32, offset: u53, size: u32, hash: u64 }), {
+      max: MAX_EXTRACT_PARTS,
+    }),
+  }),
+);
+const footer = record({ size: u32, hash: u64 });
+const FOOTER_SIZE = 12;
+
+/** Opens an OSD's directory or an extract file. Throws STORE_LOCKED if the OSD is running. */
+export async function openExtract(path: string): Promise<OsdExtract> {
+  try {
+    return await ((await stat(path)).isDirectory() ? openDirectory(path) : openFile(path));
+  } catch (cause) {
+    if (!(cause instanceof Error && "syscall" in cause)) throw cause;
+    throw withCause("STORE_FAILED", `cannot read ${path}`, cause);
+  }
+}
+
+async function openDirectory(directory: string): Promise<OsdExtract> {
+  const identity = await readIdentity(directory);
+  if (identity?.osd === undefined) {
+    throw new ClusterError("CONFIG_INVALID", `${directory} is not an OSD data directory`);
+  }
+  const { cluster, osd, uuid, blobStore, recoveryZxid = 0 } = identity;
+  const store = await openLevelObjectStore({ directory: storeDirectory(directory), blobStore });
+  try {
+    const { map } = await loadMap(store);
+    const incrementals = await loadIncrementals(store);
+    const parts = map === undefined ? [] : await findParts(store, map);
+    const close = (): Promise<void> => store.close();
+    return { cluster, osd, uuid, recoveryZxid, map, incrementals, parts, close };
+  } catch (error) {
+    await store.close();
+    throw error;
+  }
+}
+
+/**
+ * Ignores the state of the PGs. A part is never modified, and a snapshot is authenticated and
+ * ordered by its zxid, so even a stray or divergent replica is a valid source.
+ */
+async function findParts(store: ObjectStore, { pools }: OsdMap): Promise<PartReplica[]> {
+  const parts: PartReplica[] = [];
+  for (const [pool, info] of pools) {
+    for (let slot = 0; slot < SLOT_COUNT; slot++) {
+      for (let index = 0; index < MAX_PARTS; index++) {
+        const name = partName(slot, index);
+        const key = { pool, hash: objectHashOf(info, name), name };
+        const label = await withObject(
+          store,
+          key,
+          ({ head }) => head && readLabel(head.attributes),
+        );
+        if (label === undefined) continue;
+        const read = async (): Promise<Uint8Array | undefined> => {
+          const data = await withObject(store, key, (object) => store.read(object, 0, PART_BYTES));
+          return data === "corrupt" ? undefined : data;
+        };
+        parts.push({ label, index, read });
+      }
+    }
+  }
+  return parts;
+}
+
+/** Returns undefined if the object's head is corrupt. */
+async function withObject<T>(
+  store: ObjectStore,
+  key: ObjectKey,
+  read: (object: OpenObject) => T | Promise<T>,
+): Promise<T | undefined> {
+  let object: OpenObject | undefined;
+  try {
+    object = store.openNow(key) ?? (await store.open(key));
+    return await read(object);
+  } catch (error) {
+    if (!isClusterError(error, "STORE_CORRUPT")) throw error;
+    return undefined;
+  } finally {
+    object?.close();
+  }
+}
+
+/** Yields the bytes of an extract file. Corrupt parts are left out. */
+export async function* encodeExtract(extract: OsdExtract): AsyncGenerator<Uint8Array> {
+  yield MAGIC;
+  const parts = [];
+  let offset = MAGIC.byteLength;
+  for (const { label, index, read } of extract.parts) {
+    const data = await read();
+    if (data === undefined) continue;
+    parts.push({ label, index, offset, size: data.byteLength, hash: xxh64(data) });
+    offset += data.byteLength;
+    yield data;
+  }
+  const map = extract.map && encodeCheckpoint(extract.map);
+  const index = encode(extractIndex, { ...extract, map, parts });
+  yield concatBytes(index, encode(footer, { size: index.byteLength, hash: xxh64(index) }));
+}
+
+async function openFile(path: string): Promise<OsdExtract> {
+  const file = await open(path, "r");
+  try {
+    const stored = decode(extractIndex, await readIndex(file));
+    const parts = stored.parts.map(({ label, index, offset, size, hash }) => {
+      const read = async (): Promise<Uint8Array | undefined> => {
+        const data = await readAt(file, offset, Math.min(size, PART_BYTES));
+        return xxh64(data) === hash ? data : undefined;
+      };
+      return { label, index, read };
+    });
+    const map = stored.map && decodeCheckpoint(stored.map);
+    return { ...stored, map, parts, close: () => file.close() };
+  } catch (cause) {
+    await file.close();
+    if (!(cause instanceof CodecError)) throw cause;
+    throw withCause(
+      "CONFIG_INVALID",
+      `${path} is not a complete file from kelp osd extract`,
+      cause,
+    );
+  }
+}
+
+async function readIndex(file: FileHandle): Promise<Uint8Array> {
+  const end = (await file.stat()).size - FOOTER_SIZE;
+  if (end < MAGIC.byteLength || !equalBytes(await readAt(file, 0, MAGIC.byteLength), MAGIC)) {
+    throw new CodecError("UNKNOWN_TYPE", "wrong magic number", 0);
+  }
+  const { size, hash } = decode(footer, await readAt(file, end, FOOTER_SIZE));
+  if (size <= Math.min(end, MAX_INDEX_BYTES)) {
+    const index = await readAt(file, end - size, size);
+    if (xxh64(index) === hash) return index;
+  }
+  throw new CodecError("BAD_CHECKSUM", "checksum mismatch", end);
+}
+
+async function readAt(file: FileHandle, position: number, size: number): Promise<Uint8Array> {
+  const { buffer, bytesRead } = await file.read(Buffer.alloc(size), 0, size, position);
+  return buffer.subarray(0, bytesRead);
+}
+
+function withCause(code: ClusterErrorCode, problem: string, cause: Error): ClusterError {
+  return new ClusterError(code, `${problem}: ${cause.message}`, { cause });
+}

@@ -1,0 +1,72 @@
+/** Finds the newest usable snapshot among the replicas on stopped OSDs. */
+import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
+import {
+  decodeSnapshot,
+  type Snapshot,
+  type WrappingKey,
+} from "../../monitor/backup/snapshot-file.ts";
+import { lastZxid } from "../../monitor/tree/state.ts";
+import type { PartReplica } from "./osd-extract.ts";
+
+export interface SkippedSnapshot {
+  readonly createdMs: number;
+  readonly reason: string;
+}
+
+export interface SnapshotSelection {
+  readonly snapshot: Snapshot | undefined;
+  /** Snapshots that are newer than `snapshot` but unusable. */
+  readonly skipped: readonly SkippedSnapshot[];
+}
+
+/**
+ * Any snapshot that passes authentication is a committed state of the tree, so the one with the
+ * highest zxid is authoritative, whichever OSDs hold it and whether or not its write to the pool
+ * was acknowledged (invariant C10).
+ */
+export async function selectSnapshot(
+  parts: readonly PartReplica[],
+  key: WrappingKey,
+): Promise<SnapshotSelection> {
+  const labels = new Map(parts.map(({ label }) => [label.id, label]));
+  for (const { label } of parts) if (label.manifest !== undefined) labels.set(label.id, label);
+  const candidates = [...labels.values()]
+    .flatMap(({ manifest, ...label }) => (manifest ? [{ ...label, ...manifest }] : []))
+    .sort((left, right) => right.zxid - left.zxid);
+  const skipped: SkippedSnapshot[] = [];
+  let snapshot: Snapshot | undefined;
+  for (const { id, createdMs, zxid, partCount } of candidates) {
+    try {
+      const replicas = parts.filter(({ label }) => label.id === id);
+      const decoded = await decodeSnapshot(readParts(replicas, partCount), key);
+      // Labels are not authenticated.
+      if (lastZxid(decoded.tree) !== zxid) throw invalid("its zxid differs from its label");
+      snapshot = decoded;
+      break;
+    } catch (error) {
+      if (!isClusterError(error, "SNAPSHOT_INVALID")) throw error;
+      skipped.push({ createdMs, reason: error.message });
+    }
+  }
+  for (const { manifest, createdMs } of labels.values()) {
+    if (manifest !== undefined || createdMs <= (snapshot?.createdMs ?? 0)) continue;
+    skipped.push({ createdMs, reason: "it is incomplete" });
+  }
+  return { snapshot, skipped };
+}
+
+async function* readParts(
+  replicas: readonly PartReplica[],
+  partCount: number,
+): AsyncGenerator<Uint8Array> {
+  for (let index = 0; index < partCount; index++) {
+    let data: Uint8Array | undefined;
+    for (const replica of replicas) if (replica.index === index) data ??= await replica.read();
+    if (data === undefined) throw invalid(`part ${index} has no intact replica`);
+    yield data;
+  }
+}
+
+function invalid(reason: string): ClusterError {
+  return new ClusterError("SNAPSHOT_INVALID", reason);
+}

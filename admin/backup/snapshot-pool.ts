@@ -1,0 +1,159 @@
+/**
+ * Snapshot files stored as objects of a pool.
+ *
+ * A snapshot occupies one of a fixed number of slots, and is split into parts named
+ * `.monitor-snapshot.<slot>.<part>`. Recovery can therefore look up every possible name, without
+ * listing a pool or knowing which pool was configured. Part 0 is written last and removed first,
+ * and its label marks the snapshot as complete.
+ */
+import { randomInt } from "node:crypto";
+import { assertDefined } from "../../cluster/base/assert.ts";
+import { ClusterError } from "../../cluster/base/error.ts";
+import { formatBytes } from "../../cluster/base/format.ts";
+import type { Epoch, PoolId } from "../../cluster/base/ids.ts";
+import type { ObjectOperator } from "../../cluster/client/whole-object.ts";
+import { epochCodec } from "../../cluster/map/osd-info.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { type ObjectStep, OPERATION_FAILURES } from "../../cluster/message/osd-op.ts";
+import {
+  encode,
+  optional,
+  record,
+  type TypeOf,
+  tryDecode,
+  u32,
+  u53,
+} from "../../cluster/wire/codec.ts";
+import { versioned } from "../../cluster/wire/versioned.ts";
+import type { BackupDownload } from "../../monitor/backup/backup-service.ts";
+import { ByteReader } from "../../monitor/backup/byte-source.ts";
+
+export const SNAPSHOT_OBJECT_PREFIX = ".monitor-snapshot.";
+/** One more than the maximum of `snapshots-kept`, so that a new snapshot replaces nothing. */
+export const SLOT_COUNT = 16;
+export const MAX_PARTS = 256;
+export const PART_BYTES = 8 << 20;
+const LABEL_ATTRIBUTE = "label";
+const TIMEOUT_MS = 30_000;
+const MAX_ID = 2 ** 48 - 1;
+
+const manifest = record({ zxid: u53, mapEpoch: epochCodec, partCount: u32, size: u53 });
+
+export const partLabel = versioned(
+  1,
+  record({
+    /** Random. Tells the parts of a snapshot from those of the slot's earlier snapshots. */
+    id: u53,
+    createdMs: u53,
+    /** Present in part 0 only. */
+    manifest: optional(manifest),
+  }),
+);
+export type PartLabel = TypeOf<typeof partLabel>;
+
+export interface StoredSnapshot extends TypeOf<typeof manifest> {
+  readonly slot: number;
+  readonly createdMs: number;
+}
+
+export function partName(slot: number, part: number): string {
+  return `${SNAPSHOT_OBJECT_PREFIX}${slot}.${part}`;
+}
+
+export function readLabel(attributes: ReadonlyMap<string, Uint8Array>): PartLabel | undefined {
+  const label = attributes.get(LABEL_ATTRIBUTE);
+  return label && tryDecode(partLabel, label);
+}
+
+/** Throws POOL_MISSING. */
+export function findSnapshotPool({ poolSettings }: OsdMap, name: string): PoolId {
+  for (const [id, settings] of poolSettings) if (settings.name === name) return id;
+  throw new ClusterError("POOL_MISSING", `snapshot-pool is "${name}", but no pool has that name`);
+}
+
+export class SnapshotPool {
+  readonly #client: ObjectOperator;
+  readonly #pool: PoolId;
+
+  constructor(client: ObjectOperator, pool: PoolId) {
+    this.#client = client;
+    this.#pool = pool;
+  }
+
+  /** Returns the complete snapshots, newest first. */
+  async list(): Promise<StoredSnapshot[]> {
+    const slots = Array.from({ length: SLOT_COUNT }, async (_, slot) => {
+      const [result] = (await this.#operate(slot, 0, [{ type: "getAttributes" }])) ?? [];
+      const label = result?.type === "attributes" ? readLabel(result.attributes) : undefined;
+      if (label?.manifest === undefined) return [];
+      return [{ slot, createdMs: label.createdMs, ...label.manifest }];
+    });
+    return (await Promise.all(slots)).flat().sort((left, right) => right.zxid - left.zxid);
+  }
+
+  /** Stores a snapshot, then removes all but the newest `keptCount`. */
+  async add(
+    download: Pick<BackupDownload, "zxid" | typeof Symbol.asyncIterator>,
+    details: { readonly createdMs: number; readonly mapEpoch: Epoch },
+    keptCount: number,
+  ): Promise<StoredSnapshot> {
+    const existing = await this.list();
+    // All slots are taken only if earlier removals were interrupted.
+    for (const { slot } of existing.splice(SLOT_COUNT - 1)) await this.#removeParts(slot, 0);
+    let slot = 0;
+    while (existing.some((snapshot) => snapshot.slot === slot)) slot += 1;
+    const { createdMs, mapEpoch } = details;
+    const label = { id: randomInt(MAX_ID), createdMs };
+    const file = new ByteReader(download);
+    try {
+      const first = await file.read(PART_BYTES);
+      let [size, partCount] = [first.byteLength, 1];
+      for (; ; partCount++) {
+        const data = await file.read(PART_BYTES);
+        if (data.byteLength === 0) break;
+        if (partCount === MAX_PARTS) {
+          throw new ClusterError("STORE_FULL", `the snapshot exceeds ${formatBytes(size)}`);
+        }
+        await this.#writePart(slot, partCount, label, data);
+        size += data.byteLength;
+      }
+      // An interrupted attempt may have left more parts.
+      await this.#removeParts(slot, partCount);
+      const zxid = assertDefined(download.zxid, "the zxid of a finished download");
+      const written = { zxid, mapEpoch, partCount, size };
+      await this.#writePart(slot, 0, { ...label, manifest: written }, first);
+      for (const old of existing.slice(keptCount - 1)) await this.#removeParts(old.slot, 0);
+      return { slot, createdMs, ...written };
+    } finally {
+      await file.close();
+    }
+  }
+
+  async #writePart(slot: number, part: number, label: PartLabel, data: Uint8Array): Promise<void> {
+    const attributes = new Map([[LABEL_ATTRIBUTE, encode(partLabel, label)]]);
+    const steps: ObjectStep[] = [
+      { type: "writeFull", length: data.byteLength },
+      { type: "setAttributes", attributes },
+    ];
+    const results = await this.#operate(slot, part, steps, data);
+    if (results === undefined) throw new ClusterError("POOL_MISSING", "the pool was deleted");
+  }
+
+  async #removeParts(slot: number, from: number): Promise<void> {
+    const steps: ObjectStep[] = [{ type: "assertExists" }, { type: "remove" }];
+    for (let part = from; part < MAX_PARTS; part++) {
+      if ((await this.#operate(slot, part, steps)) === undefined) return;
+    }
+  }
+
+  /** Returns undefined if the object does not exist. */
+  async #operate(slot: number, part: number, steps: readonly ObjectStep[], data?: Uint8Array) {
+    const address = { pool: this.#pool, object: partName(slot, part) };
+    const options = { timeoutMs: TIMEOUT_MS, ...(data && { data }) };
+    const result = await this.#client.operate(address, steps, options);
+    if (result.type === "done") return result.results;
+    const { code } = result.failure;
+    if (code === "NOT_FOUND") return undefined;
+    throw new ClusterError("REMOTE_FAILED", `${address.object}: ${OPERATION_FAILURES[code]}`);
+  }
+}

@@ -1,0 +1,181 @@
+/**
+ * Stores snapshots of the znode tree in a pool, for as long as its controller is the active one.
+ *
+ * Whether a snapshot is due follows from the newest stored one and the current state, so a failover
+ * loses nothing. Failures are reported like those of a gateway's background jobs.
+ */
+import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
+import { formatTime } from "../../cluster/base/format.ts";
+import type { PoolId } from "../../cluster/base/ids.ts";
+import { Waiters } from "../../cluster/base/waiters.ts";
+import type { ClusterClient } from "../../cluster/client/cluster-client.ts";
+import { createClientMessenger } from "../../cluster/coordination/client-messenger.ts";
+import { JOB_REPORTS_PATH, PATHS } from "../../cluster/coordination/paths.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { jobReport } from "../../cluster/message/job-report.ts";
+import { clientRegistry } from "../../cluster/message/osd-op.ts";
+import { encode } from "../../cluster/wire/codec.ts";
+import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
+import { childPath } from "../../cluster/zookeeper/protocol/path.ts";
+import { ignoreError } from "../../cluster/zookeeper/recipe/retry.ts";
+import { Registration } from "../../cluster/zookeeper/recipe/service-registry.ts";
+import { BackupDownload } from "../../monitor/backup/backup-service.ts";
+import type { LeaderJobContext } from "../../monitor/controller/daemon/controller-process.ts";
+import { findSnapshotPool, SnapshotPool, type StoredSnapshot } from "./snapshot-pool.ts";
+
+const CHECK_INTERVAL_MS = 2_000;
+/** The pause after an attempt is at least this long, and at least ten times the attempt. */
+const MIN_PAUSE_MS = 5_000;
+const PAUSE_FACTOR = 10;
+const MAX_FAILURE_PAUSE_MS = 30_000;
+/** A snapshot that is overdue by this much, or by a whole interval, raises SNAPSHOT_STALE. */
+const MAX_OVERDUE_MS = 5 * 60_000;
+/**
+ * A snapshot is due after this many map epochs. OSDs keep twice as many, so the snapshot and the
+ * OSDs together have the whole map history (invariant C10).
+ */
+const MAX_EPOCHS_BEHIND = 250;
+
+export class SnapshotScheduler {
+  readonly #context: LeaderJobContext;
+  readonly #stopWaiters = new Waiters();
+  #isStopped = false;
+  /** The newest snapshot in `pool`, once that pool has been listed. */
+  #known: { readonly pool: PoolId; readonly newest: StoredSnapshot | undefined } | undefined;
+  /** The zxid of the last change to users or configuration. Undefined after a watch has fired. */
+  #changedZxid: Promise<number> | undefined;
+  #failingSinceMs: number | undefined;
+  #alert: Registration | undefined;
+  #osds: ClusterClient | undefined;
+
+  constructor(context: LeaderJobContext) {
+    this.#context = context;
+    this.#run().catch(context.fail);
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#stopWaiters.wakeAll();
+    this.#osds?.close().catch(this.#context.fail);
+    this.#clearAlert();
+  }
+
+  async #run(): Promise<void> {
+    const { clock } = this.#context.client;
+    for (let pauseMs = CHECK_INTERVAL_MS; ; ) {
+      await this.#stopWaiters.waitWithTimeout(clock, pauseMs);
+      if (this.#isStopped) return;
+      const startMs = clock.nowMs();
+      const backoffMs = () => Math.max(MIN_PAUSE_MS, PAUSE_FACTOR * (clock.nowMs() - startMs));
+      try {
+        pauseMs = (await this.#snapshotIfDue()) ? backoffMs() : CHECK_INTERVAL_MS;
+        this.#failingSinceMs = undefined;
+        this.#clearAlert();
+      } catch (error) {
+        if (!isClusterError(error) && !isZooKeeperError(error)) throw error;
+        this.#changedZxid = undefined;
+        if (!this.#isStopped) this.#reportFailure(error, startMs);
+        pauseMs = Math.min(backoffMs(), MAX_FAILURE_PAUSE_MS);
+      }
+      if (this.#isStopped) return;
+    }
+  }
+
+  /** Returns whether it stored a snapshot. */
+  async #snapshotIfDue(): Promise<boolean> {
+    const { client, log } = this.#context;
+    const { snapshotPool, snapshotsKept } = this.#context.settings();
+    const map = this.#context.map();
+    if (snapshotPool === undefined || map === undefined) return false;
+    const pool = findSnapshotPool(map, snapshotPool);
+    if (this.#known?.pool !== pool) {
+      const [newest] = await (await this.#openPool(pool)).list();
+      this.#known = { pool, newest };
+    }
+    if (!(await this.#isDue(this.#known.newest, map))) return false;
+    const details = { createdMs: Math.floor(client.clock.wallMs()), mapEpoch: map.epoch };
+    const snapshots = await this.#openPool(pool);
+    const newest = await snapshots.add(new BackupDownload(this.#context), details, snapshotsKept);
+    this.#known = { pool, newest };
+    log.info(`stored a snapshot of the znode tree in pool ${snapshotPool}`, { ...newest });
+    return true;
+  }
+
+  async #isDue(newest: StoredSnapshot | undefined, map: OsdMap): Promise<boolean> {
+    if (newest === undefined || map.epoch - newest.mapEpoch >= MAX_EPOCHS_BEHIND) return true;
+    // The age is negative if the clock was ahead when the snapshot was taken.
+    const ageMs = Math.abs(this.#context.client.clock.wallMs() - newest.createdMs);
+    if (ageMs >= this.#context.settings().snapshotInterval) return true;
+    this.#changedZxid ??= Promise.all([
+      this.#watchChanges(PATHS.user, 0),
+      this.#watchChanges(PATHS.config, 2),
+    ]).then((zxids) => Math.max(...zxids));
+    return (await this.#changedZxid) > newest.zxid;
+  }
+
+  /** Returns the zxid of the last change to a znode or to `depth` levels of its descendants. */
+  async #watchChanges(path: string, depth: number): Promise<number> {
+    const { client } = this.#context;
+    const watch = this.#onChange;
+    let zxid = (await client.exists(path, { watch }))?.mzxid ?? 0;
+    if (depth === 0) return zxid;
+    const listing = await ignoreError("NONODE", client.getChildren(path, { watch }));
+    for (const name of listing?.children ?? []) {
+      zxid = Math.max(zxid, await this.#watchChanges(childPath(path, name), depth - 1));
+    }
+    return Math.max(zxid, listing?.stat.pzxid ?? 0);
+  }
+
+  readonly #onChange = (): void => {
+    this.#changedZxid = undefined;
+  };
+
+  /** The client is loaded and created on first use, which keeps it out of a monitor's startup. */
+  async #openPool(pool: PoolId): Promise<SnapshotPool> {
+    const { client, key, log, fail } = this.#context;
+    const { ClusterClient } = await import("../../cluster/client/cluster-client.ts");
+    if (this.#isStopped) throw new ClusterError("INTERRUPTED", "the controller has stepped down");
+    const osds: ClusterClient =
+      this.#osds ??
+      new ClusterClient({
+        client,
+        clock: client.clock,
+        log,
+        attach: (handler) => createClientMessenger(key, { registry: clientRegistry, handler }),
+        // The next attempt creates a new client, and reports the error if it persists.
+        onFailure: () => {
+          this.#osds = undefined;
+          osds.close().catch(fail);
+        },
+      });
+    this.#osds = osds;
+    await osds.ready();
+    return new SnapshotPool(osds, pool);
+  }
+
+  #reportFailure(error: Error, attemptAtMs: number): void {
+    const { client, name, log, settings } = this.#context;
+    this.#failingSinceMs ??= attemptAtMs;
+    const overdueMs = client.clock.nowMs() - this.#failingSinceMs;
+    if (overdueMs < Math.min(settings().snapshotInterval, MAX_OVERDUE_MS)) {
+      log.info("cannot store a snapshot of the znode tree yet", { reason: error.message });
+      return;
+    }
+    const newest = this.#known?.newest;
+    const details = [
+      `the last attempt failed: ${error.message}`,
+      ...(newest ? [`the newest snapshot is from ${formatTime(newest.createdMs)} UTC`] : []),
+    ];
+    log.warn("cannot store a snapshot of the znode tree", { error });
+    const data = encode(jobReport, { alerts: [{ code: "SNAPSHOT_STALE", count: 1, details }] });
+    const onFailure = this.#context.fail;
+    this.#alert ??= new Registration({ client, path: JOB_REPORTS_PATH, name, data, onFailure });
+    this.#alert.update(data);
+  }
+
+  #clearAlert(): void {
+    // The report is ephemeral, so it disappears with the session if it cannot be deleted.
+    this.#alert?.stop().catch(() => {});
+    this.#alert = undefined;
+  }
+}

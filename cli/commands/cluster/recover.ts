@@ -1,0 +1,192 @@
+/** `kelp cluster recover`: rebuilds the monitors from the OSDs, or repairs the map's history. */
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import { repairIncrementals } from "../../../admin/backup/map-history.ts";
+import { type OsdExtract, openExtract } from "../../../admin/backup/osd-extract.ts";
+import {
+  checkSameCluster,
+  type RecoveredCluster,
+  recoverCluster,
+} from "../../../admin/backup/recover.ts";
+import { type SnapshotSelection, selectSnapshot } from "../../../admin/backup/select-snapshot.ts";
+import { isClusterError } from "../../../cluster/base/error.ts";
+import { readClusterKey } from "../../../cluster/coordination/key-file.ts";
+import { validatePath } from "../../../cluster/zookeeper/protocol/path.ts";
+import { restoreTree } from "../../../monitor/backup/restore.ts";
+import { decodeSnapshot, deriveWrappingKey } from "../../../monitor/backup/snapshot-file.ts";
+import { readZooCfg } from "../../../monitor/daemon/monitor-process.ts";
+import { restoreStore } from "../../../monitor/daemon/store-backup.ts";
+import { CommandError, EXIT_CODE, errorWithHint } from "../../args/errors.ts";
+import { writeOutputFile } from "../../args/output-file.ts";
+import { KEY_FILE_VARIABLE, withCluster } from "../../connect/coordinator.ts";
+import type { MapFlags } from "../../connect/latest-map.ts";
+import {
+  countMonitorStores,
+  readLayout,
+  resolveDirectory,
+  writeLayout,
+} from "../../data-directory/data-directory.ts";
+import { keyPath, monitorIds, osdDirectory } from "../../data-directory/layout.ts";
+import { lockDirectory } from "../../data-directory/lock.ts";
+import { print } from "../../output/output.ts";
+import { Progress } from "../../output/progress.ts";
+import { readSnapshotFile } from "../monitor/backup.ts";
+import { describeRisks, describeSkipped, formatRecovery } from "./recovery-report.ts";
+
+export interface RecoverFlags extends MapFlags {
+  readonly out?: string;
+  readonly snapshot?: string;
+  readonly withoutSnapshot?: true;
+  readonly chroot?: string;
+  readonly force?: true;
+  readonly repairMap?: true;
+}
+
+export async function recover(sources: readonly string[], flags: RecoverFlags): Promise<void> {
+  const { chroot, out } = flags;
+  if (chroot !== undefined && (chroot === "/" || validatePath(chroot) !== undefined)) {
+    throw usageError(`--chroot must be a path such as /storage, got "${chroot}"`);
+  }
+  if (flags.repairMap === true) await repairMap(sources, flags);
+  else if (sources.length === 0 && out === undefined) await recoverLocalCluster(flags);
+  else if (sources.length > 0 && out !== undefined) await recoverToFile(sources, out, flags);
+  else throw usageError("give both the OSDs and --out, or neither for a local cluster");
+}
+
+async function recoverToFile(
+  sources: readonly string[],
+  out: string,
+  flags: RecoverFlags,
+): Promise<void> {
+  const keyFile = flags.keyFile ?? process.env[KEY_FILE_VARIABLE];
+  if (!keyFile) {
+    throw usageError(`no cluster key specified: use --key-file PATH or set ${KEY_FILE_VARIABLE}`);
+  }
+  const key = await readClusterKey(keyFile);
+  const { report, file } = await withExtracts(sources, (extracts) => rebuild(extracts, key, flags));
+  await writeOutputFile(out, file(), (path) => readSnapshotFile(path, key));
+  const next =
+    `Run "kelp monitor restore ${out} --config ZOO.CFG" on every monitor's host, then start the ` +
+    "monitors and the OSDs.";
+  await print(flags, { ...report, file: out }, () => formatRecovery(report, next));
+}
+
+async function recoverLocalCluster(flags: RecoverFlags): Promise<void> {
+  const directory = resolveDirectory(flags.dir);
+  const layout = readLayout(directory);
+  if (layout === undefined) {
+    throw usageError(`no local cluster exists in ${directory}; use --dir, or give OSDs and --out`);
+  }
+  const lock = new AbortController();
+  try {
+    if (!(await lockDirectory(directory, lock.signal))) {
+      throw refusal(`the cluster in ${directory} is running`, "Stop it with kelp down.");
+    }
+    const storeCount = countMonitorStores(directory, layout);
+    if (2 * storeCount > layout.monitors && flags.force !== true) {
+      const problem = `${storeCount} of ${layout.monitors} monitors still have a store`;
+      throw refusal(problem, "Start them with kelp up. To replace them anyway, use --force.");
+    }
+    const key = await readClusterKey(flags.keyFile ?? keyPath(directory));
+    const sources = layout.osds.map(({ id }) => osdDirectory(directory, id));
+    const { report, file } = await withExtracts(
+      sources.filter((source) => existsSync(source)),
+      (extracts) => rebuild(extracts, key, flags),
+    );
+    const tree = restoreTree(await decodeSnapshot(file(), deriveWrappingKey(key)));
+    await writeLayout(directory, layout);
+    for (const id of monitorIds(layout)) {
+      await restoreStore(await readZooCfg(join(directory, `mon.${id}`, "zoo.cfg")), tree);
+    }
+    const next = "Start the cluster with kelp up.";
+    await print(flags, report, () => formatRecovery(report, next));
+  } finally {
+    lock.abort();
+  }
+}
+
+async function rebuild(extracts: readonly OsdExtract[], key: Uint8Array, flags: RecoverFlags) {
+  if (extracts.length === 0) throw refusal("no OSD could be read", "Check the paths and disks.");
+  checkSameCluster(extracts);
+  const { snapshot, skipped } = await chooseSnapshot(extracts, key, flags);
+  const recovered: RecoveredCluster = await recoverCluster({
+    key,
+    extracts,
+    snapshot,
+    chroot: flags.chroot ?? "",
+  });
+  const risks = describeRisks(recovered.report);
+  if (risks.length > 0 && flags.force !== true) {
+    const hint = "Include every OSD that can still be read. To accept the risks, use --force.";
+    throw refusal("recovery could lose data", [...risks, hint].join("\n  "));
+  }
+  return { file: recovered.file, report: { ...recovered.report, skipped } };
+}
+
+async function chooseSnapshot(
+  extracts: readonly OsdExtract[],
+  key: Uint8Array,
+  { snapshot: path, withoutSnapshot }: RecoverFlags,
+): Promise<SnapshotSelection> {
+  if (path !== undefined) return { snapshot: await readSnapshotFile(path, key), skipped: [] };
+  if (withoutSnapshot === true) return { snapshot: undefined, skipped: [] };
+  const parts = extracts.flatMap((extract) => extract.parts);
+  const selection = await selectSnapshot(parts, deriveWrappingKey(key));
+  if (selection.snapshot !== undefined) return selection;
+  const hint =
+    "Check the key file, or pass a backup with --snapshot FILE. To recover only the map and " +
+    "lose all users, use --without-snapshot.";
+  const lines = [...selection.skipped.map(describeSkipped), hint];
+  throw refusal("the OSDs hold no usable snapshot", lines.join("\n  "));
+}
+
+async function repairMap(sources: readonly string[], flags: RecoverFlags): Promise<void> {
+  const offered = await withExtracts(sources, async (extracts) =>
+    extracts.flatMap(({ incrementals }) => incrementals),
+  );
+  const report = await withCluster(flags, (session) => repairIncrementals(session, offered));
+  await print(flags, report, ({ repaired, unavailable }) => {
+    if (repaired.length + unavailable.length === 0) return ["the map history is complete\n"];
+    return repaired.map((epoch) => `restored the incremental of epoch ${epoch}\n`);
+  });
+  if (report.unavailable.length === 0) return;
+  throw errorWithHint(
+    EXIT_CODE.failure,
+    `no OSD provided the incremental of epoch ${report.unavailable.join(", ")}`,
+    "A running OSD offers only the epochs since its start. Stop an OSD and pass its directory.",
+  );
+}
+
+/** An OSD whose store is corrupt is left out with a warning, and then counts as missing. */
+async function withExtracts<T>(
+  sources: readonly string[],
+  body: (extracts: readonly OsdExtract[]) => Promise<T>,
+): Promise<T> {
+  const extracts: OsdExtract[] = [];
+  const progress = new Progress("reading OSDs", process.stderr);
+  try {
+    for (const [done, source] of sources.entries()) {
+      if (process.stderr.isTTY) progress.show({ done, total: sources.length, label: source });
+      try {
+        extracts.push(await openExtract(source));
+      } catch (error) {
+        if (!isClusterError(error, "STORE_CORRUPT")) throw error;
+        progress.clear();
+        process.stderr.write(`kelp: skipping ${source}: ${error.message}\n`);
+      }
+    }
+    progress.clear();
+    return await body(extracts);
+  } finally {
+    progress.clear();
+    await Promise.all(extracts.map((extract) => extract.close()));
+  }
+}
+
+function refusal(problem: string, hint: string): CommandError {
+  return errorWithHint(EXIT_CODE.rejected, `${problem}; nothing was changed`, hint);
+}
+
+function usageError(message: string): CommandError {
+  return new CommandError(EXIT_CODE.usage, message);
+}

@@ -1,0 +1,41 @@
+/** `kelp cluster snapshots`: lists the snapshots of the znode tree that are stored in a pool. */
+import { findSnapshotPool, SnapshotPool } from "../../../admin/backup/snapshot-pool.ts";
+import { resolveSettings } from "../../../admin/view/settings.ts";
+import { formatBytes, formatTime } from "../../../cluster/base/format.ts";
+import { listCentralConfig } from "../../../cluster/coordination/central-config.ts";
+import { controllerConfig } from "../../../monitor/controller/daemon/controller-config.ts";
+import { EXIT_CODE, errorWithHint } from "../../args/errors.ts";
+import type { MapFlags } from "../../connect/latest-map.ts";
+import { withOsds } from "../../connect/osd-access.ts";
+import { print } from "../../output/output.ts";
+import { formatTable, RIGHT } from "../../output/table.ts";
+
+const COLUMNS = [
+  { title: "CREATED (UTC)" },
+  { title: "ZXID" },
+  { title: "EPOCH", ...RIGHT },
+  { title: "SIZE", ...RIGHT },
+];
+
+export async function listSnapshots(flags: MapFlags): Promise<void> {
+  const snapshots = await withOsds(flags, async ({ zookeeper, client, map }) => {
+    const entries = await listCentralConfig(zookeeper);
+    const settings = resolveSettings(controllerConfig, entries, "controller");
+    const pool = settings.find(({ name }) => name === "snapshot-pool")?.value;
+    if (!pool) {
+      const hint = "Turn them on with kelp config set controller snapshot-pool POOL.";
+      throw errorWithHint(EXIT_CODE.failure, "scheduled snapshots are off", hint);
+    }
+    await client.ready();
+    return await new SnapshotPool(client, findSnapshotPool(map, pool)).list();
+  });
+  await print(flags, snapshots, (_, options) => {
+    const rows = snapshots.map(({ createdMs, zxid, mapEpoch, size }) => [
+      formatTime(createdMs),
+      `0x${zxid.toString(16)}`,
+      `${mapEpoch}`,
+      formatBytes(size),
+    ]);
+    return rows.length === 0 ? ["no snapshots yet\n"] : formatTable(COLUMNS, rows, options);
+  });
+}

@@ -1,0 +1,40 @@
+/** Mutants of restore and disaster recovery (invariants C9 and C10). */
+import type { Mutant } from "../mutant.ts";
+
+const FENCE_TEST = "test/osd/daemon/recovery-fence.test.ts";
+const MAP_TEST = "test/admin/backup/recover-map.test.ts";
+
+export const RECOVERY_MUTANTS: readonly Mutant[] = [
+  {
+    name: "disaster/restored-member-joins-survivor",
+    invariant: "A restored monitor never joins the ensemble that it replaces.",
+    file: "monitor/paxos/bootstrap.ts",
+    find: "promise.round >= state.promise.round,",
+    replace: "promise.round >= 0,",
+    killedBy: { test: "test/monitor/paxos/bootstrap.test.ts", title: "do not join a survivor" },
+  },
+  {
+    name: "disaster/zxid-reused",
+    invariant: "A recovery resumes above every zxid that the OSDs know of.",
+    file: "monitor/backup/restore.ts",
+    find: "Math.max(tree.epoch, zxidEpoch(knownZxid))",
+    replace: "Math.max(tree.epoch, 0 * knownZxid)",
+    killedBy: { test: "test/monitor/backup/restore.test.ts", title: "raises the zxid" },
+  },
+  {
+    name: "disaster/old-monitors-accepted",
+    invariant: "An OSD that has joined a recovery rejects the monitors that it replaced.",
+    file: "osd/daemon/recovery-fence.ts",
+    find: "latestZxid < joinedZxid",
+    replace: "latestZxid < 0",
+    killedBy: { test: FENCE_TEST, title: "rejects monitors" },
+  },
+  {
+    name: "disaster/last-interval-ignored",
+    invariant: "After a recovery, peering assumes that the last interval accepted writes.",
+    file: "admin/backup/recover-map.ts",
+    find: "await publish(withOsds(map, alive),",
+    replace: "await publish(withOsds(map, alive.slice(1)),",
+    killedBy: { test: MAP_TEST, title: "epoch by epoch" },
+  },
+];
