@@ -19,7 +19,7 @@ import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { optional, u32, u53 } from "../../cluster/wire/codec.ts";
 import { createRegistry, type MessageOf, messageBody } from "../../cluster/wire/registry.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
-import { parseConnectString } from "../../cluster/zookeeper/client/connect-string.ts";
+import { listEnsembleServers } from "../../cluster/zookeeper/client/ensemble-config.ts";
 import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
 import { ByteReader } from "./byte-source.ts";
 import { CheckpointReader } from "./checkpoint-reader.ts";
@@ -195,7 +195,7 @@ export class BackupDownload implements AsyncIterable<Uint8Array> {
 
   async #tryEachServer<T>(attempt: (server: string) => Promise<T>): Promise<T> {
     const problems: string[] = [];
-    for (const server of parseConnectString(this.#source.coordinator).servers) {
+    for (const server of listEnsembleServers(this.#source.client, this.#source.coordinator)) {
       try {
         return await attempt(server);
       } catch (error) {

@@ -8,6 +8,7 @@ import { syncDirectory } from "../../cluster/kv/durable-directory.ts";
 import { type RestoredTree, writeRestoredTree } from "../backup/restore.ts";
 import type { ZooCfg } from "../config/zoo-cfg.ts";
 import { TreeStateMachine } from "../core/tree-state-machine.ts";
+import { decodeChange } from "../paxos/membership.ts";
 import { recoverReplica } from "../replica/storage.ts";
 import type { Tree } from "../tree/state.ts";
 import { openStore } from "./monitor-process.ts";
@@ -27,7 +28,8 @@ export async function readStoppedTree(cfg: ZooCfg): Promise<Tree> {
     const stateMachine = new TreeStateMachine();
     const { entries, applied } = (await recoverReplica(store, stateMachine)).consensus;
     for (const { slot, entry } of entries) {
-      if (slot <= applied || stateMachine.apply(slot, entry.value)?.isNewer !== true) continue;
+      const batch = decodeChange(entry.value)?.batch ?? entry.value;
+      if (slot <= applied || stateMachine.apply(slot, batch)?.isNewer !== true) continue;
       throw new ClusterError("PROGRAM_OUTDATED", `a newer version of Kelp wrote slot ${slot}`);
     }
     return stateMachine.tree;

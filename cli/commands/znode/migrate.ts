@@ -1,6 +1,6 @@
 /** The actions of `kelp znode export` and `import`: files, pipes, progress and summaries. */
 import { randomBytes } from "node:crypto";
-import { type FileHandle, open, rename, rm, stat, writeFile } from "node:fs/promises";
+import { type FileHandle, open, rm, stat, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { formatBytes, formatCount, formatQuantity } from "../../../cluster/base/format.ts";
@@ -8,6 +8,7 @@ import { Chroot, parseConnectString } from "../../../cluster/zookeeper/client/co
 import { JUTE_MAXBUFFER } from "../../../cluster/zookeeper/protocol/packets.ts";
 import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import { toFileError } from "../../args/map-file.ts";
+import { writeOutputFile } from "../../args/output-file.ts";
 import { type ConnectionFlags, resolveServer, withClient } from "../../connect/zookeeper.ts";
 import { formatJsonLine, type OutputFlags, writeOutAsync } from "../../output/output.ts";
 import { Progress } from "../../output/progress.ts";
@@ -62,20 +63,12 @@ async function writeToStdout(chunks: AsyncIterable<Uint8Array>): Promise<void> {
   throw new CommandError(EXIT_CODE.failure, "standard output was closed during the export");
 }
 
-/** Renames a complete, synced file into place, so that a failed export keeps an earlier one. */
 async function writeToFile(file: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
   const existing = await stat(file).catch(() => undefined);
   if (existing?.isFile() === false || file.startsWith("/dev/std")) {
     throw usageError(`${file} is not a regular file; use - to write to standard output`);
   }
-  const temporary = `${file}.${randomBytes(4).toString("hex")}.part`;
-  try {
-    await writeFile(temporary, chunks, { flag: "wx", mode: FILE_MODE, flush: true });
-    await rename(temporary, file);
-  } catch (error) {
-    await rm(temporary, { force: true });
-    throw toFileError(file, error);
-  }
+  await writeOutputFile(file, chunks);
 }
 
 export interface ImportFlags extends ConnectionFlags, OutputFlags {

@@ -1,5 +1,6 @@
 /** A client's view of /zookeeper/config: the servers of the ensemble and their client addresses. */
 import { decodeUtf8Lossy } from "../../base/bytes.ts";
+import { parseConnectString } from "./connect-string.ts";
 
 export const CONFIG_PATH = "/zookeeper/config";
 
@@ -57,4 +58,13 @@ export function reconfiguredServers({
   return version !== 0 && usable.length > 0 && usable.length === servers.length
     ? usable
     : undefined;
+}
+
+/** Returns the client addresses of the current members, or else those of the connect string. */
+export function listEnsembleServers(
+  { ensemble }: { readonly ensemble: EnsembleConfig },
+  connectString: string,
+): readonly string[] {
+  const members = reconfiguredServers(ensemble)?.map(({ address }) => address);
+  return members ?? parseConnectString(connectString).servers;
 }
