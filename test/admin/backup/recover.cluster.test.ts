@@ -3,7 +3,7 @@ import { randomBytes } from "node:crypto";
 import { existsSync } from "node:fs";
 import { readFile, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { beforeEach, expect, onTestFinished, test } from "vitest";
+import { beforeEach, expect, test } from "vitest";
 import { openExtract } from "../../../admin/backup/osd-extract.ts";
 import { PART_BYTES, SnapshotPool } from "../../../admin/backup/snapshot-pool.ts";
 import { withCluster } from "../../../cli/connect/coordinator.ts";
@@ -14,10 +14,12 @@ import { readLatestMap } from "../../../cluster/coordination/map-reader.ts";
 import { incPath } from "../../../cluster/coordination/paths.ts";
 import { BackupDownload } from "../../../monitor/backup/backup-service.ts";
 import { runInProcess } from "../../cli/kelp-command.ts";
+import { useCleanup } from "../../support/cleanup.ts";
 import { spawnKelp } from "../../support/cluster/daemon.ts";
 import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
 
 const files = useTemporaryDirectory(beforeEach);
+const cleanUp = useCleanup();
 const dir = join(files, "cluster");
 const keyFile = join(dir, "key");
 const monitorStore = join(dir, "mon.1", "kelp");
@@ -32,7 +34,7 @@ async function kelp(...args: string[]): Promise<string> {
 
 async function start() {
   const cluster = await startCluster({ directory: dir });
-  onTestFinished(() => cluster.stop());
+  cleanUp(() => cluster.stop());
   await cluster.waitForClean();
   return cluster;
 }
@@ -110,10 +112,10 @@ test("recovers from extracts, with a lagging OSD, and then rejects the old monit
   await rm(monitorStore, { recursive: true });
   await rename(join(files, "old-monitor"), monitorStore);
   const monitor = spawnKelp(["monitor", "--config", join(dir, "mon.1", "zoo.cfg")]);
-  onTestFinished(() => monitor.kill());
+  cleanUp(() => monitor.kill());
   const location = ["--coordinator", second.zookeeper, "--key-file", keyFile];
   const osd = spawnKelp(["osd", "run", "--dir", join(dir, "osd.0"), ...location]);
-  onTestFinished(() => osd.kill());
+  cleanUp(() => osd.kill());
   expect((await osd.waitForExit()).stderr).toContain("was replaced by kelp cluster recover");
 });
 

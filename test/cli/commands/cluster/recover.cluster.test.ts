@@ -5,11 +5,12 @@ import { readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { S3 } from "@aws-sdk/client-s3";
-import { beforeEach, expect, onTestFinished, test } from "vitest";
+import { beforeEach, expect, test } from "vitest";
 import { withCluster } from "../../../../cli/connect/coordinator.ts";
 import type { ConnectionInfo } from "../../../../cli/local-cluster/banner.ts";
 import type { HealthReport } from "../../../../cluster/message/query.ts";
 import { type Acl, PERMS } from "../../../../cluster/zookeeper/protocol/acl.ts";
+import { useCleanup } from "../../../support/cleanup.ts";
 import { spawnKelp } from "../../../support/cluster/daemon.ts";
 import { waitFor } from "../../../support/cluster/wait.ts";
 import { KELP_SCRIPT } from "../../../support/kelp-script.ts";
@@ -30,6 +31,7 @@ const FOREIGN_ACL: Acl[] = [
 ];
 
 const dir = useTemporaryDirectory(beforeEach);
+const cleanUp = useCleanup();
 const pattern = randomBytes(OBJECT_BYTES + MIB);
 
 interface Credentials {
@@ -50,7 +52,7 @@ async function kelp(...args: string[]): Promise<string> {
 
 async function up(...args: string[]) {
   const agent = spawnKelp(["up", "--json", "--port", "0", "--dir", dir, ...args]);
-  onTestFinished(() => agent.kill("SIGINT"), 60_000);
+  cleanUp(() => agent.kill("SIGINT"));
   const { s3 }: ConnectionInfo = JSON.parse(await agent.waitForLine(/^\{/));
   /** Kills every daemon. The agent is suspended first, so that it cannot restart them. */
   const crash = async (): Promise<void> => {
@@ -65,7 +67,7 @@ async function up(...args: string[]) {
 function connect(endpoint: string, { accessKey, secretKey }: Credentials): S3 {
   const credentials = { accessKeyId: accessKey, secretAccessKey: secretKey };
   const s3 = new S3({ endpoint, region: "us-east-1", forcePathStyle: true, credentials });
-  onTestFinished(() => s3.destroy());
+  cleanUp(() => s3.destroy());
   return s3;
 }
 

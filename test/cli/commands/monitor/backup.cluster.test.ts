@@ -3,7 +3,7 @@ import { randomBytes } from "node:crypto";
 import { existsSync } from "node:fs";
 import { mkdir, readdir, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { beforeEach, expect, onTestFinished, test } from "vitest";
+import { beforeEach, expect, test } from "vitest";
 import { SILENT_LOG } from "../../../../cluster/base/log.ts";
 import { openCoordinator } from "../../../../cluster/coordination/identity.ts";
 import { createKeyFile } from "../../../../cluster/coordination/key-file.ts";
@@ -13,12 +13,14 @@ import { BackupDownload, MAX_BACKUPS } from "../../../../monitor/backup/backup-s
 import { decodeSnapshot, deriveWrappingKey } from "../../../../monitor/backup/snapshot-file.ts";
 import { readMonitorConfig, runMonitor } from "../../../../monitor/daemon/monitor-process.ts";
 import { unpackBytes } from "../../../../monitor/tree/znode.ts";
+import { useCleanup } from "../../../support/cleanup.ts";
 import { waitFor } from "../../../support/cluster/wait.ts";
 import { freePorts } from "../../../support/free-ports.ts";
 import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
 import { runInProcess } from "../../kelp-command.ts";
 
 const directory = useTemporaryDirectory(beforeEach);
+const cleanUp = useCleanup();
 const keyFile = join(directory, "key");
 const file = join(directory, "snapshot");
 let key: Uint8Array;
@@ -53,13 +55,13 @@ async function start(...ids: number[]) {
   for (const id of ids) {
     await runMonitor({ ...options, config: await readMonitorConfig(configOf(id)) });
   }
-  onTestFinished(() => shutdown.close());
+  cleanUp(() => shutdown.close());
   return { failures, stop: () => shutdown.close() };
 }
 
 function connect(coordinator: string) {
   const client = openCoordinator({ coordinator, key, ...DEFAULT_MACHINE });
-  onTestFinished(() => client.close());
+  cleanUp(() => client.close());
   return client;
 }
 
