@@ -129,7 +129,7 @@ function processPacket(
   const parsed = { xid, op, body, receivedAtMs: nowMs };
   const route = routeOf(op);
   if (route !== "auth" && route !== "sasl" && !maySendRequests(state, client)) {
-    rejectUnauthenticated(state, client, parsed);
+    rejectUnauthenticated(state, client, { ...parsed, xid: int32At(packet, 0) });
     return;
   }
   if (hasLocalSession(client) && (isWrite(op) || route === "sync")) {
