@@ -16,7 +16,7 @@ const GROUPS = ["osd", "pool", "crush", "upmap", "flag", "blocklist", "pg", "und
 
 /** The commands in GROUPS that leave the map alone, or that run a daemon which changes it. */
 const WITHOUT_DRY_RUN = {
-  osd: "run mkfs fsck corrupt start tree ls info df ok-to-stop safe-to-destroy",
+  osd: "run mkfs fsck extract corrupt start tree ls info df ok-to-stop safe-to-destroy",
   pool: "ls df get",
   crush: "ls get-map export compile decompile test tree diff serve-vectors",
   "crush rule": "ls dump",
