@@ -25,7 +25,7 @@ function readMiB(pid: number, file: string, kibibytes: RegExp): number {
   return Number(kibibytes.exec(readProc(`/proc/${pid}/${file}`))?.[1]) / 1024;
 }
 
-/** Calls `sample` once at the start and then periodically while `work` runs. */
+/** Calls `sample` before, periodically during and after `work`. */
 export async function sampleDuring(
   sample: () => number,
   work: () => Promise<unknown>,
@@ -33,7 +33,7 @@ export async function sampleDuring(
   const samples = [sample()];
   const timer = setInterval(() => samples.push(sample()), SAMPLE_MS);
   await work().finally(() => clearInterval(timer));
-  return samples;
+  return [...samples, sample()];
 }
 
 /** Returns the other processes whose command line contains the text. */
