@@ -230,7 +230,7 @@ export class PaxosChecker implements MessageObserver {
     const term = this.#terms.get(round);
     if (term === undefined) return;
     const problem =
-      this.#membershipProblem(term, slot, value) ??
+      this.#membershipProblem(term, slot, { round, value }) ??
       this.#proposalProblem(term, slot, { round, value });
     if (problem !== undefined) {
       this.#fail(from, `proposed a value for slot ${slot} in round ${round} that ${problem}`);
@@ -239,10 +239,19 @@ export class PaxosChecker implements MessageObserver {
   }
 
   /** Checks the rules of invariant M10, and records the round's change. */
-  #membershipProblem(term: LeaderTerm, slot: number, value: Uint8Array): string | undefined {
+  #membershipProblem(
+    term: LeaderTerm,
+    slot: number,
+    { round, value }: LogEntry,
+  ): string | undefined {
     if (slot <= term.baseSlot) return undefined;
+    // A deposed leader cannot know of a change that a later round chose. Its proposals cannot be
+    // chosen, which `applying` checks.
     const hasPassedChange = this.changes.some(
-      (each) => each.slot > term.baseSlot && each.slot < slot,
+      (each) =>
+        each.slot > term.baseSlot &&
+        each.slot < slot &&
+        (this.#committed.get(each.slot)?.round ?? 0) <= round,
     );
     if (slot > term.changeSlot || hasPassedChange) return "follows a membership change";
     const change = decodeChange(value)?.membership;
