@@ -49,6 +49,10 @@ export function errorWithHint(exitCode: ExitCode, problem: string, hint: string,
   return new CommandError(exitCode, `${problem}\n  ${hint}`, cause && { cause });
 }
 
+export function usageError(message: string): CommandError {
+  return new CommandError(EXIT_CODE.usage, message);
+}
+
 export function isSystemError(error: unknown): error is NodeJS.ErrnoException {
   return error instanceof Error && "syscall" in error;
 }

@@ -12,7 +12,7 @@ const MAX_RECOVERIES = 256;
 const recovery = record({
   /** The first zxid of the recovered tree. Identifies and orders recoveries. */
   zxid: u53,
-  /** The newest map epoch that the recovery found. Later epochs of the old monitors are void. */
+  /** The newest map epoch that the recovery found. Later epochs of the old monitors are discarded. */
   mapEpoch: epochCodec,
 });
 export type Recovery = TypeOf<typeof recovery>;

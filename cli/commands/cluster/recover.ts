@@ -16,7 +16,7 @@ import { restoreTree } from "../../../monitor/backup/restore.ts";
 import { decodeSnapshot, deriveWrappingKey } from "../../../monitor/backup/snapshot-file.ts";
 import { readZooCfg } from "../../../monitor/daemon/monitor-process.ts";
 import { restoreStore } from "../../../monitor/daemon/store-backup.ts";
-import { CommandError, EXIT_CODE, errorWithHint } from "../../args/errors.ts";
+import { type CommandError, EXIT_CODE, errorWithHint, usageError } from "../../args/errors.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
 import { KEY_FILE_VARIABLE, withCluster } from "../../connect/coordinator.ts";
 import type { MapFlags } from "../../connect/latest-map.ts";
@@ -185,8 +185,4 @@ async function withExtracts<T>(
 
 function refusal(problem: string, hint: string): CommandError {
   return errorWithHint(EXIT_CODE.rejected, `${problem}; nothing was changed`, hint);
-}
-
-function usageError(message: string): CommandError {
-  return new CommandError(EXIT_CODE.usage, message);
 }

@@ -9,6 +9,7 @@ import type { MapFlags } from "../../connect/latest-map.ts";
 import { withOsds } from "../../connect/osd-access.ts";
 import { print } from "../../output/output.ts";
 import { formatTable, RIGHT } from "../../output/table.ts";
+import { formatZxid } from "../monitor/backup.ts";
 
 const COLUMNS = [
   { title: "CREATED (UTC)" },
@@ -32,7 +33,7 @@ export async function listSnapshots(flags: MapFlags): Promise<void> {
   await print(flags, snapshots, (_, options) => {
     const rows = snapshots.map(({ createdMs, zxid, mapEpoch, size }) => [
       formatTime(createdMs),
-      `0x${zxid.toString(16)}`,
+      formatZxid(zxid),
       `${mapEpoch}`,
       formatBytes(size),
     ]);

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { formatBytes, formatCount, formatQuantity } from "../../../cluster/base/format.ts";
 import { Chroot, parseConnectString } from "../../../cluster/zookeeper/client/connect-string.ts";
 import { JUTE_MAXBUFFER } from "../../../cluster/zookeeper/protocol/packets.ts";
-import { CommandError, EXIT_CODE } from "../../args/errors.ts";
+import { CommandError, EXIT_CODE, usageError } from "../../args/errors.ts";
 import { toFileError } from "../../args/map-file.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
 import { type ConnectionFlags, resolveServer, withClient } from "../../connect/zookeeper.ts";
@@ -159,8 +159,4 @@ function withTransfer<T>(
       current?.bar.clear();
     }
   });
-}
-
-function usageError(message: string): CommandError {
-  return new CommandError(EXIT_CODE.usage, message);
 }
