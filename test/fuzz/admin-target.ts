@@ -110,7 +110,27 @@ function optionalRequests(name: string): Record<string, Draft> {
   };
 }
 
-export function adminTarget(address: string, credentials: Credentials): Target {
+/** Returns the headers that the dashboard sends after it has signed in. */
+async function signIn(address: string, { accessKey, secretKey }: Credentials) {
+  const origin = `http://${address}`;
+  const body = JSON.stringify({ accessKey, secretKey });
+  const response = await fetch(`${origin}/v1/session`, {
+    method: "POST",
+    headers: { origin },
+    body,
+  });
+  if (!response.ok) throw new Error(`cannot sign in: ${await response.text()}`);
+  const { csrfToken } = (await response.json()) as { csrfToken: string };
+  const cookies = response.headers.getSetCookie().map((each) => each.split(";")[0]);
+  return { host: address, origin, cookie: cookies.join("; "), "x-csrf-token": csrfToken };
+}
+
+export async function adminTarget(address: string, credentials: Credentials): Promise<Target> {
+  const browserHeaders = Object.entries(await signIn(address, credentials));
+  const fromBrowser = (draft: Draft): Draft => ({
+    ...draft,
+    headers: [...draft.headers.filter(([name]) => name !== "host"), ...browserHeaders],
+  });
   return {
     weight: 4,
     requiredOperations: Object.keys(adminRequests("")),
@@ -123,8 +143,12 @@ export function adminTarget(address: string, credentials: Credentials): Target {
           for (const [operation, valid] of Object.entries(requests)) {
             const prng = forkPrng(sessionPrng);
             const chance = (probability: number) => round > 0 && randomChance(prng, probability);
-            const draft = chance(0.6) ? mutateDraft(prng, valid, DICTIONARY) : valid;
-            const scheme = chance(0.1) ? randomPick(prng, ["anonymous", "v2"] as const) : "v4";
+            // All fuzz sessions share one sign-in, so they must not sign out with its cookie.
+            const hasCookie = operation !== "AdminSignOut" && chance(0.3);
+            const intact = hasCookie ? fromBrowser(valid) : valid;
+            const draft = chance(0.6) ? mutateDraft(prng, intact, DICTIONARY) : intact;
+            const usual = hasCookie ? "anonymous" : "v4";
+            const scheme = chance(0.1) ? randomPick(prng, ["anonymous", "v2"] as const) : usual;
             const signed = sign(prng, draft, scheme, { ...credentials, nowMs: Date.now() });
             const wire = chance(0.1) ? frameMalformed(prng, signed) : frame(prng, signed);
             yield { operation, bytes: wire.bytes, send: () => connection.send(wire) };

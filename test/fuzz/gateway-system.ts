@@ -36,7 +36,7 @@ export async function startGatewaySystem(onFailure: (reason: string) => void): P
   const [s3 = "", admin = ""] = gateway.firstLine.match(/127\.0\.0\.1:\d+/g) ?? [];
   const credentials = { accessKey: user.accessKey, secretKey: user.secretKey.reveal() };
   return {
-    targets: [adminTarget(admin, credentials), s3Target(s3, credentials)],
+    targets: [await adminTarget(admin, credentials), s3Target(s3, credentials)],
     async stop() {
       await gateway.stop();
       await cluster.stop().catch((error) => onFailure(`a cluster daemon failed: ${error.stack}`));

@@ -46,4 +46,20 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
       title: "once the check fails",
     },
   },
+  {
+    name: "controller/undo-reverts-state",
+    invariant: "An undo reverts configuration, never cluster state.",
+    file: "cluster/map/undo.ts",
+    find: "changes.filter(({ section }) => sectionOf(section).isUndoable)",
+    replace: "changes",
+    killedBy: { test: "test/cluster/map/undo.test.ts", title: "keeps state changes" },
+  },
+  {
+    name: "controller/undo-overwrites-later-change",
+    invariant: "An undo is rejected if a value that it restores has changed since.",
+    file: "cluster/map/undo.ts",
+    find: "if (isSame(section.valueOf(map, key), after)) continue;",
+    replace: "continue;",
+    killedBy: { test: "test/cluster/map/undo.test.ts", title: "cannot be undone twice" },
+  },
 ];
