@@ -14,7 +14,7 @@ import {
 const cluster = (names: string): string[] => names.split(" ").map((name) => `cluster/${name}`);
 
 /** The libraries that every daemon may use. */
-const COMMON = cluster("base wire config net runtime map message zookeeper coordination");
+const COMMON = cluster("base wire config net auth runtime map message zookeeper coordination");
 
 const LIBRARIES = ["crush", ...COMMON, ...cluster("kv balancer client placement-bench")];
 const DAEMONS = ["monitor", "osd", "gateway"];
@@ -26,7 +26,8 @@ const LAYERS: Layers = {
   "cluster/config": cluster("base"),
   "cluster/kv": cluster("base wire"),
   "cluster/net": cluster("base wire"),
-  "cluster/runtime": cluster("base wire config kv net"),
+  "cluster/auth": cluster("base wire net"),
+  "cluster/runtime": cluster("base wire config kv net auth"),
   "cluster/map": ["crush", ...cluster("base wire")],
   "cluster/balancer": ["crush", ...cluster("base map")],
   "cluster/placement-bench": ["crush", ...cluster("base map balancer")],

@@ -58,7 +58,7 @@ export class Access {
   }
 
   deriveSecret(purpose: string): string {
-    const hmac = createHmac("sha256", this.#context.options.key);
+    const hmac = createHmac("sha256", this.#context.options.keyring.clusterKey);
     return hmac.update(`admin API ${purpose}`).digest("hex");
   }
 

@@ -128,7 +128,10 @@ function addPresignRoute(routes: RouteContext): void {
       if (gateway === undefined) throw noGateway();
       const query = { ...target.query };
       if (shareSeconds === undefined && access.callerOf(request).session !== undefined) {
-        query[ORIGIN_TOKEN_PARAMETER] = signOrigin(context.options.key, access.originOf(request));
+        query[ORIGIN_TOKEN_PARAMETER] = signOrigin(
+          context.options.keyring,
+          access.originOf(request),
+        );
       }
       const validity = { nowMs: Date.now(), expiresSeconds: shareSeconds ?? PRESIGNED_SECONDS };
       const credentials = selectCredentials(routes, request, user);

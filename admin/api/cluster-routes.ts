@@ -258,7 +258,7 @@ async function runOnAgent(
     const advice = "This needs kelp up. In other clusters, start and stop kelp osd run yourself.";
     throw new ApiError(409, "NoAgent", advice);
   }
-  const endpoint = { ...agent, key: context.options.key };
+  const endpoint = { ...agent, keyring: context.options.keyring };
   const response = await requestAgent(endpoint, message, AGENT_TIMEOUT_MS);
   if (response?.type === "agentError") throw new ApiError(409, "Rejected", response.message);
   if (response?.type !== "agentDone") {

@@ -1,12 +1,15 @@
 /** The admin API's connections to the coordinator, the controller and the OSDs. */
+
 import { randomBytes } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
+import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
 import { peerName } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { ClusterClient } from "../../cluster/client/cluster-client.ts";
 import { openControllerClient } from "../../cluster/coordination/client-messenger.ts";
 import type { ControllerClient } from "../../cluster/coordination/controller-client.ts";
+import { startKeyringUpkeep } from "../../cluster/coordination/credential-upkeep.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { type DaemonKind, RegistrationWatch } from "../../cluster/coordination/registration.ts";
 import type { ControllerMessage, ControllerMessageOf } from "../../cluster/message/controller.ts";
@@ -15,6 +18,7 @@ import { createDeferredMessenger } from "../../cluster/runtime/deferred-messenge
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import type { Metrics } from "../../cluster/runtime/metrics.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
+import { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { Buckets } from "../../gateway/store/buckets.ts";
 import { withRequestTimeout } from "../../gateway/store/operation.ts";
@@ -33,7 +37,7 @@ const STARTUP_TIMEOUT_MS = 3_000;
 
 export interface ContextOptions {
   readonly coordinator: string;
-  readonly key: Uint8Array;
+  readonly keyring: Keyring;
   readonly listen: string;
   readonly publicUrl?: string | undefined;
   readonly log: Log;
@@ -65,19 +69,20 @@ export class AdminContext {
   #storage: Storage | undefined;
 
   constructor(options: ContextOptions) {
-    const { coordinator, key, log, fail } = options;
-    const client = openCoordinator({ ...DEFAULT_MACHINE, coordinator, key, log });
+    const { coordinator, keyring, log, fail } = options;
+    const client = openCoordinator({ ...DEFAULT_MACHINE, coordinator, keyring, log });
     client.followEnsemble();
-    const seal = new UserSeal(key);
+    startKeyringUpkeep(client, { keyring, log, fail, shutdown: new Shutdown(log) }).catch(fail);
+    const seal = new UserSeal(keyring);
     this.options = options;
     this.zookeeper = client;
     this.users = new UserDirectory({ client, seal, log, onFailure: fail });
     this.userStore = new UserStore({ client, seal, randomBytes });
-    this.signIns = new SignIns(client, key);
+    this.signIns = new SignIns(client, keyring);
     this.gateways = this.#watch("gateway");
     this.dashboards = this.#watch("dashboard");
     this.agents = this.#watch("agent");
-    this.#controller = openControllerClient({ client, key }).controller;
+    this.#controller = openControllerClient({ client, keyring }).controller;
   }
 
   async loaded(): Promise<void> {
@@ -129,11 +134,11 @@ export class AdminContext {
   }
 
   #createStorage(pools: GatewayPools): Storage {
-    const { key: clusterKey, log, fail } = this.options;
+    const { keyring, log, fail } = this.options;
     const newId = () => toHex(randomBytes(8));
     const name = peerName(`client.${newId()}`);
     const registry = clientRegistry;
-    const { attach } = createDeferredMessenger({ name, clusterKey, registry, log, fail });
+    const { attach } = createDeferredMessenger({ name, keyring, registry, log, fail });
     const clock = realClock;
     const client = new ClusterClient({
       client: this.zookeeper,

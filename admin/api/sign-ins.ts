@@ -5,7 +5,9 @@
  * A znode is named by an HMAC of its token, so reading the tree reveals no token. A token stops
  * working when its access key is revoked, even if that key is created again with another secret.
  */
+
 import { createHmac, randomBytes } from "node:crypto";
+import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { SIGN_INS_PATH } from "../../cluster/coordination/paths.ts";
 import { readExistingNodes } from "../../cluster/coordination/read-many.ts";
 import { encode, record, str, tryDecode, u53 } from "../../cluster/wire/codec.ts";
@@ -37,7 +39,7 @@ export class SignIns {
   readonly #client: ZooKeeperClient;
   readonly #clusterKey: Uint8Array;
 
-  constructor(client: ZooKeeperClient, clusterKey: Uint8Array) {
+  constructor(client: ZooKeeperClient, { clusterKey }: Keyring) {
     this.#client = client;
     this.#clusterKey = clusterKey;
   }

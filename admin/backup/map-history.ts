@@ -1,5 +1,7 @@
 /** Reads and repairs the map's incrementals in the coordinator, using the copies that OSDs keep. */
+
 import { randomBytes } from "node:crypto";
+import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { type Epoch, epoch, peerName } from "../../cluster/base/ids.ts";
@@ -73,7 +75,7 @@ export interface RepairReport {
  * the next checkpoint or of the newest map.
  */
 export async function repairIncrementals(
-  { client, key }: { readonly client: ZooKeeperClient; readonly key: Uint8Array },
+  { client, keyring }: { readonly client: ZooKeeperClient; readonly keyring: Keyring },
   offered: readonly EpochRecord[],
 ): Promise<RepairReport> {
   await client.sync(PATHS.mapEpoch);
@@ -87,7 +89,7 @@ export async function repairIncrementals(
   if (bases.length === 0) bases.push(EMPTY_MAP);
   const osds = latestOsds(bases.at(-1) ?? EMPTY_MAP, stored);
   const findReplacement = async (map: OsdMap): Promise<EpochRecord | undefined> =>
-    offered.find((record) => tryApply(map, record)) ?? (await fetchFromOsds(map, osds, key));
+    offered.find((record) => tryApply(map, record)) ?? (await fetchFromOsds(map, osds, keyring));
   const repaired: Epoch[] = [];
   const unavailable: Epoch[] = [];
   for (const [index, base] of bases.entries()) {
@@ -127,9 +129,9 @@ function latestOsds(base: OsdMap, stored: Incrementals): OsdMap["osds"] {
 async function fetchFromOsds(
   map: OsdMap,
   osds: OsdMap["osds"],
-  key: Uint8Array,
+  keyring: Keyring,
 ): Promise<EpochRecord | undefined> {
-  const messenger = createClientMessenger<ControllerMessage>(key, {
+  const messenger = createClientMessenger<ControllerMessage>(keyring, {
     registry: controllerRegistry,
     handler: {
       receive: () => {},

@@ -5,12 +5,13 @@
  * ordinary client. The result is a new snapshot. Nothing on disk changes, so the caller can still
  * refuse on the basis of the report.
  */
+import { Keyring } from "../../cluster/auth/keyring.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import type { Epoch, OsdId } from "../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
 import { initCluster } from "../../cluster/coordination/cluster-node.ts";
-import { deriveCoordinatorIdentity, openCoordinator } from "../../cluster/coordination/identity.ts";
+import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { PATHS, SIGN_INS_PATH } from "../../cluster/coordination/paths.ts";
 import { appendRecovery } from "../../cluster/coordination/recoveries.ts";
 import { MemoryStore } from "../../cluster/kv/memory-store.ts";
@@ -30,11 +31,7 @@ import {
 } from "../../gateway/users/user-journal.ts";
 import { CheckpointReader } from "../../monitor/backup/checkpoint-reader.ts";
 import { restoreTree, writeRestoredTree } from "../../monitor/backup/restore.ts";
-import {
-  deriveWrappingKey,
-  encodeSnapshot,
-  type Snapshot,
-} from "../../monitor/backup/snapshot-file.ts";
+import { encodeSnapshot, type Snapshot } from "../../monitor/backup/snapshot-file.ts";
 import { parseZooCfg } from "../../monitor/config/zoo-cfg.ts";
 import { runMonitor } from "../../monitor/daemon/monitor-process.ts";
 import { lastZxid } from "../../monitor/tree/state.ts";
@@ -48,7 +45,7 @@ const USER_REVISION_MARGIN = 1_000_000;
 const SESSION_TIMEOUT_MS = 600_000;
 
 export interface RecoveryInput {
-  readonly key: Uint8Array;
+  readonly keyring: Keyring;
   readonly extracts: readonly OsdExtract[];
   /** Without a snapshot, only the map is recovered. */
   readonly snapshot: Snapshot | undefined;
@@ -78,7 +75,7 @@ export interface RecoveredCluster {
 }
 
 export async function recoverCluster(input: RecoveryInput): Promise<RecoveredCluster> {
-  const { key, extracts, snapshot, chroot } = input;
+  const { keyring, extracts, snapshot, chroot } = input;
   const { clock } = DEFAULT_MACHINE;
   const cluster = checkSameCluster(extracts);
   if (snapshot !== undefined && snapshot.tree.znodes.find(chroot + PATHS.cluster) === undefined) {
@@ -93,8 +90,8 @@ export async function recoverCluster(input: RecoveryInput): Promise<RecoveredClu
   const store = new MemoryStore();
   await writeRestoredTree(store, restored);
   const { lastWritten, ...outcome } = await withMonitor(store, input, async (client) => {
-    const access = { client, acl: deriveCoordinatorIdentity(key).acl };
-    const found = await initCluster(client, { id: cluster, wallMs: createdMs, acl: access.acl });
+    const access = { client, acl: client.aclFor(PATHS.map) };
+    const found = await initCluster(client, { id: cluster, wallMs: createdMs });
     if (found.cluster.id !== cluster) {
       const message = `the snapshot belongs to cluster ${found.cluster.id}, the OSDs to ${cluster}`;
       throw new ClusterError("CONFIG_INVALID", message);
@@ -116,7 +113,7 @@ export async function recoverCluster(input: RecoveryInput): Promise<RecoveredClu
   const info = { createdMs: source?.createdMs ?? createdMs, isRecovered: true };
   return {
     report: { cluster, osds, zxid, snapshot: source, ...outcome, ...dropped },
-    file: () => encodeSnapshot(checkpoint, info, [deriveWrappingKey(key)]),
+    file: () => encodeSnapshot(checkpoint, info, keyring),
   };
 }
 
@@ -168,11 +165,13 @@ async function invalidateCredentialCaches(client: ZooKeeperClient): Promise<void
 /** Runs a standalone monitor on `store`, on a free loopback port, and closes both afterwards. */
 async function withMonitor<T>(
   store: KvStore,
-  { key, chroot }: RecoveryInput,
+  { keyring: given, chroot }: RecoveryInput,
   body: (client: ZooKeeperClient) => Promise<T>,
 ): Promise<T> {
   const text = `dataDir=/\nclientPort=2181\nmaxSessionTimeout=${SESSION_TIMEOUT_MS}\n`;
   const cfg = { ...parseZooCfg({ path: "zoo.cfg", text }), maxTreeBytes: Number.MAX_SAFE_INTEGER };
+  // The recovered tree may have revoked the caller's credential, or it may have expired.
+  const keyring = new Keyring(given.clusterKey);
   const shutdown = new Shutdown(SILENT_LOG);
   let fail: (error: unknown) => void = () => {};
   const failed = new Promise<never>((_, reject) => {
@@ -182,13 +181,13 @@ async function withMonitor<T>(
     const { clientAddress } = await runMonitor({
       config: { cfg, member: { id: 1, client: { host: "127.0.0.1", port: 0 } } },
       store,
-      clusterKey: key,
+      keyring,
       version: "",
       log: SILENT_LOG,
       shutdown,
       fail,
     });
-    const session = { key, ...DEFAULT_MACHINE, sessionTimeoutMs: SESSION_TIMEOUT_MS };
+    const session = { keyring, ...DEFAULT_MACHINE, sessionTimeoutMs: SESSION_TIMEOUT_MS };
     if (chroot !== "") {
       const root = openCoordinator({ ...session, coordinator: clientAddress });
       const createChroot = async () => (await root.exists(chroot)) ?? ensurePath(root, chroot);

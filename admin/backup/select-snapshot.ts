@@ -1,10 +1,7 @@
 /** Finds the newest usable snapshot among the replicas on stopped OSDs. */
+import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
-import {
-  decodeSnapshot,
-  type Snapshot,
-  type WrappingKey,
-} from "../../monitor/backup/snapshot-file.ts";
+import { decodeSnapshot, type Snapshot } from "../../monitor/backup/snapshot-file.ts";
 import { lastZxid } from "../../monitor/tree/state.ts";
 import type { PartReplica } from "./osd-extract.ts";
 
@@ -26,7 +23,7 @@ export interface SnapshotSelection {
  */
 export async function selectSnapshot(
   parts: readonly PartReplica[],
-  key: WrappingKey,
+  keyring: Keyring,
 ): Promise<SnapshotSelection> {
   const labels = new Map(parts.map(({ label }) => [label.id, label]));
   for (const { label } of parts) if (label.manifest !== undefined) labels.set(label.id, label);
@@ -38,7 +35,7 @@ export async function selectSnapshot(
   for (const { id, createdMs, zxid, partCount } of candidates) {
     try {
       const replicas = parts.filter(({ label }) => label.id === id);
-      const decoded = await decodeSnapshot(readParts(replicas, partCount), key);
+      const decoded = await decodeSnapshot(readParts(replicas, partCount), keyring);
       // Labels are not authenticated.
       if (lastZxid(decoded.tree) !== zxid) throw invalid("its zxid differs from its label");
       snapshot = decoded;

@@ -10,7 +10,7 @@ import type { PoolId } from "../../cluster/base/ids.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
 import type { ClusterClient } from "../../cluster/client/cluster-client.ts";
 import { createClientMessenger } from "../../cluster/coordination/client-messenger.ts";
-import { JOB_REPORTS_PATH, PATHS } from "../../cluster/coordination/paths.ts";
+import { CREDENTIALS_PATH, JOB_REPORTS_PATH, PATHS } from "../../cluster/coordination/paths.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { jobReport } from "../../cluster/message/job-report.ts";
 import { clientRegistry } from "../../cluster/message/osd-op.ts";
@@ -42,7 +42,7 @@ export class SnapshotScheduler {
   #isStopped = false;
   /** The newest snapshot in `pool`, once that pool has been listed. */
   #known: { readonly pool: PoolId; readonly newest: StoredSnapshot | undefined } | undefined;
-  /** The zxid of the last change to users or configuration. Undefined after a watch has fired. */
+  /** The zxid of the last change to users, credentials or settings. Undefined after a watch has fired. */
   #changedZxid: Promise<number> | undefined;
   #failingSinceMs: number | undefined;
   #alert: Registration | undefined;
@@ -109,6 +109,7 @@ export class SnapshotScheduler {
     this.#changedZxid ??= Promise.all([
       this.#watchChanges(PATHS.user, 0),
       this.#watchChanges(PATHS.config, 2),
+      this.#watchChanges(CREDENTIALS_PATH, 0),
     ]).then((zxids) => Math.max(...zxids));
     return (await this.#changedZxid) > newest.zxid;
   }
@@ -132,7 +133,7 @@ export class SnapshotScheduler {
 
   /** The client is loaded and created on first use, which keeps it out of a monitor's startup. */
   async #openPool(pool: PoolId): Promise<SnapshotPool> {
-    const { client, key, log, fail } = this.#context;
+    const { client, keyring, log, fail } = this.#context;
     const { ClusterClient } = await import("../../cluster/client/cluster-client.ts");
     if (this.#isStopped) throw new ClusterError("INTERRUPTED", "the controller has stepped down");
     const osds: ClusterClient =
@@ -141,7 +142,7 @@ export class SnapshotScheduler {
         client,
         clock: client.clock,
         log,
-        attach: (handler) => createClientMessenger(key, { registry: clientRegistry, handler }),
+        attach: (handler) => createClientMessenger(keyring, { registry: clientRegistry, handler }),
         // The next attempt creates a new client, and reports the error if it persists.
         onFailure: () => {
           this.#osds = undefined;

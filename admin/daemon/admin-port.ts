@@ -11,6 +11,7 @@ import { type ChildProcess, fork } from "node:child_process";
 import { once } from "node:events";
 import { type AddressInfo, createServer, type Socket } from "node:net";
 import { hostname } from "node:os";
+import type { Keyring, TlsSettings } from "../../cluster/auth/keyring.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { registerDaemon } from "../../cluster/coordination/registration.ts";
@@ -30,7 +31,8 @@ export interface AdminSettings {
   /** The name of the daemon, such as "mon.1". */
   readonly name: string;
   readonly coordinator: string;
-  readonly key: Uint8Array;
+  readonly clusterKey: Uint8Array;
+  readonly tls: TlsSettings;
   /** `host:port`. Port 0 picks a free port. */
   readonly listen: string;
   /** The origin at which browsers reach this port through a reverse proxy. */
@@ -38,7 +40,9 @@ export interface AdminSettings {
   readonly logLevel: LogLevel;
 }
 
-export interface AdminPortOptions extends AdminSettings {
+export interface AdminPortOptions extends Omit<AdminSettings, "clusterKey" | "tls"> {
+  /** Must have the cluster key. */
+  readonly keyring: Keyring;
   /** The daemon's metrics, for `GET /v1/metrics`. */
   readonly metrics?: Pick<Metrics, "expose">;
   readonly log: Log;
@@ -110,7 +114,7 @@ class AdminChild {
   #watchdog: NodeJS.Timeout | undefined;
 
   constructor(options: AdminPortOptions) {
-    const { name, coordinator, key, listen, publicUrl, logLevel, metrics, log } = options;
+    const { name, coordinator, keyring, listen, publicUrl, logLevel, metrics, log } = options;
     this.#log = log;
     this.#process = fork(CHILD_MODULE, {
       execArgv: [],
@@ -133,9 +137,11 @@ class AdminChild {
         Promise.resolve(metrics?.expose()).then(send, () => send());
       }
     });
+    const { clusterKey, credential } = keyring;
+    const tls: TlsSettings = credential ? { ...keyring.tls, mode: "always" } : keyring.tls;
     this.#send({
       type: "start",
-      settings: { name, coordinator, key, listen, publicUrl, logLevel },
+      settings: { name, coordinator, clusterKey, tls, listen, publicUrl, logLevel },
     });
   }
 

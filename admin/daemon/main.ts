@@ -1,6 +1,8 @@
 /** The process that serves the admin API and the dashboard. admin-port.ts starts it. */
+
 import { EventEmitter, once } from "node:events";
 import type { Socket } from "node:net";
+import { Keyring } from "../../cluster/auth/keyring.ts";
 import { createLog } from "../../cluster/runtime/pino-log.ts";
 import { EXIT_FAILED } from "../../cluster/runtime/shutdown.ts";
 import { openContext } from "../api/context.ts";
@@ -14,6 +16,7 @@ async function serve(settings: AdminSettings): Promise<void> {
   const log = createLog({ name: `${settings.name}.admin`, level: settings.logLevel });
   const context = await openContext({
     ...settings,
+    keyring: new Keyring(settings.clusterKey, settings.tls),
     log,
     async readMetrics() {
       send({ type: "readMetrics" });

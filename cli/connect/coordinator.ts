@@ -2,15 +2,23 @@
  * Finds the cluster's coordinator (its monitors or an external ZooKeeper) and key, from options,
  * the environment or a `kelp up` data directory, and opens an authenticated session.
  */
+
 import type { Command } from "commander";
+import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { type ClusterIdentity, readCluster } from "../../cluster/coordination/cluster-node.ts";
+import {
+  loadRevocations,
+  renewIfDue,
+  unlockKeyring,
+} from "../../cluster/coordination/credential-upkeep.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
-import { readClusterKey } from "../../cluster/coordination/key-file.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import type { StatusListener } from "../../cluster/zookeeper/client/status-feed.ts";
+import { ignoreError, withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
 import { CommandError, EXIT_CODE } from "../args/errors.ts";
 import { DIRECTORY_HELP, findLocalCluster } from "../data-directory/data-directory.ts";
+import { openKeyring } from "./keyring.ts";
 import { waitForSession } from "./zookeeper.ts";
 
 export const COORDINATOR_VARIABLE = "KELP_COORDINATOR";
@@ -42,7 +50,7 @@ export function addClusterOptions(command: Command): Command {
       "connect string of the monitors or ZooKeeper, host:port,host:port/path " +
         `(default: $${COORDINATOR_VARIABLE})`,
     )
-    .option("--key-file <path>", `cluster key file (default: $${KEY_FILE_VARIABLE})`);
+    .option("--key-file <path>", `credential or cluster key (default: $${KEY_FILE_VARIABLE})`);
 }
 
 /**
@@ -68,9 +76,15 @@ export function resolveCluster(flags: CoordinatorFlags): ClusterLocation {
   throw new CommandError(EXIT_CODE.usage, `${missing.join("\n  ")}${hint}`);
 }
 
+/** For commands that need a key but no coordinator. */
+export function resolveKeyFile(flags: CoordinatorFlags): string {
+  const fromEnvironment = flags.dir === undefined ? process.env[KEY_FILE_VARIABLE] : undefined;
+  return flags.keyFile || fromEnvironment || resolveCluster(flags).keyFile;
+}
+
 export interface ClusterSession extends ClusterLocation {
   readonly client: ZooKeeperClient;
-  readonly key: Uint8Array;
+  readonly keyring: Keyring;
   readonly cluster: ClusterIdentity;
 }
 
@@ -81,10 +95,10 @@ export async function withCluster<T>(
   onStatus?: StatusListener,
 ): Promise<T> {
   const location = resolveCluster(flags);
-  const key = await readClusterKey(location.keyFile);
-  return await withSession({ ...location, key, onStatus }, async (client) => {
+  const keyring = await openKeyring(location.keyFile);
+  return await withSession({ ...location, keyring, onStatus }, async (client) => {
     const cluster = await readCluster(client);
-    if (cluster !== undefined) return await body({ ...location, client, key, cluster });
+    if (cluster !== undefined) return await body({ ...location, client, keyring, cluster });
     const hint =
       location.remedy === undefined
         ? "create one with kelp cluster init"
@@ -97,26 +111,36 @@ export async function withCluster<T>(
 }
 
 interface SessionOptions extends Omit<ClusterLocation, "keyFile"> {
-  readonly key: Uint8Array;
+  readonly keyring: Keyring;
   readonly onStatus?: StatusListener | undefined;
 }
 
 /** Runs `body` with a session authenticated by the key, without checking that a cluster exists. */
 export async function withSession<T>(
-  { coordinator, key, remedy, onStatus }: SessionOptions,
+  { coordinator, keyring, remedy, onStatus }: SessionOptions,
   body: (client: ZooKeeperClient) => Promise<T>,
 ): Promise<T> {
   const client = openCoordinator({
     coordinator,
-    key,
+    keyring,
     ...DEFAULT_MACHINE,
     renews: false,
     ...(onStatus === undefined ? {} : { onStatus }),
   });
   try {
     await waitForSession(client, { server: coordinator, flag: "--coordinator", remedy });
+    await prepareKeyring({ client, keyring });
     return await body(client);
   } finally {
     await client.close();
   }
+}
+
+async function prepareKeyring(session: Pick<ClusterSession, "client" | "keyring">): Promise<void> {
+  await unlockKeyring(session);
+  // A wrong key is reported later, with a better explanation.
+  await withRetries(session.client, () => ignoreError("NOAUTH", loadRevocations(session)));
+  await renewIfDue(session).catch((error: Error) => {
+    process.stderr.write(`kelp: cannot renew the certificate: ${error.message}\n`);
+  });
 }

@@ -1,10 +1,9 @@
 /** Shared startup code for the commands that run a daemon: logging, signals and fatal errors. */
 
 import { lookup } from "node:dns/promises";
-import { BlockList } from "node:net";
 import { type Command, Option } from "commander";
 import type { Log } from "../../cluster/base/log.ts";
-import { parseAddress } from "../../cluster/net/tcp.ts";
+import { isLoopbackHost, parseAddress } from "../../cluster/net/tcp.ts";
 import { createLog, LOG_LEVELS, type LogLevel } from "../../cluster/runtime/pino-log.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { exitOnSignals, Shutdown } from "../../cluster/runtime/shutdown.ts";
@@ -75,10 +74,6 @@ export async function runInForeground(
   }
 }
 
-const LOOPBACK = new BlockList();
-LOOPBACK.addSubnet("127.0.0.0", 8);
-LOOPBACK.addAddress("::1", "ipv6");
-
 interface ListenOptions {
   readonly coordinator: string;
   /** The flag that sets `address`, for the error message. */
@@ -106,5 +101,5 @@ export async function rejectLoopback({ coordinator, flag, address }: ListenOptio
 /** A name that does not resolve counts as remote. */
 async function isLoopback(address: string): Promise<boolean> {
   const found = await lookup(parseAddress(address).host).catch(() => undefined);
-  return found !== undefined && LOOPBACK.check(found.address, found.family === 6 ? "ipv6" : "ipv4");
+  return found !== undefined && isLoopbackHost(found.address);
 }

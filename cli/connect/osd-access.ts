@@ -58,7 +58,7 @@ export async function withOsds<T>(
 }
 
 export async function withClusterClient<T>(
-  { client: zookeeper, key }: Pick<ClusterSession, "client" | "key">,
+  { client: zookeeper, keyring }: Pick<ClusterSession, "client" | "keyring">,
   body: (client: ClusterClient) => Promise<T>,
 ): Promise<T> {
   let onFailure: (error: unknown) => void = () => {};
@@ -69,7 +69,7 @@ export async function withClusterClient<T>(
     client: zookeeper,
     clock: realClock,
     log: SILENT_LOG,
-    attach: (handler) => createClientMessenger(key, { registry: clientRegistry, handler }),
+    attach: (handler) => createClientMessenger(keyring, { registry: clientRegistry, handler }),
     onFailure,
   });
   try {

@@ -1,7 +1,7 @@
 /** Client for the agent, the process supervisor inside `kelp up` (see cluster/message/agent.ts). */
 
+import { Keyring } from "../../cluster/auth/keyring.ts";
 import { type AgentEndpoint, requestAgent } from "../../cluster/coordination/agent-requests.ts";
-import { readClusterKey } from "../../cluster/coordination/key-file.ts";
 import type { AgentDone, AgentMessage } from "../../cluster/message/agent.ts";
 import { CommandError, EXIT_CODE, errorWithHint } from "../args/errors.ts";
 import { readLayout } from "../data-directory/data-directory.ts";
@@ -40,8 +40,8 @@ export async function findRunningAgent(directory: string): Promise<RunningAgent 
   if (layout === undefined) return undefined;
   const { agent: port = 0 } = layout.ports;
   if (!(await isPortFree(port))) {
-    const key = await readClusterKey(keyPath(directory));
-    const endpoint = { key, uuid: layout.id, address: addressOf(layout, "agent") };
+    const keyring = await Keyring.open(keyPath(directory));
+    const endpoint = { keyring, uuid: layout.id, address: addressOf(layout, "agent") };
     const response = await requestAgent(endpoint, { type: "queryAgent" }, LOCAL_TIMEOUT_MS);
     if (response?.type === "agent") return { ...endpoint, pid: response.pid };
   }

@@ -2,9 +2,11 @@
  * The agent inside `kelp up`. On request it starts, stops, kills, adds and removes OSDs, and
  * corrupts replicas. It registers once for each simulated host. Layout changes are serialized.
  */
+
 import { randomInt } from "node:crypto";
 import { hostname } from "node:os";
 import { setTimeout as delay } from "node:timers/promises";
+import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { type OsdId, osdId } from "../../cluster/base/ids.ts";
@@ -45,7 +47,7 @@ const loadCorruption = () => import("./replica-corruption.ts");
 export interface AgentOptions {
   readonly directory: string;
   readonly layout: Layout;
-  readonly key: Uint8Array;
+  readonly keyring: Keyring;
   readonly supervisor: Pick<Supervisor, "run" | "isRunning" | "stop" | "kill" | "waitForStartup">;
   readonly notify: (text: string) => void;
   /** Starts a graceful shutdown of this process. */
@@ -72,12 +74,12 @@ export class Agent {
   #queue: Promise<unknown> = Promise.resolve();
 
   constructor(options: AgentOptions) {
-    const { layout, key, fail } = options;
+    const { layout, keyring, fail } = options;
     this.#options = options;
     this.#layout = layout;
     this.#messenger = createDeferredMessenger({
       name: agentName(layout.id),
-      clusterKey: key,
+      keyring,
       registry: agentRegistry,
       log: SILENT_LOG,
       fail,
@@ -218,7 +220,7 @@ export class Agent {
   }
 
   async #corruptReplica(osd: OsdId): Promise<AgentResponse | PendingStart> {
-    const { supervisor, directory, key: clusterKey } = this.#options;
+    const { supervisor, directory, keyring } = this.#options;
     const { chooseReplica, corruptStoredObject, describeReplica } = await loadCorruption();
     const entry = this.#findOsd(osd);
     if (entry === undefined) return unknownOsd(osd);
@@ -229,7 +231,7 @@ export class Agent {
     }
     const client = this.#zookeeper;
     if (client === undefined) return refuse("the cluster is still starting; try again shortly");
-    const { replica, key } = await chooseReplica({ client, key: clusterKey }, osd);
+    const { replica, key } = await chooseReplica({ client, keyring }, osd);
     await this.#saveLayout({ ...this.#layout, corruptReplica: replica });
     const text = `corrupted ${describeReplica(replica)}; a deep scrub will now detect and repair it`;
     let start: PendingStart;
@@ -251,14 +253,14 @@ export class Agent {
   }
 
   async #repair(client: ZooKeeperClient): Promise<void> {
-    const { key, notify } = this.#options;
+    const { keyring, notify } = this.#options;
     const { signal } = this.#closing;
     const { corruptReplica: replica } = this.#layout;
     if (replica === undefined) return;
     const { repairReplica } = await loadCorruption();
     for (;;) {
       try {
-        await repairReplica({ client, key }, replica, { signal, notify });
+        await repairReplica({ client, keyring }, replica, { signal, notify });
         break;
       } catch (error) {
         if (!isExpected(error)) throw error;

@@ -1,8 +1,9 @@
 /** Initializes a local cluster in ZooKeeper: its identity, its settings and a default S3 user. */
+
 import { randomBytes } from "node:crypto";
+import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { listCentralConfig, setCentralConfig } from "../../cluster/coordination/central-config.ts";
 import { initCluster } from "../../cluster/coordination/cluster-node.ts";
-import { deriveCoordinatorIdentity } from "../../cluster/coordination/identity.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import {
   createKeyPair,
@@ -44,7 +45,7 @@ function localSettings(hostCount: number): readonly InitialSetting[] {
 export interface BootstrapOptions {
   /** Cluster ID, used only if the cluster is new. */
   readonly id: string;
-  readonly key: Uint8Array;
+  readonly keyring: Keyring;
   readonly hostCount: number;
   /** Applied in addition to the local defaults. */
   readonly settings?: readonly InitialSetting[];
@@ -53,13 +54,12 @@ export interface BootstrapOptions {
 /** Idempotent. Resolves with the default user's access key. */
 export async function bootstrapCluster(
   client: ZooKeeperClient,
-  { id, key, hostCount, settings = [] }: BootstrapOptions,
+  { id, keyring, hostCount, settings = [] }: BootstrapOptions,
 ): Promise<UserKey> {
-  const { acl } = deriveCoordinatorIdentity(key);
   // Store the settings first, or a waiting gateway could create its pools with the wrong size.
   const prepare = () => applySettings(client, [...localSettings(hostCount), ...settings]);
-  const { type } = await initCluster(client, { id, wallMs: Date.now(), acl, prepare });
-  const users = new UserStore({ client, seal: new UserSeal(key), randomBytes });
+  const { type } = await initCluster(client, { id, wallMs: Date.now(), prepare });
+  const users = new UserStore({ client, seal: new UserSeal(keyring), randomBytes });
   const user = await findDefaultUser(users);
   // A cluster that kelp cluster init created has neither the user nor the settings.
   if (type === "exists" && user === undefined) await prepare();

@@ -5,13 +5,14 @@
 
 import { setTimeout as delay } from "node:timers/promises";
 import { formatSignInLink, SignIns } from "../../admin/api/sign-ins.ts";
+import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { withControllerClient } from "../../cluster/coordination/client-messenger.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { formatPgState, isInState } from "../../cluster/map/pg-state.ts";
+import { GATEWAY_POOL_NAMES } from "../../cluster/map/pool-info.ts";
 import type { ClusterStatus } from "../../cluster/message/query.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
-import { POOLS } from "../../gateway/store/pools.ts";
 import { listDaemons, SESSION_MS } from "../data-directory/daemons.ts";
 import { addressOf, connectStringOf, hostCount, type Layout } from "../data-directory/layout.ts";
 import type { Agent } from "./agent.ts";
@@ -42,12 +43,14 @@ const POLL_INTERVAL_MS = 100;
 const CLEAN_TIMEOUT_MS = 30_000;
 
 /** Snapshots share the gateway's index pool, so they add no PGs and no time to the first start. */
-const SNAPSHOTS = [{ who: "controller", name: "snapshot-pool", text: POOLS.index }] as const;
+const SNAPSHOTS = [
+  { who: "controller", name: "snapshot-pool", text: GATEWAY_POOL_NAMES.index },
+] as const;
 
 export interface LocalClusterOptions {
   readonly directory: string;
   readonly layout: Layout;
-  readonly key: Uint8Array;
+  readonly keyring: Keyring;
   readonly supervisor: Pick<Supervisor, "run" | "waitUntilReady">;
   readonly notify: (text: string) => void;
   readonly agent: Pick<Agent, "register">;
@@ -58,11 +61,11 @@ export class LocalCluster {
   readonly #zookeeper: ZooKeeperClient;
 
   constructor(options: LocalClusterOptions) {
-    const { layout, key } = options;
+    const { layout, keyring } = options;
     this.#options = options;
     this.#zookeeper = openCoordinator({
       coordinator: connectStringOf(layout),
-      key,
+      keyring,
       ...DEFAULT_MACHINE,
       sessionTimeoutMs: SESSION_MS,
     });
@@ -73,17 +76,20 @@ export class LocalCluster {
    * out.
    */
   async start(): Promise<ConnectionInfo> {
-    const { directory, layout, key, supervisor, agent } = this.#options;
+    const { directory, layout, keyring, supervisor, agent } = this.#options;
     const daemons = listDaemons(layout, directory);
     for (const daemon of daemons) supervisor.run(daemon);
     await this.#zookeeper.connected();
-    const options = { id: layout.id, key, hostCount: hostCount(layout), settings: SNAPSHOTS };
+    const options = { id: layout.id, keyring, hostCount: hostCount(layout), settings: SNAPSHOTS };
     const { accessKey, secretKey } = await bootstrapCluster(this.#zookeeper, options);
     agent.register(this.#zookeeper);
     await Promise.all(daemons.map(({ name }) => supervisor.waitUntilReady(name)));
     await this.#waitForClean();
     const endpoint = `http://${addressOf(layout, "gateway.1")}`;
-    const token = await new SignIns(this.#zookeeper, key).create("link", { accessKey, secretKey });
+    const token = await new SignIns(this.#zookeeper, keyring).create("link", {
+      accessKey,
+      secretKey,
+    });
     return {
       dashboard: formatSignInLink(`http://${addressOf(layout, "mon.1 dashboard")}`, token),
       s3: { endpoint, accessKey, secretKey: secretKey.reveal() },
@@ -98,11 +104,11 @@ export class LocalCluster {
   }
 
   async #waitForClean(): Promise<void> {
-    const { layout, key, notify } = this.#options;
+    const { layout, keyring, notify } = this.#options;
     const running = layout.osds.filter(({ isKilled }) => !isKilled);
     const expected = { osds: running.length, requireClean: running.length === layout.osds.length };
     const endMs = performance.now() + CLEAN_TIMEOUT_MS;
-    await withControllerClient({ client: this.#zookeeper, key }, async (controller) => {
+    await withControllerClient({ client: this.#zookeeper, keyring }, async (controller) => {
       for (;;) {
         const response = await controller.request({ type: "queryStatus" });
         const why =

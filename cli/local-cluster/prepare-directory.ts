@@ -5,8 +5,8 @@
 
 import { randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
+import { createKeyFile } from "../../cluster/auth/key-file.ts";
 import { formatBytes, formatQuantity } from "../../cluster/base/format.ts";
-import { createKeyFile } from "../../cluster/coordination/key-file.ts";
 import { storeDirectory } from "../../osd/daemon/data-directory.ts";
 import { EXIT_CODE, errorWithHint } from "../args/errors.ts";
 import { minimumMemory } from "../data-directory/daemons.ts";

@@ -95,8 +95,8 @@ function findLocalGateway(dir: string | undefined): URL {
 }
 
 function readDefaultKey(dir: string | undefined): Promise<Credentials> {
-  return withCluster({ dir: resolveDirectory(dir) }, async ({ client, key }) => {
-    const users = new UserStore({ client, seal: new UserSeal(key), randomBytes });
+  return withCluster({ dir: resolveDirectory(dir) }, async ({ client, keyring }) => {
+    const users = new UserStore({ client, seal: new UserSeal(keyring), randomBytes });
     const [found] = (await findDefaultUser(users))?.keys ?? [];
     if (found) {
       const { accessKey, secretKey } = found;

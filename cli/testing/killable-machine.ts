@@ -32,16 +32,20 @@ export class KillableMachine implements Machine {
       },
     };
     this.network = {
-      listen: async (address, accept) => {
-        const listener = await network.listen(address, (stream) => accept(this.#track(stream)));
+      listen: async (address, accept, tls) => {
+        const listener = await network.listen(
+          address,
+          (stream) => accept(this.#track(stream)),
+          tls,
+        );
         this.#listeners.add(listener);
         if (this.#killed.signal.aborted) await listener.close();
         return listener;
       },
-      connect: async (address, signal) => {
+      connect: async (address, signal, tls) => {
         if (this.#killed.signal.aborted)
           throw new ClusterError("UNREACHABLE", "the daemon was killed");
-        return this.#track(await network.connect(address, signal));
+        return this.#track(await network.connect(address, signal, tls));
       },
     };
   }
@@ -95,6 +99,10 @@ class TrackedStream implements ByteStream {
     this.remoteAddress = stream.remoteAddress;
     this.#stream = stream;
     this.#onClose = onClose;
+  }
+
+  get tls(): ByteStream["tls"] {
+    return this.#stream.tls;
   }
 
   get queuedBytes(): number {

@@ -1,4 +1,5 @@
 /** Runs the monitors, controller, OSDs and gateway of one cluster inside this process. */
+
 import { setTimeout as delay } from "node:timers/promises";
 import { assert } from "../../cluster/base/assert.ts";
 import { ClusterError, combineErrors } from "../../cluster/base/error.ts";
@@ -7,11 +8,12 @@ import { SILENT_LOG } from "../../cluster/base/log.ts";
 import { loadConfig } from "../../cluster/config/config.ts";
 import { withControllerClient } from "../../cluster/coordination/client-messenger.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
+import { GATEWAY_POOL_NAMES } from "../../cluster/map/pool-info.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { runGateway } from "../../gateway/daemon/gateway-process.ts";
-import { POOLS, readRecordedPools } from "../../gateway/store/pools.ts";
+import { readRecordedPools } from "../../gateway/store/pools.ts";
 import type { UserKey } from "../../gateway/users/user.ts";
 import { runController } from "../../monitor/controller/daemon/controller-process.ts";
 import { runMonitor } from "../../monitor/daemon/monitor-process.ts";
@@ -103,24 +105,24 @@ export class LocalDaemons {
 
   /** Starts the daemons in dependency order and resolves when the gateway is listening. */
   async start(region: string): Promise<Endpoints> {
-    const { layout, key, monitors, listen } = this.#storage;
+    const { layout, keyring, monitors, listen } = this.#storage;
     const running = await Promise.all(
       monitors.map((monitor) =>
-        runMonitor({ ...monitor, ...this.#daemonOptions(), clusterKey: this.#storage.key }),
+        runMonitor({ ...monitor, ...this.#daemonOptions(), keyring: this.#storage.keyring }),
       ),
     );
     this.#coordinator = running.map(({ clientAddress }) => clientAddress).join(",");
     await this.#waitFor(() => running.every(({ monitor }) => monitor.whyNotServing === undefined));
     this.#zookeeper = openCoordinator({
       coordinator: this.#coordinator,
-      key,
+      keyring,
       ...DEFAULT_MACHINE,
       sessionTimeoutMs: SESSION_MS,
     });
     await this.#zookeeper.connected();
     const user = await bootstrapCluster(this.#zookeeper, {
       id: layout.id,
-      key,
+      keyring,
       hostCount: hostCount(layout),
       settings: SETTINGS,
     });
@@ -249,12 +251,12 @@ export class LocalDaemons {
   }
 
   async #createPools(): Promise<void> {
-    const { key } = this.#storage;
+    const { keyring } = this.#storage;
     const client = this.#zookeeper;
     assert(client !== undefined, "the ZooKeeper client must be connected");
     if ((await readRecordedPools(client)) !== undefined) return;
-    await withControllerClient({ client, key }, async (controller) => {
-      const creating = Object.values(POOLS).map((name) =>
+    await withControllerClient({ client, keyring }, async (controller) => {
+      const creating = Object.values(GATEWAY_POOL_NAMES).map((name) =>
         controller.request({
           type: "command",
           requestId: `testing-${name}`,
@@ -289,8 +291,8 @@ export class LocalDaemons {
   }
 
   #clientOptions() {
-    const { key } = this.#storage;
-    return { coordinator: this.#coordinator, key, sessionTimeoutMs: SESSION_MS };
+    const { keyring } = this.#storage;
+    return { coordinator: this.#coordinator, keyring, sessionTimeoutMs: SESSION_MS };
   }
 
   #daemonOptions() {

@@ -1,7 +1,8 @@
 /** Storage for a test cluster: in memory, or in a data directory compatible with `kelp up`. */
+
 import { randomBytes, randomUUID } from "node:crypto";
 import { join, resolve } from "node:path";
-import { readClusterKey } from "../../cluster/coordination/key-file.ts";
+import { Keyring } from "../../cluster/auth/keyring.ts";
 import { MemoryStore } from "../../cluster/kv/memory-store.ts";
 import type { KvStore } from "../../cluster/kv/store.ts";
 import { CLUSTER_KEY_SIZE } from "../../cluster/wire/handshake.ts";
@@ -36,7 +37,7 @@ interface MonitorStorage {
 
 export interface ClusterStorage {
   readonly layout: Layout;
-  readonly key: Uint8Array;
+  readonly keyring: Keyring;
   readonly monitors: readonly MonitorStorage[];
   /** Listen address of the gateway. */
   readonly listen: string;
@@ -53,7 +54,7 @@ export async function createMemoryStorage({
   const configs = monitors === 1 ? [standaloneConfig()] : await ensembleConfigs(layout);
   return {
     layout,
-    key: randomBytes(CLUSTER_KEY_SIZE),
+    keyring: new Keyring(randomBytes(CLUSTER_KEY_SIZE)),
     monitors: configs.map((config) => ({ config, store: new MemoryStore() })),
     listen: `${HOST}:0`,
     diskOf: memoryDisk,
@@ -110,7 +111,7 @@ async function lockAndOpen(
   );
   return {
     layout,
-    key: await readClusterKey(keyPath(directory)),
+    keyring: await Keyring.open(keyPath(directory)),
     monitors: (await Promise.all(configs)).map((config) => ({ config })),
     listen: addressOf(layout, "gateway.1"),
     diskOf: (osd) => directoryDisk(join(directory, osd)),

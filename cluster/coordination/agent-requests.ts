@@ -1,4 +1,5 @@
 /** Requests to host agents, which start and stop OSD processes (see ../message/agent.ts). */
+import type { Keyring } from "../auth/keyring.ts";
 import { isClusterError } from "../base/error.ts";
 import { peerName } from "../base/ids.ts";
 import { type AgentMessage, agentRegistry } from "../message/agent.ts";
@@ -9,7 +10,7 @@ import type { RegisteredDaemon } from "./registration.ts";
 export const AGENT_TIMEOUT_MS = 60_000;
 
 export interface AgentEndpoint {
-  readonly key: Uint8Array;
+  readonly keyring: Keyring;
   /** The UUID in the agent's registration. */
   readonly uuid: string;
   readonly address: string;
@@ -19,11 +20,11 @@ export const agentName = (uuid: string) => peerName(`agent.${uuid}`);
 
 /** Returns undefined if the agent is unreachable or does not respond in time. */
 export async function requestAgent(
-  { key, uuid, address }: AgentEndpoint,
+  { keyring, uuid, address }: AgentEndpoint,
   message: AgentMessage,
   timeoutMs: number,
 ): Promise<AgentMessage | undefined> {
-  const messenger = createClientMessenger<AgentMessage>(key, {
+  const messenger = createClientMessenger<AgentMessage>(keyring, {
     registry: agentRegistry,
     handler: {
       receive: () => {},

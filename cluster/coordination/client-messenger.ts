@@ -1,5 +1,7 @@
 /** Connections from the CLI and the admin API to daemons. Each uses a new random client name. */
+
 import { randomBytes } from "node:crypto";
+import type { Keyring } from "../auth/keyring.ts";
 import { toHex } from "../base/bytes.ts";
 import { peerName } from "../base/ids.ts";
 import { SILENT_LOG } from "../base/log.ts";
@@ -12,12 +14,12 @@ import { ControllerClient } from "./controller-client.ts";
 import { PATHS } from "./paths.ts";
 
 export function createClientMessenger<M>(
-  clusterKey: Uint8Array,
+  keyring: Keyring,
   { registry, handler }: Pick<MessengerOptions<M>, "registry" | "handler">,
 ): Messenger<M> {
   const { attach } = createDeferredMessenger({
     name: peerName(`client.${toHex(randomBytes(8))}`),
-    clusterKey,
+    keyring,
     registry,
     log: SILENT_LOG,
     fail: (error) => {
@@ -29,11 +31,11 @@ export function createClientMessenger<M>(
 
 export interface ControllerAccess {
   readonly client: ZooKeeperClient;
-  readonly key: Uint8Array;
+  readonly keyring: Keyring;
 }
 
-export function openControllerClient({ client, key }: ControllerAccess) {
-  const transport = createClientMessenger<ControllerMessage>(key, {
+export function openControllerClient({ client, keyring }: ControllerAccess) {
+  const transport = createClientMessenger<ControllerMessage>(keyring, {
     registry: controllerRegistry,
     handler: {
       receive: () => {},

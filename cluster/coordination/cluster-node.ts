@@ -44,8 +44,6 @@ export interface InitOptions {
   /** A new UUID. */
   readonly id: string;
   readonly wallMs: number;
-  /** The ACL of the client's own identity. */
-  readonly acl: readonly Acl[];
   /** Runs just before a new cluster becomes visible to the daemons that are waiting for it. */
   readonly prepare?: () => Promise<void>;
 }
@@ -53,17 +51,17 @@ export interface InitOptions {
 /** Throws CONFIG_INVALID if /kelp has another owner or the chroot does not exist. */
 export async function initCluster(
   client: ZooKeeperClient,
-  { id, wallMs, acl, prepare }: InitOptions,
+  { id, wallMs, prepare }: InitOptions,
 ): Promise<InitResult> {
   const existing = await readCluster(client);
   if (existing !== undefined) return { type: "exists", cluster: existing };
-  for (const path of DIRECTORIES) await createPrivateNode(client, path, { acl });
+  for (const path of DIRECTORIES) await createPrivateNode(client, path);
   const { epoch, digest } = EMPTY_MAP;
   const start = { epoch, digest, checkpoint: epoch };
-  await createPrivateNode(client, PATHS.mapEpoch, { acl, data: encode(epochNode, start) });
+  await createPrivateNode(client, PATHS.mapEpoch, encode(epochNode, start));
   await prepare?.();
   const cluster = { id, createdMs: wallMs, format: LAYOUT_VERSION };
-  await createPrivateNode(client, PATHS.cluster, { acl, data: encode(clusterNode, cluster) });
+  await createPrivateNode(client, PATHS.cluster, encode(clusterNode, cluster));
   const found = await readCluster(client);
   if (found === undefined) {
     throw configError(`${PATHS.cluster} was deleted during initialization`);
@@ -103,11 +101,12 @@ function decodeCluster(data: Uint8Array): ClusterIdentity {
 async function createPrivateNode(
   client: ZooKeeperClient,
   path: string,
-  { acl, data }: { readonly acl: readonly Acl[]; readonly data?: Uint8Array },
+  data?: Uint8Array,
 ): Promise<void> {
+  const acl = client.aclFor(path);
   const found = await explainNoAuth(() =>
     withRetries(client, async () => {
-      await ignoreError("NODEEXISTS", client.create(path, data, { acl }));
+      await ignoreError("NODEEXISTS", client.create(path, data));
       return (await client.getAcl(path)).acl;
     }),
   ).catch((error: unknown) => {

@@ -1,48 +1,100 @@
 /**
- * Kelp's identity in the coordinator: a user of ZooKeeper's digest scheme. The password is derived
- * from the cluster key with HKDF, so the servers never see the key (invariant C3).
+ * Kelp's accounts in the coordinator, and the ACLs of its znodes (invariants C3 and A2).
+ *
+ * The accounts are users of ZooKeeper's digest scheme, so the same ACLs work on Apache ZooKeeper.
+ * The cluster key signs in as the owner. A credential signs in as the reader and, for an OSD or a
+ * gateway, as the account of its role.
  */
-import { hkdfSync, randomInt } from "node:crypto";
-import { assert } from "../base/assert.ts";
+import { randomInt } from "node:crypto";
+import type { Keyring } from "../auth/keyring.ts";
+import { CoordinatorTlsPolicy } from "../auth/tls-policy.ts";
 import { toHex } from "../base/bytes.ts";
 import type { Clock } from "../base/clock.ts";
 import { type Log, SILENT_LOG } from "../base/log.ts";
-import { Secret } from "../config/config-value.ts";
-import type { StreamNetwork } from "../net/stream.ts";
-import { CLUSTER_KEY_SIZE } from "../wire/handshake.ts";
+import { type StreamNetwork, withTls } from "../net/stream.ts";
 import { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import type { StatusListener } from "../zookeeper/client/status-feed.ts";
 import { type Acl, digestId, PERMS } from "../zookeeper/protocol/acl.ts";
 import { isZooKeeperError } from "../zookeeper/protocol/errors.ts";
+import {
+  CREDENTIALS_PATH,
+  DASHBOARDS_PATH,
+  GATEWAY_POOLS_PATH,
+  GC_PATH,
+  JANITOR_PATH,
+  JOB_REPORTS_PATH,
+  PATHS,
+  RECOVERIES_PATH,
+} from "./paths.ts";
 
-const USER = "kelp";
-const HKDF_INFO = "kelp tree identity 1";
-const PASSWORD_SIZE = 32;
 const THROTTLE_LOG_INTERVAL_MS = 10_000;
 const MAX_SEED = 2 ** 32;
 
-export interface CoordinatorIdentity {
-  /** user:password, as a client sends it. */
-  readonly credentials: Secret;
-  /** user:hash, as servers and ACLs identify the client. */
-  readonly digest: string;
-  /** Grants all permissions to this identity and none to others. */
-  readonly acl: readonly Acl[];
+export type Account = "owner" | "reader" | "osd" | "gateway";
+const ACCOUNTS: readonly Account[] = ["owner", "reader", "osd", "gateway"];
+
+const { READ } = PERMS;
+const MODIFY = PERMS.ALL & ~PERMS.ADMIN;
+
+/** Permissions on each child of /kelp and its descendants. The owner has all permissions. */
+const GRANTS = new Map<string, Partial<Record<Account, number>>>([
+  [PATHS.cluster, { reader: READ }],
+  [PATHS.map, { reader: READ }],
+  [PATHS.controller, { reader: READ }],
+  [PATHS.config, { reader: READ }],
+  [RECOVERIES_PATH, { reader: READ }],
+  [CREDENTIALS_PATH, { reader: READ }],
+  [PATHS.osd, { osd: MODIFY }],
+  [PATHS.user, { gateway: READ }],
+  [DASHBOARDS_PATH, { gateway: READ }],
+  [PATHS.gateway, { gateway: MODIFY }],
+  [GATEWAY_POOLS_PATH, { gateway: MODIFY }],
+  [JANITOR_PATH, { gateway: MODIFY }],
+  [JOB_REPORTS_PATH, { gateway: MODIFY }],
+  [GC_PATH, { gateway: MODIFY }],
+]);
+
+/** Returns `user:password`, as a client sends it. */
+export function loginOf(keyring: Keyring, account: Account): string {
+  const user = account === "owner" ? "kelp" : `kelp-${account}`;
+  return `${user}:${toHex(keyring.secret(`${account}Password`))}`;
 }
 
-export function deriveCoordinatorIdentity(key: Uint8Array): CoordinatorIdentity {
-  assert(key.byteLength === CLUSTER_KEY_SIZE, `cluster key must be ${CLUSTER_KEY_SIZE} bytes`);
-  const password = new Uint8Array(hkdfSync("sha256", key, "", HKDF_INFO, PASSWORD_SIZE));
-  const credentials = `${USER}:${toHex(password)}`;
-  const digest = digestId(credentials);
-  const acl = [{ perms: PERMS.ALL, id: { scheme: "digest", id: digest } }];
-  return { credentials: new Secret(credentials), digest, acl };
+/** Returns `user:hash`, as servers and ACLs identify the account. */
+export function digestOf(keyring: Keyring, account: Account): string {
+  const known = account === "owner" ? keyring.credential?.ownerDigest : undefined;
+  return known ?? digestId(loginOf(keyring, account));
+}
+
+/** Returns the function that gives the ACL for a new znode. */
+export function createAclPolicy(keyring: Keyring): (path: string) => readonly Acl[] {
+  const toAcl = (grants: Partial<Record<Account, number>>): Acl[] =>
+    ACCOUNTS.flatMap((account) => {
+      const perms = account === "owner" ? PERMS.ALL : grants[account];
+      if (perms === undefined) return [];
+      return [{ perms, id: { scheme: "digest", id: digestOf(keyring, account) } }];
+    });
+  const cache = new Map<string, readonly Acl[]>();
+  return (path) => {
+    if (path === PATHS.root) return toAcl({ reader: READ });
+    const subtree = path.split("/", 3).join("/");
+    const grants = GRANTS.get(subtree);
+    if (grants === undefined) return toAcl({});
+    const acl = cache.get(subtree) ?? toAcl(grants);
+    cache.set(subtree, acl);
+    return acl;
+  };
+}
+
+/** Returns the network for connections to the coordinator's servers. */
+export function coordinatorNetwork(network: StreamNetwork, keyring: Keyring): StreamNetwork {
+  return withTls(network, new CoordinatorTlsPolicy(keyring));
 }
 
 export interface CoordinatorOptions {
   /** Connect string of Kelp's monitors or a ZooKeeper ensemble: `host:port,host:port/chroot`. */
   readonly coordinator: string;
-  readonly key: Uint8Array;
+  readonly keyring: Keyring;
   readonly clock: Clock;
   readonly network: StreamNetwork;
   /** Seeds the server order. Random by default. */
@@ -54,17 +106,24 @@ export interface CoordinatorOptions {
   readonly log?: Log;
 }
 
-/**
- * Opens the process's coordinator session. It authenticates before any request on every connection,
- * and creates znodes with a private ACL.
- */
+/** Opens the process's coordinator session. It authenticates first on every connection. */
 export function openCoordinator(options: CoordinatorOptions): ZooKeeperClient {
-  const { coordinator, key, seed = randomInt(MAX_SEED), renews = true, log, ...rest } = options;
-  const { credentials, acl } = deriveCoordinatorIdentity(key);
-  const onError = logThrottling(log ?? SILENT_LOG, options.clock);
-  const client = new ZooKeeperClient({ ...rest, servers: coordinator, seed, renews, acl, onError });
+  const { coordinator, keyring, seed = randomInt(MAX_SEED), renews = true, log, ...rest } = options;
+  const client = new ZooKeeperClient({
+    ...rest,
+    servers: coordinator,
+    network: coordinatorNetwork(options.network, keyring),
+    seed,
+    renews,
+    aclFor: createAclPolicy(keyring),
+    onError: logThrottling(log ?? SILENT_LOG, options.clock),
+  });
+  const accounts = keyring.hasClusterKey
+    ? (["owner"] as const)
+    : ACCOUNTS.filter((account) => keyring.hasSecret(`${account}Password`));
   // If authentication fails, later requests report AUTHFAILED.
-  client.addAuth("digest", credentials.reveal()).catch(() => {});
+  for (const account of accounts)
+    client.addAuth("digest", loginOf(keyring, account)).catch(() => {});
   return client;
 }
 

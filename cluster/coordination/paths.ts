@@ -18,6 +18,7 @@
  *   /kelp/config/<who>/<key>  central configuration
  *   /kelp/user/<name>         gateway users
  *   /kelp/event/<first>.<n>   cluster log
+ *   /kelp/auth/<name>         issued credentials; /kelp/auth holds the revocation list
  *   /kelp/mutes               muted health checks
  *   /kelp/recoveries          the runs of `kelp cluster recover`, if there were any
  */
@@ -57,11 +58,16 @@ export const JOB_REPORTS_PATH = `${KELP}/job`;
 export const DASHBOARDS_PATH = `${KELP}/dashboard`;
 export const SIGN_INS_PATH = `${KELP}/sign-in`;
 export const RECOVERIES_PATH = `${KELP}/recoveries`;
-export const GC_REQUESTS_PATH = `${KELP}/gc/request`;
-export const GC_ROSTER_PATH = `${KELP}/gc/gateway`;
+export const CREDENTIALS_PATH = `${KELP}/auth`;
+export const GC_PATH = `${KELP}/gc`;
+export const GC_REQUESTS_PATH = `${GC_PATH}/request`;
+export const GC_ROSTER_PATH = `${GC_PATH}/gateway`;
 
 /** The IDs of the pools that hold S3 data. Created by the first gateway that starts. */
 export const GATEWAY_POOLS_PATH = `${KELP}/gateway-pools`;
+
+/** Znodes that are created on first use, or with the first credential: a role cannot add to /kelp. */
+export const ROLE_DIRECTORIES = [JANITOR_PATH, JOB_REPORTS_PATH, GC_PATH, GATEWAY_POOLS_PATH];
 
 /** The znodes that `initCluster` creates, parents first. */
 export const DIRECTORIES: readonly string[] = [

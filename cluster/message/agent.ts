@@ -9,26 +9,29 @@ import { versioned } from "../wire/versioned.ts";
 
 const done = record({ text: str, osd: optional(osdIdCodec) });
 
-export const agentRegistry = createRegistry({
-  /** Restarts a stopped or killed OSD. */
-  startOsd: { id: 0x0600, body: messageBody({ osd: osdIdCodec }) },
-  /** Kills an OSD. It stays down until `startOsd`. */
-  killOsd: { id: 0x0601, body: messageBody({ osd: osdIdCodec }) },
-  /** Creates an OSD. The agent chooses the host if none is given. */
-  addOsd: { id: 0x0602, body: messageBody({ host: optional(str) }) },
-  /** Stops all daemons and then the agent. The agent's exit signals completion. */
-  shutdown: { id: 0x0603, body: messageBody({}) },
-  queryAgent: { id: 0x0604, body: messageBody({}) },
-  /** Deletes the data of a stopped or killed OSD. */
-  removeOsd: { id: 0x0605, body: messageBody({ osd: osdIdCodec }) },
-  /** Stops an OSD gracefully. It stays down until `startOsd`. */
-  stopOsd: { id: 0x0606, body: messageBody({ osd: osdIdCodec }) },
-  /** Corrupts one replica on an OSD and starts a scrub that repairs it, as a demonstration. */
-  corruptReplica: { id: 0x0607, body: messageBody({ osd: osdIdCodec }) },
+export const agentRegistry = createRegistry(
+  {
+    /** Restarts a stopped or killed OSD. */
+    startOsd: { id: 0x0600, body: messageBody({ osd: osdIdCodec }) },
+    /** Kills an OSD. It stays down until `startOsd`. */
+    killOsd: { id: 0x0601, body: messageBody({ osd: osdIdCodec }) },
+    /** Creates an OSD. The agent chooses the host if none is given. */
+    addOsd: { id: 0x0602, body: messageBody({ host: optional(str) }) },
+    /** Stops all daemons and then the agent. The agent's exit signals completion. */
+    shutdown: { id: 0x0603, body: messageBody({}) },
+    queryAgent: { id: 0x0604, body: messageBody({}) },
+    /** Deletes the data of a stopped or killed OSD. */
+    removeOsd: { id: 0x0605, body: messageBody({ osd: osdIdCodec }) },
+    /** Stops an OSD gracefully. It stays down until `startOsd`. */
+    stopOsd: { id: 0x0606, body: messageBody({ osd: osdIdCodec }) },
+    /** Corrupts one replica on an OSD and starts a scrub that repairs it, as a demonstration. */
+    corruptReplica: { id: 0x0607, body: messageBody({ osd: osdIdCodec }) },
 
-  agentDone: { id: 0x0610, body: versioned(1, done) },
-  agentError: { id: 0x0611, body: messageBody({ message: str }) },
-  agent: { id: 0x0612, body: messageBody({ pid: u53 }) },
-});
+    agentDone: { id: 0x0610, body: versioned(1, done) },
+    agentError: { id: 0x0611, body: messageBody({ message: str }) },
+    agent: { id: 0x0612, body: messageBody({ pid: u53 }) },
+  },
+  ({ role }) => role === "admin",
+);
 export type AgentMessage = MessageOf<typeof agentRegistry>;
 export type AgentDone = TypeOf<typeof done>;

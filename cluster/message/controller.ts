@@ -1,6 +1,8 @@
 /** The registry of all messages to and from the controller. */
-import { bool, optional, record, str, u53 } from "../wire/codec.ts";
-import { createRegistry, type MessageOf, messageBody } from "../wire/registry.ts";
+import { type Principal, pinnedOsd } from "../base/principal.ts";
+import { GATEWAY_APPLICATION, GATEWAY_POOL_NAMES } from "../map/pool-info.ts";
+import { bool, bytes, optional, record, str, u53, type VariantOf } from "../wire/codec.ts";
+import { createRegistry, messageBody } from "../wire/registry.ts";
 import { versioned } from "../wire/versioned.ts";
 import { COMMAND_MESSAGES } from "./command.ts";
 import { CONTROLLER_RESPONSES, OSD_REPORTS } from "./osd-report.ts";
@@ -19,7 +21,7 @@ const MUTE_MESSAGES = {
   unmute: { id: 0x0381, body: messageBody({ code: str }) },
 } as const;
 
-export const controllerRegistry = createRegistry({
+const MESSAGES = {
   ...OSD_REPORTS,
   ...CONTROLLER_RESPONSES,
   ...PROBE_MESSAGES,
@@ -29,8 +31,56 @@ export const controllerRegistry = createRegistry({
   ...MUTE_MESSAGES,
   /** Adds a cluster log event for a change that does not affect the map. The response is `ack`. */
   audit: { id: 0x0382, body: messageBody({ author: str, text: str }) },
+  /** Requests a new certificate for the key that the sender's connection uses. */
+  renewCertificate: { id: 0x0383, body: messageBody({ willSave: bool }) },
+  certificate: { id: 0x0384, body: messageBody({ der: bytes }) },
+} as const;
+export type ControllerMessage = VariantOf<typeof MESSAGES>;
+
+export const controllerRegistry = createRegistry(MESSAGES, (principal, message) => {
+  if (message.type === "renewCertificate") return true;
+  switch (principal.role) {
+    case "admin":
+      return !Object.hasOwn(OSD_REPORTS, message.type);
+    case "osd":
+      return permitsOsd(principal, message);
+    case "gateway":
+      return message.type === "queryHealth" || isGatewayPoolSetup(message);
+    default:
+      return false;
+  }
 });
-export type ControllerMessage = MessageOf<typeof controllerRegistry>;
+
+/** An OSD may run one command, to claim its ID. */
+function permitsOsd(principal: Principal, message: ControllerMessage): boolean {
+  const pinned = pinnedOsd(principal);
+  switch (message.type) {
+    case "osdCreate":
+      return pinned === undefined;
+    case "command": {
+      const { command, force } = message;
+      if (command.type !== "osdNew" || force === true) return false;
+      return pinned === undefined || command.osd === pinned;
+    }
+    case "probe":
+    case "connectBack":
+      return true;
+    default:
+      return Object.hasOwn(OSD_REPORTS, message.type);
+  }
+}
+
+/** Whether the message creates or tags one of the gateway's pools, and sets nothing else. */
+function isGatewayPoolSetup(message: ControllerMessage): boolean {
+  if (message.type !== "command" || message.force === true) return false;
+  if (message.command.type !== "poolCreate" && message.command.type !== "poolSet") return false;
+  const { type: _, confirm: __, name, application, ...settings } = message.command;
+  return (
+    Object.values<string>(GATEWAY_POOL_NAMES).includes(name) &&
+    application === GATEWAY_APPLICATION &&
+    Object.values(settings).every((value) => value === undefined)
+  );
+}
 
 export type ControllerMessageOf<Type extends ControllerMessage["type"]> = Extract<
   ControllerMessage,

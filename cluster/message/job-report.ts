@@ -9,6 +9,7 @@ export const JOB_HEALTH_CODES = [
   "LIFECYCLE_FAILED",
   "GATEWAY_CLOCK_SKEW",
   "SNAPSHOT_STALE",
+  "CERTIFICATE_EXPIRING",
 ] as const;
 export type JobHealthCode = (typeof JOB_HEALTH_CODES)[number];
 

@@ -13,6 +13,7 @@ import { assert } from "../base/assert.ts";
 import { toWellFormed } from "../base/bytes.ts";
 import type { Clock, Timer } from "../base/clock.ts";
 import { CLUSTER_ERRORS, ClusterError, type ClusterErrorCode } from "../base/error.ts";
+import { describePrincipal } from "../base/principal.ts";
 import { decode, record, str } from "../wire/codec.ts";
 import { encodeFrame, type Frame, HEADER_SIZE, TRANSPORT_FRAMES } from "../wire/frame.ts";
 import {
@@ -159,6 +160,10 @@ export class Connection<Message> {
     this.#frames.close(reason);
   }
 
+  get #principal() {
+    return this.#options.stream.tls?.principal;
+  }
+
   #onFrame(frame: Frame): void {
     if (this.#session === undefined) {
       this.#onHandshakeFrame(frame);
@@ -178,7 +183,7 @@ export class Connection<Message> {
 
   #onHandshakeFrame(frame: Frame): void {
     try {
-      const { send, session } = this.#options.handshake.receive(frame);
+      const { send, session } = this.#options.handshake.receive(frame, this.#principal);
       this.#frames.write(send);
       if (session === undefined) return;
       this.#session = session;
@@ -194,11 +199,17 @@ export class Connection<Message> {
 
   #onMessage(frame: Frame, session: HandshakeSession): void {
     const { correlation, control, payload } = frame;
-    const message = this.#options.registry.decode(frame.type, control);
-    const received = { from: session.peer, message, payload };
+    const { registry } = this.#options;
+    const message = registry.decode(frame.type, control);
+    const principal = this.#principal;
+    const received = { from: session.peer, principal, message, payload };
     const bytes = control.byteLength + payload.byteLength + MESSAGE_OVERHEAD;
     if ((frame.flags & FLAG_RESPONSE) !== 0) {
       this.#requests.resolve(correlation, received);
+    } else if (principal !== undefined && !registry.permits(principal, message)) {
+      const problem = `${describePrincipal(principal)} is not allowed to send this request`;
+      if (correlation === 0) this.close(problem);
+      else this.#writeFailure(correlation, new ClusterError("FORBIDDEN", problem));
     } else if (correlation === 0) {
       this.#server.receive(received, bytes);
     } else if (this.#isDraining) {
@@ -271,12 +282,13 @@ export class Connection<Message> {
 
   #writeFailure(correlation: number, error: ClusterError): void {
     const message = toWellFormed(error.message.slice(0, MAX_FAILURE_MESSAGE_LENGTH));
-    this.#write(
-      encodeFrame({ flags: 0, correlation, timeoutMs: 0 }, (out) => {
-        failureBody.encode(out, { code: error.code, message });
-        return TRANSPORT_FRAMES.FAILURE;
-      }),
-    );
+    const chunks = encodeFrame({ flags: 0, correlation, timeoutMs: 0 }, (out) => {
+      failureBody.encode(out, { code: error.code, message });
+      return TRANSPORT_FRAMES.FAILURE;
+    });
+    this.#responseBytes += sizeOf(chunks);
+    this.#write(chunks);
+    this.#updateReading();
   }
 }
 

@@ -2,10 +2,13 @@
  * Byte stream abstraction: TCP in production (tcp.ts), simulated in tests. All higher layers use
  * the network only through these interfaces.
  */
+import type { TlsPolicy, TlsSession } from "./tls.ts";
 
 export interface ByteStream {
   /** The peer's address as `host:port`. */
   readonly remoteAddress: string;
+  /** Undefined for plaintext. On an accepted stream, it is set just before the first `data`. */
+  readonly tls?: TlsSession | undefined;
   /** Bytes that were written and have not yet been handed to the operating system. */
   readonly queuedBytes: number;
   /** Call once. Earlier events are delivered after it returns, never synchronously. */
@@ -41,9 +44,17 @@ export interface Listener {
 
 export interface StreamNetwork {
   /** Rejects with CONFIG_INVALID for a malformed address, or CANNOT_LISTEN if binding fails. */
-  listen(address: string, accept: (stream: ByteStream) => void): Promise<Listener>;
+  listen(address: string, accept: (stream: ByteStream) => void, tls?: TlsPolicy): Promise<Listener>;
   /** Rejects with UNREACHABLE on failure or abort. See also `isConnectionRefused`. */
-  connect(address: string, signal: AbortSignal): Promise<ByteStream>;
+  connect(address: string, signal: AbortSignal, tls?: TlsPolicy): Promise<ByteStream>;
+}
+
+/** Applies a TLS policy to all connections. Simulated networks ignore it. */
+export function withTls(network: StreamNetwork, tls: TlsPolicy): StreamNetwork {
+  return {
+    listen: (address, accept) => network.listen(address, accept, tls),
+    connect: (address, signal) => network.connect(address, signal, tls),
+  };
 }
 
 /** The `cause` of a connect error when the host is up but the port is closed. */

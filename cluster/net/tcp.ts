@@ -1,22 +1,45 @@
-/** StreamNetwork over node:net. */
-import { connect, createServer, type Server, Socket } from "node:net";
-import { ClusterError } from "../base/error.ts";
+/**
+ * StreamNetwork over node:net and node:tls.
+ *
+ * A port with a TLS policy tells TLS from plaintext by the first byte. The stream is accepted
+ * before that, so the owner's connection limits and timeouts also cover TLS handshakes.
+ */
+import { BlockList, connect, createServer, isIP, type Server, Socket } from "node:net";
+import type { TLSSocket } from "node:tls";
+import { ClusterError, isClusterError } from "../base/error.ts";
 import { uninitializedBytes } from "../wire/writer.ts";
 import type { ByteStream, Listener, StreamHandler, StreamNetwork } from "./stream.ts";
+import {
+  acceptTls,
+  connectTls,
+  decodeRefusal,
+  describePeer,
+  encodeRefusal,
+  HANDSHAKE_RECORD,
+  type TlsPolicy,
+  type TlsSession,
+} from "./tls.ts";
 
 /**
  * All sockets read into this buffer, and each read is copied out before the next. It is large
  * enough that a frame with a 64 KiB object usually arrives in one piece.
  */
 const READ_BUFFER = uninitializedBytes(256 << 10);
+/** Time that a refused peer has to read the reason. */
+const REFUSAL_LINGER_MS = 1_000;
+const TLS_REQUIRED = "this port requires TLS; use a credential or KELP_TLS=always";
+
+const LOOPBACK = new BlockList();
+LOOPBACK.addSubnet("127.0.0.0", 8);
+LOOPBACK.addAddress("::1", "ipv6");
 
 export const tcpNetwork: StreamNetwork = {
-  listen(address, accept) {
+  listen(address, accept, policy) {
     return new Promise<Listener>((resolve, reject) => {
       const { host, port } = parseAddress(address);
       const server = createServer({ noDelay: true, pauseOnConnect: true }, (socket) => {
         const reader = new SocketReader();
-        accept(new TcpStream(attachReader(socket, reader), reader));
+        accept(TcpStream.accepted(attachReader(socket, reader), reader, policy));
       });
       server.once("error", (cause: NodeJS.ErrnoException) => {
         const hint = cause.code === "EADDRINUSE" ? "address already in use" : cause.message;
@@ -32,32 +55,68 @@ export const tcpNetwork: StreamNetwork = {
     });
   },
 
-  connect(address, signal) {
-    return new Promise<ByteStream>((resolve, reject) => {
-      const { host, port } = parseAddress(address);
-      const fail = (reason: string, cause?: unknown): void => {
-        socket.destroy();
-        signal.removeEventListener("abort", onAbort);
-        reject(
-          new ClusterError("UNREACHABLE", `cannot connect to ${address}: ${reason}`, { cause }),
-        );
-      };
-      const onAbort = (): void => fail("timed out or cancelled");
-      const reader = new SocketReader();
+  async connect(address, signal, policy) {
+    const { host, port } = parseAddress(address);
+    const reader = new SocketReader();
+    if (policy === undefined || policy.allowsPlaintext(host)) {
       const socket = connect({ host, port, noDelay: true, onread: reader });
       socket.pause(); // Resumed by `start`.
-      const onError = (cause: Error): void => fail(cause.message, cause);
-      socket.once("error", onError);
-      socket.once("connect", () => {
-        socket.off("error", onError);
-        signal.removeEventListener("abort", onAbort);
-        resolve(new TcpStream(socket, reader));
-      });
-      if (signal.aborted) onAbort();
-      else signal.addEventListener("abort", onAbort, { once: true });
+      await waitUntilOpen(socket, "connect", { address, signal });
+      return TcpStream.dialed(socket, reader);
+    }
+    const identity = await policy.identity().catch((cause: unknown) => {
+      throw isClusterError(cause) ? connectError(address, cause.message, cause) : cause;
     });
+    const socket = connectTls({ host, port }, identity, policy);
+    await waitUntilOpen(socket, "secureConnect", { address, signal, hint: policy.hint });
+    const stream = TcpStream.dialed(socket, reader);
+    const refusal = stream.admit(socket, policy);
+    if (refusal === undefined) return stream;
+    socket.destroy();
+    throw connectError(address, `rejected the server: ${refusal}`);
   },
 };
+
+function waitUntilOpen(
+  socket: Socket,
+  event: "connect" | "secureConnect",
+  { address, signal, hint }: { address: string; signal: AbortSignal; hint?: string | undefined },
+): Promise<void> {
+  return new Promise((resolve, reject) => {
+    let isInHandshake = false;
+    const fail = (reason: string, cause?: unknown): void => {
+      socket.destroy();
+      signal.removeEventListener("abort", onAbort);
+      const problem = `TLS handshake failed: ${reason}${hint === undefined ? "" : `; ${hint}`}`;
+      reject(connectError(address, isInHandshake ? problem : reason, cause));
+    };
+    const onAbort = (): void => fail("timed out or cancelled");
+    // The message of an OpenSSL error includes a source location; its `reason` does not.
+    socket.on("error", (cause: Error & { reason?: string }) =>
+      fail(cause.reason ?? cause.message, cause),
+    );
+    socket.once("connect", () => {
+      isInHandshake = true;
+    });
+    socket.once(event, () => {
+      signal.removeEventListener("abort", onAbort);
+      resolve();
+    });
+    if (signal.aborted) onAbort();
+    else signal.addEventListener("abort", onAbort, { once: true });
+  });
+}
+
+function connectError(address: string, reason: string, cause?: unknown): ClusterError {
+  return new ClusterError("UNREACHABLE", `cannot connect to ${address}: ${reason}`, { cause });
+}
+
+/** Does not resolve names, so the only loopback name is "localhost". */
+export function isLoopbackHost(host: string): boolean {
+  const version = isIP(host);
+  if (version === 0) return host === "localhost";
+  return LOOPBACK.check(host, version === 6 ? "ipv6" : "ipv4");
+}
 
 /** `host:port` or `[v6]:port`. */
 export function parseAddress(address: string): { host: string; port: number } {
@@ -92,7 +151,7 @@ function toListener(server: Server): Listener {
  * two thirds of the cost of receiving 4 MiB.
  */
 class SocketReader {
-  handler: StreamHandler | undefined;
+  handler: Pick<StreamHandler, "data" | "receiveBuffer"> | undefined;
 
   readonly buffer = (): Uint8Array => this.handler?.receiveBuffer?.() ?? READ_BUFFER;
 
@@ -124,15 +183,34 @@ function attachReader(accepted: Socket, reader: SocketReader): Socket {
 
 class TcpStream implements ByteStream {
   readonly remoteAddress: string;
-  readonly #socket: Socket;
+  tls: TlsSession | undefined;
+  #socket: Socket;
   readonly #reader: SocketReader;
+  #handler: StreamHandler | undefined;
+  /** Output of an accepted stream that may turn out to use TLS. Undefined once that is known. */
+  #heldChunks: Uint8Array[] | undefined;
+  #isPaused = false;
+  #closeReason: string | undefined;
 
-  constructor(socket: Socket, reader: SocketReader) {
+  private constructor(socket: Socket, reader: SocketReader) {
     this.#socket = socket;
     this.#reader = reader;
     this.remoteAddress = formatAddress(socket.remoteAddress ?? "unknown", socket.remotePort ?? 0);
-    // Prevent an unhandled error event before `start`. The failure is reported through `close`.
-    socket.on("error", () => {});
+    socket.on("error", this.#onError);
+  }
+
+  static dialed(socket: Socket, reader: SocketReader): TcpStream {
+    const stream = new TcpStream(socket, reader);
+    reader.handler = { data: (chunk) => stream.#onFirstResponse(chunk) };
+    return stream;
+  }
+
+  static accepted(socket: Socket, reader: SocketReader, policy?: TlsPolicy): TcpStream {
+    const stream = new TcpStream(socket, reader);
+    if (policy === undefined) return stream;
+    stream.#heldChunks = [];
+    reader.handler = { data: (chunk) => stream.#onFirstRequest(chunk, policy) };
+    return stream;
   }
 
   get queuedBytes(): number {
@@ -141,41 +219,128 @@ class TcpStream implements ByteStream {
 
   start(handler: StreamHandler): void {
     const socket = this.#socket;
-    let reason = "the peer closed the connection";
-    socket.on("error", (error) => {
-      reason = error.message;
-    });
-    this.#reader.handler = handler;
+    this.#handler = handler;
+    this.#reader.handler ??= handler;
     socket.on("drain", () => handler.drain());
-    socket.once("close", () => handler.close(reason));
-    if (socket.destroyed) queueMicrotask(() => handler.close("the connection was already closed"));
-    else socket.resume();
+    if (socket.closed) {
+      queueMicrotask(() => handler.close(this.#closeReason ?? "the connection was already closed"));
+      return;
+    }
+    socket.once("close", () =>
+      handler.close(this.#closeReason ?? "the peer closed the connection"),
+    );
+    socket.resume();
   }
 
   write(chunks: readonly Uint8Array[]): void {
     const socket = this.#socket;
-    if (chunks.length === 1) {
+    if (this.#heldChunks !== undefined) {
+      this.#heldChunks.push(...chunks);
+    } else if (chunks.length === 1) {
       socket.write(chunks[0] as Uint8Array);
-      return;
+    } else {
+      socket.cork(); // One writev for all of them.
+      for (const chunk of chunks) socket.write(chunk);
+      socket.uncork();
     }
-    socket.cork(); // One writev for all of them.
-    for (const chunk of chunks) socket.write(chunk);
-    socket.uncork();
   }
 
   pause(): void {
-    this.#socket.pause();
+    this.#isPaused = true;
+    if (this.#heldChunks === undefined) this.#socket.pause();
   }
 
   resume(): void {
-    this.#socket.resume();
+    this.#isPaused = false;
+    if (this.#heldChunks === undefined) this.#socket.resume();
   }
 
   end(): void {
-    this.#socket.end();
+    if (this.#heldChunks === undefined) this.#socket.end();
+    else this.destroy();
   }
 
   destroy(): void {
     this.#socket.destroy();
+  }
+
+  /** Switches to a socket that has finished its handshake. Returns the reason if it is refused. */
+  admit(socket: TLSSocket, policy: TlsPolicy): string | undefined {
+    this.#socket = socket;
+    const session = policy.admit(describePeer(socket));
+    if (typeof session === "string") return session;
+    this.tls = session;
+    socket.pause().on("data", (chunk: Uint8Array) => this.#reader.handler?.data(chunk));
+    if (session.principal !== undefined) {
+      const stopWatching = policy.watch(session.principal, (reason) => this.#close(reason));
+      socket.once("close", stopWatching);
+    }
+    return undefined;
+  }
+
+  readonly #onError = (error: Error & { reason?: string }): void => {
+    this.#closeReason ??= error.reason ?? error.message;
+  };
+
+  #onFirstResponse(chunk: Uint8Array): void {
+    const refusal = decodeRefusal(chunk);
+    if (refusal !== undefined) {
+      this.#close(`refused by the server: ${refusal}`);
+      return;
+    }
+    this.#reader.handler = this.#handler;
+    this.#handler?.data(chunk);
+  }
+
+  #onFirstRequest(chunk: Uint8Array, policy: TlsPolicy): void {
+    const socket = this.#socket;
+    this.#reader.handler = undefined;
+    if (chunk[0] === HANDSHAKE_RECORD) {
+      socket.pause().unshift(chunk);
+      policy.identity().then(
+        (identity) => {
+          if (!socket.destroyed)
+            acceptTls(socket, identity, (secure) => this.#onSecure(secure, policy));
+        },
+        (error: unknown) => {
+          if (!isClusterError(error)) throw error;
+          this.#close(error.message);
+        },
+      );
+    } else if (policy.allowsPlaintext(socket.remoteAddress ?? "")) {
+      this.#open();
+      this.#handler?.data(chunk);
+    } else {
+      this.#refuse(TLS_REQUIRED);
+    }
+  }
+
+  /** Closing either socket closes the other, so the listener from `start` still reports the end. */
+  #onSecure(socket: TLSSocket, policy: TlsPolicy): void {
+    socket.on("error", this.#onError).on("drain", () => this.#handler?.drain());
+    const refusal = this.admit(socket, policy);
+    if (refusal === undefined) this.#open();
+    else this.#refuse(refusal);
+  }
+
+  #open(): void {
+    const held = this.#heldChunks ?? [];
+    this.#heldChunks = undefined;
+    this.#reader.handler = this.#handler;
+    if (held.length > 0) this.write(held);
+    if (this.#isPaused) this.#socket.pause();
+    else this.#socket.resume();
+  }
+
+  /** Keeps reading, because closing with unread input would reset the connection. */
+  #refuse(reason: string): void {
+    this.#closeReason = reason;
+    this.#socket.end(encodeRefusal(reason)).resume();
+    setTimeout(() => this.destroy(), REFUSAL_LINGER_MS).unref();
+  }
+
+  #close(reason: string): void {
+    this.#closeReason ??= reason;
+    this.destroy();
   }
 }

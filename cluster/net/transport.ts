@@ -6,17 +6,21 @@
  *   protocols must retransmit.
  * - `request` settles exactly once, with the response or with a ClusterError by its deadline. After
  *   CONNECTION_LOST or TIMEOUT the outcome is unknown. The transport never retries.
- * - `from` is authenticated: the peer holds the cluster key and claimed that name.
+ * - `from` is authenticated: the peer holds the cluster key, or a credential that allows the name.
+ * - A message that the registry does not permit for the peer's role never reaches the handler.
  */
 
 import { assert } from "../base/assert.ts";
 import type { PeerName } from "../base/ids.ts";
+import type { Principal } from "../base/principal.ts";
 import type { FrameLimits } from "../wire/frame.ts";
 import type { Registry } from "../wire/registry.ts";
 import { Writer } from "../wire/writer.ts";
 
 export interface InboundMessage<Message> {
   readonly from: PeerName;
+  /** Undefined for a peer that proved the cluster key without TLS, and has full access. */
+  readonly principal?: Principal | undefined;
   readonly message: Message;
   /** Empty if none was sent. Owned by the receiver. */
   readonly payload: Uint8Array;

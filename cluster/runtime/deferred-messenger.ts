@@ -3,10 +3,13 @@
  * advertises the bound address. Messages that arrive early wait until the handler is attached.
  */
 import { randomBytes } from "node:crypto";
+import type { Keyring } from "../auth/keyring.ts";
+import { ClusterTlsPolicy } from "../auth/tls-policy.ts";
 import type { PeerName } from "../base/ids.ts";
 import type { Log } from "../base/log.ts";
 import { createPrng } from "../base/prng.ts";
 import { Messenger, type MessengerOptions } from "../net/messenger.ts";
+import { withTls } from "../net/stream.ts";
 import type { TransportHandler } from "../net/transport.ts";
 import { SUPPORTED_PROTOCOL } from "../wire/handshake.ts";
 import { DEFAULT_MACHINE, type Machine } from "./machine.ts";
@@ -14,7 +17,7 @@ import { DEFAULT_MACHINE, type Machine } from "./machine.ts";
 export interface DeferredMessengerOptions<Message> {
   readonly machine?: Machine;
   readonly name: PeerName;
-  readonly clusterKey: Uint8Array;
+  readonly keyring: Keyring;
   readonly registry: MessengerOptions<Message>["registry"];
   readonly log: Log;
   /** Terminates the process. */
@@ -30,7 +33,7 @@ export interface DeferredMessenger<Message> {
 export function createDeferredMessenger<Message>({
   machine = DEFAULT_MACHINE,
   name,
-  clusterKey,
+  keyring,
   registry,
   log,
   fail,
@@ -40,10 +43,12 @@ export function createDeferredMessenger<Message>({
   const handlerReady = new Promise<TransportHandler<Message>>((resolve) => {
     resolveHandler = resolve;
   });
+  const clusterKey = keyring.credential === undefined ? keyring.clusterKey : undefined;
   const messenger = new Messenger<Message>({
     identity: { name, clusterKey, ...SUPPORTED_PROTOCOL },
     registry,
-    ...machine,
+    clock: machine.clock,
+    network: withTls(machine.network, new ClusterTlsPolicy(keyring)),
     log,
     prng: createPrng(randomBytes(8).readBigUInt64LE()),
     randomBytes: (size) => randomBytes(size),

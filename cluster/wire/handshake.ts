@@ -1,9 +1,13 @@
 /**
- * Mutual authentication and version negotiation. Both sides prove that they hold the cluster key,
- * using HMAC-SHA-256, before any other frame is parsed. I is the initiator and A the acceptor:
+ * Opens a connection: the peers exchange names and negotiate a version before any other frame is
+ * parsed. I is the initiator and A the acceptor:
  *
  *   I -> A  HELLO      name, supported versions and features, nonce
  *   A -> I  CHALLENGE  the same for A, plus the chosen version
+ *
+ * Over mutual TLS that is all, and each name must fit the peer's certificate. In plaintext, which
+ * is meant for loopback, both sides go on to prove that they hold the cluster key:
+ *
  *   I -> A  PROOF      HMAC(key, initiator label, HELLO, CHALLENGE)
  *   A -> I  WELCOME    HMAC(key, acceptor label, HELLO, CHALLENGE)
  *
@@ -13,13 +17,13 @@
  *   features or change a name.
  * - The initiator proves itself first, so connecting to a port yields no MAC for an offline attack.
  *
- * Later frames are checksummed but not authenticated or encrypted. An untrusted network needs TLS
- * beneath this protocol.
+ * Later plaintext frames are checksummed but not authenticated or encrypted.
  */
 import { createHmac, timingSafeEqual } from "node:crypto";
 import { assert } from "../base/assert.ts";
 import { equalBytes } from "../base/bytes.ts";
 import { type PeerName, parsePeerName } from "../base/ids.ts";
+import { describePrincipal, mayUseName, type Principal } from "../base/principal.ts";
 import {
   bytes,
   type Codec,
@@ -78,7 +82,8 @@ const WIRE_VERSION = 4;
 
 export interface HandshakeIdentity {
   readonly name: PeerName;
-  readonly clusterKey: Uint8Array;
+  /** Undefined if the process accepts only TLS. */
+  readonly clusterKey: Uint8Array | undefined;
   readonly minVersion: number;
   readonly maxVersion: number;
   /** At most 64 names of up to 32 characters from [a-z0-9-], fitting in one handshake frame. */
@@ -149,12 +154,13 @@ export class HandshakeInitiator {
     return encodeHandshakeFrame(TRANSPORT_FRAMES.HELLO, this.#helloBytes);
   }
 
-  receive(frame: Frame): HandshakeStep {
+  /** `principal` is the peer that TLS has authenticated, if any. */
+  receive(frame: Frame, principal?: Principal): HandshakeStep {
     const state = this.#state;
     this.#state = { step: "finished" }; // The handshake stays finished if the code below throws.
     switch (state.step) {
       case "helloSent":
-        return this.#handleChallenge(expectFrame(frame, TRANSPORT_FRAMES.CHALLENGE));
+        return this.#handleChallenge(expectFrame(frame, TRANSPORT_FRAMES.CHALLENGE), principal);
       case "proofSent":
         checkMac(expectFrame(frame, TRANSPORT_FRAMES.WELCOME), state.expectedMac);
         return { send: [], session: state.session };
@@ -164,7 +170,7 @@ export class HandshakeInitiator {
     }
   }
 
-  #handleChallenge(control: Uint8Array): HandshakeStep {
+  #handleChallenge(control: Uint8Array, principal: Principal | undefined): HandshakeStep {
     const remote = parse(challenge, control);
     const expected = this.#expectedPeer;
     if (expected !== undefined && remote.name !== expected) {
@@ -174,7 +180,8 @@ export class HandshakeInitiator {
     if (remote.version !== session.version) {
       throw handshakeError(`version ${remote.version} is not the highest common version`);
     }
-    const { clusterKey } = this.#identity;
+    if (principal !== undefined) return { send: [], session: checkName(session, principal) };
+    const clusterKey = requireClusterKey(this.#identity);
     const expectedMac = computeMac(clusterKey, ACCEPTOR_LABEL, this.#helloBytes, control);
     this.#state = { step: "proofSent", expectedMac, session };
     const localBytes = computeMac(clusterKey, INITIATOR_LABEL, this.#helloBytes, control);
@@ -199,12 +206,13 @@ export class HandshakeAcceptor {
     this.#hello = createHello(identity, nonceBytes);
   }
 
-  receive(frame: Frame): HandshakeStep {
+  /** `principal` is the peer that TLS has authenticated, if any. */
+  receive(frame: Frame, principal?: Principal): HandshakeStep {
     const state = this.#state;
     this.#state = { step: "finished" }; // The handshake stays finished if the code below throws.
     switch (state.step) {
       case "new":
-        return this.#handleHello(expectFrame(frame, TRANSPORT_FRAMES.HELLO));
+        return this.#handleHello(expectFrame(frame, TRANSPORT_FRAMES.HELLO), principal);
       case "challengeSent": {
         checkMac(expectFrame(frame, TRANSPORT_FRAMES.PROOF), state.expectedMac);
         const body = encode(proof, { mac: state.welcomeMac });
@@ -218,20 +226,25 @@ export class HandshakeAcceptor {
     }
   }
 
-  #handleHello(control: Uint8Array): HandshakeStep {
+  #handleHello(control: Uint8Array, principal: Principal | undefined): HandshakeStep {
     const session = negotiate(this.#hello, parse(hello, control));
     const localBytes = encode(challenge, { ...this.#hello, version: session.version });
-    const { clusterKey } = this.#identity;
+    const send = encodeHandshakeFrame(TRANSPORT_FRAMES.CHALLENGE, localBytes);
+    if (principal !== undefined) return { send, session: checkName(session, principal) };
+    const clusterKey = requireClusterKey(this.#identity);
     const expectedMac = computeMac(clusterKey, INITIATOR_LABEL, control, localBytes);
     const welcomeMac = computeMac(clusterKey, ACCEPTOR_LABEL, control, localBytes);
     this.#state = { step: "challengeSent", expectedMac, welcomeMac, session };
-    return { send: encodeHandshakeFrame(TRANSPORT_FRAMES.CHALLENGE, localBytes) };
+    return { send };
   }
 }
 
 function createHello(identity: HandshakeIdentity, nonceBytes: Uint8Array): Hello {
   const { name, clusterKey, minVersion, maxVersion, features, requiredFeatures } = identity;
-  assert(clusterKey.byteLength === CLUSTER_KEY_SIZE, "cluster key must be 32 bytes");
+  assert(
+    clusterKey === undefined || clusterKey.byteLength === CLUSTER_KEY_SIZE,
+    "cluster key must be 32 bytes",
+  );
   assert(minVersion <= maxVersion, `empty version range ${minVersion} to ${maxVersion}`);
   const local = { name, minVersion, maxVersion, features, requiredFeatures, nonce: nonceBytes };
   // Check the size up front, before anything is sent.
@@ -256,6 +269,16 @@ function negotiate(local: Hello, remote: Hello): HandshakeSession {
     throw handshakeError(`peer requires unsupported features: ${unsupported.join(", ")}`);
   const features = new Set(local.features.filter((name) => remote.features.includes(name)));
   return { peer: remote.name, version, features };
+}
+
+function checkName(session: HandshakeSession, principal: Principal): HandshakeSession {
+  if (mayUseName(principal, session.peer)) return session;
+  throw handshakeError(`${describePrincipal(principal)} cannot act as ${session.peer}`);
+}
+
+function requireClusterKey({ clusterKey }: HandshakeIdentity): Uint8Array {
+  if (clusterKey === undefined) throw handshakeError("a TLS certificate is required");
+  return clusterKey;
 }
 
 function formatVersions({ minVersion, maxVersion }: Hello): string {

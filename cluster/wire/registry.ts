@@ -8,6 +8,7 @@
  *
  * Never reuse an ID. To change a message, add a new version of its body.
  */
+import type { Principal } from "../base/principal.ts";
 import { record, type VariantOf, type Variants, VariantTable } from "./codec.ts";
 import { Reader } from "./reader.ts";
 import { type Versioned, versioned } from "./versioned.ts";
@@ -28,6 +29,8 @@ export interface Registry<Message> {
    * exactly one message of that type.
    */
   decode(id: number, control: Uint8Array): Message;
+  /** Whether the principal may send this request or one-way message (invariant A2). */
+  permits(principal: Principal, message: Message): boolean;
 }
 
 export type MessageOf<R> = R extends Registry<infer Message> ? Message : never;
@@ -39,9 +42,14 @@ export function messageBody<const F extends Parameters<typeof record>[0]>(fields
   return versioned(1, record(fields));
 }
 
-export function createRegistry<const M extends Messages>(messages: M): Registry<VariantOf<M>> {
+/** The monitor role may send every message. Other roles may send only what `permits` accepts. */
+export function createRegistry<const M extends Messages>(
+  messages: M,
+  permits: (principal: Principal, message: VariantOf<M>) => boolean = () => false,
+): Registry<VariantOf<M>> {
   const table = new VariantTable(messages, FIRST_MESSAGE_ID, LAST_MESSAGE_ID);
   return {
+    permits: (principal, message) => principal.role === "monitor" || permits(principal, message),
     encode(out, message) {
       const { id, body } = table.lookup(message);
       body.encode(out, message);

@@ -4,6 +4,7 @@
  */
 
 import { randomBytes, randomInt } from "node:crypto";
+import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { assert } from "../../cluster/base/assert.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
 import { peerName } from "../../cluster/base/ids.ts";
@@ -11,6 +12,7 @@ import type { Log } from "../../cluster/base/log.ts";
 import { ClusterClient } from "../../cluster/client/cluster-client.ts";
 import { waitForCluster } from "../../cluster/coordination/cluster-node.ts";
 import { ControllerClient } from "../../cluster/coordination/controller-client.ts";
+import { startKeyringUpkeep } from "../../cluster/coordination/credential-upkeep.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import {
@@ -64,7 +66,7 @@ export interface RunGatewayOptions {
   /** The network for cluster connections. */
   readonly network?: StreamNetwork;
   readonly coordinator: string;
-  readonly key: Uint8Array;
+  readonly keyring: Keyring;
   readonly listen: string;
   /** Listen address for metrics and readiness probes. Undefined disables them. */
   readonly http: string | undefined;
@@ -92,12 +94,12 @@ export interface RunningGateway {
 
 /** Resolves when the gateway is accepting requests. */
 export async function runGateway(options: RunGatewayOptions): Promise<RunningGateway> {
-  const { key, log, shutdown, fail, host, publicUrls } = options;
+  const { keyring, log, shutdown, fail, host, publicUrls } = options;
   const zookeeper = await joinCluster(options);
   // The name prefixes every ID that this process generates, so it must be unique.
   const name = toHex(randomBytes(8));
   const machine = { clock: realClock, network: options.network ?? DEFAULT_MACHINE.network };
-  const endpoint = { machine, name: peerName(`gateway.${name}`), clusterKey: key, log, fail };
+  const endpoint = { machine, name: peerName(`gateway.${name}`), keyring, log, fail };
   const client = new ClusterClient({
     client: zookeeper,
     clock: realClock,
@@ -177,23 +179,24 @@ function register(
 }
 
 function watchDashboards(
-  { key, log, shutdown, fail }: RunGatewayOptions,
+  { keyring, log, shutdown, fail }: RunGatewayOptions,
   client: ZooKeeperClient,
 ): NonNullable<Gateway["dashboard"]> {
   const options = { client, log, onChange: () => {}, onFailure: fail };
   const watch = new RegistrationWatch({ ...options, kind: "dashboard" });
   shutdown.register({ name: "dashboards", phase: "drain", close: () => watch.stop() });
   return {
-    signOrigin: (origin) => signOrigin(key, origin),
+    signOrigin: (origin) => signOrigin(keyring, origin),
     listUrls: () => [...watch.daemons.values()].map((daemon) => httpUrlOf(daemon)).toSorted(),
   };
 }
 
 async function joinCluster(options: RunGatewayOptions): Promise<ZooKeeperClient> {
-  const { coordinator, key, sessionTimeoutMs, log, shutdown } = options;
+  const { coordinator, keyring, sessionTimeoutMs, log, shutdown } = options;
+  keyring.requireRole("gateway");
   const zookeeper = openCoordinator({
     coordinator,
-    key,
+    keyring,
     clock: realClock,
     network: options.network ?? DEFAULT_MACHINE.network,
     sessionTimeoutMs,
@@ -203,14 +206,15 @@ async function joinCluster(options: RunGatewayOptions): Promise<ZooKeeperClient>
   zookeeper.followEnsemble();
   shutdown.register({ name: "session", phase: "close stores", close: () => zookeeper.close() });
   await waitForCluster(zookeeper, { log, shutdown, clock: realClock });
+  await startKeyringUpkeep(zookeeper, options);
   return zookeeper;
 }
 
 async function openUsers(
-  { key, log, shutdown, fail }: RunGatewayOptions,
+  { keyring, log, shutdown, fail }: RunGatewayOptions,
   zookeeper: ZooKeeperClient,
 ): Promise<UserDirectory> {
-  const seal = new UserSeal(key);
+  const seal = new UserSeal(keyring);
   const users = new UserDirectory({ client: zookeeper, seal, log, onFailure: fail });
   shutdown.register({ name: "users", phase: "drain", close: () => users.stop() });
   await users.loaded();

@@ -7,6 +7,7 @@
  * The token grants no access to data: the request is authenticated and authorized as usual.
  */
 import { createHmac, timingSafeEqual } from "node:crypto";
+import type { Keyring } from "../../cluster/auth/keyring.ts";
 import type { Headers, S3Response } from "../s3/handlers/call.ts";
 import type { Gateway } from "../s3/handlers/gateway.ts";
 import type { HttpRequest } from "../s3/protocol/request.ts";
@@ -14,8 +15,8 @@ import type { Route } from "../s3/protocol/route.ts";
 
 export const ORIGIN_TOKEN_PARAMETER = "x-kelp-origin";
 
-export function signOrigin(clusterKey: Uint8Array, origin: string): string {
-  return createHmac("sha256", clusterKey).update(`dashboard origin ${origin}`).digest("base64url");
+export function signOrigin(keyring: Keyring, origin: string): string {
+  return createHmac("sha256", keyring.secret("dashboardOrigin")).update(origin).digest("base64url");
 }
 
 /** Returns undefined unless the request has a valid token for its origin. */

@@ -10,14 +10,16 @@ import type { PoolId } from "../../cluster/base/ids.ts";
 import type { ClusterClient } from "../../cluster/client/cluster-client.ts";
 import type { ControllerClient } from "../../cluster/coordination/controller-client.ts";
 import { GATEWAY_POOLS_PATH } from "../../cluster/coordination/paths.ts";
-import { GATEWAY_APPLICATION, poolIdCodec } from "../../cluster/map/pool-info.ts";
+import {
+  GATEWAY_APPLICATION,
+  GATEWAY_POOL_NAMES,
+  poolIdCodec,
+} from "../../cluster/map/pool-info.ts";
 import type { CommandOf } from "../../cluster/message/command.ts";
 import { decode, encode, record, type TypeOf } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { ignoreError, withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
-
-export const POOLS = { index: "gateway.index", data: "gateway.data" } as const;
 
 const poolsRecord = versioned(1, record({ index: poolIdCodec, data: poolIdCodec }));
 export type GatewayPools = TypeOf<typeof poolsRecord>;
@@ -33,16 +35,17 @@ export interface OpenPoolsOptions {
 export async function openPools(options: OpenPoolsOptions): Promise<GatewayPools> {
   const { zookeeper } = options;
   for (;;) {
-    const stored = await readRecordedPools(zookeeper);
-    const index = await resolvePool(options, POOLS.index, stored?.index);
-    const data = await resolvePool(options, POOLS.data, stored?.data);
+    const node = await readPoolsNode(zookeeper);
+    const stored = node?.pools;
+    const index = await resolvePool(options, GATEWAY_POOL_NAMES.index, stored?.index);
+    const data = await resolvePool(options, GATEWAY_POOL_NAMES.data, stored?.data);
     if (index === stored?.index && data === stored.data) return { index, data };
     // If another gateway writes first, the next iteration uses its record.
     const value = encode(poolsRecord, { index, data });
     await withRetries<unknown>(zookeeper, () =>
-      stored === undefined
+      node === undefined
         ? ignoreError("NODEEXISTS", zookeeper.create(GATEWAY_POOLS_PATH, value))
-        : ignoreError("BADVERSION", zookeeper.setData(GATEWAY_POOLS_PATH, value, stored.version)),
+        : ignoreError("BADVERSION", zookeeper.setData(GATEWAY_POOLS_PATH, value, node.version)),
     );
   }
 }
@@ -50,12 +53,19 @@ export async function openPools(options: OpenPoolsOptions): Promise<GatewayPools
 /** Returns undefined if no gateway has started in this cluster yet. */
 export async function readRecordedPools(
   zookeeper: ZooKeeperClient,
-): Promise<(GatewayPools & { readonly version: number }) | undefined> {
+): Promise<GatewayPools | undefined> {
+  return (await readPoolsNode(zookeeper))?.pools;
+}
+
+/** The znode is empty if it was created for a gateway that lacks the permission to create it. */
+async function readPoolsNode(zookeeper: ZooKeeperClient) {
   const node = await withRetries(zookeeper, async () => {
     await zookeeper.sync(GATEWAY_POOLS_PATH);
     return await ignoreError("NONODE", zookeeper.getData(GATEWAY_POOLS_PATH));
   });
-  return node && { version: node.stat.version, ...decode(poolsRecord, node.data) };
+  if (node === undefined) return undefined;
+  const pools = node.data.byteLength === 0 ? undefined : decode(poolsRecord, node.data);
+  return { version: node.stat.version, pools };
 }
 
 async function resolvePool(
@@ -76,7 +86,12 @@ async function resolvePool(
     for (const [id, pool] of poolSettings) {
       if (pool.name !== name) continue;
       // The application tag makes the controller guard the pool against rename and deletion.
-      if (pool.application === "") await sendCommand(options, { type: "poolSet", ...settings });
+      // OSDs check it too, so wait for the map that has it.
+      if (pool.application === "") {
+        const tagged = client.nextMap();
+        await sendCommand(options, { type: "poolSet", ...settings });
+        await tagged;
+      }
       return id;
     }
     if (recorded !== undefined) {

@@ -7,25 +7,18 @@
  *   │ version 1 │ nonce 12 │ AES-256-GCM of a User  │ tag 16 │   additional data: version, path
  *   └───────────┴──────────┴────────────────────────┴────────┘
  */
-import {
-  createCipheriv,
-  createDecipheriv,
-  createHmac,
-  type DecipherGCM,
-  hkdfSync,
-} from "node:crypto";
+import { createCipheriv, createDecipheriv, createHmac, type DecipherGCM } from "node:crypto";
+import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { assert } from "../../cluster/base/assert.ts";
 import { concatBytes, utf8 } from "../../cluster/base/bytes.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
-import { CLUSTER_KEY_SIZE } from "../../cluster/wire/handshake.ts";
 import { type Claim, type User, userRecord } from "./user.ts";
 
 export const NONCE_SIZE = 12;
 
 const CIPHER = "aes-256-gcm";
 const VERSION = 1;
-const KEY_SIZE = 32;
 const TAG_SIZE = 16;
 const HEADER_SIZE = 1 + NONCE_SIZE;
 /** Length of a claim's znode name, in hex digits (128 bits). */
@@ -35,13 +28,9 @@ export class UserSeal {
   readonly #recordKey: Uint8Array;
   readonly #claimKey: Uint8Array;
 
-  constructor(clusterKey: Uint8Array) {
-    assert(
-      clusterKey.byteLength === CLUSTER_KEY_SIZE,
-      `cluster key must be ${CLUSTER_KEY_SIZE} bytes`,
-    );
-    this.#recordKey = deriveKey(clusterKey, "kelp user records 1");
-    this.#claimKey = deriveKey(clusterKey, "kelp user claims 1");
+  constructor(keyring: Keyring) {
+    this.#recordKey = keyring.secret("userRecords");
+    this.#claimKey = keyring.secret("userClaims");
   }
 
   /** The nonce must be random: reusing one breaks GCM. */
@@ -96,10 +85,6 @@ function isAuthentic(decipher: DecipherGCM): boolean {
   } catch {
     return false;
   }
-}
-
-function deriveKey(clusterKey: Uint8Array, purpose: string): Uint8Array {
-  return new Uint8Array(hkdfSync("sha256", clusterKey, "", purpose, KEY_SIZE));
 }
 
 function additionalData(path: string): Uint8Array {

@@ -1,10 +1,13 @@
 /**
- * Online backups. A client that holds the cluster key pulls a snapshot file from a monitor, one
+ * Online backups. An administrator or the controller pulls a snapshot file from a monitor, one
  * chunk per request.
  *
  * The requests use Kelp's own protocol, but arrive on the client port. That is the only port that
  * a standalone monitor has, and the only one that a connect string names.
  */
+
+import type { Keyring } from "../../cluster/auth/keyring.ts";
+import type { Escrow } from "../../cluster/auth/secrets.ts";
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { type PeerName, peerName } from "../../cluster/base/ids.ts";
@@ -23,7 +26,7 @@ import { listEnsembleServers } from "../../cluster/zookeeper/client/ensemble-con
 import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
 import { ByteReader } from "./byte-source.ts";
 import { CheckpointReader } from "./checkpoint-reader.ts";
-import { deriveWrappingKey, encodeSnapshot } from "./snapshot-file.ts";
+import { encodeSnapshot } from "./snapshot-file.ts";
 
 const SERVICE_NAME = peerName("backup.monitor");
 const CHUNK_BYTES = 256 << 10;
@@ -33,17 +36,21 @@ export const MAX_BACKUPS = 4;
 const IDLE_TIMEOUT_MS = 120_000;
 const REQUEST_TIMEOUT_MS = 15_000;
 
-const backupRegistry = createRegistry({
-  /** Index 0 starts a backup that includes every write up to `minZxid`. */
-  readBackup: { id: 0x0280, body: messageBody({ index: u32, minZxid: u53 }) },
-  /** The payload is the next part of the file. The last chunk has the snapshot's zxid. */
-  backupChunk: { id: 0x0281, body: messageBody({ zxid: optional(u53) }) },
-});
+const backupRegistry = createRegistry(
+  {
+    /** Index 0 starts a backup that includes every write up to `minZxid`. */
+    readBackup: { id: 0x0280, body: messageBody({ index: u32, minZxid: u53 }) },
+    /** The payload is the next part of the file. The last chunk has the snapshot's zxid. */
+    backupChunk: { id: 0x0281, body: messageBody({ zxid: optional(u53) }) },
+  },
+  ({ role }) => role === "admin",
+);
 type BackupMessage = MessageOf<typeof backupRegistry>;
 
 export interface BackupServiceOptions {
   readonly store: KvStore;
-  readonly key: Uint8Array;
+  readonly keyring: Keyring;
+  readonly escrows: () => readonly Escrow[];
   readonly clock: Clock;
   readonly log: Log;
   /** Ends the process. */
@@ -64,7 +71,7 @@ export class BackupService {
   #accept: (stream: ByteStream) => void = (stream) => stream.destroy();
 
   private constructor(options: BackupServiceOptions) {
-    const { key: clusterKey, clock, log, fail } = options;
+    const { keyring, clock, log, fail } = options;
     this.#options = options;
     // The client port owns the socket, so listening only records the callback for `accept`.
     const network: StreamNetwork = {
@@ -75,7 +82,7 @@ export class BackupService {
       },
     };
     const machine = { clock, network };
-    const identity = { name: SERVICE_NAME, clusterKey, registry: backupRegistry };
+    const identity = { name: SERVICE_NAME, keyring, registry: backupRegistry };
     this.#messenger = createDeferredMessenger({ ...identity, machine, log, fail }).attach({
       receive: () => {},
       handleRequest: (request) => this.#readChunk(request),
@@ -127,14 +134,14 @@ export class BackupService {
   }
 
   #begin(client: PeerName, minZxid: number): void {
-    const { store, key, clock } = this.#options;
+    const { store, keyring, escrows, clock } = this.#options;
     this.#end(client);
     if (this.#backups.size >= MAX_BACKUPS) {
       throw new ClusterError("OVERLOADED", `${MAX_BACKUPS} backups are already in progress`);
     }
     const checkpoint = new CheckpointReader(store, clock, minZxid);
     const info = { createdMs: Math.floor(clock.wallMs()), isRecovered: false };
-    const file = new ByteReader(encodeSnapshot(checkpoint, info, [deriveWrappingKey(key)]));
+    const file = new ByteReader(encodeSnapshot(checkpoint, info, keyring, escrows()));
     this.#backups.set(client, { checkpoint, file, nextIndex: 0, idleTimer: undefined });
   }
 
@@ -151,7 +158,7 @@ export interface BackupSource {
   /** A session with the ensemble, and its connect string. */
   readonly client: ZooKeeperClient;
   readonly coordinator: string;
-  readonly key: Uint8Array;
+  readonly keyring: Keyring;
 }
 
 /** Yields a snapshot file that includes every write acknowledged before the iteration starts. */
@@ -165,10 +172,10 @@ export class BackupDownload implements AsyncIterable<Uint8Array> {
   }
 
   async *[Symbol.asyncIterator](): AsyncGenerator<Uint8Array> {
-    const { client, key } = this.#source;
+    const { client, keyring } = this.#source;
     await withRetries(client, () => client.sync());
     const minZxid = client.lastZxid;
-    const messenger = createClientMessenger<BackupMessage>(key, {
+    const messenger = createClientMessenger<BackupMessage>(keyring, {
       registry: backupRegistry,
       handler: {
         receive: () => {},

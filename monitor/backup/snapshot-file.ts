@@ -1,15 +1,20 @@
 /**
  * The snapshot file: an encrypted copy of the records in tree/snapshot.ts.
  *
- *   "KELPSNAP" | u32 size | header: a list of {key ID, wrapped data key} | frame...
+ *   "KELPSNAP" | u32 size | header: a list of {key ID, wrapped key} | frame...
  *   frame:  u32 size | u8 isLast | AES-256-GCM ciphertext | tag
  *
  * The first frame holds the SnapshotInfo, and the others hold records in key order. Each file has
  * its own random data key. A frame's nonce is its index and its `isLast` flag, as in the STREAM
  * construction, so a reader detects frames that were reordered, removed or cut off. Frames do not
- * depend on the header, so a key can be added to a file without encrypting it again.
+ * depend on the header.
+ *
+ * The header has the data key, wrapped for the cluster key, and the escrow of each admin credential.
  */
-import { createCipheriv, createDecipheriv, hkdfSync, randomBytes } from "node:crypto";
+
+import { createCipheriv, createDecipheriv, randomBytes } from "node:crypto";
+import type { Keyring } from "../../cluster/auth/keyring.ts";
+import { type Escrow, unwrapKey, wrapKey } from "../../cluster/auth/secrets.ts";
 import { concatBytes, equalBytes, toHex, utf8 } from "../../cluster/base/bytes.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import type { KeyValue } from "../../cluster/kv/store.ts";
@@ -34,16 +39,13 @@ import { ByteReader, type ByteSource } from "./byte-source.ts";
 
 const MAGIC = utf8("KELPSNAP");
 const CIPHER = "aes-256-gcm";
-/** AES key wrap with the default initial value (RFC 3394). */
-const KEY_WRAP = "id-aes256-wrap";
-const KEY_WRAP_IV = Buffer.alloc(8, 0xa6);
 const KEY_SIZE = 32;
 const KEY_ID_SIZE = 8;
 const NONCE_SIZE = 12;
 const TAG_SIZE = 16;
 
 const MAX_HEADER_BYTES = 64 << 10;
-const MAX_KEYS = 16;
+const MAX_KEYS = 256;
 /** A frame is closed at this size or record count, which keeps each encryption step short. */
 const FRAME_BYTES = 256 << 10;
 const MAX_FRAME_RECORDS = 4_096;
@@ -69,32 +71,16 @@ export interface Snapshot extends SnapshotInfo {
   readonly tree: Tree;
 }
 
-/** A key that encrypts the data keys of snapshots. */
-export interface WrappingKey {
-  readonly id: string;
-  readonly secret: Uint8Array;
-}
-
-export function deriveWrappingKey(clusterKey: Uint8Array): WrappingKey {
-  const derive = (purpose: string, size: number): Uint8Array =>
-    new Uint8Array(hkdfSync("sha256", clusterKey, "", purpose, size));
-  return {
-    id: `cluster-${toHex(derive("kelp snapshot key id 1", KEY_ID_SIZE))}`,
-    secret: derive("kelp snapshot wrapping key 1", KEY_SIZE),
-  };
-}
-
-/** Yields the bytes of a snapshot file that any one of `keys` can decrypt. */
+/** Yields the bytes of a file that the cluster key, or the holder of an escrow, can decrypt. */
 export async function* encodeSnapshot(
   records: AsyncIterable<KeyValue> | Iterable<KeyValue>,
   info: SnapshotInfo,
-  keys: readonly WrappingKey[],
+  keyring: Keyring,
+  escrows: readonly Escrow[] = [],
 ): AsyncGenerator<Uint8Array> {
   const dataKey = randomBytes(KEY_SIZE);
-  const wrappedKeys = keys.map(({ id, secret }) => {
-    const cipher = createCipheriv(KEY_WRAP, secret, KEY_WRAP_IV);
-    return { id, wrapped: concatBytes(cipher.update(dataKey), cipher.final()) };
-  });
+  const wrapped = wrapKey(keyring.secret("snapshots"), dataKey);
+  const wrappedKeys = [{ id: clusterKeyId(keyring), wrapped }, ...escrows];
   yield concatBytes(MAGIC, encode(bytes, encode(header, wrappedKeys)));
   let index = 0;
   const encryptFrame = (plaintext: Uint8Array, isLast: boolean): Uint8Array => {
@@ -117,13 +103,16 @@ export async function* encodeSnapshot(
   yield encryptFrame(encode(frameRecords, pending), true);
 }
 
-/** Decrypts a snapshot file and verifies its tree. Throws SNAPSHOT_INVALID. */
-export async function decodeSnapshot(source: ByteSource, key: WrappingKey): Promise<Snapshot> {
+/**
+ * Decrypts a snapshot file and verifies its tree. Unlocks the keyring if the file has an escrow for
+ * it. Throws SNAPSHOT_INVALID.
+ */
+export async function decodeSnapshot(source: ByteSource, keyring: Keyring): Promise<Snapshot> {
   const input = new ByteReader(source);
   try {
     let info: SnapshotInfo | undefined;
     const loader = new TreeLoader();
-    for await (const frame of decryptFrames(input, await readDataKey(input, key))) {
+    for await (const frame of decryptFrames(input, await readDataKey(input, keyring))) {
       if (info === undefined) info = decode(snapshotInfo, frame);
       else for (const entry of decode(frameRecords, frame)) loader.add(entry);
     }
@@ -138,20 +127,28 @@ export async function decodeSnapshot(source: ByteSource, key: WrappingKey): Prom
   }
 }
 
-async function readDataKey(input: ByteReader, { id, secret }: WrappingKey): Promise<Uint8Array> {
+async function readDataKey(input: ByteReader, keyring: Keyring): Promise<Uint8Array> {
   if (!equalBytes(await input.read(MAGIC.byteLength), MAGIC)) {
     throw invalid("not a Kelp snapshot file");
   }
   const size = decode(u32, await readExactly(input, 4));
   if (size > MAX_HEADER_BYTES) throw invalid("the snapshot's header is corrupt");
-  const found = decode(header, await readExactly(input, size)).find((entry) => entry.id === id);
-  if (found === undefined) throw invalid("the snapshot was encrypted with a different key");
-  try {
-    const decipher = createDecipheriv(KEY_WRAP, secret, KEY_WRAP_IV);
-    return concatBytes(decipher.update(found.wrapped), decipher.final());
-  } catch (cause) {
-    throw invalid("the snapshot's header is corrupt", cause);
+  const entries = decode(header, await readExactly(input, size));
+  keyring.unlock(entries);
+  if (!keyring.hasClusterKey) {
+    throw invalid(
+      "only the cluster key and the admin credentials of its time can decrypt the snapshot",
+    );
   }
+  const found = entries.find(({ id }) => id === clusterKeyId(keyring));
+  if (found === undefined) throw invalid("the snapshot was encrypted with a different key");
+  const dataKey = unwrapKey(keyring.secret("snapshots"), found.wrapped);
+  if (dataKey === undefined) throw invalid("the snapshot's header is corrupt");
+  return dataKey;
+}
+
+function clusterKeyId(keyring: Keyring): string {
+  return `cluster-${toHex(keyring.secret("snapshotKeyId").subarray(0, KEY_ID_SIZE))}`;
 }
 
 async function* decryptFrames(input: ByteReader, dataKey: Uint8Array): AsyncGenerator<Uint8Array> {

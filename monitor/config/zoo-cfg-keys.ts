@@ -2,7 +2,10 @@
  * The zoo.cfg settings that Kelp supports, rejects or ignores. ZooKeeper turns an unknown key into
  * the Java property `zookeeper.<key>`, so keys are accepted with or without that prefix.
  */
+
+import { TLS_MODES, type TlsSettings } from "../../cluster/auth/keyring.ts";
 import { trimTrailing } from "../../cluster/base/bytes.ts";
+import { validatePath } from "../../cluster/zookeeper/protocol/path.ts";
 import { MAX_REQUEST_BYTES } from "../message/limits.ts";
 import { parsePort } from "./zoo-cfg-server.ts";
 
@@ -112,6 +115,19 @@ const peerType: Setting<string> = {
   parse: (value) => ["participant", "observer"].find((role) => role === value.toLowerCase()),
 };
 
+const tlsMode: Setting<TlsSettings["mode"]> = {
+  default: "auto",
+  expects: "auto, always or off",
+  parse: (value) => TLS_MODES.find((mode) => mode === value),
+};
+
+/** The path in the cluster's connect string. */
+const chroot: Setting<string> = {
+  default: "",
+  expects: "a znode path such as /storage",
+  parse: (value) => (value !== "/" && validatePath(value) === undefined ? value : undefined),
+};
+
 export const ZOO_SETTINGS = {
   dataDir: text(undefined, "a directory"),
   dataLogDir: text(undefined, "a directory"),
@@ -149,6 +165,7 @@ export const ZOO_SETTINGS = {
   "metricsProvider.httpHost": text("0.0.0.0", "a local address"),
   "metricsProvider.httpPort": port,
   "kelp.allowUnauthenticatedPeers": flag(false),
+  "kelp.chroot": chroot,
   "kelp.clusterKeyFile": text(undefined, "the path of the cluster key file"),
   "kelp.controllerAddress": text(undefined, "a local address"),
   "kelp.controllerPort": port,
@@ -160,6 +177,8 @@ export const ZOO_SETTINGS = {
   "kelp.httpPort": port,
   "kelp.jaasFile": text(undefined, "the path of a JAAS file"),
   "kelp.maxTreeMiB": integer({ min: 0, default: 0 }),
+  "kelp.tls": tlsMode,
+  sslQuorum: flag(false),
   /** How often the leader deletes empty container znodes and expired TTL znodes. */
   "kelp.reapIntervalMs": integer({ min: MIN_REAP_INTERVAL_MS, default: REAP_INTERVAL_MS }),
 } as const satisfies Readonly<Record<string, Setting<unknown>>>;
@@ -171,7 +190,6 @@ export type ZooKey = keyof typeof ZOO_SETTINGS;
  * file asks for, so enabling one is an error.
  */
 export const UNSUPPORTED_SECURITY_SETTINGS: ReadonlyMap<string, string> = new Map([
-  ["sslQuorum", "peer encryption is not supported; authenticate peers with kelp.clusterKeyFile"],
   ["quorum.auth.serverRequireSasl", "peers do not use SASL; use kelp.clusterKeyFile"],
   ["quorum.auth.learnerRequireSasl", "peers do not use SASL; use kelp.clusterKeyFile"],
   ["admin.forceHttps", "the AdminServer does not support TLS"],

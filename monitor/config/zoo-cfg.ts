@@ -5,6 +5,7 @@
  *
  * Groups and weights are rejected, because ignoring them would change the quorums.
  */
+import type { TlsSettings } from "../../cluster/auth/keyring.ts";
 import { assert } from "../../cluster/base/assert.ts";
 import { trimTrailing } from "../../cluster/base/bytes.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
@@ -54,6 +55,9 @@ export interface ZooCfg {
   readonly quorumListenOnAllIps: boolean;
   readonly reconfigEnabled: boolean;
   readonly clusterKeyFile: string | undefined;
+  readonly tls: TlsSettings["mode"];
+  /** The znode that contains /kelp, or empty. */
+  readonly chroot: string;
   readonly allowUnauthenticatedPeers: boolean;
   /** Size limit of the znode tree. 0 derives it from the heap size. */
   readonly maxTreeBytes: number;
@@ -127,7 +131,7 @@ export function listServers({ servers, observers }: ZooCfg): ServerLine[] {
 }
 
 /** Returns a ZooKeeper connect string for the ensemble, with this member first. */
-export function buildConnectString({ servers, client }: ZooCfg, self: LocalMember): string {
+export function buildConnectString({ servers, client, chroot }: ZooCfg, self: LocalMember): string {
   const ownAddress = {
     host: self.client.host === ANY_HOST ? "127.0.0.1" : self.client.host,
     port: self.client.port,
@@ -144,7 +148,8 @@ export function buildConnectString({ servers, client }: ZooCfg, self: LocalMembe
     });
   return [ownAddress, ...others]
     .map(({ host, port }) => (host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`))
-    .join(",");
+    .join(",")
+    .concat(chroot);
 }
 
 /**
@@ -332,6 +337,8 @@ function buildConfig(state: ParseState, path: string): ZooCfg | undefined {
     quorumListenOnAllIps: getSetting(state, "quorumListenOnAllIPs"),
     reconfigEnabled: getSetting(state, "reconfigEnabled"),
     clusterKeyFile: getSetting(state, "kelp.clusterKeyFile"),
+    tls: readTlsMode(state, path),
+    chroot: getSetting(state, "kelp.chroot"),
     allowUnauthenticatedPeers: getSetting(state, "kelp.allowUnauthenticatedPeers"),
     maxTreeBytes: getSetting(state, "kelp.maxTreeMiB") * 2 ** 20,
     http:
@@ -414,6 +421,18 @@ function readAdminServer(state: ParseState): ZooCfg["adminServer"] {
 }
 
 /** The controller authenticates to OSDs and operators, so it requires the cluster key. */
+/** ZooKeeper's `sslQuorum=true` is accepted only if peers will in fact always use TLS. */
+function readTlsMode(state: ParseState, path: string): TlsSettings["mode"] {
+  const mode = getSetting(state, "kelp.tls");
+  if (mode === "always" && !state.entries.has("kelp.clusterKeyFile")) {
+    state.problems.push(`${path}: kelp.tls=always requires kelp.clusterKeyFile`);
+  }
+  if (getSetting(state, "sslQuorum") && mode !== "always") {
+    state.problems.push(`${path}: sslQuorum requires kelp.tls=always, which uses the cluster's CA`);
+  }
+  return mode;
+}
+
 function readControllerAddress(state: ParseState, path: string): HostPort | undefined {
   const host = "kelp.controllerAddress";
   const controller = readListenAddress(state, host, "kelp.controllerPort");

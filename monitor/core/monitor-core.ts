@@ -148,6 +148,7 @@ export function stepMonitor(
       state.isResigning = true;
       break;
     case "clientOpened":
+    case "clientCertified":
     case "clientPackets":
     case "fourLetterCommand":
     case "clientClosed":

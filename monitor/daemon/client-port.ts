@@ -11,7 +11,7 @@
  * - Connections are limited per address and in total.
  * - Part of the total is reserved for the cluster's daemons. A client's identity is unknown when it
  *   connects, so a connection over the limits for ordinary clients is accepted provisionally, and
- *   closed unless it authenticates with the cluster key in time.
+ *   closed unless it proves in time that it belongs to the cluster.
  * - The stream counts unsent bytes. The core is notified when they fall by DRAIN_REPORT_BYTES or
  *   the stream drains, so a client that keeps up generates few events.
  */
@@ -28,7 +28,7 @@ import type {
 } from "../../cluster/net/stream.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { PacketDecoder } from "../../cluster/zookeeper/protocol/packets.ts";
-import { PUBLIC_SHARE } from "../tree/quota.ts";
+import { PUBLIC_SHARE, ROLE_SCHEME } from "../tree/quota.ts";
 import { splitAddress } from "../zookeeper/credentials.ts";
 import type { ServerInfo } from "../zookeeper/four-letter-commands.ts";
 import { decodeFourLetterCommand } from "../zookeeper/four-letter-commands.ts";
@@ -62,7 +62,7 @@ export interface ClientPortOptions {
   readonly maxConnectionsPerAddress: number;
   /** 0 means MAX_CONNECTIONS. */
   readonly maxConnections: number;
-  /** Whether a connection authenticated with the cluster key. If absent, nothing is reserved. */
+  /** Whether a connection may use the reserved capacity. If absent, nothing is reserved. */
   readonly isClusterClient?: ((connection: number) => boolean) | undefined;
   /** Takes over connections that use Kelp's own protocol. If absent, they are closed. */
   readonly acceptFramed?: ((stream: ByteStream) => void) | undefined;
@@ -295,8 +295,16 @@ export class ClientPort {
     }
     this.#trackPartialBytes(connection);
     if (packets.length === 0) return;
+    if (!connection.isInitialized) this.#reportCertificate(connection);
     connection.isInitialized = true;
     this.#submit({ type: "clientPackets", client: connection.id, packets }, connection);
+  }
+
+  #reportCertificate({ id, stream }: Connection): void {
+    const principal = stream.tls?.principal;
+    if (principal === undefined) return;
+    const identities = [{ scheme: ROLE_SCHEME, id: principal.role }];
+    this.#submit({ type: "clientCertified", client: id, identities });
   }
 
   /** Submits a four-letter command, and returns true, if the first four bytes are one. */

@@ -2,21 +2,24 @@
  * Assembles a monitor process from a zoo.cfg: the store, the peer connections, and the client and
  * HTTP ports. It also sets their shutdown order.
  */
+
 import { randomBytes } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import { getHeapStatistics } from "node:v8";
+import { Keyring } from "../../cluster/auth/keyring.ts";
+import { ClusterTlsPolicy } from "../../cluster/auth/tls-policy.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
+import { ROLES, type Role } from "../../cluster/base/principal.ts";
 import { createPrng } from "../../cluster/base/prng.ts";
-import { deriveCoordinatorIdentity } from "../../cluster/coordination/identity.ts";
-import { readClusterKey } from "../../cluster/coordination/key-file.ts";
+import { digestOf } from "../../cluster/coordination/identity.ts";
 import { openChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
 import { type LevelStore, openLevelStore } from "../../cluster/kv/level-store.ts";
 import type { KvStore } from "../../cluster/kv/store.ts";
 import { Messenger } from "../../cluster/net/messenger.ts";
-import type { ByteStream, StreamNetwork } from "../../cluster/net/stream.ts";
+import { type ByteStream, type StreamNetwork, withTls } from "../../cluster/net/stream.ts";
 import { formatAddress } from "../../cluster/net/tcp.ts";
 import type { TransportHandler } from "../../cluster/net/transport.ts";
 import { HttpPort } from "../../cluster/runtime/http-port.ts";
@@ -24,7 +27,7 @@ import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { Metrics } from "../../cluster/runtime/metrics.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import type { Shutdown } from "../../cluster/runtime/shutdown.ts";
-import { CLUSTER_KEY_SIZE, SUPPORTED_PROTOCOL } from "../../cluster/wire/handshake.ts";
+import { SUPPORTED_PROTOCOL } from "../../cluster/wire/handshake.ts";
 import { BackupService } from "../backup/backup-service.ts";
 import { formatEnsembleConfig, idsWithRole, peerAddressOf } from "../config/ensemble-config.ts";
 import { parseJaasUsers } from "../config/jaas.ts";
@@ -42,15 +45,18 @@ import type { Membership } from "../message/paxos.ts";
 import { type MonitorMessage, monitorRegistry } from "../message/registry.ts";
 import type { NodeId } from "../paxos/state.ts";
 import { REJOIN_HINT } from "../replica/storage.ts";
-import { isClusterClient } from "../tree/quota.ts";
+import { hasReservedCapacity } from "../tree/quota.ts";
 import type { TreeSettings } from "../tree/settings.ts";
+import type { Tree } from "../tree/state.ts";
 import type { SaslOptions } from "../zookeeper/sasl.ts";
 import { createAdminServer } from "./admin-server.ts";
 import { ClientPort, capConnections, MAX_CONNECTIONS, readMaxOpenFiles } from "./client-port.ts";
+import { ClientPortTlsPolicy } from "./client-tls.ts";
 import { Monitor, type MonitorOptions, monitorName } from "./monitor.ts";
 import { deriveKeyFromServers, KnownHosts, restrictToKnownHosts } from "./peer-network.ts";
 import { ServerInfoCollector } from "./server-info.ts";
 import { addServerMetrics } from "./server-metrics.ts";
+import { followRevocations, readAdminEscrows } from "./stored-credentials.ts";
 
 const ANY_HOST = "0.0.0.0";
 const STORE_CACHE_BYTES = 8 << 20;
@@ -104,7 +110,7 @@ export interface RunOptions {
   /** Disaster recovery: make this monitor the only member of its ensemble. */
   readonly forceStandalone?: boolean | undefined;
   /** Used instead of reading `kelp.clusterKeyFile`. */
-  readonly clusterKey?: Uint8Array;
+  readonly keyring?: Keyring;
   /** Used instead of opening the store in the data directory. */
   readonly store?: KvStore;
   readonly version: string;
@@ -137,14 +143,14 @@ async function run(options: RunOptions): Promise<RunningMonitor> {
   const ensemble = cfg.servers.length === 0 ? "standalone" : `members ${members.join(", ")}`;
   log.info(`starting ${monitorName(member.id)} (${ensemble})`, { version, store: cfg.storeDir });
   for (const warning of cfg.warnings) log.warn(warning);
-  const key = options.clusterKey ?? (await loadClusterKey(cfg, log));
-  const settings = buildTreeSettings(cfg, key);
-  const server = await buildServerOptions(cfg, key);
+  const keyring = options.keyring ?? (await loadKeyring(cfg, log));
+  const settings = buildTreeSettings(cfg, keyring);
+  const server = await buildServerOptions(cfg, keyring);
   const store = options.store ?? (await openStore(cfg));
   shutdown.register({ name: "store", phase: "close stores", close: () => store.close() });
 
   const { network = DEFAULT_MACHINE.network } = options;
-  const peers = createPeers(config, key, options);
+  const peers = createPeers(config, keyring, options);
   const monitor: Monitor = await Monitor.start({
     self: member.id,
     members,
@@ -163,6 +169,8 @@ async function run(options: RunOptions): Promise<RunningMonitor> {
     reapIntervalMs: cfg.reapIntervalMs,
     fail,
   });
+  const tree = (): Tree => monitor.state.server.tree;
+  if (keyring !== undefined) keyring.revocations = followRevocations(tree, cfg.chroot);
   const maxOpenFiles = await readMaxOpenFiles();
   const serverInfo = new ServerInfoCollector({
     state: monitor.state,
@@ -175,16 +183,17 @@ async function run(options: RunOptions): Promise<RunningMonitor> {
     rejectedCount: () => clients.rejectedCount,
   });
   const clients = new ClientPort({
-    network,
+    network: keyring === undefined ? network : withTls(network, new ClientPortTlsPolicy(keyring)),
     clock: realClock,
     log,
     juteMaxBuffer: cfg.juteMaxBuffer,
     maxConnectionsPerAddress: cfg.maxClientCnxns,
     maxConnections: resolveMaxConnections(cfg.maxCnxns, maxOpenFiles, log),
     isClusterClient:
-      key &&
-      ((id) => isClusterClient(settings, monitor.state.server.clients.get(id)?.identities ?? [])),
-    acceptFramed: key && (await serveBackups(store, key, options)),
+      keyring &&
+      ((id) =>
+        hasReservedCapacity(settings, monitor.state.server.clients.get(id)?.identities ?? [])),
+    acceptFramed: keyring && (await serveBackups({ store, keyring, tree }, options)),
     submit: (event) => monitor.submit(event),
     waitForCapacity: () => monitor.waitForCapacity(),
     serverInfo: () => serverInfo.collect(),
@@ -205,9 +214,9 @@ async function run(options: RunOptions): Promise<RunningMonitor> {
 
 async function buildServerOptions(
   cfg: ZooCfg,
-  key?: Uint8Array,
+  keyring?: Keyring,
 ): Promise<MonitorOptions["server"]> {
-  const clusterDigest = key && deriveCoordinatorIdentity(key).digest;
+  const clusterDigest = keyring && digestOf(keyring, "owner");
   return {
     minSessionTimeoutMs: cfg.minSessionTimeoutMs,
     maxSessionTimeoutMs: cfg.maxSessionTimeoutMs,
@@ -218,6 +227,13 @@ async function buildServerOptions(
       ? Math.max(cfg.tickTimeMs, MIN_READ_ONLY_DELAY_MS)
       : undefined,
     sasl: await loadSaslOptions(cfg),
+    roleDigests:
+      keyring &&
+      new Map<string, readonly Role[]>([
+        [digestOf(keyring, "reader"), ROLES],
+        [digestOf(keyring, "osd"), ["osd"]],
+        [digestOf(keyring, "gateway"), ["gateway"]],
+      ]),
     requiredAuth: cfg.requiredSchemes && { schemes: cfg.requiredSchemes, clusterDigest },
   };
 }
@@ -275,11 +291,11 @@ function resolveMaxConnections(
 
 /** Returns the function through which the client port hands over a backup's connection. */
 async function serveBackups(
-  store: KvStore,
-  key: Uint8Array,
-  { log, shutdown, fail }: RunOptions,
+  { tree, ...source }: { store: KvStore; keyring: Keyring; tree: () => Tree },
+  { config, log, shutdown, fail }: RunOptions,
 ): Promise<(stream: ByteStream) => void> {
-  const backups = await BackupService.start({ store, key, clock: realClock, log, fail });
+  const escrows = () => readAdminEscrows(tree(), config.cfg.chroot);
+  const backups = await BackupService.start({ ...source, escrows, clock: realClock, log, fail });
   shutdown.register({ name: "backups", phase: "stop accepting", close: () => backups.close() });
   return (stream) => backups.accept(stream);
 }
@@ -313,8 +329,8 @@ interface Peers {
  * Returns undefined if no key file is configured. With several members, that requires
  * `kelp.allowUnauthenticatedPeers`.
  */
-async function loadClusterKey(cfg: ZooCfg, log: Log): Promise<Uint8Array | undefined> {
-  if (cfg.clusterKeyFile !== undefined) return await readClusterKey(cfg.clusterKeyFile);
+async function loadKeyring(cfg: ZooCfg, log: Log): Promise<Keyring | undefined> {
+  if (cfg.clusterKeyFile !== undefined) return await openMonitorKeyring(cfg, cfg.clusterKeyFile);
   if (listServers(cfg).length <= 1) return undefined;
   if (!cfg.allowUnauthenticatedPeers) {
     throw new ClusterError(
@@ -330,14 +346,26 @@ async function loadClusterKey(cfg: ZooCfg, log: Log): Promise<Uint8Array | undef
   return undefined;
 }
 
+/** A monitor is the cluster's CA, so it needs the cluster key and not a credential. */
+export async function openMonitorKeyring(cfg: ZooCfg, path: string): Promise<Keyring> {
+  const hosts = listServers(cfg).flatMap(({ addresses }) => addresses.map(({ host }) => host));
+  const keyring = await Keyring.open(path, { mode: cfg.tls, hosts });
+  if (keyring.hasClusterKey) return keyring;
+  const problem = `${path} holds a credential, but kelp.clusterKeyFile must name the cluster key`;
+  throw new ClusterError("CONFIG_INVALID", problem);
+}
+
 function createPeers(
   { cfg, member }: MonitorConfig,
-  key: Uint8Array | undefined,
+  keyring: Keyring | undefined,
   { network = DEFAULT_MACHINE.network, log, fail }: RunOptions,
 ): Peers {
   const { servers } = cfg;
-  const clusterKey = key ?? deriveKeyFromServers(servers);
-  const peerNetwork = key === undefined ? memberOnlyNetwork(network, cfg, log) : network;
+  const clusterKey = keyring?.clusterKey ?? deriveKeyFromServers(servers);
+  const peerNetwork =
+    keyring === undefined
+      ? memberOnlyNetwork(network, cfg, log)
+      : withTls(network, new ClusterTlsPolicy(keyring));
   let messenger: Messenger<MonitorMessage> | undefined;
   let routed: readonly NodeId[] = [];
   // A guest has no route, so that it is reached over its own connection, wherever it runs.
@@ -358,7 +386,7 @@ function createPeers(
       messenger = new Messenger({
         identity: {
           name: monitorName(member.id),
-          clusterKey: clusterKey.subarray(0, CLUSTER_KEY_SIZE),
+          clusterKey,
           ...SUPPORTED_PROTOCOL,
         },
         registry: monitorRegistry,
@@ -421,7 +449,7 @@ async function openAdminServer(
   log.info(`AdminServer listening on http://${address}${commandUrl}`);
 }
 
-export function buildTreeSettings(cfg: ZooCfg, key?: Uint8Array): TreeSettings {
+export function buildTreeSettings(cfg: ZooCfg, keyring?: Keyring): TreeSettings {
   const servers = listServers(cfg);
   return {
     superDigest: cfg.superDigest ?? "",
@@ -432,7 +460,7 @@ export function buildTreeSettings(cfg: ZooCfg, key?: Uint8Array): TreeSettings {
     pathQuotas: { isEnforced: cfg.enforceQuota },
     quota: {
       maxBytes: cfg.maxTreeBytes || MEMORY_BUDGET_BYTES,
-      clusterDigest: key === undefined ? "" : deriveCoordinatorIdentity(key).digest,
+      clusterDigest: keyring === undefined ? "" : digestOf(keyring, "owner"),
     },
     config: Buffer.from(servers.length === 0 ? "" : formatEnsembleConfig(servers, 0)),
   };

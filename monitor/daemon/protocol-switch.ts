@@ -16,6 +16,7 @@ export function startWithProtocolSwitch(
   let isFirstChunk = true;
   const handOver = (): ByteStream => ({
     remoteAddress: stream.remoteAddress,
+    tls: stream.tls,
     get queuedBytes() {
       return stream.queuedBytes;
     },

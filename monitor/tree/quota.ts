@@ -20,10 +20,24 @@ export function isClusterClient({ quota }: TreeSettings, identities: readonly Id
   return identities.some(({ scheme, id }) => scheme === "digest" && id === quota?.clusterDigest);
 }
 
+/** The scheme of the identity that a cluster certificate gives a client. Its ID is the role. */
+export const ROLE_SCHEME = "kelp";
+
+/** True for holders of the cluster key, and for all credentials except those of clients. */
+export function hasReservedCapacity(
+  settings: TreeSettings,
+  identities: readonly Identity[],
+): boolean {
+  return (
+    isClusterClient(settings, identities) ||
+    identities.some(({ scheme, id }) => scheme === ROLE_SCHEME && id !== "client")
+  );
+}
+
 /** The fraction of a limit that a client with these identities can fill. */
 export function allowedShare(settings: TreeSettings, identities: readonly Identity[]): number {
   const hasReserve = settings.quota !== undefined && settings.quota.clusterDigest !== "";
-  return hasReserve && !isClusterClient(settings, identities) ? PUBLIC_SHARE : 1;
+  return hasReserve && !hasReservedCapacity(settings, identities) ? PUBLIC_SHARE : 1;
 }
 
 export function usedBytes({ dataSize, znodes, acls }: Tree): number {

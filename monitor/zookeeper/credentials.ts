@@ -8,10 +8,12 @@
  */
 
 import { decodeUtf8Lossy } from "../../cluster/base/bytes.ts";
+import type { Role } from "../../cluster/base/principal.ts";
 import { digestId } from "../../cluster/zookeeper/protocol/acl.ts";
 import { MAX_IDENTITY_BYTES } from "../message/limits.ts";
 import { type Identity, identityBytes, MAX_IDENTITIES } from "../tree/batch.ts";
 import { concurrentCapacityLog2, iterationOrder, javaIdHash } from "../tree/java-order.ts";
+import { ROLE_SCHEME } from "../tree/quota.ts";
 
 /** Maximum identities other than "super", for which one slot is reserved. */
 const MAX_REGULAR_IDENTITIES = MAX_IDENTITIES - 1;
@@ -42,6 +44,12 @@ export function addressIdentity(address: string): Identity {
   return { scheme: "ip", id: splitAddress(address).host };
 }
 
+/**
+ * The digest identities that credentials share, and the roles that may use each. A password alone
+ * is not enough, because it would outlive the revocation of its credential (invariant A3).
+ */
+export type RoleDigests = ReadonlyMap<string, readonly Role[]>;
+
 export interface Credentials {
   readonly scheme: string;
   readonly auth?: Uint8Array | undefined;
@@ -55,10 +63,14 @@ export function authenticate(
   client: { readonly address: string; readonly identities: readonly Identity[] },
   { scheme, auth }: Credentials,
   superDigest: string,
+  roleDigests?: RoleDigests,
 ): readonly Identity[] | undefined {
   if (scheme === "ip") return withIdentity(client.identities, addressIdentity(client.address));
   if (scheme !== "digest" || auth === undefined) return undefined;
   const id = digestId(decodeUtf8Lossy(auth));
+  const roles: readonly string[] | undefined = roleDigests?.get(id);
+  const role = client.identities.find((identity) => identity.scheme === ROLE_SCHEME)?.id ?? "";
+  if (roles?.includes(role) === false) return undefined;
   const isSuper = superDigest !== "" && id === superDigest;
   return addIdentity(client.identities, { scheme: "digest", id }, isSuper);
 }
@@ -83,8 +95,8 @@ export interface RequiredAuth {
 }
 
 /**
- * Kelp's daemons and CLI have only digest credentials, so the cluster's identity and the super user
- * are accepted whichever schemes are required.
+ * Kelp's daemons and CLI have only digest credentials, so the cluster's identity, its
+ * certificates and the super user are accepted whichever schemes are required.
  */
 export function hasRequiredAuth(
   { schemes, clusterDigest }: RequiredAuth,
@@ -94,6 +106,7 @@ export function hasRequiredAuth(
     ({ scheme, id }) =>
       schemes.includes(scheme) ||
       scheme === "super" ||
+      scheme === ROLE_SCHEME ||
       (scheme === "digest" && id === clusterDigest),
   );
 }

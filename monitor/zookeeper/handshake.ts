@@ -48,7 +48,7 @@ export function startHandshake(state: ServerState, client: Client, packet: Uint8
   state.counts.connectRequests += 1;
   client.timeoutMs = negotiateTimeout(state, request);
   client.sentReadOnly = request.readOnly !== undefined;
-  client.identities = [addressIdentity(client.address)];
+  client.identities = [addressIdentity(client.address), ...client.identities];
   const entry = buildSessionEntry(state, client, request);
   if (entry === undefined) {
     rejectSession(state, client, "invalid session id or password");

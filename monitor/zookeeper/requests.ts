@@ -239,7 +239,8 @@ function handleAuth(state: ServerState, client: Client, parsed: ParsedRequest): 
     destroyClient(state, client, "malformed auth packet");
     return;
   }
-  const identities = authenticate(client, credentials, state.tree.settings.superDigest);
+  const { superDigest } = state.tree.settings;
+  const identities = authenticate(client, credentials, superDigest, state.options.roleDigests);
   if (identities !== undefined) {
     client.identities = identities;
     queueResponse(state, client, parsed, { zxid: 0, error: ERRORS.OK });

@@ -12,7 +12,9 @@
  * Limits apply to pending requests (connection.ts), writes in flight (forwarding.ts), unsent output
  * (output.ts), watches (watch-table.ts) and identities (credentials.ts).
  */
+
 import type { Tick } from "../../cluster/runtime/core.ts";
+import type { Identity } from "../tree/batch.ts";
 import {
   destroyClient,
   endClient,
@@ -51,6 +53,12 @@ export type ServerEvent =
       readonly address: string;
       /** Sixteen random bytes, used as the password if the client creates a session. */
       readonly password: Uint8Array;
+    }
+  /** The identities that the client's TLS certificate proves. It precedes the first packet. */
+  | {
+      readonly type: "clientCertified";
+      readonly client: number;
+      readonly identities: readonly Identity[];
     }
   | {
       readonly type: "clientPackets";
@@ -100,6 +108,11 @@ function handle(state: ServerState, event: ServerEvent | Tick, nowMs: number): v
     case "clientOpened": {
       const { client: id, address, password } = event;
       state.clients.set(id, newClient({ id, address, password }, nowMs));
+      return;
+    }
+    case "clientCertified": {
+      const client = state.clients.get(event.client);
+      if (client !== undefined) client.identities = event.identities;
       return;
     }
     case "clientPackets":

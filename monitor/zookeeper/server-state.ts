@@ -6,7 +6,7 @@ import type { Writer } from "../../cluster/wire/writer.ts";
 import type { Entry, Identity } from "../tree/batch.ts";
 import { allowedShare } from "../tree/quota.ts";
 import type { Tree } from "../tree/state.ts";
-import type { RequiredAuth } from "./credentials.ts";
+import type { RequiredAuth, RoleDigests } from "./credentials.ts";
 import { type PendingRequest, RequestQueue } from "./request-queue.ts";
 import { NEW_EXCHANGE, type SaslExchange, type SaslOptions } from "./sasl.ts";
 import { WatchTable } from "./watch-table.ts";
@@ -74,6 +74,7 @@ export interface ServerOptions {
   readonly sasl?: SaslOptions | undefined;
   /** If absent, clients need not authenticate. */
   readonly requiredAuth?: RequiredAuth | undefined;
+  readonly roleDigests?: RoleDigests | undefined;
   /** Time without a quorum after which read-only mode starts. If absent, it never does. */
   readonly readOnlyDelayMs?: number | undefined;
 }

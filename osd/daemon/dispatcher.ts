@@ -5,10 +5,12 @@
  * rejected (invariant O5).
  */
 import { ClusterError } from "../../cluster/base/error.ts";
-import type { Epoch, OsdId, PeerName } from "../../cluster/base/ids.ts";
+import type { Epoch, OsdId, PeerName, PoolId } from "../../cluster/base/ids.ts";
+import { describePrincipal, type Principal } from "../../cluster/base/principal.ts";
 import { formatPgId } from "../../cluster/map/pg-id.ts";
 import { pgEntry } from "../../cluster/map/pg-table.ts";
 import { objectHashOf, pgOfHash } from "../../cluster/map/pool.ts";
+import { GATEWAY_APPLICATION } from "../../cluster/map/pool-info.ts";
 import { MAX_LIST_PAGE_SIZE, type Operate } from "../../cluster/message/osd-op.ts";
 import type {
   InboundMessage,
@@ -64,14 +66,16 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
   }
 
   async handleRequest(
-    { from, message, payload }: InboundMessage<OsdMessage>,
+    { from, principal, message, payload }: InboundMessage<OsdMessage>,
     context: RequestContext,
   ): Promise<OsdResponse> {
     const { maps } = this.#options;
     switch (message.type) {
       case "operate":
-        return await this.#operateTracked({ from, message, payload }, context);
+        return await this.#operateTracked({ from, principal, message, payload }, context);
       case "listObjects":
+        await maps.waitForEpoch(message.epoch, context);
+        this.#checkPoolAccess(principal, message.pg.pool);
         return await this.#list(message, context);
       case "describePg":
         return { message: await this.#describe(message, context) };
@@ -179,7 +183,12 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
   }
 
   async #operate(
-    { from, message, payload }: InboundMessage<OsdMessage> & { readonly message: Operate },
+    {
+      from,
+      principal,
+      message,
+      payload,
+    }: InboundMessage<OsdMessage> & { readonly message: Operate },
     operation: ClientOperation,
     context: RequestContext,
   ): Promise<OsdResponse> {
@@ -189,6 +198,7 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
     if (waiting !== undefined) await waiting;
     const pool = maps.map.pools.get(pg.pool);
     if (pool === undefined) return this.#retarget();
+    this.#checkPoolAccess(principal, pg.pool);
     const hash = objectHashOf(pool, object);
     if (pgOfHash(pool, hash) !== pg.seed) {
       // The PG may have been correct in the client's older map.
@@ -205,11 +215,23 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
     });
   }
 
+  /** Throws FORBIDDEN unless the peer may use the pool (invariant A2). */
+  #checkPoolAccess(principal: Principal | undefined, pool: PoolId): void {
+    if (principal?.role !== "client" && principal?.role !== "gateway") return;
+    const settings = this.#options.maps.map.poolSettings.get(pool);
+    const isAllowed =
+      principal.role === "client"
+        ? principal.pools.includes(pool)
+        : settings?.application === GATEWAY_APPLICATION;
+    if (isAllowed) return;
+    const problem = `${describePrincipal(principal)} has no access to pool ${settings?.name ?? pool}`;
+    throw new ClusterError("FORBIDDEN", problem);
+  }
+
   async #list(
     { pg: id, epoch, cursor, limit }: OsdMessageOf<"listObjects">,
     context: RequestContext,
   ): Promise<OsdResponse> {
-    await this.#options.maps.waitForEpoch(epoch, context);
     return await this.#withActivePrimary({ pg: id, epoch }, context, async (primary) => {
       const { from, until } = positionsOfPg(id, primary.interval.mapping.pgNum);
       const pageSize = Math.max(1, Math.min(limit, MAX_LIST_PAGE_SIZE));

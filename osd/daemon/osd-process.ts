@@ -4,13 +4,16 @@
  */
 
 import { randomBytes, randomInt } from "node:crypto";
+import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
-import { type OsdId, peerName } from "../../cluster/base/ids.ts";
+import { type OsdId, osdId, peerName } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
+import { describePrincipal, mayUseName, pinnedOsd } from "../../cluster/base/principal.ts";
 import type { Config } from "../../cluster/config/config.ts";
 import { CentralConfigWatch } from "../../cluster/coordination/central-config.ts";
 import { waitForCluster } from "../../cluster/coordination/cluster-node.ts";
 import { ControllerClient } from "../../cluster/coordination/controller-client.ts";
+import { startKeyringUpkeep } from "../../cluster/coordination/credential-upkeep.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import { readRecoveries } from "../../cluster/coordination/recoveries.ts";
@@ -40,7 +43,7 @@ export interface RunOsdOptions {
   readonly machine?: Machine;
   readonly disk: OsdDisk;
   readonly coordinator: string;
-  readonly key: Uint8Array;
+  readonly keyring: Keyring;
   /** `host:port` of the data port and the heartbeat port. Port 0 selects a free port. */
   readonly listen: string;
   readonly heartbeatListen: string;
@@ -70,13 +73,14 @@ export interface RunningOsd {
 
 /** Starts an OSD and resolves when the map shows it up. There is no timeout. */
 export async function runOsd(options: RunOsdOptions): Promise<RunningOsd> {
-  const { disk, coordinator, key, sessionTimeoutMs, log, shutdown, advertise } = options;
+  const { disk, coordinator, keyring, sessionTimeoutMs, log, shutdown, advertise } = options;
+  keyring.requireRole("osd");
   const { clock, network } = options.machine ?? DEFAULT_MACHINE;
   for (const address of [options.listen, options.heartbeatListen])
     advertisedAddress(address, advertise);
   const client = openCoordinator({
     coordinator,
-    key,
+    keyring,
     clock,
     network,
     sessionTimeoutMs,
@@ -86,6 +90,7 @@ export async function runOsd(options: RunOsdOptions): Promise<RunningOsd> {
   client.followEnsemble();
   shutdown.register({ name: "session", phase: "close stores", close: () => client.close() });
   const cluster = await waitForCluster(client, { log, shutdown, clock });
+  await startKeyringUpkeep(client, options);
   const recoveries = await readRecoveries(client);
   const claimed = await disk.claim(cluster.id);
   const store = await disk.open(claimed);
@@ -93,6 +98,7 @@ export async function runOsd(options: RunOsdOptions): Promise<RunningOsd> {
   const identity = await checkRecoveries(claimed, store, recoveries);
   const { uuid, blobStore } = identity;
   const osd = identity.osd ?? (await joinCluster(client, { uuid, store }, options));
+  requireCredentialFor(keyring, osd);
   if (identity.osd === undefined || identity !== claimed) await disk.record(identity, osd);
   log.info(`starting as osd.${osd}`, {
     disk: disk.name,
@@ -107,13 +113,15 @@ export async function runOsd(options: RunOsdOptions): Promise<RunningOsd> {
 async function joinCluster(
   client: ZooKeeperClient,
   { uuid, store }: { readonly uuid: string; readonly store: ObjectStore },
-  { machine = DEFAULT_MACHINE, key, osd, host, deviceClass, log, shutdown, fail }: RunOsdOptions,
+  options: RunOsdOptions,
 ): Promise<OsdId> {
+  const { machine = DEFAULT_MACHINE, keyring, host, deviceClass, log, shutdown, fail } = options;
+  const osd = options.osd ?? credentialOsd(keyring);
   const name = peerName(`client.${randomBytes(8).toString("hex")}`);
   const { messenger } = createDeferredMessenger({
     machine,
     name,
-    clusterKey: key,
+    keyring,
     registry: controllerRegistry,
     log,
     fail,
@@ -153,6 +161,19 @@ async function joinCluster(
   }
 }
 
+/** The only OSD that the credential can act as, if it is limited to one. */
+function credentialOsd({ credential }: Keyring): OsdId | undefined {
+  const id = credential && pinnedOsd(credential.principal);
+  return id === undefined ? undefined : osdId(id);
+}
+
+/** Without this check, the OSD would retry its refused connections forever. */
+function requireCredentialFor({ credential }: Keyring, osd: OsdId): void {
+  if (credential === undefined || mayUseName(credential.principal, peerName(`osd.${osd}`))) return;
+  const message = `${describePrincipal(credential.principal)} cannot act as osd.${osd}`;
+  throw new ClusterError("FORBIDDEN", message);
+}
+
 type OsdResources = Pick<OsdOptions, "osd" | "uuid" | "store" | "client"> & {
   readonly blobStore: BlobStoreKind;
 };
@@ -162,9 +183,9 @@ async function start(
   options: RunOsdOptions,
 ): Promise<RunningOsd> {
   const { osd, uuid, store, client } = resources;
-  const { machine = DEFAULT_MACHINE, key, config, log, shutdown, fail } = options;
+  const { machine = DEFAULT_MACHINE, keyring, config, log, shutdown, fail } = options;
   const name = peerName(`osd.${osd}`);
-  const messengerOptions = { machine, name, clusterKey: key, log, fail };
+  const messengerOptions = { machine, name, keyring, log, fail };
   // Listen first, because the boot request includes the addresses. Early requests wait for a
   // handler.
   const heartbeats = createDeferredMessenger({ ...messengerOptions, registry: controllerRegistry });

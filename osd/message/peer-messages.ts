@@ -224,7 +224,15 @@ const PEER_MESSAGES = {
 } as const;
 
 /** All messages accepted on an OSD's data port. */
-export const osdRegistry = createRegistry({ ...CLIENT_MESSAGES, ...PEER_MESSAGES });
+export const osdRegistry = createRegistry(
+  { ...CLIENT_MESSAGES, ...PEER_MESSAGES },
+  // The dispatcher also checks the pool of an object operation, which needs the map.
+  ({ role }, { type }) => {
+    if (role === "osd") return Object.hasOwn(PEER_MESSAGES, type);
+    if (role === "admin") return Object.hasOwn(CLIENT_MESSAGES, type);
+    return type === "operate" || type === "listObjects";
+  },
+);
 export type OsdMessage = MessageOf<typeof osdRegistry>;
 export type OsdMessageOf<Type extends OsdMessage["type"]> = Extract<
   OsdMessage,

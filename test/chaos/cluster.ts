@@ -19,13 +19,13 @@ import type { ConnectionInfo } from "../../cli/local-cluster/banner.ts";
 import { LocalCluster, whyNotReady } from "../../cli/local-cluster/local-cluster.ts";
 import { prepareDirectory } from "../../cli/local-cluster/prepare-directory.ts";
 import { Supervisor } from "../../cli/local-cluster/supervisor.ts";
+import { Keyring } from "../../cluster/auth/keyring.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { osdId } from "../../cluster/base/ids.ts";
 import { setCentralConfig } from "../../cluster/coordination/central-config.ts";
 import { createClientMessenger } from "../../cluster/coordination/client-messenger.ts";
 import { ControllerClient } from "../../cluster/coordination/controller-client.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
-import { readClusterKey } from "../../cluster/coordination/key-file.ts";
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
@@ -65,7 +65,7 @@ export class ChaosCluster {
   /** Undefined if network namespaces are unavailable. */
   readonly net: NetHosts | undefined;
   readonly disks = new Map<number, SmallDisk>();
-  readonly #key: Uint8Array;
+  readonly #keyring: Keyring;
   readonly #hasDisks = canMountTmpfs();
   readonly #session: ZooKeeperClient;
   readonly #messenger: Messenger<ControllerMessage>;
@@ -77,13 +77,13 @@ export class ChaosCluster {
     { directory, print }: ChaosClusterOptions,
     resources: {
       readonly layout: Layout;
-      readonly key: Uint8Array;
+      readonly keyring: Keyring;
       readonly net: NetHosts | undefined;
     },
   ) {
     this.directory = directory;
     this.#layout = resources.layout;
-    this.#key = resources.key;
+    this.#keyring = resources.keyring;
     this.net = resources.net;
     this.supervisor = new Supervisor({
       program: resources.net === undefined ? [process.execPath, KELP_SCRIPT] : ["ip"],
@@ -94,7 +94,7 @@ export class ChaosCluster {
     // Registered after the supervisor's exit handler, which kills the daemons first.
     process.once("exit", this.#removeDisks);
     this.#session = this.openSession();
-    this.#messenger = createClientMessenger<ControllerMessage>(resources.key, {
+    this.#messenger = createClientMessenger<ControllerMessage>(resources.keyring, {
       registry: controllerRegistry,
       handler: {
         receive: () => {},
@@ -116,8 +116,8 @@ export class ChaosCluster {
     const baseLayout = await prepareDirectory(directory, requestedLayout, print);
     const net = checkNamespaceSupport() === undefined ? new NetHosts(HOSTS) : undefined;
     const layout = net === undefined ? baseLayout : assignAddresses(baseLayout, net);
-    const key = await readClusterKey(keyPath(directory));
-    const cluster = new ChaosCluster(options, { layout, key, net });
+    const keyring = await Keyring.open(keyPath(directory));
+    const cluster = new ChaosCluster(options, { layout, keyring, net });
     try {
       await withTimeout(START_TIMEOUT_MS, cluster.#startDaemons(print));
       return cluster;
@@ -160,7 +160,7 @@ export class ChaosCluster {
   openSession(): ZooKeeperClient {
     return openCoordinator({
       coordinator: connectStringOf(this.#layout),
-      key: this.#key,
+      keyring: this.#keyring,
       clock: realClock,
       network: tcpNetwork,
       sessionTimeoutMs: SESSION_MS,
@@ -265,7 +265,7 @@ export class ChaosCluster {
     const starter = new LocalCluster({
       directory: this.directory,
       layout: this.#layout,
-      key: this.#key,
+      keyring: this.#keyring,
       notify: print,
       agent: { register: () => {} },
       supervisor: {

@@ -5,6 +5,8 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { vi } from "vitest";
+import { createKeyFile } from "../../cluster/auth/key-file.ts";
+import { Keyring } from "../../cluster/auth/keyring.ts";
 import { balanceUpmaps } from "../../cluster/balancer/upmap.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { type OsdId, osdId, peerName } from "../../cluster/base/ids.ts";
@@ -12,8 +14,7 @@ import { SILENT_LOG } from "../../cluster/base/log.ts";
 import { loadConfig } from "../../cluster/config/config.ts";
 import { initCluster } from "../../cluster/coordination/cluster-node.ts";
 import { ControllerClient } from "../../cluster/coordination/controller-client.ts";
-import { deriveCoordinatorIdentity, openCoordinator } from "../../cluster/coordination/identity.ts";
-import { createKeyFile } from "../../cluster/coordination/key-file.ts";
+import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import { registerDaemon } from "../../cluster/coordination/registration.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
@@ -48,7 +49,7 @@ function fail(error: unknown): never {
 export class KelpCluster {
   readonly coordinator = new FakeCoordinator();
   keyFile!: string;
-  key!: Uint8Array;
+  keyring!: Keyring;
   client!: ZooKeeperClient;
   readonly #osdClients = new Map<OsdId, ControllerClient>();
   /** Run in reverse order by `stop`. */
@@ -79,12 +80,15 @@ export class KelpCluster {
       () => this.coordinator.stop(),
     );
     this.keyFile = join(directory, "key");
-    this.key = await createKeyFile(this.keyFile);
+    this.keyring = new Keyring(await createKeyFile(this.keyFile));
     const { address } = this.coordinator;
-    this.client = openCoordinator({ coordinator: address, key: this.key, ...DEFAULT_MACHINE });
+    this.client = openCoordinator({
+      coordinator: address,
+      keyring: this.keyring,
+      ...DEFAULT_MACHINE,
+    });
     this.#cleanups.push(() => this.client.close());
-    const { acl } = deriveCoordinatorIdentity(this.key);
-    await initCluster(this.client, { id: CLUSTER_ID, wallMs: 1, acl });
+    await initCluster(this.client, { id: CLUSTER_ID, wallMs: 1 });
     if (withController) await this.#startController();
     vi.stubEnv("KELP_COORDINATOR", address);
     vi.stubEnv("KELP_KEY_FILE", this.keyFile);
@@ -103,7 +107,6 @@ export class KelpCluster {
       id: randomBytes(8).toString("hex"),
       clusterId: CLUSTER_ID,
       client: this.client,
-      acl: deriveCoordinatorIdentity(this.key).acl,
       ...DEFAULT_MACHINE,
       log: SILENT_LOG,
       address: await messenger.listen(`127.0.0.1:${port}`),
@@ -198,7 +201,7 @@ export class KelpCluster {
 
   /** Creates a messenger that is closed with the cluster. */
   createMessenger<Message>(name: string, registry: Registry<Message>) {
-    const options = { clusterKey: this.key, registry, log: SILENT_LOG, fail };
+    const options = { keyring: this.keyring, registry, log: SILENT_LOG, fail };
     const deferred = createDeferredMessenger({ name: peerName(name), ...options });
     this.#cleanups.push(() => deferred.messenger.close(0));
     return deferred;

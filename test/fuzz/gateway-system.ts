@@ -1,10 +1,12 @@
 /** The system under test: a gateway process in front of an in-memory cluster in this process. */
+
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { LocalDaemons } from "../../cli/testing/local-daemons.ts";
 import { createMemoryStorage } from "../../cli/testing/storage.ts";
-import { createKeyFile } from "../../cluster/coordination/key-file.ts";
+import { createKeyFile } from "../../cluster/auth/key-file.ts";
+import { Keyring } from "../../cluster/auth/keyring.ts";
 import { S3_ERRORS } from "../../gateway/s3/s3-error.ts";
 import { KELP_SCRIPT } from "../support/kelp-script.ts";
 import { adminTarget } from "./admin-target.ts";
@@ -16,8 +18,8 @@ import { startWatched } from "./watched-process.ts";
 export async function startGatewaySystem(onFailure: (reason: string) => void): Promise<System> {
   const directory = await mkdtemp(join(tmpdir(), "kelp-fuzz-"));
   const keyFile = join(directory, "cluster.key");
-  const key = await createKeyFile(keyFile);
-  const cluster = new LocalDaemons({ ...(await createMemoryStorage({ osds: 1 })), key });
+  const keyring = new Keyring(await createKeyFile(keyFile));
+  const cluster = new LocalDaemons({ ...(await createMemoryStorage({ osds: 1 })), keyring });
   const { user, zookeeper } = await cluster.start("us-east-1");
   const args = [
     ...[KELP_SCRIPT, "gateway", "run", "--coordinator", zookeeper, "--key-file", keyFile],

@@ -3,7 +3,7 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 import { formatStatus } from "../../cli/commands/status/status-screen.ts";
 import { assert } from "../../cluster/base/assert.ts";
-import { POOLS } from "../../gateway/store/pools.ts";
+import { GATEWAY_POOL_NAMES } from "../../cluster/map/pool-info.ts";
 import { TestCluster } from "../support/cluster/test-cluster.ts";
 import { httpRequest, signV4 } from "./s3/auth/signer.ts";
 
@@ -13,8 +13,8 @@ test("returns 503 within 30 s for unavailable data, and kelp status reports PG_A
   const cluster = await TestCluster.start({ osds: 2 });
   onTestFinished(() => cluster.close());
   // The index stays available, so that requests get as far as their stripes.
-  await cluster.createPool({ name: POOLS.index, pgNum: 2, size: 2, minSize: 1 });
-  await cluster.createPool({ name: POOLS.data, pgNum: 2, size: 2, minSize: 2 });
+  await cluster.createPool({ name: GATEWAY_POOL_NAMES.index, pgNum: 2, size: 2, minSize: 1 });
+  await cluster.createPool({ name: GATEWAY_POOL_NAMES.data, pgNum: 2, size: 2, minSize: 2 });
   const keys = await cluster.createUser("alice");
   const { url } = await cluster.addGateway();
   const send = async (method: string, path: string, body?: string, extra = {}) => {

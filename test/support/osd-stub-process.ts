@@ -4,12 +4,12 @@
  * whenever it is marked up, and "epoch E" for every map.
  */
 
+import { Keyring } from "../../cluster/auth/keyring.ts";
 import { assert } from "../../cluster/base/assert.ts";
 import { peerName } from "../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
 import { withControllerClient } from "../../cluster/coordination/client-messenger.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
-import { readClusterKey } from "../../cluster/coordination/key-file.ts";
 import { controllerRegistry } from "../../cluster/message/controller.ts";
 import { tcpNetwork } from "../../cluster/net/tcp.ts";
 import { createDeferredMessenger } from "../../cluster/runtime/deferred-messenger.ts";
@@ -22,7 +22,7 @@ const { STUB_SESSION_TIMEOUT_MS: timeoutText = "4000" } = process.env;
 const SESSION_TIMEOUT_MS = Number(timeoutText);
 const BYTES = 2 ** 40;
 
-const key = await readClusterKey(keyFile);
+const keyring = await Keyring.open(keyFile);
 const fail = (error: unknown): never => {
   process.stderr.write(`${error instanceof Error ? error.stack : String(error)}\n`);
   process.exit(1);
@@ -30,12 +30,12 @@ const fail = (error: unknown): never => {
 
 const client = openCoordinator({
   coordinator,
-  key,
+  keyring,
   clock: realClock,
   network: tcpNetwork,
   sessionTimeoutMs: SESSION_TIMEOUT_MS,
 });
-const created = await withControllerClient({ client, key }, (controller) =>
+const created = await withControllerClient({ client, keyring }, (controller) =>
   controller.request({ type: "osdCreate", uuid, host, deviceClass: "", bytes: BYTES }),
 );
 assert(created.type === "osdCreated", `osdCreate failed: ${JSON.stringify(created)}`);
@@ -44,7 +44,7 @@ const { osd } = created;
 const name = peerName(`osd.${osd}`);
 const { messenger, attach } = createDeferredMessenger({
   name,
-  clusterKey: key,
+  keyring,
   registry: controllerRegistry,
   log: SILENT_LOG,
   fail,

@@ -6,9 +6,9 @@
 import { randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
 import { type Command, Option } from "commander";
+import { createKeyFile } from "../../../cluster/auth/key-file.ts";
+import type { Keyring } from "../../../cluster/auth/keyring.ts";
 import { type InitResult, initCluster } from "../../../cluster/coordination/cluster-node.ts";
-import { deriveCoordinatorIdentity } from "../../../cluster/coordination/identity.ts";
-import { createKeyFile, readClusterKey } from "../../../cluster/coordination/key-file.ts";
 import { readEpochNode } from "../../../cluster/coordination/map-reader.ts";
 import { PATHS } from "../../../cluster/coordination/paths.ts";
 import { withRetries } from "../../../cluster/zookeeper/recipe/retry.ts";
@@ -21,6 +21,7 @@ import {
   withCluster,
   withSession,
 } from "../../connect/coordinator.ts";
+import { openKeyring } from "../../connect/keyring.ts";
 import type { MapFlags } from "../../connect/latest-map.ts";
 import { addQueryOptions } from "../../connect/latest-map.ts";
 import { withClient } from "../../connect/zookeeper.ts";
@@ -84,12 +85,11 @@ function registerRecovery(cluster: Command): void {
 
 async function init(flags: MapFlags): Promise<void> {
   const location = resolveCluster(flags);
-  const { isNew, key } = await readOrCreateKey(location);
-  const result = await withSession({ coordinator: location.coordinator, key }, (client) =>
+  const { isNew, keyring } = await readOrCreateKey(location);
+  const result = await withSession({ coordinator: location.coordinator, keyring }, (client) =>
     initCluster(client, {
       id: randomUUID(),
       wallMs: Date.now(),
-      acl: deriveCoordinatorIdentity(key).acl,
     }),
   );
   if (result.type === "exists") throw clusterExistsError(location);
@@ -104,15 +104,16 @@ async function init(flags: MapFlags): Promise<void> {
 async function readOrCreateKey({
   coordinator,
   keyFile,
-}: ClusterLocation): Promise<{ readonly isNew: boolean; readonly key: Uint8Array }> {
-  if (existsSync(keyFile)) return { isNew: false, key: await readClusterKey(keyFile) };
+}: ClusterLocation): Promise<{ readonly isNew: boolean; readonly keyring: Keyring }> {
+  if (existsSync(keyFile)) return { isNew: false, keyring: await openKeyring(keyFile) };
   // There is no key yet. A server that requires the digest scheme accepts any password.
   const auth = ["digest:kelp-init:"];
   await withClient({ server: coordinator, flag: "--coordinator", auth }, async (client) => {
     if ((await client.exists(PATHS.cluster)) !== undefined)
       throw clusterExistsError({ coordinator, keyFile });
   });
-  return { isNew: true, key: await createKeyFile(keyFile) };
+  await createKeyFile(keyFile);
+  return { isNew: true, keyring: await openKeyring(keyFile) };
 }
 
 function clusterExistsError({ coordinator }: ClusterLocation): CommandError {

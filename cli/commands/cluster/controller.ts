@@ -4,7 +4,6 @@ import { hostname } from "node:os";
 import { type Command, Option } from "commander";
 import { SnapshotScheduler } from "../../../admin/backup/snapshot-scheduler.ts";
 import { openAdminPort, registerDashboard } from "../../../admin/daemon/admin-port.ts";
-import { readClusterKey } from "../../../cluster/coordination/key-file.ts";
 import { parseOrigin } from "../../../monitor/config/zoo-cfg.ts";
 import {
   CONTROLLER_SESSION_TIMEOUT_MS,
@@ -18,6 +17,7 @@ import {
 } from "../../connect/coordinator.ts";
 import type { DaemonFlags } from "../../connect/foreground.ts";
 import { addDaemonOptions, rejectLoopback, runInForeground } from "../../connect/foreground.ts";
+import { openKeyring } from "../../connect/keyring.ts";
 
 interface Flags extends CoordinatorFlags, DaemonFlags {
   readonly name: string;
@@ -66,14 +66,14 @@ async function run(flags: Flags): Promise<void> {
   const location = resolveCluster(flags);
   if (advertise === undefined)
     await rejectLoopback({ ...location, flag: "--listen", address: listen });
-  const key = await readClusterKey(location.keyFile);
+  const keyring = await openKeyring(location.keyFile);
   const daemon = { name: `controller.${name}`, label: "the controller", level: logLevel };
   await runInForeground(daemon, async (foreground) => {
     const { address, client } = await runController({
       ...foreground,
       name,
       coordinator: location.coordinator,
-      key,
+      keyring,
       listen,
       ...(advertise !== undefined && { advertise }),
       sessionTimeoutMs: sessionTimeout,
@@ -81,7 +81,7 @@ async function run(flags: Flags): Promise<void> {
     });
     let page = "";
     if (flags.dashboard !== undefined) {
-      const settings = { name: daemon.name, publicUrl: flags.dashboardUrl, key, logLevel };
+      const settings = { name: daemon.name, publicUrl: flags.dashboardUrl, keyring, logLevel };
       const options = { ...foreground, ...location, ...settings, listen: flags.dashboard };
       const bound = await openAdminPort(options);
       registerDashboard(client, settings, { ...foreground, address: bound });

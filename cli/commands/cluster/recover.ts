@@ -1,4 +1,5 @@
 /** `kelp cluster recover`: rebuilds the monitors from the OSDs, or repairs the map's history. */
+
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { repairIncrementals } from "../../../admin/backup/map-history.ts";
@@ -9,16 +10,17 @@ import {
   recoverCluster,
 } from "../../../admin/backup/recover.ts";
 import { type SnapshotSelection, selectSnapshot } from "../../../admin/backup/select-snapshot.ts";
+import type { Keyring } from "../../../cluster/auth/keyring.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
-import { readClusterKey } from "../../../cluster/coordination/key-file.ts";
 import { validatePath } from "../../../cluster/zookeeper/protocol/path.ts";
 import { restoreTree } from "../../../monitor/backup/restore.ts";
-import { decodeSnapshot, deriveWrappingKey } from "../../../monitor/backup/snapshot-file.ts";
+import { decodeSnapshot } from "../../../monitor/backup/snapshot-file.ts";
 import { readZooCfg } from "../../../monitor/daemon/monitor-process.ts";
 import { restoreStore } from "../../../monitor/daemon/store-backup.ts";
 import { type CommandError, EXIT_CODE, errorWithHint, usageError } from "../../args/errors.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
 import { KEY_FILE_VARIABLE, withCluster } from "../../connect/coordinator.ts";
+import { openKeyring } from "../../connect/keyring.ts";
 import type { MapFlags } from "../../connect/latest-map.ts";
 import {
   countMonitorStores,
@@ -62,9 +64,11 @@ async function recoverToFile(
   if (!keyFile) {
     throw usageError(`no cluster key specified: use --key-file PATH or set ${KEY_FILE_VARIABLE}`);
   }
-  const key = await readClusterKey(keyFile);
-  const { report, file } = await withExtracts(sources, (extracts) => rebuild(extracts, key, flags));
-  await writeOutputFile(out, file(), (path) => readSnapshotFile(path, key));
+  const keyring = await openKeyring(keyFile);
+  const { report, file } = await withExtracts(sources, (extracts) =>
+    rebuild(extracts, keyring, flags),
+  );
+  await writeOutputFile(out, file(), (path) => readSnapshotFile(path, keyring));
   const next =
     `Run "kelp monitor restore ${out} --config ZOO.CFG" on every monitor's host, then start the ` +
     "monitors and the OSDs.";
@@ -87,13 +91,13 @@ async function recoverLocalCluster(flags: RecoverFlags): Promise<void> {
       const problem = `${storeCount} of ${layout.monitors} monitors still have a store`;
       throw refusal(problem, "Start them with kelp up. To replace them anyway, use --force.");
     }
-    const key = await readClusterKey(flags.keyFile ?? keyPath(directory));
+    const keyring = await openKeyring(flags.keyFile ?? keyPath(directory));
     const sources = layout.osds.map(({ id }) => osdDirectory(directory, id));
     const { report, file } = await withExtracts(
       sources.filter((source) => existsSync(source)),
-      (extracts) => rebuild(extracts, key, flags),
+      (extracts) => rebuild(extracts, keyring, flags),
     );
-    const tree = restoreTree(await decodeSnapshot(file(), deriveWrappingKey(key)));
+    const tree = restoreTree(await decodeSnapshot(file(), keyring));
     await writeLayout(directory, layout);
     for (const id of monitorIds(layout)) {
       await restoreStore(await readZooCfg(join(directory, `mon.${id}`, "zoo.cfg")), tree);
@@ -105,12 +109,12 @@ async function recoverLocalCluster(flags: RecoverFlags): Promise<void> {
   }
 }
 
-async function rebuild(extracts: readonly OsdExtract[], key: Uint8Array, flags: RecoverFlags) {
+async function rebuild(extracts: readonly OsdExtract[], keyring: Keyring, flags: RecoverFlags) {
   if (extracts.length === 0) throw refusal("no OSD could be read", "Check the paths and disks.");
   checkSameCluster(extracts);
-  const { snapshot, skipped } = await chooseSnapshot(extracts, key, flags);
+  const { snapshot, skipped } = await chooseSnapshot(extracts, keyring, flags);
   const recovered: RecoveredCluster = await recoverCluster({
-    key,
+    keyring,
     extracts,
     snapshot,
     chroot: flags.chroot ?? "",
@@ -125,13 +129,13 @@ async function rebuild(extracts: readonly OsdExtract[], key: Uint8Array, flags: 
 
 async function chooseSnapshot(
   extracts: readonly OsdExtract[],
-  key: Uint8Array,
+  keyring: Keyring,
   { snapshot: path, withoutSnapshot }: RecoverFlags,
 ): Promise<SnapshotSelection> {
-  if (path !== undefined) return { snapshot: await readSnapshotFile(path, key), skipped: [] };
+  if (path !== undefined) return { snapshot: await readSnapshotFile(path, keyring), skipped: [] };
   if (withoutSnapshot === true) return { snapshot: undefined, skipped: [] };
   const parts = extracts.flatMap((extract) => extract.parts);
-  const selection = await selectSnapshot(parts, deriveWrappingKey(key));
+  const selection = await selectSnapshot(parts, keyring);
   if (selection.snapshot !== undefined) return selection;
   const hint =
     "Check the key file, or pass a backup with --snapshot FILE. To recover only the map and " +

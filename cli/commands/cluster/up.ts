@@ -1,4 +1,5 @@
 /** `kelp up`: runs a complete cluster on this machine, one process per daemon. */
+
 import { closeSync } from "node:fs";
 import { join, relative } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
@@ -6,13 +7,13 @@ import { fileURLToPath } from "node:url";
 import type { Command } from "commander";
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
-import { readClusterKey } from "../../../cluster/coordination/key-file.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { exitOnSignals, Shutdown } from "../../../cluster/runtime/shutdown.ts";
 import { blobStoreOption } from "../../args/blob-store-option.ts";
 import { CommandError, describeFailure, EXIT_CODE } from "../../args/errors.ts";
 import { parseCount, parsePositive, parseSize } from "../../args/parsers.ts";
 import { onParentExit } from "../../connect/foreground.ts";
+import { openKeyring } from "../../connect/keyring.ts";
 import {
   DEFAULT_DIRECTORY,
   DETACHED_LOG,
@@ -107,7 +108,7 @@ async function up(flags: Flags): Promise<void> {
  */
 async function run(directory: string, flags: Flags): Promise<ConnectionInfo | undefined> {
   const layout = await prepareDirectory(directory, flags, notify, lockDirectory);
-  const key = await readClusterKey(keyPath(directory));
+  const keyring = await openKeyring(keyPath(directory));
   const shutdown = new Shutdown(SILENT_LOG);
   const log = { ...SILENT_LOG, error: notify, flush: () => {} };
   exitOnSignals({ shutdown, process, clock: realClock, log, deadlineMs: SHUTDOWN_TIMEOUT_MS });
@@ -115,7 +116,7 @@ async function run(directory: string, flags: Flags): Promise<ConnectionInfo | un
   const program = [process.execPath, MAIN] as const;
   const supervisor = new Supervisor({ program, logDirectory, clock: realClock, notify });
   shutdown.register({ name: "daemons", phase: "drain", close: () => supervisor.close() });
-  const context = { directory, layout, key, supervisor, notify };
+  const context = { directory, layout, keyring, supervisor, notify };
   const agent = new Agent({ ...context, shutdown: requestShutdown, fail });
   await agent.listen();
   const cluster = new LocalCluster({ ...context, agent });

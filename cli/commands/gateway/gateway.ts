@@ -7,7 +7,6 @@ import cluster, { type Worker } from "node:cluster";
 import { hostname } from "node:os";
 import { type Command, Option } from "commander";
 import { openAdminPort } from "../../../admin/daemon/admin-port.ts";
-import { readClusterKey } from "../../../cluster/coordination/key-file.ts";
 import { tuneGarbageCollector } from "../../../cluster/runtime/gc-tuning.ts";
 import { GATEWAY_SESSION_TIMEOUT_MS, runGateway } from "../../../gateway/daemon/gateway-process.ts";
 import { type PublicUrl, parsePublicUrl } from "../../../gateway/s3/protocol/request.ts";
@@ -25,6 +24,7 @@ import {
   type Foreground,
   runInForeground,
 } from "../../connect/foreground.ts";
+import { openKeyring } from "../../connect/keyring.ts";
 import { addOsdOptions, type OsdFlags, withOsds } from "../../connect/osd-access.ts";
 import { type GcFlags, runGc } from "./gc.ts";
 
@@ -171,7 +171,11 @@ async function run(flags: Flags, version: string): Promise<void> {
     throw new CommandError(EXIT_CODE.usage, message);
   }
   const location = resolveCluster(flags);
-  const key = await readClusterKey(location.keyFile);
+  const keyring = await openKeyring(location.keyFile);
+  if (admin !== undefined && !keyring.hasClusterKey) {
+    const message = "--admin needs the cluster key; use the admin API of a monitor or controller";
+    throw new CommandError(EXIT_CODE.usage, message);
+  }
   const daemon = { name: "gateway", label: "the gateway", level: logLevel };
   await runInForeground(daemon, async (foreground) => {
     if (workers > 1 && !cluster.isWorker) {
@@ -183,7 +187,7 @@ async function run(flags: Flags, version: string): Promise<void> {
     const { name, address, metrics, httpAddress } = await runGateway({
       ...foreground,
       coordinator: location.coordinator,
-      key,
+      keyring,
       listen,
       http,
       domains: domain.map((each) => each.toLowerCase()),
@@ -196,7 +200,7 @@ async function run(flags: Flags, version: string): Promise<void> {
     });
     // Process metrics are global, so an embedded gateway does not collect them.
     if (http !== undefined || admin !== undefined) metrics.addProcessMetrics();
-    const adminOptions = { ...foreground, ...location, key, metrics, logLevel };
+    const adminOptions = { ...foreground, ...location, keyring, metrics, logLevel };
     const adminAddress =
       admin && (await openAdminPort({ ...adminOptions, name: `gateway.${name}`, listen: admin }));
     const others = [

@@ -129,9 +129,9 @@ async function withUsers(
   name: string | undefined,
   body: (users: UserStore) => Promise<void>,
 ): Promise<void> {
-  await withCluster(flags, async ({ client, key }) => {
+  await withCluster(flags, async ({ client, keyring }) => {
     try {
-      await body(new UserStore({ client, seal: new UserSeal(key), randomBytes }));
+      await body(new UserStore({ client, seal: new UserSeal(keyring), randomBytes }));
     } catch (error) {
       if (!(error instanceof UserError)) throw error;
       if (error.code !== "NOT_FOUND" || name === undefined)

@@ -1,28 +1,30 @@
 /** `kelp monitor backup` and `restore`: snapshot files of the whole znode tree. */
+
 import { createReadStream } from "node:fs";
 import { stat } from "node:fs/promises";
 import type { Command } from "commander";
+import type { Keyring } from "../../../cluster/auth/keyring.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import { formatBytes, formatQuantity, formatTime } from "../../../cluster/base/format.ts";
-import { readClusterKey } from "../../../cluster/coordination/key-file.ts";
 import { PATHS } from "../../../cluster/coordination/paths.ts";
 import { BackupDownload } from "../../../monitor/backup/backup-service.ts";
 import type { ByteSource } from "../../../monitor/backup/byte-source.ts";
 import { extractZnodes, restoreTree } from "../../../monitor/backup/restore.ts";
 import {
   decodeSnapshot,
-  deriveWrappingKey,
   encodeSnapshot,
   type Snapshot,
 } from "../../../monitor/backup/snapshot-file.ts";
 import type { ZooCfg } from "../../../monitor/config/zoo-cfg.ts";
 import { readZooCfg } from "../../../monitor/daemon/monitor-process.ts";
 import { readStoppedTree, restoreStore } from "../../../monitor/daemon/store-backup.ts";
+import { readAdminEscrows } from "../../../monitor/daemon/stored-credentials.ts";
 import { lastZxid, type Tree } from "../../../monitor/tree/state.ts";
 import { ROOT } from "../../../monitor/tree/znode.ts";
 import { CommandError, EXIT_CODE, errorWithHint, isSystemError } from "../../args/errors.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
 import { resolveCluster, withSession } from "../../connect/coordinator.ts";
+import { openKeyring } from "../../connect/keyring.ts";
 import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
 import { type OutputFlags, print } from "../../output/output.ts";
 import { formatFields } from "../../output/table.ts";
@@ -67,21 +69,23 @@ export function registerMonitorBackup(monitor: Command): void {
 
 async function backUp(flags: BackupFlags): Promise<void> {
   const { out, config } = flags;
-  const save = (file: ByteSource, key: Uint8Array): Promise<Snapshot> =>
-    writeOutputFile(out, file, (path) => readSnapshotFile(path, key));
+  const save = (file: ByteSource, keyring: Keyring): Promise<Snapshot> =>
+    writeOutputFile(out, file, (path) => readSnapshotFile(path, keyring));
   let snapshot: Snapshot;
   if (config === undefined) {
     const location = resolveCluster(flags);
-    const source = { ...location, key: await readClusterKey(location.keyFile) };
+    const source = { ...location, keyring: await openKeyring(location.keyFile) };
     snapshot = await withSession(source, (client) =>
-      save(new BackupDownload({ ...source, client }), source.key),
+      save(new BackupDownload({ ...source, client }), source.keyring),
     );
   } else {
     const cfg = await readZooCfg(config);
-    const key = await readKey(cfg, flags.keyFile);
-    const { records } = extractZnodes(await readStoppedTree(cfg));
+    const keyring = await readKey(cfg, flags.keyFile);
+    const stopped = await readStoppedTree(cfg);
+    const escrows = readAdminEscrows(stopped, cfg.chroot);
+    const { records } = extractZnodes(stopped);
     const info = { createdMs: Date.now(), isRecovered: false };
-    snapshot = await save(encodeSnapshot(records, info, [deriveWrappingKey(key)]), key);
+    snapshot = await save(encodeSnapshot(records, info, keyring, escrows), keyring);
   }
   const { tree, createdMs } = snapshot;
   const { size } = await stat(out);
@@ -132,15 +136,15 @@ function hasClusterMap({ znodes }: Tree): boolean {
   return false;
 }
 
-async function readKey(cfg: ZooCfg, keyFile = cfg.clusterKeyFile): Promise<Uint8Array> {
-  if (keyFile !== undefined) return await readClusterKey(keyFile);
+async function readKey(cfg: ZooCfg, keyFile = cfg.clusterKeyFile): Promise<Keyring> {
+  if (keyFile !== undefined) return await openKeyring(keyFile);
   const message = "no cluster key specified: use --key-file PATH or set kelp.clusterKeyFile";
   throw new CommandError(EXIT_CODE.usage, message);
 }
 
-export async function readSnapshotFile(path: string, key: Uint8Array): Promise<Snapshot> {
+export async function readSnapshotFile(path: string, keyring: Keyring): Promise<Snapshot> {
   const file = createReadStream(path);
-  return await decodeSnapshot(file, deriveWrappingKey(key)).catch((cause: unknown) => {
+  return await decodeSnapshot(file, keyring).catch((cause: unknown) => {
     if (!isSystemError(cause) && !isClusterError(cause, "SNAPSHOT_INVALID")) throw cause;
     throw new CommandError(EXIT_CODE.failure, `cannot read ${path}: ${cause.message}`, { cause });
   });

@@ -4,7 +4,6 @@ import { setTimeout as delay } from "node:timers/promises";
 import type { Command } from "commander";
 import { decodeUtf8Lossy } from "../../../cluster/base/bytes.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
-import { readClusterKey } from "../../../cluster/coordination/key-file.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { readEnsembleConfig } from "../../../cluster/zookeeper/client/ensemble-config.ts";
 import { isZooKeeperError } from "../../../cluster/zookeeper/protocol/errors.ts";
@@ -24,6 +23,7 @@ import {
   resolveCluster,
   withSession,
 } from "../../connect/coordinator.ts";
+import { openKeyring } from "../../connect/keyring.ts";
 import { writeOut } from "../../output/output.ts";
 
 const RETRY_MS = 250;
@@ -67,8 +67,8 @@ async function changeMembers(edits: ServerEdits, waitMs: number, flags: Flags): 
     const hint = "Pass --coordinator and --key-file to change an ensemble that you run yourself.";
     throw errorWithHint(EXIT_CODE.usage, "kelp up manages the monitors of a local cluster", hint);
   }
-  const key = await readClusterKey(location.keyFile);
-  const config = await withSession({ ...location, key }, async (client) => {
+  const keyring = await openKeyring(location.keyFile);
+  const config = await withSession({ ...location, keyring }, async (client) => {
     // The change may remove every server in the connect string.
     client.followEnsemble();
     await client.sync("/");

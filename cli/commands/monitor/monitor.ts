@@ -3,7 +3,6 @@
 import { Argument, type Command } from "commander";
 import { SnapshotScheduler } from "../../../admin/backup/snapshot-scheduler.ts";
 import { openAdminPort, registerDashboard } from "../../../admin/daemon/admin-port.ts";
-import { readClusterKey } from "../../../cluster/coordination/key-file.ts";
 import { formatAddress } from "../../../cluster/net/tcp.ts";
 import type { LogLevel } from "../../../cluster/runtime/pino-log.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
@@ -16,6 +15,7 @@ import {
 import { superviseController } from "../../../monitor/daemon/embedded-controller.ts";
 import {
   type MonitorConfig,
+  openMonitorKeyring,
   readMonitorConfig,
   runMonitor,
 } from "../../../monitor/daemon/monitor-process.ts";
@@ -108,7 +108,7 @@ async function openDashboard(
   return await openAdminPort({
     ...options,
     coordinator: buildConnectString(cfg, member),
-    key: await readClusterKey(clusterKeyFile),
+    keyring: await openMonitorKeyring(cfg, clusterKeyFile),
     listen: formatAddress(dashboard.host, dashboard.port),
     publicUrl: dashboard.url,
   });
@@ -132,7 +132,7 @@ function runController(
       // The lock on the monitor's store guarantees that this ID is unique.
       id: options.name,
       coordinator: buildConnectString(cfg, member),
-      key: await readClusterKey(clusterKeyFile),
+      keyring: await openMonitorKeyring(cfg, clusterKeyFile),
       listen: formatAddress(controller.host, controller.port),
       startLeaderJob: (context) => new SnapshotScheduler(context),
     });

@@ -95,11 +95,15 @@ export function registerOsdAgent(osd: Command): void {
 
 async function runAndPrint(
   flags: MapFlags,
-  { key }: ClusterSession,
+  { keyring }: ClusterSession,
   { uuid, address }: RegisteredDaemon,
   message: AgentMessage,
 ): Promise<void> {
-  const { text, osd } = await runAgentCommand({ key, uuid, address }, message, AGENT_TIMEOUT_MS);
+  const { text, osd } = await runAgentCommand(
+    { keyring, uuid, address },
+    message,
+    AGENT_TIMEOUT_MS,
+  );
   await print(flags, { osd, text }, () => [`${text}\n`]);
 }
 

@@ -119,7 +119,7 @@ async function remove(
   osd: OsdId,
   { drain }: Flags,
 ): Promise<string> {
-  const { client, key } = controller.session;
+  const { client, keyring } = controller.session;
   const map = await controller.map();
   const info = map.osds.get(osd);
   const agents = await readRegistrations(client, "agent");
@@ -127,7 +127,7 @@ async function remove(
   // still have the OSD's data directory.
   const agent = info === undefined ? [...agents.values()][0] : agents.get(info.host);
   const endpoint =
-    agent === undefined ? undefined : { key, uuid: agent.uuid, address: agent.address };
+    agent === undefined ? undefined : { keyring, uuid: agent.uuid, address: agent.address };
   if (info !== undefined) {
     if (drain === true) {
       requireDrainable(map, osd);

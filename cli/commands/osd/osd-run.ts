@@ -6,7 +6,6 @@ import { formatBytes } from "../../../cluster/base/format.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import { loadConfig } from "../../../cluster/config/config.ts";
 import { keyToName } from "../../../cluster/config/config-reader.ts";
-import { readClusterKey } from "../../../cluster/coordination/key-file.ts";
 import { formatAddress, parseAddress } from "../../../cluster/net/tcp.ts";
 import { tuneGarbageCollector } from "../../../cluster/runtime/gc-tuning.ts";
 import type { BlobStoreKind } from "../../../osd/blob/blob-store.ts";
@@ -26,6 +25,7 @@ import {
 } from "../../connect/coordinator.ts";
 import type { DaemonFlags } from "../../connect/foreground.ts";
 import { addDaemonOptions, rejectLoopback, runInForeground } from "../../connect/foreground.ts";
+import { COORDINATOR_TLS_VARIABLE, openKeyring, TLS_VARIABLE } from "../../connect/keyring.ts";
 import { DIRECTORY_VARIABLE } from "../../data-directory/data-directory.ts";
 
 interface Flags
@@ -107,7 +107,7 @@ async function startOsd(flags: Flags, version: string): Promise<void> {
     await rejectLoopback({ ...location, flag: "--listen", address: listen });
     await rejectLoopback({ ...location, flag: "--heartbeat-listen", address: heartbeatListen });
   }
-  const key = await readClusterKey(location.keyFile);
+  const keyring = await openKeyring(location.keyFile);
   await runInForeground({ name: "osd", label: "the OSD", level: logLevel }, async (foreground) => {
     for (const warning of config.warnings) foreground.log.warn(warning);
     const memory = memoryBudget(flags.memory);
@@ -116,7 +116,7 @@ async function startOsd(flags: Flags, version: string): Promise<void> {
       ...foreground,
       disk: directoryDisk(dir, memory, flags.blobStore),
       coordinator: location.coordinator,
-      key,
+      keyring,
       listen,
       heartbeatListen,
       advertise,
@@ -139,7 +139,13 @@ function loadSettings(flags: Flags) {
     return text === undefined ? [] : [[keyToName(key), text] as const];
   });
   // These variables share the KELP_ prefix but are not OSD settings.
-  const locationVariables = [COORDINATOR_VARIABLE, KEY_FILE_VARIABLE, DIRECTORY_VARIABLE];
+  const locationVariables = [
+    COORDINATOR_VARIABLE,
+    KEY_FILE_VARIABLE,
+    DIRECTORY_VARIABLE,
+    TLS_VARIABLE,
+    COORDINATOR_TLS_VARIABLE,
+  ];
   const environment = Object.fromEntries(
     Object.entries(process.env).filter(([name]) => !locationVariables.includes(name)),
   );

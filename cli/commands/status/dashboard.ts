@@ -24,18 +24,21 @@ export function registerDashboardLink(program: Command): void {
 }
 
 function printLink(flags: Flags): Promise<void> {
-  return withCluster(flags, async ({ client, key }) => {
+  return withCluster(flags, async ({ client, keyring }) => {
     const dashboards = [...(await readRegistrations(client, "dashboard")).values()];
     const [url] = dashboards.map((daemon) => httpUrlOf(daemon)).toSorted();
     if (url === undefined) {
       const hint = "Set kelp.dashboardPort on a monitor, or pass --dashboard to kelp controller.";
       throw errorWithHint(EXIT_CODE.rejected, "no dashboard is running", hint);
     }
-    const users = await new UserStore({ client, seal: new UserSeal(key), randomBytes }).list(
+    const users = await new UserStore({ client, seal: new UserSeal(keyring), randomBytes }).list(
       () => {},
     );
     const { user, credentials } = selectUser(users, flags.user);
-    const link = formatSignInLink(url, await new SignIns(client, key).create("link", credentials));
+    const link = formatSignInLink(
+      url,
+      await new SignIns(client, keyring).create("link", credentials),
+    );
     await print(flags, { dashboard: link, user: user.name }, () => [`${link}\n`]);
   });
 }

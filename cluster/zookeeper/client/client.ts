@@ -95,8 +95,8 @@ export interface ZooKeeperClientOptions extends Partial<SessionConfig> {
   readonly seed: number | bigint;
   /** Maximum size of a response packet. Listing many children needs a large one. */
   readonly maxResponseSize?: number;
-  /** Default ACL for new znodes. Defaults to OPEN_ACL. */
-  readonly acl?: readonly Acl[];
+  /** Returns the default ACL for a new znode. Without it, that is OPEN_ACL. */
+  readonly aclFor?: (path: string) => readonly Acl[];
   readonly onStatus?: StatusListener;
   /** Called with the error of each failed request, even if a recipe then retries it. */
   readonly onError?: (error: Error) => void;
@@ -113,10 +113,10 @@ interface PendingCall {
 
 export class ZooKeeperClient {
   readonly clock: Clock;
+  readonly aclFor: (path: string) => readonly Acl[];
   readonly #state: SessionState;
   readonly #shell: SessionShell;
   readonly #chroot: Chroot;
-  readonly #acl: readonly Acl[];
   readonly #pending = new Map<number, PendingCall>();
   readonly #status = new StatusFeed();
   readonly #onError: ZooKeeperClientOptions["onError"];
@@ -131,7 +131,7 @@ export class ZooKeeperClient {
       clock,
       seed,
       maxResponseSize,
-      acl,
+      aclFor = () => OPEN_ACL,
       onStatus,
       onError,
       ...config
@@ -140,7 +140,7 @@ export class ZooKeeperClient {
     this.clock = clock;
     this.#onError = onError;
     this.#chroot = new Chroot(chroot);
-    this.#acl = acl ?? OPEN_ACL;
+    this.aclFor = aclFor;
     this.#state = createSessionState({ ...config, servers, prng: createPrng(seed) });
     if (onStatus !== undefined) this.#status.listen(onStatus);
     this.#shell = new SessionShell({
@@ -209,7 +209,10 @@ export class ZooKeeperClient {
     data: Uint8Array | null = EMPTY_BYTES,
     options: CreateOptions = {},
   ): Promise<{ path: string; stat: Stat }> {
-    const { type, ...op } = createOp(path, data ?? undefined, { acl: this.#acl, ...options });
+    const { type, ...op } = createOp(path, data ?? undefined, {
+      acl: this.aclFor(path),
+      ...options,
+    });
     const sequential = isSequential(op.flags);
     const body = { ...op, path: this.#serverPath(path, type, { sequential }) };
     // All create variants used here have the same response type.
@@ -327,7 +330,7 @@ export class ZooKeeperClient {
   }
 
   transaction(): Transaction {
-    return new Transaction((ops) => this.multi(ops), this.#acl);
+    return new Transaction((ops) => this.multi(ops), this.aclFor);
   }
 
   /** Reads several znodes atomically. A failed read is returned as a result of type "error". */

@@ -17,19 +17,19 @@ export interface CreateOptions {
 
 export class Transaction {
   readonly #commit: (ops: readonly MultiOp[]) => Promise<readonly MultiResult[]>;
-  readonly #acl: readonly Acl[];
+  readonly #aclFor: (path: string) => readonly Acl[];
   readonly #ops: MultiOp[] = [];
 
   constructor(
     commit: (ops: readonly MultiOp[]) => Promise<readonly MultiResult[]>,
-    acl: readonly Acl[] = OPEN_ACL,
+    aclFor: (path: string) => readonly Acl[] = () => OPEN_ACL,
   ) {
     this.#commit = commit;
-    this.#acl = acl;
+    this.#aclFor = aclFor;
   }
 
   create(path: string, data: Uint8Array = EMPTY_BYTES, options: CreateOptions = {}): this {
-    return this.#add(createOp(path, data, { acl: this.#acl, ...options }));
+    return this.#add(createOp(path, data, { acl: this.#aclFor(path), ...options }));
   }
 
   delete(path: string, version: number = ANY_VERSION): this {

@@ -2,7 +2,9 @@
  * Starts a controller: its coordinator session, request port, central configuration watch and
  * balancer thread. The controller is an election candidate for as long as it runs.
  */
+
 import { randomBytes } from "node:crypto";
+import type { Keyring } from "../../../cluster/auth/keyring.ts";
 import type { UpmapChanges } from "../../../cluster/balancer/upmap-changes.ts";
 import { type PeerName, peerName } from "../../../cluster/base/ids.ts";
 import type { Log } from "../../../cluster/base/log.ts";
@@ -10,10 +12,9 @@ import { type Config, loadConfig } from "../../../cluster/config/config.ts";
 import { CentralConfigWatch } from "../../../cluster/coordination/central-config.ts";
 import type { ClusterIdentity } from "../../../cluster/coordination/cluster-node.ts";
 import { waitForCluster } from "../../../cluster/coordination/cluster-node.ts";
-import {
-  deriveCoordinatorIdentity,
-  openCoordinator,
-} from "../../../cluster/coordination/identity.ts";
+import { CredentialStore } from "../../../cluster/coordination/credential-store.ts";
+import { startKeyringUpkeep } from "../../../cluster/coordination/credential-upkeep.ts";
+import { coordinatorNetwork, openCoordinator } from "../../../cluster/coordination/identity.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { controllerRegistry } from "../../../cluster/message/controller.ts";
 import { createDeferredMessenger } from "../../../cluster/runtime/deferred-messenger.ts";
@@ -23,6 +24,7 @@ import { WorkerPool } from "../../../cluster/runtime/worker-pool.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { listEnsembleServers } from "../../../cluster/zookeeper/client/ensemble-config.ts";
 import { type BalanceTask, buildBalanceTask } from "./balancer-worker.ts";
+import { ExpiryWatch, withRenewals } from "./certificates.ts";
 import { Controller } from "./controller.ts";
 import { controllerConfig } from "./controller-config.ts";
 import { QuorumWatch } from "./quorum-watch.ts";
@@ -42,7 +44,7 @@ export interface RunControllerOptions {
    */
   readonly id?: string;
   readonly coordinator: string;
-  readonly key: Uint8Array;
+  readonly keyring: Keyring;
   /** `host:port`. Port 0 picks a free port. */
   readonly listen: string;
   /** The address to publish, if it differs from `listen`. */
@@ -57,7 +59,7 @@ export interface RunControllerOptions {
 }
 
 export interface LeaderJobContext
-  extends Pick<RunControllerOptions, "coordinator" | "key" | "log" | "fail"> {
+  extends Pick<RunControllerOptions, "coordinator" | "keyring" | "log" | "fail"> {
   readonly name: PeerName;
   readonly client: ZooKeeperClient;
   readonly settings: () => Config<typeof controllerConfig>["values"];
@@ -72,10 +74,18 @@ export interface RunningController {
 }
 
 export async function runController(options: RunControllerOptions): Promise<RunningController> {
-  const { machine = DEFAULT_MACHINE, coordinator, key, sessionTimeoutMs, log, shutdown } = options;
+  const {
+    machine = DEFAULT_MACHINE,
+    coordinator,
+    keyring,
+    sessionTimeoutMs,
+    log,
+    shutdown,
+  } = options;
+  keyring.requireRole("monitor");
   const client = openCoordinator({
     coordinator,
-    key,
+    keyring,
     clock: machine.clock,
     network: machine.network,
     sessionTimeoutMs,
@@ -85,6 +95,7 @@ export async function runController(options: RunControllerOptions): Promise<Runn
   client.followEnsemble();
   shutdown.register({ name: "session", phase: "close stores", close: () => client.close() });
   const cluster = await waitForCluster(client, { log, shutdown, clock: machine.clock });
+  await startKeyringUpkeep(client, options);
   return await start(client, cluster, options);
 }
 
@@ -93,7 +104,7 @@ async function start(
   cluster: ClusterIdentity,
   options: RunControllerOptions,
 ): Promise<RunningController> {
-  const { machine = DEFAULT_MACHINE, key, log, shutdown, fail } = options;
+  const { machine = DEFAULT_MACHINE, keyring, log, shutdown, fail } = options;
   const name = peerName(`controller.${options.name}`);
   const config = loadConfig(controllerConfig, {});
   const pool = startBalancerThread(shutdown);
@@ -101,7 +112,7 @@ async function start(
   const { attach, messenger } = createDeferredMessenger({
     machine,
     name,
-    clusterKey: key,
+    keyring,
     registry: controllerRegistry,
     log,
     fail,
@@ -115,12 +126,11 @@ async function start(
     id: options.id ?? randomBytes(ID_SIZE).toString("hex"),
     clusterId: cluster.id,
     client,
-    acl: deriveCoordinatorIdentity(key).acl,
     clock: machine.clock,
     log,
     network: machine.network,
     address,
-    attach,
+    attach: (handler) => attach(withRenewals(handler, new CredentialStore({ client, keyring }))),
     settings: config.values,
     balance: (map, { maxMisplacedRatio }) => pool.run(buildBalanceTask(map, maxMisplacedRatio)),
     onLeading: (isLeading) => {
@@ -164,16 +174,17 @@ function startLeaderJobs(
   controller: Controller,
   context: Omit<LeaderJobContext, "map"> & Pick<RunControllerOptions, "machine" | "startLeaderJob">,
 ): { stop(): void }[] {
-  const { machine = DEFAULT_MACHINE, client, coordinator, startLeaderJob } = context;
+  const { machine = DEFAULT_MACHINE, client, coordinator, keyring, startLeaderJob } = context;
   controller.submit({ type: "monitorPollStarted" });
   const quorum = new QuorumWatch({
     get servers() {
       return listEnsembleServers(client, coordinator);
     },
-    network: machine.network,
+    network: coordinatorNetwork(machine.network, keyring),
     clock: machine.clock,
     onStatus: (monitors) => controller.submit({ type: "monitorsPolled", monitors }),
   });
   const map = (): OsdMap | undefined => controller.state.leader?.pipeline.published;
-  return startLeaderJob === undefined ? [quorum] : [quorum, startLeaderJob({ ...context, map })];
+  const jobs = [quorum, new ExpiryWatch(context)];
+  return startLeaderJob === undefined ? jobs : [...jobs, startLeaderJob({ ...context, map })];
 }

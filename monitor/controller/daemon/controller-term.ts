@@ -25,7 +25,6 @@ import { type JobAlert, jobReport } from "../../../cluster/message/job-report.ts
 import { decode } from "../../../cluster/wire/codec.ts";
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
-import type { Acl } from "../../../cluster/zookeeper/protocol/acl.ts";
 import { isZooKeeperError } from "../../../cluster/zookeeper/protocol/errors.ts";
 import type { MultiOp } from "../../../cluster/zookeeper/protocol/multi-records.ts";
 import { ANY_VERSION } from "../../../cluster/zookeeper/protocol/records.ts";
@@ -38,7 +37,6 @@ import type { Registration } from "../membership/membership.ts";
 export interface TermOptions {
   readonly client: ZooKeeperClient;
   readonly check: MultiOp;
-  readonly acl: readonly Acl[];
   readonly log: Log;
   /** Delivers events in order. Not called after the term has ended. */
   readonly submit: (event: ControllerEvent) => void;
@@ -120,7 +118,7 @@ export class ControllerTerm {
   }
 
   async #start(): Promise<void> {
-    const { client, acl, log, checkpointEpochs } = this.#options;
+    const { client, log, checkpointEpochs } = this.#options;
     const newest = await withRetries(client, async () => {
       // Make sure to see everything that earlier controllers published.
       await client.sync(PATHS.mapEpoch);
@@ -134,7 +132,7 @@ export class ControllerTerm {
     const publisher = new MapPublisher({
       ...this.#fence,
       newest,
-      acl,
+      acl: client.aclFor(PATHS.map),
       log,
       ...(checkpointEpochs !== undefined && { checkpointEpochs }),
     });
@@ -142,7 +140,7 @@ export class ControllerTerm {
     log.info(`elected as the active controller at epoch ${newest.map.epoch}`);
     this.#resources = {
       publisher,
-      events: new ClusterLogWriter({ ...this.#fence, acl, log }),
+      events: new ClusterLogWriter({ ...this.#fence, acl: client.aclFor(PATHS.event), log }),
       registrations: this.#watchRegistrations(),
       gateways: this.#watchGateways(),
       jobReports: this.#watchJobReports(),

@@ -27,7 +27,6 @@ import { LONG_TICK_SLACK_MS } from "../../../cluster/runtime/core.ts";
 import { Loop } from "../../../cluster/runtime/loop.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
-import type { Acl } from "../../../cluster/zookeeper/protocol/acl.ts";
 import { isZooKeeperError } from "../../../cluster/zookeeper/protocol/errors.ts";
 import {
   type ElectionRole,
@@ -60,7 +59,6 @@ export interface ControllerOptions {
   readonly clusterId: string;
   /** Must be authenticated with the cluster's identity. */
   readonly client: ZooKeeperClient;
-  readonly acl: readonly Acl[];
   readonly clock: Clock;
   readonly log: Log;
   /** Used to probe OSDs. */
@@ -187,11 +185,10 @@ export class Controller {
     // After a reconnect with the same election znode, the current term continues.
     if (this.#term?.path === path) return;
     this.#endTerm();
-    const { client, acl, log, fail, checkpointEpochs } = this.#options;
+    const { client, log, fail, checkpointEpochs } = this.#options;
     const term: ControllerTerm = new ControllerTerm({
       client,
       check,
-      acl,
       log,
       submit: (event) => this.submit(event),
       onLost: () => {

@@ -234,6 +234,12 @@ export const HEALTH_CODES = {
       "Lifecycle rules could not be applied to some buckets, so their objects expire late.",
     command: "kelp health --detail",
   },
+  CERTIFICATE_EXPIRING: {
+    severity: WARN,
+    explanation:
+      "A credential has less than a quarter of its lifetime left. After it expires, its holder cannot connect.",
+    command: "kelp auth ls",
+  },
   SNAPSHOT_STALE: {
     severity: WARN,
     explanation:

@@ -69,6 +69,7 @@ const JOB_SUMMARIES: Readonly<Record<JobHealthCode, string>> = {
   GATEWAY_CLOCK_SKEW: "clock skew detected on gateways",
   LIFECYCLE_FAILED: "the last lifecycle pass had errors",
   SNAPSHOT_STALE: "the snapshot for disaster recovery is overdue",
+  CERTIFICATE_EXPIRING: "certificates were not renewed in time",
 };
 
 function* jobChecks({ jobAlerts }: HealthInput): Generator<HealthCheck> {

@@ -7,14 +7,13 @@ import {
   mergeOsdMaps,
   type TreeAccess,
 } from "../../../admin/backup/recover-map.ts";
+import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { osdId } from "../../../cluster/base/ids.ts";
 import { initCluster } from "../../../cluster/coordination/cluster-node.ts";
-import {
-  deriveCoordinatorIdentity,
-  openCoordinator,
-} from "../../../cluster/coordination/identity.ts";
+import { openCoordinator } from "../../../cluster/coordination/identity.ts";
 import { readNewestMap } from "../../../cluster/coordination/map-reader.ts";
+import { PATHS } from "../../../cluster/coordination/paths.ts";
 import { applyRecord } from "../../../cluster/map/epoch-record.ts";
 import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
 import { FakeCoordinator } from "../../cli/kelp-command.ts";
@@ -22,13 +21,13 @@ import { startMap } from "../../cluster/map/random-edits.ts";
 import { type PublishedMap, publishEpoch } from "../../osd/pg/pg-cluster.ts";
 import { uuidOf } from "../../support/uuid-of.ts";
 
-const key = new Uint8Array(32).fill(7);
+const keyring = new Keyring(new Uint8Array(32).fill(7));
 const coordinator = FakeCoordinator.forEachTest();
 let access: TreeAccess;
 beforeEach(async () => {
-  const client = openCoordinator({ coordinator: coordinator.address, key, ...DEFAULT_MACHINE });
-  access = { client, acl: deriveCoordinatorIdentity(key).acl };
-  await initCluster(client, { id: "c", wallMs: 0, acl: access.acl });
+  const client = openCoordinator({ coordinator: coordinator.address, keyring, ...DEFAULT_MACHINE });
+  access = { client, acl: client.aclFor(PATHS.map) };
+  await initCluster(client, { id: "c", wallMs: 0 });
 });
 afterEach(() => access.client.close());
 

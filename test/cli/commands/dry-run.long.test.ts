@@ -97,7 +97,7 @@ beforeAll(async () => {
   const layout = { ...newLayout("one", {}), ports: { agent: port } };
   const record = async (name: string) => void supervisorCalls.push(name);
   const supervisor = { run: () => supervisorCalls.push("run"), stop: record, kill: record };
-  const agent = await startStubAgent({ directory, layout, key: kelp.key }, supervisor);
+  const agent = await startStubAgent({ directory, layout, keyring: kelp.keyring }, supervisor);
   agent.register(kelp.client);
   kelp.onStop(() => agent.close());
   await vi.waitFor(() => kelp.out("osd", "start", "0"), { timeout: 20_000 });

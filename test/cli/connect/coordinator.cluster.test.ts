@@ -10,7 +10,7 @@ import {
 } from "../../../cli/connect/coordinator.ts";
 import { writeLayout } from "../../../cli/data-directory/data-directory.ts";
 import { newLayout } from "../../../cli/data-directory/layout.ts";
-import { createKeyFile } from "../../../cluster/coordination/key-file.ts";
+import { createKeyFile } from "../../../cluster/auth/key-file.ts";
 import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
 import { FakeFourLetterServer } from "../commands/monitor/fake-four-letter-server.ts";
 import { FakeCoordinator, runInProcess } from "../kelp-command.ts";

@@ -6,6 +6,7 @@ import { readLayout } from "../../../cli/data-directory/data-directory.ts";
 import { newLayout } from "../../../cli/data-directory/layout.ts";
 import type { AgentOptions } from "../../../cli/local-cluster/agent.ts";
 import { runAgentCommand } from "../../../cli/local-cluster/agent-client.ts";
+import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { osdId } from "../../../cluster/base/ids.ts";
 import { requestAgent } from "../../../cluster/coordination/agent-requests.ts";
 import type { AgentMessage } from "../../../cluster/message/agent.ts";
@@ -13,11 +14,11 @@ import { freePorts } from "../../support/free-ports.ts";
 import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
 import { startStubAgent } from "./stub-agent.ts";
 
-const key = new Uint8Array(32).fill(7);
+const keyring = new Keyring(new Uint8Array(32).fill(7));
 const DEADLINE_MS = 10_000;
 
 const directory = useTemporaryDirectory(beforeEach);
-let endpoint: { key: Uint8Array; uuid: string; address: string };
+let endpoint: { keyring: Keyring; uuid: string; address: string };
 /** Supervisor calls, e.g. "run osd.1". */
 let calls: string[];
 /** Daemons whose stop hangs until they are killed. */
@@ -46,10 +47,10 @@ beforeEach(async () => {
   hanging = new Map();
   const ports = { ...layout.ports, agent: port };
   const shutdown = () => calls.push("shutdown");
-  const options = { directory, layout: { ...layout, ports }, key, supervisor, shutdown };
+  const options = { directory, layout: { ...layout, ports }, keyring, supervisor, shutdown };
   const agent = await startStubAgent(options);
   onTestFinished(() => agent.close());
-  endpoint = { key, uuid: "one", address: `127.0.0.1:${port}` };
+  endpoint = { keyring, uuid: "one", address: `127.0.0.1:${port}` };
 });
 const osd = osdId(1);
 const send = (message: AgentMessage) => runAgentCommand(endpoint, message, DEADLINE_MS);
@@ -144,7 +145,7 @@ describe("the agent rejects", () => {
   });
 
   test("a client with the wrong key", async () => {
-    const wrongKeyEndpoint = { ...endpoint, key: new Uint8Array(32) };
+    const wrongKeyEndpoint = { ...endpoint, keyring: new Keyring(new Uint8Array(32)) };
     expect(await requestAgent(wrongKeyEndpoint, { type: "shutdown" }, 500)).toBeUndefined();
     expect(calls).toEqual([]);
   });
@@ -161,7 +162,11 @@ test("reports its PID and shuts down on request", async () => {
 
 test("without an agent, a request returns undefined and a command exits with 75", async () => {
   const [port] = await freePorts(1);
-  const endpoint = { key: new Uint8Array(32), uuid: "one", address: `127.0.0.1:${port}` };
+  const endpoint = {
+    keyring: new Keyring(new Uint8Array(32)),
+    uuid: "one",
+    address: `127.0.0.1:${port}`,
+  };
   expect(await requestAgent(endpoint, { type: "queryAgent" }, 300)).toBeUndefined();
   await expect(runAgentCommand(endpoint, { type: "shutdown" }, 300)).rejects.toMatchObject({
     exitCode: 75,

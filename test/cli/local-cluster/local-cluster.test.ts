@@ -14,7 +14,7 @@ test("start resolves with the default user's key once all PGs are clean", async 
   const cluster = new LocalCluster({
     directory: "/d",
     layout: { ...layout, ports: { ...layout.ports, "mon.1": port } },
-    key: kelp.key,
+    keyring: kelp.keyring,
     supervisor: { run: ({ name }) => started.push(name), waitUntilReady: async () => "serves" },
     agent: { register: (client) => expect(client.status).toBe("connected") },
     notify: (text) => expect.unreachable(text),

@@ -6,7 +6,7 @@ import { beforeEach, expect, onTestFinished, test } from "vitest";
 import { readLayout } from "../../../cli/data-directory/data-directory.ts";
 import { findRunningAgent } from "../../../cli/local-cluster/agent-client.ts";
 import { prepareDirectory } from "../../../cli/local-cluster/prepare-directory.ts";
-import { readClusterKey } from "../../../cluster/coordination/key-file.ts";
+import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
 import { startStubAgent } from "./stub-agent.ts";
 
@@ -47,12 +47,12 @@ test("replaces a busy port and reports the change", async () => {
 
 test("--fresh creates a new ID and key, even if cluster.json is corrupt", async () => {
   const first = await prepareDirectory(directory, { port: 0 }, notify);
-  const key = await readClusterKey(join(directory, "key"));
+  const key = (await Keyring.open(join(directory, "key"))).clusterKey;
   await writeFile(join(directory, "cluster.json"), "{");
   await expect(prepareDirectory(directory, {}, notify)).rejects.toThrow(/--fresh/);
   const second = await prepareDirectory(directory, { port: 0, fresh: true }, notify);
   expect(second.id).not.toBe(first.id);
-  expect(await readClusterKey(join(directory, "key"))).not.toEqual(key);
+  expect((await Keyring.open(join(directory, "key"))).clusterKey).not.toEqual(key);
 });
 
 test("--fresh deletes nothing in a directory without a cluster", async () => {
@@ -76,8 +76,8 @@ test("--fresh keeps unrelated files next to a cluster", async () => {
 test("does not modify a running cluster, even with --fresh", async () => {
   const layout = await prepareDirectory(directory, { port: 0 }, notify);
   expect(await findRunningAgent(directory)).toBeUndefined();
-  const key = await readClusterKey(join(directory, "key"));
-  const agent = await startStubAgent({ directory, layout, key, notify });
+  const keyring = await Keyring.open(join(directory, "key"));
+  const agent = await startStubAgent({ directory, layout, keyring, notify });
   onTestFinished(() => agent.close());
   expect(await findRunningAgent(directory)).toMatchObject({ pid: process.pid, uuid: layout.id });
   await expect(prepareDirectory(directory, { fresh: true }, notify)).rejects.toThrow(

@@ -17,7 +17,7 @@ async function startAgent() {
   const layout = { ...newLayout("one", { osds: 3 }), ports: { agent: port } };
   const calls: string[] = [];
   const agent = await startStubAgent(
-    { directory, layout, key: kelp.key },
+    { directory, layout, keyring: kelp.keyring },
     {
       run: ({ name }) => void calls.push(`run ${name}`),
       stop: async (name) => void calls.push(`stop ${name}`),
@@ -25,7 +25,7 @@ async function startAgent() {
   );
   agent.register(kelp.client);
   onTestFinished(() => agent.close());
-  const endpoint = { key: kelp.key, uuid: "one", address: `127.0.0.1:${port}` };
+  const endpoint = { keyring: kelp.keyring, uuid: "one", address: `127.0.0.1:${port}` };
   const send = (type: "corruptReplica" | "killOsd") =>
     runAgentCommand(endpoint, { type, osd: osdId(1) }, 10_000);
   return { directory, calls, send };

@@ -3,7 +3,7 @@ import { Agent, type AgentOptions } from "../../../cli/local-cluster/agent.ts";
 
 /** Starts an agent whose supervisor runs no processes. The caller must close it. */
 export async function startStubAgent(
-  options: Pick<AgentOptions, "directory" | "layout" | "key"> & Partial<AgentOptions>,
+  options: Pick<AgentOptions, "directory" | "layout" | "keyring"> & Partial<AgentOptions>,
   supervisor: Partial<AgentOptions["supervisor"]> = {},
 ): Promise<Agent> {
   const agent = new Agent({

@@ -10,7 +10,7 @@ test("in-memory clusters have distinct IDs and keys", async () => {
   ];
   expect(one.layout.osds).toEqual(other.layout.osds);
   expect(one.layout.id).not.toBe(other.layout.id);
-  expect(one.key).not.toEqual(other.key);
+  expect(one.keyring.clusterKey).not.toEqual(other.keyring.clusterKey);
 });
 
 test("a directory uses the kelp up format, so other commands can find the cluster", async () => {
@@ -22,7 +22,10 @@ test("a directory uses the kelp up format, so other commands can find the cluste
   const last = await openDirectoryStorage(directory, {});
   last.release?.();
   expect(last.layout.osds).toEqual(next.layout.osds);
-  expect([next.layout.id, next.key]).toEqual([first.layout.id, first.key]);
+  expect([next.layout.id, next.keyring.clusterKey]).toEqual([
+    first.layout.id,
+    first.keyring.clusterKey,
+  ]);
   expect(next.layout.osds.map(({ host }) => host)).toEqual(["h0", "h1", "h0"]);
   const clients = next.monitors.map(({ config }) => config.member.client);
   const addresses = clients.map(({ host, port }) => `${host}:${port}`);

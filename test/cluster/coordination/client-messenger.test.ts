@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { createClientMessenger } from "../../../cluster/coordination/client-messenger.ts";
 import { type ControllerMessage, controllerRegistry } from "../../../cluster/message/controller.ts";
 
@@ -8,7 +9,7 @@ const handler = {
 };
 
 function messenger(secret: number): ReturnType<typeof createClientMessenger<ControllerMessage>> {
-  return createClientMessenger(new Uint8Array(32).fill(secret), {
+  return createClientMessenger(new Keyring(new Uint8Array(32).fill(secret)), {
     registry: controllerRegistry,
     handler,
   });

@@ -10,6 +10,7 @@ import {
   readCluster,
   waitForCluster,
 } from "../../../cluster/coordination/cluster-node.ts";
+import { createAclPolicy } from "../../../cluster/coordination/identity.ts";
 import { readNewestMap } from "../../../cluster/coordination/map-reader.ts";
 import {
   checkpointChunkPath,
@@ -30,7 +31,7 @@ import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.t
 import { nameOf, parentOf, validatePath } from "../../../cluster/zookeeper/protocol/path.ts";
 import { expectRejection } from "../../support/expect-rejection.ts";
 import { ADDRESSES } from "../zookeeper/client/client-fixture.ts";
-import { ACL, MapFixture } from "./map-fixture.ts";
+import { KEYRING, MapFixture } from "./map-fixture.ts";
 
 let fixture: MapFixture;
 let client: ZooKeeperClient;
@@ -44,7 +45,7 @@ beforeEach(async () => {
 const FIRST = { id: "one", createdMs: 5, format: 1 };
 
 const init = (client: ZooKeeperClient, id = "one"): Promise<InitResult> =>
-  initCluster(client, { id, wallMs: 5, acl: ACL });
+  initCluster(client, { id, wallMs: 5 });
 
 describe("initCluster", () => {
   test("creates private znodes and the empty map", async () => {
@@ -55,7 +56,7 @@ describe("initCluster", () => {
     expect(nodes.map(([path]) => path).toSorted()).toEqual(
       [...DIRECTORIES, PATHS.mapEpoch, PATHS.cluster].toSorted(),
     );
-    for (const [, { acl }] of nodes) expect(acl).toEqual(ACL);
+    for (const [path, { acl }] of nodes) expect(acl).toEqual(createAclPolicy(KEYRING)(path));
     const newest = await fixture.until(readNewestMap(client));
     expect(newest).toEqual({ map: EMPTY_MAP, version: 0, checkpoint: 0 });
   });
@@ -151,7 +152,7 @@ function startWaiting() {
 test("waitForCluster polls until the cluster exists, logging periodically", async () => {
   const { warnings, found } = startWaiting();
   await fixture.untilTrue(() => warnings.length === 2);
-  await fixture.until(initCluster(client, { id: "one", wallMs: 5, acl: ACL }));
+  await fixture.until(initCluster(client, { id: "one", wallMs: 5 }));
   expect(await fixture.until(found)).toMatchObject({ id: "one" });
   expect(warnings[0]).toContain("kelp cluster init");
 });

@@ -1,7 +1,9 @@
 /** Runs the coordination layer against both Apache ZooKeeper and Kelp's monitors (invariant C3). */
+
 import { randomUUID } from "node:crypto";
 import { fileURLToPath } from "node:url";
 import { afterEach, expect, test } from "vitest";
+import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { epoch, peerName } from "../../../cluster/base/ids.ts";
@@ -18,10 +20,7 @@ import {
   readClusterLog,
 } from "../../../cluster/coordination/cluster-log.ts";
 import { initCluster, readCluster } from "../../../cluster/coordination/cluster-node.ts";
-import {
-  deriveCoordinatorIdentity,
-  openCoordinator,
-} from "../../../cluster/coordination/identity.ts";
+import { loginOf, openCoordinator } from "../../../cluster/coordination/identity.ts";
 import { MapPublisher } from "../../../cluster/coordination/map-publisher.ts";
 import {
   readEpochNode,
@@ -44,7 +43,7 @@ import { InteractiveProcess } from "../../interop/zookeeper/interactive-process.
 import { expectRejection } from "../../support/expect-rejection.ts";
 import { GatedNetwork } from "../../support/gated-network.ts";
 import { Recorder, rethrow } from "../zookeeper/interop-fixture.ts";
-import { ACL, changeHost, KEY, toggleNoout } from "./map-fixture.ts";
+import { ACL, changeHost, KEYRING, toggleNoout } from "./map-fixture.ts";
 
 const PYTHON = "/usr/bin/python3";
 const SCRIPT = fileURLToPath(new URL("closed-tree.py", import.meta.url));
@@ -64,12 +63,12 @@ eachServer({ name: "a cluster's tree", size: 3, tools: [KAZOO] }, (ensemble) => 
 
   function connect({
     network = tcpNetwork as GatedNetwork | typeof tcpNetwork,
-    key = KEY,
+    keyring = KEYRING,
   } = {}): ZooKeeperClient {
     const coordinator = ensemble().connectString;
     const client = openCoordinator({
       coordinator,
-      key,
+      keyring,
       clock: realClock,
       network,
       sessionTimeoutMs: 6_000,
@@ -116,15 +115,14 @@ eachServer({ name: "a cluster's tree", size: 3, tools: [KAZOO] }, (ensemble) => 
   test("is initialized once, and is accessible only with its key", async () => {
     const client = connect();
     const id = randomUUID();
-    const result = await initCluster(client, { id, wallMs: 5, acl: ACL });
+    const result = await initCluster(client, { id, wallMs: 5 });
     expect(result).toMatchObject({ type: "created", cluster: { id } });
-    const again = await initCluster(client, { id: randomUUID(), wallMs: 6, acl: ACL });
+    const again = await initCluster(client, { id: randomUUID(), wallMs: 6 });
     expect(again).toEqual({ type: "exists", cluster: result.cluster });
-    const key = new Uint8Array(32).fill(9);
-    const outsider = connect({ key });
+    const keyring = new Keyring(new Uint8Array(32).fill(9));
+    const outsider = connect({ keyring });
     await expectRejection(readCluster(outsider), "CONFIG_INVALID");
-    const { acl } = deriveCoordinatorIdentity(key);
-    const attempt = initCluster(outsider, { id, wallMs: 7, acl });
+    const attempt = initCluster(outsider, { id, wallMs: 7 });
     await expectRejection(attempt, "CONFIG_INVALID", "not accessible with this key");
   });
 
@@ -326,7 +324,7 @@ eachServer({ name: "a cluster's tree", size: 3, tools: [KAZOO] }, (ensemble) => 
     const script = new InteractiveProcess(PYTHON, [SCRIPT]);
     resources.push({ close: () => script.stop() });
     script.send(ensemble().connectString);
-    script.send(deriveCoordinatorIdentity(KEY).credentials.reveal());
+    script.send(loginOf(KEYRING, "owner"));
     const output = await script.expectOutput(/^closed: .*$/m);
     expect(output).toContain(
       `closed: ${count} nodes below agent config controller event gateway map monitor osd`,

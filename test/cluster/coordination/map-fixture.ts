@@ -1,14 +1,13 @@
 /** Test fixture: small OSD maps, and controllers that publish them to a fake ZooKeeper. */
+
+import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { osdId, peerName } from "../../../cluster/base/ids.ts";
 import { type Log, SILENT_LOG } from "../../../cluster/base/log.ts";
 import { initCluster } from "../../../cluster/coordination/cluster-node.ts";
 import type { LeaderTerm } from "../../../cluster/coordination/guarded-write.ts";
-import {
-  deriveCoordinatorIdentity,
-  openCoordinator,
-} from "../../../cluster/coordination/identity.ts";
+import { createAclPolicy, openCoordinator } from "../../../cluster/coordination/identity.ts";
 import { MapPublisher, type Publication } from "../../../cluster/coordination/map-publisher.ts";
 import { readNewestMap } from "../../../cluster/coordination/map-reader.ts";
 import { PATHS } from "../../../cluster/coordination/paths.ts";
@@ -21,8 +20,8 @@ import { LeaderElection } from "../../../cluster/zookeeper/recipe/leader-electio
 import { GatedNetwork } from "../../support/gated-network.ts";
 import { ADDRESSES, ClientFixture } from "../zookeeper/client/client-fixture.ts";
 
-export const KEY = new Uint8Array(32).fill(7);
-export const { acl: ACL } = deriveCoordinatorIdentity(KEY);
+export const KEYRING = new Keyring(new Uint8Array(32).fill(7));
+export const ACL = createAclPolicy(KEYRING)(PATHS.map);
 
 /** Returns the next epoch, with one OSD's host changed. `size` pads the host name. */
 export function changeHost(map: OsdMap, { osd = 0, host = "a", size = 0 } = {}): Publication {
@@ -66,7 +65,7 @@ export interface Controller {
 }
 
 interface ConnectOptions {
-  readonly key?: Uint8Array;
+  readonly keyring?: Keyring;
   readonly renews?: boolean;
 }
 
@@ -85,17 +84,17 @@ export class MapFixture extends ClientFixture {
     const fixture = new MapFixture(seed, 10_000);
     await fixture.start(...ADDRESSES);
     const client = fixture.connect();
-    await fixture.until(initCluster(client, { id: "1", wallMs: 5, acl: ACL }));
+    await fixture.until(initCluster(client, { id: "1", wallMs: 5 }));
     await fixture.until(client.close());
     return fixture;
   }
 
-  connect({ key = KEY, renews = true }: ConnectOptions = {}): ZooKeeperClient {
+  connect({ keyring = KEYRING, renews = true }: ConnectOptions = {}): ZooKeeperClient {
     this.#connectCount += 1;
     const network = new GatedNetwork(this.network.host(peerName(`client.t${this.#connectCount}`)));
     const client = openCoordinator({
       coordinator: ADDRESSES.join(","),
-      key,
+      keyring,
       clock: this.clock,
       network,
       seed: this.#connectCount,

@@ -1,5 +1,6 @@
 import { randomBytes } from "node:crypto";
 import { beforeEach, describe, expect, onTestFinished, test } from "vitest";
+import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { type PeerName, peerName } from "../../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { Latch } from "../../../cluster/base/waiters.ts";
@@ -291,7 +292,7 @@ describe("a deferred messenger", () => {
     };
     const deferred = createDeferredMessenger({
       name,
-      clusterKey: KEY,
+      keyring: new Keyring(KEY),
       registry,
       log: SILENT_LOG,
       fail,

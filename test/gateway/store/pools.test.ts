@@ -1,7 +1,8 @@
 import { expect, test } from "vitest";
 import { epoch, poolId } from "../../../cluster/base/ids.ts";
+import { GATEWAY_POOL_NAMES } from "../../../cluster/map/pool-info.ts";
 import type { Command } from "../../../cluster/message/command.ts";
-import { type OpenPoolsOptions, openPools, POOLS } from "../../../gateway/store/pools.ts";
+import { type OpenPoolsOptions, openPools } from "../../../gateway/store/pools.ts";
 import { applyCommand } from "../../../monitor/controller/commands/apply-command.ts";
 import { MapFixture } from "../../cluster/coordination/map-fixture.ts";
 import { MAP, makeContext } from "../../monitor/controller/commands/fixture.ts";
@@ -52,7 +53,7 @@ test("gateways that start together create the pools once", async () => {
 
 test("adopts a pool that the operator created and marks it as S3 data", async () => {
   const { run, open, map } = await startCluster();
-  run(create(POOLS.data));
+  run(create(GATEWAY_POOL_NAMES.data));
   expect(await open()).toEqual({ index: 4, data: 3 });
   expect(map().poolSettings.get(poolId(3))?.application).toBe("s3");
 });
@@ -60,18 +61,23 @@ test("adopts a pool that the operator created and marks it as S3 data", async ()
 test("keeps using a renamed pool, even if another pool takes its name", async () => {
   const { run, open } = await startCluster();
   await open();
-  run({ type: "poolRename", from: POOLS.index, to: "x" });
+  run({ type: "poolRename", from: GATEWAY_POOL_NAMES.index, to: "x" });
   expect(await open()).toEqual(CREATED);
-  expect(run(create(POOLS.index)).type).toBe("commandDone");
+  expect(run(create(GATEWAY_POOL_NAMES.index)).type).toBe("commandDone");
   expect(await open()).toEqual(CREATED);
 });
 
 test("refuses to start after a pool is deleted, until the operator replaces it", async () => {
   const { run, open } = await startCluster();
   await open();
-  run({ type: "poolDelete", name: POOLS.index, nameAgain: POOLS.index, confirm: true });
+  run({
+    type: "poolDelete",
+    name: GATEWAY_POOL_NAMES.index,
+    nameAgain: GATEWAY_POOL_NAMES.index,
+    confirm: true,
+  });
   await expect(open()).rejects.toMatchObject({ code: "POOL_MISSING" });
-  run(create(POOLS.index));
+  run(create(GATEWAY_POOL_NAMES.index));
   expect(await open()).toEqual({ index: 5, data: 4 });
 });
 

@@ -9,11 +9,11 @@ import { UserDirectory, UserIndex } from "../../../gateway/users/user-directory.
 import { MAX_JOURNAL_LENGTH } from "../../../gateway/users/user-journal.ts";
 import { UserSeal } from "../../../gateway/users/user-seal.ts";
 import { UserStore } from "../../../gateway/users/user-store.ts";
-import { KEY, MapFixture } from "../../cluster/coordination/map-fixture.ts";
+import { KEYRING, MapFixture } from "../../cluster/coordination/map-fixture.ts";
 import { withCode } from "../s3/protocol/fixture.ts";
 
 const MAX_STALE_MS = 60_000;
-const seal = new UserSeal(KEY);
+const seal = new UserSeal(KEYRING);
 
 let fixture: MapFixture;
 let store: UserStore;

@@ -16,12 +16,12 @@ import {
 } from "../../../gateway/users/user-journal.ts";
 import { NONCE_SIZE, UserSeal } from "../../../gateway/users/user-seal.ts";
 import { UserStore } from "../../../gateway/users/user-store.ts";
-import { ACL, KEY, MapFixture } from "../../cluster/coordination/map-fixture.ts";
+import { ACL, KEYRING, MapFixture } from "../../cluster/coordination/map-fixture.ts";
 
 let fixture: MapFixture;
 let store: UserStore;
 const open = (): UserStore =>
-  new UserStore({ client: fixture.connect(), seal: new UserSeal(KEY), randomBytes });
+  new UserStore({ client: fixture.connect(), seal: new UserSeal(KEYRING), randomBytes });
 beforeEach(async () => {
   fixture = await MapFixture.start();
   store = open();
@@ -131,7 +131,7 @@ describe("lost requests and responses", () => {
 
   test("reports an unknown outcome if the session ends", async () => {
     const client = fixture.connect({ renews: false });
-    const disconnected = new UserStore({ client, seal: new UserSeal(KEY), randomBytes });
+    const disconnected = new UserStore({ client, seal: new UserSeal(KEYRING), randomBytes });
     fixture.server.losesReply = ({ op }) => {
       if (op === "multi") fixture.networkOf(client).close();
       return op === "multi";
@@ -177,7 +177,7 @@ test("returns the users changed since any revision that the journal holds", () =
 });
 
 test("a missing or unreadable user does not prevent reading the others", async () => {
-  const source = { client: fixture.connect(), seal: new UserSeal(KEY) };
+  const source = { client: fixture.connect(), seal: new UserSeal(KEYRING) };
   const alice = newUser({ name: "alice", createdMs: 1 });
   const path = "/kelp/user/alice";
   fixture.server.change(path, source.seal.seal(alice, { path, nonce: new Uint8Array(NONCE_SIZE) }));

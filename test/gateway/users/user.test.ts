@@ -1,6 +1,7 @@
 import { randomBytes } from "node:crypto";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
+import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { Secret } from "../../../cluster/config/config-value.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
@@ -108,7 +109,7 @@ test("claimsWithout returns the claims that a change adds or releases", () => {
   expect(claimsWithout(alice, undefined)).toHaveLength(4);
 });
 
-const seal = new UserSeal(new Uint8Array(32).fill(1));
+const seal = new UserSeal(new Keyring(new Uint8Array(32).fill(1)));
 const user = newUser({
   name: "alice",
   createdMs: 1,
@@ -130,7 +131,9 @@ test("opening a sealed user rejects a wrong path, a wrong key and corrupt or tru
     () =>
       userSeal.open(at, data);
   expect(open("/kelp/user/bob", sealed)).toThrow(CodecError);
-  expect(open(path, sealed, new UserSeal(new Uint8Array(32).fill(3)))).toThrow(CodecError);
+  expect(open(path, sealed, new UserSeal(new Keyring(new Uint8Array(32).fill(3))))).toThrow(
+    CodecError,
+  );
   expect(open(path, new Uint8Array(0))).toThrow(CodecError);
   fc.assert(
     fc.property(
@@ -151,6 +154,6 @@ test("claim znode names are deterministic and depend on the claim's kind and the
   expect(seal.claimName(claim)).toMatch(/^[0-9a-f]{32}$/);
   expect(seal.claimName(claim)).toBe(seal.claimName({ ...claim }));
   expect(seal.claimName(claim)).not.toBe(seal.claimName({ ...claim, kind: "name" }));
-  const other = new UserSeal(new Uint8Array(32).fill(3));
+  const other = new UserSeal(new Keyring(new Uint8Array(32).fill(3)));
   expect(other.claimName(claim)).not.toBe(seal.claimName(claim));
 });

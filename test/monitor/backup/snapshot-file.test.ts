@@ -44,9 +44,7 @@ test("preserves data, ACLs and stats, and reveals none of them", async () => {
 });
 
 test("can be read with any of its keys, and with no other", async () => {
-  const shared = await snapshotFileOf(treeWith(1), { keys: [OTHER_KEY, KEY] });
-  for (const key of [KEY, OTHER_KEY]) await decodeSnapshot([shared], key);
-  const foreign = await snapshotFileOf(treeWith(1), { keys: [OTHER_KEY] });
+  const foreign = await snapshotFileOf(treeWith(1), { keyring: OTHER_KEY });
   expect(await failureOf(foreign)).toMatch(/encrypted with a different key/);
 });
 
@@ -80,9 +78,9 @@ test("rejects frames that were removed, reordered, marked as last or taken from 
 
 test("rejects authentic records that do not form a tree", async () => {
   const info = { createdMs: 0, isRecovered: false };
-  expect(await failureOf(await buffer(encodeSnapshot([], info, [KEY])))).toMatch(/has no tree/);
+  expect(await failureOf(await buffer(encodeSnapshot([], info, KEY)))).toMatch(/has no tree/);
   const garbage = [[Buffer.from("z/a"), Buffer.from("x")]] as const;
-  expect(await failureOf(await buffer(encodeSnapshot(garbage, info, [KEY])))).toMatch(
+  expect(await failureOf(await buffer(encodeSnapshot(garbage, info, KEY)))).toMatch(
     /^SNAPSHOT_INVALID: cannot decode/,
   );
 });

@@ -1,9 +1,7 @@
 import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
-import {
-  deriveCoordinatorIdentity,
-  openCoordinator,
-} from "../../../cluster/coordination/identity.ts";
+import { digestOf, openCoordinator } from "../../../cluster/coordination/identity.ts";
 import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { existsRequest, OPCODES } from "../../../cluster/zookeeper/protocol/records.ts";
@@ -212,17 +210,17 @@ test("a connection over the public limits is closed unless it authenticates in t
 
 test("watch capacity is reserved for the cluster, and a refused client logs why", async () => {
   const { address: coordinator, server } = await start({ limits: { watchBytes: 4_000 } });
-  const key = new Uint8Array(32).fill(1);
-  const quota = { maxBytes: 1 << 20, clusterDigest: deriveCoordinatorIdentity(key).digest };
+  const keyring = new Keyring(new Uint8Array(32).fill(1));
+  const quota = { maxBytes: 1 << 20, clusterDigest: digestOf(keyring, "owner") };
   server.tree.settings = { ...server.tree.settings, quota };
   const log = { ...SILENT_LOG, warn: vi.fn() };
   const outsider = openCoordinator({
     ...DEFAULT_MACHINE,
     coordinator,
-    key: new Uint8Array(32),
+    keyring: new Keyring(new Uint8Array(32)),
     log,
   });
-  const daemon = openCoordinator({ ...DEFAULT_MACHINE, coordinator, key });
+  const daemon = openCoordinator({ ...DEFAULT_MACHINE, coordinator, keyring });
   const watch = (): void => {};
   await outsider.exists("/".padEnd(2_800, "x"), { watch });
   for (const path of ["/a", "/b"]) {

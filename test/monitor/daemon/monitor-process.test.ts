@@ -1,11 +1,13 @@
 /** Runs one monitor inside the test process. Tests with separate processes are in process/. */
+
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { createConnection } from "node:net";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { createKeyFile } from "../../../cluster/auth/key-file.ts";
+import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { type Log, SILENT_LOG } from "../../../cluster/base/log.ts";
 import { openCoordinator } from "../../../cluster/coordination/identity.ts";
-import { createKeyFile } from "../../../cluster/coordination/key-file.ts";
 import { tcpNetwork } from "../../../cluster/net/tcp.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { Shutdown } from "../../../cluster/runtime/shutdown.ts";
@@ -165,7 +167,7 @@ describe("a running monitor", () => {
 
   test("serves the cluster after unauthenticated clients have filled the tree and the port", async () => {
     const keyFile = join(directory, "key");
-    const key = await createKeyFile(keyFile);
+    const keyring = new Keyring(await createKeyFile(keyFile));
     const { running } = await run(
       `kelp.clusterKeyFile=${keyFile}`,
       "kelp.maxTreeMiB=1",
@@ -178,7 +180,7 @@ describe("a running monitor", () => {
     await outsider.create("/a", data);
     await expect(outsider.create("/b", data)).rejects.toMatchObject({ code: "QUOTAEXCEEDED" });
     for (let count = 0; count < 6; count++) await new RawClient(servers).connect();
-    const daemon = openCoordinator({ ...machine, coordinator: servers, key });
+    const daemon = openCoordinator({ ...machine, coordinator: servers, keyring });
     await daemon.create("/b", data);
     await new RawClient(servers).closed();
     expect(daemon.status).toBe("connected");
@@ -194,7 +196,7 @@ describe("a running monitor", () => {
 
   test("admits only the cluster key without SASL when SASL is required", async () => {
     const [keyFile, jaasFile] = [join(directory, "key"), join(directory, "jaas.conf")];
-    const key = await createKeyFile(keyFile);
+    const keyring = new Keyring(await createKeyFile(keyFile));
     await writeFile(jaasFile, 'Server { DigestLoginModule required user_a="b"; };');
     const { running } = await run(
       `kelp.clusterKeyFile=${keyFile}`,
@@ -202,8 +204,8 @@ describe("a running monitor", () => {
       "sessionRequireClientSASLAuth=true",
     );
     const options = { network: tcpNetwork, clock: realClock, coordinator: running.clientAddress };
-    const daemon = openCoordinator({ ...options, key });
-    const outsider = openCoordinator({ ...options, key: new Uint8Array(key.byteLength) });
+    const daemon = openCoordinator({ ...options, keyring });
+    const outsider = openCoordinator({ ...options, keyring: new Keyring(new Uint8Array(32)) });
     await daemon.create("/a");
     await expect(outsider.exists("/a")).rejects.toThrow("kelp.clusterKeyFile");
     await Promise.all([daemon.close(), outsider.close()]);

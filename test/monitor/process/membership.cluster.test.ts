@@ -1,8 +1,8 @@
 /** `kelp monitor add` and `rm` on real processes, while a client keeps writing. */
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
+import { createKeyFile } from "../../../cluster/auth/key-file.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
-import { createKeyFile } from "../../../cluster/coordination/key-file.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { spawnKelp } from "../../support/cluster/daemon.ts";
 import { Ensemble, type Member } from "../../support/cluster/ensemble.ts";

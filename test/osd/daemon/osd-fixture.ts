@@ -136,17 +136,17 @@ export class OsdFixture {
   #openCoordinator(): ZooKeeperClient {
     return openCoordinator({
       coordinator: this.cluster.coordinator.address,
-      key: this.cluster.key,
+      keyring: this.cluster.keyring,
       clock: realClock,
       network: tcpNetwork,
     });
   }
 
   #createMessenger<Message>(name: string, registry: Registry<Message>): DeferredMessenger<Message> {
-    const { key: clusterKey } = this.cluster;
+    const { keyring } = this.cluster;
     return createDeferredMessenger({
       name: peerName(name),
-      clusterKey,
+      keyring,
       registry,
       log: SILENT_LOG,
       fail,

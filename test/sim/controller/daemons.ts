@@ -3,6 +3,7 @@
  * messengers in simulated processes.
  */
 
+import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { balanceUpmaps } from "../../../cluster/balancer/upmap.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import { type OsdId, type PeerName, peerName } from "../../../cluster/base/ids.ts";
@@ -10,10 +11,7 @@ import type { Log } from "../../../cluster/base/log.ts";
 import { randomBytes, randomInt, randomU32 } from "../../../cluster/base/prng.ts";
 import { initCluster } from "../../../cluster/coordination/cluster-node.ts";
 import { ControllerClient } from "../../../cluster/coordination/controller-client.ts";
-import {
-  deriveCoordinatorIdentity,
-  openCoordinator,
-} from "../../../cluster/coordination/identity.ts";
+import { createAclPolicy, openCoordinator } from "../../../cluster/coordination/identity.ts";
 import { PATHS } from "../../../cluster/coordination/paths.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementMapOf } from "../../../cluster/map/osd-map-placement.ts";
@@ -37,8 +35,8 @@ import type { SimStreamNetwork } from "../engine/stream-network.ts";
 import { AppliedLog } from "../monitor/applied-log.ts";
 import { bootMember } from "../monitor/member.ts";
 
-const KEY = new Uint8Array(32).fill(9);
-export const { acl: ACL } = deriveCoordinatorIdentity(KEY);
+const KEYRING = new Keyring(new Uint8Array(32).fill(9));
+export const ACL = createAclPolicy(KEYRING)(PATHS.map);
 const PORT = 6800;
 const RANDOM_BOUND = 2 ** 52;
 export const SESSION_TIMEOUT_MS = 3_000;
@@ -68,7 +66,7 @@ export function randomNonce(env: SimEnv<never>): number {
 export function connectZooKeeper(env: SimEnv<never>, coordinator: string): ZooKeeperClient {
   return openCoordinator({
     coordinator,
-    key: KEY,
+    keyring: KEYRING,
     clock: env.clock,
     network: env.streams,
     seed: randomU32(env.prng),
@@ -96,7 +94,7 @@ export function createMessenger<Message>(
 ): Messenger<Message> {
   const { registry, handler, name = env.name } = options;
   return new Messenger({
-    identity: { name, clusterKey: KEY, ...SUPPORTED_PROTOCOL },
+    identity: { name, clusterKey: KEYRING.clusterKey, ...SUPPORTED_PROTOCOL },
     registry,
     network: env.streams,
     clock: env.clock,
@@ -179,7 +177,7 @@ export async function runController(
   { client, settings, log = env.log, onCandidate, wrapTransport, onStarted }: ControllerOptions,
 ): Promise<void> {
   const { cluster } = await withRetry(env, () =>
-    initCluster(client, { id: "simulated", wallMs: 1, acl: ACL }),
+    initCluster(client, { id: "simulated", wallMs: 1 }),
   );
   const id = randomNonce(env).toString(36);
   onCandidate?.(env.name, id);
@@ -189,7 +187,6 @@ export async function runController(
     id,
     clusterId: cluster.id,
     client,
-    acl: ACL,
     clock: env.clock,
     log,
     network: env.streams,

@@ -2,10 +2,11 @@
  * The object store under the simulated gateways: either a full simulated cluster, or a fault-free
  * one in memory. The latter is much faster and isolates bugs in the gateway.
  */
+
 import { type PeerName, type PoolId, peerName } from "../../../cluster/base/ids.ts";
 import { randomChance } from "../../../cluster/base/prng.ts";
 import type { ClusterClient } from "../../../cluster/client/cluster-client.ts";
-import { POOLS } from "../../../gateway/store/pools.ts";
+import { GATEWAY_POOL_NAMES } from "../../../cluster/map/pool-info.ts";
 import { monitorName } from "../../../monitor/daemon/monitor.ts";
 import {
   DATA_POOL,
@@ -56,15 +57,17 @@ export class FullCluster implements Backend {
     this.#simulation = simulation;
     this.#streams = streams;
     this.#osds = startSingleMonitorCluster(simulation, streams).osds;
-    const pools = [POOLS.index, POOLS.data].map((name) => poolCreateCommand(name, 4));
+    const pools = [GATEWAY_POOL_NAMES.index, GATEWAY_POOL_NAMES.data].map((name) =>
+      poolCreateCommand(name, 4),
+    );
     const boot = (env: SimEnv<never>) => createPools(env, SINGLE_MONITOR, pools);
     simulation.process<never>({ name: peerName("client.operator"), streams, boot });
   }
 
   async open(env: SimEnv<never>): Promise<ObjectPools> {
     const client = connect(env, SINGLE_MONITOR);
-    const index = await waitForPool(env, client, POOLS.index);
-    const data = await waitForPool(env, client, POOLS.data);
+    const index = await waitForPool(env, client, GATEWAY_POOL_NAMES.index);
+    const data = await waitForPool(env, client, GATEWAY_POOL_NAMES.data);
     return { client, pools: { index, data } };
   }
 

@@ -18,6 +18,8 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
+import { createKeyFile } from "../../../cluster/auth/key-file.ts";
+import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import {
   type Epoch,
@@ -33,11 +35,7 @@ import { ClusterClient } from "../../../cluster/client/cluster-client.ts";
 import { setCentralConfig } from "../../../cluster/coordination/central-config.ts";
 import { initCluster } from "../../../cluster/coordination/cluster-node.ts";
 import { ControllerClient } from "../../../cluster/coordination/controller-client.ts";
-import {
-  deriveCoordinatorIdentity,
-  openCoordinator,
-} from "../../../cluster/coordination/identity.ts";
-import { createKeyFile } from "../../../cluster/coordination/key-file.ts";
+import { openCoordinator } from "../../../cluster/coordination/identity.ts";
 import { readHistory } from "../../../cluster/coordination/map-reader.ts";
 import { MapSubscription } from "../../../cluster/coordination/map-subscription.ts";
 import { PATHS } from "../../../cluster/coordination/paths.ts";
@@ -52,6 +50,7 @@ import {
   pgMappingOf,
 } from "../../../cluster/map/pg-interval.ts";
 import { formatPgState, isInState } from "../../../cluster/map/pg-state.ts";
+import { GATEWAY_POOL_NAMES } from "../../../cluster/map/pool-info.ts";
 import type { Command } from "../../../cluster/message/command.ts";
 import { type ControllerMessage, controllerRegistry } from "../../../cluster/message/controller.ts";
 import { clientRegistry } from "../../../cluster/message/osd-op.ts";
@@ -64,7 +63,6 @@ import {
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import type { Registry } from "../../../cluster/wire/registry.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
-import { POOLS } from "../../../gateway/store/pools.ts";
 import { controllerConfig } from "../../../monitor/controller/daemon/controller-config.ts";
 import type { BlobStoreKind } from "../../../osd/blob/blob-store.ts";
 import { osdConfig } from "../../../osd/config/osd-config.ts";
@@ -154,7 +152,7 @@ export class TestCluster {
   readonly coordinator: string;
   readonly osds = new Map<OsdId, OsdProcess>();
   readonly #options: TestClusterOptions;
-  readonly #key: Uint8Array;
+  readonly #keyring: Keyring;
   readonly #session: ZooKeeperClient;
   readonly #controller: ControllerClient;
   readonly #controllers = new Map<string, Daemon>();
@@ -165,7 +163,7 @@ export class TestCluster {
 
   private constructor(
     directory: string,
-    key: Uint8Array,
+    keyring: Keyring,
     coordinator: string,
     options: TestClusterOptions,
   ) {
@@ -173,7 +171,7 @@ export class TestCluster {
     this.keyFile = join(directory, "key");
     this.coordinator = coordinator;
     this.#options = options;
-    this.#key = key;
+    this.#keyring = keyring;
     this.#session = this.openSession();
     const { messenger } = this.#createMessenger(controllerRegistry);
     this.#controller = new ControllerClient({
@@ -188,12 +186,12 @@ export class TestCluster {
   /** Resolves when all OSDs are serving. */
   static async start(options: TestClusterOptions = {}): Promise<TestCluster> {
     const directory = await mkdtemp(join(tmpdir(), "kelp-cluster-"));
-    const key = await createKeyFile(join(directory, "key"));
+    const keyring = new Keyring(await createKeyFile(join(directory, "key")));
     const { coordinator, close } =
       options.coordinator === undefined
         ? await startMonitors(directory, options.hosts)
         : await createChroot(options.coordinator);
-    const cluster = new TestCluster(directory, key, coordinator, options);
+    const cluster = new TestCluster(directory, keyring, coordinator, options);
     cluster.#cleanups.unshift(close);
     try {
       await cluster.#initialize();
@@ -205,8 +203,7 @@ export class TestCluster {
   }
 
   async #initialize(): Promise<void> {
-    const { acl } = deriveCoordinatorIdentity(this.#key);
-    await initCluster(this.#session, { id: this.id, wallMs: Date.now(), acl });
+    await initCluster(this.#session, { id: this.id, wallMs: Date.now() });
     const subscription = new MapSubscription({
       client: this.#session,
       log: SILENT_LOG,
@@ -291,7 +288,8 @@ export class TestCluster {
 
   /** Creates the gateway's pools. A gateway would create them itself, but with three replicas. */
   async createGatewayPools(options: Omit<PoolOptions, "name">): Promise<void> {
-    for (const name of Object.values(POOLS)) await this.createPool({ ...options, name });
+    for (const name of Object.values(GATEWAY_POOL_NAMES))
+      await this.createPool({ ...options, name });
   }
 
   /** Creates an S3 user. `flags` are those of `kelp user create`. */
@@ -321,7 +319,7 @@ export class TestCluster {
   openSession(): ZooKeeperClient {
     return openCoordinator({
       coordinator: this.coordinator,
-      key: this.#key,
+      keyring: this.#keyring,
       clock: realClock,
       network: tcpNetwork,
       sessionTimeoutMs: this.#options.sessionTimeoutMs ?? CLIENT_SESSION_TIMEOUT_MS,
@@ -457,7 +455,7 @@ export class TestCluster {
   #createMessenger<Message>(registry: Registry<Message>): DeferredMessenger<Message> {
     return createDeferredMessenger({
       name: peerName(`client.${randomBytes(8).toString("hex")}`),
-      clusterKey: this.#key,
+      keyring: this.#keyring,
       registry,
       log: SILENT_LOG,
       fail: (error) => {

@@ -2,8 +2,9 @@ import { existsSync } from "node:fs";
 import { readFile, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
-import { deriveCoordinatorIdentity } from "../../../../cluster/coordination/identity.ts";
-import { createKeyFile, readClusterKey } from "../../../../cluster/coordination/key-file.ts";
+import { createKeyFile } from "../../../../cluster/auth/key-file.ts";
+import { Keyring } from "../../../../cluster/auth/keyring.ts";
+import { createAclPolicy } from "../../../../cluster/coordination/identity.ts";
 import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
 import { FakeCoordinator, type Outcome, runInProcess } from "../../kelp-command.ts";
 
@@ -31,7 +32,7 @@ describe("kelp cluster init", () => {
     expect(out).toContain(`export KELP_COORDINATOR=${coordinator.address}\n`);
     expect(out).toContain(`export KELP_KEY_FILE=${keyFile}\n`);
     expect((await stat(keyFile)).mode & 0o777).toBe(0o600);
-    const { acl } = deriveCoordinatorIdentity(await readClusterKey(keyFile));
+    const acl = createAclPolicy(await Keyring.open(keyFile))("/kelp/cluster");
     expect(coordinator.server.nodes.get("/kelp/cluster")?.acl).toEqual(acl);
     expect(out).not.toContain((await readFile(keyFile, "utf8")).trim());
   });
@@ -41,7 +42,7 @@ describe("kelp cluster init", () => {
     const { out, exitCode } = await cluster("init", "--json");
     expect(exitCode).toBe(0);
     expect(JSON.parse(out)).toMatchObject({ keyFile, isNewKey: false, format: 1 });
-    expect(Buffer.from(await readClusterKey(keyFile)).equals(key)).toBe(true);
+    expect(Buffer.from((await Keyring.open(keyFile)).clusterKey).equals(key)).toBe(true);
   });
 
   test("fails without creating a key if a cluster exists", async () => {

@@ -1,16 +1,18 @@
 /** Backs up and restores monitors that run in the test process, on real stores. */
+
 import { randomBytes } from "node:crypto";
 import { existsSync } from "node:fs";
 import { mkdir, readdir, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { beforeEach, expect, test } from "vitest";
+import { createKeyFile } from "../../../../cluster/auth/key-file.ts";
+import { Keyring } from "../../../../cluster/auth/keyring.ts";
 import { SILENT_LOG } from "../../../../cluster/base/log.ts";
 import { openCoordinator } from "../../../../cluster/coordination/identity.ts";
-import { createKeyFile } from "../../../../cluster/coordination/key-file.ts";
 import { DEFAULT_MACHINE } from "../../../../cluster/runtime/machine.ts";
 import { Shutdown } from "../../../../cluster/runtime/shutdown.ts";
 import { BackupDownload, MAX_BACKUPS } from "../../../../monitor/backup/backup-service.ts";
-import { decodeSnapshot, deriveWrappingKey } from "../../../../monitor/backup/snapshot-file.ts";
+import { decodeSnapshot } from "../../../../monitor/backup/snapshot-file.ts";
 import { readMonitorConfig, runMonitor } from "../../../../monitor/daemon/monitor-process.ts";
 import { unpackBytes } from "../../../../monitor/tree/znode.ts";
 import { useCleanup } from "../../../support/cleanup.ts";
@@ -23,9 +25,9 @@ const directory = useTemporaryDirectory(beforeEach);
 const cleanUp = useCleanup();
 const keyFile = join(directory, "key");
 const file = join(directory, "snapshot");
-let key: Uint8Array;
+let keyring: Keyring;
 beforeEach(async () => {
-  key = await createKeyFile(keyFile);
+  keyring = new Keyring(await createKeyFile(keyFile));
 });
 
 const kelp = (...args: string[]) => runInProcess(["monitor", ...args]);
@@ -60,7 +62,7 @@ async function start(...ids: number[]) {
 }
 
 function connect(coordinator: string) {
-  const client = openCoordinator({ coordinator, key, ...DEFAULT_MACHINE });
+  const client = openCoordinator({ coordinator, keyring, ...DEFAULT_MACHINE });
   cleanUp(() => client.close());
   return client;
 }
@@ -130,19 +132,19 @@ test("a backup is the state at one zxid, however slowly it is read", async () =>
   const paths = ["/a", "/b", "/c", "/d"];
   for (const path of paths) await client.create(path, Buffer.alloc(300_000, 0));
   async function* readWhileWriting() {
-    for await (const chunk of new BackupDownload({ client, coordinator, key })) {
+    for await (const chunk of new BackupDownload({ client, coordinator, keyring })) {
       for (const path of paths) await client.setData(path, Buffer.alloc(300_000, 1));
       // Starting a second backup waits until those writes are in the checkpoint.
-      for await (const _ of new BackupDownload({ client, coordinator, key })) break;
+      for await (const _ of new BackupDownload({ client, coordinator, keyring })) break;
       yield chunk;
     }
   }
-  const { znodes } = (await decodeSnapshot(readWhileWriting(), deriveWrappingKey(key))).tree;
+  const { znodes } = (await decodeSnapshot(readWhileWriting(), keyring)).tree;
   const values = paths.map((path) => unpackBytes(znodes.data(znodes.find(path) ?? -1))?.[0]);
   expect(values).toEqual([0, 0, 0, 0]);
 
   const downloads = Array.from({ length: MAX_BACKUPS + 1 }, () =>
-    new BackupDownload({ client, coordinator, key })[Symbol.asyncIterator](),
+    new BackupDownload({ client, coordinator, keyring })[Symbol.asyncIterator](),
   );
   const outcomes = await Promise.allSettled(downloads.map((download) => download.next()));
   await Promise.all(downloads.map((download) => download.return(undefined)));

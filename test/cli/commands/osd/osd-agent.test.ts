@@ -11,7 +11,11 @@ const kelp = KelpCluster.use(beforeEach, { osds: 3 });
 async function startAgent(): Promise<void> {
   const [port = 0] = await freePorts(1);
   const layout = { ...newLayout("one", { osds: 2 }), ports: { agent: port } };
-  const agent = await startStubAgent({ directory: temporaryDirectory(), layout, key: kelp.key });
+  const agent = await startStubAgent({
+    directory: temporaryDirectory(),
+    layout,
+    keyring: kelp.keyring,
+  });
   agent.register(kelp.client);
   kelp.onStop(() => agent.close());
 }

@@ -60,7 +60,10 @@ test("with an agent, kills the process and deletes the directory", async () => {
   const layout = { ...newLayout("one", {}), ports: { agent: port } };
   const killedOsds: string[] = [];
   const kill = async (name: string) => void killedOsds.push(name);
-  const agent = await startStubAgent({ directory, layout, key: kelp.key }, { stop: kill, kill });
+  const agent = await startStubAgent(
+    { directory, layout, keyring: kelp.keyring },
+    { stop: kill, kill },
+  );
   agent.register(kelp.client);
   kelp.onStop(() => agent.close());
 

@@ -98,7 +98,7 @@ describe("a client", () => {
 
   test("creates nodes with its default ACL unless another is given", async () => {
     const acl = [{ perms: PERMS.ALL, id: { scheme: "digest", id: "kelp:x" } }];
-    const { fixture, client } = await connectedClient({ acl });
+    const { fixture, client } = await connectedClient({ aclFor: () => acl });
     await fixture.until(client.create("/a"));
     await fixture.until(client.create("/b", undefined, { acl: OPEN_ACL }));
     await fixture.until(client.transaction().create("/c").commit());

@@ -22,7 +22,7 @@ import {
   type ControllerOptions,
 } from "../../../../monitor/controller/daemon/controller.ts";
 import { OsdMembership, type OsdMembershipOptions } from "../../../../osd/daemon/membership.ts";
-import { ACL, KEY, MapFixture } from "../../../cluster/coordination/map-fixture.ts";
+import { KEYRING, MapFixture } from "../../../cluster/coordination/map-fixture.ts";
 import { ADDRESSES } from "../../../cluster/zookeeper/client/client-fixture.ts";
 import { lazyConnectivity } from "../../../support/lazy-connectivity.ts";
 import { uuidOf } from "../../../support/uuid-of.ts";
@@ -54,7 +54,7 @@ export class ControllerFixture extends MapFixture {
     const fixture = new ControllerFixture(1, 10_000);
     await fixture.start(...ADDRESSES);
     const client = fixture.connect();
-    await fixture.until(initCluster(client, { id: "1", wallMs: 5, acl: ACL }));
+    await fixture.until(initCluster(client, { id: "1", wallMs: 5 }));
     await fixture.until(client.close());
     return fixture;
   }
@@ -70,7 +70,7 @@ export class ControllerFixture extends MapFixture {
     handler: Partial<TransportHandler<ControllerMessage>> = {},
   ): Messenger<ControllerMessage> {
     return new Messenger({
-      identity: { name, clusterKey: KEY, ...SUPPORTED_PROTOCOL },
+      identity: { name, clusterKey: KEYRING.clusterKey, ...SUPPORTED_PROTOCOL },
       registry: controllerRegistry,
       network: this.host(name),
       clock: this.clock,
@@ -129,7 +129,6 @@ export class ControllerFixture extends MapFixture {
       id: name,
       clusterId: "c1",
       client,
-      acl: ACL,
       clock: this.clock,
       log: this.log,
       network: this.host(name),

@@ -35,7 +35,6 @@ async function startTerm(elected?: Controller): Promise<RunningTerm> {
   const term = new ControllerTerm({
     client: winner.client,
     check: assertDefined(winner.election.check(), "the election check"),
-    acl: ACL,
     log: fixture.log,
     submit: (event) => events.push(event),
     onLost: () => {

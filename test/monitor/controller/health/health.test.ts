@@ -99,6 +99,7 @@ const INPUT_BY_CODE: Readonly<Record<HealthCode, GivenHealth>> = {
   GATEWAY_CLOCK_SKEW: { jobAlerts: [{ code: "GATEWAY_CLOCK_SKEW", count: 1, details: ["h1"] }] },
   LIFECYCLE_FAILED: { jobAlerts: [{ code: "LIFECYCLE_FAILED", count: 1, details: ["timeout"] }] },
   SNAPSHOT_STALE: { jobAlerts: [{ code: "SNAPSHOT_STALE", count: 1, details: ["timeout"] }] },
+  CERTIFICATE_EXPIRING: { jobAlerts: [{ code: "CERTIFICATE_EXPIRING", count: 1, details: ["a"] }] },
   EPOCH_HISTORY_LONG: { epochsKept: 10_001 },
 };
 

@@ -1,18 +1,21 @@
 /**
- * The cluster key file: 32 random bytes as 64 hexadecimal digits and a newline, readable only by
- * its owner. It is never overwritten, because losing the key means losing access to the cluster.
+ * Key files, which only their owner may read. A key file holds a credential, or the cluster key as
+ * 64 hexadecimal digits. The cluster key is never overwritten, because losing it means losing
+ * access to the cluster.
  */
 import { randomBytes } from "node:crypto";
-import { link, open, readFile, rm, stat } from "node:fs/promises";
+import { chown, link, open, readFile, realpath, rename, rm, stat } from "node:fs/promises";
 import { dirname } from "node:path";
 import { toHex } from "../base/bytes.ts";
 import { ClusterError } from "../base/error.ts";
 import { CLUSTER_KEY_SIZE } from "../wire/handshake.ts";
+import { type Credential, parseCredential } from "./credential.ts";
 
 const OWNER_ONLY = 0o600;
 /** Group and other permission bits. */
 const GROUP_AND_OTHER = 0o077;
 const SUFFIX_SIZE = 6;
+const MAX_FILE_SIZE = 64 << 10;
 
 /** Generates a key and writes it. Throws CONFIG_INVALID if the file exists or cannot be written. */
 export async function createKeyFile(path: string): Promise<Uint8Array> {
@@ -32,16 +35,24 @@ export async function createKeyFile(path: string): Promise<Uint8Array> {
   return key;
 }
 
-export async function readClusterKey(path: string): Promise<Uint8Array> {
-  const [text, { mode }] = await Promise.all([readFile(path, "utf8"), stat(path)]).catch(
-    (cause: unknown) => {
-      throw configError(`cannot read the cluster key: ${messageOf(cause)}`, cause);
-    },
-  );
+export async function readKeyFile(path: string): Promise<string> {
+  const unreadable = (cause: unknown): never => {
+    throw configError(`cannot read the key file: ${messageOf(cause)}`, cause);
+  };
+  const { mode, size } = await stat(path).catch(unreadable);
   if ((mode & GROUP_AND_OTHER) !== 0) {
-    throw configError(
-      `${path} holds the cluster key and others may read it; run chmod 600 ${path}`,
-    );
+    throw configError(`${path} holds a secret key and others may read it; run chmod 600 ${path}`);
+  }
+  if (size > MAX_FILE_SIZE) throw configError(`${path} is too large to be a key file`);
+  return await readFile(path, "utf8").catch(unreadable);
+}
+
+/** Returns the cluster key or the credential. */
+export function parseKeyFile(path: string, text: string): Uint8Array | Credential {
+  if (text.includes("-----BEGIN")) {
+    const credential = parseCredential(text);
+    if (credential !== undefined) return credential;
+    throw configError(`${path} is damaged, or is not a credential from kelp auth create`);
   }
   const digits = text.trim();
   if (!/^[0-9a-fA-F]{64}$/.test(digits)) {
@@ -50,6 +61,24 @@ export async function readClusterKey(path: string): Promise<Uint8Array> {
     );
   }
   return Buffer.from(digits, "hex");
+}
+
+/** Replaces the contents atomically, unless they are no longer `expected`. */
+export async function replaceKeyFile(path: string, text: string, expected: string): Promise<void> {
+  let tempPath: string | undefined;
+  try {
+    const target = await realpath(path);
+    const { uid, gid } = await stat(target);
+    tempPath = `${target}.${toHex(randomBytes(SUFFIX_SIZE))}`;
+    await writeDurably(tempPath, text);
+    if (uid !== process.getuid?.()) await chown(tempPath, uid, gid);
+    if ((await readFile(target, "utf8")) === expected) await rename(tempPath, target);
+    await syncDirectory(dirname(target));
+  } catch (cause) {
+    throw configError(`cannot update ${path}: ${messageOf(cause)}`, cause);
+  } finally {
+    if (tempPath !== undefined) await rm(tempPath, { force: true }).catch(() => {});
+  }
 }
 
 async function writeDurably(path: string, text: string): Promise<void> {

@@ -1,0 +1,204 @@
+/**
+ * The keys of one process: either the cluster key, or a credential that is limited to a role.
+ *
+ * An admin or monitor credential starts out locked, and obtains the cluster key from an escrow. A
+ * process that was given the cluster key itself issues its own certificate on first use.
+ */
+import type { KeyObject, X509Certificate } from "node:crypto";
+import { hostname, networkInterfaces } from "node:os";
+import { assert } from "../base/assert.ts";
+import { ClusterError, isClusterError } from "../base/error.ts";
+import { describePrincipal, type Role } from "../base/principal.ts";
+import { CLUSTER_KEY_SIZE } from "../wire/handshake.ts";
+import type { Authority } from "./authority.ts";
+import { renewalTimeOf } from "./certificate.ts";
+import { type Credential, formatCredential } from "./credential.ts";
+import { parseKeyFile, readKeyFile, replaceKeyFile } from "./key-file.ts";
+import type { Revocations } from "./revocations.ts";
+import { deriveSecret, type Escrow, type SecretName, unwrapKey } from "./secrets.ts";
+
+const SELF_ISSUED_LIFETIME_MS = 30 * 86_400_000;
+/** Minimum time between two reads of the credential file. */
+const RELOAD_INTERVAL_MS = 1_000;
+
+export const TLS_MODES = ["auto", "always", "off"] as const;
+
+export interface TlsSettings {
+  /**
+   * When a holder of the cluster key uses TLS. `auto` means everywhere but on loopback. A
+   * credential always uses TLS, and every port accepts TLS in every mode.
+   */
+  readonly mode: (typeof TLS_MODES)[number];
+  /** For an external coordinator: no TLS, or the PEM certificates of the CAs that it uses. */
+  readonly coordinator?: "off" | { readonly ca: string } | undefined;
+  /** More host names for a self-issued certificate, which already has this host's addresses. */
+  readonly hosts?: readonly string[] | undefined;
+}
+
+export interface OwnCertificate {
+  readonly privateKey: KeyObject;
+  readonly certificate: X509Certificate;
+  readonly authority: X509Certificate;
+}
+
+interface CredentialFile {
+  readonly path: string;
+  readonly text: string;
+  readonly credential: Credential;
+}
+
+export class Keyring {
+  readonly tls: TlsSettings;
+  /** Returns the current revocation list. The owner of the coordinator session sets it. */
+  revocations: () => Revocations | undefined = () => undefined;
+  #clusterKey: Uint8Array | undefined;
+  #file: CredentialFile | undefined;
+  #reloadedAtMs = Number.NEGATIVE_INFINITY;
+  #authority: Promise<Authority> | undefined;
+  #selfIssued: Promise<OwnCertificate> | undefined;
+
+  constructor(source: Uint8Array | CredentialFile, tls: TlsSettings = { mode: "auto" }) {
+    this.tls = tls;
+    if (source instanceof Uint8Array) {
+      assert(source.byteLength === CLUSTER_KEY_SIZE, `a cluster key has ${CLUSTER_KEY_SIZE} bytes`);
+      this.#clusterKey = source;
+    } else {
+      this.#file = source;
+    }
+  }
+
+  /** Reads a cluster key or a credential. Throws CONFIG_INVALID. */
+  static async open(path: string, tls?: TlsSettings): Promise<Keyring> {
+    const text = await readKeyFile(path);
+    const parsed = parseKeyFile(path, text);
+    const source = parsed instanceof Uint8Array ? parsed : { path, text, credential: parsed };
+    return new Keyring(source, tls);
+  }
+
+  /** Undefined if the process was given the cluster key. */
+  get credential(): Credential | undefined {
+    return this.#file?.credential;
+  }
+
+  get credentialPath(): string | undefined {
+    return this.#file?.path;
+  }
+
+  get hasClusterKey(): boolean {
+    return this.#clusterKey !== undefined;
+  }
+
+  /** Throws FORBIDDEN unless `hasClusterKey`. */
+  get clusterKey(): Uint8Array {
+    if (this.#clusterKey !== undefined) return this.#clusterKey;
+    const principal = this.credential?.principal;
+    const subject = principal === undefined ? "this credential" : describePrincipal(principal);
+    throw new ClusterError("FORBIDDEN", `${subject} does not have administrator access`);
+  }
+
+  /** Throws FORBIDDEN unless this keyring can run a daemon of the role. */
+  requireRole(role: Role): void {
+    const principal = this.credential?.principal;
+    if (principal === undefined || principal.role === role) return;
+    const message = `cannot start with ${describePrincipal(principal)}: the ${role} role is required`;
+    throw new ClusterError("FORBIDDEN", message);
+  }
+
+  hasSecret(name: SecretName): boolean {
+    return this.hasClusterKey || this.credential?.secrets.has(name) === true;
+  }
+
+  /** Throws FORBIDDEN unless `hasSecret`. */
+  secret(name: SecretName): Uint8Array {
+    return this.credential?.secrets.get(name) ?? deriveSecret(this.clusterKey, name);
+  }
+
+  /** Obtains the cluster key, if one of the escrows was made for this credential. */
+  unlock(escrows: readonly Escrow[]): void {
+    for (const { id, wrapped } of escrows) {
+      const escrowKey = this.credential?.escrowKeys.get(id);
+      if (escrowKey !== undefined) this.#clusterKey ??= unwrapKey(escrowKey, wrapped);
+    }
+  }
+
+  /** Throws FORBIDDEN unless `hasClusterKey`. */
+  authority(): Promise<Authority> {
+    const { clusterKey } = this;
+    this.#authority ??= import("./authority.ts").then((module) => module.openAuthority(clusterKey));
+    return this.#authority;
+  }
+
+  /** Returns the same object until the certificate is renewed or its file is replaced. */
+  async certificate(): Promise<OwnCertificate> {
+    if (performance.now() - this.#reloadedAtMs >= RELOAD_INTERVAL_MS) await this.reload();
+    if (this.credential !== undefined) return this.credential;
+    this.#selfIssued ??= this.#issueOwnCertificate();
+    const issued = this.#selfIssued;
+    const isDue = Date.now() >= renewalTimeOf((await issued).certificate);
+    if (isDue && this.#selfIssued === issued) this.#selfIssued = this.#issueOwnCertificate();
+    return await this.#selfIssued;
+  }
+
+  /**
+   * Adopts the credential file if it has changed. If the file is unusable, keeps the current
+   * credential and returns the reason.
+   */
+  async reload(): Promise<string | undefined> {
+    const before = this.#file;
+    if (before === undefined) return undefined;
+    const { path, credential: current } = before;
+    try {
+      const text = await readKeyFile(path);
+      if (text === before.text || this.#file !== before) return undefined;
+      const credential = parseKeyFile(path, text);
+      if (credential instanceof Uint8Array || !isSameHolder(credential, current)) {
+        return `${path} no longer holds ${describePrincipal(current.principal)}; restart to use it`;
+      }
+      this.#file = { path, text, credential };
+      return undefined;
+    } catch (error) {
+      if (!isClusterError(error)) throw error;
+      return error.message;
+    } finally {
+      this.#reloadedAtMs = performance.now();
+    }
+  }
+
+  /** Uses a renewed certificate, and saves it unless the file now holds another key. */
+  async install(certificate: X509Certificate, { save }: { readonly save: boolean }): Promise<void> {
+    await this.reload();
+    const file = this.#file;
+    if (file === undefined || !certificate.checkPrivateKey(file.credential.privateKey)) return;
+    const credential = { ...file.credential, certificate };
+    this.#file = { ...file, credential };
+    if (save) await replaceKeyFile(file.path, formatCredential(credential), file.text);
+  }
+
+  async #issueOwnCertificate(): Promise<OwnCertificate> {
+    const authority = await this.authority();
+    const { publicKey, privateKey } = (await import("./authority.ts")).generateKeyPair();
+    const name = hostname().replaceAll(/[^\w.-]/g, "-");
+    const addresses = Object.values(networkInterfaces())
+      .flatMap((each) => each ?? [])
+      .map(({ address }) => address);
+    const certificate = await authority.issue({
+      role: "monitor",
+      name,
+      pools: [],
+      isSelfIssued: true,
+      publicKey,
+      hosts: [...new Set(["localhost", name, ...addresses, ...(this.tls.hosts ?? [])])],
+      issuedAtMs: Date.now(),
+      lifetimeMs: SELF_ISSUED_LIFETIME_MS,
+    });
+    return { privateKey, certificate, authority: authority.certificate };
+  }
+}
+
+function isSameHolder(left: Credential, right: Credential): boolean {
+  return (
+    left.principal.role === right.principal.role &&
+    left.principal.name === right.principal.name &&
+    left.authority.publicKey.equals(right.authority.publicKey)
+  );
+}

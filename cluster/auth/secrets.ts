@@ -1,0 +1,74 @@
+/**
+ * The secrets that are derived from the cluster key with HKDF, and the roles whose credentials
+ * contain them (invariant A2). The labels must never change.
+ */
+import { createCipheriv, createDecipheriv, hkdfSync } from "node:crypto";
+import { concatBytes } from "../base/bytes.ts";
+import { ROLES, type Role } from "../base/principal.ts";
+
+const SECRET_SIZE = 32;
+/** AES key wrap with the default initial value (RFC 3394). */
+const KEY_WRAP = "id-aes256-wrap";
+const KEY_WRAP_IV = Buffer.alloc(8, 0xa6);
+
+const SECRETS = {
+  certificateAuthority: { label: "kelp certificate authority 1", roles: [] },
+  snapshots: { label: "kelp snapshot wrapping key 1", roles: [] },
+  snapshotKeyId: { label: "kelp snapshot key id 1", roles: [] },
+  userRecords: { label: "kelp user records 1", roles: ["gateway"] },
+  userClaims: { label: "kelp user claims 1", roles: ["gateway"] },
+  dashboardOrigin: { label: "kelp dashboard origin 1", roles: ["gateway"] },
+  // Passwords of the coordinator accounts in coordination/identity.ts.
+  ownerPassword: { label: "kelp tree identity 1", roles: [] },
+  readerPassword: { label: "kelp tree reader 1", roles: ROLES },
+  osdPassword: { label: "kelp tree osd 1", roles: ["osd"] },
+  gatewayPassword: { label: "kelp tree gateway 1", roles: ["gateway"] },
+} as const satisfies Record<string, { label: string; roles: readonly Role[] }>;
+
+export type SecretName = keyof typeof SECRETS;
+
+export function deriveSecret(clusterKey: Uint8Array, name: SecretName): Uint8Array {
+  return derive(clusterKey, SECRETS[name].label);
+}
+
+export function deriveRoleSecrets(clusterKey: Uint8Array, role: Role): Map<string, Uint8Array> {
+  const names = (Object.keys(SECRETS) as SecretName[]).filter((name) =>
+    (SECRETS[name].roles as readonly Role[]).includes(role),
+  );
+  return new Map(names.map((name) => [name, deriveSecret(clusterKey, name)]));
+}
+
+/**
+ * The cluster key, encrypted for one admin or monitor credential. The credential file holds only
+ * the escrow key. The escrow is kept in the coordinator, where revocation deletes it, and in
+ * snapshots, for disaster recovery (invariant A4).
+ */
+export interface Escrow {
+  /** The key ID of the credential. */
+  readonly id: string;
+  readonly wrapped: Uint8Array;
+}
+
+export function deriveEscrowKey(clusterKey: Uint8Array, keyId: string): Uint8Array {
+  return derive(clusterKey, `kelp escrow 1 ${keyId}`);
+}
+
+export function wrapKey(wrappingKey: Uint8Array, key: Uint8Array): Uint8Array {
+  const cipher = createCipheriv(KEY_WRAP, wrappingKey, KEY_WRAP_IV);
+  return concatBytes(cipher.update(key), cipher.final());
+}
+
+/** Returns undefined if `wrapped` is corrupt or belongs to another wrapping key. */
+export function unwrapKey(wrappingKey: Uint8Array, wrapped: Uint8Array): Uint8Array | undefined {
+  try {
+    const decipher = createDecipheriv(KEY_WRAP, wrappingKey, KEY_WRAP_IV);
+    const key = concatBytes(decipher.update(wrapped), decipher.final());
+    return key.byteLength === SECRET_SIZE ? key : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+function derive(clusterKey: Uint8Array, label: string): Uint8Array {
+  return new Uint8Array(hkdfSync("sha256", clusterKey, "", label, SECRET_SIZE));
+}

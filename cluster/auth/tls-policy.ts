@@ -1,0 +1,130 @@
+/** Which connections use TLS, and which certificates a process accepts (invariants A1 and A3). */
+import type { X509Certificate } from "node:crypto";
+import { ClusterError } from "../base/error.ts";
+import { formatTime } from "../base/format.ts";
+import { describePrincipal, type Principal } from "../base/principal.ts";
+import { isLoopbackHost } from "../net/tcp.ts";
+import type { TlsIdentity, TlsPeer, TlsPolicy, TlsSession } from "../net/tls.ts";
+import { expiryOf, readPrincipal } from "./certificate.ts";
+import { formatPrivateKey } from "./credential.ts";
+import type { Keyring, OwnCertificate } from "./keyring.ts";
+import { checkRevocation } from "./revocations.ts";
+
+/** How often open connections are checked against the revocation list. */
+const REVOCATION_CHECK_MS = 1_000;
+const COORDINATOR_HINT =
+  "for a coordinator that does not have the cluster key, set KELP_COORDINATOR_TLS";
+
+/** Mutual TLS between Kelp processes. Certificates identify roles, not hosts. */
+export class ClusterTlsPolicy implements TlsPolicy {
+  readonly #keyring: Keyring;
+  readonly #otherAuthorities: readonly string[];
+  #current: { readonly own: OwnCertificate; readonly identity: TlsIdentity } | undefined;
+  readonly #watched = new Map<(reason: string) => void, Principal>();
+  #timer: NodeJS.Timeout | undefined;
+
+  /** `otherAuthorities` are trusted too, but their certificates prove no principal. */
+  constructor(keyring: Keyring, otherAuthorities: readonly string[] = []) {
+    this.#keyring = keyring;
+    this.#otherAuthorities = otherAuthorities;
+  }
+
+  allowsPlaintext(host: string): boolean {
+    const { credential, tls } = this.#keyring;
+    if (credential !== undefined) return false;
+    return tls.mode === "off" || (tls.mode === "auto" && isLoopbackHost(host));
+  }
+
+  async identity(): Promise<TlsIdentity> {
+    const own = await this.#keyring.certificate();
+    if (expiryOf(own.certificate) < Date.now()) {
+      throw new ClusterError("FORBIDDEN", describeExpiry(own.certificate));
+    }
+    if (this.#current?.own !== own) {
+      const ca = [own.authority.toString(), ...this.#otherAuthorities];
+      const cert = own.certificate.toString();
+      this.#current = { own, identity: { key: formatPrivateKey(own.privateKey), cert, ca } };
+    }
+    return this.#current.identity;
+  }
+
+  admit({ certificate, error }: TlsPeer): TlsSession | string {
+    if (certificate === undefined) return "a certificate from the cluster's CA is required";
+    const principal = this.isFromCluster(certificate) ? readPrincipal(certificate) : undefined;
+    if (principal === undefined) return "the certificate was not issued by this cluster's CA";
+    if (error === "CERT_HAS_EXPIRED") return describeExpiry(certificate);
+    if (error === "CERT_NOT_YET_VALID") return "the certificate is not valid yet; check the clocks";
+    if (error !== undefined) return `the certificate is invalid (${error})`;
+    const revoked = checkRevocation(this.#keyring.revocations(), principal, Date.now());
+    return revoked ?? { certificate, principal };
+  }
+
+  /** Valid once `identity` has resolved. */
+  isFromCluster(certificate: X509Certificate): boolean {
+    return this.#current !== undefined && certificate.verify(this.#current.own.authority.publicKey);
+  }
+
+  watch(principal: Principal, close: (reason: string) => void): () => void {
+    if (principal.isSelfIssued) return () => {};
+    this.#watched.set(close, principal);
+    this.#timer ??= setInterval(() => this.#closeRevoked(), REVOCATION_CHECK_MS).unref();
+    return () => {
+      this.#watched.delete(close);
+      if (this.#watched.size > 0) return;
+      clearInterval(this.#timer);
+      this.#timer = undefined;
+    };
+  }
+
+  #closeRevoked(): void {
+    const revocations = this.#keyring.revocations();
+    for (const [close, principal] of this.#watched) {
+      const reason = checkRevocation(revocations, principal, Date.now());
+      if (reason !== undefined) close(reason);
+    }
+  }
+}
+
+/**
+ * Connections to the coordinator. The client sends passwords, so the server must be a holder of the
+ * cluster key, or else have a certificate for its host name from the operator's CA.
+ */
+export class CoordinatorTlsPolicy extends ClusterTlsPolicy {
+  readonly hint = COORDINATOR_HINT;
+  readonly checksHostName: boolean;
+  readonly #isOff: boolean;
+
+  constructor(keyring: Keyring) {
+    const { coordinator } = keyring.tls;
+    super(keyring, typeof coordinator === "object" ? [coordinator.ca] : []);
+    this.checksHostName = typeof coordinator === "object";
+    this.#isOff = coordinator === "off";
+  }
+
+  override allowsPlaintext(host: string): boolean {
+    return this.#isOff || (!this.checksHostName && super.allowsPlaintext(host));
+  }
+
+  override admit(peer: TlsPeer): TlsSession | string {
+    const { certificate, error } = peer;
+    if (this.checksHostName && certificate !== undefined && !this.isFromCluster(certificate)) {
+      if (error === undefined) return { certificate, principal: undefined };
+      return `the certificate is invalid (${error}); check KELP_COORDINATOR_TLS`;
+    }
+    const principal = certificate && readPrincipal(certificate);
+    if (principal?.isSelfIssued === false) {
+      return `the server has ${describePrincipal(principal)} and is not a monitor`;
+    }
+    const session = super.admit(peer);
+    return typeof session === "string" && principal === undefined
+      ? `${session}; ${COORDINATOR_HINT}`
+      : session;
+  }
+}
+
+function describeExpiry(certificate: X509Certificate): string {
+  const principal = readPrincipal(certificate);
+  const subject = principal === undefined ? "the certificate" : describePrincipal(principal);
+  const time = formatTime(expiryOf(certificate));
+  return `${subject} expired at ${time} UTC; replace it with kelp auth rotate`;
+}

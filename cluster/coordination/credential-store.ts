@@ -1,0 +1,332 @@
+/**
+ * The credentials that have been issued. Each has a record in `/kelp/auth/<name>`, and the data of
+ * `/kelp/auth` is the revocation list. One transaction changes both. Records hold no private keys.
+ */
+import { createPublicKey, type X509Certificate } from "node:crypto";
+import { expiryOf, keyIdOf } from "../auth/certificate.ts";
+import { formatCredential } from "../auth/credential.ts";
+import type { Keyring } from "../auth/keyring.ts";
+import {
+  decodeRevocations,
+  encodeRevocations,
+  MAX_REVOCATIONS,
+  type Revocation,
+} from "../auth/revocations.ts";
+import { deriveEscrowKey, deriveRoleSecrets, type Escrow, wrapKey } from "../auth/secrets.ts";
+import { ClusterError } from "../base/error.ts";
+import { describePrincipal, type Principal, ROLES, type Role } from "../base/principal.ts";
+import {
+  bytes,
+  decode,
+  encode,
+  list,
+  oneOf,
+  optional,
+  record,
+  str,
+  type TypeOf,
+  u32,
+  u53,
+} from "../wire/codec.ts";
+import { versioned } from "../wire/versioned.ts";
+import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
+import { isZooKeeperError } from "../zookeeper/protocol/errors.ts";
+import { childPath } from "../zookeeper/protocol/path.ts";
+import { ensurePath } from "../zookeeper/recipe/ensure-path.ts";
+import { ignoreError, withRetries } from "../zookeeper/recipe/retry.ts";
+import { digestOf } from "./identity.ts";
+import { CREDENTIALS_PATH, PATHS, ROLE_DIRECTORIES } from "./paths.ts";
+import { readExistingNodes } from "./read-many.ts";
+
+const DAY_MS = 86_400_000;
+export const MAX_LIFETIME_MS = 3_650 * DAY_MS;
+export const MAX_POOLS = 256;
+export const MAX_HOSTS = 64;
+/** Each admin credential has an escrow in the header of every snapshot. */
+export const MAX_ADMINS = 255;
+/** A rotated credential can decrypt the snapshots of this many earlier keys. */
+const MAX_PREVIOUS_KEYS = 32;
+/** A revocation outlasts its certificates by this long, for clock skew and open connections. */
+const REVOCATION_MARGIN_MS = 30 * DAY_MS;
+/** Number of concurrent requests when updating ACLs. */
+const ACL_BATCH_SIZE = 64;
+/** The roles whose credentials can obtain the cluster key. */
+const ESCROW_ROLES: readonly Role[] = ["admin", "monitor"];
+
+export const credentialRecord = versioned(
+  1,
+  record({
+    role: oneOf(...ROLES),
+    pools: list(u32, { max: MAX_POOLS }),
+    hosts: list(str, { max: MAX_HOSTS }),
+    lifetimeMs: u53,
+    keyId: str,
+    /** DER-encoded SubjectPublicKeyInfo. */
+    publicKey: bytes,
+    /** When the key was created. */
+    createdMs: u53,
+    /** When the certificate in the holder's file expires. */
+    expiresAtMs: u53,
+    /** Newest first. */
+    previousKeyIds: list(str, { max: MAX_PREVIOUS_KEYS }),
+    escrow: optional(bytes),
+  }),
+);
+export type CredentialRecord = TypeOf<typeof credentialRecord>;
+export type CredentialSpec = Pick<CredentialRecord, "role" | "pools" | "hosts" | "lifetimeMs">;
+
+export function escrowsOf({ keyId, escrow }: CredentialRecord): Escrow[] {
+  return escrow === undefined ? [] : [{ id: keyId, wrapped: escrow }];
+}
+
+export interface StoredCredential {
+  readonly record: CredentialRecord;
+  readonly version: number;
+}
+
+export async function readCredential(
+  client: ZooKeeperClient,
+  name: string,
+): Promise<StoredCredential | undefined> {
+  const node = await withRetries(client, async () => {
+    await client.sync(PATHS.root);
+    return await ignoreError("NONODE", client.getData(childPath(CREDENTIALS_PATH, name)));
+  });
+  return node && { record: decode(credentialRecord, node.data), version: node.stat.version };
+}
+
+/** A credential that has been signed but is not recorded yet. */
+export interface PreparedCredential {
+  readonly name: string;
+  readonly record: CredentialRecord;
+  /** The contents of the credential file. */
+  readonly text: string;
+  /** The credential that this one replaces. */
+  readonly previous: StoredCredential | undefined;
+}
+
+/** All methods need a keyring with the cluster key. */
+export class CredentialStore {
+  readonly #client: ZooKeeperClient;
+  readonly #keyring: Keyring;
+
+  constructor({
+    client,
+    keyring,
+  }: { readonly client: ZooKeeperClient; readonly keyring: Keyring }) {
+    this.#client = client;
+    this.#keyring = keyring;
+  }
+
+  async list(): Promise<Map<string, CredentialRecord>> {
+    const client = this.#client;
+    return await withRetries(client, async () => {
+      await client.sync(PATHS.root);
+      const listing = await ignoreError("NONODE", client.getChildren(CREDENTIALS_PATH));
+      const names = listing?.children.toSorted() ?? [];
+      const paths = names.map((name) => childPath(CREDENTIALS_PATH, name));
+      const nodes = await readExistingNodes(client, paths);
+      return new Map(
+        names.flatMap((name, index) => {
+          const data = nodes[index];
+          return data === undefined ? [] : [[name, decode(credentialRecord, data)] as const];
+        }),
+      );
+    });
+  }
+
+  /** Generates a key and signs it. The caller saves the file and then calls `commit`. */
+  async prepare(
+    name: string,
+    { role, pools, hosts, lifetimeMs }: CredentialSpec,
+    previous?: StoredCredential,
+  ): Promise<PreparedCredential> {
+    const { clusterKey } = this.#keyring;
+    const authority = await this.#keyring.authority();
+    const { publicKey, privateKey } = (await import("../auth/authority.ts")).generateKeyPair();
+    const spec = { role, pools, hosts, lifetimeMs };
+    const createdMs = this.#wallMs();
+    const request = { ...spec, name, publicKey, isSelfIssued: false, issuedAtMs: createdMs };
+    const certificate = await authority.issue(request);
+    const keyId = keyIdOf(publicKey);
+    const hasEscrow = ESCROW_ROLES.includes(role);
+    const earlier = previous && hasEscrow ? [previous.record.keyId] : [];
+    const previousKeyIds = [...earlier, ...(previous?.record.previousKeyIds ?? [])].slice(
+      0,
+      MAX_PREVIOUS_KEYS,
+    );
+    const escrowIds = hasEscrow ? [keyId, ...previousKeyIds] : [];
+    const text = formatCredential({
+      privateKey,
+      certificate,
+      authority: authority.certificate,
+      ownerDigest: digestOf(this.#keyring, "owner"),
+      secrets: deriveRoleSecrets(clusterKey, role),
+      escrowKeys: new Map(escrowIds.map((id) => [id, deriveEscrowKey(clusterKey, id)])),
+    });
+    const record = {
+      ...spec,
+      keyId,
+      publicKey: publicKey.export({ type: "spki", format: "der" }),
+      createdMs,
+      expiresAtMs: expiryOf(certificate),
+      previousKeyIds,
+      escrow: hasEscrow ? wrapKey(deriveEscrowKey(clusterKey, keyId), clusterKey) : undefined,
+    };
+    return { name, record, text, previous };
+  }
+
+  /**
+   * Records a new or rotated credential. A replaced key stays valid for `graceMs`. Returns false,
+   * and changes nothing, if the name was created, rotated or revoked since `prepare`.
+   */
+  async commit({ name, record, previous }: PreparedCredential, graceMs = 0): Promise<boolean> {
+    await this.#prepareTree();
+    const { keyId } = record;
+    const untilMs = this.#wallMs() + graceMs;
+    const retired = previous && graceMs > 0 ? [{ keyId: previous.record.keyId, untilMs }] : [];
+    const validKeys = [{ keyId, untilMs: undefined }, ...retired];
+    return await this.#update(name, (stored, revocation) => {
+      if (stored?.record.keyId === keyId) return "done";
+      if (stored?.record.keyId !== previous?.record.keyId) return "conflict";
+      const needsEntry = stored !== undefined || revocation !== undefined;
+      return { record, validKeys: needsEntry ? validKeys : undefined };
+    });
+  }
+
+  /** Rejects every key that was ever issued under this name. Idempotent. */
+  async revoke(name: string): Promise<void> {
+    await this.#prepareTree();
+    await this.#update(name, (stored, revocation) =>
+      stored === undefined && revocation?.validKeys.length === 0
+        ? "done"
+        : { record: undefined, validKeys: [] },
+    );
+  }
+
+  /**
+   * Signs the principal's key again. If the holder cannot save the certificate, the record keeps
+   * the old expiry, so that the health check warns. Throws FORBIDDEN if the key is not current.
+   */
+  async renew(principal: Principal, willSave: boolean): Promise<X509Certificate> {
+    const { name, keyId, isSelfIssued } = principal;
+    const stored = isSelfIssued ? undefined : await readCredential(this.#client, name);
+    if (stored?.record.keyId !== keyId) {
+      const problem = `${describePrincipal(principal)} was revoked or replaced`;
+      throw new ClusterError("FORBIDDEN", `cannot renew the certificate: ${problem}`);
+    }
+    const { record, version } = stored;
+    const key = Buffer.from(record.publicKey);
+    const publicKey = createPublicKey({ key, type: "spki", format: "der" });
+    const request = { ...record, name, publicKey, isSelfIssued, issuedAtMs: this.#wallMs() };
+    const certificate = await (await this.#keyring.authority()).issue(request);
+    if (willSave) {
+      const data = encode(credentialRecord, { ...record, expiresAtMs: expiryOf(certificate) });
+      await this.#client.setData(childPath(CREDENTIALS_PATH, name), data, version);
+    }
+    return certificate;
+  }
+
+  /** Applies the change that `decide` returns, and decides again if another writer came first. */
+  async #update(name: string, decide: DecideChange): Promise<boolean> {
+    const client = this.#client;
+    const path = childPath(CREDENTIALS_PATH, name);
+    const attempt = async (): Promise<boolean> => {
+      const stored = await readCredential(client, name);
+      const { data, stat } = await client.getData(CREDENTIALS_PATH);
+      const revocations = decodeRevocations(data);
+      const change = decide(stored, revocations.get(name));
+      if (typeof change === "string") return change === "done";
+      const { record, validKeys } = change;
+      const entries =
+        validKeys === undefined
+          ? [...revocations.values()]
+          : this.#withRevocation([...revocations.values()], { name, validKeys }, stored?.record);
+      // Writing the list even if it is unchanged orders all changes, and triggers a snapshot.
+      const changes = client
+        .transaction()
+        .setData(CREDENTIALS_PATH, encodeRevocations(entries), stat.version);
+      const encoded = record && encode(credentialRecord, record);
+      if (stored === undefined && encoded !== undefined) changes.create(path, encoded);
+      else if (encoded !== undefined) changes.setData(path, encoded, stored?.version);
+      else if (stored !== undefined) changes.delete(path, stored.version);
+      await changes.commit();
+      return true;
+    };
+    for (;;) {
+      try {
+        return await withRetries(client, attempt);
+      } catch (error) {
+        const isConflict =
+          isZooKeeperError(error) && ["BADVERSION", "NODEEXISTS"].includes(error.code);
+        if (!isConflict) throw error;
+      }
+    }
+  }
+
+  #withRevocation(
+    entries: readonly Revocation[],
+    { name, validKeys }: Omit<Revocation, "keepUntilMs">,
+    replaced: CredentialRecord | undefined,
+  ): Revocation[] {
+    const nowMs = this.#wallMs();
+    const existing = entries.find((entry) => entry.name === name);
+    const lifetimeMs = replaced?.lifetimeMs ?? (existing === undefined ? MAX_LIFETIME_MS : 0);
+    const keepUntilMs = Math.max(
+      existing?.keepUntilMs ?? 0,
+      nowMs + lifetimeMs + REVOCATION_MARGIN_MS,
+    );
+    const others = entries.filter((entry) => entry !== existing && entry.keepUntilMs > nowMs);
+    if (others.length < MAX_REVOCATIONS) return [...others, { name, validKeys, keepUntilMs }];
+    throw new ClusterError(
+      "OVERLOADED",
+      `the revocation list is full: ${MAX_REVOCATIONS} names have unexpired revoked certificates`,
+    );
+  }
+
+  /**
+   * Runs before the first credential is recorded. Creates the znodes that a role could not create
+   * itself, and updates the ACLs of znodes from before roles existed.
+   */
+  async #prepareTree(): Promise<void> {
+    const client = this.#client;
+    await withRetries(client, async () => {
+      if ((await client.exists(CREDENTIALS_PATH)) !== undefined) return;
+      for (const path of ROLE_DIRECTORIES) await ensurePath(client, path);
+      const pending: string[] = [PATHS.root];
+      while (pending.length > 0) {
+        const batch = pending.splice(0, ACL_BATCH_SIZE);
+        const found = await Promise.all(
+          batch.map((path) => ignoreError("NONODE", fixAcl(client, path))),
+        );
+        for (const child of found.flatMap((children) => children ?? [])) pending.push(child);
+      }
+      await ensurePath(client, CREDENTIALS_PATH);
+    });
+  }
+
+  #wallMs(): number {
+    return Math.floor(this.#client.clock.wallMs());
+  }
+}
+
+type DecideChange = (
+  stored: StoredCredential | undefined,
+  revocation: Revocation | undefined,
+) =>
+  | "done"
+  | "conflict"
+  | {
+      /** Undefined deletes the record. */
+      readonly record: CredentialRecord | undefined;
+      /** Undefined leaves the revocation list as it is. */
+      readonly validKeys: Revocation["validKeys"] | undefined;
+    };
+
+/** Returns the paths of the znode's children. */
+async function fixAcl(client: ZooKeeperClient, path: string): Promise<string[]> {
+  const wanted = client.aclFor(path);
+  const { acl } = await client.getAcl(path);
+  if (acl.length !== wanted.length) await client.setAcl(path, wanted);
+  return (await client.getChildren(path)).children.map((name) => childPath(path, name));
+}

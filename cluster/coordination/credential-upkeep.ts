@@ -1,0 +1,146 @@
+/**
+ * Keeps a process's keyring current: unlocks an admin credential, follows the revocation list and
+ * renews the certificate.
+ */
+import { X509Certificate } from "node:crypto";
+import { access, constants } from "node:fs/promises";
+import { dirname } from "node:path";
+import { expiryOf, renewalTimeOf } from "../auth/certificate.ts";
+import type { Keyring } from "../auth/keyring.ts";
+import { decodeRevocations } from "../auth/revocations.ts";
+import { EMPTY_BYTES } from "../base/bytes.ts";
+import type { Timer } from "../base/clock.ts";
+import { ClusterError, isClusterError } from "../base/error.ts";
+import type { Log } from "../base/log.ts";
+import { describePrincipal } from "../base/principal.ts";
+import type { Shutdown } from "../runtime/shutdown.ts";
+import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
+import { isZooKeeperError } from "../zookeeper/protocol/errors.ts";
+import { Reconciler } from "../zookeeper/recipe/reconciler.ts";
+import { ignoreError } from "../zookeeper/recipe/retry.ts";
+import { type ControllerAccess, withControllerClient } from "./client-messenger.ts";
+import { escrowsOf, readCredential } from "./credential-store.ts";
+import { loginOf } from "./identity.ts";
+import { CREDENTIALS_PATH } from "./paths.ts";
+
+const CHECK_INTERVAL_MS = 2_000;
+const RENEWAL_TIMEOUT_MS = 5_000;
+/** After a failed renewal, the next attempt waits for this part of the remaining validity. */
+const RETRY_FRACTION = 0.1;
+const MAX_RETRY_DELAY_MS = 600_000;
+
+/** Gives the session of an admin or monitor credential the owner's access. Throws FORBIDDEN. */
+export async function unlockKeyring({ client, keyring }: ControllerAccess): Promise<void> {
+  const { credential } = keyring;
+  if (keyring.hasClusterKey || credential === undefined || credential.escrowKeys.size === 0) return;
+  const stored = await readCredential(client, credential.principal.name);
+  keyring.unlock(stored === undefined ? [] : escrowsOf(stored.record));
+  if (!keyring.hasClusterKey) {
+    const subject = describePrincipal(credential.principal);
+    throw new ClusterError("FORBIDDEN", `${subject} was revoked or replaced`);
+  }
+  await client.addAuth("digest", loginOf(keyring, "owner"));
+}
+
+/** Loads the revocation list into the keyring, and optionally sets a watch on it. */
+export async function loadRevocations(
+  { client, keyring }: ControllerAccess,
+  watch?: () => void,
+): Promise<void> {
+  const node = await ignoreError("NONODE", client.getData(CREDENTIALS_PATH, { watch }));
+  if (node === undefined && watch !== undefined) {
+    if ((await client.exists(CREDENTIALS_PATH, { watch })) !== undefined) watch();
+  }
+  const revocations = decodeRevocations(node?.data ?? EMPTY_BYTES);
+  keyring.revocations = () => revocations;
+}
+
+/** Renews the certificate if half of its lifetime has passed. Returns whether it did. */
+export async function renewIfDue(session: ControllerAccess): Promise<boolean> {
+  const { credential, credentialPath: path } = session.keyring;
+  if (credential === undefined || path === undefined) return false;
+  if (session.client.clock.wallMs() < renewalTimeOf(credential.certificate)) return false;
+  const willSave = await access(dirname(path), constants.W_OK).then(
+    () => true,
+    () => false,
+  );
+  const response = await withControllerClient(session, (controller) =>
+    controller.request({ type: "renewCertificate", willSave }, { timeoutMs: RENEWAL_TIMEOUT_MS }),
+  );
+  if (response.type !== "certificate") {
+    throw new ClusterError("REMOTE_FAILED", "the controller did not return a certificate");
+  }
+  await session.keyring.install(new X509Certificate(response.der), { save: willSave });
+  return true;
+}
+
+export interface UpkeepOptions {
+  readonly keyring: Keyring;
+  readonly log: Log;
+  readonly shutdown: Pick<Shutdown, "register">;
+  readonly fail: (error: unknown) => void;
+}
+
+/** For daemons. Resolves when the keyring is unlocked and has the revocation list. */
+export async function startKeyringUpkeep(
+  client: ZooKeeperClient,
+  { keyring, log, shutdown, fail }: UpkeepOptions,
+): Promise<void> {
+  const session = { client, keyring };
+  let onLoaded = (): void => {};
+  const loaded = new Promise<void>((resolve) => (onLoaded = resolve));
+  const reconciler: Reconciler = new Reconciler({
+    client,
+    reconcile: async () => {
+      await unlockKeyring(session);
+      await loadRevocations(session, reconciler.trigger);
+      onLoaded();
+    },
+    onFailure: fail,
+  });
+  const renewal = keyring.credential && startRenewal(session, { log, fail });
+  const close = (): void => {
+    reconciler.stop();
+    renewal?.cancel();
+  };
+  shutdown.register({ name: "credential", phase: "drain", close });
+  await loaded;
+}
+
+function startRenewal(
+  session: ControllerAccess,
+  { log, fail }: Pick<UpkeepOptions, "log" | "fail">,
+): Timer {
+  const { keyring, client } = session;
+  const { clock } = client;
+  let fileProblem: string | undefined;
+  let retryAtMs = 0;
+  const check = async (): Promise<void> => {
+    const problem = await keyring.reload();
+    if (problem !== undefined && problem !== fileProblem) log.warn(problem);
+    fileProblem = problem;
+    if (keyring.credential === undefined || clock.wallMs() < retryAtMs) return;
+    const remainingMs = expiryOf(keyring.credential.certificate) - clock.wallMs();
+    try {
+      if (await renewIfDue(session)) log.info("renewed the certificate");
+    } catch (error) {
+      if (!isClusterError(error) && !isZooKeeperError(error)) throw error;
+      log.warn("cannot renew the certificate", { error });
+      const delayMs = Math.min(RETRY_FRACTION * Math.abs(remainingMs), MAX_RETRY_DELAY_MS);
+      retryAtMs = clock.wallMs() + delayMs;
+    }
+  };
+  const schedule = (): Timer =>
+    clock.after(CHECK_INTERVAL_MS, () => {
+      check().then(() => {
+        if (timer !== undefined) timer = schedule();
+      }, fail);
+    });
+  let timer: Timer | undefined = schedule();
+  return {
+    cancel: () => {
+      timer?.cancel();
+      timer = undefined;
+    },
+  };
+}

@@ -1,0 +1,141 @@
+/**
+ * TLS handshakes for tcp.ts. A TlsPolicy decides which connections use TLS and which peers are
+ * accepted.
+ *
+ * A TLS alert cannot say that a certificate was revoked or that a port requires TLS. A server
+ * therefore refuses a connection by sending one line of text before it closes, and the client
+ * reports that line as the reason.
+ */
+import type { X509Certificate } from "node:crypto";
+import { isIP, type Socket } from "node:net";
+import {
+  connect,
+  createSecureContext,
+  createServer,
+  type SecureContext,
+  type Server,
+  type TLSSocket,
+} from "node:tls";
+import type { Principal } from "../base/principal.ts";
+
+/** The first byte of a ClientHello. No frame and no valid ZooKeeper packet starts with it. */
+export const HANDSHAKE_RECORD = 0x16;
+const REFUSAL_PREFIX = Buffer.from("Connection refused by Kelp: ");
+const MAX_REFUSAL_LENGTH = 512;
+
+/** PEM texts. Contexts are cached by object identity, so a change needs a new object. */
+export interface TlsIdentity {
+  readonly key: string;
+  readonly cert: string;
+  /** The authorities that may sign the peer's certificate. */
+  readonly ca: readonly string[];
+}
+
+export interface TlsSession {
+  /** Undefined if the peer sent none. */
+  readonly certificate: X509Certificate | undefined;
+  /** Undefined unless the cluster's CA issued the certificate. */
+  readonly principal: Principal | undefined;
+}
+
+export interface TlsPeer {
+  readonly certificate: X509Certificate | undefined;
+  /** OpenSSL's error code if the certificate, or a server's host name, failed verification. */
+  readonly error: string | undefined;
+}
+
+export interface TlsPolicy {
+  allowsPlaintext(host: string): boolean;
+  /** Called for each handshake. Rejects with a ClusterError. */
+  identity(): Promise<TlsIdentity>;
+  /** Whether a server's certificate must name the host that was dialed. */
+  readonly checksHostName?: boolean;
+  /** Appended to the error when a server does not complete the handshake. */
+  readonly hint?: string;
+  /** Returns the session, or the reason for refusing the peer. */
+  admit(peer: TlsPeer): TlsSession | string;
+  /** Calls `close` if the principal is revoked. The returned function stops watching. */
+  watch(principal: Principal, close: (reason: string) => void): () => void;
+}
+
+const contexts = new WeakMap<TlsIdentity, SecureContext>();
+
+/** The caller must pass the socket to `describePeer` before it sends or trusts any data. */
+export function connectTls(
+  { host, port }: { readonly host: string; readonly port: number },
+  identity: TlsIdentity,
+  { checksHostName }: TlsPolicy,
+): TLSSocket {
+  const secureContext =
+    contexts.get(identity) ?? createSecureContext({ ...identity, ca: [...identity.ca] });
+  contexts.set(identity, secureContext);
+  return connect({
+    host,
+    port,
+    secureContext,
+    rejectUnauthorized: false,
+    ...(isIP(host) === 0 && { servername: host }),
+    ...(checksHostName !== true && { checkServerIdentity: () => undefined }),
+  }).setNoDelay();
+}
+
+export function describePeer(socket: TLSSocket): TlsPeer {
+  const error = socket.authorized ? undefined : String(socket.authorizationError);
+  return { certificate: socket.getPeerX509Certificate(), error };
+}
+
+/** Runs server handshakes on sockets that were accepted elsewhere. */
+class TlsAcceptor {
+  readonly #server: Server;
+  /** Handshakes in progress, by the addresses of their connection. */
+  readonly #pending = new Map<string, (socket: TLSSocket) => void>();
+
+  constructor(identity: TlsIdentity) {
+    const options = { ...identity, ca: [...identity.ca] };
+    this.#server = createServer({ ...options, requestCert: true, rejectUnauthorized: false });
+    this.#server.on("tlsClientError", (_, socket) => socket.destroy());
+    this.#server.on("secureConnection", (socket) => {
+      socket.disableRenegotiation();
+      const onSecure = this.#pending.get(connectionId(socket));
+      if (onSecure === undefined) socket.destroy();
+      else onSecure(socket);
+    });
+  }
+
+  accept(socket: Socket, onSecure: (socket: TLSSocket) => void): void {
+    const id = connectionId(socket);
+    this.#pending.set(id, onSecure);
+    socket.once("close", () => {
+      if (this.#pending.get(id) === onSecure) this.#pending.delete(id);
+    });
+    this.#server.emit("connection", socket);
+  }
+}
+
+const acceptors = new WeakMap<TlsIdentity, TlsAcceptor>();
+
+/** If the handshake fails, `socket` closes and `onSecure` is not called. */
+export function acceptTls(
+  socket: Socket,
+  identity: TlsIdentity,
+  onSecure: (socket: TLSSocket) => void,
+): void {
+  const acceptor = acceptors.get(identity) ?? new TlsAcceptor(identity);
+  acceptors.set(identity, acceptor);
+  acceptor.accept(socket, onSecure);
+}
+
+function connectionId({ localAddress, localPort, remoteAddress, remotePort }: Socket): string {
+  return `${localAddress} ${localPort} ${remoteAddress} ${remotePort}`;
+}
+
+export function encodeRefusal(reason: string): Uint8Array {
+  return Buffer.concat([REFUSAL_PREFIX, Buffer.from(`${reason}\n`)]);
+}
+
+/** Returns the reason, as printable ASCII, if a server's first bytes are a refusal. */
+export function decodeRefusal(chunk: Uint8Array): string | undefined {
+  if (!REFUSAL_PREFIX.equals(chunk.subarray(0, REFUSAL_PREFIX.length))) return undefined;
+  const text = Buffer.from(chunk.subarray(REFUSAL_PREFIX.length, MAX_REFUSAL_LENGTH));
+  return text.toString("latin1").replaceAll(/[^ -~]/g, "");
+}

@@ -1,0 +1,50 @@
+/**
+ * Reads the revocation list and the escrows from the monitor's own tree. The monitor cannot use a
+ * session for this: it must check the certificates of the connections that sessions run on.
+ */
+import { decodeRevocations, type Revocations } from "../../cluster/auth/revocations.ts";
+import type { Escrow } from "../../cluster/auth/secrets.ts";
+import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
+import {
+  credentialRecord,
+  escrowsOf,
+  MAX_ADMINS,
+} from "../../cluster/coordination/credential-store.ts";
+import { CREDENTIALS_PATH } from "../../cluster/coordination/paths.ts";
+import { tryDecode } from "../../cluster/wire/codec.ts";
+import { CodecError } from "../../cluster/wire/codec-error.ts";
+import type { Tree } from "../tree/state.ts";
+import { type PackedBytes, unpackBytes } from "../tree/znode.ts";
+
+/** The returned function yields undefined, which rejects every credential, if there is no list. */
+export function followRevocations(tree: () => Tree, chroot: string): () => Revocations | undefined {
+  let cached: { readonly data: PackedBytes; readonly list: Revocations | undefined } | undefined;
+  return () => {
+    const { znodes } = tree();
+    const id = znodes.find(chroot + CREDENTIALS_PATH);
+    if (id === undefined) return undefined;
+    const data = znodes.data(id);
+    if (cached === undefined || cached.data !== data) cached = { data, list: tryDecodeList(data) };
+    return cached.list;
+  };
+}
+
+function tryDecodeList(data: PackedBytes): Revocations | undefined {
+  try {
+    return decodeRevocations(unpackBytes(data) ?? EMPTY_BYTES);
+  } catch (error) {
+    if (error instanceof CodecError) return undefined;
+    throw error;
+  }
+}
+
+/** Returns the escrows that let the current admin credentials decrypt a snapshot. */
+export function readAdminEscrows({ znodes }: Tree, chroot: string): Escrow[] {
+  const parent = znodes.find(chroot + CREDENTIALS_PATH);
+  if (parent === undefined) return [];
+  return [...znodes.children(parent)]
+    .flatMap((id) => tryDecode(credentialRecord, unpackBytes(znodes.data(id)) ?? EMPTY_BYTES) ?? [])
+    .filter(({ role }) => role === "admin")
+    .flatMap(escrowsOf)
+    .slice(0, MAX_ADMINS);
+}
