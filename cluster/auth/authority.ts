@@ -1,6 +1,6 @@
 /**
  * The cluster's certificate authority. Its private key is derived from the cluster key, so the CA
- * needs no storage and survives the loss of every monitor (invariant A4). Each holder of the
+ * needs no storage and survives the loss of every monitor (invariant S4). Each holder of the
  * cluster key builds its own copy of the CA certificate; the copies have the same subject and
  * public key and are interchangeable.
  *

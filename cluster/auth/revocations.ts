@@ -1,5 +1,5 @@
 /**
- * The revocation list (invariant A3). It has an entry for each credential name that was revoked or
+ * The revocation list (invariant S3). It has an entry for each credential name that was revoked or
  * rotated, which lists the keys that remain valid under that name. Naming the valid keys also
  * rejects keys that the coordinator has forgotten in a disaster recovery.
  */

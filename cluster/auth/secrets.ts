@@ -1,6 +1,6 @@
 /**
  * The secrets that are derived from the cluster key with HKDF, and the roles whose credentials
- * contain them (invariant A2). The labels must never change.
+ * contain them (invariant S2). The labels must never change.
  */
 import { createCipheriv, createDecipheriv, hkdfSync } from "node:crypto";
 import { concatBytes } from "../base/bytes.ts";
@@ -41,7 +41,7 @@ export function deriveRoleSecrets(clusterKey: Uint8Array, role: Role): Map<strin
 /**
  * The cluster key, encrypted for one admin or monitor credential. The credential file holds only
  * the escrow key. The escrow is kept in the coordinator, where revocation deletes it, and in
- * snapshots, for disaster recovery (invariant A4).
+ * snapshots, for disaster recovery (invariant S4).
  */
 export interface Escrow {
   /** The key ID of the credential. */

@@ -1,4 +1,4 @@
-/** Which connections use TLS, and which certificates a process accepts (invariants A1 and A3). */
+/** Which connections use TLS, and which certificates a process accepts (invariants S1 and S3). */
 import type { X509Certificate } from "node:crypto";
 import { ClusterError } from "../base/error.ts";
 import { formatTime } from "../base/format.ts";

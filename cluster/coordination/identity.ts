@@ -1,5 +1,5 @@
 /**
- * Kelp's accounts in the coordinator, and the ACLs of its znodes (invariants C3 and A2).
+ * Kelp's accounts in the coordinator, and the ACLs of its znodes (invariants C3 and S2).
  *
  * The accounts are users of ZooKeeper's digest scheme, so the same ACLs work on Apache ZooKeeper.
  * The cluster key signs in as the owner. A credential signs in as the reader and, for an OSD or a

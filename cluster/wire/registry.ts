@@ -29,7 +29,7 @@ export interface Registry<Message> {
    * exactly one message of that type.
    */
   decode(id: number, control: Uint8Array): Message;
-  /** Whether the principal may send this request or one-way message (invariant A2). */
+  /** Whether the principal may send this request or one-way message (invariant S2). */
   permits(principal: Principal, message: Message): boolean;
 }
 

@@ -46,7 +46,7 @@ export function addressIdentity(address: string): Identity {
 
 /**
  * The digest identities that credentials share, and the roles that may use each. A password alone
- * is not enough, because it would outlive the revocation of its credential (invariant A3).
+ * is not enough, because it would outlive the revocation of its credential (invariant S3).
  */
 export type RoleDigests = ReadonlyMap<string, readonly Role[]>;
 

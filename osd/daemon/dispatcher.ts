@@ -215,7 +215,7 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
     });
   }
 
-  /** Throws FORBIDDEN unless the peer may use the pool (invariant A2). */
+  /** Throws FORBIDDEN unless the peer may use the pool (invariant S2). */
   #checkPoolAccess(principal: Principal | undefined, pool: PoolId): void {
     if (principal?.role !== "client" && principal?.role !== "gateway") return;
     const settings = this.#options.maps.map.poolSettings.get(pool);

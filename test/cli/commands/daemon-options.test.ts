@@ -30,7 +30,7 @@ test.each([
 });
 
 test.each(["controller --name a", OSD, "gateway run"])("kelp %s needs a key", async (command) => {
-  const err = expect.stringContaining("cannot read the cluster key");
+  const err = expect.stringContaining("cannot read the key file");
   expect(await kelp(`${command} ${CLUSTER}`)).toMatchObject({ exitCode: 1, err });
 });
 

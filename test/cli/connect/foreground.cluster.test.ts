@@ -83,7 +83,7 @@ test("a fatal error prints the reason and exits without closing anything", async
 });
 
 /** The key file is read after the address check, so this error means that the check passed. */
-const ACCEPTED = "cannot read the cluster key";
+const ACCEPTED = "cannot read the key file";
 const REJECTED = "is a loopback address";
 
 test.each([

@@ -37,12 +37,12 @@ describe("a publisher", () => {
     expect(fixture.server.children("/kelp/map/inc")).toEqual(["1", "2", "3"]);
   });
 
-  test("creates every znode with the private ACL", async () => {
+  test("creates every znode with the ACL of the map", async () => {
     await fixture.publish(controller, 2, 300_000);
     expect(fixture.server.children("/kelp/map/chunk").length).toBeGreaterThan(2);
     expect(fixture.server.children("/kelp/map/full/1").length).toBeGreaterThan(1);
     for (const [path, { acl }] of fixture.server.nodes) {
-      if (path !== "/") expect(acl, path).toEqual(ACL);
+      if (path.startsWith("/kelp/map")) expect(acl, path).toEqual(ACL);
     }
   });
 

@@ -7,7 +7,7 @@ import {
   RegistrationWatch,
   registerDaemon,
 } from "../../../cluster/coordination/registration.ts";
-import { ACL, MapFixture } from "./map-fixture.ts";
+import { MapFixture } from "./map-fixture.ts";
 
 let fixture: MapFixture;
 let changeLog: string[];
@@ -72,7 +72,8 @@ describe("registrations", () => {
     expect(watcher.daemons.get("1")).toEqual(daemonOf(1));
     await fixture.until(first.registration.stop());
     await waitForChange("1 removed");
-    expect(fixture.server.nodes.get("/kelp/osd/2")?.acl).toEqual(ACL);
+    const acl = fixture.server.nodes.get("/kelp/osd/2")?.acl;
+    expect(acl?.map(({ id }) => id.id.split(":")[0])).toEqual(["kelp", "kelp-osd"]);
     expect(failures).toEqual([]);
   });
 

@@ -16,7 +16,7 @@ import {
 } from "../../../gateway/users/user-journal.ts";
 import { NONCE_SIZE, UserSeal } from "../../../gateway/users/user-seal.ts";
 import { UserStore } from "../../../gateway/users/user-store.ts";
-import { ACL, KEYRING, MapFixture } from "../../cluster/coordination/map-fixture.ts";
+import { KEYRING, MapFixture } from "../../cluster/coordination/map-fixture.ts";
 
 let fixture: MapFixture;
 let store: UserStore;
@@ -74,7 +74,12 @@ describe("UserStore", () => {
     await create(alice);
     const userNodes = [...fixture.server.nodes].filter(([path]) => path.startsWith("/kelp/user/"));
     expect(userNodes).toHaveLength(6);
-    for (const [, { acl }] of userNodes) expect(acl).toEqual(ACL);
+    for (const [, { acl }] of userNodes) {
+      expect(acl.map(({ id, perms }) => `${id.id.split(":")[0]} ${perms}`)).toEqual([
+        "kelp 31",
+        "kelp-gateway 1",
+      ]);
+    }
   });
 
   test.each([

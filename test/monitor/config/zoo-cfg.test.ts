@@ -169,8 +169,8 @@ describe("errors are reported with their position", () => {
     ["an address without port", ["clientPortAddress=::1"], [/^zoo\.cfg:2:1: .* clientPort is not/]],
     [
       "an unsupported security setting",
-      ["sslQuorum=true"],
-      [/^zoo\.cfg:2:1: sslQuorum: peer encryption/],
+      ["quorum.auth.serverRequireSasl=true", "sslQuorum=true"],
+      [/^zoo\.cfg:2:1: quorum.auth.serverRequireSasl: /, /sslQuorum requires kelp.tls=always/],
     ],
     [
       "enforcement without schemes",
@@ -207,7 +207,7 @@ describe("warnings", () => {
     ["clientport=2181", /ignored: unknown setting; did you mean clientPort\?/],
     ["secureClientPort=2281", /TLS is not supported/],
     ["whatever=1", /whatever is ignored: unknown setting$/],
-    ["sslQuorum=false", /sslQuorum is ignored/],
+    ["quorum.auth.serverRequireSasl=false", /serverRequireSasl is ignored/],
     ["dataDir=/other", /zoo\.cfg:2:1: dataDir replaces the value at 1:1/],
   ])("%s", (line, warning) => {
     expect(parse(line).warnings).toEqual([expect.stringMatching(warning)]);
