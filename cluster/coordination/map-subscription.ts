@@ -19,6 +19,7 @@ import {
   decodeIncremental,
   type Incremental,
   isCorruption,
+  mapCorruptError,
   readEpochNode,
   readIncrementals,
   readNewestMap,
@@ -94,6 +95,11 @@ export interface MapSubscriptionOptions {
   readonly log: Log;
   /** The map to resume from. Without it, the first map reported is the newest. */
   readonly initialMap?: OsdMap;
+  /**
+   * Fail instead of reloading the map if the coordinator's next epoch is corrupt or does not follow
+   * from the current map. Epochs are then skipped only if their incrementals are gone.
+   */
+  readonly isStrict?: boolean;
   /** `record` is undefined if epochs were skipped. */
   readonly onMap: (map: OsdMap, record: EpochRecord | undefined) => void;
   /** Called when the subscription stops on a corrupt map or another non-transient error. */
@@ -106,6 +112,14 @@ function isSameOrNewer(current: OsdMap, other: OsdMap): boolean {
   return (
     current.epoch > other.epoch ||
     (current.epoch === other.epoch && current.digest === other.digest)
+  );
+}
+
+function divergedError({ epoch }: OsdMap): ClusterError {
+  return new ClusterError(
+    "MAP_ROLLED_BACK",
+    `the coordinator's map history does not continue from this process's epoch ${epoch}; ` +
+      'see "An OSD has a different map history" in docs/how-to/disaster-recovery.md',
   );
 }
 
@@ -165,6 +179,10 @@ export class MapSubscription {
       await this.#catchUp(node);
     } catch (error) {
       if (!isCorruption(error)) throw error;
+      if (this.#options.isStrict === true && this.#map !== undefined) {
+        if (error.code === "BAD_CHECKSUM") throw divergedError(this.#map);
+        throw mapCorruptError(`after epoch ${this.#map.epoch}: ${error.message}`, error);
+      }
       this.#options.log.warn("invalid map incremental; reloading the map from its checkpoint", {
         error,
       });
@@ -185,6 +203,7 @@ export class MapSubscription {
     if (map === undefined || map.epoch < node.epoch) await this.#reload();
     else if (map.epoch > node.epoch) await this.#checkForRollback(map);
     else if (map.epoch === node.epoch && map.digest !== node.digest) {
+      if (this.#options.isStrict === true) throw divergedError(map);
       this.#options.log.warn(`digest mismatch at epoch ${map.epoch}; reloading the map`);
       await this.#reload();
     }

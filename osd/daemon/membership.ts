@@ -149,6 +149,8 @@ export class OsdMembership {
       client,
       log,
       ...(options.storedMap !== undefined && { initialMap: options.storedMap }),
+      // A reload looks like trimmed history, after which the OSD discards its PGs (invariant C11).
+      isStrict: true,
       onMap: (map, record) => this.#mapChanged(map, record),
       onFailure: (error) => this.#fail(error),
     });

@@ -1,4 +1,4 @@
-/** Keeps an OSD from mixing the map histories before and after a recovery (invariant C10). */
+/** Keeps an OSD from returning to the monitors that a recovery has replaced (invariant C10). */
 import { ClusterError } from "../../cluster/base/error.ts";
 import type { Recovery } from "../../cluster/coordination/recoveries.ts";
 import type { ObjectStore } from "../store/object-store.ts";
@@ -6,9 +6,9 @@ import type { DataIdentity } from "./data-directory.ts";
 import { loadMap } from "./map-store.ts";
 
 /**
- * Throws MAP_ROLLED_BACK if the coordinator is older than a recovery that this OSD has joined, or
- * if the OSD has epochs that a recovery discarded. Returns a new identity if there has been a
- * recovery, which the caller must record before it follows the map.
+ * Throws MAP_ROLLED_BACK if the coordinator is older than a recovery that this OSD has joined.
+ * Returns a new identity if the OSD joins a recovery. The caller must record that identity before
+ * it follows the map.
  */
 export async function checkRecoveries(
   identity: DataIdentity,
@@ -16,7 +16,8 @@ export async function checkRecoveries(
   recoveries: readonly Recovery[],
 ): Promise<DataIdentity> {
   const { recoveryZxid: joinedZxid = 0 } = identity;
-  const latestZxid = recoveries.at(-1)?.zxid ?? 0;
+  const latest = recoveries.at(-1);
+  const latestZxid = latest?.zxid ?? 0;
   if (latestZxid < joinedZxid) {
     throw new ClusterError(
       "MAP_ROLLED_BACK",
@@ -24,15 +25,10 @@ export async function checkRecoveries(
         "connect to the new ones",
     );
   }
-  const missed = recoveries.find(({ zxid }) => zxid > joinedZxid);
-  if (missed === undefined) return identity;
+  if (latestZxid === joinedZxid) return identity;
   const { map } = await loadMap(store);
-  if (map !== undefined && map.epoch > missed.mapEpoch) {
-    throw new ClusterError(
-      "MAP_ROLLED_BACK",
-      `this OSD has map epoch ${map.epoch}, but kelp cluster recover continued from epoch ` +
-        `${missed.mapEpoch}; see "An OSD was left out" in docs/how-to/disaster-recovery.md`,
-    );
-  }
+  // An OSD that is past the recovered epoch either followed the recovery without a restart, or has
+  // epochs that the recovery discarded. Its map subscription rejects the latter (invariant C11).
+  if ((map?.epoch ?? 0) > (latest?.mapEpoch ?? 0)) return identity;
   return { ...identity, recoveryZxid: latestZxid };
 }

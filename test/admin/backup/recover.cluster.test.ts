@@ -5,13 +5,14 @@ import { readFile, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { beforeEach, expect, test } from "vitest";
 import { openExtract } from "../../../admin/backup/osd-extract.ts";
+import { continueMap } from "../../../admin/backup/recover-map.ts";
 import { PART_BYTES, SnapshotPool } from "../../../admin/backup/snapshot-pool.ts";
 import { withCluster } from "../../../cli/connect/coordinator.ts";
 import { withClusterClient } from "../../../cli/connect/osd-access.ts";
 import { startCluster } from "../../../cli/testing/index.ts";
 import { epoch, poolId } from "../../../cluster/base/ids.ts";
 import { readLatestMap } from "../../../cluster/coordination/map-reader.ts";
-import { incPath } from "../../../cluster/coordination/paths.ts";
+import { incPath, PATHS } from "../../../cluster/coordination/paths.ts";
 import { BackupDownload } from "../../../monitor/backup/backup-service.ts";
 import { runInProcess } from "../../cli/kelp-command.ts";
 import { useCleanup } from "../../support/cleanup.ts";
@@ -144,6 +145,38 @@ test("recovers from a backup file or without a snapshot, each time above the las
   const underChroot = [0, 1, 2].map((osd) => join(dir, `osd.${osd}`)).concat("--chroot", "/a/b");
   await recover(...underChroot, "--without-snapshot");
   expect(await recover(...underChroot, "--snapshot", out)).toContain("3 read, 0 missing");
+});
+
+test("OSDs keep their data if an outdated recovery is restored and its map advances", async () => {
+  const first = await start();
+  await kelp("object", "put", "gateway.data", "a", keyFile, "--dir", dir);
+  await first.stop();
+  const osds = [0, 1, 2].map((osd) => join(dir, `osd.${osd}`));
+  await recover(...osds, "--without-snapshot");
+  await restore();
+  const second = await start();
+  const newest = await withCluster({ dir }, ({ client }) => readLatestMap(client));
+  await second.stop();
+
+  await restore();
+  const monitor = spawnKelp(["monitor", "--config", join(dir, "mon.1", "zoo.cfg")]);
+  cleanUp(() => monitor.kill());
+  await monitor.waitForLine(/listening on/);
+  await withCluster({ coordinator: second.zookeeper, keyFile }, async ({ client }) => {
+    const { acl } = await client.getAcl(PATHS.map);
+    expect(await continueMap({ client, acl })).toBeGreaterThan(newest.epoch + 50);
+  });
+  const location = ["--coordinator", second.zookeeper, "--key-file", keyFile];
+  for (const path of osds) {
+    const osd = spawnKelp(["osd", "run", "--dir", path, ...location]);
+    cleanUp(() => osd.kill());
+    expect((await osd.waitForExit()).stderr).toContain("MAP_ROLLED_BACK");
+  }
+  await monitor.kill();
+
+  await kelp("cluster", "recover", "--dir", dir, "--without-snapshot", "--force");
+  await start();
+  expect(await kelp("object", "get", "gateway.data", "a", "-", "--dir", dir)).toHaveLength(65);
 });
 
 test("repairs missing and corrupt incrementals from running and stopped OSDs", async () => {

@@ -128,6 +128,25 @@ describe("a subscription", () => {
     expect(fixture.logLines).toEqual([expect.stringContaining("reloading the map")]);
   });
 
+  test.each([0, 2])("if strict, rejects another history that is %i epochs ahead", async (ahead) => {
+    const { map: fork } = changeHost(controller.map, { osd: 9, host: "fork" });
+    await fixture.publish(controller, 1 + ahead);
+    const subscriber = subscribe({ initialMap: fork, isStrict: true });
+    await fixture.untilTrue(() => subscriber.failures.length + subscriber.reported.length > 0);
+    expect(subscriber.reported).toEqual([]);
+    expect(subscriber.failures).toMatchObject([{ code: "MAP_ROLLED_BACK" }]);
+  });
+
+  test("if strict, does not skip a corrupt incremental", async () => {
+    const initialMap = controller.map;
+    await fixture.publish(controller, 8);
+    await fixture.until(controller.client.setData("/kelp/map/inc/2", Uint8Array.of(9, 9)));
+    const subscriber = subscribe({ initialMap, isStrict: true });
+    await fixture.untilTrue(() => subscriber.failures.length + subscriber.reported.length > 0);
+    expect(subscriber.reported).toEqual([]);
+    expect(subscriber.failures).toMatchObject([{ code: "MAP_CORRUPT" }]);
+  });
+
   test("fails with MAP_CORRUPT if an incremental is missing", async () => {
     await fixture.publish(controller, 3);
     fixture.server.nodes.delete("/kelp/map/inc/2");

@@ -1,4 +1,4 @@
-/** Mutants of restore and disaster recovery (invariants C9 and C10). */
+/** Mutants of restore and disaster recovery (invariants C9 to C11). */
 import type { Mutant } from "../mutant.ts";
 
 const FENCE_TEST = "test/osd/daemon/recovery-fence.test.ts";
@@ -28,6 +28,14 @@ export const RECOVERY_MUTANTS: readonly Mutant[] = [
     find: "latestZxid < joinedZxid",
     replace: "latestZxid < 0",
     killedBy: { test: FENCE_TEST, title: "rejects monitors" },
+  },
+  {
+    name: "disaster/fork-taken-for-gap",
+    invariant: "An OSD does not skip to a map of another history.",
+    file: "cluster/coordination/map-subscription.ts",
+    find: "this.#options.isStrict === true && this.#map !== undefined",
+    replace: "this.#options.isStrict === false && this.#map !== undefined",
+    killedBy: { test: "test/cluster/coordination/map-subscription.test.ts", title: "if strict" },
   },
   {
     name: "disaster/last-interval-ignored",

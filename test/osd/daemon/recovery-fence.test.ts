@@ -31,7 +31,7 @@ test("an OSD rejects monitors that a recovery has replaced", async () => {
   expect(await check(300, 200, [FIRST])).toBe("MAP_ROLLED_BACK");
 });
 
-test("an OSD does not join a recovery that discarded its epochs", async () => {
-  expect(await check(21, 0, [FIRST])).toBe("MAP_ROLLED_BACK");
-  expect(await check(21, 0, [FIRST, SECOND])).toBe("MAP_ROLLED_BACK");
+test("an OSD that is past the recovered epoch starts without recording the recovery", async () => {
+  expect(await check(21, 0, [FIRST])).toBe(0);
+  expect(await check(300, 100, [FIRST, SECOND])).toBe(100);
 });
