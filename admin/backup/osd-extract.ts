@@ -1,7 +1,6 @@
 /**
- * What recovery needs from a stopped OSD: its map, its recent incrementals and its replicas of
- * snapshot parts. These are read from the OSD's directory, or from an extract file that was made
- * on the OSD's host:
+ * Reads a stopped OSD's map, recent incrementals and replicas of snapshot parts, for disaster
+ * recovery. The source is the OSD's directory, or an extract file that was made on the OSD's host:
  *
  *   "KELPOSDX" | the parts' data | index | u32 index size | u64 xxh64 of the index
  *
@@ -97,7 +96,8 @@ export async function openExtract(path: string): Promise<OsdExtract> {
     return await ((await stat(path)).isDirectory() ? openDirectory(path) : openFile(path));
   } catch (cause) {
     if (!(cause instanceof Error && "syscall" in cause)) throw cause;
-    throw withCause("STORE_FAILED", `cannot read ${path}`, cause);
+    const isMissing = "code" in cause && cause.code === "ENOENT";
+    throw withCause(isMissing ? "CONFIG_INVALID" : "STORE_FAILED", `cannot read ${path}`, cause);
   }
 }
 

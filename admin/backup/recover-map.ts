@@ -28,12 +28,15 @@ import {
 } from "./map-history.ts";
 import type { OsdExtract } from "./osd-extract.ts";
 
-/** Epochs assumed to have been published without reaching an OSD's disk. Every OSD syncs each. */
+/**
+ * Epochs that the lost monitors may have published after the newest one that an OSD stored. The
+ * margin is small, because every OSD has to persist each skipped epoch.
+ */
 export const EPOCH_MARGIN = 100;
 const POOL_ID_MARGIN = 1_000;
 const AUTHOR = "kelp cluster recover";
 
-/** No other client writes to the tree, so writes need no real fence. */
+/** Replaces the controller's leadership check. The recovery is the tree's only writer. */
 const CHECK = { type: "check", path: PATHS.cluster, version: ANY_VERSION } as const;
 
 export interface TreeAccess {

@@ -39,9 +39,9 @@ import { createTree } from "../../monitor/tree/tree.ts";
 import type { OsdExtract } from "./osd-extract.ts";
 import { continueMap, type MergedMap, mergeOsdMaps } from "./recover-map.ts";
 
-/** Changes to users assumed after the snapshot. A running gateway then reloads all users. */
+/** Added to the users' revision, so that a gateway that is still running reloads all users. */
 const USER_REVISION_MARGIN = 1_000_000;
-/** Loading a large tree blocks the process, and with it the temporary monitor's only client. */
+/** Long, because loading a large tree blocks the event loop, so the client cannot send pings. */
 const SESSION_TIMEOUT_MS = 600_000;
 
 export interface RecoveryInput {
@@ -117,7 +117,7 @@ export async function recoverCluster(input: RecoveryInput): Promise<RecoveredClu
   };
 }
 
-/** Returns the cluster's ID. */
+/** Returns the cluster's ID. Throws CONFIG_INVALID for a duplicate OSD or mixed clusters. */
 export function checkSameCluster(extracts: readonly OsdExtract[]): string {
   const { cluster, osd: first } = assertDefined(extracts[0], "at least one OSD");
   const uuids = new Set<string>();

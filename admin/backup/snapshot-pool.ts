@@ -42,7 +42,7 @@ const manifest = record({ zxid: u53, mapEpoch: epochCodec, partCount: u32, size:
 export const partLabel = versioned(
   1,
   record({
-    /** Random. Tells the parts of a snapshot from those of the slot's earlier snapshots. */
+    /** A random ID, which distinguishes this snapshot's parts from leftovers in the same slot. */
     id: u53,
     createdMs: u53,
     /** Present in part 0 only. */

@@ -1,8 +1,8 @@
 /**
  * Stores snapshots of the znode tree in a pool, for as long as its controller is the active one.
  *
- * Whether a snapshot is due follows from the newest stored one and the current state, so a failover
- * loses nothing. Failures are reported like those of a gateway's background jobs.
+ * The schedule is derived from the newest stored snapshot, so it survives a controller failover.
+ * Failures are reported like those of a gateway's background jobs.
  */
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { formatTime } from "../../cluster/base/format.ts";

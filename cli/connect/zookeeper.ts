@@ -17,7 +17,7 @@ const SERVER_HELP =
 
 export interface ServerFlags {
   readonly server?: string;
-  readonly dir?: string;
+  readonly dir?: string | undefined;
 }
 
 export function addServerOptions(command: Command): Command {

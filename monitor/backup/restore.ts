@@ -112,7 +112,7 @@ function copyZnode({ znodes, acls }: Tree, id: ZnodeId, to: Tree, sequenceMargin
   for (const field of [VERSION, AVERSION, OP_INDEX, CHILDREN_LOG2]) {
     to.znodes.setInt(copy, field, znodes.int(id, field));
   }
-  // A count of 0 stays, because it keeps a container that never had children from being reaped.
+  // Do not raise a count of 0: an empty container is deleted once its count is positive.
   const created = znodes.int(id, CVERSION);
   const raised = created === 0 ? 0 : Math.min(created + sequenceMargin, MAX_RAISED_SEQUENCE);
   to.znodes.setInt(copy, CVERSION, Math.max(created, raised));

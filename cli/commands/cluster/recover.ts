@@ -1,14 +1,11 @@
 /** `kelp cluster recover`: rebuilds the monitors from the OSDs, or repairs the map's history. */
 
+import { openKeyring } from "../../connect/keyring.ts";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { repairIncrementals } from "../../../admin/backup/map-history.ts";
 import { type OsdExtract, openExtract } from "../../../admin/backup/osd-extract.ts";
-import {
-  checkSameCluster,
-  type RecoveredCluster,
-  recoverCluster,
-} from "../../../admin/backup/recover.ts";
+import { checkSameCluster, recoverCluster } from "../../../admin/backup/recover.ts";
 import { type SnapshotSelection, selectSnapshot } from "../../../admin/backup/select-snapshot.ts";
 import type { Keyring } from "../../../cluster/auth/keyring.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
@@ -17,10 +14,16 @@ import { restoreTree } from "../../../monitor/backup/restore.ts";
 import { decodeSnapshot } from "../../../monitor/backup/snapshot-file.ts";
 import { readZooCfg } from "../../../monitor/daemon/monitor-process.ts";
 import { restoreStore } from "../../../monitor/daemon/store-backup.ts";
-import { type CommandError, EXIT_CODE, errorWithHint, usageError } from "../../args/errors.ts";
+import { storeDirectory } from "../../../osd/daemon/data-directory.ts";
+import {
+  type CommandError,
+  EXIT_CODE,
+  errorWithHint,
+  toUsageError,
+  usageError,
+} from "../../args/errors.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
 import { KEY_FILE_VARIABLE, withCluster } from "../../connect/coordinator.ts";
-import { openKeyring } from "../../connect/keyring.ts";
 import type { MapFlags } from "../../connect/latest-map.ts";
 import {
   countMonitorStores,
@@ -49,10 +52,15 @@ export async function recover(sources: readonly string[], flags: RecoverFlags): 
   if (chroot !== undefined && (chroot === "/" || validatePath(chroot) !== undefined)) {
     throw usageError(`--chroot must be a path such as /storage, got "${chroot}"`);
   }
-  if (flags.repairMap === true) await repairMap(sources, flags);
-  else if (sources.length === 0 && out === undefined) await recoverLocalCluster(flags);
-  else if (sources.length > 0 && out !== undefined) await recoverToFile(sources, out, flags);
-  else throw usageError("give both the OSDs and --out, or neither for a local cluster");
+  if (flags.repairMap === true) return await repairMap(sources, flags);
+  if (out === undefined ? sources.length > 0 : sources.length === 0) {
+    throw usageError("specify both the OSDs and --out, or neither for a local cluster");
+  }
+  try {
+    await (out === undefined ? recoverLocalCluster(flags) : recoverToFile(sources, out, flags));
+  } catch (error) {
+    throw toUsageError(error);
+  }
 }
 
 async function recoverToFile(
@@ -65,13 +73,12 @@ async function recoverToFile(
     throw usageError(`no cluster key specified: use --key-file PATH or set ${KEY_FILE_VARIABLE}`);
   }
   const keyring = await openKeyring(keyFile);
-  const { report, file } = await withExtracts(sources, (extracts) =>
-    rebuild(extracts, keyring, flags),
-  );
+  const { report, file } = await withExtracts(sources, (extracts) => rebuild(extracts, keyring, flags));
   await writeOutputFile(out, file(), (path) => readSnapshotFile(path, keyring));
-  const next =
-    `Run "kelp monitor restore ${out} --config ZOO.CFG" on every monitor's host, then start the ` +
-    "monitors and the OSDs.";
+  const next = [
+    "Run this on every monitor's host, then start the monitors and the OSDs:",
+    `  kelp monitor restore ${out} --config ZOO.CFG`,
+  ];
   await print(flags, { ...report, file: out }, () => formatRecovery(report, next));
 }
 
@@ -94,7 +101,7 @@ async function recoverLocalCluster(flags: RecoverFlags): Promise<void> {
     const keyring = await openKeyring(flags.keyFile ?? keyPath(directory));
     const sources = layout.osds.map(({ id }) => osdDirectory(directory, id));
     const { report, file } = await withExtracts(
-      sources.filter((source) => existsSync(source)),
+      sources.filter((source) => existsSync(storeDirectory(source))),
       (extracts) => rebuild(extracts, keyring, flags),
     );
     const tree = restoreTree(await decodeSnapshot(file(), keyring));
@@ -102,7 +109,7 @@ async function recoverLocalCluster(flags: RecoverFlags): Promise<void> {
     for (const id of monitorIds(layout)) {
       await restoreStore(await readZooCfg(join(directory, `mon.${id}`, "zoo.cfg")), tree);
     }
-    const next = "Start the cluster with kelp up.";
+    const next = ["Start the cluster with kelp up."];
     await print(flags, report, () => formatRecovery(report, next));
   } finally {
     lock.abort();
@@ -113,7 +120,7 @@ async function rebuild(extracts: readonly OsdExtract[], keyring: Keyring, flags:
   if (extracts.length === 0) throw refusal("no OSD could be read", "Check the paths and disks.");
   checkSameCluster(extracts);
   const { snapshot, skipped } = await chooseSnapshot(extracts, keyring, flags);
-  const recovered: RecoveredCluster = await recoverCluster({
+  const recovered = await recoverCluster({
     keyring,
     extracts,
     snapshot,

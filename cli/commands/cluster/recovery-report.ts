@@ -1,4 +1,4 @@
-/** The text that `kelp cluster recover` prints: what was recovered, and what may have been lost. */
+/** Formats the report of `kelp cluster recover`: the recovered state and the possible losses. */
 import type { RecoveryReport } from "../../../admin/backup/recover.ts";
 import type { SkippedSnapshot } from "../../../admin/backup/select-snapshot.ts";
 import { formatQuantity, formatTime } from "../../../cluster/base/format.ts";
@@ -10,7 +10,7 @@ const COLUMNS = 80;
 
 export function formatRecovery(
   report: RecoveryReport & { readonly skipped: readonly SkippedSnapshot[] },
-  nextStep: string,
+  nextSteps: readonly string[],
 ): string[] {
   const { snapshot, osds, missing, foundEpoch, epoch } = report;
   const users = formatQuantity(report.userCount, "user");
@@ -19,7 +19,7 @@ export function formatRecovery(
     ["OSDs", `${osds.length} read, ${missing.length} missing`],
     ["map", `recovered up to epoch ${foundEpoch}; resumes at epoch ${epoch}`],
     ["snapshot", snapshot ? `${formatTime(snapshot.createdMs)} UTC, with ${users}` : "none"],
-    ["zxid", `resumes at ${formatZxid(report.zxid)}`],
+    ["zxid", `resumes above ${formatZxid(report.zxid)}`],
   ]);
   const losses = [
     ...describeTreeLosses(report),
@@ -28,8 +28,9 @@ export function formatRecovery(
     ...describeRisks(report),
   ];
   const lines = ["", "What may have been lost:", ...losses.map((loss) => `- ${loss}`), ""];
-  lines.push(nextStep, "Never start the old monitors again.");
-  return [...fields, ...lines.map((line) => `${wrapHanging(line, COLUMNS)}\n`)];
+  const wrapped = lines.map((line) => wrapHanging(line, COLUMNS));
+  const advice = ["Never start the old monitors again.", ...nextSteps];
+  return [...fields, ...[...wrapped, ...advice].map((line) => `${line}\n`)];
 }
 
 function describeTreeLosses(report: RecoveryReport): string[] {
@@ -63,6 +64,6 @@ export function describeRisks({ missing, stranded }: RecoveryReport): string[] {
   const names = missing.map((osd) => `osd.${osd}`).join(", ");
   const risk =
     `Missing OSDs: ${names}. They may hold a newer map or snapshot, or the only replicas of ` +
-    "recent writes. One that has a newer map cannot rejoin.";
+    "recent writes. An OSD with a newer map cannot rejoin.";
   return [risk, ...risks];
 }

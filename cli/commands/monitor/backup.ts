@@ -1,12 +1,20 @@
 /** `kelp monitor backup` and `restore`: snapshot files of the whole znode tree. */
 
+import { readAdminEscrows } from "../../../monitor/daemon/stored-credentials.ts";
+import { openKeyring } from "../../connect/keyring.ts";
+import type { Keyring } from "../../../cluster/auth/keyring.ts";
 import { createReadStream } from "node:fs";
 import { stat } from "node:fs/promises";
-import type { Command } from "commander";
-import type { Keyring } from "../../../cluster/auth/keyring.ts";
+import { type Command, Option } from "commander";
 import { isClusterError } from "../../../cluster/base/error.ts";
-import { formatBytes, formatQuantity, formatTime } from "../../../cluster/base/format.ts";
-import { PATHS } from "../../../cluster/coordination/paths.ts";
+import {
+  formatBytes,
+  formatCount,
+  formatQuantity,
+  formatTime,
+} from "../../../cluster/base/format.ts";
+import { deriveCoordinatorIdentity } from "../../../cluster/coordination/identity.ts";
+import { parseConnectString } from "../../../cluster/zookeeper/client/connect-string.ts";
 import { BackupDownload } from "../../../monitor/backup/backup-service.ts";
 import type { ByteSource } from "../../../monitor/backup/byte-source.ts";
 import { extractZnodes, restoreTree } from "../../../monitor/backup/restore.ts";
@@ -18,25 +26,34 @@ import {
 import type { ZooCfg } from "../../../monitor/config/zoo-cfg.ts";
 import { readZooCfg } from "../../../monitor/daemon/monitor-process.ts";
 import { readStoppedTree, restoreStore } from "../../../monitor/daemon/store-backup.ts";
-import { readAdminEscrows } from "../../../monitor/daemon/stored-credentials.ts";
-import { lastZxid, type Tree } from "../../../monitor/tree/state.ts";
-import { ROOT } from "../../../monitor/tree/znode.ts";
-import { CommandError, EXIT_CODE, errorWithHint, isSystemError } from "../../args/errors.ts";
+import { lastZxid } from "../../../monitor/tree/state.ts";
+import {
+  CommandError,
+  EXIT_CODE,
+  errorWithHint,
+  isSystemError,
+  usageError,
+} from "../../args/errors.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
+import { parseSize } from "../../args/parsers.ts";
 import { resolveCluster, withSession } from "../../connect/coordinator.ts";
-import { openKeyring } from "../../connect/keyring.ts";
 import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
-import { type OutputFlags, print } from "../../output/output.ts";
+import type { ConnectionFlags } from "../../connect/zookeeper.ts";
+import { print } from "../../output/output.ts";
 import { formatFields } from "../../output/table.ts";
+import { withTransfer } from "../znode/migrate.ts";
+import { parsePath } from "../znode/znode.ts";
+import { findClusterRoots, restoreSubtree } from "./restore-subtree.ts";
 
 interface BackupFlags extends MapFlags {
   readonly out: string;
   readonly config?: string;
 }
 
-interface RestoreFlags extends OutputFlags {
-  readonly config: string;
-  readonly keyFile?: string;
+interface RestoreFlags extends MapFlags, Pick<ConnectionFlags, "auth" | "maxRequestSize"> {
+  readonly path?: string;
+  readonly to?: string;
+  readonly config?: string;
   readonly force?: true;
 }
 
@@ -51,19 +68,30 @@ export function registerMonitorBackup(monitor: Command): void {
     .requiredOption("--out <file>", "snapshot file to write")
     .option("--config <file>", "read the store of the stopped monitor with this zoo.cfg instead")
     .action(backUp);
-  monitor
-    .command("restore")
-    .summary("create a stopped monitor's store from a snapshot")
+  const online = (option: Option): Option => option.conflicts("config");
+  addQueryOptions(monitor.command("restore"))
+    .summary("restore a subtree or a stopped monitor from a snapshot")
     .description(
-      "Create a stopped monitor's store from a snapshot file. Restore the same file on every " +
-        "member, then start them all: they form a new ensemble. Sessions and ephemeral znodes " +
-        "are dropped. An existing store is renamed, not deleted.",
+      "Restore a snapshot file. With --path, replace one subtree on the running monitors, and " +
+        "delete its znodes that the snapshot lacks. With --config, create a stopped monitor's " +
+        "store from the whole snapshot: do this on every member, then start them all to form a " +
+        "new ensemble. An existing store is renamed, not deleted.",
     )
     .argument("<file>", "snapshot file")
-    .requiredOption("--config <file>", "path to zoo.cfg")
-    .option("--key-file <path>", "cluster key file (default: kelp.clusterKeyFile in zoo.cfg)")
-    .option("--force", "restore a cluster map without comparing it with the OSDs' maps")
-    .option("--json", "print the result as JSON")
+    .addOption(online(new Option("--path <path>", "subtree to restore").argParser(parsePath)))
+    .addOption(online(new Option("--to <path>", "restore it to another path").argParser(parsePath)))
+    .addOption(online(new Option("--auth <scheme:credentials...>", "credentials for its ACLs")))
+    .addOption(
+      online(
+        new Option("--max-request-size <size>", "the monitors' jute.maxbuffer, if raised"),
+      ).argParser(parseSize),
+    )
+    .option("--config <file>", "restore the store of the stopped monitor with this zoo.cfg")
+    .addOption(
+      new Option("--force", "restore a store's cluster map without checking the OSDs").conflicts(
+        "path",
+      ),
+    )
     .action(restore);
 }
 
@@ -99,14 +127,43 @@ async function backUp(flags: BackupFlags): Promise<void> {
 }
 
 async function restore(file: string, flags: RestoreFlags): Promise<void> {
-  const cfg = await readZooCfg(flags.config);
+  if (flags.path !== undefined) await restoreOnline(file, flags.path, flags);
+  else if (flags.config !== undefined) await restoreOffline(file, flags.config, flags);
+  else throw usageError("specify --path for running monitors, or --config for a stopped one");
+}
+
+async function restoreOnline(file: string, path: string, flags: RestoreFlags): Promise<void> {
+  const { to = path } = flags;
+  const { coordinator, keyFile } = resolveCluster(flags);
+  const keyring = await openKeyring(keyFile);
+  const { tree, createdMs } = await readSnapshotFile(file, keyring);
+  // The paths in a snapshot are absolute, so the cluster's chroot does not apply.
+  const server = parseConnectString(coordinator).servers.join(",");
+  // This identity passes enforce.auth, and keeps access to the znodes of an interrupted restore.
+  const identity = `digest:${deriveCoordinatorIdentity(key).credentials.reveal()}`;
+  const auth = [identity, ...(flags.auth ?? [])];
+  const counts = await withTransfer({ ...flags, server, flag: "--coordinator", auth }, (transfer) =>
+    restoreSubtree({ ...transfer, tree, path, to, maxRequestSize: flags.maxRequestSize }),
+  );
+  const parts = Object.entries(counts).map(([what, count]) => `${formatCount(count)} ${what}`);
+  await print(flags, { path: to, createdMs, ...counts }, () =>
+    formatFields([
+      ["subtree", to],
+      ["snapshot", `${formatTime(createdMs)} UTC`],
+      ["znodes", parts.join(", ")],
+    ]),
+  );
+}
+
+async function restoreOffline(file: string, config: string, flags: RestoreFlags): Promise<void> {
+  const cfg = await readZooCfg(config);
   const snapshot = await readSnapshotFile(file, await readKey(cfg, flags.keyFile));
-  if (!snapshot.isRecovered && flags.force !== true && hasClusterMap(snapshot.tree)) {
+  if (!snapshot.isRecovered && flags.force !== true && findClusterRoots(snapshot.tree).length > 0) {
     throw errorWithHint(
       EXIT_CODE.rejected,
       `${file} contains a cluster map, which may be older than the OSDs' maps; nothing was changed`,
       `Run kelp cluster recover --snapshot ${file} instead. Use --force only if no OSD has run ` +
-        "since the backup: an OSD that has seen a different map discards its data.",
+        "since the backup: an OSD that has seen a newer map will not start.",
     );
   }
   const tree = restoreTree(snapshot);
@@ -114,32 +171,24 @@ async function restore(file: string, flags: RestoreFlags): Promise<void> {
   const { records: _, ...summary } = tree;
   const result = { store: cfg.storeDir, movedTo, createdMs: snapshot.createdMs, ...summary };
   const sessions = formatQuantity(tree.droppedSessions, "session");
+  const dropped = `${sessions}, ${formatQuantity(tree.droppedEphemerals, "ephemeral znode")}`;
   await print(flags, result, () => [
     ...formatFields([
       ["store", cfg.storeDir],
       ...(movedTo === undefined ? [] : [["old store", movedTo] as const]),
       ["snapshot", `${formatTime(snapshot.createdMs)} UTC`],
       ["restored", `${formatQuantity(tree.znodeCount, "znode")} at zxid ${formatZxid(tree.zxid)}`],
-      ["dropped", `${sessions}, ${formatQuantity(tree.droppedEphemerals, "ephemeral znode")}`],
+      // A recovery has already dropped and reported the clients' sessions.
+      ...(snapshot.isRecovered ? [] : [["dropped", dropped] as const]),
     ]),
     "\nRestore the same file on every other member before you start the monitors.\n",
   ]);
 }
 
-/** Searches the whole tree, because a cluster can live under a chroot. */
-function hasClusterMap({ znodes }: Tree): boolean {
-  const pending = [ROOT];
-  for (let id = pending.pop(); id !== undefined; id = pending.pop()) {
-    if (znodes.pathOf(id).endsWith(PATHS.mapEpoch)) return true;
-    for (const child of znodes.children(id)) pending.push(child);
-  }
-  return false;
-}
-
 async function readKey(cfg: ZooCfg, keyFile = cfg.clusterKeyFile): Promise<Keyring> {
   if (keyFile !== undefined) return await openKeyring(keyFile);
   const message = "no cluster key specified: use --key-file PATH or set kelp.clusterKeyFile";
-  throw new CommandError(EXIT_CODE.usage, message);
+  throw usageError(message);
 }
 
 export async function readSnapshotFile(path: string, keyring: Keyring): Promise<Snapshot> {

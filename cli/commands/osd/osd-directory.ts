@@ -19,7 +19,7 @@ import {
   openLevelStores,
 } from "../../../osd/store/level-object-store.ts";
 import { blobStoreOption } from "../../args/blob-store-option.ts";
-import { CommandError, EXIT_CODE } from "../../args/errors.ts";
+import { CommandError, EXIT_CODE, toUsageError } from "../../args/errors.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
 import { parseOsd } from "../../args/parsers.ts";
 import {
@@ -89,7 +89,9 @@ export function registerOsdDirectory(osd: Command): void {
 
 async function runExtract(flags: ExtractFlags): Promise<void> {
   const { encodeExtract, openExtract } = await import("../../../admin/backup/osd-extract.ts");
-  const extract = await openExtract(flags.dir);
+  const extract = await openExtract(flags.dir).catch((error: unknown) => {
+    throw toUsageError(error);
+  });
   await writeOutputFile(flags.out, encodeExtract(extract)).finally(() => extract.close());
   const { osd, map, parts } = extract;
   const result = { osd, epoch: map?.epoch ?? 0, snapshotParts: parts.length, file: flags.out };

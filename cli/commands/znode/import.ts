@@ -2,7 +2,8 @@
  * Writes a verified export to a server, in four passes over the file:
  *
  * 1. Check that the import can succeed, without changing anything.
- * 2. Create the znodes. A restrictive ACL gets a temporary entry for the importing session.
+ * 2. Create the znodes, and delete obsolete ones. A restrictive ACL gets a temporary entry for the
+ *    importing session.
  * 3. Advance the sequence counters.
  * 4. Remove the temporary ACL entries.
  *
@@ -33,9 +34,16 @@ import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
 import { ignoreError } from "../../../cluster/zookeeper/recipe/retry.ts";
 import { type CommandError, EXIT_CODE, errorWithHint } from "../../args/errors.ts";
 import { sanitize } from "../../output/table.ts";
+import { isMasked } from "./export.ts";
 import type { ExportedZnode, ExportFile } from "./export-file.ts";
 import { formatAcl } from "./format.ts";
-import { retry, SYSTEM_PATH, settleAll, type TransferOptions } from "./transfer.ts";
+import {
+  MAX_BATCH_ZNODES,
+  retry,
+  SYSTEM_PATH,
+  settleAll,
+  type TransferOptions,
+} from "./transfer.ts";
 
 /** Advance sequence counters past the imported children, to their old values, or not at all. */
 export const COUNTER_MODES = ["children", "exact", "none"] as const;
@@ -45,6 +53,8 @@ export interface ImportOptions extends TransferOptions {
   /** The path that the export's root gets. */
   readonly root: string;
   readonly overwrite: boolean;
+  /** Znodes to delete from the server, children before their parents. */
+  readonly obsolete?: readonly string[];
   readonly counters: (typeof COUNTER_MODES)[number];
   /** The server's jute.maxbuffer. */
   readonly maxRequestSize: number;
@@ -82,12 +92,14 @@ export async function importTree(options: ImportOptions): Promise<ImportCounts> 
     for await (const batch of readBatches(options, "importing")) {
       for (const outcome of await writeBatch(options, batch)) counts[outcome] += 1;
     }
+    await deleteObsolete(options);
     if (counterSum > 0) await advanceCounters(options, counterSum);
     if (hasRestrictedAcl) await restoreAcls(options);
     return counts;
   } catch (error) {
     if (!isZooKeeperError(error) && !isClusterError(error)) throw error;
-    const hint = "The import is incomplete. Fix the cause, then repeat it with --overwrite.";
+    const repeat = options.overwrite ? "repeat the command" : "repeat it with --overwrite";
+    const hint = `The import is incomplete. Fix the cause, then ${repeat}.`;
     throw errorWithHint(EXIT_CODE.failure, error.message, hint, error);
   }
 }
@@ -162,6 +174,9 @@ async function checkConflict(options: ImportOptions, znode: ExportedZnode): Prom
     if (existing?.isEphemeral) {
       throw refusal(path, "it exists as an ephemeral znode", "Stop the client that owns it.");
     }
+    if (overwrite && existing?.acl.some(isMasked)) {
+      throw refusal(path, "it exists and its ACL denies ADMIN", "Pass credentials with --auth.");
+    }
     if (overwrite || existing === undefined) return;
     // "/" always exists, so it conflicts only if the import would replace its data or its ACL.
     const isBlank = !existing.data?.byteLength && isOpen(existing.acl);
@@ -225,6 +240,16 @@ async function writeZnode(
 ): Promise<void> {
   if (existing === undefined) await client.create(path, data ?? null, { acl: temporaryAcl(acl) });
   else if (!isSameData(existing.data, data)) await client.setData(path, data ?? null);
+}
+
+async function deleteObsolete({ client, obsolete = [], onProgress }: ImportOptions): Promise<void> {
+  for (let done = 0; done < obsolete.length; done += MAX_BATCH_ZNODES) {
+    const batch = obsolete.slice(done, done + MAX_BATCH_ZNODES);
+    await retry(client, () =>
+      settleAll(batch.map((path) => ignoreError("NONODE", client.delete(path)))),
+    );
+    onProgress("deleting", done + batch.length, obsolete.length);
+  }
 }
 
 async function readExisting(

@@ -1,6 +1,6 @@
 /** The actions of `kelp znode export` and `import`: files, pipes, progress and summaries. */
 import { randomBytes } from "node:crypto";
-import { type FileHandle, open, rm, stat, writeFile } from "node:fs/promises";
+import { type FileHandle, open, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { formatBytes, formatCount, formatQuantity } from "../../../cluster/base/format.ts";
@@ -42,7 +42,7 @@ export async function runExport(root: string, file: string, flags: ExportFlags):
     }
     const header = { root, password: randomBytes(16).toString("hex") };
     const chunks = encodeExport(header, readTree({ ...transfer, root, excluded }, counts));
-    await (file === "-" ? writeToStdout(chunks) : writeToFile(file, chunks));
+    await (file === "-" ? writeToStdout(chunks) : writeOutputFile(file, chunks));
   });
   const { znodes, dataBytes, skippedEphemerals } = counts;
   const text =
@@ -61,14 +61,6 @@ async function writeToStdout(chunks: AsyncIterable<Uint8Array>): Promise<void> {
   await writeOutAsync(process.stdout, trackCompletion());
   if (isComplete) return;
   throw new CommandError(EXIT_CODE.failure, "standard output was closed during the export");
-}
-
-async function writeToFile(file: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
-  const existing = await stat(file).catch(() => undefined);
-  if (existing?.isFile() === false || file.startsWith("/dev/std")) {
-    throw usageError(`${file} is not a regular file; use - to write to standard output`);
-  }
-  await writeOutputFile(file, chunks);
 }
 
 export interface ImportFlags extends ConnectionFlags, OutputFlags {
@@ -123,7 +115,7 @@ async function spool(chunks: AsyncIterable<Uint8Array>): Promise<FileHandle> {
     return handle;
   } catch (error) {
     await handle.close();
-    throw error;
+    throw toFileError(`cannot buffer the input in ${tmpdir()}`, error);
   }
 }
 
@@ -138,7 +130,7 @@ async function* readChunks(handle: FileHandle): AsyncGenerator<Uint8Array> {
 }
 
 /** Runs `body` with a session and a progress bar. */
-function withTransfer<T>(
+export function withTransfer<T>(
   flags: ConnectionFlags,
   body: (transfer: TransferOptions) => Promise<T>,
 ): Promise<T> {

@@ -392,7 +392,7 @@ function readData(text: string | undefined, file: string | undefined): Uint8Arra
   return text === undefined ? undefined : utf8(text);
 }
 
-function parsePath(path: string): string {
+export function parsePath(path: string): string {
   return checkPath(path, false);
 }
 

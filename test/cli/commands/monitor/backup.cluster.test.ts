@@ -1,25 +1,37 @@
 /** Backs up and restores monitors that run in the test process, on real stores. */
 
+import { Keyring } from "../../../../cluster/auth/keyring.ts";
+import { createKeyFile } from "../../../../cluster/auth/key-file.ts";
 import { randomBytes } from "node:crypto";
 import { existsSync } from "node:fs";
 import { mkdir, readdir, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { beforeEach, expect, test } from "vitest";
-import { createKeyFile } from "../../../../cluster/auth/key-file.ts";
-import { Keyring } from "../../../../cluster/auth/keyring.ts";
+import { beforeEach, describe, expect, test } from "vitest";
+import { parseAcl } from "../../../../cli/commands/znode/format.ts";
 import { SILENT_LOG } from "../../../../cluster/base/log.ts";
 import { openCoordinator } from "../../../../cluster/coordination/identity.ts";
 import { DEFAULT_MACHINE } from "../../../../cluster/runtime/machine.ts";
 import { Shutdown } from "../../../../cluster/runtime/shutdown.ts";
+import { OPEN_ACL } from "../../../../cluster/zookeeper/protocol/acl.ts";
+import { sequenceOf } from "../../../../cluster/zookeeper/protocol/path.ts";
+import { ensurePath } from "../../../../cluster/zookeeper/recipe/ensure-path.ts";
 import { BackupDownload, MAX_BACKUPS } from "../../../../monitor/backup/backup-service.ts";
 import { decodeSnapshot } from "../../../../monitor/backup/snapshot-file.ts";
 import { readMonitorConfig, runMonitor } from "../../../../monitor/daemon/monitor-process.ts";
 import { unpackBytes } from "../../../../monitor/tree/znode.ts";
 import { useCleanup } from "../../../support/cleanup.ts";
+import { createZooKeeperClient } from "../../../support/cluster/ensemble.ts";
 import { waitFor } from "../../../support/cluster/wait.ts";
 import { freePorts } from "../../../support/free-ports.ts";
 import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
 import { runInProcess } from "../../kelp-command.ts";
+import {
+  createSampleTree,
+  describeTree,
+  LAST_ITEM,
+  OWNER,
+  SEQUENTIAL,
+} from "../znode/sample-tree.ts";
 
 const directory = useTemporaryDirectory(beforeEach);
 const cleanUp = useCleanup();
@@ -150,6 +162,70 @@ test("a backup is the state at one zxid, however slowly it is read", async () =>
   await Promise.all(downloads.map((download) => download.return(undefined)));
   const reasons = outcomes.flatMap((each) => (each.status === "rejected" ? [each.reason] : []));
   expect(`${reasons[0]}`).toContain("already in progress");
+});
+
+describe("an online restore", () => {
+  async function startWithBackup() {
+    const coordinator = await configure(1);
+    await start(1);
+    const client = createZooKeeperClient(coordinator);
+    cleanUp(() => client.close());
+    await createSampleTree(client, "/app");
+    await ensurePath(client, "/storage/kelp/map/epoch");
+    const location = ["--coordinator", `${coordinator}/storage`, "--key-file", keyFile];
+    await kelp("backup", "--out", file, ...location);
+    const restore = (...args: string[]) => kelp("restore", file, ...location, ...args);
+    return { client, restore, expected: await describeTree(client, "/app") };
+  }
+  const AUTH = ["--auth", `digest:${OWNER}`];
+
+  test("replaces one subtree, with its ACLs", async () => {
+    const { client, restore, expected } = await startWithBackup();
+    for (const name of ["session", "hidden", "empty"]) await client.delete(`/app/${name}`);
+    const changed = await client.setData("/app/private/key", Buffer.from("changed"));
+    await client.setAcl("/app/private", OPEN_ACL);
+    await ensurePath(client, "/app/session/new");
+    await client.create("/application");
+    const { out } = await restore("--path", "/app", "--json", ...AUTH);
+    expect(JSON.parse(out)).toMatchObject({ created: 1, updated: 2, deleted: 2 });
+    expect(await describeTree(client, "/app")).toEqual(expected);
+    expect((await client.exists("/app/private/key"))?.version).toBe(changed.version + 1);
+    expect(await client.exists("/application")).toBeDefined();
+
+    expect((await restore("--path", "/app", "--to", "/a/b")).out).toContain("14 created");
+    expect(await describeTree(client, "/a/b")).toEqual(expected);
+    const { path } = await client.create("/a/b/queue/item-", null, SEQUENTIAL);
+    expect(sequenceOf(path)).toBe(LAST_ITEM + 1);
+  });
+
+  test("refuses clusters, subtrees in use and protected znodes, and changes nothing", async () => {
+    const { client, restore } = await startWithBackup();
+    await ensurePath(client, "/later/kelp/map/epoch");
+    await client.create("/app/dated/new");
+    await client.setAcl("/app/dated", parseAcl("world:anyone:r,auth::cdrwa"));
+    await client.create("/app/dated/new/child");
+    const refusals = {
+      "/": "cluster at /storage/kelp",
+      "/storage": "cluster at /storage/kelp",
+      "/storage/kelp/map": "cluster at /storage/kelp",
+      "/app --to /later": "cluster at /later/kelp",
+      "/app --to /later/kelp/user": "cluster at /later/kelp",
+      "/app --to /zookeeper/app": "belongs to the server",
+      "/zookeeper/quota": "no such persistent znode",
+      "/app/session": "no such persistent znode",
+      "/later": "no such persistent znode",
+      "/app/private": "denies READ",
+      "/app/dated": "denies ADMIN",
+      [`/app/null --to /app/session ${AUTH.join(" ")}`]: "/app/session is an ephemeral znode",
+    };
+    const before = await describeTree(client, "/app");
+    for (const [args, reason] of Object.entries(refusals)) {
+      const outcome = await restore("--path", ...args.split(" "));
+      expect(outcome, args).toMatchObject({ exitCode: 3, err: expect.stringContaining(reason) });
+    }
+    expect((await restore()).err).toContain("specify --path");
+    expect(await describeTree(client, "/app")).toEqual(before);
+  });
 });
 
 test("bad input changes nothing", async () => {
