@@ -4,8 +4,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Command, Option } from "commander";
 import { parseCount, parseMinutes, randomSeed } from "../support/run-options.ts";
+import { startFileTargets } from "./file-targets.ts";
 import { startGatewaySystem } from "./gateway-system.ts";
-import { type Failure, FuzzRun, SESSION_REQUESTS } from "./runner.ts";
+import { startMonitorSystem } from "./monitor-system.ts";
+import { type Failure, FuzzRun, SESSION_REQUESTS, type System } from "./runner.ts";
 
 const PROGRESS_MS = 10_000;
 const PREVIEW_BYTES = 120;
@@ -17,7 +19,7 @@ const {
   session,
   out,
 } = new Command("npm run fuzz --")
-  .description("Sends mutated requests to a gateway. Fails on an exit, a 500, a hang or a stall.")
+  .description("Fuzzes a gateway, a monitor and the readers of backup files.")
   .option("--seed <n>", "random if not given", parseCount)
   .option("--requests <n>", "stop after this many requests", parseCount)
   .option(
@@ -54,12 +56,28 @@ async function printFailure({ reason, suspects }: Failure): Promise<void> {
   }
 }
 
+async function startSystems(onFailure: (reason: string) => void): Promise<System> {
+  const systems: System[] = [];
+  const stop = async (): Promise<void> => {
+    for (const system of systems) await system.stop();
+  };
+  try {
+    for (const start of [startFileTargets, startMonitorSystem, startGatewaySystem]) {
+      systems.push(await start(onFailure));
+    }
+  } catch (error) {
+    await stop();
+    throw error;
+  }
+  return { targets: systems.flatMap(({ targets }) => targets), stop };
+}
+
 const run = new FuzzRun({
   seed,
   firstSession: session ?? 0,
   requests: session === undefined ? (requests ?? Infinity) : SESSION_REQUESTS,
   durationMs: (minutes ?? (requests === undefined ? 1 : Infinity)) * 60_000,
-  start: startGatewaySystem,
+  start: startSystems,
 });
 
 function printProgress(): void {

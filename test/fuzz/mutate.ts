@@ -135,3 +135,25 @@ export function mutateBytes(prng: Prng, bytes: Buffer): Buffer {
     () => mutateLine((line) => line.repeat(randomPick(prng, [0, 2, 200]))),
   );
 }
+
+const INTEGERS = [0, 1, 0x7f, 0xff, 0x1_0000, 0x1f_ffff, 0x7fff_ffff, 0x8000_0000, 0xffff_ffff];
+
+/** Corrupts a binary record. Most results keep their length, so that later fields still decode. */
+export function mutateBinary(prng: Prng, original: Uint8Array): Buffer {
+  const bytes = Buffer.from(original);
+  const at = randomInt(prng, bytes.length + 1);
+  const splice = (removed: number, inserted: Uint8Array) =>
+    Buffer.concat([bytes.subarray(0, at), inserted, bytes.subarray(at + removed)]);
+  const integer = Buffer.alloc(4);
+  integer.writeUInt32BE(randomPick(prng, INTEGERS));
+  return oneOf<Buffer>(
+    prng,
+    () => splice(1, Buffer.of(randomInt(prng, 256))),
+    () => splice(1, Buffer.of((bytes[at] ?? 0) ^ (1 << randomInt(prng, 8)))),
+    () => splice(1, Buffer.of((bytes[at] ?? 0) + randomPick(prng, [-1, 1]))),
+    () => splice(4, integer),
+    () => splice(4, integer.reverse()),
+    () => splice(randomInt(prng, 9), bytes.subarray(at, at + randomInt(prng, 9))),
+    () => bytes.subarray(0, at),
+  );
+}

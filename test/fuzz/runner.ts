@@ -21,6 +21,7 @@ export interface Outcome {
 
 export interface FuzzRequest {
   readonly operation: string;
+  /** A request may build its bytes as late as in `send`. */
   readonly bytes: Uint8Array;
   /** Rejects if the response shows a bug. */
   send(): Promise<Outcome>;
@@ -115,8 +116,9 @@ export class FuzzRun {
     const prng = createPrng((BigInt(seed) << 32n) + BigInt(session));
     // The first sessions go through all targets, so that a short run misses none.
     const target = targets[session] ?? randomPick(prng, targets);
-    for (const { operation, bytes, send } of target.session(prng, session)) {
-      const request = { session, operation, bytes };
+    for (const generated of target.session(prng, session)) {
+      const { operation, send } = generated;
+      const request = { session, operation, bytes: generated.bytes };
       if (recent.push(request) > 2) recent.shift();
       this.sent += 1;
       try {
@@ -125,7 +127,8 @@ export class FuzzRun {
         // The system may have logged the same failure already, without identifying the request.
         if (this.#failure?.suspects.length === 1) return;
         const earlier = this.#failure === undefined ? "" : `${this.#failure.reason}\n`;
-        this.#failure = { reason: `${earlier}${operation}: ${error}`, suspects: [request] };
+        const suspects = [{ ...request, bytes: generated.bytes }];
+        this.#failure = { reason: `${earlier}${operation}: ${error}`, suspects };
       }
       if (--remaining === 0 || this.#isOver()) return;
     }
