@@ -19,6 +19,8 @@ export function whyNotServing(state: ConsensusState, applied: number): string {
   const members = membership.voters;
   switch (memberState) {
     case "empty":
+      if (hasDifferentlyRestoredPeer(state))
+        return 'the members were not restored from the same snapshot; run "kelp monitor restore" on each';
       return `the store is empty; waiting for all members to bootstrap the ensemble${describeMissingPeers(state)}`;
     case "forming":
       return `bootstrapping the ensemble; waiting for the other members${describeMissingPeers(state)}`;
@@ -40,6 +42,15 @@ export function whyNotServing(state: ConsensusState, applied: number): string {
   if (leader === state.self) return "elected leader; waiting for a quorum to confirm";
   if (applied < catchUpSlot) return `catching up with the leader, ${monitorName(leader)}`;
   return `no recent quorum confirmation from the leader, ${monitorName(leader)}`;
+}
+
+function hasDifferentlyRestoredPeer({ peers, promise }: ConsensusState): boolean {
+  return [...peers.values()].some(
+    (peer) =>
+      peer.incarnation !== 0 &&
+      peer.memberState === "empty" &&
+      peer.promise.round !== promise.round,
+  );
 }
 
 /** Lists the voters that have not contacted this process since it started. */

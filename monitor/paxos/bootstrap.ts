@@ -286,7 +286,7 @@ function bootstrapOrRejoin(state: ConsensusState, out: Effects): void {
     setMemberState(state, { memberState: "rejoining", ensembleId }, out);
     return;
   }
-  if (state.self !== bootstrapLeader(state) || !canBootstrapWith(bootstrapPeers(state))) return;
+  if (state.self !== bootstrapLeader(state) || !canBootstrap(state)) return;
   setMemberState(state, { memberState: "forming", ensembleId: state.newEnsembleId }, out);
   finishBootstrap(state, out);
 }
@@ -306,9 +306,15 @@ function bootstrapPeers(state: ConsensusState): PeerInfo[] {
     .map((node) => getPeer(state, node));
 }
 
-function canBootstrapWith(peers: readonly PeerInfo[]): boolean {
+/**
+ * Requires equal rounds, so that either all stores are restored or none is. Empty members could
+ * otherwise form a quorum and overwrite the restored tree (invariant C9).
+ */
+function canBootstrap(state: ConsensusState): boolean {
+  const peers = bootstrapPeers(state);
   return peers.every(
-    ({ knowsOurIncarnation, memberState }) => knowsOurIncarnation && isBootstrapping(memberState),
+    ({ knowsOurIncarnation, memberState, promise }) =>
+      knowsOurIncarnation && isBootstrapping(memberState) && promise.round === state.promise.round,
   );
 }
 
@@ -335,7 +341,7 @@ function finishBootstrap(state: ConsensusState, out: Effects): void {
     for (const node of others) sendHello(state, node, out);
     return;
   }
-  if (!canBootstrapWith(bootstrapPeers(state))) return;
+  if (!canBootstrap(state)) return;
   const then: ConsensusEffect[] = missing.map(({ node, peer }) => ({
     type: "send",
     to: node,

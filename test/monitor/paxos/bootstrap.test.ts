@@ -184,6 +184,13 @@ test("restored members do not join a survivor of the ensemble that they replace"
   expect(cluster.state(1).ensembleId).not.toBe(oldId);
 });
 
+test.each(THREE)("empty members do not bootstrap with restored member %i", (node) => {
+  const cluster = new ScriptedEnsemble(THREE);
+  cluster.state(node).promise = { round: 10_000, node: 0 };
+  run(cluster, 1_000);
+  expect(memberStates(cluster)).toEqual(["empty", "empty", "empty"]);
+});
+
 describe("a member that lost its disk", () => {
   /** Slots 1 to 4 are chosen in round 1, and member 3 has been wiped. */
   function withWipedMember(members: readonly NodeId[] = THREE): ScriptedEnsemble {
