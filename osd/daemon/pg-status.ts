@@ -33,7 +33,7 @@ export function buildPgStat(pg: PrimaryPg): Omit<PgStat, "sequence"> {
     // A PG that is still being created needs no maps from before its current interval.
     lastClean: pg.isCreating ? primary.interval.since : history.lastIntervalClean,
     objects: Math.max(0, counts.objects),
-    bytes: Math.max(0, counts.bytes),
+    bytes: Math.min(Math.max(0, counts.bytes), Number.MAX_SAFE_INTEGER),
     ...redundancy,
     unfound: primary.unfoundCount,
     scrubErrors: primary.scrubScheduler?.errorCount ?? 0,

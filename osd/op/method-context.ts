@@ -9,6 +9,9 @@ import type { ObjectDraft } from "./object-draft.ts";
 import type { OmapRange } from "./omap-draft.ts";
 import { fail } from "./step-failure.ts";
 
+/** A method may derive its omap's size from a client's input, and sums of sizes must not overflow. */
+const MAX_DECLARED_OMAP_BYTES = 2 ** 40;
+
 export interface MethodCall {
   readonly client: PeerName;
   readonly wallMs: number;
@@ -70,7 +73,7 @@ export class DraftContext implements MethodContext {
   }
 
   declareOmapBytes(bytes: number): void {
-    if (this.#beginChange(false)) this.#draft.omap.declareBytes(bytes);
+    if (this.#beginChange(false)) this.#draft.omap.declareBytes(toOmapSize(bytes));
   }
 
   create(): void {
@@ -94,4 +97,8 @@ export class DraftContext implements MethodContext {
     if (shouldCreate) this.#draft.create();
     return this.#draft.exists;
   }
+}
+
+function toOmapSize(bytes: number): number {
+  return bytes > 0 ? Math.min(Math.floor(bytes), MAX_DECLARED_OMAP_BYTES) : 0;
 }

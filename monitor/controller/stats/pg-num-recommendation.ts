@@ -45,7 +45,8 @@ export function recommendPgNum(
     const isRootOverTarget = replicas > osds.size * PGS_PER_OSD;
     for (const { id, pgNum, rawPerStoredByte } of members) {
       const usage = ratio((pools.get(id)?.sums.bytes ?? 0) * rawPerStoredByte, capacity);
-      const idealPgNum = (usage * osds.size * PGS_PER_OSD) / rawPerStoredByte;
+      // Sizes are reported by OSDs, and can exceed the reported capacity by any factor.
+      const idealPgNum = (Math.min(usage, 1) * osds.size * PGS_PER_OSD) / rawPerStoredByte;
       const target = Math.max(nearestPowerOfTwo(idealPgNum), MIN_PG_NUM);
       const exceedsThreshold =
         target > pgNum * THRESHOLD_FACTOR || target < pgNum / THRESHOLD_FACTOR;

@@ -56,6 +56,18 @@ test("writeFull neither copies the payload nor reads the store", async () => {
   expect(planned.type === "change" && planned.payload[0]?.buffer).toBe(payload.buffer);
 });
 
+test.each([
+  [2 ** 53, 2 ** 40],
+  [Number.NaN, 0],
+])("a declared omap size of %d is stored as %d", async (declared, omapBytes) => {
+  const classes = classOf((context) => {
+    context.declareOmapBytes(declared);
+    return from;
+  });
+  const planned = await planFake(EMPTY_OBJECT, [call("change")], { classes });
+  expect(planned).toMatchObject({ change: { omapBytes } });
+});
+
 test("a mutation is a change even if it leaves the object as it was", async () => {
   const classes = classOf(() => from);
   expect(await planFake(undefined, [])).toMatchObject({ type: "read" });
