@@ -169,7 +169,8 @@ export class SnapshotScheduler {
     ];
     log.warn("cannot store a snapshot of the znode tree", { error });
     const data = encode(jobReport, { alerts: [{ code: "SNAPSHOT_STALE", count: 1, details }] });
-    const onFailure = this.#context.fail;
+    // Gateways can write job reports too, so a conflict must not end the controller.
+    const onFailure = (cause: unknown) => log.warn("cannot raise SNAPSHOT_STALE", { error: cause });
     this.#alert ??= new Registration({ client, path: JOB_REPORTS_PATH, name, data, onFailure });
     this.#alert.update(data);
   }

@@ -153,10 +153,9 @@ export class MemberList {
       this.#cache.delete(name);
       this.#reconciler.trigger();
     };
-    const read = await ignoreError(
-      "NONODE",
-      client.getData(childPath(path, name), { watch: changed }),
-    );
+    const reading = client.getData(childPath(path, name), { watch: changed });
+    // A member chooses its own ACL. One that is unreadable is left out and does not end the list.
+    const read = await ignoreError("NOAUTH", ignoreError("NONODE", reading));
     if (read !== undefined) this.#cache.set(name, Uint8Array.from(read.data));
   }
 }

@@ -15,7 +15,7 @@ export function formatAuthor(author: string, from: PeerName): string {
 }
 
 /** Removes control characters, so that the text cannot forge a log line or drive a terminal. */
-function toLogText(text: string, maxLength: number): string {
+export function toLogText(text: string, maxLength: number): string {
   const shortened = text.length <= maxLength ? text : `${text.slice(0, maxLength - 3)}...`;
   return toWellFormed(shortened.replaceAll(/\p{Cc}/gu, ""));
 }

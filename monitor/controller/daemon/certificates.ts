@@ -3,6 +3,7 @@ import type { Timer } from "../../../cluster/base/clock.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { formatTime } from "../../../cluster/base/format.ts";
 import type { PeerName } from "../../../cluster/base/ids.ts";
+import type { Log } from "../../../cluster/base/log.ts";
 import { describePrincipal } from "../../../cluster/base/principal.ts";
 import {
   type CredentialRecord,
@@ -59,6 +60,7 @@ export interface ExpiryWatchOptions {
   readonly client: ZooKeeperClient;
   /** The controller's name. */
   readonly name: PeerName;
+  readonly log: Log;
   readonly fail: (error: unknown) => void;
 }
 
@@ -93,7 +95,7 @@ export class ExpiryWatch {
   }
 
   #check(): void {
-    const { client, name, fail } = this.#options;
+    const { client, name, log } = this.#options;
     this.#timer?.cancel();
     if (this.#records.length > 0) {
       this.#timer = client.clock.after(CHECK_INTERVAL_MS, () => this.#check());
@@ -113,7 +115,9 @@ export class ExpiryWatch {
     const alert = { code: "CERTIFICATE_EXPIRING", count: expiring.length, details } as const;
     const data = encode(jobReport, { alerts: [alert] });
     const report = { path: JOB_REPORTS_PATH, name: `${name}.certificates`, data };
-    this.#alert ??= new Registration({ ...report, client, onFailure: fail });
+    // Gateways can write job reports too, so a conflict must not end the controller.
+    const onFailure = (error: unknown) => log.warn("cannot raise CERTIFICATE_EXPIRING", { error });
+    this.#alert ??= new Registration({ ...report, client, onFailure });
     this.#alert.update(data);
   }
 

@@ -31,6 +31,7 @@ import { ANY_VERSION } from "../../../cluster/zookeeper/protocol/records.ts";
 import { withRetries } from "../../../cluster/zookeeper/recipe/retry.ts";
 import { MemberList } from "../../../cluster/zookeeper/recipe/service-registry.ts";
 import type { ControllerEvent, CoordinatorEffect } from "../core/controller-state.ts";
+import { toLogText } from "../core/log-text.ts";
 import { formatMutes, type Mute, parseMutes } from "../health/mutes.ts";
 import type { Registration } from "../membership/membership.ts";
 
@@ -206,7 +207,10 @@ export class ControllerTerm {
     const { client, log } = this.#options;
     const decodeAlerts = ([gateway, data]: [string, Uint8Array]): readonly JobAlert[] => {
       try {
-        return decode(jobReport, data).alerts;
+        return decode(jobReport, data).alerts.map((alert) => ({
+          ...alert,
+          details: alert.details.map((text) => toLogText(text, MAX_JOB_DETAIL_LENGTH)),
+        }));
       } catch (error) {
         if (!(error instanceof CodecError)) throw error;
         log.warn(`cannot decode the job report of gateway.${gateway}`, { error });
@@ -291,6 +295,8 @@ export class ControllerTerm {
 
 /** Number of recent epochs whose request IDs a new leader loads for deduplication. */
 const HISTORY_EPOCHS = 1_000;
+/** Longer lines of a job report are truncated, so that a health report fits in one message. */
+const MAX_JOB_DETAIL_LENGTH = 512;
 
 function* toSessions(change: RegistrationChange): Generator<[OsdId, Registration | undefined]> {
   const osd = /^\d{1,9}$/.test(change.name) ? osdId(Number(change.name)) : undefined;
