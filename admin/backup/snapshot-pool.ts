@@ -14,6 +14,7 @@ import type { Epoch, PoolId } from "../../cluster/base/ids.ts";
 import type { ObjectOperator } from "../../cluster/client/whole-object.ts";
 import { epochCodec } from "../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { SNAPSHOT_OBJECT_PREFIX } from "../../cluster/map/pool-info.ts";
 import { type ObjectStep, OPERATION_FAILURES } from "../../cluster/message/osd-op.ts";
 import {
   encode,
@@ -28,7 +29,6 @@ import { versioned } from "../../cluster/wire/versioned.ts";
 import type { BackupDownload } from "../../monitor/backup/backup-service.ts";
 import { ByteReader } from "../../monitor/backup/byte-source.ts";
 
-export const SNAPSHOT_OBJECT_PREFIX = ".monitor-snapshot.";
 /** One more than the maximum of `snapshots-kept`, so that a new snapshot replaces nothing. */
 export const SLOT_COUNT = 16;
 export const MAX_PARTS = 256;

@@ -4,7 +4,6 @@
  * steps, and stops and starts the OSD.
  */
 import { setTimeout as delay } from "node:timers/promises";
-import { SNAPSHOT_OBJECT_PREFIX } from "../../admin/backup/snapshot-pool.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
@@ -20,6 +19,7 @@ import { placementOf } from "../../cluster/map/osd-map-placement.ts";
 import { formatPgId, type PgId } from "../../cluster/map/pg-id.ts";
 import { membersOf } from "../../cluster/map/pg-interval.ts";
 import { formatPgState, isInState } from "../../cluster/map/pg-state.ts";
+import { SNAPSHOT_OBJECT_PREFIX } from "../../cluster/map/pool-info.ts";
 import type { PgCommand } from "../../cluster/message/osd-op.ts";
 import type { ClusterStatus } from "../../cluster/message/query.ts";
 import { readIdentity, storeDirectory } from "../../osd/daemon/data-directory.ts";

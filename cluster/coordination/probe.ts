@@ -2,6 +2,7 @@
 import type { Clock } from "../base/clock.ts";
 import { isClusterError } from "../base/error.ts";
 import type { Epoch, PeerName } from "../base/ids.ts";
+import type { Principal } from "../base/principal.ts";
 import type { ControllerMessage } from "../message/controller.ts";
 import { isConnectionRefused, type StreamNetwork } from "../net/stream.ts";
 import type { Transport } from "../net/transport.ts";
@@ -19,7 +20,10 @@ export interface ProbeOptions {
   /** The sender's map epoch. */
   readonly epoch: Epoch;
   /** Called with any response, including one from a process with another nonce. */
-  readonly onResponse?: (response: Extract<ControllerMessage, { type: "probed" }>) => void;
+  readonly onResponse?: (
+    response: Extract<ControllerMessage, { type: "probed" }>,
+    principal: Principal | undefined,
+  ) => void;
   readonly network: StreamNetwork;
   readonly clock: Clock;
   readonly transport: Transport<ControllerMessage>;
@@ -42,9 +46,10 @@ export async function probe({
   transport.route(peer, address);
   try {
     const outgoing = { message: { type: "probe", epoch } } as const;
-    const { message } = await transport.request(peer, outgoing, { timeoutMs: PROBE_TIMEOUT_MS });
+    const options = { timeoutMs: PROBE_TIMEOUT_MS };
+    const { message, principal } = await transport.request(peer, outgoing, options);
     if (message.type !== "probed") return "timeout";
-    onResponse?.(message);
+    onResponse?.(message, principal);
     return message.nonce === nonce ? "ok" : "refused";
   } catch (error) {
     if (!isClusterError(error)) throw error;

@@ -327,9 +327,10 @@ export class OsdMembership {
       address,
       nonce,
       epoch: this.map.epoch,
-      onResponse: (response) => {
+      onResponse: (response, principal) => {
         unreachableMs = response.unreachableMs;
-        this.#subscription.offer(response.records);
+        // Incrementals are not signed, and a forged one could delete a pool (invariant S2).
+        if (principal?.role !== "osd") this.#subscription.offer(response.records);
       },
       network,
       clock,

@@ -5,6 +5,7 @@
  * Receivers reject messages from an old incarnation or interval (invariant O5).
  */
 import { epochCodec } from "../../cluster/map/osd-info.ts";
+import { SNAPSHOT_OBJECT_PREFIX } from "../../cluster/map/pool-info.ts";
 import { objectVersion } from "../../cluster/message/object-version.ts";
 import { CLIENT_MESSAGES } from "../../cluster/message/osd-op.ts";
 import { pgIdCodec } from "../../cluster/message/osd-report.ts";
@@ -227,10 +228,12 @@ const PEER_MESSAGES = {
 export const osdRegistry = createRegistry(
   { ...CLIENT_MESSAGES, ...PEER_MESSAGES },
   // The dispatcher also checks the pool of an object operation, which needs the map.
-  ({ role }, { type }) => {
+  ({ role }, request) => {
+    const { type } = request;
     if (role === "osd") return Object.hasOwn(PEER_MESSAGES, type);
     if (role === "admin") return Object.hasOwn(CLIENT_MESSAGES, type);
-    return type === "operate" || type === "listObjects";
+    if (type === "operate") return !request.object.startsWith(SNAPSHOT_OBJECT_PREFIX);
+    return type === "listObjects";
   },
 );
 export type OsdMessage = MessageOf<typeof osdRegistry>;
