@@ -25,8 +25,9 @@ export const TLS_MODES = ["auto", "always", "off"] as const;
 
 export interface TlsSettings {
   /**
-   * When a holder of the cluster key uses TLS. `auto` means everywhere but on loopback. A
-   * credential always uses TLS, and every port accepts TLS in every mode.
+   * When a holder of the cluster key uses TLS. `auto` means everywhere but on loopback, and also
+   * to dial daemons on loopback once the cluster has issued a credential. A credential always uses
+   * TLS, and every port accepts TLS in every mode.
    */
   readonly mode: (typeof TLS_MODES)[number];
   /** For an external coordinator: no TLS, or the PEM certificates of the CAs that it uses. */
@@ -51,6 +52,8 @@ export class Keyring {
   readonly tls: TlsSettings;
   /** Returns the current revocation list. The owner of the coordinator session sets it. */
   revocations: () => Revocations | undefined = () => undefined;
+  /** Whether the cluster has ever issued a credential. It is set with the revocation list. */
+  hasIssuedCredentials = false;
   #clusterKey: Uint8Array | undefined;
   #file: CredentialFile | undefined;
   #reloadedAtMs = Number.NEGATIVE_INFINITY;
@@ -78,10 +81,6 @@ export class Keyring {
   /** Undefined if the process was given the cluster key. */
   get credential(): Credential | undefined {
     return this.#file?.credential;
-  }
-
-  get credentialPath(): string | undefined {
-    return this.#file?.path;
   }
 
   get hasClusterKey(): boolean {
@@ -162,6 +161,16 @@ export class Keyring {
     } finally {
       this.#reloadedAtMs = performance.now();
     }
+  }
+
+  /** Rewrites the credential file. Returns the reason if a renewal could not be saved. */
+  async checkWritable(): Promise<string | undefined> {
+    if (this.#file === undefined) return undefined;
+    const { path, text } = this.#file;
+    return await replaceKeyFile(path, text, text).then(
+      () => undefined,
+      (error: ClusterError) => error.message,
+    );
   }
 
   /** Uses a renewed certificate, and saves it unless the file now holds another key. */

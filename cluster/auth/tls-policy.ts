@@ -35,6 +35,14 @@ export class ClusterTlsPolicy implements TlsPolicy {
     return tls.mode === "off" || (tls.mode === "auto" && isLoopbackHost(host));
   }
 
+  /**
+   * A daemon with a credential refuses plaintext. A hostile one could also advertise its own port
+   * and relay a plaintext handshake to another daemon, which would give it full access there.
+   */
+  prefersTls(): boolean {
+    return this.#keyring.tls.mode === "auto" && this.#keyring.hasIssuedCredentials;
+  }
+
   async identity(): Promise<TlsIdentity> {
     const own = await this.#keyring.certificate();
     if (expiryOf(own.certificate) < Date.now()) {
@@ -52,7 +60,8 @@ export class ClusterTlsPolicy implements TlsPolicy {
     if (certificate === undefined) return "a certificate from the cluster's CA is required";
     const principal = this.isFromCluster(certificate) ? readPrincipal(certificate) : undefined;
     if (principal === undefined) return "the certificate was not issued by this cluster's CA";
-    if (error === "CERT_HAS_EXPIRED") return describeExpiry(certificate);
+    // OpenSSL does not verify the certificate again when a client resumes a session.
+    if (expiryOf(certificate) < Date.now()) return describeExpiry(certificate);
     if (error === "CERT_NOT_YET_VALID") return "the certificate is not valid yet; check the clocks";
     if (error !== undefined) return `the certificate is invalid (${error})`;
     const revoked = checkRevocation(this.#keyring.revocations(), principal, Date.now());
@@ -103,6 +112,10 @@ export class CoordinatorTlsPolicy extends ClusterTlsPolicy {
 
   override allowsPlaintext(host: string): boolean {
     return this.#isOff || (!this.checksHostName && super.allowsPlaintext(host));
+  }
+
+  override prefersTls(): boolean {
+    return false;
   }
 
   override admit(peer: TlsPeer): TlsSession | string {

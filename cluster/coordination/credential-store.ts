@@ -196,6 +196,7 @@ export class CredentialStore {
 
   /** Rejects every key that was ever issued under this name. Idempotent. */
   async revoke(name: string): Promise<void> {
+    void this.#keyring.clusterKey; // Throws FORBIDDEN, which explains more than NOAUTH.
     await this.#prepareTree();
     await this.#update(name, (stored, revocation) =>
       stored === undefined && revocation?.validKeys.length === 0
@@ -232,8 +233,10 @@ export class CredentialStore {
     const client = this.#client;
     const path = childPath(CREDENTIALS_PATH, name);
     const attempt = async (): Promise<boolean> => {
-      const stored = await readCredential(client, name);
+      // The list is read first, so that its version also guards the record.
+      await client.sync(CREDENTIALS_PATH);
       const { data, stat } = await client.getData(CREDENTIALS_PATH);
+      const stored = await readCredential(client, name);
       const revocations = decodeRevocations(data);
       const change = decide(stored, revocations.get(name));
       if (typeof change === "string") return change === "done";

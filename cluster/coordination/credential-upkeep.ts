@@ -3,8 +3,6 @@
  * renews the certificate.
  */
 import { X509Certificate } from "node:crypto";
-import { access, constants } from "node:fs/promises";
-import { dirname } from "node:path";
 import { expiryOf, renewalTimeOf } from "../auth/certificate.ts";
 import type { Keyring } from "../auth/keyring.ts";
 import { decodeRevocations } from "../auth/revocations.ts";
@@ -53,17 +51,19 @@ export async function loadRevocations(
   }
   const revocations = decodeRevocations(node?.data ?? EMPTY_BYTES);
   keyring.revocations = () => revocations;
+  keyring.hasIssuedCredentials = node !== undefined;
 }
 
-/** Renews the certificate if half of its lifetime has passed. Returns whether it did. */
+/**
+ * Renews the certificate if half of its lifetime has passed. Returns whether it did. If the file
+ * cannot be written, uses the new certificate anyway and then throws CONFIG_INVALID.
+ */
 export async function renewIfDue(session: ControllerAccess): Promise<boolean> {
-  const { credential, credentialPath: path } = session.keyring;
-  if (credential === undefined || path === undefined) return false;
+  const { credential } = session.keyring;
+  if (credential === undefined) return false;
   if (session.client.clock.wallMs() < renewalTimeOf(credential.certificate)) return false;
-  const willSave = await access(dirname(path), constants.W_OK).then(
-    () => true,
-    () => false,
-  );
+  const writeProblem = await session.keyring.checkWritable();
+  const willSave = writeProblem === undefined;
   const response = await withControllerClient(session, (controller) =>
     controller.request({ type: "renewCertificate", willSave }, { timeoutMs: RENEWAL_TIMEOUT_MS }),
   );
@@ -71,6 +71,7 @@ export async function renewIfDue(session: ControllerAccess): Promise<boolean> {
     throw new ClusterError("REMOTE_FAILED", "the controller did not return a certificate");
   }
   await session.keyring.install(new X509Certificate(response.der), { save: willSave });
+  if (!willSave) throw new ClusterError("CONFIG_INVALID", writeProblem);
   return true;
 }
 

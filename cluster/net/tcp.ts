@@ -58,7 +58,7 @@ export const tcpNetwork: StreamNetwork = {
   async connect(address, signal, policy) {
     const { host, port } = parseAddress(address);
     const reader = new SocketReader();
-    if (policy === undefined || policy.allowsPlaintext(host)) {
+    if (policy === undefined || (policy.allowsPlaintext(host) && !policy.prefersTls?.())) {
       const socket = connect({ host, port, noDelay: true, onread: reader });
       socket.pause(); // Resumed by `start`.
       await waitUntilOpen(socket, "connect", { address, signal });

@@ -46,6 +46,8 @@ export interface TlsPeer {
 
 export interface TlsPolicy {
   allowsPlaintext(host: string): boolean;
+  /** Whether to dial with TLS even where `allowsPlaintext` is true. */
+  prefersTls?(): boolean;
   /** Called for each handshake. Rejects with a ClusterError. */
   identity(): Promise<TlsIdentity>;
   /** Whether a server's certificate must name the host that was dialed. */

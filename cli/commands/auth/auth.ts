@@ -152,10 +152,11 @@ async function create(name: string, flags: CreateFlags): Promise<void> {
 async function rotate(name: string, flags: RotateFlags): Promise<void> {
   const { out, grace: graceMs = DEFAULT_GRACE_MS } = flags;
   if (graceMs > MAX_LIFETIME_MS) throw usageError("--grace must be at most 3650d");
-  if (existsSync(out) && (await Keyring.open(out)).credential?.principal.name !== name) {
-    throw usageError(`${out} is not the file of credential "${name}" and will not be overwritten`);
-  }
   await withCluster(flags, async (session) => {
+    if (existsSync(out) && !(await isFileOf(name, out, session))) {
+      const problem = `${out} is not the file of this cluster's credential "${name}"`;
+      throw usageError(`${problem} and will not be overwritten`);
+    }
     const store = new CredentialStore(session);
     const previous = await readCredential(session.client, name);
     if (previous === undefined) throw notFound(name, "List credentials with kelp auth ls.");
@@ -163,13 +164,19 @@ async function rotate(name: string, flags: RotateFlags): Promise<void> {
     const prepared = await store.prepare(name, previous.record, previous);
     await save(store, prepared, { out, graceMs });
     await audit(session, `rotated ${describePrincipal({ ...previous.record, name })}`);
-    const hasGrace = graceMs > 0 && previous.record.escrow === undefined;
+    const until = `${formatTime(Date.now() + graceMs)} UTC`;
+    const isUrgent = graceMs === 0 || previous.record.escrow !== undefined;
     await printIssued(flags, toEntry(name, prepared.record, map), [
-      hasGrace
-        ? `Copy the file over the old one before ${formatTime(Date.now() + graceMs)} UTC.\n`
-        : "Copy the file over the old one now: no new process can use the old key.\n",
+      `Copy the file over the old one${isUrgent ? " now" : ""}.\n`,
+      ...(graceMs > 0 ? [`Daemons accept the old key until ${until}.\n`] : []),
     ]);
   });
+}
+
+async function isFileOf(name: string, path: string, { keyring }: ClusterSession): Promise<boolean> {
+  const { credential } = await Keyring.open(path);
+  const { publicKey } = (await keyring.authority()).certificate;
+  return credential?.principal.name === name && credential.authority.publicKey.equals(publicKey);
 }
 
 async function revoke(name: string, flags: MapFlags & { readonly force?: true }): Promise<void> {
