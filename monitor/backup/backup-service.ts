@@ -36,7 +36,7 @@ export const MAX_BACKUPS = 4;
 const IDLE_TIMEOUT_MS = 120_000;
 const REQUEST_TIMEOUT_MS = 15_000;
 
-const backupRegistry = createRegistry(
+export const backupRegistry = createRegistry(
   {
     /** Index 0 starts a backup that includes every write up to `minZxid`. */
     readBackup: { id: 0x0280, body: messageBody({ index: u32, minZxid: u53 }) },

@@ -1,5 +1,6 @@
 import { ACCESS_MUTANTS } from "./catalog/access.ts";
 import { ADMIN_MUTANTS } from "./catalog/admin.ts";
+import { AUTH_MUTANTS } from "./catalog/auth.ts";
 import { BUCKET_INDEX_MUTANTS } from "./catalog/bucket-index.ts";
 import { CHECKSUMMED_STORE_MUTANTS } from "./catalog/checksummed-store.ts";
 import { COLLECTOR_MUTANTS } from "./catalog/collector.ts";
@@ -21,6 +22,7 @@ import type { Mutant } from "./mutant.ts";
 export const MUTANTS: readonly Mutant[] = [
   ...ACCESS_MUTANTS,
   ...ADMIN_MUTANTS,
+  ...AUTH_MUTANTS,
   ...BUCKET_INDEX_MUTANTS,
   ...COLLECTOR_MUTANTS,
   ...CONTROLLER_MUTANTS,

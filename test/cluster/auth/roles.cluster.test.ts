@@ -1,0 +1,254 @@
+/** What each role can do to running daemons (invariants S2 and S3). */
+import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
+import { assertDefined } from "../../../cluster/base/assert.ts";
+import { epoch, osdId, type PoolId } from "../../../cluster/base/ids.ts";
+import { ROLES, type Role } from "../../../cluster/base/principal.ts";
+import type { ControllerAccess } from "../../../cluster/coordination/client-messenger.ts";
+import { loginOf } from "../../../cluster/coordination/identity.ts";
+import * as paths from "../../../cluster/coordination/paths.ts";
+import { epochRecord } from "../../../cluster/map/epoch-record.ts";
+import { diffMaps, toIncremental } from "../../../cluster/map/incremental.ts";
+import { controllerRegistry } from "../../../cluster/message/controller.ts";
+import { jobReport } from "../../../cluster/message/job-report.ts";
+import { tcpNetwork } from "../../../cluster/net/tcp.ts";
+import { realClock } from "../../../cluster/runtime/real-clock.ts";
+import { encode } from "../../../cluster/wire/codec.ts";
+import { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
+import { Transaction } from "../../../cluster/zookeeper/client/transaction.ts";
+import { PERMS } from "../../../cluster/zookeeper/protocol/acl.ts";
+import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
+import { backupRegistry } from "../../../monitor/backup/backup-service.ts";
+import { monitorRegistry } from "../../../monitor/message/registry.ts";
+import type { RunningOsd } from "../../../osd/daemon/osd-process.ts";
+import { osdRegistry } from "../../../osd/message/peer-messages.ts";
+import { waitFor } from "../../support/cluster/wait.ts";
+import { expectRejection } from "../../support/expect-rejection.ts";
+import { SecureCluster } from "./secure-cluster.ts";
+
+let cluster: SecureCluster;
+let osd: RunningOsd;
+let pools: Record<"own" | "other" | "s3", PoolId>;
+const sessions = {} as Record<Role, ControllerAccess>;
+
+beforeAll(async () => {
+  cluster = await SecureCluster.start();
+  await cluster.issue("osd.0", "osd");
+  osd = await cluster.startOsd("osd.0");
+  pools = {
+    own: await cluster.createPool("own", 1),
+    other: await cluster.createPool("other", 1),
+    s3: await cluster.createPool("gateway.index", 1, "s3"),
+  };
+  for (const role of ROLES) {
+    await cluster.issue(role, role, { pools: role === "client" ? [pools.own] : [] });
+    sessions[role] = await cluster.connect(role);
+  }
+}, 60_000);
+afterEach(() => expect(cluster.failures.splice(0)).toEqual([]));
+afterAll(() => cluster.close(), 60_000);
+
+/** Lists the roles for which `attempt` succeeds. It must fail with `code` for the others. */
+async function rolesThatCan(
+  code: string,
+  attempt: (session: ControllerAccess) => Promise<unknown>,
+) {
+  const allowed: Role[] = [];
+  for (const role of ROLES) {
+    await attempt(sessions[role]).then(
+      () => allowed.push(role),
+      (error: unknown) => expect(error).toMatchObject({ code }),
+    );
+  }
+  return allowed.join(" ");
+}
+
+const EVERYONE = "monitor admin osd gateway client";
+const OWNERS = "monitor admin";
+
+describe("znodes", () => {
+  const OSDS = "monitor admin osd";
+  const GATEWAYS = "monitor admin gateway";
+  /** The readers and the writers of each child of /kelp. */
+  const ACCESS: Record<string, readonly [string, string]> = {
+    agent: [OWNERS, OWNERS],
+    auth: [EVERYONE, OWNERS],
+    cluster: [EVERYONE, OWNERS],
+    config: [EVERYONE, OWNERS],
+    controller: [EVERYONE, OWNERS],
+    dashboard: [GATEWAYS, OWNERS],
+    event: [OWNERS, OWNERS],
+    gateway: [GATEWAYS, GATEWAYS],
+    "gateway-pools": [GATEWAYS, GATEWAYS],
+    gc: [GATEWAYS, GATEWAYS],
+    janitor: [GATEWAYS, GATEWAYS],
+    job: [GATEWAYS, GATEWAYS],
+    map: [EVERYONE, OWNERS],
+    monitor: [OWNERS, OWNERS],
+    mutes: [OWNERS, OWNERS],
+    osd: [OSDS, OSDS],
+    recoveries: [EVERYONE, OWNERS],
+    "sign-in": [OWNERS, OWNERS],
+    user: [GATEWAYS, OWNERS],
+  };
+
+  test("the table covers every child of /kelp", () => {
+    const all = [...Object.values(paths), ...Object.values(paths.PATHS)];
+    const names = all.flatMap((path) => (typeof path === "string" && path.split("/")[2]) || []);
+    expect([...new Set(names)].toSorted()).toEqual(Object.keys(ACCESS));
+  });
+
+  /** The transaction has no effect, so no daemon sees the child. */
+  function createAndDelete(client: ZooKeeperClient, parent: string) {
+    const path = `${parent}/child`;
+    return new Transaction((ops) => client.multi(ops)).create(path).delete(path).commit();
+  }
+
+  test.each(Object.entries(ACCESS))("access to /kelp/%s", async (name, [readers, writers]) => {
+    const path = `/kelp/${name}`;
+    const owner = cluster.owner.client;
+    await ensurePath(owner, path);
+    const { data } = await owner.getData(path);
+    const who = (attempt: (client: ZooKeeperClient) => Promise<unknown>) =>
+      rolesThatCan("NOAUTH", ({ client }) => attempt(client));
+    expect(await who((client) => client.getData(path))).toBe(readers);
+    expect(await who((client) => client.getChildren(path))).toBe(readers);
+    expect(await who((client) => client.setData(path, data))).toBe(writers);
+    expect(await who((client) => createAndDelete(client, path))).toBe(writers);
+    expect(await who((client) => client.setAcl(path, owner.aclFor(path)))).toBe(OWNERS);
+  });
+
+  test("only owners can add to /kelp", async () => {
+    const writers = rolesThatCan("NOAUTH", ({ client }) => createAndDelete(client, "/kelp"));
+    expect(await writers).toBe(OWNERS);
+  });
+
+  test("a role's password is useless without a certificate of that role", async () => {
+    const password = loginOf(sessions.gateway.keyring, "gateway");
+    const machine = { network: tcpNetwork, clock: realClock };
+    const anonymous = new ZooKeeperClient({ ...machine, servers: cluster.coordinator, seed: 1 });
+    await expectRejection(anonymous.addAuth("digest", password), "AUTHFAILED");
+    await anonymous.close();
+    const { client } = await cluster.connect("osd");
+    await expectRejection(client.addAuth("digest", password), "AUTHFAILED");
+    // The failed login ends the session, which the session's upkeep reports.
+    await waitFor("the session has ended", () => cluster.failures.splice(0).length > 0);
+  });
+
+  test("the controller survives unreadable and oversized znodes of a role", async () => {
+    const acl = [{ perms: PERMS.ALL, id: { scheme: "digest", id: "nobody:hash" } }];
+    const { client } = sessions.gateway;
+    await sessions.osd.client.create("/kelp/osd/77", undefined, { acl });
+    await client.create("/kelp/gateway/hidden", undefined, { acl });
+    await client.create("/kelp/job/hidden", undefined, { acl });
+    const details = [`\u001b${"x".repeat(900_000)}`];
+    const report = encode(jobReport, { alerts: [{ code: "GC_FAILED", count: 1, details }] });
+    for (let index = 0; index < 8; index++) await client.create(`/kelp/job/${index}`, report);
+    const check = await waitFor("the reports are in the health checks", async () => {
+      expect(cluster.failures).toEqual([]);
+      const response = await cluster.request({ type: "queryHealth" });
+      const checks = response.type === "health" ? response.health.checks : [];
+      return checks.find(({ code, count }) => code === "GC_FAILED" && count === 8);
+    });
+    expect(check.details[0]).toMatch(/^x{508}\.\.\.$/);
+  });
+});
+
+describe("requests", () => {
+  const from = ({ keyring }: ControllerAccess) => ({ keyring, name: "client.test" });
+  const stat = (pool: PoolId, object: string) =>
+    rolesThatCan("FORBIDDEN", (session) => {
+      const send = cluster.dial(from(session), { ...osd, name: "osd.0" }, osdRegistry);
+      const target = { pg: { pool, seed: 0 }, epoch: cluster.map.epoch, object };
+      const steps = [{ type: "stat" }] as const;
+      return send({ type: "operate", ...target, sequence: 1, oldestInFlight: 1, steps });
+    });
+
+  test.each([
+    ["own", "monitor admin client"],
+    ["other", OWNERS],
+    ["s3", "monitor admin gateway"],
+  ] as const)("the pool %s is open to: %s", async (name, roles) => {
+    const pg = { pool: pools[name], seed: 0 };
+    expect(await stat(pg.pool, "object")).toBe(roles);
+    const listers = await rolesThatCan("FORBIDDEN", (session) => {
+      const send = cluster.dial(from(session), { ...osd, name: "osd.0" }, osdRegistry);
+      return send({ type: "listObjects", pg, epoch: cluster.map.epoch, limit: 1 });
+    });
+    expect(listers).toBe(roles);
+  });
+
+  test("only owners can use the snapshots in a shared pool", async () => {
+    expect(await stat(pools.s3, ".monitor-snapshot.0.0")).toBe(OWNERS);
+    expect(await stat(pools.own, ".monitor-snapshot.0.0")).toBe(OWNERS);
+  });
+
+  test("only owners can ask to delete a pool", async () => {
+    const command = { type: "poolDelete", name: "a", nameAgain: "a", confirm: true } as const;
+    const message = { type: "command", requestId: "1", author: "test", command } as const;
+    const roles = rolesThatCan("FORBIDDEN", (session) => cluster.request(message, session));
+    expect(await roles).toBe(OWNERS);
+  });
+
+  test("only owners can download a snapshot", async () => {
+    const service = { name: "backup.monitor", address: cluster.coordinator };
+    const roles = await rolesThatCan("FORBIDDEN", (session) => {
+      const send = cluster.dial(from(session), service, backupRegistry);
+      return send({ type: "readBackup", index: 0, minZxid: 0 });
+    });
+    expect(roles).toBe(OWNERS);
+  });
+
+  test("an admin cannot take part in Paxos", async () => {
+    const peer = { name: "mon.1", address: cluster.peerAddresses[0] ?? "" };
+    const send = cluster.dial(from(sessions.admin), peer, monitorRegistry);
+    await expectRejection(send({ type: "syncRequest", syncId: 1 }), "FORBIDDEN");
+  });
+
+  test.each(["", "a", "\0:1", "a\0b:1", `${"a".repeat(300)}:1`, "[::]:0", "[.]:1"])(
+    "an OSD survives a request to connect to %j",
+    async (address) => {
+      const port = {
+        name: "osd.0",
+        address: cluster.map.osds.get(osd.osd)?.heartbeatAddress ?? "",
+      };
+      const send = cluster.dial(from(sessions.osd), port, controllerRegistry);
+      const { message } = await send({ type: "connectBack", address, heartbeatAddress: address });
+      expect(message).toMatchObject({ failedPort: expect.any(String) });
+    },
+  );
+});
+
+test("an OSD cannot delete a pool by sharing a forged map incremental", async () => {
+  const forge = (): Uint8Array => {
+    const { map } = osd.daemon;
+    const emptied = { ...map, pools: new Map(), poolSettings: new Map(), creating: new Map() };
+    const { map: next, changes } = assertDefined(diffMaps(map, emptied), "a change");
+    const history = { wallMs: 1, controller: "controller.a", causes: [], requests: [] };
+    const rows = toIncremental(changes);
+    return encode(epochRecord, { ...history, epoch: next.epoch, digest: next.digest, rows });
+  };
+  let forgedCount = 0;
+  const { keyring } = sessions.osd;
+  const rogue = cluster.openMessenger(keyring, "osd.1", controllerRegistry, {
+    handleRequest: async ({ from }) => {
+      if (from === "osd.0") forgedCount += 1;
+      return { message: { type: "probed" as const, nonce: 1, records: [forge()] } };
+    },
+  });
+  const own = await rogue.listen("127.0.0.1:0");
+  const controller = { name: "controller.a", address: cluster.controller.address };
+  const send = cluster.dial({ keyring, name: "osd.1" }, controller, controllerRegistry);
+  const store = { uuid: "rogue", host: "rogue", deviceClass: "", bytes: 0 };
+  await send({ type: "osdCreate", ...store });
+  await send({
+    type: "boot",
+    ...store,
+    ...{ osd: osdId(1), nonce: 1, address: own, heartbeatAddress: own, version: "test" },
+    ...{ epoch: epoch(0), cleanFrom: epoch(0), cleanTo: epoch(0) },
+    ...{ wasWronglyDown: false, failedChecks: [] },
+  });
+  await waitFor("a forged response has been handled", () => {
+    expect(osd.daemon.map.pools.size).toBe(3);
+    return forgedCount >= 2;
+  });
+});
