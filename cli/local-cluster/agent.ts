@@ -12,6 +12,7 @@ import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { type OsdId, osdId } from "../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
 import { agentName } from "../../cluster/coordination/agent-requests.ts";
+import { startKeyringUpkeep } from "../../cluster/coordination/credential-upkeep.ts";
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import { registerDaemon } from "../../cluster/coordination/registration.ts";
 import { emptiestHost, isUsableAsHost, listEmptyHosts } from "../../cluster/map/osd-hosts.ts";
@@ -20,6 +21,7 @@ import {
   createDeferredMessenger,
   type DeferredMessenger,
 } from "../../cluster/runtime/deferred-messenger.ts";
+import { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
 import type { Registration } from "../../cluster/zookeeper/recipe/service-registry.ts";
@@ -69,6 +71,7 @@ export class Agent {
   readonly #messenger: DeferredMessenger<AgentMessage>;
   readonly #registrations = new Map<string, Registration>();
   readonly #closing = new AbortController();
+  readonly #upkeep = new Shutdown(SILENT_LOG);
   #zookeeper: ZooKeeperClient | undefined;
   #layout: Layout;
   #queue: Promise<unknown> = Promise.resolve();
@@ -97,13 +100,18 @@ export class Agent {
 
   /** Registers the agent in ZooKeeper, where `kelp osd` commands look it up. */
   register(zookeeper: ZooKeeperClient): void {
+    const { keyring, fail } = this.#options;
     this.#zookeeper = zookeeper;
+    // Without the revocation list, the agent would refuse every admin credential.
+    const upkeep = { keyring, fail, log: SILENT_LOG, shutdown: this.#upkeep };
+    if (!this.#closing.signal.aborted) startKeyringUpkeep(zookeeper, upkeep).catch(fail);
     for (const { host } of this.#layout.osds) this.#registerHost(host);
     this.#startRepair(zookeeper);
   }
 
   async close(): Promise<void> {
     this.#closing.abort();
+    await this.#upkeep.close();
     await Promise.all([...this.#registrations.values()].map((each) => each.stop()));
     await this.#messenger.messenger.close(0);
   }

@@ -3,9 +3,11 @@ import { X509Certificate } from "node:crypto";
 import { existsSync } from "node:fs";
 import { copyFile, readFile, stat, writeFile } from "node:fs/promises";
 import { buffer } from "node:stream/consumers";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { EXIT_CODE } from "../../../../cli/args/errors.ts";
+import { newLayout } from "../../../../cli/data-directory/layout.ts";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
+import { requestAgent } from "../../../../cluster/coordination/agent-requests.ts";
 import {
   CredentialStore,
   readCredential,
@@ -21,6 +23,8 @@ import {
 } from "../../../cluster/auth/credential-fixture.ts";
 import { SecureCluster } from "../../../cluster/auth/secure-cluster.ts";
 import { expectRejection } from "../../../support/expect-rejection.ts";
+import { freePorts } from "../../../support/free-ports.ts";
+import { startStubAgent } from "../../local-cluster/stub-agent.ts";
 
 let cluster: SecureCluster;
 beforeAll(async () => {
@@ -121,6 +125,23 @@ describe("changes nothing when it refuses", () => {
       expect(await readState()).toEqual(before);
     },
   );
+});
+
+test("an agent accepts an admin credential", async () => {
+  const [port = 0] = await freePorts(1);
+  const layout = newLayout("one", { osds: 1 });
+  const agent = await startStubAgent({
+    directory: cluster.directory,
+    layout: { ...layout, ports: { ...layout.ports, agent: port } },
+    keyring: await cluster.open("key"),
+  });
+  onTestFinished(() => agent.close());
+  agent.register(cluster.owner.client);
+  const { keyring } = await cluster.connect("admin");
+  const endpoint = { keyring, uuid: "one", address: `127.0.0.1:${port}` };
+  expect(await requestAgent(endpoint, { type: "queryAgent" }, 30_000)).toMatchObject({
+    type: "agent",
+  });
 });
 
 test("one of several concurrent changes to a name wins, and other names are kept", async () => {
