@@ -81,7 +81,7 @@ class RelayedNetwork implements StreamNetwork {
       relay.links.push(link);
       upstreams.set(upstream, link);
       client.on("data", (chunk: Buffer) => {
-        const tamper = link.delivered.length > 2 ? relay.tamper : undefined;
+        const tamper = link.delivered.length > 2 && !link.isClosed ? relay.tamper : undefined;
         if (tamper !== undefined) relay.tamper = undefined;
         else link.fromClient.push(chunk);
         upstream.write(tamper?.(chunk, link) ?? chunk);
