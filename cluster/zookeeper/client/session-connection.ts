@@ -30,7 +30,7 @@ import {
   type SessionStatus,
 } from "./session-state.ts";
 
-/** Backoff range between passes over the server list. */
+/** Range of the delay between connection attempts. */
 const MIN_BACKOFF_MS = 50;
 const MAX_BACKOFF_MS = 2000;
 /** A connection that is lost sooner than this counts as a failed attempt. */
@@ -58,12 +58,23 @@ export function dropConnection(
   if (state.closeDeadlineMs !== undefined) endSession(state, "closed", state.lastFailure, effects);
 }
 
-/** The first pass over the servers has no delay. Later passes back off exponentially. */
-function backoffMs({ failureCount, servers, prng }: SessionState): number {
+/**
+ * The first pass over the servers has no delay. Later passes back off exponentially. With an open
+ * session, a pass must stay well within its timeout, because only one server may accept the client.
+ */
+function backoffMs({ failureCount, servers, session, prng }: SessionState): number {
   const round = Math.floor(failureCount / servers.length);
   if (round === 0) return 0;
-  const bound = Math.min(MIN_BACKOFF_MS * 2 ** Math.min(round - 1, 10), MAX_BACKOFF_MS);
-  return randomBetween(prng, bound / 2, bound);
+  const sessionBound =
+    session.id === NO_SESSION
+      ? MAX_BACKOFF_MS
+      : Math.max(MIN_BACKOFF_MS, Math.floor(session.timeoutMs / 3 / servers.length));
+  const bound = Math.min(
+    MIN_BACKOFF_MS * 2 ** Math.min(round - 1, 10),
+    MAX_BACKOFF_MS,
+    sessionBound,
+  );
+  return randomBetween(prng, Math.ceil(bound / 2), bound);
 }
 
 /** Handles the server's report that the session has expired. */

@@ -281,6 +281,24 @@ describe("connection attempts", () => {
     expect(backoffsMs.at(-1)).toBeGreaterThanOrEqual(1000);
   });
 
+  test("reach every server within a third of the session timeout while a session is open", () => {
+    const servers = ["a:1", "b:1", "c:1", "d:1", "e:1"];
+    const session = new ScriptedSession({ servers });
+    session.tickAt(0);
+    session.step({ type: "connected", attempt: 1 });
+    session.receiveConnectResponse();
+    const attemptsAtMs: number[] = [];
+    for (let count = 0; count < 60; count++) {
+      session.step({ type: "disconnected", attempt: session.state.attempt, reason: "no" });
+      const { link } = session.state;
+      if (link.type === "waiting") session.tickAt(link.retryAtMs);
+      attemptsAtMs.push(session.nowMs);
+    }
+    const lastPassMs = session.nowMs - (attemptsAtMs.at(-1 - servers.length) ?? 0);
+    expect(lastPassMs).toBeGreaterThan(0);
+    expect(lastPassMs).toBeLessThanOrEqual(session.state.session.timeoutMs / 3);
+  });
+
   test("reset the backoff after a stable connection, but not after a short-lived one", () => {
     const session = connectedSession();
     session.nowMs = 1000;
