@@ -4,8 +4,10 @@ import { utf8 } from "../../../cluster/base/bytes.ts";
 import { OrderedMap } from "../../../cluster/kv/ordered-map.ts";
 import type { Write } from "../../../cluster/kv/store.ts";
 import { entryWrite, promiseWrite } from "../../../monitor/paxos/keys.ts";
-import { Log } from "../../../monitor/paxos/log.ts";
+import { Log, type LogEntry } from "../../../monitor/paxos/log.ts";
+import { encodeChange } from "../../../monitor/paxos/membership.ts";
 import type { ConsensusMessage } from "../../../monitor/paxos/state.ts";
+import { initialMembership } from "../../monitor/paxos/builders.ts";
 import { applyWrite } from "../engine/disk-image.ts";
 import { AcceptorDisk } from "./acceptor-disk.ts";
 import { LEDGER_FORMAT } from "./ledger.ts";
@@ -55,6 +57,31 @@ class History {
     return this;
   }
 
+  /** Members 2 and 3 choose a change of voters in slot 1 and round 2, which deposes member 1. */
+  chooseChange(): this {
+    const membership = { ...initialMembership([1, 3]), slot: 1 };
+    const value = encodeChange({ membership, batch: utf8("b") });
+    this.prepare(2, 2).promise(3, 2, 2).proposeAt(2, 1, { round: 2, value });
+    for (const node of [1, 2, 3]) this.#sync(node, entryWrite(1, { round: 2, value }));
+    this.checker.applying(2, 1, value);
+    return this;
+  }
+
+  proposeAt(from: number, slot: number, { round, value }: LogEntry): this {
+    const sizes = [value.byteLength];
+    const message = { type: "accept", round, prevSlot: slot - 1, commit: 0, sizes } as const;
+    this.checker.sent({ from, to: 0, message, payload: value });
+    return this;
+  }
+
+  /** Member 1 proposes slot 2 in round 1, and applies it once all members have synced it. */
+  commitSecondSlot(): void {
+    const entry = { round: 1, value: utf8("c") };
+    this.proposeAt(1, 2, entry);
+    for (const node of [1, 2, 3]) this.#sync(node, entryWrite(2, entry));
+    this.checker.applying(1, 2, entry.value);
+  }
+
   restartWithEmptyLog(node: number, round: number): void {
     this.checker.restarted(node, { promise: { round, node: 1 }, log: new Log(1) });
   }
@@ -87,6 +114,10 @@ test.each<Case>([
     (h) => h.stageDuel().promise(3, 1, 3).propose(1, 3, "a"),
   ],
   [
+    "a deposed leader's proposal beyond a later round's change",
+    (h) => h.chooseChange().proposeAt(1, 2, { round: 1, value: utf8("c") }),
+  ],
+  [
     "an empty restart after a disk replacement",
     (h) => {
       h.checker.diskReplaced(2);
@@ -111,6 +142,11 @@ test.each<Case>([
   ["is not the highest round's", (h) => h.stageDuel().propose(1, 3, "a")],
   ["without a durable majority", (h) => h.apply(1, "a")],
   ["applied a second value", (h) => h.store(2, 1, "a").apply(1, "a").apply(3, "b")],
+  [
+    "follows a membership change",
+    (h) => h.chooseChange().proposeAt(2, 2, { round: 2, value: utf8("c") }),
+  ],
+  ["committed slot 2 without a durable majority", (h) => h.chooseChange().commitSecondSlot()],
   ["lost its promise", (h) => h.restartWithEmptyLog(2, 0)],
   [
     "lost acknowledged slot 1",

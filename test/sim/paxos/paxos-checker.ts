@@ -136,6 +136,8 @@ export class PaxosChecker implements MessageObserver {
   #checkPrepare({ from, message: { round, commit } }: Envelope<"prepare">): void {
     this.#checkVote({ from, to: from }, round);
     const { elections, disk } = this.#member(from);
+    // The voters that a recovered change adds get their prepares after the first promises.
+    if (elections.has(round)) return;
     elections.set(round, {
       baseSlot: commit,
       promises: new Map([[from, disk.entriesAfter(commit)]]),
@@ -245,13 +247,10 @@ export class PaxosChecker implements MessageObserver {
     { round, value }: LogEntry,
   ): string | undefined {
     if (slot <= term.baseSlot) return undefined;
-    // A deposed leader cannot know of a change that a later round chose. Its proposals cannot be
-    // chosen, which `applying` checks.
-    const hasPassedChange = this.changes.some(
-      (each) =>
-        each.slot > term.baseSlot &&
-        each.slot < slot &&
-        (this.#committed.get(each.slot)?.round ?? 0) <= round,
+    // A deposed leader cannot know of a change that a later round chose. `#isChosen` never counts
+    // its proposals beyond that change.
+    const hasPassedChange = this.#changesBefore(term, slot).some(
+      (each) => (this.#committed.get(each.slot)?.round ?? 0) <= round,
     );
     if (slot > term.changeSlot || hasPassedChange) return "follows a membership change";
     const change = decodeChange(value)?.membership;
@@ -264,6 +263,11 @@ export class PaxosChecker implements MessageObserver {
     if (!isRecovered || isMajority(change.voters, (voter) => term.promises.has(voter)))
       return undefined;
     return "is a recovered change, without promises from the new voters";
+  }
+
+  /** The committed changes between the start of the term and `slot`. */
+  #changesBefore({ baseSlot }: LeaderTerm, slot: number): Membership[] {
+    return this.changes.filter((each) => each.slot > baseSlot && each.slot < slot);
   }
 
   #proposalProblem(term: LeaderTerm, slot: number, { round, value }: LogEntry): string | undefined {
@@ -299,14 +303,13 @@ export class PaxosChecker implements MessageObserver {
   /**
    * Whether a majority has synced this proposal. An acknowledgement was checked against the disk
    * when it was sent, so it still counts after a later round overwrites the entry. A membership
-   * change also needs a majority of the new voters.
+   * change also needs a majority of the new voters, and no round chooses a slot beyond a change.
    */
   #isChosen(slot: number, proposal: LogEntry): boolean {
     if (!this.#wasProposed(slot, proposal)) return false;
-    const { acknowledgedTo } = assertDefined(
-      this.#terms.get(proposal.round),
-      "the proposal's term",
-    );
+    const term = assertDefined(this.#terms.get(proposal.round), "the proposal's term");
+    if (this.#changesBefore(term, slot).length > 0) return false;
+    const { acknowledgedTo } = term;
     const hasSynced = (node: NodeId): boolean =>
       (acknowledgedTo.get(node) ?? 0) >= slot ||
       this.#member(node).disk.entry(slot)?.round === proposal.round;
