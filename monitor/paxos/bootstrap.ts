@@ -24,7 +24,7 @@
  * last log slot. Every quorum that included the lost disk also includes another member, and a
  * candidate promises a round to itself before it sends prepares, so the maxima of these reports
  * bound what was forgotten. The member learns all chosen values up to that slot, promises that
- * round, and becomes an acceptor.
+ * round to itself, and becomes an acceptor.
  *
  * Reports from a majority would bound the slot but not the round, which may be known only to its
  * candidate. Hence all members must report. The exception is a member that is itself rejoining: it
@@ -35,6 +35,11 @@
  * starts over with the new voters. A non-voter, such as a monitor that is about to be added, takes
  * the same path but needs reports from only a majority. They cover every chosen change, so they
  * prove that its id is not a voter's, and a dead voter does not block its own replacement.
+ *
+ * Two rules cover the candidates that are not polled. A removed candidate needs the promise of a
+ * current voter that has not applied the removal, so only reports sent after applying it count. A
+ * candidate asks a non-voter only once a majority of the voters has promised (see election.ts), so
+ * any majority's reports include that round.
  *
  * Incarnations. All of this depends on knowing each member's current incarnation, so a delayed
  * message from an old incarnation must never replace a newer one. A hello with an unfamiliar
@@ -159,8 +164,8 @@ function learnMembership(
     if (theirs.slot > ours.slot && state.leader === undefined) fetchFrom(state, from, nowMs, out);
     return;
   }
-  const isNews = theirs.slot > ours.slot || contradicts(theirs, ours);
-  if (state.memberState !== "rejoining" || !isNews) return;
+  const shouldAdopt = theirs.slot > ours.slot || contradicts(theirs, ours);
+  if (state.memberState !== "rejoining" || !shouldAdopt) return;
   const { observers } = theirs.version === 0 ? ours : theirs;
   setMembership(state, { ...theirs, observers }, nowMs, out);
 }
@@ -356,12 +361,15 @@ function rejoin(state: ConsensusState, nowMs: number, out: Effects): void {
   const peers = otherVoters(state).map((node) => getPeer(state, node));
   const hasReported = (peer: PeerInfo, memberState: MemberState): boolean =>
     peer.knowsOurIncarnation && peer.memberState === memberState && peer.ensembleId === ensembleId;
-  const acceptors = peers.filter((peer) => hasReported(peer, "acceptor"));
+  // An acceptor that has not applied the latest change may still promise a removed candidate.
+  const isCurrentAcceptor = (peer: PeerInfo): boolean =>
+    hasReported(peer, "acceptor") && peer.commit >= state.membership.slot;
+  const acceptors = peers.filter(isCurrentAcceptor);
   if (acceptors.length < majorityOf(state.membership)) return;
   // A peer that also lost its disk has nothing to report, and the promises and prepares of its old
   // incarnation no longer count.
   const haveAllReported = peers.every(
-    (peer) => hasReported(peer, "acceptor") || hasReported(peer, "rejoining"),
+    (peer) => isCurrentAcceptor(peer) || hasReported(peer, "rejoining"),
   );
   if (!haveAllReported && isVoter(state, state.self)) return;
   state.rejoinTarget ??= {
@@ -381,8 +389,9 @@ function rejoin(state: ConsensusState, nowMs: number, out: Effects): void {
   if (state.snapshotSlot < state.membership.slot) return;
   const writes: Write[] = [];
   if (promise.round > state.promise.round) {
-    state.promise = promise;
-    writes.push(promiseWrite(promise));
+    // The lost disk may have promised this round to any candidate, so no candidate gets it again.
+    state.promise = { round: promise.round, node: state.self };
+    writes.push(promiseWrite(state.promise));
   }
   setMemberState(state, { memberState: "acceptor", ensembleId }, out, writes);
   for (const node of state.others) sendHello(state, node, out);

@@ -190,8 +190,7 @@ function maybePrepare(state: ConsensusState, nowMs: number, out: Effects): void 
 
 /**
  * Starts phase 1. Prepares are sent only after the candidate's own promise is durable, so that it
- * cannot reuse the round after a restart and confuse the responses. Non-voters are asked too, in
- * case the promises reveal a change that makes them voters.
+ * cannot reuse the round after a restart and confuse the responses.
  */
 function prepare(state: ConsensusState, nowMs: number, out: Effects): void {
   const round = nextRound(state);
@@ -205,13 +204,18 @@ function prepare(state: ConsensusState, nowMs: number, out: Effects): void {
     promises: new Map(),
   };
   state.leader = undefined;
-  const then: ConsensusEffect[] = state.others.map((to) => ({
-    type: "send",
-    to,
-    message: { type: "prepare", round, incarnation: state.incarnation, commit: preparedCommit },
-  }));
+  const message = prepareMessage(state, state.role);
+  const voters = state.others.filter((node) => isVoter(state, node));
+  const then: ConsensusEffect[] = voters.map((to) => ({ type: "send", to, message }));
   then.push({ type: "durable", round, upTo: state.log.last });
   out.push({ type: "persist", writes: [promiseWrite(state.promise)], then });
+}
+
+function prepareMessage(
+  { incarnation }: ConsensusState,
+  { round, preparedCommit }: CandidateRole,
+): MessageOf<"prepare"> {
+  return { type: "prepare", round, incarnation, commit: preparedCommit };
 }
 
 /** Counts a promise. The candidate's own needs no `entries`: they are read from its log. */
@@ -230,7 +234,15 @@ export function recordPromise(
   const accepted = [ownEntries, ...role.promises.values()];
   const values = selectHighestRoundValues(accepted);
   const change = findPendingChange(state, values);
-  if (!isQuorum(state, role.promises, change)) return;
+  if (!isQuorum(state, role.promises, change)) {
+    // Non-voters are asked only now. One that loses its disk rejoins with reports from a majority of
+    // the voters, which must already have promised this round (invariant M1).
+    for (const node of state.others) {
+      const isJoining = change?.voters.includes(node) && !isVoter(state, node);
+      if (isJoining && !role.promises.has(node)) send(out, node, prepareMessage(state, role));
+    }
+    return;
+  }
   // Later slots belong to the new voters, whose accepted values these promises may not include.
   if (change !== undefined) values.length = change.slot - commit;
   const { round, preparedAtMs } = role;

@@ -129,7 +129,7 @@ export function proposeChange(
   role.change = membership;
 }
 
-/** Whether the leader could count on this monitor's vote without a noticeable wait. */
+/** Whether a monitor is a responsive acceptor whose log is close to the leader's commit index. */
 export function isCaughtUp(state: ConsensusState, node: NodeId, nowMs: number): boolean {
   const { role, commit } = state;
   if (node === state.self) return true;

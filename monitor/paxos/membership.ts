@@ -18,7 +18,8 @@
  * Acceptors need not know the membership, because only candidates and leaders count votes. Any
  * monitor of the ensemble may therefore follow the log without being a voter. An observer is a
  * non-voter that the membership lists. A guest is one that it does not list: a monitor that is
- * about to be added, one that was removed, or a voter that this monitor has yet to learn of.
+ * about to be added, one that was removed, or a voter added by a change that this monitor has not
+ * applied yet.
  */
 import { concatBytes } from "../../cluster/base/bytes.ts";
 import { bytes, decode, encode, record } from "../../cluster/wire/codec.ts";
@@ -36,7 +37,7 @@ import {
   newProgress,
 } from "./state.ts";
 
-/** Maximum guests at a time. Hellos from further monitors are ignored. */
+/** Maximum guests per monitor. Hellos from further monitors are ignored. */
 export const MAX_GUESTS = 16;
 /** A guest is forgotten after it has been silent for this long. */
 export const GUEST_TIMEOUT_MS = 10_000;
@@ -77,7 +78,7 @@ export function setMembership(
 ): void {
   const { voters, observers } = membership;
   state.membership = membership;
-  // The target came from the reports of the old voters, who may not know the latest round.
+  // The rejoin target came from the old voters, which may not know the latest round.
   state.rejoinTarget = undefined;
   if (state.role.type === "preCandidate") becomeFollower(state, nowMs);
   for (const node of [...voters, ...observers]) addPeer(state, node, nowMs);
@@ -133,7 +134,7 @@ export function encodeChange(change: MembershipChange): Uint8Array {
   return concatBytes(CHANGE_MARKER, encode(changeCodec, change));
 }
 
-/** Returns undefined for any other value, which is then left to the state machine to judge. */
+/** Returns undefined if the value is not a well-formed membership change. */
 export function decodeChange(value: Uint8Array): MembershipChange | undefined {
   if (!CHANGE_MARKER.every((byte, index) => value[index] === byte)) return undefined;
   try {

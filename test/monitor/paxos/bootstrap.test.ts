@@ -209,8 +209,25 @@ describe("a member that lost its disk", () => {
     const state = cluster.state(3);
     expect(state.memberState).toBe("acceptor");
     expect(state.commit).toBeGreaterThanOrEqual(4);
-    expect(state.promise).toEqual(cluster.state(1).promise);
+    expect(state.promise.round).toBe(cluster.state(1).promise.round);
     expect(cluster.logOf(3).slice(0, 4)).toEqual(cluster.logOf(1).slice(0, 4));
+  });
+
+  test("does not promise the restored round to a second candidate", () => {
+    const cluster = ScriptedEnsemble.formed(THREE);
+    cluster.nominate(1, 3);
+    cluster.nominate(2, 3);
+    cluster.deliver({ type: "prepare", from: 2, to: 3 });
+    cluster.sync(3);
+    const delayed = [...cluster.lose({ type: "promise" }), ...cluster.lose({ from: 1, to: 3 })];
+    cluster.wipeAndRejoin(3, [1, 2]);
+    expect(memberStates(cluster)).toEqual(["acceptor", "acceptor", "acceptor"]);
+    for (const envelope of delayed) cluster.deliverMessage(envelope);
+    cluster.exchange(1, 3);
+    expect([1, 2].map((node) => cluster.state(node).role)).toMatchObject([
+      { type: "candidate", round: 1 },
+      { type: "leader", round: 1 },
+    ]);
   });
 
   test("is still rejoining after a restart", () => {

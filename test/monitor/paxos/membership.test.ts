@@ -119,6 +119,56 @@ describe("a candidate that recovers a change", () => {
   });
 });
 
+describe("a removed, lagging candidate does not share a round with the new leader", () => {
+  /** Member 1 has the change chosen with the votes of 2 and 4, and tells no other member. */
+  function chooseUnannounced(cluster: ScriptedEnsemble, voters: readonly number[]): void {
+    cluster.proposeChange(1, voters);
+    for (const node of [1, 2, 4]) {
+      cluster.deliver({ type: "accept", from: 1, to: node });
+      cluster.sync(node);
+    }
+    cluster.deliver({ type: "accepted", to: 1 });
+    cluster.sync(1);
+    cluster.lose({ type: "accept", from: 1 });
+    expect(cluster.state(1).membership.voters).toEqual(voters);
+  }
+
+  test("after a voter that promised it the round is wiped", () => {
+    const cluster = withGuests();
+    chooseUnannounced(cluster, [1, 2, 4]);
+    cluster.lose({ from: 1 });
+    for (let attempt = 0; attempt < 2; attempt++) {
+      cluster.nominate(3, 2);
+      cluster.exchange(3, 2);
+    }
+    // Member 4 has not applied the change, so it may still promise member 3 after it has reported.
+    cluster.wipeAndRejoin(2, [1, 4]);
+    cluster.advanceClock(1_300);
+    cluster.tick(1);
+    cluster.exchange(1, 2);
+    cluster.exchange(3, 4);
+    expect(leaders(cluster)).toEqual([3]);
+    cluster.heartbeats(30);
+    expect(cluster.state(2).memberState).toBe("acceptor");
+  });
+
+  test("after a non-voter is wiped and then added", () => {
+    const cluster = withGuests();
+    cluster.nominate(3, 2);
+    cluster.exchange(3, 4);
+    cluster.wipeAndRejoin(4, [1, 2]);
+    expect(cluster.state(4).memberState).toBe("acceptor");
+    cluster.step(1, { type: "linkChanged", node: 4, isUp: true });
+    chooseUnannounced(cluster, [1, 4, 5]);
+    cluster.lose({ type: "prepare", from: 1, to: 5 });
+    cluster.exchange(1, 4);
+    expect(leaders(cluster)).toEqual([1]);
+    // With a promise from the lost disk of member 4, these two would elect member 3.
+    for (const node of [2, 5]) cluster.exchange(3, node);
+    expect(leaders(cluster)).toEqual([1]);
+  });
+});
+
 describe("a removed member", () => {
   test("never runs for election", () => {
     const cluster = withGuests();

@@ -36,6 +36,8 @@ import {
   type ConsensusMessage,
   type ConsensusState,
   createConsensus,
+  HELLO_INTERVAL_MS,
+  isAcceptor,
   type NodeId,
   type RecoveredConsensus,
 } from "../../../monitor/paxos/state.ts";
@@ -195,6 +197,36 @@ export class ScriptedEnsemble {
       this.deliverMessage(next);
     }
     throw new Error("the ensemble did not become idle");
+  }
+
+  /** Syncs two members and delivers the messages between them until none is left. */
+  exchange(left: NodeId, right: NodeId): void {
+    for (let count = 1; count > 0; ) {
+      this.sync(left);
+      this.sync(right);
+      count = this.deliver({ from: left, to: right }) + this.deliver({ from: right, to: left });
+    }
+  }
+
+  /** Makes this member a candidate with the pre-vote of `voter`. Its prepares stay in flight. */
+  nominate(node: NodeId, voter: NodeId): void {
+    this.advanceClock(1_300);
+    this.tick(node);
+    this.deliver({ type: "preVote", from: node, to: voter });
+    this.deliver({ type: "preVoteReply", from: voter, to: node });
+    this.lose({ type: "preVote", from: node });
+    this.sync(node);
+    assert(this.state(node).role.type === "candidate", `member ${node} is not a candidate`);
+  }
+
+  /** Wipes a member and lets it try to rejoin through `peers` alone. */
+  wipeAndRejoin(node: NodeId, peers: readonly NodeId[]): void {
+    this.wipe(node);
+    for (let attempt = 0; attempt < 3 && !isAcceptor(this.state(node)); attempt++) {
+      this.advanceClock(HELLO_INTERVAL_MS);
+      this.tick(node);
+      for (const peer of peers) this.exchange(node, peer);
+    }
   }
 
   /** Signals a new connection between every pair of members. */

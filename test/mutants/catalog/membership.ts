@@ -61,6 +61,22 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
     killedBy: { test: RULES, title: "a wiped voter waits" },
   },
   {
+    name: "membership/rejoins-through-lagging-voter",
+    invariant: "A rejoining member counts only voters that have applied the last change (M1).",
+    file: "monitor/paxos/bootstrap.ts",
+    find: " && peer.commit >= state.membership.slot",
+    replace: "",
+    killedBy: { test: RULES, title: "after a voter that promised it the round is wiped" },
+  },
+  {
+    name: "membership/prepares-non-voters-first",
+    invariant: "A candidate asks a non-voter only after a majority of the voters promised (M1).",
+    file: "monitor/paxos/election.ts",
+    find: "const voters = state.others.filter((node) => isVoter(state, node));",
+    replace: "const voters = state.others;",
+    killedBy: { test: RULES, title: "after a non-voter is wiped and then added" },
+  },
+  {
     name: "membership/snapshot-without-membership",
     invariant: "A snapshot carries the membership (M10).",
     file: "monitor/replica/snapshot-transfer.ts",

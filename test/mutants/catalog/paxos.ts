@@ -70,6 +70,14 @@ export const PAXOS_MUTANTS: readonly Mutant[] = [
     },
   },
   {
+    name: "paxos/rejoin-promises-round-again",
+    invariant: "A member that lost its disk promises the restored round to no candidate (M1, M2).",
+    file: "monitor/paxos/bootstrap.ts",
+    find: "{ round: promise.round, node: state.self }",
+    replace: "promise",
+    killedBy: { test: "test/monitor/paxos/bootstrap.test.ts", title: "to a second candidate" },
+  },
+  {
     name: "paxos/leader-adopts-later-commit",
     invariant: "A leader's commit index advances only over its own proposals.",
     file: "monitor/paxos/learner.ts",
