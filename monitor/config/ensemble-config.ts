@@ -85,7 +85,7 @@ export function parseServerLine(line: string): ServerLine | EditProblem {
 function findProblem(servers: readonly ServerLine[]): string | undefined {
   if (servers.length > MAX_SERVERS)
     return `${servers.length} servers exceed the limit of ${MAX_SERVERS}`;
-  if (idsWithRole(servers, "participant").length === 0) return "no participant would remain";
+  if (idsWithRole(servers, "participant").length === 0) return "cannot remove the last participant";
   const owners = new Map<string, number>();
   for (const server of servers) {
     const { id, addresses, client } = server;
@@ -94,7 +94,7 @@ function findProblem(servers: readonly ServerLine[]): string | undefined {
       peerHosts.find((host) => !isValidHost(host) || isWildcardHost(host)) ??
       (client === undefined || isValidHost(client.host) ? undefined : client.host);
     if (invalidHost !== undefined)
-      return `server.${id} has the host "${invalidHost}", which others cannot connect to`;
+      return `server.${id} has the invalid host "${invalidHost}"; use its name or IP address`;
     const used = [peerAddressOf(server)];
     if (client !== undefined) {
       const host = isWildcardHost(client.host) ? peerHosts[0] : client.host;
@@ -102,7 +102,7 @@ function findProblem(servers: readonly ServerLine[]): string | undefined {
     }
     for (const address of used) {
       const owner = owners.get(address);
-      if (owner !== undefined) return `server.${id} uses ${address}, as does server.${owner}`;
+      if (owner !== undefined) return `server.${owner} and server.${id} both use ${address}`;
       owners.set(address, id);
     }
   }

@@ -36,12 +36,12 @@ interface Refusal {
   readonly reason: string;
 }
 
-/** Holders of the cluster key can act as monitors anyway, so they need no further permission. */
+/** A client with the cluster key could impersonate a monitor, so it needs no further permission. */
 export function mayReconfigure(state: MonitorState, { identities }: EntryOf<"request">): boolean {
   return state.reconfig.isEnabled || isClusterClient(state.settings, identities);
 }
 
-/** The servers of the ensemble. They come from zoo.cfg until the first change. */
+/** Returns the servers of the ensemble, which come from zoo.cfg until the first change. */
 export function currentServers(
   { version, config }: Membership,
   configured: readonly ServerLine[],
@@ -50,7 +50,7 @@ export function currentServers(
 }
 
 export function decideReconfig(state: MonitorState, entry: EntryOf<"request">): Decision<Entry> {
-  // The tree rejects such an entry before it looks at the opcode.
+  // The tree rejects an out-of-sequence entry before it looks at the opcode.
   if (!isNextOfSession(state.stateMachine.tree, entry)) return { entry };
   const withResult = (result: ReconfigResult): Entry => ({
     ...entry,
@@ -84,7 +84,10 @@ function planChange(
     return { error: "UNIMPLEMENTED", reason: "zoo.cfg has no server line for this monitor" };
   const expected = request.curConfigId;
   if (expected !== ANY_VERSION && expected !== consensus.membership.version)
-    return { error: "BADVERSION", reason: `version ${expected.toString(16)} is not current` };
+    return {
+      error: "BADVERSION",
+      reason: `configuration version ${expected.toString(16)} is not current`,
+    };
   const servers = editServers(current, request);
   if ("problem" in servers) return { error: "BADARGUMENTS", reason: servers.problem };
   const reason = findQuorumProblem(consensus, { current, servers }, nowMs);
@@ -104,7 +107,10 @@ function planChange(
   };
 }
 
-/** Every new voter, and a majority of all voters, must be responsive and caught up. */
+/**
+ * Every new voter, and a majority of all voters, must be responsive and caught up. A voter whose
+ * peer address changes must already be listening there.
+ */
 function findQuorumProblem(
   consensus: ConsensusState,
   { current, servers }: Record<"current" | "servers", readonly ServerLine[]>,
@@ -115,12 +121,12 @@ function findQuorumProblem(
   for (const server of voters) {
     const { id } = server;
     const address = peerAddressOf(server);
-    const isOldAddress = current.some((old) => old.id === id && peerAddressOf(old) === address);
-    // A mistyped address would cut the monitor off as soon as the change takes effect.
-    const isReachable = isOldAddress || isListeningAt(consensus, server);
-    if (isReachable && isCaughtUp(consensus, id, nowMs)) readyCount += 1;
-    else if (!isVoter(consensus, id))
-      return `mon.${id} is not running at ${address}, or has not caught up`;
+    const isSameAddress = current.some((old) => old.id === id && peerAddressOf(old) === address);
+    // A mistyped address or id would cut the monitor off as soon as the change takes effect.
+    if (!isSameAddress && !isListeningAt(consensus, server))
+      return `mon.${id} is not running at ${address}`;
+    if (isCaughtUp(consensus, id, nowMs)) readyCount += 1;
+    else if (!isVoter(consensus, id)) return `mon.${id} is not responding or has not caught up`;
   }
   const needed = majorityOf({ voters: voters.map(({ id }) => id) });
   if (readyCount >= needed) return undefined;

@@ -32,7 +32,7 @@ export function whyNotServing(state: ConsensusState, applied: number): string {
       break;
   }
   if (!isMember(state, state.self))
-    return `not among the members ${members.join(", ")}; run "kelp monitor add", or stop this monitor`;
+    return `not a member of the ensemble (voters: ${members.join(", ")}); add this monitor with "kelp monitor add", or stop it`;
   if (leader === undefined) {
     const needed = `a quorum needs ${majorityOf(membership)} of the members ${members.join(", ")}`;
     return members.length === 1 && isVoter(state, state.self)

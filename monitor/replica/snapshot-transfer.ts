@@ -160,7 +160,7 @@ function finishReceiving(
   const hasNewMembership = membership.slot > consensus.membership.slot;
   if (!canInstallSnapshot(consensus, slot) || (hasNewMembership && membership.slot > slot)) {
     // This member already has the slot or became leader, or the membership changed during the
-    // transfer. In the last case the membership at `slot` is unknown, so it needs a later snapshot.
+    // transfer. In the last case the membership at `slot` is unknown; wait for a later snapshot.
     out.push({ type: "deleteSnapshot", generation });
     return [];
   }

@@ -34,16 +34,16 @@ test.each<[ServerEdits, string[]]>([
 
 test.each<[ServerEdits, string]>([
   [{ leavingServers: "two" }, 'invalid server id "two"'],
-  [{ leavingServers: "1,2" }, "no participant would remain"],
-  [{ newMembers: "" }, "no participant would remain"],
+  [{ leavingServers: "1,2" }, "cannot remove the last participant"],
+  [{ newMembers: "" }, "cannot remove the last participant"],
   [{ joiningServers: "c:1:2;3" }, "invalid server line"],
   [{ joiningServers: `server.3=${"c".repeat(2_000)}:1:2;3` }, "invalid server line"],
   [{ joiningServers: "server.3=c:1;3" }, "does not have two ports"],
   [{ joiningServers: "server.3=c:1:2" }, "has no client port"],
-  [{ joiningServers: "server.3=a:1:5;4" }, "server.3 uses a:1, as does server.1"],
-  [{ joiningServers: "server.3=b:5:6;3" }, "server.3 uses b:3, as does server.2"],
-  [{ joiningServers: "server.3=0.0.0.0:1:2;3" }, 'the host "0.0.0.0"'],
-  [{ joiningServers: "server.3=c d:1:2;3" }, 'the host "c d"'],
+  [{ joiningServers: "server.3=a:1:5;4" }, "server.1 and server.3 both use a:1"],
+  [{ joiningServers: "server.3=b:5:6;3" }, "server.2 and server.3 both use b:3"],
+  [{ joiningServers: "server.3=0.0.0.0:1:2;3" }, 'invalid host "0.0.0.0"'],
+  [{ joiningServers: "server.3=c d:1:2;3" }, 'invalid host "c d"'],
   [
     { newMembers: Array.from({ length: MAX_SERVERS + 1 }, (_, id) => `${id}=h${id}:1:2`).join() },
     "exceed the limit",

@@ -124,7 +124,13 @@ describe("M10: membership changes", () => {
     expect(votersAt(1)).toEqual([1, 2, 3]);
   });
 
-  test("an observer serves reads and writes, but is no part of a quorum", async () => {
+  test("refuses to give a voter an address at which it does not listen", async () => {
+    await start(3, { spares: [4] });
+    const joiningServers = serverLineOf(4).replace("server.4", "server.2");
+    expect(await reconfigure({ joiningServers })).toBe("NEWCONFIGNOQUORUM");
+  });
+
+  test("an observer serves reads and writes, but does not count towards a quorum", async () => {
     await start(3, { observers: [4] });
     const { client } = await fixture.client("client.1", [4]);
     await fixture.waitFor(client.create("/through-the-observer"));
