@@ -46,7 +46,7 @@ import { SessionChecker } from "./session-checker.ts";
 
 const MAX_SEGMENT_BYTES = 4_096;
 const CANDIDATES = [1, 2, 3, 4, 5, 6];
-/** A permanent observer. It also makes the rounds of a sole voter visible to PaxosChecker. */
+/** The monitor that always stays an observer. */
 const OBSERVER = 7;
 
 export function monitors({ reconfigures = false } = {}): Scenario {

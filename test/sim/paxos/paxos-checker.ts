@@ -27,6 +27,12 @@ interface Member {
   readonly elections: Map<number, Election>;
 }
 
+/** The round and commit index of a candidate or leader. */
+interface Position {
+  readonly round: number;
+  readonly commit: number;
+}
+
 interface Election {
   /** The candidate's commit index. Promises report the slots after it. */
   readonly baseSlot: number;
@@ -89,11 +95,11 @@ export class PaxosChecker implements MessageObserver {
 
   sent(envelope: Envelope): void {
     const { from, message } = envelope;
-    if (message.type === "prepare") this.#checkPrepare({ ...envelope, message });
+    if (message.type === "prepare") this.#checkCandidate(from, message);
     else if (message.type === "promise") this.#checkPromise({ ...envelope, message });
     else if (message.type === "accept") this.#checkProposals({ ...envelope, message });
     else if (message.type === "accepted") this.#checkAcknowledgement({ ...envelope, message });
-    else if (message.type === "heartbeat") this.#checkLeader(from, message.round);
+    else if (message.type === "heartbeat") this.#checkLeader(from, message);
     else if (message.type === "heartbeatAck") this.#checkNotStale(from, message.round);
   }
 
@@ -126,14 +132,18 @@ export class PaxosChecker implements MessageObserver {
 
   /** A sole voter commits without sending an accept, so its disk is the only evidence. */
   #recordOwnProposal(node: NodeId, slot: number): void {
-    if (this.votersOf(slot).join() !== `${node}`) return;
+    if (!this.#isSoleVoter(node, slot)) return;
     const entry = this.#member(node).disk.entry(slot);
     if (entry === undefined) return;
-    this.#checkLeader(node, entry.round);
+    this.#checkLeader(node, { round: entry.round, commit: slot - 1 });
     this.#checkProposal(node, slot, entry);
   }
 
-  #checkPrepare({ from, message: { round, commit } }: Envelope<"prepare">): void {
+  #isSoleVoter(node: NodeId, slot: number): boolean {
+    return this.votersOf(slot).join() === `${node}`;
+  }
+
+  #checkCandidate(from: NodeId, { round, commit }: Position): void {
     this.#checkVote({ from, to: from }, round);
     const { elections, disk } = this.#member(from);
     // The voters that a recovered change adds get their prepares after the first promises.
@@ -193,9 +203,11 @@ export class PaxosChecker implements MessageObserver {
     if (round < promised) this.#fail(node, `voted in round ${round} after promising ${promised}`);
   }
 
-  #checkLeader(node: NodeId, round: number): void {
+  #checkLeader(node: NodeId, { round, commit }: Position): void {
     const term = this.#terms.get(round);
     if (term?.leader === node) return;
+    // A sole voter is elected without sending a prepare.
+    if (this.#isSoleVoter(node, commit + 1)) this.#checkCandidate(node, { round, commit });
     const election = this.#member(node).elections.get(round);
     if (term !== undefined) {
       this.#fail(node, `leads round ${round}, which belongs to mon.${term.leader}`);
@@ -216,10 +228,10 @@ export class PaxosChecker implements MessageObserver {
 
   #checkProposals({
     from,
-    message: { round, prevSlot, sizes },
+    message: { round, prevSlot, commit, sizes },
     payload,
   }: Envelope<"accept">): void {
-    this.#checkLeader(from, round);
+    this.#checkLeader(from, { round, commit });
     for (const [index, value] of assertDefined(
       splitPayload(sizes, payload),
       "the values",
