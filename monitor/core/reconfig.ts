@@ -20,7 +20,7 @@ import type { ServerLine } from "../config/zoo-cfg-server.ts";
 import type { Membership } from "../message/paxos.ts";
 import { isCaughtUp } from "../paxos/leader.ts";
 import { isVoter, majorityOf } from "../paxos/membership.ts";
-import { type ConsensusState, logEffect } from "../paxos/state.ts";
+import { type ConsensusState, logEffect, type NodeId } from "../paxos/state.ts";
 import type { Decision } from "../replica/replica.ts";
 import { findAccessible } from "../tree/access.ts";
 import type { Entry, EntryOf } from "../tree/batch.ts";
@@ -123,9 +123,10 @@ function findQuorumProblem(
     const address = peerAddressOf(server);
     const isSameAddress = current.some((old) => old.id === id && peerAddressOf(old) === address);
     // A mistyped address or id would cut the monitor off as soon as the change takes effect.
-    if (!isSameAddress && !isListeningAt(consensus, server))
+    const isReady = isCaughtUp(consensus, id, nowMs);
+    if (!isSameAddress && !isAddressOf(server, reportedAddress(consensus, id, isReady)))
       return `mon.${id} is not running at ${address}`;
-    if (isCaughtUp(consensus, id, nowMs)) readyCount += 1;
+    if (isReady) readyCount += 1;
     else if (!isVoter(consensus, id)) return `mon.${id} is not responding or has not caught up`;
   }
   const needed = majorityOf({ voters: voters.map(({ id }) => id) });
@@ -133,8 +134,17 @@ function findQuorumProblem(
   return `only ${readyCount} of the ${voters.length} voters are responsive; ${needed} are needed`;
 }
 
-function isListeningAt(consensus: ConsensusState, server: ServerLine): boolean {
-  const monitor = server.id === consensus.self ? consensus : consensus.peers.get(server.id);
-  const anyHost = `0.0.0.0:${server.addresses[0]?.peerPort}`;
-  return monitor?.address === peerAddressOf(server) || monitor?.address === anyHost;
+/**
+ * A member that has moved cannot confirm its incarnation, because messages go to its old address.
+ * Its claim counts only while no other process responds under the same id.
+ */
+function reportedAddress(consensus: ConsensusState, id: NodeId, isReady: boolean): string {
+  if (id === consensus.self) return consensus.address;
+  const peer = consensus.peers.get(id);
+  return (isReady ? peer?.address : peer?.claimedAddress) ?? "";
+}
+
+function isAddressOf(server: ServerLine, address: string): boolean {
+  const wildcard = `0.0.0.0:${server.addresses[0]?.peerPort}`;
+  return address === peerAddressOf(server) || address === wildcard;
 }

@@ -127,6 +127,7 @@ export function onHello(
   if (replyTo !== 0 && replyTo !== state.incarnation) return;
   const isRequest = replyTo === 0;
   const peer = getPeer(state, from);
+  peer.claimedAddress = message.address;
   if (peer.incarnation !== incarnation) {
     // This may be a delayed hello from a dead incarnation. Only a response to a request sent after
     // the known incarnation was recorded proves that it is newer.

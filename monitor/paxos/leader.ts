@@ -135,8 +135,8 @@ export function isCaughtUp(state: ConsensusState, node: NodeId, nowMs: number): 
   if (node === state.self) return true;
   const peer = state.peers.get(node);
   if (role.type !== "leader" || peer?.memberState !== "acceptor") return false;
-  const { match } = progressOf(role, node);
-  const isResponsive = nowMs - peer.heardAtMs < MIN_ELECTION_TIMEOUT_MS;
+  const { match, respondedAtMs } = progressOf(role, node);
+  const isResponsive = nowMs - respondedAtMs < MIN_ELECTION_TIMEOUT_MS;
   return isResponsive && match > 0 && match >= commit - MAX_CAUGHT_UP_LAG_SLOTS;
 }
 
@@ -151,6 +151,7 @@ export function onAccepted(
   // Ignore an old or unknown incarnation: its disk may have been lost since.
   if (getPeer(state, from).incarnation !== message.incarnation) return;
   const progress = progressOf(role, from);
+  progress.respondedAtMs = nowMs;
   if (message.hasGap) {
     if (
       nowMs - progress.rewoundAtMs < DUPLICATE_GAP_WINDOW_MS &&
@@ -173,11 +174,13 @@ export function onHeartbeatAck(
   state: ConsensusState,
   from: NodeId,
   message: MessageOf<"heartbeatAck">,
+  nowMs: number,
 ): void {
   const { role } = state;
   if (role.type !== "leader" || message.round !== role.round) return;
   if (getPeer(state, from).incarnation !== message.incarnation) return;
   const progress = progressOf(role, from);
+  progress.respondedAtMs = nowMs;
   progress.lastAckAtMs = Math.max(progress.lastAckAtMs, message.sentAtMs);
   const index = role.heartbeats.findIndex(({ sequence }) => sequence === message.sequence);
   const heartbeat = role.heartbeats[index];

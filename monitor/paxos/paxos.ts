@@ -149,7 +149,7 @@ function onPeerMessage(
       onHeartbeat(state, from, message, nowMs, out);
       break;
     case "heartbeatAck":
-      onHeartbeatAck(state, from, message);
+      onHeartbeatAck(state, from, message, nowMs);
       break;
     case "fetch":
       onFetch(state, from, message, out);

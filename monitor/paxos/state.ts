@@ -75,8 +75,10 @@ export interface PeerInfo {
   commit: number;
   /** The peer has recorded our current incarnation and ignores messages from earlier ones. */
   knowsOurIncarnation: boolean;
-  /** The peer address that the peer reported for itself. */
+  /** The peer address that the current incarnation reported for itself. */
   address: string;
+  /** The peer address in the last hello, which may be from an unconfirmed incarnation. */
+  claimedAddress: string;
   /** When the peer's last message arrived. */
   heardAtMs: number;
 }
@@ -99,6 +101,8 @@ export interface Progress {
   sentCommit: number;
   /** Send time of the follower's latest heartbeat acknowledgement, on the follower's clock. */
   lastAckAtMs: number;
+  /** When the follower last acknowledged an accept or a heartbeat, on the leader's clock. */
+  respondedAtMs: number;
 }
 
 export interface SnapshotTransfer {
@@ -409,6 +413,7 @@ export function getPeer(state: ConsensusState, node: NodeId): PeerInfo {
       commit: 0,
       knowsOurIncarnation: false,
       address: "",
+      claimedAddress: "",
       heardAtMs: Number.NEGATIVE_INFINITY,
     };
     state.peers.set(node, peer);
@@ -426,6 +431,7 @@ export function newProgress(next: number, nowMs: number): Progress {
     rewoundTo: 0,
     sentCommit: 0,
     lastAckAtMs: Number.NEGATIVE_INFINITY,
+    respondedAtMs: Number.NEGATIVE_INFINITY,
   };
 }
 

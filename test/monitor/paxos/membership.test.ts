@@ -2,6 +2,7 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { concatBytes, utf8 } from "../../../cluster/base/bytes.ts";
+import { isCaughtUp } from "../../../monitor/paxos/leader.ts";
 import {
   decodeChange,
   encodeChange,
@@ -204,6 +205,17 @@ test("a wiped voter waits for the current voters, not for those in its zoo.cfg",
     memberState: "acceptor",
     membership: { voters: THREE },
   });
+});
+
+test("a voter that sends messages but receives none does not count as caught up", () => {
+  const cluster = withLeader();
+  const caughtUp = () =>
+    THREE.filter((node) => isCaughtUp(cluster.state(1), node, cluster.clockOf(1)));
+  expect(caughtUp()).toEqual(THREE);
+  cluster.partition(3);
+  cluster.heartbeats(12);
+  expect(cluster.deliver({ type: "preVote", from: 3, to: 1 })).toBeGreaterThan(0);
+  expect(caughtUp()).toEqual([1, 2]);
 });
 
 test("guests are limited in number and must not belong to another ensemble", () => {
