@@ -13,7 +13,7 @@ import type {
 } from "../replica/state-machine.ts";
 import { type Batch, batch, type Entry } from "../tree/batch.ts";
 import { TreeLoader, takeDirtyRecords } from "../tree/snapshot.ts";
-import type { Tree } from "../tree/state.ts";
+import { lastZxid, type Tree } from "../tree/state.ts";
 import { applyBatch, computeDigest, createTree, type EntryObserver } from "../tree/tree.ts";
 
 /** Bits of the 64-bit tree digest that are kept, so that it is a safe integer. */
@@ -27,6 +27,8 @@ export interface TreeObserver {
 
 export class TreeStateMachine implements StateMachine<Entry> {
   observer: TreeObserver | undefined;
+  /** The last zxid that the on-disk snapshot covers. */
+  snapshotZxid = 0;
   #tree = createTree();
 
   get tree(): Tree {
@@ -53,6 +55,7 @@ export class TreeStateMachine implements StateMachine<Entry> {
   }
 
   takeCheckpoint(slot: number): Write[] {
+    this.snapshotZxid = lastZxid(this.#tree);
     return takeDirtyRecords(this.#tree, slot);
   }
 
@@ -67,6 +70,7 @@ export class TreeStateMachine implements StateMachine<Entry> {
         const loaded = loader.finish();
         if (loaded === undefined) return;
         this.#tree = loaded.tree;
+        this.snapshotZxid = lastZxid(loaded.tree);
         this.observer?.treeReplaced(loaded.tree);
       },
     };

@@ -5,7 +5,10 @@ import { join } from "node:path";
 import { parseEnsembleConfig } from "../config/ensemble-config.ts";
 import type { HostPort, ZooCfg } from "../config/zoo-cfg.ts";
 import type { MonitorState } from "../core/monitor-state.ts";
+import { isCaughtUp } from "../paxos/leader.ts";
 import { isVoter } from "../paxos/membership.ts";
+import { progressOf } from "../paxos/state.ts";
+import { lastCheckpointAtMs } from "../replica/replica.ts";
 import type { LeaderInfo, ServerInfo } from "../zookeeper/four-letter-commands.ts";
 
 /** The ZooKeeper version whose behaviour Kelp implements. Some clients parse it. */
@@ -56,6 +59,10 @@ export class ServerInfoCollector {
       client,
       dataBytes: this.#sample.dataBytes,
       logBytes: this.#sources.state.replica.consensus.log.bytes,
+      snapshot: {
+        zxid: this.#sources.state.stateMachine.snapshotZxid,
+        atMs: lastCheckpointAtMs(this.#sources.state.replica),
+      },
       openFileCount: this.#sample.openFileCount,
       maxOpenFiles: this.#sources.maxOpenFiles ?? DEFAULT_MAX_OPEN_FILES,
       rejectedCount: this.#sources.rejectedCount(),
@@ -91,13 +98,15 @@ export class ServerInfoCollector {
       this.#electedAtMs = nowMs;
     }
     const followers = [...role.followers.values()];
-    const countSynced = (nodes: readonly number[]): number =>
-      nodes.filter((node) => (role.followers.get(node)?.match ?? -1) >= log.last).length;
+    const isSynced = (node: number): boolean => (role.followers.get(node)?.match ?? -1) >= log.last;
+    const observers = membership.observers
+      .filter((id) => isCaughtUp(replica.consensus, id, nowMs))
+      .map((id) => ({ id, unacknowledgedSlots: log.last - progressOf(role, id).match }));
     return {
       electedAtMs: this.#electedAtMs,
       followerCount: followers.filter(({ match }) => match > 0).length,
-      syncedFollowerCount: countSynced(membership.voters),
-      syncedObserverCount: countSynced(membership.observers),
+      syncedFollowerCount: membership.voters.filter(isSynced).length,
+      observers,
       pendingSyncCount: syncs.waiting.length + (syncs.confirming?.waiters.length ?? 0),
       deadlines: tracker.deadlines(),
       proposalSizes: replica.proposalSizes,

@@ -170,6 +170,11 @@ export function isLeader<Entry>({ consensus }: ReplicaState<Entry>): boolean {
   return consensus.role.type === "leader";
 }
 
+/** When the last checkpoint was taken, or the replica was started. */
+export function lastCheckpointAtMs<Entry>({ checkpointDueAtMs }: ReplicaState<Entry>): number {
+  return checkpointDueAtMs - CHECKPOINT_INTERVAL_MS;
+}
+
 /**
  * Queues an entry for the next batch. Returns false if not leading, the queue is full, or the entry
  * is too large.

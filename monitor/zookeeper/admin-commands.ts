@@ -3,6 +3,8 @@
  * the same data as the four-letter commands, but as in ZooKeeper, the whitelist does not apply.
  */
 import { formatAddress } from "../../cluster/net/tcp.ts";
+import { peerAddressOf } from "../config/ensemble-config.ts";
+import { listServers } from "../config/zoo-cfg.ts";
 import { listEphemerals } from "../tree/mutation.ts";
 import { lastZxid } from "../tree/state.ts";
 import {
@@ -37,7 +39,9 @@ interface AdminCommand {
   readonly run: (context: AdminContext) => Fields | undefined;
 }
 
-const unsupported = (): Fields => ({ error: "Kelp does not support this command" });
+function unsupported(reason: string): AdminCommand["run"] {
+  return () => ({ error: `Kelp does not support this command: ${reason}` });
+}
 
 const COMMANDS: Readonly<Record<string, AdminCommand>> = {
   configuration: { aliases: ["conf", "config"], run: describeConfiguration },
@@ -57,24 +61,36 @@ const COMMANDS: Readonly<Record<string, AdminCommand>> = {
     run: ({ info }) => Object.fromEntries(info.environment),
   },
   get_trace_mask: { aliases: ["gtmk"], isAlwaysAvailable: true, run: () => ({ tracemask: 0 }) },
-  hash: { aliases: [], run: unsupported },
-  // ZooKeeper returns all of zoo.cfg, including the super user's password hash.
-  initial_configuration: { aliases: ["icfg"], run: unsupported },
+  // The tree's digest can change without a new zxid, so a history by zxid would show false mismatches.
+  hash: { aliases: [], run: unsupported("monitors compare their digests automatically") },
+  initial_configuration: {
+    aliases: ["icfg"],
+    run: unsupported("zoo.cfg may contain secrets; use the configuration command"),
+  },
   is_read_only: { aliases: ["isro"], run: describeReadOnly },
-  last_snapshot: { aliases: ["lsnp"], run: unsupported },
+  last_snapshot: { aliases: ["lsnp"], run: describeSnapshot },
   leader: { aliases: ["lead"], run: describeLeader },
   monitor: { aliases: ["mntr"], run: describeMetrics },
-  observer_connection_stat_reset: { aliases: ["orst"], run: unsupported },
-  observers: { aliases: ["obsr"], run: unsupported },
+  observer_connection_stat_reset: {
+    aliases: ["orst"],
+    run: unsupported("observers have no connection counters"),
+  },
+  observers: { aliases: ["obsr"], run: listObservers },
   ruok: { aliases: [], run: () => undefined },
   server_stats: { aliases: ["srvr"], run: describeServer },
-  set_trace_mask: { aliases: ["stmk"], run: unsupported },
+  set_trace_mask: {
+    aliases: ["stmk"],
+    run: unsupported("there is no trace mask; use --log-level"),
+  },
   stat_reset: { aliases: ["srst"], run: ({ state }) => void resetServerStats(state) },
   stats: {
     aliases: ["stat"],
     run: (context) => ({ ...describeServer(context), ...listConnections(context, () => ({})) }),
   },
-  system_properties: { aliases: ["sysp"], run: unsupported },
+  system_properties: {
+    aliases: ["sysp"],
+    run: unsupported("there is no JVM; use the environment command"),
+  },
   voting_view: { aliases: [], run: describeVotingView },
   watch_summary: { aliases: ["wchs"], run: summarizeWatches },
   watches: { aliases: ["wchc"], run: listWatchesBySession },
@@ -157,7 +173,26 @@ function describeSizes({ last, min, max }: Record<"last" | "min" | "max", number
   return { last_buffer_size: last, min_buffer_size: min, max_buffer_size: max };
 }
 
+/** As in ZooKeeper, the timestamp is in seconds. */
+function describeSnapshot({ info: { snapshot, wallMs }, nowMs }: AdminContext): Fields {
+  const timestamp = Math.floor((wallMs - nowMs + snapshot.atMs) / 1000);
+  return { zxid: javaHex(snapshot.zxid), timestamp };
+}
+
 // The ensemble.
+
+/** Only the leader knows the state of the observers. */
+function listObservers({ info: { cfg, leader } }: AdminContext): Fields {
+  const observers = (leader?.observers ?? []).map(({ id, unacknowledgedSlots }) => {
+    const server = cfg.observers.find((each) => each.id === id);
+    return {
+      remote_socket_address: server === undefined ? "" : `/${peerAddressOf(server)}`,
+      sid: id,
+      queued_packets: unacknowledgedSlots,
+    };
+  });
+  return { synced_observers: observers.length, observers };
+}
 
 function describeLeader({ info: { mode, leaderId, cfg } }: AdminContext): Fields {
   if (mode === "standalone") return { error: "server is not initialized" };
@@ -187,7 +222,7 @@ function describeVotingView({ info: { mode, cfg } }: AdminContext): Fields {
 function describeZabState({ state, info }: AdminContext): Fields {
   const { mode, cfg, memberId, client } = info;
   if (mode === "standalone") return { voting: false, zabstate: "" };
-  const server = cfg.servers.find(({ id }) => id === memberId);
+  const server = listServers(cfg).find(({ id }) => id === memberId);
   const describeAddresses = (port: "peerPort" | "electionPort"): Fields => ({
     all_addresses: server?.addresses.map((each) => formatAddress(each.host, each[port])) ?? [],
   });
@@ -198,7 +233,7 @@ function describeZabState({ state, info }: AdminContext): Fields {
     quorum_address: describeAddresses("peerPort"),
     election_address: describeAddresses("electionPort"),
     client_address: formatAddress(client.host, client.port),
-    voting: server !== undefined,
+    voting: server?.role === "participant",
     last_zxid: `0x${javaHex(zxid)}`,
     zab_epoch: state.tree.epoch,
     zab_counter: state.tree.counter,

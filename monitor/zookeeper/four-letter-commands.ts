@@ -37,6 +37,8 @@ export interface ServerInfo {
   readonly client: HostPort;
   readonly dataBytes: number;
   readonly logBytes: number;
+  /** The on-disk snapshot. `atMs` is on the monotonic clock. */
+  readonly snapshot: { readonly zxid: number; readonly atMs: number };
   readonly openFileCount: number;
   readonly maxOpenFiles: number;
   /** Connections rejected by the client port. */
@@ -51,7 +53,8 @@ export interface LeaderInfo {
   readonly electedAtMs: number;
   readonly followerCount: number;
   readonly syncedFollowerCount: number;
-  readonly syncedObserverCount?: number;
+  /** The observers that are responsive and caught up. */
+  readonly observers?: readonly { readonly id: number; readonly unacknowledgedSlots: number }[];
   readonly pendingSyncCount: number;
   /** Session deadlines on the monotonic clock, ascending. */
   readonly deadlines: readonly SessionDeadline[];
@@ -531,7 +534,7 @@ function leaderValues({ leader, mode }: ServerInfo, nowMs: number): MntrValue[] 
   return [
     ["learners", leader.followerCount],
     ["synced_followers", leader.syncedFollowerCount],
-    ["synced_observers", leader.syncedObserverCount ?? 0],
+    ["synced_observers", leader.observers?.length ?? 0],
     ["synced_non_voting_followers", 0],
     ["pending_syncs", leader.pendingSyncCount],
     ["leader_uptime", Math.floor(nowMs - leader.electedAtMs)],

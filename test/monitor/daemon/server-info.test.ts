@@ -77,6 +77,15 @@ describe("server info", () => {
     });
   });
 
+  test("reports the zxid of the last checkpoint, not of the tree", () => {
+    const { state } = new CoreFixture([1, 2, 3]);
+    const { tree } = state.stateMachine;
+    tree.counter = 5;
+    state.stateMachine.takeCheckpoint(1);
+    tree.counter = 6;
+    expect(createCollector(state).collect().snapshot.zxid).toBe(5);
+  });
+
   test("restarts the leader uptime with each round", () => {
     const state = new CoreFixture([1, 2, 3]).state;
     const collector = createCollector(state);

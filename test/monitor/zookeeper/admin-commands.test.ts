@@ -48,6 +48,38 @@ test("a follower names its leader", () => {
   });
 });
 
+test("an observer reports its own addresses, and the leader lists it", () => {
+  const lines = [...ENSEMBLE, "server.4=d:1:2:observer"];
+  const observer = serverInfo({ mode: "observer", memberId: 4 }, ...lines);
+  expect(run(new ServerFixture(), "zabstate", observer)).toMatchObject({
+    voting: false,
+    quorum_address: { all_addresses: ["d:1"] },
+  });
+  const leader = {
+    electedAtMs: 0,
+    followerCount: 3,
+    syncedFollowerCount: 2,
+    observers: [{ id: 4, unacknowledgedSlots: 7 }],
+    pendingSyncCount: 0,
+    deadlines: [],
+    proposalSizes: { last: 1, min: 1, max: 1 },
+  };
+  const info = serverInfo({ mode: "leader", memberId: 1, leader }, ...lines);
+  expect(run(new ServerFixture(), "obsr", info)).toMatchObject({
+    synced_observers: 1,
+    observers: [{ sid: 4, remote_socket_address: "/d:1", queued_packets: 7 }],
+  });
+});
+
+test("last_snapshot reports a hexadecimal zxid and Unix seconds", () => {
+  const fixture = new ServerFixture();
+  const snapshot = { zxid: 0x1_0000_002a, atMs: fixture.nowMs - 5_000 };
+  expect(run(fixture, "lsnp", serverInfo({ snapshot, wallMs: 60_000 }))).toMatchObject({
+    zxid: "10000002a",
+    timestamp: 55,
+  });
+});
+
 test("connections, ephemerals and watches are listed by session", () => {
   const { fixture, client } = withClient();
   client.request("create", { path: "/e", data: undefined, acl: OPEN_ACL, flags: 1 });

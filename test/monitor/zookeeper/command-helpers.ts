@@ -25,6 +25,7 @@ export function serverInfo(options: Partial<ServerInfo> = {}, ...lines: string[]
     client: { host: "0.0.0.0", port: 2181 },
     dataBytes: 10,
     logBytes: 20,
+    snapshot: { zxid: 0, atMs: 0 },
     openFileCount: 30,
     maxOpenFiles: 40,
     rejectedCount: 2,
