@@ -1,0 +1,23 @@
+/** test/monitor/process/membership.cluster.test.ts runs these commands against monitors. */
+import { beforeEach, expect, test } from "vitest";
+import { writeLayout } from "../../../../cli/data-directory/data-directory.ts";
+import { newLayout } from "../../../../cli/data-directory/layout.ts";
+import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
+import { runInProcess } from "../../kelp-command.ts";
+
+const directory = useTemporaryDirectory(beforeEach);
+
+test.each([
+  [["add", ""], 'invalid server line ""'],
+  [["add", "server.4=a:1:2;3", "server.4=b:1:2;3"], "server.4 is given twice"],
+  [["rm", "osd.1"], 'invalid server id "osd.1"'],
+  [["add", "server.4=a:1:2;3"], "cannot change the monitors of a kelp up cluster"],
+  [["rm", "mon.3", "--json"], "cannot change the monitors of a kelp up cluster"],
+])("monitor %j is refused before it connects", async (args, problem) => {
+  await writeLayout(directory, newLayout("x", { monitors: 3 }));
+  expect(await runInProcess(["monitor", ...args, "--dir", directory])).toEqual({
+    out: "",
+    err: expect.stringContaining(problem),
+    exitCode: 2,
+  });
+});
