@@ -9,6 +9,7 @@ import { peersBench } from "./cluster/peers.ts";
 import { reclaimBench } from "./cluster/reclaim.ts";
 import { recoveryBench } from "./cluster/recovery.ts";
 import { s3Bench } from "./cluster/s3.ts";
+import { tlsBench } from "./cluster/tls.ts";
 import { crushBench } from "./micro/crush.ts";
 import { healthBench } from "./micro/health.ts";
 import { kvBench } from "./micro/kv.ts";
@@ -38,6 +39,7 @@ export const BENCHES: readonly Bench[] = [
   clusterBench,
   recoveryBench,
   s3Bench,
+  tlsBench,
   budgetBench,
   growthBench,
   bucketsBench,

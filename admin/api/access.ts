@@ -7,10 +7,12 @@
  * dashboard's exact origin and, unless it only reads, carry a CSRF token. The Host check prevents
  * DNS rebinding.
  */
+
 import { createHmac } from "node:crypto";
 import { hostname } from "node:os";
 import type { FastifyRequest } from "fastify";
 import { parseAddress } from "../../cluster/net/tcp.ts";
+import { isEncrypted } from "../../gateway/http/https.ts";
 import { toHttpRequest } from "../../gateway/http/listen.ts";
 import { Authenticator, type Identity } from "../../gateway/s3/auth/authenticator.ts";
 import type { KeyHolder } from "../../gateway/users/user-directory.ts";
@@ -106,13 +108,19 @@ export class Access {
   originOf({ host, socket }: FastifyRequest): string {
     const { publicUrl } = this.#context.options;
     if (publicUrl !== undefined && host === new URL(publicUrl).host) return publicUrl;
-    const url = URL.canParse(`http://${host}`) ? new URL(`http://${host}`) : undefined;
+    const text = `${isEncrypted(socket) ? "https" : "http"}://${host}`;
+    const url = URL.canParse(text) ? new URL(text) : undefined;
     const name = url?.hostname.replace(/^\[(.*)\]$/, "$1") ?? "";
     const isOwn = this.#hosts.has(name) || name === socket.localAddress?.replace(/^::ffff:/, "");
     if (url !== undefined && isOwn) return url.origin;
     throw accessDenied(
       `Unknown host name "${host}". Use the daemon's IP address, or name the URL in kelp.dashboardUrl (monitors) or --dashboard-url (controllers).`,
     );
+  }
+
+  /** Whether the browser uses HTTPS, to this port or to a proxy. */
+  isSecure(request: FastifyRequest): boolean {
+    return this.originOf(request).startsWith("https:");
   }
 
   /** Returns the holder of an access key, unless the key is revoked or its user suspended. */

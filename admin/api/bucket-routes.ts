@@ -5,10 +5,18 @@
  * directly to a gateway, which authorizes them as it does for any client. Only changes to a bucket
  * itself are forwarded from here, so that their outcome can be recorded in the cluster log.
  */
+import { once } from "node:events";
+import { readFile } from "node:fs/promises";
+import http, { type IncomingMessage } from "node:http";
+import https from "node:https";
+import { text as readText } from "node:stream/consumers";
+import { rootCertificates } from "node:tls";
 import type { FastifyRequest } from "fastify";
 import { Type } from "typebox";
+import type { Keyring } from "../../cluster/auth/keyring.ts";
 import type { ListCursor } from "../../cluster/client/list-page.ts";
 import { httpUrlOf } from "../../cluster/coordination/registration.ts";
+import { isLoopbackHost } from "../../cluster/net/tcp.ts";
 import { ORIGIN_TOKEN_PARAMETER, signOrigin } from "../../gateway/http/dashboard-access.ts";
 import { presignUrl } from "../../gateway/s3/auth/presign.ts";
 import { checkKey, readBucketAddress } from "../../gateway/s3/protocol/names.ts";
@@ -128,6 +136,7 @@ function addPresignRoute(routes: RouteContext): void {
       if (gateway === undefined) throw noGateway();
       const query = { ...target.query };
       if (shareSeconds === undefined && access.callerOf(request).session !== undefined) {
+        if (access.isSecure(request)) rejectMixedContent(new URL(gateway.url));
         query[ORIGIN_TOKEN_PARAMETER] = signOrigin(
           context.options.keyring,
           access.originOf(request),
@@ -144,6 +153,8 @@ function addPresignRoute(routes: RouteContext): void {
 
 function addBucketChangeRoute(routes: RouteContext): void {
   const { app, context, access, audit } = routes;
+  let agent: Promise<https.Agent> | undefined;
+  const openAgent = () => (agent ??= createGatewayAgent(context.options.keyring));
   const keyGenerator = (request: FastifyRequest) => access.callerOf(request).user.id;
   app.post(
     "/v1/s3/bucket-changes",
@@ -156,7 +167,7 @@ function addBucketChangeRoute(routes: RouteContext): void {
       },
     },
     async (request) => {
-      const { user, method, bucket, setting, document = null } = request.body;
+      const { user, method, bucket, setting, document } = request.body;
       const address = readBucketAddress(bucket);
       // Use the gateway that the browser reads from, whose cache then has the new setting.
       const gateway = context.gateways.daemons.get(listUrls(context.gateways)[0]?.name ?? "");
@@ -167,7 +178,7 @@ function addBucketChangeRoute(routes: RouteContext): void {
         { ...target, query, nowMs: Date.now(), expiresSeconds: PRESIGNED_SECONDS },
         selectCredentials(routes, request, user),
       );
-      const response = await forward(url, { method, body: document });
+      const response = await forward(url, { method, document }, openAgent);
       if (response.status < 300) {
         const verbs = setting === undefined ? ["created", "deleted"] : ["set", "removed"];
         const actor = context.users.byId(user ?? access.callerOf(request).user.id);
@@ -182,13 +193,47 @@ function addBucketChangeRoute(routes: RouteContext): void {
   );
 }
 
-async function forward(url: string, init: RequestInit) {
+/** Browsers do not let an HTTPS page send plain HTTP requests, except to loopback. */
+function rejectMixedContent({ protocol, hostname, host }: URL): void {
+  if (protocol === "https:" || isLoopbackHost(hostname.replace(/^\[|\]$/g, ""))) return;
+  throw noGateway(
+    `The S3 gateway at ${host} serves plain HTTP, which browsers block on an HTTPS page. Start it with --tls, --tls-cert or an https --public-url.`,
+  );
+}
+
+/** Trusts the cluster's CA in addition to the usual ones, which Node's `ca` option replaces. */
+async function createGatewayAgent(keyring: Keyring): Promise<https.Agent> {
+  const { NODE_EXTRA_CA_CERTS: path } = process.env;
+  // Node has already warned at startup if the file is unreadable.
+  const extra = path
+    ? await readFile(path, "utf8").then(
+        (pem) => [pem],
+        () => [],
+      )
+    : [];
+  const { certificate } = await keyring.authority();
+  return new https.Agent({ ca: [...rootCertificates, ...extra, certificate.toString()] });
+}
+
+async function forward(
+  url: string,
+  { method, document }: { readonly method: string; readonly document: string | undefined },
+  openAgent: () => Promise<https.Agent>,
+) {
+  const agent = url.startsWith("https:") && (await openAgent());
   try {
     const signal = AbortSignal.timeout(GATEWAY_TIMEOUT_MS);
-    const response = await fetch(url, { ...init, signal, redirect: "error" });
-    return { status: response.status, document: await response.text() };
+    const headers = { "content-length": Buffer.byteLength(document ?? "") };
+    const outgoing = (agent ? https : http).request(url, { method, headers, signal, agent });
+    outgoing.on("error", () => {}).end(document);
+    const [response] = (await once(outgoing, "response")) as [IncomingMessage];
+    return { status: response.statusCode ?? 0, document: await readText(response) };
   } catch (cause) {
-    throw noGateway(`The S3 gateway at ${new URL(url).host} did not respond. Try again.`, cause);
+    const { code = "", message } = cause as NodeJS.ErrnoException;
+    const problem = /CERT|SIGNATURE/.test(code)
+      ? `has a certificate that the admin API rejects: ${message}`
+      : "did not respond. Try again.";
+    throw noGateway(`The S3 gateway at ${new URL(url).host} ${problem}`, cause);
   }
 }
 

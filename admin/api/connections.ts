@@ -1,6 +1,8 @@
 /** Bounds what the connections of the admin API can consume, authenticated or not. */
+
 import { once } from "node:events";
 import type { Socket } from "node:net";
+import { tcpSocketOf } from "../../gateway/http/https.ts";
 import type { RouteContext } from "./routing.ts";
 
 export const MAX_CONNECTIONS = 1_024;
@@ -27,7 +29,8 @@ export function limitConnections({ app, access }: RouteContext): void {
     forget(oldest.destroy());
   });
   app.addHook("preParsing", async (request) => {
-    if (access.findCaller(request)?.user.isAdmin === true) evictable.delete(request.socket);
+    if (access.findCaller(request)?.user.isAdmin !== true) return;
+    evictable.delete(tcpSocketOf(request.socket));
   });
 }
 

@@ -2,6 +2,7 @@
 
 import { randomBytes } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
+import type { CertificateSource } from "../../cluster/auth/https-certificate.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
 import { peerName } from "../../cluster/base/ids.ts";
@@ -40,6 +41,8 @@ export interface ContextOptions {
   readonly keyring: Keyring;
   readonly listen: string;
   readonly publicUrl?: string | undefined;
+  /** Serves HTTPS instead of HTTP. */
+  readonly certificate?: CertificateSource | undefined;
   readonly log: Log;
   /** Resolves with undefined if the daemon has no metrics to offer. */
   readonly readMetrics: () => Promise<Awaited<ReturnType<Metrics["expose"]>> | undefined>;

@@ -1,4 +1,5 @@
 /** The HTTP server of the admin API, which also serves the dashboard's files. */
+
 import type { IncomingMessage } from "node:http";
 import type { Readable } from "node:stream";
 import { fileURLToPath } from "node:url";
@@ -11,6 +12,7 @@ import swagger, { type FastifyDynamicSwaggerOptions } from "@fastify/swagger";
 import fastify, { type FastifyPluginAsync, type FastifyRequest } from "fastify";
 import { type TSchema, Type } from "typebox";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
+import { requireHttps } from "../../gateway/http/https.ts";
 import { DocumentBudgets, readDocument } from "../../gateway/s3/body/upload-body.ts";
 import { SHARED_SCHEMAS } from "../view/schemas.ts";
 import { Access, isRead } from "./access.ts";
@@ -41,6 +43,10 @@ export async function createAdminApp(context: AdminContext): Promise<AdminApp> {
     trustProxy: context.options.publicUrl !== undefined && "loopback",
     routerOptions: { maxParamLength: 512 },
   });
+  const { certificate, log } = context.options;
+  if (certificate !== undefined) {
+    requireHttps(app.server, { certificate, handshakeMs: REQUEST_TIMEOUT_MS, log });
+  }
   const access = new Access(context);
   const routes: RouteContext = {
     app,

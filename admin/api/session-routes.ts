@@ -19,7 +19,8 @@ export function cookieOptions(secure: boolean) {
 
 /**
  * Returns the URLs at which a browser reaches the daemons. `host` is the request's Host header,
- * whose name is used for the daemons on this machine that listen on a wildcard address.
+ * whose name is used for the daemons on this machine that listen on a wildcard address. HTTPS
+ * comes first, because every page may use it.
  */
 export function listUrls({ daemons }: RegistrationWatch, host = ""): SessionView["dashboards"] {
   const localName = /^([\w.-]+)(?::\d+)?$/.exec(host)?.[1];
@@ -28,7 +29,10 @@ export function listUrls({ daemons }: RegistrationWatch, host = ""): SessionView
     return { name, url: httpUrlOf(daemon, isLocal ? localName : undefined) };
   });
   const valid = urls.filter(({ url }) => URL.canParse(url));
-  return valid.toSorted((left, right) => left.name.localeCompare(right.name));
+  const rank = ({ url }: { url: string }) => (url.startsWith("https:") ? 0 : 1);
+  return valid.toSorted(
+    (left, right) => rank(left) - rank(right) || left.name.localeCompare(right.name),
+  );
 }
 
 export function addSessionRoutes(routes: RouteContext): void {
@@ -46,7 +50,7 @@ export function addSessionRoutes(routes: RouteContext): void {
       schema: { summary: "Sign in with a key pair or a link's token", body: signInBody, response },
     },
     async (request, reply) => {
-      const isSecure = access.originOf(request).startsWith("https:");
+      const isSecure = access.isSecure(request);
       const caller = await checkCredentials(routes, request, request.body);
       const session = await context.signIns.create("session", caller);
       const maxAge = LIFETIME_MS.session / 1_000;
@@ -87,7 +91,7 @@ async function checkCredentials(
 }
 
 function describeSession(
-  { context }: RouteContext,
+  { context, access }: RouteContext,
   reply: FastifyReply,
   caller: Caller | undefined,
 ): SessionView {
@@ -96,7 +100,9 @@ function describeSession(
   const { host } = reply.request;
   return {
     user: { name, id, tenant, displayName, isAdmin },
-    csrfToken: caller.session && reply.generateCsrf({ userInfo: caller.session }),
+    csrfToken:
+      caller.session &&
+      reply.generateCsrf({ userInfo: caller.session, secure: access.isSecure(reply.request) }),
     s3Url: listUrls(context.gateways, host)[0]?.url,
     dashboards: listUrls(context.dashboards, host),
     canManageOsds: context.agents.daemons.size > 0,

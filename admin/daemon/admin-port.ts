@@ -11,11 +11,16 @@ import { type ChildProcess, fork } from "node:child_process";
 import { once } from "node:events";
 import { type AddressInfo, createServer, type Socket } from "node:net";
 import { hostname } from "node:os";
+import { CertificateFiles } from "../../cluster/auth/certificate-files.ts";
+import {
+  type CertificateChoice,
+  toCertificateHosts,
+} from "../../cluster/auth/https-certificate.ts";
 import type { Keyring, TlsSettings } from "../../cluster/auth/keyring.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { registerDaemon } from "../../cluster/coordination/registration.ts";
-import { formatAddress, parseAddress } from "../../cluster/net/tcp.ts";
+import { formatAddress, isLoopbackHost, parseAddress } from "../../cluster/net/tcp.ts";
 import type { Metrics } from "../../cluster/runtime/metrics.ts";
 import type { LogLevel } from "../../cluster/runtime/pino-log.ts";
 import type { Shutdown } from "../../cluster/runtime/shutdown.ts";
@@ -37,10 +42,14 @@ export interface AdminSettings {
   readonly listen: string;
   /** The origin at which browsers reach this port through a reverse proxy. */
   readonly publicUrl?: string | undefined;
+  /** Undefined means plain HTTP. */
+  readonly https: CertificateChoice | undefined;
   readonly logLevel: LogLevel;
 }
 
-export interface AdminPortOptions extends Omit<AdminSettings, "clusterKey" | "tls"> {
+export interface AdminPortOptions extends Omit<AdminSettings, "clusterKey" | "tls" | "https"> {
+  /** Without it, `chooseCertificate` decides. */
+  readonly https?: CertificateChoice | undefined;
   /** Must have the cluster key. */
   readonly keyring: Keyring;
   /** The daemon's metrics, for `GET /v1/metrics`. */
@@ -60,13 +69,30 @@ export type FromChild =
   | { readonly type: "ready" | "readMetrics" }
   | { readonly type: "accepted"; readonly id: number };
 
-/** Resolves with the bound address. Rejects with CANNOT_LISTEN. */
+/**
+ * The port carries secrets, so it uses HTTPS with the cluster's CA unless it is on loopback or
+ * behind a proxy. The modes `always` and `off` override both conditions.
+ */
+export function chooseCertificate(
+  options: Pick<AdminPortOptions, "https" | "keyring" | "listen" | "publicUrl">,
+): CertificateChoice | undefined {
+  const { https, keyring, listen, publicUrl } = options;
+  if (https !== undefined) return https;
+  const { mode } = keyring.tls;
+  const isExposed = publicUrl === undefined && !isLoopbackHost(parseAddress(listen).host);
+  return mode === "always" || (mode === "auto" && isExposed) ? "cluster" : undefined;
+}
+
+/** Resolves with the URL of the bound address. Rejects with CANNOT_LISTEN or CONFIG_INVALID. */
 export async function openAdminPort(options: AdminPortOptions): Promise<string> {
   const { listen, shutdown } = options;
+  const https = chooseCertificate(options);
+  // The child starts later, so check the files now.
+  if (typeof https === "object") await CertificateFiles.open(https);
   let child: AdminChild | undefined;
   const server = createServer({ pauseOnConnect: true, noDelay: true }, (socket) => {
     socket.on("error", () => {});
-    if (child === undefined || child.hasExited) child = new AdminChild(options);
+    if (child === undefined || child.hasExited) child = new AdminChild({ ...options, https });
     child.pass(socket);
   });
   server.maxConnections = MAX_WAITING_CONNECTIONS;
@@ -82,18 +108,18 @@ export async function openAdminPort(options: AdminPortOptions): Promise<string> 
   };
   shutdown.register({ name: "admin port", phase: "stop accepting", close });
   const { address, port } = server.address() as AddressInfo;
-  return formatAddress(address, port);
+  return `${https === undefined ? "http" : "https"}://${formatAddress(address, port)}`;
 }
 
 /** Lists the port in the coordinator, where gateways and `kelp dashboard` look for it. */
 export function registerDashboard(
   client: ZooKeeperClient,
   { name, publicUrl }: Pick<AdminSettings, "name" | "publicUrl">,
-  { address, shutdown, fail }: { address: string; shutdown: Shutdown; fail(error: unknown): void },
+  { url, shutdown, fail }: { url: string; shutdown: Shutdown; fail(error: unknown): void },
 ): void {
   const daemon = {
-    address,
-    publicUrl,
+    address: url.slice(url.indexOf("//") + 2),
+    publicUrl: publicUrl ?? url,
     nonce: process.pid,
     host: hostname(),
     version: "",
@@ -114,7 +140,8 @@ class AdminChild {
   #watchdog: NodeJS.Timeout | undefined;
 
   constructor(options: AdminPortOptions) {
-    const { name, coordinator, keyring, listen, publicUrl, logLevel, metrics, log } = options;
+    const { name, coordinator, keyring, listen, publicUrl, https, logLevel, metrics, log } =
+      options;
     this.#log = log;
     this.#process = fork(CHILD_MODULE, {
       execArgv: [],
@@ -138,10 +165,12 @@ class AdminChild {
       }
     });
     const { clusterKey, credential } = keyring;
-    const tls: TlsSettings = credential ? { ...keyring.tls, mode: "always" } : keyring.tls;
+    const ownHosts = [parseAddress(listen).host, publicUrl && new URL(publicUrl).hostname];
+    const hosts = toCertificateHosts([...(keyring.tls.hosts ?? []), ...ownHosts]);
+    const tls: TlsSettings = { ...keyring.tls, hosts, ...(credential && { mode: "always" }) };
     this.#send({
       type: "start",
-      settings: { name, coordinator, clusterKey, tls, listen, publicUrl, logLevel },
+      settings: { name, coordinator, clusterKey, tls, listen, publicUrl, https, logLevel },
     });
   }
 

@@ -2,6 +2,7 @@
 
 import { EventEmitter, once } from "node:events";
 import type { Socket } from "node:net";
+import { openCertificate } from "../../cluster/auth/https-certificate.ts";
 import { Keyring } from "../../cluster/auth/keyring.ts";
 import { createLog } from "../../cluster/runtime/pino-log.ts";
 import { EXIT_FAILED } from "../../cluster/runtime/shutdown.ts";
@@ -14,9 +15,11 @@ const send = (message: FromChild) => process.send?.(message);
 
 async function serve(settings: AdminSettings): Promise<void> {
   const log = createLog({ name: `${settings.name}.admin`, level: settings.logLevel });
+  const keyring = new Keyring(settings.clusterKey, settings.tls);
   const context = await openContext({
     ...settings,
-    keyring: new Keyring(settings.clusterKey, settings.tls),
+    keyring,
+    certificate: settings.https && (await openCertificate(settings.https, keyring, log)),
     log,
     async readMetrics() {
       send({ type: "readMetrics" });

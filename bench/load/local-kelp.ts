@@ -1,7 +1,7 @@
 /** Runs `kelp` commands against the `kelp up` cluster in a directory. */
 
 import { execFile } from "node:child_process";
-import { mkdtemp, rm } from "node:fs/promises";
+import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
@@ -9,6 +9,7 @@ import type { ConnectionInfo } from "../../cli/local-cluster/banner.ts";
 import type { S3Endpoint } from "../../cli/s3-bench/connection.ts";
 import { KELP_SCRIPT } from "../../test/support/kelp-script.ts";
 import { processesWith } from "./processes.ts";
+import type { S3Server } from "./s3-cluster.ts";
 
 /** One entry of the output of `kelp pg ls --json`. */
 export interface PgReplicas {
@@ -46,12 +47,20 @@ export class LocalKelp {
   }
 
   /** Runs `kelp up` and returns the S3 endpoint. */
-  async up(): Promise<S3Endpoint> {
-    const { s3 }: ConnectionInfo = JSON.parse(
-      await this.run("up", "--detach", "--json", "--port", "0"),
+  async up(...options: string[]): Promise<S3Endpoint> {
+    const { s3, caFile }: ConnectionInfo = JSON.parse(
+      await this.run("up", "--detach", "--json", "--port", "0", ...options),
     );
     const { hostname: host, port } = new URL(s3.endpoint);
-    return { host, port: Number(port), accessKey: s3.accessKey, secretKey: s3.secretKey };
+    const { accessKey, secretKey } = s3;
+    const ca = caFile ? { file: caFile, pem: await readFile(caFile, "utf8") } : undefined;
+    return { host, port: Number(port), isTls: ca !== undefined, ca, accessKey, secretKey };
+  }
+
+  /** Stops the cluster and deletes its directory. */
+  async remove(): Promise<void> {
+    await this.run("down");
+    await rm(this.directory, { recursive: true });
   }
 
   async pgs(): Promise<readonly PgReplicas[]> {
@@ -71,7 +80,18 @@ export async function withLocalKelp<T>(body: (kelp: LocalKelp) => Promise<T>): P
   try {
     return await body(kelp);
   } finally {
-    await kelp.run("down");
-    await rm(kelp.directory, { recursive: true });
+    await kelp.remove();
+  }
+}
+
+/** Starts a cluster in a new directory. `options` are added to the command line of `kelp up`. */
+export async function startLocalKelp(...options: string[]): Promise<S3Server> {
+  const kelp = new LocalKelp(await mkdtemp(join(tmpdir(), "kelp-bench-")));
+  try {
+    const endpoint = await kelp.up(...options);
+    return { endpoint, pids: processesWith(kelp.directory), close: () => kelp.remove() };
+  } catch (error) {
+    await kelp.remove();
+    throw error;
   }
 }

@@ -1,14 +1,23 @@
-/** Opens a key file with the TLS settings from the environment. */
+/** Opens a key file with the TLS settings from the environment or from `kelp up --tls`. */
+
 import { X509Certificate } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import { Keyring, TLS_MODES, type TlsSettings } from "../../cluster/auth/keyring.ts";
 import { usageError } from "../args/errors.ts";
+import { isKeyOfTlsCluster } from "../data-directory/data-directory.ts";
 
 export const TLS_VARIABLE = "KELP_TLS";
 export const COORDINATOR_TLS_VARIABLE = "KELP_COORDINATOR_TLS";
 
-export async function openKeyring(keyFile: string): Promise<Keyring> {
-  return await Keyring.open(keyFile, await readTlsSettings());
+/** `hosts` are extra names for a self-issued certificate. */
+export async function openKeyring(keyFile: string, hosts?: readonly string[]): Promise<Keyring> {
+  if (!isKeyOfTlsCluster(keyFile)) {
+    return await Keyring.open(keyFile, { ...(await readTlsSettings()), hosts });
+  }
+  const keyring = await Keyring.open(keyFile, { mode: "always", hosts });
+  // Load the X.509 library now, so that this does not count against a connection timeout.
+  await keyring.certificate();
+  return keyring;
 }
 
 async function readTlsSettings(): Promise<TlsSettings> {

@@ -4,6 +4,7 @@ import { MIN_OSD_MEMORY } from "../../osd/config/osd-memory.ts";
 import {
   addressOf,
   connectStringOf,
+  credentialPath,
   gatewayIds,
   hostAddressOf,
   keyPath,
@@ -48,7 +49,7 @@ export const SESSION_MS = 4_000;
 const SESSION_TIMEOUT = `${SESSION_MS}ms`;
 
 /** Each layer depends on the lower ones, so the highest layer is stopped first. */
-const LAYER = { monitor: 0, osd: 1, gateway: 2 } as const;
+export const LAYER = { monitor: 0, osd: 1, gateway: 2 } as const;
 
 export interface Daemon {
   readonly name: string;
@@ -76,7 +77,7 @@ export function osdDaemon({ id, host }: OsdEntry, layout: Layout, directory: str
   const { memory, blobStore } = layout;
   if (blobStore !== undefined) args.push("--blob-store", blobStore);
   if (memory !== undefined) args.push("--memory", `${osdMemory(memory, layout)}`);
-  return { name, layer: LAYER.osd, args: [...args, ...connectionArgs(layout, directory)] };
+  return { name, layer: LAYER.osd, args: [...args, ...connectionArgs(name, layout, directory)] };
 }
 
 function monitorDaemon(id: number, directory: string): Daemon {
@@ -87,18 +88,16 @@ function monitorDaemon(id: number, directory: string): Daemon {
 
 function gatewayDaemon(id: number, layout: Layout, directory: string): Daemon {
   const name = `gateway.${id}`;
-  const listen = [
-    "--listen",
-    addressOf(layout, name),
-    "--admin",
-    addressOf(layout, `${name} admin`),
-  ];
-  const args = ["gateway", "run", ...listen, ...connectionArgs(layout, directory)];
+  // The admin API needs the cluster key, which a gateway credential does not provide.
+  const extra = layout.tls ? ["--tls"] : ["--admin", addressOf(layout, `${name} admin`)];
+  const listen = ["--listen", addressOf(layout, name), ...extra];
+  const args = ["gateway", "run", ...listen, ...connectionArgs(name, layout, directory)];
   return { name, layer: LAYER.gateway, args };
 }
 
-function connectionArgs(layout: Layout, directory: string): string[] {
-  const location = ["--coordinator", connectStringOf(layout), "--key-file", keyPath(directory)];
+function connectionArgs(name: string, layout: Layout, directory: string): string[] {
+  const keyFile = layout.tls ? credentialPath(directory, name) : keyPath(directory);
+  const location = ["--coordinator", connectStringOf(layout), "--key-file", keyFile];
   return [...location, "--session-timeout", SESSION_TIMEOUT];
 }
 
@@ -117,6 +116,7 @@ export function formatZooCfg(id: number, layout: Layout, directory: string): str
     `dataDir=${join(directory, `mon.${id}`)}`,
     "4lw.commands.whitelist=ruok,srvr",
     `kelp.clusterKeyFile=${keyPath(directory)}`,
+    ...(layout.tls ? ["kelp.tls=always"] : []),
     `kelp.controllerAddress=${address}`,
     `kelp.controllerPort=${ports[`mon.${id} controller`]}`,
     `kelp.dashboardAddress=${address}`,

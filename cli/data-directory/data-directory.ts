@@ -2,7 +2,7 @@
 
 import { closeSync, existsSync, fstatSync, openSync, readFileSync, statSync } from "node:fs";
 import { mkdir, readdir, rename, rm, writeFile } from "node:fs/promises";
-import { basename, join, resolve } from "node:path";
+import { basename, dirname, join, resolve } from "node:path";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { CommandError, EXIT_CODE, isSystemError } from "../args/errors.ts";
 import { formatZooCfg } from "./daemons.ts";
@@ -101,6 +101,14 @@ export function readLayout(directory: string): Layout | undefined {
   throw new ClusterError("CONFIG_INVALID", message);
 }
 
+/** True if the file is the cluster key in the data directory of `kelp up --tls`. */
+export function isKeyOfTlsCluster(keyFile: string): boolean {
+  const path = resolve(keyFile);
+  const directory = dirname(path);
+  const isLocalKey = path === keyPath(directory) && hasMonitorConfig(directory);
+  return isLocalKey && readLayout(directory)?.tls === true;
+}
+
 export interface LocalLocation {
   readonly coordinator: string;
   readonly keyFile: string;
@@ -191,7 +199,7 @@ export async function emptyDirectory(directory: string): Promise<void> {
 }
 
 function isClusterFile(name: string): boolean {
-  return isLeftover(name) || /^(?:cluster\.json|osd\.\d+)$/.test(name);
+  return isLeftover(name) || /^(?:cluster\.json|osd\.\d+|tls)$/.test(name);
 }
 
 /** Matches files left by an interrupted first start, or by the daemons of a deleted cluster. */

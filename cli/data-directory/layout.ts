@@ -5,6 +5,7 @@
  *
  *   .kelp/cluster.json   the layout
  *   .kelp/key            the cluster key
+ *   .kelp/tls/           with --tls: the CA's certificate, and the daemons' credentials
  *   .kelp/mon.1/         a monitor's zoo.cfg and store
  *   .kelp/osd.0/         an OSD's data
  *   .kelp/log/osd.0.log  a daemon's log
@@ -50,6 +51,8 @@ export interface Layout {
   readonly memory?: number | undefined;
   /** The kind of store that new OSDs get. If undefined, they get the default. */
   readonly blobStore?: BlobStoreKind | undefined;
+  /** True if every port requires TLS. */
+  readonly tls?: boolean | undefined;
   /** Keyed by listener name, e.g. "mon.1 peers". 0 means any free port. */
   readonly ports: Readonly<Record<string, number>>;
   /** Host addresses keyed by daemon name, for daemons that are not on loopback. */
@@ -67,18 +70,19 @@ export interface LayoutOptions {
   readonly port?: number | undefined;
   readonly memory?: number | undefined;
   readonly blobStore?: BlobStoreKind | undefined;
+  readonly tls?: boolean | undefined;
 }
 
 export function newLayout(id: string, options: LayoutOptions): Layout {
   const { monitors = 3, gateways = 1, osds = 4, port = S3_PORT, memory, blobStore } = options;
-  const { hosts = Math.min(osds, 4) } = options;
+  const { hosts = Math.min(osds, 4), tls } = options;
   const entries = Array.from({ length: osds }, (_, osd) => ({
     id: osd,
     host: `h${osd % hosts}`,
     isKilled: false,
   }));
   const counts = { monitors, gateways, osds: entries } as const;
-  const layout = { format: FORMAT, id, ...counts, memory, blobStore, ports: {} } as const;
+  const layout = { format: FORMAT, id, ...counts, memory, blobStore, tls, ports: {} } as const;
   return withPorts(layout, port);
 }
 
@@ -105,11 +109,12 @@ export function findLayoutConflict(layout: Layout, options: LayoutOptions): stri
 }
 
 /**
- * Applies options to an existing layout: more OSDs, or a new gateway count, port or memory budget.
+ * Applies options to an existing layout: more OSDs, or a new gateway count, port, memory budget or
+ * TLS setting.
  */
 export function updateLayout(layout: Layout, options: LayoutOptions): Layout {
   const { osds = 0, gateways = layout.gateways, port, memory = layout.memory } = options;
-  let grown: Layout = { ...layout, gateways, memory };
+  let grown: Layout = { ...layout, gateways, memory, tls: options.tls ?? layout.tls };
   while (grown.osds.length < osds) grown = withOsd(grown, emptiestHost(grown.osds));
   return withPorts(grown, port);
 }
@@ -144,6 +149,10 @@ export function addressOf(layout: Layout, listener: string): string {
   return `${hostAddressOf(layout, listener)}:${layout.ports[listener]}`;
 }
 
+export function urlOf(layout: Layout, listener: string): string {
+  return `${layout.tls ? "https" : "http"}://${addressOf(layout, listener)}`;
+}
+
 /** `listener` is a daemon name with an optional suffix, e.g. "mon.1 peers". */
 export function hostAddressOf({ addresses }: Layout, listener: string): string {
   return addresses?.[listener.split(" ", 1)[0] ?? ""] ?? HOST;
@@ -159,6 +168,10 @@ export function connectStringOf(layout: Layout): string {
 export const layoutPath = (directory: string): string => join(directory, "cluster.json");
 export const osdDirectory = (directory: string, id: number): string => join(directory, `osd.${id}`);
 export const keyPath = (directory: string): string => join(directory, "key");
+export const tlsDirectory = (directory: string): string => join(directory, "tls");
+export const caPath = (directory: string): string => join(tlsDirectory(directory), "ca.pem");
+export const credentialPath = (directory: string, daemon: string): string =>
+  join(tlsDirectory(directory), `${daemon}.pem`);
 
 export function formatLayout(layout: Layout): string {
   return `${JSON.stringify(layout, undefined, 2)}\n`;

@@ -1,9 +1,9 @@
 /** Client for the agent, the process supervisor inside `kelp up` (see cluster/message/agent.ts). */
 
-import { Keyring } from "../../cluster/auth/keyring.ts";
 import { type AgentEndpoint, requestAgent } from "../../cluster/coordination/agent-requests.ts";
 import type { AgentDone, AgentMessage } from "../../cluster/message/agent.ts";
 import { CommandError, EXIT_CODE, errorWithHint } from "../args/errors.ts";
+import { openKeyring } from "../connect/keyring.ts";
 import { readLayout } from "../data-directory/data-directory.ts";
 import { addressOf, keyPath } from "../data-directory/layout.ts";
 import { isDirectoryLocked } from "../data-directory/lock.ts";
@@ -40,7 +40,7 @@ export async function findRunningAgent(directory: string): Promise<RunningAgent 
   if (layout === undefined) return undefined;
   const { agent: port = 0 } = layout.ports;
   if (!(await isPortFree(port))) {
-    const keyring = await Keyring.open(keyPath(directory));
+    const keyring = await openKeyring(keyPath(directory));
     const endpoint = { keyring, uuid: layout.id, address: addressOf(layout, "agent") };
     const response = await requestAgent(endpoint, { type: "queryAgent" }, LOCAL_TIMEOUT_MS);
     if (response?.type === "agent") return { ...endpoint, pid: response.pid };

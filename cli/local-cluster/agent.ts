@@ -26,7 +26,7 @@ import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
 import type { Registration } from "../../cluster/zookeeper/recipe/service-registry.ts";
 import type { CrushMap } from "../../crush/map/types.ts";
-import { CommandError } from "../args/errors.ts";
+import { CommandError, EXIT_CODE } from "../args/errors.ts";
 import { osdDaemon } from "../data-directory/daemons.ts";
 import { removeOsdDirectory, writeLayout } from "../data-directory/data-directory.ts";
 import {
@@ -37,11 +37,13 @@ import {
   withoutOsd,
   withStopped,
 } from "../data-directory/layout.ts";
+import { LocalCredentials } from "./local-credentials.ts";
 import type { Supervisor } from "./supervisor.ts";
 
 const HOST_NAME = /^[a-z0-9][a-z0-9._-]{0,62}$/i;
 const MAX_NONCE = 2 ** 48 - 1;
 const REPAIR_RETRY_MS = 1_000;
+const STILL_STARTING = "the cluster is still starting; try again shortly";
 
 /** Loaded on demand, because it needs LevelDB and the cluster client. */
 const loadCorruption = () => import("./replica-corruption.ts");
@@ -178,6 +180,7 @@ export class Agent {
     const entry = this.#findOsd(osd);
     if (entry === undefined) return unknownOsd(osd);
     if (!entry.isKilled) return done(`osd.${osd} is already running`, osd);
+    await this.#credentials()?.ensure(`osd.${osd}`, this.#layout);
     await this.#saveLayout(withStopped(this.#layout, osd, false));
     return this.#launch(osd, `osd.${osd} started`);
   }
@@ -206,6 +209,7 @@ export class Agent {
     }
     const layout = withOsd(this.#layout, host);
     const osd = osdId(layout.osds.at(-1)?.id ?? 0);
+    await this.#credentials()?.ensure(`osd.${osd}`, layout);
     await this.#saveLayout(layout);
     this.#registerHost(host);
     return this.#launch(osd, `osd.${osd} added on ${host}`);
@@ -218,6 +222,7 @@ export class Agent {
       const message = `osd.${osd} is running; use kelp osd rm ${osd} to remove it safely`;
       return { type: "agentError", message };
     }
+    await this.#credentials()?.revoke(`osd.${osd}`);
     // Delete the data before the layout entry. An interrupted removal can then be retried, and an
     // OSD that reuses the ID never finds old data.
     await removeOsdDirectory(this.#options.directory, osd);
@@ -238,7 +243,7 @@ export class Agent {
       return refuse(`${describeReplica(earlier)} has not been repaired yet; try again shortly`);
     }
     const client = this.#zookeeper;
-    if (client === undefined) return refuse("the cluster is still starting; try again shortly");
+    if (client === undefined) return refuse(STILL_STARTING);
     const { replica, key } = await chooseReplica({ client, keyring }, osd);
     await this.#saveLayout({ ...this.#layout, corruptReplica: replica });
     const text = `corrupted ${describeReplica(replica)}; a deep scrub will now detect and repair it`;
@@ -303,6 +308,15 @@ export class Agent {
     }
     notify(text);
     return done(text, osd);
+  }
+
+  /** Returns undefined if the OSDs use the cluster key. */
+  #credentials(): LocalCredentials | undefined {
+    if (!this.#layout.tls) return undefined;
+    const { keyring, directory } = this.#options;
+    const client = this.#zookeeper;
+    if (client === undefined) throw new CommandError(EXIT_CODE.rejected, STILL_STARTING);
+    return new LocalCredentials({ client, keyring }, directory);
   }
 
   #findOsd(osd: OsdId) {

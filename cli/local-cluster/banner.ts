@@ -16,6 +16,8 @@ export interface ConnectionInfo {
   /** URL of the admin API. */
   readonly admin: string;
   readonly dir: string;
+  /** With --tls: the path of the certificate that clients must trust. */
+  readonly caFile?: string;
 }
 
 export interface BannerOptions {
@@ -31,7 +33,7 @@ export interface BannerOptions {
 
 /** The banner must fit an 80x24 terminal. */
 export function formatBanner(info: ConnectionInfo, options: BannerOptions): string[] {
-  const { dashboard, s3, zookeeper } = info;
+  const { dashboard, s3, zookeeper, caFile } = info;
   const { paint, tookMs, prefix, osd, isDetached } = options;
   const { endpoint, accessKey, secretKey } = s3;
   const seconds = (tookMs / 1_000).toFixed(1);
@@ -44,7 +46,9 @@ export function formatBanner(info: ConnectionInfo, options: BannerOptions): stri
     `  access key  ${accessKey}`,
     `  secret key  ${secretKey}`,
     `  ZooKeeper   ${zookeeper}`,
+    ...(caFile === undefined ? [] : [`  CA          ${caFile}`]),
     "",
+    ...(caFile === undefined ? [] : ["Import the CA certificate into your browser first."]),
     "Open the dashboard. The link works once; kelp dashboard prints another.",
     `  ${paint("strong", dashboard)}`,
     "",

@@ -1,6 +1,7 @@
 /**
  * Starts a local cluster and waits until it is ready. All daemons are launched in parallel and
- * retry until their dependencies are up, because module loading dominates their startup time.
+ * retry until their dependencies are up, because module loading dominates their startup time. With
+ * TLS, the OSDs and gateways start later, because their credentials are recorded in the monitors.
  */
 
 import { setTimeout as delay } from "node:timers/promises";
@@ -13,11 +14,18 @@ import { GATEWAY_POOL_NAMES } from "../../cluster/map/pool-info.ts";
 import type { ClusterStatus } from "../../cluster/message/query.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
-import { listDaemons, SESSION_MS } from "../data-directory/daemons.ts";
-import { addressOf, connectStringOf, hostCount, type Layout } from "../data-directory/layout.ts";
+import { LAYER, listDaemons, SESSION_MS } from "../data-directory/daemons.ts";
+import {
+  caPath,
+  connectStringOf,
+  hostCount,
+  type Layout,
+  urlOf,
+} from "../data-directory/layout.ts";
 import type { Agent } from "./agent.ts";
 import type { ConnectionInfo } from "./banner.ts";
 import { bootstrapCluster } from "./bootstrap.ts";
+import { LocalCredentials } from "./local-credentials.ts";
 import type { Supervisor } from "./supervisor.ts";
 
 /**
@@ -78,24 +86,28 @@ export class LocalCluster {
   async start(): Promise<ConnectionInfo> {
     const { directory, layout, keyring, supervisor, agent } = this.#options;
     const daemons = listDaemons(layout, directory);
-    for (const daemon of daemons) supervisor.run(daemon);
+    const deferred = daemons.filter(({ layer }) => layout.tls && layer !== LAYER.monitor);
+    for (const daemon of daemons) if (!deferred.includes(daemon)) supervisor.run(daemon);
     await this.#zookeeper.connected();
     const options = { id: layout.id, keyring, hostCount: hostCount(layout), settings: SNAPSHOTS };
     const { accessKey, secretKey } = await bootstrapCluster(this.#zookeeper, options);
+    await new LocalCredentials({ client: this.#zookeeper, keyring }, directory).reconcile(layout);
+    for (const daemon of deferred) supervisor.run(daemon);
     agent.register(this.#zookeeper);
     await Promise.all(daemons.map(({ name }) => supervisor.waitUntilReady(name)));
     await this.#waitForClean();
-    const endpoint = `http://${addressOf(layout, "gateway.1")}`;
+    const endpoint = urlOf(layout, "gateway.1");
     const token = await new SignIns(this.#zookeeper, keyring).create("link", {
       accessKey,
       secretKey,
     });
     return {
-      dashboard: formatSignInLink(`http://${addressOf(layout, "mon.1 dashboard")}`, token),
+      dashboard: formatSignInLink(urlOf(layout, "mon.1 dashboard"), token),
       s3: { endpoint, accessKey, secretKey: secretKey.reveal() },
       zookeeper: connectStringOf(layout),
-      admin: `http://${addressOf(layout, "gateway.1 admin")}`,
+      admin: urlOf(layout, layout.tls ? "mon.1 dashboard" : "gateway.1 admin"),
       dir: directory,
+      ...(layout.tls && { caFile: caPath(directory) }),
     };
   }
 

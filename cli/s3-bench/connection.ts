@@ -15,6 +15,8 @@ export interface S3Endpoint {
   readonly host: string;
   readonly port: number;
   readonly isTls?: boolean;
+  /** The authorities to trust instead of the usual ones. */
+  readonly ca?: { readonly file: string; readonly pem: string } | undefined;
   readonly region?: string;
   readonly accessKey: string;
   readonly secretKey: string;
@@ -110,7 +112,7 @@ export class S3Connection {
   }
 
   #connect(): Socket {
-    const { host, port, isTls } = this.#endpoint;
+    const { host, port, isTls, ca } = this.#endpoint;
     const parser = new ResponseParser();
     const callback = (length: number): boolean => {
       try {
@@ -124,7 +126,7 @@ export class S3Connection {
     };
     const options = { host, port, onread: { buffer: READ_BUFFER, callback } };
     const socket: Socket = isTls
-      ? connectTls({ ...options, ...(isIP(host) === 0 && { servername: host }) })
+      ? connectTls({ ...options, ca: ca?.pem, ...(isIP(host) === 0 && { servername: host }) })
       : connect(options);
     const fail = (cause: NodeJS.ErrnoException): void => {
       if (this.#socket !== socket) return;

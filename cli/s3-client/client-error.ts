@@ -20,6 +20,10 @@ const HINTS = new Map([
   ["SignatureDoesNotMatch", CHECK_KEYS],
   ["RequestTimeTooSkewed", "Check the clocks of this machine and the server."],
   ["PreconditionFailed", "The object was replaced during the transfer. Try again."],
+  [
+    "UNABLE_TO_VERIFY_LEAF_SIGNATURE",
+    "Pass the CA's certificate with --ca-bundle; see kelp auth ca.",
+  ],
   ["ECONNREFUSED", "Check that the gateway is running. For a local cluster, run kelp up."],
 ]);
 

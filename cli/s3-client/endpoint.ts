@@ -1,13 +1,15 @@
 /** Finds the server and credentials for `kelp s3`, `kelp env` and `kelp bench s3`. */
-import { randomBytes } from "node:crypto";
+
+import { randomBytes, X509Certificate } from "node:crypto";
+import { readFile } from "node:fs/promises";
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { DEFAULT_REGION } from "../../gateway/s3/auth/presign.ts";
 import { UserSeal } from "../../gateway/users/user-seal.ts";
 import { UserStore } from "../../gateway/users/user-store.ts";
-import { CommandError, EXIT_CODE, errorWithHint } from "../args/errors.ts";
+import { CommandError, EXIT_CODE, errorWithHint, usageError } from "../args/errors.ts";
 import { withCluster } from "../connect/coordinator.ts";
 import { DIRECTORY_HELP, readLayout, resolveDirectory } from "../data-directory/data-directory.ts";
-import { addressOf } from "../data-directory/layout.ts";
+import { caPath, urlOf } from "../data-directory/layout.ts";
 import { findDefaultUser } from "../local-cluster/bootstrap.ts";
 import type { S3Endpoint } from "../s3-bench/connection.ts";
 
@@ -17,6 +19,7 @@ export interface EndpointFlags {
   readonly accessKey?: string;
   readonly secretKey?: string;
   readonly region?: string;
+  readonly caBundle?: string;
 }
 
 type Credentials = Pick<Required<S3Endpoint>, "accessKey" | "secretKey" | "sessionToken">;
@@ -32,7 +35,8 @@ export function addEndpointOptions(command: Command, fallback: string): Command 
     .option("--dir <path>", DIRECTORY_HELP)
     .option("--access-key <key>", "access key (default with an endpoint: $AWS_ACCESS_KEY_ID)")
     .option("--secret-key <key>", "secret key (default with an endpoint: $AWS_SECRET_ACCESS_KEY)")
-    .option("--region <name>", "region (default with an endpoint: $AWS_REGION or us-east-1)");
+    .option("--region <name>", "region (default with an endpoint: $AWS_REGION or us-east-1)")
+    .option("--ca-bundle <file>", "CAs to trust (default with an endpoint: $AWS_CA_BUNDLE)");
 }
 
 function parseEndpointUrl(text: string, prefix = ""): URL {
@@ -58,14 +62,27 @@ export async function resolveEndpoint(flags: EndpointFlags): Promise<[URL, Requi
   const env = flags.endpoint === undefined ? {} : process.env;
   const isLocalUser = !(flags.endpoint || flags.accessKey || flags.secretKey);
   const credentials = isLocalUser ? await readDefaultKey(flags.dir) : readCredentials(flags, env);
-  const { AWS_REGION, AWS_DEFAULT_REGION } = env;
+  const { AWS_REGION, AWS_DEFAULT_REGION, AWS_CA_BUNDLE } = env;
   const region = flags.region || AWS_REGION || AWS_DEFAULT_REGION || DEFAULT_REGION;
   if (!/^[\w-]+$/.test(region))
     throw new CommandError(EXIT_CODE.usage, `invalid region "${region}"`);
   const isTls = url.protocol === "https:";
   const host = url.hostname.replace(/^\[|\]$/g, "");
   const port = Number(url.port || (isTls ? 443 : 80));
-  return [url, { host, port, isTls, region, ...credentials }];
+  const defaultCa = flags.endpoint ? AWS_CA_BUNDLE : caPath(resolveDirectory(flags.dir));
+  const caFile = flags.caBundle ?? defaultCa;
+  const ca = isTls && caFile ? await readCaBundle(caFile) : undefined;
+  return [url, { host, port, isTls, ca, region, ...credentials }];
+}
+
+async function readCaBundle(file: string): Promise<S3Endpoint["ca"]> {
+  try {
+    const pem = await readFile(file, "utf8");
+    new X509Certificate(pem); // OpenSSL would silently ignore a file without certificates.
+    return { file, pem };
+  } catch (cause) {
+    throw usageError(`cannot read CA certificates from ${file}: ${(cause as Error).message}`);
+  }
 }
 
 function readCredentials(flags: EndpointFlags, env: NodeJS.ProcessEnv): Credentials {
@@ -85,7 +102,7 @@ function readCredentials(flags: EndpointFlags, env: NodeJS.ProcessEnv): Credenti
 function findLocalGateway(dir: string | undefined): URL {
   const directory = resolveDirectory(dir);
   const layout = readLayout(directory);
-  if (layout?.gateways) return new URL(`http://${addressOf(layout, "gateway.1")}`);
+  if (layout?.gateways) return new URL(urlOf(layout, "gateway.1"));
   throw errorWithHint(
     EXIT_CODE.usage,
     `no local cluster with a gateway exists in ${directory}`,

@@ -48,6 +48,7 @@ export interface S3Response {
 export class S3Client {
   readonly url: URL;
   readonly region: string;
+  readonly caFile: string | undefined;
   /** Called at most once, when a request keeps failing and is being retried. */
   onRetry: (error: S3ClientError) => void = () => {};
   readonly #endpoint: Required<S3Endpoint>;
@@ -61,7 +62,10 @@ export class S3Client {
     this.url = url;
     this.region = endpoint.region;
     this.#endpoint = endpoint;
-    this.#agent = new (endpoint.isTls ? https : http).Agent({ keepAlive: true });
+    this.caFile = endpoint.ca?.file;
+    this.#agent = endpoint.isTls
+      ? new https.Agent({ keepAlive: true, ca: endpoint.ca?.pem })
+      : new http.Agent({ keepAlive: true });
     setMaxListeners(0, this.#interrupt.signal, this.#cleanup.signal);
   }
 

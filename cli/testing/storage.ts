@@ -3,6 +3,7 @@
 import { randomBytes, randomUUID } from "node:crypto";
 import { join, resolve } from "node:path";
 import { Keyring } from "../../cluster/auth/keyring.ts";
+import { ClusterError } from "../../cluster/base/error.ts";
 import { MemoryStore } from "../../cluster/kv/memory-store.ts";
 import type { KvStore } from "../../cluster/kv/store.ts";
 import { CLUSTER_KEY_SIZE } from "../../cluster/wire/handshake.ts";
@@ -97,7 +98,11 @@ async function lockAndOpen(
 ): Promise<ClusterStorage> {
   // Loaded lazily, because in-memory clusters do not need these modules.
   const { prepareDirectory } = await import("../local-cluster/prepare-directory.ts");
-  const { hasCluster } = await import("../data-directory/data-directory.ts");
+  const { hasCluster, isKeyOfTlsCluster } = await import("../data-directory/data-directory.ts");
+  if (isKeyOfTlsCluster(keyPath(directory))) {
+    const problem = `the cluster in ${directory} uses TLS; run kelp up --no-tls on it first`;
+    throw new ClusterError("CONFIG_INVALID", problem);
+  }
   const defaults = hasCluster(directory) ? {} : { osds: OSDS, monitors: 1 };
   const { osds = defaults.osds, monitors = defaults.monitors } = counts;
   const layout = await prepareDirectory(

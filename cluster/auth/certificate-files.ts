@@ -58,7 +58,8 @@ export class CertificateFiles {
       return next;
     } catch (error) {
       const { message } = error as Error;
-      if (message !== this.#loggedProblem) this.#log.warn(`keeping the old certificate: ${message}`);
+      if (message !== this.#loggedProblem)
+        this.#log.warn(`keeping the old certificate: ${message}`);
       this.#loggedProblem = message;
       return previous;
     }

@@ -37,7 +37,7 @@ const registeredDaemon = versioned(
   2,
   record({
     ...FIRST_FIELDS,
-    /** Where HTTP clients reach the daemon, if that is through a reverse proxy. */
+    /** Where HTTP clients reach the daemon, unless that is plain HTTP at `address`. */
     publicUrl: optional(str),
   }),
   { previous: versioned(1, record(FIRST_FIELDS)), migrate: (old) => old },
@@ -49,8 +49,8 @@ export type RegisteredDaemon = TypeOf<typeof registeredDaemon>;
  * `hostName` replaces the wildcard.
  */
 export function httpUrlOf(daemon: RegisteredDaemon, hostName = daemon.host): string {
-  const address = daemon.address.replace(/^(?:0\.0\.0\.0|\[::\])(?=:)/, () => hostName);
-  return daemon.publicUrl ?? `http://${address}`;
+  const url = daemon.publicUrl ?? `http://${daemon.address}`;
+  return url.replace(/^(https?:\/\/)(?:0\.0\.0\.0|\[::\])(?=:)/, (_, scheme) => scheme + hostName);
 }
 
 export interface DaemonRegistrationOptions {

@@ -27,7 +27,7 @@ const MAX_REFUSAL_LENGTH = 512;
 export interface TlsIdentity {
   readonly key: string;
   readonly cert: string;
-  /** The authorities that may sign the peer's certificate. */
+  /** The authorities that may sign the peer's certificate. A server with none requests none. */
   readonly ca: readonly string[];
 }
 
@@ -94,7 +94,8 @@ class TlsAcceptor {
 
   constructor(identity: TlsIdentity) {
     const options = { ...identity, ca: [...identity.ca] };
-    this.#server = createServer({ ...options, requestCert: true, rejectUnauthorized: false });
+    const requestCert = identity.ca.length > 0;
+    this.#server = createServer({ ...options, requestCert, rejectUnauthorized: false });
     this.#server.on("tlsClientError", (_, socket) => socket.destroy());
     this.#server.on("secureConnection", (socket) => {
       socket.disableRenegotiation();

@@ -4,6 +4,7 @@
  */
 
 import { randomBytes, randomInt } from "node:crypto";
+import { type CertificateChoice, openCertificate } from "../../cluster/auth/https-certificate.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { assert } from "../../cluster/base/assert.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
@@ -68,6 +69,8 @@ export interface RunGatewayOptions {
   readonly coordinator: string;
   readonly keyring: Keyring;
   readonly listen: string;
+  /** The certificate of the S3 port. Undefined means plain HTTP. */
+  readonly https?: CertificateChoice | undefined;
   /** Listen address for metrics and readiness probes. Undefined disables them. */
   readonly http: string | undefined;
   /** Domains for virtual-hosted-style requests (`bucket.domain`). */
@@ -94,7 +97,8 @@ export interface RunningGateway {
 
 /** Resolves when the gateway is accepting requests. */
 export async function runGateway(options: RunGatewayOptions): Promise<RunningGateway> {
-  const { keyring, log, shutdown, fail, host, publicUrls } = options;
+  const { keyring, log, shutdown, fail, host, publicUrls, https } = options;
+  const certificate = https && (await openCertificate(https, keyring, log));
   const zookeeper = await joinCluster(options);
   // The name prefixes every ID that this process generates, so it must be unique.
   const name = toHex(randomBytes(8));
@@ -150,7 +154,7 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   const jobRunner = new JobRunner({ zookeeper, clock: realClock, log, name, fail, jobs });
   shutdown.register({ name: "jobs", phase: "stop accepting", close: () => jobRunner.stop() });
   await respondToSurveys(shutdown, { zookeeper, name, readers, fail });
-  const server = new S3Server({ gateway, listen: options.listen });
+  const server = new S3Server({ gateway, listen: options.listen, certificate });
   const address = await server.listen();
   shutdown.register({ name: "S3 port", phase: "stop accepting", close: () => server.close() });
   const httpAddress = await startMetricsServer(options, metrics, users);
@@ -159,11 +163,11 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
 }
 
 function register(
-  { host, version, publicUrls: [url], shutdown, fail }: RunGatewayOptions,
+  { host, version, publicUrls: [url], https, shutdown, fail }: RunGatewayOptions,
   zookeeper: ZooKeeperClient,
   { name, address }: Pick<RunningGateway, "name" | "address">,
 ): void {
-  const publicUrl = url && formatPublicUrl(url);
+  const publicUrl = url === undefined ? https && `https://${address}` : formatPublicUrl(url);
   const registration = registerDaemon({
     client: zookeeper,
     kind: "gateway",

@@ -1,10 +1,12 @@
 /** Binding the S3 port, and converting Node's requests for signature verification. */
+
 import type { IncomingMessage } from "node:http";
 import type { FastifyInstance } from "fastify";
 import { assert } from "../../cluster/base/assert.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { formatAddress, parseAddress } from "../../cluster/net/tcp.ts";
 import type { HttpRequest } from "../s3/protocol/request.ts";
+import { isEncrypted } from "./https.ts";
 
 type Listenable = Pick<FastifyInstance, "server"> & {
   listen(options: { readonly host: string; readonly port: number }): Promise<string>;
@@ -43,5 +45,6 @@ export function toHttpRequest(
     rawQuery: queryStart < 0 ? "" : url.slice(queryStart + 1),
     headers: joined as HttpRequest["headers"],
     remoteAddress: socket.remoteAddress ?? "",
+    isEncrypted: isEncrypted(socket),
   };
 }

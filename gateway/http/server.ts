@@ -4,17 +4,22 @@
  * It bypasses Fastify's router. S3 routes on the host, path and query exactly as sent, so they must
  * not be decoded or rejected before route.ts sees them.
  */
+
 import { randomBytes } from "node:crypto";
+import { lookup } from "node:dns/promises";
 import { once } from "node:events";
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import { finished } from "node:stream/promises";
 import fastify, { type FastifyInstance } from "fastify";
+import type { CertificateSource } from "../../cluster/auth/https-certificate.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
+import { formatAddress, parseAddress } from "../../cluster/net/tcp.ts";
 import type { S3Response } from "../s3/handlers/call.ts";
 import type { Gateway } from "../s3/handlers/gateway.ts";
 import { S3Error } from "../s3/s3-error.ts";
 import { writeXml } from "../s3/xml/xml-writer.ts";
+import { isEncrypted, requireHttps } from "./https.ts";
 import { listenAt, toHttpRequest } from "./listen.ts";
 import { errorXml, isStreamed, type RequestIds, respond } from "./respond.ts";
 
@@ -31,7 +36,7 @@ const MAX_DRAINED_BYTES = 1 << 20;
 const MAX_PIPELINED_REQUESTS = 100;
 
 export interface Timeouts {
-  /** Time limit for receiving the request headers. */
+  /** Time limit for receiving the request headers, and separately for a TLS handshake. */
   readonly headersMs: number;
   /**
    * Send timeout: how long a response may stall because the client is not reading. It is long
@@ -51,6 +56,8 @@ export interface S3ServerOptions {
   readonly gateway: Gateway;
   /** `host:port`. Port 0 picks a free port. */
   readonly listen: string;
+  /** Serves HTTPS instead of HTTP. */
+  readonly certificate?: CertificateSource | undefined;
   readonly timeouts?: Partial<Timeouts>;
 }
 
@@ -64,6 +71,7 @@ export class S3Server {
   readonly #socketsAfter503 = new WeakSet<Socket>();
   /** The latest streamed response of each connection. */
   readonly #streamedResponses = new WeakMap<Socket, ServerResponse>();
+  readonly #abortHandshakes: (() => void) | undefined;
 
   constructor(options: S3ServerOptions) {
     this.#options = options;
@@ -86,9 +94,13 @@ export class S3Server {
         // An error response would end up inside the body that is being streamed.
         const isStreaming = this.#streamedResponses.get(socket)?.writableEnded === false;
         if (!isStreaming) rejectConnection(error, socket, lingerMs);
-        else if (!socket.destroyed) socket.resetAndDestroy();
+        else abortConnection(socket);
       },
     });
+    const { certificate, gateway } = options;
+    this.#abortHandshakes =
+      certificate &&
+      requireHttps(this.#app.server, { certificate, handshakeMs: headersMs, log: gateway.log });
     // Handle requests in the first hook, before Fastify validates method, type or length.
     // The response is hijacked, because Fastify would rewrite the Content-Type of stored objects.
     this.#app.addHook("onRequest", ({ raw, originalUrl }, reply) => {
@@ -116,14 +128,22 @@ export class S3Server {
 
   /** Resolves with the bound address. Rejects with CANNOT_LISTEN. */
   async listen(): Promise<string> {
-    return await listenAt(this.#app, this.#options.listen);
+    const { listen, certificate } = this.#options;
+    const { host, port } = parseAddress(listen);
+    // For "localhost", Fastify would add a plain HTTP server on each further loopback address.
+    const needsLookup = certificate !== undefined && host === "localhost";
+    const address = needsLookup ? formatAddress((await lookup(host)).address, port) : listen;
+    return await listenAt(this.#app, address);
   }
 
   /** Waits for requests in flight to finish. */
   async close(): Promise<void> {
     const closing = this.#app.close();
     // Connections that become idle during shutdown would otherwise stay open for keep-alive.
-    const timer = setInterval(() => this.#app.server.closeIdleConnections(), IDLE_CHECK_MS);
+    const timer = setInterval(() => {
+      this.#app.server.closeIdleConnections();
+      this.#abortHandshakes?.();
+    }, IDLE_CHECK_MS);
     await closing.finally(() => clearInterval(timer));
   }
 
@@ -254,8 +274,14 @@ async function sendStream(
     if (!out.headersSent) throw error;
     // `respond` has logged the read error. Reset the connection, because the client could mistake
     // an orderly close for the end of the body.
-    if (out.socket?.destroyed === false) out.socket.resetAndDestroy();
+    if (out.socket !== null) abortConnection(out.socket);
   }
+}
+
+/** Node cannot reset a TLS socket, but `destroy` omits close_notify, which marks an orderly end. */
+function abortConnection(socket: Socket): void {
+  if (isEncrypted(socket)) socket.destroy();
+  else if (!socket.destroyed) socket.resetAndDestroy();
 }
 
 function untilWritable(out: ServerResponse): Promise<void> {

@@ -170,6 +170,8 @@ export const ZOO_SETTINGS = {
   "kelp.controllerAddress": text(undefined, "a local address"),
   "kelp.controllerPort": port,
   "kelp.dashboardAddress": text(undefined, "a local address"),
+  "kelp.dashboardCertFile": text(undefined, "the path of a PEM certificate"),
+  "kelp.dashboardKeyFile": text(undefined, "the path of a PEM private key"),
   "kelp.dashboardPort": port,
   "kelp.dashboardUrl": text(undefined, "a URL such as https://kelp.example.com"),
   "kelp.dataDir": text(undefined, "a directory"),

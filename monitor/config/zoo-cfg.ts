@@ -5,6 +5,7 @@
  *
  * Groups and weights are rejected, because ignoring them would change the quorums.
  */
+import type { CertificatePaths } from "../../cluster/auth/certificate-files.ts";
 import type { TlsSettings } from "../../cluster/auth/keyring.ts";
 import { assert } from "../../cluster/base/assert.ts";
 import { trimTrailing } from "../../cluster/base/bytes.ts";
@@ -67,7 +68,12 @@ export interface ZooCfg {
   /** Listen address of the embedded controller. If unset, none is started. */
   readonly controller: HostPort | undefined;
   /** Listen address of the dashboard and the admin API, and their URL behind a reverse proxy. */
-  readonly dashboard: (HostPort & { readonly url: string | undefined }) | undefined;
+  readonly dashboard:
+    | (HostPort & {
+        readonly url: string | undefined;
+        readonly certificate: CertificatePaths | undefined;
+      })
+    | undefined;
   /**
    * The client address from clientPort and clientPortAddress. A server line can specify it instead.
    */
@@ -462,7 +468,14 @@ function readDashboard(state: ParseState, path: string): ZooCfg["dashboard"] {
   if (address !== undefined && !state.entries.has("kelp.controllerPort")) {
     state.problems.push(`${path}: kelp.dashboardPort requires kelp.controllerPort`);
   }
-  return address && { ...address, url };
+  const certFile = getSetting(state, "kelp.dashboardCertFile");
+  const keyFile = getSetting(state, "kelp.dashboardKeyFile");
+  const certificate = certFile && keyFile ? { certFile, keyFile } : undefined;
+  if (certificate === undefined && (certFile ?? keyFile) !== undefined) {
+    const keys = "kelp.dashboardCertFile and kelp.dashboardKeyFile";
+    state.problems.push(`${path}: ${keys} must be set together`);
+  }
+  return address && { ...address, url, certificate };
 }
 
 /** Returns undefined unless the text is an HTTP or HTTPS URL without a path. */

@@ -31,7 +31,11 @@ export function useBrowser(cluster: LocalCluster) {
   }, TIMEOUT_MS);
   afterAll(() => browser?.close(), TIMEOUT_MS);
   return async (route: string, { user = "default", expectedErrors }: TabOptions = {}) => {
-    const profile = await assertDefined(browser, "the browser").newContext({ viewport: DESKTOP });
+    const profile = await assertDefined(browser, "the browser").newContext({
+      viewport: DESKTOP,
+      // Chromium takes extra CAs only from the user's NSS database.
+      ignoreHTTPSErrors: cluster.info.caFile !== undefined,
+    });
     profile.setDefaultTimeout(TIMEOUT_MS);
     const errors: string[] = [];
     profile.on("weberror", (event) => errors.push(`${event.error().stack}`));

@@ -9,6 +9,11 @@ import {
   CONTROLLER_SESSION_TIMEOUT_MS,
   runController,
 } from "../../../monitor/controller/daemon/controller-process.ts";
+import {
+  addCertificateOptions,
+  type CertificateFlags,
+  readCertificatePaths,
+} from "../../args/certificate-options.ts";
 import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import {
   addClusterOptions,
@@ -19,7 +24,7 @@ import type { DaemonFlags } from "../../connect/foreground.ts";
 import { addDaemonOptions, rejectLoopback, runInForeground } from "../../connect/foreground.ts";
 import { openKeyring } from "../../connect/keyring.ts";
 
-interface Flags extends CoordinatorFlags, DaemonFlags {
+interface Flags extends CoordinatorFlags, DaemonFlags, CertificateFlags {
   readonly name: string;
   readonly listen: string;
   readonly advertise?: string;
@@ -53,6 +58,7 @@ export function registerController(program: Command): void {
     .option("--dashboard <address>", "serve the dashboard and the admin API on this address")
     .option("--dashboard-url <url>", "URL of the dashboard behind a reverse proxy", parseUrl)
     .action(run);
+  addCertificateOptions(controller);
 }
 
 async function run(flags: Flags): Promise<void> {
@@ -62,6 +68,10 @@ async function run(flags: Flags): Promise<void> {
       EXIT_CODE.usage,
       `--name: invalid controller name "${name}"; use lower-case letters, digits, ".", "_" and "-"`,
     );
+  }
+  const https = readCertificatePaths(flags);
+  if (https !== undefined && flags.dashboard === undefined) {
+    throw new CommandError(EXIT_CODE.usage, "--tls-cert applies to the dashboard; add --dashboard");
   }
   const location = resolveCluster(flags);
   if (advertise === undefined)
@@ -83,9 +93,9 @@ async function run(flags: Flags): Promise<void> {
     if (flags.dashboard !== undefined) {
       const settings = { name: daemon.name, publicUrl: flags.dashboardUrl, keyring, logLevel };
       const options = { ...foreground, ...location, ...settings, listen: flags.dashboard };
-      const bound = await openAdminPort(options);
-      registerDashboard(client, settings, { ...foreground, address: bound });
-      page = `, dashboard at http://${bound}`;
+      const url = await openAdminPort({ ...options, https });
+      registerDashboard(client, settings, { ...foreground, url });
+      page = `, dashboard at ${url}`;
     }
     process.stdout.write(`controller.${name}: listening on ${address}${page}\n`);
   });

@@ -74,6 +74,8 @@ export function registerUp(program: Command): void {
     .option("--gateways <n>", "number of S3 gateways (default: 1)", parsePositive)
     .option("--memory <size>", "memory target for all daemons together, e.g. 2GiB", parseSize)
     .addOption(blobStoreOption())
+    .option("--tls", "require TLS on every port, with a credential for each OSD and gateway")
+    .option("--no-tls", "turn TLS off again for an existing cluster")
     .option("--fresh", "delete the existing cluster and create a new one")
     .option("--detach", "run in the background; stop with kelp down")
     .option("--json", "print the connection details as JSON when ready")
@@ -195,6 +197,7 @@ function describeLayout(layout: Layout): string {
     formatQuantity(monitors, "monitor"),
     `${formatQuantity(osds.length, "OSD")} on ${formatQuantity(hostCount(layout), "host")}${kind}`,
     formatQuantity(gateways, "gateway"),
+    ...(layout.tls ? ["with TLS"] : []),
   ].join(", ");
 }
 

@@ -7,9 +7,19 @@ import cluster, { type Worker } from "node:cluster";
 import { hostname } from "node:os";
 import { type Command, Option } from "commander";
 import { openAdminPort } from "../../../admin/daemon/admin-port.ts";
+import {
+  type CertificateChoice,
+  toCertificateHosts,
+} from "../../../cluster/auth/https-certificate.ts";
+import { parseAddress } from "../../../cluster/net/tcp.ts";
 import { tuneGarbageCollector } from "../../../cluster/runtime/gc-tuning.ts";
 import { GATEWAY_SESSION_TIMEOUT_MS, runGateway } from "../../../gateway/daemon/gateway-process.ts";
 import { type PublicUrl, parsePublicUrl } from "../../../gateway/s3/protocol/request.ts";
+import {
+  addCertificateOptions,
+  type CertificateFlags,
+  readCertificatePaths,
+} from "../../args/certificate-options.ts";
 import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import { parseCount, parseDuration } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
@@ -96,7 +106,8 @@ async function startWorkers(
 const DAY_MS = 86_400_000;
 const ADMIN_ADDRESS = "127.0.0.1:9001";
 
-interface Flags extends CoordinatorFlags, DaemonFlags {
+interface Flags extends CoordinatorFlags, DaemonFlags, CertificateFlags {
+  readonly tls?: true;
   readonly listen: string;
   readonly admin?: string;
   readonly http?: string;
@@ -112,7 +123,8 @@ export function registerGateway(program: Command): void {
     .command("gateway")
     .summary("run an S3 gateway or collect its garbage")
     .description("Run an S3 gateway, or collect deleted S3 data.");
-  addDaemonOptions(addClusterOptions(gateway.command("run")), GATEWAY_SESSION_TIMEOUT_MS)
+  const runCommand = addClusterOptions(gateway.command("run"));
+  addDaemonOptions(runCommand, GATEWAY_SESSION_TIMEOUT_MS)
     .summary("run an S3 gateway")
     .description(
       "Run an S3 gateway in the foreground. A cluster can have any number of gateways. " +
@@ -148,7 +160,13 @@ export function registerGateway(program: Command): void {
         .argParser(parseDuration)
         .default(DAY_MS, "24h"),
     )
+    .addOption(
+      new Option("--tls", "serve HTTPS with a certificate from the cluster's CA").conflicts(
+        "tlsCert",
+      ),
+    )
     .action((flags: Flags) => run(flags, program.version() ?? ""));
+  addCertificateOptions(runCommand);
   addOsdOptions(subcommand(gateway, "gc", "collect deleted and overwritten S3 data"))
     .option("--now", "skip the 10-minute grace period for data that is not being read")
     .action((flags: OsdFlags & GcFlags) => withOsds(flags, (access) => runGc(access, flags)));
@@ -161,6 +179,16 @@ function addPublicUrl(text: string, urls: readonly PublicUrl[]): readonly Public
   throw new CommandError(EXIT_CODE.usage, message);
 }
 
+/** Returns the names for the certificate that a gateway with the cluster key issues to itself. */
+function listHostNames({ listen, domain, publicUrl }: Flags, shortName: string): string[] {
+  return toCertificateHosts([
+    shortName,
+    parseAddress(listen).host,
+    ...domain.flatMap((name) => [name, `*.${name}`]),
+    ...publicUrl.map(({ host }) => new URL(`http://${host}`).hostname),
+  ]);
+}
+
 async function run(flags: Flags, version: string): Promise<void> {
   const { listen, admin, http, domain, publicUrl, region, workers, lifecycleDay } = flags;
   const { sessionTimeout, logLevel } = flags;
@@ -170,8 +198,11 @@ async function run(flags: Flags, version: string): Promise<void> {
       "several gateways instead";
     throw new CommandError(EXIT_CODE.usage, message);
   }
+  const https: CertificateChoice | undefined =
+    readCertificatePaths(flags) ?? (flags.tls && "cluster");
+  const host = hostname().split(".")[0] ?? "";
   const location = resolveCluster(flags);
-  const keyring = await openKeyring(location.keyFile);
+  const keyring = await openKeyring(location.keyFile, listHostNames(flags, host));
   if (admin !== undefined && !keyring.hasClusterKey) {
     const message = "--admin needs the cluster key; use the admin API of a monitor or controller";
     throw new CommandError(EXIT_CODE.usage, message);
@@ -189,25 +220,27 @@ async function run(flags: Flags, version: string): Promise<void> {
       coordinator: location.coordinator,
       keyring,
       listen,
+      https,
       http,
       domains: domain.map((each) => each.toLowerCase()),
       publicUrls: publicUrl,
       region,
       dayMs: lifecycleDay,
-      host: hostname().split(".")[0] ?? "",
+      host,
       sessionTimeoutMs: sessionTimeout,
       version,
     });
     // Process metrics are global, so an embedded gateway does not collect them.
     if (http !== undefined || admin !== undefined) metrics.addProcessMetrics();
-    const adminOptions = { ...foreground, ...location, keyring, metrics, logLevel };
-    const adminAddress =
+    const adminOptions = { ...foreground, ...location, keyring, https, metrics, logLevel };
+    const adminUrl =
       admin && (await openAdminPort({ ...adminOptions, name: `gateway.${name}`, listen: admin }));
     const others = [
-      ...(adminAddress === undefined ? [] : [`, admin API at http://${adminAddress}`]),
+      ...(adminUrl === undefined ? [] : [`, admin API at ${adminUrl}`]),
       ...(httpAddress === undefined ? [] : [`, metrics at http://${httpAddress}`]),
     ];
-    const line = `gateway.${name}: listening on http://${address}${others.join("")}\n`;
+    const scheme = https === undefined ? "http" : "https";
+    const line = `gateway.${name}: listening on ${scheme}://${address}${others.join("")}\n`;
     if (cluster.isWorker) reportReady(line, foreground);
     else process.stdout.write(line);
   });

@@ -92,13 +92,13 @@ async function run(version: string, options: Options): Promise<void> {
     const running = await runMonitor({ ...foreground, config, absent, forceStandalone, version });
     const http = running.httpAddress === undefined ? "" : `, http://${running.httpAddress}`;
     const dashboard = await openDashboard(config, { ...foreground, name, logLevel });
-    const page = dashboard === undefined ? "" : `, dashboard at http://${dashboard}`;
+    const page = dashboard === undefined ? "" : `, dashboard at ${dashboard}`;
     process.stdout.write(`${name}: listening on ${running.clientAddress}${http}${page}\n`);
     runController(config, { ...foreground, name, sessionTimeoutMs: sessionTimeout }, dashboard);
   });
 }
 
-/** Resolves with the bound address, or with undefined if zoo.cfg configures no dashboard. */
+/** Resolves with the port's URL, or with undefined if zoo.cfg configures no dashboard. */
 async function openDashboard(
   { cfg, member }: MonitorConfig,
   options: Foreground & { readonly name: string; readonly logLevel: LogLevel },
@@ -111,6 +111,7 @@ async function openDashboard(
     keyring: await openMonitorKeyring(cfg, clusterKeyFile),
     listen: formatAddress(dashboard.host, dashboard.port),
     publicUrl: dashboard.url,
+    https: dashboard.certificate,
   });
 }
 
@@ -121,7 +122,7 @@ async function openDashboard(
 function runController(
   { cfg, member }: MonitorConfig,
   options: Pick<RunControllerOptions, "name" | "sessionTimeoutMs" | "log" | "shutdown" | "fail">,
-  dashboardAddress: string | undefined,
+  dashboardUrl: string | undefined,
 ): void {
   const { controller, clusterKeyFile } = cfg;
   if (controller === undefined || clusterKeyFile === undefined) return;
@@ -137,9 +138,9 @@ function runController(
       startLeaderJob: (context) => new SnapshotScheduler(context),
     });
     options.log.info(`controller listening on ${address}`);
-    if (dashboardAddress === undefined) return;
+    if (dashboardUrl === undefined) return;
     const settings = { name: options.name, publicUrl: cfg.dashboard?.url };
-    registerDashboard(client, settings, { ...attempt, address: dashboardAddress });
+    registerDashboard(client, settings, { ...attempt, url: dashboardUrl });
   };
   superviseController({ ...options, run, clock: realClock });
 }

@@ -22,13 +22,23 @@ export function registerEnv(program: Command): void {
     .option("--json", "print the variables as JSON")
     .addHelpText("after", HELP)
     .action(async (flags: EndpointFlags & OutputFlags) => {
-      const [url, { accessKey, secretKey, region }] = await resolveEndpoint(flags);
+      const [url, { accessKey, secretKey, region, ca }] = await resolveEndpoint(flags);
+      // The JavaScript SDK ignores AWS_CA_BUNDLE. An existing setting may be needed by npm.
+      const { NODE_EXTRA_CA_CERTS: nodeCa } = process.env;
+      const setsNodeCa = ca !== undefined && (!nodeCa || nodeCa === ca.file);
+      if (ca !== undefined && !setsNodeCa) {
+        process.stderr.write(
+          `kelp: NODE_EXTRA_CA_CERTS is already set; for Node, add ${ca.file}\n`,
+        );
+      }
       const variables = {
         AWS_ENDPOINT_URL: url.origin,
         AWS_ACCESS_KEY_ID: accessKey,
         AWS_SECRET_ACCESS_KEY: secretKey,
         AWS_REGION: region,
         AWS_DEFAULT_REGION: region,
+        ...(ca && { AWS_CA_BUNDLE: ca.file }),
+        ...(setsNodeCa && { NODE_EXTRA_CA_CERTS: ca.file }),
       };
       if (flags.json) return await printJson(variables);
       await writeOut(process.stdout, [

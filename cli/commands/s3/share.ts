@@ -1,8 +1,10 @@
 /** `kelp s3 share` and `kelp s3 public`: access for clients that have no keys. */
+
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { type PublicAccess, withPublicAccess } from "../../../admin/view/public-access.ts";
 import { MAX_EXPIRES_SECONDS } from "../../../gateway/s3/auth/signature-v4.ts";
 import { parseDuration } from "../../args/parsers.ts";
+import { shellQuote } from "../../local-cluster/banner.ts";
 import { print, printJson, writeOut } from "../../output/output.ts";
 import { ignoreStatus } from "../../s3-client/client-error.ts";
 import { type S3Client, textOf } from "../../s3-client/s3-client.ts";
@@ -79,14 +81,15 @@ async function setPublicAccess(client: S3Client, url: S3Url, flags: PublicFlags)
   );
   const isPublic = access !== "private" || (await hasPublicStatus(client, url));
   const [bucket, base] = [formatS3Url(url), `${client.url.origin}/${url.bucket}/`];
+  const curl = client.caFile ? `curl --cacert ${shellQuote(client.caFile)}` : "curl";
   const messages = {
     private: isPublic
       ? `${bucket} is still public through its ACL or another policy statement\n`
       : `${bucket} is private\n`,
-    read: `anyone can now download from ${bucket}:\n  curl ${base}KEY\n`,
+    read: `anyone can now download from ${bucket}:\n  ${curl} ${base}KEY\n`,
     "read-write":
       `anyone can now download from and upload to ${bucket}:\n` +
-      `  curl ${base}KEY\n  curl -T FILE ${base}\n`,
+      `  ${curl} ${base}KEY\n  ${curl} -T FILE ${base}\n`,
   };
   await print(flags, { bucket: url.bucket, access, isPublic, url: base }, () => [messages[access]]);
 }

@@ -133,12 +133,13 @@ export async function sendForXml(...args: Parameters<typeof send>): Promise<Elem
 
 function networkError(url: string): RequestError {
   const gateway = `The S3 gateway at ${new URL(url).host}`;
+  const trust = url.startsWith("https:") ? " and trusts its certificate" : "";
   return new RequestError(
     isGatewayBlocked.value
       ? { code: "Blocked", message: `${gateway} started after this page loaded. Reload the page.` }
       : {
           code: "GatewayUnreachable",
-          message: `${gateway} is not responding. Check that it is running and that this browser can reach it.`,
+          message: `${gateway} is not responding. Check that it is running and that this browser can reach it${trust}.`,
         },
   );
 }

@@ -166,9 +166,14 @@ export class ApiCall implements CommitGuard {
   /** Returns the URL of an object, using the scheme and addressing style of this request. */
   objectUrl({ bucket, key }: { readonly bucket: string; readonly key: string }): string {
     const { host = "localhost" } = this.headers;
-    const { isSecure = false, pathPrefix = "" } = this.#publicUrl() ?? {};
+    const { pathPrefix = "" } = this.#publicUrl() ?? {};
     const inPath = this.options.route.hostBucket === undefined ? `/${bucket}` : "";
-    return `http${isSecure ? "s" : ""}://${host}${pathPrefix}${inPath}/${encodeUri(key)}`;
+    return `http${this.#isSecure() ? "s" : ""}://${host}${pathPrefix}${inPath}/${encodeUri(key)}`;
+  }
+
+  /** Behind a proxy, the client's connection to the proxy counts. */
+  #isSecure(): boolean {
+    return this.#publicUrl()?.isSecure ?? this.options.request.isEncrypted === true;
   }
 
   #publicUrl(): PublicUrl | undefined {
@@ -204,7 +209,7 @@ export class ApiCall implements CommitGuard {
 
   #accessRequest(bucket: Bucket, action: S3Action, details: AccessDetails): AccessRequest {
     const { request, user, identity: signature, nowMs } = this.options;
-    const isSecure = this.#publicUrl()?.isSecure === true;
+    const isSecure = this.#isSecure();
     const { headers, remoteAddress } = request;
     const { tags } = details;
     const context = { headers, query: this.query, remoteAddress, isSecure, nowMs, signature };

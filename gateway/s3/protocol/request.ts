@@ -13,6 +13,8 @@ export interface HttpRequest {
   /** Names are lowercase. The values of a repeated header are joined with ", ". */
   readonly headers: Readonly<Record<string, string | undefined>>;
   readonly remoteAddress: string;
+  /** True if the connection to this gateway uses TLS. */
+  readonly isEncrypted?: boolean;
 }
 
 /** Decoded parameters. As on AWS, the first value of a repeated parameter wins. */

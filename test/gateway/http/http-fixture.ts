@@ -5,6 +5,7 @@ import { Agent, request as httpRequest, type IncomingMessage } from "node:http";
 import { connect, type Socket } from "node:net";
 import { buffer } from "node:stream/consumers";
 import { onTestFinished } from "vitest";
+import type { CertificateSource } from "../../../cluster/auth/https-certificate.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { S3Server, type Timeouts } from "../../../gateway/http/server.ts";
 import type { HttpRequest } from "../../../gateway/s3/protocol/request.ts";
@@ -17,14 +18,22 @@ export class HttpFixture extends GatewayFixture<typeof realClock> {
   /** `host:port`. */
   host = "";
 
-  private constructor(timeouts: Partial<Timeouts>) {
+  private constructor(timeouts: Partial<Timeouts>, certificate?: CertificateSource) {
     super(realClock);
-    this.#server = new S3Server({ gateway: this.gateway, listen: "127.0.0.1:0", timeouts });
+    this.#server = new S3Server({
+      gateway: this.gateway,
+      listen: "127.0.0.1:0",
+      timeouts,
+      certificate,
+    });
   }
 
   /** Starts the server and creates a bucket named "bucket". */
-  static async start(timeouts: Partial<Timeouts> = {}): Promise<HttpFixture> {
-    const fixture = new HttpFixture(timeouts);
+  static async start(
+    timeouts: Partial<Timeouts> = {},
+    certificate?: CertificateSource,
+  ): Promise<HttpFixture> {
+    const fixture = new HttpFixture(timeouts, certificate);
     fixture.host = await fixture.#server.listen();
     await fixture.caller().put("/bucket");
     return fixture;

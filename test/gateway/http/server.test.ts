@@ -216,6 +216,7 @@ test("keeps the path and query as sent", () => {
     rawQuery: "x=%20&y?",
     headers: { host: "s3", "set-cookie": "a, b" },
     remoteAddress: "",
+    isEncrypted: false,
   });
   expect(toHttpRequest(message, "/").rawQuery).toBe("");
   for (const [target, rawPath] of [

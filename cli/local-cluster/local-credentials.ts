@@ -1,0 +1,86 @@
+/** The credential files of the OSDs and gateways that `kelp up --tls` runs. */
+import { existsSync } from "node:fs";
+import { mkdir, readdir, rm } from "node:fs/promises";
+import { renewalTimeOf } from "../../cluster/auth/certificate.ts";
+import { Keyring } from "../../cluster/auth/keyring.ts";
+import { utf8 } from "../../cluster/base/bytes.ts";
+import { isClusterError } from "../../cluster/base/error.ts";
+import type { ControllerAccess } from "../../cluster/coordination/client-messenger.ts";
+import { CredentialStore, readCredential } from "../../cluster/coordination/credential-store.ts";
+import { CommandError, EXIT_CODE } from "../args/errors.ts";
+import { writeOutputFile } from "../args/output-file.ts";
+import { withDirectoryErrors } from "../data-directory/data-directory.ts";
+import {
+  caPath,
+  credentialPath,
+  gatewayIds,
+  hostAddressOf,
+  type Layout,
+  tlsDirectory,
+} from "../data-directory/layout.ts";
+
+const LIFETIME_MS = 365 * 86_400_000;
+const CREDENTIAL_FILE = /^((?:osd|gateway)\.\d+)\.pem$/;
+
+export class LocalCredentials {
+  readonly #session: ControllerAccess;
+  readonly #store: CredentialStore;
+  readonly #directory: string;
+
+  constructor(session: ControllerAccess, directory: string) {
+    this.#session = session;
+    this.#store = new CredentialStore(session);
+    this.#directory = directory;
+  }
+
+  /** Issues the credentials that the layout needs, and revokes those that it no longer needs. */
+  async reconcile(layout: Layout): Promise<void> {
+    const path = tlsDirectory(this.#directory);
+    const gateways = gatewayIds(layout).map((id) => `gateway.${id}`);
+    const needed = layout.tls ? [...layout.osds.map(({ id }) => `osd.${id}`), ...gateways] : [];
+    const files = existsSync(path) ? await withDirectoryErrors(path, () => readdir(path)) : [];
+    for (const file of files) {
+      const name = CREDENTIAL_FILE.exec(file)?.[1];
+      if (name !== undefined && !needed.includes(name)) await this.revoke(name);
+    }
+    if (!layout.tls) return;
+    await withDirectoryErrors(path, () => mkdir(path, { recursive: true, mode: 0o700 }));
+    const { certificate } = await this.#session.keyring.authority();
+    await writeOutputFile(caPath(this.#directory), [utf8(certificate.toString())]);
+    for (const name of needed) await this.ensure(name, layout);
+  }
+
+  /** Issues a credential for a daemon, such as "osd.3", unless its file holds a current one. */
+  async ensure(name: string, layout: Layout): Promise<void> {
+    const path = credentialPath(this.#directory, name);
+    const previous = await readCredential(this.#session.client, name);
+    if (previous !== undefined && (await readCurrentKeyId(path)) === previous.record.keyId) return;
+    const role = name.startsWith("osd.") ? "osd" : "gateway";
+    const hosts = role === "osd" ? [] : [hostAddressOf(layout, name), "localhost"];
+    const spec = { role, pools: [], hosts, lifetimeMs: LIFETIME_MS } as const;
+    const prepared = await this.#store.prepare(name, spec, previous);
+    await writeOutputFile(path, [utf8(prepared.text)], async () => {
+      if (await this.#store.commit(prepared)) return;
+      throw new CommandError(EXIT_CODE.rejected, `credential "${name}" changed; try again`);
+    });
+  }
+
+  /** The file is deleted last, so that `reconcile` finishes an interrupted revocation. */
+  async revoke(name: string): Promise<void> {
+    const path = credentialPath(this.#directory, name);
+    await this.#store.revoke(name);
+    await withDirectoryErrors(path, () => rm(path, { force: true }));
+  }
+}
+
+/** Returns undefined if the file is missing or damaged, or its certificate is due for renewal. */
+async function readCurrentKeyId(path: string): Promise<string | undefined> {
+  try {
+    const { credential } = await Keyring.open(path);
+    const isCurrent = credential && Date.now() < renewalTimeOf(credential.certificate);
+    return isCurrent ? credential.principal.keyId : undefined;
+  } catch (error) {
+    if (isClusterError(error, "CONFIG_INVALID")) return undefined;
+    throw error;
+  }
+}

@@ -1,0 +1,55 @@
+/** The certificate of an HTTPS port: the operator's files, or the keyring's own. */
+import { ClusterError } from "../base/error.ts";
+import type { Log } from "../base/log.ts";
+import { describePrincipal } from "../base/principal.ts";
+import {
+  CertificateFiles,
+  type CertificatePaths,
+  type ServerCertificate,
+} from "./certificate-files.ts";
+import { formatPrivateKey } from "./credential.ts";
+import type { Keyring, OwnCertificate } from "./keyring.ts";
+
+export type CertificateChoice = CertificatePaths | "cluster";
+
+export interface CertificateSource {
+  /** Returns the same object until the certificate changes. */
+  current(): Promise<ServerCertificate>;
+}
+
+/** Throws CONFIG_INVALID if no client could accept the certificate. */
+export async function openCertificate(
+  choice: CertificateChoice,
+  keyring: Keyring,
+  log: Log,
+): Promise<CertificateSource> {
+  if (choice !== "cluster") return await CertificateFiles.open(choice, log);
+  const { credential } = keyring;
+  if (credential && !/\b(?:DNS|IP Address):/.test(credential.certificate.subjectAltName ?? "")) {
+    throw new ClusterError(
+      "CONFIG_INVALID",
+      `${describePrincipal(credential.principal)} has no host names, so it cannot serve HTTPS; ` +
+        "issue one with kelp auth create --host NAME, or use --tls-cert and --tls-key",
+    );
+  }
+  let latest: { readonly own: OwnCertificate; readonly pem: ServerCertificate } | undefined;
+  const current = async (): Promise<ServerCertificate> => {
+    const own = await keyring.certificate();
+    if (latest?.own !== own) {
+      latest = {
+        own,
+        pem: { cert: own.certificate.toString(), key: formatPrivateKey(own.privateKey) },
+      };
+    }
+    return latest.pem;
+  };
+  await current();
+  return { current };
+}
+
+/** Returns the hosts that a certificate can name, without wildcard addresses and brackets. */
+export function toCertificateHosts(hosts: readonly (string | undefined)[]): string[] {
+  return hosts
+    .map((host = "") => host.replace(/^\[|\]$/g, ""))
+    .filter((host) => !["", "0.0.0.0", "::"].includes(host));
+}

@@ -1,0 +1,86 @@
+/**
+ * HTTPS for the S3 port and the admin API.
+ *
+ * The handshake runs in front of an ordinary HTTP server, so that both schemes share its limits and
+ * timeouts. Unlike node:https, this selects the certificate for each connection and tells a
+ * plain HTTP client to use HTTPS.
+ */
+import type { Server } from "node:http";
+import type { Socket } from "node:net";
+import type { ServerCertificate } from "../../cluster/auth/certificate-files.ts";
+import type { CertificateSource } from "../../cluster/auth/https-certificate.ts";
+import type { Log } from "../../cluster/base/log.ts";
+import { acceptTls, HANDSHAKE_RECORD, type TlsIdentity } from "../../cluster/net/tls.ts";
+
+const HTTPS_REQUIRED_BODY = "This port requires HTTPS. Change http:// to https:// in the URL.\n";
+/** S3 clients show the reason phrase of a response that has no XML body. */
+const HTTPS_REQUIRED = [
+  "HTTP/1.1 400 This port requires HTTPS",
+  "content-type: text/plain",
+  `content-length: ${HTTPS_REQUIRED_BODY.length}`,
+  "connection: close",
+  "",
+  HTTPS_REQUIRED_BODY,
+].join("\r\n");
+
+export interface HttpsOptions {
+  readonly certificate: CertificateSource;
+  /** Time limit from accepting a connection to the end of its handshake. */
+  readonly handshakeMs: number;
+  readonly log: Log;
+}
+
+const tcpSockets = new WeakMap<Socket, Socket>();
+
+/** Returns the socket that the server accepted. Destroying it also ends a TLS connection. */
+export function tcpSocketOf(socket: Socket): Socket {
+  return tcpSockets.get(socket) ?? socket;
+}
+
+export function isEncrypted(socket: Socket): boolean {
+  return tcpSockets.has(socket);
+}
+
+/**
+ * Makes the server accept only TLS. "connection" listeners that are added later get the TCP socket,
+ * before its handshake. Returns a function that closes the connections that are not established.
+ */
+export function requireHttps(server: Server, options: HttpsOptions): () => void {
+  const { certificate, handshakeMs, log } = options;
+  const httpListeners = server.listeners("connection");
+  const deadlines = new Map<Socket, NodeJS.Timeout>();
+  const identities = new WeakMap<ServerCertificate, TlsIdentity>();
+  const clearDeadline = (socket: Socket): void => {
+    clearTimeout(deadlines.get(socket));
+    deadlines.delete(socket);
+  };
+  const handshake = async (socket: Socket): Promise<void> => {
+    const current = await certificate.current();
+    if (socket.destroyed) return;
+    const identity = identities.get(current) ?? { ...current, ca: [] };
+    identities.set(current, identity);
+    acceptTls(socket, identity, (secure) => {
+      clearDeadline(socket);
+      tcpSockets.set(secure, socket);
+      for (const listener of httpListeners) listener.call(server, secure);
+    });
+  };
+  server.removeAllListeners("connection").on("connection", (socket: Socket) => {
+    const close = (): void => void socket.destroy();
+    deadlines.set(socket, setTimeout(close, handshakeMs));
+    socket.on("error", close).once("close", () => clearDeadline(socket));
+    socket.once("end", close).once("data", (chunk: Buffer) => {
+      socket.off("end", close);
+      // The socket keeps reading, because closing with unread input would reset the connection.
+      if (chunk[0] !== HANDSHAKE_RECORD) return void socket.end(HTTPS_REQUIRED);
+      socket.pause().unshift(chunk);
+      handshake(socket).catch((error: unknown) => {
+        log.error("cannot start a TLS handshake", { error });
+        close();
+      });
+    });
+  });
+  return () => {
+    for (const socket of deadlines.keys()) socket.destroy();
+  };
+}
