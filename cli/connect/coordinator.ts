@@ -11,7 +11,7 @@ import {
   renewIfDue,
   unlockKeyring,
 } from "../../cluster/coordination/credential-upkeep.ts";
-import { openCoordinator } from "../../cluster/coordination/identity.ts";
+import { coordinatorNetwork, openCoordinator } from "../../cluster/coordination/identity.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import type { StatusListener } from "../../cluster/zookeeper/client/status-feed.ts";
@@ -128,7 +128,8 @@ export async function withSession<T>(
     ...(onStatus === undefined ? {} : { onStatus }),
   });
   try {
-    await waitForSession(client, { server: coordinator, flag: "--coordinator", remedy });
+    const network = coordinatorNetwork(DEFAULT_MACHINE.network, keyring);
+    await waitForSession(client, { server: coordinator, network, flag: "--coordinator", remedy });
     await prepareKeyring({ client, keyring });
     return await body(client);
   } finally {

@@ -20,7 +20,7 @@ export async function openKeyring(keyFile: string, hosts?: readonly string[]): P
   return keyring;
 }
 
-async function readTlsSettings(): Promise<TlsSettings> {
+export async function readTlsSettings(): Promise<TlsSettings> {
   const text = process.env[TLS_VARIABLE] || "auto";
   const mode = TLS_MODES.find((each) => each === text);
   if (mode === undefined) {
@@ -29,12 +29,17 @@ async function readTlsSettings(): Promise<TlsSettings> {
   const coordinator = process.env[COORDINATOR_TLS_VARIABLE];
   if (!coordinator) return { mode };
   if (coordinator === "off") return { mode, coordinator };
+  const problem = `${COORDINATOR_TLS_VARIABLE} must be "off" or the path of a PEM certificate`;
+  return { mode, coordinator: { ca: await readAuthorities(coordinator, problem) } };
+}
+
+/** Reads a PEM file of CA certificates. `problem` starts the message of the usage error. */
+export async function readAuthorities(path: string, problem: string): Promise<string> {
   try {
-    const ca = await readFile(coordinator, "utf8");
+    const ca = await readFile(path, "utf8");
     new X509Certificate(ca); // OpenSSL would silently ignore a file without certificates.
-    return { mode, coordinator: { ca } };
+    return ca;
   } catch (cause) {
-    const expected = 'must be "off" or the path of a PEM certificate';
-    throw usageError(`${COORDINATOR_TLS_VARIABLE} ${expected}: ${(cause as Error).message}`);
+    throw usageError(`${problem}: ${(cause as Error).message}`);
   }
 }

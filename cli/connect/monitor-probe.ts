@@ -1,6 +1,7 @@
 /** Probes monitors or ZooKeeper servers with the `srvr` command and diagnoses quorum loss. */
 import { plural } from "../../cluster/base/plural.ts";
 import { sendFourLetterWord } from "../../cluster/coordination/four-letter-word.ts";
+import type { StreamNetwork } from "../../cluster/net/stream.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 
 const NOT_SERVING = "running, but not serving requests";
@@ -54,13 +55,30 @@ export function parseSrvr(response: string): MemberReport | string {
 export async function probeMember(
   member: Pick<ProbedMember, "name" | "address">,
   timeoutMs: number,
+  network: StreamNetwork,
 ): Promise<ProbedMember> {
   const response = await sendFourLetterWord(member.address, "srvr", {
-    ...DEFAULT_MACHINE,
+    clock: DEFAULT_MACHINE.clock,
+    network,
     timeoutMs,
   });
+  const closeReason = "text" in response ? response.closeReason : undefined;
+  if (isTlsFailure(closeReason)) return { ...member, problem: closeReason };
   const report = "text" in response ? parseSrvr(response.text) : response.problem;
   return typeof report === "string" ? { ...member, problem: report } : { ...member, report };
+}
+
+/** True for the reasons with which cluster/net reports that either side refused the other. */
+export function isTlsFailure(reason: string | undefined): reason is string {
+  const pattern =
+    /refused by the server|rejected the server|TLS handshake failed| alert |expired at/;
+  return reason !== undefined && pattern.test(reason);
+}
+
+/** Describes the first server that could not be probed because of TLS, if there is one. */
+export function describeTlsFailure(members: readonly ProbedMember[]): string | undefined {
+  const member = members.find(({ problem }) => isTlsFailure(problem));
+  return member && `cannot connect to ${member.address}: ${member.problem}`;
 }
 
 /** True if the server responded, whether or not it is part of a quorum. */
@@ -73,7 +91,7 @@ export function isRunning({ report, problem }: ProbedMember): boolean {
  * connections for a suspended process.
  */
 export async function isHung(member: ProbedMember, timeoutMs: number): Promise<boolean> {
-  if (isRunning(member) || member.problem === NOT_ZOOKEEPER) return false;
+  if (!/^no (?:connection|response) within/.test(member.problem ?? "")) return false;
   try {
     const signal = AbortSignal.timeout(timeoutMs);
     const stream = await DEFAULT_MACHINE.network.connect(member.address, signal);
@@ -95,6 +113,9 @@ export function describeQuorumLoss(servers: readonly ProbedMember[]): string | u
     ({ report }) => report !== undefined && report.mode !== "read-only",
   );
   if (serving.length >= majority) return undefined;
+  // A server that refuses this client may well be in a quorum.
+  const tlsFailure = describeTlsFailure(members);
+  if (tlsFailure !== undefined) return tlsFailure;
   const down = members.filter((member) => !isRunning(member));
   const runningCount = members.length - down.length;
   const running = `${runningCount} of ${plural(members.length, "member")} running`;

@@ -1,53 +1,83 @@
 /** Opens a ZooKeeper session for the duration of one command. */
 
 import { randomBytes } from "node:crypto";
+import { setTimeout as delay } from "node:timers/promises";
 import type { Command } from "commander";
+import type { StreamNetwork } from "../../cluster/net/stream.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { parseConnectString } from "../../cluster/zookeeper/client/connect-string.ts";
 import type { StatusListener } from "../../cluster/zookeeper/client/status-feed.ts";
 import { CommandError, EXIT_CODE, toUsageError } from "../args/errors.ts";
 import { DIRECTORY_HELP, findLocalCluster } from "../data-directory/data-directory.ts";
-import { describeQuorumLoss, isHung, isRunning, probeMember } from "./monitor-probe.ts";
+import {
+  describeQuorumLoss,
+  describeTlsFailure,
+  isHung,
+  isRunning,
+  isTlsFailure,
+  type ProbedMember,
+  probeMember,
+} from "./monitor-probe.ts";
+import { addTlsOptions, openServerNetwork, type TlsFlags } from "./server-tls.ts";
 
 const DEFAULT_SERVER = "127.0.0.1:2181";
 const SERVER_HELP =
   "ZooKeeper connect string, host:port,host:port/path (default: " +
   `$KELP_COORDINATOR, the local cluster, or ${DEFAULT_SERVER})`;
 
-export interface ServerFlags {
+export interface ServerFlags extends TlsFlags {
   readonly server?: string;
   readonly dir?: string | undefined;
 }
 
 export function addServerOptions(command: Command): Command {
-  return command.option("-s, --server <list>", SERVER_HELP).option("--dir <path>", DIRECTORY_HELP);
+  command.option("-s, --server <list>", SERVER_HELP).option("--dir <path>", DIRECTORY_HELP);
+  return addTlsOptions(command);
+}
+
+export interface ServerLocation {
+  readonly server: string;
+  /** The key file that goes with these servers, unless an option names another. */
+  readonly keyFile: string | undefined;
+  readonly remedy?: string;
 }
 
 /**
  * Resolves the connect string. In order of precedence: --server, --dir, KELP_COORDINATOR, the
  * default data directory, and ZooKeeper's default address.
  */
-export function resolveServer({ server, dir }: ServerFlags): { server: string; remedy?: string } {
-  const { KELP_COORDINATOR: fromEnvironment } = process.env;
+export function resolveServer({ server, dir }: ServerFlags): ServerLocation {
+  const { KELP_COORDINATOR: fromEnvironment, KELP_KEY_FILE: keyFile } = process.env;
   const named = server ?? (dir === undefined ? fromEnvironment : undefined);
-  if (named) return { server: named };
+  if (named) {
+    // The key would make a connection to an unrelated ZooKeeper ensemble require the cluster's CA.
+    const isUnrelated = fromEnvironment && !sharesServer(named, fromEnvironment);
+    return { server: named, keyFile: isUnrelated ? undefined : keyFile };
+  }
   const local = findLocalCluster(dir);
-  if (local === undefined) return { server: DEFAULT_SERVER };
-  return { server: local.coordinator, remedy: local.remedy };
+  if (local === undefined) return { server: DEFAULT_SERVER, keyFile };
+  return { server: local.coordinator, keyFile: local.keyFile, remedy: local.remedy };
+}
+
+function sharesServer(left: string, right: string): boolean {
+  const serversOf = (text: string): string[] => text.split("/")[0]?.split(",") ?? [];
+  return serversOf(left).some((server) => serversOf(right).includes(server));
 }
 
 /** How long to wait for a session, which is long enough for a leader election. */
 const CONNECT_TIMEOUT_MS = 5000;
 const PROBE_TIMEOUT_MS = 1000;
+const FAILURE_POLL_MS = 100;
+const CLOSED_ADVICE =
+  "The server closes new connections. It may require TLS or a certificate that it trusts, " +
+  "or be at its connection limit.";
 const HUNG_ADVICE =
   "The port is open but the process does not respond. It may be suspended (SIGSTOP) or overloaded.";
 
 export interface ConnectionFlags extends ServerFlags {
   /** Each is scheme:credentials, e.g. digest:user:password. */
   readonly auth?: readonly string[];
-  /** The option that names the server, for error messages. */
-  readonly flag?: string;
   /** The server's jute.maxbuffer, if it is not the default. */
   readonly maxRequestSize?: number;
 }
@@ -57,11 +87,11 @@ export async function withClient<T>(
   body: (client: ZooKeeperClient) => Promise<T>,
   onStatus?: StatusListener,
 ): Promise<T> {
-  const { flag = "--server" } = flags;
-  const { server, remedy } = resolveServer(flags);
-  const client = createClient(server, flags, onStatus);
+  const { server, keyFile, remedy } = resolveServer(flags);
+  const network = await openServerNetwork(flags, keyFile);
+  const client = createClient({ servers: server, network }, flags, onStatus);
   try {
-    await waitForSession(client, { server, flag, remedy });
+    await waitForSession(client, { server, network, flag: "--server", remedy });
     for (const auth of flags.auth ?? []) await authenticate(client, auth);
     return await body(client);
   } finally {
@@ -70,14 +100,14 @@ export async function withClient<T>(
 }
 
 function createClient(
-  servers: string,
+  target: { readonly servers: string; readonly network: StreamNetwork },
   { maxRequestSize }: ConnectionFlags,
   onStatus: StatusListener | undefined,
 ): ZooKeeperClient {
   try {
     return new ZooKeeperClient({
-      servers,
-      ...DEFAULT_MACHINE,
+      ...target,
+      clock: DEFAULT_MACHINE.clock,
       seed: randomBytes(6).readUIntBE(0, 6),
       ...(maxRequestSize === undefined ? {} : { maxRequestSize }),
       ...(onStatus === undefined ? {} : { onStatus }),
@@ -87,39 +117,59 @@ function createClient(
   }
 }
 
-/** Waits for a session. On timeout, throws a CommandError that diagnoses the cause. */
-export async function waitForSession(
-  client: ZooKeeperClient,
+export interface WaitOptions {
+  readonly server: string;
+  /** The network that the client uses. */
+  readonly network: StreamNetwork;
+  /** The option that names the server, for error messages. */
+  readonly flag: string;
+  readonly remedy?: string | undefined;
+}
+
+/**
+ * Waits for a session. Throws a CommandError that diagnoses the cause on timeout, or as soon as TLS
+ * fails with every server.
+ */
+export async function waitForSession(client: ZooKeeperClient, options: WaitOptions): Promise<void> {
+  const connected = client.connected().then(() => true);
+  const deadlineMs = performance.now() + CONNECT_TIMEOUT_MS;
+  let hasProbed = false;
+  while (!(await Promise.race([connected, delay(FAILURE_POLL_MS, false, { ref: false })]))) {
+    const isLate = performance.now() >= deadlineMs;
+    if (!isLate && (hasProbed || !isTlsFailure(client.lastFailure))) continue;
+    hasProbed = true;
+    const members = await Promise.all(
+      parseConnectString(options.server).servers.map((address) =>
+        probeMember({ name: address, address }, PROBE_TIMEOUT_MS, options.network),
+      ),
+    );
+    if (!isLate && !members.every(({ problem }) => isTlsFailure(problem))) continue;
+    throw new CommandError(EXIT_CODE.failure, await diagnose(members, client.lastFailure, options));
+  }
+}
+
+/** Distinguishes a TLS failure, a lost quorum, a suspended process and a stopped cluster. */
+async function diagnose(
+  members: readonly ProbedMember[],
+  lastFailure: string,
   {
     server,
     flag,
     remedy = `Check that it is running, or specify ${flag} host:port,host:port.`,
-  }: { readonly server: string; readonly flag: string; readonly remedy?: string | undefined },
-): Promise<void> {
-  let timer: NodeJS.Timeout | undefined;
-  const timedOut = new Promise<"timeout">((resolve) => {
-    timer = setTimeout(resolve, CONNECT_TIMEOUT_MS, "timeout");
-  });
-  const outcome = await Promise.race([client.connected(), timedOut]).finally(() =>
-    clearTimeout(timer),
-  );
-  if (outcome !== "timeout") return;
-  throw new CommandError(EXIT_CODE.failure, await diagnose(server, client.lastFailure, remedy));
-}
-
-/** Probes the servers to distinguish a lost quorum, a suspended process and a stopped cluster. */
-async function diagnose(server: string, lastFailure: string, remedy: string): Promise<string> {
-  const { servers } = parseConnectString(server);
-  const members = await Promise.all(
-    servers.map((address) => probeMember({ name: address, address }, PROBE_TIMEOUT_MS)),
-  );
+  }: WaitOptions,
+): Promise<string> {
+  const tlsFailure = describeTlsFailure(members);
+  if (tlsFailure !== undefined) return tlsFailure;
   const quorumLoss = members.some(isRunning) ? describeQuorumLoss(members) : undefined;
   if (quorumLoss !== undefined)
     return `${quorumLoss}\n  Run kelp quorum status to see each monitor.`;
 
+  const reason = lastFailure.replace(/^\S+: (?:cannot connect to \S+: )?/, "");
+  // Apache ZooKeeper's secure port looks hung to a plaintext probe, but it closes sessions.
+  const isClosed = /closed the connection|ECONNRESET/.test(reason);
   const hung = await Promise.all(members.map((member) => isHung(member, PROBE_TIMEOUT_MS)));
-  const advice = hung.includes(true) ? HUNG_ADVICE : remedy;
-  return `cannot connect to a monitor or ZooKeeper at ${server}: ${lastFailure}\n  ${advice}`;
+  const advice = isClosed ? CLOSED_ADVICE : hung.includes(true) ? HUNG_ADVICE : remedy;
+  return `cannot connect to a monitor or ZooKeeper at ${server}: ${reason}\n  ${advice}`;
 }
 
 async function authenticate(client: ZooKeeperClient, auth: string): Promise<void> {

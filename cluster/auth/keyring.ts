@@ -30,8 +30,8 @@ export interface TlsSettings {
    * TLS, and every port accepts TLS in every mode.
    */
   readonly mode: (typeof TLS_MODES)[number];
-  /** For an external coordinator: no TLS, or the PEM certificates of the CAs that it uses. */
-  readonly coordinator?: "off" | { readonly ca: string } | undefined;
+  /** Overrides the mode for the coordinator. An external one needs the PEM certificates of its CAs. */
+  readonly coordinator?: "always" | "off" | { readonly ca: string } | undefined;
   /** More host names for a self-issued certificate, which already has this host's addresses. */
   readonly hosts?: readonly string[] | undefined;
 }

@@ -14,6 +14,7 @@ import { checkRevocation } from "./revocations.ts";
 const REVOCATION_CHECK_MS = 1_000;
 const COORDINATOR_HINT =
   "for a coordinator that does not have the cluster key, set KELP_COORDINATOR_TLS";
+const TRUST_HINT = "check that this is a secure port, and that it trusts the CA from kelp auth ca";
 
 /** Mutual TLS between Kelp processes. Certificates identify roles, not hosts. */
 export class ClusterTlsPolicy implements TlsPolicy {
@@ -99,19 +100,22 @@ export class ClusterTlsPolicy implements TlsPolicy {
  * cluster key, or else have a certificate for its host name from the operator's CA.
  */
 export class CoordinatorTlsPolicy extends ClusterTlsPolicy {
-  readonly hint = COORDINATOR_HINT;
+  readonly hint: string;
   readonly checksHostName: boolean;
   readonly #isOff: boolean;
+  readonly #isRequired: boolean;
 
   constructor(keyring: Keyring) {
     const { coordinator } = keyring.tls;
     super(keyring, typeof coordinator === "object" ? [coordinator.ca] : []);
     this.checksHostName = typeof coordinator === "object";
+    this.hint = this.checksHostName ? TRUST_HINT : COORDINATOR_HINT;
     this.#isOff = coordinator === "off";
+    this.#isRequired = this.checksHostName || coordinator === "always";
   }
 
   override allowsPlaintext(host: string): boolean {
-    return this.#isOff || (!this.checksHostName && super.allowsPlaintext(host));
+    return this.#isOff || (!this.#isRequired && super.allowsPlaintext(host));
   }
 
   override prefersTls(): boolean {
@@ -122,7 +126,7 @@ export class CoordinatorTlsPolicy extends ClusterTlsPolicy {
     const { certificate, error } = peer;
     if (this.checksHostName && certificate !== undefined && !this.isFromCluster(certificate)) {
       if (error === undefined) return { certificate, principal: undefined };
-      return `the certificate is invalid (${error}); check KELP_COORDINATOR_TLS`;
+      return `the certificate ${describeVerifyError(error)}; check KELP_COORDINATOR_TLS`;
     }
     const principal = certificate && readPrincipal(certificate);
     if (principal?.isSelfIssued === false) {
@@ -133,6 +137,14 @@ export class CoordinatorTlsPolicy extends ClusterTlsPolicy {
       ? `${session}; ${COORDINATOR_HINT}`
       : session;
   }
+}
+
+/** Completes "the certificate ..." for the code of a failed verification. */
+export function describeVerifyError(code: string): string {
+  if (code === "ERR_TLS_CERT_ALTNAME_INVALID") return "is for another host name or address";
+  if (code === "CERT_HAS_EXPIRED") return "has expired";
+  const isUntrusted = /SELF_SIGNED|^UNABLE_TO_/.test(code);
+  return `${isUntrusted ? "is not from a trusted CA" : "is invalid"} (${code})`;
 }
 
 function describeExpiry(certificate: X509Certificate): string {

@@ -6,7 +6,9 @@ import { isConnectionRefused, type StreamNetwork } from "../net/stream.ts";
 /** Maximum response size. Normal responses are a few hundred bytes. */
 const MAX_RESPONSE_SIZE = 64 << 10;
 
-export type FourLetterResponse = { readonly text: string } | { readonly problem: string };
+export type FourLetterResponse =
+  | { readonly text: string; readonly closeReason?: string }
+  | { readonly problem: string };
 
 export interface FourLetterOptions {
   readonly network: StreamNetwork;
@@ -14,7 +16,10 @@ export interface FourLetterOptions {
   readonly timeoutMs: number;
 }
 
-/** Reads the response until the server disconnects. Returns network errors as `problem`. */
+/**
+ * Reads the response until the server disconnects. An empty response has a `closeReason`. Returns
+ * network errors as `problem`.
+ */
 export async function sendFourLetterWord(
   address: string,
   word: string,
@@ -37,14 +42,15 @@ export async function sendFourLetterWord(
           if (text.length > MAX_RESPONSE_SIZE) stream.destroy();
         },
         drain: () => {},
-        close: () => resolve({ text }),
+        close: (closeReason) => resolve(text === "" ? { text, closeReason } : { text }),
       });
       stream.write([Buffer.from(word)]);
     });
   } catch (error) {
     if (signal.aborted) return { problem: `no connection within ${timeoutMs} ms` };
     if (!isClusterError(error)) throw error;
-    return { problem: isConnectionRefused(error) ? "connection refused" : error.message };
+    if (isConnectionRefused(error)) return { problem: "connection refused" };
+    return { problem: error.message.replace(`cannot connect to ${address}: `, "") };
   } finally {
     timer.cancel();
   }

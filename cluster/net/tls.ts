@@ -22,6 +22,8 @@ import type { Principal } from "../base/principal.ts";
 export const HANDSHAKE_RECORD = 0x16;
 const REFUSAL_PREFIX = Buffer.from("Connection refused by Kelp: ");
 const MAX_REFUSAL_LENGTH = 512;
+/** The SNI name with which a client asks for a certificate from the cluster's CA. */
+const CLUSTER_SERVER_NAME = "cluster.kelp.invalid";
 
 /** PEM texts. Contexts are cached by object identity, so a change needs a new object. */
 export interface TlsIdentity {
@@ -29,6 +31,8 @@ export interface TlsIdentity {
   readonly cert: string;
   /** The authorities that may sign the peer's certificate. A server with none requests none. */
   readonly ca: readonly string[];
+  /** What a server presents to Kelp's own clients, if `cert` is not from the cluster's CA. */
+  readonly forCluster?: TlsIdentity | undefined;
 }
 
 export interface TlsSession {
@@ -68,17 +72,24 @@ export function connectTls(
   identity: TlsIdentity,
   { checksHostName }: TlsPolicy,
 ): TLSSocket {
-  const secureContext =
-    contexts.get(identity) ?? createSecureContext({ ...identity, ca: [...identity.ca] });
-  contexts.set(identity, secureContext);
   return connect({
     host,
     port,
-    secureContext,
+    secureContext: contextOf(identity),
     rejectUnauthorized: false,
     ...(isIP(host) === 0 && { servername: host }),
-    ...(checksHostName !== true && { checkServerIdentity: () => undefined }),
+    ...(checksHostName !== true && {
+      servername: CLUSTER_SERVER_NAME,
+      checkServerIdentity: () => undefined,
+    }),
   }).setNoDelay();
+}
+
+function contextOf(identity: TlsIdentity): SecureContext {
+  const context =
+    contexts.get(identity) ?? createSecureContext({ ...identity, ca: [...identity.ca] });
+  contexts.set(identity, context);
+  return context;
 }
 
 export function describePeer(socket: TLSSocket): TlsPeer {
@@ -96,6 +107,8 @@ class TlsAcceptor {
     const options = { ...identity, ca: [...identity.ca] };
     const requestCert = identity.ca.length > 0;
     this.#server = createServer({ ...options, requestCert, rejectUnauthorized: false });
+    if (identity.forCluster !== undefined)
+      this.#server.addContext(CLUSTER_SERVER_NAME, contextOf(identity.forCluster));
     this.#server.on("tlsClientError", (_, socket) => socket.destroy());
     this.#server.on("secureConnection", (socket) => {
       socket.disableRenegotiation();

@@ -90,10 +90,12 @@ const commandList: Setting<ReadonlySet<string>> = {
 };
 const schemeList: Setting<readonly string[]> = {
   default: [],
-  expects: "a comma-separated list of digest, sasl or ip",
+  expects: "a comma-separated list of digest, sasl, x509 or ip",
   parse: (value) => {
     const schemes = splitList(value);
-    return schemes.every((name) => ["digest", "sasl", "ip"].includes(name)) ? schemes : undefined;
+    return schemes.every((name) => ["digest", "sasl", "x509", "ip"].includes(name))
+      ? schemes
+      : undefined;
   },
 };
 const digest: Setting<string | undefined> = {
@@ -135,6 +137,8 @@ export const ZOO_SETTINGS = {
   clientPort: port,
   clientPortAddress: text(undefined, "a local address"),
   clientPortListenBacklog: integer({ min: -1, default: -1 }),
+  secureClientPort: port,
+  secureClientPortAddress: text(undefined, "a local address"),
   tickTime: integer({ min: 1, default: 3000 }),
   initLimit: integer({ min: 1, default: 10 }),
   syncLimit: integer({ min: 1, default: 5 }),
@@ -148,6 +152,7 @@ export const ZOO_SETTINGS = {
   peerType,
   "4lw.commands.whitelist": commandList,
   "DigestAuthenticationProvider.superDigest": digest,
+  "X509AuthenticationProvider.superUser": text(undefined, "a subject such as CN=admin,O=Example"),
   allowSaslFailedClients: flag(false),
   sessionRequireClientSASLAuth: flag(false),
   "enforce.auth.enabled": flag(false),
@@ -206,9 +211,7 @@ const IGNORED_PREFIXES: readonly (readonly [start: string, reason: string])[] = 
   ["preAllocSize", "LevelDB manages the log files"],
   ["forceSync", "Kelp always syncs a write before acknowledging it"],
   ["fsync.", "Kelp always syncs a write before acknowledging it"],
-  ["secureClientPort", "TLS is not supported; no secure port is opened"],
-  ["ssl.", "TLS is not supported"],
-  ["authProvider.", "the digest and ip schemes are built in, and kelp.jaasFile enables sasl"],
+  ["authProvider.", "kelp.jaasFile enables the sasl scheme, and secureClientPort enables x509"],
   ["kerberos.", "Kerberos is not supported"],
   ["sasl", "SASL users are read from the Server section of kelp.jaasFile"],
   ["java.security.auth.login.config", "name the JAAS file with kelp.jaasFile"],

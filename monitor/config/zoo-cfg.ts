@@ -22,6 +22,7 @@ import {
   type ZooKey,
 } from "./zoo-cfg-keys.ts";
 import { parseServer, parseServerId, type ServerLine } from "./zoo-cfg-server.ts";
+import { ignoreSslSettings, readSslSettings, type SslSettings } from "./zoo-cfg-tls.ts";
 
 type SettingValue<Key extends ZooKey> =
   (typeof ZOO_SETTINGS)[Key] extends Setting<infer T> ? T : never;
@@ -78,6 +79,10 @@ export interface ZooCfg {
    * The client address from clientPort and clientPortAddress. A server line can specify it instead.
    */
   readonly client: HostPort | undefined;
+  /** The TLS-only client address. If set, the x509 scheme is enabled. */
+  readonly secureClient: (HostPort & SslSettings) | undefined;
+  /** The certificate subject that bypasses all ACLs. */
+  readonly x509SuperUser: string | undefined;
   /** The participants in ascending id order. Empty for a standalone monitor. */
   readonly servers: readonly ServerLine[];
   readonly observers: readonly ServerLine[];
@@ -93,7 +98,9 @@ export interface HostPort {
 export interface LocalMember {
   /** The server id, or 0 for a standalone monitor without a myid file. */
   readonly id: number;
+  /** The same object as `secureClient` if the server has no other client port. */
   readonly client: HostPort;
+  readonly secureClient?: HostPort | undefined;
 }
 
 const ANY_HOST = "0.0.0.0";
@@ -104,6 +111,7 @@ interface ParseState {
   readonly servers: Map<number, ServerLine>;
   /** The values of `superUser` and `superUser.SUFFIX`, by key. */
   readonly superUsers: Map<string, string>;
+  readonly sslEntries: Map<string, ZooCfgEntry>;
   readonly problems: string[];
   readonly warnings: string[];
 }
@@ -120,6 +128,7 @@ export function parseZooCfg(main: ConfigText, dynamic?: ConfigText): ZooCfg {
     values: new Map(),
     servers: new Map(),
     superUsers: new Map(),
+    sslEntries: new Map(),
     problems: [],
     warnings: [],
   };
@@ -136,8 +145,14 @@ export function listServers({ servers, observers }: ZooCfg): ServerLine[] {
   return [...servers, ...observers].sort((left, right) => left.id - right.id);
 }
 
+/** Returns the client address of servers whose line has none. */
+export function defaultClientAddress({ client, secureClient }: ZooCfg): HostPort | undefined {
+  return client ?? secureClient;
+}
+
 /** Returns a ZooKeeper connect string for the ensemble, with this member first. */
-export function buildConnectString({ servers, client, chroot }: ZooCfg, self: LocalMember): string {
+export function buildConnectString(cfg: ZooCfg, self: LocalMember): string {
+  const { servers, chroot } = cfg;
   const ownAddress = {
     host: self.client.host === ANY_HOST ? "127.0.0.1" : self.client.host,
     port: self.client.port,
@@ -145,7 +160,7 @@ export function buildConnectString({ servers, client, chroot }: ZooCfg, self: Lo
   const others = servers
     .filter(({ id }) => id !== self.id)
     .flatMap((server) => {
-      const configured = server.client ?? client;
+      const configured = server.client ?? defaultClientAddress(cfg);
       const [address] = server.addresses;
       if (configured === undefined || address === undefined) return [];
       // A server with a wildcard client address is reachable at its peer host.
@@ -173,8 +188,7 @@ export function identifyMember(
       `${myid.path}:1:1: invalid server id "${text}"; expected the N of a server.N line`,
     );
   }
-  if (cfg.servers.length === 0)
-    return { id: id ?? 0, client: resolveClientAddress(cfg, undefined) };
+  if (cfg.servers.length === 0) return { id: id ?? 0, ...resolveClientPorts(cfg, undefined) };
   if (id === undefined) {
     const ids = listServers(cfg)
       .map((server) => server.id)
@@ -182,12 +196,28 @@ export function identifyMember(
     throw configError(`${myid.path} is missing; create it with this server's id (one of ${ids})`);
   }
   const line = listServers(cfg).find((server) => server.id === id);
-  if (line !== undefined) return { id, client: resolveClientAddress(cfg, line) };
+  if (line !== undefined) return { id, ...resolveClientPorts(cfg, line) };
   throw configError(`${myid.path}:1:1: zoo.cfg has no server.${id} line; add it or correct the id`);
 }
 
-function resolveClientAddress(cfg: ZooCfg, line: ServerLine | undefined): HostPort {
-  const configured = cfg.client;
+/** Clients learn addresses from the server lines, so a line may name either port. */
+function resolveClientPorts(cfg: ZooCfg, line: ServerLine | undefined): Omit<LocalMember, "id"> {
+  if (cfg.secureClient === undefined)
+    return { client: resolveClientAddress("clientPort", cfg.client, line) };
+  const { host, port } = cfg.secureClient;
+  const [secureLine, plainLine] =
+    line?.client?.port === port ? [line, undefined] : [undefined, line];
+  const secureClient = resolveClientAddress("secureClientPort", { host, port }, secureLine);
+  if (cfg.client === undefined && plainLine?.client === undefined)
+    return { client: secureClient, secureClient };
+  return { client: resolveClientAddress("clientPort", cfg.client, plainLine), secureClient };
+}
+
+function resolveClientAddress(
+  key: "clientPort" | "secureClientPort",
+  configured: HostPort | undefined,
+  line: ServerLine | undefined,
+): HostPort {
   const fromServerLine = line?.client;
   if (fromServerLine === undefined && configured === undefined) {
     throw configError(
@@ -201,7 +231,7 @@ function resolveClientAddress(cfg: ZooCfg, line: ServerLine | undefined): HostPo
       (configured.host !== ANY_HOST && configured.host !== fromServerLine.host));
   if (isConflicting) {
     throw configError(
-      `clientPort (${configured.host}:${configured.port}) conflicts with server.${line?.id} (${fromServerLine.host}:${fromServerLine.port}); ` +
+      `${key} (${configured.host}:${configured.port}) conflicts with server.${line?.id} (${fromServerLine.host}:${fromServerLine.port}); ` +
         "make them equal or remove one",
     );
   }
@@ -219,6 +249,7 @@ function readEntry(state: ParseState, entry: ZooCfgEntry): void {
     );
   } else if (isZooKey(key)) readSetting(state, entry, key);
   else if (/^superUser(?:\.|$)/.test(key)) state.superUsers.set(key, entry.value);
+  else if (key.startsWith("ssl.")) state.sslEntries.set(key, entry);
   else readUnknownKey(state, entry, key);
 }
 
@@ -354,6 +385,8 @@ function buildConfig(state: ParseState, path: string): ZooCfg | undefined {
     controller: readControllerAddress(state, path),
     dashboard: readDashboard(state, path),
     client,
+    secureClient: readSecureClient(state, path),
+    x509SuperUser: getSetting(state, "X509AuthenticationProvider.superUser"),
     servers,
     observers,
     warnings: state.warnings,
@@ -364,12 +397,14 @@ function readListenAddress(
   state: ParseState,
   hostKey:
     | "clientPortAddress"
+    | "secureClientPortAddress"
     | "kelp.controllerAddress"
     | "kelp.dashboardAddress"
     | "kelp.httpAddress"
     | "metricsProvider.httpHost",
   portKey:
     | "clientPort"
+    | "secureClientPort"
     | "kelp.controllerPort"
     | "kelp.dashboardPort"
     | "kelp.httpPort"
@@ -387,6 +422,21 @@ function readListenAddress(
   return undefined;
 }
 
+function readSecureClient(state: ParseState, path: string): ZooCfg["secureClient"] {
+  const address = readListenAddress(state, "secureClientPortAddress", "secureClientPort");
+  if (address === undefined) {
+    ignoreSslSettings(state);
+    return undefined;
+  }
+  if (address.port === getSetting(state, "clientPort")) {
+    state.problems.push(
+      `${path}: clientPort and secureClientPort are both ${address.port}; change or remove one`,
+    );
+  }
+  const hasClusterKey = state.entries.has("kelp.clusterKeyFile");
+  return { ...address, ...readSslSettings(state, { path, hasClusterKey }) };
+}
+
 /** As in ZooKeeper, `sessionRequireClientSASLAuth` overrides `enforce.auth.*`. */
 function readRequiredSchemes(state: ParseState, path: string): readonly string[] | undefined {
   const requiresSasl = getSetting(state, "sessionRequireClientSASLAuth");
@@ -400,15 +450,18 @@ function readRequiredSchemes(state: ParseState, path: string): readonly string[]
   if (schemes.includes("sasl") && !state.entries.has("kelp.jaasFile")) {
     state.problems.push(`${path}: clients must use SASL, but it is disabled; set kelp.jaasFile`);
   }
-  const openScheme = schemes.find((scheme) => scheme !== "sasl");
+  if (schemes.includes("x509") && !state.entries.has("secureClientPort")) {
+    state.problems.push(`${path}: clients must use x509, but it is disabled; set secureClientPort`);
+  }
+  const openScheme = schemes.find((scheme) => scheme !== "sasl" && scheme !== "x509");
   if (openScheme !== undefined) {
     state.warnings.push(
       `${path}: enforce.auth.schemes includes ${openScheme}, in which any client can obtain an ` +
-        "identity; list only sasl to keep unknown clients out",
+        "identity; list only sasl or x509 to keep unknown clients out",
     );
   } else if (!state.entries.has("kelp.clusterKeyFile")) {
     state.warnings.push(
-      `${path}: Kelp's daemons do not use SASL and will be rejected; set kelp.clusterKeyFile to admit them`,
+      `${path}: Kelp's daemons do not use ${schemes.join(" or ")} and will be rejected; set kelp.clusterKeyFile to admit them`,
     );
   }
   return schemes;
@@ -426,7 +479,6 @@ function readAdminServer(state: ParseState): ZooCfg["adminServer"] {
   };
 }
 
-/** The controller authenticates to OSDs and operators, so it requires the cluster key. */
 /** ZooKeeper's `sslQuorum=true` is accepted only if peers will in fact always use TLS. */
 function readTlsMode(state: ParseState, path: string): TlsSettings["mode"] {
   const mode = getSetting(state, "kelp.tls");
@@ -439,6 +491,7 @@ function readTlsMode(state: ParseState, path: string): TlsSettings["mode"] {
   return mode;
 }
 
+/** The controller authenticates to OSDs and operators, so it requires the cluster key. */
 function readControllerAddress(state: ParseState, path: string): HostPort | undefined {
   const host = "kelp.controllerAddress";
   const controller = readListenAddress(state, host, "kelp.controllerPort");

@@ -17,7 +17,6 @@
  */
 
 import { readFile } from "node:fs/promises";
-import { assert } from "../../cluster/base/assert.ts";
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import type {
@@ -28,12 +27,13 @@ import type {
 } from "../../cluster/net/stream.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { PacketDecoder } from "../../cluster/zookeeper/protocol/packets.ts";
-import { PUBLIC_SHARE, ROLE_SCHEME } from "../tree/quota.ts";
+import { PUBLIC_SHARE } from "../tree/quota.ts";
 import { splitAddress } from "../zookeeper/credentials.ts";
 import type { ServerInfo } from "../zookeeper/four-letter-commands.ts";
 import { decodeFourLetterCommand } from "../zookeeper/four-letter-commands.ts";
 import type { ServerEvent } from "../zookeeper/server-core.ts";
 import type { ClientEffect } from "../zookeeper/server-state.ts";
+import { certifiedIdentities, type X509Options } from "./client-tls.ts";
 import { startWithProtocolSwitch } from "./protocol-switch.ts";
 
 export const MAX_CONNECTIONS = 20_000;
@@ -66,6 +66,8 @@ export interface ClientPortOptions {
   readonly isClusterClient?: ((connection: number) => boolean) | undefined;
   /** Takes over connections that use Kelp's own protocol. If absent, they are closed. */
   readonly acceptFramed?: ((stream: ByteStream) => void) | undefined;
+  /** If absent, a certificate gives no x509 identity. */
+  readonly x509?: X509Options | undefined;
   /** Defaults to MAX_PARTIAL_BYTES. */
   readonly maxPartialBytes?: number;
   /** Submits an event to the core's loop. Returns false if its queue is full. */
@@ -105,7 +107,7 @@ export class ClientPort {
   readonly #perHost = new Map<string, number>();
   /** Provisional connections with their deadlines, oldest first. */
   readonly #provisional = new Map<Connection, Timer>();
-  #listener: Listener | undefined;
+  readonly #listeners: Listener[] = [];
   #nextId = 1;
   #unflushed: Connection[] = [];
   /** Events waiting for capacity in the loop's queue. */
@@ -128,18 +130,18 @@ export class ClientPort {
     return this.#rejectedCount;
   }
 
-  /** Resolves with the bound address. */
-  async listen(address: string): Promise<string> {
-    assert(this.#listener === undefined, "the client port is already listening");
-    this.#listener = await this.#options.network.listen(address, (stream) => this.#accept(stream));
-    return this.#listener.address;
+  /** Resolves with the bound address. All listeners share the connection limits. */
+  async listen(address: string, network = this.#options.network): Promise<string> {
+    const listener = await network.listen(address, (stream) => this.#accept(stream));
+    this.#listeners.push(listener);
+    return listener.address;
   }
 
   /** Stops listening and closes all connections. */
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#waitingEvents = [];
-    const closing = this.#listener?.close();
+    const closing = Promise.all(this.#listeners.map((listener) => listener.close()));
     for (const { stream } of [...this.#connections.values()]) stream.destroy();
     await closing;
   }
@@ -301,9 +303,8 @@ export class ClientPort {
   }
 
   #reportCertificate({ id, stream }: Connection): void {
-    const principal = stream.tls?.principal;
-    if (principal === undefined) return;
-    const identities = [{ scheme: ROLE_SCHEME, id: principal.role }];
+    if (stream.tls === undefined) return;
+    const identities = certifiedIdentities(stream.tls, this.#options.x509);
     this.#submit({ type: "clientCertified", client: id, identities });
   }
 

@@ -33,6 +33,7 @@ import { formatEnsembleConfig, idsWithRole, peerAddressOf } from "../config/ense
 import { parseJaasUsers } from "../config/jaas.ts";
 import type { ConfigText } from "../config/properties.ts";
 import {
+  defaultClientAddress,
   findDynamicConfigFile,
   identifyMember,
   type LocalMember,
@@ -54,6 +55,7 @@ import { ClientPort, capConnections, MAX_CONNECTIONS, readMaxOpenFiles } from ".
 import { ClientPortTlsPolicy } from "./client-tls.ts";
 import { Monitor, type MonitorOptions, monitorName } from "./monitor.ts";
 import { deriveKeyFromServers, KnownHosts, restrictToKnownHosts } from "./peer-network.ts";
+import { SecurePortTlsPolicy } from "./secure-port.ts";
 import { ServerInfoCollector } from "./server-info.ts";
 import { addServerMetrics } from "./server-metrics.ts";
 import { followRevocations, readAdminEscrows } from "./stored-credentials.ts";
@@ -96,8 +98,9 @@ export async function readMonitorConfig(path: string): Promise<MonitorConfig> {
 
 export interface RunningMonitor {
   readonly monitor: Monitor;
-  /** The bound addresses. */
+  /** The bound addresses. A monitor with only a secure port has it as `clientAddress` too. */
   readonly clientAddress: string;
+  readonly secureAddress: string | undefined;
   readonly httpAddress: string | undefined;
 }
 
@@ -146,10 +149,11 @@ async function run(options: RunOptions): Promise<RunningMonitor> {
   const keyring = options.keyring ?? (await loadKeyring(cfg, log));
   const settings = buildTreeSettings(cfg, keyring);
   const server = await buildServerOptions(cfg, keyring);
+  const { network = DEFAULT_MACHINE.network } = options;
+  const secureNetwork = await openSecureNetwork(cfg, { network, keyring, log });
   const store = options.store ?? (await openStore(cfg));
   shutdown.register({ name: "store", phase: "close stores", close: () => store.close() });
 
-  const { network = DEFAULT_MACHINE.network } = options;
   const peers = createPeers(config, keyring, options);
   const monitor: Monitor = await Monitor.start({
     self: member.id,
@@ -194,6 +198,7 @@ async function run(options: RunOptions): Promise<RunningMonitor> {
       ((id) =>
         hasReservedCapacity(settings, monitor.state.server.clients.get(id)?.identities ?? [])),
     acceptFramed: keyring && (await serveBackups({ store, keyring, tree }, options)),
+    x509: cfg.secureClient && { superUser: cfg.x509SuperUser },
     submit: (event) => monitor.submit(event),
     waitForCapacity: () => monitor.waitForCapacity(),
     serverInfo: () => serverInfo.collect(),
@@ -207,9 +212,33 @@ async function run(options: RunOptions): Promise<RunningMonitor> {
   await peers.open(monitor.state.replica.consensus.membership);
   const httpAddress = await openHttp(cfg, { monitor, clients, shutdown });
   await openAdminServer(options, monitor, serverInfo);
-  const { host, port } = member.client;
-  const clientAddress = await clients.listen(formatAddress(host, port));
-  return { monitor, clientAddress, httpAddress };
+  return { monitor, httpAddress, ...(await openClientPorts(clients, member, secureNetwork)) };
+}
+
+async function openSecureNetwork(
+  { secureClient }: ZooCfg,
+  { network, keyring, log }: { network: StreamNetwork; keyring: Keyring | undefined; log: Log },
+): Promise<StreamNetwork | undefined> {
+  return (
+    secureClient && withTls(network, await SecurePortTlsPolicy.open(secureClient, keyring, log))
+  );
+}
+
+async function openClientPorts(
+  clients: ClientPort,
+  { client, secureClient }: LocalMember,
+  secureNetwork: StreamNetwork | undefined,
+): Promise<Pick<RunningMonitor, "clientAddress" | "secureAddress">> {
+  const secureAddress =
+    secureClient &&
+    (await clients.listen(
+      formatAddress(secureClient.host, secureClient.port),
+      assertDefined(secureNetwork, "the network of the secure port"),
+    ));
+  if (secureAddress !== undefined && client === secureClient)
+    return { clientAddress: secureAddress, secureAddress };
+  const clientAddress = await clients.listen(formatAddress(client.host, client.port));
+  return { clientAddress, secureAddress };
 }
 
 async function buildServerOptions(
@@ -256,11 +285,12 @@ function membershipOptions({
   const own = lines.find(({ id }) => id === member.id);
   // Clients learn addresses from the server lines, so the first change writes clientPort into
   // them. Servers that share a host cannot all have that port.
+  const port = defaultClientAddress(cfg)?.port;
   const servers = lines.map((server) => {
     const host = server.addresses[0]?.host ?? "";
     const isAlone = lines.every((other) => other === server || other.addresses[0]?.host !== host);
-    if (server.client !== undefined || cfg.client === undefined || !isAlone) return server;
-    return { ...server, client: { host, port: cfg.client.port } };
+    if (server.client !== undefined || port === undefined || !isAlone) return server;
+    return { ...server, client: { host, port } };
   });
   return {
     address: own && peerAddressOf(own),
@@ -349,7 +379,11 @@ async function loadKeyring(cfg: ZooCfg, log: Log): Promise<Keyring | undefined> 
 /** A monitor is the cluster's CA, so it needs the cluster key and not a credential. */
 export async function openMonitorKeyring(cfg: ZooCfg, path: string): Promise<Keyring> {
   const hosts = listServers(cfg).flatMap(({ addresses }) => addresses.map(({ host }) => host));
-  const keyring = await Keyring.open(path, { mode: cfg.tls, hosts });
+  const { secureClient } = cfg;
+  if (secureClient !== undefined && secureClient.host !== ANY_HOST) hosts.push(secureClient.host);
+  // The embedded controller may have to use a secure port. A clientPort accepts TLS too.
+  const coordinator = secureClient && "always";
+  const keyring = await Keyring.open(path, { mode: cfg.tls, hosts, coordinator });
   if (keyring.hasClusterKey) return keyring;
   const problem = `${path} holds a credential, but kelp.clusterKeyFile must name the cluster key`;
   throw new ClusterError("CONFIG_INVALID", problem);
@@ -457,6 +491,7 @@ export function buildTreeSettings(cfg: ZooCfg, keyring?: Keyring): TreeSettings 
     extendedTypes: cfg.extendedTypes,
     ipv6Acls: true,
     saslAcls: cfg.jaasFile !== undefined,
+    x509Acls: cfg.secureClient !== undefined,
     pathQuotas: { isEnforced: cfg.enforceQuota },
     quota: {
       maxBytes: cfg.maxTreeBytes || MEMORY_BUDGET_BYTES,

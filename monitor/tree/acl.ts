@@ -1,6 +1,6 @@
 /**
  * Access control lists, with the schemes that Apache ZooKeeper enables by default: world, auth,
- * digest, ip and (as an identity only) super. The sasl scheme is optional.
+ * digest, ip and (as an identity only) super. The sasl and x509 schemes are optional.
  *
  * ZooKeeper's quirks are reproduced: an empty list allows everything, and id validation follows
  * Java's String.split and Integer.parseInt.
@@ -10,6 +10,7 @@ import { assert, assertDefined } from "../../cluster/base/assert.ts";
 import { type Acl, type Id, OPEN_ACL, PERMS } from "../../cluster/zookeeper/protocol/acl.ts";
 import type { Identity } from "./batch.ts";
 import { Hasher } from "./digest.ts";
+import { isDistinguishedName } from "./distinguished-name.ts";
 import type { TreeSettings } from "./settings.ts";
 
 /**
@@ -18,6 +19,8 @@ import type { TreeSettings } from "./settings.ts";
  */
 export const MAX_ACL_ENTRIES = 256;
 export const MAX_ACL_BYTES = 64 << 10;
+
+const AUTH_SCHEMES = ["digest", "sasl", "x509"];
 
 /** ACL bytes that a request may assign per request byte, in addition to MAX_ACL_BYTES. */
 const ACL_BYTES_PER_BYTE = 4;
@@ -49,7 +52,7 @@ export function isAllowed(list: readonly Acl[], request: AccessRequest): boolean
 }
 
 /**
- * Removes duplicates and expands "auth" to the client's digest and SASL identities, like
+ * Removes duplicates and expands "auth" to the client's digest, SASL and x509 identities, like
  * ZooKeeper's fixupACL. Returns undefined if the list is invalid.
  */
 export function fixupAcl(
@@ -64,7 +67,7 @@ export function fixupAcl(
   if (unique.length > MAX_ACL_ENTRIES) return undefined;
   for (const acl of unique) {
     if (acl.id.scheme === "auth") {
-      const authenticated = identities.filter(({ scheme }) => ["digest", "sasl"].includes(scheme));
+      const authenticated = identities.filter(({ scheme }) => AUTH_SCHEMES.includes(scheme));
       if (authenticated.length === 0) return undefined;
       for (const id of authenticated) fixed.push({ perms: acl.perms, id });
     } else {
@@ -110,6 +113,7 @@ function isAnyone({ scheme, id }: Id): boolean {
 function isValid({ scheme, id }: Id, settings: TreeSettings): boolean {
   if (scheme === "digest") return isDigestId(id);
   if (scheme === "sasl") return settings.saslAcls === true && isPrincipalName(id);
+  if (scheme === "x509") return settings.x509Acls === true && isDistinguishedName(id);
   return scheme === "ip" && isAddressPattern(id, settings);
 }
 
@@ -128,7 +132,7 @@ function isPrincipalName(id: string): boolean {
 
 function matches(identity: Identity, { scheme, id }: Id, settings: TreeSettings): boolean {
   if (identity.scheme !== scheme) return false;
-  if (scheme === "digest") return identity.id === id;
+  if (scheme === "digest" || scheme === "x509") return identity.id === id;
   // As in ZooKeeper, the SASL user named "super" matches every sasl entry.
   if (scheme === "sasl") return identity.id === id || identity.id === "super";
   return scheme === "ip" && matchesAddress(identity.id, id, settings);

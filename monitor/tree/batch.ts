@@ -30,7 +30,7 @@ import { versioned } from "../../cluster/wire/versioned.ts";
 import type { Acl } from "../../cluster/zookeeper/protocol/acl.ts";
 import type { ErrorCode } from "../../cluster/zookeeper/protocol/errors.ts";
 import type { SessionId } from "./session-table.ts";
-import { treeSettings, treeSettingsV1, treeSettingsV2 } from "./settings.ts";
+import { treeSettings, treeSettingsV1, treeSettingsV2, treeSettingsV3 } from "./settings.ts";
 
 export const MAX_ENCODED_ENTRIES = 65_536;
 /** Maximum identities per client. It has one for its address and one per set of credentials. */
@@ -119,11 +119,20 @@ const batchV2 = versioned(
   record({ ...HEADER, entries: list(entryV2, { max: MAX_ENCODED_ENTRIES }) }),
   { previous: batchV1, migrate: (old) => old },
 );
+const entryV3 = union({
+  ...ENTRIES,
+  settings: { id: 6, body: record({ settings: treeSettingsV3 }) },
+});
+const batchV3 = versioned(
+  3,
+  record({ ...HEADER, entries: list(entryV3, { max: MAX_ENCODED_ENTRIES }) }),
+  { previous: batchV2, migrate: (old) => old },
+);
 
 export const batch = versioned(
-  3,
+  4,
   record({ ...HEADER, entries: list(entry, { max: MAX_ENCODED_ENTRIES }) }),
-  { previous: batchV2, migrate: (old) => old },
+  { previous: batchV3, migrate: (old) => old },
 );
 export type Batch = TypeOf<typeof batch>;
 

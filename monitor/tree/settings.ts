@@ -38,12 +38,21 @@ const FIELDS_V2 = {
 export const treeSettingsV2 = record(FIELDS_V2);
 
 /** The fields added in version 3 are absent in older batches, which must replay without them. */
-export const treeSettings = record({
+const FIELDS_V3 = {
   ...FIELDS_V2,
   /** Allows "sasl" entries in new ACLs. */
   saslAcls: optional(bool),
   /** Enables quota accounting (see path-quota.ts), and optionally hard limits. */
   pathQuotas: optional(record({ isEnforced: bool })),
+};
+
+/** The settings in version 3 of batches and of the meta record. */
+export const treeSettingsV3 = record(FIELDS_V3);
+
+export const treeSettings = record({
+  ...FIELDS_V3,
+  /** Allows "x509" entries in new ACLs. Absent before version 4. */
+  x509Acls: optional(bool),
 });
 export type TreeSettings = TypeOf<typeof treeSettings>;
 
@@ -64,6 +73,7 @@ export function isSameSettings(left: TreeSettings, right: TreeSettings): boolean
     left.quota?.maxBytes === right.quota?.maxBytes &&
     left.quota?.clusterDigest === right.quota?.clusterDigest &&
     left.saslAcls === right.saslAcls &&
+    left.x509Acls === right.x509Acls &&
     left.pathQuotas?.isEnforced === right.pathQuotas?.isEnforced &&
     Buffer.compare(left.config, right.config) === 0
   );

@@ -86,6 +86,7 @@ export function computeDigest({ sum, hasher, ...tree }: Tree): bigint {
   }
   if (settings.saslAcls !== undefined) hasher.word(packFlags([settings.saslAcls]));
   if (settings.pathQuotas !== undefined) hasher.word(packFlags([settings.pathQuotas.isEnforced]));
+  if (settings.x509Acls !== undefined) hasher.word(packFlags([settings.x509Acls]));
   hasher.finish();
   const total = { ...sum };
   addHash(total, hasher);

@@ -44,6 +44,14 @@ export function addressIdentity(address: string): Identity {
   return { scheme: "ip", id: splitAddress(address).host };
 }
 
+/** Returns the identities of a new session, given those that its certificate proves. */
+export function initialIdentities(
+  address: string,
+  certified: readonly Identity[],
+): readonly Identity[] {
+  return sortInJavaOrder([addressIdentity(address), ...certified]);
+}
+
 /**
  * The digest identities that credentials share, and the roles that may use each. A password alone
  * is not enough, because it would outlive the revocation of its credential (invariant S3).
@@ -66,6 +74,10 @@ export function authenticate(
   roleDigests?: RoleDigests,
 ): readonly Identity[] | undefined {
   if (scheme === "ip") return withIdentity(client.identities, addressIdentity(client.address));
+  if (scheme === "x509") {
+    const hasCertificate = client.identities.some((identity) => identity.scheme === scheme);
+    return hasCertificate ? client.identities : undefined;
+  }
   if (scheme !== "digest" || auth === undefined) return undefined;
   const id = digestId(decodeUtf8Lossy(auth));
   const roles: readonly string[] | undefined = roleDigests?.get(id);

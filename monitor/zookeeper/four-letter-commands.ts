@@ -211,8 +211,9 @@ export function formatMode({ isReadOnly }: ServerState, { mode }: ServerInfo): s
 
 function printConf({ text, info }: CommandContext): void {
   const { cfg, client, memberId } = info;
-  text.line(`clientPort=${client.port}`);
-  text.line("secureClientPort=-1");
+  const securePort = cfg.secureClient?.port ?? -1;
+  text.line(`clientPort=${client.port === securePort ? -1 : client.port}`);
+  text.line(`secureClientPort=${securePort}`);
   text.line(`dataDir=${cfg.storeDir}`);
   text.line(`dataDirSize=${info.dataBytes}`);
   text.line(`dataLogDir=${cfg.storeDir}`);

@@ -22,7 +22,7 @@ import type { Entry, EntryOf, Outcome } from "../tree/batch.ts";
 import type { ConnectionRef, SessionId } from "../tree/session-table.ts";
 import { lastZxid } from "../tree/state.ts";
 import { destroyClient, endClient, resumeClient } from "./connection.ts";
-import { addressIdentity } from "./credentials.ts";
+import { initialIdentities } from "./credentials.ts";
 import { writeRaw } from "./output.ts";
 import { hasLocalSession, localSessionId } from "./read-only.ts";
 import type { Client, ServerState } from "./server-state.ts";
@@ -48,7 +48,7 @@ export function startHandshake(state: ServerState, client: Client, packet: Uint8
   state.counts.connectRequests += 1;
   client.timeoutMs = negotiateTimeout(state, request);
   client.sentReadOnly = request.readOnly !== undefined;
-  client.identities = [addressIdentity(client.address), ...client.identities];
+  client.identities = initialIdentities(client.address, client.identities);
   const entry = buildSessionEntry(state, client, request);
   if (entry === undefined) {
     rejectSession(state, client, "invalid session id or password");

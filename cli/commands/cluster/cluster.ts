@@ -3,14 +3,15 @@
  * and recovers it.
  */
 
-import { randomUUID } from "node:crypto";
+import { randomBytes, randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
 import { type Command, Option } from "commander";
 import { createKeyFile } from "../../../cluster/auth/key-file.ts";
-import type { Keyring } from "../../../cluster/auth/keyring.ts";
+import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { type InitResult, initCluster } from "../../../cluster/coordination/cluster-node.ts";
 import { readEpochNode } from "../../../cluster/coordination/map-reader.ts";
 import { PATHS } from "../../../cluster/coordination/paths.ts";
+import { CLUSTER_KEY_SIZE } from "../../../cluster/wire/handshake.ts";
 import { withRetries } from "../../../cluster/zookeeper/recipe/retry.ts";
 import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import {
@@ -21,10 +22,9 @@ import {
   withCluster,
   withSession,
 } from "../../connect/coordinator.ts";
-import { openKeyring } from "../../connect/keyring.ts";
+import { openKeyring, readTlsSettings } from "../../connect/keyring.ts";
 import type { MapFlags } from "../../connect/latest-map.ts";
 import { addQueryOptions } from "../../connect/latest-map.ts";
-import { withClient } from "../../connect/zookeeper.ts";
 import { printJson } from "../../output/output.ts";
 import { formatFields } from "../../output/table.ts";
 
@@ -106,9 +106,9 @@ async function readOrCreateKey({
   keyFile,
 }: ClusterLocation): Promise<{ readonly isNew: boolean; readonly keyring: Keyring }> {
   if (existsSync(keyFile)) return { isNew: false, keyring: await openKeyring(keyFile) };
-  // There is no key yet. A server that requires the digest scheme accepts any password.
-  const auth = ["digest:kelp-init:"];
-  await withClient({ server: coordinator, flag: "--coordinator", auth }, async (client) => {
+  // A server that does not admit a random key would not admit the new one either.
+  const keyring = new Keyring(randomBytes(CLUSTER_KEY_SIZE), await readTlsSettings());
+  await withSession({ coordinator, keyring }, async (client) => {
     if ((await client.exists(PATHS.cluster)) !== undefined)
       throw clusterExistsError({ coordinator, keyFile });
   });

@@ -93,7 +93,10 @@ async function run(version: string, options: Options): Promise<void> {
     const http = running.httpAddress === undefined ? "" : `, http://${running.httpAddress}`;
     const dashboard = await openDashboard(config, { ...foreground, name, logLevel });
     const page = dashboard === undefined ? "" : `, dashboard at ${dashboard}`;
-    process.stdout.write(`${name}: listening on ${running.clientAddress}${http}${page}\n`);
+    const { clientAddress, secureAddress } = running;
+    const secure = secureAddress === undefined ? [] : [`${secureAddress} (TLS)`];
+    const addresses = clientAddress === secureAddress ? secure : [clientAddress, ...secure];
+    process.stdout.write(`${name}: listening on ${addresses.join(", ")}${http}${page}\n`);
     runController(config, { ...foreground, name, sessionTimeoutMs: sessionTimeout }, dashboard);
   });
 }

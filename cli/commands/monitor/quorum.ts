@@ -1,6 +1,8 @@
 /** `kelp quorum status`: probes each member of an ensemble and checks for a leader and a quorum. */
 
 import type { Command } from "commander";
+import { coordinatorNetwork } from "../../../cluster/coordination/identity.ts";
+import type { StreamNetwork } from "../../../cluster/net/stream.ts";
 import { formatAddress, parseAddress } from "../../../cluster/net/tcp.ts";
 import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
 import { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
@@ -8,15 +10,17 @@ import {
   readEnsembleConfig,
   reconfiguredServers,
 } from "../../../cluster/zookeeper/client/ensemble-config.ts";
-import { listServers, type ZooCfg } from "../../../monitor/config/zoo-cfg.ts";
-import { readZooCfg } from "../../../monitor/daemon/monitor-process.ts";
+import { defaultClientAddress, listServers, type ZooCfg } from "../../../monitor/config/zoo-cfg.ts";
+import { openMonitorKeyring, readZooCfg } from "../../../monitor/daemon/monitor-process.ts";
 import { CommandError, EXIT_CODE, toUsageError } from "../../args/errors.ts";
 import {
   describeQuorumLoss,
+  isRunning,
   joinNames,
   type ProbedMember,
   probeMember,
 } from "../../connect/monitor-probe.ts";
+import { openServerNetwork } from "../../connect/server-tls.ts";
 import { addServerOptions, resolveServer, type ServerFlags } from "../../connect/zookeeper.ts";
 import { writeOut } from "../../output/output.ts";
 import { type Column, formatTable } from "../../output/table.ts";
@@ -60,12 +64,15 @@ export function registerQuorum(program: Command): void {
 }
 
 async function status(flags: Flags): Promise<void> {
-  const probe = (addresses: readonly MemberAddress[]): Promise<ProbedMember[]> =>
-    Promise.all(addresses.map((member) => probeMember(member, PROBE_TIMEOUT_MS)));
-  const listed = await probe(await resolveMembers(flags));
+  const { addresses, network } = await resolveMembers(flags);
+  const probe = (targets: readonly MemberAddress[]): Promise<ProbedMember[]> =>
+    Promise.all(targets.map((member) => probeMember(member, PROBE_TIMEOUT_MS, network)));
+  const listed = await probe(addresses);
   const serving = listed.find(({ report }) => report !== undefined);
-  const current = serving && (await readReconfiguredMembers(serving.address));
-  const members = current === undefined ? listed : await probe(current);
+  const current = serving && (await readReconfiguredMembers(serving.address, network));
+  const learned = await probe(current ?? []);
+  // Apache ZooKeeper's server lines name its plaintext ports, which a TLS client cannot use.
+  const members = learned.some(isRunning) ? learned : listed;
   const problem = findQuorumProblem(members);
   const output = flags.json === true ? [formatJson(members, problem)] : formatMembers(members);
   await writeOut(process.stdout, output);
@@ -73,8 +80,11 @@ async function status(flags: Flags): Promise<void> {
 }
 
 /** Returns undefined if the members have never changed, or the server does not give a session. */
-async function readReconfiguredMembers(server: string): Promise<MemberAddress[] | undefined> {
-  const { network, clock } = DEFAULT_MACHINE;
+async function readReconfiguredMembers(
+  server: string,
+  network: StreamNetwork,
+): Promise<MemberAddress[] | undefined> {
+  const { clock } = DEFAULT_MACHINE;
   let attemptCount = 0;
   const client: ZooKeeperClient = new ZooKeeperClient({
     servers: server,
@@ -96,16 +106,37 @@ async function readReconfiguredMembers(server: string): Promise<MemberAddress[] 
   return servers?.map(({ id, ...member }) => ({ name: `mon.${id}`, ...member }));
 }
 
-async function resolveMembers({ config, ...flags }: Flags): Promise<MemberAddress[]> {
+async function resolveMembers({
+  config,
+  ...flags
+}: Flags): Promise<{ addresses: MemberAddress[]; network: StreamNetwork }> {
   if (config === undefined) {
+    const { server, keyFile } = resolveServer(flags);
     // Drop the chroot suffix.
-    const [list = ""] = resolveServer(flags).server.split("/");
-    return list.split(",").map(parseMember);
+    const [list = ""] = server.split("/");
+    const addresses = list.split(",").map(parseMember);
+    return { addresses, network: await openServerNetwork(flags, keyFile) };
   }
   if (flags.server !== undefined || flags.dir !== undefined) {
     throw new CommandError(EXIT_CODE.usage, "--config cannot be used with --server or --dir");
   }
-  return membersFromConfig(await readZooCfg(config), config);
+  const cfg = await readZooCfg(config);
+  return {
+    addresses: membersFromConfig(cfg, config),
+    network: await openConfigNetwork(cfg, flags),
+  };
+}
+
+/** If the members require TLS and nothing else names a key, uses the one in zoo.cfg. */
+async function openConfigNetwork(cfg: ZooCfg, flags: ServerFlags): Promise<StreamNetwork> {
+  const { clusterKeyFile, secureClient } = cfg;
+  const ports = [defaultClientAddress(cfg), ...listServers(cfg).map(({ client }) => client)];
+  const isSecure = secureClient && ports.some((address) => address?.port === secureClient.port);
+  if (cfg.tls !== "always" && !isSecure) return await openServerNetwork(flags, undefined);
+  const { KELP_KEY_FILE: fromEnvironment } = process.env;
+  if (clusterKeyFile === undefined || flags.keyFile || flags.tlsCa || fromEnvironment)
+    return await openServerNetwork(flags, fromEnvironment);
+  return coordinatorNetwork(DEFAULT_MACHINE.network, await openMonitorKeyring(cfg, clusterKeyFile));
 }
 
 function parseMember(text: string): MemberAddress {
@@ -118,9 +149,9 @@ function parseMember(text: string): MemberAddress {
   return { name: address, address };
 }
 
-/** A server line without a client port uses the file's clientPort. */
+/** A server line without a client port uses the file's clientPort, or else secureClientPort. */
 export function membersFromConfig(cfg: ZooCfg, path: string): MemberAddress[] {
-  const defaultClient = cfg.client;
+  const defaultClient = defaultClientAddress(cfg);
   if (cfg.servers.length === 0) {
     if (defaultClient === undefined) throw ambiguousConfigError(path);
     const host = WILDCARDS.has(defaultClient.host) ? "127.0.0.1" : defaultClient.host;

@@ -18,7 +18,7 @@ export function formatAcl({ perms, id }: Acl): string {
  * `auth::cdrwa`.
  */
 export function parseAcl(text: string): Acl[] {
-  return text.split(",").map((entry) => {
+  return splitEntries(text).map((entry) => {
     const match = /^([^:,]+):(.*):([a-z]*)$/.exec(entry.trim());
     const perms = parsePerms(match?.[3] ?? "?");
     if (match === null || perms === undefined || perms === 0) {
@@ -32,6 +32,17 @@ export function parseAcl(text: string): Acl[] {
       id: { scheme: match[1] ?? "", id: normalizeId(match[1] ?? "", match[2] ?? "") },
     };
   });
+}
+
+/** The id of an x509 entry may contain commas, so that entry extends to its permissions. */
+function splitEntries(text: string): string[] {
+  const entries: string[] = [];
+  for (const piece of text.split(",")) {
+    const last = entries.at(-1)?.trim() ?? "";
+    const isOpen = last.startsWith("x509:") && !/:[cdrwa]+$/.test(last);
+    entries.push(isOpen ? `${entries.pop()},${piece}` : piece);
+  }
+  return entries;
 }
 
 /**

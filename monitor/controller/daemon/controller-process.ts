@@ -22,6 +22,7 @@ import { DEFAULT_MACHINE, type Machine } from "../../../cluster/runtime/machine.
 import type { Shutdown } from "../../../cluster/runtime/shutdown.ts";
 import { WorkerPool } from "../../../cluster/runtime/worker-pool.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
+import { parseConnectString } from "../../../cluster/zookeeper/client/connect-string.ts";
 import { listEnsembleServers } from "../../../cluster/zookeeper/client/ensemble-config.ts";
 import { type BalanceTask, buildBalanceTask } from "./balancer-worker.ts";
 import { ExpiryWatch, withRenewals } from "./certificates.ts";
@@ -178,6 +179,9 @@ function startLeaderJobs(
   controller.submit({ type: "monitorPollStarted" });
   const quorum = new QuorumWatch({
     get servers() {
+      // The server lines of an ensemble with its own CA name its plaintext ports.
+      if (typeof keyring.tls.coordinator === "object")
+        return parseConnectString(coordinator).servers;
       return listEnsembleServers(client, coordinator);
     },
     network: coordinatorNetwork(machine.network, keyring),

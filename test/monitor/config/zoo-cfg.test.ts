@@ -177,7 +177,7 @@ describe("errors are reported with their position", () => {
       ["enforce.auth.enabled=true"],
       [/requires enforce.auth.schemes/],
     ],
-    ["an unknown scheme", ["enforce.auth.schemes=sasl,x509"], [/list of digest, sasl or ip/]],
+    ["an unknown scheme", ["enforce.auth.schemes=sasl,krb5"], [/list of digest, sasl, x509/]],
     ["required SASL without users", ["sessionRequireClientSASLAuth=true"], [/set kelp.jaasFile/]],
     ["only observers", ["server.1=a:1:2:observer"], [/all servers are observers/]],
     ["several at once", ["tickTime=0", "clientPort="], [/tickTime is "0"/, /clientPort is ""/]],
@@ -205,7 +205,7 @@ describe("errors are reported with their position", () => {
 describe("warnings", () => {
   test.each([
     ["clientport=2181", /ignored: unknown setting; did you mean clientPort\?/],
-    ["secureClientPort=2281", /TLS is not supported/],
+    ["ssl.crl=true", /secureClientPort is not set/],
     ["whatever=1", /whatever is ignored: unknown setting$/],
     ["quorum.auth.serverRequireSasl=false", /serverRequireSasl is ignored/],
     ["dataDir=/other", /zoo\.cfg:2:1: dataDir replaces the value at 1:1/],

@@ -304,6 +304,7 @@ describe("batch encoding", () => {
     { extendedTypes: true },
     { ipv6Acls: false },
     { saslAcls: true },
+    { x509Acls: true },
     { pathQuotas: { isEnforced: false } },
     { config: Uint8Array.of(1) },
   ])("settings differ if %j differs", (difference) => {

@@ -87,6 +87,14 @@ export const ZOOKEEPER_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/monitor/zookeeper/read-only.test.ts", title: "gets no session" },
   },
   {
+    name: "zookeeper/secure-port-ignores-verification",
+    invariant: "A certificate yields an x509 identity only if a trusted CA signed it.",
+    file: "monitor/daemon/secure-port.ts",
+    find: "if (error !== undefined) return",
+    replace: 'if (error === "") return',
+    killedBy: { test: "test/monitor/daemon/secure-port.cluster.test.ts", title: "clientAuth=need" },
+  },
+  {
     name: "zookeeper/new-leader-expires-sessions",
     invariant: "A new leader gives every session a full timeout (M8).",
     file: "monitor/core/sessions.ts",

@@ -79,6 +79,11 @@ describe("parseAcl", () => {
     expect(parseAcl(parsed.map(formatAcl).join(","))).toEqual(parsed);
   });
 
+  test("keeps the commas of an x509 subject", () => {
+    const ids = parseAcl("x509:CN=a,O=b:cr,world:anyone:r").map(({ id }) => id.id);
+    expect(ids).toEqual(["CN=a,O=b", "anyone"]);
+  });
+
   test.each(["", "world", "world:anyone", "world:anyone:", "world:anyone:x", ":a:r", "a:b:r,"])(
     "rejects %j",
     (text) => {

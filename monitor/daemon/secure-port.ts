@@ -1,0 +1,174 @@
+/**
+ * TLS on secureClientPort. Third-party clients get the operator's certificate and are verified
+ * against the operator's trust store. Kelp's own processes ask for the cluster's certificate by SNI.
+ * Only a certificate that the cluster's CA signed yields a principal.
+ */
+import { X509Certificate } from "node:crypto";
+import { readFile } from "node:fs/promises";
+import { CertificateFiles } from "../../cluster/auth/certificate-files.ts";
+import type { Keyring } from "../../cluster/auth/keyring.ts";
+import { ClusterTlsPolicy, describeVerifyError } from "../../cluster/auth/tls-policy.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
+import { ClusterError } from "../../cluster/base/error.ts";
+import type { Log } from "../../cluster/base/log.ts";
+import type { Principal } from "../../cluster/base/principal.ts";
+import type { TlsIdentity, TlsPeer, TlsPolicy, TlsSession } from "../../cluster/net/tls.ts";
+import type { SslSettings } from "../config/zoo-cfg-tls.ts";
+import { formatSubject } from "../tree/distinguished-name.ts";
+
+/** A subject is copied into each of its client's writes, and must fit in MAX_IDENTITY_BYTES twice. */
+export const MAX_SUBJECT_BYTES = 4_096;
+/** Minimum time between two reads of the trust store. */
+const RELOAD_INTERVAL_MS = 1_000;
+const REFUSAL_LOG_INTERVAL_MS = 1_000;
+const PEM_BEGIN = "-----BEGIN CERTIFICATE-----";
+const ANONYMOUS: TlsSession = { certificate: undefined, principal: undefined };
+
+interface Sources {
+  readonly cluster: ClusterTlsPolicy | undefined;
+  readonly keyStore: CertificateFiles | undefined;
+  readonly trustStore: TrustStore | undefined;
+}
+
+export class SecurePortTlsPolicy implements TlsPolicy {
+  readonly #sources: Sources;
+  readonly #clientAuth: SslSettings["clientAuth"];
+  readonly #log: Log;
+  #current: { readonly inputs: readonly unknown[]; readonly identity: TlsIdentity } | undefined;
+  #refusalLoggedAtMs = Number.NEGATIVE_INFINITY;
+
+  private constructor(sources: Sources, clientAuth: SslSettings["clientAuth"], log: Log) {
+    this.#sources = sources;
+    this.#clientAuth = clientAuth;
+    this.#log = log;
+  }
+
+  /** Throws CONFIG_INVALID if a store is unusable. */
+  static async open(
+    { keyStore, trustStore, clientAuth }: SslSettings,
+    keyring: Keyring | undefined,
+    log: Log,
+  ): Promise<SecurePortTlsPolicy> {
+    const sources = {
+      cluster: keyring && new ClusterTlsPolicy(keyring),
+      keyStore:
+        keyStore === undefined
+          ? undefined
+          : await CertificateFiles.open({ certFile: keyStore, keyFile: keyStore }, log),
+      trustStore: trustStore === undefined ? undefined : await TrustStore.open(trustStore, log),
+    };
+    return new SecurePortTlsPolicy(sources, clientAuth, log);
+  }
+
+  allowsPlaintext(): boolean {
+    return false;
+  }
+
+  async identity(): Promise<TlsIdentity> {
+    const { cluster, keyStore, trustStore } = this.#sources;
+    const inputs = await Promise.all([
+      cluster?.identity(),
+      keyStore?.current(),
+      trustStore?.current(),
+    ]);
+    const current = this.#current;
+    if (current?.inputs.every((input, index) => input === inputs[index])) return current.identity;
+    const [own, operators, trusted] = inputs;
+    const { key, cert } = assertDefined(operators ?? own, "the secure port's certificate");
+    const ca = [...(own?.ca ?? []), ...(trusted === undefined ? [] : [trusted])];
+    this.#current = { inputs, identity: { key, cert, ca, forCluster: operators && own } };
+    return this.#current.identity;
+  }
+
+  /** Java clients cannot display the reason for a refusal, so it is also logged. */
+  admit(peer: TlsPeer): TlsSession | string {
+    const result = this.#check(peer);
+    const nowMs = performance.now();
+    if (typeof result === "string" && nowMs - this.#refusalLoggedAtMs >= REFUSAL_LOG_INTERVAL_MS) {
+      this.#refusalLoggedAtMs = nowMs;
+      const subject = peer.certificate?.subject?.slice(0, 200);
+      this.#log.warn(`refused a client on secureClientPort: ${result}`, { subject });
+    }
+    return result;
+  }
+
+  watch(principal: Principal, close: (reason: string) => void): () => void {
+    return assertDefined(this.#sources.cluster, "the cluster's TLS policy").watch(principal, close);
+  }
+
+  #check(peer: TlsPeer): TlsSession | string {
+    const { certificate, error } = peer;
+    const { cluster } = this.#sources;
+    if (certificate === undefined)
+      return this.#clientAuth === "need" ? "a client certificate is required" : ANONYMOUS;
+    if (cluster?.isFromCluster(certificate)) return cluster.admit(peer);
+    // The port asks for a certificate even with `none`, because credentials need to present theirs.
+    if (this.#clientAuth === "none") return ANONYMOUS;
+    if (error !== undefined) return `the client certificate ${describeVerifyError(error)}`;
+    const subject = formatSubject(certificate.raw);
+    if (subject === undefined || Buffer.byteLength(subject) > MAX_SUBJECT_BYTES)
+      return `the client certificate's subject is malformed or over ${MAX_SUBJECT_BYTES} bytes`;
+    return { certificate, principal: undefined };
+  }
+}
+
+/** A PEM file of CA certificates that may be replaced. */
+class TrustStore {
+  readonly #path: string;
+  readonly #log: Log;
+  #current: Promise<string>;
+  #readAtMs = performance.now();
+  #loggedProblem: string | undefined;
+
+  private constructor(path: string, log: Log, first: string) {
+    this.#path = path;
+    this.#log = log;
+    this.#current = Promise.resolve(first);
+  }
+
+  static async open(path: string, log: Log): Promise<TrustStore> {
+    return new TrustStore(path, log, await readTrustStore(path));
+  }
+
+  /** Returns the last usable contents. Never rejects. */
+  current(): Promise<string> {
+    if (performance.now() - this.#readAtMs >= RELOAD_INTERVAL_MS) {
+      this.#readAtMs = performance.now();
+      this.#current = this.#current.then((previous) => this.#reload(previous));
+    }
+    return this.#current;
+  }
+
+  async #reload(previous: string): Promise<string> {
+    try {
+      const next = await readTrustStore(this.#path, previous);
+      if (next !== previous) this.#log.info(`reloaded the trust store ${this.#path}`);
+      this.#loggedProblem = undefined;
+      return next;
+    } catch (error) {
+      const { message } = error as Error;
+      if (message !== this.#loggedProblem) this.#log.warn(`keeping the old CAs: ${message}`);
+      this.#loggedProblem = message;
+      return previous;
+    }
+  }
+}
+
+/** Parses every certificate, because OpenSSL would silently stop at a damaged one. */
+async function readTrustStore(path: string, previous?: string): Promise<string> {
+  try {
+    const text = await readFile(path, "utf8");
+    if (text === previous) return text;
+    const blocks = text.split(PEM_BEGIN).slice(1);
+    if (blocks.length === 0) throw new Error("it has no PEM certificate");
+    for (const block of blocks) new X509Certificate(PEM_BEGIN + block);
+    return text;
+  } catch (cause) {
+    const problem = `cannot use the trust store ${path}: ${(cause as Error).message}`;
+    throw configError(problem, cause);
+  }
+}
+
+function configError(message: string, cause: unknown): ClusterError {
+  return new ClusterError("CONFIG_INVALID", message, { cause });
+}
