@@ -17,9 +17,14 @@ const GROUP_AND_OTHER = 0o077;
 const SUFFIX_SIZE = 6;
 const MAX_FILE_SIZE = 64 << 10;
 
-/** Generates a key and writes it. Throws CONFIG_INVALID if the file exists or cannot be written. */
-export async function createKeyFile(path: string): Promise<Uint8Array> {
-  const key = new Uint8Array(randomBytes(CLUSTER_KEY_SIZE));
+/**
+ * Writes a cluster key, by default a new one. Throws CONFIG_INVALID if the file exists or cannot be
+ * written.
+ */
+export async function createKeyFile(
+  path: string,
+  key: Uint8Array = new Uint8Array(randomBytes(CLUSTER_KEY_SIZE)),
+): Promise<Uint8Array> {
   // Write a temporary file first, so that a crash cannot leave a partial key.
   const tempPath = `${path}.${toHex(randomBytes(SUFFIX_SIZE))}`;
   try {

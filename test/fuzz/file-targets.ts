@@ -95,7 +95,7 @@ function createTreeRecords() {
 }
 
 function encrypt(records: readonly KeyValue[]): Promise<Buffer> {
-  return buffer(encodeSnapshot(records, { createdMs: 5, isRecovered: false }, [KEY]));
+  return buffer(encodeSnapshot(records, { createdMs: 5, isRecovered: false }, KEY));
 }
 
 function snapshotFormat(): FileFormat {

@@ -2,7 +2,7 @@
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { createKeyFile } from "../../cluster/coordination/key-file.ts";
+import { createKeyFile } from "../../cluster/auth/key-file.ts";
 import { freePorts } from "../support/free-ports.ts";
 import { KELP_SCRIPT } from "../support/kelp-script.ts";
 import { adminServerTarget } from "./admin-server-target.ts";

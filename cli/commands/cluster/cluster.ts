@@ -55,17 +55,18 @@ function registerRecovery(cluster: Command): void {
     .summary("list the snapshots of the znode tree in the pool")
     .description("List the scheduled snapshots of the znode tree, newest first.")
     .action(async (flags) => (await import("./snapshots.ts")).listSnapshots(flags));
-  const rebuildOptions = ["out", "snapshot", "withoutSnapshot", "chroot", "force"];
+  const rebuildOptions = ["out", "keyOut", "snapshot", "withoutSnapshot", "chroot", "force"];
   addQueryOptions(cluster.command("recover"))
     .summary("rebuild lost monitors from the OSDs")
     .description(
-      "Rebuild the monitors' state from stopped OSDs and the cluster key: the map from the " +
+      "Rebuild the monitors' state from stopped OSDs and the admin's key: the map from the " +
         "OSDs, and everything else from the newest snapshot in their pools. Without " +
         "arguments, recovers the local cluster in place. Otherwise, writes a file for kelp " +
         "monitor restore. Reports what may have been lost.",
     )
     .argument("[osds...]", "OSD data directories, or files from kelp osd extract")
     .option("--out <file>", "snapshot file to write")
+    .option("--key-out <file>", "also write the cluster key, if only an admin credential is left")
     .option("--snapshot <file>", "use this file from kelp monitor backup, not the pool's snapshot")
     .addOption(
       new Option("--without-snapshot", "recover only the map and lose all users").conflicts(

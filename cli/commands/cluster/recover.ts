@@ -1,12 +1,12 @@
 /** `kelp cluster recover`: rebuilds the monitors from the OSDs, or repairs the map's history. */
 
-import { openKeyring } from "../../connect/keyring.ts";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { repairIncrementals } from "../../../admin/backup/map-history.ts";
 import { type OsdExtract, openExtract } from "../../../admin/backup/osd-extract.ts";
 import { checkSameCluster, recoverCluster } from "../../../admin/backup/recover.ts";
 import { type SnapshotSelection, selectSnapshot } from "../../../admin/backup/select-snapshot.ts";
+import { createKeyFile } from "../../../cluster/auth/key-file.ts";
 import type { Keyring } from "../../../cluster/auth/keyring.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import { validatePath } from "../../../cluster/zookeeper/protocol/path.ts";
@@ -24,6 +24,7 @@ import {
 } from "../../args/errors.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
 import { KEY_FILE_VARIABLE, withCluster } from "../../connect/coordinator.ts";
+import { openKeyring } from "../../connect/keyring.ts";
 import type { MapFlags } from "../../connect/latest-map.ts";
 import {
   countMonitorStores,
@@ -40,6 +41,7 @@ import { describeRisks, describeSkipped, formatRecovery } from "./recovery-repor
 
 export interface RecoverFlags extends MapFlags {
   readonly out?: string;
+  readonly keyOut?: string;
   readonly snapshot?: string;
   readonly withoutSnapshot?: true;
   readonly chroot?: string;
@@ -56,6 +58,7 @@ export async function recover(sources: readonly string[], flags: RecoverFlags): 
   if (out === undefined ? sources.length > 0 : sources.length === 0) {
     throw usageError("specify both the OSDs and --out, or neither for a local cluster");
   }
+  if (flags.keyOut !== undefined && out === undefined) throw usageError("--key-out needs --out");
   try {
     await (out === undefined ? recoverLocalCluster(flags) : recoverToFile(sources, out, flags));
   } catch (error) {
@@ -73,7 +76,10 @@ async function recoverToFile(
     throw usageError(`no cluster key specified: use --key-file PATH or set ${KEY_FILE_VARIABLE}`);
   }
   const keyring = await openKeyring(keyFile);
-  const { report, file } = await withExtracts(sources, (extracts) => rebuild(extracts, keyring, flags));
+  const { report, file } = await withExtracts(sources, (extracts) =>
+    rebuild(extracts, keyring, flags),
+  );
+  if (flags.keyOut !== undefined) await createKeyFile(flags.keyOut, keyring.clusterKey);
   await writeOutputFile(out, file(), (path) => readSnapshotFile(path, keyring));
   const next = [
     "Run this on every monitor's host, then start the monitors and the OSDs:",
@@ -105,6 +111,8 @@ async function recoverLocalCluster(flags: RecoverFlags): Promise<void> {
       (extracts) => rebuild(extracts, keyring, flags),
     );
     const tree = restoreTree(await decodeSnapshot(file(), keyring));
+    if (!existsSync(keyPath(directory)))
+      await createKeyFile(keyPath(directory), keyring.clusterKey);
     await writeLayout(directory, layout);
     for (const id of monitorIds(layout)) {
       await restoreStore(await readZooCfg(join(directory, `mon.${id}`, "zoo.cfg")), tree);

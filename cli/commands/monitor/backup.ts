@@ -1,11 +1,9 @@
 /** `kelp monitor backup` and `restore`: snapshot files of the whole znode tree. */
 
-import { readAdminEscrows } from "../../../monitor/daemon/stored-credentials.ts";
-import { openKeyring } from "../../connect/keyring.ts";
-import type { Keyring } from "../../../cluster/auth/keyring.ts";
 import { createReadStream } from "node:fs";
 import { stat } from "node:fs/promises";
 import { type Command, Option } from "commander";
+import type { Keyring } from "../../../cluster/auth/keyring.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import {
   formatBytes,
@@ -13,7 +11,7 @@ import {
   formatQuantity,
   formatTime,
 } from "../../../cluster/base/format.ts";
-import { deriveCoordinatorIdentity } from "../../../cluster/coordination/identity.ts";
+import { loginOf } from "../../../cluster/coordination/identity.ts";
 import { parseConnectString } from "../../../cluster/zookeeper/client/connect-string.ts";
 import { BackupDownload } from "../../../monitor/backup/backup-service.ts";
 import type { ByteSource } from "../../../monitor/backup/byte-source.ts";
@@ -26,6 +24,7 @@ import {
 import type { ZooCfg } from "../../../monitor/config/zoo-cfg.ts";
 import { readZooCfg } from "../../../monitor/daemon/monitor-process.ts";
 import { readStoppedTree, restoreStore } from "../../../monitor/daemon/store-backup.ts";
+import { readAdminEscrows } from "../../../monitor/daemon/stored-credentials.ts";
 import { lastZxid } from "../../../monitor/tree/state.ts";
 import {
   CommandError,
@@ -37,6 +36,7 @@ import {
 import { writeOutputFile } from "../../args/output-file.ts";
 import { parseSize } from "../../args/parsers.ts";
 import { resolveCluster, withSession } from "../../connect/coordinator.ts";
+import { openKeyring } from "../../connect/keyring.ts";
 import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
 import type { ConnectionFlags } from "../../connect/zookeeper.ts";
 import { print } from "../../output/output.ts";
@@ -140,9 +140,9 @@ async function restoreOnline(file: string, path: string, flags: RestoreFlags): P
   // The paths in a snapshot are absolute, so the cluster's chroot does not apply.
   const server = parseConnectString(coordinator).servers.join(",");
   // This identity passes enforce.auth, and keeps access to the znodes of an interrupted restore.
-  const identity = `digest:${deriveCoordinatorIdentity(key).credentials.reveal()}`;
+  const identity = `digest:${loginOf(keyring, "owner")}`;
   const auth = [identity, ...(flags.auth ?? [])];
-  const counts = await withTransfer({ ...flags, server, flag: "--coordinator", auth }, (transfer) =>
+  const counts = await withTransfer({ ...flags, server, keyFile, auth }, (transfer) =>
     restoreSubtree({ ...transfer, tree, path, to, maxRequestSize: flags.maxRequestSize }),
   );
   const parts = Object.entries(counts).map(([what, count]) => `${formatCount(count)} ${what}`);

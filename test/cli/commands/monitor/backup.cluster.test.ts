@@ -1,13 +1,13 @@
 /** Backs up and restores monitors that run in the test process, on real stores. */
 
-import { Keyring } from "../../../../cluster/auth/keyring.ts";
-import { createKeyFile } from "../../../../cluster/auth/key-file.ts";
 import { randomBytes } from "node:crypto";
 import { existsSync } from "node:fs";
 import { mkdir, readdir, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { beforeEach, describe, expect, test } from "vitest";
 import { parseAcl } from "../../../../cli/commands/znode/format.ts";
+import { createKeyFile } from "../../../../cluster/auth/key-file.ts";
+import { Keyring } from "../../../../cluster/auth/keyring.ts";
 import { SILENT_LOG } from "../../../../cluster/base/log.ts";
 import { openCoordinator } from "../../../../cluster/coordination/identity.ts";
 import { DEFAULT_MACHINE } from "../../../../cluster/runtime/machine.ts";
