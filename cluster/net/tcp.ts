@@ -67,7 +67,7 @@ export const tcpNetwork: StreamNetwork = {
     const identity = await policy.identity().catch((cause: unknown) => {
       throw isClusterError(cause) ? connectError(address, cause.message, cause) : cause;
     });
-    const socket = connectTls({ host, port }, identity, policy);
+    const socket = connectTls({ host, port, onread: reader }, identity, policy);
     await waitUntilOpen(socket, "secureConnect", { address, signal, hint: policy.hint });
     const stream = TcpStream.dialed(socket, reader);
     const refusal = stream.admit(socket, policy);
@@ -270,7 +270,7 @@ class TcpStream implements ByteStream {
     const session = policy.admit(describePeer(socket));
     if (typeof session === "string") return session;
     this.tls = session;
-    socket.pause().on("data", (chunk: Uint8Array) => this.#reader.handler?.data(chunk));
+    socket.pause();
     if (session.principal !== undefined) {
       const stopWatching = policy.watch(session.principal, (reason) => this.#close(reason));
       socket.once("close", stopWatching);
@@ -318,6 +318,8 @@ class TcpStream implements ByteStream {
   /** Closing either socket closes the other, so the listener from `start` still reports the end. */
   #onSecure(socket: TLSSocket, policy: TlsPolicy): void {
     socket.on("error", this.#onError).on("drain", () => this.#handler?.drain());
+    // Node supports `onread` only for the TLS sockets that it dials.
+    socket.on("data", (chunk: Uint8Array) => this.#reader.handler?.data(chunk));
     const refusal = this.admit(socket, policy);
     if (refusal === undefined) this.#open();
     else this.#refuse(refusal);

@@ -7,7 +7,7 @@
  * reports that line as the reason.
  */
 import type { X509Certificate } from "node:crypto";
-import { isIP, type Socket } from "node:net";
+import { isIP, type OnReadOpts, type Socket } from "node:net";
 import {
   connect,
   createSecureContext,
@@ -68,13 +68,13 @@ const contexts = new WeakMap<TlsIdentity, SecureContext>();
 
 /** The caller must pass the socket to `describePeer` before it sends or trusts any data. */
 export function connectTls(
-  { host, port }: { readonly host: string; readonly port: number },
+  target: { readonly host: string; readonly port: number; readonly onread: OnReadOpts },
   identity: TlsIdentity,
   { checksHostName }: TlsPolicy,
 ): TLSSocket {
+  const { host } = target;
   return connect({
-    host,
-    port,
+    ...target,
     secureContext: contextOf(identity),
     rejectUnauthorized: false,
     ...(isIP(host) === 0 && { servername: host }),

@@ -42,8 +42,8 @@ function describeTreeLosses(report: RecoveryReport): string[] {
   const sessions = formatQuantity(droppedSessions, "session");
   return [
     `Changes to users, settings, health mutes, the log and other applications' znodes after ${since}.`,
-    "Revocations since then: deleted keys and deleted or suspended users work again. Review " +
-      "kelp user ls --detail before you let clients in.",
+    "Revocations since then: deleted keys, deleted or suspended users and revoked credentials " +
+      "work again. Review kelp user ls --detail and kelp auth ls before you let clients in.",
     `All client sessions and dashboard sign-ins. The snapshot had ${sessions} and ` +
       `${formatQuantity(droppedEphemerals, "ephemeral znode")}.`,
   ];

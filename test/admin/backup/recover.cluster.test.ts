@@ -147,6 +147,37 @@ test("recovers from a backup file or without a snapshot, each time above the las
   expect(await recover(...underChroot, "--snapshot", out)).toContain("3 read, 0 missing");
 });
 
+test("recovers the cluster key and the CA with a rotated admin credential alone", async () => {
+  const [admin, keyCopy] = [join(files, "admin.pem"), join(files, "key-copy")];
+  const first = await start();
+  await kelp("object", "put", "gateway.data", "a", keyFile, "--dir", dir);
+  await kelp("auth", "create", "alice", "--role", "admin", "--out", admin, "--dir", dir);
+  await storeSnapshot(1);
+  await kelp("auth", "rotate", "alice", "--out", admin, "--dir", dir);
+  await first.stop();
+  const key = await readFile(keyFile, "utf8");
+  await rm(monitorStore, { recursive: true });
+  await rm(keyFile);
+
+  const osds = [0, 1, 2].map((osd) => join(dir, `osd.${osd}`));
+  await kelp(
+    "cluster",
+    "recover",
+    ...osds,
+    "--key-file",
+    admin,
+    "--out",
+    out,
+    "--key-out",
+    keyCopy,
+  );
+  expect(await readFile(keyCopy, "utf8")).toBe(key);
+  await kelp("cluster", "recover", "--dir", dir, "--key-file", admin);
+  expect((await start()).accessKey).toBe(first.accessKey);
+  const args = ["gateway.data", "a", "-", "--dir", dir, "--key-file", admin];
+  expect(await kelp("object", "get", ...args)).toBe(key);
+});
+
 test("OSDs keep their data if an outdated recovery is restored and its map advances", async () => {
   const first = await start();
   await kelp("object", "put", "gateway.data", "a", keyFile, "--dir", dir);
