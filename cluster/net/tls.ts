@@ -119,6 +119,11 @@ class TlsAcceptor {
   }
 
   accept(socket: Socket, onSecure: (socket: TLSSocket) => void): void {
+    // A connection that was reset has no remote address, so its ID would match other connections.
+    if (socket.remotePort === undefined) {
+      socket.destroy();
+      return;
+    }
     const id = connectionId(socket);
     this.#pending.set(id, onSecure);
     socket.once("close", () => {

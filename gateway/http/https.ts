@@ -67,6 +67,8 @@ export function requireHttps(server: Server, options: HttpsOptions): () => void 
   };
   server.removeAllListeners("connection").on("connection", (socket: Socket) => {
     const close = (): void => void socket.destroy();
+    // Otherwise a client that disconnects during the handshake holds its socket until the deadline.
+    socket.allowHalfOpen = false;
     deadlines.set(socket, setTimeout(close, handshakeMs));
     socket.on("error", close).once("close", () => clearDeadline(socket));
     socket.once("end", close).once("data", (chunk: Buffer) => {

@@ -1,10 +1,12 @@
 /** Flow control of a ByteStream over TLS. Certificates are tested in cluster/auth. */
 import { randomBytes } from "node:crypto";
+import { Socket } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
 import { expect, onTestFinished, test } from "vitest";
 import { ClusterTlsPolicy } from "../../../cluster/auth/tls-policy.ts";
 import type { ByteStream } from "../../../cluster/net/stream.ts";
 import { tcpNetwork } from "../../../cluster/net/tcp.ts";
+import { acceptTls } from "../../../cluster/net/tls.ts";
 import { waitFor } from "../../support/cluster/wait.ts";
 import { newClusterKeyring } from "../auth/credential-fixture.ts";
 
@@ -52,3 +54,10 @@ test.each(["dialer", "acceptor"])(
     expect(Buffer.concat(receiver.chunks).equals(DATA)).toBe(true);
   },
 );
+
+test("closes a socket without a remote address, which a reset leaves behind", async () => {
+  const identity = await new ClusterTlsPolicy(newClusterKeyring({ mode: "always" })).identity();
+  const socket = new Socket();
+  acceptTls(socket, identity, () => {});
+  expect(socket.destroyed).toBe(true);
+});
