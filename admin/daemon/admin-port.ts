@@ -86,9 +86,11 @@ export function chooseCertificate(
 /** Resolves with the URL of the bound address. Rejects with CANNOT_LISTEN or CONFIG_INVALID. */
 export async function openAdminPort(options: AdminPortOptions): Promise<string> {
   const { listen, shutdown } = options;
-  const https = chooseCertificate(options);
-  // The child starts later, so check the files now.
-  if (typeof https === "object") await CertificateFiles.open(https);
+  let https = chooseCertificate(options);
+  // The child starts later, so check the files now. They may be unusable by the time it does.
+  if (typeof https === "object") {
+    https = { ...https, fallback: await (await CertificateFiles.open(https)).current() };
+  }
   let child: AdminChild | undefined;
   const server = createServer({ pauseOnConnect: true, noDelay: true }, (socket) => {
     socket.on("error", () => {});

@@ -15,6 +15,8 @@ export interface CertificatePaths {
   /** The server's certificate, followed by any intermediate certificates. */
   readonly certFile: string;
   readonly keyFile: string;
+  /** Contents that the parent process has checked. They are used while the files are unusable. */
+  readonly fallback?: ServerCertificate;
 }
 
 /** PEM texts. */
@@ -36,9 +38,11 @@ export class CertificateFiles {
     this.#current = Promise.resolve(first);
   }
 
-  /** Throws CONFIG_INVALID if a server could not use the files. */
+  /** Throws CONFIG_INVALID if a server could not use the files and there is no fallback. */
   static async open(paths: CertificatePaths, log: Log = SILENT_LOG): Promise<CertificateFiles> {
-    return new CertificateFiles(paths, log, await load(paths));
+    const files = new CertificateFiles(paths, log, paths.fallback ?? (await load(paths)));
+    if (paths.fallback !== undefined) files.#current = files.#reload(paths.fallback);
+    return files;
   }
 
   /** Returns the same object until the files hold another usable certificate. Never rejects. */

@@ -88,6 +88,14 @@ describe("an HTTPS port", () => {
     expect(await established.closed()).toContain("RequestTimeout");
   });
 
+  test("closes a connection that the client abandons during the handshake", async () => {
+    const patient = await HttpFixture.start({ headersMs: 250_000 }, certificate);
+    onTestFinished(() => patient.close());
+    const connection = (await patient.connect()).write(Uint8Array.of(0x16));
+    connection.socket.end();
+    expect(await connection.closed()).toBe("");
+  });
+
   test("does not wait for a handshake at shutdown", async () => {
     const stopping = await HttpFixture.start({ headersMs: 250_000 }, certificate);
     const stalled = (await stopping.connect()).write(Uint8Array.of(0x16));
@@ -131,6 +139,14 @@ describe("certificate files", () => {
     expect(warn.mock.calls).toEqual([[expect.stringContaining("is not the key of")]]);
     writeFiles(second, directory);
     await expectServed(second);
+  });
+
+  test("take precedence over a fallback, unless they are unusable", async () => {
+    const [fallback, next] = [await certificate.current(), await (await issue()).current()];
+    const open = async (pem: typeof next) =>
+      (await CertificateFiles.open({ ...writeFiles(pem), fallback })).current();
+    expect(await open({ ...next, key: fallback.key })).toEqual(fallback);
+    expect(await open(next)).toEqual(next);
   });
 
   test("are checked when they are opened", async () => {
