@@ -5,6 +5,7 @@
  */
 import { X509Certificate } from "node:crypto";
 import { readFile } from "node:fs/promises";
+import { expiryOf } from "../../cluster/auth/certificate.ts";
 import { CertificateFiles } from "../../cluster/auth/certificate-files.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { ClusterTlsPolicy, describeVerifyError } from "../../cluster/auth/tls-policy.ts";
@@ -105,6 +106,8 @@ export class SecurePortTlsPolicy implements TlsPolicy {
     // The port asks for a certificate even with `none`, because credentials need to present theirs.
     if (this.#clientAuth === "none") return ANONYMOUS;
     if (error !== undefined) return `the client certificate ${describeVerifyError(error)}`;
+    // OpenSSL does not verify the certificate again when a client resumes a session.
+    if (expiryOf(certificate) < Date.now()) return "the client certificate has expired";
     const subject = formatSubject(certificate.raw);
     if (subject === undefined || Buffer.byteLength(subject) > MAX_SUBJECT_BYTES)
       return `the client certificate's subject is malformed or over ${MAX_SUBJECT_BYTES} bytes`;

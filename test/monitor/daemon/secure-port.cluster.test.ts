@@ -1,7 +1,9 @@
 /** secureClientPort on a monitor in this process, with the CLI and Kelp's client library. */
 import { X509Certificate } from "node:crypto";
+import { once } from "node:events";
 import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { connect } from "node:tls";
 import { beforeEach, expect, test, vi } from "vitest";
 import { type ConnectionFlags, withClient } from "../../../cli/connect/zookeeper.ts";
 import { createKeyFile } from "../../../cluster/auth/key-file.ts";
@@ -9,6 +11,7 @@ import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { CredentialStore } from "../../../cluster/coordination/credential-store.ts";
 import { loginOf, openCoordinator } from "../../../cluster/coordination/identity.ts";
+import { parseAddress } from "../../../cluster/net/tcp.ts";
 import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
 import { Shutdown } from "../../../cluster/runtime/shutdown.ts";
 import { readMonitorConfig, runMonitor } from "../../../monitor/daemon/monitor-process.ts";
@@ -110,6 +113,18 @@ test("gives no role to a certificate from the trust store that claims one", asyn
     const auth = [`digest:${loginOf(keyring, "osd")}`];
     expect(await whoAmI({ ...flags, auth })).toContain("AUTHFAILED");
   }
+});
+
+test("refuses an expired certificate, which OpenSSL accepts in a resumed session", async () => {
+  await start(...STORES);
+  const pem = await ca.issue("CN=a");
+  // OpenSSL has its own clock, so the certificate still passes verification.
+  const later = vi.spyOn(Date, "now").mockReturnValue(Date.now() + 2 * 86_400_000);
+  cleanUp(() => later.mockRestore());
+  const socket = connect({ ...parseAddress(server), ca: ca.pem, cert: pem, key: pem });
+  cleanUp(() => void socket.destroy());
+  const [response] = await once(socket.end("srvr"), "data");
+  expect(String(response)).toContain("the client certificate has expired");
 });
 
 test("reports a revoked credential at once, and only the reason", async () => {
