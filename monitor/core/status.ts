@@ -21,7 +21,8 @@ export function whyNotServing(state: ConsensusState, applied: number): string {
     case "empty":
       if (hasDifferentlyRestoredPeer(state))
         return 'the members were not restored from the same snapshot; run "kelp monitor restore" on each';
-      return `the store is empty; waiting for all members to bootstrap the ensemble${describeMissingPeers(state)}`;
+      // Only a restore gives a member a promise before it has joined an ensemble.
+      return `the store ${state.promise.round > 0 ? "was restored" : "is empty"}; waiting for all members to bootstrap the ensemble${describeMissingPeers(state)}`;
     case "forming":
       return `bootstrapping the ensemble; waiting for the other members${describeMissingPeers(state)}`;
     case "rejoining":

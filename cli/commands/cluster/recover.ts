@@ -7,7 +7,7 @@ import { type OsdExtract, openExtract } from "../../../admin/backup/osd-extract.
 import { checkSameCluster, recoverCluster } from "../../../admin/backup/recover.ts";
 import { type SnapshotSelection, selectSnapshot } from "../../../admin/backup/select-snapshot.ts";
 import { createKeyFile } from "../../../cluster/auth/key-file.ts";
-import type { Keyring } from "../../../cluster/auth/keyring.ts";
+import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import { validatePath } from "../../../cluster/zookeeper/protocol/path.ts";
 import { restoreTree } from "../../../monitor/backup/restore.ts";
@@ -79,13 +79,20 @@ async function recoverToFile(
   const { report, file } = await withExtracts(sources, (extracts) =>
     rebuild(extracts, keyring, flags),
   );
-  if (flags.keyOut !== undefined) await createKeyFile(flags.keyOut, keyring.clusterKey);
+  if (flags.keyOut !== undefined) await saveClusterKey(flags.keyOut, keyring.clusterKey);
   await writeOutputFile(out, file(), (path) => readSnapshotFile(path, keyring));
   const next = [
     "Run this on every monitor's host, then start the monitors and the OSDs:",
     `  kelp monitor restore ${out} --config ZOO.CFG`,
   ];
   await print(flags, { ...report, file: out }, () => formatRecovery(report, next));
+}
+
+/** Accepts a file that already holds the key, so that a failed recovery can be repeated. */
+async function saveClusterKey(path: string, key: Uint8Array): Promise<void> {
+  const existing = await Keyring.open(path).catch(() => undefined);
+  if (existing?.hasClusterKey && Buffer.compare(existing.clusterKey, key) === 0) return;
+  await createKeyFile(path, key);
 }
 
 async function recoverLocalCluster(flags: RecoverFlags): Promise<void> {

@@ -95,7 +95,8 @@ test("recovers from extracts, with a lagging OSD, and then rejects the old monit
   const damaged = await readFile(extracts[0] ?? "");
   for (let at = 100; at < 2 * PART_BYTES; at += 100_000) damaged.fill(0, at, at + 8);
   await writeFile(extracts[0] ?? "", damaged);
-  const report = JSON.parse(await recover(...extracts, "--json"));
+  await expect(recover(...extracts, "--key-out", out)).rejects.toThrow("already exists");
+  const report = JSON.parse(await recover(...extracts, "--key-out", keyFile, "--json"));
   expect(report).toMatchObject({ missing: [], stranded: [], skipped: [], userCount: 2 });
   expect(report.snapshot.zxid).toBe(kept[0]?.zxid);
   await restore();
