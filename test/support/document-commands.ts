@@ -28,7 +28,8 @@ function splitArguments(line: string): string[] {
   const words: string[] = [];
   for (const [word] of line.matchAll(/(?:"[^"]*"|'[^']*'|[^\s"';])+|;/g)) {
     if (/^(?:#|;|\||&|\d?[<>])/.test(word)) break;
-    words.push(word.replaceAll(/["']/g, ""));
+    // The deployment guide sets $N to the number of the host.
+    words.push(word.replaceAll(/["']/g, "").replaceAll(/\$N\b/g, "1"));
   }
   return words;
 }
