@@ -7,7 +7,6 @@
  * dashboard's exact origin and, unless it only reads, carry a CSRF token. The Host check prevents
  * DNS rebinding.
  */
-
 import { createHmac } from "node:crypto";
 import { hostname } from "node:os";
 import type { FastifyRequest } from "fastify";

@@ -1,5 +1,4 @@
 /** Bounds what the connections of the admin API can consume, authenticated or not. */
-
 import { once } from "node:events";
 import type { Socket } from "node:net";
 import { tcpSocketOf } from "../../gateway/http/https.ts";

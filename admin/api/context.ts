@@ -1,5 +1,4 @@
 /** The admin API's connections to the coordinator, the controller and the OSDs. */
-
 import { randomBytes } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import type { CertificateSource } from "../../cluster/auth/https-certificate.ts";

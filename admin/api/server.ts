@@ -1,5 +1,4 @@
 /** The HTTP server of the admin API, which also serves the dashboard's files. */
-
 import type { IncomingMessage } from "node:http";
 import type { Readable } from "node:stream";
 import { fileURLToPath } from "node:url";

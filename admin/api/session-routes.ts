@@ -20,7 +20,7 @@ export function cookieOptions(secure: boolean) {
 /**
  * Returns the URLs at which a browser reaches the daemons. `host` is the request's Host header,
  * whose name is used for the daemons on this machine that listen on a wildcard address. HTTPS
- * comes first, because every page may use it.
+ * URLs come first, because browsers block plain HTTP requests from an HTTPS page.
  */
 export function listUrls({ daemons }: RegistrationWatch, host = ""): SessionView["dashboards"] {
   const localName = /^([\w.-]+)(?::\d+)?$/.exec(host)?.[1];

@@ -5,7 +5,6 @@
  * A znode is named by an HMAC of its token, so reading the tree reveals no token. A token stops
  * working when its access key is revoked, even if that key is created again with another secret.
  */
-
 import { createHmac, randomBytes } from "node:crypto";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { SIGN_INS_PATH } from "../../cluster/coordination/paths.ts";

@@ -1,5 +1,4 @@
 /** Reads and repairs the map's incrementals in the coordinator, using the copies that OSDs keep. */
-
 import { randomBytes } from "node:crypto";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { toHex } from "../../cluster/base/bytes.ts";

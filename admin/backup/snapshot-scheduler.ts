@@ -42,7 +42,7 @@ export class SnapshotScheduler {
   #isStopped = false;
   /** The newest snapshot in `pool`, once that pool has been listed. */
   #known: { readonly pool: PoolId; readonly newest: StoredSnapshot | undefined } | undefined;
-  /** The zxid of the last change to users, credentials or settings. Undefined after a watch has fired. */
+  /** The zxid of the last change to users, credentials or settings. Cleared when a watch fires. */
   #changedZxid: Promise<number> | undefined;
   #failingSinceMs: number | undefined;
   #alert: Registration | undefined;

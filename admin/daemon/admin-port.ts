@@ -48,7 +48,7 @@ export interface AdminSettings {
 }
 
 export interface AdminPortOptions extends Omit<AdminSettings, "clusterKey" | "tls" | "https"> {
-  /** Without it, `chooseCertificate` decides. */
+  /** The port's certificate. If undefined, `chooseCertificate` selects one or plain HTTP. */
   readonly https?: CertificateChoice | undefined;
   /** Must have the cluster key. */
   readonly keyring: Keyring;

@@ -1,5 +1,4 @@
 /** The process that serves the admin API and the dashboard. admin-port.ts starts it. */
-
 import { EventEmitter, once } from "node:events";
 import type { Socket } from "node:net";
 import { openCertificate } from "../../cluster/auth/https-certificate.ts";

@@ -2,7 +2,6 @@
  * Finds the cluster's coordinator (its monitors or an external ZooKeeper) and key, from options,
  * the environment or a `kelp up` data directory, and opens an authenticated session.
  */
-
 import type { Command } from "commander";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { type ClusterIdentity, readCluster } from "../../cluster/coordination/cluster-node.ts";
@@ -76,7 +75,7 @@ export function resolveCluster(flags: CoordinatorFlags): ClusterLocation {
   throw new CommandError(EXIT_CODE.usage, `${missing.join("\n  ")}${hint}`);
 }
 
-/** For commands that need a key but no coordinator. */
+/** Resolves the key file for a command that needs no coordinator. */
 export function resolveKeyFile(flags: CoordinatorFlags): string {
   const fromEnvironment = flags.dir === undefined ? process.env[KEY_FILE_VARIABLE] : undefined;
   return flags.keyFile || fromEnvironment || resolveCluster(flags).keyFile;

@@ -68,7 +68,7 @@ export async function probeMember(
   return typeof report === "string" ? { ...member, problem: report } : { ...member, report };
 }
 
-/** True for the reasons with which cluster/net reports that either side refused the other. */
+/** Whether either side refused TLS. Matches error texts from cluster/net and cluster/auth. */
 export function isTlsFailure(reason: string | undefined): reason is string {
   const pattern =
     /refused by the server|rejected the server|TLS handshake failed| alert |expired at/;

@@ -2,7 +2,6 @@
  * The agent inside `kelp up`. On request it starts, stops, kills, adds and removes OSDs, and
  * corrupts replicas. It registers once for each simulated host. Layout changes are serialized.
  */
-
 import { randomInt } from "node:crypto";
 import { hostname } from "node:os";
 import { setTimeout as delay } from "node:timers/promises";

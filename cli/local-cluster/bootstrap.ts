@@ -1,5 +1,4 @@
 /** Initializes a local cluster in ZooKeeper: its identity, its settings and a default S3 user. */
-
 import { randomBytes } from "node:crypto";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { listCentralConfig, setCentralConfig } from "../../cluster/coordination/central-config.ts";

@@ -6,7 +6,11 @@ import { Keyring } from "../../cluster/auth/keyring.ts";
 import { utf8 } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import type { ControllerAccess } from "../../cluster/coordination/client-messenger.ts";
-import { CredentialStore, readCredential } from "../../cluster/coordination/credential-store.ts";
+import {
+  CredentialStore,
+  DEFAULT_LIFETIME_MS,
+  readCredential,
+} from "../../cluster/coordination/credential-store.ts";
 import { CommandError, EXIT_CODE } from "../args/errors.ts";
 import { writeOutputFile } from "../args/output-file.ts";
 import { withDirectoryErrors } from "../data-directory/data-directory.ts";
@@ -19,7 +23,6 @@ import {
   tlsDirectory,
 } from "../data-directory/layout.ts";
 
-const LIFETIME_MS = 365 * 86_400_000;
 const CREDENTIAL_FILE = /^((?:osd|gateway)\.\d+)\.pem$/;
 
 export class LocalCredentials {
@@ -57,7 +60,7 @@ export class LocalCredentials {
     if (previous !== undefined && (await readCurrentKeyId(path)) === previous.record.keyId) return;
     const role = name.startsWith("osd.") ? "osd" : "gateway";
     const hosts = role === "osd" ? [] : [hostAddressOf(layout, name), "localhost"];
-    const spec = { role, pools: [], hosts, lifetimeMs: LIFETIME_MS } as const;
+    const spec = { role, pools: [], hosts, lifetimeMs: DEFAULT_LIFETIME_MS } as const;
     const prepared = await this.#store.prepare(name, spec, previous);
     await writeOutputFile(path, [utf8(prepared.text)], async () => {
       if (await this.#store.commit(prepared)) return;

@@ -15,7 +15,7 @@ export interface S3Endpoint {
   readonly host: string;
   readonly port: number;
   readonly isTls?: boolean;
-  /** The authorities to trust instead of the usual ones. */
+  /** The CAs to trust instead of Node's default ones. */
   readonly ca?: { readonly file: string; readonly pem: string } | undefined;
   readonly region?: string;
   readonly accessKey: string;

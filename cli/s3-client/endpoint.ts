@@ -1,13 +1,12 @@
 /** Finds the server and credentials for `kelp s3`, `kelp env` and `kelp bench s3`. */
-
-import { randomBytes, X509Certificate } from "node:crypto";
-import { readFile } from "node:fs/promises";
+import { randomBytes } from "node:crypto";
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { DEFAULT_REGION } from "../../gateway/s3/auth/presign.ts";
 import { UserSeal } from "../../gateway/users/user-seal.ts";
 import { UserStore } from "../../gateway/users/user-store.ts";
-import { CommandError, EXIT_CODE, errorWithHint, usageError } from "../args/errors.ts";
+import { CommandError, EXIT_CODE, errorWithHint } from "../args/errors.ts";
 import { withCluster } from "../connect/coordinator.ts";
+import { readAuthorities } from "../connect/keyring.ts";
 import { DIRECTORY_HELP, readLayout, resolveDirectory } from "../data-directory/data-directory.ts";
 import { caPath, urlOf } from "../data-directory/layout.ts";
 import { findDefaultUser } from "../local-cluster/bootstrap.ts";
@@ -76,13 +75,7 @@ export async function resolveEndpoint(flags: EndpointFlags): Promise<[URL, Requi
 }
 
 async function readCaBundle(file: string): Promise<S3Endpoint["ca"]> {
-  try {
-    const pem = await readFile(file, "utf8");
-    new X509Certificate(pem); // OpenSSL would silently ignore a file without certificates.
-    return { file, pem };
-  } catch (cause) {
-    throw usageError(`cannot read CA certificates from ${file}: ${(cause as Error).message}`);
-  }
+  return { file, pem: await readAuthorities(file, `cannot read CA certificates from ${file}`) };
 }
 
 function readCredentials(flags: EndpointFlags, env: NodeJS.ProcessEnv): Credentials {

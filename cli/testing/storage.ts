@@ -1,5 +1,4 @@
 /** Storage for a test cluster: in memory, or in a data directory compatible with `kelp up`. */
-
 import { randomBytes, randomUUID } from "node:crypto";
 import { join, resolve } from "node:path";
 import { Keyring } from "../../cluster/auth/keyring.ts";

@@ -83,7 +83,7 @@ export async function openAuthority(clusterKey: Uint8Array): Promise<Authority> 
 function leafFields(request: CertificateRequest) {
   const { role, name, hosts, issuedAtMs, lifetimeMs } = request;
   const { serverAuth, clientAuth } = x509.ExtendedKeyUsage;
-  // The space keeps clients from taking the common name for a host name.
+  // The space prevents clients from matching the common name against a host name.
   const commonName = `${role} ${name}`.slice(0, MAX_COMMON_NAME_LENGTH);
   return {
     subject: `O=Kelp, CN=${commonName}`,

@@ -6,9 +6,8 @@ import { ClusterError } from "../base/error.ts";
 import { formatTime } from "../base/format.ts";
 import { type Log, SILENT_LOG } from "../base/log.ts";
 import { expiryOf } from "./certificate.ts";
+import { ReloadingFile } from "./reloading-file.ts";
 
-/** Minimum time between two reads of the files. */
-const RELOAD_INTERVAL_MS = 1_000;
 const MAX_FILE_SIZE = 1 << 20;
 
 export interface CertificatePaths {
@@ -19,54 +18,21 @@ export interface CertificatePaths {
   readonly fallback?: ServerCertificate;
 }
 
-/** PEM texts. */
+/** A certificate chain and its private key, both PEM-encoded. */
 export interface ServerCertificate {
   readonly cert: string;
   readonly key: string;
 }
 
-export class CertificateFiles {
-  readonly #paths: CertificatePaths;
-  readonly #log: Log;
-  #current: Promise<ServerCertificate>;
-  #readAtMs = performance.now();
-  #loggedProblem: string | undefined;
-
-  private constructor(paths: CertificatePaths, log: Log, first: ServerCertificate) {
-    this.#paths = paths;
-    this.#log = log;
-    this.#current = Promise.resolve(first);
-  }
-
-  /** Throws CONFIG_INVALID if a server could not use the files and there is no fallback. */
+export class CertificateFiles extends ReloadingFile<ServerCertificate> {
+  /** Throws CONFIG_INVALID if the files are unreadable, expired or do not match. */
   static async open(paths: CertificatePaths, log: Log = SILENT_LOG): Promise<CertificateFiles> {
-    const files = new CertificateFiles(paths, log, paths.fallback ?? (await load(paths)));
-    if (paths.fallback !== undefined) files.#current = files.#reload(paths.fallback);
-    return files;
-  }
-
-  /** Returns the same object until the files hold another usable certificate. Never rejects. */
-  current(): Promise<ServerCertificate> {
-    if (performance.now() - this.#readAtMs >= RELOAD_INTERVAL_MS) {
-      this.#readAtMs = performance.now();
-      this.#current = this.#current.then((previous) => this.#reload(previous));
-    }
-    return this.#current;
-  }
-
-  async #reload(previous: ServerCertificate): Promise<ServerCertificate> {
-    try {
-      const next = await load(this.#paths, previous);
-      if (next !== previous) this.#log.info(`reloaded the certificate ${this.#paths.certFile}`);
-      this.#loggedProblem = undefined;
-      return next;
-    } catch (error) {
-      const { message } = error as Error;
-      if (message !== this.#loggedProblem)
-        this.#log.warn(`keeping the old certificate: ${message}`);
-      this.#loggedProblem = message;
-      return previous;
-    }
+    return new CertificateFiles(await load(paths), {
+      load: (previous) => load(paths, previous),
+      kind: "certificate",
+      path: paths.certFile,
+      log,
+    });
   }
 }
 

@@ -19,7 +19,7 @@ export function formatPrincipalUri(principal: Omit<Principal, "keyId">): string 
   return `kelp://${role}/${name}${query.length === 0 ? "" : `?${query.join("&")}`}`;
 }
 
-/** Does not verify the certificate. */
+/** Returns the principal that the certificate claims, without verifying the certificate. */
 export function readPrincipal(certificate: X509Certificate): Principal | undefined {
   const entry = certificate.subjectAltName?.split(", ").find((name) => name.startsWith(URI_PREFIX));
   const [path = "", query] = entry?.slice(URI_PREFIX.length).split("?") ?? [];

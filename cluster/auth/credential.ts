@@ -25,9 +25,9 @@ export interface Credential {
   readonly authority: X509Certificate;
   /** The coordinator identity of the cluster key, for the ACLs of new znodes. It is not secret. */
   readonly ownerDigest: string;
-  /** By SecretName. */
+  /** The secrets of the role, keyed by SecretName. */
   readonly secrets: ReadonlyMap<string, Uint8Array>;
-  /** By key ID. Keys from before a rotation are kept, because older snapshots need them. */
+  /** Escrow keys by key ID. Those from before a rotation are kept to decrypt older snapshots. */
   readonly escrowKeys: ReadonlyMap<string, Uint8Array>;
 }
 

@@ -17,7 +17,7 @@ export interface CertificateSource {
   current(): Promise<ServerCertificate>;
 }
 
-/** Throws CONFIG_INVALID if no client could accept the certificate. */
+/** Throws CONFIG_INVALID if the files are unusable or the credential has no host names. */
 export async function openCertificate(
   choice: CertificateChoice,
   keyring: Keyring,

@@ -25,14 +25,14 @@ export const TLS_MODES = ["auto", "always", "off"] as const;
 
 export interface TlsSettings {
   /**
-   * When a holder of the cluster key uses TLS. `auto` means everywhere but on loopback, and also
-   * to dial daemons on loopback once the cluster has issued a credential. A credential always uses
-   * TLS, and every port accepts TLS in every mode.
+   * Selects when a holder of the cluster key uses TLS. `auto` requires it except on loopback, and
+   * also dials daemons on loopback with TLS once the cluster has issued a credential. A process
+   * with a credential ignores the mode and uses TLS. Incoming TLS is accepted in every mode.
    */
   readonly mode: (typeof TLS_MODES)[number];
-  /** Overrides the mode for the coordinator. An external one needs the PEM certificates of its CAs. */
+  /** Overrides the mode for the coordinator. `ca` holds the PEM CAs of an external coordinator. */
   readonly coordinator?: "always" | "off" | { readonly ca: string } | undefined;
-  /** More host names for a self-issued certificate, which already has this host's addresses. */
+  /** Host names for a self-issued certificate, in addition to this host's name and addresses. */
   readonly hosts?: readonly string[] | undefined;
 }
 
@@ -50,7 +50,7 @@ interface CredentialFile {
 
 export class Keyring {
   readonly tls: TlsSettings;
-  /** Returns the current revocation list. The owner of the coordinator session sets it. */
+  /** Returns the current revocation list. Set by `loadRevocations`, or by a monitor at startup. */
   revocations: () => Revocations | undefined = () => undefined;
   /** Whether the cluster has ever issued a credential. It is set with the revocation list. */
   hasIssuedCredentials = false;
@@ -163,7 +163,7 @@ export class Keyring {
     }
   }
 
-  /** Rewrites the credential file. Returns the reason if a renewal could not be saved. */
+  /** Tests whether a renewal could be saved, by rewriting the file. Returns the error, if any. */
   async checkWritable(): Promise<string | undefined> {
     if (this.#file === undefined) return undefined;
     const { path, text } = this.#file;

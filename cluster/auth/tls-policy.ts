@@ -37,8 +37,9 @@ export class ClusterTlsPolicy implements TlsPolicy {
   }
 
   /**
-   * A daemon with a credential refuses plaintext. A hostile one could also advertise its own port
-   * and relay a plaintext handshake to another daemon, which would give it full access there.
+   * Once credentials exist, loopback peers are dialed with TLS. A daemon with a credential refuses
+   * plaintext, and a compromised one could relay a plaintext handshake to another daemon and so
+   * gain the caller's full access.
    */
   prefersTls(): boolean {
     return this.#keyring.tls.mode === "auto" && this.#keyring.hasIssuedCredentials;
@@ -69,7 +70,7 @@ export class ClusterTlsPolicy implements TlsPolicy {
     return revoked ?? { certificate, principal };
   }
 
-  /** Valid once `identity` has resolved. */
+  /** Whether the cluster's CA signed the certificate. Always false until `identity` resolves. */
   isFromCluster(certificate: X509Certificate): boolean {
     return this.#current !== undefined && certificate.verify(this.#current.own.authority.publicKey);
   }

@@ -1,5 +1,4 @@
 /** Connections from the CLI and the admin API to daemons. Each uses a new random client name. */
-
 import { randomBytes } from "node:crypto";
 import type { Keyring } from "../auth/keyring.ts";
 import { toHex } from "../base/bytes.ts";

@@ -39,6 +39,7 @@ import { CREDENTIALS_PATH, PATHS, ROLE_DIRECTORIES } from "./paths.ts";
 import { readExistingNodes } from "./read-many.ts";
 
 const DAY_MS = 86_400_000;
+export const DEFAULT_LIFETIME_MS = 365 * DAY_MS;
 export const MAX_LIFETIME_MS = 3_650 * DAY_MS;
 export const MAX_POOLS = 256;
 export const MAX_HOSTS = 64;
@@ -67,7 +68,7 @@ export const credentialRecord = versioned(
     createdMs: u53,
     /** When the certificate in the holder's file expires. */
     expiresAtMs: u53,
-    /** Newest first. */
+    /** The keys that this one replaced, newest first. Only for roles with an escrow. */
     previousKeyIds: list(str, { max: MAX_PREVIOUS_KEYS }),
     escrow: optional(bytes),
   }),
@@ -105,7 +106,7 @@ export interface PreparedCredential {
   readonly previous: StoredCredential | undefined;
 }
 
-/** All methods need a keyring with the cluster key. */
+/** Issues, renews and revokes credentials. Every method except `list` needs the cluster key. */
 export class CredentialStore {
   readonly #client: ZooKeeperClient;
   readonly #keyring: Keyring;
@@ -228,7 +229,7 @@ export class CredentialStore {
     return certificate;
   }
 
-  /** Applies the change that `decide` returns, and decides again if another writer came first. */
+  /** Applies the change that `decide` returns, and retries after a conflicting write. */
   async #update(name: string, decide: DecideChange): Promise<boolean> {
     const client = this.#client;
     const path = childPath(CREDENTIALS_PATH, name);
@@ -326,7 +327,7 @@ type DecideChange = (
       readonly validKeys: Revocation["validKeys"] | undefined;
     };
 
-/** Returns the paths of the znode's children. */
+/** Gives the znode the ACL of the current policy, and returns the paths of its children. */
 async function fixAcl(client: ZooKeeperClient, path: string): Promise<string[]> {
   const wanted = client.aclFor(path);
   const { acl } = await client.getAcl(path);

@@ -23,7 +23,7 @@ import { CREDENTIALS_PATH } from "./paths.ts";
 
 const CHECK_INTERVAL_MS = 2_000;
 const RENEWAL_TIMEOUT_MS = 5_000;
-/** After a failed renewal, the next attempt waits for this part of the remaining validity. */
+/** After a failed renewal, the next attempt waits this fraction of the remaining validity. */
 const RETRY_FRACTION = 0.1;
 const MAX_RETRY_DELAY_MS = 600_000;
 
@@ -82,7 +82,7 @@ export interface UpkeepOptions {
   readonly fail: (error: unknown) => void;
 }
 
-/** For daemons. Resolves when the keyring is unlocked and has the revocation list. */
+/** Keeps a daemon's keyring current. Resolves once it is unlocked and has the revocation list. */
 export async function startKeyringUpkeep(
   client: ZooKeeperClient,
   { keyring, log, shutdown, fail }: UpkeepOptions,

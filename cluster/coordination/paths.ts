@@ -66,7 +66,10 @@ export const GC_ROSTER_PATH = `${GC_PATH}/gateway`;
 /** The IDs of the pools that hold S3 data. Created by the first gateway that starts. */
 export const GATEWAY_POOLS_PATH = `${KELP}/gateway-pools`;
 
-/** Znodes that are created on first use, or with the first credential: a role cannot add to /kelp. */
+/**
+ * Znodes that a gateway creates on first use. A gateway credential cannot create children of /kelp,
+ * so they are also created when the first credential is issued.
+ */
 export const ROLE_DIRECTORIES = [JANITOR_PATH, JOB_REPORTS_PATH, GC_PATH, GATEWAY_POOLS_PATH];
 
 /** The znodes that `initCluster` creates, parents first. */

@@ -37,7 +37,7 @@ const registeredDaemon = versioned(
   2,
   record({
     ...FIRST_FIELDS,
-    /** Where HTTP clients reach the daemon, unless that is plain HTTP at `address`. */
+    /** The daemon's URL for HTTP clients. Undefined means plain HTTP at `address`. */
     publicUrl: optional(str),
   }),
   { previous: versioned(1, record(FIRST_FIELDS)), migrate: (old) => old },

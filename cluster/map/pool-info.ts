@@ -20,7 +20,7 @@ export const poolIdCodec: Codec<PoolId> = checked(u53, poolId);
 /** The `application` setting of pools that S3 gateways use. */
 export const GATEWAY_APPLICATION = "s3";
 export const GATEWAY_POOL_NAMES = { index: "gateway.index", data: "gateway.data" } as const;
-/** Names with this prefix hold snapshots of the znode tree, which may share a pool with other data. */
+/** Object names with this prefix are reserved for snapshots of the znode tree (invariant S2). */
 export const SNAPSHOT_OBJECT_PREFIX = ".monitor-snapshot.";
 
 const POOL_TYPES = Object.keys(RULE_TYPE) as (keyof typeof RULE_TYPE)[];

@@ -51,7 +51,7 @@ export const controllerRegistry = createRegistry(MESSAGES, (principal, message) 
   }
 });
 
-/** An OSD may run one command, to claim its ID. */
+/** An OSD may send reports and probes, and request or claim its ID. */
 function permitsOsd(principal: Principal, message: ControllerMessage): boolean {
   const pinned = pinnedOsd(principal);
   switch (message.type) {

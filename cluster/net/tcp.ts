@@ -187,7 +187,7 @@ class TcpStream implements ByteStream {
   #socket: Socket;
   readonly #reader: SocketReader;
   #handler: StreamHandler | undefined;
-  /** Output of an accepted stream that may turn out to use TLS. Undefined once that is known. */
+  /** Writes held back until an accepted stream has been admitted. Undefined afterwards. */
   #heldChunks: Uint8Array[] | undefined;
   #isPaused = false;
   #closeReason: string | undefined;

@@ -25,18 +25,18 @@ const MAX_REFUSAL_LENGTH = 512;
 /** The SNI name with which a client asks for a certificate from the cluster's CA. */
 const CLUSTER_SERVER_NAME = "cluster.kelp.invalid";
 
-/** PEM texts. Contexts are cached by object identity, so a change needs a new object. */
+/** PEM-encoded keys and certificates. Contexts are cached per object, so never modify one. */
 export interface TlsIdentity {
   readonly key: string;
   readonly cert: string;
-  /** The authorities that may sign the peer's certificate. A server with none requests none. */
+  /** The CAs that may sign the peer's certificate. If empty, a server requests no certificate. */
   readonly ca: readonly string[];
-  /** What a server presents to Kelp's own clients, if `cert` is not from the cluster's CA. */
+  /** The identity presented to Kelp's own clients, if `cert` is not from the cluster's CA. */
   readonly forCluster?: TlsIdentity | undefined;
 }
 
 export interface TlsSession {
-  /** Undefined if the peer sent none. */
+  /** Undefined if the peer presented no certificate. */
   readonly certificate: X509Certificate | undefined;
   /** Undefined unless the cluster's CA issued the certificate. */
   readonly principal: Principal | undefined;

@@ -5,8 +5,8 @@
  *   I -> A  HELLO      name, supported versions and features, nonce
  *   A -> I  CHALLENGE  the same for A, plus the chosen version
  *
- * Over mutual TLS that is all, and each name must fit the peer's certificate. In plaintext, which
- * is meant for loopback, both sides go on to prove that they hold the cluster key:
+ * Over mutual TLS the handshake ends here, and each peer's certificate must permit its name. In
+ * plaintext, which is meant for loopback, both sides then prove that they hold the cluster key:
  *
  *   I -> A  PROOF      HMAC(key, initiator label, HELLO, CHALLENGE)
  *   A -> I  WELCOME    HMAC(key, acceptor label, HELLO, CHALLENGE)

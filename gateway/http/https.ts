@@ -43,7 +43,7 @@ export function isEncrypted(socket: Socket): boolean {
 
 /**
  * Makes the server accept only TLS. "connection" listeners that are added later get the TCP socket,
- * before its handshake. Returns a function that closes the connections that are not established.
+ * before its handshake. Returns a function that aborts all handshakes in progress.
  */
 export function requireHttps(server: Server, options: HttpsOptions): () => void {
   const { certificate, handshakeMs, log } = options;

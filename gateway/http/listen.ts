@@ -1,5 +1,4 @@
 /** Binding the S3 port, and converting Node's requests for signature verification. */
-
 import type { IncomingMessage } from "node:http";
 import type { FastifyInstance } from "fastify";
 import { assert } from "../../cluster/base/assert.ts";

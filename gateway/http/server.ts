@@ -4,7 +4,6 @@
  * It bypasses Fastify's router. S3 routes on the host, path and query exactly as sent, so they must
  * not be decoded or rejected before route.ts sees them.
  */
-
 import { randomBytes } from "node:crypto";
 import { lookup } from "node:dns/promises";
 import { once } from "node:events";

@@ -57,7 +57,7 @@ export async function readRecordedPools(
   return (await readPoolsNode(zookeeper))?.pools;
 }
 
-/** The znode is empty if it was created for a gateway that lacks the permission to create it. */
+/** `pools` is undefined if the znode was created empty, with the cluster's first credential. */
 async function readPoolsNode(zookeeper: ZooKeeperClient) {
   const node = await withRetries(zookeeper, async () => {
     await zookeeper.sync(GATEWAY_POOLS_PATH);

@@ -5,7 +5,6 @@
  * The requests use Kelp's own protocol, but arrive on the client port. That is the only port that
  * a standalone monitor has, and the only one that a connect string names.
  */
-
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import type { Escrow } from "../../cluster/auth/secrets.ts";
 import type { Clock, Timer } from "../../cluster/base/clock.ts";

@@ -9,9 +9,9 @@
  * construction, so a reader detects frames that were reordered, removed or cut off. Frames do not
  * depend on the header.
  *
- * The header has the data key, wrapped for the cluster key, and the escrow of each admin credential.
+ * The header holds the data key, wrapped with a key derived from the cluster key, and the escrow of
+ * each admin credential (invariant S4).
  */
-
 import { createCipheriv, createDecipheriv, randomBytes } from "node:crypto";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { type Escrow, unwrapKey, wrapKey } from "../../cluster/auth/secrets.ts";
@@ -137,7 +137,8 @@ async function readDataKey(input: ByteReader, keyring: Keyring): Promise<Uint8Ar
   keyring.unlock(entries);
   if (!keyring.hasClusterKey) {
     throw invalid(
-      "only the cluster key and the admin credentials of its time can decrypt the snapshot",
+      "this credential cannot decrypt the snapshot; use the cluster key, or an admin credential " +
+        "that existed when the snapshot was taken",
     );
   }
   const found = entries.find(({ id }) => id === clusterKeyId(keyring));

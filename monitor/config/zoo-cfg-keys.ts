@@ -2,7 +2,6 @@
  * The zoo.cfg settings that Kelp supports, rejects or ignores. ZooKeeper turns an unknown key into
  * the Java property `zookeeper.<key>`, so keys are accepted with or without that prefix.
  */
-
 import { TLS_MODES, type TlsSettings } from "../../cluster/auth/keyring.ts";
 import { trimTrailing } from "../../cluster/base/bytes.ts";
 import { validatePath } from "../../cluster/zookeeper/protocol/path.ts";

@@ -7,14 +7,14 @@ import { formatPosition, type ZooCfgEntry } from "./properties.ts";
 const CLIENT_AUTH_MODES = ["none", "want", "need"] as const;
 
 export interface SslSettings {
-  /** A PEM file with the private key and its certificates. If unset, the cluster's CA issues one. */
+  /** A PEM file with the private key and certificate chain. Defaults to a cluster certificate. */
   readonly keyStore: string | undefined;
   /** A PEM file with the CAs of third-party clients. */
   readonly trustStore: string | undefined;
   readonly clientAuth: (typeof CLIENT_AUTH_MODES)[number];
 }
 
-/** The entries by key, and the lists to report to. */
+/** The `ssl.*` entries by key, and the lists that collect errors and warnings. */
 export interface SslEntries {
   readonly sslEntries: ReadonlyMap<string, ZooCfgEntry>;
   readonly problems: string[];

@@ -491,7 +491,7 @@ function readTlsMode(state: ParseState, path: string): TlsSettings["mode"] {
   return mode;
 }
 
-/** The controller authenticates to OSDs and operators, so it requires the cluster key. */
+/** The embedded controller uses the monitor's key, so it requires kelp.clusterKeyFile. */
 function readControllerAddress(state: ParseState, path: string): HostPort | undefined {
   const host = "kelp.controllerAddress";
   const controller = readListenAddress(state, host, "kelp.controllerPort");

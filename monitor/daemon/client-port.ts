@@ -63,7 +63,7 @@ export interface ClientPortOptions {
   /** 0 means MAX_CONNECTIONS. */
   readonly maxConnections: number;
   /** Whether a connection may use the reserved capacity. If absent, nothing is reserved. */
-  readonly isClusterClient?: ((connection: number) => boolean) | undefined;
+  readonly hasReservedCapacity?: ((connection: number) => boolean) | undefined;
   /** Takes over connections that use Kelp's own protocol. If absent, they are closed. */
   readonly acceptFramed?: ((stream: ByteStream) => void) | undefined;
   /** If absent, a certificate gives no x509 identity. */
@@ -225,11 +225,11 @@ export class ClientPort {
     return this.#options.maxConnections || MAX_CONNECTIONS;
   }
 
-  /** Describes the limit that one more connection without the cluster key would exceed. */
+  /** Describes the limit that one more connection would exceed without reserved capacity. */
   #checkPublicLimits(host: string): string | undefined {
-    const { maxConnectionsPerAddress: perAddress, isClusterClient } = this.#options;
+    const { maxConnectionsPerAddress: perAddress, hasReservedCapacity } = this.#options;
     const total = Math.ceil(
-      this.#maxConnections * (isClusterClient === undefined ? 1 : PUBLIC_SHARE),
+      this.#maxConnections * (hasReservedCapacity === undefined ? 1 : PUBLIC_SHARE),
     );
     if (this.#connections.size - this.#provisional.size >= total)
       return `connection limit of ${total} reached`;
@@ -244,7 +244,7 @@ export class ClientPort {
     // Connection ids identify connections in the replicated log, so they must never be reused.
     if (this.#nextId > MAX_CONNECTION_ID)
       return "connection ids are exhausted; restart the monitor";
-    if (this.#options.isClusterClient === undefined) return exceededLimit;
+    if (this.#options.hasReservedCapacity === undefined) return exceededLimit;
     return this.#freeSlot() ? undefined : `connection limit of ${this.#maxConnections} reached`;
   }
 
@@ -264,7 +264,7 @@ export class ClientPort {
   #confirmOrClose(connection: Connection, reason: string): void {
     this.#provisional.get(connection)?.cancel();
     this.#provisional.delete(connection);
-    if (this.#options.isClusterClient?.(connection.id) === true) return;
+    if (this.#options.hasReservedCapacity?.(connection.id) === true) return;
     this.#reject(connection.stream, reason);
     this.#onClosed(connection); // Frees the slot now; the stream reports its close later.
   }

@@ -23,7 +23,7 @@ export function certifiedIdentities(
   return [...identities, ...schemes.map((scheme) => ({ scheme, id }))];
 }
 
-/** Accepts plaintext from any address, as ZooKeeper's clientPort does, unless the mode is `always`. */
+/** Like ZooKeeper, accepts plaintext from any address, unless the mode is `always`. */
 export class ClientPortTlsPolicy extends ClusterTlsPolicy {
   readonly #requiresTls: boolean;
 

@@ -2,7 +2,6 @@
  * Assembles a monitor process from a zoo.cfg: the store, the peer connections, and the client and
  * HTTP ports. It also sets their shutdown order.
  */
-
 import { randomBytes } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
@@ -193,7 +192,7 @@ async function run(options: RunOptions): Promise<RunningMonitor> {
     juteMaxBuffer: cfg.juteMaxBuffer,
     maxConnectionsPerAddress: cfg.maxClientCnxns,
     maxConnections: resolveMaxConnections(cfg.maxCnxns, maxOpenFiles, log),
-    isClusterClient:
+    hasReservedCapacity:
       keyring &&
       ((id) =>
         hasReservedCapacity(settings, monitor.state.server.clients.get(id)?.identities ?? [])),

@@ -1,13 +1,14 @@
 /**
  * TLS on secureClientPort. Third-party clients get the operator's certificate and are verified
- * against the operator's trust store. Kelp's own processes ask for the cluster's certificate by SNI.
- * Only a certificate that the cluster's CA signed yields a principal.
+ * against the operator's trust store. Kelp's own processes ask for the cluster's certificate by
+ * SNI. Only a certificate that the cluster's CA signed yields a principal.
  */
 import { X509Certificate } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import { expiryOf } from "../../cluster/auth/certificate.ts";
 import { CertificateFiles } from "../../cluster/auth/certificate-files.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
+import { ReloadingFile } from "../../cluster/auth/reloading-file.ts";
 import { ClusterTlsPolicy, describeVerifyError } from "../../cluster/auth/tls-policy.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
@@ -17,10 +18,11 @@ import type { TlsIdentity, TlsPeer, TlsPolicy, TlsSession } from "../../cluster/
 import type { SslSettings } from "../config/zoo-cfg-tls.ts";
 import { formatSubject } from "../tree/distinguished-name.ts";
 
-/** A subject is copied into each of its client's writes, and must fit in MAX_IDENTITY_BYTES twice. */
+/**
+ * Maximum size of a client's subject. Every write carries it, twice for the super user, so two
+ * copies must fit in MAX_IDENTITY_BYTES.
+ */
 export const MAX_SUBJECT_BYTES = 4_096;
-/** Minimum time between two reads of the trust store. */
-const RELOAD_INTERVAL_MS = 1_000;
 const REFUSAL_LOG_INTERVAL_MS = 1_000;
 const PEM_BEGIN = "-----BEGIN CERTIFICATE-----";
 const ANONYMOUS: TlsSession = { certificate: undefined, principal: undefined };
@@ -28,7 +30,7 @@ const ANONYMOUS: TlsSession = { certificate: undefined, principal: undefined };
 interface Sources {
   readonly cluster: ClusterTlsPolicy | undefined;
   readonly keyStore: CertificateFiles | undefined;
-  readonly trustStore: TrustStore | undefined;
+  readonly trustStore: ReloadingFile<string> | undefined;
 }
 
 export class SecurePortTlsPolicy implements TlsPolicy {
@@ -56,7 +58,7 @@ export class SecurePortTlsPolicy implements TlsPolicy {
         keyStore === undefined
           ? undefined
           : await CertificateFiles.open({ certFile: keyStore, keyFile: keyStore }, log),
-      trustStore: trustStore === undefined ? undefined : await TrustStore.open(trustStore, log),
+      trustStore: trustStore === undefined ? undefined : await openTrustStore(trustStore, log),
     };
     return new SecurePortTlsPolicy(sources, clientAuth, log);
   }
@@ -115,46 +117,9 @@ export class SecurePortTlsPolicy implements TlsPolicy {
   }
 }
 
-/** A PEM file of CA certificates that may be replaced. */
-class TrustStore {
-  readonly #path: string;
-  readonly #log: Log;
-  #current: Promise<string>;
-  #readAtMs = performance.now();
-  #loggedProblem: string | undefined;
-
-  private constructor(path: string, log: Log, first: string) {
-    this.#path = path;
-    this.#log = log;
-    this.#current = Promise.resolve(first);
-  }
-
-  static async open(path: string, log: Log): Promise<TrustStore> {
-    return new TrustStore(path, log, await readTrustStore(path));
-  }
-
-  /** Returns the last usable contents. Never rejects. */
-  current(): Promise<string> {
-    if (performance.now() - this.#readAtMs >= RELOAD_INTERVAL_MS) {
-      this.#readAtMs = performance.now();
-      this.#current = this.#current.then((previous) => this.#reload(previous));
-    }
-    return this.#current;
-  }
-
-  async #reload(previous: string): Promise<string> {
-    try {
-      const next = await readTrustStore(this.#path, previous);
-      if (next !== previous) this.#log.info(`reloaded the trust store ${this.#path}`);
-      this.#loggedProblem = undefined;
-      return next;
-    } catch (error) {
-      const { message } = error as Error;
-      if (message !== this.#loggedProblem) this.#log.warn(`keeping the old CAs: ${message}`);
-      this.#loggedProblem = message;
-      return previous;
-    }
-  }
+async function openTrustStore(path: string, log: Log): Promise<ReloadingFile<string>> {
+  const load = (previous?: string) => readTrustStore(path, previous);
+  return new ReloadingFile(await load(), { load, kind: "trust store", path, log });
 }
 
 /** Parses every certificate, because OpenSSL would silently stop at a damaged one. */

@@ -16,7 +16,10 @@ import { CodecError } from "../../cluster/wire/codec-error.ts";
 import type { Tree } from "../tree/state.ts";
 import { type PackedBytes, unpackBytes } from "../tree/znode.ts";
 
-/** The returned function yields undefined, which rejects every credential, if there is no list. */
+/**
+ * Returns a function that reads the current revocation list. Its result is undefined if the list is
+ * missing or corrupt, and every credential is then rejected.
+ */
 export function followRevocations(tree: () => Tree, chroot: string): () => Revocations | undefined {
   let cached: { readonly data: PackedBytes; readonly list: Revocations | undefined } | undefined;
   return () => {

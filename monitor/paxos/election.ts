@@ -235,8 +235,8 @@ export function recordPromise(
   const values = selectHighestRoundValues(accepted);
   const change = findPendingChange(state, values);
   if (!isQuorum(state, role.promises, change)) {
-    // Non-voters are asked only now. One that loses its disk rejoins with reports from a majority of
-    // the voters, which must already have promised this round (invariant M1).
+    // Prepare the joining voters only after a majority of the current voters has promised. A
+    // non-voter that loses its disk learns this round from that majority (invariant M1).
     for (const node of state.others) {
       const isJoining = change?.voters.includes(node) && !isVoter(state, node);
       if (isJoining && !role.promises.has(node)) send(out, node, prepareMessage(state, role));

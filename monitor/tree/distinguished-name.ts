@@ -3,7 +3,7 @@
  * them. An ACL matches an identity only if the two strings are equal.
  */
 
-/** The keywords of RFC 2253. Any other attribute is written as its OID, with a hexadecimal value. */
+/** The keywords of RFC 2253. Other attributes are written as an OID and a hexadecimal value. */
 const KEYWORDS_BY_OID = new Map([
   ["2.5.4.3", "CN"],
   ["2.5.4.6", "C"],

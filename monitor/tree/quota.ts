@@ -13,7 +13,7 @@ import type { Tree } from "./state.ts";
 
 /** Bytes charged for a node in addition to its path, data and ACL. */
 export const ZNODE_OVERHEAD = 128;
-/** The fraction of a limit that clients without the cluster key can fill. */
+/** The fraction of a limit that clients without reserved capacity can fill. */
 export const PUBLIC_SHARE = 0.75;
 
 export function isClusterClient({ quota }: TreeSettings, identities: readonly Identity[]): boolean {

@@ -61,7 +61,7 @@ const COMMANDS: Readonly<Record<string, AdminCommand>> = {
     run: ({ info }) => Object.fromEntries(info.environment),
   },
   get_trace_mask: { aliases: ["gtmk"], isAlwaysAvailable: true, run: () => ({ tracemask: 0 }) },
-  // The tree's digest can change without a new zxid, so a history by zxid would show false mismatches.
+  // The digest can change without a new zxid, so comparing by zxid would show false mismatches.
   hash: { aliases: [], run: unsupported("monitors compare their digests automatically") },
   initial_configuration: {
     aliases: ["icfg"],

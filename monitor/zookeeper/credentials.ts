@@ -107,8 +107,8 @@ export interface RequiredAuth {
 }
 
 /**
- * Kelp's daemons and CLI have only digest credentials, so the cluster's identity, its
- * certificates and the super user are accepted whichever schemes are required.
+ * Kelp's daemons and CLI do not use SASL, so the cluster's digest identity, cluster certificates
+ * and the super user are accepted whichever schemes are required.
  */
 export function hasRequiredAuth(
   { schemes, clusterDigest }: RequiredAuth,

@@ -12,7 +12,6 @@
  * Limits apply to pending requests (connection.ts), writes in flight (forwarding.ts), unsent output
  * (output.ts), watches (watch-table.ts) and identities (credentials.ts).
  */
-
 import type { Tick } from "../../cluster/runtime/core.ts";
 import type { Identity } from "../tree/batch.ts";
 import {

@@ -9,7 +9,7 @@ import type { ObjectDraft } from "./object-draft.ts";
 import type { OmapRange } from "./omap-draft.ts";
 import { fail } from "./step-failure.ts";
 
-/** A method may derive its omap's size from a client's input, and sums of sizes must not overflow. */
+/** Caps a declared omap size, which may come from a client, so that sums cannot overflow. */
 const MAX_DECLARED_OMAP_BYTES = 2 ** 40;
 
 export interface MethodCall {

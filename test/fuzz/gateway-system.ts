@@ -1,5 +1,4 @@
 /** The system under test: a gateway process in front of an in-memory cluster in this process. */
-
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

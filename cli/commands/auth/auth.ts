@@ -11,6 +11,7 @@ import { withControllerClient } from "../../../cluster/coordination/client-messe
 import {
   type CredentialRecord,
   CredentialStore,
+  DEFAULT_LIFETIME_MS,
   MAX_ADMINS,
   MAX_HOSTS,
   MAX_LIFETIME_MS,
@@ -30,8 +31,7 @@ import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
 import { print } from "../../output/output.ts";
 import { formatFields, formatTable } from "../../output/table.ts";
 
-const DEFAULT_LIFETIME_MS = 365 * 86_400_000;
-/** Daemons check for renewal every two seconds, so a shorter lifetime could not be kept up. */
+/** Daemons check for renewal every two seconds, so a shorter certificate could expire first. */
 const MIN_LIFETIME_MS = 10_000;
 const DEFAULT_GRACE_MS = 3_600_000;
 const AUDIT_TIMEOUT_MS = 2_000;
@@ -196,7 +196,7 @@ async function revoke(name: string, flags: MapFlags & { readonly force?: true })
   });
 }
 
-/** Needs no running cluster. */
+/** Prints the CA's certificate from the key file alone, so the cluster need not be running. */
 async function printAuthority(flags: MapFlags): Promise<void> {
   const keyring = await openKeyring(resolveKeyFile(flags));
   const certificate = keyring.credential?.authority ?? (await keyring.authority()).certificate;
@@ -204,7 +204,7 @@ async function printAuthority(flags: MapFlags): Promise<void> {
   await print(flags, { certificate: pem }, () => [pem]);
 }
 
-/** The credential is recorded only once its file is on disk. */
+/** Syncs a temporary file, records the credential, and then renames the file into place. */
 async function save(
   store: CredentialStore,
   prepared: PreparedCredential,
@@ -216,7 +216,7 @@ async function save(
   });
 }
 
-/** The change has been made, so a missing controller does not fail the command. */
+/** Adds a cluster log event. The change is already committed, so a failure is only a warning. */
 async function audit(session: ClusterSession, text: string): Promise<void> {
   const author = session.keyring.credential?.principal.name ?? userInfo().username;
   await withControllerClient(session, (controller) =>
@@ -227,7 +227,7 @@ async function audit(session: ClusterSession, text: string): Promise<void> {
 async function requireRoomForAdmin(store: CredentialStore): Promise<void> {
   const admins = [...(await store.list()).values()].filter(({ role }) => role === "admin");
   if (admins.length < MAX_ADMINS) return;
-  throw rejection(`${MAX_ADMINS} admin credentials exist already`, "Revoke one first.");
+  throw rejection(`the limit of ${MAX_ADMINS} admin credentials is reached`, "Revoke one first.");
 }
 
 function toEntry(name: string, record: CredentialRecord, map: OsdMap) {

@@ -37,7 +37,7 @@ export function registerCluster(program: Command): void {
     .summary("create a cluster and, if needed, its key file")
     .description(
       "Create a cluster on a coordinator: Kelp's monitors or ZooKeeper 3.8 or later. Its " +
-        "state is stored under /kelp and is accessible only with the cluster key. The key " +
+        "state is stored under /kelp, accessible only with its key and credentials. The key " +
         "file is created if it does not exist. A failed run can safely be repeated; an " +
         "existing cluster is never overwritten.",
     )
@@ -59,10 +59,10 @@ function registerRecovery(cluster: Command): void {
   addQueryOptions(cluster.command("recover"))
     .summary("rebuild lost monitors from the OSDs")
     .description(
-      "Rebuild the monitors' state from stopped OSDs and the admin's key: the map from the " +
-        "OSDs, and everything else from the newest snapshot in their pools. Without " +
-        "arguments, recovers the local cluster in place. Otherwise, writes a file for kelp " +
-        "monitor restore. Reports what may have been lost.",
+      "Rebuild the monitors' state from stopped OSDs: the map from the OSDs, and everything " +
+        "else from the newest snapshot in their pools. Needs the cluster key or an admin " +
+        "credential. Without arguments, recovers the local cluster in place. Otherwise, writes " +
+        "a file for kelp monitor restore. Reports what may have been lost.",
     )
     .argument("[osds...]", "OSD data directories, or files from kelp osd extract")
     .option("--out <file>", "snapshot file to write")
@@ -107,7 +107,7 @@ async function readOrCreateKey({
   keyFile,
 }: ClusterLocation): Promise<{ readonly isNew: boolean; readonly keyring: Keyring }> {
   if (existsSync(keyFile)) return { isNew: false, keyring: await openKeyring(keyFile) };
-  // A server that does not admit a random key would not admit the new one either.
+  // Look for an existing cluster with a throwaway key, so that a refusal leaves no key file.
   const keyring = new Keyring(randomBytes(CLUSTER_KEY_SIZE), await readTlsSettings());
   await withSession({ coordinator, keyring }, async (client) => {
     if ((await client.exists(PATHS.cluster)) !== undefined)

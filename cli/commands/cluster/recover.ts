@@ -1,5 +1,4 @@
 /** `kelp cluster recover`: rebuilds the monitors from the OSDs, or repairs the map's history. */
-
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { repairIncrementals } from "../../../admin/backup/map-history.ts";

@@ -1,5 +1,4 @@
 /** `kelp up`: runs a complete cluster on this machine, one process per daemon. */
-
 import { closeSync } from "node:fs";
 import { join, relative } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";

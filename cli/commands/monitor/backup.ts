@@ -1,5 +1,4 @@
 /** `kelp monitor backup` and `restore`: snapshot files of the whole znode tree. */
-
 import { createReadStream } from "node:fs";
 import { stat } from "node:fs/promises";
 import { type Command, Option } from "commander";
@@ -108,7 +107,7 @@ async function backUp(flags: BackupFlags): Promise<void> {
     );
   } else {
     const cfg = await readZooCfg(config);
-    const keyring = await readKey(cfg, flags.keyFile);
+    const keyring = await openStoreKeyring(cfg, flags.keyFile);
     const stopped = await readStoppedTree(cfg);
     const escrows = readAdminEscrows(stopped, cfg.chroot);
     const { records } = extractZnodes(stopped);
@@ -157,7 +156,7 @@ async function restoreOnline(file: string, path: string, flags: RestoreFlags): P
 
 async function restoreOffline(file: string, config: string, flags: RestoreFlags): Promise<void> {
   const cfg = await readZooCfg(config);
-  const snapshot = await readSnapshotFile(file, await readKey(cfg, flags.keyFile));
+  const snapshot = await readSnapshotFile(file, await openStoreKeyring(cfg, flags.keyFile));
   if (!snapshot.isRecovered && flags.force !== true && findClusterRoots(snapshot.tree).length > 0) {
     throw errorWithHint(
       EXIT_CODE.rejected,
@@ -185,10 +184,9 @@ async function restoreOffline(file: string, config: string, flags: RestoreFlags)
   ]);
 }
 
-async function readKey(cfg: ZooCfg, keyFile = cfg.clusterKeyFile): Promise<Keyring> {
+async function openStoreKeyring(cfg: ZooCfg, keyFile = cfg.clusterKeyFile): Promise<Keyring> {
   if (keyFile !== undefined) return await openKeyring(keyFile);
-  const message = "no cluster key specified: use --key-file PATH or set kelp.clusterKeyFile";
-  throw usageError(message);
+  throw usageError("no cluster key specified: use --key-file PATH or set kelp.clusterKeyFile");
 }
 
 export async function readSnapshotFile(path: string, keyring: Keyring): Promise<Snapshot> {

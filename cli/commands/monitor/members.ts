@@ -34,7 +34,7 @@ const PROGRESS_INTERVAL_MS = 5_000;
 const DEFAULT_ADD_WAIT_MS = 60_000;
 /** Long enough for the followers to respond to a leader that has just been elected. */
 const REMOVE_WAIT_MS = 2_000;
-/** How long to retry after a lost connection or a concurrent change, beyond the wait for a quorum. */
+/** How long to retry a lost connection or a concurrent change, beyond the wait for a quorum. */
 const TRANSIENT_WAIT_MS = 15_000;
 
 interface Flags extends CoordinatorFlags {

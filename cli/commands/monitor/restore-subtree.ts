@@ -38,8 +38,9 @@ import {
 export interface SubtreeOptions extends TransferOptions {
   /** The snapshot's tree. */
   readonly tree: Tree;
-  /** The subtree's root in the snapshot, and on the server. */
+  /** The subtree's root in the snapshot. */
   readonly path: string;
+  /** The subtree's root on the server. */
   readonly to: string;
   readonly maxRequestSize: number | undefined;
 }

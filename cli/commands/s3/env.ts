@@ -23,7 +23,8 @@ export function registerEnv(program: Command): void {
     .addHelpText("after", HELP)
     .action(async (flags: EndpointFlags & OutputFlags) => {
       const [url, { accessKey, secretKey, region, ca }] = await resolveEndpoint(flags);
-      // The JavaScript SDK ignores AWS_CA_BUNDLE. An existing setting may be needed by npm.
+      // The JavaScript SDK ignores AWS_CA_BUNDLE and needs NODE_EXTRA_CA_CERTS. Keep an existing
+      // value, because other programs such as npm may depend on it.
       const { NODE_EXTRA_CA_CERTS: nodeCa } = process.env;
       const setsNodeCa = ca !== undefined && (!nodeCa || nodeCa === ca.file);
       if (ca !== undefined && !setsNodeCa) {

@@ -42,7 +42,10 @@ export function registerLocate(s3: Command): void {
     .argument("<url>", "s3://BUCKET/KEY, or s3://TENANT:BUCKET/KEY", parseObjectUrl)
     .option("--version-id <id>", "object version (default: the current one)")
     .option("--limit <n>", "maximum number of stripes to show", parseCount, DEFAULT_LIMIT)
-    .addHelpText("after", "\nThis command needs the cluster key instead of S3 keys.")
+    .addHelpText(
+      "after",
+      "\nThis command needs the cluster key or an admin credential, not S3 keys.",
+    )
     .action((url: S3Url, flags: Flags) =>
       withOsds(flags, async (access) => {
         const location = await findLocation(access, url, flags).catch((cause: unknown) => {

@@ -1,5 +1,4 @@
 /** `kelp s3 share` and `kelp s3 public`: access for clients that have no keys. */
-
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { type PublicAccess, withPublicAccess } from "../../../admin/view/public-access.ts";
 import { MAX_EXPIRES_SECONDS } from "../../../gateway/s3/auth/signature-v4.ts";

@@ -95,7 +95,7 @@ export interface ZooKeeperClientOptions extends Partial<SessionConfig> {
   readonly seed: number | bigint;
   /** Maximum size of a response packet. Listing many children needs a large one. */
   readonly maxResponseSize?: number;
-  /** Returns the default ACL for a new znode. Without it, that is OPEN_ACL. */
+  /** Returns the default ACL for a new znode. Defaults to OPEN_ACL for every path. */
   readonly aclFor?: (path: string) => readonly Acl[];
   readonly onStatus?: StatusListener;
   /** Called with the error of each failed request, even if a recipe then retries it. */

@@ -154,7 +154,7 @@ export class MemberList {
       this.#reconciler.trigger();
     };
     const reading = client.getData(childPath(path, name), { watch: changed });
-    // A member chooses its own ACL. One that is unreadable is left out and does not end the list.
+    // Members choose their own ACLs, so skip an unreadable member instead of failing the list.
     const read = await ignoreError("NOAUTH", ignoreError("NONODE", reading));
     if (read !== undefined) this.#cache.set(name, Uint8Array.from(read.data));
   }

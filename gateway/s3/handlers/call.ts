@@ -171,7 +171,7 @@ export class ApiCall implements CommitGuard {
     return `http${this.#isSecure() ? "s" : ""}://${host}${pathPrefix}${inPath}/${encodeUri(key)}`;
   }
 
-  /** Behind a proxy, the client's connection to the proxy counts. */
+  /** Whether the client uses HTTPS, to this gateway or to a proxy in front of it. */
   #isSecure(): boolean {
     return this.#publicUrl()?.isSecure ?? this.options.request.isEncrypted === true;
   }

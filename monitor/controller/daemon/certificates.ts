@@ -21,7 +21,7 @@ import { isZooKeeperError } from "../../../cluster/zookeeper/protocol/errors.ts"
 import { MemberList, Registration } from "../../../cluster/zookeeper/recipe/service-registry.ts";
 
 const CHECK_INTERVAL_MS = 2_000;
-/** Renewal starts when half of the lifetime remains, and the warning when this part remains. */
+/** Warn when this fraction of the lifetime remains. Renewal starts at one half. */
 const WARNING_FRACTION = 0.25;
 
 /**
@@ -41,7 +41,8 @@ export function withRenewals(
         return await handler.handleRequest(received, context);
       }
       const { name } = principal;
-      if (inProgress.has(name)) throw new ClusterError("OVERLOADED", `${name} is being renewed`);
+      if (inProgress.has(name))
+        throw new ClusterError("OVERLOADED", `credential "${name}" is already being renewed`);
       inProgress.add(name);
       try {
         const { raw } = await store.renew(principal, message.willSave);

@@ -2,7 +2,6 @@
  * Starts a controller: its coordinator session, request port, central configuration watch and
  * balancer thread. The controller is an election candidate for as long as it runs.
  */
-
 import { randomBytes } from "node:crypto";
 import type { Keyring } from "../../../cluster/auth/keyring.ts";
 import type { UpmapChanges } from "../../../cluster/balancer/upmap-changes.ts";
@@ -179,7 +178,7 @@ function startLeaderJobs(
   controller.submit({ type: "monitorPollStarted" });
   const quorum = new QuorumWatch({
     get servers() {
-      // The server lines of an ensemble with its own CA name its plaintext ports.
+      // Apache ZooKeeper's server lines name its plaintext ports, which a TLS client cannot use.
       if (typeof keyring.tls.coordinator === "object")
         return parseConnectString(coordinator).servers;
       return listEnsembleServers(client, coordinator);

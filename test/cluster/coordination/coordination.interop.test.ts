@@ -1,5 +1,4 @@
 /** Runs the coordination layer against both Apache ZooKeeper and Kelp's monitors (invariant C3). */
-
 import { randomUUID } from "node:crypto";
 import { fileURLToPath } from "node:url";
 import { afterEach, expect, test } from "vitest";

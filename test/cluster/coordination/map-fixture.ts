@@ -1,5 +1,4 @@
 /** Test fixture: small OSD maps, and controllers that publish them to a fake ZooKeeper. */
-
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";

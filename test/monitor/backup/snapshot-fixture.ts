@@ -1,5 +1,4 @@
 /** Builds snapshot files from test trees. */
-
 import { buffer } from "node:stream/consumers";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { encodeSnapshot } from "../../../monitor/backup/snapshot-file.ts";

@@ -197,7 +197,7 @@ test("a connection over the public limits is closed unless it authenticates in t
   const scheduler = new Scheduler();
   const clock = virtualClock(scheduler);
   const monitor = await start({
-    port: { clock, maxConnectionsPerAddress: 1, isClusterClient: (id) => id === 2 },
+    port: { clock, maxConnectionsPerAddress: 1, hasReservedCapacity: (id) => id === 2 },
   });
   await client(monitor).connect();
   await client(monitor).connect();

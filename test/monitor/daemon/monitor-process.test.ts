@@ -1,5 +1,4 @@
 /** Runs one monitor inside the test process. Tests with separate processes are in process/. */
-
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { createConnection } from "node:net";
 import { join } from "node:path";

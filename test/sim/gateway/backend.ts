@@ -2,7 +2,6 @@
  * The object store under the simulated gateways: either a full simulated cluster, or a fault-free
  * one in memory. The latter is much faster and isolates bugs in the gateway.
  */
-
 import { type PeerName, type PoolId, peerName } from "../../../cluster/base/ids.ts";
 import { randomChance } from "../../../cluster/base/prng.ts";
 import type { ClusterClient } from "../../../cluster/client/cluster-client.ts";

@@ -1,5 +1,4 @@
 /** Backs up and restores monitors that run in the test process, on real stores. */
-
 import { randomBytes } from "node:crypto";
 import { existsSync } from "node:fs";
 import { mkdir, readdir, readFile, rename, rm, writeFile } from "node:fs/promises";
