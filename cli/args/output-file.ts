@@ -21,7 +21,12 @@ export async function writeOutputFile<T = undefined>(
     throw usageError(`cannot write ${path}: it is not a regular file`);
   }
   const temporary = `${path}.${randomBytes(6).toString("hex")}`;
+  const hasHandler = new Map<string, boolean>(
+    SIGNALS.map((signal) => [signal, process.listenerCount(signal) > 0]),
+  );
   const removeAndExit = (signal: NodeJS.Signals): void => {
+    // A process that handles the signal itself shuts down gracefully, and can finish the file.
+    if (hasHandler.get(signal)) return;
     rmSync(temporary, { force: true });
     process.kill(process.pid, signal);
   };

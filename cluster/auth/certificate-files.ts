@@ -25,9 +25,9 @@ export interface ServerCertificate {
 }
 
 export class CertificateFiles extends ReloadingFile<ServerCertificate> {
-  /** Throws CONFIG_INVALID if the files are unreadable, expired or do not match. */
+  /** Throws CONFIG_INVALID if the files are unusable and there is no fallback. */
   static async open(paths: CertificatePaths, log: Log = SILENT_LOG): Promise<CertificateFiles> {
-    return new CertificateFiles(await load(paths), {
+    return new CertificateFiles(paths.fallback ?? (await load(paths)), {
       load: (previous) => load(paths, previous),
       kind: "certificate",
       path: paths.certFile,

@@ -16,7 +16,7 @@ export interface ReloadOptions<T> {
 export class ReloadingFile<T> {
   readonly #options: ReloadOptions<T>;
   #current: Promise<T>;
-  #readAtMs = performance.now();
+  #readAtMs = Number.NEGATIVE_INFINITY;
   #loggedProblem: string | undefined;
 
   constructor(first: T, options: ReloadOptions<T>) {

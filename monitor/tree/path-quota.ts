@@ -11,7 +11,7 @@
 import { utf8 } from "../../cluster/base/bytes.ts";
 import { ERRORS, type ErrorCode } from "../../cluster/zookeeper/protocol/errors.ts";
 import type { Identity } from "./batch.ts";
-import { isClusterClient } from "./quota.ts";
+import { hasReservedCapacity } from "./quota.ts";
 import type { Tree } from "./state.ts";
 import { CHILD_COUNT, packedSize, type ZnodeId } from "./znode.ts";
 
@@ -112,7 +112,7 @@ export function exceedsPathQuota(
   const { settings } = tree;
   // Any client can create a quota on /kelp, so the cluster must not be subject to one.
   const isEnforced =
-    settings.pathQuotas?.isEnforced === true && !isClusterClient(settings, writer.identities);
+    settings.pathQuotas?.isEnforced === true && !hasReservedCapacity(settings, writer.identities);
   const limits = readFields(tree, quota.limits);
   const usage = readUsage(tree, quota.stats);
   for (const unit of ["count", "bytes"] as const) {

@@ -1,7 +1,9 @@
 /** `kelp auth`: issues, lists, rotates and revokes the credentials of daemons and users. */
 import { existsSync } from "node:fs";
+import { rename, rm } from "node:fs/promises";
 import { isIP } from "node:net";
 import { userInfo } from "node:os";
+import { dirname } from "node:path";
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
@@ -20,6 +22,7 @@ import {
   readCredential,
 } from "../../../cluster/coordination/credential-store.ts";
 import { readLatestMap } from "../../../cluster/coordination/map-reader.ts";
+import { syncDirectory } from "../../../cluster/kv/durable-directory.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { EXIT_CODE, errorWithHint, usageError } from "../../args/errors.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
@@ -210,10 +213,19 @@ async function save(
   prepared: PreparedCredential,
   { out, graceMs }: { readonly out: string; readonly graceMs?: number },
 ): Promise<void> {
-  await writeOutputFile(out, [utf8(prepared.text)], async () => {
-    if (await store.commit(prepared, graceMs)) return;
-    throw rejection(`another command changed credential "${prepared.name}"`, "Try again.");
+  // A commit that fails or is interrupted may still take effect, so this file must then remain.
+  const pending = `${out}.${prepared.record.keyId.slice(0, 8)}`;
+  await writeOutputFile(pending, [utf8(prepared.text)]);
+  const isCommitted = await store.commit(prepared, graceMs).catch((error: Error) => {
+    const hint = `If kelp auth ls --json shows the key ID ${prepared.record.keyId}, rename ${pending} to ${out}. Otherwise delete it.`;
+    throw errorWithHint(EXIT_CODE.failure, error.message, hint, error);
   });
+  if (!isCommitted) {
+    await rm(pending);
+    throw rejection(`another command changed credential "${prepared.name}"`, "Try again.");
+  }
+  await rename(pending, out);
+  await syncDirectory(dirname(out));
 }
 
 /** Adds a cluster log event. The change is already committed, so a failure is only a warning. */

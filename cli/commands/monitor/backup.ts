@@ -110,6 +110,7 @@ async function backUp(flags: BackupFlags): Promise<void> {
     const keyring = await openStoreKeyring(cfg, flags.keyFile);
     const stopped = await readStoppedTree(cfg);
     const escrows = readAdminEscrows(stopped, cfg.chroot);
+    keyring.unlock(escrows);
     const { records } = extractZnodes(stopped);
     const info = { createdMs: Date.now(), isRecovered: false };
     snapshot = await save(encodeSnapshot(records, info, keyring, escrows), keyring);

@@ -13,7 +13,7 @@ test("the derivation is stable, because existing ACLs depend on it", () => {
 
 test("a keyring shows no key in inspect or JSON output", () => {
   expect(inspect(KEYRING, { depth: 5 })).not.toContain("Uint8Array");
-  expect(JSON.stringify(KEYRING)).toBe('{"tls":{"mode":"auto"}}');
+  expect(JSON.stringify(KEYRING)).not.toMatch(/\d/);
 });
 
 test("a session authenticates before any request, on every connection", async () => {

@@ -66,7 +66,7 @@ describe("the tree state machine", () => {
       (validBytes) => [...validBytes.slice(0, 25), 1, 0, 0, 0, 99, 99],
       false,
     ],
-    ["a batch with a newer version", (validBytes) => [4, ...validBytes.slice(1)], true],
+    ["a batch with a newer version", (validBytes) => [5, ...validBytes.slice(1)], true],
     ["a newer version with a different layout", () => [7, 1], true],
   ])("is unchanged by %s", (_what, change, isNewer) => {
     const [left, right] = [new TreeStateMachine(), new TreeStateMachine()];

@@ -163,8 +163,8 @@ export const ZOOKEEPER_MUTANTS: readonly Mutant[] = [
     name: "zookeeper/quota-blocks-cluster",
     invariant: "A quota, which any client can create, does not stop the cluster's writes.",
     file: "monitor/tree/path-quota.ts",
-    find: "isClusterClient(settings, writer.identities)",
-    replace: "isClusterClient(settings, [])",
+    find: "hasReservedCapacity(settings, writer.identities)",
+    replace: "hasReservedCapacity(settings, [])",
     killedBy: { test: "test/monitor/tree/path-quota.test.ts", title: "the cluster's daemons" },
   },
   {
