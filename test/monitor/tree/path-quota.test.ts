@@ -181,6 +181,14 @@ describe("a write over a limit", () => {
     expect(usageOf(fixture.tree)).toBe("count=1,bytes=2");
   });
 
+  test("succeeds for a daemon's credential, but not for a client's", () => {
+    const { fixture, client } = setUp("byteHardLimit=2");
+    client.identities.push({ scheme: "kelp", id: "client" });
+    expect(fixture.set(client, "/a", "123").error).toBe("QUOTAEXCEEDED");
+    client.identities.push({ scheme: "kelp", id: "osd" });
+    expect(fixture.set(client, "/a", "123").error).toBe("OK");
+  });
+
   test("succeeds for the cluster's daemons", () => {
     const { fixture, client } = setUp("byteHardLimit=2");
     expect(fixture.set(client, "/a", "123").error).toBe("QUOTAEXCEEDED");
