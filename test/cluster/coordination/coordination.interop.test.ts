@@ -294,7 +294,7 @@ eachServer({ name: "a cluster's tree", size: 3, tools: [KAZOO] }, (ensemble) => 
   });
 
   async function countPrivateNodes(client: ZooKeeperClient, path: string): Promise<number> {
-    expect((await client.getAcl(path)).acl, path).toEqual(ACL);
+    expect((await client.getAcl(path)).acl, path).toEqual(client.aclFor(path));
     const { children } = await client.getChildren(path);
     const below = children.map((name) => countPrivateNodes(client, childPath(path, name)));
     return (await Promise.all(below)).reduce((sum, count) => sum + count, 1);
