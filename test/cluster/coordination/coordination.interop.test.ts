@@ -19,7 +19,11 @@ import {
   readClusterLog,
 } from "../../../cluster/coordination/cluster-log.ts";
 import { initCluster, readCluster } from "../../../cluster/coordination/cluster-node.ts";
-import { loginOf, openCoordinator } from "../../../cluster/coordination/identity.ts";
+import {
+  createAclPolicy,
+  loginOf,
+  openCoordinator,
+} from "../../../cluster/coordination/identity.ts";
 import { MapPublisher } from "../../../cluster/coordination/map-publisher.ts";
 import {
   readEpochNode,
@@ -282,7 +286,11 @@ eachServer({ name: "a cluster's tree", size: 3, tools: [KAZOO] }, (ensemble) => 
     });
     resources.push({ close: () => follower.stop() });
     const { term, client } = await becomeLeader(connect());
-    const writer = new ClusterLogWriter({ ...term, acl: ACL, log: SILENT_LOG });
+    const writer = new ClusterLogWriter({
+      ...term,
+      acl: createAclPolicy(KEYRING)(PATHS.event),
+      log: SILENT_LOG,
+    });
     for (let index = 1; index <= 1_250; index++) {
       writer.append({ wallMs: index, level: "info", text: `event ${index}` });
       if (index % 250 === 0) await writer.flushed();
