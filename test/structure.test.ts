@@ -26,7 +26,7 @@ const LAYERS: Layers = {
   "cluster/config": cluster("base"),
   "cluster/kv": cluster("base wire"),
   "cluster/net": cluster("base wire"),
-  "cluster/auth": cluster("base wire net"),
+  "cluster/auth": cluster("base wire kv net"),
   "cluster/runtime": cluster("base wire config kv net auth"),
   "cluster/map": ["crush", ...cluster("base wire")],
   "cluster/balancer": ["crush", ...cluster("base map")],

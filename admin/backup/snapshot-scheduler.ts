@@ -4,21 +4,20 @@
  * The schedule is derived from the newest stored snapshot, so it survives a controller failover.
  * Failures are reported like those of a gateway's background jobs.
  */
+
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { formatTime } from "../../cluster/base/format.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
 import type { ClusterClient } from "../../cluster/client/cluster-client.ts";
 import { createClientMessenger } from "../../cluster/coordination/client-messenger.ts";
-import { CREDENTIALS_PATH, JOB_REPORTS_PATH, PATHS } from "../../cluster/coordination/paths.ts";
+import { AlertReporter } from "../../cluster/coordination/job-alert.ts";
+import { CREDENTIALS_PATH, PATHS } from "../../cluster/coordination/paths.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
-import { jobReport } from "../../cluster/message/job-report.ts";
 import { clientRegistry } from "../../cluster/message/osd-op.ts";
-import { encode } from "../../cluster/wire/codec.ts";
 import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
 import { childPath } from "../../cluster/zookeeper/protocol/path.ts";
 import { ignoreError } from "../../cluster/zookeeper/recipe/retry.ts";
-import { Registration } from "../../cluster/zookeeper/recipe/service-registry.ts";
 import { BackupDownload } from "../../monitor/backup/backup-service.ts";
 import type { LeaderJobContext } from "../../monitor/controller/daemon/controller-process.ts";
 import { findSnapshotPool, SnapshotPool, type StoredSnapshot } from "./snapshot-pool.ts";
@@ -45,11 +44,12 @@ export class SnapshotScheduler {
   /** The zxid of the last change to users, credentials or settings. Cleared when a watch fires. */
   #changedZxid: Promise<number> | undefined;
   #failingSinceMs: number | undefined;
-  #alert: Registration | undefined;
+  readonly #alert: AlertReporter;
   #osds: ClusterClient | undefined;
 
   constructor(context: LeaderJobContext) {
     this.#context = context;
+    this.#alert = new AlertReporter(context);
     this.#run().catch(context.fail);
   }
 
@@ -57,7 +57,7 @@ export class SnapshotScheduler {
     this.#isStopped = true;
     this.#stopWaiters.wakeAll();
     this.#osds?.close().catch(this.#context.fail);
-    this.#clearAlert();
+    this.#alert.clear();
   }
 
   async #run(): Promise<void> {
@@ -70,7 +70,7 @@ export class SnapshotScheduler {
       try {
         pauseMs = (await this.#snapshotIfDue()) ? backoffMs() : CHECK_INTERVAL_MS;
         this.#failingSinceMs = undefined;
-        this.#clearAlert();
+        this.#alert.clear();
       } catch (error) {
         if (!isClusterError(error) && !isZooKeeperError(error)) throw error;
         this.#changedZxid = undefined;
@@ -155,7 +155,7 @@ export class SnapshotScheduler {
   }
 
   #reportFailure(error: Error, attemptAtMs: number): void {
-    const { client, name, log, settings } = this.#context;
+    const { client, log, settings } = this.#context;
     this.#failingSinceMs ??= attemptAtMs;
     const overdueMs = client.clock.nowMs() - this.#failingSinceMs;
     if (overdueMs < Math.min(settings().snapshotInterval, MAX_OVERDUE_MS)) {
@@ -168,16 +168,6 @@ export class SnapshotScheduler {
       ...(newest ? [`the newest snapshot is from ${formatTime(newest.createdMs)} UTC`] : []),
     ];
     log.warn("cannot store a snapshot of the znode tree", { error });
-    const data = encode(jobReport, { alerts: [{ code: "SNAPSHOT_STALE", count: 1, details }] });
-    // Gateways can write job reports too, so a conflict must not end the controller.
-    const onFailure = (cause: unknown) => log.warn("cannot raise SNAPSHOT_STALE", { error: cause });
-    this.#alert ??= new Registration({ client, path: JOB_REPORTS_PATH, name, data, onFailure });
-    this.#alert.update(data);
-  }
-
-  #clearAlert(): void {
-    // The report is ephemeral, so it disappears with the session if it cannot be deleted.
-    this.#alert?.stop().catch(() => {});
-    this.#alert = undefined;
+    this.#alert.raise({ code: "SNAPSHOT_STALE", count: 1, details });
   }
 }

@@ -21,16 +21,13 @@ export async function writeOutputFile<T = undefined>(
     throw usageError(`cannot write ${path}: it is not a regular file`);
   }
   const temporary = `${path}.${randomBytes(6).toString("hex")}`;
-  const hasHandler = new Map<string, boolean>(
-    SIGNALS.map((signal) => [signal, process.listenerCount(signal) > 0]),
-  );
+  // A process that handles a signal itself shuts down gracefully, and can finish the file.
+  const fatalSignals = SIGNALS.filter((signal) => process.listenerCount(signal) === 0);
   const removeAndExit = (signal: NodeJS.Signals): void => {
-    // A process that handles the signal itself shuts down gracefully, and can finish the file.
-    if (hasHandler.get(signal)) return;
     rmSync(temporary, { force: true });
     process.kill(process.pid, signal);
   };
-  for (const signal of SIGNALS) process.once(signal, removeAndExit);
+  for (const signal of fatalSignals) process.once(signal, removeAndExit);
   try {
     const file = await open(temporary, "wx", OWNER_ONLY);
     await writeFile(file, chunks)
@@ -44,7 +41,7 @@ export async function writeOutputFile<T = undefined>(
     await rm(temporary, { force: true }).catch(() => {});
     throw isSystemError(cause) ? writeError(path, cause) : cause;
   } finally {
-    for (const signal of SIGNALS) process.off(signal, removeAndExit);
+    for (const signal of fatalSignals) process.off(signal, removeAndExit);
   }
 }
 

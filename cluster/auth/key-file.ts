@@ -3,11 +3,13 @@
  * 64 hexadecimal digits. The cluster key is never overwritten, because losing it means losing
  * access to the cluster.
  */
+
 import { randomBytes } from "node:crypto";
 import { chown, link, open, readFile, realpath, rename, rm, stat } from "node:fs/promises";
 import { dirname } from "node:path";
 import { toHex } from "../base/bytes.ts";
 import { ClusterError } from "../base/error.ts";
+import { syncDirectory } from "../kv/durable-directory.ts";
 import { CLUSTER_KEY_SIZE } from "../wire/handshake.ts";
 import { type Credential, parseCredential } from "./credential.ts";
 
@@ -93,15 +95,6 @@ async function writeDurably(path: string, text: string): Promise<void> {
     await file.sync();
   } finally {
     await file.close();
-  }
-}
-
-async function syncDirectory(path: string): Promise<void> {
-  const directory = await open(path, "r");
-  try {
-    await directory.sync();
-  } finally {
-    await directory.close();
   }
 }
 

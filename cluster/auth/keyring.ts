@@ -89,6 +89,11 @@ export class Keyring {
 
   /** Throws FORBIDDEN unless `hasClusterKey`. */
   get clusterKey(): Uint8Array {
+    return this.requireClusterKey();
+  }
+
+  /** Throws FORBIDDEN unless `hasClusterKey`. */
+  requireClusterKey(): Uint8Array {
     if (this.#clusterKey !== undefined) return this.#clusterKey;
     const principal = this.credential?.principal;
     const subject = principal === undefined ? "this credential" : describePrincipal(principal);

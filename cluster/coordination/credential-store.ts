@@ -197,7 +197,7 @@ export class CredentialStore {
 
   /** Rejects every key that was ever issued under this name. Idempotent. */
   async revoke(name: string): Promise<void> {
-    void this.#keyring.clusterKey; // Throws FORBIDDEN, which explains more than NOAUTH.
+    this.#keyring.requireClusterKey(); // Its error is clearer than the coordinator's NOAUTH.
     await this.#prepareTree();
     await this.#update(name, (stored, revocation) =>
       stored === undefined && revocation?.validKeys.length === 0
@@ -331,6 +331,7 @@ type DecideChange = (
 async function fixAcl(client: ZooKeeperClient, path: string): Promise<string[]> {
   const wanted = client.aclFor(path);
   const { acl } = await client.getAcl(path);
+  // An ACL from before roles has only the owner's entry.
   if (acl.length !== wanted.length) await client.setAcl(path, wanted);
   return (await client.getChildren(path)).children.map((name) => childPath(path, name));
 }

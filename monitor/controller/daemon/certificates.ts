@@ -1,4 +1,5 @@
 /** The controller's part in certificate management: renewal, and the warning before expiry. */
+
 import type { Timer } from "../../../cluster/base/clock.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { formatTime } from "../../../cluster/base/format.ts";
@@ -10,15 +11,15 @@ import {
   type CredentialStore,
   credentialRecord,
 } from "../../../cluster/coordination/credential-store.ts";
-import { CREDENTIALS_PATH, JOB_REPORTS_PATH } from "../../../cluster/coordination/paths.ts";
+import { AlertReporter } from "../../../cluster/coordination/job-alert.ts";
+import { CREDENTIALS_PATH } from "../../../cluster/coordination/paths.ts";
 import type { ControllerMessage } from "../../../cluster/message/controller.ts";
-import { jobReport } from "../../../cluster/message/job-report.ts";
 import { MAX_HEALTH_DETAILS } from "../../../cluster/message/query.ts";
 import type { TransportHandler } from "../../../cluster/net/transport.ts";
-import { encode, tryDecode } from "../../../cluster/wire/codec.ts";
+import { tryDecode } from "../../../cluster/wire/codec.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { isZooKeeperError } from "../../../cluster/zookeeper/protocol/errors.ts";
-import { MemberList, Registration } from "../../../cluster/zookeeper/recipe/service-registry.ts";
+import { MemberList } from "../../../cluster/zookeeper/recipe/service-registry.ts";
 
 const CHECK_INTERVAL_MS = 2_000;
 /** Warn when this fraction of the lifetime remains. Renewal starts at one half. */
@@ -71,10 +72,11 @@ export class ExpiryWatch {
   readonly #list: MemberList;
   #records: (CredentialRecord & { readonly name: string })[] = [];
   #timer: Timer | undefined;
-  #alert: Registration | undefined;
+  readonly #alert: AlertReporter;
 
   constructor(options: ExpiryWatchOptions) {
     this.#options = options;
+    this.#alert = new AlertReporter({ ...options, name: `${options.name}.certificates` });
     this.#list = new MemberList({
       client: options.client,
       path: CREDENTIALS_PATH,
@@ -92,11 +94,11 @@ export class ExpiryWatch {
   stop(): void {
     this.#timer?.cancel();
     this.#list.stop().catch(this.#options.fail);
-    this.#clearAlert();
+    this.#alert.clear();
   }
 
   #check(): void {
-    const { client, name, log } = this.#options;
+    const { client } = this.#options;
     this.#timer?.cancel();
     if (this.#records.length > 0) {
       this.#timer = client.clock.after(CHECK_INTERVAL_MS, () => this.#check());
@@ -106,25 +108,13 @@ export class ExpiryWatch {
       ({ expiresAtMs, lifetimeMs }) => expiresAtMs - nowMs < WARNING_FRACTION * lifetimeMs,
     );
     if (expiring.length === 0) {
-      this.#clearAlert();
+      this.#alert.clear();
       return;
     }
     const details = expiring.slice(0, MAX_HEALTH_DETAILS).map((record) => {
       const verb = record.expiresAtMs < nowMs ? "expired" : "expires";
       return `${describePrincipal(record)} ${verb} at ${formatTime(record.expiresAtMs)} UTC`;
     });
-    const alert = { code: "CERTIFICATE_EXPIRING", count: expiring.length, details } as const;
-    const data = encode(jobReport, { alerts: [alert] });
-    const report = { path: JOB_REPORTS_PATH, name: `${name}.certificates`, data };
-    // Gateways can write job reports too, so a conflict must not end the controller.
-    const onFailure = (error: unknown) => log.warn("cannot raise CERTIFICATE_EXPIRING", { error });
-    this.#alert ??= new Registration({ ...report, client, onFailure });
-    this.#alert.update(data);
-  }
-
-  #clearAlert(): void {
-    // The report is ephemeral, so it disappears with the session if it cannot be deleted.
-    this.#alert?.stop().catch(() => {});
-    this.#alert = undefined;
+    this.#alert.raise({ code: "CERTIFICATE_EXPIRING", count: expiring.length, details });
   }
 }

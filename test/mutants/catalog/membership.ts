@@ -92,4 +92,12 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
     replace: "readyCount >= needed - 1",
     killedBy: { test: MONITORS, title: "would lose quorum" },
   },
+  {
+    name: "paxos/empty-members-join-restored",
+    invariant: "Empty members do not bootstrap together with a restored one (C9).",
+    file: "monitor/paxos/bootstrap.ts",
+    find: "promise.round === state.promise.round,",
+    replace: "promise.round >= 0,",
+    killedBy: { test: "test/monitor/paxos/bootstrap.test.ts", title: "with restored member" },
+  },
 ];

@@ -1,0 +1,44 @@
+/** Publishes one health alert as an ephemeral job report, for as long as it is raised. */
+import type { Log } from "../base/log.ts";
+import { type JobAlert, jobReport } from "../message/job-report.ts";
+import { encode } from "../wire/codec.ts";
+import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
+import { Registration } from "../zookeeper/recipe/service-registry.ts";
+import { JOB_REPORTS_PATH } from "./paths.ts";
+
+export interface AlertReporterOptions {
+  readonly client: ZooKeeperClient;
+  /** The name of the report's znode. */
+  readonly name: string;
+  readonly log: Log;
+}
+
+export class AlertReporter {
+  readonly #options: AlertReporterOptions;
+  #registration: Registration | undefined;
+
+  constructor(options: AlertReporterOptions) {
+    this.#options = options;
+  }
+
+  raise(alert: JobAlert): void {
+    const { client, name, log } = this.#options;
+    const data = encode(jobReport, { alerts: [alert] });
+    // Gateways can write job reports too, so a conflict must not end the controller.
+    const onFailure = (error: unknown) => log.warn(`cannot raise ${alert.code}`, { error });
+    this.#registration ??= new Registration({
+      client,
+      path: JOB_REPORTS_PATH,
+      name,
+      data,
+      onFailure,
+    });
+    this.#registration.update(data);
+  }
+
+  clear(): void {
+    // The report is ephemeral, so it disappears with the session if it cannot be deleted.
+    this.#registration?.stop().catch(() => {});
+    this.#registration = undefined;
+  }
+}
