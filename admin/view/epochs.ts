@@ -57,6 +57,7 @@ const DECODERS: Readonly<Record<string, (map: OsdMap) => EntryValue>> = {
   pool: ({ pools }) => ({ ...soleValue(pools) }),
   "settings of pool": ({ poolSettings }) => ({ ...soleValue(poolSettings) }),
   "last pool id": ({ poolIdMax }) => ({ id: poolIdMax }),
+  feature: () => ({ enabled: true }),
   flag: () => ({ set: true }),
   "full ratios": ({ ratios }) => ({ ...ratios }),
   "upmap of PG": ({ pgUpmap }) => ({ osds: solePgValue(pgUpmap) }),

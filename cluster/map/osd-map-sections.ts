@@ -2,6 +2,7 @@
  * The sections of the OSD map: its collections, each stored as key-value rows (see section.ts).
  * Section IDs are stored on disk and must never change.
  */
+
 import { MAX_BUCKETS } from "../../crush/map/limits.ts";
 import { type CrushMap, NONE } from "../../crush/map/types.ts";
 import { osdId } from "../base/ids.ts";
@@ -30,6 +31,7 @@ import {
   sortedMap,
   withCrushHeader,
 } from "./crush-rows.ts";
+import { type Feature, featureCodec } from "./features.ts";
 import { epochCodec, MAX_OSD_COUNT, osdIdCodec, osdInfo, reweightCodec } from "./osd-info.ts";
 import { MAP_FLAGS, type MapFlag, type OsdMap } from "./osd-map.ts";
 import { formatPgId, type PgId } from "./pg-id.ts";
@@ -116,6 +118,14 @@ export const OWNED_SECTIONS: readonly number[] = [REWEIGHTS_ID, POOL_SETTINGS_ID
 
 /** Incrementals are applied in this order. */
 export const SECTIONS: readonly Section[] = [
+  // First, so that an unknown feature is reported before any row that depends on it.
+  field("features", NOT_UNDOABLE, {
+    id: 14,
+    name: "feature",
+    table: { ...setTable<Feature>(), isRequired: true },
+    key: featureCodec,
+    value: noValue,
+  }),
   field("osds", NOT_UNDOABLE, { id: 1, name: "osd", ...keyedRows(osdIdCodec, osdInfo) }),
   field("reweights", UNDOABLE, {
     id: REWEIGHTS_ID,

@@ -11,6 +11,7 @@
 import { OPTIMAL_TUNABLES } from "../../crush/map/tunables.ts";
 import type { CrushMap } from "../../crush/map/types.ts";
 import { type Epoch, epoch, type OsdId, type PoolId } from "../base/ids.ts";
+import type { Feature } from "./features.ts";
 import type { OsdInfo, OsdReweight } from "./osd-info.ts";
 import type { PgTable } from "./pg-table.ts";
 import type { OsdOrNone, UpmapPair } from "./placement.ts";
@@ -56,6 +57,8 @@ export interface OsdMap {
   readonly ratios: FullRatios;
 
   // Cluster state.
+  /** The enabled cluster features (see features.ts). A feature is never disabled. */
+  readonly features: ReadonlySet<Feature>;
   readonly osds: ReadonlyMap<OsdId, OsdInfo>;
   readonly pools: ReadonlyMap<PoolId, PoolInfo>;
   /** The highest pool ID ever allocated. IDs are never reused. */
@@ -95,6 +98,7 @@ export const BLANK_MAP: OsdMap = {
   pgUpmapItems: EMPTY,
   flags: new Set(),
   ratios: { nearfull: 0.85, backfillfull: 0.9, full: 0.95 },
+  features: new Set(),
   osds: EMPTY,
   pools: EMPTY,
   poolIdMax: 0,

@@ -17,6 +17,7 @@ export function toMapJson(map: OsdMap): object {
   return {
     epoch: map.epoch,
     digest: map.digest.toString(16).padStart(16, "0"),
+    features: [...map.features],
     flags: [...map.flags],
     ratios: map.ratios,
     osds: osdIds(map).map((id) => {

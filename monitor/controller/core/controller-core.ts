@@ -11,8 +11,10 @@
  *   command --> applyCommand --------+--> pending map --> publish --> responses
  *   tick -----> down, out, balancer -+
  */
+
 import { assert } from "../../../cluster/base/assert.ts";
 import type { PeerName } from "../../../cluster/base/ids.ts";
+import { ALL_FEATURES } from "../../../cluster/map/features.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { ControllerMessage } from "../../../cluster/message/controller.ts";
 import type { Tick } from "../../../cluster/runtime/core.ts";
@@ -292,7 +294,7 @@ function publish(state: ControllerState, leader: LeaderState, nowMs: number): vo
 
 const DEFAULT_RULE = "replicated_rule";
 
-/** The map of a new cluster: a default root and a host-level replicated rule, as in Ceph. */
+/** The map of a new cluster: all features, a default root and a host-level replicated rule. */
 export function createInitialMap(pending: OsdMap): Edit {
   const crush = addRule(withRoot(pending.crush), {
     name: DEFAULT_RULE,
@@ -300,5 +302,5 @@ export function createInitialMap(pending: OsdMap): Edit {
     failureDomain: "host",
     type: "replicated",
   });
-  return edit({ ...pending, crush }, "created the initial OSD map");
+  return edit({ ...pending, crush, features: ALL_FEATURES }, "created the initial OSD map");
 }

@@ -1,5 +1,7 @@
 /** Builds complete OSD maps for the clusters of placement-fixture.ts, with all OSDs up and in. */
+
 import { epoch, osdId, poolId } from "../../../cluster/base/ids.ts";
+import { ALL_FEATURES } from "../../../cluster/map/features.ts";
 import { diffMaps, EMPTY_MAP } from "../../../cluster/map/incremental.ts";
 import {
   DEFAULT_REWEIGHT,
@@ -41,6 +43,7 @@ export function buildOsdMap(tree: Tree, options: OsdMapOptions = {}): OsdMap {
     EMPTY_MAP,
     edit({
       ...EMPTY_MAP,
+      features: ALL_FEATURES,
       crush: compileText(crushText(tree, steps)),
       osds: new Map(ids.map((id) => [id, infoOf(tree, id, given.get(id))])),
       reweights: new Map(

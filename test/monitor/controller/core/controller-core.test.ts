@@ -3,6 +3,7 @@ import type { UpmapChanges } from "../../../../cluster/balancer/upmap-changes.ts
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { epoch, osdId, poolId } from "../../../../cluster/base/ids.ts";
 import { MAX_REQUESTS_PER_EPOCH } from "../../../../cluster/map/epoch-record.ts";
+import { ALL_FEATURES } from "../../../../cluster/map/features.ts";
 import { diffMaps, EMPTY_MAP } from "../../../../cluster/map/incremental.ts";
 import { placementOf } from "../../../../cluster/map/osd-map-placement.ts";
 import { validateMap } from "../../../../cluster/map/validate.ts";
@@ -312,6 +313,7 @@ test("the initial map is valid and has one replicated rule", () => {
   expect(validateMap(map)).toEqual([]);
   expect(diffMaps(EMPTY_MAP, map)?.map.epoch).toBe(1);
   expect(map.crush.rules).toHaveLength(1);
+  expect(map.features).toEqual(ALL_FEATURES);
 });
 
 test("the initial rule places replicas on different hosts", () => {
