@@ -2,6 +2,7 @@ import { bucketsBench } from "./cluster/buckets.ts";
 import { budgetBench } from "./cluster/budget.ts";
 import { clusterBench } from "./cluster/cluster.ts";
 import { controllerBench } from "./cluster/controller.ts";
+import { expansionBench } from "./cluster/expansion.ts";
 import { growthBench } from "./cluster/growth.ts";
 import { healingBench } from "./cluster/healing.ts";
 import { paxosBench } from "./cluster/paxos.ts";
@@ -44,6 +45,7 @@ export const BENCHES: readonly Bench[] = [
   growthBench,
   bucketsBench,
   healingBench,
+  expansionBench,
   reclaimBench,
   peersBench,
 ];

@@ -43,7 +43,7 @@ const MAX_LOCATED_STRIPES = 1_000;
 const BUCKET_CHANGE_RATE = { max: 60, timeWindow: 60_000 };
 const USER_ROUTE = { audience: "user" } as const;
 
-const CURSOR = /^(\d{1,9})\.((?:[0-9a-f]{2})*)$/;
+const CURSOR = /^(\d{1,10})\.((?:[0-9a-f]{2})*)$/;
 const page = Type.Object({
   after: Type.Optional(
     Type.String({ pattern: CURSOR.source, description: "The `next` value of the previous page." }),
@@ -272,12 +272,12 @@ function noGateway(
   return new ApiError(503, "NoGateway", message, { cause });
 }
 
-function formatCursor({ seed, pgCursor }: ListCursor): string {
-  return `${seed}.${Buffer.from(pgCursor ?? []).toString("hex")}`;
+function formatCursor({ start, pgCursor }: ListCursor): string {
+  return `${start}.${Buffer.from(pgCursor ?? []).toString("hex")}`;
 }
 
 function parseCursor(text = ""): ListCursor | undefined {
-  const [, seed, hex = ""] = CURSOR.exec(text) ?? [];
-  if (seed === undefined) return undefined;
-  return { seed: Number(seed), pgCursor: hex === "" ? undefined : Buffer.from(hex, "hex") };
+  const [, start, hex = ""] = CURSOR.exec(text) ?? [];
+  if (start === undefined) return undefined;
+  return { start: Number(start), pgCursor: hex === "" ? undefined : Buffer.from(hex, "hex") };
 }

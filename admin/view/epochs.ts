@@ -56,6 +56,7 @@ const DECODERS: Readonly<Record<string, (map: OsdMap) => EntryValue>> = {
   },
   pool: ({ pools }) => ({ ...soleValue(pools) }),
   "settings of pool": ({ poolSettings }) => ({ ...soleValue(poolSettings) }),
+  "scaling of pool": ({ poolScaling }) => ({ ...soleValue(poolScaling) }),
   "last pool id": ({ poolIdMax }) => ({ id: poolIdMax }),
   feature: () => ({ enabled: true }),
   flag: () => ({ set: true }),

@@ -2,11 +2,17 @@
 import type { PoolId } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { placementOf } from "../../cluster/map/osd-map-placement.ts";
-import type { PoolInfo, PoolSettings } from "../../cluster/map/pool-info.ts";
+import {
+  type PoolInfo,
+  type PoolScaling,
+  type PoolSettings,
+  scalingOf,
+} from "../../cluster/map/pool-info.ts";
 
 export interface PoolEntry
   extends Omit<PoolInfo, "hashpspool" | "objectHash">,
-    Omit<PoolSettings, "rule"> {
+    Omit<PoolSettings, "rule">,
+    PoolScaling {
   readonly pool: PoolId;
   /** Rule name, or undefined if no rule matches the pool. */
   readonly rule: string | undefined;
@@ -28,5 +34,5 @@ function toPoolEntry(map: OsdMap, id: PoolId, info: PoolInfo, settings: PoolSett
   const { hashpspool: _, objectHash: __, ...publicInfo } = info;
   const ruleId = placementOf(map).ruleIdOf(id);
   const rule = ruleId === undefined ? undefined : (map.crush.ruleNames.get(ruleId) ?? `${ruleId}`);
-  return { pool: id, ...settings, ...publicInfo, rule };
+  return { pool: id, ...settings, ...publicInfo, ...scalingOf(map, id), rule };
 }

@@ -17,7 +17,7 @@ import type { ClusterEvent } from "../../cluster/coordination/cluster-log.ts";
 import { countPgKinds } from "../../cluster/map/pg-state.ts";
 import { countRemappedBytes, type LocalKelp, withLocalKelp } from "../load/local-kelp.ts";
 import { cpuSeconds, processesWith, proportionalMiB } from "../load/processes.ts";
-import { SteadyClients } from "../load/steady-clients.ts";
+import { createBucket, SteadyClients } from "../load/steady-clients.ts";
 import { type TerminalScreen, terminalSvg } from "../load/terminal-svg.ts";
 import type { Bench, Measurement, Progress } from "../support/bench.ts";
 
@@ -202,8 +202,8 @@ const secondsSince = (startMs: number): number => (performance.now() - startMs) 
 async function fillBucket(endpoint: S3Endpoint, count: number): Promise<void> {
   const body = randomBytes(createPrng(1), LARGE);
   let next = 0;
+  await createBucket(endpoint, BUCKET);
   const connections = await S3Connection.openMany(endpoint, FILL_CONNECTIONS);
-  expectStatus(await connections[0].send("PUT", BUCKET), 200);
   const work = async (connection: S3Connection): Promise<void> => {
     while (next < count)
       expectStatus(await connection.send("PUT", `${BUCKET}/${next++}`, body), 200);

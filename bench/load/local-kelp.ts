@@ -63,7 +63,7 @@ export class LocalKelp {
     await rm(this.directory, { recursive: true });
   }
 
-  async pgs(): Promise<readonly PgReplicas[]> {
+  async pgs(): Promise<readonly (PgReplicas & { readonly state: string })[]> {
     return JSON.parse(await this.run("pg", "ls", "--json"));
   }
 

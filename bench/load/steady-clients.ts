@@ -1,6 +1,6 @@
 /** Background S3 clients that read and write small objects and count errors. */
 
-import { S3Connection, type S3Endpoint } from "../../cli/s3-bench/connection.ts";
+import { expectStatus, S3Connection, type S3Endpoint } from "../../cli/s3-bench/connection.ts";
 import { createPrng, randomBytes } from "../../cluster/base/prng.ts";
 
 const CLIENTS = 4;
@@ -14,6 +14,11 @@ export interface ClientStats {
   readonly errorCount: number;
   /** Latency of the slowest request. */
   readonly maxLatencyMs: number;
+}
+
+export async function createBucket(endpoint: S3Endpoint, bucket: string): Promise<void> {
+  const connection = await S3Connection.open(endpoint);
+  expectStatus(await connection.send("PUT", bucket).finally(() => connection.close()), 200);
 }
 
 export class SteadyClients {

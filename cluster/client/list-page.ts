@@ -1,10 +1,11 @@
 /**
- * Lists a pool's objects PG by PG. The cursor stays valid if a PG's primary changes. Objects that
- * are created or removed during the listing may or may not appear, and a PG split can make an
- * object appear twice.
+ * Lists a pool's objects PG by PG, in the order of their bit-reversed hashes. The cursor stays valid
+ * if a PG splits or its primary changes. Objects that are created or removed during the listing may
+ * or may not appear.
  */
 import type { PoolId } from "../base/ids.ts";
 import type { PgId } from "../map/pg-id.ts";
+import { HASH_COUNT, hashRangeOf, reverseBits, stableMod } from "../map/pool.ts";
 import { MAX_LIST_PAGE_SIZE } from "../message/osd-op.ts";
 
 /** Maximum PGs queried concurrently. */
@@ -12,8 +13,9 @@ const MAX_CONCURRENT_PGS = 16;
 
 /** The position of a listing. Opaque outside this file. */
 export interface ListCursor {
-  readonly seed: number;
-  /** The cursor within the PG, or undefined at its start. */
+  /** The bit-reversed hash at which the next PG to query starts. */
+  readonly start: number;
+  /** The last cursor from an OSD. It is a position in the pool, so later PGs accept it too. */
   readonly pgCursor: Uint8Array | undefined;
 }
 
@@ -44,37 +46,42 @@ export async function listPage(options: ListPageOptions): Promise<ListedPage<Lis
   const { pool, pgNum, listPg, limit = MAX_LIST_PAGE_SIZE } = options;
   const maxCount = Math.min(limit, MAX_LIST_PAGE_SIZE);
   const objects: ListedObject[] = [];
-  let { seed, pgCursor }: ListCursor = options.cursor ?? { seed: 0, pgCursor: undefined };
+  let { start, pgCursor }: ListCursor = options.cursor ?? { start: 0, pgCursor: undefined };
   // Start with one PG, which may fill the page on its own, and double the concurrency until the
   // page is full.
   for (
     let concurrency = 1;
-    seed < pgNum();
+    start < HASH_COUNT && objects.length < maxCount;
     concurrency = Math.min(concurrency * 2, MAX_CONCURRENT_PGS)
   ) {
-    const seeds = Array.from(
-      { length: Math.min(concurrency, pgNum() - seed) },
-      (_, index) => seed + index,
-    );
-    const remaining = maxCount - objects.length;
+    const queriedPgNum = pgNum();
+    const request = { cursor: pgCursor, limit: maxCount - objects.length };
     const pages = await Promise.all(
-      seeds.map((each) =>
-        listPg(
-          { pool, seed: each },
-          { cursor: each === seed ? pgCursor : undefined, limit: remaining },
-        ),
-      ),
+      listNextPgs(start, queriedPgNum, concurrency).map(async ({ seed, end }) => ({
+        end,
+        page: await listPg({ pool, seed }, request),
+      })),
     );
-    for (const page of pages) {
+    // After a split, a page may cover only part of the expected range.
+    if (pgNum() !== queriedPgNum) continue;
+    for (const { end, page } of pages) {
       // A PG's page cannot be truncated here, because only the PG can produce a cursor.
       if (objects.length + page.objects.length > maxCount)
-        return { objects, cursor: { seed, pgCursor } };
+        return { objects, cursor: { start, pgCursor } };
       objects.push(...page.objects);
-      pgCursor = page.cursor;
-      if (pgCursor !== undefined) return { objects, cursor: { seed, pgCursor } };
-      seed += 1;
+      if (page.cursor !== undefined) return { objects, cursor: { start, pgCursor: page.cursor } };
+      start = end;
     }
-    if (objects.length === maxCount) break;
   }
-  return { objects, cursor: seed < pgNum() ? { seed, pgCursor } : undefined };
+  return { objects, cursor: start < HASH_COUNT ? { start, pgCursor } : undefined };
+}
+
+function listNextPgs(start: number, pgNum: number, maxCount: number) {
+  const pgs: { readonly seed: number; readonly end: number }[] = [];
+  for (let next = start; next < HASH_COUNT && pgs.length < maxCount; ) {
+    const seed = stableMod(reverseBits(next), pgNum);
+    next = hashRangeOf(seed, pgNum).end;
+    pgs.push({ seed, end: next });
+  }
+  return pgs;
 }

@@ -6,7 +6,7 @@ import { placementOf } from "../map/osd-map-placement.ts";
 import { formatPgId, type PgId } from "../map/pg-id.ts";
 import type { PgMapping } from "../map/pg-interval.ts";
 import type { OsdSet } from "../map/placement.ts";
-import { objectToPg } from "../map/pool.ts";
+import { HASH_COUNT, objectToPg } from "../map/pool.ts";
 import type { Transport } from "../net/transport.ts";
 
 /** Keeps the transport's routes current. A stale route to a dead OSD would be dialled forever. */
@@ -75,15 +75,13 @@ export interface ObjectLocation {
   readonly acting: OsdSet;
 }
 
-/** With this many PGs, the PG seed equals the object's hash. */
-const ALL_HASHES = 2 ** 32;
-
 /** Returns undefined if the pool does not exist. */
 export function locate(map: OsdMap, pool: PoolId, name: string): ObjectLocation | undefined {
   const placement = placementOf(map);
   const placementPool = placement.map.pools.get(pool);
   if (placementPool === undefined) return undefined;
-  const { seed: hash } = objectToPg({ ...placementPool, pgNum: ALL_HASHES }, name);
+  // With one PG per hash, the seed equals the hash.
+  const { seed: hash } = objectToPg({ ...placementPool, pgNum: HASH_COUNT }, name);
   const pg = objectToPg(placementPool, name);
   return { name, hash, pg, up: placement.pgToUp(pg), acting: placement.pgToActing(pg) };
 }

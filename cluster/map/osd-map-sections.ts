@@ -36,7 +36,7 @@ import { epochCodec, MAX_OSD_COUNT, osdIdCodec, osdInfo, reweightCodec } from ".
 import { MAP_FLAGS, type MapFlag, type OsdMap } from "./osd-map.ts";
 import { formatPgId, type PgId } from "./pg-id.ts";
 import type { OsdOrNone } from "./placement.ts";
-import { poolIdCodec, poolInfo, poolSettings } from "./pool-info.ts";
+import { poolIdCodec, poolInfo, poolScaling, poolSettings } from "./pool-info.ts";
 import {
   byPgTable,
   mapTable,
@@ -137,6 +137,11 @@ export const SECTIONS: readonly Section[] = [
     id: POOL_SETTINGS_ID,
     name: "settings of pool",
     ...keyedRows(poolIdCodec, poolSettings),
+  }),
+  field("poolScaling", NOT_UNDOABLE, {
+    id: 20,
+    name: "scaling of pool",
+    ...keyedRows(poolIdCodec, poolScaling),
   }),
   field("poolIdMax", NOT_UNDOABLE, { id: 5, name: "last pool id", ...singleRow(u53) }),
   field("flags", UNDOABLE, { id: 6, name: "flag", table: setTable(), key: flag, value: noValue }),

@@ -15,7 +15,7 @@ import type { Feature } from "./features.ts";
 import type { OsdInfo, OsdReweight } from "./osd-info.ts";
 import type { PgTable } from "./pg-table.ts";
 import type { OsdOrNone, UpmapPair } from "./placement.ts";
-import type { PoolInfo, PoolSettings } from "./pool-info.ts";
+import type { PoolInfo, PoolScaling, PoolSettings } from "./pool-info.ts";
 
 /** Cluster-wide flags, with the same meanings as in Ceph. */
 export const MAP_FLAGS = [
@@ -61,6 +61,8 @@ export interface OsdMap {
   readonly features: ReadonlySet<Feature>;
   readonly osds: ReadonlyMap<OsdId, OsdInfo>;
   readonly pools: ReadonlyMap<PoolId, PoolInfo>;
+  /** Pools without an entry have the defaults; see `scalingOf`. */
+  readonly poolScaling: ReadonlyMap<PoolId, PoolScaling>;
   /** The highest pool ID ever allocated. IDs are never reused. */
   readonly poolIdMax: number;
   readonly pgTemp: PgTable<readonly OsdOrNone[]>;
@@ -101,6 +103,7 @@ export const BLANK_MAP: OsdMap = {
   features: new Set(),
   osds: EMPTY,
   pools: EMPTY,
+  poolScaling: EMPTY,
   poolIdMax: 0,
   pgTemp: EMPTY,
   primaryTemp: EMPTY,

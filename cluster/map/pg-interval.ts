@@ -10,6 +10,7 @@ import type { OsdMap } from "./osd-map.ts";
 import { placementOf } from "./osd-map-placement.ts";
 import type { PgId } from "./pg-id.ts";
 import { isOsd, type OsdSet } from "./placement.ts";
+import { hashBitsOf } from "./pool.ts";
 
 export interface PgMapping {
   readonly up: OsdSet;
@@ -17,6 +18,8 @@ export interface PgMapping {
   readonly size: number;
   readonly minSize: number;
   readonly pgNum: number;
+  /** Changes when this PG splits. A split of other PGs does not end its interval. */
+  readonly hashBits: number;
   /** The up_from epoch of each acting OSD, then of each up OSD, so that a restart is a change. */
   readonly upFrom: readonly Epoch[];
 }
@@ -33,7 +36,8 @@ export function pgMappingOf(map: OsdMap, pg: PgId): PgMapping | undefined {
   const upFrom = [...acting.osds, ...up.osds].flatMap(
     (osd) => map.osds.get(osd as OsdId)?.upFrom ?? [],
   );
-  return { up, acting, size, minSize, pgNum: info.pgNum, upFrom };
+  const { pgNum } = info;
+  return { up, acting, size, minSize, pgNum, hashBits: hashBitsOf(pg.seed, pgNum), upFrom };
 }
 
 export function isSamePgMapping(
@@ -46,7 +50,7 @@ export function isSamePgMapping(
     isSameSet(left.up, right.up) &&
     left.size === right.size &&
     left.minSize === right.minSize &&
-    left.pgNum === right.pgNum &&
+    left.hashBits === right.hashBits &&
     isSameList(left.upFrom, right.upFrom)
   );
 }

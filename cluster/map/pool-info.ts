@@ -53,6 +53,25 @@ export const poolSettings = record({
 });
 export type PoolSettings = TypeOf<typeof poolSettings>;
 
+/** How a pool's PG count grows. Stored only once the cluster has the `pg-split` feature. */
+export const poolScaling = record({
+  /** The controller raises pg_num and then pgp_num to this value. Never below pg_num. */
+  pgNumTarget: u32,
+  /** The autoscaler may raise the target. */
+  autoscale: bool,
+});
+export type PoolScaling = TypeOf<typeof poolScaling>;
+
+export function scalingOf(
+  map: {
+    readonly pools: ReadonlyMap<PoolId, PoolInfo>;
+    readonly poolScaling: ReadonlyMap<PoolId, PoolScaling>;
+  },
+  id: PoolId,
+): PoolScaling {
+  return map.poolScaling.get(id) ?? { pgNumTarget: map.pools.get(id)?.pgNum ?? 0, autoscale: true };
+}
+
 export function placementPool(id: PoolId, info: PoolInfo, settings: PoolSettings): PlacementPool {
   const { type, pgNum, pgpNum, hashpspool, objectHash } = info;
   const { size, rule } = settings;

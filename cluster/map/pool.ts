@@ -75,6 +75,43 @@ export function stableMod(value: number, count: number): number {
   return wide < count ? wide : (value & (mask >>> 1)) >>> 0;
 }
 
+/**
+ * The number of low hash bits that all objects of a PG share. If pgNum is not a power of two, the
+ * PGs that have not been split yet use one bit fewer than the others.
+ */
+export function hashBitsOf(seed: number, pgNum: number): number {
+  if (pgNum <= 1) return 0;
+  const bits = 32 - Math.clz32(pgNum - 1);
+  const half = 2 ** (bits - 1);
+  return seed < half && seed + half >= pgNum ? bits - 1 : bits;
+}
+
+/** The PGs that split off from a PG when pg_num rises from `oldPgNum` to `pgNum`. */
+export function childSeedsOf(seed: number, oldPgNum: number, pgNum: number): number[] {
+  const step = 2 ** hashBitsOf(seed, oldPgNum);
+  const seeds: number[] = [];
+  for (let child = seed + step; child < pgNum; child += step) seeds.push(child);
+  return seeds;
+}
+
+/** Objects are sorted by their bit-reversed hash, which makes each PG a range (invariant O1). */
+export function reverseBits(value: number): number {
+  let bits = value;
+  bits = ((bits >>> 1) & 0x5555_5555) | ((bits & 0x5555_5555) << 1);
+  bits = ((bits >>> 2) & 0x3333_3333) | ((bits & 0x3333_3333) << 2);
+  bits = ((bits >>> 4) & 0x0f0f_0f0f) | ((bits & 0x0f0f_0f0f) << 4);
+  bits = ((bits >>> 8) & 0x00ff_00ff) | ((bits & 0x00ff_00ff) << 8);
+  return ((bits >>> 16) | (bits << 16)) >>> 0;
+}
+
+export const HASH_COUNT = 2 ** 32;
+
+/** The PG's range of bit-reversed hashes. `end` is exclusive, and at most HASH_COUNT. */
+export function hashRangeOf(seed: number, pgNum: number): { start: number; end: number } {
+  const start = reverseBits(seed);
+  return { start, end: start + 2 ** (32 - hashBitsOf(seed, pgNum)) };
+}
+
 /** Returns the ID of the first rule that matches the pool's ruleset, type and size. */
 export function ruleIdOf(map: CrushMap, pool: PlacementPool): number | undefined {
   const id = map.rules.findIndex(

@@ -5,7 +5,7 @@ import type { OsdMap } from "./osd-map.ts";
 import { formatPgId } from "./pg-id.ts";
 import type { PgTable } from "./pg-table.ts";
 import { ruleIdOf } from "./pool.ts";
-import { placementPool } from "./pool-info.ts";
+import { placementPool, scalingOf } from "./pool-info.ts";
 
 /** Maximum replicas per PG. Also bounds the OSD lists in upmaps and pg_temp. */
 export const MAX_POOL_SIZE = 64;
@@ -48,7 +48,7 @@ function* validatePools(map: OsdMap): Generator<string> {
     if (pgpNum < 1 || pgpNum > pgNum) {
       yield `pool ${id} has pgp_num ${pgpNum}; must be between 1 and pg_num (${pgNum})`;
     }
-    pgCount += pgNum;
+    pgCount += Math.max(pgNum, scalingOf(map, id).pgNumTarget);
   }
   if (pgCount > MAX_PG_COUNT) {
     yield `total PG count ${pgCount} exceeds the maximum of ${MAX_PG_COUNT}`;

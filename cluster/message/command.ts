@@ -88,6 +88,11 @@ const COMMANDS = {
       confirm: bool,
     }),
   },
+  /** Omitted settings are unchanged. Needs the `pg-split` feature. */
+  poolScale: {
+    id: 24,
+    body: record({ name: str, pgNum: optional(u32), autoscale: optional(bool) }),
+  },
 
   crushAddBucket: { id: 30, body: record({ name: str, bucketType: str, parent: optional(str) }) },
   crushAdd: {

@@ -26,7 +26,7 @@ import { respondWithoutPg } from "../pg/peer-queries.ts";
 import type { Pg } from "../pg/pg.ts";
 import type { Primary } from "../pg/primary.ts";
 import type { Reservations } from "../scheduler/reservations.ts";
-import { positionsOfPg } from "../store/position.ts";
+import { compareEnds, positionsOfPg } from "../store/position.ts";
 import type { LeaseTable } from "./leases.ts";
 import type { ClientOperation, OsdActivity } from "./osd-activity.ts";
 import type { MapTracker, PeerClient } from "./peer-client.ts";
@@ -236,6 +236,10 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
       const { from, until } = positionsOfPg(id, primary.interval.mapping.pgNum);
       const pageSize = Math.max(1, Math.min(limit, MAX_LIST_PAGE_SIZE));
       const start = cursor !== undefined && Buffer.compare(cursor, from) > 0 ? cursor : from;
+      // After a split, the cursor can be beyond the PG.
+      if (compareEnds(start, until) >= 0) {
+        return { message: { type: "objectList", objects: [], cursor: undefined } };
+      }
       return { message: await primary.list({ from: start, until }, pageSize) };
     });
   }

@@ -31,6 +31,7 @@ import { ControllerRequests } from "./controller-requests.ts";
 import { DiskWatchdog } from "./disk-watchdog.ts";
 import { Dispatcher } from "./dispatcher.ts";
 import { LEASE_MS, LeaseTable } from "./leases.ts";
+import { MapQueue } from "./map-queue.ts";
 import { loadMap, type MapStore } from "./map-store.ts";
 import { OsdMembership, type OsdProcessOptions } from "./membership.ts";
 import { OsdActivity } from "./osd-activity.ts";
@@ -143,6 +144,11 @@ export class Osd {
     const parts = { host, maps, peers: this.#peers, pgs: this.pgs, leases: this.#leases };
     const { activity } = this;
     dispatcher = new Dispatcher({ ...parts, activity, reservations: createReservations() });
+    const mapQueue = new MapQueue({
+      pgs: this.pgs,
+      apply: (newer, record) => this.#mapChanged(newer, record),
+      fail: host.fail,
+    });
     this.membership = new OsdMembership({
       ...options,
       bytes: space.totalBytes,
@@ -151,7 +157,7 @@ export class Osd {
       connectivity: transport,
       storedMap: map,
       pgPeers: () => this.#pgPeers(),
-      onMap: (newer, record) => this.#mapChanged(newer, record),
+      onMap: (newer, record) => mapQueue.push(newer, record),
     });
     const { controller } = this.membership;
     this.#requests = new ControllerRequests({ osd, nonce, controller, fail });

@@ -94,6 +94,16 @@ export class PgRegistry {
     return this.#changeWaiters.wait(signal);
   }
 
+  /**
+   * Stops the PGs that `map` splits. If the result is a promise, wait for it and call again.
+   * Otherwise call `advanceMap` at once.
+   */
+  prepareForMap(map: OsdMap): Promise<unknown> | undefined {
+    if (map.pools === this.#map.pools) return undefined;
+    const flushes = [...this.#pgs.values()].flatMap((pg) => pg.prepareForMap(map) ?? []);
+    return flushes.length === 0 ? undefined : Promise.all(flushes);
+  }
+
   advanceMap(map: OsdMap, record: EpochRecord | undefined): void {
     const { host, mapStore, isUpIn } = this.#options;
     const before = this.#map;
@@ -105,11 +115,11 @@ export class PgRegistry {
     const hasGap = record === undefined && before.epoch > 0;
     if (hasGap) pgWrites.push(...this.#resetAfterMapGap());
     else if (mayMovePgs(before, map)) {
-      for (const pg of this.#pgs.values()) {
+      for (const pg of [...this.#pgs.values()]) {
         const ended = pg.advanceMap(before, map);
         if (ended === undefined) continue;
         pgWrites.push(ended);
-        this.#pendingStarts.set(pg, map.epoch);
+        this.#scheduleStart(pg);
       }
     }
     pgWrites.push(...this.#create(map));
@@ -164,10 +174,14 @@ export class PgRegistry {
   }
 
   #register(local: LocalPg): Pg {
-    assert(!this.#pgs.has(local.name), "a PG must be registered only once");
-    const initialState = { mapping: pgMappingOf(this.#map, local.pg), leaseExpiresAtMs: 0 };
-    const pg = new Pg(this.#options.host, local, initialState);
-    this.#pgs.set(local.name, pg);
+    const mapping = pgMappingOf(this.#map, local.pg);
+    local.updateInfo({ pgNum: mapping?.pgNum ?? 0 });
+    return this.#add(new Pg(this.#options.host, local, { mapping, leaseExpiresAtMs: 0 }));
+  }
+
+  #add(pg: Pg): Pg {
+    assert(!this.#pgs.has(pg.local.name), "a PG must be registered only once");
+    this.#pgs.set(pg.local.name, pg);
     return pg;
   }
 
@@ -192,10 +206,17 @@ export class PgRegistry {
    * (invariant C7).
    */
   *#resetAfterMapGap(): Generator<Promise<void>> {
-    for (const pg of this.#pgs.values()) {
+    for (const pg of [...this.#pgs.values()]) {
       yield pg.resetAfterMapGap(this.#map);
-      this.#pendingStarts.set(pg, this.#map.epoch);
+      this.#scheduleStart(pg);
     }
+  }
+
+  /** Starts the PG, and any children that it has just split off, once this epoch is durable. */
+  #scheduleStart(parent: Pg): void {
+    const children = parent.takeChildren();
+    for (const child of children) this.#add(child);
+    for (const pg of [parent, ...children]) this.#pendingStarts.set(pg, this.#map.epoch);
   }
 
   /** Whether the PG's mapping is known to be unchanged since the given epoch. */

@@ -7,6 +7,7 @@
  */
 import { assert } from "../../cluster/base/assert.ts";
 import { type Epoch, epoch, type OsdId } from "../../cluster/base/ids.ts";
+import type { Write } from "../../cluster/kv/store.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import {
   isSamePgMapping,
@@ -14,6 +15,7 @@ import {
   type PgMapping,
   pgMappingOf,
 } from "../../cluster/map/pg-interval.ts";
+import { childSeedsOf } from "../../cluster/map/pool.ts";
 import { VERSION_ZERO } from "../../cluster/message/object-version.ts";
 import type { OutboundMessage } from "../../cluster/net/transport.ts";
 import type { OsdMessage } from "../message/peer-messages.ts";
@@ -55,6 +57,7 @@ export class Pg {
   replica: Replica | undefined;
   readonly #host: PgHost;
   readonly #writer: PgWriter;
+  readonly #children: Pg[] = [];
   #mapping: PgMapping | undefined;
   #interval: Interval | undefined;
   /** Until this time, an earlier primary may hold a read lease from this OSD (invariant O2). */
@@ -96,21 +99,74 @@ export class Pg {
     this.#mapping = mapping;
     this.endInterval();
     const { sameIntervalSince: since } = this.local;
-    if (since === UNKNOWN_EPOCH || since >= map.epoch) return Promise.resolve();
-    const { pastIntervals, history, pgNum } = this.local.info;
+    if (since >= map.epoch) return Promise.resolve();
+    if (since === UNKNOWN_EPOCH) return this.#saveInterval({}, old);
+    const { pastIntervals, history } = this.local.info;
     const pastInterval = old && toPastInterval(before, old, since);
     const primary = old?.acting.primary;
     if (primary !== undefined && primary !== this.#host.self) {
       this.#leaseExpiresAtMs = Math.max(this.#leaseExpiresAtMs, this.#host.grantedUntilMs(primary));
     }
-    const row = this.local.updateInfo({
+    const changes = {
       sameIntervalSince: map.epoch,
-      pgNum: (mapping ?? old)?.pgNum ?? pgNum,
       ...(pastInterval && {
         pastIntervals: addPastInterval(pastIntervals, history, pastInterval, before),
       }),
-    });
-    return this.#writer.write([row]);
+    };
+    return this.#saveInterval(changes, old);
+  }
+
+  /**
+   * If `map` splits the PG, ends its interval. Returns a promise if the PG cannot split yet because
+   * it has queued transactions. Call again once that promise resolves.
+   */
+  prepareForMap(map: OsdMap): Promise<void> | undefined {
+    if (!this.#splitsAt(map.pools.get(this.local.pg.pool)?.pgNum, this.#mapping)) return undefined;
+    this.endInterval();
+    return this.#writer.hasQueued ? this.#writer.flush() : undefined;
+  }
+
+  /** The pg_num that defines the PG's stored range, given the mapping that it had until now. */
+  #storedPgNum(old: PgMapping | undefined): number {
+    return this.local.info.pgNum || (old?.pgNum ?? 0);
+  }
+
+  #splitsAt(pgNum: number | undefined, old: PgMapping | undefined): pgNum is number {
+    const stored = this.#storedPgNum(old);
+    if (pgNum === undefined || stored === 0 || pgNum <= stored) return false;
+    return childSeedsOf(this.local.pg.seed, stored, pgNum).length > 0;
+  }
+
+  /**
+   * Persists the end of an interval. If the new mapping splits the PG, the same transaction creates
+   * the children, which therefore inherit that interval (invariant O9).
+   */
+  #saveInterval(
+    changes: Parameters<LocalPg["updateInfo"]>[0],
+    old: PgMapping | undefined,
+    rows: readonly Write[] = [],
+  ): Promise<void> {
+    const info = this.local.updateInfo({ ...changes, pgNum: this.#storedPgNum(old) });
+    const pgNum = this.#mapping?.pgNum;
+    if (!this.#splitsAt(pgNum, old)) return this.#writer.write([...rows, info]);
+    assert(!this.#writer.hasQueued, "a PG must not split while it has queued transactions");
+    const split = this.local.split(pgNum, this.#host.clock.nowMs());
+    const durable = this.#writer.write([...rows, ...split.rows]);
+    for (const local of split.children) {
+      const mapping = pgMappingOf(this.#host.map, local.pg);
+      const child = new Pg(this.#host, local, {
+        mapping,
+        leaseExpiresAtMs: this.#leaseExpiresAtMs,
+      });
+      child.#writer.orderAfter(durable);
+      this.#children.push(child);
+    }
+    return durable;
+  }
+
+  /** Returns the PGs that have split off since the last call. The caller must register them. */
+  takeChildren(): Pg[] {
+    return this.#children.splice(0);
   }
 
   /**
@@ -152,16 +208,10 @@ export class Pg {
    */
   resetAfterMapGap(map: OsdMap): Promise<void> {
     this.endInterval();
-    const mapping = pgMappingOf(map, this.local.pg);
-    const pgNum = (mapping ?? this.#mapping)?.pgNum ?? this.local.info.pgNum;
-    this.#mapping = mapping;
+    const old = this.#mapping;
+    this.#mapping = pgMappingOf(map, this.local.pg);
     const rows = this.local.reset(EMPTY_STATE);
-    const unknown = this.local.updateInfo({
-      sameIntervalSince: UNKNOWN_EPOCH,
-      pastIntervals: [],
-      pgNum,
-    });
-    return this.#writer.write([...rows, unknown]);
+    return this.#saveInterval({ sameIntervalSince: UNKNOWN_EPOCH, pastIntervals: [] }, old, rows);
   }
 
   /** Persists a newly created PG. */
@@ -334,6 +384,7 @@ const UNMAPPED: Omit<PgMapping, "pgNum"> = {
   acting: { osds: [], primary: undefined },
   size: 0,
   minSize: 0,
+  hashBits: 0,
   upFrom: [],
 };
 

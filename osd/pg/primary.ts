@@ -30,6 +30,7 @@ import {
   type PeeringResult,
   runPeering,
 } from "./peering/peering.ts";
+import { recountPg } from "./recount.ts";
 import { Backfill, hasBackfillSpace } from "./recovery/backfill.ts";
 import { type ActiveContext, Recovery } from "./recovery/recovery.ts";
 import { markUnfoundLost } from "./recovery/unfound.ts";
@@ -351,6 +352,7 @@ export class Primary {
   async #runRecoveryLoop(services: ActiveServices): Promise<void> {
     for (;;) {
       if (await this.#recoverOnce(services)) await this.#finishRecovery(services);
+      if (this.#context.local.info.counts.isEstimate) await recountPg(services);
       if (this.isClean) await services.scrubScheduler.runDue();
       await this.#waitForMap();
     }

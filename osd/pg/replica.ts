@@ -88,18 +88,19 @@ export class Replica {
       this.#interval.throwIfEnded();
       if (log === undefined) throw new IntervalEnded("the primary is down");
       await mergeFetchedLog(context, log);
+      this.#interval.throwIfEnded();
     }
     assert(
       isSameVersion(local.log.head, info.lastUpdate),
       "an activated replica's log head must equal the primary's",
     );
-    const { history, pastIntervals } = info;
+    const { history, pastIntervals, counts } = info;
     const { since, hasMinSize } = this.#interval;
     const lastIntervalStarted = hasMinSize ? since : local.info.lastIntervalStarted;
     const merged = mergeHistory(local.info.history, history);
     // A replica that needs no backfill is complete, even if the PG is only now being created on it.
     const complete = backfillFrom === undefined ? { lastBackfill: undefined } : {};
-    const changes = { ...complete, lastIntervalStarted, history: merged, pastIntervals };
+    const changes = { ...complete, lastIntervalStarted, history: merged, pastIntervals, counts };
     await this.#writer.write([local.updateInfo(changes)]);
     this.#interval.throwIfEnded();
     this.#durableNumber = local.log.head.number;
@@ -153,6 +154,8 @@ export class Replica {
             payload,
           }));
           const onCorruptData = (): void => {
+            // The PG may have split by now. The next read or scrub finds the corruption again.
+            if (!local.owns(entry)) return;
             this.#writer.write(this.#markCorrupt(entry)).catch(() => {}); // PgWriter has reported the failure.
           };
           return { changes, rows, onCorrupt: onCorruptData };

@@ -315,8 +315,8 @@ export class KvObjectStore implements ObjectStore {
     for await (const [rowKey, row] of this.#meta.iterateLenient({ ...range, limit })) {
       const position = positionOfKey(rowKey);
       const key = { pool, ...decodePosition(position) };
-      const { version, size, omap } = row === undefined ? CORRUPT_LISTING : decodeHead(row);
-      listed.push({ key, position, version, size, hasOmap: omap !== NO_OMAP });
+      const { version, size, omapBytes, omap } = row ? decodeHead(row) : CORRUPT_LISTING;
+      listed.push({ key, position, version, size, omapBytes, hasOmap: omap !== NO_OMAP });
     }
     return listed;
   }
@@ -480,7 +480,7 @@ function asCorruption(error: unknown): unknown {
 }
 
 /** Listing of an object with a corrupt head. Version zero makes every replica look newer. */
-const CORRUPT_LISTING = { version: VERSION_ZERO, size: 0, omap: NO_OMAP };
+const CORRUPT_LISTING = { version: VERSION_ZERO, size: 0, omapBytes: 0, omap: NO_OMAP };
 
 function asStored(object: OpenObject): StoredObject {
   assert(object instanceof StoredObject, "object was not opened by this store");

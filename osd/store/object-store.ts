@@ -79,6 +79,7 @@ export interface ListedObject {
   readonly version: ObjectVersion;
   /** Size of the data. It does not include the omap. */
   readonly size: number;
+  readonly omapBytes: number;
   readonly hasOmap: boolean;
 }
 

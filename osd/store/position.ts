@@ -7,6 +7,7 @@
  */
 import { compareBytes, concatBytes, decodeUtf8Lossy, utf8 } from "../../cluster/base/bytes.ts";
 import type { PgId } from "../../cluster/map/pg-id.ts";
+import { HASH_COUNT, hashRangeOf, reverseBits } from "../../cluster/map/pool.ts";
 import type { ObjectKey, Position } from "./object-store.ts";
 
 const HASH_SIZE = 4;
@@ -45,26 +46,8 @@ export function isWithin(position: Position, { from, until }: PositionRange): bo
 
 /** Returns the range of positions whose hash maps to the PG under Ceph's stable modulo. */
 export function positionsOfPg({ seed }: Pick<PgId, "seed">, pgNum: number): PositionRange {
-  // If pgNum is not a power of two, the PGs that have not been split yet use one hash bit fewer.
-  const bits = pgNum <= 1 ? 0 : 32 - Math.clz32(pgNum - 1);
-  const child = seed + 2 ** (bits - 1);
-  const isUnsplit = bits > 0 && seed < 2 ** (bits - 1) && child >= pgNum;
-  const ownBits = isUnsplit ? bits - 1 : bits;
-  const first = reverseBits(seed);
-  const next = first + 2 ** (32 - ownBits);
-  return {
-    from: hashBytes(first),
-    until: next >= 2 ** 32 ? undefined : hashBytes(next),
-  };
-}
-
-export function reverseBits(value: number): number {
-  let bits = value;
-  bits = ((bits >>> 1) & 0x5555_5555) | ((bits & 0x5555_5555) << 1);
-  bits = ((bits >>> 2) & 0x3333_3333) | ((bits & 0x3333_3333) << 2);
-  bits = ((bits >>> 4) & 0x0f0f_0f0f) | ((bits & 0x0f0f_0f0f) << 4);
-  bits = ((bits >>> 8) & 0x00ff_00ff) | ((bits & 0x00ff_00ff) << 8);
-  return ((bits >>> 16) | (bits << 16)) >>> 0;
+  const { start, end } = hashRangeOf(seed, pgNum);
+  return { from: hashBytes(start), until: end === HASH_COUNT ? undefined : hashBytes(end) };
 }
 
 function hashBytes(reversed: number): Uint8Array {

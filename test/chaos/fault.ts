@@ -42,6 +42,8 @@ export type Fault =
    * each OSD.
    */
   | { readonly type: "restartAll" }
+  /** Raises the pg_num of every pool. The PGs split and move during the following faults. */
+  | { readonly type: "splitPgs" }
   | { readonly type: "addOsd" }
   | { readonly type: "removeOsd"; readonly osd: number }
   /** Disconnects a host from the network. Its daemons keep running. */
@@ -59,6 +61,7 @@ const FIXED_KINDS = {
   fillDisk: "full disk",
   corruptStore: "corrupted copies",
   restartAll: "rolling restart",
+  splitPgs: "split PGs",
   addOsd: "add an OSD",
   removeOsd: "remove an OSD",
   cutOff: "cut off a host",
@@ -83,6 +86,7 @@ export function describeFault(fault: Fault): string {
       return `kill -9 ${fault.daemon}`;
     case "killAll":
     case "restartAll":
+    case "splitPgs":
     case "addOsd":
       return kindOfFault(fault);
     case "stop":

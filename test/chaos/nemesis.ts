@@ -1,5 +1,6 @@
 /** Injects a fault and removes it when its duration ends. The cluster must recover by itself. */
 import { setTimeout as delay } from "node:timers/promises";
+import { listPools } from "../../admin/view/pools.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { corruptTable } from "../osd/process/corrupt-table.ts";
 import type { NetHost } from "../support/cluster/net-hosts.ts";
@@ -7,6 +8,9 @@ import { blobStoreOf, type ChaosCluster } from "./cluster.ts";
 import { CONTROLLER, type Fault, firewallRules } from "./fault.ts";
 
 const POLL_MS = 50;
+const PGS_PER_SPLIT = 12;
+/** Keeps two pools on four OSDs below the limit of PGs per OSD. */
+const MAX_PG_NUM = 96;
 
 /** Resolves with a note for the report, such as the daemon that was hit. */
 export async function inject(cluster: ChaosCluster, fault: Fault): Promise<string | undefined> {
@@ -32,6 +36,8 @@ export async function inject(cluster: ChaosCluster, fault: Fault): Promise<strin
       return await corruptStore(cluster, fault.osd);
     case "restartAll":
       return await restartAll(cluster);
+    case "splitPgs":
+      return await splitPgs(cluster);
     case "addOsd":
       return `osd.${await cluster.addOsd()}`;
     case "removeOsd":
@@ -59,6 +65,16 @@ export async function inject(cluster: ChaosCluster, fault: Fault): Promise<strin
       return undefined;
     }
   }
+}
+
+async function splitPgs(cluster: ChaosCluster): Promise<string> {
+  const notes: string[] = [];
+  for (const { name, pgNumTarget } of listPools(await cluster.map())) {
+    const pgNum = Math.max(pgNumTarget, Math.min(pgNumTarget + PGS_PER_SPLIT, MAX_PG_NUM));
+    await cluster.sendCommand({ type: "poolScale", name, pgNum });
+    notes.push(`${name} to ${pgNum} PGs`);
+  }
+  return notes.join(", ");
 }
 
 function hostAt({ net }: ChaosCluster, index: number): NetHost {

@@ -13,7 +13,7 @@ const TOPOLOGY: Topology = {
   hasNetworks: true,
 };
 /** Faults per round. */
-const KINDS = 22;
+const KINDS = 23;
 
 function stepsOf(seed: number, topology = TOPOLOGY, count = KINDS, selection: string[] = []) {
   const schedule = new Schedule(seed, selection);
@@ -28,6 +28,13 @@ test("the schedule is determined by the seed", () => {
 test("every kind of fault occurs once per round", () => {
   const kinds = stepsOf(7).map(({ fault }) => kindOfFault(fault));
   expect(new Set(kinds).size).toBe(KINDS - 1); // The topology never grows here, so "add an OSD" is drawn twice.
+});
+
+test("each round starts with a split, which the next fault overlaps", () => {
+  for (const seed of [1, 2, 3, 4]) {
+    const [first, second] = stepsOf(seed);
+    expect([first?.fault.type, second?.isAlone]).toEqual(["splitPgs", false]);
+  }
 });
 
 test("removes an OSD only if there are more than the minimum", () => {

@@ -130,6 +130,7 @@ export class Schedule {
   readonly #prng: Prng;
   readonly #selection: readonly string[];
   #remaining: Draw[] = [];
+  #previous: Fault | undefined;
 
   /**
    * `selection` keeps only the fault kinds that contain one of its strings. "gray" selects gray
@@ -167,13 +168,17 @@ export class Schedule {
         ...(hasDisks ? DISK_FAULTS : []),
         ...(hasNetworks ? NETWORK_FAULTS : []),
       ];
-      this.#remaining = randomShuffle(this.#prng, all);
+      // The last element is drawn first, so that even the shortest run has a split.
+      this.#remaining = [...randomShuffle(this.#prng, all), () => ({ type: "splitPgs" })];
     }
     const draw = assertDefined(this.#remaining.pop(), "the next fault");
+    const fault = draw(this.#prng, topology);
+    const followsSplit = this.#previous?.type === "splitPgs";
+    this.#previous = fault;
     return {
-      fault: draw(this.#prng, topology),
+      fault,
       pauseMs: randomBetween(this.#prng, PAUSE_MS.min, PAUSE_MS.max),
-      isAlone: randomChance(this.#prng, NON_OVERLAPPING_SHARE),
+      isAlone: !followsSplit && randomChance(this.#prng, NON_OVERLAPPING_SHARE),
     };
   }
 }

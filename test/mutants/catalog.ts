@@ -16,6 +16,7 @@ import { RECLAIM_MUTANTS } from "./catalog/reclaim.ts";
 import { RECOVERY_MUTANTS } from "./catalog/recovery.ts";
 import { REPLICATION_MUTANTS } from "./catalog/replication.ts";
 import { SEGMENT_MUTANTS } from "./catalog/segments.ts";
+import { SPLITTING_MUTANTS } from "./catalog/splitting.ts";
 import { ZOOKEEPER_MUTANTS } from "./catalog/zookeeper.ts";
 import type { Mutant } from "./mutant.ts";
 
@@ -32,6 +33,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...MEMBERSHIP_MUTANTS,
   ...OPERATOR_MUTANTS,
   ...PEERING_MUTANTS,
+  ...SPLITTING_MUTANTS,
   ...REACHABILITY_MUTANTS,
   ...RECLAIM_MUTANTS,
   ...RECOVERY_MUTANTS,

@@ -37,6 +37,7 @@ const SCENARIOS: readonly Scenario[] = [
   monitors({ reconfigures: true }),
   controllers(),
   cluster(),
+  cluster({ hasSplits: true }),
   grayFailure(),
   gateway(),
   gatewayInMemory(),

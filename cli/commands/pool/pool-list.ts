@@ -46,13 +46,13 @@ export function formatPools(pools: readonly PoolEntry[], options: TableOptions =
 }
 
 function formatRow(pool: PoolEntry): Cell[] {
-  const { size, minSize, pgNum, rule, application } = pool;
+  const { size, minSize, pgNum, pgNumTarget, rule, application } = pool;
   return [
     String(pool.pool),
     pool.name,
     String(size),
     String(minSize),
-    String(pgNum),
+    pgNum < pgNumTarget ? `${pgNum}->${pgNumTarget}` : String(pgNum),
     rule ?? { text: "no match", style: "bad" },
     application === "" ? "-" : application,
     formatFlags(pool),
@@ -60,10 +60,13 @@ function formatRow(pool: PoolEntry): Cell[] {
   ];
 }
 
-function formatFlags({ nodelete, isQuotaFull, type }: PoolEntry): string {
+function formatFlags(pool: PoolEntry): string {
+  const { nodelete, isQuotaFull, type, autoscale, pgpNum, pgNumTarget } = pool;
   const flags = [
     ...(type === "erasure" ? ["erasure"] : []),
     ...(nodelete ? ["nodelete"] : []),
+    ...(autoscale ? [] : ["noautoscale"]),
+    ...(pgpNum < pgNumTarget ? ["splitting"] : []),
     ...(isQuotaFull ? ["full"] : []),
   ];
   return flags.length === 0 ? "-" : flags.join(",");

@@ -19,19 +19,17 @@ import { print, terminalOptions } from "../../output/output.ts";
 import { formatFields } from "../../output/table.ts";
 import { formatPoolDf, formatPools, requirePool } from "./pool-list.ts";
 
-type PoolSet = CommandOf<"poolSet">;
-export type PoolChange = Partial<Omit<PoolSet, "type" | "name" | "confirm">>;
+type Fields<Name extends "poolSet" | "poolScale"> = Omit<
+  CommandOf<Name>,
+  "type" | "name" | "confirm"
+>;
 
 interface PoolSetting {
   readonly description: string;
-  readonly isFixed?: true;
-  parse(text: string): PoolChange;
+  /** Undefined for a read-only setting. */
+  parse?(text: string): Fields<"poolSet"> | { readonly scaling: Fields<"poolScale"> };
   read(pool: PoolEntry): string | number | boolean | undefined;
 }
-
-const rejectChange = (): never => {
-  throw new CommandError(EXIT_CODE.usage, "pg_num cannot be changed after the pool is created");
-};
 
 /** The settings of `kelp pool get` and `set`, under their Ceph names. */
 export const POOL_SETTINGS: Readonly<Record<string, PoolSetting>> = {
@@ -71,14 +69,26 @@ export const POOL_SETTINGS: Readonly<Record<string, PoolSetting>> = {
     read: ({ quotaObjects }) => quotaObjects,
   },
   pg_num: {
-    description: "number of PGs",
-    isFixed: true,
-    parse: rejectChange,
+    description: "number of PGs; can only be increased",
+    parse: (text) => ({ scaling: { pgNum: parseCount(text) } }),
     read: ({ pgNum }) => pgNum,
+  },
+  pg_num_target: {
+    description: "number of PGs once splitting has finished",
+    read: ({ pgNumTarget }) => pgNumTarget,
+  },
+  pgp_num: {
+    description: "number of PGs that have their own placement",
+    read: ({ pgpNum }) => pgpNum,
+  },
+  pg_autoscale_mode: {
+    description: "on to let the autoscaler increase pg_num, or off",
+    parse: (text) => ({ scaling: { autoscale: parseBoolean(text) } }),
+    read: ({ autoscale }) => (autoscale ? "on" : "off"),
   },
 };
 
-export const SETTABLE = Object.keys(POOL_SETTINGS).filter((name) => !POOL_SETTINGS[name]?.isFixed);
+export const SETTABLE = Object.keys(POOL_SETTINGS).filter((name) => POOL_SETTINGS[name]?.parse);
 
 /** Alternative spellings, matching the field names in the cluster map. */
 const ALIASES: Readonly<Record<string, string>> = { rule: "crush_rule", minsize: "min_size" };
@@ -174,7 +184,7 @@ function registerCreate(pool: Command): void {
     .argument("<name>", "pool name: letters, digits, -, _ and .")
     .argument(
       "[pg-num]",
-      "number of PGs, ideally a power of two; cannot be changed later (default: 32)",
+      "initial number of PGs, ideally a power of two (default: 32)",
       parsePositive,
     )
     .option(
@@ -221,7 +231,13 @@ function registerSettings(pool: Command): void {
     .addHelpText("after", formatSettingsHelp)
     .action(
       (name: string, setting: string, text: string, flags: ControllerFlags & ConfirmFlags) => {
-        const change = requirePoolSetting(setting).parse(text);
+        const change = requirePoolSetting(setting).parse?.(text);
+        if (change === undefined) {
+          throw new CommandError(EXIT_CODE.usage, `${setting} is read-only; it follows pg_num`);
+        }
+        if ("scaling" in change) {
+          return runControllerCommand(flags, { type: "poolScale", ...change.scaling, name });
+        }
         const confirm = flags.yesIReallyMeanIt === true;
         return runControllerCommand(flags, { type: "poolSet", ...change, name, confirm });
       },

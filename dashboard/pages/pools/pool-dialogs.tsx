@@ -107,7 +107,7 @@ export function CreatePoolDialog({ rules, onClose }: Omit<PoolDialogProps, "pool
         <Field label="Name">
           <input autocapitalize="off" spellcheck={false} {...nameInput} />
         </Field>
-        <Field label="Placement groups" hint="A power of two. Cannot be changed.">
+        <Field label="Placement groups" hint="A power of two. Grows with the data.">
           <input type="number" min={1} placeholder="Default" {...pgNum} />
         </Field>
       </div>
@@ -142,6 +142,33 @@ export function EditPoolDialog({ pool, rules, onClose }: PoolDialogProps) {
       {fields}
       {quotaFields}
       <Checkbox label="Protect from deletion" checked={nodelete} onChange={setNodelete} />
+    </CommandDialog>
+  );
+}
+
+export function ScalePoolDialog({ pool, onClose }: PoolDialogProps) {
+  const input = useInput(String(pool.pgNumTarget));
+  const [autoscale, setAutoscale] = useState(pool.autoscale);
+  const changes = {
+    pgNum: ifChanged(toNumber(input), pool.pgNumTarget),
+    autoscale: ifChanged(autoscale, pool.autoscale),
+  };
+  const isReady = Object.values(changes).some((each) => each !== undefined);
+  return (
+    <CommandDialog
+      title={`Placement groups of ${pool.name}`}
+      submitLabel="Save"
+      command={isReady ? { type: "poolScale", name: pool.name, ...changes } : undefined}
+      onClose={onClose}
+    >
+      <Field label="Placement groups" hint="A power of two. PGs can be split but not merged.">
+        <input type="number" min={pool.pgNum} {...input} />
+      </Field>
+      <Checkbox
+        label="Split automatically as the pool grows"
+        checked={autoscale}
+        onChange={setAutoscale}
+      />
     </CommandDialog>
   );
 }

@@ -1,5 +1,5 @@
 /** The pools, with their usage and settings. */
-import { Database, Pencil, Plus, TextCursorInput, Trash2 } from "lucide";
+import { Database, Pencil, Plus, Split, TextCursorInput, Trash2 } from "lucide";
 import type { ComponentType } from "preact";
 import type { PoolsView } from "../../../admin/view/schemas.ts";
 import {
@@ -25,6 +25,7 @@ import {
   type PoolDialogProps,
   quotaOf,
   RenamePoolDialog,
+  ScalePoolDialog,
 } from "./pool-dialogs.tsx";
 import "./pools.css";
 
@@ -114,6 +115,9 @@ function PoolName({ pool }: { pool: Pool }) {
         <small>ID {pool.pool}</small>
         {application && <Badge>{application}</Badge>}
         {nodelete && <Badge tone="moving">Protected</Badge>}
+        {pool.pgpNum < pool.pgNumTarget && (
+          <Badge tone="moving">Splitting to {formatCount(pool.pgNumTarget)} PGs</Badge>
+        )}
         {size === 1 && <Badge tone="warning">No redundancy</Badge>}
         {(usage?.degraded ?? 0) > 0 && <Badge tone="warning">Degraded</Badge>}
         {isQuotaFull && <Badge tone="bad">Quota reached</Badge>}
@@ -150,6 +154,7 @@ function PoolMenu(props: Omit<PoolDialogProps, "onClose">) {
     openDialog((close) => <Dialog {...props} onClose={close} />);
   const items = [
     { label: "Edit", icon: Pencil, onSelect: opener(EditPoolDialog) },
+    { label: "Placement groups", icon: Split, onSelect: opener(ScalePoolDialog) },
     { label: "Rename", icon: TextCursorInput, onSelect: opener(RenamePoolDialog) },
     { label: "Delete", icon: Trash2, isDangerous: true, onSelect: opener(DeletePoolDialog) },
   ];

@@ -47,6 +47,7 @@ import {
 } from "./pg.ts";
 import { poolCreate, poolDelete, poolRename, poolSet } from "./pool.ts";
 import { findPoolHazards } from "./pool-hazards.ts";
+import { poolScale } from "./pool-scale.ts";
 import { undoEpoch } from "./undo-epoch.ts";
 
 /**
@@ -84,6 +85,7 @@ const HANDLERS: { readonly [Name in CommandName]: Handler<Name> } = {
   poolDelete,
   poolRename,
   poolSet,
+  poolScale,
   crushAddBucket,
   crushAdd,
   crushMove,

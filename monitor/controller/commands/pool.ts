@@ -10,8 +10,13 @@ import { plural } from "../../../cluster/base/plural.ts";
 import { nextEpoch } from "../../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { type PlacementPool, ruleIdOf } from "../../../cluster/map/pool.ts";
-import { type PoolInfo, type PoolSettings, placementPool } from "../../../cluster/map/pool-info.ts";
-import { MAX_POOL_SIZE } from "../../../cluster/map/validate.ts";
+import {
+  type PoolInfo,
+  type PoolSettings,
+  placementPool,
+  scalingOf,
+} from "../../../cluster/map/pool-info.ts";
+import { MAX_PG_COUNT, MAX_POOL_SIZE } from "../../../cluster/map/validate.ts";
 import type { CommandOf } from "../../../cluster/message/command.ts";
 import { findIdByName } from "../../../crush/map/map-draft.ts";
 import { type CrushMap, RULE_TYPE } from "../../../crush/map/types.ts";
@@ -114,7 +119,7 @@ export function poolCreate(
     checkPoolName(pending, name) ??
     checkApplication(application) ??
     checkSize(size, confirm) ??
-    checkPgNum(pending, pgNum, size, config.pgsPerOsdMax);
+    checkPgNum(pending, { pgNum, addedCount: pgNum, size }, config.pgsPerOsdMax);
   if (error !== undefined) return error;
   const id = poolId(pending.poolIdMax + 1);
   const created = nextEpoch(pending);
@@ -164,32 +169,39 @@ function checkSize(size: number, confirm: boolean): Rejection | undefined {
   return rejectUnconfirmed("with size 1, any disk failure loses data");
 }
 
-/** Average number of PG replicas per OSD that is marked in, including `extra` planned replicas. */
+/**
+ * Average number of PG replicas per OSD that is marked in, including those of pending splits and
+ * `extra` planned replicas.
+ */
 export function pgsPerOsd(map: OsdMap, extra = 0): number {
   let replicas = extra;
-  for (const [id, { pgNum }] of map.pools)
-    replicas += pgNum * (map.poolSettings.get(id)?.size ?? 0);
+  for (const [id, { size }] of map.poolSettings) replicas += scalingOf(map, id).pgNumTarget * size;
   const inCount = [...map.reweights.values()].filter(({ weight }) => weight > 0).length;
   return replicas / Math.max(inCount, MIN_OSD_COUNT);
 }
 
-function checkPgNum(
+/** Checks a pool's new pg_num, which adds `addedCount` PGs to the cluster. */
+export function checkPgNum(
   pending: OsdMap,
-  pgNum: number,
-  size: number,
+  { pgNum, addedCount, size }: Readonly<Record<"pgNum" | "addedCount" | "size", number>>,
   pgsPerOsdMax: number,
 ): Rejection | undefined {
   if (pgNum < 1 || pgNum > MAX_PG_NUM) {
     return rejected("INVALID", `pg_num must be between 1 and ${MAX_PG_NUM}, got ${pgNum}`);
   }
-  const perOsd = pgsPerOsd(pending, pgNum * size);
+  let total = addedCount;
+  for (const id of pending.pools.keys()) total += scalingOf(pending, id).pgNumTarget;
+  if (total > MAX_PG_COUNT) {
+    return rejected("INVALID", `total PG count ${total} exceeds the maximum of ${MAX_PG_COUNT}`);
+  }
+  const perOsd = pgsPerOsd(pending, addedCount * size);
   if (perOsd <= pgsPerOsdMax) return undefined;
   const problem = `pg_num ${pgNum} with size ${size} would mean ${Math.ceil(perOsd)} PGs per OSD`;
   return rejected("INVALID", `${problem} (max ${pgsPerOsdMax}); lower pg_num or add OSDs`);
 }
 
 /** Returns a hint if pg_num is not a power of two, which makes PGs unequal in size. */
-function formatPgNumHint(pgNum: number): string {
+export function formatPgNumHint(pgNum: number): string {
   const power = 2 ** Math.round(Math.log2(pgNum));
   return power === pgNum ? "" : `a power of two such as ${power} gives evenly sized PGs`;
 }
@@ -344,6 +356,7 @@ function withoutPool(map: OsdMap, id: PoolId): OsdMap {
     ...map,
     pools: withoutKey(map.pools, id),
     poolSettings: withoutKey(map.poolSettings, id),
+    poolScaling: withoutKey(map.poolScaling, id),
     pgUpmap: withoutKey(map.pgUpmap, id),
     pgUpmapItems: withoutKey(map.pgUpmapItems, id),
     pgTemp: withoutKey(map.pgTemp, id),

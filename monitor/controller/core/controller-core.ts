@@ -178,6 +178,7 @@ function onElected(
     isTrimming: false,
     isBalancing: false,
     lastBalanceAtMs: nowMs,
+    lastPgMove: undefined,
     nextPeriodicAtMs: nowMs,
     nextTrimAtMs: nowMs,
     isWakeScheduled: false,

@@ -1,7 +1,7 @@
 /** The events, effects and state of the controller's state machine (controller-core.ts). */
 
 import type { UpmapChanges } from "../../../cluster/balancer/upmap-changes.ts";
-import type { Epoch, OsdId, PeerName } from "../../../cluster/base/ids.ts";
+import type { Epoch, OsdId, PeerName, PoolId } from "../../../cluster/base/ids.ts";
 import type { EpochRecord, UndoRecord } from "../../../cluster/map/epoch-record.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { UndoRows } from "../../../cluster/map/undo.ts";
@@ -29,6 +29,8 @@ export interface ControllerSettings extends MembershipOptions, CommandSettings {
   readonly balancer: "on" | "off";
   readonly balancerInterval: number;
   readonly maxMisplacedRatio: number;
+  readonly autoscaler: "on" | "off";
+  readonly autoscalerPgSizeMin: number;
   readonly epochsKept: number;
 }
 
@@ -107,6 +109,12 @@ export type CoordinatorEffect =
       readonly wallMs: number;
     };
 
+export interface BalanceRequest {
+  readonly maxMisplacedRatio: number;
+  /** The pools in the order in which they may use the budget for moves. */
+  readonly pools: readonly PoolId[];
+}
+
 export type ControllerEffect =
   | CoordinatorEffect
   | { readonly type: "respond"; readonly callId: number; readonly message: ControllerMessage }
@@ -118,7 +126,7 @@ export type ControllerEffect =
       readonly nonce: number;
       readonly epoch: Epoch;
     }
-  | { readonly type: "balance"; readonly map: OsdMap; readonly maxMisplacedRatio: number }
+  | ({ readonly type: "balance"; readonly map: OsdMap } & BalanceRequest)
   | { readonly type: "wake"; readonly afterMs: number };
 
 export interface PendingBoot {
@@ -134,6 +142,13 @@ export interface PendingBoot {
 export interface PendingPreview {
   readonly callId: number;
   readonly slices: Generator<void, Impact | Rejection>;
+}
+
+/** The PGs that the latest pgp_num step remapped. Statistics from before `epoch` miss that move. */
+interface PgMove {
+  readonly pool: PoolId;
+  readonly seeds: readonly number[];
+  readonly epoch: Epoch;
 }
 
 /** State that exists only while this controller is the leader. */
@@ -163,6 +178,7 @@ export interface LeaderState {
   isBalancing: boolean;
   /** When the balancer interval last elapsed. Initially the time of the election. */
   lastBalanceAtMs: number;
+  lastPgMove: PgMove | undefined;
   /** When the once-a-second tasks (health, quotas, balancing, trimming) run next. */
   nextPeriodicAtMs: number;
   nextTrimAtMs: number;

@@ -1,4 +1,4 @@
-/** Periodic work: marking OSDs down and out, probes, health, quotas, balancing and trimming. */
+/** Periodic work: marking OSDs down and out, probes, health, quotas, splitting, balancing and trimming. */
 
 import type { PoolId } from "../../../cluster/base/ids.ts";
 import { epoch } from "../../../cluster/base/ids.ts";
@@ -9,6 +9,7 @@ import { edit } from "../edit/edit.ts";
 import { decideDownsAndOuts, recordStall, startProbes } from "../membership/membership.ts";
 import {
   findMinRequiredEpoch,
+  listPoolsBySize,
   type PgSummary,
   summarizePgs,
   tickPgStats,
@@ -18,6 +19,7 @@ import { tickProgress } from "../stats/progress.ts";
 import type { ControllerState, LeaderState } from "./controller-state.ts";
 import { updateHealth } from "./health-updates.ts";
 import { hasCapacity, propose } from "./pending-map.ts";
+import { isScaling, scalePools } from "./pg-scaling.ts";
 import { pendingViewOf, proposeEdit } from "./propose-edit.ts";
 
 const PERIODIC_INTERVAL_MS = 1_000;
@@ -71,6 +73,7 @@ function runPeriodicTasks(state: ControllerState, leader: LeaderState, nowMs: nu
     proposeEdit(state, leader, makeEdit, { author: state.name }, nowMs);
   }
   updateHealth(state, leader, summary, nowMs);
+  scalePools(state, leader, summary, nowMs);
   maybeBalance(state, leader, summary, nowMs);
   maybeTrim(state, leader, nowMs);
 }
@@ -87,7 +90,10 @@ function withQuotaFull(
   return { ...pending, pools };
 }
 
-/** Skips balancing while objects are degraded or too many are misplaced. */
+/**
+ * Skips balancing while objects are degraded, too many are misplaced, or a split has yet to move
+ * PGs. The pools with the most data go first.
+ */
 function maybeBalance(
   { settings, out }: ControllerState,
   leader: LeaderState,
@@ -101,9 +107,10 @@ function maybeBalance(
   const { misplaced, degraded } = summary.sums;
   const isBusy = summary.copies > 0 && misplaced / summary.copies >= settings.maxMisplacedRatio;
   if (published.flags.has("norebalance") || isBusy || degraded > 0) return;
-  if (summary.pgCount === 0 || published.osds.size === 0) return;
+  if (summary.pgCount === 0 || published.osds.size === 0 || isScaling(published)) return;
   leader.isBalancing = true;
-  out.push({ type: "balance", map: published, maxMisplacedRatio: settings.maxMisplacedRatio });
+  const { maxMisplacedRatio } = settings;
+  out.push({ type: "balance", map: published, maxMisplacedRatio, pools: listPoolsBySize(summary) });
 }
 
 /** Keeps every epoch that a PG may need (invariant C7), and the last `epochsKept` epochs. */

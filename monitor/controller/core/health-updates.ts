@@ -95,7 +95,7 @@ function buildHealthInput(
     // mistake the OSD states of the older, published map for reboots.
     membership: membershipHealth(leader.membership, baseMapOf(leader.pipeline), nowMs),
     monitors,
-    pgNumRecommendations: recommendPgNum(leader.osds, map, pgs),
+    pgNumRecommendations: recommendPgNum(map, pgs, settings),
     jobAlerts: leader.jobAlerts,
     epochsKept: map.epoch - leader.oldestEpoch,
     minRequiredEpoch: findMinRequiredEpoch(leader.pgs, map),

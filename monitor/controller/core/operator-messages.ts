@@ -225,7 +225,7 @@ function handleQuery(
       return { type: "osdDf", df: computeOsdDf(osds, map, computeOsdLoads(pgs, map), nowMs) };
     case "queryPoolDf": {
       const summary = summarizePgs(pgs, map);
-      const recommendations = [...recommendPgNum(osds, map, summary)].map(
+      const recommendations = [...recommendPgNum(map, summary, state.settings)].map(
         ([id, { target: pgNum, exceedsThreshold: isFarOff }]) => [id, { pgNum, isFarOff }] as const,
       );
       return { type: "poolDf", rows: computePoolDf(osds, map, summary, new Map(recommendations)) };

@@ -10,12 +10,14 @@ import { epoch, type OsdId, osdId } from "../../../cluster/base/ids.ts";
 import { nextEpoch } from "../../../cluster/map/incremental.ts";
 import { emptiestHost, listEmptyHosts } from "../../../cluster/map/osd-hosts.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
+import { scalingOf } from "../../../cluster/map/pool-info.ts";
 import type { Impact } from "../../../cluster/message/command.ts";
 import type { ControllerMessageOf } from "../../../cluster/message/controller.ts";
 import { applyCommand } from "../commands/apply-command.ts";
 import type { CommandContext } from "../commands/command-context.ts";
 import { isRejection } from "../commands/format.ts";
 import { type Edit, type Rejection, rejected } from "../edit/edit.ts";
+import { movePgs, splitPgs } from "../edit/pg-split.ts";
 import { previewFirstBoot } from "../membership/boot.ts";
 import { type MapChange, predictImpact } from "../stats/impact.ts";
 import type { ControllerState, LeaderState } from "./controller-state.ts";
@@ -78,13 +80,26 @@ function* computePreview(
   if (addition !== undefined && isRejection(addition)) return addition;
   if (addition !== undefined) edits.push(addition);
   const stages = (isStaged === true ? edits : edits.slice(-1)).map(({ map }) => map);
-  const change: MapChange = { before, stages, added: addition };
+  const change = withSplits({ before, stages, added: addition });
   const { isRemapped, ...prediction } = yield* predictImpact(change, leader);
   return {
     ...prediction,
     text: edits.map(({ description }) => description).join("; "),
     mayRebalance: isRemapped && state.settings.balancer === "on",
   };
+}
+
+/** Includes the splits and moves that will follow if the change raises a pool's target pg_num. */
+function withSplits(change: MapChange): MapChange {
+  let { before, stages } = change;
+  for (const [pool, { pgNumTarget }] of stages.at(-1)?.poolScaling ?? []) {
+    if (!before.pools.has(pool) || pgNumTarget <= scalingOf(before, pool).pgNumTarget) continue;
+    before = splitPgs(before, pool, pgNumTarget);
+    stages = stages.map((map) =>
+      map.pools.has(pool) ? movePgs(splitPgs(map, pool, pgNumTarget), pool, pgNumTarget) : map,
+    );
+  }
+  return { ...change, before, stages };
 }
 
 const PLACEHOLDER = "preview";

@@ -5,7 +5,7 @@
 
 import { balanceUpmaps } from "../../../cluster/balancer/upmap.ts";
 import type { UpmapChanges } from "../../../cluster/balancer/upmap-changes.ts";
-import { type OsdId, osdId, poolId } from "../../../cluster/base/ids.ts";
+import { type OsdId, osdId, type PoolId, poolId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementMapOf } from "../../../cluster/map/osd-map-placement.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
@@ -34,7 +34,12 @@ const OSD_FIELDS = 4;
  */
 export const MAX_CHANGES_PER_RUN = 1_000;
 
-export function buildBalanceTask(map: OsdMap, maxMisplacedRatio: number): BalanceTask {
+/** `order` lists all pools, starting with the one to balance first. */
+export function buildBalanceTask(
+  map: OsdMap,
+  maxMisplacedRatio: number,
+  order: readonly PoolId[] = [...map.pools.keys()],
+): BalanceTask {
   const { crush, osds, pools, pgUpmap, pgUpmapItems } = placementMapOf(map);
   const columns = new Uint32Array(osds.length * OSD_FIELDS);
   for (const [id, { exists, up, weight, primaryAffinity }] of osds.entries()) {
@@ -44,7 +49,7 @@ export function buildBalanceTask(map: OsdMap, maxMisplacedRatio: number): Balanc
   return {
     crush: { ...crush.map, itemNames: none, ruleNames: none },
     osds: columns,
-    pools: [...pools.values()],
+    pools: order.flatMap((id) => pools.get(id) ?? []),
     upmaps: pack(pgEntries(pgUpmap), (osdList) => osdList),
     items: pack(pgEntries(pgUpmapItems), (pairs) => pairs.flatMap(({ from, to }) => [from, to])),
     maxMisplacedRatio,

@@ -7,6 +7,7 @@ import {
   identifier,
   integer,
   ratio,
+  size,
 } from "../../../cluster/config/config-value.ts";
 
 export const controllerConfig = defineConfig({
@@ -93,8 +94,22 @@ export const controllerConfig = defineConfig({
     runtime: true,
   }),
   maxMisplacedRatio: ratio({
-    about: "Pause the balancer while this fraction of all replicas is misplaced.",
+    about:
+      "Pause the balancer and the movement of split PGs while this fraction of all replicas is misplaced.",
     default: 0.05,
+    runtime: true,
+  }),
+  autoscaler: choice({
+    of: ["on", "off"],
+    about: "Whether to raise the pg_num of pools that have outgrown it.",
+    default: "on",
+    runtime: true,
+  }),
+  autoscalerPgSizeMin: size({
+    about: "The autoscaler does not split a pool into PGs that would hold less data than this.",
+    default: "8MiB",
+    min: "1KiB",
+    max: "1TiB",
     runtime: true,
   }),
   poolDefaultSize: integer({

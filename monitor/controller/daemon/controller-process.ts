@@ -132,7 +132,8 @@ async function start(
     address,
     attach: (handler) => attach(withRenewals(handler, new CredentialStore({ client, keyring }))),
     settings: config.values,
-    balance: (map, { maxMisplacedRatio }) => pool.run(buildBalanceTask(map, maxMisplacedRatio)),
+    balance: (map, { maxMisplacedRatio, pools }) =>
+      pool.run(buildBalanceTask(map, maxMisplacedRatio, pools)),
     onLeading: (isLeading) => {
       for (const job of leaderJobs) job.stop();
       leaderJobs = isLeading ? startLeaderJobs(controller, context) : [];

@@ -34,6 +34,7 @@ import {
 } from "../../../cluster/zookeeper/recipe/leader-election.ts";
 import { createController, stepController } from "../core/controller-core.ts";
 import type {
+  BalanceRequest,
   ControllerEffect,
   ControllerEvent,
   ControllerRequest,
@@ -68,10 +69,7 @@ export interface ControllerOptions {
   readonly attach: (handler: TransportHandler<ControllerMessage>) => Transport<ControllerMessage>;
   readonly settings: ControllerSettings;
   /** Computes a balancer plan. Must not block the event loop. */
-  readonly balance: (
-    map: OsdMap,
-    options: { readonly maxMisplacedRatio: number },
-  ) => Promise<UpmapChanges>;
+  readonly balance: (map: OsdMap, request: BalanceRequest) => Promise<UpmapChanges>;
   /** Called when this controller gains or loses leadership. */
   readonly onLeading?: (isLeading: boolean) => void;
   /** Called on a fatal error. Must end the process. */
@@ -259,7 +257,7 @@ export class Controller {
         void this.#probe(effect);
         return;
       case "balance":
-        void this.#balance(effect.map, effect.maxMisplacedRatio);
+        void this.#balance(effect.map, effect);
         return;
       case "wake":
         this.#options.clock.after(effect.afterMs, () => this.submit({ type: "timerFired" }));
@@ -290,10 +288,10 @@ export class Controller {
     this.submit({ type: "probed", osd, result });
   }
 
-  async #balance(map: OsdMap, maxMisplacedRatio: number): Promise<void> {
+  async #balance(map: OsdMap, request: BalanceRequest): Promise<void> {
     const { balance, log } = this.#options;
     try {
-      const changes = await balance(map, { maxMisplacedRatio });
+      const changes = await balance(map, request);
       this.submit({ type: "balanced", base: map, changes });
     } catch (error) {
       if (!isClusterError(error)) throw error;

@@ -139,7 +139,7 @@ export const HEALTH_CODES = {
   POOL_TOO_FEW_PGS: {
     severity: WARN,
     explanation:
-      "A pool has too few PGs to spread its data evenly. Move the data to a new pool with more PGs.",
+      "A pool has too few PGs to spread its data evenly. Raise its pg_num or turn on the autoscaler.",
     command: "kelp pool ls --detail",
   },
   POOL_TOO_MANY_PGS: {

@@ -9,6 +9,7 @@ import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
 import { pgEntry } from "../../../cluster/map/pg-table.ts";
 import { isOsd } from "../../../cluster/map/placement.ts";
+import { hashBitsOf, stableMod } from "../../../cluster/map/pool.ts";
 import { type Impact, MAX_LISTED_UNAVAILABLE_PGS } from "../../../cluster/message/command.ts";
 import { hasSameMappings, mappedOsdsIn } from "./mapping-cache.ts";
 import { ratio } from "./osd-df.ts";
@@ -104,12 +105,17 @@ class ImpactTally {
       last = { map, mapped, holders: mapped };
     }
     const poolStats = pools.get(pg.pool);
-    const bytes = poolStats?.columns.bytes[pg.seed] ?? 0;
+    // If the change splits PGs, each gets a part of its parent's statistics.
+    const { pgNum: reportedPgNum = 0 } = poolStats ?? {};
+    const seed = stableMod(pg.seed, reportedPgNum);
+    const pgNum = before.pools.get(pg.pool)?.pgNum ?? reportedPgNum;
+    const share = 2 ** (hashBitsOf(seed, reportedPgNum) - hashBitsOf(pg.seed, pgNum));
+    const bytes = share * (poolStats?.columns.bytes[seed] ?? 0);
     const counts = this.#counts;
     counts.pgs += Number(copies > 0);
-    counts.objects += copies * (poolStats?.columns.objects[pg.seed] ?? 0);
+    counts.objects += copies * Math.round(share * (poolStats?.columns.objects[seed] ?? 0));
     counts.bytes += copies * bytes;
-    counts.unreportedCount += Number(copies > 0 && poolStats?.isReported[pg.seed] !== 1);
+    counts.unreportedCount += Number(copies > 0 && poolStats?.isReported[seed] !== 1);
     counts.undersizedCount += Number(isUndersized(last, pg) && !isUndersized(first, pg));
     if (isBlocked && !isBelowMinSize(first, pg)) {
       counts.belowMinSizeCount += 1;

@@ -1,28 +1,29 @@
 /**
- * Recommends pg_num for each pool, like Ceph's pg_autoscaler in warn mode: 100 PGs per OSD under a
- * CRUSH root, divided among its pools by usage and rounded to a power of two. The result is never
- * applied, because pg_num is fixed at pool creation.
+ * Recommends pg_num for each pool, like Ceph's pg_autoscaler: 100 PGs per OSD under a CRUSH root,
+ * divided among its pools in proportion to their data.
+ *
+ * PGs cannot be merged, so the result is rounded down to a power of two, and a pool with little
+ * data does not get its full share.
  */
 
 import type { OsdId, PoolId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { poolRuleIdOf } from "../../../cluster/map/osd-map-placement.ts";
+import { scalingOf } from "../../../cluster/map/pool-info.ts";
 import { OPCODE } from "../../../crush/map/types.ts";
 import { ratio } from "./osd-df.ts";
-import type { OsdStatsTable } from "./osd-stats.ts";
 import type { PgSummary } from "./pg-stats.ts";
-import { osdFractions, rawFactor } from "./pool-df.ts";
+import { osdFractions } from "./pool-df.ts";
 
 const PGS_PER_OSD = 100;
-/** The lowest recommendation. */
-export const MIN_PG_NUM = 32;
+/** Each pool may keep this many PGs, however little it stores. */
+const RESERVED_PG_NUM = 32;
 const THRESHOLD_FACTOR = 3;
 
 export interface PgNumRecommendation {
+  /** The pool's pg_num once pending splits have finished. */
   readonly pgNum: number;
   readonly target: number;
-  /** The pool's raw usage divided by the capacity of its root. */
-  readonly ratio: number;
   /** Whether pg_num differs from `target` by more than a factor of three. */
   readonly exceedsThreshold: boolean;
   /** Whether the OSDs under the root exceed the target PG count, across all pools. */
@@ -30,61 +31,51 @@ export interface PgNumRecommendation {
 }
 
 export function recommendPgNum(
-  stats: OsdStatsTable,
   map: OsdMap,
   { pools }: Pick<PgSummary, "pools">,
+  { autoscalerPgSizeMin }: { readonly autoscalerPgSizeMin: number },
 ): Map<PoolId, PgNumRecommendation> {
   const recommendations = new Map<PoolId, PgNumRecommendation>();
+  const bytesOf = ({ id }: RootPool): number => pools.get(id)?.sums.bytes ?? 0;
+  const reservedOf = ({ pgNum }: RootPool): number => Math.min(pgNum, RESERVED_PG_NUM);
   for (const members of groupPoolsByRoot(map).values()) {
-    const osds = collectOsds(map, members);
-    if (osds.size === 0) continue;
-    let capacity = 0;
-    for (const osd of osds) capacity += stats.entries.get(osd)?.stat.totalBytes ?? 0;
-    let replicas = 0;
-    for (const { pgNum, size } of members) replicas += pgNum * size;
-    const isRootOverTarget = replicas > osds.size * PGS_PER_OSD;
-    for (const { id, pgNum, rawPerStoredByte } of members) {
-      const usage = ratio((pools.get(id)?.sums.bytes ?? 0) * rawPerStoredByte, capacity);
-      // Sizes are reported by OSDs, and can exceed the reported capacity by any factor.
-      const idealPgNum = (Math.min(usage, 1) * osds.size * PGS_PER_OSD) / rawPerStoredByte;
-      const target = Math.max(nearestPowerOfTwo(idealPgNum), MIN_PG_NUM);
+    const budget = collectOsds(map, members).size * PGS_PER_OSD;
+    if (budget === 0) continue;
+    const sumOverReplicas = (measure: (pool: RootPool) => number): number =>
+      members.reduce((sum, pool) => sum + measure(pool) * pool.size, 0);
+    const isRootOverTarget = sumOverReplicas(({ pgNum }) => pgNum) > budget;
+    const unreserved = Math.max(0, budget - sumOverReplicas(reservedOf));
+    const totalBytes = sumOverReplicas(bytesOf);
+    for (const pool of members) {
+      const { id, pgNum } = pool;
+      const share = reservedOf(pool) + unreserved * ratio(bytesOf(pool), totalBytes);
+      const ideal = Math.min(share, bytesOf(pool) / autoscalerPgSizeMin);
+      const target = Math.max(2 ** Math.floor(Math.log2(ideal)), reservedOf(pool));
       const exceedsThreshold =
         target > pgNum * THRESHOLD_FACTOR || target < pgNum / THRESHOLD_FACTOR;
-      recommendations.set(id, { pgNum, target, ratio: usage, exceedsThreshold, isRootOverTarget });
+      recommendations.set(id, { pgNum, target, exceedsThreshold, isRootOverTarget });
     }
   }
   return recommendations;
-}
-
-/** Ties round up. The minimum is 1. */
-export function nearestPowerOfTwo(value: number): number {
-  if (value <= 1) return 1;
-  const above = 2 ** Math.ceil(Math.log2(value));
-  const below = above / 2;
-  return above - value > value - below ? below : above;
 }
 
 interface RootPool {
   readonly id: PoolId;
   readonly pgNum: number;
   readonly size: number;
-  readonly rawPerStoredByte: number;
 }
 
 /** Groups pools by the first bucket that their rule takes. Shadow roots count separately. */
 function groupPoolsByRoot(map: OsdMap): Map<number, RootPool[]> {
   const roots = new Map<number, RootPool[]>();
   for (const [id, settings] of map.poolSettings) {
-    const info = map.pools.get(id);
-    if (info === undefined) continue;
     const ruleId = poolRuleIdOf(map, id);
     const steps = ruleId === undefined ? [] : (map.crush.rules[ruleId]?.steps ?? []);
     const root = steps.find(({ op }) => op === OPCODE.take)?.arg1;
     if (root === undefined) continue;
     const members = roots.get(root) ?? [];
     roots.set(root, members);
-    const rawPerStoredByte = rawFactor(info, settings);
-    members.push({ id, pgNum: info.pgNum, size: settings.size, rawPerStoredByte });
+    members.push({ id, pgNum: scalingOf(map, id).pgNumTarget, size: settings.size });
   }
   return roots;
 }

@@ -22,6 +22,7 @@ import {
 } from "./mapping-cache.ts";
 import {
   createPoolPgStats,
+  growPoolPgStats,
   isNewer,
   markPgsStale,
   type PgSums,
@@ -89,8 +90,9 @@ export function syncPgStats(stats: PgStatsTable, map: OsdMap, nowMs: number): vo
   if (before === undefined || mayMovePgs(before, map)) stats.remappedAt = map.epoch;
   syncMappings(stats.cache, map);
   for (const [id, pool] of stats.pools) {
-    // A change of pg_num invalidates all of the pool's statistics.
-    if (map.pools.get(id)?.pgNum !== pool.pgNum) stats.pools.delete(id);
+    const pgNum = map.pools.get(id)?.pgNum;
+    if (pgNum === undefined) stats.pools.delete(id);
+    else if (pgNum !== pool.pgNum) stats.pools.set(id, growPoolPgStats(pool, pgNum, nowMs));
   }
   for (const [id, { pgNum }] of map.pools) {
     const existing = stats.pools.get(id);
@@ -209,6 +211,13 @@ export function summarizePgs(stats: PgStatsTable, map: OsdMap): PgSummary {
     unreportedCount += poolStats.pgNum - poolStats.reportedCount;
   }
   return { pgCount, states, sums, copies, unreportedCount, pools };
+}
+
+/** Returns all pools, starting with the one that stores the most bytes. */
+export function listPoolsBySize({ pools }: Pick<PgSummary, "pools">): PoolId[] {
+  return [...pools]
+    .sort(([, left], [, right]) => right.sums.bytes - left.sums.bytes)
+    .map(([id]) => id);
 }
 
 /** The number of PGs whose state includes `name`. */

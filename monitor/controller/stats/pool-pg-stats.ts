@@ -63,6 +63,17 @@ export interface PoolPgStats {
   reportedCount: number;
 }
 
+const PER_PG_FIELDS = [
+  "states",
+  "reportedStates",
+  "isReported",
+  "isCreating",
+  "reporters",
+  "epochs",
+  "sequences",
+  "lastCleans",
+] as const satisfies readonly (keyof PoolPgStats)[];
+
 export function createPoolPgStats(pool: PoolId, pgNum: number, nowMs: number): PoolPgStats {
   const since = (stuckState: StuckState): Float64Array =>
     new Float64Array(pgNum).fill(isInStuckState(UNKNOWN, stuckState) ? nowMs : Number.NaN);
@@ -85,6 +96,25 @@ export function createPoolPgStats(pool: PoolId, pgNum: number, nowMs: number): P
     sums: recordOf(SUMMED_FIELDS, () => 0),
     reportedCount: 0,
   };
+}
+
+/** Returns the statistics after a split. The children are unknown until they are reported. */
+export function growPoolPgStats(old: PoolPgStats, pgNum: number, nowMs: number): PoolPgStats {
+  assert(pgNum > old.pgNum, "pg_num must not decrease");
+  const { pool, transfers, sums, reportedCount } = old;
+  const counts = new Map(old.counts);
+  counts.set(UNKNOWN, (counts.get(UNKNOWN) ?? 0) + pgNum - old.pgNum);
+  const grown = {
+    ...createPoolPgStats(pool, pgNum, nowMs),
+    transfers,
+    counts,
+    sums,
+    reportedCount,
+  };
+  for (const name of PER_PG_FIELDS) grown[name].set(old[name]);
+  for (const name of SUMMED_FIELDS) grown.columns[name].set(old.columns[name]);
+  for (const name of STUCK_STATES) grown.stuckSinceMs[name].set(old.stuckSinceMs[name]);
+  return grown;
 }
 
 export function isInStuckState(state: PgState, stuckState: StuckState): boolean {

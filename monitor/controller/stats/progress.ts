@@ -146,6 +146,8 @@ export function findCause(before: OsdMap, after: OsdMap): Cause | undefined {
     changes.push("CRUSH map changed");
   }
   if (changes.length > 0) return { title: `Rebalancing: ${changes.join(", ")}` };
+  // A split copies upmaps to the children, which moves no data.
+  if (before.pools !== after.pools && !marksAnyOsdDown(before, after)) return undefined;
   if (before.pgUpmap !== after.pgUpmap || before.pgUpmapItems !== after.pgUpmapItems) {
     return { title: "Balancing with upmaps" };
   }
@@ -271,6 +273,8 @@ export function syncProgress(
     progress.tasks.splice(-1, 1, { ...last, tracker });
     return;
   }
+  // The steps that move a split pool form one event.
+  if (before.pools !== after.pools && title === last?.title) return;
   if (progress.tasks.length >= MAX_ACTIVE_EVENTS) evictTask(progress);
   progress.tasks.push({ id: progress.nextId++, epoch: after.epoch, title, tracker });
 }

@@ -48,6 +48,19 @@ export class PgWriter {
     this.#fail = fail;
   }
 
+  /** Whether a transaction has yet to reach the store. It may still change the PG's state. */
+  get hasQueued(): boolean {
+    return this.#waitingCount > 0;
+  }
+
+  /** Queues all later transactions until `earlier`, from another sequencer, is durable. */
+  orderAfter(earlier: Promise<void>): void {
+    this.#waitingCount += 1;
+    this.#submitted = Promise.all([this.#submitted, earlier]).then(() => {
+      this.#waitingCount -= 1;
+    }, this.#fail);
+  }
+
   /**
    * Resolves when the transaction is durable. `build` receives the open objects in the order of
    * `keys`.

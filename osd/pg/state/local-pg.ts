@@ -9,17 +9,18 @@ import { assert } from "../../../cluster/base/assert.ts";
 import type { Epoch } from "../../../cluster/base/ids.ts";
 import type { KeyValue, Write } from "../../../cluster/kv/store.ts";
 import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
+import { childSeedsOf, hashBitsOf, stableMod } from "../../../cluster/map/pool.ts";
 import { compareVersions, type ObjectVersion } from "../../../cluster/message/object-version.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
 import { Writer } from "../../../cluster/wire/writer.ts";
-import { positionOf } from "../../store/position.ts";
+import { compareEnds, positionOf, positionsOfPg } from "../../store/position.ts";
 import type { ObjectRef, RequestId } from "../../types/log-entry.ts";
 import { type LogEntry, logEntry } from "../../types/log-entry.ts";
 import { type Duplicate, DuplicateTable, duplicate, type RecordedResult } from "./duplicates.ts";
 import { type AuthoritativeLog, mergeLog } from "./merge-log.ts";
 import { MissingSet, missingObject } from "./missing-set.ts";
-import { EMPTY_PG_INFO, type PgInfo, pgInfo } from "./pg-info.ts";
+import { EMPTY_PG_INFO, type PgCounts, type PgInfo, pgInfo } from "./pg-info.ts";
 import { PG_KEY_KINDS, PgKeys, parsePgKey } from "./pg-keys.ts";
 import { PgLog } from "./pg-log.ts";
 
@@ -73,12 +74,18 @@ export class LocalPg {
     return this.#info.sameIntervalSince;
   }
 
+  /** False for the objects of log entries that a split has assigned to another PG. */
+  owns({ hash }: ObjectRef): boolean {
+    const { pgNum } = this.#info;
+    return pgNum === 0 || stableMod(hash, pgNum) === this.pg.seed;
+  }
+
   /** Whether backfill has passed the object (invariant O6). */
-  readonly isBackfilled = ({ object, hash }: ObjectRef): boolean => {
+  isBackfilled({ object, hash }: ObjectRef): boolean {
     const { lastBackfill } = this.#info;
     if (lastBackfill === undefined) return true;
     return Buffer.compare(positionOf({ hash, name: object }), lastBackfill) < 0;
-  };
+  }
 
   /** Returns a request's result from the log or the duplicate table (invariant O4). */
   findResult(request: Pick<RequestId, "client" | "sequence">): RecordedResult | undefined {
@@ -99,9 +106,7 @@ export class LocalPg {
     // The entry's bytes are slices of a network message, which the log must not keep in memory.
     this.log.append(decode(entryRow, write.value));
     if (entry.request !== undefined) this.duplicates.noteRequest(entry.request, nowMs);
-    const { objects, bytes } = this.#info.counts;
-    const counts = { objects: objects + entry.objectCountDelta, bytes: bytes + entry.sizeDelta };
-    this.#info = { ...this.#info, counts };
+    this.#info = { ...this.#info, counts: addToCounts(this.#info.counts, entry) };
     return write;
   }
 
@@ -127,7 +132,7 @@ export class LocalPg {
     const { divergent, removed, affectedObjects } = mergeLog(
       this,
       authoritative,
-      this.isBackfilled,
+      (object) => this.owns(object) && this.isBackfilled(object),
     );
     const rows: Write[] = divergent.map(({ version }) => this.#deleteEntry(version.number));
     for (const entry of authoritative.entries) rows.push(this.#putEntry(entry));
@@ -173,11 +178,57 @@ export class LocalPg {
     assert(this.#info.lastBackfill !== undefined, "only an incomplete PG may be forced complete");
     const notBackfilled = this.log
       .after(this.log.tail)
-      .filter((entry) => !this.isBackfilled(entry));
+      .filter((entry) => this.owns(entry) && !this.isBackfilled(entry));
     const rows = notBackfilled.flatMap((entry) =>
       entry.isRemoval ? this.clearMissing(entry.object) : [this.addMissing(entry)],
     );
     return [...rows, this.updateInfo({ lastBackfill: undefined })];
+  }
+
+  /**
+   * Splits the PG for a higher pg_num, without touching any object. The caller must commit `rows`
+   * in one transaction (invariant O9).
+   *
+   * Each child gets the parent's history, its whole log and all recorded results. The logs thus
+   * have no gaps and remain comparable with those of OSDs that split the PG at an earlier version.
+   */
+  split(pgNum: number, nowMs: number): { readonly children: LocalPg[]; readonly rows: Write[] } {
+    const { pool, seed } = this.pg;
+    const parent = this.info;
+    const entries = this.log.after(this.log.tail);
+    const children = childSeedsOf(seed, parent.pgNum, pgNum).map((childSeed) => {
+      const duplicates = new DuplicateTable(this.duplicates, nowMs);
+      for (const { request } of entries) if (request) duplicates.noteRequest(request, nowMs);
+      const log = new PgLog(this.log.tail, entries);
+      const contents = { info: parent, log, missing: new MissingSet(), duplicates };
+      return new LocalPg({ pool, seed: childSeed }, contents);
+    });
+    const rows = [this, ...children].map((part) => part.#narrow(seed, pgNum));
+    for (const child of children) {
+      for (const entry of entries) rows.push(child.#putEntry(entry));
+      for (const result of child.duplicates) rows.push(child.#putDuplicate(result));
+      for (const missing of [...this.missing].filter((each) => child.owns(each))) {
+        child.missing.set(missing);
+        rows.push(child.#writeMissing(missing.object), ...this.clearMissing(missing.object));
+      }
+    }
+    return { children, rows };
+  }
+
+  /** Restricts the info, which describes the whole parent, to this PG's range under `pgNum`. */
+  #narrow(parentSeed: number, pgNum: number): Write {
+    const { counts, lastBackfill, pgNum: parentPgNum } = this.#info;
+    const share = 2 ** (hashBitsOf(parentSeed, parentPgNum) - hashBitsOf(this.pg.seed, pgNum));
+    const isComplete = compareEnds(lastBackfill, positionsOfPg(this.pg, pgNum).until) >= 0;
+    return this.updateInfo({
+      pgNum,
+      lastBackfill: isComplete ? undefined : lastBackfill,
+      counts: {
+        objects: Math.round(counts.objects * share),
+        bytes: Math.round(counts.bytes * share),
+        isEstimate: true,
+      },
+    });
   }
 
   /** Call when the object has been recovered or removed. */
@@ -218,6 +269,10 @@ export class LocalPg {
     if (missing === undefined) return { type: "delete", key };
     return { type: "put", key, value: encode(missingCodec, missing) };
   }
+}
+
+function addToCounts({ objects, bytes, isEstimate }: PgCounts, entry: LogEntry): PgCounts {
+  return { objects: objects + entry.objectCountDelta, bytes: bytes + entry.sizeDelta, isEstimate };
 }
 
 /** Loads all PGs from their metadata, which must be in key order. */
@@ -271,15 +326,13 @@ class PgLoader {
       this.#missing.set({ ...missing, need: log.latestVersionOf(object) ?? need });
     }
     const duplicates = new DuplicateTable(this.#duplicates, nowMs);
-    let { objects, bytes } = info.counts;
+    let { counts } = info;
     for (const entry of this.#entries) {
       if (entry.request !== undefined) duplicates.noteRequest(entry.request, nowMs);
       // The info is not rewritten on every append, so add the deltas of newer entries.
-      if (compareVersions(entry.version, info.lastUpdate) <= 0) continue;
-      objects += entry.objectCountDelta;
-      bytes += entry.sizeDelta;
+      if (compareVersions(entry.version, info.lastUpdate) > 0) counts = addToCounts(counts, entry);
     }
-    const counted = { ...info, counts: { objects, bytes } };
+    const counted = { ...info, counts };
     return new LocalPg(this.pg, { info: counted, log, missing: this.#missing, duplicates });
   }
 }

@@ -25,11 +25,14 @@ export interface AuthoritativeLog {
   readonly entries: readonly LogEntry[];
 }
 
-/** Objects for which `isBackfilled` is false are skipped, because backfill will handle them. */
+/**
+ * Objects for which `isTracked` is false are skipped: backfill will handle them, or a split has
+ * assigned them to another PG.
+ */
 export function mergeLog(
   { log, missing }: { readonly log: PgLog; readonly missing: MissingSet },
   { base, entries }: AuthoritativeLog,
-  isBackfilled: (object: ObjectRef) => boolean,
+  isTracked: (object: ObjectRef) => boolean,
 ): MergeResult {
   const removed = new Map<string, ObjectRef>();
   const affectedObjects = new Set<string>();
@@ -37,7 +40,7 @@ export function mergeLog(
   for (const entry of divergent) {
     const { object, hash, prior } = entry;
     // The object's first divergent entry names the version to restore.
-    if (affectedObjects.has(object) || !isBackfilled(entry)) continue;
+    if (affectedObjects.has(object) || !isTracked(entry)) continue;
     affectedObjects.add(object);
     if (prior.number === VERSION_ZERO.number) {
       missing.delete(object);
@@ -46,7 +49,7 @@ export function mergeLog(
   }
   for (const entry of entries) {
     log.append(entry);
-    if (!isBackfilled(entry)) continue;
+    if (!isTracked(entry)) continue;
     const { object, hash } = entry;
     affectedObjects.add(object);
     if (entry.isRemoval) {

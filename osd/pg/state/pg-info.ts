@@ -4,6 +4,7 @@ import { epochCodec, osdIdCodec } from "../../../cluster/map/osd-info.ts";
 import { objectVersion, VERSION_ZERO } from "../../../cluster/message/object-version.ts";
 import {
   bytes,
+  type Codec,
   f64,
   list,
   optional,
@@ -34,7 +35,29 @@ export const pgHistory = record({
 });
 export type PgHistory = TypeOf<typeof pgHistory>;
 
-export const pgCounts = record({ objects: f64, bytes: f64 });
+export interface PgCounts {
+  readonly objects: number;
+  readonly bytes: number;
+  /** A split divided the counts without reading the objects. The primary will recount them. */
+  readonly isEstimate?: boolean | undefined;
+}
+
+const storedCounts = record({ objects: f64, bytes: f64 });
+
+/**
+ * An estimate is encoded with half an object added. The flag thus fits into every message and
+ * record that has counts, without a new version of each.
+ */
+export const pgCounts: Codec<PgCounts> = {
+  encode: (out, { objects, bytes, isEstimate }) =>
+    storedCounts.encode(out, { objects: isEstimate ? objects + 0.5 : objects, bytes }),
+  decode(input) {
+    const counts = storedCounts.decode(input);
+    if (Number.isInteger(counts.objects)) return counts;
+    return { objects: Math.floor(counts.objects), bytes: counts.bytes, isEstimate: true };
+  },
+  minSize: storedCounts.minSize ?? 0,
+};
 
 export const pgInfo = record({
   /** Version of the newest log entry. */
@@ -59,7 +82,10 @@ export const pgInfo = record({
   counts: pgCounts,
   /** Times of the last scrubs by the primary's wall clock; 0 for never. Shown by `pg query`. */
   lastScrub: record({ shallowMs: u53, deepMs: u53 }),
-  /** The pool's last known pg_num, needed to find the PG's objects after the pool is deleted. */
+  /**
+   * The pg_num that defines the PG's range on this OSD, even after the pool is deleted. It is 0 in
+   * infos that predate splitting, until the PG's next interval.
+   */
   pgNum: u32,
 });
 export type PgInfo = TypeOf<typeof pgInfo>;

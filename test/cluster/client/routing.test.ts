@@ -13,6 +13,7 @@ import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
 import { pgMappingOf } from "../../../cluster/map/pg-interval.ts";
 import { pgTable } from "../../../cluster/map/pg-table.ts";
+import { hashRangeOf, reverseBits } from "../../../cluster/map/pool.ts";
 import type { ClientMessage } from "../../../cluster/message/osd-op.ts";
 import { Scheduler } from "../../sim/engine/scheduler.ts";
 import { virtualClock } from "../../support/virtual-clock.ts";
@@ -133,52 +134,53 @@ describe("PgRequester", () => {
 });
 
 describe("listPage", () => {
-  /** Fakes a pool with these objects per PG. A cursor is the number of objects already listed. */
-  function fakePool(pgs: readonly (readonly string[])[], queried: number[] = []): ListPageOptions {
-    return {
-      pool: POOL,
-      pgNum: () => pgs.length,
-      listPg: async ({ seed }, { cursor, limit }) => {
-        queried.push(seed);
-        const from = cursor?.[0] ?? 0;
-        const objects = (pgs[seed] ?? [])
-          .slice(from, from + limit)
-          .map((name) => ({ name, size: 1 }));
-        const end = from + objects.length;
-        return { objects, cursor: end < (pgs[seed]?.length ?? 0) ? Uint8Array.of(end) : undefined };
-      },
+  /** Fakes a pool of objects that are named after their distinct bit-reversed hashes. */
+  function fakePool(positions: readonly number[], pgNum: () => number, queried: number[] = []) {
+    const sorted = positions.toSorted((left, right) => left - right);
+    const listPg: ListPageOptions["listPg"] = async ({ seed }, { cursor, limit }) => {
+      queried.push(seed);
+      const { start, end } = hashRangeOf(seed, pgNum());
+      const after = cursor === undefined ? -1 : Number(Buffer.from(cursor).toString());
+      const rest = sorted.filter((each) => each >= start && each > after && each < end);
+      const objects = rest.slice(0, limit).map((each) => ({ name: `${each}`, size: 1 }));
+      return {
+        objects,
+        cursor: rest.length > limit ? Buffer.from(`${rest[limit - 1]}`) : undefined,
+      };
     };
+    return { pool: POOL, pgNum, listPg };
   }
 
-  test("the pages together list each object once, in PG order", async () => {
-    const anyPgs = fc.array(fc.nat(12), { maxLength: 40 });
+  test("the pages list each object once, even if PGs split at any time", async () => {
+    const anyPositions = fc.uniqueArray(fc.integer().map((each) => reverseBits(each)));
+    const anyGrowth = fc.array(fc.constantFrom(0, 0, 0, 1, 2, 7), { size: "medium" });
+    const anyLimit = fc.integer({ min: 1, max: 5 });
     await fc.assert(
-      fc.asyncProperty(anyPgs, fc.integer({ min: 1, max: 20 }), async (sizes, limit) => {
-        const pgs = sizes.map((size, pg) =>
-          Array.from({ length: size }, (_, index) => `${pg}/${index}`),
-        );
-        const names: string[] = [];
+      fc.asyncProperty(anyPositions, anyGrowth, anyLimit, async (positions, growth, limit) => {
+        let [pgNum, calls] = [1, 0];
+        const pool = fakePool(positions, () => (pgNum += growth[calls++] ?? 0));
+        const listed: number[] = [];
         let cursor: ListCursor | undefined;
         do {
-          const page = await listPage({ ...fakePool(pgs), cursor, limit });
+          const page = await listPage({ ...pool, cursor, limit });
           expect(page.objects.length).toBeLessThanOrEqual(limit);
           // Only the last page may be empty.
           if (page.cursor !== undefined) expect(page.objects.length).toBeGreaterThan(0);
-          names.push(...page.objects.map(({ name }) => name));
+          listed.push(...page.objects.map(({ name }) => Number(name)));
           ({ cursor } = page);
         } while (cursor !== undefined);
-        expect(names).toEqual(pgs.flat());
+        expect(listed).toEqual(positions.toSorted((left, right) => left - right));
       }),
     );
   });
 
   test("queries sparse PGs concurrently, but only one PG if it fills the page", async () => {
     const queried: number[] = [];
-    const full = Array.from({ length: 50 }, (_, index) => `${index}`);
-    const { cursor } = await listPage({ ...fakePool([full, [], [], []], queried), limit: 50 });
+    const full = Array.from({ length: 50 }, (_, index) => index);
+    const { cursor } = await listPage({ ...fakePool(full, () => 4, queried), limit: 50 });
     expect(queried).toEqual([0]);
-    expect(cursor).toEqual({ seed: 1, pgCursor: undefined });
-    await listPage(fakePool([[], [], [], [], [], []], queried));
-    expect(queried.slice(1)).toEqual([0, 1, 2, 3, 4, 5]);
+    expect(cursor).toEqual({ start: 2 ** 30, pgCursor: undefined });
+    await listPage(fakePool([], () => 6, queried));
+    expect(queried.slice(1)).toEqual([0, 4, 2, 1, 5, 3]);
   });
 });

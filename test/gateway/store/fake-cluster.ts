@@ -167,10 +167,10 @@ export class FakeClient implements Client {
   async list(pool: PoolId, { cursor, limit = 1_000 }: Parameters<Client["list"]>[1] = {}) {
     await this.#waitUntilRunning();
     const names = this.#cluster.namesIn(pool).toReversed();
-    const seed = cursor?.seed ?? 0;
-    const objects = names.slice(seed, seed + limit).map((name) => ({ name, size: 0 }));
-    const next =
-      seed + limit < names.length ? { seed: seed + limit, pgCursor: undefined } : undefined;
+    const start = cursor?.start ?? 0;
+    const end = start + limit;
+    const objects = names.slice(start, end).map((name) => ({ name, size: 0 }));
+    const next = end < names.length ? { start: end, pgCursor: undefined } : undefined;
     return { objects, cursor: next };
   }
 

@@ -37,4 +37,12 @@ export function hashOf(object: string): number {
 
 const NO_OSDS = { osds: [], primary: undefined };
 /** A mapping for intervals whose members do not matter. */
-export const MAPPING = { up: NO_OSDS, acting: NO_OSDS, size: 3, minSize: 2, pgNum: 1, upFrom: [] };
+export const MAPPING = {
+  up: NO_OSDS,
+  acting: NO_OSDS,
+  size: 3,
+  minSize: 2,
+  pgNum: 1,
+  hashBits: 0,
+  upFrom: [],
+};

@@ -26,6 +26,7 @@ import { pgTable, updatePgTable } from "../../../cluster/map/pg-table.ts";
 import { objectHashOf, pgOfHash } from "../../../cluster/map/pool.ts";
 import type { ObjectStep, Operate, PgCommand } from "../../../cluster/message/osd-op.ts";
 import type { PgStat } from "../../../cluster/message/osd-report.ts";
+import { movePgs, splitPgs } from "../../../monitor/controller/edit/pg-split.ts";
 import { buildPgStat, type PrimaryPg } from "../../../osd/daemon/pg-status.ts";
 import type { OsdMessage } from "../../../osd/message/peer-messages.ts";
 import type { Pg } from "../../../osd/pg/pg.ts";
@@ -120,6 +121,10 @@ export class PgCluster implements OsdEnvironment {
     return { pool: POOL, seed: 0 };
   }
 
+  get pgs(): PgId[] {
+    return this.#pgs(this.map.pools.get(POOL)?.pgNum ?? this.options.pgNum ?? 1);
+  }
+
   /** The acting set of the first PG in the newest map. */
   get acting(): readonly OsdId[] {
     return placementOf(this.map).pgToActing(this.pg).osds as OsdId[];
@@ -145,6 +150,16 @@ export class PgCluster implements OsdEnvironment {
     if (published === undefined) return;
     this.#records.push(published);
     for (const osd of this.osds.values()) this.#deliverMaps(osd);
+  }
+
+  /** Raises pg_num. The children stay on their parents' OSDs. */
+  split(pgNum: number): void {
+    this.publish((map) => splitPgs(map, POOL, pgNum));
+  }
+
+  /** Gives all children their own placement. */
+  moveChildren(): void {
+    this.publish((map) => movePgs(map, POOL, this.pgs.length));
   }
 
   /** Discards all epochs before the current one (invariant C7). */
@@ -264,7 +279,7 @@ export class PgCluster implements OsdEnvironment {
   }
 
   get isClean(): boolean {
-    return this.#pgs(this.options.pgNum ?? 1).every((pg) => {
+    return this.pgs.every((pg) => {
       const { primary } = placementOf(this.map).pgToActing(pg);
       const osd = primary === undefined ? undefined : this.osds.get(primary);
       return osd?.pgs.get(pg)?.primary?.isClean === true && osd.map === this.map;
@@ -512,8 +527,8 @@ export class PgCluster implements OsdEnvironment {
   #deliverMaps(osd: PgOsd): void {
     const deliver = (): void => {
       for (const { map, record } of this.#isolated.has(osd.id) ? [] : this.#records) {
-        if (map.epoch <= osd.map.epoch) continue;
-        osd.advanceMap(map, map.epoch === osd.map.epoch + 1 ? record : undefined);
+        if (map.epoch <= osd.receivedEpoch) continue;
+        osd.advanceMap(map, map.epoch === osd.receivedEpoch + 1 ? record : undefined);
       }
     };
     this.scheduler.after(LATENCY_MS, () => osd.incarnation.run(deliver));

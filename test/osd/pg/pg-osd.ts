@@ -24,6 +24,7 @@ import { KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
 import { osdConfig } from "../../../osd/config/osd-config.ts";
 import { Dispatcher } from "../../../osd/daemon/dispatcher.ts";
 import { LEASE_MS, LeaseTable } from "../../../osd/daemon/leases.ts";
+import { MapQueue } from "../../../osd/daemon/map-queue.ts";
 import { loadMap } from "../../../osd/daemon/map-store.ts";
 import { OBJECT_CLASSES } from "../../../osd/daemon/object-classes.ts";
 import { OsdActivity } from "../../../osd/daemon/osd-activity.ts";
@@ -132,6 +133,9 @@ export class PgOsd {
   readonly activity: OsdActivity;
   /** Background work that PGs have reported to the scheduler. */
   chargedBytes = 0;
+  /** The newest epoch passed to `advanceMap`. A split can delay its application. */
+  receivedEpoch: Epoch;
+  readonly #mapQueue: MapQueue;
   readonly #options: PgOsdOptions;
   readonly #maps: MapTracker;
   readonly #name: PeerName;
@@ -176,6 +180,15 @@ export class PgOsd {
       ...stored,
       isUpIn: (map) => map.osds.get(self)?.nonce === nonce && map.osds.get(self)?.up === true,
     });
+    this.receivedEpoch = stored.map.epoch;
+    this.#mapQueue = new MapQueue({
+      pgs: this.pgs,
+      apply: (map, record) => {
+        peers.updateRoutes(map);
+        maps.advance(map, () => this.pgs.advanceMap(map, record));
+      },
+      fail: host.fail,
+    });
     const reservations = {
       backfill: new Reservations(() => 1, clock),
       scrub: new Reservations(() => 1, clock),
@@ -196,8 +209,8 @@ export class PgOsd {
   }
 
   advanceMap(map: OsdMap, record: EpochRecord | undefined): void {
-    this.peers.updateRoutes(map);
-    this.#maps.advance(map, () => this.pgs.advanceMap(map, record));
+    this.receivedEpoch = map.epoch;
+    this.#mapQueue.push(map, record);
   }
 
   kill(): void {

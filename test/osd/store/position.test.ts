@@ -1,13 +1,12 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { compareBytes, utf8 } from "../../../cluster/base/bytes.ts";
-import { stableMod } from "../../../cluster/map/pool.ts";
+import { reverseBits, stableMod } from "../../../cluster/map/pool.ts";
 import {
   decodePosition,
   isWithin,
   positionOf,
   positionsOfPg,
-  reverseBits,
 } from "../../../osd/store/position.ts";
 
 const anyHash = fc.nat({ max: 2 ** 32 - 1 });

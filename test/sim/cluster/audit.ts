@@ -6,12 +6,15 @@
 
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
+import type { PoolId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
 import { membersOf, pgMappingOf } from "../../../cluster/map/pg-interval.ts";
 import { pgEntry } from "../../../cluster/map/pg-table.ts";
 import { formatVersion } from "../../../cluster/message/object-version.ts";
+import { isScaling } from "../../../monitor/controller/core/pg-scaling.ts";
 import { IntervalEnded } from "../../../osd/pg/backend/interval.ts";
+import type { Pg } from "../../../osd/pg/pg.ts";
 import type { ListedObject, ObjectStore, OpenObject } from "../../../osd/store/object-store.ts";
 import { positionsOfPg } from "../../../osd/store/position.ts";
 import { pgsOf, withRetry } from "../controller/daemons.ts";
@@ -76,7 +79,35 @@ export async function runAudit(env: SimEnv<never>, options: AuditOptions): Promi
   if (options.hasBitRot()) await waitWhileBlocked(difference);
   const found = await difference();
   if (found !== undefined) reportViolation(`replicas differ although their PG is clean: ${found}`);
+  for (const osdNode of osdNodes) await checkAccounting(osdNode, pool, options);
   onDone();
+}
+
+/** Checks that each stored object belongs to a PG of its OSD, and that primaries count exactly. */
+async function checkAccounting(
+  { osd, running }: OsdNode,
+  pool: PoolId,
+  { hasBitRot, reportViolation }: AuditOptions,
+): Promise<void> {
+  if (running === undefined) return;
+  const pgs = [...running.osd.pgs];
+  const primaries = pgs.filter(({ primary }) => primary?.isClean === true);
+  const stored = await running.store.list({ pool, limit: MAX_OBJECTS });
+  const isOwnedBy = ({ local }: Pg, { key }: ListedObject): boolean =>
+    local.owns({ object: key.name, hash: key.hash });
+  for (const object of stored) {
+    if ([...pgs, ...running.osd.pgs].some((pg) => isOwnedBy(pg, object))) continue;
+    reportViolation(`osd.${osd} stores ${object.key.name}, but not its PG`);
+  }
+  // Reverting an unfound object does not correct the byte count.
+  for (const pg of hasBitRot() ? [] : primaries) {
+    const owned = stored.filter((object) => isOwnedBy(pg, object));
+    const bytes = owned.reduce((sum, { size, omapBytes }) => sum + size + omapBytes, 0);
+    const { counts } = pg.local.info;
+    if (counts.isEstimate || (counts.objects === owned.length && counts.bytes === bytes)) continue;
+    const found = `${owned.length} objects of ${bytes} bytes`;
+    reportViolation(`PG ${pg.local.name} counts ${JSON.stringify(counts)}, but has ${found}`);
+  }
 }
 
 /**
@@ -158,7 +189,10 @@ function whyNotClean(osdNodes: readonly OsdNode[]): string | undefined {
     const replicas = osdNodes.flatMap((osdNode) => describeReplica(osdNode, pg) ?? []).join("; ");
     return `PG ${formatPgId(pg)} of [${members}] is ${what}; ${replicas}`;
   }
-  return undefined;
+  if (isScaling(map)) return "PGs have yet to split or move";
+  const pgs = osdNodes.flatMap(({ running }) => [...(running?.osd.pgs ?? [])]);
+  const estimated = pgs.find(({ primary, local }) => primary && local.info.counts.isEstimate);
+  return estimated && `PG ${estimated.local.name} has not been recounted`;
 }
 
 function describeReplica({ osd, running }: OsdNode, pg: PgId): string | undefined {

@@ -30,3 +30,10 @@ describe("the cluster scenario", { timeout: 300_000 }, () => {
     await runSeeds(cluster, [RANDOM_SEED]);
   });
 });
+
+describe("the splits scenario", { timeout: 300_000 }, () => {
+  test(`passes seeds 1 to ${SEEDS} and serves objects across splits`, async () => {
+    const summaries = await runSeeds(() => cluster({ hasSplits: true }), seedsUpTo(SEEDS));
+    expect(sumCounter(summaries, "splits served")).toBeGreaterThanOrEqual(SEEDS);
+  });
+});

@@ -8,6 +8,8 @@
  * - each acknowledgement is backed by synced data when it is sent (durability.ts);
  * - no stale primary serves reads (primary-checker.ts);
  * - after healing, every PG becomes active and clean, with identical replicas (audit.ts).
+ *
+ * In the `splits` scenario, the operator also raises pg_num several times.
  */
 
 import { peerName } from "../../../cluster/base/ids.ts";
@@ -21,7 +23,13 @@ import { FAULTS_EXCEPT_CORRUPTION } from "../engine/swarm.ts";
 import { clientAddressOf } from "../monitor/member.ts";
 import { runAudit } from "./audit.ts";
 import { ClientGroup, runClient } from "./client.ts";
-import { CONTROLLER, type OsdNode, startController, startOsds } from "./daemons.ts";
+import {
+  CONTROLLER,
+  CONTROLLER_SETTINGS,
+  type OsdNode,
+  startController,
+  startOsds,
+} from "./daemons.ts";
 import { DurabilityChecker } from "./durability.ts";
 import { ObjectHistory } from "./object-history.ts";
 import { runOperator } from "./operator.ts";
@@ -34,23 +42,24 @@ const COUNTED_REQUESTS = ["activate", "push", "backfillProgress", "scrub"] as co
 
 const SCRUB_INTERVAL_MS = 4_000;
 
-export function cluster(): Scenario {
+export function cluster({ hasSplits = false } = {}): Scenario {
   return {
-    name: "cluster",
-    description: "a full cluster with OSDs and clients",
+    name: hasSplits ? "splits" : "cluster",
+    description: `a full cluster with OSDs and clients${hasSplits ? ", whose PGs split" : ""}`,
     // OsdNemesis corrupts a single OSD, and the `monitors` scenario covers monitor disks.
     tolerates: FAULTS_EXCEPT_CORRUPTION,
     faultPhaseMs: { min: 10_000, max: 24_000 },
     // With more frequent faults, the cluster would rarely serve any requests.
-    intervalMs: { min: 1_000, max: 12_000 },
+    intervalMs: { min: hasSplits ? 3_000 : 1_000, max: 12_000 },
     // The 10% margin on read leases is designed for clock rates that differ by at most 2%.
     driftPpm: [100, 1_000, 10_000],
-    build: (simulation) => new Cluster(simulation),
+    build: (simulation) => new Cluster(simulation, hasSplits),
   };
 }
 
 class Cluster implements Workload {
   readonly #simulation: Simulation;
+  readonly #hasSplits: boolean;
   readonly #streams: SimStreamNetwork;
   readonly #coordinator: string;
   readonly #history: ObjectHistory;
@@ -61,17 +70,25 @@ class Cluster implements Workload {
   readonly #clients: ClientGroup;
   #isAudited = false;
 
-  constructor(simulation: Simulation) {
+  constructor(simulation: Simulation, hasSplits: boolean) {
+    this.#hasSplits = hasSplits;
     this.#simulation = simulation;
     const { reportViolation } = simulation;
     this.#history = new ObjectHistory(reportViolation);
     this.#primaries = new PrimaryChecker(reportViolation);
     this.#streams = simulation.streamNetwork({ maxSegmentBytes: 64 << 10, resetsOnReboot: true });
     this.#clients = new ClientGroup(simulation, this.#streams);
-    const monitors = [1, 2, 3];
+    // Monitors take most of the simulation's time, and have no part in a split.
+    const monitors = hasSplits ? [1] : [1, 2, 3];
     this.#coordinator = monitors.map(clientAddressOf).join(",");
     startMonitors(simulation, this.#streams, monitors);
-    startController(simulation, { streams: this.#streams, coordinator: this.#coordinator });
+    // With so few PGs, the default limit would move them one at a time.
+    const settings = { ...CONTROLLER_SETTINGS, ...(hasSplits && { maxMisplacedRatio: 0.5 }) };
+    startController(
+      simulation,
+      { streams: this.#streams, coordinator: this.#coordinator },
+      settings,
+    );
     // With size 2 and min_size 1, an acknowledged write may be on one disk only, so disk loss is
     // not injected.
     const size = simulation.choose("replicas", 1, 3) === 1 ? 2 : 3;
@@ -89,7 +106,9 @@ class Cluster implements Workload {
       coordinators: [...monitors.map(monitorName), CONTROLLER],
     });
     this.#nemesis.start();
-    this.#startOperator(poolCreateCommand(POOL, simulation.choose("PGs", 1, 8), size));
+    this.#startOperator(
+      poolCreateCommand(POOL, simulation.choose("PGs", 1, hasSplits ? 3 : 8), size),
+    );
     this.#startClients(clients);
   }
 
@@ -111,6 +130,7 @@ class Cluster implements Workload {
       `${callCount} operations, ${unknownCount} unknown`,
       ...[...errorCounts].map(([code, count]) => `${count} ${code}`),
       ...COUNTED_REQUESTS.map((type) => `${this.#primaries.requestCounts.get(type) ?? 0} ${type}`),
+      `${this.#primaries.splitCount} splits served`,
       `${this.#durability.checkCount} durability checks`,
       `${this.#nemesis.tornWriteCount} torn writes`,
       `${this.#nemesis.rotCount} corruptions`,
@@ -137,7 +157,7 @@ class Cluster implements Workload {
       coordinator: this.#coordinator,
       // Every third OSD, so that both stores run with and without synchronous reads.
       blobStores: ["files", "leveldb", "leveldb"],
-      scrubInterval: kinds.includes("rot") ? SCRUB_INTERVAL_MS : 0,
+      scrubInterval: kinds.includes("rot") || this.#hasSplits ? SCRUB_INTERVAL_MS : 0,
       wrapHandler: (osdNode, handler) =>
         this.#primaries.wrapHandler(osdNode, this.#durability.checkResponses(osdNode, handler)),
       onSend: (osdNode, message) => this.#durability.checkSent(osdNode, message),
@@ -156,12 +176,15 @@ class Cluster implements Workload {
   }
 
   #startOperator(pool: CommandOf<"poolCreate">): void {
-    const thinkMsMean = this.#simulation.choose("operator think s", 1, 10) * 1_000;
+    const maxThinkS = this.#hasSplits ? 3 : 10;
+    const thinkMsMean = this.#simulation.choose("operator think s", 1, maxThinkS) * 1_000;
+    const maxPgNum = this.#hasSplits ? this.#simulation.choose("maximum PGs", 4, 12) : undefined;
     this.#clients.start("client.operator", (env, onFinished) =>
       runOperator(env, {
         coordinator: this.#coordinator,
         osds: [...this.#osdNodes.keys()].map(({ osd }) => osd),
         pools: [pool],
+        maxPgNum,
         thinkMsMean,
         isOver: this.#simulation.isHealed,
         onFinished,
@@ -171,7 +194,7 @@ class Cluster implements Workload {
 
   #startClients(clients: readonly string[]): void {
     const simulation = this.#simulation;
-    const objectCount = simulation.choose("objects", 2, 24);
+    const objectCount = simulation.choose("objects", this.#hasSplits ? 8 : 2, 24);
     const objects = Array.from({ length: objectCount }, (_, index) => `object${index}`);
     const workerCount = simulation.choose("workers", 1, 4);
     const perSecond = simulation.choose("bursts / s", 5, 40);

@@ -205,7 +205,7 @@ function uuidOf({ osd, diskCount }: OsdNode): string {
 export const SINGLE_MONITOR = clientAddressOf(1);
 export const CONTROLLER = peerName("controller.1");
 
-const CONTROLLER_SETTINGS: ControllerSettings = {
+export const CONTROLLER_SETTINGS: ControllerSettings = {
   ...loadConfig(controllerConfig, {}).values,
   heartbeatGrace: 2_000,
   heartbeatGraceMax: 4_000,

@@ -10,6 +10,7 @@ import { verifyChecksum } from "../../../cluster/kv/row-checksum.ts";
 import type { Write } from "../../../cluster/kv/store.ts";
 import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
 import { membersOf } from "../../../cluster/map/pg-interval.ts";
+import { stableMod } from "../../../cluster/map/pool.ts";
 import {
   formatVersion,
   isSameVersion,
@@ -197,7 +198,9 @@ class DurableReplica {
   requireWrite(number: number): void {
     const entry = this.requireLogNumber(number);
     if (entry === undefined || this.#disk.isMissing(this.#pg, entry)) return;
-    const lastBackfill = this.#info?.lastBackfill;
+    const { lastBackfill, pgNum = 0 } = this.#info ?? {};
+    // A split has assigned the object to another PG.
+    if (pgNum > 0 && stableMod(entry.hash, pgNum) !== this.#pg.seed) return;
     const position = positionOf({ name: entry.object, hash: entry.hash });
     if (lastBackfill !== undefined && Buffer.compare(position, lastBackfill) >= 0) return;
     this.#requireObject(entry, entry.isRemoval ? undefined : entry.version, number);

@@ -19,10 +19,10 @@ import {
 /** Errors that have no effect and reveal nothing about the object. */
 const NO_EFFECT_ERRORS = new Set(["FULL", "UNFOUND"]);
 /**
- * Search limit. Valid histories need only a few configurations per operation, so a long search
- * means a violation.
+ * Search limit. A long search usually means a violation. Valid histories need only a few
+ * configurations per operation, unless an outage makes dozens of operations concurrent.
  */
-const MAX_CONFIGURATIONS = 50_000;
+const MAX_CONFIGURATIONS = 500_000;
 const REVERT: ModelOperation = { steps: [], payload: "", isMutation: true };
 const UNCONDITIONAL_STEPS = new Set(["write", "writeFull", "append", "setAttributes", "setRows"]);
 /** Errors that this workload must never cause. */

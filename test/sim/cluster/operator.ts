@@ -6,6 +6,7 @@ import type { OsdId } from "../../../cluster/base/ids.ts";
 import {
   type Prng,
   randomBetween,
+  randomChance,
   randomExponential,
   randomPick,
 } from "../../../cluster/base/prng.ts";
@@ -20,6 +21,8 @@ export interface OperatorOptions {
   readonly coordinator: string;
   readonly osds: readonly OsdId[];
   readonly pools: readonly CommandOf<"poolCreate">[];
+  /** If set, some commands raise the first pool's pg_num, up to this value. */
+  readonly maxPgNum?: number | undefined;
   readonly thinkMsMean: number;
   readonly isOver: () => boolean;
   readonly onFinished: () => void;
@@ -37,13 +40,20 @@ export async function runOperator(env: SimEnv<never>, options: OperatorOptions):
     }
   };
   for (const pool of pools) await sendUntilDone(pool);
+  const { maxPgNum = 0 } = options;
+  let { name = "", pgNum = maxPgNum } = pools[0] ?? {};
+  const nextCommand = (): Command => {
+    if (pgNum >= maxPgNum || randomChance(env.prng, 0.6)) return randomCommand(env.prng, osds);
+    pgNum = randomBetween(env.prng, pgNum + 1, Math.min(maxPgNum, 3 * pgNum));
+    return { type: "poolScale", name, pgNum };
+  };
   while (!isOver()) {
     const thinkMs = randomExponential(env.prng, thinkMsMean);
     for (let sleptMs = 0; sleptMs < thinkMs && !isOver(); sleptMs += RETRY_MS) {
       await sleep(env, RETRY_MS);
     }
     if (isOver()) break;
-    await withRetry(env, () => sendCommand(env, client, randomCommand(env.prng, osds)));
+    await withRetry(env, () => sendCommand(env, client, nextCommand()));
   }
   await sendUntilDone({ type: "flagUnset", flags: [...FLAGS] });
   for (const osd of osds) await sendUntilDone({ type: "osdReweight", osd, weight: 1 });

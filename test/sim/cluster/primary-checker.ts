@@ -14,10 +14,14 @@ import type { OsdNode } from "./daemons.ts";
 interface ServingPrimary {
   readonly osdNode: OsdNode;
   readonly since: number;
+  readonly pg: string;
 }
 
 export class PrimaryChecker {
   readonly #reportViolation: (reason: string) => void;
+  /** How often an object was served by another PG than before. */
+  splitCount = 0;
+  /** By PG and by object name. */
   readonly #newestPrimary = new Map<string, ServingPrimary>();
   /** Number of requests that OSDs have handled, by message type. */
   readonly requestCounts = new Map<OsdMessage["type"], number>();
@@ -48,10 +52,15 @@ export class PrimaryChecker {
     const since = osdNode.running?.osd.pgs.get(message.pg)?.local.sameIntervalSince;
     if (since === undefined) return;
     const pg = formatPgId(message.pg);
-    const newest = this.#newestPrimary.get(pg);
-    if (newest === undefined || since >= newest.since)
-      this.#newestPrimary.set(pg, { osdNode, since });
-    else if (!isMutation(message.steps, OBJECT_CLASSES)) {
+    // After a split, only the object links the parent's primary to the child's.
+    const newestOfObject = this.#newestPrimary.get(message.object);
+    const [newest] = [this.#newestPrimary.get(pg), newestOfObject].filter(
+      (each) => each !== undefined && each.since > since,
+    );
+    if (newest === undefined) {
+      this.splitCount += Number(newestOfObject !== undefined && newestOfObject.pg !== pg);
+      for (const key of [pg, message.object]) this.#newestPrimary.set(key, { osdNode, since, pg });
+    } else if (!isMutation(message.steps, OBJECT_CLASSES)) {
       const other = `osd.${newest.osdNode.osd} has served it since epoch ${newest.since}`;
       this.#reportViolation(
         `osd.${osdNode.osd} served a read in PG ${pg} as the primary of epoch ${since}; ${other}`,

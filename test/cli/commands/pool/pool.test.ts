@@ -72,19 +72,20 @@ describe("pool settings", () => {
     ["application", "s3", { application: "s3" }],
     ["nodelete", "1", { nodelete: true }],
     ["quota_bytes", "10GiB", { quotaBytes: 10 * 2 ** 30 }],
+    ["pg_num", "64", { scaling: { pgNum: 64 } }],
+    ["pg_autoscale_mode", "off", { scaling: { autoscale: false } }],
     ["quota_objects", "0", { quotaObjects: 0 }],
   ])("%s accepts %s", (name, text, change) =>
-    expect(requirePoolSetting(name).parse(text)).toEqual(change),
+    expect(requirePoolSetting(name).parse?.(text)).toEqual(change),
   );
 
   test.each([
     ["sise", "3", /no such setting "sise" \(did you mean size\?\)/],
     ["constructor", "3", /no such setting "constructor"/],
-    ["pg_num", "64", /cannot be changed after the pool is created/],
     ["size", "three", /non-negative integer/],
     ["quota_bytes", "10GB", /a size such as/],
   ])("%s rejects %s", (name, text, message) => {
-    expect(() => requirePoolSetting(name).parse(text)).toThrow(message);
+    expect(() => requirePoolSetting(name).parse?.(text)).toThrow(message);
   });
 });
 

@@ -10,6 +10,7 @@ import { placementMapOf, placementOf } from "../../../../cluster/map/osd-map-pla
 import { formatPgId } from "../../../../cluster/map/pg-id.ts";
 import { pgTable, updatePgTable } from "../../../../cluster/map/pg-table.ts";
 import { validateMap } from "../../../../cluster/map/validate.ts";
+import { movePgs, splitPgs } from "../../../../monitor/controller/edit/pg-split.ts";
 import { interopTool } from "../../../support/interop.ts";
 import { Osdmaptool } from "../../../support/osdmaptool.ts";
 import { buildOsdMap } from "../osd-map-fixture.ts";
@@ -72,6 +73,22 @@ interopTool({ command: "osdmaptool", debianPackage: "ceph-base" })("with osdmapt
       expect(cephMappings()).toEqual(mappingsOf(map));
     },
   );
+
+  test.each([0, 1, 2, 3])("all PG mappings match at each step of a split, seed %i", (seed) => {
+    let map = randomMap(seed);
+    for (const [pool, { pgNum }] of map.pools) {
+      const target = 2 * pgNum + 3;
+      for (const step of [
+        () => splitPgs(map, pool, target),
+        () => movePgs(map, pool, pgNum + 2),
+        () => movePgs(map, pool, target),
+      ]) {
+        map = step();
+        tool.setMap(map);
+        expect(cephMappings()).toEqual(mappingsOf(map));
+      }
+    }
+  });
 
   test("re-encoding changes only the epoch, timestamps and checksum", () => {
     const pg = { pool: poolId(1), seed: 3 };

@@ -30,6 +30,8 @@ export const SETTINGS: ControllerSettings = {
   balancer: "on",
   balancerInterval: 60_000,
   maxMisplacedRatio: 0.05,
+  autoscaler: "on",
+  autoscalerPgSizeMin: 8 << 20,
   epochsKept: 500,
   poolDefaultSize: 3,
   poolDeleteAllowed: true,

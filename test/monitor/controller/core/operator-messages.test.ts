@@ -1,7 +1,6 @@
 import { beforeEach, describe, expect, test } from "vitest";
 import { osdId, poolId } from "../../../../cluster/base/ids.ts";
 import type { ControllerMessage } from "../../../../cluster/message/controller.ts";
-import { MIN_PG_NUM } from "../../../../monitor/controller/stats/pg-num-recommendation.ts";
 import { ControllerHarness, commandDone, OPERATOR } from "./controller-harness.ts";
 
 const QUERY_PGS = {
@@ -99,8 +98,7 @@ describe("a query", () => {
   test("for pool usage includes the recommended pg_num", () => {
     const response = responseOf({ type: "queryPoolDf" });
     const [row] = response?.type === "poolDf" ? response.rows : [];
-    expect(row?.advice).toEqual({ pgNum: MIN_PG_NUM, isFarOff: true });
-    expect(row?.pgNum).toBeLessThan(MIN_PG_NUM);
+    expect(row?.advice).toEqual({ pgNum: 4, isFarOff: false });
   });
 
   test("reflects the published map, not the in-flight one", () => {

@@ -4,7 +4,6 @@ import type { OsdMap } from "../../../../cluster/map/osd-map.ts";
 import type { PoolDfRow } from "../../../../cluster/message/query.ts";
 import { createOsdStats, recordOsdStat } from "../../../../monitor/controller/stats/osd-stats.ts";
 import {
-  nearestPowerOfTwo,
   type PgNumRecommendation,
   recommendPgNum,
 } from "../../../../monitor/controller/stats/pg-num-recommendation.ts";
@@ -172,45 +171,26 @@ describe("the data fractions of a pool's OSDs", () => {
   });
 });
 
-/** 10 OSDs of 1000 bytes; `bytes` is what each PG of a pool stores. */
+/** 10 OSDs, and a minimum PG size of 10 bytes. `bytes` is what each PG of a pool stores. */
 function recommend(
   pools: Record<number, GivenPool & { bytes?: number }>,
 ): Map<number, PgNumRecommendation> {
   const map = osdMap({ tree: { racks: 1, hosts: 10, osds: 1 }, pools });
-  const [osds, pgs] = [createOsdStats(), createPgStats()];
-  for (const osd of map.osds.keys()) {
-    recordOsdStat(osds, map, report(map, osd, { stat: osdStat({ totalBytes: 1000 }) }), 0);
-  }
+  const pgs = createPgStats();
   syncPgStats(pgs, map, 0);
   for (const one of fullReports(map, ({ pool }) => ({ bytes: pools[pool]?.bytes ?? 0 }))) {
     recordPgStats(pgs, map, one, 0);
   }
-  return recommendPgNum(osds, map, summarizePgs(pgs, map));
+  return recommendPgNum(map, summarizePgs(pgs, map), { autoscalerPgSizeMin: 10 });
 }
-
-test.each([
-  [0, 1],
-  [1, 1],
-  [1.4, 1],
-  [2, 2],
-  [2.9, 2],
-  [3, 4],
-  [5, 4],
-  [6, 8],
-  [95, 64],
-  [96, 128],
-  [333, 256],
-  [385, 512],
-])("the power of two nearest to %d is %i", (value, power) => {
-  expect(nearestPowerOfTwo(value)).toBe(power);
-});
 
 describe("a pool", () => {
   test.each<[string, number, number, number, boolean]>([
-    // The 1000 PG replicas are divided by usage, then by the pool size of 3.
-    ["that fills the cluster gets about a third of 1000 PGs", 64, 52, 256, true],
-    ["that fills half of the cluster gets half as many PGs", 64, 26, 128, false],
-    ["that is empty gets the minimum", 64, 0, 32, false],
+    // 1000 PG replicas, divided by the pool size of 3 and rounded down.
+    ["with much data gets a third of 1000 PGs", 64, 5_000, 256, true],
+    ["with little data gets PGs of the minimum size", 64, 26, 128, false],
+    ["that is empty may have 32 PGs", 64, 0, 32, false],
+    ["that is empty needs no more PGs", 4, 0, 4, false],
   ])("%s", (_, pgNum, bytes, target, exceedsThreshold) => {
     expect(recommend({ 1: { pgNum, bytes } }).get(1)).toMatchObject({
       pgNum,
@@ -222,18 +202,17 @@ describe("a pool", () => {
   test.each([
     [96, false],
     [97, true],
-    [11, false],
-    [10, true],
   ])("with %i PGs and a target of 32 exceeds the threshold: %s", (pgNum, exceedsThreshold) => {
     expect(recommend({ 1: { pgNum } }).get(1)).toMatchObject({ target: 32, exceedsThreshold });
   });
 
   test("shares the PG budget with the other pools under its root", () => {
-    const both = recommend({ 1: { pgNum: 32, bytes: 52 }, 2: { pgNum: 32, bytes: 26, size: 2 } });
-    expect(both.get(1)?.ratio).toBeCloseTo(0.4992);
-    expect(both.get(2)?.ratio).toBeCloseTo(0.1664);
-    expect(both.get(1)?.target).toBe(128);
-    expect(both.get(2)?.target).toBe(64);
+    const all = recommend({
+      1: { pgNum: 32, bytes: 5_000 },
+      2: { pgNum: 32, bytes: 2_000, size: 2 },
+      3: { pgNum: 32 },
+    });
+    expect([...all.values()].map(({ target }) => target)).toEqual([128, 64, 32]);
   });
 
   test.each([

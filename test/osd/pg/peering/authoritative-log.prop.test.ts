@@ -225,7 +225,14 @@ test("the choice of acting set converges", () => {
             up: { osds: up, primary: up[0] },
             acting: { osds: acting, primary: acting[0] },
           };
-          const mapping = { ...sets, size: SIZE, minSize: MIN_SIZE, pgNum: 1, upFrom: [] };
+          const mapping = {
+            ...sets,
+            size: SIZE,
+            minSize: MIN_SIZE,
+            pgNum: 1,
+            hashBits: 0,
+            upFrom: [],
+          };
           return chooseActing(infos, authoritativeOsd, mapping).acting;
         };
         const first = choose(current);

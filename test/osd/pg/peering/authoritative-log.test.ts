@@ -94,7 +94,7 @@ function mappingOf(up: readonly number[], acting: readonly number[], primary = u
     primary: first === undefined ? undefined : osdId(first),
   });
   const pool = { size: 3, minSize: 2, pgNum: 8 };
-  return { up: setOf(up, primary), acting: setOf(acting), ...pool, upFrom: [] };
+  return { up: setOf(up, primary), acting: setOf(acting), ...pool, hashBits: 0, upFrom: [] };
 }
 
 describe("chooseActing", () => {

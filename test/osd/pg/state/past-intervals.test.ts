@@ -44,7 +44,7 @@ describe("an interval may have accepted writes", () => {
       osds: osdIds(acting),
       primary: acting.length === 0 ? undefined : osdId(acting[0] ?? 0),
     };
-    return { up: set, acting: set, size: 3, minSize: 2, pgNum: 8, upFrom: [] };
+    return { up: set, acting: set, size: 3, minSize: 2, pgNum: 8, hashBits: 0, upFrom: [] };
   };
 
   test.each([

@@ -1,0 +1,86 @@
+import type { Mutant } from "../mutant.ts";
+
+const SPLIT_TESTS = "test/sim/invariants/osd-split.long.test.ts";
+
+export const SPLITTING_MUTANTS: readonly Mutant[] = [
+  {
+    name: "splitting/child-forgets-past-intervals",
+    invariant: "O9: a child peers with the history of its parent.",
+    file: "osd/pg/state/local-pg.ts",
+    find: "{ info: parent, log,",
+    replace: "{ info: { ...parent, pastIntervals: [] }, log,",
+    killedBy: { test: SPLIT_TESTS, title: "its parent's last write" },
+  },
+  {
+    name: "splitting/child-forgets-missing-objects",
+    invariant: "O9: missing objects move to the child that owns them.",
+    file: "osd/pg/state/local-pg.ts",
+    find: "child.missing.set(missing);",
+    replace: "",
+    killedBy: { test: SPLIT_TESTS, title: "hands missing objects" },
+  },
+  {
+    name: "splitting/child-forgets-results",
+    invariant: "O4: a write that is retried after a split executes once.",
+    file: "osd/pg/state/local-pg.ts",
+    find: "rows.push(child.#putDuplicate(result));",
+    replace: "void result;",
+    killedBy: { test: SPLIT_TESTS, title: "trimmed from the log" },
+  },
+  {
+    name: "splitting/recovers-objects-of-siblings",
+    invariant: "O9: a PG ignores the log entries of objects that it does not own.",
+    file: "osd/pg/state/local-pg.ts",
+    find: "this.owns(object) && ",
+    replace: "",
+    killedBy: { test: SPLIT_TESTS, title: "an OSD that was down" },
+  },
+  {
+    name: "splitting/partial-backfill-counts-as-complete",
+    invariant: "O6: a child of a backfill target is trusted only up to lastBackfill.",
+    file: "osd/pg/state/local-pg.ts",
+    find: "isComplete ? undefined : lastBackfill",
+    replace: "undefined",
+    killedBy: { test: SPLIT_TESTS, title: "resume a backfill" },
+  },
+  {
+    name: "splitting/child-skips-lease-wait",
+    invariant: "O2: a child waits for the read lease of its parent's primary.",
+    file: "osd/pg/pg.ts",
+    find: "leaseExpiresAtMs: this.#leaseExpiresAtMs",
+    replace: "leaseExpiresAtMs: 0",
+    killedBy: { test: SPLIT_TESTS, title: "read lease" },
+  },
+  {
+    name: "splitting/children-not-persisted",
+    invariant: "O9: one transaction shrinks the parent and creates its children.",
+    file: "osd/pg/pg.ts",
+    find: "[...rows, ...split.rows]",
+    replace: "[...rows, this.local.infoRow()]",
+    killedBy: { test: SPLIT_TESTS, title: "survives a power loss" },
+  },
+  {
+    name: "splitting/does-not-wait-for-queued-transactions",
+    invariant: "O9: a PG splits only when none of its transactions is queued.",
+    file: "osd/pg/pg.ts",
+    find: "this.#writer.hasQueued ? this.#writer.flush() : undefined",
+    replace: "undefined",
+    killedBy: { test: SPLIT_TESTS, title: "transfers no object" },
+  },
+  {
+    name: "splitting/splits-uncreated-pg",
+    invariant: "O9: a pool is not split while it has PGs that are being created.",
+    file: "monitor/controller/core/pg-scaling.ts",
+    find: "map.creating.has(id) || ",
+    replace: "",
+    killedBy: { test: "test/monitor/controller/core/pg-scaling.test.ts", title: "O9:" },
+  },
+  {
+    name: "splitting/recount-ignores-concurrent-writes",
+    invariant: "The counts of a split PG become exact.",
+    file: "osd/pg/recount.ts",
+    find: "bytes += sizeDelta;",
+    replace: "",
+    killedBy: { test: SPLIT_TESTS, title: "exact counts" },
+  },
+];
