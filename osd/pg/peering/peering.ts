@@ -182,7 +182,10 @@ async function collectInfos(
       infos.clear();
       continue;
     }
-    const hasAll = [...probe].every((osd) => infos.has(osd) || !isUp(host, osd));
+    // A member of the prior set that went down before it responded may have been the last survivor
+    // of its interval, so the prior set must be built again (invariant C7).
+    const mayBeSkipped = (osd: OsdId): boolean => !isUp(host, osd) && !priorSet.probe.has(osd);
+    const hasAll = [...probe].every((osd) => infos.has(osd) || mayBeSkipped(osd));
     if (!hasAll || hasNewerHistory) continue;
     assert(
       priorSet.blockedBy.size === 0,

@@ -18,6 +18,17 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/sim/invariants/osd-peering.test.ts", title: "waits for the one OSD" },
   },
   {
+    name: "peering/skips-survivor-that-fails",
+    invariant: "C7: peering waits for a survivor that goes down before it responds.",
+    file: "osd/pg/peering/peering.ts",
+    find: " && !priorSet.probe.has(osd)",
+    replace: "",
+    killedBy: {
+      test: "test/sim/invariants/osd-peering.test.ts",
+      title: "while it is being queried",
+    },
+  },
+  {
     name: "peering/activation-acked-before-sync",
     invariant: "A replica confirms activation only when the new interval is durable.",
     file: "osd/pg/replica.ts",

@@ -129,6 +129,22 @@ describe("peering queries a survivor of every interval that may have accepted wr
   });
 });
 
+test("C7: the PG waits for a survivor that fails while it is being queried", async () => {
+  const cluster = await PgCluster.start({ osds: 3, size: 2, minSize: 1 });
+  const [stale, holder] = cluster.acting as TwoOsds;
+  await cluster.put("a", "old");
+  cluster.stop(stale);
+  await cluster.put("a", "new");
+  // The holder becomes a stray, so its failure does not end the next interval.
+  cluster.shouldDrop = (_, from, to) => to === holder || from === `osd.${holder}`;
+  cluster.setWeight(holder, 0);
+  await cluster.restart(stale);
+  await cluster.advance(500);
+  cluster.stop(holder);
+  cluster.shouldDrop = () => false;
+  expect(await readAcrossRestart(cluster, holder)).toBe("new");
+});
+
 describe("the missing set outlives log trimming", () => {
   test("the new primary pulls the object before it responds", async () => {
     // A replica misses a write, the entry is trimmed, and the replica then becomes primary.
