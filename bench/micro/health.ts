@@ -185,7 +185,8 @@ function measure(scale: Scale, progress: Progress): Measurement[] {
     const summary = times.time("summary", () => summarizePgs(pgStats, map), 1);
     times.time("full scan", () => scanAllPgs(pgStats));
     times.time("progress update per tick", () => tickProgress(events, summary, nowMs), 1);
-    const recommend = () => recommendPgNum(map, summary, { autoscalerPgSizeMin: 8 << 20 });
+    const recommend = () =>
+      recommendPgNum(map, summary, { autoscaler: "on", autoscalerPgSizeMin: 8 << 20 });
     const pgNumRecommendations = times.step("pg_num recommendation", recommend);
     const minEpoch = times.step("oldest needed epoch", () => findMinRequiredEpoch(pgStats, map));
     const input = {

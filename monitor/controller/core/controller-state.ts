@@ -19,18 +19,17 @@ import type { MembershipOptions } from "../membership/membership-options.ts";
 import type { Membership } from "../membership/membership-state.ts";
 import type { ProbeResult } from "../membership/probes.ts";
 import type { OsdStatsTable } from "../stats/osd-stats.ts";
+import type { AutoscalerSettings } from "../stats/pg-num-recommendation.ts";
 import type { PgStatsTable } from "../stats/pg-stats.ts";
 import type { Progress } from "../stats/progress.ts";
 import type { MapPipeline } from "./pending-map.ts";
 import type { RecentRequests } from "./recent-requests.ts";
 
 /** Declared in daemon/controller-config.ts. Times are in milliseconds. */
-export interface ControllerSettings extends MembershipOptions, CommandSettings {
+export interface ControllerSettings extends MembershipOptions, CommandSettings, AutoscalerSettings {
   readonly balancer: "on" | "off";
   readonly balancerInterval: number;
   readonly maxMisplacedRatio: number;
-  readonly autoscaler: "on" | "off";
-  readonly autoscalerPgSizeMin: number;
   readonly epochsKept: number;
 }
 

@@ -57,10 +57,10 @@ function raiseTarget(
   summary: PgSummary,
 ): Edit | undefined {
   // A split is irreversible, so it must not be based on partial statistics.
-  if (settings.autoscaler === "off" || summary.unreportedCount > 0) return undefined;
+  if (summary.unreportedCount > 0) return undefined;
   for (const [id, advice] of recommendPgNum(map, summary, settings)) {
     const name = map.poolSettings.get(id)?.name;
-    if (name === undefined || !advice.exceedsThreshold || !scalingOf(map, id).autoscale) continue;
+    if (name === undefined || !advice.exceedsThreshold || !advice.isAutoscaled) continue;
     // Settle for fewer PGs if the recommendation exceeds a limit.
     for (let pgNum = advice.target; pgNum > advice.pgNum; pgNum /= 2) {
       const result = poolScale(map, { type: "poolScale", name, pgNum }, { settings });

@@ -35,7 +35,7 @@ export function* poolChecks(input: HealthInput): Generator<HealthCheck> {
     input,
     "POOL_TOO_FEW_PGS",
     "with too few placement groups",
-    pgNumDetail(input, ({ pgNum, target }) => target > pgNum),
+    pgNumDetail(input, ({ pgNum, target, isAutoscaled }) => target > pgNum && !isAutoscaled),
   );
   // Excess PGs are harmless while the OSDs are below their target PG count.
   yield* perPoolCheck(

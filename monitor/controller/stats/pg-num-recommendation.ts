@@ -28,14 +28,22 @@ export interface PgNumRecommendation {
   readonly exceedsThreshold: boolean;
   /** Whether the OSDs under the root exceed the target PG count, across all pools. */
   readonly isRootOverTarget: boolean;
+  /** Whether the autoscaler may raise the pool's pg_num. */
+  readonly isAutoscaled: boolean;
+}
+
+export interface AutoscalerSettings {
+  readonly autoscaler: "on" | "off";
+  readonly autoscalerPgSizeMin: number;
 }
 
 export function recommendPgNum(
   map: OsdMap,
   { pools }: Pick<PgSummary, "pools">,
-  { autoscalerPgSizeMin }: { readonly autoscalerPgSizeMin: number },
+  { autoscaler, autoscalerPgSizeMin }: AutoscalerSettings,
 ): Map<PoolId, PgNumRecommendation> {
   const recommendations = new Map<PoolId, PgNumRecommendation>();
+  const isEnabled = autoscaler === "on" && map.features.has("pg-split");
   const bytesOf = ({ id }: RootPool): number => pools.get(id)?.sums.bytes ?? 0;
   const reservedOf = ({ pgNum }: RootPool): number => Math.min(pgNum, RESERVED_PG_NUM);
   for (const members of groupPoolsByRoot(map).values()) {
@@ -53,7 +61,8 @@ export function recommendPgNum(
       const target = Math.max(2 ** Math.floor(Math.log2(ideal)), reservedOf(pool));
       const exceedsThreshold =
         target > pgNum * THRESHOLD_FACTOR || target < pgNum / THRESHOLD_FACTOR;
-      recommendations.set(id, { pgNum, target, exceedsThreshold, isRootOverTarget });
+      const isAutoscaled = isEnabled && scalingOf(map, id).autoscale;
+      recommendations.set(id, { pgNum, target, exceedsThreshold, isRootOverTarget, isAutoscaled });
     }
   }
   return recommendations;

@@ -3,6 +3,7 @@
  * intervals and duplicate requests as real OSDs must (invariants O4 and O5).
  */
 
+import { assertDefined } from "../../../cluster/base/assert.ts";
 import { concatBytes, EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import { type OsdId, osdId, type PoolId, poolId } from "../../../cluster/base/ids.ts";
 import type { Request } from "../../../cluster/client/pg-queue.ts";
@@ -10,7 +11,7 @@ import type { MapFlag, OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
 import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
 import { isSamePgMapping, pgMappingOf } from "../../../cluster/map/pg-interval.ts";
-import { objectToPg } from "../../../cluster/map/pool.ts";
+import { objectHashOf, objectToPg } from "../../../cluster/map/pool.ts";
 import { isSameVersion, type ObjectVersion } from "../../../cluster/message/object-version.ts";
 import type {
   ClientMessage,
@@ -20,6 +21,7 @@ import type {
   StepResult,
 } from "../../../cluster/message/osd-op.ts";
 import type { TransportHandler } from "../../../cluster/net/transport.ts";
+import { positionOf } from "../../../osd/store/position.ts";
 import { buildOsdMap, published } from "../map/osd-map-fixture.ts";
 
 export interface FakeRequest {
@@ -111,23 +113,24 @@ export class FakeCluster {
   }
 
   list(pg: PgId, cursor: Uint8Array | undefined, limit: number): ClientMessage {
-    const pool = placementOf(this.map).map.pools.get(pg.pool);
-    const names = [...this.objects.keys()]
+    const pool = assertDefined(placementOf(this.map).map.pools.get(pg.pool), "the pool");
+    // As on a real OSD, a cursor is a position in the pool's hash order.
+    const positionIn = (name: string) => positionOf({ name, hash: objectHashOf(pool, name) });
+    const remaining = [...this.objects.keys()]
       .filter((key) => key.startsWith(`${pg.pool}/`))
       .map((key) => key.slice(key.indexOf("/") + 1))
-      .filter((name) => pool !== undefined && objectToPg(pool, name).seed === pg.seed)
-      .sort();
-    const after = cursor === undefined ? "" : Buffer.from(cursor).toString();
-    const remaining = names.filter((name) => name > after);
+      .filter((name) => objectToPg(pool, name).seed === pg.seed)
+      .filter((name) => cursor === undefined || Buffer.compare(positionIn(name), cursor) >= 0)
+      .sort((left, right) => Buffer.compare(positionIn(left), positionIn(right)));
     const objects = remaining.slice(0, limit).map((name) => ({
       name,
       size: this.objects.get(`${pg.pool}/${name}`)?.data.byteLength ?? 0,
     }));
-    const last = objects.at(-1)?.name ?? after;
+    const next = remaining[limit];
     return {
       type: "objectList",
       objects,
-      cursor: remaining.length > limit ? new Uint8Array(Buffer.from(last)) : undefined,
+      cursor: next === undefined ? undefined : positionIn(next),
     };
   }
 

@@ -237,6 +237,7 @@ describe("the sections of the OSD map", () => {
       pgTemp: pgTable([[pg, [osdId(1), NONE]]]),
       primaryTemp: pgTable([[pg, osdId(1)]]),
       creating: pgTable([[pg, epoch(1)]]),
+      poolScaling: new Map([[pg.pool, { pgNumTarget: 64, autoscale: false }]]),
       blocklist: new Map([["10.0.0.1:0", 5]]),
     };
     for (const name of Object.keys(map) as (keyof OsdMap)[]) {

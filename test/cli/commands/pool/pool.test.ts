@@ -99,5 +99,5 @@ test("returns all settings, or one", () => {
 
 test("help lists exactly the changeable settings", () => {
   expect(formatSettingsHelp().match(/(?<=^ {2})\w+/gm)).toEqual(SETTABLE);
-  expect(SETTABLE).not.toContain("pg_num");
+  expect(SETTABLE).not.toContain("pgp_num");
 });

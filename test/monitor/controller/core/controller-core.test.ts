@@ -277,7 +277,7 @@ describe("a balancer plan", () => {
     harness.reportAllStats();
     harness.runFor(3_000);
     expect(harness.effectsOf("balance")).toEqual([
-      { type: "balance", map: MAP, maxMisplacedRatio: 0.05 },
+      { type: "balance", map: MAP, maxMisplacedRatio: 0.05, pools: [1] },
     ]);
   });
 

@@ -90,6 +90,8 @@ test("TOO_MANY_PGS follows pgs-per-osd-max", () => {
 });
 
 test("health is computed at election and then every second", () => {
+  const map = buildOsdMap(TREE, { pools: [{ pgNum: 4, size: 1, minSize: 1 }] });
+  harness = new ControllerHarness({ elected: { map } });
   expect(harness.term.health.checks.length).toBeGreaterThan(0);
   expect(harness.events).toEqual([
     expect.stringMatching(/^mon\.1 elected; health is HEALTH_\w+ \(\w+/),

@@ -150,6 +150,7 @@ describe("the autoscaler", () => {
   test("splits a pool that has outgrown its PGs", () => {
     const cluster = storing(new Scaling(), 100 * GIB);
     expect(cluster.run(30).at(-1)).toEqual([256, 256, 256]);
+    expect(cluster.events).not.toContainEqual(expect.stringContaining("POOL_TOO_FEW_PGS"));
     expect(cluster.events).toContain(`autoscaler: set pg_num 256 on pool "${name}"`);
   });
 
@@ -165,6 +166,7 @@ describe("the autoscaler", () => {
     for (const cluster of [storing(new Scaling(), GIB / 16), optedOut, off]) {
       expect(cluster.run(5).at(-1)).toEqual([4, 4, 4]);
     }
+    expect(off.events).toContainEqual(expect.stringContaining("POOL_TOO_FEW_PGS"));
   });
 
   test("and the command write nothing without the pg-split feature", () => {

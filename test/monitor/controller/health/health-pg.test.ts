@@ -253,8 +253,8 @@ describe("pg_num recommendation", () => {
   const RECOMMENDATION = {
     pgNum: 64,
     target: 64,
-    ratio: 0.1,
     exceedsThreshold: true,
+    isAutoscaled: false,
     isRootOverTarget: true,
   };
   test.each<[string, Partial<PgNumRecommendation>, HealthCode | undefined]>([

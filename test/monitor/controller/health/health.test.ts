@@ -36,7 +36,14 @@ const recommending = (
   new Map([
     [
       poolId(1),
-      { pgNum: 64, target: 64, ratio: 0, exceedsThreshold: true, isRootOverTarget: true, ...given },
+      {
+        pgNum: 64,
+        target: 64,
+        exceedsThreshold: true,
+        isAutoscaled: false,
+        isRootOverTarget: true,
+        ...given,
+      },
     ],
   ]);
 const MEMBERSHIP = {

@@ -236,11 +236,11 @@ describe("pools", () => {
     expect([...pools.keys()]).toEqual([2]);
   });
 
-  test("lose their statistics when pg_num changes", () => {
+  test("keep their statistics in a split, whose children are unknown", () => {
     for (const one of fullReports(MAP)) recordPgStats(stats, MAP, one, 0);
     const split = next(withPool(MAP, 1, { pgNum: 8 }));
     syncPgStats(stats, split, 1);
-    expect(states(split)).toEqual({ unknown: 8 });
+    expect(states(split)).toEqual({ "active+clean": 4, unknown: 4 });
   });
 
   test("have their own sums and replica counts", () => {

@@ -181,7 +181,7 @@ function recommend(
   for (const one of fullReports(map, ({ pool }) => ({ bytes: pools[pool]?.bytes ?? 0 }))) {
     recordPgStats(pgs, map, one, 0);
   }
-  return recommendPgNum(map, summarizePgs(pgs, map), { autoscalerPgSizeMin: 10 });
+  return recommendPgNum(map, summarizePgs(pgs, map), { autoscaler: "on", autoscalerPgSizeMin: 10 });
 }
 
 describe("a pool", () => {
