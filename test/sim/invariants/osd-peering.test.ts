@@ -130,7 +130,7 @@ describe("peering queries a survivor of every interval that may have accepted wr
 });
 
 test("C7: the PG waits for a survivor that fails while it is being queried", async () => {
-  const cluster = await PgCluster.start({ osds: 3, size: 2, minSize: 1 });
+  const cluster = await PgCluster.start({ osds: 2, size: 2, minSize: 1 });
   const [stale, holder] = cluster.acting as TwoOsds;
   await cluster.put("a", "old");
   cluster.stop(stale);
@@ -142,6 +142,8 @@ test("C7: the PG waits for a survivor that fails while it is being queried", asy
   await cluster.advance(500);
   cluster.stop(holder);
   cluster.shouldDrop = () => false;
+  // Let the dropped query time out.
+  await cluster.advance(16_000);
   expect(await readAcrossRestart(cluster, holder)).toBe("new");
 });
 
