@@ -24,6 +24,7 @@ const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandLoader>>>
     watch: async () => (await import("./commands/status/watch.ts")).registerWatch,
     df: async () => (await import("./commands/pool/df.ts")).registerDf,
     quorum: async () => (await import("./commands/monitor/quorum.ts")).registerQuorum,
+    versions: async () => (await import("./commands/cluster/versions.ts")).registerVersions,
   },
   "Data and users:": {
     s3: async () => (await import("./commands/s3/s3.ts")).registerS3,

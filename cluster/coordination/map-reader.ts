@@ -3,6 +3,7 @@
  * plus the later incrementals, and each epoch's digest is verified. A reader that finds a znode
  * trimmed starts again from the epoch znode (invariant C1).
  */
+
 import { ClusterError } from "../base/error.ts";
 import { type Epoch, epoch } from "../base/ids.ts";
 import {
@@ -12,6 +13,7 @@ import {
   type UndoRecord,
   undoRecord,
 } from "../map/epoch-record.ts";
+import { UnknownFeatureError } from "../map/features.ts";
 import { EMPTY_MAP } from "../map/incremental.ts";
 import type { OsdMap } from "../map/osd-map.ts";
 import { decode } from "../wire/codec.ts";
@@ -78,6 +80,7 @@ export async function readNewestMap(client: ZooKeeperClient): Promise<NewestMap>
       failure = `map znodes are missing between checkpoint ${checkpoint} and epoch ${node.epoch}`;
     } catch (error) {
       if (!isCorruption(error)) throw error;
+      if (error instanceof UnknownFeatureError) throw error.toClusterError();
       failure = error.message;
       corruptReads += 1;
     }
@@ -199,6 +202,7 @@ export function isCorruption(error: unknown): error is CodecError {
 }
 
 export function mapCorruptError(detail: string, cause?: unknown): ClusterError {
+  if (cause instanceof UnknownFeatureError) return cause.toClusterError();
   const hint = "it is corrupt or was written by a newer version of Kelp";
   return new ClusterError("MAP_CORRUPT", `cannot read the cluster map: ${detail}; ${hint}`, {
     cause,

@@ -11,6 +11,7 @@
  *   /kelp/dashboard/<name>    the monitors and controllers that serve the dashboard
  *   /kelp/sign-in/<name>      dashboard sessions and unused sign-in links
  *   /kelp/controller/...      controller election
+ *   /kelp/build/<id>          the build of each controller
  *   /kelp/janitor/...         election of the gateway that runs background jobs
  *   /kelp/job/<name>          outcome of the background jobs of a gateway or controller
  *   /kelp/gateway-pools       ids of the pools that hold S3 data
@@ -56,6 +57,7 @@ export const JANITOR_PATH = `${KELP}/janitor`;
 export const JOB_REPORTS_PATH = `${KELP}/job`;
 /** Created on first use. */
 export const DASHBOARDS_PATH = `${KELP}/dashboard`;
+export const BUILDS_PATH = `${KELP}/build`;
 export const SIGN_INS_PATH = `${KELP}/sign-in`;
 export const RECOVERIES_PATH = `${KELP}/recoveries`;
 export const CREDENTIALS_PATH = `${KELP}/auth`;

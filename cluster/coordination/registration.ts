@@ -5,16 +5,18 @@
  * deletes that znode if the store UUID is its own, since it now holds the store's lock (invariant
  * C5). Otherwise it waits for the znode to disappear.
  */
+
 import { assert } from "../base/assert.ts";
 import { equalBytes } from "../base/bytes.ts";
 import { type Log, SILENT_LOG } from "../base/log.ts";
+import { advertiseBuild, RELEASE } from "../map/build.ts";
 import { encode, optional, record, str, type TypeOf, tryDecode, u53 } from "../wire/codec.ts";
 import { versioned } from "../wire/versioned.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { MemberList, type Members, Registration } from "../zookeeper/recipe/service-registry.ts";
 import { DASHBOARDS_PATH, PATHS } from "./paths.ts";
 
-const DAEMON_PATHS = {
+export const DAEMON_PATHS = {
   osd: PATHS.osd,
   gateway: PATHS.gateway,
   monitor: PATHS.monitor,
@@ -29,11 +31,12 @@ const FIRST_FIELDS = {
   /** Random value that identifies this process. */
   nonce: u53,
   host: str,
+  /** A daemon passes its release or nothing; `registerDaemon` stores the full advertisement. */
   version: str,
   /** UUID of the daemon's store, or any unique value if the daemon has no store. */
   uuid: str,
 };
-const registeredDaemon = versioned(
+export const registeredDaemon = versioned(
   2,
   record({
     ...FIRST_FIELDS,
@@ -69,11 +72,12 @@ export interface DaemonRegistrationOptions {
 export function registerDaemon(options: DaemonRegistrationOptions): Registration {
   const { kind, daemon, onBlocked, ...rest } = options;
   assert(daemon.uuid !== "", "daemon uuid must not be empty");
+  const version = advertiseBuild(daemon.version || RELEASE);
   let reportedData: Uint8Array | undefined;
   return new Registration({
     ...rest,
     path: DAEMON_PATHS[kind],
-    data: encode(registeredDaemon, daemon),
+    data: encode(registeredDaemon, { ...daemon, version }),
     mayTakeOver: (data) => {
       const holder = tryDecode(registeredDaemon, data);
       if (holder?.uuid === daemon.uuid) return true;

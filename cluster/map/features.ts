@@ -4,7 +4,9 @@
  * `OsdMap.features` is the set that the cluster has enabled. Code must check it before writing
  * anything that a daemon without the feature would have to decode. The set only grows.
  */
+import { ClusterError } from "../base/error.ts";
 import { type Codec, str } from "../wire/codec.ts";
+import { CodecError } from "../wire/codec-error.ts";
 
 /** The features that this build supports. Names are stored on disk and must never change. */
 export const FEATURES = ["pg-split", "host-maintenance"] as const;
@@ -18,13 +20,29 @@ export function isFeature(name: string): name is Feature {
   return FEATURES.some((feature) => feature === name);
 }
 
-/** Decoding fails on an unknown feature, so a build never uses a map that it may misread. */
+export class UnknownFeatureError extends CodecError {
+  readonly #problem: string;
+
+  constructor(feature: string, offset: number) {
+    const problem = `this build does not support the cluster feature "${feature}"`;
+    super("UNKNOWN_FEATURE", problem, offset);
+    this.#problem = problem;
+  }
+
+  /** The error for the operator, who must not mistake the map for a corrupt one. */
+  toClusterError(): ClusterError {
+    const message = `${this.#problem}, which the cluster has enabled; upgrade Kelp on this host`;
+    return new ClusterError("PROGRAM_OUTDATED", message);
+  }
+}
+
+/** Decoding fails on an unknown feature, so a build never uses a map that it may misread (invariant C12). */
 export const featureCodec: Codec<Feature> = {
   encode: (out, feature) => str.encode(out, feature),
   decode(input) {
     const name = str.decode(input);
     if (isFeature(name)) return name;
     if (!FEATURE_NAME.test(name)) throw input.fail("OUT_OF_RANGE", "invalid feature name");
-    throw input.fail("UNKNOWN_TYPE", `this build does not support the cluster feature "${name}"`);
+    throw new UnknownFeatureError(name, input.offset);
   },
 };

@@ -150,6 +150,8 @@ const COMMANDS = {
   pgRecreate: { id: 65, body: record({ pg: pgIdCodec, confirm: bool }) },
 
   undo: { id: 70, body: record({ epoch: epochCodec }) },
+
+  featureEnable: { id: 80, body: record({ feature: shortText }) },
 } as const;
 
 export const commandCodec = union(COMMANDS);

@@ -9,6 +9,7 @@ const CODEC_ERRORS = {
   TOO_LARGE: "a length or count exceeds its limit",
   TRAILING: "there are trailing bytes after the value",
   TRUNCATED: "the input is truncated",
+  UNKNOWN_FEATURE: "the cluster has enabled a feature that this build lacks",
   UNKNOWN_TYPE: "unknown type ID; the sender may be a newer version",
   UNKNOWN_VERSION: "unsupported format version; the writer may be a newer version",
 } as const;

@@ -77,8 +77,10 @@ const transcript = record({ hello: bytes, challenge: bytes });
 
 type Hello = TypeOf<typeof hello>;
 
-/** Increment on incompatible frame changes, so that mismatched daemons fail the handshake. */
-const WIRE_VERSION = 4;
+/** A connection uses the highest version that both peers support. */
+const WIRE_VERSION = 5;
+/** At most the previous release's WIRE_VERSION, or a rolling upgrade would split the cluster. */
+const MIN_WIRE_VERSION = 4;
 
 export interface HandshakeIdentity {
   readonly name: PeerName;
@@ -94,7 +96,7 @@ export interface HandshakeIdentity {
 
 /** The protocol versions and features of this build. */
 export const SUPPORTED_PROTOCOL = {
-  minVersion: WIRE_VERSION,
+  minVersion: MIN_WIRE_VERSION,
   maxVersion: WIRE_VERSION,
   features: [],
   requiredFeatures: [],

@@ -1,7 +1,9 @@
 /** Collects the process and ensemble information that four-letter commands report. */
+
 import { readdir, stat } from "node:fs/promises";
 import { hostname, release } from "node:os";
 import { join } from "node:path";
+import { advertiseBuild } from "../../cluster/map/build.ts";
 import { parseEnsembleConfig } from "../config/ensemble-config.ts";
 import type { HostPort, ZooCfg } from "../config/zoo-cfg.ts";
 import type { MonitorState } from "../core/monitor-state.ts";
@@ -49,7 +51,7 @@ export class ServerInfoCollector {
     const nowMs = clock.nowMs();
     if (nowMs - this.#sampledAtMs > SAMPLE_INTERVAL_MS) void this.#takeSample(nowMs);
     return {
-      version: `${ZOOKEEPER_VERSION}-kelp-${version}, built on Node ${process.version}`,
+      version: `${ZOOKEEPER_VERSION}-kelp-${version}, built on Node ${process.version} as ${advertiseBuild(version)}`,
       mode: this.#mode(),
       wallMs: clock.wallMs(),
       environment: environment(version),

@@ -6,10 +6,12 @@
  *   | "m" | 0 |              checkpoint: epoch, digest and the map's key-value entries
  *   | "m" | 1 | u64 epoch |  incremental
  */
+
 import { concatBytes } from "../../cluster/base/bytes.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import type { Write } from "../../cluster/kv/store.ts";
 import { applyRecord, type EpochRecord, epochRecord } from "../../cluster/map/epoch-record.ts";
+import { UnknownFeatureError } from "../../cluster/map/features.ts";
 import {
   incrementalRow,
   MAX_ROW_COUNT,
@@ -100,6 +102,7 @@ export async function loadIncrementals(store: ObjectStore): Promise<EpochRecord[
 }
 
 function corruptMapError(cause: CodecError): ClusterError {
+  if (cause instanceof UnknownFeatureError) return cause.toClusterError();
   const message = `the cluster map in the OSD's store is corrupt: ${cause.message}`;
   return new ClusterError("STORE_CORRUPT", message, { cause });
 }

@@ -5,6 +5,7 @@
  * and reports failed peers. The OSD may serve only while the map shows this incarnation up
  * (invariant C5).
  */
+
 import { assertDefined } from "../../cluster/base/assert.ts";
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
@@ -16,6 +17,7 @@ import { PATHS } from "../../cluster/coordination/paths.ts";
 import { probe } from "../../cluster/coordination/probe.ts";
 import { registerDaemon } from "../../cluster/coordination/registration.ts";
 import { MemoryStore } from "../../cluster/kv/memory-store.ts";
+import { advertiseBuild } from "../../cluster/map/build.ts";
 import type { EpochRecord } from "../../cluster/map/epoch-record.ts";
 import { osdIdOfPeer } from "../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
@@ -273,7 +275,7 @@ export class OsdMembership {
         host: options.host,
         deviceClass: options.deviceClass,
         bytes: options.bytes,
-        version: options.version,
+        version: advertiseBuild(options.version),
         epoch: map.epoch,
         cleanFrom: epoch(0),
         cleanTo: epoch(0),

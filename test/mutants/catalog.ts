@@ -5,6 +5,7 @@ import { BUCKET_INDEX_MUTANTS } from "./catalog/bucket-index.ts";
 import { CHECKSUMMED_STORE_MUTANTS } from "./catalog/checksummed-store.ts";
 import { COLLECTOR_MUTANTS } from "./catalog/collector.ts";
 import { CONTROLLER_MUTANTS } from "./catalog/controller.ts";
+import { FEATURE_MUTANTS } from "./catalog/features.ts";
 import { INPUT_MUTANTS } from "./catalog/input.ts";
 import { JOURNAL_MUTANTS } from "./catalog/journal.ts";
 import { MEMBERSHIP_MUTANTS } from "./catalog/membership.ts";
@@ -27,6 +28,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...BUCKET_INDEX_MUTANTS,
   ...COLLECTOR_MUTANTS,
   ...CONTROLLER_MUTANTS,
+  ...FEATURE_MUTANTS,
   ...INPUT_MUTANTS,
   ...JOURNAL_MUTANTS,
   ...PAXOS_MUTANTS,

@@ -32,6 +32,7 @@ import {
   crushSwap,
   crushUnlink,
 } from "./crush-tree.ts";
+import { featureEnable } from "./features.ts";
 import { blocklistAdd, blocklistRemove, flagSet, flagUnset, ratiosSet } from "./flags.ts";
 import { formatList } from "./format.ts";
 import { osdDestroy, osdLost, osdNew, osdPurge } from "./osd-lifecycle.ts";
@@ -113,6 +114,7 @@ const HANDLERS: { readonly [Name in CommandName]: Handler<Name> } = {
   pgTempClear,
   pgRecreate,
   undo: undoEpoch,
+  featureEnable,
 };
 
 export function applyCommand(

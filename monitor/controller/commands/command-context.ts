@@ -1,5 +1,7 @@
 /** The inputs and the result of a command, other than the map. */
+
 import type { Epoch, OsdId } from "../../../cluster/base/ids.ts";
+import type { DaemonBuild } from "../../../cluster/map/build.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
 import type { PgState } from "../../../cluster/map/pg-state.ts";
 import type { UndoRows } from "../../../cluster/map/undo.ts";
@@ -36,6 +38,8 @@ export interface CommandContext {
   readonly force: boolean;
   readonly stats: PgReports;
   readonly settings: CommandSettings;
+  /** The builds of all daemons but the OSDs, if the latest survey succeeded. */
+  readonly daemons?: readonly DaemonBuild[] | undefined;
   /**
    * Returns the map entries needed to undo an epoch, or undefined if they are no longer available.
    */

@@ -50,6 +50,7 @@ import {
 import { advancePreview } from "./previews.ts";
 import { proposeEdit, sendResponse } from "./propose-edit.ts";
 import { RecentRequests } from "./recent-requests.ts";
+import { createUpgradeState, onBuildsSurveyed } from "./upgrades.ts";
 
 /** Requests whose responses depend on the state of the monitors. */
 const HEALTH_REQUESTS: readonly ControllerMessage["type"][] = [
@@ -129,6 +130,9 @@ function handleLeaderEvent(
     case "gatewaysChanged":
       leader.membership.gateways = event.gateways;
       break;
+    case "buildsSurveyed":
+      onBuildsSurveyed(state, leader, event.daemons, nowMs);
+      break;
     case "probed":
       handleProbeResult(leader.membership, event.osd, event.result, nowMs);
       proposeDownsAndOuts(state, leader, nowMs);
@@ -166,6 +170,7 @@ function onElected(
     osds: createOsdStats(),
     progress: createProgress(),
     requests: recent,
+    upgrade: createUpgradeState(),
     publishing: undefined,
     boots: new Map(),
     bootRetryBase: undefined,

@@ -2,7 +2,9 @@
 
 import type { UpmapChanges } from "../../../cluster/balancer/upmap-changes.ts";
 import type { Epoch, OsdId, PeerName, PoolId } from "../../../cluster/base/ids.ts";
+import type { DaemonBuild } from "../../../cluster/map/build.ts";
 import type { EpochRecord, UndoRecord } from "../../../cluster/map/epoch-record.ts";
+import type { Feature } from "../../../cluster/map/features.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { UndoRows } from "../../../cluster/map/undo.ts";
 import type { Impact } from "../../../cluster/message/command.ts";
@@ -27,6 +29,8 @@ import type { RecentRequests } from "./recent-requests.ts";
 
 /** Declared in daemon/controller-config.ts. Times are in milliseconds. */
 export interface ControllerSettings extends MembershipOptions, CommandSettings, AutoscalerSettings {
+  readonly autoEnableFeatures: boolean;
+  readonly mixedVersionsDelay: number;
   readonly balancer: "on" | "off";
   readonly balancerInterval: number;
   readonly maxMisplacedRatio: number;
@@ -47,6 +51,8 @@ export type LeaderEvent =
     }
   | { readonly type: "jobAlertsChanged"; readonly alerts: readonly JobAlert[] }
   | { readonly type: "gatewaysChanged"; readonly gateways: Membership["gateways"] }
+  /** `daemons` excludes the OSDs, and is undefined if the survey failed. */
+  | { readonly type: "buildsSurveyed"; readonly daemons: readonly DaemonBuild[] | undefined }
   | { readonly type: "probed"; readonly osd: OsdId; readonly result: ProbeResult }
   /** `changes` is undefined if the balancer failed. */
   | {
@@ -150,6 +156,17 @@ interface PgMove {
   readonly epoch: Epoch;
 }
 
+export interface UpgradeState {
+  /** The result of the latest survey. */
+  daemons: readonly DaemonBuild[] | undefined;
+  /** Since when every survey has found support for a feature that is not enabled yet. */
+  readonly supportedSinceMs: Map<Feature, number>;
+  /** Set while daemons run different builds. `groups` has their names by version. */
+  mixed:
+    | { readonly sinceMs: number; readonly groups: ReadonlyMap<string | undefined, string[]> }
+    | undefined;
+}
+
 /** State that exists only while this controller is the leader. */
 export interface LeaderState {
   readonly electedAtMs: number;
@@ -159,6 +176,7 @@ export interface LeaderState {
   readonly osds: OsdStatsTable;
   readonly progress: Progress;
   readonly requests: RecentRequests;
+  readonly upgrade: UpgradeState;
   /** Cluster log lines to write once the in-flight epoch is committed. */
   publishing: { readonly logLines: readonly string[]; readonly wallMs: number } | undefined;
   readonly boots: Map<OsdId, PendingBoot>;

@@ -2,6 +2,7 @@
  * Recomputes health at election, every second and soon after a change. Logs the changes and expires
  * mutes.
  */
+
 import type { HealthCheck, HealthReport } from "../../../cluster/message/query.ts";
 import { healthChecks, sortChecks } from "../health/health.ts";
 import type { HealthInput } from "../health/health-input.ts";
@@ -11,6 +12,7 @@ import { recommendPgNum } from "../stats/pg-num-recommendation.ts";
 import { countPgsInState, findMinRequiredEpoch, type PgSummary } from "../stats/pg-stats.ts";
 import type { ControllerState, LeaderState } from "./controller-state.ts";
 import { baseMapOf } from "./pending-map.ts";
+import { findOverdueVersions } from "./upgrades.ts";
 
 /** The prefix of log lines about a single check. `kelp status` hides them as redundant. */
 export const HEALTH_CHECK_PREFIX = "health check ";
@@ -97,6 +99,7 @@ function buildHealthInput(
     monitors,
     pgNumRecommendations: recommendPgNum(map, pgs, settings),
     jobAlerts: leader.jobAlerts,
+    mixedVersions: findOverdueVersions(leader.upgrade, settings.mixedVersionsDelay, nowMs),
     epochsKept: map.epoch - leader.oldestEpoch,
     minRequiredEpoch: findMinRequiredEpoch(leader.pgs, map),
     poolSizeDefault: settings.poolDefaultSize,

@@ -137,6 +137,7 @@ function buildCommandContext(
     wallMs: Math.max(0, Math.floor(nowMs + state.wallOffsetMs)),
     stats: { reports: () => listPgReports(leader, nowMs), remappedAt: leader.pgs.remappedAt },
     settings: state.settings,
+    daemons: leader.upgrade.daemons,
     findUndoRows: (epoch) => (epoch === undo?.epoch ? undo.undoRows : undefined),
   };
 }

@@ -132,6 +132,19 @@ export const controllerConfig = defineConfig({
     max: 100_000,
     runtime: true,
   }),
+  autoEnableFeatures: boolean({
+    about:
+      "Enable a cluster feature once every daemon supports it. Turn this off before an upgrade to be able to roll it back.",
+    default: true,
+    runtime: true,
+  }),
+  mixedVersionsDelay: duration({
+    about: "How long daemons may run different builds before DAEMON_OLD_VERSION is reported.",
+    default: "1d",
+    min: "0s",
+    max: "365d",
+    runtime: true,
+  }),
   epochsKept: integer({
     about: "Minimum number of OSD map epochs to keep.",
     default: 500,

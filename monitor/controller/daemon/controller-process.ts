@@ -2,12 +2,14 @@
  * Starts a controller: its coordinator session, request port, central configuration watch and
  * balancer thread. The controller is an election candidate for as long as it runs.
  */
+
 import { randomBytes } from "node:crypto";
 import type { Keyring } from "../../../cluster/auth/keyring.ts";
 import type { UpmapChanges } from "../../../cluster/balancer/upmap-changes.ts";
 import { type PeerName, peerName } from "../../../cluster/base/ids.ts";
 import type { Log } from "../../../cluster/base/log.ts";
 import { type Config, loadConfig } from "../../../cluster/config/config.ts";
+import { registerControllerBuild } from "../../../cluster/coordination/build-survey.ts";
 import { CentralConfigWatch } from "../../../cluster/coordination/central-config.ts";
 import type { ClusterIdentity } from "../../../cluster/coordination/cluster-node.ts";
 import { waitForCluster } from "../../../cluster/coordination/cluster-node.ts";
@@ -24,6 +26,7 @@ import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.t
 import { parseConnectString } from "../../../cluster/zookeeper/client/connect-string.ts";
 import { listEnsembleServers } from "../../../cluster/zookeeper/client/ensemble-config.ts";
 import { type BalanceTask, buildBalanceTask } from "./balancer-worker.ts";
+import { BuildWatch } from "./build-watch.ts";
 import { ExpiryWatch, withRenewals } from "./certificates.ts";
 import { Controller } from "./controller.ts";
 import { controllerConfig } from "./controller-config.ts";
@@ -121,9 +124,11 @@ async function start(
   const address = options.advertise ?? boundAddress;
   let leaderJobs: readonly { stop(): void }[] = [];
   const context = { ...options, name, client, settings: () => config.values };
+  const id = options.id ?? randomBytes(ID_SIZE).toString("hex");
+  const build = registerControllerBuild(client, id, fail);
   const controller: Controller = new Controller({
     name,
-    id: options.id ?? randomBytes(ID_SIZE).toString("hex"),
+    id,
     clusterId: cluster.id,
     client,
     clock: machine.clock,
@@ -131,7 +136,8 @@ async function start(
     network: machine.network,
     address,
     attach: (handler) => attach(withRenewals(handler, new CredentialStore({ client, keyring }))),
-    settings: config.values,
+    // Do nothing irreversible until the central configuration, which may forbid it, has been read.
+    settings: { ...config.values, autoEnableFeatures: false, autoscaler: "off" },
     balance: (map, { maxMisplacedRatio, pools }) =>
       pool.run(buildBalanceTask(map, maxMisplacedRatio, pools)),
     onLeading: (isLeading) => {
@@ -154,7 +160,7 @@ async function start(
     phase: "drain",
     close: async () => {
       await controller.close();
-      await settings.stop();
+      await Promise.all([settings.stop(), build.stop()]);
       await messenger.close();
     },
   });
@@ -189,6 +195,12 @@ function startLeaderJobs(
     onStatus: (monitors) => controller.submit({ type: "monitorsPolled", monitors }),
   });
   const map = (): OsdMap | undefined => controller.state.leader?.pipeline.published;
-  const jobs = [quorum, new ExpiryWatch(context)];
+  const builds = new BuildWatch({
+    ...context,
+    machine,
+    map,
+    onSurvey: (daemons) => controller.submit({ type: "buildsSurveyed", daemons }),
+  });
+  const jobs = [quorum, builds, new ExpiryWatch(context)];
   return startLeaderJob === undefined ? jobs : [...jobs, startLeaderJob({ ...context, map })];
 }

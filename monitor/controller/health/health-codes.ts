@@ -216,6 +216,12 @@ export const HEALTH_CODES = {
       "Old OSD map epochs cannot be trimmed because some PGs may still need them. Get all PGs to active+clean.",
     command: "kelp pg ls --stuck unclean",
   },
+  DAEMON_OLD_VERSION: {
+    severity: WARN,
+    explanation:
+      "Daemons have been running different builds for a long time. Finish the upgrade, or roll it back.",
+    command: "kelp versions",
+  },
   GC_FAILED: {
     severity: WARN,
     explanation:

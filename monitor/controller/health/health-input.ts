@@ -26,6 +26,8 @@ export interface HealthInput {
   readonly pgNumRecommendations: ReadonlyMap<PoolId, PgNumRecommendation>;
   /** Raised by the background jobs of gateways. */
   readonly jobAlerts: readonly JobAlert[];
+  /** The daemons of each version, if the versions have differed for `mixed-versions-delay`. */
+  readonly mixedVersions?: ReadonlyMap<string | undefined, readonly string[]> | undefined;
   /** The number of epochs in the stored map history. */
   readonly epochsKept: number;
   /** The oldest epoch that any PG needs, or undefined if unknown (invariant C7). */

@@ -23,6 +23,7 @@ export function healthChecks(input: HealthInput): HealthCheck[] {
     ...pgChecks(input),
     ...historyChecks(input),
     ...jobChecks(input),
+    ...versionChecks(input),
   ]);
 }
 
@@ -61,6 +62,20 @@ function* historyChecks({
     summary: `${epochsKept} OSD map epochs not trimmed`,
     count: epochsKept,
     details: [reason],
+  });
+}
+
+function* versionChecks({ mixedVersions }: HealthInput): Generator<HealthCheck> {
+  if (mixedVersions === undefined) return;
+  const count = mixedVersions.size;
+  const details = [...mixedVersions].map(
+    ([version, names]) =>
+      `${version || "unknown"}: ${plural(names.length, "daemon")}, such as ${names[0]}`,
+  );
+  yield healthCheck("DAEMON_OLD_VERSION", {
+    summary: `daemons run ${count} different builds`,
+    count,
+    details,
   });
 }
 

@@ -72,6 +72,7 @@ describe("znodes", () => {
   const ACCESS: Record<string, readonly [string, string]> = {
     agent: [OWNERS, OWNERS],
     auth: [EVERYONE, OWNERS],
+    build: [OWNERS, OWNERS],
     cluster: [EVERYONE, OWNERS],
     config: [EVERYONE, OWNERS],
     controller: [EVERYONE, OWNERS],

@@ -7,6 +7,7 @@ import {
   RegistrationWatch,
   registerDaemon,
 } from "../../../cluster/coordination/registration.ts";
+import { advertiseBuild } from "../../../cluster/map/build.ts";
 import { MapFixture } from "./map-fixture.ts";
 
 let fixture: MapFixture;
@@ -69,7 +70,7 @@ describe("registrations", () => {
     register("2", daemonOf(2, "other"));
     await waitForChange("2 added 2");
     expect([...watcher.daemons.keys()]).toEqual(["1", "2"]);
-    expect(watcher.daemons.get("1")).toEqual(daemonOf(1));
+    expect(watcher.daemons.get("1")).toEqual({ ...daemonOf(1), version: advertiseBuild("1") });
     await fixture.until(first.registration.stop());
     await waitForChange("1 removed");
     const acl = fixture.server.nodes.get("/kelp/osd/2")?.acl;

@@ -258,6 +258,7 @@ const EXAMPLES: Command[] = [
   { type: "pgTempClear", pg },
   { type: "pgRecreate", pg, confirm: true },
   { type: "undo", epoch: epoch(12) },
+  { type: "featureEnable", feature: "pg-split" },
 ];
 
 test.each(EXAMPLES)("$type round-trips", (command) => {

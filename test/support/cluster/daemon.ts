@@ -28,9 +28,12 @@ export interface ProcessExit {
   readonly stderr: string;
 }
 
-/** Runs the compiled `kelp` command. */
-export function spawnKelp(args: readonly string[], options?: DaemonOptions): Daemon {
-  return new Daemon([process.execPath, KELP_SCRIPT, ...args], options);
+/** Runs the compiled `kelp` command, or the `script` of another build. */
+export function spawnKelp(
+  args: readonly string[],
+  options?: DaemonOptions & { readonly script?: string | undefined },
+): Daemon {
+  return new Daemon([process.execPath, options?.script ?? KELP_SCRIPT, ...args], options);
 }
 
 export class Daemon {

@@ -27,6 +27,8 @@ import { osdStat, pgStat } from "../stats/stats-fixture.ts";
 
 export const SETTINGS: ControllerSettings = {
   ...DEFAULTS,
+  autoEnableFeatures: true,
+  mixedVersionsDelay: 60_000,
   balancer: "on",
   balancerInterval: 60_000,
   maxMisplacedRatio: 0.05,

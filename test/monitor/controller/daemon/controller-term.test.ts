@@ -3,6 +3,7 @@ import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { utf8 } from "../../../../cluster/base/bytes.ts";
 import { epoch, osdId } from "../../../../cluster/base/ids.ts";
 import { registerDaemon } from "../../../../cluster/coordination/registration.ts";
+import { advertiseBuild } from "../../../../cluster/map/build.ts";
 import { JobRunner } from "../../../../gateway/jobs/job-runner.ts";
 import type { ControllerEvent } from "../../../../monitor/controller/core/controller-state.ts";
 import { ControllerTerm } from "../../../../monitor/controller/daemon/controller-term.ts";
@@ -307,5 +308,7 @@ test("reports the gateways' hosts to the controller", async () => {
     onFailure: () => {},
   });
   await fixture.untilTrue(() => eventsOf(running, "gatewaysChanged").length > 0);
-  expect(eventsOf(running, "gatewaysChanged")).toMatchObject([{ gateways: [daemon] }]);
+  expect(eventsOf(running, "gatewaysChanged")).toMatchObject([
+    { gateways: [{ ...daemon, version: advertiseBuild("0") }] },
+  ]);
 });

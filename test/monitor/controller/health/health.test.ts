@@ -107,6 +107,12 @@ const INPUT_BY_CODE: Readonly<Record<HealthCode, GivenHealth>> = {
   LIFECYCLE_FAILED: { jobAlerts: [{ code: "LIFECYCLE_FAILED", count: 1, details: ["timeout"] }] },
   SNAPSHOT_STALE: { jobAlerts: [{ code: "SNAPSHOT_STALE", count: 1, details: ["timeout"] }] },
   CERTIFICATE_EXPIRING: { jobAlerts: [{ code: "CERTIFICATE_EXPIRING", count: 1, details: ["a"] }] },
+  DAEMON_OLD_VERSION: {
+    mixedVersions: new Map([
+      ["0.1.0", ["osd.0"]],
+      ["0.2.0", ["osd.1"]],
+    ]),
+  },
   EPOCH_HISTORY_LONG: { epochsKept: 10_001 },
 };
 

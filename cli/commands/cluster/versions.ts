@@ -1,0 +1,139 @@
+/** `kelp versions`: shows the builds that the daemons run, and enables cluster features. */
+import { Argument, type Command } from "commander";
+import { surveyBuilds } from "../../../cluster/coordination/build-survey.ts";
+import {
+  type Build,
+  type DaemonBuild,
+  findBlockers,
+  groupByVersion,
+  listOsdBuilds,
+  parseBuild,
+} from "../../../cluster/map/build.ts";
+import { FEATURES, type Feature } from "../../../cluster/map/features.ts";
+import type { OsdMap } from "../../../cluster/map/osd-map.ts";
+import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
+import { withRetries } from "../../../cluster/zookeeper/recipe/retry.ts";
+import { formatList } from "../../../monitor/controller/commands/format.ts";
+import { EXIT_CODE, errorWithHint } from "../../args/errors.ts";
+import {
+  addConfirmOption,
+  CONFIRM_FLAG,
+  type ConfirmFlags,
+  subcommand,
+} from "../../args/subcommand.ts";
+import {
+  addControllerOptions,
+  type ControllerFlags,
+  withController,
+} from "../../connect/controller.ts";
+import type { ClusterSession } from "../../connect/coordinator.ts";
+import { addQueryOptions, type MapFlags, withMap } from "../../connect/latest-map.ts";
+import { print } from "../../output/output.ts";
+import { type Cell, formatTable, RIGHT, sanitize, type TableOptions } from "../../output/table.ts";
+
+const MAX_WIDTH = 80;
+const KINDS = ["monitor", "controller", "osd", "gateway", "agent", "dashboard"] as const;
+
+export interface VersionReport {
+  readonly builds: readonly {
+    readonly kind: DaemonBuild["kind"];
+    /** Undefined for daemons whose build is unknown. */
+    readonly build: Build | undefined;
+    readonly daemons: readonly string[];
+  }[];
+  readonly features: readonly {
+    readonly name: Feature;
+    readonly isEnabled: boolean;
+    /** The daemons that hold back a feature that is not enabled. */
+    readonly blockers: readonly string[];
+  }[];
+}
+
+export function registerVersions(program: Command): void {
+  const versions = program
+    .command("versions")
+    .summary("show the daemons' builds and the cluster features")
+    .description("Show which builds the daemons run, and which cluster features are enabled.");
+  addQueryOptions(versions.command("ls", { isDefault: true }))
+    .summary("list the builds and features")
+    .description("List the builds of each kind of daemon, and the state of each feature.")
+    .action((flags: MapFlags) =>
+      withMap(flags, async (map, session) =>
+        print(flags, await readVersions(session, map), formatVersions),
+      ),
+    );
+  addConfirmOption(
+    addControllerOptions(subcommand(versions, "enable", "enable a cluster feature permanently")),
+  )
+    .addArgument(new Argument("<feature>", "feature name").choices(FEATURES))
+    .action(enable);
+}
+
+export async function readVersions(session: ClusterSession, map: OsdMap): Promise<VersionReport> {
+  const surveyed = await withRetries(session.client, () => surveyBuilds(session, DEFAULT_MACHINE));
+  const all = [...surveyed, ...listOsdBuilds(map)];
+  const builds = KINDS.flatMap((kind) =>
+    [...groupByVersion(all.filter((daemon) => daemon.kind === kind))].map(([version, daemons]) => ({
+      kind,
+      build: version === undefined ? undefined : parseBuild(version),
+      daemons,
+    })),
+  );
+  const features = FEATURES.map((name) => {
+    const isEnabled = map.features.has(name);
+    return { name, isEnabled, blockers: isEnabled ? [] : findBlockers(all, name) };
+  });
+  return { builds, features };
+}
+
+function formatVersions({ builds, features }: VersionReport, terminal: TableOptions): string[] {
+  const options = { ...terminal, maxWidth: Math.min(terminal.maxWidth || MAX_WIDTH, MAX_WIDTH) };
+  const buildRows = builds.map(({ kind, build, daemons }) => [
+    kind,
+    build?.release || "unknown",
+    build === undefined ? "-" : formatWireVersions(build),
+    String(daemons.length),
+    formatList(daemons),
+  ]);
+  const featureRows = features.map(({ name, isEnabled, blockers }): Cell[] => {
+    if (isEnabled) return [name, { text: "enabled", style: "good" }];
+    const state = { text: blockers.length > 0 ? "pending" : "ready", style: "warning" } as const;
+    return [name, state, formatList(blockers)];
+  });
+  const buildColumns = [
+    { title: "KIND" },
+    { title: "RELEASE" },
+    { title: "WIRE" },
+    { title: "COUNT", ...RIGHT },
+    { title: "DAEMONS" },
+  ];
+  const featureColumns = [{ title: "FEATURE" }, { title: "STATE" }, { title: "HELD BACK BY" }];
+  return [
+    ...formatTable(buildColumns, buildRows, options),
+    "\n",
+    ...formatTable(featureColumns, featureRows, options),
+  ];
+}
+
+function formatWireVersions({ minWireVersion: min, maxWireVersion: max }: Build): string {
+  return min === max ? `${min}` : `${min}-${max}`;
+}
+
+async function enable(feature: Feature, flags: ControllerFlags & ConfirmFlags): Promise<void> {
+  await withController(flags, async (controller) => {
+    // The controller checks this too, but an older controller cannot decode the command.
+    const { features } = await readVersions(controller.session, await controller.map());
+    const { blockers = [] } = features.find(({ name }) => name === feature) ?? {};
+    if (blockers.length > 0) {
+      const problem = `not every daemon is known to support ${feature}`;
+      const hint = `Upgrade, start or remove ${formatList(blockers)}.`;
+      throw errorWithHint(EXIT_CODE.rejected, problem, hint);
+    }
+    if (flags.yesIReallyMeanIt !== true) {
+      const problem = `once ${feature} is enabled, builds without it cannot run in this cluster`;
+      throw errorWithHint(EXIT_CODE.rejected, problem, `Add ${CONFIRM_FLAG} to proceed.`);
+    }
+    const { epoch, text } = await controller.execute({ type: "featureEnable", feature });
+    await print(flags, { epoch, text }, () => [`epoch ${epoch}: ${sanitize(text)}\n`]);
+  });
+}

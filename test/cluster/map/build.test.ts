@@ -1,0 +1,31 @@
+import { readFileSync } from "node:fs";
+import { expect, test } from "vitest";
+import {
+  advertiseBuild,
+  MAX_VERSION_LENGTH,
+  parseBuild,
+  RELEASE,
+} from "../../../cluster/map/build.ts";
+import { FEATURES } from "../../../cluster/map/features.ts";
+import { SUPPORTED_PROTOCOL } from "../../../cluster/wire/handshake.ts";
+
+test("RELEASE is the version in package.json", () => {
+  expect(JSON.parse(readFileSync("package.json", "utf8")).version).toBe(RELEASE);
+});
+
+test("the advertisement describes this build and fits in a boot request", () => {
+  expect(parseBuild(advertiseBuild())).toEqual({
+    release: RELEASE,
+    minWireVersion: SUPPORTED_PROTOCOL.minVersion,
+    maxWireVersion: SUPPORTED_PROTOCOL.maxVersion,
+    features: FEATURES,
+  });
+  expect(advertiseBuild().length).toBeLessThanOrEqual(MAX_VERSION_LENGTH);
+});
+
+test.each(["", "0.1.0", "0.1.0+", "0.1.0+pg-split", "1+wire.4-.pg-split", "1+wire.4-5x.pg-split"])(
+  "%j is a build of wire version 4 without features",
+  (version) => {
+    expect(parseBuild(version)).toMatchObject({ maxWireVersion: 4, features: [] });
+  },
+);
