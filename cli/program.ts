@@ -33,6 +33,7 @@ const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandLoader>>>
     object: async () => (await import("./commands/object/object.ts")).registerObject,
   },
   "Daemons:": {
+    host: async () => (await import("./commands/host/host.ts")).registerHost,
     osd: async () => (await import("./commands/osd/osd.ts")).registerOsd,
     gateway: async () => (await import("./commands/gateway/gateway.ts")).registerGateway,
     monitor: async () => (await import("./commands/monitor/monitor.ts")).registerMonitor,

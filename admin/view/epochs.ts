@@ -59,6 +59,7 @@ const DECODERS: Readonly<Record<string, (map: OsdMap) => EntryValue>> = {
   "scaling of pool": ({ poolScaling }) => ({ ...soleValue(poolScaling) }),
   "last pool id": ({ poolIdMax }) => ({ id: poolIdMax }),
   feature: () => ({ enabled: true }),
+  "maintenance of host": () => ({ set: true }),
   flag: () => ({ set: true }),
   "full ratios": ({ ratios }) => ({ ...ratios }),
   "upmap of PG": ({ pgUpmap }) => ({ osds: solePgValue(pgUpmap) }),

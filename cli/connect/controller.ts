@@ -180,15 +180,22 @@ export async function runControllerCommand(
   flags: ControllerFlags,
   command: ControllerCommand,
 ): Promise<void> {
-  await withController(flags, async (controller) => {
-    if (flags.dryRun === true) {
-      await printDryRun(flags, await controller.previewCommand(command, flags));
-      return;
-    }
-    const { epoch, text, json } = await controller.execute(command, flags);
-    const found: unknown = json === undefined ? undefined : JSON.parse(json);
-    await print(flags, { epoch, text, found }, () => [`epoch ${epoch}: ${sanitize(text)}\n`]);
-  });
+  await withController(flags, (controller) => executeOrPreview(controller, flags, command));
+}
+
+/** Like `runControllerCommand`, on an open session. */
+export async function executeOrPreview(
+  controller: ControllerSession,
+  flags: ControllerFlags,
+  command: ControllerCommand,
+): Promise<void> {
+  if (flags.dryRun === true) {
+    await printDryRun(flags, await controller.previewCommand(command, flags));
+    return;
+  }
+  const { epoch, text, json } = await controller.execute(command, flags);
+  const found: unknown = json === undefined ? undefined : JSON.parse(json);
+  await print(flags, { epoch, text, found }, () => [`epoch ${epoch}: ${sanitize(text)}\n`]);
 }
 
 /** Returns user@host. */

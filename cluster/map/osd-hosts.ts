@@ -1,9 +1,26 @@
-/** The default host for a new OSD. `kelp osd add` and its preview must choose the same one. */
+/** Queries about the hosts of OSDs. */
+
 import { shadowIdsOf } from "../../crush/map/classes.ts";
 import { findIdByName } from "../../crush/map/map-draft.ts";
 import { bucketOf, type CrushMap } from "../../crush/map/types.ts";
+import type { OsdId } from "../base/ids.ts";
+import type { OsdMap } from "./osd-map.ts";
 
-/** Returns the first host with the fewest OSDs. `osds` must be in the order of their IDs. */
+/** The OSDs that last booted on one of the hosts and are not destroyed. */
+export function listHostOsds({ osds }: OsdMap, hosts: ReadonlySet<string>): OsdId[] {
+  return [...osds].flatMap(([osd, { host, destroyed }]) =>
+    hosts.has(host) && !destroyed ? [osd] : [],
+  );
+}
+
+export function isInMaintenance({ osds, maintenance }: OsdMap, osd: OsdId): boolean {
+  return maintenance.size > 0 && maintenance.has(osds.get(osd)?.host ?? "");
+}
+
+/**
+ * Returns the first host with the fewest OSDs, where `kelp osd add` and its preview put a new OSD.
+ * `osds` must be in the order of their IDs.
+ */
 export function emptiestHost(
   osds: readonly { readonly host: string }[],
   emptyHosts: readonly string[] = [],

@@ -126,6 +126,13 @@ export const SECTIONS: readonly Section[] = [
     key: featureCodec,
     value: noValue,
   }),
+  field("maintenance", NOT_UNDOABLE, {
+    id: 15,
+    name: "maintenance of host",
+    table: setTable(),
+    key: str,
+    value: noValue,
+  }),
   field("osds", NOT_UNDOABLE, { id: 1, name: "osd", ...keyedRows(osdIdCodec, osdInfo) }),
   field("reweights", UNDOABLE, {
     id: REWEIGHTS_ID,

@@ -59,6 +59,8 @@ export interface OsdMap {
   // Cluster state.
   /** The enabled cluster features (see features.ts). A feature is never disabled. */
   readonly features: ReadonlySet<Feature>;
+  /** The hosts in maintenance. Empty without the `host-maintenance` feature. */
+  readonly maintenance: ReadonlySet<string>;
   readonly osds: ReadonlyMap<OsdId, OsdInfo>;
   readonly pools: ReadonlyMap<PoolId, PoolInfo>;
   /** Pools without an entry have the defaults; see `scalingOf`. */
@@ -101,6 +103,7 @@ export const BLANK_MAP: OsdMap = {
   flags: new Set(),
   ratios: { nearfull: 0.85, backfillfull: 0.9, full: 0.95 },
   features: new Set(),
+  maintenance: new Set(),
   osds: EMPTY,
   pools: EMPTY,
   poolScaling: EMPTY,

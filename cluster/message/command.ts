@@ -152,6 +152,9 @@ const COMMANDS = {
   undo: { id: 70, body: record({ epoch: epochCodec }) },
 
   featureEnable: { id: 80, body: record({ feature: shortText }) },
+  /** Both need the `host-maintenance` feature. */
+  maintenanceEnter: { id: 81, body: record({ host: shortText }) },
+  maintenanceExit: { id: 82, body: record({ host: shortText }) },
 } as const;
 
 export const commandCodec = union(COMMANDS);

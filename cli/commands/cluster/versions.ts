@@ -24,12 +24,13 @@ import {
 import {
   addControllerOptions,
   type ControllerFlags,
+  executeOrPreview,
   withController,
 } from "../../connect/controller.ts";
 import type { ClusterSession } from "../../connect/coordinator.ts";
 import { addQueryOptions, type MapFlags, withMap } from "../../connect/latest-map.ts";
 import { print } from "../../output/output.ts";
-import { type Cell, formatTable, RIGHT, sanitize, type TableOptions } from "../../output/table.ts";
+import { type Cell, formatTable, RIGHT, type TableOptions } from "../../output/table.ts";
 
 const MAX_WIDTH = 80;
 const KINDS = ["monitor", "controller", "osd", "gateway", "agent", "dashboard"] as const;
@@ -133,7 +134,6 @@ async function enable(feature: Feature, flags: ControllerFlags & ConfirmFlags): 
       const problem = `once ${feature} is enabled, builds without it cannot run in this cluster`;
       throw errorWithHint(EXIT_CODE.rejected, problem, `Add ${CONFIRM_FLAG} to proceed.`);
     }
-    const { epoch, text } = await controller.execute({ type: "featureEnable", feature });
-    await print(flags, { epoch, text }, () => [`epoch ${epoch}: ${sanitize(text)}\n`]);
+    await executeOrPreview(controller, flags, { type: "featureEnable", feature });
   });
 }

@@ -18,6 +18,7 @@ export function toMapJson(map: OsdMap): object {
     epoch: map.epoch,
     digest: map.digest.toString(16).padStart(16, "0"),
     features: [...map.features],
+    maintenance: [...map.maintenance],
     flags: [...map.flags],
     ratios: map.ratios,
     osds: osdIds(map).map((id) => {

@@ -18,7 +18,11 @@ import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
 import { countPgKinds } from "../../../cluster/map/pg-state.ts";
 import { isOsd } from "../../../cluster/map/placement.ts";
-import type { Command as ControllerCommand, Impact } from "../../../cluster/message/command.ts";
+import type {
+  CommandOf,
+  Command as ControllerCommand,
+  Impact,
+} from "../../../cluster/message/command.ts";
 import { CommandError, EXIT_CODE, errorWithHint } from "../../args/errors.ts";
 import { parseOsd } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
@@ -108,7 +112,7 @@ function requireDrainable(map: OsdMap, osd: OsdId): void {
 }
 
 async function requireSafeToDestroy(controller: ControllerSession, osd: OsdId): Promise<void> {
-  const reason = await whyUnsafeToDestroy(controller, osd);
+  const reason = await whyRejected(controller, { type: "osdSafeToDestroy", osds: [osd] });
   if (reason === undefined) return;
   const hint = `Run kelp osd rm ${osd} --drain to migrate its data first.`;
   throw errorWithHint(EXIT_CODE.rejected, reason, hint);
@@ -165,13 +169,13 @@ async function killAndPurge(
   await controller.execute({ type: "osdPurge", osd, confirm: true });
 }
 
-/** Returns the reason that the OSD is not safe to destroy, or undefined if it is. */
-async function whyUnsafeToDestroy(
+/** Runs a safety check. Returns the reason that it failed, or undefined if it passed. */
+export async function whyRejected(
   controller: ControllerSession,
-  osd: OsdId,
+  check: CommandOf<"osdSafeToDestroy" | "osdOkToStop">,
 ): Promise<string | undefined> {
   try {
-    await controller.execute({ type: "osdSafeToDestroy", osds: [osd] });
+    await controller.execute(check);
     return undefined;
   } catch (error) {
     if (error instanceof CommandError && error.exitCode === EXIT_CODE.rejected)
@@ -183,13 +187,24 @@ async function whyUnsafeToDestroy(
 /** Marks the OSD out and waits until it is safe to destroy. */
 async function drainOsd(controller: ControllerSession, osd: OsdId): Promise<void> {
   await controller.execute({ type: "osdOut", osds: [osd] });
-  const { stderr } = process;
-  stderr.write(`marked osd.${osd} out and draining it; to cancel, run kelp osd in ${osd}\n`);
-  const progress = new Progress(`osd.${osd}`, stderr);
+  process.stderr.write(
+    `marked osd.${osd} out and draining it; to cancel, run kelp osd in ${osd}\n`,
+  );
+  await waitUntilDrained(controller, [osd], `osd.${osd}`);
+}
+
+/** Shows progress until the OSDs, which must be out, are safe to destroy. */
+export async function waitUntilDrained(
+  controller: ControllerSession,
+  osds: readonly OsdId[],
+  title: string,
+): Promise<void> {
+  const progress = new Progress(title, process.stderr);
   let total = 0;
-  while ((await whyUnsafeToDestroy(controller, osd)) !== undefined) {
-    const map = await controller.map();
-    if (!map.osds.has(osd) || map.reweights.get(osd)?.weight !== 0) {
+  while ((await whyRejected(controller, { type: "osdSafeToDestroy", osds })) !== undefined) {
+    const { reweights } = await controller.map();
+    const osd = osds.find((id) => reweights.get(id)?.weight !== 0);
+    if (osd !== undefined) {
       progress.clear();
       throw new CommandError(
         EXIT_CODE.rejected,

@@ -35,6 +35,7 @@ import {
 import { featureEnable } from "./features.ts";
 import { blocklistAdd, blocklistRemove, flagSet, flagUnset, ratiosSet } from "./flags.ts";
 import { formatList } from "./format.ts";
+import { maintenanceEnter, maintenanceExit } from "./maintenance.ts";
 import { osdDestroy, osdLost, osdNew, osdPurge } from "./osd-lifecycle.ts";
 import { osdDown, osdIn, osdOut, osdPrimaryAffinity, osdReweight } from "./osd-marks.ts";
 import { osdOkToStop, osdSafeToDestroy } from "./osd-safety.ts";
@@ -115,6 +116,8 @@ const HANDLERS: { readonly [Name in CommandName]: Handler<Name> } = {
   pgRecreate,
   undo: undoEpoch,
   featureEnable,
+  maintenanceEnter,
+  maintenanceExit,
 };
 
 export function applyCommand(

@@ -65,7 +65,7 @@ export function findDestroyRisk(
 }
 
 /** Returns the reason why stopping the OSDs is unsafe, or undefined. */
-function findStopRisk(
+export function findStopRisk(
   pending: OsdMap,
   osds: readonly OsdId[],
   stats: PgReports,

@@ -38,6 +38,12 @@ export const HEALTH_CODES = {
       "Many OSDs lost their sessions at once, which points to a coordinator problem. A lost session alone will not mark an OSD down.",
     command: "kelp quorum",
   },
+  HOST_IN_MAINTENANCE: {
+    severity: WARN,
+    explanation:
+      "The OSDs of these hosts are not marked out while they are down, so their data is not re-replicated.",
+    command: "kelp host maintenance exit HOST",
+  },
   OSD_UNREACHABLE: {
     severity: WARN,
     explanation:

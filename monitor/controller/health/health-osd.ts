@@ -3,6 +3,7 @@
 import { MAX_CLOCK_SKEW_MS } from "../../../cluster/base/clock.ts";
 import { type OsdId, osdId } from "../../../cluster/base/ids.ts";
 import { plural } from "../../../cluster/base/plural.ts";
+import { isInMaintenance } from "../../../cluster/map/osd-hosts.ts";
 import type { Fullness } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { type HealthCheck, MAX_HEALTH_DETAILS } from "../../../cluster/message/query.ts";
@@ -15,6 +16,7 @@ import { type HealthCode, healthCheck } from "./health-codes.ts";
 import type { HealthInput } from "./health-input.ts";
 
 export function* osdChecks(input: HealthInput): Generator<HealthCheck> {
+  yield* maintenanceChecks(input);
   yield* downChecks(input);
   yield* fullChecks(input);
   yield* membershipChecks(input);
@@ -34,8 +36,17 @@ export function* osdChecks(input: HealthInput): Generator<HealthCheck> {
   }
 }
 
+function* maintenanceChecks({ map: { maintenance } }: HealthInput): Generator<HealthCheck> {
+  if (maintenance.size === 0) return;
+  yield healthCheck("HOST_IN_MAINTENANCE", {
+    summary: `${plural(maintenance.size, "host")} in maintenance`,
+    count: maintenance.size,
+    details: [...maintenance].map((host) => `host ${host} is in maintenance`),
+  });
+}
+
 function* downChecks({ map }: HealthInput): Generator<HealthCheck> {
-  const down = findDownOsds(map);
+  const down = findDownOsds(map).filter((osd) => !isInMaintenance(map, osd));
   if (down.length === 0) return;
   const listedOsds = down.slice(0, MAX_HEALTH_DETAILS);
   yield healthCheck("OSD_DOWN", {

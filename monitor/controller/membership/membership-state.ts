@@ -75,7 +75,7 @@ export interface Membership {
   readonly stoppedIncarnations: Map<OsdId, Epoch>;
   /** The up_from of incarnations that were marked down as failed, perhaps wrongly. */
   readonly failedIncarnations: Map<OsdId, Epoch>;
-  /** When the subtree limit last blocked each OSD's mark-out. */
+  /** When the subtree limit or host maintenance last blocked each OSD's mark-out. */
   readonly subtreeBlockedAtMs: Map<OsdId, number>;
   /** When each OSD last sent statistics. */
   readonly lastStatsAtMs: Map<OsdId, number>;

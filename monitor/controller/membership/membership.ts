@@ -5,7 +5,9 @@
  * evaluates all of them together and does not consume them, so an edit that was not published is
  * proposed again.
  */
+
 import type { OsdId } from "../../../cluster/base/ids.ts";
+import { isInMaintenance, listHostOsds } from "../../../cluster/map/osd-hosts.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { hostOf } from "../edit/crush-ancestry.ts";
 import { type Edit, edit, type Rejection } from "../edit/edit.ts";
@@ -154,7 +156,15 @@ export function decideDownsAndOuts(state: Membership, view: PendingView, nowMs: 
   const downs = decideDowns(state, view, stallAdjustedMs);
   const outs = evaluateMarkOuts(state, downs?.map ?? view.pending, stallAdjustedMs);
   for (const osd of outs.blocked.subtree) state.subtreeBlockedAtMs.set(osd, stallAdjustedMs);
+  restartMaintenanceTimers(state, view.pending, stallAdjustedMs);
   return [downs, outs.edit].filter((due) => due !== undefined);
+}
+
+/** Gives the OSDs of a host that leaves maintenance a full down-out interval to boot. */
+function restartMaintenanceTimers(state: Membership, map: OsdMap, stallAdjustedMs: number): void {
+  if (map.maintenance.size === 0) return;
+  for (const osd of listHostOsds(map, map.maintenance))
+    state.subtreeBlockedAtMs.set(osd, stallAdjustedMs);
 }
 
 export interface MembershipHealth {
@@ -288,7 +298,7 @@ function evaluateMarkOuts(
   stallAdjustedMs: number,
 ): OutDecision {
   const downOsds = [...state.incarnations]
-    .filter(([, { isUp }]) => !isUp)
+    .filter(([osd, { isUp }]) => !isUp && !isInMaintenance(pending, osd))
     .map(([osd, { observedAtMs }]) => {
       const blockedAtMs = state.subtreeBlockedAtMs.get(osd) ?? Number.NEGATIVE_INFINITY;
       return {

@@ -1,5 +1,4 @@
-import { createServer } from "node:net";
-import { beforeEach, expect, onTestFinished, test } from "vitest";
+import { beforeEach, expect, test } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { surveyBuilds } from "../../../cluster/coordination/build-survey.ts";
 import { BUILDS_PATH, PATHS } from "../../../cluster/coordination/paths.ts";
@@ -9,6 +8,7 @@ import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { KelpCluster } from "../../cli/kelp-cluster.ts";
 import { freePorts } from "../../support/free-ports.ts";
+import { serveSrvr } from "../../support/srvr-server.ts";
 
 const kelp = KelpCluster.use(beforeEach, { withController: false });
 
@@ -18,16 +18,12 @@ const APACHE = "3.8.0-1--1, built on 2022-03-27 00:00 UTC";
 
 /** Surveys a cluster whose servers have these banners. A server without one is down. */
 async function survey(...banners: (string | undefined)[]) {
-  const ports = await freePorts(banners.length);
-  for (const [index, banner] of banners.entries()) {
-    if (banner === undefined) continue;
-    const server = createServer((socket) => {
-      socket.on("error", () => {}).once("data", () => socket.end(`Zookeeper version: ${banner}\n`));
-    });
-    await new Promise<void>((resolve) => server.listen(ports[index], "127.0.0.1", resolve));
-    onTestFinished(() => void server.close());
-  }
-  const coordinator = ports.map((port) => `127.0.0.1:${port}`).join(",");
+  const addresses = banners.map(async (banner) =>
+    banner === undefined
+      ? `127.0.0.1:${await freePorts(1)}`
+      : serveSrvr(`Zookeeper version: ${banner}\n`),
+  );
+  const coordinator = (await Promise.all(addresses)).join(",");
   const { client, keyring } = kelp;
   const daemons = await surveyBuilds({ client, keyring, coordinator }, DEFAULT_MACHINE);
   return daemons.map(({ kind, version }) => [kind, version]);

@@ -223,7 +223,7 @@ describe("the sections of the OSD map", () => {
       2, 4, 6, 7, 8, 9, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41,
     ]);
     expect(SECTIONS.filter(({ isUndoable }) => !isUndoable).map(({ id }) => id)).toEqual([
-      14, 1, 3, 20, 5, 10, 11, 12, 13,
+      14, 15, 1, 3, 20, 5, 10, 11, 12, 13,
     ]);
   });
 
@@ -232,6 +232,7 @@ describe("the sections of the OSD map", () => {
     const map: OsdMap = {
       ...startMap(),
       flags: new Set(["pause"]),
+      maintenance: new Set(["h0"]),
       pgUpmap: pgTable([[pg, [osdId(1)]]]),
       pgUpmapItems: pgTable([[pg, [{ from: osdId(1), to: osdId(2) }]]]),
       pgTemp: pgTable([[pg, [osdId(1), NONE]]]),

@@ -259,6 +259,8 @@ const EXAMPLES: Command[] = [
   { type: "pgRecreate", pg, confirm: true },
   { type: "undo", epoch: epoch(12) },
   { type: "featureEnable", feature: "pg-split" },
+  { type: "maintenanceEnter", host: "h" },
+  { type: "maintenanceExit", host: "h" },
 ];
 
 test.each(EXAMPLES)("$type round-trips", (command) => {

@@ -62,6 +62,7 @@ const INPUT_BY_CODE: Readonly<Record<HealthCode, GivenHealth>> = {
   MON_DOWN: { monitors },
   COORDINATOR_TROUBLE: { membership: { ...MEMBERSHIP, isCoordinatorSuspect: true } },
   OSD_DOWN: { map: withDown(MAP, 0) },
+  HOST_IN_MAINTENANCE: { map: { ...MAP, maintenance: new Set(["h0"]) } },
   OSD_HOST_DOWN: { map: withDown(MAP, 0, 1) },
   OSD_RACK_DOWN: { map: withDown(MAP, 0, 1, 2, 3) },
   OSD_SUBTREE_DOWN: { map: withDown(MAP, 0, 1, 2, 3, 4, 5, 6, 7) },

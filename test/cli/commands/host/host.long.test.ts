@@ -1,0 +1,120 @@
+import { beforeEach, describe, expect, test } from "vitest";
+import { readHosts } from "../../../../cli/commands/host/host-list.ts";
+import {
+  whyMonitorsCannotStop,
+  whyOsdsCannotStop,
+} from "../../../../cli/commands/host/host-safety.ts";
+import { withController } from "../../../../cli/connect/controller.ts";
+import { assertDefined } from "../../../../cluster/base/assert.ts";
+import { osdId } from "../../../../cluster/base/ids.ts";
+import { withOsd } from "../../../monitor/controller/stats/stats-fixture.ts";
+import { serveSrvr } from "../../../support/srvr-server.ts";
+import { KelpCluster } from "../../kelp-cluster.ts";
+
+const kelp = KelpCluster.use(beforeEach, { osds: 4 });
+
+beforeEach(async () => {
+  await kelp.out("pool", "create", "images", "8");
+  await kelp.reportStats();
+});
+
+const run = (line: string) => kelp.run("host", ...line.split(" "));
+const weightOf = (osd: number) => kelp.map.reweights.get(osdId(osd))?.weight;
+const states = async () =>
+  (await kelp.json("host", "ls")).map(({ state }: { state: string }) => state);
+
+test("ls shows each host's address, state and usage", async () => {
+  await kelp.out("host", "maintenance", "enter", "h1");
+  await kelp.out("osd", "down", "2");
+  expect(await states()).toEqual(["up", "maintenance", "down", "up"]);
+  expect(await kelp.out("host", "ls")).toMatch(
+    /\nh0 +127\.0\.0\.1 +up +1\/1 +\S+ MiB +10\.0% +-\n/,
+  );
+});
+
+test.each(["drain h3", "drain h3 --cancel", "maintenance enter h3", "maintenance exit h3"])(
+  "%s --dry-run changes nothing",
+  async (line) => {
+    const { epoch } = kelp.map;
+    expect((await run(`${line} --dry-run`)).out).toContain("Dry run: nothing was changed.");
+    expect(kelp.map.epoch).toBe(epoch);
+  },
+);
+
+test("an unknown host is rejected", async () => {
+  expect((await run("maintenance enter h9")).err).toMatch(/h9 does not exist\s+Hosts: h0, h1/);
+});
+
+describe("drain", () => {
+  test("waits until the PGs are clean without the host", async () => {
+    const draining = run("drain h3");
+    await expect.poll(() => weightOf(3)).toBe(0);
+    await kelp.reportStats();
+    expect((await draining).out).toContain("host h3 is drained");
+    expect(await states()).toEqual(["up", "up", "up", "drained"]);
+  });
+
+  test("--cancel ends a running drain", async () => {
+    const draining = run("drain h3");
+    await expect.poll(() => weightOf(3)).toBe(0);
+    await kelp.out("host", "drain", "h3", "--cancel");
+    expect([(await draining).exitCode, weightOf(3)]).toEqual([3, 0x10000]);
+  });
+
+  test("is refused without enough hosts, even for a host that is down and out", async () => {
+    await kelp.out("osd", "out", "0", "3");
+    await kelp.out("osd", "down", "3");
+    expect((await run("drain h3")).err).toContain("8 PGs would have too few hosts");
+  });
+
+  test("is refused if the data would not fit", async () => {
+    await kelp.out("osd", "set-ratios", "--nearfull", "0.05", "--backfillfull", "0.1");
+    expect((await run("drain h3")).err).toMatch(/osd\.\d would be 10\.0% full/);
+    expect(weightOf(3)).toBe(0x10000);
+  });
+});
+
+describe("maintenance", () => {
+  test("is refused for a second host, and cannot be undone by kelp undo", async () => {
+    await kelp.out("host", "maintenance", "enter", "h0");
+    expect((await run("maintenance enter h1")).err).toContain("not ok to stop");
+    const risk = await withController({}, async (controller) => {
+      const [, h1] = await readHosts(controller.session, kelp.map);
+      return await whyOsdsCannotStop(controller, kelp.map, assertDefined(h1, "h1"));
+    });
+    expect(risk).toContain("below min_size");
+    await kelp.run("undo", `${kelp.map.epoch}`);
+    expect([...kelp.map.maintenance]).toEqual(["h0"]);
+    await kelp.out("host", "maintenance", "exit", "h0");
+    expect((await run("maintenance enter h1")).exitCode).toBe(0);
+  });
+
+  test("is refused for the host of the only monitor", async () => {
+    for (const osd of [1, 2, 3]) {
+      await kelp.out("osd", "down", `${osd}`);
+      await kelp.out("osd", "purge", `${osd}`, "--yes-i-really-mean-it");
+    }
+    expect((await run("maintenance enter h0")).err).toMatch(/0 of 1\s+monitor\s+would\s+remain/);
+  });
+
+  test.each([
+    ["two other monitors serve", ["leader", "follower"], [], undefined],
+    ["another monitor is not serving", ["leader", "read-only"], [], "1 of 3"],
+    ["another monitor's host is in maintenance", ["leader", "follower"], ["h1"], "1 of 3"],
+  ])("checks the quorum when %s", async (_, modes, maintenance, expected) => {
+    const ips = ["127.0.0.2", "127.0.0.3", "127.0.0.4"];
+    const addresses = await Promise.all(
+      ["follower", ...modes].map((mode, at) =>
+        serveSrvr(`Latency min/avg/max: 0/0/0\nMode: ${mode}\n`, ips[at]),
+      ),
+    );
+    const moved = ips.reduce((map, ip, osd) => withOsd(map, osd, { address: `${ip}:1` }), kelp.map);
+    const map = { ...moved, maintenance: new Set(maintenance) };
+    const risk = await withController({}, async (controller) => {
+      const session = { ...controller.session, coordinator: addresses.join(",") };
+      const [h0] = await readHosts(session, map);
+      return await whyMonitorsCannotStop(session, map, assertDefined(h0, "h0"));
+    });
+    expect(risk).toEqual(expected && expect.stringContaining(expected));
+  });
+});
