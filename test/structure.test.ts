@@ -75,6 +75,7 @@ const OTHER_ENTRY_POINTS = [
   "test/sim/main.ts",
   "test/support/osd-stub-process.ts",
   "test/support/setup.ts",
+  "test/upgrade/record-release.ts",
   "vitest.config.ts",
 ];
 

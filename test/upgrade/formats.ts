@@ -1,0 +1,160 @@
+/** The encodings that one build writes and another decodes, and a generator of samples for them. */
+import { createHash } from "node:crypto";
+import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
+import { lockClass } from "../../cluster/client/class/lock.ts";
+import { credentialRecord } from "../../cluster/coordination/credential-store.ts";
+import { checkpointHeader, epochNode } from "../../cluster/coordination/map-nodes.ts";
+import { registeredDaemon } from "../../cluster/coordination/registration.ts";
+import { epochRecord, undoRecord } from "../../cluster/map/epoch-record.ts";
+import { osdInfo } from "../../cluster/map/osd-info.ts";
+import { poolInfo, poolSettings } from "../../cluster/map/pool-info.ts";
+import { agentRegistry } from "../../cluster/message/agent.ts";
+import { controllerAddress, controllerRegistry } from "../../cluster/message/controller.ts";
+import { jobReport } from "../../cluster/message/job-report.ts";
+import { type Codec, decode, encode } from "../../cluster/wire/codec.ts";
+import { CodecError } from "../../cluster/wire/codec-error.ts";
+import { Reader } from "../../cluster/wire/reader.ts";
+import { FIRST_MESSAGE_ID, type Registry } from "../../cluster/wire/registry.ts";
+import { objectMetadata, uploadMetadata } from "../../gateway/service/object-metadata.ts";
+import { bucketRecord, ownedBucket } from "../../gateway/store/bucket-record.ts";
+import { userRecord } from "../../gateway/users/user.ts";
+import { backupRegistry } from "../../monitor/backup/backup-service.ts";
+import { monitorRegistry } from "../../monitor/message/registry.ts";
+import { batch } from "../../monitor/tree/batch.ts";
+import { metaRecord } from "../../monitor/tree/snapshot.ts";
+import { osdRegistry } from "../../osd/message/peer-messages.ts";
+import { entryRow, infoRow } from "../../osd/pg/state/local-pg.ts";
+
+const LAST_SAMPLED_MESSAGE_ID = 0x07ff;
+/** Each seed tries one variant of every union. */
+const MAX_VARIANT_ID = 99;
+
+const REGISTRIES: Record<string, Registry<unknown>> = {
+  agent: agentRegistry,
+  backup: backupRegistry,
+  controller: controllerRegistry,
+  monitor: monitorRegistry,
+  osd: osdRegistry,
+};
+
+const RECORDS: Record<string, Codec<unknown>> = {
+  batch,
+  bucketRecord,
+  checkpointHeader,
+  controllerAddress,
+  credentialRecord,
+  entryRow,
+  epochNode,
+  epochRecord,
+  infoRow,
+  jobReport,
+  metaRecord,
+  objectMetadata,
+  osdInfo,
+  ownedBucket,
+  poolInfo,
+  poolSettings,
+  registeredDaemon,
+  undoRecord,
+  uploadMetadata,
+  userRecord,
+};
+
+export interface Format {
+  decode(bytes: Uint8Array): unknown;
+  encode(value: unknown): Uint8Array;
+}
+
+function formatOf(codec: Codec<unknown>): Format {
+  return { decode: (bytes) => decode(codec, bytes), encode: (value) => encode(codec, value) };
+}
+
+/** Includes a format for every message ID. Those of unused IDs decode nothing. */
+export function listFormats(): Map<string, Format> {
+  const formats = new Map(Object.entries(RECORDS).map(([name, codec]) => [name, formatOf(codec)]));
+  for (const signature of [indexClass, lockClass].flatMap((methods) => Object.values(methods))) {
+    const name = `${signature.class}.${signature.method}`;
+    formats.set(`${name}.input`, formatOf(signature.input));
+    formats.set(`${name}.output`, formatOf(signature.output));
+  }
+  for (const [name, registry] of Object.entries(REGISTRIES)) {
+    const codec = { encode: registry.encode, decode: () => undefined };
+    for (let id = FIRST_MESSAGE_ID; id <= LAST_SAMPLED_MESSAGE_ID; id++) {
+      const format = {
+        ...formatOf(codec),
+        decode: (bytes: Uint8Array) => registry.decode(id, bytes),
+      };
+      formats.set(`${name}.0x${id.toString(16)}`, format);
+    }
+  }
+  return formats;
+}
+
+function toJson(value: unknown): string {
+  return JSON.stringify(value, (_, field: unknown) => {
+    if (typeof field === "bigint") return `${field}`;
+    return field instanceof Map || field instanceof Uint8Array ? [...field] : field;
+  });
+}
+
+/** Covers the names of the fields, so that swapping two of the same type is detected. */
+export function digestValue(value: unknown): string {
+  return createHash("sha256").update(toJson(value)).digest("hex").slice(0, 8);
+}
+
+/** Returns values that together contain the union variants and enum literals that were reached. */
+export function generateSamples(format: Format): unknown[] {
+  const samples: unknown[] = [];
+  const seen = new Set<string>();
+  for (let seed = 0; seed <= MAX_VARIANT_ID; seed++) {
+    const value = generateValue(format, seed);
+    if (value === undefined && seed === 0) break;
+    const words = [...(toJson(value ?? null).match(/"\w+":"[\w-]*"|"\w+":/g) ?? []), "{}"];
+    if (value === undefined || words.every((word) => seen.has(word))) continue;
+    for (const word of words) seen.add(word);
+    samples.push(value);
+  }
+  return samples;
+}
+
+/**
+ * Runs the decoder on a Reader that invents its input. When the decoder rejects a value, the run is
+ * repeated with the next candidate for that value.
+ */
+function generateValue(format: Format, seed: number): unknown {
+  const attempts: number[] = [];
+  let position = 0;
+  let isExhausted = false;
+  const draw = (candidates: readonly unknown[]) => () => {
+    const attempt = attempts[position++] ?? 0;
+    isExhausted = attempt + 1 >= candidates.length;
+    return candidates[attempt];
+  };
+  const original = Object.getOwnPropertyDescriptors(Reader.prototype);
+  const methods = {
+    u8: draw([seed, 1, 0, ...Array(MAX_VARIANT_ID).keys()]),
+    bool: () => draw([seed % 4 !== 3 || position % 2 === 0])(),
+    bytes: draw([3, 16, 32].map((size) => new Uint8Array(size).fill(size))),
+    str: draw(["osd.1", "a", "/a"]),
+    ...Object.fromEntries(
+      ["u16", "u32", "i32", "u53", "f64"].map((name) => [name, draw([1, 2, 0])]),
+    ),
+    ...Object.fromEntries(["u64", "i64"].map((name) => [name, draw([1n])])),
+  };
+  Object.assign(Reader.prototype, methods);
+  // NaN is neither too short for a list nor a trailing byte.
+  Object.defineProperty(Reader.prototype, "remaining", { get: () => Number.NaN });
+  try {
+    for (; ; position = 0) {
+      try {
+        return format.decode(new Uint8Array());
+      } catch (error) {
+        if (!(error instanceof CodecError)) throw error;
+        if (position === 0 || isExhausted) return undefined;
+        attempts[position - 1] = (attempts[position - 1] ?? 0) + 1;
+      }
+    }
+  } finally {
+    Object.defineProperties(Reader.prototype, original);
+  }
+}

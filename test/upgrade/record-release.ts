@@ -1,0 +1,54 @@
+/** `npm run record-release`: adds this release's data directory and encodings to releases/. */
+import { execFileSync } from "node:child_process";
+import { existsSync } from "node:fs";
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { keyPath, osdDirectory } from "../../cli/data-directory/layout.ts";
+import { prepareDirectory } from "../../cli/local-cluster/prepare-directory.ts";
+import { toHex } from "../../cluster/base/bytes.ts";
+import { RELEASE } from "../../cluster/map/build.ts";
+import { claimDirectory } from "../../osd/daemon/data-directory.ts";
+import { waitFor } from "../support/cluster/wait.ts";
+import { KELP_SCRIPT } from "../support/kelp-script.ts";
+import { digestValue, generateSamples, listFormats } from "./formats.ts";
+import { startCluster, USER, writeSampleData } from "./sample-data.ts";
+
+const TEST_ONLY_KEY = "7e57".repeat(16);
+
+async function recordEncodings(path: string): Promise<void> {
+  const lines = [...listFormats()].flatMap(([name, format]) =>
+    generateSamples(format).map((sample) => {
+      const bytes = format.encode(sample);
+      return `${name}\t${digestValue(format.decode(bytes))}\t${toHex(bytes)}\n`;
+    }),
+  );
+  await writeFile(path, lines.join(""));
+}
+
+/** The cluster has one monitor, and one OSD of each blob store. Both OSDs hold every object. */
+async function recordDataDirectory(archive: string): Promise<void> {
+  const parent = await mkdtemp(join(tmpdir(), "kelp-release-"));
+  const directory = join(parent, "cluster");
+  const { id } = await prepareDirectory(directory, { monitors: 1, osds: 2, port: 0 }, () => {});
+  await writeFile(keyPath(directory), `${TEST_ONLY_KEY}\n`);
+  await claimDirectory(osdDirectory(directory, 0), id, "leveldb");
+  await claimDirectory(osdDirectory(directory, 1), id, "files");
+  const { up, s3 } = await startCluster(directory);
+  const keys = ["--access-key", USER.accessKey, "--secret-key", USER.secretKey];
+  const createUser = ["user", "create", USER.name, ...keys, "--dir", directory];
+  execFileSync(process.execPath, [KELP_SCRIPT, ...createUser]);
+  await waitFor("the gateway knows the user", () => s3.listBuckets().catch(() => undefined));
+  await writeSampleData(s3);
+  s3.destroy();
+  await up.kill("SIGINT");
+  const flags = ["--owner=0", "--group=0", "--exclude=./log", "--exclude=LOG", "--exclude=zoo.cfg"];
+  execFileSync("tar", ["-czf", archive, ...flags, "-C", directory, "."]);
+  await rm(parent, { recursive: true });
+}
+
+const base = `test/upgrade/releases/${RELEASE}`;
+if (existsSync(`${base}.tar.gz`))
+  throw new Error(`${RELEASE} is already recorded; raise the version`);
+await recordEncodings(`${base}.tsv`);
+await recordDataDirectory(`${base}.tar.gz`);
