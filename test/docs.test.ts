@@ -11,6 +11,7 @@ import { S3Error } from "../gateway/s3/s3-error.ts";
 import { HEALTH_CODES } from "../monitor/controller/health/health-codes.ts";
 import { readTable, skipReason } from "./interop/s3-tests/outcomes.ts";
 import { type DocumentedCommand, extractCommands } from "./support/document-commands.ts";
+import { renderMetricsReference } from "./support/metrics-reference.ts";
 import { renderCliReference, renderConfigReference } from "./support/reference-docs.ts";
 import { readTree } from "./support/structure.ts";
 
@@ -50,6 +51,7 @@ test.each(DOCUMENTS)("the commands in %s exist", async (path) => {
 test("the generated references are up to date (npm run docs)", async () => {
   await expect(await renderCliReference()).toMatchFileSnapshot("../docs/reference/cli.md");
   await expect(renderConfigReference()).toMatchFileSnapshot("../docs/reference/configuration.md");
+  await expect(renderMetricsReference()).toMatchFileSnapshot("../docs/reference/metrics.md");
 });
 
 test("docs/invariants.md defines every invariant that the code cites", () => {

@@ -7,9 +7,10 @@
  * dashboard's exact origin and, unless it only reads, carry a CSRF token. The Host check prevents
  * DNS rebinding.
  */
-import { createHmac } from "node:crypto";
+import { createHmac, timingSafeEqual } from "node:crypto";
 import { hostname } from "node:os";
 import type { FastifyRequest } from "fastify";
+import { toHex } from "../../cluster/base/bytes.ts";
 import { parseAddress } from "../../cluster/net/tcp.ts";
 import { isEncrypted } from "../../gateway/http/https.ts";
 import { toHttpRequest } from "../../gateway/http/listen.ts";
@@ -21,9 +22,10 @@ import { ApiError } from "./errors.ts";
 /**
  * Who may call a route. "admin" (the default) requires the admin flag, and "user" any user.
  * "signedOut" requires the dashboard's origin but no session. "public" checks only the Host header,
- * because the browser may have followed a link from another site.
+ * because the browser may have followed a link from another site. "prometheus" requires the bearer
+ * token for service discovery, which no other route accepts.
  */
-export type Audience = "admin" | "user" | "signedOut" | "public";
+export type Audience = "admin" | "user" | "signedOut" | "public" | "prometheus";
 
 export interface Caller extends KeyHolder {
   readonly accessKey: string;
@@ -67,6 +69,7 @@ export class Access {
   async authorize(request: FastifyRequest): Promise<void> {
     const { audience = "admin" } = request.routeOptions.config;
     if (audience === "public") return void this.originOf(request);
+    if (audience === "prometheus") return this.#checkPrometheusToken(request);
     const identity = this.verifySignature(request);
     if (identity.accessKey === undefined) this.#checkOrigin(request);
     this.#context.requireQuorum();
@@ -126,6 +129,14 @@ export class Access {
   identify({ ip }: FastifyRequest, accessKey: string): Caller | undefined {
     const holder = this.#context.users.byAccessKey(accessKey);
     return holder && { ...holder, accessKey, author: `${holder.user.name}@${ip}` };
+  }
+
+  #checkPrometheusToken({ headers }: FastifyRequest): void {
+    const token = toHex(this.#context.options.keyring.secret("prometheusToken"));
+    const expected = Buffer.from(`Bearer ${token}`);
+    const actual = Buffer.from(headers.authorization ?? "");
+    if (actual.byteLength === expected.byteLength && timingSafeEqual(actual, expected)) return;
+    throw accessDenied("Send the output of kelp auth prometheus-token as a bearer token.");
   }
 
   #checkOrigin(request: FastifyRequest): void {

@@ -63,7 +63,7 @@ function addConfigRoutes({ app, context: { zookeeper }, audit }: RouteContext): 
   );
   const params = Type.Object({
     who: Type.String({
-      description: "global, a daemon type (controller, osd) or a daemon (osd.3).",
+      description: "global, a daemon type (controller, osd, gateway) or a daemon (osd.3).",
     }),
     name: Type.String(),
   });

@@ -22,6 +22,7 @@ import type { AdminContext } from "./context.ts";
 import { addCoordinatorRoutes } from "./coordinator-routes.ts";
 import { ApiError, invalidRequest, toErrorResponse } from "./errors.ts";
 import { addLiveFeed } from "./live-feed.ts";
+import { addPrometheusRoutes } from "./prometheus-routes.ts";
 import { type AdminApp, type RouteContext, validate } from "./routing.ts";
 import { addSessionRoutes, cookieOptions, listUrls } from "./session-routes.ts";
 import { addUserRoutes } from "./user-routes.ts";
@@ -64,6 +65,7 @@ export async function createAdminApp(context: AdminContext): Promise<AdminApp> {
   addBucketRoutes(routes);
   addClusterRoutes(routes);
   addCoordinatorRoutes(routes);
+  addPrometheusRoutes(routes);
   addLiveFeed(routes);
   await app.ready();
   return app;
@@ -210,6 +212,11 @@ const OPENAPI_INFO: NonNullable<FastifyDynamicSwaggerOptions["openapi"]> = {
         in: "header",
         name: "authorization",
         description: "AWS4-HMAC-SHA256, with the body's SHA-256 in x-amz-content-sha256",
+      },
+      prometheusToken: {
+        type: "http",
+        scheme: "bearer",
+        description: "The output of kelp auth prometheus-token",
       },
     },
   },

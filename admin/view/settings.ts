@@ -8,6 +8,7 @@ import {
   type EffectiveSetting,
   resolveSetting,
 } from "../../cluster/coordination/config-scopes.ts";
+import { gatewayConfig } from "../../gateway/daemon/gateway-config.ts";
 import { controllerConfig } from "../../monitor/controller/daemon/controller-config.ts";
 import { osdConfig } from "../../osd/config/osd-config.ts";
 
@@ -57,4 +58,5 @@ function formatDefault(setting: Setting<unknown>): string {
 export const CONFIG_TABLES = {
   controller: controllerConfig,
   osd: osdConfig,
+  gateway: gatewayConfig,
 } satisfies ConfigTables;

@@ -73,7 +73,7 @@ export function osdDaemon({ id, host }: OsdEntry, layout: Layout, directory: str
   const name = `osd.${id}`;
   const dataDirectory = osdDirectory(directory, id);
   const args = ["osd", "run", "--dir", dataDirectory, "--osd", `${id}`, "--host", host];
-  args.push("--listen", `${hostAddressOf(layout, name)}:0`);
+  args.push("--listen", `${hostAddressOf(layout, name)}:0`, ...metricsArgs(name, layout));
   const { memory, blobStore } = layout;
   if (blobStore !== undefined) args.push("--blob-store", blobStore);
   if (memory !== undefined) args.push("--memory", `${osdMemory(memory, layout)}`);
@@ -92,7 +92,14 @@ function gatewayDaemon(id: number, layout: Layout, directory: string): Daemon {
   const extra = layout.tls ? ["--tls"] : ["--admin", addressOf(layout, `${name} admin`)];
   const listen = ["--listen", addressOf(layout, name), ...extra];
   const args = ["gateway", "run", ...listen, ...connectionArgs(name, layout, directory)];
+  args.push(...metricsArgs(name, layout));
+  args.push("--access-log-file", join(directory, "log", `${name}.access.log`));
   return { name, layer: LAYER.gateway, args };
+}
+
+/** Any free port will do, because daemons advertise it for Prometheus service discovery. */
+function metricsArgs(name: string, layout: Layout): string[] {
+  return ["--http", `${hostAddressOf(layout, name)}:0`];
 }
 
 function connectionArgs(name: string, layout: Layout, directory: string): string[] {
@@ -119,6 +126,8 @@ export function formatZooCfg(id: number, layout: Layout, directory: string): str
     ...(layout.tls ? ["kelp.tls=always"] : []),
     `kelp.controllerAddress=${address}`,
     `kelp.controllerPort=${ports[`mon.${id} controller`]}`,
+    `kelp.httpAddress=${address}`,
+    "kelp.httpPort=0",
     `kelp.dashboardAddress=${address}`,
     `kelp.dashboardPort=${ports[`mon.${id} dashboard`]}`,
     ...(servers.length > 1

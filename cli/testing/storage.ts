@@ -73,7 +73,8 @@ async function ensembleConfigs(layout: Layout): Promise<MonitorConfig[]> {
   const { ports } = await assignPorts(layout.ports);
   return monitorIds(layout).map((id) => {
     const text = formatZooCfg(id, { ...layout, ports }, UNUSED_PATH);
-    const cfg = parseZooCfg({ path: UNUSED_PATH, text });
+    // The HTTP port collects process metrics, which would outlive an embedded cluster.
+    const cfg = { ...parseZooCfg({ path: UNUSED_PATH, text }), http: undefined };
     return { cfg, member: identifyMember(cfg, { path: UNUSED_PATH, text: `${id}` }) };
   });
 }

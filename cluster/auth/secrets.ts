@@ -15,6 +15,7 @@ const SECRETS = {
   certificateAuthority: { label: "kelp certificate authority 1", roles: [] },
   snapshots: { label: "kelp snapshot wrapping key 1", roles: [] },
   snapshotKeyId: { label: "kelp snapshot key id 1", roles: [] },
+  prometheusToken: { label: "kelp prometheus token 1", roles: [] },
   userRecords: { label: "kelp user records 1", roles: ["gateway"] },
   userClaims: { label: "kelp user claims 1", roles: ["gateway"] },
   dashboardOrigin: { label: "kelp dashboard origin 1", roles: ["gateway"] },

@@ -19,10 +19,12 @@ import { isZooKeeperError } from "../zookeeper/protocol/errors.ts";
 import {
   CREDENTIALS_PATH,
   DASHBOARDS_PATH,
+  GATEWAY_METRICS_PATH,
   GATEWAY_POOLS_PATH,
   GC_PATH,
   JANITOR_PATH,
   JOB_REPORTS_PATH,
+  OSD_METRICS_PATH,
   PATHS,
   RECOVERIES_PATH,
 } from "./paths.ts";
@@ -52,6 +54,8 @@ const GRANTS = new Map<string, Partial<Record<Account, number>>>([
   [JANITOR_PATH, { gateway: MODIFY }],
   [JOB_REPORTS_PATH, { gateway: MODIFY }],
   [GC_PATH, { gateway: MODIFY }],
+  [OSD_METRICS_PATH, { osd: MODIFY }],
+  [GATEWAY_METRICS_PATH, { gateway: MODIFY }],
 ]);
 
 /** Returns `user:password`, as a client sends it. */

@@ -9,6 +9,7 @@
  *   /kelp/map/chunk/<name>    chunks of large incrementals and undo records
  *   /kelp/osd/<id>, /kelp/gateway/<name>, /kelp/monitor/<name>, /kelp/agent/<host>    live daemons
  *   /kelp/dashboard/<name>    the monitors and controllers that serve the dashboard
+ *   /kelp/metrics-<role>/<name>    the addresses at which daemons serve metrics
  *   /kelp/sign-in/<name>      dashboard sessions and unused sign-in links
  *   /kelp/controller/...      controller election
  *   /kelp/build/<id>          the build of each controller
@@ -64,6 +65,11 @@ export const CREDENTIALS_PATH = `${KELP}/auth`;
 export const GC_PATH = `${KELP}/gc`;
 export const GC_REQUESTS_PATH = `${GC_PATH}/request`;
 export const GC_ROSTER_PATH = `${GC_PATH}/gateway`;
+
+/** Metrics addresses, in one directory per role. Controllers create the directories. */
+export const MONITOR_METRICS_PATH = `${KELP}/metrics-monitor`;
+export const OSD_METRICS_PATH = `${KELP}/metrics-osd`;
+export const GATEWAY_METRICS_PATH = `${KELP}/metrics-gateway`;
 
 /** The IDs of the pools that hold S3 data. Created by the first gateway that starts. */
 export const GATEWAY_POOLS_PATH = `${KELP}/gateway-pools`;

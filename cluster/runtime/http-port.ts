@@ -3,6 +3,7 @@
  * (readiness) and any daemon-specific JSON pages.
  */
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
+import type { Socket } from "node:net";
 import { assert } from "../base/assert.ts";
 import { ClusterError } from "../base/error.ts";
 import { formatAddress, parseAddress } from "../net/tcp.ts";
@@ -17,10 +18,10 @@ export interface HttpPortOptions {
   readonly metrics: Metrics;
   /** Returns why the daemon is not ready, or undefined if it is. */
   readonly whyNotReady: () => string | undefined;
-  /** Called before each scrape. */
-  readonly collect?: () => void | Promise<void>;
   /** Additional JSON pages, by path. */
   readonly pages?: Readonly<Record<string, () => unknown>>;
+  /** The pages that only clients on this host may read, because the port has no authentication. */
+  readonly localPaths?: readonly string[];
 }
 
 export interface PageResponse {
@@ -29,7 +30,7 @@ export interface PageResponse {
   readonly text: string;
 }
 
-type Route = (path: string) => PageResponse | Promise<PageResponse>;
+type Route = (path: string, socket: Socket) => PageResponse | Promise<PageResponse>;
 
 /** A server for GET requests, with limits on connections, header size and time. */
 export class HttpServer {
@@ -80,15 +81,22 @@ export class HttpServer {
 
 export class HttpPort extends HttpServer {
   constructor(options: HttpPortOptions) {
-    super((path) => routeMonitoring(options, path));
+    super((path, socket) => routeMonitoring(options, path, socket));
   }
 }
 
-async function routeMonitoring(options: HttpPortOptions, path: string): Promise<PageResponse> {
-  const { metrics, collect, whyNotReady, pages = {} } = options;
+async function routeMonitoring(
+  options: HttpPortOptions,
+  path: string,
+  socket: Socket,
+): Promise<PageResponse> {
+  const { metrics, whyNotReady, pages = {}, localPaths = [] } = options;
+  // A connection to one of this host's own addresses has that address as its source.
+  if (localPaths.includes(path) && socket.remoteAddress !== socket.localAddress) {
+    return textResponse(403, `${path} is served only to clients on the daemon's host`);
+  }
   switch (path) {
     case "/metrics": {
-      await collect?.();
       const { contentType, text } = await metrics.expose();
       return { status: 200, contentType, text };
     }
@@ -107,8 +115,11 @@ async function routeMonitoring(options: HttpPortOptions, path: string): Promise<
   }
 }
 
-async function respond({ method, url }: IncomingMessage, route: Route): Promise<PageResponse> {
-  if (method === "GET" || method === "HEAD") return await route(url?.split("?")[0] ?? "");
+async function respond(
+  { method, url, socket }: IncomingMessage,
+  route: Route,
+): Promise<PageResponse> {
+  if (method === "GET" || method === "HEAD") return await route(url?.split("?")[0] ?? "", socket);
   return textResponse(405, "method not allowed; use GET or HEAD");
 }
 

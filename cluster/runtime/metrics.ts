@@ -133,6 +133,7 @@ export function gauge<Label extends string = never>(
 
 export class Metrics {
   readonly #registry = new Registry();
+  readonly #collectors: (() => void | Promise<void>)[] = [];
 
   /** Adds memory, CPU, event loop and GC metrics. Call it on only one registry per process. */
   addProcessMetrics(): void {
@@ -158,8 +159,14 @@ export class Metrics {
     return Object.fromEntries(instances) as LiveMetrics<Table>;
   }
 
+  /** Adds a function that refreshes values before each scrape. */
+  beforeScrape(collect: () => void | Promise<void>): void {
+    this.#collectors.push(collect);
+  }
+
   /** The body of a scrape and its Content-Type. */
   async expose(): Promise<{ readonly contentType: string; readonly text: string }> {
+    for (const collect of this.#collectors) await collect();
     const text = await this.#registry.metrics();
     // prom-client writes "Nan", but the exposition format requires "NaN".
     const corrected = text.replaceAll(/^([^#\n].*) Nan$/gm, "$1 NaN");

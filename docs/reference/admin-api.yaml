@@ -12,6 +12,10 @@ components:
       in: header
       name: authorization
       description: AWS4-HMAC-SHA256, with the body's SHA-256 in x-amz-content-sha256
+    prometheusToken:
+      type: http
+      scheme: bearer
+      description: The output of kelp auth prometheus-token
   schemas:
     Failure:
       type: object
@@ -3804,7 +3808,7 @@ paths:
           in: path
           name: who
           required: true
-          description: global, a daemon type (controller, osd) or a daemon (osd.3).
+          description: global, a daemon type (controller, osd, gateway) or a daemon (osd.3).
         - schema:
             type: string
           in: path
@@ -3828,7 +3832,7 @@ paths:
           in: path
           name: who
           required: true
-          description: global, a daemon type (controller, osd) or a daemon (osd.3).
+          description: global, a daemon type (controller, osd, gateway) or a daemon (osd.3).
         - schema:
             type: string
           in: path
@@ -4126,6 +4130,50 @@ paths:
                       type: string
                 description: "`data` holds the first 16 KiB. Parts that the ACL hides are
                   omitted, as are more than 10,000 children."
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/prometheus/targets:
+    get:
+      summary: List the metrics addresses of all daemons, for Prometheus service
+        discovery
+      security:
+        - prometheusToken: []
+      x-audience: prometheus
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: array
+                items:
+                  type: object
+                  required:
+                    - targets
+                    - labels
+                  properties:
+                    targets:
+                      type: array
+                      items:
+                        type: string
+                        description: The host and port that serve /metrics.
+                    labels:
+                      type: object
+                      required:
+                        - daemon
+                        - daemon_kind
+                        - host
+                      properties:
+                        daemon:
+                          type: string
+                        daemon_kind:
+                          type: string
+                        host:
+                          type: string
         default:
           description: Default Response
           content:

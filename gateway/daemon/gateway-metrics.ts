@@ -1,8 +1,11 @@
 /** Prometheus metrics of the gateway. */
-import { counter, histogram, type Metrics } from "../../cluster/runtime/metrics.ts";
+import { X509Certificate } from "node:crypto";
+import { expiryOf } from "../../cluster/auth/certificate.ts";
+import type { CertificateSource } from "../../cluster/auth/https-certificate.ts";
+import { counter, gauge, histogram, type Metrics } from "../../cluster/runtime/metrics.ts";
 import type { Gateway } from "../s3/handlers/gateway.ts";
 
-const GATEWAY_METRICS = {
+export const GATEWAY_METRICS = {
   requests: counter<"operation" | "status">({
     name: "s3_requests_total",
     help: "S3 requests completed, by operation and HTTP status.",
@@ -21,6 +24,23 @@ const GATEWAY_METRICS = {
     buckets: [0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10, 60],
   }),
 };
+
+export const CERTIFICATE_EXPIRY = gauge({
+  name: "s3_certificate_expiry_timestamp_seconds",
+  help: "Unix time at which the certificate of the HTTPS port expires.",
+});
+
+export function addCertificateMetric(
+  metrics: Metrics,
+  source: CertificateSource | undefined,
+): void {
+  if (source === undefined) return;
+  const { expiry } = metrics.add({ expiry: CERTIFICATE_EXPIRY });
+  metrics.beforeScrape(async () => {
+    const expiresAtMs = expiryOf(new X509Certificate((await source.current()).cert));
+    expiry.read((set) => set(expiresAtMs / 1_000));
+  });
+}
 
 /** Registers the metrics and returns the function that records each request. */
 export function addGatewayMetrics(metrics: Metrics): Gateway["observe"] {

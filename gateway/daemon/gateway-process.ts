@@ -15,6 +15,7 @@ import { waitForCluster } from "../../cluster/coordination/cluster-node.ts";
 import { ControllerClient } from "../../cluster/coordination/controller-client.ts";
 import { startKeyringUpkeep } from "../../cluster/coordination/credential-upkeep.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
+import { advertiseMetrics } from "../../cluster/coordination/metrics-targets.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import {
   httpUrlOf,
@@ -53,7 +54,8 @@ import { Quotas } from "../store/quotas.ts";
 import { ReadTracker } from "../store/read-tracker.ts";
 import { UserDirectory } from "../users/user-directory.ts";
 import { UserSeal } from "../users/user-seal.ts";
-import { addGatewayMetrics } from "./gateway-metrics.ts";
+import { addCertificateMetric, addGatewayMetrics } from "./gateway-metrics.ts";
+import { type AccessLogOptions, openAccessLog } from "./open-access-log.ts";
 
 export const GATEWAY_SESSION_TIMEOUT_MS = 10_000;
 const HEALTH_TIMEOUT_MS = 10_000;
@@ -63,7 +65,7 @@ const LIFECYCLE_INTERVAL_MS = 3_600_000;
 const MIN_LIFECYCLE_RUNS_PER_DAY = 10;
 const MAX_NONCE = 2 ** 48 - 1;
 
-export interface RunGatewayOptions {
+export interface RunGatewayOptions extends AccessLogOptions {
   /** The network for cluster connections. */
   readonly network?: StreamNetwork;
   readonly coordinator: string;
@@ -154,18 +156,21 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   const jobRunner = new JobRunner({ zookeeper, clock: realClock, log, name, fail, jobs });
   shutdown.register({ name: "jobs", phase: "stop accepting", close: () => jobRunner.stop() });
   await respondToSurveys(shutdown, { zookeeper, name, readers, fail });
-  const server = new S3Server({ gateway, listen: options.listen, certificate });
+  addCertificateMetric(metrics, certificate);
+  const daemon = endpoint.name;
+  const accessLog = await openAccessLog(options, { client: zookeeper, daemon, metrics });
+  const server = new S3Server({ gateway, listen: options.listen, certificate, accessLog });
   const address = await server.listen();
   shutdown.register({ name: "S3 port", phase: "stop accepting", close: () => server.close() });
   const httpAddress = await startMetricsServer(options, metrics, users);
-  register(options, zookeeper, { name, address });
+  register(options, zookeeper, { name, address, httpAddress });
   return { name, address, metrics, httpAddress };
 }
 
 function register(
-  { host, version, publicUrls: [url], https, shutdown, fail }: RunGatewayOptions,
+  { host, version, publicUrls: [url], https, log, shutdown, fail }: RunGatewayOptions,
   zookeeper: ZooKeeperClient,
-  { name, address }: Pick<RunningGateway, "name" | "address">,
+  { name, address, httpAddress }: Omit<RunningGateway, "metrics">,
 ): void {
   const publicUrl = url === undefined ? https && `https://${address}` : formatPublicUrl(url);
   const registration = registerDaemon({
@@ -180,6 +185,8 @@ function register(
     phase: "stop accepting",
     close: () => registration.stop(),
   });
+  const target = { name: `gateway.${name}`, host, httpAddress, serviceAddress: address };
+  advertiseMetrics(zookeeper, { ...target, kind: "gateway", log, shutdown });
 }
 
 function watchDashboards(

@@ -6,7 +6,13 @@
 import type { Readable } from "node:stream";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { hasAction } from "../s3/access/actions.ts";
-import { ApiCall, type Headers, type S3Response, xmlResponse } from "../s3/handlers/call.ts";
+import {
+  ApiCall,
+  type Headers,
+  type RequestTrace,
+  type S3Response,
+  xmlResponse,
+} from "../s3/handlers/call.ts";
 import { findTarget } from "../s3/handlers/find-object.ts";
 import type { Gateway } from "../s3/handlers/gateway.ts";
 import { HANDLERS } from "../s3/handlers/operations.ts";
@@ -33,16 +39,19 @@ export interface IncomingRequest {
    * immediately, instead of waiting for its own timeout.
    */
   readonly isQueuedAfter503?: boolean;
+  /** Undefined while the access log is off. */
+  readonly trace?: RequestTrace | undefined;
 }
 
 /** Handles one request. Never rejects: errors become error responses. */
 export async function respond(gateway: Gateway, incoming: IncomingRequest): Promise<S3Response> {
-  const { request } = incoming;
+  const { request, trace } = incoming;
   const startMs = gateway.clock.nowMs();
   let route: Route | undefined;
   let response: S3Response;
   try {
     route = routeRequest(request, gateway.domains);
+    if (trace !== undefined) trace.route = route;
     if (incoming.isQueuedAfter503) throw new S3Error("SlowDown");
     response = await dispatch(gateway, incoming, route);
     if (isStreamed(response.body)) {
@@ -72,12 +81,13 @@ export async function respond(gateway: Gateway, incoming: IncomingRequest): Prom
 
 function createAbortReporter(
   gateway: Gateway,
-  { request, ids }: IncomingRequest,
+  { request, ids, trace }: IncomingRequest,
   { operation }: Route,
 ) {
   return (error: unknown): void => {
     const message = `${request.method} ${request.rawPath}: response aborted after a failed read`;
     gateway.log.error(message, { error, ...ids });
+    if (trace !== undefined) trace.errorCode = (toS3Error(error) ?? unexpectedError(error)).code;
     gateway.observe({ operation, isAborted: true });
   };
 }
@@ -87,7 +97,7 @@ async function dispatch(
   incoming: IncomingRequest,
   route: Route,
 ): Promise<S3Response> {
-  const { request, body } = incoming;
+  const { request, body, trace } = incoming;
   const { operation } = route;
   if (operation === "Preflight") return await preflight(gateway, request, route);
   const nowMs = gateway.clock.wallMs();
@@ -99,6 +109,7 @@ async function dispatch(
     if (page !== undefined) return page;
   }
   const user = accessKey === undefined ? undefined : gateway.users.byAccessKey(accessKey)?.user;
+  if (trace !== undefined) trace.user = user;
   const call = new ApiCall({
     gateway,
     request: headers === request.headers ? request : { ...request, headers },
@@ -107,6 +118,7 @@ async function dispatch(
     user,
     body,
     nowMs,
+    trace,
   });
   const handler = HANDLERS[operation];
   if (handler !== undefined) return await handler(call);
@@ -173,12 +185,13 @@ function unverifiedAccessKey(
 /** Unexpected errors become InternalError or SlowDown; only the log shows their cause. */
 function errorResponse(
   { log }: Gateway,
-  { request, ids }: IncomingRequest,
+  { request, ids, trace }: IncomingRequest,
   cause: unknown,
 ): S3Response {
   const expected = toS3Error(cause);
   const s3Error = expected ?? unexpectedError(cause);
   const { status, headers } = s3Error;
+  if (trace !== undefined) trace.errorCode = s3Error.code;
   if (status >= 500 && s3Error.code !== "NotImplemented") {
     log.error(`${request.method} ${request.rawPath}: ${s3Error.message}`, {
       error: expected ?? cause,

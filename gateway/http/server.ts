@@ -18,6 +18,7 @@ import type { S3Response } from "../s3/handlers/call.ts";
 import type { Gateway } from "../s3/handlers/gateway.ts";
 import { S3Error } from "../s3/s3-error.ts";
 import { writeXml } from "../s3/xml/xml-writer.ts";
+import type { AccessEntry, AccessLog } from "./access-log.ts";
 import { isEncrypted, requireHttps } from "./https.ts";
 import { listenAt, toHttpRequest } from "./listen.ts";
 import { errorXml, isStreamed, type RequestIds, respond } from "./respond.ts";
@@ -57,6 +58,7 @@ export interface S3ServerOptions {
   readonly listen: string;
   /** Serves HTTPS instead of HTTP. */
   readonly certificate?: CertificateSource | undefined;
+  readonly accessLog?: AccessLog;
   readonly timeouts?: Partial<Timeouts>;
 }
 
@@ -92,7 +94,7 @@ export class S3Server {
       clientErrorHandler: (error, socket) => {
         // An error response would end up inside the body that is being streamed.
         const isStreaming = this.#streamedResponses.get(socket)?.writableEnded === false;
-        if (!isStreaming) rejectConnection(error, socket, lingerMs);
+        if (!isStreaming) rejectConnection(error, socket, lingerMs, options.accessLog);
         else abortConnection(socket);
       },
     });
@@ -104,12 +106,17 @@ export class S3Server {
     // The response is hijacked, because Fastify would rewrite the Content-Type of stored objects.
     this.#app.addHook("onRequest", ({ raw, originalUrl }, reply) => {
       const response = reply.hijack().raw;
-      this.#handle(raw, originalUrl, response).catch((error: unknown) => {
-        // Do not log the query: that of a presigned URL is a credential.
-        const { method, rawPath } = toHttpRequest(raw, originalUrl);
-        options.gateway.log.error(`${method} ${rawPath}: cannot send the response`, { error });
-        response.destroy();
-      });
+      const ids = nextRequestIds();
+      const entry = options.accessLog?.begin(raw, response, ids.requestId);
+      const handled = this.#handle(raw, originalUrl, response, ids, entry).catch(
+        (error: unknown) => {
+          // Do not log the query: that of a presigned URL is a credential.
+          const { method, rawPath } = toHttpRequest(raw, originalUrl);
+          options.gateway.log.error(`${method} ${rawPath}: cannot send the response`, { error });
+          response.destroy();
+        },
+      );
+      if (entry !== undefined) void handled.then(() => entry.end());
     });
     // Send 100 Continue only when the body is read, so that a rejected client never sends it.
     this.#app.server.on("checkContinue", (request: IncomingMessage, response: ServerResponse) => {
@@ -166,19 +173,26 @@ export class S3Server {
     });
   }
 
-  async #handle(raw: IncomingMessage, target: string, out: ServerResponse): Promise<void> {
+  async #handle(
+    raw: IncomingMessage,
+    target: string,
+    out: ServerResponse,
+    ids: RequestIds,
+    entry: AccessEntry | undefined,
+  ): Promise<void> {
     const { socket } = raw;
     const isPipelined = out.socket === null;
     if (isPipelined) await this.#waitForEarlierRequests(socket, out);
     const isQueuedAfter503 = this.#socketsAfter503.delete(socket) && isPipelined;
-    const ids = nextRequestIds();
     const request = toHttpRequest(raw, target);
     const response = await respond(this.#options.gateway, {
       request,
       body: raw,
       ids,
       isQueuedAfter503,
+      trace: entry,
     });
+    if (entry !== undefined) entry.response = response;
     if (response.status === 503) this.#socketsAfter503.add(socket);
     const { status, body } = response;
     const headers = buildHeaders(response, ids, request.method);
@@ -189,9 +203,12 @@ export class S3Server {
     if (isStreamed(body)) {
       this.#setSendTimeout(out, socket);
       this.#streamedResponses.set(socket, out);
-      return await sendStream(out, status, headers, body);
+      return await sendStream(out, status, headers, body, entry);
     }
     out.writeHead(status, headers);
+    if (entry !== undefined && request.method !== "HEAD" && !socket.destroyed) {
+      entry.bytesOut = Buffer.byteLength(body ?? "");
+    }
     // A client that is still waiting for 100 Continue sends no body.
     if (
       mustClose &&
@@ -211,11 +228,14 @@ function rejectConnection(
   { code }: { readonly code?: string },
   socket: Socket,
   lingerMs: number,
+  accessLog: AccessLog | undefined,
 ): void {
   if (!socket.writable) return;
   const isSlow = code === "ERR_HTTP_REQUEST_TIMEOUT";
   const error = new S3Error(isSlow ? "RequestTimeout" : "BadRequest");
-  const body = writeXml(errorXml(error, nextRequestIds()));
+  const ids = nextRequestIds();
+  const body = writeXml(errorXml(error, ids));
+  accessLog?.logRejection(socket, ids.requestId, error, Buffer.byteLength(body));
   const lines = [
     `HTTP/1.1 ${error.status} Bad Request`,
     "content-type: application/xml",
@@ -259,10 +279,12 @@ async function sendStream(
   status: number,
   headers: string[],
   body: AsyncIterable<Uint8Array>,
+  entry: AccessEntry | undefined,
 ): Promise<void> {
   try {
     for await (const chunk of body) {
       if (!out.headersSent) out.writeHead(status, headers);
+      if (entry !== undefined && !out.destroyed) entry.bytesOut += chunk.byteLength;
       if (!out.write(chunk)) await untilWritable(out);
       if (out.destroyed) return;
     }

@@ -65,6 +65,12 @@ const port: Setting<number | undefined> = {
   parse: parsePort,
 };
 
+const portOrAny: Setting<number | undefined> = {
+  default: undefined,
+  expects: `${port.expects}, or 0 for any free port`,
+  parse: (text) => (text === "0" ? 0 : parsePort(text)),
+};
+
 const requestBytes = integer({ min: 1024, max: MAX_REQUEST_BYTES, default: 0xfffff });
 /** Maximum request size. Unlike ZooKeeper, Kelp puts an upper limit on this setting. */
 const juteMaxBuffer: Setting<number> = {
@@ -180,7 +186,7 @@ export const ZOO_SETTINGS = {
   "kelp.dashboardUrl": text(undefined, "a URL such as https://kelp.example.com"),
   "kelp.dataDir": text(undefined, "a directory"),
   "kelp.httpAddress": text(undefined, "a local address"),
-  "kelp.httpPort": port,
+  "kelp.httpPort": portOrAny,
   "kelp.jaasFile": text(undefined, "the path of a JAAS file"),
   "kelp.maxTreeMiB": integer({ min: 0, default: 0 }),
   "kelp.tls": tlsMode,

@@ -101,6 +101,8 @@ export interface RunningMonitor {
   readonly clientAddress: string;
   readonly secureAddress: string | undefined;
   readonly httpAddress: string | undefined;
+  /** Undefined without an HTTP port. */
+  readonly metrics: Metrics | undefined;
 }
 
 export interface RunOptions {
@@ -209,9 +211,9 @@ async function run(options: RunOptions): Promise<RunningMonitor> {
   shutdown.register({ name: "monitor", phase: "drain", close: () => monitor.close() });
   shutdown.register({ name: "client port", phase: "stop accepting", close: () => clients.close() });
   await peers.open(monitor.state.replica.consensus.membership);
-  const httpAddress = await openHttp(cfg, { monitor, clients, shutdown });
+  const http = await openHttp(cfg, { monitor, clients, shutdown });
   await openAdminServer(options, monitor, serverInfo);
-  return { monitor, httpAddress, ...(await openClientPorts(clients, member, secureNetwork)) };
+  return { monitor, ...http, ...(await openClientPorts(clients, member, secureNetwork)) };
 }
 
 async function openSecureNetwork(
@@ -453,16 +455,18 @@ function memberOnlyNetwork(network: StreamNetwork, cfg: ZooCfg, log: Log): Strea
 async function openHttp(
   cfg: ZooCfg,
   parts: { readonly monitor: Monitor; readonly clients: ClientPort; readonly shutdown: Shutdown },
-): Promise<string | undefined> {
-  if (cfg.http === undefined) return undefined;
+): Promise<Pick<RunningMonitor, "httpAddress" | "metrics">> {
+  if (cfg.http === undefined) return { httpAddress: undefined, metrics: undefined };
   const { monitor, clients, shutdown } = parts;
   const metrics = new Metrics();
   metrics.addProcessMetrics();
-  const collect = addServerMetrics(metrics, monitor.state.server, () => clients.rejectedCount);
-  const http = new HttpPort({ metrics, collect, whyNotReady: () => monitor.whyNotServing });
+  metrics.beforeScrape(
+    addServerMetrics(metrics, monitor.state.server, () => clients.rejectedCount),
+  );
+  const http = new HttpPort({ metrics, whyNotReady: () => monitor.whyNotServing });
   const address = await http.listen(formatAddress(cfg.http.host, cfg.http.port));
   shutdown.register({ name: "http port", phase: "stop accepting", close: () => http.close() });
-  return address;
+  return { httpAddress: address, metrics };
 }
 
 async function openAdminServer(

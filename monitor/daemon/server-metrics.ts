@@ -3,7 +3,7 @@ import { counter, gauge, type Metrics } from "../../cluster/runtime/metrics.ts";
 import { usedBytes } from "../tree/quota.ts";
 import type { ServerState } from "../zookeeper/server-state.ts";
 
-const SERVER_METRICS = {
+export const SERVER_METRICS = {
   connections: gauge({ name: "monitor_connections", help: "Open ZooKeeper client connections" }),
   outstanding: gauge({
     name: "monitor_requests_outstanding",

@@ -110,7 +110,7 @@ export class OsdActivity {
   }
 }
 
-const OSD_METRICS = {
+export const OSD_METRICS = {
   isServing: gauge({ name: "osd_serving", help: "1 while the map shows this OSD up, else 0" }),
   operations: counter({
     name: "osd_operations_total",

@@ -15,6 +15,7 @@ import { waitForCluster } from "../../cluster/coordination/cluster-node.ts";
 import { ControllerClient } from "../../cluster/coordination/controller-client.ts";
 import { startKeyringUpkeep } from "../../cluster/coordination/credential-upkeep.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
+import { advertiseMetrics } from "../../cluster/coordination/metrics-targets.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import { readRecoveries } from "../../cluster/coordination/recoveries.ts";
 import { type ControllerMessage, controllerRegistry } from "../../cluster/message/controller.ts";
@@ -240,6 +241,7 @@ async function start(
     },
   });
   const httpAddress = await openHttp(running, store, { osd, uuid, blobStore, version }, options);
+  advertiseMetrics(client, { ...options, kind: "osd", name, httpAddress, serviceAddress: address });
   while (!running.isUp) await running.pgs.nextChange();
   return { osd, daemon: running, address, httpAddress };
 }
@@ -278,14 +280,15 @@ async function openHttp(
   let space: StoreSpace = { totalBytes: 0, usedBytes: 0 };
   const isServing = (): boolean => running.isUp;
   const collect = addOsdMetrics(metrics, { activity, isServing, space: () => space });
+  metrics.beforeScrape(async () => {
+    space = await store.space();
+    collect();
+  });
   const port = new HttpPort({
     metrics,
-    collect: async () => {
-      space = await store.space();
-      collect();
-    },
     whyNotReady: () => (isServing() ? undefined : "the OSD is not up in the cluster map"),
     pages: { "/status": () => status, "/slow": () => activity.operations.lists() },
+    localPaths: ["/slow"],
   });
   const address = await port.listen(http);
   shutdown.register({ name: "http port", phase: "stop accepting", close: () => port.close() });

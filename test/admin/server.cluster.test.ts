@@ -53,11 +53,33 @@ test("every operation rejects callers outside its audience", async () => {
     "GET /v1/events",
   ]);
   for (const { method, path, audience } of operations) {
-    for (const name of { admin: ["", "bob"], user: [""] }[audience] ?? []) {
+    for (const name of { admin: ["", "bob"], user: [""], prometheus: ["", "root"] }[audience] ??
+      []) {
       const response = await signingClient(cluster.info.dashboard, name).send(method, path);
       expect(outcomeOf(response), `${method} ${path} as "${name}"`).toBe("403 AccessDenied");
     }
   }
+});
+
+test("the Prometheus token lists the daemons, and allows nothing else", async () => {
+  const token = (await cluster.kelp("auth", "prometheus-token")).trim();
+  const get = (path: string, bearer: string) =>
+    fetch(new URL(path, cluster.info.dashboard), {
+      headers: { authorization: `Bearer ${bearer}` },
+    });
+  for (const wrong of [
+    "",
+    token.slice(1),
+    "0".repeat(token.length),
+    "\u00e9".repeat(token.length),
+  ]) {
+    expect((await get("/v1/prometheus/targets", wrong)).status).toBe(403);
+  }
+  expect((await get("/v1/status", token)).ok).toBe(false);
+  const response = await get("/v1/prometheus/targets", token);
+  const groups = (await response.json()) as { labels: { daemon_kind: string } }[];
+  const kinds = new Set(groups.map(({ labels }) => labels.daemon_kind));
+  expect([...kinds]).toEqual(["monitor", "osd", "gateway"]);
 });
 
 test("returns 404 for unknown routes, users and buckets", async () => {

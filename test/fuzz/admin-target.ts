@@ -100,10 +100,11 @@ function adminRequests(name: string): Record<string, Draft> {
   };
 }
 
-/** These can fail even when intact: they are rate-limited, or need an agent or an object. */
+/** These can fail even when intact: they are rate-limited, or need an agent, an object or a token. */
 function optionalRequests(name: string): Record<string, Draft> {
   return {
     AdminSignIn: json("POST /v1/session", { token: "none", accessKey: "a", secretKey: "b" }),
+    AdminListTargets: createDraft("GET /v1/prometheus/targets", "", { authorization: "Bearer a" }),
     AdminAddOsd: json("POST /v1/osds", { host: "h9" }),
     AdminStartOsd: createDraft("POST /v1/osds/0/start"),
     AdminLocate: createDraft(`GET /v1/buckets/${name}/location?key=a&versionId=null`),

@@ -23,7 +23,7 @@ export async function startGatewaySystem(onFailure: (reason: string) => void): P
   const args = [
     ...[KELP_SCRIPT, "gateway", "run", "--coordinator", zookeeper, "--key-file", keyFile],
     ...["--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0", "--domain", HOST],
-    ...["--log-level", "error"],
+    ...["--log-level", "error", "--access-log", "--access-log-file", "/dev/null"],
   ];
   const onLog = (line: string) => {
     process.stderr.write(`gateway: ${line}\n`);

@@ -6,6 +6,7 @@ import { EXIT_CODE_HELP } from "../../cli/args/errors.ts";
 import { createProgram } from "../../cli/program.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import type { ConfigTable } from "../../cluster/config/config-value.ts";
+import { gatewayConfig } from "../../gateway/daemon/gateway-config.ts";
 import { controllerConfig } from "../../monitor/controller/daemon/controller-config.ts";
 import { osdConfig } from "../../osd/config/osd-config.ts";
 
@@ -77,7 +78,7 @@ kelp config ls
 \`\`\`
 
 These settings are stored in the cluster, and running daemons pick up changes without a restart
-unless noted. Monitors are configured in [zoo.cfg](monitors.md), and gateways with
+unless noted. Monitors are configured in [zoo.cfg](monitors.md), and gateways mostly with
 [command-line options](cli.md#kelp-gateway-run).
 
 ## Controller settings
@@ -87,6 +88,10 @@ ${renderSettings(controllerConfig)}
 ## OSD settings
 
 ${renderSettings(osdConfig)}
+
+## Gateway settings
+
+${renderSettings(gatewayConfig)}
 `;
 }
 

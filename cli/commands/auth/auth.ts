@@ -6,7 +6,7 @@ import { userInfo } from "node:os";
 import { dirname } from "node:path";
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
-import { utf8 } from "../../../cluster/base/bytes.ts";
+import { toHex, utf8 } from "../../../cluster/base/bytes.ts";
 import { formatTime } from "../../../cluster/base/format.ts";
 import { describePrincipal, ROLES, type Role } from "../../../cluster/base/principal.ts";
 import { withControllerClient } from "../../../cluster/coordination/client-messenger.ts";
@@ -101,6 +101,15 @@ export function registerAuth(program: Command): void {
   addQueryOptions(subcommand(auth, "ca", "print the certificate of the cluster's CA")).action(
     printAuthority,
   );
+  const tokenSummary = "print the token for Prometheus service discovery";
+  addQueryOptions(subcommand(auth, "prometheus-token", tokenSummary)).action(printPrometheusToken);
+}
+
+async function printPrometheusToken(flags: MapFlags): Promise<void> {
+  await withCluster(flags, async ({ keyring }) => {
+    const token = toHex(keyring.secret("prometheusToken"));
+    await print(flags, { token }, () => [`${token}\n`]);
+  });
 }
 
 async function list(flags: MapFlags): Promise<void> {

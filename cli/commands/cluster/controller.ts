@@ -4,9 +4,14 @@ import { hostname } from "node:os";
 import { type Command, Option } from "commander";
 import { SnapshotScheduler } from "../../../admin/backup/snapshot-scheduler.ts";
 import { openAdminPort, registerDashboard } from "../../../admin/daemon/admin-port.ts";
+import { advertiseMetrics } from "../../../cluster/coordination/metrics-targets.ts";
+import { HttpPort } from "../../../cluster/runtime/http-port.ts";
+import { Metrics } from "../../../cluster/runtime/metrics.ts";
 import { parseOrigin } from "../../../monitor/config/zoo-cfg.ts";
+import { addClusterMetrics } from "../../../monitor/controller/daemon/cluster-metrics.ts";
 import {
   CONTROLLER_SESSION_TIMEOUT_MS,
+  type RunningController,
   runController,
 } from "../../../monitor/controller/daemon/controller-process.ts";
 import {
@@ -20,7 +25,7 @@ import {
   type CoordinatorFlags,
   resolveCluster,
 } from "../../connect/coordinator.ts";
-import type { DaemonFlags } from "../../connect/foreground.ts";
+import type { DaemonFlags, Foreground } from "../../connect/foreground.ts";
 import { addDaemonOptions, rejectLoopback, runInForeground } from "../../connect/foreground.ts";
 import { openKeyring } from "../../connect/keyring.ts";
 
@@ -28,6 +33,7 @@ interface Flags extends CoordinatorFlags, DaemonFlags, CertificateFlags {
   readonly name: string;
   readonly listen: string;
   readonly advertise?: string;
+  readonly http?: string;
   readonly dashboard?: string;
   readonly dashboardUrl?: string;
 }
@@ -55,6 +61,7 @@ export function registerController(program: Command): void {
       "--advertise <address>",
       "address that other hosts use to reach this controller (default: the --listen address)",
     )
+    .option("--http <address>", "serve /metrics, /healthz and /readyz on this address")
     .option("--dashboard <address>", "serve the dashboard and the admin API on this address")
     .option("--dashboard-url <url>", "URL of the dashboard behind a reverse proxy", parseUrl)
     .action(run);
@@ -79,7 +86,7 @@ async function run(flags: Flags): Promise<void> {
   const keyring = await openKeyring(location.keyFile);
   const daemon = { name: `controller.${name}`, label: "the controller", level: logLevel };
   await runInForeground(daemon, async (foreground) => {
-    const { address, client } = await runController({
+    const running = await runController({
       ...foreground,
       name,
       coordinator: location.coordinator,
@@ -89,6 +96,11 @@ async function run(flags: Flags): Promise<void> {
       sessionTimeoutMs: sessionTimeout,
       startLeaderJob: (context) => new SnapshotScheduler(context),
     });
+    const { address, client } = running;
+    const httpAddress = await openHttp(flags.http, running, foreground);
+    const target = { name: daemon.name, httpAddress, serviceAddress: address };
+    advertiseMetrics(client, { ...foreground, ...target, kind: "controller" });
+    const http = httpAddress === undefined ? "" : `, metrics at http://${httpAddress}`;
     let page = "";
     if (flags.dashboard !== undefined) {
       const settings = { name: daemon.name, publicUrl: flags.dashboardUrl, keyring, logLevel };
@@ -97,8 +109,25 @@ async function run(flags: Flags): Promise<void> {
       registerDashboard(client, settings, { ...foreground, url });
       page = `, dashboard at ${url}`;
     }
-    process.stdout.write(`controller.${name}: listening on ${address}${page}\n`);
+    process.stdout.write(`controller.${name}: listening on ${address}${http}${page}\n`);
   });
+}
+
+async function openHttp(
+  listen: string | undefined,
+  running: RunningController,
+  { shutdown }: Foreground,
+): Promise<string | undefined> {
+  if (listen === undefined) return undefined;
+  const metrics = new Metrics();
+  metrics.addProcessMetrics();
+  addClusterMetrics(metrics, () => running);
+  const whyNotReady = () =>
+    running.client.status === "connected" ? undefined : "not connected to the coordinator";
+  const port = new HttpPort({ metrics, whyNotReady });
+  const address = await port.listen(listen);
+  shutdown.register({ name: "http port", phase: "stop accepting", close: () => port.close() });
+  return address;
 }
 
 function parseUrl(text: string): string {

@@ -111,6 +111,8 @@ interface Flags extends CoordinatorFlags, DaemonFlags, CertificateFlags {
   readonly listen: string;
   readonly admin?: string;
   readonly http?: string;
+  readonly accessLog?: true;
+  readonly accessLogFile?: string;
   readonly domain: readonly string[];
   readonly publicUrl: readonly PublicUrl[];
   readonly region: string;
@@ -142,6 +144,8 @@ export function registerGateway(program: Command): void {
       ).preset(ADMIN_ADDRESS),
     )
     .option("--http <address>", "serve /metrics, /healthz and /readyz on this address")
+    .option("--access-log", "log every request, overriding the access-log setting")
+    .option("--access-log-file <path>", "destination of the access log (default: standard output)")
     .addOption(
       new Option(
         "--domain <names...>",
@@ -222,6 +226,8 @@ async function run(flags: Flags, version: string): Promise<void> {
       listen,
       https,
       http,
+      accessLog: flags.accessLog,
+      accessLogFile: flags.accessLogFile,
       domains: domain.map((each) => each.toLowerCase()),
       publicUrls: publicUrl,
       region,

@@ -3,19 +3,23 @@
 import { Argument, type Command } from "commander";
 import { SnapshotScheduler } from "../../../admin/backup/snapshot-scheduler.ts";
 import { openAdminPort, registerDashboard } from "../../../admin/daemon/admin-port.ts";
+import { advertiseMetrics } from "../../../cluster/coordination/metrics-targets.ts";
 import { formatAddress } from "../../../cluster/net/tcp.ts";
 import type { LogLevel } from "../../../cluster/runtime/pino-log.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { buildConnectString } from "../../../monitor/config/zoo-cfg.ts";
+import { addClusterMetrics } from "../../../monitor/controller/daemon/cluster-metrics.ts";
 import {
   CONTROLLER_SESSION_TIMEOUT_MS,
   type RunControllerOptions,
+  type RunningController,
   runController as runControllerIn,
 } from "../../../monitor/controller/daemon/controller-process.ts";
 import { superviseController } from "../../../monitor/daemon/embedded-controller.ts";
 import {
   type MonitorConfig,
   openMonitorKeyring,
+  type RunningMonitor,
   readMonitorConfig,
   runMonitor,
 } from "../../../monitor/daemon/monitor-process.ts";
@@ -97,7 +101,12 @@ async function run(version: string, options: Options): Promise<void> {
     const secure = secureAddress === undefined ? [] : [`${secureAddress} (TLS)`];
     const addresses = clientAddress === secureAddress ? secure : [clientAddress, ...secure];
     process.stdout.write(`${name}: listening on ${addresses.join(", ")}${http}${page}\n`);
-    runController(config, { ...foreground, name, sessionTimeoutMs: sessionTimeout }, dashboard);
+    runController(
+      config,
+      { ...foreground, name, sessionTimeoutMs: sessionTimeout },
+      dashboard,
+      running,
+    );
   });
 }
 
@@ -126,11 +135,14 @@ function runController(
   { cfg, member }: MonitorConfig,
   options: Pick<RunControllerOptions, "name" | "sessionTimeoutMs" | "log" | "shutdown" | "fail">,
   dashboardUrl: string | undefined,
+  { metrics, httpAddress }: RunningMonitor,
 ): void {
   const { controller, clusterKeyFile } = cfg;
   if (controller === undefined || clusterKeyFile === undefined) return;
+  let current: RunningController | undefined;
+  if (metrics !== undefined) addClusterMetrics(metrics, () => current);
   const run = async (attempt: Pick<RunControllerOptions, "shutdown" | "fail">): Promise<void> => {
-    const { address, client } = await runControllerIn({
+    current = await runControllerIn({
       ...options,
       ...attempt,
       // The lock on the monitor's store guarantees that this ID is unique.
@@ -140,7 +152,10 @@ function runController(
       listen: formatAddress(controller.host, controller.port),
       startLeaderJob: (context) => new SnapshotScheduler(context),
     });
+    const { address, client } = current;
     options.log.info(`controller listening on ${address}`);
+    const target = { kind: "monitor", httpAddress, serviceAddress: address } as const;
+    advertiseMetrics(client, { ...options, ...attempt, ...target });
     if (dashboardUrl === undefined) return;
     const settings = { name: options.name, publicUrl: cfg.dashboard?.url };
     registerDashboard(client, settings, { ...attempt, url: dashboardUrl });

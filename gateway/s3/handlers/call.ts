@@ -31,6 +31,14 @@ import { getAccessSettings } from "./stored-settings.ts";
 /** Default size limit of a document that is parsed within one event-loop turn. */
 const MAX_SMALL_DOCUMENT_BYTES = 256 << 10;
 
+/** Details for the access log, filled in as the request is processed. */
+export interface RequestTrace {
+  route: Route | undefined;
+  /** Set only after the signature has been verified. */
+  user: User | undefined;
+  errorCode: string | undefined;
+}
+
 export interface ApiCallOptions {
   readonly gateway: Gateway;
   /** Includes the headers that were hoisted from the query of a presigned URL. */
@@ -41,6 +49,7 @@ export interface ApiCallOptions {
   readonly user: User | undefined;
   readonly body: Readable;
   readonly nowMs: number;
+  readonly trace?: RequestTrace | undefined;
 }
 
 type AccessDetails = Pick<AccessRequest, "key" | "objectAcl" | "objectTags" | "uploaderId"> & {

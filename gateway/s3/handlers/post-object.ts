@@ -26,6 +26,8 @@ export async function postObject(original: ApiCall): Promise<S3Response> {
   const form = await readForm(options.body, contentType, gateway.clock);
   const key = readKeyField(form.fields, form.filename);
   const fields = new Map([...form.fields, ["key", key]]);
+  const { trace } = options;
+  if (trace !== undefined) trace.route = { ...options.route, key };
   const identity = gateway.authenticator.authenticateForm({
     fields,
     bucket: options.route.bucket ?? "",
@@ -33,6 +35,7 @@ export async function postObject(original: ApiCall): Promise<S3Response> {
     nowMs: gateway.clock.wallMs(),
   });
   const call = callFromForm(original, identity, { fields, key });
+  if (trace !== undefined) trace.user = call.options.user;
   rejectUnsupportedHeaders(call.options.request);
   const tagging = fields.get("tagging");
   const tags = tagging === undefined ? [] : readTagging(tagging, MAX_OBJECT_TAGS);

@@ -91,6 +91,10 @@ export class ExpiryWatch {
     });
   }
 
+  get records(): readonly CredentialRecord[] {
+    return this.#records;
+  }
+
   stop(): void {
     this.#timer?.cancel();
     this.#list.stop().catch(this.#options.fail);

@@ -13,7 +13,10 @@ import { registerControllerBuild } from "../../../cluster/coordination/build-sur
 import { CentralConfigWatch } from "../../../cluster/coordination/central-config.ts";
 import type { ClusterIdentity } from "../../../cluster/coordination/cluster-node.ts";
 import { waitForCluster } from "../../../cluster/coordination/cluster-node.ts";
-import { CredentialStore } from "../../../cluster/coordination/credential-store.ts";
+import {
+  type CredentialRecord,
+  CredentialStore,
+} from "../../../cluster/coordination/credential-store.ts";
 import { startKeyringUpkeep } from "../../../cluster/coordination/credential-upkeep.ts";
 import { coordinatorNetwork, openCoordinator } from "../../../cluster/coordination/identity.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
@@ -74,6 +77,8 @@ export interface RunningController {
   readonly controller: Controller;
   readonly address: string;
   readonly client: ZooKeeperClient;
+  /** Returns the issued credentials. Only the active controller knows them. */
+  readonly listCredentials: () => readonly CredentialRecord[];
 }
 
 export async function runController(options: RunControllerOptions): Promise<RunningController> {
@@ -164,7 +169,8 @@ async function start(
       await messenger.close();
     },
   });
-  return { controller, address, client };
+  const listCredentials = () => leaderJobs.find((job) => job instanceof ExpiryWatch)?.records ?? [];
+  return { controller, address, client, listCredentials };
 }
 
 function startBalancerThread(shutdown: Shutdown): WorkerPool<BalanceTask, UpmapChanges> {

@@ -135,6 +135,11 @@ export class Controller {
     if (this.#overflow.push(event) === 1) this.#drainOverflow();
   }
 
+  /** Serves a query from this process. Rejects with OVERLOADED. */
+  async query(message: ControllerMessage): Promise<ControllerMessage> {
+    return (await this.#call({ from: this.#options.name, message })).message;
+  }
+
   #drainOverflow(): void {
     this.#loop.waitForCapacity().then(
       () => {

@@ -1,3 +1,5 @@
+import { once } from "node:events";
+import { get as httpGet } from "node:http";
 import { afterEach, beforeEach, describe, expect, expectTypeOf, test } from "vitest";
 import { AssertionError } from "../../../cluster/base/assert.ts";
 import { HttpPort } from "../../../cluster/runtime/http-port.ts";
@@ -211,12 +213,13 @@ describe("HttpPort", () => {
     });
     let scrapeCount = 0;
     scrapes.read((set) => set(scrapeCount));
+    metrics.beforeScrape(() => {
+      scrapeCount += 1;
+    });
     const port = new HttpPort({
       metrics,
       whyNotReady,
-      collect: () => {
-        scrapeCount += 1;
-      },
+      localPaths: ["/slow"],
       pages: { "/slow": () => ({ slowest: [] }) },
     });
     ports.push(port);
@@ -257,6 +260,20 @@ describe("HttpPort", () => {
     const { status, text, headers } = await get("/slow");
     expect([status, headers.get("content-type")]).toEqual([200, "application/json"]);
     expect(JSON.parse(text)).toEqual({ slowest: [] });
+  });
+
+  test.runIf(process.platform === "linux")("refuses local pages to other hosts", async () => {
+    const pages = { "/slow": () => [], "/status": () => ({}) };
+    const options = { metrics, whyNotReady: () => undefined, pages, localPaths: ["/slow"] };
+    const port = new HttpPort(options);
+    ports.push(port);
+    const address = await port.listen("127.0.0.1:0");
+    const statuses = ["/slow", "/status", "/metrics"].map(async (path) => {
+      const request = httpGet(`http://${address}${path}`, { localAddress: "127.0.0.2" });
+      const [response] = await once(request, "response");
+      return response.resume().statusCode;
+    });
+    expect(await Promise.all(statuses)).toEqual([403, 200, 200]);
   });
 
   test("rejects unknown paths and methods", async () => {

@@ -86,3 +86,27 @@ test("serves readiness and metrics, and rejects unsigned admin requests", async 
   await gateway.kill("SIGTERM");
   expect(gateway.exitCode).toBe(0);
 });
+
+test("logs requests to standard output, and keeps serving when that is not read", async () => {
+  const gateway = start("--access-log", "--http", "127.0.0.1:0");
+  const [s3 = "", http] = (await gateway.waitForLine(/listening on/)).match(/http:[^\s,]+/g) ?? [];
+  await statusOf(s3);
+  const entry = JSON.parse(await gateway.waitForLine(/requestId/));
+  expect(entry).toMatchObject({ bucket: "bucket", errorCode: "NoSuchBucket" });
+  gateway.pauseStdout();
+  // JSON doubles each quote, so a line has over 4 KiB.
+  const headers = { "user-agent": '"'.repeat(1_024), "x-forwarded-for": '"'.repeat(1_024) };
+  for (let count = 0; count < 1_500; count++) {
+    await (await fetch(s3, { method: "PATCH", headers })).text();
+  }
+  const metrics = await (await fetch(`${http}/metrics`)).text();
+  expect(metrics).toMatch(/^kelp_s3_access_log_dropped_lines_total [1-9]/m);
+  await gateway.kill("SIGTERM");
+  expect(gateway.exitCode).toBe(0);
+});
+
+test("does not start if it cannot write the access log", async () => {
+  const gateway = start("--access-log", "--access-log-file", "/nowhere/access.log");
+  await gateway.waitForExit();
+  expect(gateway.stderr).toContain("cannot write the access log");
+});

@@ -7,12 +7,15 @@ import { buffer } from "node:stream/consumers";
 import { onTestFinished } from "vitest";
 import type { CertificateSource } from "../../../cluster/auth/https-certificate.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
+import { AccessLog } from "../../../gateway/http/access-log.ts";
 import { S3Server, type Timeouts } from "../../../gateway/http/server.ts";
 import type { HttpRequest } from "../../../gateway/s3/protocol/request.ts";
 import { GatewayFixture } from "../s3/handlers/gateway-fixture.ts";
 import { type RawResponse, S3Caller } from "../s3/handlers/s3-caller.ts";
 
 export class HttpFixture extends GatewayFixture<typeof realClock> {
+  readonly accessLines: string[] = [];
+  readonly accessLog = new AccessLog(realClock, (line) => this.accessLines.push(line));
   readonly #server: S3Server;
   readonly #agent = new Agent({ keepAlive: true, maxSockets: 50 });
   /** `host:port`. */
@@ -25,6 +28,7 @@ export class HttpFixture extends GatewayFixture<typeof realClock> {
       listen: "127.0.0.1:0",
       timeouts,
       certificate,
+      accessLog: this.accessLog,
     });
   }
 

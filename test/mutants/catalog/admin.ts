@@ -19,4 +19,12 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     replace: "    return bytes",
     killedBy: { test, title: "losing the admin flag" },
   },
+  {
+    name: "admin/any-prometheus-token",
+    invariant: "Service discovery requires the cluster's token.",
+    file: "admin/api/access.ts",
+    find: " && timingSafeEqual(actual, expected)",
+    replace: " && timingSafeEqual(actual, actual)",
+    killedBy: { test: "test/admin/server.cluster.test.ts", title: "the Prometheus token" },
+  },
 ];

@@ -42,4 +42,20 @@ export const INPUT_MUTANTS: readonly Mutant[] = [
     replace: "",
     killedBy: { test: "test/osd/op/plan.test.ts", title: "does not mask a store error" },
   },
+  {
+    name: "input/access-log-unbounded",
+    invariant: "A blocked access log destination cannot exhaust the gateway's memory.",
+    file: "gateway/daemon/log-writer.ts",
+    find: "this.#bufferedBytes + size > MAX_BUFFERED_BYTES",
+    replace: "size > MAX_BUFFERED_BYTES",
+    killedBy: { test: "test/gateway/daemon/log-writer.test.ts", title: "beyond the buffer" },
+  },
+  {
+    name: "input/access-log-unescaped",
+    invariant: "A client cannot put control characters into the access log.",
+    file: "gateway/http/access-log.ts",
+    find: "line.replace(UNESCAPED_CONTROLS, escapeCharacter)",
+    replace: "line",
+    killedBy: { test: "test/gateway/http/access-log.test.ts", title: "escapes control characters" },
+  },
 ];

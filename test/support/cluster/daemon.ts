@@ -66,6 +66,11 @@ export class Daemon {
     this.#exited = once(child, "exit").then(() => running.delete(child));
   }
 
+  /** Stops reading standard output, so that the pipe fills up. */
+  pauseStdout(): void {
+    this.#child.stdout?.pause();
+  }
+
   get pid(): number {
     return assertDefined(this.#child.pid, "the process id");
   }
