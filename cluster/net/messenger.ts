@@ -30,8 +30,11 @@ import type {
   TransportHandler,
 } from "./transport.ts";
 
-/** Maximum inbound connections. Further ones are closed immediately. */
-const MAX_ACCEPTED_CONNECTIONS = 8192;
+/**
+ * Maximum inbound connections. Further ones are closed immediately. Every OSD stays connected to the
+ * controller, so this must exceed the maximum number of OSDs.
+ */
+export const MAX_ACCEPTED_CONNECTIONS = 20_000;
 /**
  * Maximum inbound connections still in the handshake. A new one evicts the oldest, so idle
  * unauthenticated connections cannot lock out real peers, which finish the handshake quickly.

@@ -51,6 +51,7 @@ import { advancePreview } from "./previews.ts";
 import { proposeEdit, sendResponse } from "./propose-edit.ts";
 import { RecentRequests } from "./recent-requests.ts";
 import { createUpgradeState, onBuildsSurveyed } from "./upgrades.ts";
+import { applyRoutineRequests } from "./routine-requests.ts";
 
 /** Requests whose responses depend on the state of the monitors. */
 const HEALTH_REQUESTS: readonly ControllerMessage["type"][] = [
@@ -174,6 +175,8 @@ function onElected(
     publishing: undefined,
     boots: new Map(),
     bootRetryBase: undefined,
+    routineRequests: [],
+    nextRoutineBatchAtMs: nowMs,
     previews: [],
     mutes,
     jobAlerts: [],
@@ -204,7 +207,12 @@ function onDeposed(state: ControllerState): void {
   state.monitors = [];
   if (leader === undefined) return;
   state.leader = undefined;
-  const waiting = [...leader.boots.values(), ...leader.deferredHealthRequests, ...leader.previews];
+  const waiting = [
+    ...leader.boots.values(),
+    ...leader.routineRequests,
+    ...leader.deferredHealthRequests,
+    ...leader.previews,
+  ];
   const callIds = [...abandonUnpublished(leader.pipeline), ...waiting.map(({ callId }) => callId)];
   for (const callId of callIds) sendResponse(state, callId, { type: "notController" });
 }
@@ -271,17 +279,19 @@ function onBalanced(
 }
 
 /**
- * Retries deferred boots, then publishes the pending map. Schedules a wakeup if the pending map has
- * to wait or a preview is running.
+ * Retries deferred boots and applies queued requests, then publishes the pending map. Schedules a
+ * wakeup if the pending map or a request has to wait, or a preview is running.
  */
 function flushPending(state: ControllerState, leader: LeaderState, nowMs: number): void {
-  const { pipeline } = leader;
+  const { pipeline, previews, routineRequests } = leader;
   do {
     retryBoots(state, leader, nowMs);
+    applyRoutineRequests(state, leader, nowMs);
     publish(state, leader, nowMs);
   } while (leader.bootRetryBase !== baseMapOf(pipeline));
   const isBatching = pipeline.pending !== undefined && pipeline.inFlight === undefined;
-  if (leader.isWakeScheduled || (!isBatching && leader.previews.length === 0)) return;
+  const hasWork = isBatching || previews.length > 0 || routineRequests.length > 0;
+  if (leader.isWakeScheduled || !hasWork) return;
   leader.isWakeScheduled = true;
   state.out.push({ type: "wake", afterMs: BATCH_WINDOW_MS });
 }

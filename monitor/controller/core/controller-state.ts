@@ -19,6 +19,7 @@ import type { Mute } from "../health/mutes.ts";
 import type { Registration } from "../membership/membership.ts";
 import type { MembershipOptions } from "../membership/membership-options.ts";
 import type { Membership } from "../membership/membership-state.ts";
+import type { RoutineMessage } from "../membership/osd-requests.ts";
 import type { ProbeResult } from "../membership/probes.ts";
 import type { OsdStatsTable } from "../stats/osd-stats.ts";
 import type { AutoscalerSettings } from "../stats/pg-num-recommendation.ts";
@@ -182,6 +183,9 @@ export interface LeaderState {
   readonly boots: Map<OsdId, PendingBoot>;
   /** The published or in-flight map that was current when the deferred boots were last retried. */
   bootRetryBase: OsdMap | undefined;
+  /** Requests waiting for the next batch, oldest first. Bounded by MAX_OUTSTANDING_REQUESTS. */
+  readonly routineRequests: (ControllerRequest & { readonly message: RoutineMessage })[];
+  nextRoutineBatchAtMs: number;
   /** Queued previews, oldest first. Bounded by MAX_QUEUED_PREVIEWS. */
   readonly previews: PendingPreview[];
   mutes: readonly Mute[];

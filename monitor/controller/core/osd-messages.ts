@@ -10,13 +10,7 @@ import {
   recordOsdMessage,
   recordStatsMessage,
 } from "../membership/membership.ts";
-import {
-  handleFullness,
-  handlePgsCreated,
-  handlePgTemp,
-  handleStopping,
-  handleUpThru,
-} from "../membership/osd-requests.ts";
+import { handleFullness, handleStopping } from "../membership/osd-requests.ts";
 import { recordOsdStat } from "../stats/osd-stats.ts";
 import { recordPgStats } from "../stats/pg-stats.ts";
 import { updateRemainingWork } from "../stats/progress.ts";
@@ -82,10 +76,15 @@ export function handleOsdRequest(
     case "upThru":
     case "pgTemp":
     case "pgsCreated":
+      if (checkSender(state, from, message.osd, callId)) {
+        recordOsdMessage(leader.membership, nowMs);
+        leader.routineRequests.push({ from, message, callId });
+      }
+      return true;
     case "stopping":
       if (checkSender(state, from, message.osd, callId)) {
         recordOsdMessage(leader.membership, nowMs);
-        proposeEdit(state, leader, () => editOsdState(leader, message), requester, nowMs);
+        proposeEdit(state, leader, () => markStopped(leader, message), requester, nowMs);
       }
       return true;
     default:
@@ -131,23 +130,9 @@ function handleFailureReport(
   else sendResponse(state, callId, acknowledgment(leader.pipeline.published.epoch));
 }
 
-function editOsdState(
-  leader: LeaderState,
-  message: ControllerMessageOf<"upThru" | "pgTemp" | "pgsCreated" | "stopping">,
-) {
-  const { pending } = pendingViewOf(leader);
-  switch (message.type) {
-    case "upThru":
-      return handleUpThru(pending, message);
-    case "pgTemp":
-      return handlePgTemp(pendingViewOf(leader), message);
-    case "pgsCreated":
-      return handlePgsCreated(pending, message);
-    case "stopping": {
-      const result = handleStopping(leader.membership, pendingViewOf(leader), message);
-      return result.type === "deferred" ? rejected("LATER", result.reason) : result;
-    }
-  }
+function markStopped(leader: LeaderState, message: ControllerMessageOf<"stopping">) {
+  const result = handleStopping(leader.membership, pendingViewOf(leader), message);
+  return result.type === "deferred" ? rejected("LATER", result.reason) : result;
 }
 
 function handleBoot(

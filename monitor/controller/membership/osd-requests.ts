@@ -5,19 +5,27 @@
  * longer exist are skipped, since the sender may have an older map.
  */
 
-import type { OsdId } from "../../../cluster/base/ids.ts";
+import type { Epoch, OsdId } from "../../../cluster/base/ids.ts";
 import { plural } from "../../../cluster/base/plural.ts";
 import { FULLNESS, type Fullness } from "../../../cluster/map/osd-info.ts";
 import type { FullRatios, OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
-import type { PgId } from "../../../cluster/map/pg-id.ts";
+import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
 import { isSameList } from "../../../cluster/map/pg-interval.ts";
 import { pgEntry, updatePgTable } from "../../../cluster/map/pg-table.ts";
 import type { OsdOrNone } from "../../../cluster/map/placement.ts";
+import type { ControllerMessageOf } from "../../../cluster/message/controller.ts";
 import type { OSD_REPORTS, OsdStat } from "../../../cluster/message/osd-report.ts";
 import type { TypeOf } from "../../../cluster/wire/codec.ts";
 import { NONE } from "../../../crush/map/types.ts";
-import { type EditResult, edit, type Rejection, rejected, routineEdit } from "../edit/edit.ts";
+import {
+  type Edit,
+  type EditResult,
+  edit,
+  type Rejection,
+  rejected,
+  routineEdit,
+} from "../edit/edit.ts";
 import {
   changesState,
   type Deferral,
@@ -46,9 +54,8 @@ export function fullnessAt(usedRatio: number, ratios: FullRatios, before: Fullne
   return found;
 }
 
-export type UpThruMessage = TypeOf<typeof OSD_REPORTS.upThru.body>;
-export type PgTempMessage = TypeOf<typeof OSD_REPORTS.pgTemp.body>;
-export type PgsCreatedMessage = TypeOf<typeof OSD_REPORTS.pgsCreated.body>;
+/** The requests that PGs cause while they peer and recover. */
+export type RoutineMessage = ControllerMessageOf<"upThru" | "pgTemp" | "pgsCreated">;
 export type StoppingMessage = TypeOf<typeof OSD_REPORTS.stopping.body>;
 
 type OsdList = readonly OsdOrNone[];
@@ -62,47 +69,81 @@ export interface FullnessReport extends Sender {
   readonly stat: Pick<OsdStat, "totalBytes" | "usedBytes">;
 }
 
-export function handleUpThru(pending: OsdMap, message: UpThruMessage): EditResult {
-  const { osd, epoch } = message;
-  const problem = checkIncarnation(pending, message);
-  if (problem !== undefined) return problem;
-  if (epoch > pending.epoch) {
-    return rejected("INVALID", `osd.${osd} requested up_thru ${epoch}, which is a future epoch`);
-  }
-  const current = pending.osds.get(osd)?.upThru ?? 0;
-  const map = epoch > current ? withOsds(pending, [[osd, { upThru: epoch }]]) : pending;
-  return routineEdit(map, `osd.${osd} up_thru ${epoch}`);
-}
+/**
+ * Applies routine requests to the pending map. Each table of the map is copied at most once, however
+ * many requests change it.
+ */
+export class RoutineBatch {
+  readonly #view: PendingView;
+  readonly #upThru = new Map<OsdId, Epoch>();
+  /** Keyed by formatted PG ID, like `#created`. */
+  readonly #pgTemp = new Map<string, readonly [PgId, OsdList | undefined]>();
+  readonly #created = new Map<string, readonly [PgId, undefined]>();
 
-export function handlePgTemp({ base, pending }: PendingView, message: PgTempMessage): EditResult {
-  const { osd, entries } = message;
-  const problem = checkIncarnation(pending, message);
-  if (problem !== undefined) return problem;
-  const changes: (readonly [PgId, OsdList | undefined])[] = [];
-  for (const { pg, osds } of entries) {
-    if (!isValidPgTemp(pending, pg, osds)) continue;
-    // Compare with the base map's up set, because the sender cannot know the pending map. If the
-    // pending map changes the up set, the PG peers again anyway.
-    const isRemoval = osds.length === 0 || isSameList(placementOf(base).pgToUp(pg).osds, osds);
-    const list = isRemoval ? undefined : osds;
-    if (pgEntry(pending.pgTemp, pg)?.join() !== list?.join()) changes.push([pg, list]);
+  constructor(view: PendingView) {
+    this.#view = view;
   }
-  const map =
-    changes.length === 0 ? pending : { ...pending, pgTemp: updatePgTable(pending.pgTemp, changes) };
-  return routineEdit(map, `osd.${osd} updated pg_temp of ${plural(changes.length, "PG")}`);
-}
 
-export function handlePgsCreated(pending: OsdMap, message: PgsCreatedMessage): EditResult {
-  const { osd, pgs } = message;
-  const problem = checkIncarnation(pending, message);
-  if (problem !== undefined) return problem;
-  const created = pgs.filter((pg) => pgEntry(pending.creating, pg) !== undefined);
-  const removals = created.map((pg) => [pg, undefined] as const);
-  const map =
-    removals.length === 0
-      ? pending
-      : { ...pending, creating: updatePgTable(pending.creating, removals) };
-  return routineEdit(map, `osd.${osd} created ${plural(created.length, "PG")}`);
+  /** Returns undefined if the request is accepted. */
+  add(message: RoutineMessage): Rejection | undefined {
+    const problem = checkIncarnation(this.#view.pending, message);
+    if (problem !== undefined) return problem;
+    if (message.type === "upThru") return this.#addUpThru(message);
+    if (message.type === "pgTemp") this.#addPgTemp(message);
+    else this.#addCreated(message);
+    return undefined;
+  }
+
+  toEdit(): Edit {
+    const { pending } = this.#view;
+    const pgTemp = [...this.#pgTemp.values()].filter(
+      ([pg, list]) => pgEntry(pending.pgTemp, pg)?.join() !== list?.join(),
+    );
+    const created = [...this.#created.values()];
+    const parts: string[] = [];
+    let map = withOsds(
+      pending,
+      Array.from(this.#upThru, ([osd, upThru]) => [osd, { upThru }]),
+    );
+    if (map !== pending) parts.push(`updated up_thru of ${plural(this.#upThru.size, "OSD")}`);
+    if (pgTemp.length > 0) {
+      map = { ...map, pgTemp: updatePgTable(map.pgTemp, pgTemp) };
+      parts.push(`updated pg_temp of ${plural(pgTemp.length, "PG")}`);
+    }
+    if (created.length > 0) {
+      map = { ...map, creating: updatePgTable(map.creating, created) };
+      parts.push(`created ${plural(created.length, "PG")}`);
+    }
+    return routineEdit(map, parts.join(", "));
+  }
+
+  #addUpThru({ osd, epoch }: ControllerMessageOf<"upThru">): Rejection | undefined {
+    const { pending } = this.#view;
+    if (epoch > pending.epoch) {
+      return rejected("INVALID", `osd.${osd} requested up_thru ${epoch}, which is a future epoch`);
+    }
+    const current = this.#upThru.get(osd) ?? pending.osds.get(osd)?.upThru ?? 0;
+    if (epoch > current) this.#upThru.set(osd, epoch);
+    return undefined;
+  }
+
+  #addPgTemp({ entries }: ControllerMessageOf<"pgTemp">): void {
+    const { base, pending } = this.#view;
+    for (const { pg, osds } of entries) {
+      if (!isValidPgTemp(pending, pg, osds)) continue;
+      // Compare with the base map's up set, because the sender cannot know the pending map. If the
+      // pending map changes the up set, the PG peers again anyway.
+      const isRemoval = osds.length === 0 || isSameList(placementOf(base).pgToUp(pg).osds, osds);
+      this.#pgTemp.set(formatPgId(pg), [pg, isRemoval ? undefined : osds]);
+    }
+  }
+
+  #addCreated({ pgs }: ControllerMessageOf<"pgsCreated">): void {
+    for (const pg of pgs) {
+      if (pgEntry(this.#view.pending.creating, pg) !== undefined)
+        this.#created.set(formatPgId(pg), [pg, undefined]);
+    }
+  }
 }
 
 /** Marks the OSD down without failure reports, unless `nodown` is set. */

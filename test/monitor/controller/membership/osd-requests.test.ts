@@ -6,14 +6,13 @@ import { placementOf } from "../../../../cluster/map/osd-map-placement.ts";
 import { pgEntry, pgTable } from "../../../../cluster/map/pg-table.ts";
 import { NONE } from "../../../../crush/map/types.ts";
 import type { EditResult } from "../../../../monitor/controller/edit/edit.ts";
-import { withOsds } from "../../../../monitor/controller/edit/osd-edits.ts";
+import { type PendingView, withOsds } from "../../../../monitor/controller/edit/osd-edits.ts";
 import {
   fullnessAt,
   handleFullness,
-  handlePgsCreated,
-  handlePgTemp,
   handleStopping,
-  handleUpThru,
+  RoutineBatch,
+  type RoutineMessage,
 } from "../../../../monitor/controller/membership/osd-requests.ts";
 import { osdIds } from "../../../cluster/map/placement-fixture.ts";
 import { MembershipHarness } from "./membership-harness.ts";
@@ -28,6 +27,16 @@ const ERASURE_PG = { pool: poolId(2), seed: 3 };
 
 function harnessWithPools(): MembershipHarness {
   return new MembershipHarness({ mapOptions: { pools: POOLS } });
+}
+
+function viewOf(map: OsdMap): PendingView {
+  return { base: map, pending: map };
+}
+
+/** Applies the requests as one batch. Returns the first rejection, if there is one. */
+function apply(view: PendingView, ...messages: RoutineMessage[]): EditResult {
+  const batch = new RoutineBatch(view);
+  return messages.map((message) => batch.add(message)).find(Boolean) ?? batch.toEdit();
 }
 
 function mapOf(result: EditResult): OsdMap {
@@ -48,9 +57,9 @@ describe("requests must come from the incarnation that is up (invariant C5)", ()
       const view = { base, pending: base };
       const stat = { totalBytes: 100, usedBytes: 99 };
       const results = [
-        handleUpThru(base, { ...sender, epoch: epoch(1) }),
-        handlePgTemp(view, { ...sender, entries: [] }),
-        handlePgsCreated(base, { ...sender, pgs: [] }),
+        apply(viewOf(base), { type: "upThru", ...sender, epoch: epoch(1) }),
+        apply(view, { type: "pgTemp", ...sender, entries: [] }),
+        apply(viewOf(base), { type: "pgsCreated", ...sender, pgs: [] }),
         handleFullness(base, { ...sender, stat }),
       ];
       for (const rejection of results) expect(rejection).toMatchObject({ code: "MISMATCH" });
@@ -66,7 +75,9 @@ describe("up_thru", () => {
     (requested) => {
       const harness = harnessWithPools();
       harness.setFlags("noscrub");
-      const map = mapOf(handleUpThru(harness.map, { ...SENDER, epoch: epoch(requested) }));
+      const map = mapOf(
+        apply(viewOf(harness.map), { type: "upThru", ...SENDER, epoch: epoch(requested) }),
+      );
       expect(map.osds.get(osdId(0))?.upThru).toBe(Math.max(1, requested));
       if (requested < 2) expect(map).toBe(harness.map);
     },
@@ -74,7 +85,9 @@ describe("up_thru", () => {
 
   test("is rejected for a future epoch", () => {
     const { map } = harnessWithPools();
-    expect(handleUpThru(map, { ...SENDER, epoch: epoch(2) })).toMatchObject({ code: "INVALID" });
+    expect(apply(viewOf(map), { type: "upThru", ...SENDER, epoch: epoch(2) })).toMatchObject({
+      code: "INVALID",
+    });
   });
 });
 
@@ -83,7 +96,7 @@ describe("pg_temp", () => {
     const { map } = harnessWithPools();
     const base = before === undefined ? map : { ...map, pgTemp: pgTable([[pg, before]]) };
     const entries = [{ pg, osds }];
-    const edited = mapOf(handlePgTemp({ base, pending: base }, { ...SENDER, entries }));
+    const edited = mapOf(apply({ base, pending: base }, { type: "pgTemp", ...SENDER, entries }));
     const entry = pgEntry(edited.pgTemp, pg);
     return edited === base ? "unchanged" : entry;
   };
@@ -127,8 +140,8 @@ describe("pg_temp", () => {
       { pg: { pool: poolId(7), seed: 0 }, osds: other },
       { pg: PG, osds: other },
     ];
-    const result = handlePgTemp({ base: map, pending: map }, { ...SENDER, entries });
-    expect(result).toMatchObject({ description: "osd.0 updated pg_temp of 1 PG" });
+    const result = apply({ base: map, pending: map }, { type: "pgTemp", ...SENDER, entries });
+    expect(result).toMatchObject({ description: "updated pg_temp of 1 PG" });
     expect(pgEntry(mapOf(result).pgTemp, PG)).toEqual(other);
   });
 });
@@ -141,9 +154,32 @@ test("created PGs are removed from creating, and unknown PGs are ignored", () =>
   ]);
   const pending = { ...map, creating };
   const unknownPg = { pool: poolId(7), seed: 0 };
-  const edited = mapOf(handlePgsCreated(pending, { ...SENDER, pgs: [PG, unknownPg] }));
+  const edited = mapOf(
+    apply(viewOf(pending), { type: "pgsCreated", ...SENDER, pgs: [PG, unknownPg] }),
+  );
   expect(edited.creating).toEqual(pgTable([[ERASURE_PG, epoch(1)]]));
-  expect(mapOf(handlePgsCreated(edited, { ...SENDER, pgs: [PG, unknownPg] }))).toBe(edited);
+  expect(
+    mapOf(apply(viewOf(edited), { type: "pgsCreated", ...SENDER, pgs: [PG, unknownPg] })),
+  ).toBe(edited);
+});
+
+describe("in one batch", () => {
+  test("up_thru does not decrease", () => {
+    const harness = harnessWithPools();
+    harness.setFlags("noscrub");
+    harness.setFlags();
+    const requests = [3, 2].map((at) => ({ type: "upThru", ...SENDER, epoch: epoch(at) }) as const);
+    expect(mapOf(apply(viewOf(harness.map), ...requests)).osds.get(osdId(0))?.upThru).toBe(3);
+  });
+
+  test("the last pg_temp request for a PG wins", () => {
+    const { map } = harnessWithPools();
+    const request = (...osds: number[]) =>
+      ({ type: "pgTemp", ...SENDER, entries: [{ pg: PG, osds: osdIds(osds) }] }) as const;
+    const { pgTemp } = mapOf(apply(viewOf(map), request(5), request(7)));
+    expect(pgEntry(pgTemp, PG)).toEqual([7]);
+    expect(mapOf(apply(viewOf(map), request(5), request()))).toBe(map);
+  });
 });
 
 describe("a clean shutdown", () => {
