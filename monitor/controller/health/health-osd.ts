@@ -1,7 +1,8 @@
 /** Health checks for OSDs, and for CRUSH subtrees that are entirely down. */
 
 import { MAX_CLOCK_SKEW_MS } from "../../../cluster/base/clock.ts";
-import { type OsdId, osdId } from "../../../cluster/base/ids.ts";
+import { findKeys } from "../../../cluster/base/find-keys.ts";
+import type { OsdId } from "../../../cluster/base/ids.ts";
 import { plural } from "../../../cluster/base/plural.ts";
 import { isInMaintenance } from "../../../cluster/map/osd-hosts.ts";
 import type { Fullness } from "../../../cluster/map/osd-info.ts";
@@ -101,9 +102,7 @@ const FULL_CODES: readonly (readonly [Fullness, HealthCode, string])[] = [
 
 function* fullChecks({ map, osdStats }: HealthInput): Generator<HealthCheck> {
   for (const [fullness, code, label] of FULL_CODES) {
-    const osds = [...map.osds].flatMap(([osd, info]) =>
-      info.fullness === fullness && !info.destroyed ? [osd] : [],
-    );
+    const osds = findKeys(map.osds, (info) => info.fullness === fullness && !info.destroyed);
     if (osds.length === 0) continue;
     const details = osds.map((osd) => {
       const stat = osdStats.entries.get(osd)?.stat;
@@ -250,8 +249,9 @@ export function findDownSubtrees(map: OsdMap, down: readonly OsdId[]): DownSubtr
 
 /** The OSDs that are down and in, in ascending order. */
 export function findDownOsds(map: OsdMap): OsdId[] {
-  const down = [...map.osds].flatMap(([osd, { up, destroyed }]) =>
-    !up && !destroyed && isOsdIn(map, osd) ? [osdId(osd)] : [],
+  const down = findKeys(
+    map.osds,
+    ({ up, destroyed }, osd) => !up && !destroyed && isOsdIn(map, osd),
   );
   return down.sort((left, right) => left - right);
 }

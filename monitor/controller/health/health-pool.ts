@@ -1,5 +1,6 @@
 /** Health checks for pools. */
 
+import { findKeys } from "../../../cluster/base/find-keys.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
 import { plural } from "../../../cluster/base/plural.ts";
 import type { PoolSettings } from "../../../cluster/map/pool-info.ts";
@@ -57,9 +58,7 @@ function pgNumDetail(input: HealthInput, matches: (advice: PgNumRecommendation) 
 
 function* fullChecks(input: HealthInput): Generator<HealthCheck> {
   const { map, pgs } = input;
-  const fullOsds = [...map.osds].flatMap(([osd, { fullness }]) =>
-    fullness === "full" ? [osd] : [],
-  );
+  const fullOsds = findKeys(map.osds, ({ fullness }) => fullness === "full");
   yield* perPoolCheck(input, "POOL_FULL", "full", (id, { name }) => {
     if (map.pools.get(id)?.isQuotaFull === true) {
       return `pool '${name}' is full (running out of quota)`;

@@ -71,8 +71,8 @@ export function cancelReport(
 }
 
 export function expireReports(reports: FailureReports, nowMs: number): void {
-  for (const [target, byReporter] of [...reports]) {
-    for (const [reporter, { lastReportedAtMs }] of [...byReporter]) {
+  for (const [target, byReporter] of reports) {
+    for (const [reporter, { lastReportedAtMs }] of byReporter) {
       if (nowMs - lastReportedAtMs > REPORT_EXPIRY_MS) dropReport(reports, target, reporter);
     }
   }
@@ -81,7 +81,7 @@ export function expireReports(reports: FailureReports, nowMs: number): void {
 /** Drops the reports about an OSD, and those that it sent, when its incarnation has ended. */
 export function dropReportsOf(reports: FailureReports, osd: OsdId): void {
   reports.delete(osd);
-  for (const target of [...reports.keys()]) dropReport(reports, target, osd);
+  for (const target of reports.keys()) dropReport(reports, target, osd);
 }
 
 function dropReport(reports: FailureReports, target: OsdId, reporter: OsdId): void {

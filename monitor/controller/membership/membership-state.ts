@@ -9,7 +9,7 @@
 import type { Epoch, OsdId } from "../../../cluster/base/ids.ts";
 import type { OsdInfo } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { dropReportsOf, expireReports, type FailureReports } from "./failure-reports.ts";
+import { dropReportsOf, type FailureReports } from "./failure-reports.ts";
 import { type Flaps, recordDown } from "./flapping.ts";
 import type { Graces } from "./grace.ts";
 import type { MembershipOptions } from "./membership-options.ts";
@@ -64,6 +64,8 @@ export interface Membership {
   observedOsds: OsdMap["osds"] | undefined;
   upCount: number;
   readonly incarnations: Map<OsdId, Incarnation>;
+  /** The subset of `incarnations` that is down, so that a tick need not scan all OSDs. */
+  readonly downIncarnations: Map<OsdId, Incarnation>;
   readonly sessions: Sessions;
   /** OSDs whose session state must be reevaluated. */
   readonly dirty: Set<OsdId>;
@@ -96,6 +98,7 @@ export function createMembership(options: MembershipOptions): Membership {
     observedOsds: undefined,
     upCount: 0,
     incarnations: new Map(),
+    downIncarnations: new Map(),
     sessions: createSessions(),
     dirty: new Set(),
     reports: new Map(),
@@ -121,7 +124,6 @@ export function stallAdjustedTime({ stallTotalMs }: Membership, nowMs: number): 
 
 /** Synchronizes the state with `map`, which must be the newest published or in-flight map. */
 export function observeMap(state: Membership, map: OsdMap, stallAdjustedMs: number): void {
-  expireReports(state.reports, stallAdjustedMs);
   for (const [osd, { lastRejectedAtMs }] of state.unreachable) {
     if (stallAdjustedMs - lastRejectedAtMs > UNREACHABLE_EXPIRY_MS) state.unreachable.delete(osd);
   }
@@ -178,12 +180,15 @@ function observeOsd(state: Membership, osd: OsdId, info: OsdInfo, stallAdjustedM
   }
   if (previous !== undefined) dropIncarnation(state, osd);
   if (isUp) state.unreachable.delete(osd);
-  state.incarnations.set(osd, { isUp, upFrom, observedAtMs: stallAdjustedMs });
+  const incarnation = { isUp, upFrom, observedAtMs: stallAdjustedMs };
+  state.incarnations.set(osd, incarnation);
+  if (!isUp) state.downIncarnations.set(osd, incarnation);
   state.dirty.add(osd);
 }
 
 /** Drops the state of an incarnation that has ended. */
 function dropIncarnation(state: Membership, osd: OsdId): void {
+  state.downIncarnations.delete(osd);
   dropReportsOf(state.reports, osd);
   state.probes.delete(osd);
   // The next incarnation gets its own session timer.

@@ -23,6 +23,7 @@ import {
   type AliveMessage,
   addReport,
   cancelReport,
+  expireReports,
   type FailureMessage,
 } from "./failure-reports.ts";
 import { bootDelayEnd } from "./flapping.ts";
@@ -136,6 +137,7 @@ export function recordStall(state: Membership, lateMs: number): void {
 export function startProbes(state: Membership, map: OsdMap, nowMs: number): OsdId[] {
   const stallAdjustedMs = stallAdjustedTime(state, nowMs);
   observeMap(state, map, stallAdjustedMs);
+  expireReports(state.reports, stallAdjustedMs);
   const suspects = listSuspects(state);
   if (countBurstAbsences(state.sessions) > 0) {
     let healthyCount = 0;
@@ -153,6 +155,7 @@ export function startProbes(state: Membership, map: OsdMap, nowMs: number): OsdI
 export function decideDownsAndOuts(state: Membership, view: PendingView, nowMs: number): Edit[] {
   const stallAdjustedMs = stallAdjustedTime(state, nowMs);
   observeMap(state, view.base, stallAdjustedMs);
+  expireReports(state.reports, stallAdjustedMs);
   const downs = decideDowns(state, view, stallAdjustedMs);
   const outs = evaluateMarkOuts(state, downs?.map ?? view.pending, stallAdjustedMs);
   for (const osd of outs.blocked.subtree) state.subtreeBlockedAtMs.set(osd, stallAdjustedMs);
@@ -297,8 +300,8 @@ function evaluateMarkOuts(
   pending: OsdMap,
   stallAdjustedMs: number,
 ): OutDecision {
-  const downOsds = [...state.incarnations]
-    .filter(([osd, { isUp }]) => !isUp && !isInMaintenance(pending, osd))
+  const downOsds = [...state.downIncarnations]
+    .filter(([osd]) => !isInMaintenance(pending, osd))
     .map(([osd, { observedAtMs }]) => {
       const blockedAtMs = state.subtreeBlockedAtMs.get(osd) ?? Number.NEGATIVE_INFINITY;
       return {

@@ -4,17 +4,21 @@
  * Mapping 100,000 PGs takes most of a second, and most epochs remap few of them. Each epoch marks
  * the PGs that it may have remapped as dirty. Dirty PGs are recomputed on demand, and in small
  * batches on each tick, so per-OSD counts can lag briefly. Cached mappings include down OSDs, so an
- * OSD going up or down dirties only its own PGs.
+ * OSD going up, down or out dirties only its own PGs.
  */
 import { assert } from "../../../cluster/base/assert.ts";
 import { type OsdId, osdId, type PoolId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { placementOf, placementPoolOf } from "../../../cluster/map/osd-map-placement.ts";
+import {
+  placementOf,
+  placementPoolOf,
+  poolRuleIdOf,
+} from "../../../cluster/map/osd-map-placement.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
 import { type PgTable, pgEntry } from "../../../cluster/map/pg-table.ts";
 import { isOsd, type OsdOrNone } from "../../../cluster/map/placement.ts";
 import type { PlacementPool } from "../../../cluster/map/pool.ts";
-import { NONE } from "../../../crush/map/types.ts";
+import { NONE, OPCODE } from "../../../crush/map/types.ts";
 
 interface PoolCache {
   readonly pool: PlacementPool;
@@ -47,10 +51,12 @@ export function syncMappings(cache: MappingCache, map: OsdMap): void {
   syncPools(cache, map);
   if (before === undefined) return;
   const changedOsds = findUpDownChanges(before, map);
-  if (changedOsds === "all" || before.crush !== map.crush || before.reweights !== map.reweights) {
+  const loweredOsds = findLoweredOsds(before, map);
+  if (changedOsds === "all" || loweredOsds === "all" || before.crush !== map.crush) {
     for (const pool of cache.pools.values()) invalidatePool(cache, pool);
     return;
   }
+  if (loweredOsds.size > 0) invalidateLoweredOsds(cache, map, loweredOsds);
   if (changedOsds.size > 0) invalidateOsds(cache, map, changedOsds);
   invalidateChanged(cache, before.pgUpmap, map.pgUpmap);
   invalidateChanged(cache, before.pgUpmapItems, map.pgUpmapItems);
@@ -236,6 +242,38 @@ function findUpDownChanges(before: OsdMap, after: OsdMap): ReadonlySet<number> |
     if (cached.up !== up) changedOsds.add(id);
   }
   return changedOsds;
+}
+
+/**
+ * The OSDs with a lower reweight or another primary affinity. Returns "all" if a reweight rose,
+ * because that OSD can then join any PG.
+ */
+function findLoweredOsds(before: OsdMap, after: OsdMap): ReadonlySet<number> | "all" {
+  const loweredOsds = new Set<number>();
+  if (before.reweights === after.reweights) return loweredOsds;
+  if (before.reweights.size !== after.reweights.size) return "all";
+  for (const [id, { weight, primaryAffinity }] of after.reweights) {
+    const old = before.reweights.get(id);
+    if (old === undefined || weight > old.weight) return "all";
+    if (weight < old.weight || primaryAffinity !== old.primaryAffinity) loweredOsds.add(id);
+  }
+  return loweredOsds;
+}
+
+/**
+ * CRUSH reads a reweight only to accept or reject an OSD that it has drawn, so a lower one affects
+ * only the PGs that accepted the OSD. The cached mapping can omit such an OSD if an upmap replaced
+ * it, or if a rule with several emit steps chose more OSDs than the pool needs.
+ */
+function invalidateLoweredOsds(cache: MappingCache, map: OsdMap, osds: ReadonlySet<number>): void {
+  invalidateOsds(cache, map, osds);
+  for (const [id, cached] of cache.pools) {
+    const steps = map.crush.rules[poolRuleIdOf(map, id) ?? -1]?.steps ?? [];
+    if (steps.filter(({ op }) => op === OPCODE.emit).length > 1) invalidatePool(cache, cached);
+    for (const table of [map.pgUpmap, map.pgUpmapItems]) {
+      for (const seed of table.get(id)?.keys() ?? []) invalidate(cache, cached, seed);
+    }
+  }
 }
 
 function invalidateOsds(cache: MappingCache, map: OsdMap, osds: ReadonlySet<number>): void {

@@ -29,7 +29,7 @@ const SAMPLED_FIELDS = [...RATE_FIELDS, "readMs", "writeMs"] as const;
 type Mutable<T> = { -readonly [K in keyof T]: T[K] };
 
 interface Sample {
-  readonly fromMs: number;
+  fromMs: number;
   untilMs: number;
   readonly counts: Record<(typeof SAMPLED_FIELDS)[number], number>;
 }
@@ -38,7 +38,7 @@ export interface OsdEntry {
   readonly nonce: number;
   readonly stat: OsdStat;
   readonly reportedAtMs: number;
-  readonly samples: readonly Sample[];
+  readonly samples: Sample[];
 }
 
 export interface OsdStatsTable {
@@ -87,7 +87,7 @@ export function recordOsdStat(
   const info = map.osds.get(osd);
   if (info?.up !== true || info.nonce !== nonce) return false;
   const previous = stats.entries.get(osd);
-  const samples = previous === undefined ? [] : withSample(previous, stat, nowMs);
+  const samples = previous === undefined ? [] : addSample(previous, stat, nowMs);
   stats.entries.set(osd, { nonce, stat, reportedAtMs: nowMs, samples });
   return true;
 }
@@ -175,17 +175,27 @@ export function capacityOf(disks: readonly Disk[]): Capacity {
   return { totalBytes, usedBytes };
 }
 
-function withSample({ samples, reportedAtMs }: OsdEntry, stat: OsdStat, nowMs: number): Sample[] {
-  const recentSamples = samples.filter(({ untilMs }) => nowMs - untilMs < RATE_WINDOW_MS);
-  const last = recentSamples.at(-1);
+/** Updates the samples in place: with thousands of OSDs, new ones would keep the GC busy. */
+function addSample({ samples, reportedAtMs }: OsdEntry, stat: OsdStat, nowMs: number): Sample[] {
+  let expired: Sample | undefined;
+  while (samples[0] !== undefined && nowMs - samples[0].untilMs >= RATE_WINDOW_MS)
+    expired = samples.shift();
+  const last = samples.at(-1);
   if (last !== undefined && nowMs - last.fromMs < MIN_SAMPLE_MS) {
     for (const name of SAMPLED_FIELDS) last.counts[name] += stat[name];
     last.untilMs = nowMs;
-    return recentSamples;
+    return samples;
   }
-  const counts = { readMs: 0, writeMs: 0, ...noRates() };
-  for (const name of SAMPLED_FIELDS) counts[name] = stat[name];
-  return [...recentSamples, { fromMs: reportedAtMs, untilMs: nowMs, counts }];
+  const sample = expired ?? {
+    fromMs: 0,
+    untilMs: 0,
+    counts: { readMs: 0, writeMs: 0, ...noRates() },
+  };
+  sample.fromMs = reportedAtMs;
+  sample.untilMs = nowMs;
+  for (const name of SAMPLED_FIELDS) sample.counts[name] = stat[name];
+  samples.push(sample);
+  return samples;
 }
 
 export function noRates(): Mutable<IoRates> {

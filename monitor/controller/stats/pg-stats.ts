@@ -5,6 +5,7 @@
  * current acting primary, and only if it is newer by (epoch, sequence).
  */
 import { assert } from "../../../cluster/base/assert.ts";
+import { findKeys } from "../../../cluster/base/find-keys.ts";
 import { type Epoch, epoch, type OsdId, type PoolId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
@@ -162,7 +163,7 @@ export function tickPgStats(
 
 /** The up OSDs that have not reported for REPORT_TIMEOUT_MS. */
 export function findSilentOsds(stats: PgStatsTable): OsdId[] {
-  return [...stats.reporters].flatMap(([osd, { isSilent }]) => (isSilent ? [osd] : []));
+  return findKeys(stats.reporters, ({ isSilent }) => isSilent);
 }
 
 export interface PgCounts {

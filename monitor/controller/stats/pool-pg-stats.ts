@@ -157,8 +157,10 @@ export function updatePg(
   stats.lastCleans[seed] = stat.lastClean;
   for (const name of SUMMED_FIELDS) {
     const column = stats.columns[name];
-    stats.sums[name] += stat[name] - (column[seed] as number);
-    column[seed] = stat[name];
+    const value = stat[name];
+    if (value === column[seed]) continue;
+    stats.sums[name] += value - (column[seed] as number);
+    column[seed] = value;
   }
   if (stat.transfers.length > 0) stats.transfers.set(seed, stat.transfers);
   else stats.transfers.delete(seed);

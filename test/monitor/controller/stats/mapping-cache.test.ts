@@ -1,8 +1,9 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { osdId, poolId } from "../../../../cluster/base/ids.ts";
+import { type OsdId, osdId, poolId } from "../../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../../cluster/map/osd-map-placement.ts";
+import { pgTable } from "../../../../cluster/map/pg-table.ts";
 import {
   cachedPrimaries,
   createMappingCache,
@@ -13,6 +14,8 @@ import {
   refreshMappings,
   syncMappings,
 } from "../../../../monitor/controller/stats/mapping-cache.ts";
+import { buildOsdMap } from "../../../cluster/map/osd-map-fixture.ts";
+import { RULES } from "../../../cluster/map/placement-fixture.ts";
 import { applyChange, FIRST_MAP, mapChange, OSD_COUNT } from "./stats-changes.ts";
 import {
   next,
@@ -104,9 +107,20 @@ describe("an epoch invalidates", () => {
     expect(dirtyCountAfter(next(withDown(map, 3)))).toBe(pgCountOf(cache, osdId(3)));
   });
 
+  test("only the PGs of an OSD that is marked out, and all PGs when it is marked in", () => {
+    const cache = cacheAfter(map);
+    refreshMappings(cache, 1000);
+    const pgCount = pgCountOf(cache, osdId(3));
+    const out = next(withReweight(map, 3, { weight: 0 }));
+    syncMappings(cache, out);
+    expect(cache.dirtyCount).toBe(pgCount);
+    refreshMappings(cache, 1000);
+    syncMappings(cache, next({ ...out, reweights: map.reweights }));
+    expect(cache.dirtyCount).toBe(64);
+  });
+
   test.each<[string, OsdMap, number]>([
     ["nothing if placement is unaffected", next(map), 0],
-    ["all PGs after a reweight", next(withReweight(map, 3, { weight: 0 })), 64],
     ["the PGs of a new pool", next(withPool(map, 2, { pgNum: 4 })), 4],
     ["the PGs of a resized pool", next(withPool(map, 1, { pgNum: 64, size: 3 })), 64],
     ["nothing for a deleted pool", next(withoutPool(map, 1)), 0],
@@ -118,6 +132,42 @@ describe("an epoch invalidates", () => {
   ])("%s", (_, after, count) => {
     expect(dirtyCountAfter(after)).toBe(count);
   });
+});
+
+test.each([
+  ["one emit step", RULES.host],
+  [
+    "indep steps",
+    ["take default", "choose indep 2 type rack", "chooseleaf indep 2 type host", "emit"],
+  ],
+  [
+    "a surplus OSD",
+    [
+      "take rack0",
+      "chooseleaf indep 1 type host",
+      "emit",
+      "take rack1",
+      "chooseleaf indep 3 type host",
+      "emit",
+    ],
+  ],
+])("cached mappings stay exact while reweights fall, for a rule with %s", (_, steps) => {
+  const pools = [{ pgNum: 64 }, { pgNum: 64, type: "erasure" as const }];
+  let map = buildOsdMap({ racks: 2, hosts: 4, osds: 2 }, { steps, pools });
+  const upmaps = Array.from({ length: 16 }, (_, seed) => {
+    const from = placementOf(map).pgToRaw({ pool: poolId(1), seed }).osds[0] as OsdId;
+    return [{ pool: poolId(1), seed }, [{ from, to: osdId(seed) }]] as const;
+  });
+  map = { ...map, pgUpmapItems: pgTable(upmaps) };
+  const cache = cacheAfter(map);
+  refreshMappings(cache, 1000);
+  for (const [index, osd] of [9, 1, 8, 12, 4, 13, 0, 15].entries()) {
+    map = next(withReweight(map, osd, { weight: index % 2 === 0 ? 0 : 0x4000 }));
+    syncMappings(cache, map);
+    const fresh = cacheAfter(map);
+    for (const each of [cache, fresh]) refreshMappings(each, 1000);
+    expect(cache.pools).toEqual(fresh.pools);
+  }
 });
 
 test("a PG gets a new primary when its temporary primary goes down", () => {
