@@ -13,12 +13,12 @@ const ABSENT: PlacementOsd = { exists: false, up: false, weight: 0, primaryAffin
 const mappers = new WeakMap<CrushMap, CrushMapper>();
 const placements = new WeakMap<OsdMap, Placement>();
 
-/** Cache entry: the per-OSD placement input, and the reweights it was built from. */
+/** Cache entry: the per-OSD placement input, and an OSD table that it is valid for. */
 interface CachedOsds {
-  readonly reweights: OsdMap["reweights"];
+  readonly infos: OsdMap["osds"];
   readonly osds: readonly PlacementOsd[];
 }
-const osdCache = new WeakMap<OsdMap["osds"], CachedOsds>();
+const osdCache = new WeakMap<OsdMap["reweights"], CachedOsds>();
 
 export function placementOf(map: OsdMap): Placement {
   const cached = placements.get(map);
@@ -55,13 +55,23 @@ export function osdCount({ osds, crush }: OsdMap): number {
   return count;
 }
 
+/** Epochs that change only up_thru or fullness share the result, which saves time and memory. */
 function placementOsds(map: OsdMap): readonly PlacementOsd[] {
   const length = osdCount(map);
-  const cached = osdCache.get(map.osds);
-  if (cached?.reweights === map.reweights && cached.osds.length === length) return cached.osds;
-  const osds = Array.from({ length }, (_, id) => placementOsd(map, osdId(id)));
-  osdCache.set(map.osds, { reweights: map.reweights, osds });
+  const cached = osdCache.get(map.reweights);
+  const isValid = cached?.osds.length === length && hasSameUpStates(cached.infos, map.osds);
+  const osds = isValid
+    ? cached.osds
+    : Array.from({ length }, (_, id) => placementOsd(map, osdId(id)));
+  osdCache.set(map.reweights, { infos: map.osds, osds });
   return osds;
+}
+
+function hasSameUpStates(left: OsdMap["osds"], right: OsdMap["osds"]): boolean {
+  if (left === right) return true;
+  if (left.size !== right.size) return false;
+  for (const [id, { up }] of right) if (left.get(id)?.up !== up) return false;
+  return true;
 }
 
 function placementOsd({ osds, reweights }: OsdMap, id: OsdId): PlacementOsd {

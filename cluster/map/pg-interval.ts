@@ -79,10 +79,16 @@ export function mayMovePgs(before: OsdMap, after: OsdMap): boolean {
     before.pgUpmapItems !== after.pgUpmapItems ||
     before.pgTemp !== after.pgTemp ||
     before.primaryTemp !== after.primaryTemp ||
-    before.osds.size !== after.osds.size ||
-    [...after.osds].some(([id, { up, upFrom }]) => {
-      const previous = before.osds.get(id);
-      return previous?.up !== up || previous.upFrom !== upFrom;
-    })
+    !hasSameIncarnations(before.osds, after.osds)
   );
+}
+
+function hasSameIncarnations(before: OsdMap["osds"], after: OsdMap["osds"]): boolean {
+  if (before === after) return true;
+  if (before.size !== after.size) return false;
+  for (const [id, { up, upFrom }] of after) {
+    const previous = before.get(id);
+    if (previous?.up !== up || previous.upFrom !== upFrom) return false;
+  }
+  return true;
 }

@@ -261,7 +261,9 @@ function groupUpOsdsByHost({ osds }: OsdMap, self: OsdId): Map<string, OsdId[]> 
   const byHost = new Map<string, OsdId[]>();
   for (const [id, { up, host }] of osds) {
     if (!up && id !== self) continue;
-    byHost.set(host, [...(byHost.get(host) ?? []), id]);
+    const ids = byHost.get(host);
+    if (ids === undefined) byHost.set(host, [id]);
+    else ids.push(id);
   }
   for (const ids of byHost.values()) ids.sort((left, right) => left - right);
   return byHost;

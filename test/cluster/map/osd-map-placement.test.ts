@@ -1,0 +1,15 @@
+import { expect, test } from "vitest";
+import { epoch, osdId } from "../../../cluster/base/ids.ts";
+import { placementMapOf } from "../../../cluster/map/osd-map-placement.ts";
+import { withOsds } from "../../../monitor/controller/edit/osd-edits.ts";
+import { buildOsdMap } from "./osd-map-fixture.ts";
+
+test("maps share their per-OSD placement input until an OSD goes up or down", () => {
+  const map = buildOsdMap({ racks: 1, hosts: 2, osds: 2 });
+  const { osds } = placementMapOf(map);
+  const withUpThru = withOsds(map, [[osdId(1), { upThru: epoch(7) }]]);
+  expect(placementMapOf(withUpThru).osds).toBe(osds);
+  const withDown = withOsds(withUpThru, [[osdId(1), { up: false }]]);
+  expect(placementMapOf(withDown).osds.map(({ up }) => up)).toEqual([true, false, true, true]);
+  expect(placementMapOf(map).osds.map(({ up }) => up)).toEqual([true, true, true, true]);
+});
