@@ -113,6 +113,7 @@ export interface RegistrationWatchOptions {
 export class RegistrationWatch {
   readonly #options: RegistrationWatchOptions;
   readonly #list: MemberList;
+  #members: Members = new Map();
   #daemons: ReadonlyMap<string, RegisteredDaemon> = new Map();
 
   constructor(options: RegistrationWatchOptions) {
@@ -139,12 +140,15 @@ export class RegistrationWatch {
     const { kind, log, onChange } = this.#options;
     const daemons = new Map<string, RegisteredDaemon>();
     for (const [name, data] of members) {
-      const daemon = tryDecode(registeredDaemon, data);
+      // The list reports all members whenever one changes, so decode only those that were reread.
+      const known = this.#members.get(name) === data ? this.#daemons.get(name) : undefined;
+      const daemon = known ?? tryDecode(registeredDaemon, data);
       if (daemon !== undefined) daemons.set(name, daemon);
       else
         log.warn(`cannot decode the registration of ${kind}.${name}; it may run a newer version`);
     }
     const changes = diffRegistrations(this.#daemons, daemons);
+    this.#members = members;
     this.#daemons = daemons;
     onChange(changes);
   }

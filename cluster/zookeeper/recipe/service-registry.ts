@@ -91,6 +91,9 @@ export class Registration {
   }
 }
 
+/** Maximum member reads in flight, so that a long list cannot fill the client's request queue. */
+const MAX_CONCURRENT_READS = 512;
+
 export type Members = ReadonlyMap<string, Uint8Array>;
 
 export interface MemberListOptions {
@@ -136,9 +139,13 @@ export class MemberList {
     const listing = await ignoreError("NONODE", client.getChildren(path, { watch }));
     // Do not create a missing parent; watch for its creation instead.
     if (listing === undefined && (await client.exists(path, { watch })) !== undefined) watch();
-    const children = listing?.children ?? [];
-    for (const name of this.#cache.keys()) if (!children.includes(name)) this.#cache.delete(name);
-    await Promise.all(children.map((name) => this.#read(name)));
+    const children = new Set(listing?.children);
+    for (const name of this.#cache.keys()) if (!children.has(name)) this.#cache.delete(name);
+    const unread = [...children].filter((name) => !this.#cache.has(name));
+    for (let from = 0; from < unread.length; from += MAX_CONCURRENT_READS) {
+      const names = unread.slice(from, from + MAX_CONCURRENT_READS);
+      await Promise.all(names.map((name) => this.#read(name)));
+    }
     if (this.#reconciler.isStopped || sameMembers(this.#reportedMembers, this.#cache)) return;
     this.#reportedMembers = new Map(
       [...this.#cache].toSorted(([left], [right]) => (left < right ? -1 : 1)),
@@ -147,7 +154,6 @@ export class MemberList {
   }
 
   async #read(name: string): Promise<void> {
-    if (this.#cache.has(name)) return;
     const { client, path } = this.#options;
     const changed = (): void => {
       this.#cache.delete(name);
@@ -164,6 +170,6 @@ function sameMembers(left: Members | undefined, right: Members): boolean {
   if (left?.size !== right.size) return false;
   return [...right].every(([name, data]) => {
     const other = left.get(name);
-    return other !== undefined && equalBytes(other, data);
+    return other === data || (other !== undefined && equalBytes(other, data));
   });
 }

@@ -60,6 +60,19 @@ describe("a registry", () => {
     expect(formatMembers(list.members)).toBe("b=2");
   });
 
+  test("lists more members than the client may have requests in flight, without retries", async () => {
+    const fixture = new ClientFixture(1, 64 << 10);
+    await fixture.start(...ADDRESSES);
+    fixture.server.change("/many", utf8(""));
+    for (let member = 0; member < 601; member++) fixture.server.change(`/many/${member}`, utf8(""));
+    const client = fixture.client({ maxOutstandingRequests: 600 });
+    const list = new MemberList({ client, path: "/many", onChange: () => {}, onFailure: () => {} });
+    await fixture.untilTrue(() => list.members.size === 601);
+    expect(fixture.server.log.filter((request) => request === "getChildren2 /many")).toHaveLength(
+      1,
+    );
+  });
+
   test("rereads only changed members", async () => {
     const { register, waitForListing, fixture } = await start();
     register("a", "1");
