@@ -3,6 +3,7 @@
  * peer back to both ports of this OSD. The controller keeps the OSD down while a check fails.
  */
 import { isClusterError } from "../../cluster/base/error.ts";
+import { findKeys } from "../../cluster/base/find-keys.ts";
 import { type OsdId, type PeerName, peerName } from "../../cluster/base/ids.ts";
 import { PROBE_TIMEOUT_MS } from "../../cluster/coordination/probe.ts";
 import type { OsdInfo } from "../../cluster/map/osd-info.ts";
@@ -18,14 +19,20 @@ export interface BootCheckOptions extends Addresses {
   readonly connectivity: Connectivity;
 }
 
-/** The other OSDs that are up. If there are too many, those in `preferred` come first. */
+/**
+ * The other OSDs that are up. If there are too many, those in `preferred` come first, followed by an
+ * evenly spaced sample. The sample depends on `self`, so that a mass boot spreads its checks.
+ */
 export function peersToCheck(
   { osds }: OsdMap,
   self: OsdId,
   preferred: readonly OsdId[],
 ): Map<OsdId, Addresses> {
   const peers = new Map<OsdId, Addresses>();
-  for (const osd of [...preferred, ...osds.keys()]) {
+  const others = findKeys(osds, ({ up }, osd) => up && osd !== self);
+  const stride = Math.max(1, Math.floor(others.length / MAX_CHECKED_PEERS));
+  const sample = others.filter((_, index) => index % stride === self % stride);
+  for (const osd of [...preferred, ...sample]) {
     const info = osds.get(osd);
     if (osd !== self && info?.up === true) peers.set(osd, info);
     if (peers.size === MAX_CHECKED_PEERS) break;

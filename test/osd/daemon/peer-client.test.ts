@@ -230,4 +230,12 @@ describe("the boot check", () => {
     expect(peers).toHaveLength(MAX_CHECKED_PEERS);
     expect(peers.slice(0, 2)).toEqual([99, 1]);
   });
+
+  test("spreads the checks of many booting OSDs evenly over a large cluster", () => {
+    const map = buildOsdMap({ racks: 1, hosts: 65, osds: 10 }, { osd: (id) => ({ up: id >= 10 }) });
+    const checked = Array.from({ length: 10 }, (_, id) => [
+      ...peersToCheck(map, osdId(id), []).keys(),
+    ]);
+    expect(new Set(checked.flat()).size).toBe(10 * MAX_CHECKED_PEERS);
+  });
 });
