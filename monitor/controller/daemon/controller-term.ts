@@ -13,7 +13,12 @@ import type { Log } from "../../../cluster/base/log.ts";
 import { ClusterLogWriter } from "../../../cluster/coordination/cluster-log.ts";
 import { guardedWrite, type LeaderTerm } from "../../../cluster/coordination/guarded-write.ts";
 import { MapPublisher } from "../../../cluster/coordination/map-publisher.ts";
-import { readHistory, readNewestMap, readUndo } from "../../../cluster/coordination/map-reader.ts";
+import {
+  listChildEpochs,
+  readHistory,
+  readNewestMap,
+  readUndo,
+} from "../../../cluster/coordination/map-reader.ts";
 import { trimMap } from "../../../cluster/coordination/map-trimmer.ts";
 import { JOB_REPORTS_PATH, PATHS } from "../../../cluster/coordination/paths.ts";
 import {
@@ -155,13 +160,12 @@ export class ControllerTerm {
   }> {
     const { client } = this.#options;
     const requests: { ids: readonly string[]; epoch: Epoch }[] = [];
-    const { children } = await client.getChildren(PATHS.mapInc);
-    const oldestEpoch = children.length === 0 ? newest : Math.min(...children.map(Number));
+    const [oldestEpoch = newest] = await listChildEpochs(client, PATHS.mapInc);
     const from = epoch(Math.max(0, newest - HISTORY_EPOCHS));
     for await (const record of readHistory(client, { from, to: newest })) {
       requests.push({ ids: record.requests, epoch: record.epoch });
     }
-    return { requests, oldestEpoch: epoch(oldestEpoch) };
+    return { requests, oldestEpoch };
   }
 
   #watchRegistrations(): RegistrationWatch {
