@@ -21,6 +21,7 @@ import { storeBench } from "./micro/store.ts";
 import { treeBench } from "./micro/tree.ts";
 import { upmapBench } from "./micro/upmap.ts";
 import { wireBench } from "./micro/wire.ts";
+import { scaleBench } from "./scale/scale.ts";
 import type { Bench } from "./support/bench.ts";
 
 /** All benchmarks, in the order in which `npm run bench` runs them. */
@@ -37,6 +38,7 @@ export const BENCHES: readonly Bench[] = [
   paxosBench,
   healthBench,
   controllerBench,
+  scaleBench,
   clusterBench,
   recoveryBench,
   s3Bench,
