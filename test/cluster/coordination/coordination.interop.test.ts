@@ -35,6 +35,7 @@ import { MapSubscription } from "../../../cluster/coordination/map-subscription.
 import { trimMap } from "../../../cluster/coordination/map-trimmer.ts";
 import { PATHS } from "../../../cluster/coordination/paths.ts";
 import { RegistrationWatch, registerDaemon } from "../../../cluster/coordination/registration.ts";
+import { advertiseBuild } from "../../../cluster/map/build.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { tcpNetwork } from "../../../cluster/net/tcp.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
@@ -270,7 +271,7 @@ eachServer({ name: "a cluster's tree", size: 3, tools: [KAZOO] }, (ensemble) => 
     gatedNetwork.close();
     start(2, new GatedNetwork(tcpNetwork));
     await changeLog.until(() => / 2$/.test(changeLog.all.at(-1) ?? ""));
-    expect(watch.daemons.get("3")).toEqual({ ...daemon, nonce: 2 });
+    expect(watch.daemons.get("3")).toEqual({ ...daemon, nonce: 2, version: advertiseBuild("1") });
     gatedNetwork.open();
   });
 
