@@ -17,6 +17,8 @@ const BUSY_MS = 2_000;
 /** Replaces the default of ten minutes, which would only add idle time. */
 const DOWN_OUT_INTERVAL_MS = 3_000;
 const CLEAN = pgState("active", "clean");
+/** In a smaller cluster, the controller's memory is within the noise of the heap size. */
+const MIN_OSDS_FOR_MEMORY = 500;
 const MIB = 2 ** 20;
 
 export interface Figure {
@@ -62,9 +64,10 @@ class Run {
     site.osds.hasClientWrites = true;
     const busyMsPerSecond = await this.#measureSteadyState("client writes", BUSY_MS);
     site.osds.hasClientWrites = false;
+    const memory = cost("controller memory", (measureLiveBytes() - bytesBefore) / MIB, "MiB");
     return [
       cost("full map", encodeCheckpoint(site.leader.pipeline.published).length / MIB, "MiB"),
-      cost("controller memory", (measureLiveBytes() - bytesBefore) / MIB, "MiB"),
+      ...(site.leader.osds.up >= MIN_OSDS_FOR_MEMORY ? [memory] : []),
       cost("election: controller CPU", election.totalMs / 1_000, "s"),
       cost("election: longest stall", election.longestEventMs, "ms"),
       cost("idle: controller CPU", idleMsPerSecond, "ms/s"),
