@@ -3,7 +3,9 @@
  */
 import type { Command } from "commander";
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
+import type { Feature } from "../../cluster/map/features.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { EXIT_CODE, errorWithHint } from "../args/errors.ts";
 import type { OutputFlags } from "../output/output.ts";
 import {
   addClusterOptions,
@@ -26,4 +28,11 @@ export async function withMap<T>(
     flags,
     async (session) => await body(await readLatestMap(session.client), session),
   );
+}
+
+/** Call before sending a command that a controller without the feature could not decode. */
+export function requireFeature({ features }: OsdMap, feature: Feature): void {
+  if (features.has(feature)) return;
+  const problem = `the ${feature} feature is not enabled`;
+  throw errorWithHint(EXIT_CODE.rejected, problem, "Run kelp versions to see why.");
 }

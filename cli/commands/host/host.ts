@@ -1,7 +1,7 @@
 /** `kelp host`: lists hosts, drains them and puts them into maintenance. It needs no agents. */
 import type { Command } from "commander";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { CommandError, EXIT_CODE, errorWithHint } from "../../args/errors.ts";
+import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import {
   addChangeOptions,
@@ -11,6 +11,7 @@ import {
   executeOrPreview,
   withController,
 } from "../../connect/controller.ts";
+import { requireFeature } from "../../connect/latest-map.ts";
 import { printDryRun } from "../../output/impact.ts";
 import { print } from "../../output/output.ts";
 import { drainHost, previewDrain } from "./host-drain.ts";
@@ -75,7 +76,7 @@ const drain: HostAction<ControllerFlags & { readonly cancel?: true }> = async (
 
 /** The controller checks the OSDs, atomically with the change. */
 const enterMaintenance: HostAction<ControllerFlags> = async (controller, { map, host }, flags) => {
-  requireMaintenanceFeature(map);
+  requireFeature(map, "host-maintenance");
   if (flags.force !== true && !map.maintenance.has(host.name)) {
     const risk = await whyMonitorsCannotStop(controller.session, map, host);
     if (risk !== undefined) {
@@ -87,13 +88,6 @@ const enterMaintenance: HostAction<ControllerFlags> = async (controller, { map, 
 };
 
 const exitMaintenance: HostAction<ControllerFlags> = async (controller, { map, host }, flags) => {
-  requireMaintenanceFeature(map);
+  requireFeature(map, "host-maintenance");
   await executeOrPreview(controller, flags, { type: "maintenanceExit", host: host.name });
 };
-
-/** A controller without the feature could not decode the command. */
-function requireMaintenanceFeature({ features }: OsdMap): void {
-  if (features.has("host-maintenance")) return;
-  const hint = "kelp versions shows why. Until then, use kelp flag set noout.";
-  throw errorWithHint(EXIT_CODE.rejected, "the host-maintenance feature is not enabled", hint);
-}

@@ -1,6 +1,7 @@
 /** `kelp pool`: creates, configures and deletes pools. */
 import type { Command } from "commander";
 import { listPools, type PoolEntry } from "../../../admin/view/pools.ts";
+import { readLatestMap } from "../../../cluster/coordination/map-reader.ts";
 import type { CommandOf } from "../../../cluster/message/command.ts";
 import { formatUnknownName } from "../../args/did-you-mean.ts";
 import { CommandError, EXIT_CODE } from "../../args/errors.ts";
@@ -11,10 +12,16 @@ import {
   addControllerOptions,
   addForceOptions,
   type ControllerFlags,
+  executeOrPreview,
   runControllerCommand,
   withController,
 } from "../../connect/controller.ts";
-import { addQueryOptions, type MapFlags, withMap } from "../../connect/latest-map.ts";
+import {
+  addQueryOptions,
+  type MapFlags,
+  requireFeature,
+  withMap,
+} from "../../connect/latest-map.ts";
 import { print, terminalOptions } from "../../output/output.ts";
 import { formatFields } from "../../output/table.ts";
 import { formatPoolDf, formatPools, requirePool } from "./pool-list.ts";
@@ -236,7 +243,14 @@ function registerSettings(pool: Command): void {
           throw new CommandError(EXIT_CODE.usage, `${setting} is read-only; it follows pg_num`);
         }
         if ("scaling" in change) {
-          return runControllerCommand(flags, { type: "poolScale", ...change.scaling, name });
+          return withController(flags, async (controller) => {
+            requireFeature(await readLatestMap(controller.session.client), "pg-split");
+            await executeOrPreview(controller, flags, {
+              type: "poolScale",
+              ...change.scaling,
+              name,
+            });
+          });
         }
         const confirm = flags.yesIReallyMeanIt === true;
         return runControllerCommand(flags, { type: "poolSet", ...change, name, confirm });

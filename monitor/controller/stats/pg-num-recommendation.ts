@@ -6,7 +6,7 @@
  * data does not get its full share.
  */
 
-import type { OsdId, PoolId } from "../../../cluster/base/ids.ts";
+import type { PoolId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { poolRuleIdOf } from "../../../cluster/map/osd-map-placement.ts";
 import { scalingOf } from "../../../cluster/map/pool-info.ts";
@@ -47,7 +47,7 @@ export function recommendPgNum(
   const bytesOf = ({ id }: RootPool): number => pools.get(id)?.sums.bytes ?? 0;
   const reservedOf = ({ pgNum }: RootPool): number => Math.min(pgNum, RESERVED_PG_NUM);
   for (const members of groupPoolsByRoot(map).values()) {
-    const budget = collectOsds(map, members).size * PGS_PER_OSD;
+    const budget = countOsds(map, members) * PGS_PER_OSD;
     if (budget === 0) continue;
     const sumOverReplicas = (measure: (pool: RootPool) => number): number =>
       members.reduce((sum, pool) => sum + measure(pool) * pool.size, 0);
@@ -89,8 +89,9 @@ function groupPoolsByRoot(map: OsdMap): Map<number, RootPool[]> {
   return roots;
 }
 
-function collectOsds(map: OsdMap, members: readonly RootPool[]): Set<OsdId> {
-  // Pools with the same rule share one `osdFractions` result, so the Set removes most duplicates.
-  const distinctFractions = new Set(members.map(({ id }) => osdFractions(map, id)));
-  return new Set([...distinctFractions].flatMap((fractions) => [...fractions.keys()]));
+function countOsds(map: OsdMap, members: readonly RootPool[]): number {
+  // Pools with the same rule share one `osdFractions` result, so there is usually only one.
+  const distinct = [...new Set(members.map(({ id }) => osdFractions(map, id)))];
+  if (distinct.length === 1) return distinct[0]?.size ?? 0;
+  return new Set(distinct.flatMap((fractions) => [...fractions.keys()])).size;
 }
