@@ -4,7 +4,7 @@ import { isClusterError } from "../base/error.ts";
 import type { Epoch, PeerName } from "../base/ids.ts";
 import type { Principal } from "../base/principal.ts";
 import type { ControllerMessage } from "../message/controller.ts";
-import { isConnectionRefused, type StreamNetwork } from "../net/stream.ts";
+import { isPortClosed, type StreamNetwork } from "../net/stream.ts";
 import type { Transport } from "../net/transport.ts";
 
 /** "refused" means that the process has exited: its port is closed or used by another process. */
@@ -31,7 +31,7 @@ export interface ProbeOptions {
 
 /**
  * Sends a probe request, since a TCP connect succeeds even if the process is hung. If the request
- * fails, tries a plain connect: a refused connection proves that the process has exited.
+ * fails, tries a plain connect: a closed port proves that the process has exited.
  */
 export async function probe({
   peer,
@@ -62,7 +62,7 @@ export async function probe({
     return "timeout";
   } catch (error) {
     if (!isClusterError(error)) throw error;
-    if (!isConnectionRefused(error)) return "timeout";
+    if (!isPortClosed(error)) return "timeout";
     // Stop redialing. A restarted daemon will have a new address.
     transport.route(peer, undefined);
     return "refused";

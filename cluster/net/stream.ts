@@ -69,3 +69,11 @@ export function isConnectionRefused(error: unknown): boolean {
     cause.code === CONNECTION_REFUSED.code
   );
 }
+
+/**
+ * Whether the error proves that no process listens at the dialed address. A refusal after a name
+ * lookup does not: the DNS record may be stale, and its address may now belong to another host.
+ */
+export function isPortClosed(error: unknown): boolean {
+  return isConnectionRefused(error) && !("isFromLookup" in ((error as Error).cause as object));
+}

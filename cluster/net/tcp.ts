@@ -4,10 +4,12 @@
  * A port with a TLS policy tells TLS from plaintext by the first byte. The stream is accepted
  * before that, so the owner's connection limits and timeouts also cover TLS handshakes.
  */
+import { lookup as lookUpName } from "node:dns";
 import { BlockList, connect, createServer, isIP, type Server, Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
 import { ClusterError, isClusterError } from "../base/error.ts";
 import { uninitializedBytes } from "../wire/writer.ts";
+import { shareLookups } from "./lookup.ts";
 import type { ByteStream, Listener, StreamHandler, StreamNetwork } from "./stream.ts";
 import {
   acceptTls,
@@ -32,6 +34,8 @@ const TLS_REQUIRED = "this port requires TLS; use a credential or KELP_TLS=alway
 const LOOPBACK = new BlockList();
 LOOPBACK.addSubnet("127.0.0.0", 8);
 LOOPBACK.addAddress("::1", "ipv6");
+
+const lookup = shareLookups(lookUpName);
 
 export const tcpNetwork: StreamNetwork = {
   listen(address, accept, policy) {
@@ -59,7 +63,7 @@ export const tcpNetwork: StreamNetwork = {
     const { host, port } = parseAddress(address);
     const reader = new SocketReader();
     if (policy === undefined || (policy.allowsPlaintext(host) && !policy.prefersTls?.())) {
-      const socket = connect({ host, port, noDelay: true, onread: reader });
+      const socket = connect({ host, port, lookup, noDelay: true, onread: reader });
       socket.pause(); // Resumed by `start`.
       await waitUntilOpen(socket, "connect", { address, signal });
       return TcpStream.dialed(socket, reader);
@@ -67,7 +71,7 @@ export const tcpNetwork: StreamNetwork = {
     const identity = await policy.identity().catch((cause: unknown) => {
       throw isClusterError(cause) ? connectError(address, cause.message, cause) : cause;
     });
-    const socket = connectTls({ host, port, onread: reader }, identity, policy);
+    const socket = connectTls({ host, port, lookup, onread: reader }, identity, policy);
     await waitUntilOpen(socket, "secureConnect", { address, signal, hint: policy.hint });
     const stream = TcpStream.dialed(socket, reader);
     const refusal = stream.admit(socket, policy);
@@ -91,10 +95,11 @@ function waitUntilOpen(
       reject(connectError(address, isInHandshake ? problem : reason, cause));
     };
     const onAbort = (): void => fail("timed out or cancelled");
-    // The message of an OpenSSL error includes a source location; its `reason` does not.
-    socket.on("error", (cause: Error & { reason?: string }) =>
-      fail(cause.reason ?? cause.message, cause),
-    );
+    socket.on("error", (cause) => {
+      const { host } = parseAddress(address);
+      const isFromLookup = isIP(host) === 0 && !isLoopbackHost(host);
+      fail(describeError(cause), Object.assign(cause, isFromLookup && { isFromLookup }));
+    });
     socket.once("connect", () => {
       isInHandshake = true;
     });
@@ -105,6 +110,13 @@ function waitUntilOpen(
     if (signal.aborted) onAbort();
     else signal.addEventListener("abort", onAbort, { once: true });
   });
+}
+
+function describeError(error: Error & { reason?: string }): string {
+  // A name with several addresses fails with one error for each, and an empty message.
+  if (error instanceof AggregateError) return error.errors.map(describeError).join(", ");
+  // The message of an OpenSSL error includes a source location; its `reason` does not.
+  return error.reason ?? error.message;
 }
 
 function connectError(address: string, reason: string, cause?: unknown): ClusterError {

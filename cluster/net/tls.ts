@@ -7,7 +7,7 @@
  * reports that line as the reason.
  */
 import type { X509Certificate } from "node:crypto";
-import { isIP, type OnReadOpts, type Socket } from "node:net";
+import { isIP, type LookupFunction, type OnReadOpts, type Socket } from "node:net";
 import {
   connect,
   createSecureContext,
@@ -68,7 +68,12 @@ const contexts = new WeakMap<TlsIdentity, SecureContext>();
 
 /** The caller must pass the socket to `describePeer` before it sends or trusts any data. */
 export function connectTls(
-  target: { readonly host: string; readonly port: number; readonly onread: OnReadOpts },
+  target: {
+    readonly host: string;
+    readonly port: number;
+    readonly lookup: LookupFunction;
+    readonly onread: OnReadOpts;
+  },
   identity: TlsIdentity,
   { checksHostName }: TlsPolicy,
 ): TLSSocket {

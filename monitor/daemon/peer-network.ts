@@ -11,11 +11,8 @@ import type { ByteStream, StreamNetwork } from "../../cluster/net/stream.ts";
 import { parseAddress } from "../../cluster/net/tcp.ts";
 import { formatServer, type ServerLine } from "../config/zoo-cfg-server.ts";
 
-/**
- * Minimum interval between DNS lookups. An unknown address triggers one, since a member may have
- * moved.
- */
-const MIN_LOOKUP_INTERVAL_MS = 5_000;
+/** How long a lookup is reused. A member may move, and another host may then get its address. */
+const LOOKUP_TTL_MS = 5_000;
 /** Minimum interval between warnings. Rejections in between are only counted. */
 const REJECTION_LOG_INTERVAL_MS = 1_000;
 
@@ -33,15 +30,13 @@ export class KnownHosts {
   }
 
   async has(host: string): Promise<boolean> {
-    const normalized = normalizeHost(host);
-    if (this.#addresses.has(normalized)) return true;
     const nowMs = this.#clock.nowMs();
-    if (nowMs - this.#lookedUpAtMs >= MIN_LOOKUP_INTERVAL_MS) {
+    if (nowMs - this.#lookedUpAtMs >= LOOKUP_TTL_MS) {
       this.#lookedUpAtMs = nowMs;
       this.#lookup = this.#lookUp();
     }
     await this.#lookup;
-    return this.#addresses.has(normalized);
+    return this.#addresses.has(normalizeHost(host));
   }
 
   async #lookUp(): Promise<void> {

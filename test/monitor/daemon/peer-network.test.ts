@@ -31,6 +31,16 @@ test("unknown hosts trigger only rate-limited DNS lookups", async () => {
   expect(await known.has("10.1.2.4")).toBe(true);
 });
 
+test("a member's former address is no longer accepted", async () => {
+  let nowMs = 0;
+  const hosts = ["10.1.2.3"];
+  const known = new KnownHosts(hosts, { nowMs: () => nowMs });
+  expect(await known.has("10.1.2.3")).toBe(true);
+  hosts[0] = "10.1.2.4";
+  nowMs += 5_000;
+  expect(await known.has("10.1.2.3")).toBe(false);
+});
+
 test("concurrent connections share the first lookup", async () => {
   const known = new KnownHosts(["10.1.2.3", "10.1.2.4"], FROZEN_CLOCK);
   expect(await Promise.all([known.has("10.1.2.3"), known.has("10.1.2.4")])).toEqual([true, true]);
