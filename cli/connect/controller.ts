@@ -203,7 +203,7 @@ function author(): string {
   return `${userName()}@${hostname()}`.slice(0, MAX_COMMAND_NAME_LENGTH);
 }
 
-function userName(): string {
+export function userName(): string {
   try {
     return userInfo().username;
   } catch {

@@ -112,11 +112,13 @@ export async function withCluster<T>(
 interface SessionOptions extends Omit<ClusterLocation, "keyFile"> {
   readonly keyring: Keyring;
   readonly onStatus?: StatusListener | undefined;
+  /** How long to wait for the coordinator. */
+  readonly waitMs?: number | undefined;
 }
 
 /** Runs `body` with a session authenticated by the key, without checking that a cluster exists. */
 export async function withSession<T>(
-  { coordinator, keyring, remedy, onStatus }: SessionOptions,
+  { coordinator, keyring, remedy, onStatus, waitMs }: SessionOptions,
   body: (client: ZooKeeperClient) => Promise<T>,
 ): Promise<T> {
   const client = openCoordinator({
@@ -128,7 +130,13 @@ export async function withSession<T>(
   });
   try {
     const network = coordinatorNetwork(DEFAULT_MACHINE.network, keyring);
-    await waitForSession(client, { server: coordinator, network, flag: "--coordinator", remedy });
+    await waitForSession(client, {
+      server: coordinator,
+      network,
+      flag: "--coordinator",
+      remedy,
+      waitMs,
+    });
     await prepareKeyring({ client, keyring });
     return await body(client);
   } finally {

@@ -124,6 +124,7 @@ export interface WaitOptions {
   /** The option that names the server, for error messages. */
   readonly flag: string;
   readonly remedy?: string | undefined;
+  readonly waitMs?: number | undefined;
 }
 
 /**
@@ -132,7 +133,7 @@ export interface WaitOptions {
  */
 export async function waitForSession(client: ZooKeeperClient, options: WaitOptions): Promise<void> {
   const connected = client.connected().then(() => true);
-  const deadlineMs = performance.now() + CONNECT_TIMEOUT_MS;
+  const deadlineMs = performance.now() + (options.waitMs ?? CONNECT_TIMEOUT_MS);
   let hasProbed = false;
   while (!(await Promise.race([connected, delay(FAILURE_POLL_MS, false, { ref: false })]))) {
     const isLate = performance.now() >= deadlineMs;

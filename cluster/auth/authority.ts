@@ -46,9 +46,14 @@ export function generateKeyPair(): { publicKey: KeyObject; privateKey: KeyObject
   return generateKeyPairSync("ec", { namedCurve: ALGORITHM.namedCurve });
 }
 
+export function deriveKeyPair(secret: Uint8Array): { publicKey: KeyObject; privateKey: KeyObject } {
+  const privateKey = toPrivateKey(secret);
+  return { publicKey: createPublicKey(privateKey), privateKey };
+}
+
 export async function openAuthority(clusterKey: Uint8Array): Promise<Authority> {
-  const privateKey = toPrivateKey(deriveSecret(clusterKey, "certificateAuthority"));
-  const authorityKey = createPublicKey(privateKey);
+  const secret = deriveSecret(clusterKey, "certificateAuthority");
+  const { publicKey: authorityKey, privateKey } = deriveKeyPair(secret);
   const encoded = privateKey.export({ type: "pkcs8", format: "der" });
   const signingKey = await webcrypto.subtle.importKey("pkcs8", encoded, ALGORITHM, false, ["sign"]);
   const issuer = `O=Kelp, CN=Kelp cluster CA ${keyIdOf(authorityKey)}`;

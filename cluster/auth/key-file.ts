@@ -16,6 +16,7 @@ import { type Credential, parseCredential } from "./credential.ts";
 const OWNER_ONLY = 0o600;
 /** Group and other permission bits. */
 const GROUP_AND_OTHER = 0o077;
+const GROUP_READ = 0o040;
 const SUFFIX_SIZE = 6;
 const MAX_FILE_SIZE = 64 << 10;
 
@@ -46,12 +47,24 @@ export async function readKeyFile(path: string): Promise<string> {
   const unreadable = (cause: unknown): never => {
     throw configError(`cannot read the key file: ${messageOf(cause)}`, cause);
   };
-  const { mode, size } = await stat(path).catch(unreadable);
-  if ((mode & GROUP_AND_OTHER) !== 0) {
+  const { mode, uid, size } = await stat(path).catch(unreadable);
+  if (!isPrivate({ mode, uid }, process.getuid?.())) {
     throw configError(`${path} holds a secret key and others may read it; run chmod 600 ${path}`);
   }
   if (size > MAX_FILE_SIZE) throw configError(`${path} is too large to be a key file`);
   return await readFile(path, "utf8").catch(unreadable);
+}
+
+/**
+ * As in PostgreSQL, a file that root owns may be readable by its group. That is the only way in
+ * which Kubernetes gives a Secret to a process that is not root.
+ */
+export function isPrivate(
+  { mode, uid }: { readonly mode: number; readonly uid: number },
+  processUid: number | undefined,
+): boolean {
+  const allowed = uid === 0 && processUid !== 0 ? GROUP_READ : 0;
+  return (mode & GROUP_AND_OTHER & ~allowed) === 0;
 }
 
 /** Returns the cluster key or the credential. */

@@ -54,6 +54,15 @@ export function deriveEscrowKey(clusterKey: Uint8Array, keyId: string): Uint8Arr
   return derive(clusterKey, `kelp escrow 1 ${keyId}`);
 }
 
+/** The private key of a shared credential. Each rotation has a later `createdMs`. */
+export function deriveSharedKey(
+  clusterKey: Uint8Array,
+  name: string,
+  createdMs: number,
+): Uint8Array {
+  return derive(clusterKey, `kelp shared credential 1 ${createdMs} ${name}`);
+}
+
 export function wrapKey(wrappingKey: Uint8Array, key: Uint8Array): Uint8Array {
   const cipher = createCipheriv(KEY_WRAP, wrappingKey, KEY_WRAP_IV);
   return concatBytes(cipher.update(key), cipher.final());

@@ -12,7 +12,13 @@ import {
   MAX_REVOCATIONS,
   type Revocation,
 } from "../auth/revocations.ts";
-import { deriveEscrowKey, deriveRoleSecrets, type Escrow, wrapKey } from "../auth/secrets.ts";
+import {
+  deriveEscrowKey,
+  deriveRoleSecrets,
+  deriveSharedKey,
+  type Escrow,
+  wrapKey,
+} from "../auth/secrets.ts";
 import { ClusterError } from "../base/error.ts";
 import { describePrincipal, type Principal, ROLES, type Role } from "../base/principal.ts";
 import {
@@ -139,15 +145,68 @@ export class CredentialStore {
   /** Generates a key and signs it. The caller saves the file and then calls `commit`. */
   async prepare(
     name: string,
-    { role, pools, hosts, lifetimeMs }: CredentialSpec,
+    spec: CredentialSpec,
     previous?: StoredCredential,
+  ): Promise<PreparedCredential> {
+    const isShared = previous !== undefined && (await this.#isShared(name, previous.record));
+    const sharedKeyMs = isShared
+      ? Math.max(this.#wallMs(), previous.record.createdMs + 1)
+      : undefined;
+    return await this.#sign(name, spec, { previous, sharedKeyMs });
+  }
+
+  /**
+   * Returns the file of a shared credential, and creates the credential if necessary. Its private
+   * key is derived from the cluster key, so any number of replicas can obtain it without a place to
+   * store it. Returns undefined if the name belongs to another role or to an ordinary credential.
+   */
+  async getOrCreate(
+    name: string,
+    role: "osd" | "gateway",
+  ): Promise<(PreparedCredential & { readonly isNew: boolean }) | undefined> {
+    for (;;) {
+      const existing = (await readCredential(this.#client, name))?.record;
+      const spec = existing ?? { role, pools: [], hosts: [], lifetimeMs: DEFAULT_LIFETIME_MS };
+      const sharedKeyMs = existing?.createdMs ?? this.#wallMs();
+      const signed = await this.#sign(name, spec, { sharedKeyMs });
+      if (existing === undefined) {
+        if (await this.commit(signed)) return { ...signed, isNew: true };
+        continue;
+      }
+      if (existing.role !== role || existing.keyId !== signed.record.keyId) return undefined;
+      // Record the new expiry. A conflict means that another replica has just done so.
+      const principal = { ...existing, name, isSelfIssued: false };
+      await ignoreError("BADVERSION", this.renew(principal, true));
+      return { ...signed, isNew: false };
+    }
+  }
+
+  async #isShared(name: string, { createdMs, keyId }: CredentialRecord): Promise<boolean> {
+    return keyIdOf((await this.#keyPair(name, createdMs)).publicKey) === keyId;
+  }
+
+  /** Returns the shared key that was created at `sharedKeyMs`, or else a random one. */
+  async #keyPair(name: string, sharedKeyMs: number | undefined) {
+    const { deriveKeyPair, generateKeyPair } = await import("../auth/authority.ts");
+    if (sharedKeyMs === undefined) return generateKeyPair();
+    return deriveKeyPair(deriveSharedKey(this.#keyring.clusterKey, name, sharedKeyMs));
+  }
+
+  async #sign(
+    name: string,
+    { role, pools, hosts, lifetimeMs }: CredentialSpec,
+    {
+      previous,
+      sharedKeyMs,
+    }: { previous?: StoredCredential | undefined; sharedKeyMs: number | undefined },
   ): Promise<PreparedCredential> {
     const { clusterKey } = this.#keyring;
     const authority = await this.#keyring.authority();
-    const { publicKey, privateKey } = (await import("../auth/authority.ts")).generateKeyPair();
+    const { publicKey, privateKey } = await this.#keyPair(name, sharedKeyMs);
     const spec = { role, pools, hosts, lifetimeMs };
-    const createdMs = this.#wallMs();
-    const request = { ...spec, name, publicKey, isSelfIssued: false, issuedAtMs: createdMs };
+    const issuedAtMs = this.#wallMs();
+    const createdMs = sharedKeyMs ?? issuedAtMs;
+    const request = { ...spec, name, publicKey, isSelfIssued: false, issuedAtMs };
     const certificate = await authority.issue(request);
     const keyId = keyIdOf(publicKey);
     const hasEscrow = ESCROW_ROLES.includes(role);

@@ -51,7 +51,7 @@ export const controllerRegistry = createRegistry(MESSAGES, (principal, message) 
   }
 });
 
-/** An OSD may send reports and probes, and request or claim its ID. */
+/** An OSD may send reports and probes, query PG states, and request or claim its ID. */
 function permitsOsd(principal: Principal, message: ControllerMessage): boolean {
   const pinned = pinnedOsd(principal);
   switch (message.type) {
@@ -64,6 +64,7 @@ function permitsOsd(principal: Principal, message: ControllerMessage): boolean {
     }
     case "probe":
     case "connectBack":
+    case "queryPgs":
       return true;
     default:
       return Object.hasOwn(OSD_REPORTS, message.type);

@@ -18,6 +18,8 @@ export interface HttpPortOptions {
   readonly metrics: Metrics;
   /** Returns why the daemon is not ready, or undefined if it is. */
   readonly whyNotReady: () => string | undefined;
+  /** Additional probes by path. Each resolves with the reason why it fails, if it does. */
+  readonly probes?: Readonly<Record<string, () => Promise<string | undefined>>>;
   /** Additional JSON pages, by path. */
   readonly pages?: Readonly<Record<string, () => unknown>>;
   /** The pages that only clients on this host may read, because the port has no authentication. */
@@ -90,7 +92,7 @@ async function routeMonitoring(
   path: string,
   socket: Socket,
 ): Promise<PageResponse> {
-  const { metrics, whyNotReady, pages = {}, localPaths = [] } = options;
+  const { metrics, whyNotReady, probes = {}, pages = {}, localPaths = [] } = options;
   // A connection to one of this host's own addresses has that address as its source.
   if (localPaths.includes(path) && socket.remoteAddress !== socket.localAddress) {
     return textResponse(403, `${path} is served only to clients on the daemon's host`);
@@ -102,17 +104,20 @@ async function routeMonitoring(
     }
     case "/healthz":
       return textResponse(200, "ok");
-    case "/readyz": {
-      const reason = whyNotReady();
-      return reason === undefined ? textResponse(200, "ok") : textResponse(503, reason);
-    }
+    case "/readyz":
+      return probeResponse(whyNotReady());
     default: {
+      if (Object.hasOwn(probes, path)) return probeResponse(await probes[path]?.());
       const page = Object.hasOwn(pages, path) ? pages[path] : undefined;
       if (page !== undefined) return jsonResponse(page());
-      const paths = [...PATHS, ...Object.keys(pages)];
+      const paths = [...PATHS, ...Object.keys(probes), ...Object.keys(pages)];
       return textResponse(404, `not found; available paths: ${paths.join(", ")}`);
     }
   }
+}
+
+function probeResponse(problem: string | undefined): PageResponse {
+  return problem === undefined ? textResponse(200, "ok") : textResponse(503, problem);
 }
 
 async function respond(

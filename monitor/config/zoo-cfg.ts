@@ -150,6 +150,16 @@ export function defaultClientAddress({ client, secureClient }: ZooCfg): HostPort
   return client ?? secureClient;
 }
 
+/**
+ * Returns the address that the embedded controller publishes instead of its wildcard address: the
+ * host of the member's server line. All members can then share one zoo.cfg.
+ */
+export function advertisedControllerAddress(cfg: ZooCfg, self: LocalMember): HostPort | undefined {
+  const host = listServers(cfg).find(({ id }) => id === self.id)?.addresses[0]?.host;
+  if (cfg.controller?.host !== ANY_HOST || host === undefined) return undefined;
+  return { host, port: cfg.controller.port };
+}
+
 /** Returns a ZooKeeper connect string for the ensemble, with this member first. */
 export function buildConnectString(cfg: ZooCfg, self: LocalMember): string {
   const { servers, chroot } = cfg;
@@ -501,7 +511,7 @@ function readControllerAddress(state: ParseState, path: string): HostPort | unde
       "kelp.controllerPort requires kelp.clusterKeyFile, the key shared with OSDs and operators";
     state.problems.push(`${formatPosition(entry.position)}: ${problem}`);
   }
-  if (controller?.host === ANY_HOST) {
+  if (controller?.host === ANY_HOST && state.servers.size === 0) {
     const problem = `the controller needs an address that other daemons can reach; set ${host}=<local address>`;
     state.problems.push(
       `${entry === undefined ? path : formatPosition(entry.position)}: ${problem}`,

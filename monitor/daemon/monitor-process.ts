@@ -3,7 +3,7 @@
  * HTTP ports. It also sets their shutdown order.
  */
 import { randomBytes } from "node:crypto";
-import { readFile } from "node:fs/promises";
+import { readFile, rename, writeFile } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import { getHeapStatistics } from "node:v8";
 import { Keyring } from "../../cluster/auth/keyring.ts";
@@ -15,6 +15,7 @@ import { ROLES, type Role } from "../../cluster/base/principal.ts";
 import { createPrng } from "../../cluster/base/prng.ts";
 import { digestOf } from "../../cluster/coordination/identity.ts";
 import { openChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
+import { createDirectory } from "../../cluster/kv/durable-directory.ts";
 import { type LevelStore, openLevelStore } from "../../cluster/kv/level-store.ts";
 import type { KvStore } from "../../cluster/kv/store.ts";
 import { Messenger } from "../../cluster/net/messenger.ts";
@@ -87,12 +88,34 @@ export async function readZooCfg(path: string): Promise<ZooCfg> {
   return parseZooCfg(main, dynamic);
 }
 
-/** Reads zoo.cfg and identifies this server from its myid file. */
-export async function readMonitorConfig(path: string): Promise<MonitorConfig> {
+/**
+ * Reads zoo.cfg and identifies this server from its myid file. If `id` is given, the file is created
+ * with it, or must already contain it.
+ */
+export async function readMonitorConfig(path: string, id?: number): Promise<MonitorConfig> {
   const cfg = await readZooCfg(path);
   const idPath = join(cfg.dataDir, "myid");
   const text = await readFile(idPath, "utf8").catch(() => undefined);
-  return { cfg, member: identifyMember(cfg, { path: idPath, text }) };
+  const member = identifyMember(cfg, { path: idPath, text: text ?? id?.toString() });
+  if (id === undefined) return { cfg, member };
+  if (member.id !== id) {
+    const problem = `${cfg.dataDir} belongs to server ${member.id}, not ${id}`;
+    throw new ClusterError("CONFIG_INVALID", `${problem}; correct --id or dataDir`);
+  }
+  if (text === undefined) {
+    await writeMyId(idPath, id).catch((cause: Error) => {
+      throw new ClusterError("CONFIG_INVALID", `cannot create ${idPath}: ${cause.message}`, {
+        cause,
+      });
+    });
+  }
+  return { cfg, member };
+}
+
+async function writeMyId(path: string, id: number): Promise<void> {
+  await createDirectory(dirname(path));
+  await writeFile(`${path}.new`, `${id}\n`, { flush: true });
+  await rename(`${path}.new`, path);
 }
 
 export interface RunningMonitor {

@@ -18,6 +18,7 @@ import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { advertiseMetrics } from "../../cluster/coordination/metrics-targets.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import { readRecoveries } from "../../cluster/coordination/recoveries.ts";
+import { membersOf } from "../../cluster/map/pg-interval.ts";
 import { type ControllerMessage, controllerRegistry } from "../../cluster/message/controller.ts";
 import { formatAddress, parseAddress } from "../../cluster/net/tcp.ts";
 import { createDeferredMessenger } from "../../cluster/runtime/deferred-messenger.ts";
@@ -35,6 +36,7 @@ import { Osd, type OsdOptions } from "./osd.ts";
 import { addOsdMetrics } from "./osd-activity.ts";
 import { addReplacementHint, type OsdDisk } from "./osd-disk.ts";
 import { checkRecoveries } from "./recovery-fence.ts";
+import { RecoveryProbe } from "./recovery-probe.ts";
 
 export const OSD_SESSION_TIMEOUT_MS = 10_000;
 const MAX_NONCE = 2 ** 48 - 1;
@@ -259,6 +261,16 @@ function advertisedAddress(address: string, advertise: string | undefined): stri
   );
 }
 
+function createRecoveryProbe(running: Osd, osd: OsdId): RecoveryProbe {
+  return new RecoveryProbe({
+    osd,
+    controller: running.membership.controller,
+    upFrom: () => (running.isUp ? running.map.osds.get(osd)?.upFrom : undefined),
+    hasPgs: () =>
+      [...running.pgs].some(({ mapping }) => mapping && membersOf(mapping.up).includes(osd)),
+  });
+}
+
 /** The contents of the `/status` page. */
 interface OsdStatus {
   readonly osd: OsdId;
@@ -284,9 +296,11 @@ async function openHttp(
     space = await store.space();
     collect();
   });
+  const recovery = createRecoveryProbe(running, status.osd);
   const port = new HttpPort({
     metrics,
     whyNotReady: () => (isServing() ? undefined : "the OSD is not up in the cluster map"),
+    probes: { "/readyz/recovered": () => recovery.whyNotRecovered() },
     pages: { "/status": () => status, "/slow": () => activity.operations.lists() },
     localPaths: ["/slow"],
   });

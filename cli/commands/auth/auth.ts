@@ -2,9 +2,9 @@
 import { existsSync } from "node:fs";
 import { rename, rm } from "node:fs/promises";
 import { isIP } from "node:net";
-import { userInfo } from "node:os";
 import { dirname } from "node:path";
 import { type Command, InvalidArgumentError, Option } from "commander";
+import { createKeyFile } from "../../../cluster/auth/key-file.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { toHex, utf8 } from "../../../cluster/base/bytes.ts";
 import { formatTime } from "../../../cluster/base/format.ts";
@@ -28,10 +28,11 @@ import { EXIT_CODE, errorWithHint, usageError } from "../../args/errors.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
 import { parseDuration } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
+import { userName } from "../../connect/controller.ts";
 import { type ClusterSession, resolveKeyFile, withCluster } from "../../connect/coordinator.ts";
 import { openKeyring } from "../../connect/keyring.ts";
 import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
-import { print } from "../../output/output.ts";
+import { type OutputFlags, print } from "../../output/output.ts";
 import { formatFields, formatTable } from "../../output/table.ts";
 
 /** Daemons check for renewal every two seconds, so a shorter certificate could expire first. */
@@ -103,12 +104,59 @@ export function registerAuth(program: Command): void {
   );
   const tokenSummary = "print the token for Prometheus service discovery";
   addQueryOptions(subcommand(auth, "prometheus-token", tokenSummary)).action(printPrometheusToken);
+  registerIdempotentCommands(auth);
 }
 
 async function printPrometheusToken(flags: MapFlags): Promise<void> {
   await withCluster(flags, async ({ keyring }) => {
     const token = toHex(keyring.secret("prometheusToken"));
     await print(flags, { token }, () => [`${token}\n`]);
+  });
+}
+
+/** These commands can run before every start of a container. */
+function registerIdempotentCommands(auth: Command): void {
+  subcommand(auth, "create-key", "create a cluster key file, unless it exists")
+    .argument("<file>", "key file")
+    .option("--json", "print the result as JSON")
+    .action(createKey);
+  const roleOption = new Option("--role <role>", "what the credential allows");
+  addQueryOptions(subcommand(auth, "get-or-create", "fetch a credential that replicas share"))
+    .description(
+      "Write the file of a shared credential, and issue the credential if it does not exist. " +
+        "Every run obtains the same key until the credential is rotated or revoked. Needs the " +
+        "cluster key or an admin credential.",
+    )
+    .argument("<name>", "name of the credential, e.g. gateways", parseName)
+    .addOption(roleOption.choices(["osd", "gateway"]).makeOptionMandatory())
+    .requiredOption("--out <file>", "credential file to create or replace")
+    .action(getOrCreate);
+}
+
+async function createKey(file: string, flags: OutputFlags): Promise<void> {
+  const isNew = !existsSync(file);
+  if (isNew) await createKeyFile(file);
+  else (await Keyring.open(file)).requireClusterKey();
+  await print(flags, { file, isNew }, () => [`${file} (${isNew ? "created" : "existing"})\n`]);
+}
+
+async function getOrCreate(
+  name: string,
+  flags: MapFlags & { readonly role: "osd" | "gateway"; readonly out: string },
+): Promise<void> {
+  const { role, out } = flags;
+  await withCluster(flags, async (session) => {
+    await requireReplaceable(name, out, session);
+    const shared = await new CredentialStore(session).getOrCreate(name, role);
+    if (shared === undefined) {
+      const problem = `credential "${name}" exists and is not a shared ${role} credential`;
+      throw rejection(problem, "Choose another name, or revoke it.");
+    }
+    await writeOutputFile(out, [utf8(shared.text)]);
+    if (shared.isNew) await audit(session, `created ${describePrincipal({ role, name })}`);
+    await printIssued(flags, toEntry(name, shared.record, await readLatestMap(session.client)), [
+      "Keep the file secret, with mode 600, and pass it with --key-file.\n",
+    ]);
   });
 }
 
@@ -165,10 +213,7 @@ async function rotate(name: string, flags: RotateFlags): Promise<void> {
   const { out, grace: graceMs = DEFAULT_GRACE_MS } = flags;
   if (graceMs > MAX_LIFETIME_MS) throw usageError("--grace must be at most 3650d");
   await withCluster(flags, async (session) => {
-    if (existsSync(out) && !(await isFileOf(name, out, session))) {
-      const problem = `${out} is not the file of this cluster's credential "${name}"`;
-      throw usageError(`${problem} and will not be overwritten`);
-    }
+    await requireReplaceable(name, out, session);
     const store = new CredentialStore(session);
     const previous = await readCredential(session.client, name);
     if (previous === undefined) throw notFound(name, "List credentials with kelp auth ls.");
@@ -183,6 +228,16 @@ async function rotate(name: string, flags: RotateFlags): Promise<void> {
       ...(graceMs > 0 ? [`Daemons accept the old key until ${until}.\n`] : []),
     ]);
   });
+}
+
+async function requireReplaceable(
+  name: string,
+  out: string,
+  session: ClusterSession,
+): Promise<void> {
+  if (!existsSync(out) || (await isFileOf(name, out, session))) return;
+  const problem = `${out} is not the file of this cluster's credential "${name}"`;
+  throw usageError(`${problem} and will not be overwritten`);
 }
 
 async function isFileOf(name: string, path: string, { keyring }: ClusterSession): Promise<boolean> {
@@ -239,7 +294,7 @@ async function save(
 
 /** Adds a cluster log event. The change is already committed, so a failure is only a warning. */
 async function audit(session: ClusterSession, text: string): Promise<void> {
-  const author = session.keyring.credential?.principal.name ?? userInfo().username;
+  const author = session.keyring.credential?.principal.name ?? userName();
   await withControllerClient(session, (controller) =>
     controller.request({ type: "audit", author, text }, { timeoutMs: AUDIT_TIMEOUT_MS }),
   ).catch(() => process.stderr.write("kelp: cannot record the change in the cluster log\n"));

@@ -5,15 +5,19 @@
 
 import { randomBytes, randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
-import { type Command, Option } from "commander";
+import { type Command, InvalidArgumentError, Option } from "commander";
+import { CONFIG_TABLES } from "../../../admin/view/settings.ts";
 import { createKeyFile } from "../../../cluster/auth/key-file.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
+import { checkEntry, setCentralConfig } from "../../../cluster/coordination/central-config.ts";
 import { type InitResult, initCluster } from "../../../cluster/coordination/cluster-node.ts";
+import type { CentralEntry } from "../../../cluster/coordination/config-scopes.ts";
 import { readEpochNode } from "../../../cluster/coordination/map-reader.ts";
 import { PATHS } from "../../../cluster/coordination/paths.ts";
 import { CLUSTER_KEY_SIZE } from "../../../cluster/wire/handshake.ts";
 import { withRetries } from "../../../cluster/zookeeper/recipe/retry.ts";
-import { CommandError, EXIT_CODE } from "../../args/errors.ts";
+import { CommandError, EXIT_CODE, toUsageError } from "../../args/errors.ts";
+import { parseDuration } from "../../args/parsers.ts";
 import {
   type ClusterLocation,
   COORDINATOR_VARIABLE,
@@ -28,6 +32,12 @@ import { addQueryOptions } from "../../connect/latest-map.ts";
 import { printJson } from "../../output/output.ts";
 import { formatFields } from "../../output/table.ts";
 
+interface InitFlags extends MapFlags {
+  readonly ifNotExists?: true;
+  readonly wait?: number;
+  readonly set?: readonly CentralEntry[];
+}
+
 export function registerCluster(program: Command): void {
   const cluster = program
     .command("cluster")
@@ -40,6 +50,17 @@ export function registerCluster(program: Command): void {
         "state is stored under /kelp, accessible only with its key and credentials. The key " +
         "file is created if it does not exist. A failed run can safely be repeated; an " +
         "existing cluster is never overwritten.",
+    )
+    .option("--if-not-exists", "succeed without changes if a cluster with this key exists")
+    .option(
+      "--wait <duration>",
+      "how long to wait for the coordinator (default: 5s)",
+      parseDuration,
+    )
+    .option(
+      "--set <setting>",
+      "initial setting of a new cluster, e.g. controller/pool-default-size=2 (repeatable)",
+      collectSetting,
     )
     .action(init);
   addQueryOptions(cluster.command("info"))
@@ -84,17 +105,34 @@ function registerRecovery(cluster: Command): void {
     .action(async (osds, flags) => (await import("./recover.ts")).recover(osds, flags));
 }
 
-async function init(flags: MapFlags): Promise<void> {
+function collectSetting(argument: string, previous: readonly CentralEntry[] = []): CentralEntry[] {
+  const [, who, name = "", text = ""] = /^([^/=]+)\/([^=]+)=(.*)$/.exec(argument) ?? [];
+  if (who === undefined) throw new InvalidArgumentError("Expected WHO/NAME=VALUE.");
+  try {
+    checkEntry(CONFIG_TABLES, { who, name, text });
+  } catch (error) {
+    throw toUsageError(error);
+  }
+  return [...previous, { who, name, text }];
+}
+
+async function init(flags: InitFlags): Promise<void> {
+  const { wait: waitMs, set: settings = [] } = flags;
   const location = resolveCluster(flags);
-  const { isNew, keyring } = await readOrCreateKey(location);
-  const result = await withSession({ coordinator: location.coordinator, keyring }, (client) =>
+  const { coordinator } = location;
+  const { isNew, keyring } = await readOrCreateKey(location, waitMs);
+  const result = await withSession({ coordinator, keyring, waitMs }, (client) =>
     initCluster(client, {
       id: randomUUID(),
       wallMs: Date.now(),
+      prepare: async () => {
+        for (const entry of settings) await setCentralConfig(client, CONFIG_TABLES, entry);
+      },
     }),
   );
-  if (result.type === "exists") throw clusterExistsError(location);
+  if (result.type === "exists" && flags.ifNotExists !== true) throw clusterExistsError(location);
   if (flags.json === true) await printJson({ ...result.cluster, ...location, isNewKey: isNew });
+  else if (result.type === "exists") process.stdout.write(`cluster ${result.cluster.id} exists\n`);
   else process.stdout.write(formatInitReport(result, { ...location, isNew }));
 }
 
@@ -102,14 +140,14 @@ async function init(flags: MapFlags): Promise<void> {
  * Reads the key file, or creates it if no cluster exists yet. A new key is kept even if init then
  * fails: znodes created so far are protected by it, and a retry needs the same key.
  */
-async function readOrCreateKey({
-  coordinator,
-  keyFile,
-}: ClusterLocation): Promise<{ readonly isNew: boolean; readonly keyring: Keyring }> {
+async function readOrCreateKey(
+  { coordinator, keyFile }: ClusterLocation,
+  waitMs: number | undefined,
+): Promise<{ readonly isNew: boolean; readonly keyring: Keyring }> {
   if (existsSync(keyFile)) return { isNew: false, keyring: await openKeyring(keyFile) };
   // Look for an existing cluster with a throwaway key, so that a refusal leaves no key file.
   const keyring = new Keyring(randomBytes(CLUSTER_KEY_SIZE), await readTlsSettings());
-  await withSession({ coordinator, keyring }, async (client) => {
+  await withSession({ coordinator, keyring, waitMs }, async (client) => {
     if ((await client.exists(PATHS.cluster)) !== undefined)
       throw clusterExistsError({ coordinator, keyFile });
   });

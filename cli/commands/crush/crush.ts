@@ -11,6 +11,7 @@ import { printText } from "../../../crush/format/text-printer.ts";
 import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import { readInput, readMapFile, withFile, writeOutput } from "../../args/map-file.ts";
 import { writeOut } from "../../output/output.ts";
+import { registerAddHost } from "./add-host.ts";
 import { formatCrushTree } from "./crush-items.ts";
 import { registerCrushMap } from "./crush-map.ts";
 import { formatDiff, formatMovement } from "./diff.ts";
@@ -35,6 +36,7 @@ export function registerCrush(program: Command): void {
         "commands work offline, on map files in crushtool's formats.",
     );
   registerCrushMap(crush);
+  registerAddHost(crush);
   registerConversions(crush);
   registerTest(crush);
   registerViews(crush);

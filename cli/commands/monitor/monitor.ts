@@ -1,14 +1,18 @@
 /** `kelp monitor`: runs a monitor, prepares one to rejoin its ensemble, or changes the members. */
 
-import { Argument, type Command } from "commander";
+import { Argument, type Command, InvalidArgumentError } from "commander";
 import { SnapshotScheduler } from "../../../admin/backup/snapshot-scheduler.ts";
 import { openAdminPort, registerDashboard } from "../../../admin/daemon/admin-port.ts";
 import { advertiseMetrics } from "../../../cluster/coordination/metrics-targets.ts";
 import { formatAddress } from "../../../cluster/net/tcp.ts";
 import type { LogLevel } from "../../../cluster/runtime/pino-log.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
-import { buildConnectString } from "../../../monitor/config/zoo-cfg.ts";
 import { addClusterMetrics } from "../../../monitor/controller/daemon/cluster-metrics.ts";
+import {
+  advertisedControllerAddress,
+  buildConnectString,
+} from "../../../monitor/config/zoo-cfg.ts";
+import { parseServerId } from "../../../monitor/config/zoo-cfg-server.ts";
 import {
   CONTROLLER_SESSION_TIMEOUT_MS,
   type RunControllerOptions,
@@ -42,6 +46,7 @@ Actions:
 
 interface Options extends DaemonFlags {
   readonly config: string;
+  readonly id?: number;
   readonly forceStandalone?: true;
   readonly without?: readonly number[];
 }
@@ -68,6 +73,7 @@ export function registerMonitor(program: Command): void {
         .default("run"),
     )
     .option("--config <file>", "path to zoo.cfg (required)")
+    .option("--id <id>", "server ID; creates the myid file, or must match it", parseId)
     .option("--without <ids>", "with form: IDs of the absent members, e.g. 3 or 3,5", parseIds)
     .option("--force-standalone", "disaster recovery: permanently drop all other members")
     .addHelpText("after", ACTIONS_HELP)
@@ -89,7 +95,7 @@ export function registerMonitor(program: Command): void {
 
 async function run(version: string, options: Options): Promise<void> {
   const { config: path, sessionTimeout, logLevel, without: absent = [], forceStandalone } = options;
-  const config = await readMonitorConfig(path);
+  const config = await readMonitorConfig(path, options.id);
   checkAbsent(config, absent);
   const name = `mon.${config.member.id}`;
   await runInForeground({ name, label: "the monitor", level: logLevel }, async (foreground) => {
@@ -141,6 +147,7 @@ function runController(
   if (controller === undefined || clusterKeyFile === undefined) return;
   let current: RunningController | undefined;
   if (metrics !== undefined) addClusterMetrics(metrics, () => current);
+  const advertised = advertisedControllerAddress(cfg, member);
   const run = async (attempt: Pick<RunControllerOptions, "shutdown" | "fail">): Promise<void> => {
     current = await runControllerIn({
       ...options,
@@ -150,6 +157,7 @@ function runController(
       coordinator: buildConnectString(cfg, member),
       keyring: await openMonitorKeyring(cfg, clusterKeyFile),
       listen: formatAddress(controller.host, controller.port),
+      ...(advertised && { advertise: formatAddress(advertised.host, advertised.port) }),
       startLeaderJob: (context) => new SnapshotScheduler(context),
     });
     const { address, client } = current;
@@ -163,8 +171,8 @@ function runController(
   superviseController({ ...options, run, clock: realClock });
 }
 
-async function rejoin({ config: path }: Options): Promise<void> {
-  const { cfg, member } = await readMonitorConfig(path);
+async function rejoin({ config: path, id: ownId }: Options): Promise<void> {
+  const { cfg, member } = await readMonitorConfig(path, ownId);
   if (cfg.servers.every(({ id }) => id === member.id)) {
     throw new CommandError(
       EXIT_CODE.failure,
@@ -201,6 +209,12 @@ function checkAbsent({ cfg, member }: MonitorConfig, absent: readonly number[]):
 
 function invalidWithoutOption(problem: string): CommandError {
   return new CommandError(EXIT_CODE.usage, `--without: ${problem}`);
+}
+
+function parseId(text: string): number {
+  const id = parseServerId(text);
+  if (id === undefined) throw new InvalidArgumentError("Expected the N of a server.N line.");
+  return id;
 }
 
 function parseIds(text: string): number[] {

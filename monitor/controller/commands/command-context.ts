@@ -28,6 +28,7 @@ export interface PgReports {
 /** Values from the central configuration. */
 export interface CommandSettings {
   readonly poolDefaultSize: number;
+  readonly poolDefaultRule?: string | undefined;
   readonly poolDeleteAllowed: boolean;
   readonly pgsPerOsdMax: number;
 }

@@ -132,7 +132,8 @@ export function poolCreate(
     objectHash: STRING_HASH.rjenkins,
     isQuotaFull: false,
   };
-  const rule = chooseRuleset(pending, command.rule, { id, size, ...info });
+  const ruleName = command.rule ?? config.poolDefaultRule;
+  const rule = chooseRuleset(pending, ruleName, { id, size, ...info });
   if (typeof rule !== "number") return rule;
   const settings: PoolSettings = {
     name,

@@ -119,6 +119,10 @@ export const controllerConfig = defineConfig({
     max: 64,
     runtime: true,
   }),
+  poolDefaultRule: identifier({
+    about: "The CRUSH rule of a new pool. If unset, the first matching rule is used.",
+    runtime: true,
+  }),
   poolDeleteAllowed: boolean({
     about: "Whether pools can be deleted.",
     default: false,

@@ -50,6 +50,7 @@ const ARGUMENTS: Readonly<Record<string, string>> = {
   "pool set-quota": "images --objects 5",
   "pool application": "images s3",
   "crush add-bucket": "r1 rack default",
+  "crush add-host": "h0 --zone a",
   "crush rename": "h0 other",
   "crush swap": "h0 h1",
   "crush add": "5 0 h0",

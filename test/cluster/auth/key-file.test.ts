@@ -1,13 +1,23 @@
 import { chmod, readdir, readFile, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { beforeEach, describe, expect, test } from "vitest";
-import { createKeyFile } from "../../../cluster/auth/key-file.ts";
+import { createKeyFile, isPrivate } from "../../../cluster/auth/key-file.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { CLUSTER_KEY_SIZE } from "../../../cluster/wire/handshake.ts";
 import { expectRejection } from "../../support/expect-rejection.ts";
 import { temporaryDirectory } from "../../support/temporary-directory.ts";
 
 const readClusterKey = async (path: string) => (await Keyring.open(path)).clusterKey;
+
+test.each([
+  ["640", 0, 1000, true],
+  ["660", 0, 1000, false],
+  ["644", 0, 1000, false],
+  ["640", 0, 0, false],
+  ["640", 1000, 1000, false],
+])("mode %s with owner %i is private for user %i: %s", (mode, uid, processUid, expected) => {
+  expect(isPrivate({ mode: Number.parseInt(mode, 8), uid }, processUid)).toBe(expected);
+});
 
 describe("the key file", () => {
   const DIGITS = "0123456789abcdef".repeat(4);

@@ -18,12 +18,12 @@ type Table = Readonly<Record<string, string>>;
 
 const CONTROLLER: Table = {
   "monitor admin osd gateway client": "renewCertificate",
-  "monitor admin osd": "probe connectBack",
+  "monitor admin osd": "probe connectBack queryPgs",
   "monitor admin gateway": "queryHealth",
   "monitor osd": "osdCreate boot failure alive upThru pgTemp pgsCreated stats stopping",
   "monitor admin": `
     command preview mute unmute audit
-    queryStatus queryPgs queryOsdDf queryPoolDf queryProgress queryQuorum queryPgMap
+    queryStatus queryOsdDf queryPoolDf queryProgress queryQuorum queryPgMap
     ack osdCreated rejected notController probed connectedBack commandDone impact certificate
     status health pgs osdDf poolDf progress quorum pgMap`,
 };

@@ -44,6 +44,14 @@ describe("a monitor's configuration", () => {
     expect(cfg.servers).toHaveLength(2);
   });
 
+  test("a given ID creates myid, and must match it afterwards", async () => {
+    await writeFile(path, inDirectory("server.0=a:1:2;2181", "server.1=b:1:2;2182"));
+    await expect(readMonitorConfig(path, 7)).rejects.toThrow("no server.7 line");
+    expect((await readMonitorConfig(path, 0)).member.id).toBe(0);
+    await expect(readMonitorConfig(path, 1)).rejects.toThrow("belongs to server 0, not 1");
+    expect((await readMonitorConfig(path)).member.id).toBe(0);
+  });
+
   test("requires myid if there are server lines", async () => {
     await writeFile(path, inDirectory("clientPort=2181", "server.1=a:1:2", "server.2=b:1:2"));
     await expect(readMonitorConfig(path)).rejects.toMatchObject({

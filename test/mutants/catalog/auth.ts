@@ -103,6 +103,14 @@ export const AUTH_MUTANTS: readonly Mutant[] = [
     killedBy: { test: COMMANDS, title: "admins of its time" },
   },
   {
+    name: "auth/shared-key-outlives-revocation",
+    invariant: "A shared credential gets a new key when it is rotated or created again.",
+    file: "cluster/coordination/credential-store.ts",
+    find: "deriveSharedKey(this.#keyring.clusterKey, name, sharedKeyMs)",
+    replace: "deriveSharedKey(this.#keyring.clusterKey, name, 0)",
+    killedBy: { test: COMMANDS, title: "keeps its key until" },
+  },
+  {
     name: "auth/snapshot-escrows-of-any-role",
     invariant: "Snapshots carry only the escrows of admins.",
     file: "monitor/daemon/stored-credentials.ts",

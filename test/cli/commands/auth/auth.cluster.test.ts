@@ -24,6 +24,7 @@ import {
 import { SecureCluster } from "../../../cluster/auth/secure-cluster.ts";
 import { expectRejection } from "../../../support/expect-rejection.ts";
 import { freePorts } from "../../../support/free-ports.ts";
+import { runInProcess } from "../../kelp-command.ts";
 import { startStubAgent } from "../../local-cluster/stub-agent.ts";
 
 let cluster: SecureCluster;
@@ -186,4 +187,49 @@ test("a snapshot opens only for the cluster key and the admins of its time", asy
   expect((await run("auth ls", "alice.old")).err).toContain("was revoked or replaced");
   const session = { client: cluster.owner.client, keyring: await cluster.open("bob") };
   await expectRejection(unlockKeyring(session), "FORBIDDEN");
+});
+
+test("create-key keeps an existing key, and refuses any other file", async () => {
+  const createKey = (name: string) => runInProcess(["auth", "create-key", cluster.pathOf(name)]);
+  expect((await createKey("new.key")).out).toContain("(created)");
+  const key = await readFile(cluster.pathOf("new.key"), "utf8");
+  expect((await createKey("new.key")).out).toContain("(existing)");
+  expect(await readFile(cluster.pathOf("new.key"), "utf8")).toBe(key);
+  expect((await createKey("admin")).exitCode).toBe(EXIT_CODE.failure);
+});
+
+describe("a shared credential", () => {
+  const fetchKeyId = async (name: string, file: string): Promise<string> =>
+    JSON.parse(await succeed(`auth get-or-create ${name} --role gateway --out @${file} --json`))
+      .keyId;
+
+  test("is the same for replicas that create it concurrently", async () => {
+    const store = new CredentialStore(cluster.owner);
+    const results = await Promise.all([1, 2, 3].map(() => store.getOrCreate("racing", "osd")));
+    const stored = await readCredential(cluster.owner.client, "racing");
+    expect(results.map((each) => each?.record.keyId)).toEqual(Array(3).fill(stored?.record.keyId));
+  });
+
+  test("keeps its key until it is rotated or revoked", async () => {
+    const first = await fetchKeyId("shared", "first");
+    expect(await fetchKeyId("shared", "first")).toBe(first);
+    await succeed("cluster info", "first");
+    const rotated = JSON.parse(await succeed("auth rotate shared --out @rotated --json")).keyId;
+    expect(await fetchKeyId("shared", "second")).toBe(rotated);
+    await succeed("auth revoke shared");
+    const recreated = await fetchKeyId("shared", "third");
+    expect(new Set([first, rotated, recreated]).size).toBe(3);
+    await succeed("cluster info", "third");
+    expect((await run("cluster info", "second")).err).toContain("was revoked");
+  });
+
+  test("cannot take over another credential or file", async () => {
+    await succeed("auth create ordinary --role gateway --out @ordinary");
+    await fetchKeyId("replicas", "replicas");
+    for (const line of ["ordinary --role gateway --out @a", "replicas --role osd --out @a"]) {
+      expect((await run(`auth get-or-create ${line}`)).exitCode).toBe(EXIT_CODE.rejected);
+    }
+    const overwrite = await run("auth get-or-create replicas --role gateway --out @ordinary");
+    expect(overwrite.err).toContain("will not be overwritten");
+  });
 });

@@ -59,6 +59,23 @@ describe("kelp cluster init", () => {
     expect([...coordinator.server.nodes.values()].every(({ mzxid }) => mzxid <= zxid)).toBe(true);
   });
 
+  test("--if-not-exists keeps an existing cluster and its settings", async () => {
+    const init = (size: number, ...args: string[]) =>
+      cluster("init", "--if-not-exists", "--set", `controller/pool-default-size=${size}`, ...args);
+    const { id } = JSON.parse((await init(2, "--json")).out);
+    expect(await init(4)).toEqual({ out: `cluster ${id} exists\n`, err: "", exitCode: 0 });
+    const setting = coordinator.server.nodes.get("/kelp/config/controller/pool-default-size");
+    expect(Buffer.from(setting?.data ?? []).toString()).toBe("2");
+  });
+
+  test.each(["pool-default-size=2", "controller/unknown=2", "controller/pool-default-size=0"])(
+    "rejects --set %s before connecting",
+    async (setting) => {
+      expect((await cluster("init", "--set", setting)).exitCode).toBe(2);
+      expect([coordinator.server.connectCount, existsSync(keyFile)]).toEqual([0, false]);
+    },
+  );
+
   test("rejects a world-readable key file before connecting", async () => {
     await writeFile(keyFile, "x", { mode: 0o644 });
     const { err, exitCode } = await cluster("init");

@@ -1,0 +1,57 @@
+/** Reads a Node from the Kubernetes API, with the service account of the pod that runs the command. */
+import { once } from "node:events";
+import { readFile } from "node:fs/promises";
+import type { IncomingMessage } from "node:http";
+import { get } from "node:https";
+import { CommandError, EXIT_CODE, usageError } from "../args/errors.ts";
+
+const SERVICE_ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount";
+const TIMEOUT_MS = 15_000;
+/** etcd does not store larger objects by default. */
+const MAX_RESPONSE_BYTES = 2 << 20;
+const METADATA_ONLY = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1";
+
+/** Returns undefined if the Node does not have the label. */
+export async function readNodeLabel(node: string, label: string): Promise<string | undefined> {
+  const { KUBERNETES_SERVICE_HOST: host, KUBERNETES_SERVICE_PORT: port } = process.env;
+  if (!host) throw usageError("KUBERNETES_SERVICE_HOST is not set; run this command in a pod");
+  const read = async (): Promise<string | undefined> => {
+    const token = await readFile(`${SERVICE_ACCOUNT}/token`, "utf8");
+    const request = get({
+      host,
+      port,
+      path: `/api/v1/nodes/${encodeURIComponent(node)}`,
+      ca: await readFile(`${SERVICE_ACCOUNT}/ca.crt`),
+      headers: { accept: METADATA_ONLY, authorization: `Bearer ${token.trim()}` },
+      signal: AbortSignal.timeout(TIMEOUT_MS),
+    });
+    // An error after the response has started also ends the body, which reports it.
+    request.on("error", () => {});
+    const [response] = (await once(request, "response")) as [IncomingMessage];
+    return await parseNodeLabel(response, label);
+  };
+  return await read().catch((cause: Error) => {
+    const message = `cannot read the Kubernetes Node "${node}": ${cause.message}`;
+    throw new CommandError(EXIT_CODE.failure, message, { cause });
+  });
+}
+
+export async function parseNodeLabel(
+  response: AsyncIterable<Buffer> & Pick<IncomingMessage, "statusCode">,
+  label: string,
+): Promise<string | undefined> {
+  const chunks: Buffer[] = [];
+  let size = 0;
+  for await (const chunk of response) {
+    size += chunk.length;
+    if (size > MAX_RESPONSE_BYTES) throw new Error("the response is too large");
+    chunks.push(chunk);
+  }
+  const { statusCode } = response;
+  if (statusCode === 403) throw new Error("forbidden; allow the service account to get nodes");
+  if (statusCode !== 200) throw new Error(`the API server responded with status ${statusCode}`);
+  const metadata = JSON.parse(Buffer.concat(chunks).toString())?.metadata;
+  if (typeof metadata?.name !== "string") throw new Error("the response is not a Node");
+  const value: unknown = metadata.labels?.[label];
+  return typeof value === "string" && value !== "" ? value : undefined;
+}
