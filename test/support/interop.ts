@@ -19,6 +19,10 @@ export type InteropTool = {
       /** Must also be installed by .ci/run. */
       readonly npmPackage: string;
     }
+  | {
+      /** Must also be installed by .ci/run. */
+      readonly condaPackage: string;
+    }
 );
 
 export type Suite = (name: string, body: () => void) => void;
@@ -65,6 +69,13 @@ function installHints(tool: InteropTool): { readonly install: string; readonly c
     return {
       install: `npm install ${npmPackage} in the directory named by KELP_ZOOKEEPER_CLIENTS`,
       ciEntry: `${npmPackage} to the npm packages in .ci/run`,
+    };
+  }
+  if ("condaPackage" in tool) {
+    const { condaPackage } = tool;
+    return {
+      install: `install conda-forge's ${condaPackage} in the prefix named by KELP_KUBERNETES_TOOLS`,
+      ciEntry: `${condaPackage} to the conda-forge packages in .ci/run`,
     };
   }
   const { debianPackage } = tool;

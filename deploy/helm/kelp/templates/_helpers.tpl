@@ -1,0 +1,232 @@
+{{/* A template that describes one component takes (list $ "COMPONENT"). The others take $. */}}
+
+{{/* Short enough for the suffixes of StatefulSet pods and their revision labels. */}}
+{{- define "kelp.name" -}}
+{{ contains "kelp" .Release.Name | ternary .Release.Name (print .Release.Name "-kelp") | trunc 40 | trimSuffix "-" }}
+{{- end }}
+
+{{- define "kelp.keySecret" -}}
+{{ .Values.existingSecret | default (print (include "kelp.name" .) "-key") }}
+{{- end }}
+
+{{/* Takes (list $ ORDINAL). */}}
+{{- define "kelp.monitorHost" -}}
+{{- $ := first . }}
+{{- $name := include "kelp.name" $ -}}
+{{ $name }}-monitor-{{ last . }}.{{ $name }}-monitor.{{ $.Release.Namespace }}.svc.{{ $.Values.clusterDomain }}
+{{- end }}
+
+{{- define "kelp.coordinator" -}}
+{{- if eq .Values.mode "external" }}
+{{- required "mode: external needs zookeeper.connect" .Values.zookeeper.connect }}
+{{- else }}
+{{- range until (int .Values.monitor.replicas) }}{{ if . }},{{ end }}{{ include "kelp.monitorHost" (list $ .) }}:2181{{ end }}
+{{- end }}
+{{- end }}
+
+{{/* The zoo.cfg without its server lines. */}}
+{{- define "kelp.monitorSettings" -}}
+{{- $settings := dict "tickTime" "2000" "dataDir" "/var/lib/kelp" "quorumListenOnAllIPs" "true" "kelp.clusterKeyFile" "/etc/kelp/key/cluster.key" "kelp.httpPort" "9100" }}
+{{- if eq .Values.mode "full" }}
+{{- $_ := set $settings "kelp.controllerPort" "6789" }}
+{{- with .Values.dashboardUrl }}
+{{- $_ := merge $settings (dict "kelp.dashboardPort" "9080" "kelp.dashboardUrl" .) }}
+{{- end }}
+{{- end }}
+{{- range $key, $value := merge (dict) .Values.monitor.config $settings }}
+{{ $key }}={{ $value }}
+{{- end }}
+{{- end }}
+
+{{- define "kelp.selector" -}}
+app.kubernetes.io/name: kelp
+app.kubernetes.io/instance: {{ (first .).Release.Name | quote }}
+app.kubernetes.io/component: {{ last . }}
+{{- end }}
+
+{{- define "kelp.metadata" -}}
+{{- $ := first . -}}
+name: {{ include "kelp.name" $ }}-{{ last . }}
+namespace: {{ $.Release.Namespace | quote }}
+labels:
+  {{- include "kelp.selector" . | nindent 2 }}
+{{- end }}
+
+{{- define "kelp.disruptionBudget" -}}
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  {{- include "kelp.metadata" . | nindent 2 }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      {{- include "kelp.selector" . | nindent 6 }}
+{{- end }}
+
+{{- define "kelp.volumeClaim" -}}
+- metadata:
+    name: data
+  spec:
+    accessModes: [ReadWriteOnce]
+    {{- with .className }}
+    storageClassName: {{ . | quote }}
+    {{- end }}
+    resources:
+      requests:
+        storage: {{ .size | quote }}
+{{- end }}
+
+{{- define "kelp.scrapeAnnotations" -}}
+prometheus.io/scrape: "true"
+prometheus.io/port: "9100"
+prometheus.io/path: /metrics
+{{- end }}
+
+{{/* The fields that all pods share. Ends with `volumes`, to which the caller can append. */}}
+{{- define "kelp.pod" -}}
+{{- $ := first . }}
+{{- $values := get $.Values (last .) -}}
+automountServiceAccountToken: false
+# Service links would define KELP_ variables, which OSDs read as settings.
+enableServiceLinks: false
+securityContext:
+  runAsNonRoot: true
+  runAsUser: 1000
+  runAsGroup: 1000
+  fsGroup: 1000
+  # Otherwise every start would make all files group-writable.
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: { type: RuntimeDefault }
+{{- with $.Values.image.pullSecrets }}
+imagePullSecrets:
+  {{- range . }}
+  - name: {{ . | quote }}
+  {{- end }}
+{{- end }}
+nodeSelector: {{ toJson $values.nodeSelector }}
+tolerations: {{ toJson $values.tolerations }}
+{{- $pods := dict "matchLabels" (include "kelp.selector" . | fromYaml) }}
+{{- $perNode := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $pods }}
+affinity:
+  podAntiAffinity:
+    {{- if eq $values.antiAffinity "required" }}
+    requiredDuringSchedulingIgnoredDuringExecution: [{{ toJson $perNode }}]
+    {{- else }}
+    preferredDuringSchedulingIgnoredDuringExecution:
+      - { weight: 100, podAffinityTerm: {{ toJson $perNode }} }
+    {{- end }}
+{{- with $.Values.zoneLabel }}
+topologySpreadConstraints:
+  - topologyKey: {{ . | quote }}
+    maxSkew: 1
+    # DoNotSchedule also excludes Nodes without the label.
+    whenUnsatisfiable: {{ eq $.Values.failureDomain "zone" | ternary "DoNotSchedule" "ScheduleAnyway" }}
+    labelSelector: {{ toJson $pods }}
+{{- end }}
+volumes:
+  - name: key
+    secret: { secretName: {{ include "kelp.keySecret" $ | quote }}, defaultMode: 288 } # 0440
+  {{- with $.Values.zookeeper.caSecret }}
+  - name: zookeeper
+    secret:
+      secretName: {{ . | quote }}
+      items: [{ key: ca.crt, path: ca.crt }]
+  {{- end }}
+  {{- with $values.extraSecret }}
+  - name: extra
+    secret: { secretName: {{ . | quote }}, defaultMode: 288 }
+  {{- end }}
+{{- end }}
+
+{{/*
+The fields that all containers share. Takes (list $ "COMPONENT" "key|credential"); the last item
+selects the container's identity. Ends with `volumeMounts`, to which the caller can append.
+*/}}
+{{- define "kelp.container" -}}
+{{- $ := first . }}
+{{- $values := get $.Values (index . 1) }}
+{{- $hasKey := eq (last .) "key" -}}
+image: "{{ $.Values.image.repository }}:{{ $.Values.image.tag | default $.Chart.AppVersion }}"
+imagePullPolicy: {{ $.Values.image.pullPolicy }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: { drop: [ALL] }
+resources: {{ toJson $values.resources }}
+terminationMessagePolicy: FallbackToLogsOnError
+env:
+  # From the ConfigMap, so that a change of the monitors restarts no pod.
+  - name: KELP_COORDINATOR
+    valueFrom: { configMapKeyRef: { name: {{ include "kelp.name" $ }}-config, key: coordinator } }
+  - name: KELP_KEY_FILE
+    value: {{ $hasKey | ternary "/etc/kelp/key/cluster.key" "/etc/kelp/credential/credential.pem" }}
+  {{- if eq $.Values.mode "external" }}
+  - name: KELP_COORDINATOR_TLS
+    value: {{ $.Values.zookeeper.plaintext | ternary "off" "/etc/kelp/zookeeper/ca.crt" | quote }}
+  {{- end }}
+  - name: POD_IP
+    valueFrom: { fieldRef: { fieldPath: status.podIP } }
+  - name: NODE_NAME
+    valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
+  {{- if has (index . 1) (list "monitor" "controller") }}
+  - name: POD_INDEX
+    valueFrom: { fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" } }
+  {{- end }}
+volumeMounts:
+  - { name: {{ last . }}, mountPath: /etc/kelp/{{ last . }}, readOnly: {{ $hasKey }} }
+  {{- if $.Values.zookeeper.caSecret }}
+  - { name: zookeeper, mountPath: /etc/kelp/zookeeper, readOnly: true }
+  {{- end }}
+  {{- if $values.extraSecret }}
+  - { name: extra, mountPath: /etc/kelp/extra, readOnly: true }
+  {{- end }}
+{{- end }}
+
+{{/*
+Init containers that create the cluster if necessary and fetch the component's credential. They are
+the reason why the daemon's own container does not need the cluster key.
+*/}}
+{{- define "kelp.initContainers" -}}
+{{- $ := first . }}
+{{- $role := last . -}}
+- name: init
+  args:
+    - cluster
+    - init
+    - --if-not-exists
+    - --wait=10m
+    {{- if ne $.Values.failureDomain "host" }}
+    - --set=controller/pool-default-rule=replicated_{{ $.Values.failureDomain }}
+    {{- end }}
+    {{- range $name, $value := $.Values.initialSettings }}
+    - {{ printf "--set=%s=%s" $name $value | quote }}
+    {{- end }}
+  {{- include "kelp.container" (append . "key") | nindent 2 }}
+- name: credential
+  args: [auth, get-or-create, {{ $role }}s, --role={{ $role }}, --out=/etc/kelp/credential/credential.pem]
+  {{- include "kelp.container" (append . "key") | nindent 2 }}
+    - { name: credential, mountPath: /etc/kelp/credential }
+{{- end }}
+
+{{/*
+Takes the path of the readiness probe. A starting daemon may wait for a quorum indefinitely, and a
+restart would not help, so the startup probe never gives up. /healthz checks only that the process
+responds.
+*/}}
+{{- define "kelp.probes" -}}
+startupProbe:
+  httpGet: { port: metrics, path: /healthz }
+  periodSeconds: 2
+  failureThreshold: 2147483647
+livenessProbe:
+  httpGet: { port: metrics, path: /healthz }
+  periodSeconds: 10
+  timeoutSeconds: 5
+  failureThreshold: 6
+readinessProbe:
+  httpGet: { port: metrics, path: {{ . }} }
+  periodSeconds: 5
+  timeoutSeconds: 5
+  failureThreshold: 2
+{{- end }}

@@ -1,0 +1,42 @@
+{{- if eq .Values.mode "external" }}
+{{- $self := list $ "controller" }}
+# A StatefulSet, because a controller's name must be unique and short.
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  {{- include "kelp.metadata" $self | nindent 2 }}
+spec:
+  replicas: {{ .Values.controller.replicas }}
+  serviceName: {{ include "kelp.name" . }}-controller
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels:
+      {{- include "kelp.selector" $self | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- include "kelp.selector" $self | nindent 8 }}
+    spec:
+      {{- include "kelp.pod" $self | nindent 6 }}
+      containers:
+        - name: controller
+          args:
+            - controller
+            - --name=$(POD_INDEX)
+            - --listen=$(POD_IP):6789
+            {{- with .Values.dashboardUrl }}
+            - --dashboard=0.0.0.0:9080
+            - {{ print "--dashboard-url=" . | quote }}
+            {{- end }}
+          ports:
+            - { name: controller, containerPort: 6789 }
+          # The port opens once ZooKeeper is reachable and the cluster exists. There is no liveness
+          # probe: a controller that hangs loses its session, and a standby takes over.
+          startupProbe:
+            tcpSocket: { port: controller }
+            periodSeconds: 2
+            failureThreshold: 2147483647
+          {{- include "kelp.container" (append $self "key") | nindent 10 }}
+---
+{{ include "kelp.disruptionBudget" $self }}
+{{- end }}

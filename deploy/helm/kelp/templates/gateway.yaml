@@ -1,0 +1,76 @@
+{{- if ne .Values.mode "monitors" }}
+{{- $self := list $ "gateway" }}
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  {{- include "kelp.metadata" $self | nindent 2 }}
+spec:
+  replicas: {{ .Values.gateway.replicas }}
+  {{- if eq .Values.gateway.antiAffinity "required" }}
+  # There may be no free Node for an additional pod.
+  strategy: { rollingUpdate: { maxSurge: 0, maxUnavailable: 1 } }
+  {{- end }}
+  selector:
+    matchLabels:
+      {{- include "kelp.selector" $self | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- include "kelp.selector" $self | nindent 8 }}
+      annotations:
+        {{- include "kelp.scrapeAnnotations" . | nindent 8 }}
+    spec:
+      {{- include "kelp.pod" $self | nindent 6 }}
+        - name: credential
+          emptyDir: { medium: Memory, sizeLimit: 1Mi }
+      initContainers:
+        {{- include "kelp.initContainers" $self | nindent 8 }}
+        {{- if ne .Values.failureDomain "host" }}
+        # The first gateway creates its pools with this rule.
+        - name: rule
+          args: [crush, rule, create-replicated, replicated_{{ .Values.failureDomain }}, default, {{ .Values.failureDomain }}, --timeout=10m]
+          {{- include "kelp.container" (append $self "key") | nindent 10 }}
+        {{- end }}
+      containers:
+        - name: gateway
+          args:
+            - gateway
+            - run
+            - --listen=0.0.0.0:9000
+            - --http=0.0.0.0:9100
+            {{- range .Values.gateway.extraArgs }}
+            - {{ quote . }}
+            {{- end }}
+          ports:
+            - { name: s3, containerPort: 9000 }
+            - { name: metrics, containerPort: 9100 }
+          # Keeps serving until the Service has stopped sending new connections.
+          lifecycle: { preStop: { sleep: { seconds: 5 } } }
+          {{- include "kelp.probes" "/readyz" | nindent 10 }}
+          {{- include "kelp.container" (append $self "credential") | nindent 10 }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "kelp.metadata" (list $ "s3") | nindent 2 }}
+spec:
+  type: {{ .Values.gateway.service.type }}
+  selector:
+    {{- include "kelp.selector" $self | nindent 4 }}
+  ports:
+    - { name: s3, port: {{ .Values.gateway.service.port }}, targetPort: s3 }
+---
+{{ include "kelp.disruptionBudget" $self }}
+{{- if .Values.dashboardUrl }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "kelp.metadata" (list $ "dashboard") | nindent 2 }}
+spec:
+  selector:
+    {{- include "kelp.selector" (list $ (eq .Values.mode "full" | ternary "monitor" "controller")) | nindent 4 }}
+  ports:
+    - { name: http, port: 9080 }
+{{- end }}
+{{- end }}

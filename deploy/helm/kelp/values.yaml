@@ -1,0 +1,84 @@
+# See docs/how-to/kubernetes.md.
+
+# full:      monitors, OSDs and gateways
+# monitors:  only monitors, as a replacement for a ZooKeeper ensemble
+# external:  controllers, OSDs and gateways that use an existing ZooKeeper
+mode: full
+
+image:
+  # Required. Build deploy/Containerfile and push it to your registry.
+  repository: ""
+  # Default: the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+# A Secret with 64 hexadecimal digits in its entry cluster.key. If empty, the chart generates one.
+# Required with tools that render the chart without access to the cluster, such as Argo CD.
+existingSecret: ""
+
+clusterDomain: cluster.local
+
+# The replicas of an object are placed in different failure domains: osd, host (Node) or zone.
+# Applies only when the cluster is created.
+failureDomain: host
+# The Node label that names a zone. If empty, zones are ignored and no ClusterRole is created.
+zoneLabel: topology.kubernetes.io/zone
+
+# Central settings, such as controller/pool-default-size: "2". They apply only when the cluster is
+# created; afterwards use kelp config set.
+initialSettings: {}
+
+# The URL at which browsers reach the dashboard Service. If empty, the dashboard is off.
+dashboardUrl: ""
+
+# Only for mode: external.
+zookeeper:
+  # host:port,host:port/chroot. The chroot znode must exist.
+  connect: ""
+  # A Secret whose entry ca.crt is the CA of the servers' certificates.
+  caSecret: ""
+  # Connect without TLS. Anyone who can capture the traffic learns the passwords of Kelp's znodes.
+  plaintext: false
+
+monitor:
+  replicas: 3
+  # Confirms a change of replicas, which also needs kelp monitor add or rm.
+  resize: false
+  storage: { size: 2Gi, className: "" }
+  # Additional zoo.cfg settings, such as 4lw.commands.whitelist: "ruok,mntr".
+  config: {}
+  # A Secret to mount at /etc/kelp/extra, for a JAAS file or certificates.
+  extraSecret: ""
+  # required: at most one pod per Node. preferred: spread the pods if possible.
+  antiAffinity: required
+  resources: { requests: { cpu: 100m, memory: 256Mi } }
+  nodeSelector: {}
+  tolerations: []
+
+osd:
+  replicas: 3
+  storage: { size: 20Gi, className: "" }
+  extraArgs: []
+  antiAffinity: required
+  resources: { requests: { cpu: 250m, memory: 512Mi } }
+  nodeSelector: {}
+  tolerations: []
+
+gateway:
+  replicas: 2
+  service: { type: ClusterIP, port: 9000 }
+  extraArgs: []
+  extraSecret: ""
+  antiAffinity: preferred
+  resources: { requests: { cpu: 250m, memory: 256Mi } }
+  nodeSelector: {}
+  tolerations: []
+
+# Only for mode: external.
+controller:
+  replicas: 2
+  antiAffinity: preferred
+  resources: { requests: { cpu: 100m, memory: 256Mi } }
+  nodeSelector: {}
+  tolerations: []

@@ -1,0 +1,305 @@
+/** Runs everything under deploy/ that starts daemons. One file, so that the image is built once. */
+import { randomBytes } from "node:crypto";
+import { readFileSync } from "node:fs";
+import {
+  CreateBucketCommand,
+  GetObjectCommand,
+  PutObjectCommand,
+  S3Client,
+} from "@aws-sdk/client-s3";
+import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from "vitest";
+import { parse } from "yaml";
+import type { OsdTree } from "../../cli/commands/osd/osd-tree.ts";
+import { checkNamespaceSupport } from "../support/cluster/net-hosts.ts";
+import { waitFor } from "../support/cluster/wait.ts";
+import { interopTool } from "../support/interop.ts";
+import { useTemporaryDirectory } from "../support/temporary-directory.ts";
+import { composeUp } from "./compose.ts";
+import { Containers, run } from "./containers.ts";
+import { ControlPlane, toolPath } from "./control-plane.ts";
+import { fetchStatus, Pods } from "./pods.ts";
+
+const CHART = "deploy/helm/kelp";
+const TIMEOUT = { timeout: 600_000 };
+const BODY = randomBytes(300_000);
+const OBJECT = { Bucket: "photos", Key: "one" };
+const KAZOO_SCRIPT = `
+import sys, kazoo.client
+client = kazoo.client.KazooClient(sys.argv[1])
+client.start(60)
+print(client.create("/app/node-", sequence=True, makepath=True))
+client.stop()`;
+
+const withPodman = interopTool({ command: "podman", debianPackage: "podman" });
+const withCompose = interopTool({ command: "docker-compose", debianPackage: "docker-compose" });
+const withKubernetes = interopTool({
+  command: toolPath("kube-apiserver"),
+  condaPackage: "kubernetes-server",
+});
+const skipReason = checkNamespaceSupport();
+
+let containers: Containers;
+
+const kelp = (container: string, line: string) =>
+  containers.podman("exec", container, "kelp", ...line.split(" "));
+
+function waitUntil(description: string, probe: () => Promise<boolean>): Promise<boolean> {
+  const options = { timeoutMs: 180_000, intervalMs: 1_000, details: containers.logs };
+  return waitFor(description, probe, options);
+}
+
+async function waitUntilHealthy(container: string): Promise<void> {
+  let health = "";
+  await waitUntil("the cluster is healthy", async () => {
+    health = await kelp(container, "health").catch((error) => `${error.message} ${error.stdout}`);
+    return health.includes("HEALTH_OK");
+  }).catch((cause) => Promise.reject(new Error(health, { cause })));
+}
+
+/** Creates a user and an object. Returns a function that checks the object through any gateway. */
+async function storeObject(container: string, address: string) {
+  const { accessKey, secretKey } = JSON.parse(
+    await kelp(container, "user create alice --admin --json"),
+  );
+  const credentials = { accessKeyId: accessKey, secretAccessKey: secretKey };
+  const connect = (gateway: string): S3Client => {
+    const options = { region: "us-east-1", forcePathStyle: true, credentials, maxAttempts: 10 };
+    const client = new S3Client({ ...options, endpoint: `http://${gateway}` });
+    onTestFinished(() => client.destroy());
+    return client;
+  };
+  const client = connect(address);
+  await client.send(new CreateBucketCommand({ Bucket: OBJECT.Bucket }));
+  await client.send(new PutObjectCommand({ ...OBJECT, Body: BODY }));
+  return async (gateway = address): Promise<void> => {
+    const { Body } = await connect(gateway).send(new GetObjectCommand(OBJECT));
+    expect(BODY.equals((await Body?.transformToByteArray()) ?? Buffer.of())).toBe(true);
+  };
+}
+
+/** Returns the path from the root to each OSD, without the OSD's ID, which depends on timing. */
+async function listOsdLocations(container: string): Promise<string[]> {
+  const { nodes }: OsdTree = JSON.parse(await kelp(container, "osd tree --json"));
+  const path: string[] = [];
+  const locations = nodes.flatMap(({ depth, type, name }) => {
+    path[depth] = `${type}=${name}`;
+    return type === "osd" ? [path.slice(0, depth).join(" ")] : [];
+  });
+  return locations.sort();
+}
+
+test("the chart has the version of the package", () => {
+  const { version } = JSON.parse(readFileSync("package.json", "utf8"));
+  expect(parse(readFileSync(`${CHART}/Chart.yaml`, "utf8")).appVersion).toBe(version);
+});
+
+describe.skipIf(skipReason !== undefined)(`containers (${skipReason ?? "as root"})`, () => {
+  withPodman("the image", () => {
+    const directory = useTemporaryDirectory((setUp) => beforeAll(setUp, TIMEOUT.timeout));
+    beforeAll(async () => {
+      containers = new Containers(directory);
+      await containers.buildImage();
+    }, TIMEOUT.timeout);
+    afterEach(() => containers.removeAll(), 120_000);
+    afterAll(() => containers.close(), 120_000);
+
+    withCompose("with the Compose file", () =>
+      test("serves S3 as non-root, also after down and up", TIMEOUT, testCompose),
+    );
+    withKubernetes("with the Helm chart", () => describeChart(directory));
+  });
+});
+
+async function testCompose(): Promise<void> {
+  const up = async () => {
+    const hosts = await composeUp(containers);
+    const gateway = `${hosts.get("gateway")?.address}:9000`;
+    await waitUntil(
+      "the gateway responds",
+      async () => (await fetchStatus(`http://${gateway}`)) !== undefined,
+    );
+    await waitUntilHealthy("mon1");
+    return { hosts, gateway };
+  };
+  const { hosts, gateway } = await up();
+  const checkObject = await storeObject("mon1", gateway);
+  expect(await containers.podman("exec", "gateway", "id", "-u")).toBe("1000\n");
+  expect(await containers.podman("exec", "gateway", "ls", "/etc/kelp/key")).toBe("");
+  const dashboard = `http://${hosts.get("mon1")?.address}:9080/`;
+  expect(
+    await run(["curl", "-fsS", "--noproxy", "*", "-H", "Host: localhost:9080", dashboard]),
+  ).toContain("<script");
+
+  // The new containers have new addresses.
+  await containers.remove(...[...hosts.keys()].filter((name) => !name.startsWith("mon")));
+  await containers.removeAll();
+  await checkObject((await up()).gateway);
+}
+
+function describeChart(directory: string): void {
+  let api: ControlPlane;
+  beforeAll(async () => {
+    api = new ControlPlane(directory, containers.network.addressFor(1));
+    await api.start();
+    const create = (kind: string, name: string, labels: object) =>
+      JSON.stringify({ apiVersion: "v1", kind, metadata: { name, labels } });
+    const restricted = {
+      "pod-security.kubernetes.io/enforce": "restricted",
+      "pod-security.kubernetes.io/warn": "restricted",
+    };
+    const objects = [
+      ...["dry-run", "full", "ensemble", "external"].map((name) =>
+        create("Namespace", name, restricted),
+      ),
+      ...["a", "b", "c"].map((zone, index) =>
+        create("Node", `node${index}`, { "topology.kubernetes.io/zone": zone }),
+      ),
+    ];
+    await api.apply(objects.join("\n"));
+  }, TIMEOUT.timeout);
+  afterAll(() => api.stop());
+
+  const helm = (action: string, namespace: string, values: string) =>
+    api.helm(
+      ...action.split(" "),
+      "kelp",
+      CHART,
+      "-n",
+      namespace,
+      "--set=image.repository=kelp,image.tag=latest",
+      ...values
+        .split(/\s+/)
+        .filter(Boolean)
+        .map((value) => `--set${value.includes('"') ? "-json" : ""}=${value}`),
+    );
+  const openPods = (namespace: string) => new Pods({ directory, containers, api }, namespace);
+  /** A pod of a StatefulSet runs on the Node with its ordinal. */
+  const nodeOf = (pod: string) => `node${/-(\d)$/.exec(pod)?.[1] ?? 0}`;
+
+  test.each([
+    "mode=full",
+    `dashboardUrl=https://kelp.example.com existingSecret=mine image.pullSecrets[0]=pull
+     osd.storage.className=local osd.extraArgs[0]=--memory=1GiB osd.nodeSelector.disks=ssd
+     osd.tolerations[0].operator=Exists gateway.antiAffinity=required gateway.extraSecret=tls`,
+    'mode=monitors monitor.replicas=5 monitor.extraSecret=jaas monitor.config={"maxCnxns":"9"}',
+    "mode=external zookeeper.connect=zk:2281/kelp zookeeper.caSecret=ca dashboardUrl=http://kelp",
+  ])("the API server accepts the values %#", async (values) => {
+    await api.apply(await helm("template", "dry-run", values), "--dry-run=server");
+  });
+
+  test.each([
+    ["monitor.replicas=2", "/monitor/replicas"],
+    ["osd.replica=4", "'replica' not allowed"],
+    ["mode=external zookeeper.connect=zk:2181", "exactly one of"],
+    ["zookeeper.connect=zk:2181", "needs mode: external"],
+    ["failureDomain=zone zoneLabel=", "needs zoneLabel"],
+  ])("the chart rejects %s", async (values, message) => {
+    await expect(helm("template", "dry-run", values)).rejects.toThrow(message);
+  });
+
+  test("its pods form a cluster across zones, and their probes track it", TIMEOUT, async () => {
+    const values = "failureDomain=zone gateway.replicas=1";
+    await helm("install", "full", values);
+    const pods = openPods("full");
+    const names = await pods.load(7);
+    await Promise.all(names.map((name) => pods.start(name, nodeOf(name))));
+    await pods.waitUntilReady(...names);
+    const [admin, mon1, mon2] = ["kelp-monitor-0", "kelp-monitor-1", "kelp-monitor-2"] as const;
+    const [osd0, osd1, osd2] = ["kelp-osd-0", "kelp-osd-1", "kelp-osd-2"] as const;
+    await waitUntilHealthy(admin);
+    const checkObject = await storeObject(admin, pods.endpointOf("kelp-s3"));
+    expect(await listOsdLocations(admin)).toEqual([
+      "root=default zone=a host=node0",
+      "root=default zone=b host=node1",
+      "root=default zone=c host=node2",
+    ]);
+    expect(await kelp(admin, "pool get gateway.data")).toContain("replicated_zone");
+    await expect(kelp(osd0, "user ls")).rejects.toThrow(/osd credential "osds"/);
+    expect(await containers.podman("exec", osd0, "ls", "/etc/kelp/key")).toBe("");
+
+    // An upgrade keeps the key.
+    const { data: key } = pods.find("Secret", "kelp-key");
+    await helm("upgrade", "full", values);
+    await pods.load(7);
+    expect(pods.find("Secret", "kelp-key").data).toEqual(key);
+
+    // Without a quorum, a monitor is not ready, but no pod would be restarted.
+    await pods.waitUntilReady(osd0, osd1, osd2);
+    await containers.remove(mon1, mon2);
+    await waitUntil(
+      "the quorum is lost",
+      async () => (await pods.probe(admin, "readiness")) === 503,
+    );
+    for (const name of names.filter((each) => each !== mon1 && each !== mon2)) {
+      expect([name, await pods.probe(name, "liveness")]).toEqual([name, 200]);
+    }
+    // Each of the two monitors gets the other's address.
+    const [host1, host2] = [pods.hostOf(mon1), pods.hostOf(mon2)];
+    await Promise.all([
+      pods.start(mon1, nodeOf(mon1), host2),
+      pods.start(mon2, nodeOf(mon2), host1),
+    ]);
+    await pods.waitUntilReady(admin, mon1, mon2);
+
+    // A restarted OSD is up, but not ready until its PGs have all their replicas again.
+    await containers.remove(osd1, osd2);
+    await pods.start(osd1, nodeOf(osd1));
+    const upUrl = `http://${pods.hostOf(osd1).address}:9100/readyz`;
+    await waitUntil("the OSD is up", async () => (await fetchStatus(upUrl)) === 200);
+    await checkObject();
+    expect(await pods.probe(osd1, "readiness")).toBe(503);
+    await pods.start(osd2, nodeOf(osd2));
+    await pods.waitUntilReady(osd0, osd1, osd2);
+    await checkObject();
+  });
+
+  test("monitors alone serve ZooKeeper clients and another release", TIMEOUT, async () => {
+    await helm("install", "ensemble", "mode=monitors monitor.replicas=1");
+    const ensemble = openPods("ensemble");
+    const [first = ""] = await ensemble.load(1);
+    await ensemble.start(first, nodeOf(first));
+    await ensemble.waitUntilReady(first);
+    const createZnode = (address: string) => run(["/usr/bin/python3", "-c", KAZOO_SCRIPT, address]);
+    expect(await createZnode(ensemble.endpointOf("kelp-zookeeper"))).toBe("/app/node-0000000000\n");
+
+    // The steps of "Change the number of monitors" in docs/how-to/kubernetes.md.
+    await expect(helm("upgrade", "ensemble", "mode=monitors")).rejects.toThrow("monitor.resize");
+    await expect(helm("upgrade", "ensemble", "monitor.replicas=1")).rejects.toThrow(
+      "cannot change mode",
+    );
+    const template = async () =>
+      (await api.list<{ spec: { template: object } }>("ensemble", "statefulsets"))[0]?.spec
+        .template;
+    const before = await template();
+    await helm("upgrade", "ensemble", "mode=monitors monitor.resize=true");
+    expect(await template()).toEqual(before);
+    const added = (await ensemble.load(3)).slice(1);
+    await Promise.all(added.map((name) => ensemble.start(name, nodeOf(name))));
+    const { "zoo.cfg": zooCfg, coordinator } = ensemble.find("ConfigMap", "kelp-config").data;
+    await kelp(first, `monitor add --wait=3m ${zooCfg.match(/^server\.[12]=.*/gm).join(" ")}`);
+    await ensemble.waitUntilReady(...added);
+    await containers.remove(first);
+    await ensemble.waitUntilReady(...added);
+    const address = `${ensemble.hostOf(added[0] ?? "").address}:2181`;
+    expect(await createZnode(address)).toBe("/app/node-0000000001\n");
+    await ensemble.start(first, nodeOf(first));
+    await ensemble.waitUntilReady(first);
+
+    await helm(
+      "install",
+      "external",
+      `mode=external zookeeper.plaintext=true zoneLabel=
+      zookeeper.connect="${coordinator}" failureDomain=osd osd.replicas=2 osd.antiAffinity=preferred
+      initialSettings={"controller/pool-default-size":"2"} gateway.replicas=1 controller.replicas=1`,
+    );
+    const pods = openPods("external");
+    const names = await pods.load(4);
+    await Promise.all(names.map((name) => pods.start(name, "node0")));
+    await pods.waitUntilReady(...names.filter((name) => name !== "kelp-controller-0"));
+    await waitUntilHealthy("kelp-controller-0");
+    await (await storeObject("kelp-controller-0", pods.endpointOf("kelp-s3")))();
+    expect(await listOsdLocations("kelp-controller-0")).toEqual(
+      Array(2).fill("root=default host=node0"),
+    );
+  });
+}
