@@ -295,7 +295,7 @@ function describeChart(directory: string): void {
     const pods = openPods("external");
     const names = await pods.load(4);
     await Promise.all(names.map((name) => pods.start(name, "node0")));
-    await pods.waitUntilReady(...names.filter((name) => name !== "kelp-controller-0"));
+    await pods.waitUntilReady(...names);
     await waitUntilHealthy("kelp-controller-0");
     await (await storeObject("kelp-controller-0", pods.endpointOf("kelp-s3")))();
     expect(await listOsdLocations("kelp-controller-0")).toEqual(

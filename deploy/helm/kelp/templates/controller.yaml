@@ -16,6 +16,8 @@ spec:
     metadata:
       labels:
         {{- include "kelp.selector" $self | nindent 8 }}
+      annotations:
+        {{- include "kelp.scrapeAnnotations" . | nindent 8 }}
     spec:
       {{- include "kelp.pod" $self | nindent 6 }}
       containers:
@@ -24,18 +26,15 @@ spec:
             - controller
             - --name=$(POD_INDEX)
             - --listen=$(POD_IP):6789
+            - --http=0.0.0.0:9100
             {{- with .Values.dashboardUrl }}
             - --dashboard=0.0.0.0:9080
             - {{ print "--dashboard-url=" . | quote }}
             {{- end }}
           ports:
             - { name: controller, containerPort: 6789 }
-          # The port opens once ZooKeeper is reachable and the cluster exists. There is no liveness
-          # probe: a controller that hangs loses its session, and a standby takes over.
-          startupProbe:
-            tcpSocket: { port: controller }
-            periodSeconds: 2
-            failureThreshold: 2147483647
+            - { name: metrics, containerPort: 9100 }
+          {{- include "kelp.probes" "/readyz" | nindent 10 }}
           {{- include "kelp.container" (append $self "key") | nindent 10 }}
 ---
 {{ include "kelp.disruptionBudget" $self }}
