@@ -14,6 +14,13 @@ const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandLoader>>>
     down: async () => (await import("./commands/cluster/down.ts")).registerDown,
     env: async () => (await import("./commands/s3/env.ts")).registerEnv,
   },
+  "Several hosts:": {
+    bootstrap: async () => (await import("./commands/host/bootstrap.ts")).registerBootstrap,
+    join: async () => (await import("./commands/host/join.ts")).registerJoin,
+    token: async () => (await import("./commands/host/token.ts")).registerToken,
+    agent: async () => (await import("./commands/host/agent.ts")).registerAgent,
+    restart: async () => (await import("./commands/host/restart.ts")).registerRestart,
+  },
   "Monitoring:": {
     dashboard: async () => (await import("./commands/status/dashboard.ts")).registerDashboardLink,
     status: loadStatus,

@@ -6,9 +6,13 @@ import { AssertionError } from "../../cluster/base/assert.ts";
 import type { Epoch } from "../../cluster/base/ids.ts";
 import {
   AGENT_TIMEOUT_MS,
+  type AgentEndpoint,
+  readAgents,
   requestAgent,
   selectAgent,
 } from "../../cluster/coordination/agent-requests.ts";
+import { addDisk } from "../../cluster/coordination/host-osds.ts";
+import { readJoinedHosts } from "../../cluster/coordination/host-store.ts";
 import { readHistory, readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import type { AgentMessage } from "../../cluster/message/agent.ts";
@@ -49,6 +53,12 @@ const osdParameter = decimal("OSD ID.");
 const newOsd = Type.Object(
   {
     host: Type.Optional(Type.String({ description: "By default, the one with the fewest OSDs." })),
+    disk: Type.Optional(
+      Type.String({
+        maxLength: 1024,
+        description: "An empty directory on the host. Not for kelp up.",
+      }),
+    ),
   },
   { additionalProperties: false },
 );
@@ -211,21 +221,28 @@ function addOsdRoutes(routes: RouteContext): void {
   const response = { 200: osdResultView };
   app.post(
     "/v1/osds",
-    { ...AGENT_ROUTE, schema: { summary: "Add an OSD (kelp up only)", body: newOsd, response } },
-    (request) => {
-      const { host } = request.body;
-      return runOnAgent(routes, request, host, { type: "addOsd", host });
+    { ...AGENT_ROUTE, schema: { summary: "Add an OSD through an agent", body: newOsd, response } },
+    async (request) => {
+      const { host, disk } = request.body;
+      if (disk === undefined)
+        return runOnAgent(routes, request, host, send({ type: "addOsd", host }));
+      if (host === undefined) throw invalidRequest("disk needs host");
+      if (!(await readJoinedHosts(context.zookeeper)).has(host)) {
+        throw new ApiError(404, "NOT_FOUND", `host ${host} has not joined the cluster`);
+      }
+      const access = { client: context.zookeeper, keyring: context.options.keyring };
+      return runOnAgent(routes, request, host, (agent) => addDisk(access, agent, { host, disk }));
     },
   );
   const params = Type.Object({ osd: osdParameter, action: Type.Enum([...OSD_ACTIONS]) });
-  const summary = "Start, stop or kill an OSD, or corrupt one of its replicas (kelp up only)";
+  const summary = "Start, stop or kill an OSD, or under kelp up corrupt one of its replicas";
   app.post(
     "/v1/osds/:osd/:action",
     { ...AGENT_ROUTE, schema: { summary, params, response } },
     async (request) => {
       const { osd, host } = await findOsd(context, request.params.osd);
       const type = AGENT_MESSAGES[request.params.action];
-      return await runOnAgent(routes, request, host, { type, osd });
+      return await runOnAgent(routes, request, host, send({ type, osd }));
     },
   );
 }
@@ -247,19 +264,25 @@ async function findOsd(context: AdminContext, id: string) {
   return { osd: found[0], host: found[1].host };
 }
 
+type AgentCall = (agent: AgentEndpoint) => Promise<AgentMessage | undefined>;
+
+function send(message: AgentMessage): AgentCall {
+  return (agent) => requestAgent(agent, message, AGENT_TIMEOUT_MS);
+}
+
 async function runOnAgent(
   { context, audit }: RouteContext,
   request: FastifyRequest,
   host: string | undefined,
-  message: AgentMessage,
+  call: AgentCall,
 ) {
-  const agent = selectAgent(host, context.agents.daemons);
+  const agent = selectAgent(host, await readAgents(context.zookeeper));
   if (agent === undefined) {
-    const advice = "This needs kelp up. In other clusters, start and stop kelp osd run yourself.";
+    const advice =
+      "This needs kelp up or kelp join. Otherwise, start and stop kelp osd run yourself.";
     throw new ApiError(409, "NoAgent", advice);
   }
-  const endpoint = { ...agent, keyring: context.options.keyring };
-  const response = await requestAgent(endpoint, message, AGENT_TIMEOUT_MS);
+  const response = await call({ ...agent, keyring: context.options.keyring });
   if (response?.type === "agentError") throw new ApiError(409, "Rejected", response.message);
   if (response?.type !== "agentDone") {
     throw new ApiError(503, "TIMEOUT", `The agent at ${agent.address} did not respond.`);

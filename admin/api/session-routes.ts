@@ -106,5 +106,9 @@ function describeSession(
     s3Url: listUrls(context.gateways, host)[0]?.url,
     dashboards: listUrls(context.dashboards, host),
     canManageOsds: context.agents.daemons.size > 0,
+    // The agent of a joined host has the host's name as its UUID.
+    ...([...context.agents.daemons].some(([name, { uuid }]) => name === uuid) && {
+      needsDisk: true,
+    }),
   };
 }

@@ -211,6 +211,11 @@ export const sessionView = share(
     s3Url: Type.Optional(Type.String({ description: "Omitted if no gateway is running." })),
     dashboards: Type.Array(Type.Object({ name: text, url: text })),
     canManageOsds: Type.Boolean({ description: "Whether an agent can start and stop OSDs." }),
+    needsDisk: Type.Optional(
+      Type.Boolean({
+        description: "Whether a new OSD needs a host and a disk, as it does outside kelp up.",
+      }),
+    ),
   }),
 );
 export type SessionView = View<typeof sessionView>;

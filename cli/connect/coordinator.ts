@@ -1,6 +1,6 @@
 /**
  * Finds the cluster's coordinator (its monitors or an external ZooKeeper) and key, from options,
- * the environment or a `kelp up` data directory, and opens an authenticated session.
+ * the environment, a `kelp up` data directory or this host's directory, and opens an authenticated session.
  */
 import type { Command } from "commander";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
@@ -15,8 +15,9 @@ import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import type { StatusListener } from "../../cluster/zookeeper/client/status-feed.ts";
 import { ignoreError, withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
-import { CommandError, EXIT_CODE } from "../args/errors.ts";
+import { CommandError, EXIT_CODE, errorWithHint } from "../args/errors.ts";
 import { DIRECTORY_HELP, findLocalCluster } from "../data-directory/data-directory.ts";
+import type { HostLayout } from "../data-directory/host-layout.ts";
 import { openKeyring } from "./keyring.ts";
 import { waitForSession } from "./zookeeper.ts";
 
@@ -36,6 +37,8 @@ export interface ClusterLocation {
   readonly keyFile: string;
   /** Advice to print if the coordinator is unreachable. */
   readonly remedy?: string;
+  /** Set if the location comes from this host's directory. */
+  readonly host?: HostLayout;
 }
 
 export function addClusterOptions(command: Command): Command {
@@ -62,6 +65,13 @@ export function resolveCluster(flags: CoordinatorFlags): ClusterLocation {
   const coordinator = flags.coordinator ?? (dir === undefined ? env[COORDINATOR_VARIABLE] : "");
   if (!coordinator) {
     const local = findLocalCluster(dir);
+    if (local?.host?.roles.includes("monitor") === false) {
+      const keyFile = flags.keyFile || env[KEY_FILE_VARIABLE];
+      if (keyFile) return { ...local, keyFile };
+      const problem = `${local.host.name} joined without the monitor role, so it has no cluster key`;
+      const hint = "Run this on a monitor's host, or pass an admin credential with --key-file.";
+      throw errorWithHint(EXIT_CODE.usage, problem, hint);
+    }
     if (local !== undefined) return { ...local, ...(flags.keyFile && { keyFile: flags.keyFile }) };
   }
   const keyFile = flags.keyFile ?? env[KEY_FILE_VARIABLE];

@@ -1,23 +1,31 @@
-/** Opens a key file with the TLS settings from the environment or from `kelp up --tls`. */
+/** Opens a key file with the TLS settings of its directory, or else those of the environment. */
 
 import { X509Certificate } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import { Keyring, TLS_MODES, type TlsSettings } from "../../cluster/auth/keyring.ts";
 import { usageError } from "../args/errors.ts";
 import { isKeyOfTlsCluster } from "../data-directory/data-directory.ts";
+import { findHostOfKey } from "../data-directory/host-layout.ts";
 
 export const TLS_VARIABLE = "KELP_TLS";
 export const COORDINATOR_TLS_VARIABLE = "KELP_COORDINATOR_TLS";
 
 /** `hosts` are extra names for a self-issued certificate. */
 export async function openKeyring(keyFile: string, hosts?: readonly string[]): Promise<Keyring> {
-  if (!isKeyOfTlsCluster(keyFile)) {
+  const host = findHostOfKey(keyFile);
+  if (host === undefined && !isKeyOfTlsCluster(keyFile)) {
     return await Keyring.open(keyFile, { ...(await readTlsSettings()), hosts });
   }
-  const keyring = await Keyring.open(keyFile, { mode: "always", hosts });
+  const keyring = await Keyring.open(keyFile, { ...hostTlsSettings(host?.externalTls), hosts });
   // Load the X.509 library now, so that this does not count against a connection timeout.
   await keyring.certificate();
   return keyring;
+}
+
+/** `externalTls` is the field of a host's layout. */
+export function hostTlsSettings(externalTls: string | undefined): TlsSettings {
+  if (externalTls === undefined) return { mode: "always" };
+  return { mode: "always", coordinator: externalTls === "off" ? "off" : { ca: externalTls } };
 }
 
 export async function readTlsSettings(): Promise<TlsSettings> {

@@ -49,7 +49,7 @@ export const SESSION_MS = 4_000;
 const SESSION_TIMEOUT = `${SESSION_MS}ms`;
 
 /** Each layer depends on the lower ones, so the highest layer is stopped first. */
-export const LAYER = { monitor: 0, osd: 1, gateway: 2 } as const;
+export const LAYER = { monitor: 0, osd: 1, gateway: 2, agent: 3 } as const;
 
 export interface Daemon {
   readonly name: string;

@@ -6,6 +6,7 @@ import { basename, dirname, join, resolve } from "node:path";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { CommandError, EXIT_CODE, isSystemError } from "../args/errors.ts";
 import { formatZooCfg } from "./daemons.ts";
+import { type HostLayout, readHostLayout, resolveHostDirectory } from "./host-layout.ts";
 import {
   connectStringOf,
   formatLayout,
@@ -113,6 +114,16 @@ export interface LocalLocation {
   readonly coordinator: string;
   readonly keyFile: string;
   readonly remedy: string;
+  /** Set if the directory belongs to a host, rather than to `kelp up`. */
+  readonly host?: HostLayout;
+}
+
+/** Returns this host's directory, unless `dir` or the default selects a cluster of `kelp up`. */
+export function findHost(dir?: string): { directory: string; layout: HostLayout } | undefined {
+  if (existsSync(layoutPath(resolveDirectory(dir)))) return undefined;
+  const directory = resolveHostDirectory(dir);
+  const layout = readHostLayout(directory);
+  return layout && { directory, layout };
 }
 
 /**
@@ -120,6 +131,12 @@ export interface LocalLocation {
  * is no cluster, throws for an explicit `dir` and returns undefined for the default.
  */
 export function findLocalCluster(dir?: string): LocalLocation | undefined {
+  const host = findHost(dir);
+  if (host !== undefined) {
+    const remedy = "Start the daemons of the monitors' hosts with kelp agent.";
+    const { coordinator } = host.layout;
+    return { coordinator, keyFile: keyPath(host.directory), remedy, host: host.layout };
+  }
   const directory = resolveDirectory(dir);
   const layout = readLayout(directory);
   if (layout === undefined) {

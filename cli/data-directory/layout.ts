@@ -124,11 +124,15 @@ export function withOsd(layout: Layout, host: string): Layout {
   return { ...layout, osds: [...layout.osds, { id, host, isKilled: false }] };
 }
 
-export function withoutOsd(layout: Layout, id: number): Layout {
+export function withoutOsd<L extends Pick<Layout, "osds">>(layout: L, id: number): L {
   return { ...layout, osds: layout.osds.filter((osd) => osd.id !== id) };
 }
 
-export function withStopped(layout: Layout, id: number, isStopped: boolean): Layout {
+export function withStopped<L extends Pick<Layout, "osds">>(
+  layout: L,
+  id: number,
+  isStopped: boolean,
+): L {
   const osds = layout.osds.map((osd) => (osd.id === id ? { ...osd, isKilled: isStopped } : osd));
   return { ...layout, osds };
 }

@@ -1,6 +1,10 @@
-/** Client for the agent, the process supervisor inside `kelp up` (see cluster/message/agent.ts). */
+/** Client for the agents of hosts and of `kelp up` (see cluster/message/agent.ts). */
 
-import { type AgentEndpoint, requestAgent } from "../../cluster/coordination/agent-requests.ts";
+import {
+  type AgentEndpoint,
+  type AgentLocation,
+  requestAgent,
+} from "../../cluster/coordination/agent-requests.ts";
 import type { AgentDone, AgentMessage } from "../../cluster/message/agent.ts";
 import { CommandError, EXIT_CODE, errorWithHint } from "../args/errors.ts";
 import { openKeyring } from "../connect/keyring.ts";
@@ -18,12 +22,18 @@ export async function runAgentCommand(
   message: AgentMessage,
   timeoutMs: number,
 ): Promise<AgentDone> {
-  const response = await requestAgent(endpoint, message, timeoutMs);
+  return requireDone(await requestAgent(endpoint, message, timeoutMs), endpoint);
+}
+
+export function requireDone(
+  response: AgentMessage | undefined,
+  endpoint: AgentLocation,
+): AgentDone {
   if (response?.type === "agentDone") return response;
   if (response?.type === "agentError") throw new CommandError(EXIT_CODE.rejected, response.message);
   throw new CommandError(
     EXIT_CODE.noResponse,
-    `no response from the agent at ${endpoint.address}; check that kelp up is still running`,
+    `no response from the agent at ${endpoint.address}; check that kelp up or kelp agent is running`,
   );
 }
 

@@ -1,4 +1,4 @@
-/** Initializes a local cluster in ZooKeeper: its identity, its settings and a default S3 user. */
+/** Initializes a cluster in ZooKeeper: its identity, its settings and a default S3 user. */
 import { randomBytes } from "node:crypto";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { listCentralConfig, setCentralConfig } from "../../cluster/coordination/central-config.ts";
@@ -45,7 +45,8 @@ export interface BootstrapOptions {
   /** Cluster ID, used only if the cluster is new. */
   readonly id: string;
   readonly keyring: Keyring;
-  readonly hostCount: number;
+  /** The number of simulated hosts. If undefined, the local defaults are not applied. */
+  readonly hostCount?: number;
   /** Applied in addition to the local defaults. */
   readonly settings?: readonly InitialSetting[];
 }
@@ -56,7 +57,8 @@ export async function bootstrapCluster(
   { id, keyring, hostCount, settings = [] }: BootstrapOptions,
 ): Promise<UserKey> {
   // Store the settings first, or a waiting gateway could create its pools with the wrong size.
-  const prepare = () => applySettings(client, [...localSettings(hostCount), ...settings]);
+  const defaults = hostCount === undefined ? [] : localSettings(hostCount);
+  const prepare = () => applySettings(client, [...defaults, ...settings]);
   const { type } = await initCluster(client, { id, wallMs: Date.now(), prepare });
   const users = new UserStore({ client, seal: new UserSeal(keyring), randomBytes });
   const user = await findDefaultUser(users);

@@ -1,4 +1,4 @@
-/** `kelp up --detach`: reruns the command in a new session and waits until the cluster is ready. */
+/** `--detach`: runs a command in a new session and waits until it reports that it is ready. */
 import { spawn } from "node:child_process";
 import { closeSync, fstatSync, mkdirSync, readFileSync } from "node:fs";
 import { dirname } from "node:path";
@@ -8,9 +8,9 @@ import type { ConnectionInfo } from "./banner.ts";
 import { openLog } from "./supervisor.ts";
 
 /** IPC messages from the detached process to its parent. */
-export type ChildMessage =
+export type ChildMessage<Ready extends object = object> =
   | { readonly type: "notice"; readonly text: string }
-  | { readonly type: "ready"; readonly ready: ConnectionInfo };
+  | { readonly type: "ready"; readonly ready: Ready };
 
 export interface DetachedOptions {
   /** The executable and its arguments, without --detach. */
@@ -21,11 +21,11 @@ export interface DetachedOptions {
 }
 
 /** Resolves when the cluster is ready. Rejects with the child's error output if it exits first. */
-export async function startDetached({
+export async function startDetached<Ready extends object = ConnectionInfo>({
   command,
   log: path,
   notify,
-}: DetachedOptions): Promise<ConnectionInfo> {
+}: DetachedOptions): Promise<Ready> {
   const directory = dirname(path);
   const log = await withDirectoryErrors(directory, () => {
     mkdirSync(directory, { recursive: true, mode: 0o700 });
@@ -37,8 +37,8 @@ export async function startDetached({
   const child = spawn(program, args, { detached: true, stdio: ["ignore", "ignore", log, "ipc"] });
   closeSync(log);
   const relayed = new Set<string>();
-  const outcome = await new Promise<ConnectionInfo | number | null>((resolve, reject) => {
-    child.on("message", (message: ChildMessage) => {
+  const outcome = await new Promise<Ready | number | null>((resolve, reject) => {
+    child.on("message", (message: ChildMessage<Ready>) => {
       if (message.type === "ready") resolve(message.ready);
       else {
         relayed.add(message.text);

@@ -51,7 +51,7 @@ const POLL_INTERVAL_MS = 100;
 const CLEAN_TIMEOUT_MS = 30_000;
 
 /** Snapshots share the gateway's index pool, so they add no PGs and no time to the first start. */
-const SNAPSHOTS = [
+export const SNAPSHOTS = [
   { who: "controller", name: "snapshot-pool", text: GATEWAY_POOL_NAMES.index },
 ] as const;
 

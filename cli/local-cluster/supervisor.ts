@@ -1,4 +1,4 @@
-/** Spawns and signals the daemon processes of `kelp up`, following the policy in supervision.ts. */
+/** Spawns and signals the daemon processes of an agent, following the policy in supervision.ts. */
 import { type ChildProcess, spawn } from "node:child_process";
 import {
   appendFileSync,
@@ -34,6 +34,8 @@ export interface SupervisorOptions {
   readonly logDirectory: string;
   readonly clock: Clock;
   readonly notify: (text: string) => void;
+  /** Called for each process that is started. */
+  readonly onSpawn?: (name: string, child: ChildProcess) => void;
 }
 
 export class Supervisor {
@@ -141,6 +143,7 @@ export class Supervisor {
     });
     if (log !== "ignore") closeSync(log);
     this.#children.set(name, child);
+    this.#options.onSpawn?.(name, child);
     const onReady = (line: string): void => {
       if (this.#children.get(name) !== child) return;
       this.#readyLines.set(name, line);

@@ -7,7 +7,13 @@ import { UserStore } from "../../gateway/users/user-store.ts";
 import { CommandError, EXIT_CODE, errorWithHint } from "../args/errors.ts";
 import { withCluster } from "../connect/coordinator.ts";
 import { readAuthorities } from "../connect/keyring.ts";
-import { DIRECTORY_HELP, readLayout, resolveDirectory } from "../data-directory/data-directory.ts";
+import {
+  DIRECTORY_HELP,
+  findHost,
+  readLayout,
+  resolveDirectory,
+} from "../data-directory/data-directory.ts";
+import { s3UrlOf } from "../data-directory/host-layout.ts";
 import { caPath, urlOf } from "../data-directory/layout.ts";
 import { findDefaultUser } from "../local-cluster/bootstrap.ts";
 import type { S3Endpoint } from "../s3-bench/connection.ts";
@@ -68,7 +74,7 @@ export async function resolveEndpoint(flags: EndpointFlags): Promise<[URL, Requi
   const isTls = url.protocol === "https:";
   const host = url.hostname.replace(/^\[|\]$/g, "");
   const port = Number(url.port || (isTls ? 443 : 80));
-  const defaultCa = flags.endpoint ? AWS_CA_BUNDLE : caPath(resolveDirectory(flags.dir));
+  const defaultCa = flags.endpoint ? AWS_CA_BUNDLE : caPath(findDirectory(flags.dir));
   const caFile = flags.caBundle ?? defaultCa;
   const ca = isTls && caFile ? await readCaBundle(caFile) : undefined;
   return [url, { host, port, isTls, ca, region, ...credentials }];
@@ -92,7 +98,13 @@ function readCredentials(flags: EndpointFlags, env: NodeJS.ProcessEnv): Credenti
   );
 }
 
+function findDirectory(dir: string | undefined): string {
+  return findHost(dir)?.directory ?? resolveDirectory(dir);
+}
+
 function findLocalGateway(dir: string | undefined): URL {
+  const host = findHost(dir)?.layout;
+  if (host?.roles.includes("gateway")) return new URL(s3UrlOf(host));
   const directory = resolveDirectory(dir);
   const layout = readLayout(directory);
   if (layout?.gateways) return new URL(urlOf(layout, "gateway.1"));
@@ -105,7 +117,7 @@ function findLocalGateway(dir: string | undefined): URL {
 }
 
 function readDefaultKey(dir: string | undefined): Promise<Credentials> {
-  return withCluster({ dir: resolveDirectory(dir) }, async ({ client, keyring }) => {
+  return withCluster({ dir: findDirectory(dir) }, async ({ client, keyring }) => {
     const users = new UserStore({ client, seal: new UserSeal(keyring), randomBytes });
     const [found] = (await findDefaultUser(users))?.keys ?? [];
     if (found) {

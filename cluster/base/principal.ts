@@ -30,6 +30,10 @@ const NAME_PREFIXES = {
 
 export function mayUseName(principal: Principal, name: PeerName): boolean {
   if (principal.role === "monitor") return true;
+  // An agent without the cluster key has a client credential with no pools, named after the agent.
+  if (principal.role === "client" && name.startsWith("agent.")) {
+    return principal.pools.length === 0 && name === principal.name;
+  }
   const pinned = pinnedOsd(principal);
   if (pinned !== undefined && name.startsWith("osd.")) return name === `osd.${pinned}`;
   return NAME_PREFIXES[principal.role].some((prefix) => name.startsWith(prefix));

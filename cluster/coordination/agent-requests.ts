@@ -3,17 +3,23 @@ import type { Keyring } from "../auth/keyring.ts";
 import { isClusterError } from "../base/error.ts";
 import { peerName } from "../base/ids.ts";
 import { type AgentMessage, agentRegistry } from "../message/agent.ts";
+import { formatAddress } from "../net/tcp.ts";
+import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { createClientMessenger } from "./client-messenger.ts";
-import type { RegisteredDaemon } from "./registration.ts";
+import { AGENT_PORT, readJoinedHosts } from "./host-store.ts";
+import { readRegistrations } from "./registration.ts";
 
 /** A starting OSD needs time to load its store and catch up on maps. */
 export const AGENT_TIMEOUT_MS = 60_000;
 
-export interface AgentEndpoint {
-  readonly keyring: Keyring;
+export interface AgentLocation {
   /** The UUID in the agent's registration. */
   readonly uuid: string;
   readonly address: string;
+}
+
+export interface AgentEndpoint extends AgentLocation {
+  readonly keyring: Keyring;
 }
 
 export const agentName = (uuid: string) => peerName(`agent.${uuid}`);
@@ -43,11 +49,23 @@ export async function requestAgent(
   }
 }
 
+/**
+ * Returns the agents by host name. A joined host is included even while its agent is down, because
+ * an agent without the cluster key cannot register.
+ */
+export async function readAgents(client: ZooKeeperClient): Promise<Map<string, AgentLocation>> {
+  const agents = new Map<string, AgentLocation>(await readRegistrations(client, "agent"));
+  for (const [name, { address }] of await readJoinedHosts(client)) {
+    agents.set(name, { uuid: name, address: formatAddress(address, AGENT_PORT) });
+  }
+  return agents;
+}
+
 /** Finds the agent for a host. A sole agent also handles hosts that it has not registered. */
 export function selectAgent(
   host: string | undefined,
-  agents: ReadonlyMap<string, RegisteredDaemon>,
-): RegisteredDaemon | undefined {
+  agents: ReadonlyMap<string, AgentLocation>,
+): AgentLocation | undefined {
   const all = [...agents.values()];
   const isSoleAgent = new Set(all.map(({ uuid }) => uuid)).size === 1;
   return agents.get(host ?? "") ?? (isSoleAgent ? all[0] : undefined);

@@ -42,7 +42,7 @@ import { ensurePath } from "../zookeeper/recipe/ensure-path.ts";
 import { ignoreError, withRetries } from "../zookeeper/recipe/retry.ts";
 import { digestOf } from "./identity.ts";
 import { CREDENTIALS_PATH, PATHS, ROLE_DIRECTORIES } from "./paths.ts";
-import { readExistingNodes } from "./read-many.ts";
+import { readChildNodes } from "./read-many.ts";
 
 const DAY_MS = 86_400_000;
 export const DEFAULT_LIFETIME_MS = 365 * DAY_MS;
@@ -126,20 +126,16 @@ export class CredentialStore {
   }
 
   async list(): Promise<Map<string, CredentialRecord>> {
-    const client = this.#client;
-    return await withRetries(client, async () => {
-      await client.sync(PATHS.root);
-      const listing = await ignoreError("NONODE", client.getChildren(CREDENTIALS_PATH));
-      const names = listing?.children.toSorted() ?? [];
-      const paths = names.map((name) => childPath(CREDENTIALS_PATH, name));
-      const nodes = await readExistingNodes(client, paths);
-      return new Map(
-        names.flatMap((name, index) => {
-          const data = nodes[index];
-          return data === undefined ? [] : [[name, decode(credentialRecord, data)] as const];
-        }),
-      );
-    });
+    const nodes = await readChildNodes(this.#client, CREDENTIALS_PATH);
+    return new Map([...nodes].map(([name, data]) => [name, decode(credentialRecord, data)]));
+  }
+
+  /** Creates or replaces a daemon's credential, and returns the contents of its file. */
+  async issue(name: string, role: Role, hosts: readonly string[] = []): Promise<string> {
+    const spec = { role, pools: [], hosts, lifetimeMs: DEFAULT_LIFETIME_MS };
+    const prepared = await this.prepare(name, spec, await readCredential(this.#client, name));
+    if (await this.commit(prepared)) return prepared.text;
+    throw new ClusterError("REMOTE_FAILED", `credential "${name}" was changed concurrently`);
   }
 
   /** Generates a key and signs it. The caller saves the file and then calls `commit`. */

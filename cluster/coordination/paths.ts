@@ -21,6 +21,8 @@
  *   /kelp/user/<name>         gateway users
  *   /kelp/event/<first>.<n>   cluster log
  *   /kelp/auth/<name>         issued credentials; /kelp/auth holds the revocation list
+ *   /kelp/host/<name>         hosts added by `kelp bootstrap` and `kelp join`
+ *   /kelp/token/<id>          hashes of join tokens
  *   /kelp/mutes               muted health checks
  *   /kelp/recoveries          the runs of `kelp cluster recover`, if there were any
  */
@@ -62,6 +64,8 @@ export const BUILDS_PATH = `${KELP}/build`;
 export const SIGN_INS_PATH = `${KELP}/sign-in`;
 export const RECOVERIES_PATH = `${KELP}/recoveries`;
 export const CREDENTIALS_PATH = `${KELP}/auth`;
+export const HOSTS_PATH = `${KELP}/host`;
+export const TOKENS_PATH = `${KELP}/token`;
 export const GC_PATH = `${KELP}/gc`;
 export const GC_REQUESTS_PATH = `${GC_PATH}/request`;
 export const GC_ROSTER_PATH = `${GC_PATH}/gateway`;

@@ -1,6 +1,7 @@
 /** Reads many znodes with bounded concurrency. */
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
-import { ignoreError } from "../zookeeper/recipe/retry.ts";
+import { childPath, parentOf } from "../zookeeper/protocol/path.ts";
+import { ignoreError, withRetries } from "../zookeeper/recipe/retry.ts";
 
 /** Maximum reads in flight. Map znodes are at most 256 KiB, so this is at most 8 MiB. */
 const MAX_CONCURRENT_READS = 32;
@@ -19,6 +20,21 @@ export async function readAllNodes(
     }
   }
   return all;
+}
+
+/** Returns the current data of a znode's children, sorted by name. A missing znode has none. */
+export function readChildNodes(
+  client: ZooKeeperClient,
+  path: string,
+): Promise<Map<string, Uint8Array>> {
+  return withRetries(client, async () => {
+    await client.sync(parentOf(path));
+    const listing = await ignoreError("NONODE", client.getChildren(path));
+    const names = listing?.children.toSorted() ?? [];
+    const paths = names.map((name) => childPath(path, name));
+    const nodes = await readExistingNodes(client, paths);
+    return new Map(names.flatMap((name, index) => (nodes[index] ? [[name, nodes[index]]] : [])));
+  });
 }
 
 /** Returns the data of all `paths` in order, with undefined for each missing znode. */

@@ -1,11 +1,13 @@
 /**
  * Messages to and from a host agent, the process that starts and stops a host's daemons. Each host
- * has one agent, which registers under `/kelp/agent` and has the peer name `agent.<uuid>`.
+ * has one agent, whose peer name is `agent.<uuid>`. A joined host uses its name as the UUID.
  */
 import { osdIdCodec } from "../map/osd-info.ts";
-import { optional, record, str, type TypeOf, u53 } from "../wire/codec.ts";
+import { bool, list, optional, record, str, type TypeOf, u53 } from "../wire/codec.ts";
 import { createRegistry, type MessageOf, messageBody } from "../wire/registry.ts";
 import { versioned } from "../wire/versioned.ts";
+
+const MAX_DAEMONS = 4_096;
 
 const done = record({ text: str, osd: optional(osdIdCodec) });
 
@@ -26,10 +28,29 @@ export const agentRegistry = createRegistry(
     stopOsd: { id: 0x0606, body: messageBody({ osd: osdIdCodec }) },
     /** Corrupts one replica on an OSD and starts a scrub that repairs it, as a demonstration. */
     corruptReplica: { id: 0x0607, body: messageBody({ osd: osdIdCodec }) },
+    queryDaemons: { id: 0x0608, body: messageBody({}) },
+    /** Stops a daemon gracefully and starts it again. The response waits until it is ready. */
+    restartDaemon: { id: 0x0609, body: messageBody({ name: str }) },
+    /** Checks that `addDisk` would accept the directory. */
+    checkDisk: { id: 0x060a, body: messageBody({ disk: str }) },
+    /** Runs an OSD whose ID and credential the sender has obtained. */
+    addDisk: {
+      id: 0x060b,
+      body: messageBody({ disk: str, osd: osdIdCodec, uuid: str, credential: str }),
+    },
+    /** Stops the daemons of a host that has no OSDs left, and deletes its keys. */
+    leaveCluster: { id: 0x060c, body: messageBody({}) },
 
     agentDone: { id: 0x0610, body: versioned(1, done) },
     agentError: { id: 0x0611, body: messageBody({ message: str }) },
     agent: { id: 0x0612, body: messageBody({ pid: u53 }) },
+    /** The daemons that should run. A host's agent lists itself last. */
+    daemons: {
+      id: 0x0613,
+      body: messageBody({
+        daemons: list(record({ name: str, isRunning: bool }), { max: MAX_DAEMONS }),
+      }),
+    },
   },
   ({ role }) => role === "admin",
 );

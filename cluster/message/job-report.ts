@@ -10,6 +10,7 @@ export const JOB_HEALTH_CODES = [
   "GATEWAY_CLOCK_SKEW",
   "SNAPSHOT_STALE",
   "CERTIFICATE_EXPIRING",
+  "TOO_FEW_HOSTS",
 ] as const;
 export type JobHealthCode = (typeof JOB_HEALTH_CODES)[number];
 

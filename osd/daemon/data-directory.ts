@@ -65,9 +65,10 @@ export async function claimDirectory(
   directory: string,
   cluster: string,
   blobStore?: BlobStoreKind,
+  uuid: string = randomUUID(),
 ): Promise<DataIdentity> {
   const found = await readIdentity(directory);
-  const identity = found ?? (await createIdentity(directory, cluster, blobStore));
+  const identity = found ?? (await createIdentity(directory, { cluster, uuid }, blobStore));
   if (identity.cluster === cluster) {
     if (blobStore === undefined || blobStore === identity.blobStore) return identity;
     throw new ClusterError(
@@ -107,10 +108,10 @@ export async function removeIdentity(directory: string): Promise<void> {
  */
 async function createIdentity(
   directory: string,
-  cluster: string,
+  { cluster, uuid }: Pick<DataIdentity, "cluster" | "uuid">,
   blobStore = DEFAULT_BLOB_STORE,
 ): Promise<DataIdentity> {
-  const identity = { cluster, uuid: randomUUID(), osd: undefined, blobStore };
+  const identity = { cluster, uuid, osd: undefined, blobStore };
   try {
     await createDirectory(directory);
     const tempFile = await writeTempFile(directory, identity);

@@ -95,7 +95,7 @@ describe("the command line", () => {
 describe("help", () => {
   test("groups commands by task, with up first", async () => {
     const { out } = await kelp("--help");
-    expect(out).toMatch(/\nLocal cluster:\n {2}up .*\n {2}down .*\n {2}env .*\n\nMonitoring:\n/);
+    expect(out).toMatch(/\nLocal cluster:\n {2}up .*\n {2}down .*\n {2}env .*\n\nSeveral hosts:\n/);
     expect(out).not.toMatch(/^Commands:/m);
   });
 

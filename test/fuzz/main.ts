@@ -6,6 +6,7 @@ import { Command, Option } from "commander";
 import { parseCount, parseMinutes, randomSeed } from "../support/run-options.ts";
 import { startFileTargets } from "./file-targets.ts";
 import { startGatewaySystem } from "./gateway-system.ts";
+import { startJoinTarget } from "./join-target.ts";
 import { startMonitorSystem } from "./monitor-system.ts";
 import { type Failure, FuzzRun, SESSION_REQUESTS, type System } from "./runner.ts";
 
@@ -19,7 +20,7 @@ const {
   session,
   out,
 } = new Command("npm run fuzz --")
-  .description("Fuzzes a gateway, a monitor and the readers of backup files.")
+  .description("Fuzzes a gateway, a monitor, the join port and the readers of backup files.")
   .option("--seed <n>", "random if not given", parseCount)
   .option("--requests <n>", "stop after this many requests", parseCount)
   .option(
@@ -62,7 +63,12 @@ async function startSystems(onFailure: (reason: string) => void): Promise<System
     for (const system of systems) await system.stop();
   };
   try {
-    for (const start of [startFileTargets, startMonitorSystem, startGatewaySystem]) {
+    for (const start of [
+      startFileTargets,
+      startJoinTarget,
+      startMonitorSystem,
+      startGatewaySystem,
+    ]) {
       systems.push(await start(onFailure));
     }
   } catch (error) {

@@ -7,6 +7,7 @@ import { COLLECTOR_MUTANTS } from "./catalog/collector.ts";
 import { CONTROLLER_MUTANTS } from "./catalog/controller.ts";
 import { FEATURE_MUTANTS } from "./catalog/features.ts";
 import { INPUT_MUTANTS } from "./catalog/input.ts";
+import { JOIN_MUTANTS } from "./catalog/join.ts";
 import { JOURNAL_MUTANTS } from "./catalog/journal.ts";
 import { MEMBERSHIP_MUTANTS } from "./catalog/membership.ts";
 import { OPERATOR_MUTANTS } from "./catalog/operator.ts";
@@ -25,6 +26,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...ACCESS_MUTANTS,
   ...ADMIN_MUTANTS,
   ...AUTH_MUTANTS,
+  ...JOIN_MUTANTS,
   ...BUCKET_INDEX_MUTANTS,
   ...COLLECTOR_MUTANTS,
   ...CONTROLLER_MUTANTS,

@@ -5,8 +5,10 @@ import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import {
   DEFAULT_DIRECTORY,
   DIRECTORY_VARIABLE,
+  findHost,
   resolveDirectory,
 } from "../../data-directory/data-directory.ts";
+import { findServicePid } from "../../host/service.ts";
 import { findRunningAgent, runAgentCommand } from "../../local-cluster/agent-client.ts";
 
 /** How long to wait for the cluster to stop. Longer than the shutdown deadline of `kelp up`. */
@@ -17,12 +19,16 @@ export function registerDown(program: Command): void {
   program
     .command("down")
     .summary("stop the local cluster, keeping its data")
-    .description("Stop the local cluster that kelp up started. Its data is kept.")
+    .description(
+      "Stop the local cluster that kelp up started, or the daemons of this host. Data is kept.",
+    )
     .option(
       "--dir <path>",
       `data directory (default: $${DIRECTORY_VARIABLE} or ./${DEFAULT_DIRECTORY})`,
     )
     .action(async ({ dir }: { readonly dir?: string }) => {
+      const host = findHost(dir);
+      if (host !== undefined) return await stopHost(host.directory, host.layout.name);
       const directory = resolveDirectory(dir);
       const agent = await findRunningAgent(directory);
       if (agent === undefined) {
@@ -33,6 +39,15 @@ export function registerDown(program: Command): void {
       await waitForExit(agent.pid);
       process.stdout.write(`stopped the cluster in ${directory}; run kelp up to start it again\n`);
     });
+}
+
+async function stopHost(directory: string, name: string): Promise<void> {
+  const pid = await findServicePid(directory);
+  if (pid !== undefined) {
+    process.kill(pid, "SIGTERM");
+    await waitForExit(pid);
+  }
+  process.stdout.write(`the daemons of ${name} are stopped; start them with kelp agent\n`);
 }
 
 async function waitForExit(pid: number): Promise<void> {

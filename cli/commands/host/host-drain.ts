@@ -11,7 +11,10 @@ import { waitUntilDrained } from "../osd/osd-remove.ts";
 import type { Host } from "./host-list.ts";
 
 /** Returns the effect of a drain. Throws if the other hosts cannot hold the replicas or the data. */
-export async function previewDrain(controller: ControllerSession, host: Host): Promise<Impact> {
+export async function previewDrain(
+  controller: ControllerSession,
+  host: Pick<Host, "name" | "osds">,
+): Promise<Impact> {
   const { name, osds } = host;
   const refuse = (problem: string, hint: string) =>
     errorWithHint(EXIT_CODE.rejected, `cannot drain host ${name}: ${problem}`, hint);

@@ -6,6 +6,12 @@ import { lookup } from "node:dns/promises";
 import { networkInterfaces } from "node:os";
 import { formatBytes, formatPercent, formatQuantity } from "../../../cluster/base/format.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
+import {
+  type AgentEndpoint,
+  readAgents,
+  requestAgent,
+} from "../../../cluster/coordination/agent-requests.ts";
+import { type HostRole, readJoinedHosts } from "../../../cluster/coordination/host-store.ts";
 import { type MonitorAddress, readMonitors } from "../../../cluster/coordination/monitor-list.ts";
 import { readRegistrations } from "../../../cluster/coordination/registration.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
@@ -18,6 +24,8 @@ import type { ControllerSession } from "../../connect/controller.ts";
 import type { ClusterSession } from "../../connect/coordinator.ts";
 import { type Cell, formatTable, RIGHT, sanitize, type TableOptions } from "../../output/table.ts";
 import { storeUsage } from "../osd/osd-df.ts";
+
+const AGENT_PROBE_TIMEOUT_MS = 3_000;
 
 export interface Host {
   readonly name: string;
@@ -34,7 +42,7 @@ export interface Host {
 /** Returns the hosts in the order of their names. */
 export async function readHosts(session: ClusterSession, map: OsdMap): Promise<Host[]> {
   const { client } = session;
-  const agents = await readRegistrations(client, "agent");
+  const agents = await readAgents(client);
   const gateways = await readRegistrations(client, "gateway");
   const { monitors } = await withRetries(client, () => readMonitors(session));
   const drafts = new Map<string, { addresses: Set<string>; osds: OsdId[] }>();
@@ -121,27 +129,49 @@ export interface HostReport extends Host {
   readonly dataBytes: number;
   /** The utilization of the host's fullest disk. Undefined if no OSD has reported one. */
   readonly utilization: number | undefined;
+  /** The roles that the host has joined with. Undefined if it was set up in another way. */
+  readonly roles: readonly HostRole[] | undefined;
+  /** The daemons that the agent of a joined host is failing to run, or "agent" itself. */
+  readonly failedDaemons: readonly string[];
+}
+
+async function listFailedDaemons(agent: AgentEndpoint): Promise<string[]> {
+  const response = await requestAgent(agent, { type: "queryDaemons" }, AGENT_PROBE_TIMEOUT_MS);
+  if (response?.type !== "daemons") return ["agent"];
+  return response.daemons.flatMap(({ name, isRunning }) => (isRunning ? [] : [sanitize(name)]));
 }
 
 export async function readHostReports(controller: ControllerSession): Promise<HostReport[]> {
   const map = await controller.map();
   const { df } = await controller.request({ type: "queryOsdDf" }, "osdDf");
   const rowsByOsd = new Map(df.rows.map((row) => [row.osd, row]));
-  return (await readHosts(controller.session, map)).map((host) => {
+  const { client, keyring } = controller.session;
+  const [joined, agents] = [await readJoinedHosts(client), await readAgents(client)];
+  const reports = (await readHosts(controller.session, map)).map(async (host) => {
+    const roles = joined.get(host.name)?.roles;
+    const agent = roles && agents.get(host.name);
+    const failedDaemons = agent ? await listFailedDaemons({ ...agent, keyring }) : [];
+    const isAgentDown = failedDaemons.includes("agent");
     const rows = host.osds.flatMap((osd) => rowsByOsd.get(osd) ?? []);
     const reported = rows.filter(({ isHeard }) => isHeard).map(({ utilization }) => utilization);
     return {
       ...host,
-      state: map.maintenance.has(host.name) ? "maintenance" : deriveState(rows),
+      roles,
+      failedDaemons,
+      hasAgent: host.hasAgent && !isAgentDown,
+      state: map.maintenance.has(host.name)
+        ? ("maintenance" as const)
+        : deriveState(rows, isAgentDown),
       upOsdCount: rows.filter(({ isUp }) => isUp).length,
       dataBytes: rows.reduce((bytes, row) => bytes + storeUsage(row), 0),
       utilization: reported.length === 0 ? undefined : Math.max(...reported),
     };
   });
+  return await Promise.all(reports);
 }
 
-function deriveState(osds: readonly OsdDfRow[]): HostReport["state"] {
-  if (osds.length === 0) return "up";
+function deriveState(osds: readonly OsdDfRow[], isAgentDown: boolean): HostReport["state"] {
+  if (osds.length === 0) return isAgentDown ? "down" : "up";
   if (osds.every(({ isUp }) => !isUp)) return "down";
   if (osds.some(({ isUp }) => !isUp)) return "degraded";
   if (osds.some(({ reweight }) => reweight > 0)) return "up";
@@ -163,6 +193,7 @@ export function formatHosts(hosts: readonly HostReport[], terminal: TableOptions
   const rows = hosts.map((host): Cell[] => {
     const { state, gateways, utilization } = host;
     const daemons = [
+      ...host.failedDaemons.map((name) => `${name} down`),
       ...host.monitors.map(({ name }) => name),
       ...(gateways.length > 0 ? [formatQuantity(gateways.length, "gateway")] : []),
       ...(host.hasAgent ? ["agent"] : []),

@@ -1,4 +1,4 @@
-/** `kelp host`: lists hosts, drains them and puts them into maintenance. It needs no agents. */
+/** `kelp host`: lists, drains and removes hosts, and puts them into maintenance. */
 import type { Command } from "commander";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { CommandError, EXIT_CODE } from "../../args/errors.ts";
@@ -16,6 +16,7 @@ import { printDryRun } from "../../output/impact.ts";
 import { print } from "../../output/output.ts";
 import { drainHost, previewDrain } from "./host-drain.ts";
 import { findHost, formatHosts, type Host, readHostReports, readHosts } from "./host-list.ts";
+import { registerHostRemove } from "./host-remove.ts";
 import { whyMonitorsCannotStop } from "./host-safety.ts";
 
 type HostAction<Flags> = (
@@ -27,7 +28,7 @@ type HostAction<Flags> = (
 export function registerHost(program: Command): void {
   const host = program
     .command("host")
-    .summary("list and drain hosts, or put them into maintenance")
+    .summary("list, drain and remove hosts, or put them into maintenance")
     .description("Manage hosts: the machines that run OSDs and other daemons.");
   addControllerOptions(subcommand(host, "ls", "list the hosts, their daemons and usage")).action(
     (flags: ControllerFlags) =>
@@ -39,6 +40,7 @@ export function registerHost(program: Command): void {
     .argument("<host>", "host name")
     .option("--cancel", "mark the host's OSDs in again")
     .action(withHost(drain));
+  registerHostRemove(host);
   const maintenance = subcommand(host, "maintenance", "prepare a host for planned downtime");
   addChangeOptions(subcommand(maintenance, "enter", "keep a host's OSDs in while they are down"))
     .argument("<host>", "host name")

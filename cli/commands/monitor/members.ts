@@ -90,6 +90,10 @@ function parseRemovals(names: readonly string[]): ServerEdits {
 
 async function changeMembers(edits: ServerEdits, waitMs: number, flags: Flags): Promise<void> {
   const location = resolveCluster(flags);
+  if (location.host !== undefined) {
+    const hint = "Use kelp join and kelp host rm; the agents keep three monitors running.";
+    throw errorWithHint(EXIT_CODE.usage, "the agents manage this cluster's monitors", hint);
+  }
   // `kelp up` regenerates the server lines, possibly with other ports, on every start.
   if (location.remedy !== undefined) {
     const hint = "Pass --coordinator and --key-file to change an ensemble that you run yourself.";

@@ -1,19 +1,21 @@
 /**
  * `kelp osd stop`, `kill`, `start`, `add` and `corrupt`. They are executed by the agent of the
- * OSD's host, the process supervisor inside `kelp up`.
+ * OSD's host: `kelp agent`, or the process supervisor inside `kelp up`.
  */
 
 import type { Command } from "commander";
 import type { OsdId } from "../../../cluster/base/ids.ts";
-import { AGENT_TIMEOUT_MS, selectAgent } from "../../../cluster/coordination/agent-requests.ts";
-import { readLatestMap } from "../../../cluster/coordination/map-reader.ts";
 import {
-  type RegisteredDaemon,
-  readRegistrations,
-} from "../../../cluster/coordination/registration.ts";
+  AGENT_TIMEOUT_MS,
+  type AgentLocation,
+  readAgents,
+  selectAgent,
+} from "../../../cluster/coordination/agent-requests.ts";
+import { addDisk } from "../../../cluster/coordination/host-osds.ts";
+import { readLatestMap } from "../../../cluster/coordination/map-reader.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { AgentMessage } from "../../../cluster/message/agent.ts";
-import { EXIT_CODE, errorWithHint } from "../../args/errors.ts";
+import { EXIT_CODE, errorWithHint, usageError } from "../../args/errors.ts";
 import { parseOsd, parseOsdList } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import {
@@ -23,13 +25,13 @@ import {
 } from "../../connect/controller.ts";
 import { type ClusterSession, withCluster } from "../../connect/coordinator.ts";
 import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
-import { runAgentCommand } from "../../local-cluster/agent-client.ts";
+import { requireDone, runAgentCommand } from "../../local-cluster/agent-client.ts";
 import { printDryRun } from "../../output/impact.ts";
 import { print } from "../../output/output.ts";
 import { unknownOsdError } from "./osd-state.ts";
 
 const PROCESS_HELP = `
-Works on OSDs started by kelp up. A stopped or killed OSD stays down until
+Works on OSDs that an agent runs. A stopped or killed OSD stays down until
 kelp osd start. Prints one line per OSD, also with --json.`;
 
 const CORRUPT_HELP = `
@@ -38,7 +40,7 @@ object and restarts the OSD. A deep scrub then marks the PG inconsistent, and a
 second one repairs it. Requires a clean cluster and two other good replicas.`;
 
 type ProcessCommand = "stopOsd" | "killOsd" | "startOsd";
-type Agents = ReadonlyMap<string, RegisteredDaemon>;
+type Agents = ReadonlyMap<string, AgentLocation>;
 
 export function registerOsdAgent(osd: Command): void {
   const addCommand = (name: string, summary: string, type: ProcessCommand): void => {
@@ -51,7 +53,7 @@ export function registerOsdAgent(osd: Command): void {
         withController(flags, async (controller) => {
           const { session } = controller;
           const map = await readLatestMap(session.client);
-          const agents = await readRegistrations(session.client, "agent");
+          const agents = await readAgents(session.client);
           // Resolve every ID first, so that a mistyped one changes nothing.
           const targets = new Map(ids.map((id) => [id, findAgent(hostOf(map, id), agents)]));
           if (flags.dryRun === true) {
@@ -67,18 +69,30 @@ export function registerOsdAgent(osd: Command): void {
   addCommand("stop", "shut down OSD processes gracefully", "stopOsd");
   addCommand("kill", "kill OSD processes, simulating a crash", "killOsd");
   addCommand("start", "restart OSDs that were stopped or killed", "startOsd");
-  addChangeOptions(subcommand(osd, "add", "add a new OSD to the local cluster (kelp up)"))
+  addChangeOptions(subcommand(osd, "add", "add an OSD to a host, or to the local cluster"))
     .option("--host <name>", "CRUSH host, new or existing (default: the host with the fewest OSDs)")
-    .action((flags: ControllerFlags & { readonly host?: string }) =>
+    .option("--disk <path>", "empty directory on that host; not for kelp up")
+    .action((flags: ControllerFlags & { readonly host?: string; readonly disk?: string }) =>
       withController(flags, async (controller) => {
         const { session } = controller;
-        const { host } = flags;
-        const agent = findAgent(host, await readRegistrations(session.client, "agent"));
+        const { host, disk } = flags;
+        if (disk !== undefined && host === undefined) throw usageError("--disk needs --host");
+        const agents = await readAgents(session.client);
+        const agent = findAgent(
+          host,
+          disk === undefined || agents.has(host ?? "") ? agents : new Map(),
+        );
         if (flags.dryRun === true) {
           await printDryRun(flags, await controller.preview({ commands: [], addOsd: { host } }));
           return;
         }
-        await runAndPrint(flags, session, agent, { type: "addOsd", host });
+        if (disk === undefined || host === undefined) {
+          await runAndPrint(flags, session, agent, { type: "addOsd", host });
+          return;
+        }
+        const endpoint = { ...agent, keyring: session.keyring };
+        const { text, osd } = requireDone(await addDisk(session, endpoint, { host, disk }), agent);
+        await print(flags, { osd, text }, () => [`${text}\n`]);
       }),
     );
   addQueryOptions(subcommand(osd, "corrupt", "corrupt one object replica, to demonstrate scrub"))
@@ -87,7 +101,7 @@ export function registerOsdAgent(osd: Command): void {
     .action((id: OsdId, flags: MapFlags) =>
       withCluster(flags, async (session) => {
         const host = hostOf(await readLatestMap(session.client), id);
-        const agent = findAgent(host, await readRegistrations(session.client, "agent"));
+        const agent = findAgent(host, await readAgents(session.client));
         await runAndPrint(flags, session, agent, { type: "corruptReplica", osd: id });
       }),
     );
@@ -96,7 +110,7 @@ export function registerOsdAgent(osd: Command): void {
 async function runAndPrint(
   flags: MapFlags,
   { keyring }: ClusterSession,
-  { uuid, address }: RegisteredDaemon,
+  { uuid, address }: AgentLocation,
   message: AgentMessage,
 ): Promise<void> {
   const { text, osd } = await runAgentCommand(
@@ -113,12 +127,12 @@ function hostOf(map: OsdMap, osd: OsdId): string {
   throw unknownOsdError(osd);
 }
 
-function findAgent(host: string | undefined, agents: Agents): RegisteredDaemon {
+function findAgent(host: string | undefined, agents: Agents): AgentLocation {
   const found = selectAgent(host, agents);
   if (found !== undefined) return found;
   const problem =
     host === undefined ? "cannot choose a host; specify --host" : `no agent is running on ${host}`;
   const hint =
-    "This command needs kelp up. In other clusters, start and stop kelp osd run yourself.";
+    "This command needs kelp up or kelp join. Otherwise, start and stop kelp osd run yourself.";
   throw errorWithHint(EXIT_CODE.rejected, problem, hint);
 }

@@ -10,9 +10,11 @@ import type { OsdId } from "../../../cluster/base/ids.ts";
 import {
   AGENT_TIMEOUT_MS,
   type AgentEndpoint,
+  readAgents,
   requestAgent,
 } from "../../../cluster/coordination/agent-requests.ts";
-import { readRegistrations } from "../../../cluster/coordination/registration.ts";
+import { CredentialStore, readCredential } from "../../../cluster/coordination/credential-store.ts";
+import { readJoinedHosts } from "../../../cluster/coordination/host-store.ts";
 import type { OsdInfo } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
@@ -71,7 +73,7 @@ export function registerOsdRemove(osd: Command): void {
     .option("--drain", "first mark the OSD out and wait for its data to migrate")
     .addHelpText(
       "after",
-      "\nUnder kelp up, this also kills the OSD process and deletes its data directory.",
+      "\nIf an agent runs the OSD, this also kills the process and deletes its data.",
     )
     .action((id: OsdId, flags: Flags) =>
       withController(flags, async (controller) => {
@@ -126,29 +128,40 @@ async function remove(
   const { client, keyring } = controller.session;
   const map = await controller.map();
   const info = map.osds.get(osd);
-  const agents = await readRegistrations(client, "agent");
-  // If an earlier run already purged the OSD, its host is unknown. Use the first agent, which may
-  // still have the OSD's data directory.
-  const agent = info === undefined ? [...agents.values()][0] : agents.get(info.host);
-  const endpoint =
-    agent === undefined ? undefined : { keyring, uuid: agent.uuid, address: agent.address };
-  if (info !== undefined) {
-    if (drain === true) {
-      requireDrainable(map, osd);
-      await drainOsd(controller, osd);
-    }
-    await requireSafeToDestroy(controller, osd);
-    await killAndPurge(controller, osd, info, endpoint);
-  }
+  const agents = await readAgents(client);
   const removal = { type: "removeOsd", osd } as const;
   if (info === undefined) {
-    const response = endpoint && (await requestAgent(endpoint, removal, AGENT_TIMEOUT_MS));
-    if (response?.type === "agentDone") return response.text;
+    // An earlier run may have purged the OSD, and left its data on a host that is now unknown.
+    const distinct = new Map([...agents.values()].map((agent) => [agent.uuid, agent]));
+    const responses = await Promise.all(
+      [...distinct.values()].map((agent) =>
+        requestAgent({ ...agent, keyring }, removal, AGENT_TIMEOUT_MS),
+      ),
+    );
+    for (const response of responses) if (response?.type === "agentDone") return response.text;
     throw unknownOsdError(osd);
   }
-  if (endpoint !== undefined)
-    return (await runAgentCommand(endpoint, removal, AGENT_TIMEOUT_MS)).text;
-  return `purged osd.${osd}; delete its data directory on ${info.host} manually`;
+  if (drain === true) {
+    requireDrainable(map, osd);
+    await drainOsd(controller, osd);
+  }
+  await requireSafeToDestroy(controller, osd);
+  const agent = agents.get(info.host);
+  return await destroyOsd(controller, osd, info, agent && { ...agent, keyring });
+}
+
+/** Purges an OSD that is safe to destroy, and has its agent, if it has one, delete the data. */
+export async function destroyOsd(
+  controller: ControllerSession,
+  osd: OsdId,
+  info: OsdInfo,
+  agent: AgentEndpoint | undefined,
+): Promise<string> {
+  await killAndPurge(controller, osd, info, agent);
+  if (agent === undefined) {
+    return `purged osd.${osd}; delete its data directory on ${info.host} manually`;
+  }
+  return (await runAgentCommand(agent, { type: "removeOsd", osd }, AGENT_TIMEOUT_MS)).text;
 }
 
 async function killAndPurge(
@@ -166,6 +179,12 @@ async function killAndPurge(
     );
   }
   await controller.execute({ type: "osdDown", osds: [osd] });
+  // Revoke the credential first: after the purge, a joining host may get the same ID and name.
+  const { session } = controller;
+  const hasJoinedHosts = (await readJoinedHosts(session.client)).size > 0;
+  if (hasJoinedHosts && (await readCredential(session.client, `osd.${osd}`)) !== undefined) {
+    await new CredentialStore(session).revoke(`osd.${osd}`);
+  }
   await controller.execute({ type: "osdPurge", osd, confirm: true });
 }
 

@@ -35,7 +35,7 @@ export function OsdMenu({ row: { osd, isUp, reweight, crushWeight } }: { row: Os
     ...(canManage && isUp
       ? [
           { label: "Stop", icon: Power, onSelect: () => openStopDialog(osd, "stop") },
-          {
+          session.value?.needsDisk !== true && {
             label: "Corrupt a replica",
             icon: Bug,
             isDangerous: true,
@@ -184,7 +184,42 @@ function CorruptDialog({ osd, onClose }: OsdDialogProps) {
 }
 
 export function openAddDialog(): void {
-  openDialog((close) => <AddDialog onClose={close} />);
+  const Dialog = session.value?.needsDisk === true ? AddDiskDialog : AddDialog;
+  openDialog((close) => <Dialog onClose={close} />);
+}
+
+function AddDiskDialog({ onClose }: { onClose: () => void }) {
+  const hosts = [...new Set(live.osds.value?.rows.flatMap(({ host }) => host || []))];
+  const host = useInput(hosts[0]);
+  const disk = useInput();
+  const preview = usePreview("/previews/new-osd", { host: host.value });
+  const submit = async () => {
+    const body = { host: host.value, disk: disk.value };
+    showToast((await request<{ text: string }>("POST", "/osds", body)).text);
+  };
+  return (
+    <FormDialog
+      title="Add an OSD"
+      submitLabel="Add"
+      canSubmit={preview.data !== undefined}
+      onSubmit={submit}
+      onClose={onClose}
+    >
+      <Field label="Host">
+        <select {...host}>
+          {hosts.map((name) => (
+            <option key={name} value={name}>
+              {name}
+            </option>
+          ))}
+        </select>
+      </Field>
+      <Field label="Disk" hint="An empty directory on that host, such as /mnt/disk2.">
+        <input required spellcheck={false} {...disk} />
+      </Field>
+      <ImpactPreview preview={preview} />
+    </FormDialog>
+  );
 }
 
 /** The value of the "A new host" option. It cannot collide with a valid host name. */

@@ -246,6 +246,12 @@ export const HEALTH_CODES = {
       "Lifecycle rules could not be applied to some buckets, so their objects expire late.",
     command: "kelp health --detail",
   },
+  TOO_FEW_HOSTS: {
+    severity: WARN,
+    explanation:
+      "The cluster cannot survive the loss of a host yet. Replicas and monitors are added as hosts join, up to three of each.",
+    command: "kelp token create",
+  },
   CERTIFICATE_EXPIRING: {
     severity: WARN,
     explanation:

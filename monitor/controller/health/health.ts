@@ -85,6 +85,7 @@ const JOB_SUMMARIES: Readonly<Record<JobHealthCode, string>> = {
   LIFECYCLE_FAILED: "the last lifecycle pass had errors",
   SNAPSHOT_STALE: "the snapshot for disaster recovery is overdue",
   CERTIFICATE_EXPIRING: "certificates were not renewed in time",
+  TOO_FEW_HOSTS: "too few hosts for three replicas and three monitors",
 };
 
 function* jobChecks({ jobAlerts }: HealthInput): Generator<HealthCheck> {

@@ -170,6 +170,6 @@ test("without an agent, a request returns undefined and a command exits with 75"
   expect(await requestAgent(endpoint, { type: "queryAgent" }, 300)).toBeUndefined();
   await expect(runAgentCommand(endpoint, { type: "shutdown" }, 300)).rejects.toMatchObject({
     exitCode: 75,
-    message: expect.stringContaining("check that kelp up is still running"),
+    message: expect.stringContaining("check that kelp up or kelp agent is running"),
   });
 });

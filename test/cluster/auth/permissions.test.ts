@@ -46,7 +46,8 @@ const MONITOR: Table = {
 const AGENT: Table = {
   "monitor admin": `
     startOsd killOsd addOsd shutdown queryAgent removeOsd stopOsd corruptReplica
-    agentDone agentError agent`,
+    queryDaemons restartDaemon checkDisk addDisk leaveCluster
+    agentDone agentError agent daemons`,
 };
 const BACKUP: Table = { "monitor admin": "readBackup backupChunk" };
 

@@ -81,6 +81,7 @@ describe("znodes", () => {
     gateway: [GATEWAYS, GATEWAYS],
     "gateway-pools": [GATEWAYS, GATEWAYS],
     gc: [GATEWAYS, GATEWAYS],
+    host: [OWNERS, OWNERS],
     janitor: [GATEWAYS, GATEWAYS],
     job: [GATEWAYS, GATEWAYS],
     map: [EVERYONE, OWNERS],
@@ -92,6 +93,7 @@ describe("znodes", () => {
     osd: [OSDS, OSDS],
     recoveries: [EVERYONE, OWNERS],
     "sign-in": [OWNERS, OWNERS],
+    token: [OWNERS, OWNERS],
     user: [GATEWAYS, OWNERS],
   };
 

@@ -114,6 +114,7 @@ const INPUT_BY_CODE: Readonly<Record<HealthCode, GivenHealth>> = {
       ["0.2.0", ["osd.1"]],
     ]),
   },
+  TOO_FEW_HOSTS: { jobAlerts: [{ code: "TOO_FEW_HOSTS", count: 1, details: ["a"] }] },
   EPOCH_HISTORY_LONG: { epochsKept: 10_001 },
 };
 

@@ -1,0 +1,71 @@
+/** `kelp agent`: runs the daemons of a host that `kelp bootstrap` or `kelp join` has set up. */
+import { type Command, Option } from "commander";
+import { EXIT_CODE, errorWithHint } from "../../args/errors.ts";
+import { withDirectoryErrors } from "../../data-directory/data-directory.ts";
+import {
+  agentKeyPath,
+  HOST_DIRECTORY_HELP,
+  type HostLayout,
+  readHostLayout,
+  resolveHostDirectory,
+} from "../../data-directory/host-layout.ts";
+import { findServicePid, ParentSupervisor, runService, startService } from "../../host/service.ts";
+import { installUnit, requireSystemd } from "../../host/systemd.ts";
+
+interface Flags {
+  readonly dir?: string;
+  readonly detach?: true;
+  readonly systemd?: true;
+  readonly supervised?: true;
+}
+
+export function registerAgent(program: Command): void {
+  program
+    .command("agent")
+    .summary("run this host's daemons, e.g. after a reboot")
+    .description(
+      "Run the daemons of a host that kelp bootstrap or kelp join has set up, in the " +
+        "foreground. Daemons that crash are restarted. Stop them with Ctrl-C or kelp down.",
+    )
+    .option("--dir <path>", HOST_DIRECTORY_HELP)
+    .option("--detach", "run in the background")
+    .addOption(new Option("--systemd", "install and start a systemd service").conflicts("detach"))
+    .addOption(new Option("--supervised", "run as the child of another kelp agent").hideHelp())
+    .action((flags: Flags) => run(flags, program.version() ?? ""));
+}
+
+async function run(flags: Flags, version: string): Promise<void> {
+  const directory = resolveHostDirectory(flags.dir);
+  const layout = readHostLayout(directory);
+  if (layout === undefined) {
+    const hint = "Set it up with kelp bootstrap or kelp join.";
+    throw errorWithHint(EXIT_CODE.usage, `${directory} does not belong to a cluster`, hint);
+  }
+  if (flags.supervised) return await runAgent(directory, layout, version);
+  if (flags.systemd) {
+    requireSystemd();
+    await installUnit(directory, layout);
+  } else if (!flags.detach) await withDirectoryErrors(directory, () => runService(directory));
+  else if ((await findServicePid(directory)) === undefined) await startService(directory);
+  process.stdout.write(`running the daemons of ${layout.name}; logs are in ${directory}/log\n`);
+}
+
+async function runAgent(directory: string, layout: HostLayout, version: string): Promise<void> {
+  // These modules are loaded here to keep them out of the parent process.
+  const { runInForeground } = await import("../../connect/foreground.ts");
+  const { openKeyring } = await import("../../connect/keyring.ts");
+  const { HostAgent } = await import("../../host/host-agent.ts");
+  const keyring = await openKeyring(agentKeyPath(directory, layout));
+  const name = `agent.${layout.name}`;
+  await runInForeground({ name, label: "the agent", level: "info" }, async (foreground) => {
+    const { log, fail } = foreground;
+    const supervisor = new ParentSupervisor();
+    const { shutdown, restartAgent: restart } = supervisor;
+    const notify = (text: string): void => log.info(text);
+    const context = { directory, layout, keyring, version, log, notify, fail };
+    const agent = new HostAgent({ ...context, supervisor, shutdown, restart });
+    foreground.shutdown.register({ name, phase: "drain", close: () => agent.close() });
+    await agent.start().catch(fail);
+    process.stdout.write(`${name}: listening on ${layout.address}\n`);
+  });
+}

@@ -1,0 +1,195 @@
+/**
+ * `kelp host rm`: permanently removes a host that is drained or dead. Nothing is deleted until its
+ * OSDs are safe to destroy. The host's record is deleted last, so an interrupted run can be repeated.
+ */
+import type { Command } from "commander";
+import { formatQuantity } from "../../../cluster/base/format.ts";
+import type { OsdId } from "../../../cluster/base/ids.ts";
+import {
+  AGENT_TIMEOUT_MS,
+  type AgentEndpoint,
+  readAgents,
+  requestAgent,
+} from "../../../cluster/coordination/agent-requests.ts";
+import { CredentialStore } from "../../../cluster/coordination/credential-store.ts";
+import {
+  deleteHost,
+  type HostRecord,
+  type Hosts,
+  hostCredentials,
+  markLeaving,
+  readJoinedHosts,
+} from "../../../cluster/coordination/host-store.ts";
+import { listEmptyHosts } from "../../../cluster/map/osd-hosts.ts";
+import type { OsdInfo } from "../../../cluster/map/osd-info.ts";
+import type { OsdMap } from "../../../cluster/map/osd-map.ts";
+import { isInState } from "../../../cluster/map/pg-state.ts";
+import { readEnsembleConfig } from "../../../cluster/zookeeper/client/ensemble-config.ts";
+import { EXIT_CODE, errorWithHint } from "../../args/errors.ts";
+import { parseDuration } from "../../args/parsers.ts";
+import { subcommand } from "../../args/subcommand.ts";
+import { type ControllerSession, withController } from "../../connect/controller.ts";
+import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
+import { notify } from "../../host/setup.ts";
+import { type WaitOptions, waitUntil } from "../../host/wait.ts";
+import { runAgentCommand } from "../../local-cluster/agent-client.ts";
+import { print } from "../../output/output.ts";
+import { destroyOsd, whyRejected } from "../osd/osd-remove.ts";
+import { previewDrain } from "./host-drain.ts";
+
+const DEFAULT_TIMEOUT_MS = 86_400_000;
+/** Long enough for a controller failover and for the host's OSDs to be marked down. */
+const SETTLE_TIMEOUT_MS = 60_000;
+const PROBE_TIMEOUT_MS = 5_000;
+
+const HELP = `
+A running host must be drained first, with kelp host drain. The data of a dead
+host is copied from the other replicas, and this command waits for that. If the
+host runs a monitor, another host with the monitor role takes over.`;
+
+interface Flags extends MapFlags {
+  readonly timeout?: number;
+  readonly dryRun?: true;
+}
+
+export function registerHostRemove(host: Command): void {
+  addQueryOptions(subcommand(host, "rm", "permanently remove a drained or dead host"))
+    .argument("<host>", "name of the host")
+    .option("--dry-run", "check that the host can be removed, without changing anything")
+    .option("--timeout <duration>", "how long to wait for recovery (default: 24h)", parseDuration)
+    .addHelpText("after", HELP)
+    .action((name: string, flags: Flags) =>
+      withController({ ...flags, timeout: SETTLE_TIMEOUT_MS }, (controller) =>
+        removeHost(controller, name, flags),
+      ),
+    );
+}
+
+async function removeHost(controller: ControllerSession, name: string, flags: Flags) {
+  const { client, keyring } = controller.session;
+  client.followEnsemble();
+  const hosts = await readJoinedHosts(client);
+  const host = hosts.get(name);
+  const listOsds = async () => findOsds(await controller.map(), name, host);
+  const osds = [...(await listOsds()).keys()];
+  const hasBucket = async () => listEmptyHosts((await controller.map()).crush).includes(name);
+  if (host === undefined && osds.length === 0 && !(await hasBucket())) {
+    throw refusal(`host ${name} does not exist`, "List the hosts with kelp host ls.");
+  }
+  requireAnotherKeyHolder(hosts, name);
+  const location = (await readAgents(client)).get(name);
+  const endpoint = location && { ...location, keyring };
+  const reply =
+    endpoint && (await requestAgent(endpoint, { type: "queryAgent" }, PROBE_TIMEOUT_MS));
+  const agent = reply === undefined ? undefined : endpoint;
+  if (osds.length > 0) {
+    const settleMs = Math.min(flags.timeout ?? SETTLE_TIMEOUT_MS, SETTLE_TIMEOUT_MS);
+    await previewDrain(controller, { name, osds });
+    if (agent === undefined) await requireExpendable(controller, name, osds, settleMs);
+    else await requireDrained(controller, name, osds);
+  }
+  const result = { host: name, osds };
+  if (flags.dryRun === true) {
+    const text = `would remove ${name} and ${formatQuantity(osds.length, "OSD")}`;
+    return await print(flags, result, () => [`${text}\nDry run: nothing was changed.\n`]);
+  }
+  const hint = `Check kelp status, then run kelp host rm ${name} again.`;
+  const wait = { timeoutMs: flags.timeout ?? DEFAULT_TIMEOUT_MS, hint };
+  if (osds.length > 0) await controller.execute({ type: "osdOut", osds });
+  // Replace the monitor first: recovery can take hours, and the quorum has no spare until then.
+  if (host !== undefined) await retireMonitor(controller, name, host, wait);
+  if (osds.length > 0) {
+    notify(`waiting until no data depends on ${name}`);
+    await waitUntil(() => whyRejected(controller, { type: "osdSafeToDestroy", osds }), wait);
+  }
+  for (const [osd, info] of await listOsds()) await destroyOsd(controller, osd, info, agent);
+  if (await hasBucket()) await controller.execute({ type: "crushRemove", item: name });
+  if ((await controller.map()).maintenance.has(name)) {
+    await controller.execute({ type: "maintenanceExit", host: name });
+  }
+  if (host !== undefined) await forgetHost(controller, name, agent);
+  const keepsKey = agent === undefined && host?.roles.includes("monitor") === true;
+  await print(flags, result, () => [
+    `removed ${name} and ${formatQuantity(osds.length, "OSD")}\n`,
+    ...(keepsKey ? ["Its system disk still holds the cluster key; erase it before reuse.\n"] : []),
+  ]);
+}
+
+/** An OSD that has never booted has no host in the map, and is recognized by its UUID. */
+function findOsds(map: OsdMap, name: string, host: HostRecord | undefined): Map<OsdId, OsdInfo> {
+  const isOwn = (info: OsdInfo): boolean =>
+    info.host === "" ? host?.stores.includes(info.uuid) === true : info.host === name;
+  return new Map([...map.osds].filter(([, info]) => isOwn(info)));
+}
+
+function requireAnotherKeyHolder(hosts: Hosts, name: string): void {
+  const holders = [...hosts].filter(([, host]) => host.roles.includes("monitor"));
+  const hasOther = holders.some(([other, host]) => other !== name && !host.isLeaving);
+  if (hasOther || !holders.some(([other]) => other === name)) return;
+  throw refusal(`${name} is the only host with the monitor role`, "Join another one first.");
+}
+
+/** Throws unless the other hosts have the data of a host whose agent does not respond. */
+async function requireExpendable(
+  controller: ControllerSession,
+  name: string,
+  osds: readonly OsdId[],
+  timeoutMs: number,
+): Promise<void> {
+  // This waits, because a host that has just lost power is still up in the map for a few seconds.
+  const findRisk = async (): Promise<string | undefined> => {
+    const map = await controller.map();
+    const up = osds.find((osd) => map.osds.get(osd)?.up);
+    if (up !== undefined) return `osd.${up} is up, but no agent responds on ${name}`;
+    const { status } = await controller.request({ type: "queryStatus" }, "status");
+    const isServed = (state: number) => isInState(state, "active") && !isInState(state, "stale");
+    const isComplete = status.pgStates.every(({ state, count }) => count === 0 || isServed(state));
+    if (isComplete && status.unfound === 0) return undefined;
+    return `some data is unavailable, and ${name} may have its only copy`;
+  };
+  await waitUntil(findRisk, { timeoutMs, hint: "Nothing was changed. See kelp health --detail." });
+}
+
+async function requireDrained(controller: ControllerSession, name: string, osds: readonly OsdId[]) {
+  const { reweights } = await controller.map();
+  if (osds.every((osd) => reweights.get(osd)?.weight === 0)) return;
+  if ((await whyRejected(controller, { type: "osdSafeToDestroy", osds })) === undefined) return;
+  throw refusal(`${name} still holds data`, `Run kelp host drain ${name} first.`);
+}
+
+/** The agents change the membership when they see the mark. */
+async function retireMonitor(
+  { session: { client } }: ControllerSession,
+  name: string,
+  host: HostRecord,
+  wait: WaitOptions,
+): Promise<void> {
+  await markLeaving(client, name, host);
+  await waitUntil(async () => {
+    await client.sync();
+    const { servers } = readEnsembleConfig(await client.getConfig());
+    const isOwn = (server: (typeof servers)[number]): boolean =>
+      server.id === host.id && server.address?.includes(host.address) === true;
+    return servers.some(isOwn) ? `mon.${host.id} has not been replaced` : undefined;
+  }, wait);
+}
+
+async function forgetHost(
+  controller: ControllerSession,
+  name: string,
+  agent: AgentEndpoint | undefined,
+): Promise<void> {
+  const { session } = controller;
+  if (agent !== undefined) await runAgentCommand(agent, { type: "leaveCluster" }, AGENT_TIMEOUT_MS);
+  const store = new CredentialStore(session);
+  const issued = await store.list();
+  for (const credential of Object.values(hostCredentials(name))) {
+    if (issued.has(credential)) await store.revoke(credential);
+  }
+  await deleteHost(session.client, name);
+  await controller.audit(`removed host ${name}`);
+}
+
+function refusal(problem: string, hint: string): Error {
+  return errorWithHint(EXIT_CODE.rejected, `${problem}; nothing was changed`, hint);
+}

@@ -1,0 +1,143 @@
+/**
+ * The join token, and the messages between `kelp join` and an agent that holds the cluster key.
+ * Over TLS, each side sends one message, preceded by its length in four bytes.
+ */
+import { createHash } from "node:crypto";
+import { isIP, type Socket } from "node:net";
+import { toHex } from "../../cluster/base/bytes.ts";
+import { ClusterError } from "../../cluster/base/error.ts";
+import { hostRoles, MAX_DISKS_PER_JOIN } from "../../cluster/coordination/host-store.ts";
+import { hashSecret } from "../../cluster/coordination/join-tokens.ts";
+import { osdIdCodec } from "../../cluster/map/osd-info.ts";
+import {
+  bytes,
+  type Codec,
+  checked,
+  encode,
+  list,
+  optional,
+  record,
+  str,
+  type TypeOf,
+  tryDecode,
+  u32,
+  union,
+} from "../../cluster/wire/codec.ts";
+import { versioned } from "../../cluster/wire/versioned.ts";
+
+export const SECRET_SIZE = 16;
+export const MAX_TOKEN_SERVERS = 5;
+export const MAX_REQUEST_SIZE = 1 << 10;
+export const MAX_RESPONSE_SIZE = 1 << 20;
+const LENGTH_SIZE = 4;
+const TOKEN_PREFIX = "kelp1_";
+
+/** A host name also names the host's credentials and peers, which limits its length. */
+export function isHostName(text: string): boolean {
+  return /^[a-z0-9][a-z0-9-]{0,39}$/.test(text);
+}
+
+export function isHostAddress(text: string): boolean {
+  return isIP(text) !== 0 && !text.includes("%") && !/^[0:.]+$/.test(text);
+}
+
+const secret = checked(bytes, (value) => (value.byteLength === SECRET_SIZE ? value : undefined));
+const address = checked(str, (text) => (isHostAddress(text) ? text : undefined));
+
+const tokenCodec = record({
+  /** The key ID of the cluster's CA. */
+  authority: secret,
+  secret,
+  /** Tells the joining host which daemons to prepare for. The server uses its own record. */
+  roles: hostRoles,
+  /** The addresses of hosts that admit others. */
+  servers: list(address, { max: MAX_TOKEN_SERVERS }),
+});
+export type JoinToken = TypeOf<typeof tokenCodec>;
+
+export function formatToken(token: JoinToken): string {
+  return TOKEN_PREFIX + Buffer.from(encode(tokenCodec, token)).toString("base64url");
+}
+
+export function parseToken(text: string): JoinToken | undefined {
+  if (!text.startsWith(TOKEN_PREFIX)) return undefined;
+  const token = tryDecode(tokenCodec, Buffer.from(text.slice(TOKEN_PREFIX.length), "base64url"));
+  return token?.servers.length === 0 ? undefined : token;
+}
+
+const applicant = {
+  name: checked(str, (text) => (isHostName(text) ? text : undefined)),
+  address,
+  roles: hostRoles,
+  disks: checked(u32, (count) => (count <= MAX_DISKS_PER_JOIN ? count : undefined)),
+  /** Chosen by the host. Only its holder can repeat the join. */
+  hostSecret: secret,
+};
+export const joinRequest = versioned(1, record({ token: secret, ...applicant }));
+export type JoinRequest = TypeOf<typeof joinRequest>;
+export type Applicant = Omit<JoinRequest, "token">;
+
+const grant = record({
+  cluster: str,
+  id: u32,
+  coordinator: str,
+  externalTls: optional(str),
+  /** The CA's certificate in PEM format. */
+  authority: str,
+  clusterKey: optional(bytes),
+  /** The agent's and the gateway's credential files, if the host needs them. */
+  agent: optional(str),
+  gateway: optional(str),
+  /** One for each disk, in order. */
+  osds: list(record({ osd: osdIdCodec, uuid: str, credential: str }), { max: MAX_DISKS_PER_JOIN }),
+});
+export type Grant = TypeOf<typeof grant>;
+
+export const joinResponse = versioned(
+  1,
+  record({
+    result: union({
+      granted: { id: 1, body: grant },
+      /** The request changed nothing. */
+      refused: { id: 2, body: record({ message: str }) },
+      /** The request may have partly succeeded, and should be repeated. */
+      failed: { id: 3, body: record({ message: str }) },
+    }),
+  }),
+);
+export type JoinResult = TypeOf<typeof joinResponse>["result"];
+
+/**
+ * The store UUIDs of a joining host's disks. They derive from its secret, so a repeated join gets
+ * the same OSDs, and no join gets those of another host (invariant S5).
+ */
+export function deriveStores({ hostSecret, disks }: Pick<Applicant, "hostSecret" | "disks">) {
+  return Array.from({ length: disks }, (_, index) => {
+    const digest = createHash("sha256").update(hashSecret(hostSecret)).update(`${index}`).digest();
+    return toHex(digest).replace(/^(.{8})(.{4})(.{4})(.{4})(.{12}).*/, "$1-$2-$3-$4-$5");
+  });
+}
+
+export function frameMessage<T>(codec: Codec<T>, message: T): Buffer {
+  const body = encode(codec, message);
+  const length = Buffer.alloc(LENGTH_SIZE);
+  length.writeUInt32BE(body.byteLength);
+  return Buffer.concat([length, body]);
+}
+
+/** Resolves with undefined if the message is malformed or too large. Throws CONNECTION_LOST. */
+export function readMessage<T>(socket: Socket, codec: Codec<T>, maxSize: number) {
+  return new Promise<T | undefined>((resolve, reject) => {
+    let received = Buffer.alloc(0);
+    const onData = (chunk: Buffer): void => {
+      received = Buffer.concat([received, chunk]);
+      if (received.byteLength < LENGTH_SIZE) return;
+      const size = received.readUInt32BE();
+      if (size <= maxSize && received.byteLength < LENGTH_SIZE + size) return;
+      socket.off("data", onData);
+      resolve(size > maxSize ? undefined : tryDecode(codec, received.subarray(LENGTH_SIZE)));
+    };
+    socket.on("data", onData);
+    socket.once("close", () => reject(new ClusterError("CONNECTION_LOST", "connection closed")));
+  });
+}

@@ -1,0 +1,60 @@
+/**
+ * Creates OSDs for hosts. The holder of the cluster key chooses the store's UUID, and the
+ * controller the ID, so a host cannot obtain the credential of an existing OSD (invariant S5).
+ */
+import { randomUUID } from "node:crypto";
+import { ClusterError } from "../base/error.ts";
+import { type OsdId, osdId } from "../base/ids.ts";
+import type { AgentMessage } from "../message/agent.ts";
+import type { Command } from "../message/command.ts";
+import { AGENT_TIMEOUT_MS, type AgentEndpoint, requestAgent } from "./agent-requests.ts";
+import { type ControllerAccess, withControllerClient } from "./client-messenger.ts";
+import { CredentialStore } from "./credential-store.ts";
+
+export interface EnrolledOsd {
+  readonly osd: OsdId;
+  readonly uuid: string;
+  /** The contents of the credential file. */
+  readonly credential: string;
+}
+
+/** Returns the command's JSON result. Throws REMOTE_FAILED if the controller rejects it. */
+export async function executeCommand(access: ControllerAccess, author: string, command: Command) {
+  const response = await withControllerClient(access, (controller) =>
+    controller.request({ type: "command", requestId: randomUUID(), author, command }),
+  );
+  if (response.type === "commandDone") return response.json;
+  const reason = response.type === "rejected" ? response.message : response.type;
+  throw new ClusterError("REMOTE_FAILED", reason);
+}
+
+/** A second call with the same UUID returns the same ID and replaces the credential. */
+export async function enrollOsd(
+  access: ControllerAccess,
+  host: string,
+  uuid: string,
+): Promise<EnrolledOsd> {
+  const json = await executeCommand(access, host, { type: "osdNew", uuid });
+  const osd = osdId(JSON.parse(json ?? "{}").osd);
+  return { osd, uuid, credential: await new CredentialStore(access).issue(`osd.${osd}`, "osd") };
+}
+
+/** Returns the agent's response, or undefined if it does not respond. */
+export async function addDisk(
+  access: ControllerAccess,
+  agent: AgentEndpoint,
+  { host, disk }: { readonly host: string; readonly disk: string },
+): Promise<AgentMessage | undefined> {
+  const check = await requestAgent(agent, { type: "checkDisk", disk }, AGENT_TIMEOUT_MS);
+  if (check?.type !== "agentDone") return check;
+  const enrolled = await enrollOsd(access, host, randomUUID());
+  const response = await requestAgent(
+    agent,
+    { type: "addDisk", disk, ...enrolled },
+    AGENT_TIMEOUT_MS,
+  );
+  if (response?.type === "agentDone") return response;
+  const reason = response?.type === "agentError" ? response.message : "the agent did not respond";
+  const advice = `if osd.${enrolled.osd} stays down, remove it with kelp osd rm ${enrolled.osd}`;
+  return { type: "agentError", message: `${reason}; ${advice}` };
+}

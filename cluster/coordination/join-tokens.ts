@@ -1,0 +1,73 @@
+/**
+ * The join tokens that are valid. `/kelp/token/<id>` holds the hash of a token's secret, its roles
+ * and its expiry, and never the secret itself (invariant S5).
+ */
+import { createHash, timingSafeEqual } from "node:crypto";
+import { toHex } from "../base/bytes.ts";
+import { ClusterError } from "../base/error.ts";
+import { bytes, decode, encode, record, type TypeOf, u53 } from "../wire/codec.ts";
+import { versioned } from "../wire/versioned.ts";
+import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
+import { childPath } from "../zookeeper/protocol/path.ts";
+import { ensurePath } from "../zookeeper/recipe/ensure-path.ts";
+import { ignoreError, withRetries } from "../zookeeper/recipe/retry.ts";
+import { hostRoles } from "./host-store.ts";
+import { PATHS, TOKENS_PATH } from "./paths.ts";
+import { readChildNodes } from "./read-many.ts";
+
+export const MAX_TOKENS = 256;
+const TOKEN_ID_SIZE = 6;
+
+const tokenRecord = versioned(1, record({ hash: bytes, roles: hostRoles, expiresAtMs: u53 }));
+export type TokenGrant = Omit<TypeOf<typeof tokenRecord>, "hash">;
+
+/** Secrets are random and long, so a fast hash is sufficient. */
+export function hashSecret(secret: Uint8Array): Uint8Array {
+  return createHash("sha256").update(secret).digest();
+}
+
+export function tokenIdOf(secret: Uint8Array): string {
+  return toHex(hashSecret(secret).subarray(0, TOKEN_ID_SIZE));
+}
+
+export async function listTokens(client: ZooKeeperClient): Promise<Map<string, TokenGrant>> {
+  const nodes = await readChildNodes(client, TOKENS_PATH);
+  return new Map([...nodes].map(([id, data]) => [id, decode(tokenRecord, data)]));
+}
+
+/** Also deletes expired tokens. Throws OVERLOADED if there are too many others. */
+export async function storeToken(client: ZooKeeperClient, secret: Uint8Array, grant: TokenGrant) {
+  const tokens = await listTokens(client);
+  for (const [id, { expiresAtMs }] of tokens) {
+    if (expiresAtMs > client.clock.wallMs()) continue;
+    await revokeToken(client, id);
+    tokens.delete(id);
+  }
+  if (tokens.size >= MAX_TOKENS) {
+    const message = `the limit of ${MAX_TOKENS} join tokens is reached; revoke one first`;
+    throw new ClusterError("OVERLOADED", message);
+  }
+  const data = encode(tokenRecord, { ...grant, hash: hashSecret(secret) });
+  await withRetries(client, async () => {
+    await ensurePath(client, TOKENS_PATH);
+    await ignoreError("NODEEXISTS", client.create(childPath(TOKENS_PATH, tokenIdOf(secret)), data));
+  });
+}
+
+export async function revokeToken(client: ZooKeeperClient, id: string): Promise<void> {
+  const path = childPath(TOKENS_PATH, id);
+  await withRetries(client, () => ignoreError("NONODE", client.delete(path)));
+}
+
+/** Returns undefined if the token is unknown or revoked. The caller checks the expiry. */
+export async function findToken(
+  client: ZooKeeperClient,
+  secret: Uint8Array,
+): Promise<TokenGrant | undefined> {
+  const node = await withRetries(client, async () => {
+    await client.sync(PATHS.root);
+    return await ignoreError("NONODE", client.getData(childPath(TOKENS_PATH, tokenIdOf(secret))));
+  });
+  const token = node && decode(tokenRecord, node.data);
+  return token && timingSafeEqual(token.hash, hashSecret(secret)) ? token : undefined;
+}

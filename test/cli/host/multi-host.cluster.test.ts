@@ -1,0 +1,210 @@
+/** Runs the commands of docs/how-to/multi-host.md, with network namespaces as hosts. */
+import { createHash } from "node:crypto";
+import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { mkdir } from "node:fs/promises";
+import { join } from "node:path";
+import { beforeEach, describe, expect, test } from "vitest";
+import { assertDefined } from "../../../cluster/base/assert.ts";
+import { useCleanup } from "../../support/cleanup.ts";
+import { checkNamespaceSupport, NetHosts } from "../../support/cluster/net-hosts.ts";
+import { waitFor } from "../../support/cluster/wait.ts";
+import { copyBuild, NEXT_RELEASE, patchToNextBuild } from "../../support/next-build.ts";
+import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+import { Machine } from "./machine.ts";
+import { S3Load } from "./s3-load.ts";
+
+const TIMEOUT_MS = 900_000;
+const HEALTHY_WITHIN_MS = 60_000;
+const skipReason = checkNamespaceSupport();
+const root = useTemporaryDirectory(beforeEach);
+const onCleanup = useCleanup();
+
+class Guide {
+  /** The sections that have commands and have not been run, by heading. */
+  readonly remaining = new Map(
+    readFileSync("docs/how-to/multi-host.md", "utf8")
+      .split(/^## /m)
+      .filter((section) => section.includes("\n# On host"))
+      .map((section) => [section.split("\n", 1)[0] ?? "", section]),
+  );
+  readonly net = new NetHosts(5);
+  readonly #machines: Machine[];
+  #token = "";
+
+  constructor(script: string) {
+    this.#machines = this.net.hosts.map(
+      (net, index) => new Machine({ name: `host${index + 1}`, root, script, net }),
+    );
+    onCleanup(() => {
+      for (const machine of this.#machines) machine.kill();
+      this.net.remove();
+    });
+  }
+
+  host(number: number): Machine {
+    return assertDefined(this.#machines[number - 1], `host${number}`);
+  }
+
+  /** Runs a section's commands and returns their output. Several hosts run one concurrently. */
+  async follow(heading: string): Promise<string> {
+    const section = assertDefined(this.remaining.get(heading), `the section "${heading}"`);
+    this.remaining.delete(heading);
+    let hosts: Machine[] = [];
+    let output = "";
+    for (const line of section.split("```")[1]?.trim().split("\n").slice(1) ?? []) {
+      if (line.startsWith("# On ")) {
+        hosts = (line.match(/\d/g) ?? []).map((number) => this.host(Number(number)));
+        continue;
+      }
+      const command = line
+        .replace("10.0.0.1", this.net.host(1).address)
+        .replace("TOKEN", this.#token);
+      const text = (await Promise.all(hosts.map((host) => host.run(command)))).join("");
+      this.#token = /kelp1_\S+/.exec(text)?.[0] ?? this.#token;
+      output += text;
+    }
+    return output;
+  }
+
+  async waitForHealth(): Promise<void> {
+    let last = "";
+    const probe = async () => {
+      const { out, err } = await this.host(2).try("kelp health --detail");
+      last = out + err;
+      return out.startsWith("HEALTH_OK");
+    };
+    await waitFor("HEALTH_OK", probe, {
+      intervalMs: 1_000,
+      timeoutMs: 120_000,
+      details: () => last,
+    });
+  }
+
+  /** Returns the hosts that run a monitor. */
+  async listMonitors(): Promise<string[]> {
+    const hosts: { name: string; monitors: unknown[] }[] = await this.host(2).json("kelp host ls");
+    return hosts.filter(({ monitors }) => monitors.length > 0).map(({ name }) => name);
+  }
+
+  async expectRefusal(number: number, line: string, message: RegExp): Promise<void> {
+    const { isSuccess, err } = await this.host(number).try(line);
+    expect(err.replaceAll("\n  ", " ")).toMatch(message);
+    expect(isSuccess).toBe(false);
+  }
+}
+
+async function timed(label: string, work: () => Promise<unknown>): Promise<number> {
+  const startMs = performance.now();
+  await work();
+  const tookMs = performance.now() - startMs;
+  process.stdout.write(`multi-host: ${label}: ${(tookMs / 1_000).toFixed(1)} s\n`);
+  return tookMs;
+}
+
+async function formCluster(guide: Guide): Promise<S3Load> {
+  let banner = "";
+  const tookMs = await timed("three hosts to HEALTH_OK", async () => {
+    banner = await guide.follow("Create the cluster");
+    expect(await guide.host(1).try("kelp health --detail")).toMatchObject({
+      out: expect.stringContaining("S3 data has 1 replica; join 2 more hosts with disks"),
+    });
+    await guide.follow("Join two more hosts");
+    await guide.waitForHealth();
+  });
+  expect(tookMs).toBeLessThan(HEALTHY_WITHIN_MS);
+  expect(await guide.follow("Use the cluster")).toContain("3 of 3 in quorum");
+  expect(await guide.host(1).run("kelp pool get gateway.data size")).toMatch(/\b3\b/);
+  await guide.expectRefusal(1, "kelp host rm host3", /too few hosts/);
+  const load = new S3Load({
+    endpoints: [1, 2, 3, 4].map((number) => `https://${guide.net.host(number).address}:9000`),
+    bucket: "photos",
+    ca: readFileSync(guide.host(1).pathOf("var/lib/kelp/tls/ca.pem"), "utf8"),
+    credentials: {
+      accessKeyId: /access key +(\S+)/.exec(banner)?.[1] ?? "",
+      secretAccessKey: /secret key +(\S+)/.exec(banner)?.[1] ?? "",
+    },
+  });
+  onCleanup(() => load.close());
+  return load;
+}
+
+async function replaceFirstHost(guide: Guide): Promise<void> {
+  await timed("add host4", () => guide.follow("Add a host"));
+  await guide.expectRefusal(2, "kelp host rm host1", /kelp host drain host1/);
+  await timed("power off and remove host1", async () => {
+    guide.net.host(1).disconnect();
+    guide.host(1).kill();
+    await guide.follow("Remove a dead host");
+  });
+  expect(await guide.listMonitors()).toEqual(["host2", "host3", "host4"]);
+  const leftovers = await guide.host(2).run("kelp auth ls; kelp osd tree");
+  expect(leftovers).not.toMatch(/host1|osd\.0/);
+}
+
+/** Sends the request that the dashboard would send, to the admin API of host3. */
+function postToDashboard(guide: Guide, path: string, body: object): Promise<string> {
+  const json = JSON.stringify(body);
+  const hash = createHash("sha256").update(json).digest("hex");
+  return guide.host(3).run(`eval "$(kelp env)"
+    curl -sS --cacert "$AWS_CA_BUNDLE" --aws-sigv4 aws:amz:us-east-1:s3 --json '${json}' \\
+      --user "$AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY" -H "x-amz-content-sha256: ${hash}" \\
+      https://${guide.net.host(3).address}:9080/v1${path}`);
+}
+
+async function addAndRemoveStorageHost(guide: Guide): Promise<void> {
+  const host = guide.host(5);
+  await timed("add host5", () => guide.follow("Add a host without the cluster key"));
+  expect(existsSync(host.pathOf("var/lib/kelp/key"))).toBe(false);
+  await guide.expectRefusal(5, "kelp status", /has no cluster key/);
+  await guide.expectRefusal(2, "kelp osd add --host host5 --disk /mnt/disk1", /overlaps disk/);
+  const [, osd] = /osd\.(\d+) added on host5/.exec(await guide.follow("Add a disk")) ?? [];
+  await guide.host(3).run(`kelp osd kill ${osd}`);
+  expect(await postToDashboard(guide, `/osds/${osd}/start`, {})).toContain(`osd.${osd} started`);
+  const disk = { host: "host5", disk: "/mnt/disk3" };
+  expect(await postToDashboard(guide, "/osds", disk)).toContain("added on host5");
+  await timed("drain and remove host5", () => guide.follow("Remove a host"));
+  await waitFor("host5 has stopped", () => host.listPids().length === 0, { intervalMs: 200 });
+  const listed = ["mnt/disk1", "mnt/disk2", "var/lib/kelp"].map((path) => host.pathOf(path));
+  expect(listed.map((path) => readdirSync(path))).toEqual([[], [], ["log"]]);
+}
+
+async function upgrade(guide: Guide, build: string): Promise<void> {
+  const listPids = () => [2, 3, 4].flatMap((number) => guide.host(number).listPids());
+  const before = listPids();
+  await patchToNextBuild(build);
+  await timed("rolling upgrade", async () => {
+    expect(await guide.follow("Upgrade")).toContain(NEXT_RELEASE);
+  });
+  // Only the parent process of each host remains.
+  expect(listPids().filter((pid) => before.includes(pid))).toHaveLength(3);
+}
+
+describe.skipIf(skipReason !== undefined)(
+  `the multi-host guide (${skipReason ?? "as root"})`,
+  () => {
+    test("works from start to end without losing a write", { timeout: TIMEOUT_MS }, async () => {
+      const build = join(root, "build");
+      await mkdir(build);
+      const guide = new Guide(await copyBuild(build));
+      const load = await formCluster(guide);
+      await replaceFirstHost(guide);
+      await addAndRemoveStorageHost(guide);
+      await upgrade(guide, build);
+      await load.stop();
+      const { errors, acknowledged, longestMs } = load;
+      process.stdout.write(
+        `multi-host: ${acknowledged.length} writes, longest request ${Math.round(longestMs)} ms\n`,
+      );
+      expect(errors).toEqual([]);
+      expect(acknowledged.length).toBeGreaterThan(50);
+      // Every host was first given the address of host1, which no longer exists.
+      await timed("power loss on all hosts to HEALTH_OK", async () => {
+        for (const number of [2, 3, 4]) guide.host(number).kill();
+        await guide.follow("Stop and start a host");
+        await guide.waitForHealth();
+      });
+      await load.verify();
+      expect([...guide.remaining.keys()]).toEqual([]);
+    });
+  },
+);

@@ -1,0 +1,86 @@
+/** Fuzzes the join port and the token parser, in this process. */
+import { once } from "node:events";
+import { connect } from "node:net";
+import { connect as connectTls } from "node:tls";
+import {
+  formatToken,
+  frameMessage,
+  isHostAddress,
+  isHostName,
+  type JoinRequest,
+  type JoinResult,
+  joinRequest,
+  joinResponse,
+  MAX_RESPONSE_SIZE,
+  parseToken,
+  readMessage,
+} from "../../cli/host/join-protocol.ts";
+import { JoinServer } from "../../cli/host/join-server.ts";
+import { Keyring } from "../../cluster/auth/keyring.ts";
+import { forkPrng, randomChance, randomInt } from "../../cluster/base/prng.ts";
+import { HOST_ROLES, MAX_DISKS_PER_JOIN } from "../../cluster/coordination/host-store.ts";
+import { mutateBinary, mutateText } from "./mutate.ts";
+import type { Outcome, System, Target } from "./runner.ts";
+
+const HOST = "127.0.0.1";
+const SECRET = new Uint8Array(16).fill(7);
+const TOKEN = formatToken({
+  authority: SECRET,
+  secret: SECRET,
+  roles: HOST_ROLES,
+  servers: [HOST],
+});
+const APPLICANT = { name: "host2", address: HOST, roles: HOST_ROLES, disks: 2, hostSecret: SECRET };
+const REQUEST = frameMessage(joinRequest, { token: SECRET, ...APPLICANT });
+/** A TLS handshake is expensive, so most rounds only parse a token. */
+const ROUNDS_PER_CONNECTION = 5;
+
+export async function startJoinTarget(onFailure: (reason: string) => void): Promise<System> {
+  const admit = async ({ name, address, disks }: JoinRequest): Promise<JoinResult> => {
+    if (!isHostName(name) || !isHostAddress(address) || disks > MAX_DISKS_PER_JOIN) {
+      onFailure(`the join port accepted ${JSON.stringify({ name, address, disks })}`);
+    }
+    return { type: "failed", message: "decoded" };
+  };
+  const fail = (error: unknown): void => onFailure(`the join port failed: ${error}`);
+  const server = new JoinServer({ keyring: new Keyring(new Uint8Array(32).fill(7)), admit, fail });
+  const port = await server.listen(HOST, 0);
+  const target: Target = {
+    weight: 1,
+    requiredOperations: ["JoinToken", "JoinRequest"],
+    *session(sessionPrng) {
+      for (let round = 0; ; round++) {
+        const prng = forkPrng(sessionPrng);
+        const isIntact = round < 2 || randomChance(prng, 0.1);
+        if (round % ROUNDS_PER_CONNECTION !== 0) {
+          const text = isIntact ? TOKEN : mutateText(prng, TOKEN);
+          const send = async () => outcome(parseToken(text) !== undefined);
+          yield { operation: "JoinToken", bytes: Buffer.from(text), send };
+          continue;
+        }
+        const bytes = isIntact ? REQUEST : mutateBinary(prng, REQUEST);
+        // Varying the source keeps most connections below the rate limit.
+        const route = { host: HOST, port, localAddress: `127.80.0.${1 + randomInt(prng, 250)}` };
+        const usesTls = isIntact || randomChance(prng, 0.8);
+        const send = async (): Promise<Outcome> => {
+          const socket = usesTls
+            ? connectTls({ ...route, rejectUnauthorized: false })
+            : connect(route);
+          socket.on("error", () => {});
+          const reading = readMessage(socket, joinResponse, MAX_RESPONSE_SIZE).catch(() => {});
+          await once(socket, usesTls ? "secureConnect" : "connect").catch(() => {});
+          socket.end(bytes);
+          const response = await reading;
+          socket.destroy();
+          return outcome(response?.result.type === "failed");
+        };
+        yield { operation: "JoinRequest", bytes, send };
+      }
+    },
+  };
+  return { targets: [target], stop: async () => server.close() };
+}
+
+function outcome(isSuccess: boolean): Outcome {
+  return { status: isSuccess ? "accepted" : "rejected", isSuccess };
+}
