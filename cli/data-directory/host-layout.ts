@@ -19,7 +19,7 @@ import {
   hostCredentials,
 } from "../../cluster/coordination/host-store.ts";
 import { formatAddress } from "../../cluster/net/tcp.ts";
-import { usageError } from "../args/errors.ts";
+import { CommandError, EXIT_CODE, usageError } from "../args/errors.ts";
 import { writeOutputFile } from "../args/output-file.ts";
 import { type Daemon, LAYER } from "./daemons.ts";
 import { credentialPath, keyPath, type OsdEntry } from "./layout.ts";
@@ -77,14 +77,19 @@ export function readHostLayout(directory: string): HostLayout | undefined {
   try {
     layout = JSON.parse(readFileSync(path, "utf8"));
   } catch (cause) {
-    const { code, message } = cause as NodeJS.ErrnoException;
+    const { code } = cause as NodeJS.ErrnoException;
     if (code === "ENOENT" || code === "ENOTDIR") return undefined;
-    const advice = code === "EACCES" ? "; run this command with sudo" : "";
-    throw new ClusterError("CONFIG_INVALID", `cannot read ${path}: ${message}${advice}`, { cause });
+    throw readError(path, cause as NodeJS.ErrnoException);
   }
   const hasLists = Array.isArray(layout?.osds) && Array.isArray(layout.roles);
   if (hasLists && layout?.format === HOST_FORMAT) return layout;
   throw new ClusterError("CONFIG_INVALID", `${path} is corrupt or from another version of Kelp`);
+}
+
+function readError(path: string, cause: NodeJS.ErrnoException): CommandError {
+  const advice = cause.code === "EACCES" ? "; run this command with sudo" : "";
+  const message = `cannot read ${path}: ${cause.message}${advice}`;
+  return new CommandError(EXIT_CODE.failure, message, { cause });
 }
 
 /** Returns the layout of the host whose directory contains the key or credential. */

@@ -143,6 +143,10 @@ components:
         canManageOsds:
           type: boolean
           description: Whether an agent can start and stop OSDs.
+        needsDisk:
+          type: boolean
+          description: Whether a new OSD needs a host and a disk, as it does outside kelp
+            up.
     Health:
       type: object
       properties:
@@ -1447,7 +1451,7 @@ paths:
               schema:
                 $ref: "#/components/schemas/Failure"
     post:
-      summary: Add an OSD (kelp up only)
+      summary: Add an OSD through an agent
       requestBody:
         required: true
         content:
@@ -1458,6 +1462,10 @@ paths:
                 host:
                   type: string
                   description: By default, the one with the fewest OSDs.
+                disk:
+                  type: string
+                  maxLength: 1024
+                  description: An empty directory on the host. Not for kelp up.
               additionalProperties: false
       x-audience: admin
       responses:
@@ -2739,6 +2747,42 @@ paths:
                   required:
                     - type
                     - epoch
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - featureEnable
+                    feature:
+                      type: string
+                  required:
+                    - type
+                    - feature
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - maintenanceEnter
+                    host:
+                      type: string
+                  required:
+                    - type
+                    - host
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - maintenanceExit
+                    host:
+                      type: string
+                  required:
+                    - type
+                    - host
               discriminator:
                 propertyName: type
       parameters:
@@ -3604,6 +3648,42 @@ paths:
                   required:
                     - type
                     - epoch
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - featureEnable
+                    feature:
+                      type: string
+                  required:
+                    - type
+                    - feature
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - maintenanceEnter
+                    host:
+                      type: string
+                  required:
+                    - type
+                    - host
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - maintenanceExit
+                    host:
+                      type: string
+                  required:
+                    - type
+                    - host
               discriminator:
                 propertyName: type
       parameters:
@@ -3641,6 +3721,10 @@ paths:
                 host:
                   type: string
                   description: By default, the one with the fewest OSDs.
+                disk:
+                  type: string
+                  maxLength: 1024
+                  description: An empty directory on the host. Not for kelp up.
               additionalProperties: false
       x-audience: admin
       responses:
@@ -3683,7 +3767,7 @@ paths:
                 $ref: "#/components/schemas/Failure"
   /v1/osds/{osd}/{action}:
     post:
-      summary: Start, stop or kill an OSD, or corrupt one of its replicas (kelp up only)
+      summary: Start, stop or kill an OSD, or under kelp up corrupt one of its replicas
       parameters:
         - schema:
             type: string

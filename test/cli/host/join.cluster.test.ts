@@ -92,7 +92,11 @@ function runJoin(token: JoinToken | string, ...args: string[]) {
 
 async function expectRefusal(message: RegExp, token: JoinToken | string, ...args: string[]) {
   const before = await readState();
+  // A join that is wrongly granted must not go on to start daemons from this process.
+  intercept = (result) =>
+    result.type === "granted" ? { type: "failed", message: "granted" } : result;
   const { err, exitCode } = await runJoin(token, ...args);
+  intercept = (result) => result;
   expect(unwrap(err)).toMatch(message);
   expect(exitCode).not.toBe(0);
   expect(await readState()).toEqual(before);
