@@ -77,7 +77,11 @@ export class Site {
     trace: NO_TRACE,
     faults: NO_STREAM_FAULTS,
   });
-  #settings: ControllerSettings = { ...loadConfig(controllerConfig, {}).values, balancer: "off", autoscaler: "off" };
+  #settings: ControllerSettings = {
+    ...loadConfig(controllerConfig, {}).values,
+    balancer: "off",
+    autoscaler: "off",
+  };
   #controller: Controller | undefined;
   #osds: OsdModel | undefined;
   #failure: { readonly error: unknown } | undefined;

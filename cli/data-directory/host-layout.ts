@@ -122,6 +122,8 @@ export async function writeMonitorConfig(directory: string, layout: HostLayout):
     `kelp.controllerPort=${HOST_PORTS.controller}`,
     `kelp.dashboardAddress=${address}`,
     `kelp.dashboardPort=${HOST_PORTS.dashboard}`,
+    `kelp.httpAddress=${address}`,
+    "kelp.httpPort=0",
     ...serverLines,
   ];
   await mkdir(path, { recursive: true, mode: 0o700 });
@@ -149,6 +151,8 @@ export function agentKeyPath(directory: string, { roles, name }: HostLayout): st
 export function listHostDaemons(layout: HostLayout, directory: string): Daemon[] {
   const { name, address, roles, coordinator, s3Port } = layout;
   const daemons: Daemon[] = [];
+  // Prometheus discovers the port.
+  const metrics = ["--http", formatAddress(address, 0)];
   if (layout.serverLines !== undefined) {
     const args = ["monitor", "--config", join(directory, monitorName(layout), "zoo.cfg")];
     daemons.push({ name: monitorName(layout), layer: LAYER.monitor, args });
@@ -156,22 +160,29 @@ export function listHostDaemons(layout: HostLayout, directory: string): Daemon[]
     const args = ["controller", "--name", name, "--coordinator", coordinator];
     args.push("--listen", formatAddress(address, HOST_PORTS.controller));
     args.push("--dashboard", formatAddress(address, HOST_PORTS.dashboard));
-    args.push("--key-file", keyPath(directory));
+    args.push("--key-file", keyPath(directory), ...metrics);
     daemons.push({ name: `controller.${name}`, layer: LAYER.monitor, args });
   }
-  const connection = (daemon: string): string[] => {
-    return ["--coordinator", coordinator, "--key-file", credentialPath(directory, daemon)];
+  const commonArgs = (daemon: string): string[] => {
+    return [
+      "--coordinator",
+      coordinator,
+      "--key-file",
+      credentialPath(directory, daemon),
+      ...metrics,
+    ];
   };
   for (const { id, disk, port } of layout.osds.filter(({ isKilled }) => !isKilled)) {
     const args = ["osd", "run", "--dir", disk, "--osd", `${id}`, "--host", name];
     args.push("--listen", formatAddress(address, port));
-    args.push("--heartbeat-listen", formatAddress(address, port + 1), ...connection(`osd.${id}`));
+    args.push("--heartbeat-listen", formatAddress(address, port + 1), ...commonArgs(`osd.${id}`));
     daemons.push({ name: `osd.${id}`, layer: LAYER.osd, args });
   }
   if (roles.includes("gateway")) {
     const { gateway } = hostCredentials(name);
     const args = ["gateway", "run", "--listen", formatAddress(address, s3Port), "--tls"];
-    daemons.push({ name: gateway, layer: LAYER.gateway, args: [...args, ...connection(gateway)] });
+    args.push("--access-log-file", join(directory, "log", "gateway.access.log"));
+    daemons.push({ name: gateway, layer: LAYER.gateway, args: [...args, ...commonArgs(gateway)] });
   }
   return daemons;
 }

@@ -7,12 +7,12 @@ import { advertiseMetrics } from "../../../cluster/coordination/metrics-targets.
 import { formatAddress } from "../../../cluster/net/tcp.ts";
 import type { LogLevel } from "../../../cluster/runtime/pino-log.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
-import { addClusterMetrics } from "../../../monitor/controller/daemon/cluster-metrics.ts";
 import {
   advertisedControllerAddress,
   buildConnectString,
 } from "../../../monitor/config/zoo-cfg.ts";
 import { parseServerId } from "../../../monitor/config/zoo-cfg-server.ts";
+import { addClusterMetrics } from "../../../monitor/controller/daemon/cluster-metrics.ts";
 import {
   CONTROLLER_SESSION_TIMEOUT_MS,
   type RunControllerOptions,

@@ -50,8 +50,8 @@ import {
 import { advancePreview } from "./previews.ts";
 import { proposeEdit, sendResponse } from "./propose-edit.ts";
 import { RecentRequests } from "./recent-requests.ts";
-import { createUpgradeState, onBuildsSurveyed } from "./upgrades.ts";
 import { applyRoutineRequests } from "./routine-requests.ts";
+import { createUpgradeState, onBuildsSurveyed } from "./upgrades.ts";
 
 /** Requests whose responses depend on the state of the monitors. */
 const HEALTH_REQUESTS: readonly ControllerMessage["type"][] = [
