@@ -212,6 +212,7 @@ const EXAMPLES: Command[] = [
   },
   { type: "poolDelete", name: "rbd", nameAgain: "rbd", confirm: true },
   { type: "poolRename", from: "a", to: "b" },
+  { type: "poolScale", name: "rbd", pgNum: 64, autoscale: false },
   {
     type: "poolSet",
     name: "rbd",
