@@ -226,7 +226,7 @@ function addOsdRoutes(routes: RouteContext): void {
       const { host, disk } = request.body;
       if (disk === undefined)
         return runOnAgent(routes, request, host, send({ type: "addOsd", host }));
-      if (host === undefined) throw invalidRequest("disk needs host");
+      if (host === undefined) throw invalidRequest("host is required if disk is given");
       if (!(await readJoinedHosts(context.zookeeper)).has(host)) {
         throw new ApiError(404, "NOT_FOUND", `host ${host} has not joined the cluster`);
       }

@@ -1,6 +1,7 @@
 /**
  * Finds the cluster's coordinator (its monitors or an external ZooKeeper) and key, from options,
- * the environment, a `kelp up` data directory or this host's directory, and opens an authenticated session.
+ * the environment, a `kelp up` data directory or this host's directory, and opens an authenticated
+ * session.
  */
 import type { Command } from "commander";
 import type { Keyring } from "../../cluster/auth/keyring.ts";

@@ -22,7 +22,7 @@ export async function openKeyring(keyFile: string, hosts?: readonly string[]): P
   return keyring;
 }
 
-/** `externalTls` is the field of a host's layout. */
+/** Returns the TLS settings of a joined host, given `HostLayout.externalTls`. */
 export function hostTlsSettings(externalTls: string | undefined): TlsSettings {
   if (externalTls === undefined) return { mode: "always" };
   return { mode: "always", coordinator: externalTls === "off" ? "off" : { ca: externalTls } };

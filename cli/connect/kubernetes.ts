@@ -1,4 +1,4 @@
-/** Reads a Node from the Kubernetes API, with the service account of the pod that runs the command. */
+/** Reads a Node from the Kubernetes API, with the service account of this pod. */
 import { once } from "node:events";
 import { readFile } from "node:fs/promises";
 import type { IncomingMessage } from "node:http";
@@ -44,7 +44,7 @@ export async function parseNodeLabel(
   let size = 0;
   for await (const chunk of response) {
     size += chunk.length;
-    if (size > MAX_RESPONSE_BYTES) throw new Error("the response is too large");
+    if (size > MAX_RESPONSE_BYTES) throw new Error("the response is too large (limit 2 MiB)");
     chunks.push(chunk);
   }
   const { statusCode } = response;

@@ -24,7 +24,7 @@ import { writeOutputFile } from "../args/output-file.ts";
 import { type Daemon, LAYER } from "./daemons.ts";
 import { credentialPath, keyPath, type OsdEntry } from "./layout.ts";
 
-export const DEFAULT_HOST_DIRECTORY = "/var/lib/kelp";
+const DEFAULT_HOST_DIRECTORY = "/var/lib/kelp";
 export const HOST_DIRECTORY_HELP = `this host's directory (default: $KELP_DIR or ${DEFAULT_HOST_DIRECTORY})`;
 export const HOST_FORMAT = 1;
 
@@ -83,7 +83,8 @@ export function readHostLayout(directory: string): HostLayout | undefined {
   }
   const hasLists = Array.isArray(layout?.osds) && Array.isArray(layout.roles);
   if (hasLists && layout?.format === HOST_FORMAT) return layout;
-  throw new ClusterError("CONFIG_INVALID", `${path} is corrupt or from another version of Kelp`);
+  const problem = `${path} is corrupt or from a newer version of Kelp`;
+  throw new ClusterError("CONFIG_INVALID", `${problem}; restore the file or upgrade Kelp`);
 }
 
 function readError(path: string, cause: NodeJS.ErrnoException): CommandError {
@@ -151,7 +152,7 @@ export function agentKeyPath(directory: string, { roles, name }: HostLayout): st
 export function listHostDaemons(layout: HostLayout, directory: string): Daemon[] {
   const { name, address, roles, coordinator, s3Port } = layout;
   const daemons: Daemon[] = [];
-  // Prometheus discovers the port.
+  // Any free port will do, because daemons advertise it for Prometheus service discovery.
   const metrics = ["--http", formatAddress(address, 0)];
   if (layout.serverLines !== undefined) {
     const args = ["monitor", "--config", join(directory, monitorName(layout), "zoo.cfg")];

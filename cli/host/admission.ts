@@ -63,7 +63,7 @@ export async function createToken(
     .map(([, { address }]) => address);
   if (servers.length === 0) {
     const hint = "Hosts can only join a cluster that kelp bootstrap created.";
-    throw errorWithHint(EXIT_CODE.rejected, "this cluster has no host that admits others", hint);
+    throw errorWithHint(EXIT_CODE.rejected, "this cluster has no host that accepts joins", hint);
   }
   const secret = randomBytes(SECRET_SIZE);
   const expiresAtMs = Math.floor(client.clock.wallMs() + lifetimeMs);
@@ -98,7 +98,7 @@ async function checkToken({ client }: ControllerAccess, request: JoinRequest, so
   const needed: HostRole[] = [...request.roles, ...(request.disks > 0 ? (["osd"] as const) : [])];
   const denied = needed.find((role) => !token.roles.includes(role));
   if (denied !== undefined) return `the token does not grant the ${denied} role`;
-  // The address goes into the gateway's certificate, so the host must prove that it has it.
+  // The address goes into the gateway's certificate, so it must be the source of the request.
   if (request.address === source) return undefined;
   return `the request came from ${source}, not from ${request.address}; hosts must not be behind NAT`;
 }
@@ -157,7 +157,7 @@ function checkRepeat(applicant: Applicant, name: string, host: HostRecord): Host
     host.roles.join() === applicant.roles.join() &&
     host.stores.length === applicant.disks;
   if (isSame && !host.isLeaving) return host;
-  return `this host has begun to join as ${name} at ${host.address} with other options; repeat that command, or run kelp host rm ${name}`;
+  return `this host has already started to join as ${name} at ${host.address} with other options; repeat that command, or run kelp host rm ${name}`;
 }
 
 async function findConflict({ client }: ControllerAccess, applicant: Applicant, hosts: Hosts) {

@@ -157,7 +157,7 @@ export class HostAgent extends DaemonAgent<HostLayout> {
   async #addDisk(message: Extract<AgentMessage, { type: "addDisk" }>) {
     const { osd, uuid, credential } = message;
     const { name: host, address, cluster, osds } = this.layout;
-    if (this.findOsd(osd) !== undefined) return refuse(`${host} still has an earlier osd.${osd}`);
+    if (this.findOsd(osd) !== undefined) return refuse(`${host} already has an osd.${osd}`);
     const disk = await this.#checkDisk(message.disk);
     const taken = osds.map(({ port }) => port);
     const entry = { id: osd, host, isKilled: false, disk, port: await findOsdPort(address, taken) };
@@ -239,7 +239,7 @@ export class HostAgent extends DaemonAgent<HostLayout> {
     if (!isExternal) await this.#reconcileMonitors();
   }
 
-  /** Only the oldest host with a running agent does this. */
+  /** Grows the pools and reports TOO_FEW_HOSTS. Only the running agent with the lowest ID acts. */
   async #reconcilePools(monitors: number | undefined): Promise<void> {
     const [hosts, running] = [this.#hosts, this.#running];
     if (hosts === undefined || running === undefined) return;
@@ -294,7 +294,7 @@ export class HostAgent extends DaemonAgent<HostLayout> {
     if (before.serverLines === undefined) await rm(join(directory, monitor), DELETE);
     else if (ensemble.serverLines === undefined) await supervisor.stop(monitor);
     await this.saveLayout({ ...before, ...ensemble });
-    // A running daemon is not restarted. It follows the ensemble by itself.
+    // A running daemon is not restarted. It learns the new addresses from the ensemble.
     for (const daemon of this.listDaemons()) supervisor.run(daemon);
     notify(`the monitors are at ${ensemble.coordinator}`);
   }

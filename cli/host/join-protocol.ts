@@ -50,7 +50,7 @@ const tokenCodec = record({
   secret,
   /** Tells the joining host which daemons to prepare for. The server uses its own record. */
   roles: hostRoles,
-  /** The addresses of hosts that admit others. */
+  /** The addresses of hosts that accept joins. */
   servers: list(address, { max: MAX_TOKEN_SERVERS }),
 });
 export type JoinToken = TypeOf<typeof tokenCodec>;
@@ -70,7 +70,7 @@ const applicant = {
   address,
   roles: hostRoles,
   disks: checked(u32, (count) => (count <= MAX_DISKS_PER_JOIN ? count : undefined)),
-  /** Chosen by the host. Only its holder can repeat the join. */
+  /** Chosen by the joining host, which must present it again to repeat the join. */
   hostSecret: secret,
 };
 export const joinRequest = versioned(1, record({ token: secret, ...applicant }));

@@ -1,10 +1,10 @@
 /**
- * The top process of a host. It runs only a Supervisor, whose first child is the agent. The agent
- * sends it the other daemons to run, over the IPC channel.
+ * The parent process of a host's daemons. It runs only a Supervisor, whose first child is the
+ * agent. The agent sends it the other daemons to run, over the IPC channel.
  *
  * The agent can therefore crash or be upgraded while the daemons keep running. This process opens
- * no connection and reads no cluster data, so it may stay on an older build. Later agents must keep
- * to the IPC messages below.
+ * no connection and reads no cluster data, so it may stay on an older build. The IPC messages
+ * below must therefore stay compatible.
  */
 import type { ChildProcess } from "node:child_process";
 import { readFile, rm, writeFile } from "node:fs/promises";

@@ -44,7 +44,7 @@ export async function installUnit(directory: string, layout: HostLayout): Promis
   run(["systemctl", "enable", "--now", UNIT]);
 }
 
-export function formatUnit(
+function formatUnit(
   program: readonly string[],
   directory: string,
   { osds, s3Port }: Pick<HostLayout, "osds" | "s3Port">,

@@ -1,5 +1,5 @@
 /**
- * The part that the agent of `kelp up` and the agent of a host share: it serves agent requests, and
+ * Base class of the agent of `kelp up` and of a joined host. It serves agent requests, and
  * starts, stops, restarts and removes daemons. Layout changes are serialized.
  */
 import type { Keyring } from "../../cluster/auth/keyring.ts";
@@ -152,7 +152,7 @@ export abstract class DaemonAgent<Layout extends { readonly osds: readonly OsdEn
     );
   }
 
-  /** The daemon is started again even if the client has gone away in the meantime. */
+  /** The daemon is started again even if the client has disconnected in the meantime. */
   async #restart(name: string): Promise<AgentResponse | PendingStart> {
     if (this.#findDaemon(name) === undefined) return refuse(`this agent does not run ${name}`);
     await this.options.supervisor.stop(name);

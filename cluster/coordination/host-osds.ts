@@ -1,5 +1,5 @@
 /**
- * Creates OSDs for hosts. The holder of the cluster key chooses the store's UUID, and the
+ * Creates OSDs for hosts. The caller, which has the cluster key, chooses the store's UUID, and the
  * controller the ID, so a host cannot obtain the credential of an existing OSD (invariant S5).
  */
 import { randomUUID } from "node:crypto";

@@ -15,7 +15,7 @@ import { hostRoles } from "./host-store.ts";
 import { PATHS, TOKENS_PATH } from "./paths.ts";
 import { readChildNodes } from "./read-many.ts";
 
-export const MAX_TOKENS = 256;
+const MAX_TOKENS = 256;
 const TOKEN_ID_SIZE = 6;
 
 const tokenRecord = versioned(1, record({ hash: bytes, roles: hostRoles, expiresAtMs: u53 }));
@@ -35,7 +35,7 @@ export async function listTokens(client: ZooKeeperClient): Promise<Map<string, T
   return new Map([...nodes].map(([id, data]) => [id, decode(tokenRecord, data)]));
 }
 
-/** Also deletes expired tokens. Throws OVERLOADED if there are too many others. */
+/** Also deletes expired tokens. Throws OVERLOADED if MAX_TOKENS valid ones remain. */
 export async function storeToken(client: ZooKeeperClient, secret: Uint8Array, grant: TokenGrant) {
   const tokens = await listTokens(client);
   for (const [id, { expiresAtMs }] of tokens) {

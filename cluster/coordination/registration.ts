@@ -31,7 +31,7 @@ const FIRST_FIELDS = {
   /** Random value that identifies this process. */
   nonce: u53,
   host: str,
-  /** A daemon passes its release or nothing; `registerDaemon` stores the full advertisement. */
+  /** `registerDaemon` expands the caller's release, or "", to the version string of this build. */
   version: str,
   /** UUID of the daemon's store, or any unique value if the daemon has no store. */
   uuid: str,

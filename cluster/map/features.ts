@@ -36,7 +36,7 @@ export class UnknownFeatureError extends CodecError {
   }
 }
 
-/** Decoding fails on an unknown feature, so a build never uses a map that it may misread (invariant C12). */
+/** Fails on an unknown feature, so a build never uses a map that it may misread (invariant C12). */
 export const featureCodec: Codec<Feature> = {
   encode: (out, feature) => str.encode(out, feature),
   decode(input) {

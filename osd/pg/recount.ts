@@ -21,7 +21,7 @@ export async function recountPg(context: ActiveContext): Promise<void> {
   let from: Position = start;
   let { number } = local.log.head;
 
-  /** Writes to the rest of the PG must be blocked. Returns false when no page is left to count. */
+  /** Writes to uncounted objects must be blocked. Returns false when no page is left to count. */
   const countPage = async (): Promise<boolean> => {
     const listed = await host.store.list({ pool: local.pg.pool, from, until, limit: PAGE_SIZE });
     interval.throwIfEnded();

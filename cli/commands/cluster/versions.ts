@@ -70,7 +70,7 @@ export function registerVersions(program: Command): void {
     .action(enable);
 }
 
-export async function readVersions(session: ClusterSession, map: OsdMap): Promise<VersionReport> {
+async function readVersions(session: ClusterSession, map: OsdMap): Promise<VersionReport> {
   const surveyed = await withRetries(session.client, () => surveyBuilds(session, DEFAULT_MACHINE));
   const all = [...surveyed, ...listOsdBuilds(map)];
   const builds = KINDS.flatMap((kind) =>

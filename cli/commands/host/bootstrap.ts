@@ -85,7 +85,10 @@ async function bootstrap(flags: Flags): Promise<void> {
   const directory = resolveHostDirectory(flags.dir);
   const existing = readHostLayout(directory);
   if (existing !== undefined) {
-    if (existing.id !== FIRST_HOST_ID) throw usageError("this host has already joined a cluster");
+    if (existing.id !== FIRST_HOST_ID) {
+      const problem = `this host has already joined a cluster as ${existing.name}`;
+      throw usageError(`${problem}; start its daemons with kelp agent`);
+    }
     await requireSameHost(existing, flags);
   }
   const layout = existing ?? (await createCluster(directory, flags));
@@ -144,7 +147,7 @@ function requireUnusedCoordinator({ coordinator }: HostLayout, keyring: Keyring)
   });
 }
 
-/** Runs a temporary monitor or controller, through which this host admits itself. */
+/** Initializes the cluster and adds this host to it, using a temporary monitor or controller. */
 async function initialize(
   plan: SetupPlan,
   layout: HostLayout,

@@ -77,7 +77,7 @@ export async function readHosts(session: ClusterSession, map: OsdMap): Promise<H
 }
 
 /** Throws a CommandError if there is no such host. */
-export function findHost(hosts: readonly Host[], name: string): Host {
+export function requireHost(hosts: readonly Host[], name: string): Host {
   const host = hosts.find((candidate) => candidate.name === name);
   if (host !== undefined) return host;
   const names = formatList(hosts.map((known) => sanitize(known.name)));
@@ -101,12 +101,12 @@ async function createOwnerLookup(
   return async (address) => {
     const host = hostPartOf(address);
     const wanted = [...(await listAliases(host)), ...(isLoopbackHost(host) ? listLocalIps() : [])];
-    const owners = resolved.filter(({ aliases }) => aliases.some((one) => wanted.includes(one)));
+    const owners = resolved.filter(({ aliases }) => aliases.some((each) => wanted.includes(each)));
     return owners.length === 1 ? owners[0]?.name : undefined;
   };
 }
 
-/** A name that does not resolve can still match itself. */
+/** Returns the host and its IP addresses. A name that does not resolve has no addresses. */
 async function listAliases(host: string): Promise<string[]> {
   const found = await lookup(host, { all: true }).catch(() => []);
   return [host, ...found.map(({ address }) => address)];
@@ -131,7 +131,7 @@ export interface HostReport extends Host {
   readonly utilization: number | undefined;
   /** The roles that the host has joined with. Undefined if it was set up in another way. */
   readonly roles: readonly HostRole[] | undefined;
-  /** The daemons that the agent of a joined host is failing to run, or "agent" itself. */
+  /** The daemons that the agent of a joined host is failing to run; "agent" if the agent is down. */
   readonly failedDaemons: readonly string[];
 }
 

@@ -1,6 +1,6 @@
 /**
  * `kelp host rm`: permanently removes a host that is drained or dead. Nothing is deleted until its
- * OSDs are safe to destroy. The host's record is deleted last, so an interrupted run can be repeated.
+ * OSDs are safe to destroy. The host record is deleted last, so an interrupted run can be repeated.
  */
 import type { Command } from "commander";
 import { formatQuantity } from "../../../cluster/base/format.ts";
@@ -85,7 +85,7 @@ async function removeHost(controller: ControllerSession, name: string, flags: Fl
   if (osds.length > 0) {
     const settleMs = Math.min(flags.timeout ?? SETTLE_TIMEOUT_MS, SETTLE_TIMEOUT_MS);
     await previewDrain(controller, { name, osds });
-    if (agent === undefined) await requireExpendable(controller, name, osds, settleMs);
+    if (agent === undefined) await requireDataElsewhere(controller, name, osds, settleMs);
     else await requireDrained(controller, name, osds);
   }
   const result = { host: name, osds };
@@ -96,7 +96,7 @@ async function removeHost(controller: ControllerSession, name: string, flags: Fl
   const hint = `Check kelp status, then run kelp host rm ${name} again.`;
   const wait = { timeoutMs: flags.timeout ?? DEFAULT_TIMEOUT_MS, hint };
   if (osds.length > 0) await controller.execute({ type: "osdOut", osds });
-  // Replace the monitor first: recovery can take hours, and the quorum has no spare until then.
+  // Replace the monitor first: recovery can take hours, and another failure would end the quorum.
   if (host !== undefined) await retireMonitor(controller, name, host, wait);
   if (osds.length > 0) {
     notify(`waiting until no data depends on ${name}`);
@@ -130,7 +130,7 @@ function requireAnotherKeyHolder(hosts: Hosts, name: string): void {
 }
 
 /** Throws unless the other hosts have the data of a host whose agent does not respond. */
-async function requireExpendable(
+async function requireDataElsewhere(
   controller: ControllerSession,
   name: string,
   osds: readonly OsdId[],
@@ -157,7 +157,7 @@ async function requireDrained(controller: ControllerSession, name: string, osds:
   throw refusal(`${name} still holds data`, `Run kelp host drain ${name} first.`);
 }
 
-/** The agents change the membership when they see the mark. */
+/** Marks the host as leaving, and waits until the agents have replaced its monitor. */
 async function retireMonitor(
   { session: { client } }: ControllerSession,
   name: string,

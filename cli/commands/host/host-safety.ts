@@ -1,33 +1,16 @@
-/**
- * Checks whether a host can be stopped. Hosts in maintenance count as stopped already. The checks
- * need no cluster feature, so they also work during an upgrade.
- */
+/** Checks that the monitors keep a quorum without a host. Hosts in maintenance count as stopped. */
 import { plural } from "../../../cluster/base/plural.ts";
 import { coordinatorNetwork } from "../../../cluster/coordination/identity.ts";
 import { readMonitors } from "../../../cluster/coordination/monitor-list.ts";
-import { listHostOsds } from "../../../cluster/map/osd-hosts.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
 import { withRetries } from "../../../cluster/zookeeper/recipe/retry.ts";
-import type { ControllerSession } from "../../connect/controller.ts";
 import type { ClusterSession } from "../../connect/coordinator.ts";
 import { joinNames, probeMember } from "../../connect/monitor-probe.ts";
-import { whyRejected } from "../osd/osd-remove.ts";
 import { type Host, readHosts } from "./host-list.ts";
 
 const PROBE_TIMEOUT_MS = 2_000;
 const VOTING_MODES = ["leader", "follower", "standalone"];
-
-/** Returns the reason that stopping the host's OSDs would block I/O, or undefined. */
-export async function whyOsdsCannotStop(
-  controller: ControllerSession,
-  map: OsdMap,
-  host: Host,
-): Promise<string | undefined> {
-  if (host.osds.length === 0) return undefined;
-  const osds = listHostOsds(map, new Set([...map.maintenance, host.name]));
-  return await whyRejected(controller, { type: "osdOkToStop", osds });
-}
 
 /** Returns the reason that stopping the host's monitors would end the quorum, or undefined. */
 export async function whyMonitorsCannotStop(

@@ -15,7 +15,7 @@ import { requireFeature } from "../../connect/latest-map.ts";
 import { printDryRun } from "../../output/impact.ts";
 import { print } from "../../output/output.ts";
 import { drainHost, previewDrain } from "./host-drain.ts";
-import { findHost, formatHosts, type Host, readHostReports, readHosts } from "./host-list.ts";
+import { formatHosts, type Host, readHostReports, readHosts, requireHost } from "./host-list.ts";
 import { registerHostRemove } from "./host-remove.ts";
 import { whyMonitorsCannotStop } from "./host-safety.ts";
 
@@ -55,7 +55,7 @@ function withHost<Flags extends ControllerFlags>(action: HostAction<Flags>) {
   return (name: string, flags: Flags) =>
     withController(flags, async (controller) => {
       const map = await controller.map();
-      const host = findHost(await readHosts(controller.session, map), name);
+      const host = requireHost(await readHosts(controller.session, map), name);
       await action(controller, { map, host }, flags);
     });
 }

@@ -90,7 +90,8 @@ async function readToken(argument: string | undefined, { tokenFile }: Flags): Pr
   const fromFile =
     tokenFile && (await withDirectoryErrors(tokenFile, () => readFile(tokenFile, "utf8")));
   const text = argument ?? fromFile ?? fromEnvironment;
-  if (!text) throw usageError(`no token: pass it first, or use --token-file or ${TOKEN_VARIABLE}`);
+  if (!text)
+    throw usageError(`no token; pass it before --disk, or use --token-file or ${TOKEN_VARIABLE}`);
   const token = parseToken(text.trim());
   if (token !== undefined) return token;
   throw usageError("the token is malformed; copy all of it, or run kelp token create for another");

@@ -1,7 +1,7 @@
 /**
  * `kelp restart --rolling`: restarts every daemon through its agent, one at a time.
  *
- * Each restart waits until the cluster can spare the daemon. The command keeps no state and sets no
+ * Each restart waits until the daemon is safe to stop. The command keeps no state and sets no
  * flag, and an agent finishes a restart that it has begun, so the command may be interrupted.
  */
 import type { Command } from "commander";
@@ -142,15 +142,15 @@ class RollingRestart {
     const { timeout: timeoutMs = DEFAULT_TIMEOUT_MS } = this.#flags;
     const advice = "Check kelp status, then run this command again.";
     const before = { timeoutMs, hint: `${name} was not restarted. ${advice}` };
-    await waitUntil(() => this.#whyNeeded(step), before);
+    await waitUntil(() => this.#whyUnsafeToStop(step), before);
     const oldPid = kindOf(step) === "agent" ? await queryPid(agent) : undefined;
     await runAgentCommand(agent, { type: "restartDaemon", name }, timeoutMs);
     const after = { timeoutMs, hint: `${name} was restarted, but has not recovered. ${advice}` };
     await waitUntil(() => this.#whyNotRecovered(step, oldPid), after);
   }
 
-  /** Returns the reason that the cluster cannot spare the daemon now. */
-  async #whyNeeded(step: Step): Promise<string | undefined> {
+  /** Returns the reason that the daemon is not safe to stop now. */
+  async #whyUnsafeToStop(step: Step): Promise<string | undefined> {
     switch (kindOf(step)) {
       case "mon":
         return await this.#findMissingMonitor();
@@ -177,7 +177,7 @@ class RollingRestart {
         return undefined;
       default:
         // An OSD is ok to stop again once its PGs have reported that they are not degraded.
-        return await this.#whyNeeded(step);
+        return await this.#whyUnsafeToStop(step);
     }
   }
 

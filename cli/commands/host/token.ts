@@ -81,7 +81,7 @@ function parseRoles(text: string): HostRole[] {
   const names = new Set(text.split(","));
   const roles = HOST_ROLES.filter((role) => names.has(role));
   if (roles.length === names.size) return roles;
-  throw new InvalidArgumentError(`Expected some of ${HOST_ROLES}, separated by commas.`);
+  throw new InvalidArgumentError(`Expected a comma-separated subset of ${HOST_ROLES}.`);
 }
 
 function parseLifetime(text: string): number {

@@ -16,7 +16,7 @@ export function maintenanceEnter(
 ): CommandResult {
   if (!pending.features.has("host-maintenance")) {
     const problem = "the host-maintenance feature is not enabled";
-    return rejected("FORBIDDEN", `${problem}; "kelp versions" shows why`);
+    return rejected("FORBIDDEN", `${problem}; run "kelp versions" to see why`);
   }
   if (!/^[\w.-]+$/.test(host))
     return rejected("INVALID", `invalid host name ${JSON.stringify(host)}`);

@@ -160,7 +160,7 @@ interface PgMove {
 export interface UpgradeState {
   /** The result of the latest survey. */
   daemons: readonly DaemonBuild[] | undefined;
-  /** Since when every survey has found support for a feature that is not enabled yet. */
+  /** For each feature that is not enabled: since when all daemons have supported it. */
   readonly supportedSinceMs: Map<Feature, number>;
   /** Set while daemons run different builds. `groups` has their names by version. */
   mixed:

@@ -1,4 +1,4 @@
-/** Periodic work: marking OSDs down and out, probes, health, quotas, splitting, balancing and trimming. */
+/** Periodic work: mark-downs, mark-outs, probes, health, quotas, splits, balancing and trimming. */
 
 import type { PoolId } from "../../../cluster/base/ids.ts";
 import { epoch } from "../../../cluster/base/ids.ts";

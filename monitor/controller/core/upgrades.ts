@@ -9,7 +9,7 @@ import { proposeEdit } from "./propose-edit.ts";
 
 /**
  * How long all daemons must support a feature before it is enabled automatically. An old gateway
- * that is only restarting is not registered for a moment, and must not end the chance to roll back.
+ * is briefly unregistered while it restarts, and would otherwise be locked out.
  */
 export const FEATURE_SETTLE_MS = 10_000;
 

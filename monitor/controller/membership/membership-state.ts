@@ -78,7 +78,7 @@ export interface Membership {
   /** The up_from of incarnations that were marked down as failed, perhaps wrongly. */
   readonly failedIncarnations: Map<OsdId, Epoch>;
   /** When the subtree limit or host maintenance last blocked each OSD's mark-out. */
-  readonly subtreeBlockedAtMs: Map<OsdId, number>;
+  readonly markOutBlockedAtMs: Map<OsdId, number>;
   /** When each OSD last sent statistics. */
   readonly lastStatsAtMs: Map<OsdId, number>;
   /** When each OSD last appeared to be stalled. */
@@ -107,7 +107,7 @@ export function createMembership(options: MembershipOptions): Membership {
     flaps: new Map(),
     stoppedIncarnations: new Map(),
     failedIncarnations: new Map(),
-    subtreeBlockedAtMs: new Map(),
+    markOutBlockedAtMs: new Map(),
     lastStatsAtMs: new Map(),
     lastStalledAtMs: new Map(),
     unreachable: new Map(),
@@ -193,7 +193,7 @@ function dropIncarnation(state: Membership, osd: OsdId): void {
   state.probes.delete(osd);
   // The next incarnation gets its own session timer.
   state.sessions.absences.delete(osd);
-  state.subtreeBlockedAtMs.delete(osd);
+  state.markOutBlockedAtMs.delete(osd);
   state.lastStatsAtMs.delete(osd);
   state.lastStalledAtMs.delete(osd);
 }
@@ -206,7 +206,7 @@ function dropPurged(state: Membership, { osds }: OsdMap): void {
     for (const table of [
       state.stoppedIncarnations,
       state.failedIncarnations,
-      state.subtreeBlockedAtMs,
+      state.markOutBlockedAtMs,
     ])
       table.delete(osd);
     for (const table of [state.unreachable, state.backoffs]) table.delete(osd);

@@ -158,7 +158,7 @@ export function decideDownsAndOuts(state: Membership, view: PendingView, nowMs: 
   expireReports(state.reports, stallAdjustedMs);
   const downs = decideDowns(state, view, stallAdjustedMs);
   const outs = evaluateMarkOuts(state, downs?.map ?? view.pending, stallAdjustedMs);
-  for (const osd of outs.blocked.subtree) state.subtreeBlockedAtMs.set(osd, stallAdjustedMs);
+  for (const osd of outs.blocked.subtree) state.markOutBlockedAtMs.set(osd, stallAdjustedMs);
   restartMaintenanceTimers(state, view.pending, stallAdjustedMs);
   return [downs, outs.edit].filter((due) => due !== undefined);
 }
@@ -167,7 +167,7 @@ export function decideDownsAndOuts(state: Membership, view: PendingView, nowMs: 
 function restartMaintenanceTimers(state: Membership, map: OsdMap, stallAdjustedMs: number): void {
   if (map.maintenance.size === 0) return;
   for (const osd of listHostOsds(map, map.maintenance))
-    state.subtreeBlockedAtMs.set(osd, stallAdjustedMs);
+    state.markOutBlockedAtMs.set(osd, stallAdjustedMs);
 }
 
 export interface MembershipHealth {
@@ -303,7 +303,7 @@ function evaluateMarkOuts(
   const downOsds = [...state.downIncarnations]
     .filter(([osd]) => !isInMaintenance(pending, osd))
     .map(([osd, { observedAtMs }]) => {
-      const blockedAtMs = state.subtreeBlockedAtMs.get(osd) ?? Number.NEGATIVE_INFINITY;
+      const blockedAtMs = state.markOutBlockedAtMs.get(osd) ?? Number.NEGATIVE_INFINITY;
       return {
         osd,
         downForMs: stallAdjustedMs - observedAtMs,

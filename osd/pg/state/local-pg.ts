@@ -74,7 +74,7 @@ export class LocalPg {
     return this.#info.sameIntervalSince;
   }
 
-  /** False for the objects of log entries that a split has assigned to another PG. */
+  /** Whether the object is in this PG. After a split, the log also has entries of other objects. */
   owns({ hash }: ObjectRef): boolean {
     const { pgNum } = this.#info;
     return pgNum === 0 || stableMod(hash, pgNum) === this.pg.seed;

@@ -1,9 +1,6 @@
 import { beforeEach, describe, expect, test } from "vitest";
 import { readHosts } from "../../../../cli/commands/host/host-list.ts";
-import {
-  whyMonitorsCannotStop,
-  whyOsdsCannotStop,
-} from "../../../../cli/commands/host/host-safety.ts";
+import { whyMonitorsCannotStop } from "../../../../cli/commands/host/host-safety.ts";
 import { withController } from "../../../../cli/connect/controller.ts";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { osdId } from "../../../../cluster/base/ids.ts";
@@ -77,12 +74,9 @@ describe("drain", () => {
 describe("maintenance", () => {
   test("is refused for a second host, and cannot be undone by kelp undo", async () => {
     await kelp.out("host", "maintenance", "enter", "h0");
-    expect((await run("maintenance enter h1")).err).toContain("not ok to stop");
-    const risk = await withController({}, async (controller) => {
-      const [, h1] = await readHosts(controller.session, kelp.map);
-      return await whyOsdsCannotStop(controller, kelp.map, assertDefined(h1, "h1"));
-    });
-    expect(risk).toContain("below min_size");
+    const { err } = await run("maintenance enter h1");
+    expect(err).toContain("not ok to stop");
+    expect(err).toMatch(/below\s+min_size/);
     await kelp.run("undo", `${kelp.map.epoch}`);
     expect([...kelp.map.maintenance]).toEqual(["h0"]);
     await kelp.out("host", "maintenance", "exit", "h0");
