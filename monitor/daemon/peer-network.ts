@@ -19,7 +19,8 @@ const REJECTION_LOG_INTERVAL_MS = 1_000;
 export class KnownHosts {
   readonly #hosts: readonly string[];
   readonly #clock: Pick<Clock, "nowMs">;
-  #addresses = new Set<string>();
+  /** The addresses of each member's name. */
+  #addresses = new Map<string, readonly string[]>();
   #lookedUpAtMs = Number.NEGATIVE_INFINITY;
   /** The latest lookup, shared by concurrent callers. */
   #lookup: Promise<void> | undefined;
@@ -36,12 +37,14 @@ export class KnownHosts {
       this.#lookup = this.#lookUp();
     }
     await this.#lookup;
-    return this.#addresses.has(normalizeHost(host));
+    return [...this.#addresses.values()].some((each) => each.includes(normalizeHost(host)));
   }
 
   async #lookUp(): Promise<void> {
-    const found = await Promise.all(this.#hosts.map(resolveHost));
-    this.#addresses = new Set(found.flat());
+    const found = this.#hosts.map(
+      async (name) => [name, (await resolveHost(name)) ?? this.#addresses.get(name) ?? []] as const,
+    );
+    this.#addresses = new Map(await Promise.all(found));
   }
 }
 
@@ -84,12 +87,13 @@ export function restrictToKnownHosts(
   };
 }
 
-async function resolveHost(host: string): Promise<string[]> {
+/** Returns undefined if DNS is unavailable, which must not cut a monitor off from its peers. */
+async function resolveHost(host: string): Promise<string[] | undefined> {
   try {
     const found = await lookup(host, { all: true });
     return found.map(({ address }) => normalizeHost(address));
-  } catch {
-    return []; // An unresolvable name matches no address until the next lookup.
+  } catch (error) {
+    return (error as NodeJS.ErrnoException).code === "ENOTFOUND" ? [] : undefined;
   }
 }
 

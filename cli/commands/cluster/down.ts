@@ -8,11 +8,11 @@ import {
   findHost,
   resolveDirectory,
 } from "../../data-directory/data-directory.ts";
-import { findServicePid } from "../../host/service.ts";
+import { findServicePid, SERVICE_STOP_TIMEOUT_MS } from "../../host/service.ts";
 import { findRunningAgent, runAgentCommand } from "../../local-cluster/agent-client.ts";
 
-/** How long to wait for the cluster to stop. Longer than the shutdown deadline of `kelp up`. */
-const STOP_TIMEOUT_MS = 45_000;
+/** How long to wait for the cluster to stop. Longer than every shutdown deadline. */
+const STOP_TIMEOUT_MS = SERVICE_STOP_TIMEOUT_MS + 5_000;
 const POLL_INTERVAL_MS = 20;
 
 export function registerDown(program: Command): void {

@@ -66,6 +66,12 @@ export function registerRestart(program: Command): void {
 }
 
 async function restartAll(controller: ControllerSession, flags: Flags): Promise<void> {
+  const [host] = (await controller.map()).maintenance;
+  if (host !== undefined) {
+    // Its OSDs may stop at any moment, so ok-to-stop would prove nothing about the others.
+    const hint = `Run kelp host maintenance exit ${host} first.`;
+    throw errorWithHint(EXIT_CODE.rejected, `host ${host} is in maintenance`, hint);
+  }
   const steps = await listSteps(controller);
   if (flags.force !== true) await requireRedundancy(controller);
   const restart = new RollingRestart(controller, steps, flags);

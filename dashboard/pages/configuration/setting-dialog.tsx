@@ -48,7 +48,7 @@ export function SettingDialog(props: SettingProps & { onClose: () => void }) {
     showToast(`Set ${name} to ${entry.text} for ${describeScope(who)}.`);
     onChange();
   };
-  const example = kind === "osd" ? "osd.0" : live.status.value?.controller.name;
+  const example = kind === "controller" ? live.status.value?.controller.name : `${kind}.1`;
   return (
     <FormDialog title={`Edit ${name}`} submitLabel="Save" onSubmit={submit} onClose={onClose}>
       <p>{about}</p>

@@ -3,6 +3,7 @@ import { beforeEach, expect, test, vi } from "vitest";
 import { newLayout } from "../../../cli/data-directory/layout.ts";
 import { osdId } from "../../../cluster/base/ids.ts";
 import { executeCommand } from "../../../cluster/coordination/host-osds.ts";
+import { readLatestMap } from "../../../cluster/coordination/map-reader.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
 import { KelpCluster } from "../kelp-cluster.ts";
@@ -55,4 +56,11 @@ test("needs --force if a pool cannot spare any OSD", async () => {
   expect(stopped).toEqual([]);
   expect(await restart("--force")).toMatchObject({ exitCode: 0 });
   expect(stopped).toHaveLength(3);
+});
+
+test("restarts nothing while a host is in maintenance", async () => {
+  const { host = "" } = (await readLatestMap(kelp.client)).osds.get(osdId(0)) ?? {};
+  await kelp.out("host", "maintenance", "enter", host, "--force");
+  expect(unwrap((await restart()).err)).toContain(`host ${host} is in maintenance`);
+  expect(stopped).toEqual([]);
 });
