@@ -81,6 +81,8 @@ export async function runPeering(
       }
       // Query every OSD that is up: an old stray may have more data than the current members.
       collected = await collectInfos({ ...context, extraOsds: new Set(upOsds(host)) }, onBlocked);
+      // A former member that went down in the meantime was skipped, and may have the best copy.
+      if (findLostOsds(priorSetInput(context)).down.size > 0) continue;
       authoritativeOsd = findBestSurvivor(collected.infos, host.self);
       if (![...collected.infos.values()].some(isComplete)) {
         await forceComplete(context, authoritativeOsd);

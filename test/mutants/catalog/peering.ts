@@ -29,6 +29,14 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
     },
   },
   {
+    name: "peering/skips-former-member-that-fails",
+    invariant: "A PG with lost OSDs waits for a former member that goes down before it responds.",
+    file: "osd/pg/peering/peering.ts",
+    find: "if (findLostOsds(priorSetInput(context)).down.size > 0) continue;",
+    replace: "",
+    killedBy: { test: "test/osd/pg/peering/peering.test.ts", title: "while it is queried" },
+  },
+  {
     name: "peering/activation-acked-before-sync",
     invariant: "A replica confirms activation only when the new interval is durable.",
     file: "osd/pg/replica.ts",

@@ -69,6 +69,30 @@ test("a PG continues with a partial copy after its only complete OSD is marked l
   expect(await cluster.get("a")).toBe("three");
 });
 
+test("a partial copy is not used if a former member goes down while it is queried", async () => {
+  const cluster = await PgCluster.start({ osds: 3, size: 2, minSize: 1, logEntries: 50 });
+  const [first, second] = cluster.acting as TwoOsds;
+  await cluster.put("a", "one");
+  cluster.admit = () => new Promise(() => {});
+  cluster.stop(second);
+  cluster.setWeight(second, 0);
+  await cluster.overflowLog();
+  cluster.stop(first);
+  let isQueried = false;
+  cluster.shouldDrop = ({ type }, _, to) => {
+    isQueried ||= type === "queryInfo" && to === second;
+    return type === "notify" || to === second;
+  };
+  await cluster.restart(second);
+  cluster.markLost(first);
+  await cluster.until("a query of the former member", () => isQueried);
+  cluster.stop(second);
+  await cluster.advance(20_000);
+  cluster.shouldDrop = () => false;
+  await cluster.restart(second);
+  expect(await cluster.get("a")).toBe("one");
+});
+
 test("a partial backfill restarts when the PG falls back to an older log", async () => {
   const cluster = await PgCluster.start({ osds: 3, size: 2, minSize: 1, logEntries: 50 });
   const names = Array.from({ length: 100 }, (_, index) => `o${index}`);
