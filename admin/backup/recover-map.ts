@@ -20,6 +20,7 @@ import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import type { Acl } from "../../cluster/zookeeper/protocol/acl.ts";
 import { ANY_VERSION } from "../../cluster/zookeeper/protocol/records.ts";
 import { downFields, withOsds } from "../../monitor/controller/edit/osd-edits.ts";
+import { splitPoolsToLimit } from "../../monitor/controller/edit/pg-split.ts";
 import {
   type Incrementals,
   readStoredIncrementals,
@@ -132,7 +133,9 @@ export async function continueMap({ client, acl }: TreeAccess): Promise<Epoch> {
   }
   const down = upOsds.map((osd) => [osd, downFields(map)] as const);
   const poolIdMax = map.poolIdMax + POOL_ID_MARGIN;
-  await publish({ ...withOsds(map, down), poolIdMax }, "marked all OSDs down after the recovery");
+  // An OSD splits its PGs before it stores the epoch, so it may be a step ahead of every map.
+  const resumed = splitPoolsToLimit({ ...withOsds(map, down), poolIdMax });
+  await publish(resumed, "marked all OSDs down after the recovery");
   await publisher.idle();
   return map.epoch;
 }

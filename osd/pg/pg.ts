@@ -178,6 +178,10 @@ export class Pg {
     if (this.#interval?.since === since) return;
     this.endInterval();
     const mapping = this.#mapping;
+    assert(
+      mapping !== undefined || !this.#host.map.pools.has(this.local.pg.pool),
+      `PG ${this.local.name} was split off in an epoch that is not in the map history`,
+    );
     const isMember = mapping !== undefined && isMemberOf(mapping, this.#host.self);
     if (since === UNKNOWN_EPOCH && isMember) return;
     const { pgNum } = this.local.info;

@@ -13,7 +13,7 @@ import { isSamePgMapping, pgMappingOf } from "../../../cluster/map/pg-interval.t
 import { scalingOf } from "../../../cluster/map/pool-info.ts";
 import { poolScale } from "../commands/pool-scale.ts";
 import { type Edit, edit, routineEdit } from "../edit/edit.ts";
-import { movePgs, splitPgs } from "../edit/pg-split.ts";
+import { movePgs, splitLimitOf, splitPgs } from "../edit/pg-split.ts";
 import { recommendPgNum } from "../stats/pg-num-recommendation.ts";
 import { countPgsInState, listPoolsBySize, type PgSummary } from "../stats/pg-stats.ts";
 import { osdFractions } from "../stats/pool-df.ts";
@@ -71,13 +71,12 @@ function raiseTarget(
 }
 
 function splitNext(map: OsdMap, { pgs }: LeaderState): Edit | undefined {
-  for (const [id, { pgNum, pgpNum }] of map.pools) {
-    const limit = Math.min(scalingOf(map, id).pgNumTarget, 2 * pgpNum);
+  for (const [id, { pgNum }] of map.pools) {
+    const limit = splitLimitOf(map, id);
     const settings = map.poolSettings.get(id);
     if (pgNum >= limit || settings === undefined) continue;
-    // A PG that does not exist yet cannot create its children (invariant O9). Unreported PGs
-    // include the children of the previous step.
-    if (map.creating.has(id) || pgs.pools.get(id)?.reportedCount !== pgNum) continue;
+    // Unreported PGs include the children of the previous step.
+    if (pgs.pools.get(id)?.reportedCount !== pgNum) continue;
     const step = Math.ceil((SPLITS_PER_OSD * osdFractions(map, id).size) / settings.size);
     const next = Math.min(limit, pgNum + Math.min(Math.max(1, step), MAX_PGS_PER_STEP));
     return routineEdit(splitPgs(map, id, next), `split pool "${settings.name}" into ${next} PGs`);

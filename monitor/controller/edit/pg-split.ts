@@ -8,6 +8,7 @@ import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
 import { type PgTable, updatePgTable, withoutPgEntries } from "../../../cluster/map/pg-table.ts";
 import { childSeedsOf, stableMod } from "../../../cluster/map/pool.ts";
+import { scalingOf } from "../../../cluster/map/pool-info.ts";
 
 /** Children inherit their parent's upmaps and pg_temp, so that the split itself moves no data. */
 export function splitPgs(map: OsdMap, pool: PoolId, pgNum: number): OsdMap {
@@ -27,6 +28,24 @@ export function splitPgs(map: OsdMap, pool: PoolId, pgNum: number): OsdMap {
     pgTemp: inherit(map.pgTemp),
     primaryTemp: inherit(map.primaryTemp),
   };
+}
+
+/** The pg_num up to which the pool may split now. Equal to its pg_num if it may not split. */
+export function splitLimitOf(map: OsdMap, pool: PoolId): number {
+  const { pgNum, pgpNum } = assertDefined(map.pools.get(pool), "the pool to split");
+  // A PG that does not exist yet cannot create its children (invariant O9).
+  if (map.creating.has(pool)) return pgNum;
+  return Math.max(pgNum, Math.min(scalingOf(map, pool).pgNumTarget, 2 * pgpNum));
+}
+
+/** Splits every pool at least as far as the controller's next step could. */
+export function splitPoolsToLimit(map: OsdMap): OsdMap {
+  let result = map;
+  for (const [pool, { pgNum }] of map.pools) {
+    const limit = splitLimitOf(map, pool);
+    if (limit > pgNum) result = splitPgs(result, pool, limit);
+  }
+  return result;
 }
 
 /**

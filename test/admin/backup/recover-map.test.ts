@@ -73,6 +73,17 @@ test("every OSD can follow the recovered history, epoch by epoch", async () => {
   for (const info of map.osds.values()) expect(info).toMatchObject({ up: false, upThru: 9 });
 });
 
+test("takes the next step of a split, which an OSD may have taken already", async () => {
+  const { map: before } = assertDefined(HISTORY.at(-1), "an epoch");
+  const [pool, { pgNum }] = assertDefined([...before.pools][0], "a pool");
+  const poolScaling = new Map([[pool, { pgNumTarget: 8 * pgNum, autoscale: true }]]);
+  const last = assertDefined(publishEpoch(before, { ...before, poolScaling }), "a change");
+  await mergeOsdMaps(access, [osdAt(0, 1, 10, [...HISTORY, last])]);
+  await continueMap(access);
+  const { map } = await readNewestMap(access.client);
+  expect(map.pools.get(pool)).toMatchObject({ pgNum: 2 * pgNum, pgpNum: pgNum });
+});
+
 test("keeps the tree's map if it is newer than the OSDs'", async () => {
   await mergeOsdMaps(access, [osdAt(0, 1, 9)]);
   const merged = await mergeOsdMaps(access, [osdAt(1, 1, 3)]);

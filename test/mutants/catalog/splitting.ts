@@ -70,10 +70,18 @@ export const SPLITTING_MUTANTS: readonly Mutant[] = [
   {
     name: "splitting/splits-uncreated-pg",
     invariant: "O9: a pool is not split while it has PGs that are being created.",
-    file: "monitor/controller/core/pg-scaling.ts",
-    find: "map.creating.has(id) || ",
+    file: "monitor/controller/edit/pg-split.ts",
+    find: "if (map.creating.has(pool)) return pgNum;",
     replace: "",
     killedBy: { test: "test/monitor/controller/core/pg-scaling.test.ts", title: "O9:" },
+  },
+  {
+    name: "splitting/recovery-forgets-split",
+    invariant: "C10: the recovered map includes a split that only the OSDs' PGs have recorded.",
+    file: "admin/backup/recover-map.ts",
+    find: "splitPoolsToLimit({",
+    replace: "({",
+    killedBy: { test: "test/admin/backup/recover-map.test.ts", title: "next step of a split" },
   },
   {
     name: "splitting/recount-ignores-concurrent-writes",

@@ -167,6 +167,11 @@ export class PgCluster implements OsdEnvironment {
     this.#records.splice(0, this.#records.length - 1);
   }
 
+  /** Discards the newest epoch, as if the monitors were lost before any OSD stored it. */
+  loseNewestMap(): void {
+    this.#records.pop();
+  }
+
   /** Records an unexpected error, which fails the test. */
   fail(error: unknown): void {
     this.#errors.push(error);

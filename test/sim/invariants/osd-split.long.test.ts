@@ -5,6 +5,7 @@ import { type OsdId, peerName } from "../../../cluster/base/ids.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
 import { WEIGHT_ONE } from "../../../crush/map/weight.ts";
+import { splitPoolsToLimit } from "../../../monitor/controller/edit/pg-split.ts";
 import type { LocalPg } from "../../../osd/pg/state/local-pg.ts";
 import { APPEND, PgCluster, READ, type ThreeOsds } from "../../osd/pg/pg-cluster.ts";
 
@@ -34,6 +35,44 @@ async function expectSettled(cluster: PgCluster, objects: readonly string[], tex
 function setFlag(cluster: PgCluster, ...flags: "norecover"[]): void {
   cluster.publish((map) => ({ ...map, flags: new Set(flags) }));
 }
+
+/** All OSDs commit a split and stop before they store its epoch, which the monitors then lose. */
+async function loseSplitEpoch(): Promise<PgCluster> {
+  const cluster = await PgCluster.start({ osds: 3 });
+  const poolScaling = new Map([[cluster.pg.pool, { pgNumTarget: 2, autoscale: true }]]);
+  cluster.publish((map) => ({ ...map, poolScaling }));
+  await cluster.putAll(OBJECTS, "data");
+  const members = cluster.acting;
+  for (const { store } of cluster.osds.values()) {
+    const commit = store.commit.bind(store);
+    store.commit = (transaction) =>
+      transaction.sequencer === "map" ? new Promise(() => {}) : commit(transaction);
+  }
+  cluster.split(2);
+  await cluster.advance(100);
+  for (const osd of members) cluster.kill(osd);
+  cluster.loseNewestMap();
+  for (const osd of members) cluster.markDown(osd);
+  return cluster;
+}
+
+describe("C10: a split whose epoch was lost", () => {
+  test("is completed by the recovered map", async () => {
+    const cluster = await loseSplitEpoch();
+    cluster.publish(splitPoolsToLimit);
+    for (const osd of cluster.disks.keys()) await cluster.restart(osd);
+    await expectSettled(cluster, OBJECTS, "data");
+  });
+
+  test("stops the OSD if the map lacks the children", async () => {
+    const cluster = await loseSplitEpoch();
+    const restart = async () => {
+      for (const osd of cluster.disks.keys()) await cluster.restart(osd);
+      await expectSettled(cluster, OBJECTS, "data");
+    };
+    await expect(restart()).rejects.toThrow(/PG 1\.1 .* not in the map/);
+  });
+});
 
 describe("O9: a split", () => {
   test("transfers no object, and the children then move", async () => {
