@@ -54,6 +54,7 @@ export interface DaemonBuild {
 export function listOsdBuilds({ osds }: OsdMap): DaemonBuild[] {
   return [...osds]
     .filter(([, { born, destroyed }]) => born !== 0 && !destroyed)
+    .sort(([left], [right]) => left - right)
     .map(([osd, { version }]) => ({ kind: "osd", name: `osd.${osd}`, version }));
 }
 

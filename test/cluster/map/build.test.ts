@@ -2,12 +2,14 @@ import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import {
   advertiseBuild,
+  listOsdBuilds,
   MAX_VERSION_LENGTH,
   parseBuild,
   RELEASE,
 } from "../../../cluster/map/build.ts";
 import { FEATURES } from "../../../cluster/map/features.ts";
 import { SUPPORTED_PROTOCOL } from "../../../cluster/wire/handshake.ts";
+import { buildOsdMap } from "./osd-map-fixture.ts";
 
 test("RELEASE is the version in package.json", () => {
   expect(JSON.parse(readFileSync("package.json", "utf8")).version).toBe(RELEASE);
@@ -21,6 +23,12 @@ test("the advertisement describes this build and fits in a boot request", () => 
     features: FEATURES,
   });
   expect(advertiseBuild().length).toBeLessThanOrEqual(MAX_VERSION_LENGTH);
+});
+
+test("OSD builds are listed by ID, whatever the order of their creation", () => {
+  const map = buildOsdMap({ racks: 1, hosts: 3, osds: 1 }, { pools: [] });
+  const builds = listOsdBuilds({ ...map, osds: new Map([...map.osds].reverse()) });
+  expect(builds.map(({ name }) => name)).toEqual(["osd.0", "osd.1", "osd.2"]);
 });
 
 test.each(["", "0.1.0", "0.1.0+", "0.1.0+pg-split", "1+wire.4-.pg-split", "1+wire.4-5x.pg-split"])(
