@@ -22,7 +22,8 @@ const HELP = `
 Without an epoch, reverts the latest command that can be undone and has not
 been, so repeating it goes further back. To redo a change, undo the epoch of
 its undo. Weights, in and out, the CRUSH map, upmaps, flags, ratios and pool
-settings can be undone. Creating or deleting a pool or an OSD cannot.`;
+settings can be undone. Creating or deleting a pool or an OSD cannot, and
+neither can pg_num, pg_autoscale_mode or host maintenance.`;
 
 export function registerUndo(program: Command): void {
   addForceOptions(subcommand(program, "undo", "revert a change to the cluster map"))
