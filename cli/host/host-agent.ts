@@ -9,6 +9,7 @@ import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { decodeUtf8Lossy, utf8 } from "../../cluster/base/bytes.ts";
+import { osdId } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { startKeyringUpkeep } from "../../cluster/coordination/credential-upkeep.ts";
 import { decodeHosts, type Hosts, hostCredentials } from "../../cluster/coordination/host-store.ts";
@@ -23,7 +24,7 @@ import { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { readEnsembleConfig } from "../../cluster/zookeeper/client/ensemble-config.ts";
 import { MemberList, type Members } from "../../cluster/zookeeper/recipe/service-registry.ts";
-import { claimDirectory, removeIdentity, storeDirectory } from "../../osd/daemon/data-directory.ts";
+import { claimDirectory, deleteOsdData } from "../../osd/daemon/data-directory.ts";
 import { writeOutputFile } from "../args/output-file.ts";
 import type { Daemon } from "../data-directory/daemons.ts";
 import {
@@ -142,11 +143,11 @@ export class HostAgent extends DaemonAgent<HostLayout> {
 
   protected async prepareOsd(): Promise<void> {}
 
-  /** Keeps the directory itself, which is usually a mount point. */
-  protected async deleteOsd({ id, disk }: HostOsd): Promise<void> {
-    await rm(storeDirectory(disk), DELETE);
-    await removeIdentity(disk);
+  /** Keeps the directory, which is usually a mount point. Another disk may be mounted there now. */
+  protected async deleteOsd({ id, disk }: HostOsd): Promise<boolean> {
+    const isDeleted = await deleteOsdData(disk, this.layout.cluster, osdId(id));
     await rm(credentialPath(this.options.directory, `osd.${id}`), DELETE);
+    return isDeleted;
   }
 
   #checkDisk(disk: string): Promise<string> {

@@ -105,9 +105,10 @@ export class Agent extends DaemonAgent<Layout> {
     await this.#credentials()?.ensure(`osd.${osd}`, this.layout);
   }
 
-  protected async deleteOsd({ id }: OsdEntry): Promise<void> {
+  protected async deleteOsd({ id }: OsdEntry): Promise<boolean> {
     await this.#credentials()?.revoke(`osd.${id}`);
     await removeOsdDirectory(this.options.directory, id);
+    return true;
   }
 
   /** Returns undefined if the cluster map is unreadable, so that an OSD can still be added. */

@@ -75,8 +75,8 @@ export abstract class DaemonAgent<Layout extends { readonly osds: readonly OsdEn
   protected abstract writeLayout(layout: Layout): Promise<void>;
   /** Runs before a stopped OSD is started. */
   protected abstract prepareOsd(osd: OsdId): Promise<void>;
-  /** Deletes a stopped OSD's data and credential. It must be idempotent. */
-  protected abstract deleteOsd(entry: Layout["osds"][number]): Promise<void>;
+  /** Idempotently deletes a stopped OSD's data and credential. Returns false if it finds no data. */
+  protected abstract deleteOsd(entry: Layout["osds"][number]): Promise<boolean>;
 
   /** Fails if the port is in use, for example by another agent for the same directory. */
   async listen(): Promise<void> {
@@ -197,9 +197,11 @@ export abstract class DaemonAgent<Layout extends { readonly osds: readonly OsdEn
     }
     // Delete the data before the layout entry. An interrupted removal can then be retried, and an
     // OSD that reuses the ID never finds old data.
-    await this.deleteOsd(entry);
+    const isDeleted = await this.deleteOsd(entry);
     await this.saveLayout(withoutOsd(this.layout, osd));
-    const text = `osd.${osd} removed and its data deleted`;
+    const text = isDeleted
+      ? `osd.${osd} removed and its data deleted`
+      : `osd.${osd} removed; its disk was not found, so no data was deleted`;
     this.options.notify(text);
     return done(text, osd);
   }

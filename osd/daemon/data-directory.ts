@@ -98,6 +98,19 @@ export async function recordOsd(
   return joined;
 }
 
+/**
+ * Deletes the store and then the identity, so that an interrupted call can be repeated. Returns
+ * false, and deletes nothing, unless the directory holds that OSD or one that has never joined.
+ */
+export async function deleteOsdData(directory: string, cluster: string, osd: OsdId) {
+  const text = await readFile(join(directory, IDENTITY_FILE), "utf8").catch(() => "");
+  const { cluster: ownCluster, osd: ownOsd = osd } = parseObject(text);
+  if (ownCluster !== cluster || ownOsd !== osd) return false;
+  await rm(storeDirectory(directory), { recursive: true, force: true });
+  await removeIdentity(directory);
+  return true;
+}
+
 /** Removes the identity file after a failed initialization. Other files are left alone. */
 export async function removeIdentity(directory: string): Promise<void> {
   await rm(join(directory, IDENTITY_FILE), { force: true });

@@ -102,7 +102,10 @@ async function removeHost(controller: ControllerSession, name: string, flags: Fl
     notify(`waiting until no data depends on ${name}`);
     await waitUntil(() => whyRejected(controller, { type: "osdSafeToDestroy", osds }), wait);
   }
-  for (const [osd, info] of await listOsds()) await destroyOsd(controller, osd, info, agent);
+  for (const [osd, info] of await listOsds()) {
+    const text = await destroyOsd(controller, osd, info, agent);
+    if (agent !== undefined) notify(text);
+  }
   if (await hasBucket()) await controller.execute({ type: "crushRemove", item: name });
   if ((await controller.map()).maintenance.has(name)) {
     await controller.execute({ type: "maintenanceExit", host: name });

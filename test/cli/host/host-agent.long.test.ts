@@ -1,0 +1,76 @@
+/** Removing OSDs and hosts, with a real controller and a host agent that runs no processes. */
+import { readdirSync } from "node:fs";
+import { mkdir, rename } from "node:fs/promises";
+import { join } from "node:path";
+import { beforeEach, expect, test } from "vitest";
+import { HOST_FORMAT } from "../../../cli/data-directory/host-layout.ts";
+import { HostAgent } from "../../../cli/host/host-agent.ts";
+import { osdId } from "../../../cluster/base/ids.ts";
+import { SILENT_LOG } from "../../../cluster/base/log.ts";
+import {
+  createHost,
+  type HostRole,
+  readHostTotals,
+} from "../../../cluster/coordination/host-store.ts";
+import { HOSTS_PATH } from "../../../cluster/coordination/paths.ts";
+import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
+import { claimDirectory, recordOsd, storeDirectory } from "../../../osd/daemon/data-directory.ts";
+import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+import { uuidOf } from "../../support/uuid-of.ts";
+import { CLUSTER_ID, KelpCluster } from "../kelp-cluster.ts";
+
+const kelp = KelpCluster.use(beforeEach, { osds: 4 });
+const root = useTemporaryDirectory(beforeEach);
+/** Agents use a fixed port, so this one gets a loopback address that no other test has. */
+const address = `127.77.${process.pid % 250}.1`;
+const diskOf = (osd: number): string => join(root, `disk${osd}`);
+
+async function addHost(name: string, roles: HostRole[], stores: string[] = []): Promise<void> {
+  await ensurePath(kelp.client, HOSTS_PATH);
+  const fields = { address, roles, stores, secretHash: name, isLeaving: false };
+  await createHost(kelp.client, name, fields, await readHostTotals(kelp.client));
+}
+
+/** Starts the agent of h3, with a disk for each of the OSDs. */
+async function startAgent(ids: readonly number[]): Promise<void> {
+  for (const id of ids) {
+    const identity = await claimDirectory(diskOf(id), CLUSTER_ID, undefined, uuidOf(id));
+    await mkdir(storeDirectory(diskOf(id)));
+    await recordOsd(diskOf(id), identity, osdId(id));
+  }
+  const osds = ids.map((id) => ({ id, host: "h3", isKilled: false, disk: diskOf(id), port: 0 }));
+  const host = { id: 1, name: "h3", address, roles: [], s3Port: 0, osds };
+  const cluster = { cluster: CLUSTER_ID, coordinator: kelp.coordinator.address };
+  const ignore = async () => undefined;
+  const agent = new HostAgent({
+    directory: root,
+    layout: { format: HOST_FORMAT, ...cluster, ...host },
+    keyring: kelp.keyring,
+    supervisor: {
+      run: ignore,
+      stop: ignore,
+      kill: ignore,
+      waitForStartup: ignore,
+      isRunning: () => false,
+    },
+    version: "",
+    log: SILENT_LOG,
+    notify: ignore,
+    restart: ignore,
+    shutdown: ignore,
+    fail: (error) => expect.unreachable(String(error)),
+  });
+  await agent.listen();
+  kelp.onStop(() => agent.close());
+}
+
+test("osd rm does not empty another OSD's disk that is mounted in its place", async () => {
+  await addHost("h3", ["osd"]);
+  await startAgent([3, 4]);
+  await rename(diskOf(3), join(root, "unmounted"));
+  await rename(diskOf(4), diskOf(3));
+  await kelp.reportStats();
+  const out = await kelp.out("osd", "rm", "3", "--drain");
+  expect(readdirSync(diskOf(3))).toEqual(["osd.json", "store"]);
+  expect(out).toContain("no data was deleted");
+});
