@@ -1,7 +1,7 @@
 /** Requests to host agents, which start and stop OSD processes (see ../message/agent.ts). */
 import type { Keyring } from "../auth/keyring.ts";
 import { isClusterError } from "../base/error.ts";
-import { peerName } from "../base/ids.ts";
+import { type OsdId, osdId, peerName } from "../base/ids.ts";
 import { type AgentMessage, agentRegistry } from "../message/agent.ts";
 import { formatAddress } from "../net/tcp.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
@@ -11,6 +11,7 @@ import { readRegistrations } from "./registration.ts";
 
 /** A starting OSD needs time to load its store and catch up on maps. */
 export const AGENT_TIMEOUT_MS = 60_000;
+const QUERY_TIMEOUT_MS = 10_000;
 
 export interface AgentLocation {
   /** The UUID in the agent's registration. */
@@ -47,6 +48,15 @@ export async function requestAgent(
   } finally {
     await messenger.close(0);
   }
+}
+
+/** Returns the OSDs that the agent keeps running, or none if it does not respond. */
+export async function listAgentOsds(agent: AgentEndpoint): Promise<OsdId[]> {
+  const response = await requestAgent(agent, { type: "queryDaemons" }, QUERY_TIMEOUT_MS);
+  const names = response?.type === "daemons" ? response.daemons.map(({ name }) => name) : [];
+  return names.flatMap((name) =>
+    /^osd\.\d{1,5}$/.test(name) ? [osdId(Number(name.slice("osd.".length)))] : [],
+  );
 }
 
 /**

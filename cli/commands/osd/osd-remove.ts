@@ -10,6 +10,7 @@ import type { OsdId } from "../../../cluster/base/ids.ts";
 import {
   AGENT_TIMEOUT_MS,
   type AgentEndpoint,
+  listAgentOsds,
   readAgents,
   requestAgent,
 } from "../../../cluster/coordination/agent-requests.ts";
@@ -129,14 +130,14 @@ async function remove(
   const map = await controller.map();
   const info = map.osds.get(osd);
   const agents = await readAgents(client);
+  const endpoints = new Map(
+    [...agents.values()].map((agent) => [agent.uuid, { ...agent, keyring }]),
+  );
   const removal = { type: "removeOsd", osd } as const;
   if (info === undefined) {
     // An earlier run may have purged the OSD, and left its data on a host that is now unknown.
-    const distinct = new Map([...agents.values()].map((agent) => [agent.uuid, agent]));
     const responses = await Promise.all(
-      [...distinct.values()].map((agent) =>
-        requestAgent({ ...agent, keyring }, removal, AGENT_TIMEOUT_MS),
-      ),
+      [...endpoints.values()].map((agent) => requestAgent(agent, removal, AGENT_TIMEOUT_MS)),
     );
     for (const response of responses) if (response?.type === "agentDone") return response.text;
     throw unknownOsdError(osd);
@@ -145,9 +146,16 @@ async function remove(
     requireDrainable(map, osd);
     await drainOsd(controller, osd);
   }
+  // An OSD that has never booted has no host in the map.
+  const agent =
+    info.host === "" ? await findAgentOf(osd, [...endpoints.values()]) : agents.get(info.host);
   await requireSafeToDestroy(controller, osd);
-  const agent = agents.get(info.host);
   return await destroyOsd(controller, osd, info, agent && { ...agent, keyring });
+}
+
+async function findAgentOf(osd: OsdId, agents: readonly AgentEndpoint[]) {
+  const lists = await Promise.all(agents.map(listAgentOsds));
+  return agents.find((_, index) => lists[index]?.includes(osd));
 }
 
 /** Purges an OSD that is safe to destroy, and has its agent, if it has one, delete the data. */
@@ -159,7 +167,7 @@ export async function destroyOsd(
 ): Promise<string> {
   await killAndPurge(controller, osd, info, agent);
   if (agent === undefined) {
-    return `purged osd.${osd}; delete its data directory on ${info.host} manually`;
+    return `purged osd.${osd}; delete its data directory on ${info.host || "its host"} manually`;
   }
   return (await runAgentCommand(agent, { type: "removeOsd", osd }, AGENT_TIMEOUT_MS)).text;
 }

@@ -74,3 +74,12 @@ test("osd rm does not empty another OSD's disk that is mounted in its place", as
   expect(readdirSync(diskOf(3))).toEqual(["osd.json", "store"]);
   expect(out).toContain("no data was deleted");
 });
+
+test("osd rm has the agent delete an OSD that has never booted", async () => {
+  await addHost("h3", ["osd"]);
+  await startAgent([3, 4]);
+  await kelp.out("osd", "new", uuidOf(4), "--id", "4");
+  await kelp.reportStats();
+  expect(await kelp.out("osd", "rm", "4")).toBe("osd.4 removed and its data deleted\n");
+  expect(readdirSync(diskOf(4))).toEqual([]);
+});
