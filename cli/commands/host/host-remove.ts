@@ -8,6 +8,7 @@ import type { OsdId } from "../../../cluster/base/ids.ts";
 import {
   AGENT_TIMEOUT_MS,
   type AgentEndpoint,
+  listAgentOsds,
   readAgents,
   requestAgent,
 } from "../../../cluster/coordination/agent-requests.ts";
@@ -106,6 +107,7 @@ async function removeHost(controller: ControllerSession, name: string, flags: Fl
     const text = await destroyOsd(controller, osd, info, agent);
     if (agent !== undefined) notify(text);
   }
+  if (agent !== undefined) await stopStrayOsds(controller, agent);
   if (await hasBucket()) await controller.execute({ type: "crushRemove", item: name });
   if ((await controller.map()).maintenance.has(name)) {
     await controller.execute({ type: "maintenanceExit", host: name });
@@ -175,6 +177,19 @@ async function retireMonitor(
       server.id === host.id && server.address?.includes(host.address) === true;
     return servers.some(isOwn) ? `mon.${host.id} has not been replaced` : undefined;
   }, wait);
+}
+
+/**
+ * Stops the OSDs that the agent still tries to run, such as one that was purged while the host was
+ * down. The agent would otherwise refuse to leave. Nothing has checked their data, so it is kept.
+ */
+async function stopStrayOsds(controller: ControllerSession, agent: AgentEndpoint): Promise<void> {
+  for (const osd of await listAgentOsds(agent)) {
+    const info = (await controller.map()).osds.get(osd);
+    if (info?.host === agent.uuid) continue;
+    await runAgentCommand(agent, { type: "killOsd", osd }, AGENT_TIMEOUT_MS);
+    notify(`stopped osd.${osd}, which the map does not list here; its data is kept`);
+  }
 }
 
 async function forgetHost(

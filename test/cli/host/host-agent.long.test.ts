@@ -13,6 +13,7 @@ import {
   readHostTotals,
 } from "../../../cluster/coordination/host-store.ts";
 import { HOSTS_PATH } from "../../../cluster/coordination/paths.ts";
+import { CONFIG_PATH } from "../../../cluster/zookeeper/client/ensemble-config.ts";
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
 import { claimDirectory, recordOsd, storeDirectory } from "../../../osd/daemon/data-directory.ts";
 import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
@@ -26,7 +27,7 @@ const address = `127.77.${process.pid % 250}.1`;
 const diskOf = (osd: number): string => join(root, `disk${osd}`);
 
 async function addHost(name: string, roles: HostRole[], stores: string[] = []): Promise<void> {
-  await ensurePath(kelp.client, HOSTS_PATH);
+  for (const path of [HOSTS_PATH, CONFIG_PATH]) await ensurePath(kelp.client, path);
   const fields = { address, roles, stores, secretHash: name, isLeaving: false };
   await createHost(kelp.client, name, fields, await readHostTotals(kelp.client));
 }
@@ -82,4 +83,12 @@ test("osd rm has the agent delete an OSD that has never booted", async () => {
   await kelp.reportStats();
   expect(await kelp.out("osd", "rm", "4")).toBe("osd.4 removed and its data deleted\n");
   expect(readdirSync(diskOf(4))).toEqual([]);
+});
+
+test("host rm stops a purged OSD that the agent still runs, and keeps its data", async () => {
+  await addHost("h3", ["osd"]);
+  await startAgent([3, 4]);
+  await kelp.reportStats();
+  expect(await kelp.out("host", "rm", "h3", "--timeout", "10s")).toBe("removed h3 and 1 OSD\n");
+  expect([3, 4].map((osd) => readdirSync(diskOf(osd)))).toEqual([[], ["osd.json", "store"]]);
 });
