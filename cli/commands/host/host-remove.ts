@@ -103,7 +103,13 @@ async function removeHost(controller: ControllerSession, name: string, flags: Fl
     notify(`waiting until no data depends on ${name}`);
     await waitUntil(() => whyRejected(controller, { type: "osdSafeToDestroy", osds }), wait);
   }
-  for (const [osd, info] of await listOsds()) {
+  const remaining = await listOsds();
+  const added = [...remaining.keys()].find((osd) => !osds.includes(osd));
+  if (added !== undefined) {
+    const problem = `osd.${added} was added to ${name} during its removal, and may hold data`;
+    throw errorWithHint(EXIT_CODE.rejected, problem, hint);
+  }
+  for (const [osd, info] of remaining) {
     const text = await destroyOsd(controller, osd, info, agent);
     if (agent !== undefined) notify(text);
   }

@@ -7,10 +7,12 @@ import { HOST_FORMAT } from "../../../cli/data-directory/host-layout.ts";
 import { HostAgent } from "../../../cli/host/host-agent.ts";
 import { osdId } from "../../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
+import { executeCommand } from "../../../cluster/coordination/host-osds.ts";
 import {
   createHost,
   type HostRole,
   readHostTotals,
+  readJoinedHosts,
 } from "../../../cluster/coordination/host-store.ts";
 import { HOSTS_PATH } from "../../../cluster/coordination/paths.ts";
 import { CONFIG_PATH } from "../../../cluster/zookeeper/client/ensemble-config.ts";
@@ -91,4 +93,20 @@ test("host rm stops a purged OSD that the agent still runs, and keeps its data",
   await kelp.reportStats();
   expect(await kelp.out("host", "rm", "h3", "--timeout", "10s")).toBe("removed h3 and 1 OSD\n");
   expect([3, 4].map((osd) => readdirSync(diskOf(osd)))).toEqual([[], ["osd.json", "store"]]);
+});
+
+test("host rm does not destroy an OSD that was added while it waited", async () => {
+  await addHost("h3", ["osd"], [uuidOf(4)]);
+  await startAgent([3, 4]);
+  await kelp.out("pool", "create", "images", "8");
+  await kelp.reportStats();
+  await kelp.out("osd", "out", "3");
+  const removing = kelp.run("host", "rm", "h3", "--timeout", "20s");
+  const isLeaving = async () => (await readJoinedHosts(kelp.client)).get("h3")?.isLeaving;
+  await expect.poll(isLeaving, { timeout: 20_000 }).toBe(true);
+  await executeCommand(kelp, "test", { type: "osdNew", uuid: uuidOf(4) });
+  await kelp.reportStats();
+  const { err } = await removing;
+  expect(readdirSync(diskOf(4))).toEqual(["osd.json", "store"]);
+  expect(err).toContain("osd.4 was added to h3");
 });
