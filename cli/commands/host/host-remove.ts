@@ -21,6 +21,7 @@ import {
   markLeaving,
   readJoinedHosts,
 } from "../../../cluster/coordination/host-store.ts";
+import { readRegistrations } from "../../../cluster/coordination/registration.ts";
 import { listEmptyHosts } from "../../../cluster/map/osd-hosts.ts";
 import type { OsdInfo } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
@@ -77,7 +78,7 @@ async function removeHost(controller: ControllerSession, name: string, flags: Fl
   if (host === undefined && osds.length === 0 && !(await hasBucket())) {
     throw refusal(`host ${name} does not exist`, "List the hosts with kelp host ls.");
   }
-  requireAnotherKeyHolder(hosts, name);
+  requireAnotherKeyHolder(hosts, await readRegistrations(client, "agent"), name);
   const location = (await readAgents(client)).get(name);
   const endpoint = location && { ...location, keyring };
   const reply =
@@ -133,11 +134,18 @@ function findOsds(map: OsdMap, name: string, host: HostRecord | undefined): Map<
   return new Map([...map.osds].filter(([, info]) => isOwn(info)));
 }
 
-function requireAnotherKeyHolder(hosts: Hosts, name: string): void {
+/** The other host must be running, because its agent takes over the monitor and admits hosts. */
+function requireAnotherKeyHolder(
+  hosts: Hosts,
+  running: ReadonlyMap<string, unknown>,
+  name: string,
+): void {
   const holders = [...hosts].filter(([, host]) => host.roles.includes("monitor"));
-  const hasOther = holders.some(([other, host]) => other !== name && !host.isLeaving);
+  const hasOther = holders.some(
+    ([other, host]) => other !== name && !host.isLeaving && running.has(other),
+  );
   if (hasOther || !holders.some(([other]) => other === name)) return;
-  throw refusal(`${name} is the only host with the monitor role`, "Join another one first.");
+  throw refusal("no other host with the monitor role is running", "Start or join one first.");
 }
 
 /** Throws unless the other hosts have the data of a host whose agent does not respond. */

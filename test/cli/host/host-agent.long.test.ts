@@ -110,3 +110,11 @@ test("host rm does not destroy an OSD that was added while it waited", async () 
   expect(readdirSync(diskOf(4))).toEqual(["osd.json", "store"]);
   expect(err).toContain("osd.4 was added to h3");
 });
+
+test("host rm refuses a key holder whose only successor is down", async () => {
+  await addHost("first", ["monitor"]);
+  await addHost("second", ["monitor"]);
+  const { err } = await kelp.run("host", "rm", "first", "--timeout", "1s");
+  expect(err).toContain("no other host with the monitor role is running");
+  expect((await readJoinedHosts(kelp.client)).get("first")?.isLeaving).toBe(false);
+});
