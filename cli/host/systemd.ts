@@ -1,6 +1,9 @@
 /** `--systemd`: runs a host's daemons as one sandboxed service, under their own user. */
 import { type SpawnSyncOptions, spawnSync } from "node:child_process";
+import { existsSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { IDENTITY_FILE } from "../../osd/daemon/data-directory.ts";
 import { CommandError, EXIT_CODE, errorWithHint, usageError } from "../args/errors.ts";
 import { withDirectoryErrors } from "../data-directory/data-directory.ts";
 import { type HostLayout, hostLayoutPath } from "../data-directory/host-layout.ts";
@@ -28,6 +31,7 @@ export function requireSystemd(): void {
 
 /** Installs or updates the unit, and starts it unless it is running. */
 export async function installUnit(directory: string, layout: HostLayout): Promise<void> {
+  const unit = formatUnit(kelpProgram(), directory, layout);
   const isActive = tryRun(["systemctl", "is-active", "--quiet", UNIT]) === undefined;
   if (!isActive && (await findServicePid(directory)) !== undefined) {
     throw usageError("the daemons are running outside systemd; stop them with kelp down first");
@@ -36,15 +40,18 @@ export async function installUnit(directory: string, layout: HostLayout): Promis
     const account = ["--home-dir", directory, "--shell", "/usr/sbin/nologin", USER];
     run(["useradd", "--system", "--user-group", "--no-create-home", ...account]);
   }
-  const disks = layout.osds.map(({ disk }) => disk);
-  if (!isActive) run(["chown", "-R", `${USER}:`, directory, ...disks]);
-  const unit = formatUnit(kelpProgram(), directory, layout);
+  if (!isActive) run(["chown", "-R", "--", `${USER}:`, directory, ...listOsdDisks(layout)]);
   await withDirectoryErrors(UNIT_PATH, () => writeFile(UNIT_PATH, unit));
   run(["systemctl", "daemon-reload"]);
   run(["systemctl", "enable", "--now", UNIT]);
 }
 
-function formatUnit(
+/** The service can write host.json, so root must not give it a directory only because it is listed. */
+export function listOsdDisks({ osds }: Pick<HostLayout, "osds">): string[] {
+  return osds.map(({ disk }) => disk).filter((disk) => existsSync(join(disk, IDENTITY_FILE)));
+}
+
+export function formatUnit(
   program: readonly string[],
   directory: string,
   { osds, s3Port }: Pick<HostLayout, "osds" | "s3Port">,
@@ -107,6 +114,9 @@ WantedBy=multi-user.target
 }
 
 function quote(word: string): string {
+  if (/\p{Cc}/u.test(word)) {
+    throw usageError(`cannot write ${JSON.stringify(word)} to ${UNIT}: it has a control character`);
+  }
   const escaped = word.replaceAll("%", "%%");
   return /^[\w%./-]+$/.test(escaped) ? escaped : `"${escaped.replaceAll(/["\\]/g, "\\$&")}"`;
 }

@@ -16,7 +16,7 @@ import { type OsdId, osdId } from "../../cluster/base/ids.ts";
 import { createDirectory, syncDirectory } from "../../cluster/kv/durable-directory.ts";
 import { BLOB_STORE_KINDS, type BlobStoreKind, DEFAULT_BLOB_STORE } from "../blob/blob-store.ts";
 
-const IDENTITY_FILE = "osd.json";
+export const IDENTITY_FILE = "osd.json";
 const STORE_DIRECTORY = "store";
 /** Format 2 stops older Kelp versions, which cannot read segment files, from opening the store. */
 const FORMATS: Readonly<Record<BlobStoreKind, number>> = { leveldb: 1, files: 2 };
