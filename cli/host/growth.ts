@@ -70,10 +70,13 @@ export async function growPools(access: ControllerAccess): Promise<number> {
   for (const pool of [pools.index, pools.data]) {
     const settings = map.poolSettings.get(pool);
     if (settings === undefined || settings.size >= size) continue;
+    // The operator may have lowered the size to remove a host, so the pool can be two steps behind.
+    const next = settings.size + 1;
     // The third replica raises min_size to 2, which would block a PG that still has only one.
-    if (size === REDUNDANCY && !(await hasTwoReplicas(access, pool))) return replicas;
+    if (next === REDUNDANCY && !(await hasTwoReplicas(access, pool))) return replicas;
     const { name } = settings;
-    await executeCommand(access, "agent", { type: "poolSet", name, size, confirm: false });
+    await executeCommand(access, "agent", { type: "poolSet", name, size: next, confirm: false });
+    if (next < size) return replicas;
   }
   if (size === REDUNDANCY) await removeCentral(client, POOL_SIZE_SETTING);
   else {

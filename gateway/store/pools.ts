@@ -21,7 +21,7 @@ import { versioned } from "../../cluster/wire/versioned.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { ignoreError, withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
 
-const poolsRecord = versioned(1, record({ index: poolIdCodec, data: poolIdCodec }));
+export const poolsRecord = versioned(1, record({ index: poolIdCodec, data: poolIdCodec }));
 export type GatewayPools = TypeOf<typeof poolsRecord>;
 
 export interface OpenPoolsOptions {
