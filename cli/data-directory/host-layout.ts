@@ -174,7 +174,7 @@ export function listHostDaemons(layout: HostLayout, directory: string): Daemon[]
     ];
   };
   for (const { id, disk, port } of layout.osds.filter(({ isKilled }) => !isKilled)) {
-    const args = ["osd", "run", "--dir", disk, "--osd", `${id}`, "--host", name];
+    const args = ["osd", "run", "--dir", disk, "--existing", "--osd", `${id}`, "--host", name];
     args.push("--listen", formatAddress(address, port));
     args.push("--heartbeat-listen", formatAddress(address, port + 1), ...commonArgs(`osd.${id}`));
     daemons.push({ name: `osd.${id}`, layer: LAYER.osd, args });

@@ -11,10 +11,11 @@ import { tuneGarbageCollector } from "../../../cluster/runtime/gc-tuning.ts";
 import type { BlobStoreKind } from "../../../osd/blob/blob-store.ts";
 import { osdConfig } from "../../../osd/config/osd-config.ts";
 import { MIN_OSD_MEMORY, memoryBudget } from "../../../osd/config/osd-memory.ts";
+import { readIdentity } from "../../../osd/daemon/data-directory.ts";
 import { directoryDisk } from "../../../osd/daemon/osd-disk.ts";
 import { OSD_SESSION_TIMEOUT_MS, runOsd } from "../../../osd/daemon/osd-process.ts";
 import { blobStoreOption } from "../../args/blob-store-option.ts";
-import { toUsageError } from "../../args/errors.ts";
+import { EXIT_CODE, errorWithHint, toUsageError } from "../../args/errors.ts";
 import { parseOsd, parseSize } from "../../args/parsers.ts";
 import {
   addClusterOptions,
@@ -40,6 +41,7 @@ interface Flags
   readonly host: string;
   readonly class?: string;
   readonly osd?: OsdId;
+  readonly existing?: true;
   readonly memory?: number;
   readonly blobStore?: BlobStoreKind;
 }
@@ -79,6 +81,7 @@ export function registerOsdRun(osd: Command, version: () => string): void {
       "OSD ID for an empty directory (default: the lowest unused ID)",
       parseOsd,
     )
+    .option("--existing", "fail if the directory is empty, e.g. because its disk is not mounted")
     .option(
       "--memory <size>",
       "memory target, e.g. 200MiB (default: about 400 MiB under load)",
@@ -100,6 +103,10 @@ function parseMemory(text: string): number {
 
 async function startOsd(flags: Flags, version: string): Promise<void> {
   const { dir, listen, advertise, http, host, sessionTimeout, logLevel } = flags;
+  if (flags.existing && (await readIdentity(dir)) === undefined) {
+    const hint = "Mount its disk. To replace a lost disk, run kelp osd rm, then kelp osd add.";
+    throw errorWithHint(EXIT_CODE.failure, `${dir} holds no OSD`, hint);
+  }
   const location = resolveCluster({ ...flags, dir: undefined });
   const config = loadSettings(flags);
   const heartbeatListen = flags.heartbeatListen ?? formatAddress(parseAddress(listen).host, 0);

@@ -3,7 +3,11 @@ import { readdirSync } from "node:fs";
 import { mkdir, rename } from "node:fs/promises";
 import { join } from "node:path";
 import { beforeEach, expect, test } from "vitest";
-import { HOST_FORMAT } from "../../../cli/data-directory/host-layout.ts";
+import {
+  HOST_FORMAT,
+  type HostLayout,
+  listHostDaemons,
+} from "../../../cli/data-directory/host-layout.ts";
 import { HostAgent } from "../../../cli/host/host-agent.ts";
 import { osdId } from "../../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
@@ -34,6 +38,21 @@ async function addHost(name: string, roles: HostRole[], stores: string[] = []): 
   await createHost(kelp.client, name, fields, await readHostTotals(kelp.client));
 }
 
+function layoutOf(ids: readonly number[]): HostLayout {
+  const osds = ids.map((id) => ({ id, host: "h3", isKilled: false, disk: diskOf(id), port: 0 }));
+  const cluster = { cluster: CLUSTER_ID, coordinator: kelp.coordinator.address };
+  return {
+    format: HOST_FORMAT,
+    ...cluster,
+    id: 1,
+    name: "h3",
+    address,
+    roles: [],
+    s3Port: 0,
+    osds,
+  };
+}
+
 /** Starts the agent of h3, with a disk for each of the OSDs. */
 async function startAgent(ids: readonly number[]): Promise<void> {
   for (const id of ids) {
@@ -41,13 +60,10 @@ async function startAgent(ids: readonly number[]): Promise<void> {
     await mkdir(storeDirectory(diskOf(id)));
     await recordOsd(diskOf(id), identity, osdId(id));
   }
-  const osds = ids.map((id) => ({ id, host: "h3", isKilled: false, disk: diskOf(id), port: 0 }));
-  const host = { id: 1, name: "h3", address, roles: [], s3Port: 0, osds };
-  const cluster = { cluster: CLUSTER_ID, coordinator: kelp.coordinator.address };
   const ignore = async () => undefined;
   const agent = new HostAgent({
     directory: root,
-    layout: { format: HOST_FORMAT, ...cluster, ...host },
+    layout: layoutOf(ids),
     keyring: kelp.keyring,
     supervisor: {
       run: ignore,
@@ -117,4 +133,11 @@ test("host rm refuses a key holder whose only successor is down", async () => {
   const { err } = await kelp.run("host", "rm", "first", "--timeout", "1s");
   expect(err).toContain("no other host with the monitor role is running");
   expect((await readJoinedHosts(kelp.client)).get("first")?.isLeaving).toBe(false);
+});
+
+test("a host's OSD creates no store on an empty mount point", async () => {
+  await mkdir(diskOf(3));
+  const [osd] = listHostDaemons(layoutOf([3]), root);
+  expect((await kelp.run(...(osd?.args ?? []))).err).toMatch(/holds no OSD\s+Mount its disk/);
+  expect(readdirSync(diskOf(3))).toEqual([]);
 });
