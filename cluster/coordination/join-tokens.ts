@@ -18,7 +18,10 @@ import { readChildNodes } from "./read-many.ts";
 const MAX_TOKENS = 256;
 const TOKEN_ID_SIZE = 6;
 
-const tokenRecord = versioned(1, record({ hash: bytes, roles: hostRoles, expiresAtMs: u53 }));
+export const tokenRecord = versioned(
+  1,
+  record({ hash: bytes, roles: hostRoles, expiresAtMs: u53 }),
+);
 export type TokenGrant = Omit<TypeOf<typeof tokenRecord>, "hash">;
 
 /** Secrets are random and long, so a fast hash is sufficient. */

@@ -1,13 +1,16 @@
 /** The encodings that one build writes and another decodes, and a generator of samples for them. */
 import { createHash } from "node:crypto";
+import { joinRequest, joinResponse } from "../../cli/host/join-protocol.ts";
 import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
 import { lockClass } from "../../cluster/client/class/lock.ts";
 import { credentialRecord } from "../../cluster/coordination/credential-store.ts";
+import { hostRecord } from "../../cluster/coordination/host-store.ts";
+import { tokenRecord } from "../../cluster/coordination/join-tokens.ts";
 import { checkpointHeader, epochNode } from "../../cluster/coordination/map-nodes.ts";
 import { registeredDaemon } from "../../cluster/coordination/registration.ts";
 import { epochRecord, undoRecord } from "../../cluster/map/epoch-record.ts";
 import { osdInfo } from "../../cluster/map/osd-info.ts";
-import { poolInfo, poolSettings } from "../../cluster/map/pool-info.ts";
+import { poolInfo, poolScaling, poolSettings } from "../../cluster/map/pool-info.ts";
 import { agentRegistry } from "../../cluster/message/agent.ts";
 import { controllerAddress, controllerRegistry } from "../../cluster/message/controller.ts";
 import { jobReport } from "../../cluster/message/job-report.ts";
@@ -46,15 +49,20 @@ const RECORDS: Record<string, Codec<unknown>> = {
   entryRow,
   epochNode,
   epochRecord,
+  hostRecord,
   infoRow,
   jobReport,
+  joinRequest,
+  joinResponse,
   metaRecord,
   objectMetadata,
   osdInfo,
   ownedBucket,
   poolInfo,
+  poolScaling,
   poolSettings,
   registeredDaemon,
+  tokenRecord,
   undoRecord,
   uploadMetadata,
   userRecord,
