@@ -32,8 +32,12 @@ import { SignIns } from "./sign-ins.ts";
 
 /** Long enough for a controller failover. */
 const CONTROLLER_TIMEOUT_MS = 15_000;
-/** If the coordinator is unreachable for this long at startup, requests are served with errors. */
-const STARTUP_TIMEOUT_MS = 3_000;
+const SESSION_TIMEOUT_MS = 10_000;
+/**
+ * If the coordinator is unreachable for this long at startup, requests are served with errors. The
+ * client needs up to half of its session timeout to skip a minority of powered-off monitors.
+ */
+const STARTUP_TIMEOUT_MS = SESSION_TIMEOUT_MS / 2 + 3_000;
 
 export interface ContextOptions {
   readonly coordinator: string;
@@ -72,7 +76,13 @@ export class AdminContext {
 
   constructor(options: ContextOptions) {
     const { coordinator, keyring, log, fail } = options;
-    const client = openCoordinator({ ...DEFAULT_MACHINE, coordinator, keyring, log });
+    const client = openCoordinator({
+      ...DEFAULT_MACHINE,
+      coordinator,
+      keyring,
+      log,
+      sessionTimeoutMs: SESSION_TIMEOUT_MS,
+    });
     client.followEnsemble();
     startKeyringUpkeep(client, { keyring, log, fail, shutdown: new Shutdown(log) }).catch(fail);
     const seal = new UserSeal(keyring);

@@ -45,7 +45,8 @@ async function measure(kelp: LocalKelp, sizes: Sizes, progress: Progress): Promi
   await settling.catch(() => {});
   const { count, errorCount, maxLatencyMs } = await clients.end();
   const seconds = ((await settling) - startMs) / 1_000;
-  const { rows }: OsdDf = JSON.parse(await kelp.run("osd", "df", "--json"));
+  progress("waiting for the OSDs to reclaim the space of moved PGs");
+  const { rows } = await readSettledUsage(kelp, sizes);
   const { pgNum } = await readDataPool(kelp);
   return [
     { what: "PGs of the data pool, before", value: before.pgNum, unit: "PGs" },
@@ -84,6 +85,16 @@ async function grow(kelp: LocalKelp, { addedOsds, quietMs }: Sizes, progress: Pr
     if (epoch !== lastEpoch || unclean > 0) [changedAtMs, lastEpoch] = [performance.now(), epoch];
   }
   return changedAtMs;
+}
+
+/** Waits until compaction has stopped changing the size of any store. */
+async function readSettledUsage(kelp: LocalKelp, { quietMs }: Sizes): Promise<OsdDf> {
+  for (let previous: number[] = []; ; await delay(quietMs / 3)) {
+    const df: OsdDf = JSON.parse(await kelp.run("osd", "df", "--json"));
+    const usages = df.rows.map(storeUsage);
+    if (usages.every((usage, at) => Math.abs(usage - (previous[at] ?? 0)) < usage / 100)) return df;
+    previous = usages;
+  }
 }
 
 async function readDataPool(kelp: LocalKelp): Promise<PoolEntry> {

@@ -736,7 +736,7 @@ paths:
       parameters:
         - schema:
             type: string
-            pattern: ^(\d{1,9})\.((?:[0-9a-f]{2})*)$
+            pattern: ^(\d{1,10})\.((?:[0-9a-f]{2})*)$
           in: query
           name: after
           required: false
@@ -1542,6 +1542,16 @@ paths:
                           type: integer
                           minimum: 0
                           maximum: 9007199254740991
+                        pgpNum:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        pgNumTarget:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        autoscale:
+                          type: boolean
                         usage:
                           type: object
                           properties:
@@ -2217,6 +2227,24 @@ paths:
                     - type
                     - name
                     - confirm
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - poolScale
+                    name:
+                      type: string
+                    pgNum:
+                      type: integer
+                      minimum: 0
+                      maximum: 4294967295
+                    autoscale:
+                      type: boolean
+                  required:
+                    - type
+                    - name
                 - type: object
                   additionalProperties: false
                   properties:
@@ -3118,6 +3146,24 @@ paths:
                     - type
                     - name
                     - confirm
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - poolScale
+                    name:
+                      type: string
+                    pgNum:
+                      type: integer
+                      minimum: 0
+                      maximum: 4294967295
+                    autoscale:
+                      type: boolean
+                  required:
+                    - type
+                    - name
                 - type: object
                   additionalProperties: false
                   properties:

@@ -48,8 +48,8 @@ class ReferenceModel {
   }
 
   applyMap(map: OsdMap, nowMs: number): void {
-    for (const [id, { pgNum }] of this.map.pools) {
-      if (map.pools.get(id)?.pgNum === pgNum) continue;
+    for (const id of this.map.pools.keys()) {
+      if (map.pools.has(id)) continue;
       for (const key of this.lastReports.keys())
         if (key.startsWith(`${id}.`)) this.lastReports.delete(key);
     }

@@ -48,8 +48,10 @@ export function applyChange(map: OsdMap, change: MapChange): OsdMap {
     case "affinity":
       return next(withReweight(map, change.osd, { primaryAffinity: change.affinity }));
     case "pool": {
-      const { pool: id, pgNum } = change;
-      if (pgNum === 0) return next(withoutPool(map, id));
+      const { pool: id } = change;
+      if (change.pgNum === 0) return next(withoutPool(map, id));
+      // PGs split, but never merge.
+      const pgNum = Math.max(change.pgNum, map.pools.get(poolId(id))?.pgNum ?? 0);
       return next(withPool(map, id, { pgNum, pgpNum: pgNum, size: 1 + (id % 3) }));
     }
     case "creating": {
