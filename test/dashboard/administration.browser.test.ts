@@ -142,6 +142,13 @@ describeInBrowser("the administration pages", () => {
     expect(await findPool("archive")).toMatchObject({ size: 2, minSize: 1, quotaBytes: 2e9 });
     await row(page, "archive").waitFor();
     await expectPresentable(page, "pools");
+    await chooseAction(page, "archive", "Placement groups");
+    await dialog.getByRole("spinbutton").fill("8");
+    await dialog.getByLabel("Split automatically").uncheck();
+    await dialog.getByText("Data to move").waitFor();
+    await expectPresentable(page, "pools-split");
+    await submit(page, "Save");
+    expect(await findPool("archive")).toMatchObject({ pgNumTarget: 8, autoscale: false });
 
     const [{ name: s3Pool }] = await json("pool", "ls", "--detail");
     await chooseAction(page, s3Pool, "Rename");
