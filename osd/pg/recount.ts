@@ -23,9 +23,12 @@ export async function recountPg(context: ActiveContext): Promise<void> {
 
   /** Writes to uncounted objects must be blocked. Returns false when no page is left to count. */
   const countPage = async (): Promise<boolean> => {
+    // The listing would omit an object whose recovery has not reached the store yet.
+    if (local.missing.size > 0) return false;
+    await writer.flush();
     const listed = await host.store.list({ pool: local.pg.pool, from, until, limit: PAGE_SIZE });
     interval.throwIfEnded();
-    if (local.missing.size > 0 || local.log.tail.number > number) return false;
+    if (local.log.tail.number > number) return false;
     for (const { object: name, hash, objectCountDelta, sizeDelta } of local.log.after({ number })) {
       if (Buffer.compare(positionOf({ hash, name }), from) >= 0) continue;
       objects += objectCountDelta;

@@ -84,6 +84,14 @@ export const SPLITTING_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/admin/backup/recover-map.test.ts", title: "next step of a split" },
   },
   {
+    name: "splitting/recount-omits-missing-objects",
+    invariant: "The counts of a split PG include the objects that its primary was missing.",
+    file: "osd/pg/recount.ts",
+    find: "if (local.missing.size > 0) return false;",
+    replace: "",
+    killedBy: { test: SPLIT_TESTS, title: "is not recounted until" },
+  },
+  {
     name: "splitting/recount-ignores-concurrent-writes",
     invariant: "The counts of a split PG become exact.",
     file: "osd/pg/recount.ts",

@@ -254,6 +254,22 @@ describe("O9: a split", () => {
     await expectSettled(cluster, OBJECTS, "new");
   });
 
+  test("is not recounted until the primary has recovered its objects", async () => {
+    const cluster = await PgCluster.start({ osds: 3 });
+    const [first] = cluster.acting as ThreeOsds;
+    cluster.stop(first);
+    await cluster.putAll(OBJECTS, "data");
+    setFlag(cluster, "norecover");
+    await cluster.restart(first);
+    cluster.split(2);
+    await cluster.advance(2_000);
+    setFlag(cluster);
+    await cluster.advance(3_000);
+    const inParent = OBJECTS.filter((object) => cluster.pgOf(object).seed === 0).length;
+    const { counts } = primaryCopyOf(cluster, cluster.pg).info;
+    expect(counts).toEqual({ objects: inParent, bytes: 4 * inParent });
+  });
+
   test("ends with exact counts, despite concurrent writes and a new primary", async () => {
     const cluster = await PgCluster.start({ osds: 3 });
     const objects = names(1_200);
