@@ -11,6 +11,7 @@ import type { OsdDf } from "../../cluster/message/query.ts";
 import { type LocalKelp, withLocalKelp } from "../load/local-kelp.ts";
 import { createBucket, SteadyClients } from "../load/steady-clients.ts";
 import type { Bench, Measurement, Progress } from "../support/bench.ts";
+import { measureImbalance } from "./growth.ts";
 
 const { BENCH_MIB = "2048" } = process.env;
 const OBJECT_BYTES = 256 << 10;
@@ -46,17 +47,13 @@ async function measure(kelp: LocalKelp, sizes: Sizes, progress: Progress): Promi
   const { count, errorCount, maxLatencyMs } = await clients.end();
   const seconds = ((await settling) - startMs) / 1_000;
   progress("waiting for the OSDs to reclaim the space of moved PGs");
-  const { rows } = await readSettledUsage(kelp, sizes);
+  const df = await readSettledUsage(kelp, sizes);
   const { pgNum } = await readDataPool(kelp);
   return [
     { what: "PGs of the data pool, before", value: before.pgNum, unit: "PGs" },
     { what: "PGs of the data pool, after", value: pgNum, unit: "PGs", atLeast: before.pgNum + 1 },
     { what: "until split and balanced", value: seconds, unit: "s" },
-    measureSpread(
-      "object data",
-      rows.map(({ dataBytes }) => dataBytes),
-    ),
-    measureSpread("disk usage", rows.map(storeUsage)),
+    ...measureImbalance(df, 0.1),
     {
       what: "successful client requests",
       value: 100 * (1 - errorCount / count),
@@ -99,10 +96,4 @@ async function readSettledUsage(kelp: LocalKelp, { quietMs }: Sizes): Promise<Os
 
 async function readDataPool(kelp: LocalKelp): Promise<PoolEntry> {
   return JSON.parse(await kelp.run("pool", "get", GATEWAY_POOL_NAMES.data, "--json"));
-}
-
-function measureSpread(what: string, usages: readonly number[]): Measurement {
-  const mean = usages.reduce((sum, usage) => sum + usage) / usages.length;
-  const value = 100 * Math.max(...usages.map((usage) => Math.abs(usage / mean - 1)));
-  return { what: `${what}, largest deviation from the mean`, value, unit: "%", atMost: 10 };
 }

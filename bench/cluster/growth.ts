@@ -126,13 +126,23 @@ async function measureRecovery(sizes: Sizes, progress: Progress): Promise<Measur
   );
 }
 
-function measureImbalance({ rows }: OsdDf): Measurement[] {
+export function measureImbalance({ rows }: OsdDf, tolerance = 0.15): Measurement[] {
   const usages = rows.map(storeUsage);
   const mean = usages.reduce((sum, usage) => sum + usage) / usages.length;
   const unit = "x the mean";
   return [
-    { what: "usage of the fullest OSD", value: Math.max(...usages) / mean, unit, atMost: 1.15 },
-    { what: "usage of the emptiest OSD", value: Math.min(...usages) / mean, unit, atLeast: 0.85 },
+    {
+      what: "usage of the fullest OSD",
+      value: Math.max(...usages) / mean,
+      unit,
+      atMost: 1 + tolerance,
+    },
+    {
+      what: "usage of the emptiest OSD",
+      value: Math.min(...usages) / mean,
+      unit,
+      atLeast: 1 - tolerance,
+    },
   ];
 }
 
