@@ -42,10 +42,9 @@ async function measure(kelp: LocalKelp, sizes: Sizes, progress: Progress): Promi
   await createBucket(endpoint, BUCKET);
   const clients = await SteadyClients.start(endpoint, BUCKET);
   const startMs = performance.now();
-  const settling = grow(kelp, sizes, progress);
-  await settling.catch(() => {});
+  const settledAtMs = await grow(kelp, sizes, progress).finally(() => clients.end());
   const { count, errorCount, maxLatencyMs } = await clients.end();
-  const seconds = ((await settling) - startMs) / 1_000;
+  const seconds = (settledAtMs - startMs) / 1_000;
   progress("waiting for the OSDs to reclaim the space of moved PGs");
   const df = await readSettledUsage(kelp, sizes);
   const { pgNum } = await readDataPool(kelp);

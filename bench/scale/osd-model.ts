@@ -15,6 +15,7 @@ import {
   PINGING_HOSTS,
   REPORT_REPEAT_MS,
 } from "../../osd/heartbeat/heartbeats.ts";
+import { osdStat } from "../../test/monitor/controller/stats/stats-fixture.ts";
 import type { ControllerPort } from "./controller-port.ts";
 import { PgModel } from "./pg-model.ts";
 
@@ -148,7 +149,11 @@ export class OsdModel {
       this.pgs.buildStat(seed),
     );
     if (osd.unreported.size > 0) osd.unreported.clear();
-    const stat = { wallMs: this.#clock.wallMs(), ...IDLE_STAT };
+    const stat = osdStat({
+      wallMs: this.#clock.wallMs(),
+      totalBytes: DISK_BYTES,
+      usedBytes: DISK_BYTES / 2,
+    });
     const { id, name, nonce } = osd;
     const report = { type: "stats", osd: id, nonce, epoch: this.#map.epoch, stat, pgs } as const;
     this.#port.request(name, report, ({ type }) => {
@@ -182,19 +187,3 @@ export class OsdModel {
     return assertDefined(this.#osds[id], "a modelled OSD");
   }
 }
-
-const IDLE_STAT = {
-  totalBytes: DISK_BYTES,
-  usedBytes: DISK_BYTES / 2,
-  slowOps: 0,
-  oldestSlowMs: 0,
-  readOps: 0,
-  writeOps: 0,
-  readBytes: 0,
-  writtenBytes: 0,
-  recoveredObjects: 0,
-  recoveredBytes: 0,
-  readMs: 0,
-  writeMs: 0,
-  commitMs: 0,
-};

@@ -9,7 +9,7 @@ import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
 import { pgEntry } from "../../../cluster/map/pg-table.ts";
 import type { OsdOrNone } from "../../../cluster/map/placement.ts";
 import { isOsd, type OsdSet } from "../../../cluster/map/placement.ts";
-import { type ObjectLocator, objectToPg } from "../../../cluster/map/pool.ts";
+import { HASH_COUNT, type ObjectLocator, objectToPg } from "../../../cluster/map/pool.ts";
 import { placementPool } from "../../../cluster/map/pool-info.ts";
 import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import { type Cell, formatFields, type TableOptions } from "../../output/table.ts";
@@ -48,9 +48,6 @@ export interface FoundObject {
   readonly pg: PgId;
 }
 
-/** Used as the PG count to obtain an object's full 32-bit hash as the PG seed. */
-const FULL_HASH_PG_COUNT = 2 ** 32;
-
 /** Throws CommandError if the pool does not exist. */
 export function findObject(map: OsdMap, { pool, name, ...locator }: NamedObject): FoundObject {
   const { pool: id } = requirePool(map, pool);
@@ -59,7 +56,8 @@ export function findObject(map: OsdMap, { pool, name, ...locator }: NamedObject)
   if (info === undefined || settings === undefined)
     throw unknownPgError(map, { pool: id, seed: 0 });
   const poolPlacement = placementPool(id, info, settings);
-  const { seed: hash } = objectToPg({ ...poolPlacement, pgNum: FULL_HASH_PG_COUNT }, name, locator);
+  // With one PG per hash, the seed equals the hash.
+  const { seed: hash } = objectToPg({ ...poolPlacement, pgNum: HASH_COUNT }, name, locator);
   return { name, hash, pg: objectToPg(poolPlacement, name, locator) };
 }
 
