@@ -29,6 +29,10 @@ const SERVICE_ERRORS = {
   /** A mutation was not applied because the state it was checked against has changed. */
   CONFLICT: "client",
   QUOTA_EXCEEDED: "client",
+  OBJECT_LOCKED: "client",
+  UNKNOWN_STORAGE_CLASS: "client",
+  /** The request needs a cluster feature that is not enabled yet. */
+  FEATURE_DISABLED: "client",
   CLUSTER_FULL: "server",
   /** The index shard of a key stayed busy for too long. */
   INDEX_BUSY: "server",

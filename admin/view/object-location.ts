@@ -64,9 +64,12 @@ export async function locateObject(
     { role: "index", offset: 0, length: data.type === "inline" ? size : 0, ...shard },
   ];
   let offset = 0;
-  for (const { object: stripe, length } of mapToStripes(segments, { offset: 0, length: size })) {
+  for (const { pool = pools.data, object: stripe, length } of mapToStripes(segments, {
+    offset: 0,
+    length: size,
+  })) {
     if (pieces.length > limit) break;
-    pieces.push({ role: "stripe", offset, length, ...placeObject(map, pools.data, stripe) });
+    pieces.push({ role: "stripe", offset, length, ...placeObject(map, pool, stripe) });
     offset += length;
   }
   return {

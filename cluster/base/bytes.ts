@@ -56,6 +56,10 @@ export function writeU53BE(bytes: Uint8Array, offset: number, value: number): vo
   }
 }
 
+export function readU53BE({ buffer, byteOffset, byteLength }: Uint8Array, offset: number): number {
+  return Number(new DataView(buffer, byteOffset, byteLength).getBigUint64(offset));
+}
+
 export function equalBytes(left: Uint8Array, right: Uint8Array): boolean {
   return left.byteLength === right.byteLength && Buffer.compare(left, right) === 0;
 }

@@ -35,7 +35,7 @@ export class Secret {
 
 const SECRET_MASK = "[secret]";
 
-interface SettingType<T> {
+export interface SettingType<T> {
   /** Describes valid values, to follow "expected" in error messages. */
   readonly expects: string;
   /** Returns undefined if the text is invalid or out of range. */
@@ -171,7 +171,8 @@ export function identifier<const O extends SettingOptions<string>>(
   return setting(type, options);
 }
 
-function setting<T, O extends SettingOptions<Literal>>(
+/** A setting with its own syntax. */
+export function setting<T, O extends SettingOptions<Literal>>(
   type: SettingType<T>,
   options: O,
 ): Setting<ValueWith<T, O>> {

@@ -76,6 +76,7 @@ export class Config<T extends ConfigTable> {
   readonly #layers: Map<string, Layers>;
   /** The values in effect. They differ from the top layer while a change awaits a restart. */
   readonly #current: Map<string, SourcedValue>;
+  #snapshot: ConfigValues<T> | undefined;
 
   /** Use `loadConfig` instead. */
   constructor(
@@ -93,8 +94,10 @@ export class Config<T extends ConfigTable> {
 
   /** A snapshot of all current values. */
   get values(): ConfigValues<T> {
-    const entries = Array.from(this.#current, ([key, { value }]) => [key, value]);
-    return Object.fromEntries(entries) as ConfigValues<T>;
+    this.#snapshot ??= Object.fromEntries(
+      Array.from(this.#current, ([key, { value }]) => [key, value]),
+    ) as ConfigValues<T>;
+    return this.#snapshot;
   }
 
   /**
@@ -109,6 +112,7 @@ export class Config<T extends ConfigTable> {
       this.#reader.read([entry], central, this.#reader.has(entry.name) ? problems : warnings);
     }
     throwIfProblems(problems);
+    this.#snapshot = undefined;
     const changes: ConfigChange[] = [];
     for (const [key, layers] of central) {
       const change = this.#applyCentral(key, layers.get("central"));

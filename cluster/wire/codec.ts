@@ -158,7 +158,7 @@ export function checked<T extends Raw, Raw>(
   };
 }
 
-type Fields = Readonly<Record<string, Codec<unknown>>>;
+export type Fields = Readonly<Record<string, Codec<unknown>>>;
 type OptionalKey<F extends Fields> = {
   [K in keyof F]: undefined extends TypeOf<F[K]> ? K : never;
 }[keyof F];

@@ -11,9 +11,12 @@
  * Encoding always writes the newest version. Decoding reads the stored version and migrates it step
  * by step. Never edit a released declaration; move it to a *-history.ts file beside the current
  * one.
+ *
+ * During an upgrade, older daemons must still decode what newer ones write. `extended` and
+ * `extendedRecord` therefore write the new version only for the values that need it.
  */
 import { assert } from "../base/assert.ts";
-import type { Codec } from "./codec.ts";
+import { type Codec, type Fields, type RecordOf, record } from "./codec.ts";
 import type { Reader } from "./reader.ts";
 
 const MAX_VERSION = 255;
@@ -61,4 +64,33 @@ export function versioned<T, Old = never>(
     // An older version may be shorter, so only the version byte is guaranteed.
     minSize: 1,
   };
+}
+
+/**
+ * Adds a version that has further optional fields. A value is encoded in the previous version
+ * unless `isExtended` returns true, which must not happen before a cluster feature allows it.
+ */
+export function extended<T>(
+  previous: Versioned<NoInfer<T>>,
+  codec: Codec<T>,
+  isExtended: (value: T) => boolean,
+): Versioned<T> {
+  const next = versioned(previous.version + 1, codec, { previous, migrate: (old) => old });
+  return {
+    ...next,
+    encode: (out, value) => (isExtended(value) ? next : previous).encode(out, value),
+  };
+}
+
+/** A record of `fields` at version 1, or at version 2 if it has any of the optional `added` ones. */
+export function extendedRecord<const F extends Fields, const Added extends Fields>(
+  fields: F,
+  added: Added,
+): Versioned<RecordOf<F & Added>> {
+  type Value = RecordOf<F & Added>;
+  const first = versioned(1, record(fields)) as Versioned<unknown> as Versioned<Value>;
+  const names = Object.keys(added);
+  return extended(first, record({ ...fields, ...added }), (value) =>
+    names.some((name) => (value as Record<string, unknown>)[name] !== undefined),
+  );
 }

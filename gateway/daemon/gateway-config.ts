@@ -1,6 +1,25 @@
 /** The gateway's settings in the central configuration. */
-import { defineConfig } from "../../cluster/config/config.ts";
-import { boolean } from "../../cluster/config/config-value.ts";
+import { type Config, defineConfig } from "../../cluster/config/config.ts";
+import { boolean, type SettingType, setting } from "../../cluster/config/config-value.ts";
+
+const MAX_STORAGE_CLASSES = 32;
+const CLASS_DEFINITION = /^([A-Z][A-Z0-9_]{0,31})=([\w.-]{1,128})$/;
+
+/** Pool names by storage class. */
+const classPools: SettingType<ReadonlyMap<string, string>> = {
+  expects: `up to ${MAX_STORAGE_CLASSES} of CLASS=pool, separated by commas, with CLASS in capitals`,
+  parse(text) {
+    const definitions = text.split(",");
+    const pools = new Map<string, string>();
+    for (const definition of definitions) {
+      const [, name, pool] = CLASS_DEFINITION.exec(definition) ?? [];
+      if (name === undefined || pool === undefined || pools.has(name)) return undefined;
+      pools.set(name, pool);
+    }
+    return pools.size <= MAX_STORAGE_CLASSES ? pools : undefined;
+  },
+  format: (pools) => [...pools].map(([name, pool]) => `${name}=${pool}`).join(","),
+};
 
 export const gatewayConfig = defineConfig({
   // The destination is only a command-line option. As a central setting, it would let an S3 admin
@@ -11,4 +30,11 @@ export const gatewayConfig = defineConfig({
     default: false,
     runtime: true,
   }),
+  storageClasses: setting(classPools, {
+    about: "The data pool of each storage class. Change it with kelp gateway class.",
+    runtime: true,
+  }),
 });
+
+/** `values` always returns the current settings. */
+export type GatewayConfig = Config<typeof gatewayConfig>;

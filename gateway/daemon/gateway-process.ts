@@ -56,6 +56,7 @@ import { UserDirectory } from "../users/user-directory.ts";
 import { UserSeal } from "../users/user-seal.ts";
 import { addCertificateMetric, addGatewayMetrics } from "./gateway-metrics.ts";
 import { type AccessLogOptions, openAccessLog } from "./open-access-log.ts";
+import { findClassPool, watchConfig } from "./watch-config.ts";
 
 export const GATEWAY_SESSION_TIMEOUT_MS = 10_000;
 const HEALTH_TIMEOUT_MS = 10_000;
@@ -121,6 +122,7 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
     openPools({ zookeeper, client, controller, newId }),
   );
   const users = await openUsers(options, zookeeper);
+  const config = await watchConfig(options, { client: zookeeper, daemon: endpoint.name });
   const requestClient = withRequestTimeout(client);
   const indexPool = { client: requestClient, pool: pools.index };
   const buckets = new Buckets({ ...indexPool, clock: realClock, newId });
@@ -137,7 +139,15 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   const readers = new ReadTracker({ client, clock: realClock, pool: pools.index, name, log });
   const gateway: Gateway = {
     ...shared,
-    objects: new ObjectService({ ...shared, stripes, readers, uploads: new UploadBudget() }),
+    objects: new ObjectService({
+      ...shared,
+      stripes,
+      readers,
+      uploads: new UploadBudget(),
+      findClassPool: (storageClass) =>
+        findClassPool({ config, map: client.map, pools }, storageClass),
+      hasExtensions: () => client.map?.features.has("gateway-extensions") === true,
+    }),
     documents: new DocumentBudgets(),
     xmlQueue: new XmlParseQueue(),
     authenticator: new Authenticator({ findKey: (id) => users.byAccessKey(id), publicUrls }),
@@ -157,8 +167,7 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   shutdown.register({ name: "jobs", phase: "stop accepting", close: () => jobRunner.stop() });
   await respondToSurveys(shutdown, { zookeeper, name, readers, fail });
   addCertificateMetric(metrics, certificate);
-  const daemon = endpoint.name;
-  const accessLog = await openAccessLog(options, { client: zookeeper, daemon, metrics });
+  const accessLog = await openAccessLog(options, { config, metrics });
   const server = new S3Server({ gateway, listen: options.listen, certificate, accessLog });
   const address = await server.listen();
   shutdown.register({ name: "S3 port", phase: "stop accepting", close: () => server.close() });

@@ -17,19 +17,20 @@ export const MAX_FIELD_LENGTH = 1_024;
 const UNESCAPED_CONTROLS = /[\u007f-\u009f\u2028\u2029]/g;
 
 export class AccessLog {
-  isEnabled = false;
+  readonly #isEnabled: () => boolean;
   readonly #clock: Clock;
   readonly #writeLine: (line: string) => void;
   readonly #latestRequests = new WeakMap<Socket, IncomingMessage>();
 
-  constructor(clock: Clock, writeLine: (line: string) => void) {
+  constructor(clock: Clock, writeLine: (line: string) => void, isEnabled: () => boolean) {
+    this.#isEnabled = isEnabled;
     this.#clock = clock;
     this.#writeLine = writeLine;
   }
 
   /** Starts a request's entry. Returns undefined if the log is off. */
   begin(raw: IncomingMessage, out: ServerResponse, requestId: string): AccessEntry | undefined {
-    if (!this.isEnabled) return undefined;
+    if (!this.#isEnabled()) return undefined;
     this.#latestRequests.set(raw.socket, raw);
     const entry = new AccessEntry(this.#clock, this.#writeLine, raw.socket, requestId);
     entry.observe(raw, out);
@@ -44,7 +45,7 @@ export class AccessLog {
     bytesOut: number,
   ): void {
     // An error within a body belongs to a request that already has an entry.
-    if (!this.isEnabled || this.#latestRequests.get(socket)?.complete === false) return;
+    if (!this.#isEnabled() || this.#latestRequests.get(socket)?.complete === false) return;
     const entry = new AccessEntry(this.#clock, this.#writeLine, socket, requestId);
     entry.response = { status };
     entry.errorCode = code;

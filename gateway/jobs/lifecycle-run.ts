@@ -187,7 +187,7 @@ class LifecycleRun {
 
   /**
    * Runs `expire` with the current rules. Returns undefined if a client changed the version or
-   * upload first; the next lifecycle run evaluates it again.
+   * upload first, or if the version is locked; the next lifecycle run evaluates it again.
    */
   async #withCurrentRules<T>(
     bucket: Bucket,
@@ -201,7 +201,7 @@ class LifecycleRun {
         return await expire(current);
       });
     } catch (error) {
-      if (!isIndexError(error, "PRECONDITION", "NO_VERSION", "NO_UPLOAD")) throw error;
+      if (!isIndexError(error, "PRECONDITION", "NO_VERSION", "NO_UPLOAD", "LOCKED")) throw error;
       return undefined;
     }
   }

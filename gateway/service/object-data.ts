@@ -8,6 +8,7 @@
  */
 import { concatBytes, utf8 } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
+import type { PoolId } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import {
   indexClass,
@@ -23,7 +24,13 @@ import { isServiceError } from "../service-error.ts";
 import type { Bucket } from "../store/buckets.ts";
 import { toServiceError } from "../store/operation.ts";
 import type { Quotas, ReserveQuota } from "../store/quotas.ts";
-import { type ByteRange, readStripes, type StripePool, writeStripe } from "../store/stripes.ts";
+import {
+  type ByteRange,
+  readStripes,
+  type StripePool,
+  stripesIdInPool,
+  writeStripe,
+} from "../store/stripes.ts";
 import type { User } from "../users/user.ts";
 
 /** A slow upload renews its intent at this interval to keep it from expiring. */
@@ -52,6 +59,8 @@ export interface PendingWrite {
   readonly options: DataOptions;
   readonly bucket: Bucket;
   readonly key: string;
+  /** The pool of the storage class. Undefined for the default data pool. */
+  readonly pool?: PoolId | undefined;
   readonly reserve: ReserveQuota;
   /** Stripe IDs for which this write has recorded an intent. */
   readonly intents: string[];
@@ -59,11 +68,11 @@ export interface PendingWrite {
 
 /** Runs a write that adds `objects` objects, charged to the quota of the bucket's owner. */
 export function withQuota<T>(
-  { options, bucket, key }: Omit<PendingWrite, "reserve" | "intents">,
+  { options, bucket, key, pool }: Omit<PendingWrite, "reserve" | "intents">,
   objects: number,
   run: (write: PendingWrite) => Promise<T>,
 ): Promise<T> {
-  const write = { options, bucket, key, intents: [] as string[] };
+  const write = { options, bucket, key, pool, intents: [] as string[] };
   const result = options.quotas.withReservation(
     () => options.users.byId(bucket.owner),
     objects,
@@ -125,12 +134,12 @@ export async function storeStripes(
 }
 
 async function writeStripes(
-  { options, bucket, key, reserve, intents }: PendingWrite,
+  { options, bucket, key, pool, reserve, intents }: PendingWrite,
   source: ByteSource,
   { first = [], size }: StripedBody,
 ): Promise<WrittenStripes> {
   const { newId, stripes, clock, uploads } = options;
-  const id = newId();
+  const id = stripesIdInPool(newId(), pool);
   let count = Math.max(1, stripeCount(size ?? STRIPE_BYTES));
   const recordIntent = async (isRenewal: boolean): Promise<void> => {
     await bucket.index.callByKey(indexClass.intend, key, { stripes: { id, count }, isRenewal });

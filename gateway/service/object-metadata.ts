@@ -1,8 +1,8 @@
 /** Stored metadata of objects and multipart uploads. To the index, it is opaque bytes. */
 
-import { MAX_PARTS } from "../../cluster/client/class/bucket-index/index-rows.ts";
+import { MAX_PARTS, objectLock } from "../../cluster/client/class/bucket-index/index-rows.ts";
 import { list, map, oneOf, optional, record, str, type TypeOf } from "../../cluster/wire/codec.ts";
-import { versioned } from "../../cluster/wire/versioned.ts";
+import { extendedRecord, versioned } from "../../cluster/wire/versioned.ts";
 
 const MAX_HEADERS = 2_048;
 
@@ -30,13 +30,13 @@ export const objectMetadata = versioned(
 );
 export type ObjectMetadata = TypeOf<typeof objectMetadata>;
 
-export const uploadMetadata = versioned(
-  1,
-  record({
+export const uploadMetadata = extendedRecord(
+  {
     headers: map(str, str, { max: MAX_HEADERS }),
     checksum: optional(record(checksumFields)),
     initiator: str,
-  }),
+  },
+  { lock: optional(objectLock) },
 );
 export type UploadMetadata = TypeOf<typeof uploadMetadata>;
 

@@ -8,19 +8,23 @@
  * the caller passes a CommitGuard, which is run against the current bucket settings just before
  * the commit. The index rejects the commit if those settings have changed since (invariant G1).
  */
+import { utf8Size } from "../../cluster/base/bytes.ts";
 import {
   type IndexCondition,
   indexClass,
   type SplitNeed,
   type VersionSelector,
 } from "../../cluster/client/class/bucket-index/index-class.ts";
-import type {
-  IndexedVersion,
-  ObjectData,
-  VersionDetails,
+import {
+  type IndexedVersion,
+  isExpired,
+  MAX_LISTED_TYPE_SIZE,
+  type ObjectData,
+  type VersionDetails,
+  type VersionExtras,
 } from "../../cluster/client/class/bucket-index/index-rows.ts";
 import { decode, encode, type TypeOf } from "../../cluster/wire/codec.ts";
-import { retryOnConflict } from "../service-error.ts";
+import { retryOnConflict, ServiceError } from "../service-error.ts";
 import type { Bucket, Buckets } from "../store/buckets.ts";
 import { isIndexError, toServiceError } from "../store/operation.ts";
 import type { ReadTracker } from "../store/read-tracker.ts";
@@ -34,11 +38,16 @@ import {
   storeStripes,
   withQuota,
 } from "./object-data.ts";
+import { withDefaultRetention } from "./object-lock.ts";
 import { type ObjectMetadata, objectMetadata, partChecksum } from "./object-metadata.ts";
+import { type FindClassPool, resolveStorageClass } from "./storage-classes.ts";
 
 export interface ObjectServiceOptions extends DataOptions {
   readonly buckets: Buckets;
   readonly readers: ReadTracker;
+  readonly findClassPool: FindClassPool;
+  /** Whether the cluster has enabled the feature `gateway-extensions`. */
+  readonly hasExtensions: () => boolean;
 }
 
 /** Authorizes a request again at commit time, which can be long after it was first authorized. */
@@ -66,6 +75,15 @@ export interface VersionContent {
   readonly details: VersionDetails;
 }
 
+/** What is needed to read the bytes of a version. */
+export type ReadableContent = Pick<VersionContent, "data" | "metadata">;
+
+/** Where and how the data of a write is stored. It is known before the body is read. */
+export interface WriteTarget {
+  readonly key: string;
+  readonly storageClass: string;
+}
+
 export interface ObjectBody {
   readonly source: ByteSource;
   /** Undefined if the length is not known in advance. */
@@ -78,9 +96,10 @@ export type OpenRange = (range: ByteRange, hashers: readonly Hasher[]) => Object
 export interface NewVersion {
   readonly size: number;
   readonly etag: string;
-  readonly storageClass: string;
   readonly metadata: ObjectMetadata;
   readonly tags: Uint8Array;
+  /** The caller must have checked `requireExtensions`. The bucket's default retention is added. */
+  readonly extras?: Omit<VersionExtras, "contentType"> | undefined;
   /** Evaluated by the index, atomically with the commit. */
   readonly condition: IndexCondition | undefined;
   /** Called for each commit attempt, because bucket settings affect the ACL. May throw to abort. */
@@ -97,6 +116,8 @@ export interface Deletion {
   readonly condition: IndexCondition | undefined;
   /** The owner of the delete marker, if one is created. */
   readonly owner: string;
+  /** The caller must have checked that the requester may bypass governance retention. */
+  readonly bypassesGovernance?: true | undefined;
 }
 
 export class ObjectService {
@@ -106,7 +127,21 @@ export class ObjectService {
     this.#options = options;
   }
 
-  /** Returns undefined if the key or version does not exist. */
+  /** Throws FEATURE_DISABLED while the cluster may have daemons that cannot handle `subject`. */
+  requireExtensions(subject: string): void {
+    if (this.#options.hasExtensions()) return;
+    const message = `${subject} needs the cluster feature gateway-extensions. Finish upgrading the cluster.`;
+    throw new ServiceError("FEATURE_DISABLED", message);
+  }
+
+  /** Returns undefined for the default data pool. Throws UNKNOWN_STORAGE_CLASS. */
+  resolveStorageClass(name: string) {
+    const pool = resolveStorageClass(name, this.#options.findClassPool);
+    if (pool !== undefined) this.requireExtensions(`Storage class ${name}`);
+    return pool;
+  }
+
+  /** Returns undefined if the key or version does not exist, or has expired. */
   async lookUp(
     bucket: Bucket,
     key: string,
@@ -115,6 +150,7 @@ export class ObjectService {
     try {
       const found = await bucket.index.callByKey(indexClass.get, key, { selector });
       const { version, isCurrent, stored } = found;
+      if (isExpired(version, this.#options.clock.wallMs())) return undefined;
       const content = stored && {
         data: stored.data,
         details: stored.details,
@@ -132,7 +168,7 @@ export class ObjectService {
    * The data is protected from garbage collection from before the lookup until the body ends
    * (invariant G7), so the caller must start iterating over a streamed body.
    */
-  async read<Selection extends { readonly data: ObjectData; readonly range: ByteRange }>(
+  async read<Selection extends ReadableContent & { readonly range: ByteRange }>(
     select: () => Promise<Selection>,
   ): Promise<{ selection: Selection; body: Uint8Array | AsyncIterable<Uint8Array> }> {
     const { readers, stripes } = this.#options;
@@ -155,7 +191,7 @@ export class ObjectService {
    * garbage collection until `write` has finished. `write` opens a range of it and passes that to
    * `put` or `putPart`. The bytes are always copied: no two versions share a stripe.
    */
-  copy<Source extends { readonly data: ObjectData }, T>(
+  copy<Source extends ReadableContent, T>(
     findSource: () => Promise<Source>,
     write: (source: Source, open: OpenRange) => Promise<T>,
   ): Promise<T> {
@@ -171,22 +207,24 @@ export class ObjectService {
   }
 
   /**
-   * Stores a body and commits it as the current version of `key`. `describe` is called when the
+   * Stores a body and commits it as the current version of its key. `describe` is called when the
    * body has been read, and must verify it: nothing is committed if it throws.
    */
   put(
     guard: CommitGuard,
-    key: string,
+    target: WriteTarget,
     body: ObjectBody,
     describe: () => NewVersion | Promise<NewVersion>,
   ) {
     const options = this.#options;
-    return withQuota({ options, bucket: guard.boundBucket, key }, 1, async (write) => {
+    const { key } = target;
+    const pool = this.resolveStorageClass(target.storageClass);
+    return withQuota({ options, bucket: guard.boundBucket, key, pool }, 1, async (write) => {
       const data = await storeBody(write, body.source, body.size);
       const newVersion = await describe();
       await write.reserve(newVersion.size);
       const { version, modifiedAtMs, splitNeed } = await this.commit(guard, (current) => {
-        const input = { data, ...toIndexEntry(newVersion, current) };
+        const input = { data, ...this.#toIndexEntry(target, newVersion, current) };
         return options.buckets.mutate(current, indexClass.put, key, input);
       });
       this.#splitIfNeeded(write.bucket, key, splitNeed);
@@ -199,39 +237,43 @@ export class ObjectService {
     guard: CommitGuard,
     {
       key,
-      ...position
-    }: { readonly key: string; readonly upload: string; readonly number: number },
+      storageClass,
+      upload,
+      number,
+    }: WriteTarget & { readonly upload: string; readonly number: number },
     body: ObjectBody,
     describe: () => Part | Promise<Part>,
   ) {
     const options = this.#options;
-    return withQuota({ options, bucket: guard.boundBucket, key }, 0, async (write) => {
+    const pool = this.resolveStorageClass(storageClass);
+    return withQuota({ options, bucket: guard.boundBucket, key, pool }, 0, async (write) => {
       const { id: stripes, size } = await storeStripes(write, body.source, { size: body.size });
       const newPart = await describe();
       const { etag, checksum } = newPart;
       const part = { size, etag, checksum: encode(partChecksum, checksum), stripes };
       await write.reserve(size);
       const { modifiedAtMs } = await this.commit(guard, (current) =>
-        options.buckets.mutate(current, indexClass.putPart, key, { ...position, part }),
+        options.buckets.mutate(current, indexClass.putPart, key, { upload, number, part }),
       );
       return { newPart, modifiedAtMs };
     });
   }
 
-  /** Commits the listed parts of a multipart upload as the current version of `key`. */
+  /** Commits the listed parts of a multipart upload as the current version of its key. */
   async completeUpload(
     guard: CommitGuard,
-    key: string,
+    target: WriteTarget,
     manifest: Pick<TypeOf<typeof indexClass.completeUpload.input>, "upload" | "parts">,
     newVersion: NewVersion,
   ) {
     const options = this.#options;
     const bucket = guard.boundBucket;
+    const { key } = target;
     const { version, splitNeed } = await withQuota({ options, bucket, key }, 1, async (write) => {
       // The parts already count towards the byte quota.
       await write.reserve(0);
       return await this.commit(guard, (current) => {
-        const input = { ...manifest, ...toIndexEntry(newVersion, current) };
+        const input = { ...manifest, ...this.#toIndexEntry(target, newVersion, current) };
         return options.buckets.mutate(current, indexClass.completeUpload, key, input);
       });
     });
@@ -259,6 +301,33 @@ export class ObjectService {
   }
 
   /**
+   * Replaces the headers and the expiry time of a version that was looked up in `current`. Call it
+   * within `commit`: it throws CONFLICT if the version has been replaced.
+   */
+  async replaceHeaders(
+    current: Bucket,
+    {
+      key,
+      version,
+      content,
+    }: { readonly key: string; readonly version: IndexedVersion; readonly content: VersionContent },
+    { headers, expiresAtMs }: Pick<ObjectMetadata, "headers"> & Pick<VersionExtras, "expiresAtMs">,
+  ): Promise<void> {
+    this.requireExtensions("Changing the metadata of an object");
+    const input = {
+      sequence: version.sequence,
+      expected: content.details,
+      metadata: encode(objectMetadata, { ...content.metadata, headers }),
+      extras: { ...version.extras, expiresAtMs, contentType: listedContentType(headers) },
+    };
+    await this.#options.buckets
+      .mutate(current, indexClass.setMetadata, key, input)
+      .catch((error: unknown) => {
+        throw toServiceError(error, key);
+      });
+  }
+
+  /**
    * Commits any mutation of the bucket or one of its keys. `apply` receives the current bucket
    * settings; it must make any permission checks that the guard does not, and pass the same
    * settings to `Buckets`. If the settings change in the meantime, the mutation fails with
@@ -280,16 +349,33 @@ export class ObjectService {
       this.#options.log.warn(`failed to split an index shard of bucket ${name}`, { error });
     });
   }
+
+  #toIndexEntry({ storageClass }: WriteTarget, version: NewVersion, current: Bucket) {
+    const { size, etag, metadata, tags, condition, extras } = version;
+    const { clock, hasExtensions } = this.#options;
+    const { owner, acl } = version.resolveAcl(current);
+    const { algorithm, type } = metadata.checksum ?? {};
+    const checksum = algorithm === undefined ? "" : `${algorithm} ${type}`;
+    const lock = withDefaultRetention(extras?.lock, current, clock.wallMs());
+    // This gateway's map may be older than that of the gateway that set the default retention.
+    const isExtended = hasExtensions() || lock !== undefined || extras !== undefined;
+    return {
+      summary: { size, etag, owner, storageClass, checksum },
+      details: { metadata: encode(objectMetadata, metadata), acl, tags },
+      condition,
+      extras: isExtended
+        ? {
+            lock,
+            expiresAtMs: extras?.expiresAtMs,
+            largeObject: extras?.largeObject,
+            contentType: listedContentType(metadata.headers),
+          }
+        : undefined,
+    };
+  }
 }
 
-function toIndexEntry(version: NewVersion, current: Bucket) {
-  const { size, etag, storageClass, metadata, tags, condition } = version;
-  const { owner, acl } = version.resolveAcl(current);
-  const { algorithm, type } = metadata.checksum ?? {};
-  const checksum = algorithm === undefined ? "" : `${algorithm} ${type}`;
-  return {
-    summary: { size, etag, owner, storageClass, checksum },
-    details: { metadata: encode(objectMetadata, metadata), acl, tags },
-    condition,
-  };
+function listedContentType(headers: ObjectMetadata["headers"]): string | undefined {
+  const type = headers.get("content-type");
+  return type !== undefined && utf8Size(type) <= MAX_LISTED_TYPE_SIZE ? type : undefined;
 }

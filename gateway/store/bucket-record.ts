@@ -64,11 +64,16 @@ export type BucketRecord = TypeOf<typeof bucketRecord>;
 export const BUCKET_SETTINGS = [
   "acl",
   "cors",
+  "encryption",
   "lifecycle",
+  "notification",
+  "objectLock",
   "ownership",
   "policy",
   "publicAccessBlock",
+  "swift",
   "tags",
+  "website",
 ] as const;
 export type BucketSetting = (typeof BUCKET_SETTINGS)[number];
 

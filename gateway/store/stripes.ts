@@ -2,9 +2,12 @@
  * Stripes: the objects in the data pool that hold data too large to store inline in the index
  * (RGW's tail objects). Each is written once, under a unique ID, and deleted only by the garbage
  * collector.
+ *
+ * The ID of stripes outside the default data pool ends in `@<pool ID>`. Manifests, intents and
+ * deferred deletes thus record the pool, and redefining a storage class affects only new objects.
  */
 
-import type { PoolId } from "../../cluster/base/ids.ts";
+import { type PoolId, poolId } from "../../cluster/base/ids.ts";
 import {
   type Segment,
   STRIPE_BYTES,
@@ -15,7 +18,18 @@ import { type OsdClient, operateOrThrow, removeObject } from "./operation.ts";
 
 export interface StripePool {
   readonly client: OsdClient;
+  /** The default data pool. */
   readonly pool: PoolId;
+}
+
+export function stripesIdInPool(id: string, pool: PoolId | undefined): string {
+  return pool === undefined ? id : `${id}@${pool}`;
+}
+
+/** Returns undefined for stripes in the default data pool. */
+export function poolOfStripes(id: string): PoolId | undefined {
+  const at = id.indexOf("@");
+  return at < 0 ? undefined : poolId(Number(id.slice(at + 1)));
 }
 
 export interface ByteRange {
@@ -25,6 +39,8 @@ export interface ByteRange {
 
 /** The part of a stripe that one OSD operation reads. */
 interface StripeRange extends ByteRange {
+  /** Undefined for the default data pool. */
+  readonly pool: PoolId | undefined;
   readonly object: string;
 }
 
@@ -40,7 +56,7 @@ export async function writeStripe(
   { id, index, offset }: StripeOffset,
   data: readonly Uint8Array[],
 ): Promise<void> {
-  const address = { pool, object: stripeName(id, index) };
+  const address = { pool: poolOfStripes(id) ?? pool, object: stripeName(id, index) };
   const length = data.reduce((sum, { byteLength }) => sum + byteLength, 0);
   const step =
     offset === 0
@@ -54,7 +70,7 @@ export async function removeStripes(
   { id, count }: Stripes,
 ): Promise<void> {
   for (let index = 0; index < count; index++) {
-    await removeObject(client, { pool, object: stripeName(id, index) });
+    await removeObject(client, { pool: poolOfStripes(id) ?? pool, object: stripeName(id, index) });
   }
 }
 
@@ -88,6 +104,7 @@ export function* mapToStripes(
       const index = Math.floor(at / STRIPE_BYTES);
       const next = Math.min(until, (index + 1) * STRIPE_BYTES);
       yield {
+        pool: poolOfStripes(stripes),
         object: stripeName(stripes, index),
         offset: at - index * STRIPE_BYTES,
         length: next - at,
@@ -100,8 +117,8 @@ export function* mapToStripes(
 }
 
 async function readStripeRange(
-  { client, pool }: StripePool,
-  { object, offset, length }: StripeRange,
+  { client, pool: defaultPool }: StripePool,
+  { pool = defaultPool, object, offset, length }: StripeRange,
 ): Promise<Uint8Array> {
   const result = await operateOrThrow(client, { pool, object }, [{ type: "read", offset, length }]);
   if (result.data.byteLength === length) return result.data;

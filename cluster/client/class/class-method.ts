@@ -10,8 +10,18 @@
 import { utf8Size } from "../../base/bytes.ts";
 import { ClusterError } from "../../base/error.ts";
 import type { Failure, ObjectStep, StepResult } from "../../message/osd-op.ts";
-import { type Codec, checked, decode, encode, record, str, type TypeOf } from "../../wire/codec.ts";
-import { versioned } from "../../wire/versioned.ts";
+import {
+  type Codec,
+  checked,
+  decode,
+  encode,
+  type Fields,
+  type RecordOf,
+  record,
+  str,
+  type TypeOf,
+} from "../../wire/codec.ts";
+import { type Versioned, versioned } from "../../wire/versioned.ts";
 
 interface Signature {
   /** Whether the method may modify the object. */
@@ -42,24 +52,26 @@ export function declareClass<const S extends Signatures>(name: string, methods: 
   return Object.fromEntries(declared);
 }
 
-type Fields = Parameters<typeof record>[0];
+/** The input or output of a method: a codec, or the fields of a record at version 1. */
+type Body = Fields | Versioned<unknown>;
+type CodecOf<B extends Body> = B extends Fields ? Versioned<RecordOf<B>> : B;
 
-/** The signature of a read-only method whose input and output are records at version 1. */
-export function query<const I extends Fields, const O extends Fields>(input: I, output: O) {
-  return {
-    isMutation: false,
-    input: versioned(1, record(input)),
-    output: versioned(1, record(output)),
-  };
+function toCodec<const B extends Body>(body: B): CodecOf<B> {
+  return ("decodeVersion" in body ? body : versioned(1, record(body))) as CodecOf<B>;
+}
+
+/** The signature of a read-only method. */
+export function query<const I extends Body, const O extends Body>(input: I, output: O) {
+  return { isMutation: false, input: toCodec(input), output: toCodec(output) };
 }
 
 /** Like `query`, for a method that may modify the object. */
-export function mutation<const I extends Fields, const O extends Fields>(input: I, output: O) {
+export function mutation<const I extends Body, const O extends Body>(input: I, output: O) {
   return { ...query(input, output), isMutation: true };
 }
 
 /** Like `mutation`, for a method that a full OSD accepts because it ultimately frees space. */
-export function cleanup<const I extends Fields, const O extends Fields>(input: I, output: O) {
+export function cleanup<const I extends Body, const O extends Body>(input: I, output: O) {
   return { ...mutation(input, output), allowedWhenFull: true };
 }
 

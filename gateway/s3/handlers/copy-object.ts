@@ -56,16 +56,21 @@ async function copyToObject(
   const md5 = summary.etag.includes("-") ? startHash("MD5") : undefined;
   const hashes = [checksummer, md5].filter((hash) => hash !== undefined);
   const body = open({ offset: 0, length: summary.size }, hashes);
-  const { newVersion, version, modifiedAtMs } = await gateway.objects.put(call, key, body, () => ({
-    size: summary.size,
-    etag: md5?.digest().toString("hex") ?? summary.etag,
-    metadata: {
-      headers: replacesHeaders ? settings.headers : source.metadata.headers,
-      checksum: checksummer?.finish() ?? source.metadata.checksum,
-    },
-    condition: toIndexCondition(readWriteCondition(call.options.request)),
-    ...encodeSettings(call, bucket, settings),
-  }));
+  const { newVersion, version, modifiedAtMs } = await gateway.objects.put(
+    call,
+    settings,
+    body,
+    () => ({
+      size: summary.size,
+      etag: md5?.digest().toString("hex") ?? summary.etag,
+      metadata: {
+        headers: replacesHeaders ? settings.headers : source.metadata.headers,
+        checksum: checksummer?.finish() ?? source.metadata.checksum,
+      },
+      condition: toIndexCondition(readWriteCondition(call.options.request)),
+      ...encodeSettings(call, bucket, settings),
+    }),
+  );
   const copied = { etag: newVersion.etag, modifiedAtMs, checksum: newVersion.metadata.checksum };
   return xmlResponse(copiedXml("CopyObjectResult", copied), {
     ...newVersionHeader(version),

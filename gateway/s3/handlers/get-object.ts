@@ -1,5 +1,7 @@
 /** GetObject, HeadObject and GetObjectAttributes. */
-import type { ObjectData, Segment } from "../../../cluster/client/class/bucket-index/index-rows.ts";
+import type { Segment } from "../../../cluster/client/class/bucket-index/index-rows.ts";
+import type { ReadableContent } from "../../service/object-service.ts";
+import { STANDARD } from "../../service/storage-classes.ts";
 import type { ByteRange } from "../../store/stripes.ts";
 import { checksumHeaders, wantsChecksum } from "../body/checksums.ts";
 import {
@@ -12,7 +14,7 @@ import {
 } from "../protocol/conditions.ts";
 import { readPartNumber } from "../protocol/multipart.ts";
 import { attributesXml, readAttributesRequest } from "../protocol/object-attributes.ts";
-import { responseHeadersFor, STANDARD } from "../protocol/object-headers.ts";
+import { responseHeadersFor } from "../protocol/object-headers.ts";
 import { formatHttpDate } from "../protocol/timestamp.ts";
 import { rejectUnsupportedHeaders } from "../protocol/unimplemented.ts";
 import { S3Error } from "../s3-error.ts";
@@ -37,9 +39,8 @@ async function findReadable(call: ApiCall): Promise<FoundObject> {
   return object;
 }
 
-interface PreparedRead {
+interface PreparedRead extends ReadableContent {
   readonly response: Required<Omit<S3Response, "body">>;
-  readonly data: ObjectData;
   readonly range: ByteRange;
 }
 
@@ -70,7 +71,8 @@ async function prepareRead(call: ApiCall): Promise<PreparedRead> {
   const isPartial = range !== undefined && first <= last;
   if (isPartial) responseHeaders["content-range"] = contentRange(range, summary.size);
   const response = { status: isPartial ? 206 : 200, headers: responseHeaders };
-  return { response, data: object.data, range: { offset: first, length: last + 1 - first } };
+  const { data, metadata } = object;
+  return { response, data, metadata, range: { offset: first, length: last + 1 - first } };
 }
 
 function addObjectHeaders(headers: Record<string, string>, object: FoundObject): void {

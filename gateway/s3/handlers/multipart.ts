@@ -79,10 +79,10 @@ export async function createMultipartUpload(call: ApiCall): Promise<S3Response> 
   const checksum = readUploadChecksum(call.headers);
   const upload = gateway.newId();
   await gateway.objects.commit(call, (current) => {
-    const { headers, acl, tags, storageClass } = readObjectSettings(call, current);
+    const { headers, acl, tags, storageClass, lock } = readObjectSettings(call, current);
     const initiator = call.options.user?.id ?? acl.owner;
     const details = {
-      metadata: encode(uploadMetadata, { headers, checksum, initiator }),
+      metadata: encode(uploadMetadata, { headers, checksum, initiator, lock }),
       acl: encode(storedAcl, acl),
       tags: encode(storedTags, tags),
     };
@@ -124,7 +124,7 @@ export async function uploadPart(call: ApiCall): Promise<S3Response> {
   const body = openBody(call, upload.metadata.checksum);
   const { newPart } = await gateway.objects.putPart(
     call,
-    { key, upload: upload.id, number },
+    { key, storageClass: upload.record.storageClass, upload: upload.id, number },
     body,
     async () => {
       const { md5: etag, checksum } = await body.source.finish();
@@ -159,7 +159,7 @@ export async function uploadPartCopy(call: ApiCall): Promise<S3Response> {
       const checksummer = startChecksum(upload.metadata.checksum?.algorithm);
       const { newPart, modifiedAtMs } = await gateway.objects.putPart(
         call,
-        { key, upload: upload.id, number },
+        { key, storageClass: upload.record.storageClass, upload: upload.id, number },
         open(range, checksummer === undefined ? [md5] : [md5, checksummer]),
         () => ({ etag: md5.digest().toString("hex"), checksum: checksummer?.finish() }),
       );
@@ -273,10 +273,11 @@ export async function completeMultipartUpload(call: ApiCall): Promise<S3Response
     upload: id,
     parts: parts.map(({ number, part }) => ({ number, stripes: part.stripes })),
   };
-  const version = await call.gateway.objects.completeUpload(call, call.key, manifest, {
+  const target = { key: call.key, storageClass: record.storageClass };
+  const version = await call.gateway.objects.completeUpload(call, target, manifest, {
     size,
     etag,
-    storageClass: record.storageClass,
+    extras: metadata.lock && { lock: metadata.lock },
     metadata: { headers: metadata.headers, checksum, upload: { id, checksums } },
     tags: record.details.tags,
     condition: toIndexCondition(readWriteCondition(call.options.request)),

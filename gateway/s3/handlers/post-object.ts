@@ -50,7 +50,7 @@ export async function postObject(original: ApiCall): Promise<S3Response> {
     clock: gateway.clock,
   });
   const file = { source: body, size: undefined };
-  const { newVersion, version } = await gateway.objects.put(call, key, file, async () => {
+  const { newVersion, version } = await gateway.objects.put(call, settings, file, async () => {
     const { size, md5: etag, checksum } = await body.finish();
     checkFileSize(size, sizes);
     const metadata = { headers: settings.headers, checksum };

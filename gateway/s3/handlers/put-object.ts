@@ -1,7 +1,9 @@
 /** PutObject, and the request headers that it shares with other ways to create an object. */
 
+import type { ObjectLock } from "../../../cluster/client/class/bucket-index/index-rows.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
-import type { NewVersion } from "../../service/object-service.ts";
+import type { NewVersion, WriteTarget } from "../../service/object-service.ts";
+import { STANDARD } from "../../service/storage-classes.ts";
 import type { Bucket } from "../../store/buckets.ts";
 import type { Acl } from "../access/acl.ts";
 import { newObjectAcl } from "../access/requested-acl.ts";
@@ -13,7 +15,7 @@ import {
 } from "../body/checksums.ts";
 import { UploadBody, uploadLength } from "../body/upload-body.ts";
 import { quoteEtag, readWriteCondition, toIndexCondition } from "../protocol/conditions.ts";
-import { readStorageClass, selectStoredHeaders } from "../protocol/object-headers.ts";
+import { selectStoredHeaders } from "../protocol/object-headers.ts";
 import { readTaggingHeader, storedTags, type Tags, tagMap } from "../protocol/tagging.ts";
 import { rejectUnsupportedHeaders } from "../protocol/unimplemented.ts";
 import type { ApiCall, S3Response } from "./call.ts";
@@ -34,10 +36,10 @@ export async function putObject(call: ApiCall): Promise<S3Response> {
   const describe = async (): Promise<NewVersion> => {
     const { size, md5: etag, checksum } = await body.source.finish();
     const metadata = { headers: settings.headers, checksum };
-    const { storageClass, tags, resolveAcl } = encodeSettings(call, bucket, settings);
-    return { size, etag, metadata, condition, storageClass, tags, resolveAcl };
+    const { tags, extras, resolveAcl } = encodeSettings(call, bucket, settings);
+    return { size, etag, metadata, condition, tags, extras, resolveAcl };
   };
-  const stored = await gateway.objects.put(call, key, body, describe);
+  const stored = await gateway.objects.put(call, settings, body, describe);
   const { size, etag, metadata } = stored.newVersion;
   const { version, modifiedAtMs } = stored;
   return {
@@ -65,11 +67,11 @@ export function openBody({ headers, options, gateway }: ApiCall, uploadChecksum?
   return { source, size: length };
 }
 
-export interface ObjectSettings {
+export interface ObjectSettings extends WriteTarget {
   readonly headers: ReadonlyMap<string, string>;
   readonly acl: Acl;
   readonly tags: Tags;
-  readonly storageClass: string;
+  readonly lock: ObjectLock | undefined;
 }
 
 /** Reads a new object's settings from the headers, and checks that its ACL and tags are allowed. */
@@ -93,11 +95,15 @@ export function readObjectSettings(
   );
   if (isShared) call.checkNotDenied(bucket, "s3:PutObjectAcl", { tags: tagMap(tags) });
   if (tags.length > 0) call.checkNotDenied(bucket, "s3:PutObjectTagging", { tags: tagMap(tags) });
+  const { "x-amz-storage-class": storageClass = STANDARD } = headers;
+  gateway.objects.resolveStorageClass(storageClass);
   return {
+    key: call.key,
     headers: new Map(Object.entries(selectStoredHeaders(headers))),
     acl,
     tags,
-    storageClass: readStorageClass(headers),
+    storageClass,
+    lock: undefined,
   };
 }
 
@@ -105,10 +111,10 @@ export function readObjectSettings(
 export function encodeSettings(
   call: ApiCall,
   authorizedBucket: Bucket,
-  { acl, tags, storageClass }: ObjectSettings,
-): Pick<NewVersion, "storageClass" | "tags" | "resolveAcl"> {
+  { acl, tags, lock }: ObjectSettings,
+): Pick<NewVersion, "extras" | "tags" | "resolveAcl"> {
   return {
-    storageClass,
+    extras: lock && { lock },
     tags: encode(storedTags, tags),
     resolveAcl(current) {
       // The ACL depends on the bucket's settings, so compute it again if they have been reloaded.

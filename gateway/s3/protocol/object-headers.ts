@@ -22,17 +22,6 @@ const STORED_HEADERS: readonly string[] = [
   REDIRECT,
 ];
 
-/** Storage classes with immediate access. The others would need RestoreObject. */
-const STORAGE_CLASSES: readonly string[] = [
-  "STANDARD",
-  "REDUCED_REDUNDANCY",
-  "STANDARD_IA",
-  "ONEZONE_IA",
-  "INTELLIGENT_TIERING",
-  "GLACIER_IR",
-];
-export const STANDARD = "STANDARD";
-
 /** Selects and validates the request headers (or form fields) to store with a new object. */
 export function selectStoredHeaders(headers: HttpRequest["headers"]): ObjectHeaders {
   const stored: Record<string, string> = {
@@ -72,12 +61,6 @@ function checkRedirect(location: string | undefined): void {
   const message =
     "The website redirect location must have a prefix of 'http://' or 'https://' or '/'.";
   throw new S3Error("InvalidRedirectLocation", message);
-}
-
-export function readStorageClass(headers: HttpRequest["headers"]): string {
-  const { "x-amz-storage-class": name = STANDARD } = headers;
-  if (STORAGE_CLASSES.includes(name)) return name;
-  throw new S3Error("InvalidStorageClass", undefined, { details: { StorageClassRequested: name } });
 }
 
 /** Converts text to a header value with one character per UTF-8 byte. */

@@ -1,26 +1,29 @@
 /**
- * Lifecycle deletions. The gateway evaluates the rules; the shard verifies, in the deleting
+ * Deletions by lifecycle rules and by expiry times. The gateway evaluates the rules; the shard verifies, in the deleting
  * transaction, that every input of that evaluation still holds (invariant G6).
  */
-import { equalBytes } from "../../../cluster/base/bytes.ts";
+import { equalBytes, readU53BE } from "../../../cluster/base/bytes.ts";
 import { MAX_CLOCK_SKEW_MS } from "../../../cluster/base/clock.ts";
 import type {
   indexClass,
+  KeyMutation,
   VersionRole,
 } from "../../../cluster/client/class/bucket-index/index-class.ts";
-import type { IndexedVersion } from "../../../cluster/client/class/bucket-index/index-rows.ts";
+import { keyOfRow, suffixOfRow } from "../../../cluster/client/class/bucket-index/index-keys.ts";
+import {
+  type IndexedVersion,
+  isExpired,
+} from "../../../cluster/client/class/bucket-index/index-rows.ts";
+import { decode } from "../../../cluster/wire/codec.ts";
 import type { MethodContext, MethodsOf } from "../object-class.ts";
-import { deleteMarkerSummary, KeyVersions } from "./key-versions.ts";
-import { failWith, openForMutation } from "./shard.ts";
+import { readPage } from "./gc.ts";
+import { deleteMarkerSummary, expiryRow, KeyVersions } from "./key-versions.ts";
+import { failWith, openForMutation, openShard } from "./shard.ts";
 import { uploadMethods } from "./uploads.ts";
 
 export const expirationMethods = {
-  async expireVersion(context, { sequence, role, tags, owner, ...request }) {
-    checkClocks(context, request.gatewayTimeMs);
-    const rows = openForMutation(context, request);
-    const versions = await KeyVersions.read(rows);
-    const version = await versions.find({ type: "sequence", sequence });
-    if (version === undefined) return failWith(context, "NO_VERSION");
+  async expireVersion(context, { role, tags, owner, ...request }) {
+    const { rows, versions, version } = await openForExpiry(context, request);
     if (!(await hasRole(versions, version, role))) failWith(context, "PRECONDITION");
     if (tags !== undefined) {
       const stored = await versions.details(version);
@@ -30,8 +33,27 @@ export const expirationMethods = {
     if (role.type === "current" && rows.shard.header.versioning !== "off") {
       await versions.add(deleteMarkerSummary(owner), undefined, request);
     } else {
-      await versions.remove(version);
+      await versions.remove(version, request);
     }
+    rows.shard.save();
+    return {};
+  },
+
+  async dueExpirations(context, { bucket, ...range }) {
+    const { rows, cursor } = await readPage(openShard(context, bucket), "t", range);
+    const due = rows
+      .filter(({ value }) => decode(expiryRow, value).expiresAtMs <= context.wallMs)
+      .map(({ key }) => ({ key: keyOfRow(key), sequence: readU53BE(suffixOfRow(key), 0) }));
+    return { due, cursor };
+  },
+
+  async removeExpired(context, { owner, ...request }) {
+    const { rows, versions, version } = await openForExpiry(context, request);
+    const nowMs = Math.min(context.wallMs, request.gatewayTimeMs);
+    if (!isExpired(version, nowMs)) failWith(context, "PRECONDITION");
+    const uncoversOlder = version.sequence === versions.current?.sequence && versions.hasNoncurrent;
+    await versions.remove(version, request);
+    if (uncoversOlder) await versions.add(deleteMarkerSummary(owner), undefined, request);
     rows.shard.save();
     return {};
   },
@@ -41,6 +63,17 @@ export const expirationMethods = {
     return uploadMethods.abortUpload(context, input);
   },
 } satisfies Partial<MethodsOf<typeof indexClass>>;
+
+async function openForExpiry(
+  context: MethodContext,
+  { sequence, ...request }: KeyMutation & { readonly sequence: number },
+) {
+  checkClocks(context, request.gatewayTimeMs);
+  const rows = openForMutation(context, request);
+  const versions = await KeyVersions.read(rows);
+  const version = await versions.find({ type: "sequence", sequence });
+  return { rows, versions, version: version ?? failWith(context, "NO_VERSION") };
+}
 
 /** Rejects a gateway with clock skew: a clock that runs ahead would expire objects early. */
 function checkClocks(context: MethodContext, gatewayTimeMs: number): void {

@@ -96,7 +96,8 @@ function filterOwned(shard: Shard, listed: readonly Uint8Array[]): readonly Uint
   return listed.filter((row) => shard.owns(positionOfRow(row)));
 }
 
-async function readPage(
+/** Reads a page of the rows of one kind that the shard owns. */
+export async function readPage(
   { context, header }: Shard,
   kind: RowKind,
   { from, limit }: { readonly from?: Uint8Array | undefined; readonly limit: number },

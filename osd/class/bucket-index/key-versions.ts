@@ -17,10 +17,13 @@ import {
 import {
   deferredDelete,
   deferredDeleteV1,
+  hasExtras,
   type IndexedVersion,
   indexedVersion,
+  indexedVersionV1,
   type KeyEntry,
   keyEntry,
+  keyEntryV1,
   type Segment,
   STRIPE_BYTES,
   type StoredDetails,
@@ -29,12 +32,17 @@ import {
   stripeCount,
   type VersionSummary,
 } from "../../../cluster/client/class/bucket-index/index-rows.ts";
-import { decode, encode } from "../../../cluster/wire/codec.ts";
-import { versioned } from "../../../cluster/wire/versioned.ts";
+import { decode, encode, record, u53 } from "../../../cluster/wire/codec.ts";
+import { extended, versioned } from "../../../cluster/wire/versioned.ts";
+import { checkDeletable, type LockOverride } from "./object-lock.ts";
 import type { KeyRows } from "./shard.ts";
 
-export const entryRow = versioned(1, keyEntry);
-export const noncurrentRow = versioned(1, indexedVersion);
+export const entryRow = extended(versioned(1, keyEntryV1), keyEntry, ({ version }) =>
+  hasExtras(version),
+);
+export const noncurrentRow = extended(versioned(1, indexedVersionV1), indexedVersion, hasExtras);
+export const expiryRow = versioned(1, record({ expiresAtMs: u53 }));
+const EXPIRY_ROW_SIZE = encode(expiryRow, { expiresAtMs: 0 }).byteLength;
 const detailsRow = versioned(1, storedDetails);
 export const deferredRow = versioned(2, deferredDelete, {
   previous: versioned(1, deferredDeleteV1),
@@ -93,12 +101,12 @@ export class KeyVersions {
   async add(
     summary: VersionSummary,
     stored: StoredDetails | undefined,
-    mutation: KeyMutation,
+    mutation: KeyMutation & Pick<IndexedVersion, "extras">,
   ): Promise<IndexedVersion> {
     const { shard } = this.#rows;
     const isNull = shard.header.versioning !== "enabled";
     const replaced = isNull ? await this.find({ type: "null" }) : undefined;
-    if (replaced !== undefined) await this.remove(replaced);
+    if (replaced !== undefined) await this.remove(replaced, mutation);
     const sequence = shard.nextSequence();
     const version: IndexedVersion = {
       summary,
@@ -108,7 +116,9 @@ export class KeyVersions {
       isDeleteMarker: stored === undefined,
       isStriped: stored?.data.type === "striped",
       detailsSize: stored === undefined ? 0 : this.#setDetails(sequence, stored, 0),
+      extras: mutation.extras,
     };
+    this.#updateExpiry(sequence, undefined, version);
     this.#count(version, 1);
     const before = this.#entry;
     if (before !== undefined) this.#setNoncurrent(before.version);
@@ -120,8 +130,13 @@ export class KeyVersions {
     return version;
   }
 
-  /** Removes a version and queues its stripes for garbage collection. */
-  async remove(version: IndexedVersion): Promise<void> {
+  /**
+   * Removes a version and queues its stripes for garbage collection. Every deletion and overwrite
+   * ends here, so this is where object lock is enforced (invariant G12).
+   */
+  async remove(version: IndexedVersion, mutation: KeyMutation & LockOverride): Promise<void> {
+    checkDeletable(this.#rows.shard.context, version, mutation);
+    this.#updateExpiry(version.sequence, version, undefined);
     await this.#removeDetails(version);
     this.#count(version, -1);
     const entry = assertDefined(this.#entry, "the key's entry row");
@@ -144,14 +159,32 @@ export class KeyVersions {
     this.#setEntry({ version: newest, noncurrentCount, nullSequence });
   }
 
-  /** Replaces a version's details, such as its ACL or tags. */
-  amend(version: IndexedVersion, stored: StoredDetails): void {
-    const detailsSize = this.#setDetails(version.sequence, stored, version.detailsSize);
-    const amended = { ...version, detailsSize };
+  /** Replaces a version's details (such as its ACL or tags), its extras, or both. */
+  amend(
+    version: IndexedVersion,
+    {
+      stored,
+      extras = version.extras,
+    }: { stored?: StoredDetails } & Pick<IndexedVersion, "extras">,
+  ): void {
+    const { sequence, detailsSize: oldSize } = version;
+    const detailsSize =
+      stored === undefined ? oldSize : this.#setDetails(sequence, stored, oldSize);
+    const amended = { ...version, detailsSize, extras };
+    this.#updateExpiry(sequence, version, amended);
     const entry = assertDefined(this.#entry, "the key's entry row");
-    if (version.sequence === entry.version.sequence) this.#setEntry({ ...entry, version: amended });
-    // Only a fixed-width field changes, so the row keeps its size.
+    if (sequence === entry.version.sequence) this.#setEntry({ ...entry, version: amended });
     else this.#setNoncurrent(amended, encode(noncurrentRow, version).byteLength);
+  }
+
+  /** Keeps one expiry row for each version that expires, so that they are found without a scan. */
+  #updateExpiry(sequence: number, before?: IndexedVersion, after?: IndexedVersion): void {
+    const [old, expiresAtMs] = [before?.extras?.expiresAtMs, after?.extras?.expiresAtMs];
+    if (old === expiresAtMs) return;
+    const key = this.#rows.rowKey("t", sequenceSuffix(sequence));
+    const oldSize = old === undefined ? 0 : EXPIRY_ROW_SIZE;
+    if (expiresAtMs === undefined) this.#rows.shard.removeRow(key, oldSize);
+    else this.#rows.shard.setRow(key, encode(expiryRow, { expiresAtMs }), oldSize);
   }
 
   #nullSequence(): number | undefined {

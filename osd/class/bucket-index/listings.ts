@@ -37,7 +37,6 @@ import { type ListQuery, type ScanItem, scanKeys } from "./key-scan.ts";
 import { entryRow, KeyVersions, noncurrentRow } from "./key-versions.ts";
 import { KeyRows, openShardAt, type Shard } from "./shard.ts";
 
-const ENTRY_VERSION = 1;
 const NUMBER_SIZE = 8;
 const STRING_FIELD_COUNT = 4;
 
@@ -45,7 +44,7 @@ const STRING_FIELD_COUNT = 4;
  * Returns the fields of an entry row that a listing sends (listed-items.ts), without decoding it.
  * The row starts with:
  *
- *   | u8 1 | u53 size | str etag, owner, storageClass, checksum |
+ *   | u8 1 or 2 | u53 size | str etag, owner, storageClass, checksum |
  *   | u53 sequence | u53 modifiedAtMs | bool isNull | bool isDeleteMarker |
  */
 export function sliceListedFields(entry: Uint8Array): Uint8Array {
@@ -57,7 +56,7 @@ export function isDeleteMarker(entry: Uint8Array): boolean {
 }
 
 function findEndOfListedFields(entry: Uint8Array): number {
-  assert(entry[0] === ENTRY_VERSION, "unsupported encoding version of an index entry");
+  assert(entry[0] === 1 || entry[0] === 2, "unsupported encoding version of an index entry");
   let at = 1 + NUMBER_SIZE;
   for (let field = 0; field < STRING_FIELD_COUNT; field++) {
     const size =
@@ -103,6 +102,11 @@ export const listingMethods = {
   async listVersions(context, { bucket, ...range }) {
     const shard = openShardAt(context, bucket, range.from);
     return await collectPage(shard, range, scanVersions(shard, range));
+  },
+  async listWithExtras(context, { bucket, hasAllVersions, ...range }) {
+    const shard = openShardAt(context, bucket, range.from);
+    const scan = hasAllVersions ? scanVersions : scanCurrent;
+    return await collectPage(shard, range, scan(shard, range));
   },
   async listUploads(context, { bucket, ...range }) {
     const shard = openShardAt(context, bucket, range.from);
@@ -151,6 +155,16 @@ async function* scanObjects(shard: Shard, range: ListQuery): ItemStream<EncodedO
       if (item.type !== "row") return item;
       const { key, value } = item.row;
       return { type: "object", key: keyBytesOfRow(key), version: sliceListedFields(value) };
+    });
+  }
+}
+
+async function* scanCurrent(shard: Shard, range: ListQuery): ItemStream<VersionItem> {
+  for await (const batch of scanKeys(shard, "e", range, isDeleteMarker)) {
+    yield batch.map((item) => {
+      if (item.type !== "row") return item;
+      const { version } = decode(entryRow, item.row.value);
+      return { type: "version", key: keyOfRow(item.row.key), version, isCurrent: true };
     });
   }
 }

@@ -4,20 +4,23 @@ import { equalBytes, utf8 } from "../../../cluster/base/bytes.ts";
 import type {
   IndexCondition,
   indexClass,
+  KeyMutation,
 } from "../../../cluster/client/class/bucket-index/index-class.ts";
 import {
   type IndexedVersion,
   intent,
+  isExpired,
   type Segment,
 } from "../../../cluster/client/class/bucket-index/index-rows.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
 import type { MethodContext, MethodsOf } from "../object-class.ts";
 import { deleteMarkerSummary, KeyVersions } from "./key-versions.ts";
+import { changeLock, checkDeletable } from "./object-lock.ts";
 import { failWith, type KeyRows, openForKey, openForMutation, type Shard } from "./shard.ts";
 
 /**
  * Checks the preconditions of a write. Running in the write's transaction ensures that two writers
- * cannot both pass. A delete marker counts as a missing object.
+ * cannot both pass. A delete marker or an expired version counts as a missing object.
  */
 export function checkWrite(
   context: MethodContext,
@@ -25,7 +28,8 @@ export function checkWrite(
   current: IndexedVersion | undefined,
 ): void {
   if (condition === undefined) return;
-  const object = current?.isDeleteMarker ? undefined : current;
+  const isMissing = current === undefined || current.isDeleteMarker;
+  const object = isMissing || isExpired(current, context.wallMs) ? undefined : current;
   if (object === undefined) {
     if (condition.ifMatch !== undefined) failWith(context, "NO_KEY");
     return;
@@ -102,32 +106,58 @@ export const objectMethods = {
     if (target === undefined && (!addsMarker || condition !== undefined)) return {};
     let version = target;
     if (addsMarker) version = await versions.add(deleteMarkerSummary(owner), undefined, request);
-    else if (target !== undefined) await versions.remove(target);
+    else if (target !== undefined) await versions.remove(target, request);
     rows.shard.save();
     return { version: version && toVersionRef(version) };
   },
 
-  /**
-   * Replaces a version's ACL or tags, unless either has changed since the request was authorized.
-   */
-  async amend(context, { sequence, expected, acl, tags, ...request }) {
-    const rows = openForMutation(context, request);
-    const versions = await KeyVersions.read(rows);
-    const version = await versions.find({ type: "sequence", sequence });
-    const stored = version && (await versions.details(version));
-    if (version === undefined || stored === undefined) return failWith(context, "CONFLICT");
+  async amend(context, { acl, tags, ...request }) {
+    const { rows, versions, version, stored } = await openVersion(context, request);
     const { details } = stored;
-    const isUnchanged =
-      equalBytes(details.acl, expected.acl) && equalBytes(details.tags, expected.tags);
-    if (!isUnchanged) failWith(context, "CONFLICT");
-    versions.amend(version, {
-      ...stored,
-      details: { ...details, acl: acl ?? details.acl, tags: tags ?? details.tags },
-    });
+    const amended = { ...details, acl: acl ?? details.acl, tags: tags ?? details.tags };
+    versions.amend(version, { stored: { ...stored, details: amended } });
     rows.shard.save();
     return { version: toVersionRef(version) };
   },
+
+  async setMetadata(context, { metadata, extras, ...request }) {
+    const { rows, versions, version, stored } = await openVersion(context, request);
+    checkDeletable(context, version, request);
+    versions.amend(version, {
+      stored: { ...stored, details: { ...stored.details, metadata } },
+      extras: { ...extras, lock: version.extras?.lock },
+    });
+    rows.shard.save();
+    return {};
+  },
+
+  async setLock(context, request) {
+    const { rows, versions, version } = await openVersion(context, request);
+    const lock = changeLock(context, version.extras?.lock, request);
+    versions.amend(version, { extras: { ...version.extras, lock } });
+    rows.shard.save();
+    return {};
+  },
 } satisfies Partial<MethodsOf<typeof indexClass>>;
+
+interface Amendment extends KeyMutation {
+  readonly sequence: number;
+  readonly expected: { readonly acl: Uint8Array; readonly tags: Uint8Array };
+}
+
+/** Fails if the version, its ACL or its tags have changed since the request was authorized. */
+async function openVersion(context: MethodContext, { sequence, expected, ...request }: Amendment) {
+  const rows = openForMutation(context, request);
+  const versions = await KeyVersions.read(rows);
+  const version = await versions.find({ type: "sequence", sequence });
+  const stored = version && (await versions.details(version));
+  if (version === undefined || stored === undefined) return failWith(context, "CONFLICT");
+  const { details } = stored;
+  const isUnchanged =
+    equalBytes(details.acl, expected.acl) && equalBytes(details.tags, expected.tags);
+  if (!isUnchanged) failWith(context, "CONFLICT");
+  return { rows, versions, version, stored };
+}
 
 export function toWriteResult({ splitNeed }: Shard, version: IndexedVersion) {
   return { version: toVersionRef(version), modifiedAtMs: version.modifiedAtMs, splitNeed };

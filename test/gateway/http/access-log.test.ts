@@ -14,7 +14,7 @@ beforeAll(async () => {
   await fixture.caller().put("/bucket/large", Buffer.alloc(LARGE_SIZE));
 });
 beforeEach(() => {
-  fixture.accessLog.isEnabled = true;
+  fixture.isLogging = true;
   fixture.accessLines.length = 0;
 });
 afterAll(() => fixture.close());
@@ -32,9 +32,9 @@ async function entries(count: number): Promise<Record<string, unknown>[]> {
 
 test("logs every field of an upload and a download, and nothing while it is off", async () => {
   const client = fixture.client();
-  fixture.accessLog.isEnabled = false;
+  fixture.isLogging = false;
   await client.get("/bucket");
-  fixture.accessLog.isEnabled = true;
+  fixture.isLogging = true;
   const headers = { "user-agent": "test/1", "x-forwarded-for": "192.0.2.1" };
   const put = await client.put("/bucket/a%20b", Buffer.alloc(100_000), headers);
   await client.get("/bucket/a%20b", { range: "bytes=0-9" });

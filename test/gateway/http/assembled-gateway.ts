@@ -36,6 +36,9 @@ export interface AssemblyOptions<Client extends OsdClient> {
   /** The gateway's name. It must be unique, and all gateways' names must have the same length. */
   readonly name: string;
   readonly users: UserIndex;
+  /** The storage classes that the operator has defined. */
+  readonly classPools?: ReadonlyMap<string, PoolId>;
+  readonly hasExtensions?: () => boolean;
 }
 
 /** A gateway that also exposes the components behind its object service. */
@@ -48,6 +51,8 @@ export function assembleGateway<Client extends OsdClient>({
   pools,
   name,
   users,
+  classPools,
+  hasExtensions = () => true,
 }: AssemblyOptions<Client>): AssembledGateway<Client> {
   let count = 0;
   const newId = () => `${name}.${(count++).toString(36).padStart(8, "0")}`;
@@ -56,6 +61,8 @@ export function assembleGateway<Client extends OsdClient>({
     buckets,
     quotas: new Quotas(buckets, clock),
     stripes: { client, pool: pools.data },
+    findClassPool: (storageClass: string) => classPools?.get(storageClass),
+    hasExtensions,
     uploads: new UploadBudget(),
     readers: new ReadTracker({ client, clock, pool: pools.index, name, log }),
     users,

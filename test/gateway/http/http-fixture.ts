@@ -15,7 +15,12 @@ import { type RawResponse, S3Caller } from "../s3/handlers/s3-caller.ts";
 
 export class HttpFixture extends GatewayFixture<typeof realClock> {
   readonly accessLines: string[] = [];
-  readonly accessLog = new AccessLog(realClock, (line) => this.accessLines.push(line));
+  isLogging = false;
+  readonly accessLog = new AccessLog(
+    realClock,
+    (line) => this.accessLines.push(line),
+    () => this.isLogging,
+  );
   readonly #server: S3Server;
   readonly #agent = new Agent({ keepAlive: true, maxSockets: 50 });
   /** `host:port`. */

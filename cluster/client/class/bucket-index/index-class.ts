@@ -10,6 +10,7 @@
 import {
   bool,
   bytes,
+  type Codec,
   list,
   oneOf,
   optional,
@@ -21,15 +22,19 @@ import {
   u53,
   union,
 } from "../../../wire/codec.ts";
+import { extended, extendedRecord, versioned } from "../../../wire/versioned.ts";
 import { boundedString, cleanup, declareClass, mutation, query } from "../class-method.ts";
 import {
+  hasExtras,
   id,
   indexedVersion,
+  indexedVersionV1,
   MAX_PAGE_ITEMS,
   MAX_PARTS,
   newPart,
   objectData,
   position,
+  retention,
   shardCounts,
   shardHeader,
   startedUpload,
@@ -39,6 +44,7 @@ import {
   uploadFields,
   VERSIONING,
   versionDetails,
+  versionExtras,
   versionSummary,
 } from "./index-rows.ts";
 
@@ -142,6 +148,7 @@ export const INDEX_ERRORS = {
   /** Nothing was changed: reload, authorize again and retry. */
   CONFLICT: "the bucket settings or the object changed after the request was authorized",
   CLOCK_SKEW: "the clocks of the gateway and the OSD differ",
+  LOCKED: "the version is protected by object lock",
   NOT_EMPTY: "shard is not empty",
   TOO_SMALL: "cannot split a shard with fewer than two keys",
 } as const;
@@ -224,13 +231,10 @@ const pageEndFields = {
 } as const;
 
 const commonPrefix = { id: 0, body: record({ prefix: str }) } as const;
-const versionItems = list(
-  union({
-    commonPrefix,
-    version: { id: 1, body: record({ key: str, version: indexedVersion, isCurrent: bool }) },
-  }),
-  { max: MAX_PAGE_ITEMS },
-);
+function versionItems<Version>(version: Codec<Version>) {
+  const body = record({ key: str, version, isCurrent: bool });
+  return list(union({ commonPrefix, version: { id: 1, body } }), { max: MAX_PAGE_ITEMS });
+}
 const uploadItems = list(
   union({
     commonPrefix,
@@ -238,6 +242,29 @@ const uploadItems = list(
   }),
   { max: MAX_PAGE_ITEMS },
 );
+
+const foundFields = { isCurrent: bool, stored: optional(storedDetails) } as const;
+
+const newVersionFields = {
+  summary: versionSummary,
+  details: versionDetails,
+} as const;
+/** Fields that version 2 of a mutation's input adds for a new version. */
+const extrasFields = { extras: optional(versionExtras) } as const;
+
+/** Fields of a mutation of an existing version. */
+const amendFields = {
+  ...mutationFields,
+  sequence: u53,
+  /** The ACL and tags that the change was authorized against. */
+  expected: record({ acl: bytes, tags: bytes }),
+} as const;
+
+const lockChange = union({
+  retention: { id: 0, body: record({ retention: optional(retention), bypassesGovernance: bool }) },
+  legalHold: { id: 1, body: record({ hasLegalHold: bool }) },
+});
+export type LockChange = TypeOf<typeof lockChange>;
 
 export const indexClass = declareClass("bucket-index", {
   /** Creates a shard. */
@@ -253,17 +280,18 @@ export const indexClass = declareClass("bucket-index", {
 
   get: query(
     { ...keyFields, selector: versionSelector },
-    { version: indexedVersion, isCurrent: bool, stored: optional(storedDetails) },
+    extended(
+      versioned(1, record({ version: indexedVersionV1, ...foundFields })),
+      record({ version: indexedVersion, ...foundFields }),
+      ({ version }) => hasExtras(version),
+    ),
   ),
   /** Adds a version and consumes the intents of its stripes (invariant G4). */
   put: mutation(
-    {
-      ...mutationFields,
-      summary: versionSummary,
-      details: versionDetails,
-      data: objectData,
-      condition: optional(condition),
-    },
+    extendedRecord(
+      { ...mutationFields, ...newVersionFields, data: objectData, condition: optional(condition) },
+      extrasFields,
+    ),
     writeResult,
   ),
   /**
@@ -271,30 +299,35 @@ export const indexClass = declareClass("bucket-index", {
    * Returns no version if there was nothing to delete.
    */
   remove: cleanup(
-    {
-      ...mutationFields,
-      selector: versionSelector,
-      condition: optional(condition),
-      /** Owner of the new delete marker. */
-      owner: str,
-    },
+    extendedRecord(
+      {
+        ...mutationFields,
+        selector: versionSelector,
+        condition: optional(condition),
+        /** Owner of the new delete marker. */
+        owner: str,
+      },
+      { bypassesGovernance: optional(bool) },
+    ),
     { version: optional(versionRef) },
   ),
   /** Replaces the ACL, the tags, or both. */
   amend: mutation(
-    {
-      ...mutationFields,
-      sequence: u53,
-      /** The ACL and tags that the change was authorized against. */
-      expected: record({ acl: bytes, tags: bytes }),
-      acl: optional(bytes),
-      tags: optional(bytes),
-    },
+    { ...amendFields, acl: optional(bytes), tags: optional(bytes) },
     { version: versionRef },
   ),
+  /** Replaces the metadata of a version that is not locked, and all extras other than the lock. */
+  setMetadata: mutation({ ...amendFields, metadata: bytes, extras: versionExtras }, {}),
+  /** Changes a version's retention or legal hold. Fails with LOCKED if that is not allowed. */
+  setLock: cleanup({ ...amendFields, change: lockChange }, {}),
   /** listed-items.ts describes the encoding of `items`. */
   list: query(pageFields, { items: bytes, ...pageEndFields }),
-  listVersions: query(pageFields, { items: versionItems, ...pageEndFields }),
+  listVersions: query(pageFields, { items: versionItems(indexedVersionV1), ...pageEndFields }),
+  /** Like `listVersions`, or like `list` unless `hasAllVersions` is set, but with the extras. */
+  listWithExtras: query(
+    { ...pageFields, hasAllVersions: bool },
+    { items: versionItems(indexedVersion), ...pageEndFields },
+  ),
 
   /**
    * Records an intent to write stripes. A long upload renews the intent (`isRenewal`), possibly
@@ -321,14 +354,16 @@ export const indexClass = declareClass("bucket-index", {
    * listed part has been replaced.
    */
   completeUpload: mutation(
-    {
-      ...mutationFields,
-      upload: id,
-      parts: list(record({ number: u16, stripes: str }), { max: MAX_PARTS }),
-      summary: versionSummary,
-      details: versionDetails,
-      condition: optional(condition),
-    },
+    extendedRecord(
+      {
+        ...mutationFields,
+        upload: id,
+        parts: list(record({ number: u16, stripes: str }), { max: MAX_PARTS }),
+        ...newVersionFields,
+        condition: optional(condition),
+      },
+      extrasFields,
+    ),
     writeResult,
   ),
   abortUpload: cleanup({ ...mutationFields, upload: id }, {}),
@@ -346,6 +381,16 @@ export const indexClass = declareClass("bucket-index", {
     },
     {},
   ),
+  /** Lists the versions whose `expiresAtMs` has passed. `from` is the last `cursor`. */
+  dueExpirations: query(
+    { bucket: id, from: optional(bytes), limit: u32 },
+    {
+      due: list(record({ key: str, sequence: u53 }), { max: MAX_PAGE_ITEMS }),
+      cursor: optional(bytes),
+    },
+  ),
+  /** Deletes a version whose `expiresAtMs` has passed. A delete marker hides any older ones. */
+  removeExpired: cleanup({ ...mutationFields, sequence: u53, owner: str }, {}),
   /** Like `abortUpload`, but fails if the clocks of the gateway and the OSD differ. */
   expireUpload: cleanup({ ...mutationFields, upload: id }, {}),
 

@@ -19,7 +19,10 @@ import { boundedString } from "../class-method.ts";
 export const STRIPE_BYTES = 4 << 20;
 export const MAX_PARTS = 10_000;
 
-/** The stripes `<id>.0` to `<id>.<count - 1>`. An ID is never reused. */
+/**
+ * The stripes `<id>.0` to `<id>.<count - 1>`. An ID is never reused. It also names the pool, unless
+ * that is the default data pool (gateway/store/stripes.ts).
+ */
 export const stripes = record({ id: str, count: u32 });
 export type Stripes = TypeOf<typeof stripes>;
 
@@ -50,7 +53,39 @@ export const versionSummary = record({
 });
 export type VersionSummary = TypeOf<typeof versionSummary>;
 
-export const indexedVersion = record({
+export const RETENTION_MODES = ["GOVERNANCE", "COMPLIANCE"] as const;
+export const retention = record({ mode: oneOf(...RETENTION_MODES), untilMs: u53 });
+export type Retention = TypeOf<typeof retention>;
+
+/** `hasLegalHold` is undefined if a legal hold was never set. */
+export const objectLock = record({ retention: optional(retention), hasLegalHold: optional(bool) });
+export type ObjectLock = TypeOf<typeof objectLock>;
+
+/** Whether S3 Object Lock protects a version from deletion at this time (invariant G12). */
+export function isLocked(lock: ObjectLock | undefined, nowMs: number): boolean {
+  return lock?.hasLegalHold === true || (lock?.retention?.untilMs ?? 0) > nowMs;
+}
+
+export const MAX_LISTED_TYPE_SIZE = 256;
+
+/** The fields of a version that need the cluster feature `gateway-extensions`. */
+export const versionExtras = record({
+  lock: optional(objectLock),
+  /** Swift's X-Delete-At. */
+  expiresAtMs: optional(u53),
+  /** A copy of the Content-Type header, for Swift listings. */
+  contentType: optional(boundedString(MAX_LISTED_TYPE_SIZE)),
+  /** For the manifest of a Swift static large object: the size and ETag of the whole object. */
+  largeObject: optional(record({ size: u53, etag: str })),
+});
+export type VersionExtras = TypeOf<typeof versionExtras>;
+
+/** An expired version counts as missing until it is deleted. Object lock postpones the expiry. */
+export function isExpired({ extras }: IndexedVersion, nowMs: number): boolean {
+  return (extras?.expiresAtMs ?? Infinity) <= nowMs && !isLocked(extras?.lock, nowMs);
+}
+
+const versionFields = {
   summary: versionSummary,
   /** Increases with each version of a key. */
   sequence: u53,
@@ -61,16 +96,23 @@ export const indexedVersion = record({
   isStriped: bool,
   /** Size of the version's details row. */
   detailsSize: u32,
-});
+} as const;
+export const indexedVersionV1 = record(versionFields);
+export const indexedVersion = record({ ...versionFields, extras: optional(versionExtras) });
 export type IndexedVersion = TypeOf<typeof indexedVersion>;
 
-/** The entry row of a key: its current version and a summary of the noncurrent ones. */
-export const keyEntry = record({
-  version: indexedVersion,
+export function hasExtras(version: IndexedVersion): boolean {
+  return version.extras !== undefined;
+}
+
+const noncurrentFields = {
   noncurrentCount: u53,
   /** Set if the null version is noncurrent. */
   nullSequence: optional(u53),
-});
+} as const;
+export const keyEntryV1 = record({ version: indexedVersionV1, ...noncurrentFields });
+/** The entry row of a key: its current version and a summary of the noncurrent ones. */
+export const keyEntry = record({ version: indexedVersion, ...noncurrentFields });
 export type KeyEntry = TypeOf<typeof keyEntry>;
 
 /** Object metadata, ACL and tags. The ACL and tags can be replaced later. */

@@ -3,6 +3,7 @@
 import { Readable } from "node:stream";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import type { Clock } from "../../../../cluster/base/clock.ts";
+import type { PoolId } from "../../../../cluster/base/ids.ts";
 import type { Log } from "../../../../cluster/base/log.ts";
 import { indexClass } from "../../../../cluster/client/class/bucket-index/index-class.ts";
 import { positionOfKey } from "../../../../cluster/client/class/bucket-index/index-keys.ts";
@@ -48,6 +49,10 @@ export class GatewayFixture<Time extends Clock = FakeClock> {
   readonly gateway: TestGateway;
   /** Errors that the gateways have logged. */
   readonly errors: string[] = [];
+  /** The storage classes that the operator has defined. */
+  readonly classPools = new Map<string, PoolId>();
+  /** Whether the cluster has enabled the feature `gateway-extensions`. */
+  hasExtensions = true;
   readonly #users = createUserIndex(USERS);
   #gatewayCount = 0;
 
@@ -66,6 +71,8 @@ export class GatewayFixture<Time extends Clock = FakeClock> {
       pools: { index: INDEX_POOL, data: DATA_POOL },
       name: `gateway${this.#gatewayCount++}`,
       users: this.#users,
+      classPools: this.classPools,
+      hasExtensions: () => this.hasExtensions,
     });
   }
 

@@ -1,7 +1,6 @@
 import { describe, expect, test } from "vitest";
 import {
   asHeaderValue,
-  readStorageClass,
   responseHeadersFor,
   selectStoredHeaders,
 } from "../../../../gateway/s3/protocol/object-headers.ts";
@@ -92,12 +91,4 @@ describe("response-* overrides", () => {
   ])("are rejected: %s, anonymous %s", (rawQuery, isAnonymous, code) => {
     expect(() => responseHeaders(rawQuery, isAnonymous)).toThrow(withCode(code));
   });
-});
-
-test("accepts only storage classes with immediate access", () => {
-  expect(readStorageClass({})).toBe("STANDARD");
-  expect(readStorageClass({ "x-amz-storage-class": "STANDARD_IA" })).toBe("STANDARD_IA");
-  expect(() => readStorageClass({ "x-amz-storage-class": "GLACIER" })).toThrow(
-    withCode("InvalidStorageClass"),
-  );
 });

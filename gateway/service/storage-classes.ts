@@ -1,0 +1,25 @@
+/** Storage classes: names that select the pool for an object's stripes. */
+import type { PoolId } from "../../cluster/base/ids.ts";
+import { ServiceError } from "../service-error.ts";
+
+export const STANDARD = "STANDARD";
+
+/** Amazon's classes with immediate access. They use the default data pool unless redefined. */
+const BUILT_IN_CLASSES: readonly string[] = [
+  STANDARD,
+  "REDUCED_REDUNDANCY",
+  "STANDARD_IA",
+  "ONEZONE_IA",
+  "INTELLIGENT_TIERING",
+  "GLACIER_IR",
+];
+
+/** Returns the pool of a class that the operator has defined, and undefined for any other name. */
+export type FindClassPool = (storageClass: string) => PoolId | undefined;
+
+/** Returns undefined for the default data pool. Throws UNKNOWN_STORAGE_CLASS. */
+export function resolveStorageClass(name: string, findPool: FindClassPool): PoolId | undefined {
+  const pool = findPool(name);
+  if (pool !== undefined || BUILT_IN_CLASSES.includes(name)) return pool;
+  throw new ServiceError("UNKNOWN_STORAGE_CLASS", `Storage class "${name}" is not defined.`);
+}

@@ -1,0 +1,64 @@
+/** The rules of S3 Object Lock (invariant G12). They run inside the mutation's transaction. */
+import type {
+  KeyMutation,
+  LockChange,
+} from "../../../cluster/client/class/bucket-index/index-class.ts";
+import type {
+  IndexedVersion,
+  ObjectLock,
+  Retention,
+} from "../../../cluster/client/class/bucket-index/index-rows.ts";
+import type { MethodContext } from "../object-class.ts";
+import { failWith } from "./shard.ts";
+
+export interface LockOverride {
+  /** Set if the requester has asked to bypass governance retention and is allowed to. */
+  readonly bypassesGovernance?: boolean | undefined;
+}
+
+type Request = Pick<KeyMutation, "gatewayTimeMs"> & LockOverride;
+
+export function checkDeletable(
+  context: MethodContext,
+  { extras }: IndexedVersion,
+  request: Request,
+): void {
+  const lock = extras?.lock;
+  if (lock === undefined) return;
+  if (lock.hasLegalHold) failWith(context, "LOCKED", "it has a legal hold");
+  const binding = findBindingRetention(context, lock, request);
+  if (binding !== undefined) failRetained(context, binding);
+}
+
+/** Returns the changed lock. Retention that binds the requester can only be strengthened. */
+export function changeLock(
+  context: MethodContext,
+  lock: ObjectLock | undefined,
+  { change, gatewayTimeMs }: Request & { readonly change: LockChange },
+): ObjectLock {
+  if (change.type === "legalHold") return { ...lock, hasLegalHold: change.hasLegalHold };
+  const { retention, bypassesGovernance } = change;
+  const binding = findBindingRetention(context, lock, { gatewayTimeMs, bypassesGovernance });
+  if (binding !== undefined) {
+    const isExtended = retention?.mode === binding.mode && retention.untilMs >= binding.untilMs;
+    if (!isExtended) failRetained(context, binding);
+  }
+  return { ...lock, retention };
+}
+
+/** Retention ends only when both clocks have passed its date, in case one of them runs ahead. */
+function findBindingRetention(
+  context: MethodContext,
+  lock: ObjectLock | undefined,
+  { gatewayTimeMs, bypassesGovernance }: Request,
+): Retention | undefined {
+  const retention = lock?.retention;
+  if (retention === undefined || retention.untilMs <= Math.min(context.wallMs, gatewayTimeMs)) {
+    return undefined;
+  }
+  return retention.mode === "GOVERNANCE" && bypassesGovernance ? undefined : retention;
+}
+
+function failRetained(context: MethodContext, { mode }: Retention): never {
+  return failWith(context, "LOCKED", `its ${mode.toLowerCase()} retention period has not ended`);
+}
