@@ -33,6 +33,15 @@ const SERVICE_ERRORS = {
   UNKNOWN_STORAGE_CLASS: "client",
   /** The request needs a cluster feature that is not enabled yet. */
   FEATURE_DISABLED: "client",
+  MASTER_KEY_NOT_FOUND: "client",
+  MASTER_KEY_DISABLED: "client",
+  /** The SSE-C key is wrong or missing, or the object has none. */
+  CUSTOMER_KEY_INVALID: "client",
+  /** The multipart upload began before the bucket had default encryption. */
+  UPLOAD_NOT_ENCRYPTED: "client",
+  /** The bucket got default encryption while the body was being stored. A retry succeeds. */
+  WRITE_NOT_ENCRYPTED: "server",
+  DECRYPTION_FAILED: "server",
   CLUSTER_FULL: "server",
   /** The index shard of a key stayed busy for too long. */
   INDEX_BUSY: "server",

@@ -63,6 +63,11 @@ export function deriveSharedKey(
   return derive(clusterKey, `kelp shared credential 1 ${createdMs} ${name}`);
 }
 
+/** Derived from the secret `userRecords`, so that gateway credentials of every release have it. */
+export function deriveKeyStoreSecret(userRecords: Uint8Array): Uint8Array {
+  return derive(userRecords, "kelp key store 1");
+}
+
 export function wrapKey(wrappingKey: Uint8Array, key: Uint8Array): Uint8Array {
   const cipher = createCipheriv(KEY_WRAP, wrappingKey, KEY_WRAP_IV);
   return concatBytes(cipher.update(key), cipher.final());

@@ -48,6 +48,7 @@ import { UploadBudget } from "../service/object-data.ts";
 import { ObjectService } from "../service/object-service.ts";
 import { Buckets } from "../store/buckets.ts";
 import { type CollectorOptions, collectGarbage } from "../store/collector.ts";
+import { KeyStore } from "../store/key-store.ts";
 import { withRequestTimeout } from "../store/operation.ts";
 import { openPools } from "../store/pools.ts";
 import { Quotas } from "../store/quotas.ts";
@@ -143,6 +144,8 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
       ...shared,
       stripes,
       readers,
+      keys: new KeyStore({ ...indexPool, clock: realClock, keyring, randomBytes }),
+      randomBytes,
       uploads: new UploadBudget(),
       findClassPool: (storageClass) =>
         findClassPool({ config, map: client.map, pools }, storageClass),

@@ -32,6 +32,7 @@ import {
   writeStripe,
 } from "../store/stripes.ts";
 import type { User } from "../users/user.ts";
+import { type DataKey, encryptedSize } from "./data-key.ts";
 
 /** A slow upload renews its intent at this interval to keep it from expiring. */
 const INTENT_RENEW_MS = 5 * 60_000;
@@ -79,14 +80,16 @@ export function withQuota<T>(
     (reserve) => run({ reserve, ...write }),
   );
   return result.catch(async (error: unknown) => {
-    if (isServiceError(error, "CLUSTER_FULL")) await abandonIntents(write);
+    if (isServiceError(error, "CLUSTER_FULL") || isServiceError(error, "WRITE_NOT_ENCRYPTED")) {
+      await abandonIntents(write);
+    }
     throw toServiceError(error, key);
   });
 }
 
 /**
  * Marks the stripes of a rejected write for garbage collection. No client request can delete them,
- * so they would keep the cluster full until their intents expire. Best effort.
+ * so they would keep the cluster full, or plaintext on disk, until their intents expire. Best effort.
  */
 async function abandonIntents({ options, bucket, key, intents }: Omit<PendingWrite, "reserve">) {
   if (intents.length === 0) return;
@@ -104,16 +107,20 @@ interface WrittenStripes {
   readonly size: number;
 }
 
-/** Stores a whole object, inline if it is small. `size` is undefined if it is not known yet. */
+/**
+ * Stores a whole object, inline if it is small. `size` is undefined if it is not known yet.
+ * `dataKey` encrypts stripes; inline data is returned as plaintext.
+ */
 export async function storeBody(
   write: PendingWrite,
   source: ByteSource,
   size: number | undefined,
+  dataKey?: DataKey,
 ): Promise<ObjectData> {
   await write.reserve(size ?? 0);
   const first = await source.next(MAX_INLINE_BYTES + 1);
   if (sizeOf(first) <= MAX_INLINE_BYTES) return { type: "inline", bytes: concatBytes(...first) };
-  const { id, size: storedBytes } = await storeStripes(write, source, { first, size });
+  const { id, size: storedBytes } = await storeStripes(write, source, { first, size, dataKey });
   return { type: "striped", segments: [{ stripes: id, size: storedBytes, part: 0 }] };
 }
 
@@ -121,6 +128,9 @@ interface StripedBody {
   /** Bytes that `storeBody` has already read. Undefined for a multipart part. */
   readonly first?: readonly Uint8Array[];
   readonly size: number | undefined;
+  readonly dataKey?: DataKey | undefined;
+  /** The part number, for a multipart part. */
+  readonly part?: number;
 }
 
 export async function storeStripes(
@@ -136,7 +146,7 @@ export async function storeStripes(
 async function writeStripes(
   { options, bucket, key, pool, reserve, intents }: PendingWrite,
   source: ByteSource,
-  { first = [], size }: StripedBody,
+  { first = [], size, dataKey, part = 0 }: StripedBody,
 ): Promise<WrittenStripes> {
   const { newId, stripes, clock, uploads } = options;
   const id = stripesIdInPool(newId(), pool);
@@ -149,11 +159,12 @@ async function writeStripes(
   let renewedAtMs = clock.nowMs();
   let storedBytes = 0;
   const writes: Promise<void>[] = [];
-  for (;;) {
-    const prefetched = storedBytes === 0 ? first : [];
+  for (let prefetched = first; ; ) {
     const offset = storedBytes % STRIPE_BYTES;
     const chunkSize = Math.min(uploads.chunkBytes, STRIPE_BYTES - offset);
     const data = [...prefetched, ...(await source.next(chunkSize - sizeOf(prefetched)))];
+    // Encryption marks the last block, so it must know whether more data follows.
+    prefetched = dataKey === undefined ? [] : await source.next(1);
     // Wait for a free write slot, or for all writes at the end of the body.
     const maxInFlight = data.length === 0 ? 0 : uploads.maxWritesInFlight - 1;
     while (writes.length > maxInFlight) await writes.shift();
@@ -164,9 +175,12 @@ async function writeStripes(
       await recordIntent(true);
       renewedAtMs = clock.nowMs();
     }
+    const position = { offset: storedBytes, isEnd: prefetched.length === 0 };
+    const encrypted = dataKey?.encrypt({ stripes: id, part }, position, data);
     storedBytes += sizeOf(data);
     if (size === undefined) await reserve(storedBytes);
-    const write = writeStripe(stripes, { id, index, offset }, data);
+    const at = { id, index, offset: encrypted === undefined ? offset : encryptedSize(offset) };
+    const write = writeStripe(stripes, at, encrypted ?? data);
     // Avoids an unhandled rejection until a later iteration awaits the write.
     write.catch(() => {});
     writes.push(write);
@@ -181,17 +195,25 @@ export interface Hasher {
   update(bytes: Uint8Array): unknown;
 }
 
+/** `data` must have been unsealed, if it is encrypted. */
+export function readRange(
+  pool: StripePool,
+  { data, dataKey }: { readonly data: ObjectData; readonly dataKey?: DataKey | undefined },
+  range: ByteRange,
+): Uint8Array | AsyncGenerator<Uint8Array> {
+  return data.type === "inline"
+    ? data.bytes.subarray(range.offset, range.offset + range.length)
+    : readStripes(pool, data.segments, range, dataKey);
+}
+
 /** Reads a range of a stored object as the body of a copy, and feeds it to `hashers`. */
 export class CopyReader implements ByteSource {
   readonly #chunks: AsyncIterator<Uint8Array> | Iterator<Uint8Array>;
   readonly #hashers: readonly Hasher[];
   #buffered: Uint8Array[] = [];
 
-  constructor(pool: StripePool, data: ObjectData, range: ByteRange, hashers: readonly Hasher[]) {
-    this.#chunks =
-      data.type === "inline"
-        ? [data.bytes.subarray(range.offset, range.offset + range.length)].values()
-        : readStripes(pool, data.segments, range);
+  constructor(body: ReturnType<typeof readRange>, hashers: readonly Hasher[]) {
+    this.#chunks = body instanceof Uint8Array ? [body].values() : body;
     this.#hashers = hashers;
   }
 
@@ -212,7 +234,10 @@ export class CopyReader implements ByteSource {
 
 const MAX_BUFFERED_BYTES = 64 << 20;
 const MAX_WRITES_PER_UPLOAD = 3;
-/** Minimum write size. It equals the OSDs' extent size, so writes stay extent-aligned. */
+/**
+ * Minimum write size. It equals the OSDs' extent size, so plaintext writes stay extent-aligned. It
+ * must be a multiple of the encryption block size.
+ */
 export const MIN_CHUNK_BYTES = 256 << 10;
 
 /**

@@ -1,8 +1,17 @@
 /** Stored metadata of objects and multipart uploads. To the index, it is opaque bytes. */
 
 import { MAX_PARTS, objectLock } from "../../cluster/client/class/bucket-index/index-rows.ts";
-import { list, map, oneOf, optional, record, str, type TypeOf } from "../../cluster/wire/codec.ts";
-import { extendedRecord, versioned } from "../../cluster/wire/versioned.ts";
+import {
+  bytes,
+  list,
+  map,
+  oneOf,
+  optional,
+  record,
+  str,
+  type TypeOf,
+} from "../../cluster/wire/codec.ts";
+import { extendedRecord } from "../../cluster/wire/versioned.ts";
 
 const MAX_HEADERS = 2_048;
 
@@ -18,15 +27,30 @@ const checksumFields = {
   type: oneOf(...CHECKSUM_TYPES),
 } as const;
 
-export const objectMetadata = versioned(
-  1,
-  record({
+/** The wrapped data key of an encrypted object or multipart upload (encryption.ts). */
+const envelope = record({
+  mode: oneOf("SSE-S3", "SSE-KMS", "SSE-C"),
+  /** The master key and the ID of its version. Both are empty for SSE-C. */
+  keyName: str,
+  keyVersion: str,
+  /** A digest of the bucket ID and the object key. */
+  binding: bytes,
+  wrappedKey: bytes,
+  /** Authenticates the segments of a striped version. */
+  manifestTag: optional(bytes),
+});
+export type Envelope = TypeOf<typeof envelope>;
+
+export const objectMetadata = extendedRecord(
+  {
     /** The HTTP headers to return with the object, including user metadata. */
     headers: map(str, str, { max: MAX_HEADERS }),
     checksum: optional(record({ ...checksumFields, value: str })),
     /** Multipart objects only. The ID lets the gateway recognize a retried completion. */
     upload: optional(record({ id: str, checksums: list(str, { max: MAX_PARTS }) })),
-  }),
+  },
+  /** Set by the object service, which ignores a value from its caller. */
+  { envelope: optional(envelope) },
 );
 export type ObjectMetadata = TypeOf<typeof objectMetadata>;
 
@@ -36,12 +60,14 @@ export const uploadMetadata = extendedRecord(
     checksum: optional(record(checksumFields)),
     initiator: str,
   },
-  { lock: optional(objectLock) },
+  { lock: optional(objectLock), envelope: optional(envelope) },
 );
 export type UploadMetadata = TypeOf<typeof uploadMetadata>;
 
-/** The checksum of an uploaded part, if it has one. */
-export const partChecksum = versioned(
-  1,
-  optional(record({ algorithm: oneOf(...CHECKSUM_ALGORITHMS), value: str })),
+/** Stored in the `checksum` field of an uploaded part. */
+export const partMetadata = extendedRecord(
+  { checksum: optional(record({ algorithm: oneOf(...CHECKSUM_ALGORITHMS), value: str })) },
+  /** Authenticates the segment of an encrypted part until the upload is completed. */
+  { tag: optional(bytes) },
 );
+export type PartMetadata = TypeOf<typeof partMetadata>;

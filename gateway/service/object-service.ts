@@ -20,29 +20,53 @@ import {
   isExpired,
   MAX_LISTED_TYPE_SIZE,
   type ObjectData,
+  type Segment,
   type VersionDetails,
   type VersionExtras,
 } from "../../cluster/client/class/bucket-index/index-rows.ts";
-import { decode, encode, type TypeOf } from "../../cluster/wire/codec.ts";
+import { decode, encode } from "../../cluster/wire/codec.ts";
 import { retryOnConflict, ServiceError } from "../service-error.ts";
 import type { Bucket, Buckets } from "../store/buckets.ts";
 import { isIndexError, toServiceError } from "../store/operation.ts";
 import type { ReadTracker } from "../store/read-tracker.ts";
-import { type ByteRange, readStripes } from "../store/stripes.ts";
+import type { ByteRange } from "../store/stripes.ts";
+import type { DataKey } from "./data-key.ts";
+import {
+  checkBinding,
+  checkSize,
+  createCipher,
+  type EncryptionOptions,
+  type EncryptionRequest,
+  hasDefaultEncryption,
+  masterKeyName,
+  type ObjectCipher,
+  openDataKey,
+  openWithCustomerKey,
+  sealData,
+  unsealData,
+  withDefaultEncryption,
+} from "./encryption.ts";
 import {
   type ByteSource,
   CopyReader,
   type DataOptions,
   type Hasher,
+  readRange,
   storeBody,
   storeStripes,
   withQuota,
 } from "./object-data.ts";
 import { withDefaultRetention } from "./object-lock.ts";
-import { type ObjectMetadata, objectMetadata, partChecksum } from "./object-metadata.ts";
+import {
+  type Envelope,
+  type ObjectMetadata,
+  objectMetadata,
+  type PartMetadata,
+  partMetadata,
+} from "./object-metadata.ts";
 import { type FindClassPool, resolveStorageClass } from "./storage-classes.ts";
 
-export interface ObjectServiceOptions extends DataOptions {
+export interface ObjectServiceOptions extends DataOptions, EncryptionOptions {
   readonly buckets: Buckets;
   readonly readers: ReadTracker;
   readonly findClassPool: FindClassPool;
@@ -76,12 +100,24 @@ export interface VersionContent {
 }
 
 /** What is needed to read the bytes of a version. */
-export type ReadableContent = Pick<VersionContent, "data" | "metadata">;
+export interface ReadableContent extends Pick<VersionContent, "data" | "metadata"> {
+  /** Required if and only if the version is encrypted with SSE-C. */
+  readonly customerKey?: Uint8Array | undefined;
+}
 
 /** Where and how the data of a write is stored. It is known before the body is read. */
 export interface WriteTarget {
   readonly key: string;
   readonly storageClass: string;
+  /** If undefined, the bucket's default encryption applies. */
+  readonly encryption?: EncryptionRequest | undefined;
+}
+
+/** A multipart upload. Its encryption was fixed by `createEnvelope` when it began. */
+export interface UploadTarget extends Omit<WriteTarget, "encryption"> {
+  readonly upload: string;
+  readonly envelope: Envelope | undefined;
+  readonly customerKey: Uint8Array | undefined;
 }
 
 export interface ObjectBody {
@@ -108,7 +144,12 @@ export interface NewVersion {
 
 export interface NewPart {
   readonly etag: string;
-  readonly checksum: TypeOf<typeof partChecksum>;
+  readonly checksum: PartMetadata["checksum"];
+}
+
+/** An uploaded part, as the index stores it. */
+export interface ListedPart extends Segment {
+  readonly tag: PartMetadata["tag"];
 }
 
 export interface Deletion {
@@ -141,6 +182,17 @@ export class ObjectService {
     return pool;
   }
 
+  /** Throws unless the bucket can use this encryption now. */
+  async checkEncryption(bucket: Bucket, request: EncryptionRequest): Promise<void> {
+    this.requireExtensions("Encryption");
+    await this.#options.keys.getNewest(masterKeyName(bucket, request));
+  }
+
+  /** Throws CUSTOMER_KEY_INVALID like `read`, for requests that return only metadata. */
+  checkCustomerKey({ metadata, customerKey }: ReadableContent): void {
+    openWithCustomerKey(this.#options.keys, metadata.envelope, customerKey);
+  }
+
   /** Returns undefined if the key or version does not exist, or has expired. */
   async lookUp(
     bucket: Bucket,
@@ -156,6 +208,10 @@ export class ObjectService {
         details: stored.details,
         metadata: decode(objectMetadata, stored.details.metadata),
       };
+      if (content?.metadata.envelope !== undefined) {
+        checkBinding(content.metadata.envelope, bucket, key);
+        checkSize(content.data, version.summary.size);
+      }
       return { version, isCurrent, content };
     } catch (error) {
       if (isIndexError(error, "NO_KEY", "NO_VERSION")) return undefined;
@@ -173,17 +229,15 @@ export class ObjectService {
   ): Promise<{ selection: Selection; body: Uint8Array | AsyncIterable<Uint8Array> }> {
     const { readers, stripes } = this.#options;
     const read = readers.begin();
-    const selection = await select().catch((error: unknown) => {
+    const abort = (error: unknown): never => {
       readers.end(read);
       throw error;
-    });
-    const { data, range } = selection;
-    readers.pin(read, data);
-    const body =
-      data.type === "inline"
-        ? data.bytes.subarray(range.offset, range.offset + range.length)
-        : readers.endAfter(read, readStripes(stripes, data.segments, range));
-    return { selection, body };
+    };
+    const selection = await select().catch(abort);
+    readers.pin(read, selection.data);
+    const content = involvesKey(selection) ? await this.#unseal(selection).catch(abort) : selection;
+    const body = readRange(stripes, content, selection.range);
+    return { selection, body: body instanceof Uint8Array ? body : readers.endAfter(read, body) };
   }
 
   /**
@@ -199,8 +253,9 @@ export class ObjectService {
     return readers.withRead(async (read) => {
       const source = await findSource();
       readers.pin(read, source.data);
+      const content = involvesKey(source) ? await this.#unseal(source) : source;
       return await write(source, (range, hashers) => ({
-        source: new CopyReader(stripes, source.data, range, hashers),
+        source: new CopyReader(readRange(stripes, content, range), hashers),
         size: range.length,
       }));
     });
@@ -220,41 +275,60 @@ export class ObjectService {
     const { key } = target;
     const pool = this.resolveStorageClass(target.storageClass);
     return withQuota({ options, bucket: guard.boundBucket, key, pool }, 1, async (write) => {
-      const data = await storeBody(write, body.source, body.size);
+      const creating = this.#createCipher(write.bucket, target);
+      const cipher = creating && (await creating);
+      const data = await storeBody(write, body.source, body.size, cipher?.dataKey);
       const newVersion = await describe();
       await write.reserve(newVersion.size);
-      const { version, modifiedAtMs, splitNeed } = await this.commit(guard, (current) => {
-        const input = { data, ...this.#toIndexEntry(target, newVersion, current) };
-        return options.buckets.mutate(current, indexClass.put, key, input);
+      let sealed: { data: ObjectData; envelope?: Envelope } = cipher
+        ? sealData(cipher, data)
+        : { data };
+      const { version, modifiedAtMs, splitNeed } = await this.commit(guard, async (current) => {
+        // The bucket may have got default encryption since the write began (invariant G15).
+        const late = sealed.envelope ? undefined : this.#createCipher(current, target);
+        if (late !== undefined) sealed = sealLate(await late, data);
+        const entry = this.#toIndexEntry(target, newVersion, current, sealed.envelope);
+        return options.buckets.mutate(current, indexClass.put, key, {
+          data: sealed.data,
+          ...entry,
+        });
       });
       this.#splitIfNeeded(write.bucket, key, splitNeed);
-      return { newVersion, version, modifiedAtMs };
+      return { newVersion, version, modifiedAtMs, envelope: sealed.envelope };
     });
+  }
+
+  /**
+   * Creates the data key of a multipart upload, or returns undefined if the upload is not to be
+   * encrypted. Call it within `commit`.
+   */
+  async createEnvelope(current: Bucket, target: WriteTarget): Promise<Envelope | undefined> {
+    return (await this.#createCipher(current, target))?.envelope;
   }
 
   /** Like `put`, for one part of a multipart upload. Parts are never stored inline. */
   putPart<Part extends NewPart>(
     guard: CommitGuard,
-    {
-      key,
-      storageClass,
-      upload,
-      number,
-    }: WriteTarget & { readonly upload: string; readonly number: number },
+    target: UploadTarget & { readonly number: number },
     body: ObjectBody,
     describe: () => Part | Promise<Part>,
   ) {
     const options = this.#options;
-    const pool = this.resolveStorageClass(storageClass);
+    const { key, upload, number } = target;
+    const pool = this.resolveStorageClass(target.storageClass);
     return withQuota({ options, bucket: guard.boundBucket, key, pool }, 0, async (write) => {
-      const { id: stripes, size } = await storeStripes(write, body.source, { size: body.size });
+      const dataKey = await this.#openUpload(write.bucket, target);
+      const striped = { size: body.size, dataKey, part: number };
+      const { id: stripes, size } = await storeStripes(write, body.source, striped);
       const newPart = await describe();
       const { etag, checksum } = newPart;
-      const part = { size, etag, checksum: encode(partChecksum, checksum), stripes };
+      const tag = dataKey?.sign("part", [{ stripes, size, part: number }]);
+      const part = { size, etag, checksum: encode(partMetadata, { checksum, tag }), stripes };
       await write.reserve(size);
-      const { modifiedAtMs } = await this.commit(guard, (current) =>
-        options.buckets.mutate(current, indexClass.putPart, key, { upload, number, part }),
-      );
+      const { modifiedAtMs } = await this.commit(guard, (current) => {
+        checkUploadEncrypted(current, target);
+        return options.buckets.mutate(current, indexClass.putPart, key, { upload, number, part });
+      });
       return { newPart, modifiedAtMs };
     });
   }
@@ -262,18 +336,28 @@ export class ObjectService {
   /** Commits the listed parts of a multipart upload as the current version of its key. */
   async completeUpload(
     guard: CommitGuard,
-    target: WriteTarget,
-    manifest: Pick<TypeOf<typeof indexClass.completeUpload.input>, "upload" | "parts">,
+    target: UploadTarget,
+    listed: readonly ListedPart[],
     newVersion: NewVersion,
   ) {
     const options = this.#options;
     const bucket = guard.boundBucket;
-    const { key } = target;
+    const { key, upload } = target;
+    const dataKey = await this.#openUpload(bucket, target);
+    for (const part of listed) dataKey?.verify("part", [part], part.tag);
+    const manifestTag = dataKey?.sign("manifest", listed);
+    const envelope = target.envelope && { ...target.envelope, manifestTag };
+    const parts = listed.map(({ part, stripes }) => ({ number: part, stripes }));
     const { version, splitNeed } = await withQuota({ options, bucket, key }, 1, async (write) => {
       // The parts already count towards the byte quota.
       await write.reserve(0);
       return await this.commit(guard, (current) => {
-        const input = { ...manifest, ...this.#toIndexEntry(target, newVersion, current) };
+        checkUploadEncrypted(current, target);
+        const input = {
+          upload,
+          parts,
+          ...this.#toIndexEntry(target, newVersion, current, envelope),
+        };
         return options.buckets.mutate(current, indexClass.completeUpload, key, input);
       });
     });
@@ -341,6 +425,25 @@ export class ObjectService {
     });
   }
 
+  /** Returns undefined if neither the request nor the bucket asks for encryption. */
+  #createCipher(bucket: Bucket, { key, encryption }: WriteTarget) {
+    if (encryption !== undefined) this.requireExtensions("Encryption");
+    const request = withDefaultEncryption(encryption, bucket);
+    return request && createCipher(this.#options, { bucket, key }, request);
+  }
+
+  #openUpload(bucket: Bucket, target: UploadTarget): Promise<DataKey | undefined> {
+    const { key, envelope, customerKey } = target;
+    checkUploadEncrypted(bucket, target);
+    if (envelope !== undefined) checkBinding(envelope, bucket, key);
+    return openDataKey(this.#options.keys, envelope, customerKey);
+  }
+
+  async #unseal({ data, metadata: { envelope }, customerKey }: ReadableContent) {
+    const dataKey = await openDataKey(this.#options.keys, envelope, customerKey);
+    return { dataKey, data: dataKey && envelope ? unsealData({ dataKey, envelope }, data) : data };
+  }
+
   /** Splits in the background. A split that fails is retried after the next write to the shard. */
   #splitIfNeeded({ index, name }: Bucket, key: string, need: SplitNeed): void {
     index.setThrottled(key, need !== "none");
@@ -350,8 +453,14 @@ export class ObjectService {
     });
   }
 
-  #toIndexEntry({ storageClass }: WriteTarget, version: NewVersion, current: Bucket) {
-    const { size, etag, metadata, tags, condition, extras } = version;
+  #toIndexEntry(
+    { storageClass }: WriteTarget,
+    version: NewVersion,
+    current: Bucket,
+    envelope: Envelope | undefined,
+  ) {
+    const { size, etag, tags, condition, extras } = version;
+    const metadata = withEnvelope(version.metadata, envelope);
     const { clock, hasExtensions } = this.#options;
     const { owner, acl } = version.resolveAcl(current);
     const { algorithm, type } = metadata.checksum ?? {};
@@ -373,6 +482,28 @@ export class ObjectService {
         : undefined,
     };
   }
+}
+
+/** Replaces the envelope, which the caller may have copied from another object. */
+function withEnvelope(metadata: ObjectMetadata, envelope: Envelope | undefined): ObjectMetadata {
+  return metadata.envelope === envelope ? metadata : { ...metadata, envelope };
+}
+
+function involvesKey({ metadata, customerKey }: ReadableContent): boolean {
+  return metadata.envelope !== undefined || customerKey !== undefined;
+}
+
+/** Encrypts data that was received as plaintext. That is too late for stripes. */
+function sealLate(cipher: ObjectCipher, data: ObjectData) {
+  if (data.type === "inline") return sealData(cipher, data);
+  const message = "Default encryption was enabled during the upload. Send the object again.";
+  throw new ServiceError("WRITE_NOT_ENCRYPTED", message);
+}
+
+function checkUploadEncrypted(bucket: Bucket, { envelope }: UploadTarget): void {
+  if (envelope !== undefined || !hasDefaultEncryption(bucket)) return;
+  const message = "Default encryption was enabled after this upload began. Start a new upload.";
+  throw new ServiceError("UPLOAD_NOT_ENCRYPTED", message);
 }
 
 function listedContentType(headers: ObjectMetadata["headers"]): string | undefined {

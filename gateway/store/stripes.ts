@@ -38,11 +38,25 @@ export interface ByteRange {
 }
 
 /** The part of a stripe that one OSD operation reads. */
-interface StripeRange extends ByteRange {
+export interface StripeRange extends ByteRange {
   /** Undefined for the default data pool. */
   readonly pool: PoolId | undefined;
   readonly object: string;
+  readonly segment: Segment;
+  /** Where the range starts within its segment. */
+  readonly segmentOffset: number;
 }
+
+/** How the bytes of an object are stored in its stripes. */
+export interface StripeFormat {
+  toStoredRange(range: StripeRange): ByteRange;
+  decode(range: StripeRange, stored: Uint8Array): Iterable<Uint8Array>;
+}
+
+const PLAINTEXT: StripeFormat = {
+  toStoredRange: (range) => range,
+  decode: (_, stored) => [stored],
+};
 
 interface StripeOffset {
   readonly id: string;
@@ -79,16 +93,17 @@ export async function* readStripes(
   pool: StripePool,
   segments: readonly Segment[],
   range: ByteRange,
+  format = PLAINTEXT,
 ): AsyncGenerator<Uint8Array> {
-  let pending: Promise<Uint8Array> | undefined;
+  let pending: Promise<Iterable<Uint8Array>> | undefined;
   for (const stripeRange of mapToStripes(segments, range)) {
     const previous = pending;
-    pending = readStripeRange(pool, stripeRange);
+    pending = readStripeRange(pool, stripeRange, format);
     // Avoids an unhandled rejection if the consumer stops before this read is awaited.
     pending.catch(() => {});
-    if (previous !== undefined) yield await previous;
+    if (previous !== undefined) for (const chunk of await previous) yield chunk;
   }
-  if (pending !== undefined) yield await pending;
+  if (pending !== undefined) for (const chunk of await pending) yield chunk;
 }
 
 export function* mapToStripes(
@@ -97,7 +112,8 @@ export function* mapToStripes(
 ): Generator<StripeRange> {
   const end = offset + length;
   let start = 0;
-  for (const { stripes, size } of segments) {
+  for (const segment of segments) {
+    const { stripes, size } = segment;
     const from = Math.max(offset, start) - start;
     const until = Math.min(end, start + size) - start;
     for (let at = from; at < until; ) {
@@ -108,6 +124,8 @@ export function* mapToStripes(
         object: stripeName(stripes, index),
         offset: at - index * STRIPE_BYTES,
         length: next - at,
+        segment,
+        segmentOffset: at,
       };
       at = next;
     }
@@ -118,10 +136,13 @@ export function* mapToStripes(
 
 async function readStripeRange(
   { client, pool: defaultPool }: StripePool,
-  { pool = defaultPool, object, offset, length }: StripeRange,
-): Promise<Uint8Array> {
+  range: StripeRange,
+  format: StripeFormat,
+): Promise<Iterable<Uint8Array>> {
+  const { pool = defaultPool, object } = range;
+  const { offset, length } = format.toStoredRange(range);
   const result = await operateOrThrow(client, { pool, object }, [{ type: "read", offset, length }]);
-  if (result.data.byteLength === length) return result.data;
+  if (result.data.byteLength === length) return format.decode(range, result.data);
   throw new ServiceError("STRIPE_TRUNCATED", `Stripe ${object} is shorter than expected.`);
 }
 

@@ -136,7 +136,6 @@ const NON_PUBLIC_KEYS = [
   "aws:username",
   "s3:dataaccesspointaccount",
   "s3:dataaccesspointarn",
-  "s3:x-amz-server-side-encryption-aws-kms-key-id",
 ];
 
 export interface Condition {

@@ -3,6 +3,7 @@
 import { isUtf8 } from "node:buffer";
 import { decodeUtf8 } from "../../../cluster/base/bytes.ts";
 import { type Codec, encode } from "../../../cluster/wire/codec.ts";
+import { encryptionRule, toRequest } from "../../service/encryption.ts";
 import type { BucketSetting } from "../../store/bucket-record.ts";
 import { type Bucket, readSetting } from "../../store/buckets.ts";
 import { aclXml } from "../access/acl.ts";
@@ -18,6 +19,7 @@ import { parseBucketPolicy } from "../access/policy.ts";
 import { MAX_POLICY_BYTES, malformedPolicy } from "../access/policy-json.ts";
 import { checkPolicyNotBlocked, resolveAclUpdate } from "../access/requested-acl.ts";
 import { corsXml, MAX_CORS_BYTES, readCors } from "../protocol/cors.ts";
+import { encryptionRuleXml, readEncryptionRule } from "../protocol/encryption.ts";
 import { storedLifecycle } from "../protocol/lifecycle.ts";
 import { lifecycleXml, readLifecycle } from "../protocol/lifecycle-xml.ts";
 import { MAX_BUCKET_TAGS, readTagging, storedTags, taggingXml } from "../protocol/tagging.ts";
@@ -86,6 +88,24 @@ export const bucketCors = settingHandlers({
   write: corsXml,
   notFoundCode: "NoSuchCORSConfiguration",
 });
+
+export const bucketEncryption = {
+  ...settingHandlers({
+    name: "encryption",
+    codec: encryptionRule,
+    read: readEncryptionRule,
+    write: encryptionRuleXml,
+    notFoundCode: "ServerSideEncryptionConfigurationNotFoundError",
+  }),
+  /** Also checks the key, because every upload would fail with an unusable one. */
+  async put(call: ApiCall): Promise<S3Response> {
+    const bucket = await call.authorizeBucket();
+    const rule = readEncryptionRule(await call.readDocument());
+    await call.gateway.objects.checkEncryption(bucket, toRequest(rule));
+    await commitSetting(call, "encryption", () => encode(encryptionRule, rule));
+    return OK;
+  },
+};
 
 export const bucketLifecycle = settingHandlers({
   name: "lifecycle",

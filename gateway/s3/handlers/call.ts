@@ -5,6 +5,7 @@
 
 import type { Readable } from "node:stream";
 import { assert } from "../../../cluster/base/assert.ts";
+import { isLoopbackHost } from "../../../cluster/net/tcp.ts";
 import type { CommitGuard } from "../../service/object-service.ts";
 import type { Bucket } from "../../store/buckets.ts";
 import type { User } from "../../users/user.ts";
@@ -54,6 +55,8 @@ export interface ApiCallOptions {
 
 type AccessDetails = Pick<AccessRequest, "key" | "objectAcl" | "objectTags" | "uploaderId"> & {
   readonly tags?: RequestContext["tags"];
+  /** Headers that a policy sees instead of the request's. */
+  readonly impliedHeaders?: Headers | undefined;
 };
 
 export class ApiCall implements CommitGuard {
@@ -180,6 +183,12 @@ export class ApiCall implements CommitGuard {
     return `http${this.#isSecure() ? "s" : ""}://${host}${pathPrefix}${inPath}/${encodeUri(key)}`;
   }
 
+  /** Whether the request has crossed no network in the clear, and may thus carry an SSE-C key. */
+  get isConfidential(): boolean {
+    const isDirect = this.#publicUrl() === undefined;
+    return this.#isSecure() || (isDirect && isLoopbackHost(this.options.request.remoteAddress));
+  }
+
   /** Whether the client uses HTTPS, to this gateway or to a proxy in front of it. */
   #isSecure(): boolean {
     return this.#publicUrl()?.isSecure ?? this.options.request.isEncrypted === true;
@@ -219,8 +228,9 @@ export class ApiCall implements CommitGuard {
   #accessRequest(bucket: Bucket, action: S3Action, details: AccessDetails): AccessRequest {
     const { request, user, identity: signature, nowMs } = this.options;
     const isSecure = this.#isSecure();
-    const { headers, remoteAddress } = request;
-    const { tags } = details;
+    const { remoteAddress } = request;
+    const { tags, impliedHeaders } = details;
+    const headers = impliedHeaders ? { ...request.headers, ...impliedHeaders } : request.headers;
     const context = { headers, query: this.query, remoteAddress, isSecure, nowMs, signature };
     return {
       key: details.key ?? this.options.route.key,

@@ -1,6 +1,7 @@
 /** CopyObject, and the handling of x-amz-copy-source that it shares with UploadPartCopy. */
+import { hasDefaultEncryption } from "../../service/encryption.ts";
 import type { ChecksumAlgorithm } from "../../service/object-metadata.ts";
-import type { OpenRange } from "../../service/object-service.ts";
+import type { OpenRange, ReadableContent } from "../../service/object-service.ts";
 import { checkExpectedOwner } from "../access/authorize.ts";
 import { invalidValue, type ObjectChecksum, parseAlgorithm, startHash } from "../body/checksums.ts";
 import {
@@ -8,6 +9,7 @@ import {
   readWriteCondition,
   toIndexCondition,
 } from "../protocol/conditions.ts";
+import { encryptionHeaders, readCustomerKey } from "../protocol/encryption.ts";
 import { copiedXml } from "../protocol/multipart.ts";
 import { formatVersionId, isReplacing, readCopySource } from "../protocol/names.ts";
 import { readTaggingHeader, type Tags, tagMap } from "../protocol/tagging.ts";
@@ -41,8 +43,9 @@ async function copyToObject(
   const bucket = await call.authorizeBucket({ tags: tagMap(tags) });
   const settings = readObjectSettings(call, bucket, tags);
   const isSelf = source.bucket.id === bucket.id && source.key === key;
+  const isEncrypted = settings.encryption !== undefined || hasDefaultEncryption(bucket);
   const hasChanges =
-    replacesHeaders || replacesTags || headers["x-amz-storage-class"] !== undefined;
+    replacesHeaders || replacesTags || isEncrypted || headers["x-amz-storage-class"] !== undefined;
   if (isSelf && source.isCurrent && !hasChanges) throw illegalCopy();
   const { summary } = source.version;
   if (summary.size > MAX_UPLOAD_BYTES) {
@@ -56,7 +59,7 @@ async function copyToObject(
   const md5 = summary.etag.includes("-") ? startHash("MD5") : undefined;
   const hashes = [checksummer, md5].filter((hash) => hash !== undefined);
   const body = open({ offset: 0, length: summary.size }, hashes);
-  const { newVersion, version, modifiedAtMs } = await gateway.objects.put(
+  const { newVersion, version, modifiedAtMs, envelope } = await gateway.objects.put(
     call,
     settings,
     body,
@@ -73,6 +76,7 @@ async function copyToObject(
   );
   const copied = { etag: newVersion.etag, modifiedAtMs, checksum: newVersion.metadata.checksum };
   return xmlResponse(copiedXml("CopyObjectResult", copied), {
+    ...encryptionHeaders(envelope, headers),
     ...newVersionHeader(version),
     ...sourceVersionHeader(source),
   });
@@ -86,7 +90,7 @@ function copiedTags(call: ApiCall, { bucket, key, versionId, tags }: FoundObject
 }
 
 /** Looks up x-amz-copy-source, and checks read permission and the copy conditions. */
-export async function findCopySource(call: ApiCall): Promise<FoundObject> {
+export async function findCopySource(call: ApiCall): Promise<FoundObject & ReadableContent> {
   const { "x-amz-copy-source": header = "" } = call.headers;
   const { key, versionId, ...address } = readCopySource(header);
   const bucket = await call.findBucket(address);
@@ -102,7 +106,7 @@ export async function findCopySource(call: ApiCall): Promise<FoundObject> {
     modifiedAtMs,
     nowMs: call.options.nowMs,
   });
-  return source;
+  return { customerKey: readCustomerKey(call, "source"), ...source };
 }
 
 /** S3 reports a delete marker as InvalidRequest for a copy, and MethodNotAllowed for a GET. */

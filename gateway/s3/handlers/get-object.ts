@@ -12,6 +12,11 @@ import {
   quoteEtag,
   readRange,
 } from "../protocol/conditions.ts";
+import {
+  encryptionHeaders,
+  readCustomerKey,
+  rejectEncryptionRequest,
+} from "../protocol/encryption.ts";
 import { readPartNumber } from "../protocol/multipart.ts";
 import { attributesXml, readAttributesRequest } from "../protocol/object-attributes.ts";
 import { responseHeadersFor } from "../protocol/object-headers.ts";
@@ -29,13 +34,16 @@ export async function getObject(call: ApiCall): Promise<S3Response> {
 }
 
 export async function headObject(call: ApiCall): Promise<S3Response> {
-  return (await prepareRead(call)).response;
+  const prepared = await prepareRead(call);
+  call.gateway.objects.checkCustomerKey(prepared);
+  return prepared.response;
 }
 
 /** Rejects encryption headers only after the lookup, so that 403 and 404 take precedence. */
 async function findReadable(call: ApiCall): Promise<FoundObject> {
   const object = await findTarget(call);
   rejectUnsupportedHeaders(call.options.request);
+  rejectEncryptionRequest(call.headers);
   return object;
 }
 
@@ -63,6 +71,8 @@ async function prepareRead(call: ApiCall): Promise<PreparedRead> {
     isAnonymous: call.options.user === undefined,
   });
   addObjectHeaders(responseHeaders, object);
+  const customerKey = readCustomerKey(call);
+  Object.assign(responseHeaders, encryptionHeaders(object.metadata.envelope, headers));
   if (isFullObject && wantsChecksum(headers))
     Object.assign(responseHeaders, checksumHeaders(checksum));
   if (part !== undefined) Object.assign(responseHeaders, part.headers);
@@ -72,7 +82,8 @@ async function prepareRead(call: ApiCall): Promise<PreparedRead> {
   if (isPartial) responseHeaders["content-range"] = contentRange(range, summary.size);
   const response = { status: isPartial ? 206 : 200, headers: responseHeaders };
   const { data, metadata } = object;
-  return { response, data, metadata, range: { offset: first, length: last + 1 - first } };
+  const length = last + 1 - first;
+  return { response, data, metadata, customerKey, range: { offset: first, length } };
 }
 
 function addObjectHeaders(headers: Record<string, string>, object: FoundObject): void {
@@ -141,6 +152,7 @@ function partsOf(data: FoundObject["data"]): readonly Segment[] {
 export async function getObjectAttributes(call: ApiCall): Promise<S3Response> {
   const request = readAttributesRequest(call.options.request);
   const object = await findReadable(call);
+  call.gateway.objects.checkCustomerKey({ customerKey: readCustomerKey(call), ...object });
   const { summary, modifiedAtMs } = object.version;
   const { checksum, upload } = object.metadata;
   const parts = partsOf(object.data);

@@ -16,10 +16,12 @@ import {
 } from "../../../cluster/client/class/bucket-index/index-rows.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
 import {
-  partChecksum,
+  type Envelope,
+  partMetadata,
   type UploadMetadata,
   uploadMetadata,
 } from "../../service/object-metadata.ts";
+import type { UploadTarget } from "../../service/object-service.ts";
 import { isServiceError, ServiceError } from "../../service-error.ts";
 import { collectPages } from "../../store/bucket-index.ts";
 import type { Bucket } from "../../store/buckets.ts";
@@ -38,6 +40,11 @@ import {
   readWriteCondition,
   toIndexCondition,
 } from "../protocol/conditions.ts";
+import {
+  encryptionHeaders,
+  readCustomerKey,
+  rejectEncryptionRequest,
+} from "../protocol/encryption.ts";
 import { readPartsQuery, readUploadsQuery, type UploadCursor } from "../protocol/listing-query.ts";
 import { type ListedUpload, partsXml, uploadsXml } from "../protocol/listing-xml.ts";
 import {
@@ -78,19 +85,23 @@ export async function createMultipartUpload(call: ApiCall): Promise<S3Response> 
   const { key, gateway } = call;
   const checksum = readUploadChecksum(call.headers);
   const upload = gateway.newId();
-  await gateway.objects.commit(call, (current) => {
-    const { headers, acl, tags, storageClass, lock } = readObjectSettings(call, current);
+  const envelope = await gateway.objects.commit(call, async (current) => {
+    const settings = readObjectSettings(call, current);
+    const { headers, acl, tags, storageClass, lock } = settings;
+    const envelope = await gateway.objects.createEnvelope(current, settings);
     const initiator = call.options.user?.id ?? acl.owner;
     const details = {
-      metadata: encode(uploadMetadata, { headers, checksum, initiator, lock }),
+      metadata: encode(uploadMetadata, { headers, checksum, initiator, lock, envelope }),
       acl: encode(storedAcl, acl),
       tags: encode(storedTags, tags),
     };
     const input = { upload, owner: acl.owner, storageClass, details };
-    return gateway.buckets.mutate(current, indexClass.beginUpload, key, input);
+    await gateway.buckets.mutate(current, indexClass.beginUpload, key, input);
+    return envelope;
   });
   const initiated = { bucket: bucket.name, key, uploadId: upload };
   return xmlResponse(initiatedXml(initiated), {
+    ...encryptionHeaders(envelope, call.headers),
     ...(checksum && {
       "x-amz-checksum-algorithm": checksum.algorithm,
       "x-amz-checksum-type": checksum.type,
@@ -112,19 +123,31 @@ async function findUpload(call: ApiCall): Promise<FoundUpload> {
       throw toServiceError(error, call.key);
     });
   const metadata = decode(uploadMetadata, record.details.metadata);
-  await call.authorizeBucket({ uploaderId: metadata.initiator });
+  // Only the request that began the upload names its encryption, but a policy may require it.
+  const impliedHeaders = metadata.envelope && encryptionHeaders(metadata.envelope, {});
+  await call.authorizeBucket({ uploaderId: metadata.initiator, impliedHeaders });
   return { bucket, id, record, metadata };
+}
+
+function toTarget(
+  call: ApiCall,
+  { id, record, metadata: { envelope } }: FoundUpload,
+): UploadTarget {
+  // Some clients repeat the encryption headers in every request of an encrypted upload.
+  if (envelope === undefined) rejectEncryptionRequest(call.headers);
+  const { storageClass } = record;
+  return { key: call.key, storageClass, upload: id, envelope, customerKey: readCustomerKey(call) };
 }
 
 export async function uploadPart(call: ApiCall): Promise<S3Response> {
   rejectUnsupportedHeaders(call.options.request);
-  const { gateway, key } = call;
+  const { gateway } = call;
   const number = requirePartNumber(call);
   const upload = await findUpload(call);
   const body = openBody(call, upload.metadata.checksum);
   const { newPart } = await gateway.objects.putPart(
     call,
-    { key, storageClass: upload.record.storageClass, upload: upload.id, number },
+    { number, ...toTarget(call, upload) },
     body,
     async () => {
       const { md5: etag, checksum } = await body.source.finish();
@@ -132,7 +155,11 @@ export async function uploadPart(call: ApiCall): Promise<S3Response> {
     },
   );
   const { etag, checksum } = newPart;
-  return { status: 200, headers: { etag: quoteEtag(etag), ...checksumHeaders(checksum) } };
+  const encryption = encryptionHeaders(upload.metadata.envelope, call.headers);
+  return {
+    status: 200,
+    headers: { etag: quoteEtag(etag), ...checksumHeaders(checksum), ...encryption },
+  };
 }
 
 function requirePartNumber(call: ApiCall): number {
@@ -144,7 +171,7 @@ function requirePartNumber(call: ApiCall): number {
 
 export async function uploadPartCopy(call: ApiCall): Promise<S3Response> {
   rejectUnsupportedHeaders(call.options.request);
-  const { gateway, key, headers } = call;
+  const { gateway, headers } = call;
   const number = requirePartNumber(call);
   const upload = await findUpload(call);
   return await gateway.objects.copy(
@@ -159,12 +186,15 @@ export async function uploadPartCopy(call: ApiCall): Promise<S3Response> {
       const checksummer = startChecksum(upload.metadata.checksum?.algorithm);
       const { newPart, modifiedAtMs } = await gateway.objects.putPart(
         call,
-        { key, storageClass: upload.record.storageClass, upload: upload.id, number },
+        { number, ...toTarget(call, upload) },
         open(range, checksummer === undefined ? [md5] : [md5, checksummer]),
         () => ({ etag: md5.digest().toString("hex"), checksum: checksummer?.finish() }),
       );
       const result = copiedXml("CopyPartResult", { ...newPart, modifiedAtMs });
-      return xmlResponse(result, sourceVersionHeader(source));
+      return xmlResponse(result, {
+        ...encryptionHeaders(upload.metadata.envelope, headers),
+        ...sourceVersionHeader(source),
+      });
     },
   );
 }
@@ -180,7 +210,7 @@ export async function listParts(call: ApiCall): Promise<S3Response> {
     modifiedAtMs,
     etag: part.etag,
     size: part.size,
-    checksum: decode(partChecksum, part.checksum),
+    checksum: decode(partMetadata, part.checksum).checksum,
   }));
   const listedUpload = toListedUpload(call, { key: call.key, upload: id, record: upload.record });
   return xmlResponse(
@@ -259,7 +289,9 @@ export async function completeMultipartUpload(call: ApiCall): Promise<S3Response
   const parts = matchParts(requested, await listAllParts(call, found));
   const size = parts.reduce((sum, { part }) => sum + part.size, 0);
   checkObjectSize(call.headers, size);
-  const checksums = parts.map(({ part }) => decode(partChecksum, part.checksum)?.value ?? "");
+  const checksums = parts.map(
+    ({ part }) => decode(partMetadata, part.checksum).checksum?.value ?? "",
+  );
   const checksum =
     metadata.checksum &&
     combinePartChecksums(
@@ -269,11 +301,13 @@ export async function completeMultipartUpload(call: ApiCall): Promise<S3Response
   checkObjectChecksum(call.headers, checksum);
   const etag = multipartEtag(parts.map(({ part }) => part.etag));
   const acl = decode(storedAcl, record.details.acl);
-  const manifest = {
-    upload: id,
-    parts: parts.map(({ number, part }) => ({ number, stripes: part.stripes })),
-  };
-  const target = { key: call.key, storageClass: record.storageClass };
+  const manifest = parts.map(({ number, part }) => ({
+    part: number,
+    stripes: part.stripes,
+    size: part.size,
+    tag: decode(partMetadata, part.checksum).tag,
+  }));
+  const target = toTarget(call, found);
   const version = await call.gateway.objects.completeUpload(call, target, manifest, {
     size,
     etag,
@@ -287,7 +321,7 @@ export async function completeMultipartUpload(call: ApiCall): Promise<S3Response
       return { owner: acl.owner, acl: record.details.acl };
     },
   });
-  return completedResponse(call, bucket, { etag, checksum }, version);
+  return completedResponse(call, bucket, { etag, checksum, envelope: metadata.envelope }, version);
 }
 
 /** Removes the checksum headers, which describe the object and not the XML body. */
@@ -305,19 +339,27 @@ async function respondIfCompleted(call: ApiCall): Promise<S3Response> {
     throw new S3Error("NoSuchUpload");
   }
   const { etag } = found.version.summary;
-  return completedResponse(call, bucket, { etag, checksum: metadata?.checksum }, found.version);
+  const { checksum, envelope } = metadata ?? {};
+  return completedResponse(call, bucket, { etag, checksum, envelope }, found.version);
 }
 
 function completedResponse(
   call: ApiCall,
   bucket: Bucket,
-  { etag, checksum }: Pick<StoredObject, "etag" | "checksum">,
+  {
+    etag,
+    checksum,
+    envelope,
+  }: Pick<StoredObject, "etag" | "checksum"> & { envelope: Envelope | undefined },
   version: VersionIdFields,
 ): S3Response {
   const { key } = call;
   const location = call.objectUrl({ bucket: bucket.name, key });
   const object = { bucket: bucket.name, key, location, etag, checksum };
-  return xmlResponse(completedXml(object), newVersionHeader(version));
+  return xmlResponse(completedXml(object), {
+    ...encryptionHeaders(envelope, call.headers),
+    ...newVersionHeader(version),
+  });
 }
 
 interface StoredPart {
@@ -347,7 +389,7 @@ function matchParts(
   const byNumber = new Map(stored.map((part) => [part.number, part]));
   return requested.map(({ number, etag, checksums }, index) => {
     const found = byNumber.get(number);
-    const checksum = found && decode(partChecksum, found.part.checksum);
+    const checksum = found && decode(partMetadata, found.part.checksum).checksum;
     const isSame =
       found?.part.etag === etag &&
       checksums.every(

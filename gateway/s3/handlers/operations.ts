@@ -12,6 +12,7 @@ import {
 } from "./bucket-operations.ts";
 import {
   bucketCors,
+  bucketEncryption,
   bucketLifecycle,
   bucketOwnership,
   bucketPolicy,
@@ -60,6 +61,9 @@ export const HANDLERS: Partial<Record<Operation, (call: ApiCall) => Promise<S3Re
   GetBucketCors: bucketCors.get,
   PutBucketCors: bucketCors.put,
   DeleteBucketCors: bucketCors.remove,
+  GetBucketEncryption: bucketEncryption.get,
+  PutBucketEncryption: bucketEncryption.put,
+  DeleteBucketEncryption: bucketEncryption.remove,
   GetBucketLifecycleConfiguration: bucketLifecycle.get,
   PutBucketLifecycleConfiguration: bucketLifecycle.put,
   DeleteBucketLifecycle: bucketLifecycle.remove,

@@ -5,6 +5,7 @@ import { checksumHeaders, readDeclaredDigests } from "../body/checksums.ts";
 import { readForm } from "../body/form.ts";
 import { UploadBody } from "../body/upload-body.ts";
 import { quoteEtag } from "../protocol/conditions.ts";
+import { encryptionHeaders } from "../protocol/encryption.ts";
 import { postedXml } from "../protocol/multipart.ts";
 import { checkKey } from "../protocol/names.ts";
 import { asHeaderValue } from "../protocol/object-headers.ts";
@@ -50,7 +51,7 @@ export async function postObject(original: ApiCall): Promise<S3Response> {
     clock: gateway.clock,
   });
   const file = { source: body, size: undefined };
-  const { newVersion, version } = await gateway.objects.put(call, settings, file, async () => {
+  const stored = await gateway.objects.put(call, settings, file, async () => {
     const { size, md5: etag, checksum } = await body.finish();
     checkFileSize(size, sizes);
     const metadata = { headers: settings.headers, checksum };
@@ -62,11 +63,12 @@ export async function postObject(original: ApiCall): Promise<S3Response> {
       ...encodeSettings(call, bucket, settings),
     };
   });
-  const { etag, metadata } = newVersion;
+  const { etag, metadata } = stored.newVersion;
   const headers = {
     etag: quoteEtag(etag),
     ...checksumHeaders(metadata.checksum),
-    ...newVersionHeader(version),
+    ...encryptionHeaders(stored.envelope, call.headers),
+    ...newVersionHeader(stored.version),
   };
   return postResponse(call, fields, { bucket: bucket.name, key, etag }, headers);
 }

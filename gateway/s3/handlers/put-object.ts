@@ -15,6 +15,7 @@ import {
 } from "../body/checksums.ts";
 import { UploadBody, uploadLength } from "../body/upload-body.ts";
 import { quoteEtag, readWriteCondition, toIndexCondition } from "../protocol/conditions.ts";
+import { encryptionHeaders, readEncryption } from "../protocol/encryption.ts";
 import { selectStoredHeaders } from "../protocol/object-headers.ts";
 import { readTaggingHeader, storedTags, type Tags, tagMap } from "../protocol/tagging.ts";
 import { rejectUnsupportedHeaders } from "../protocol/unimplemented.ts";
@@ -47,6 +48,7 @@ export async function putObject(call: ApiCall): Promise<S3Response> {
     headers: {
       etag: quoteEtag(etag),
       ...checksumHeaders(metadata.checksum),
+      ...encryptionHeaders(stored.envelope, call.headers),
       ...newVersionHeader(version),
       ...expirationHeaders(bucket, { key, size, tags: settings.tags, modifiedAtMs }),
     },
@@ -103,6 +105,7 @@ export function readObjectSettings(
     acl,
     tags,
     storageClass,
+    encryption: readEncryption(call),
     lock: undefined,
   };
 }

@@ -3,8 +3,7 @@
  *
  * Tools such as Terraform read every bucket configuration, so reads return what AWS returns for a
  * feature that is not configured. Writes and request headers that would enable such a feature are
- * rejected: ignoring them could store in plaintext what the client wants encrypted, or overwrite an
- * object that it wants to append to.
+ * rejected: ignoring them could, for example, overwrite an object that the client wants to append to.
  */
 
 import { S3Error, type S3ErrorCode } from "../s3-error.ts";
@@ -26,7 +25,6 @@ const ERRORS: Partial<Record<Operation, FixedError>> = {
   CreateBucketMetadataTableConfiguration: NOT_IMPLEMENTED,
   DeleteBucketMetadataConfiguration: NOT_IMPLEMENTED,
   DeleteBucketMetadataTableConfiguration: NOT_IMPLEMENTED,
-  GetBucketEncryption: ["ServerSideEncryptionConfigurationNotFoundError"],
   GetBucketMetadataConfiguration: NOT_IMPLEMENTED,
   GetBucketMetadataTableConfiguration: NOT_IMPLEMENTED,
   GetBucketReplication: ["ReplicationConfigurationNotFoundError"],
@@ -39,7 +37,6 @@ const ERRORS: Partial<Record<Operation, FixedError>> = {
   PutBucketAbac: NOT_IMPLEMENTED,
   PutBucketAccelerateConfiguration: NOT_IMPLEMENTED,
   PutBucketAnalyticsConfiguration: NOT_IMPLEMENTED,
-  PutBucketEncryption: NOT_IMPLEMENTED,
   PutBucketIntelligentTieringConfiguration: NOT_IMPLEMENTED,
   PutBucketInventoryConfiguration: NOT_IMPLEMENTED,
   PutBucketLogging: NOT_IMPLEMENTED,
@@ -87,11 +84,7 @@ const DELETIONS_BY_ID: readonly Operation[] = [
 ];
 
 /** As on AWS, deleting these configurations succeeds even though they do not exist. */
-const DELETIONS: readonly Operation[] = [
-  "DeleteBucketEncryption",
-  "DeleteBucketReplication",
-  "DeleteBucketWebsite",
-];
+const DELETIONS: readonly Operation[] = ["DeleteBucketReplication", "DeleteBucketWebsite"];
 
 export type StubResponse =
   | { readonly status: 200; readonly document: XmlNode }
@@ -117,30 +110,23 @@ function emptyList(root: string): XmlNode {
   return [root, [["IsTruncated", "false"]]];
 }
 
-const ENCRYPTION = /^x-amz-(?:copy-source-)?server-side-encryption/;
 const OBJECT_LOCK = /^x-amz-object-lock-/;
 const OTHER_UNSUPPORTED_HEADERS: readonly string[] = [
   "x-amz-bucket-object-lock-enabled",
   "x-amz-confirm-remove-self-bucket-access",
+  "x-amz-server-side-encryption-context",
   "x-amz-write-offset-bytes",
 ];
 
-export function rejectUnsupportedHeaders({ method, headers }: HttpRequest): void {
+export function rejectUnsupportedHeaders({ headers }: HttpRequest): void {
   for (const name of Object.keys(headers)) {
     // This runs on every request, so skip the regular expressions for most headers.
     if (!name.startsWith("x-amz-") || headers[name]?.toLowerCase() === "false") continue;
     if (OBJECT_LOCK.test(name)) {
       throw new S3Error("InvalidRequest", "Bucket is missing Object Lock Configuration");
     }
-    if (ENCRYPTION.test(name)) throw encryptionError(method, name);
     if (OTHER_UNSUPPORTED_HEADERS.includes(name)) throw notImplemented(name);
   }
-}
-
-function encryptionError(method: string, name: string): S3Error {
-  if (method !== "GET" && method !== "HEAD") return notImplemented(name);
-  const message = "The encryption parameters are not applicable to this object.";
-  return new S3Error("InvalidRequest", message, { details: { Header: name } });
 }
 
 function notImplemented(name: string): S3Error {

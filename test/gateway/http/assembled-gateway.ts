@@ -1,5 +1,6 @@
 /** Assembles a gateway over any cluster client, and S3 clients that call it without a socket. */
 
+import { randomBytes } from "node:crypto";
 import { Readable } from "node:stream";
 import type { Clock } from "../../../cluster/base/clock.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
@@ -17,6 +18,7 @@ import {
   type ObjectServiceOptions,
 } from "../../../gateway/service/object-service.ts";
 import { Buckets } from "../../../gateway/store/buckets.ts";
+import { KeyStore } from "../../../gateway/store/key-store.ts";
 import type { OsdClient } from "../../../gateway/store/operation.ts";
 import { Quotas } from "../../../gateway/store/quotas.ts";
 import { ReadTracker } from "../../../gateway/store/read-tracker.ts";
@@ -24,6 +26,7 @@ import { newUser } from "../../../gateway/users/user.ts";
 import { UserIndex } from "../../../gateway/users/user-directory.ts";
 import { type RawResponse, S3Caller, type Send } from "../s3/handlers/s3-caller.ts";
 
+const KEYRING = { secret: () => Buffer.alloc(32, "secret") };
 const HOST = "s3.test";
 export const REQUEST_IDS = { ids: { requestId: "request", hostId: "host" } };
 export const DAY_MS = 86_400_000;
@@ -63,6 +66,8 @@ export function assembleGateway<Client extends OsdClient>({
     stripes: { client, pool: pools.data },
     findClassPool: (storageClass: string) => classPools?.get(storageClass),
     hasExtensions,
+    keys: new KeyStore({ client, clock, pool: pools.index, keyring: KEYRING, randomBytes }),
+    randomBytes,
     uploads: new UploadBudget(),
     readers: new ReadTracker({ client, clock, pool: pools.index, name, log }),
     users,

@@ -36,10 +36,10 @@ test("returns byte ranges, including across stripes", async () => {
   expect([head.bytes.byteLength, head.headers["content-length"]]).toEqual([0, String(size)]);
 });
 
-test("rejects SSE-C headers after checking existence and permissions", async () => {
+test("rejects encryption headers after checking existence and permissions", async () => {
   const fixture = await startBucket("key");
   const alice = fixture.caller();
-  const headers = { "x-amz-server-side-encryption-customer-algorithm": "AES256" };
+  const headers = { "x-amz-server-side-encryption": "AES256" };
   expect((await alice.get(KEY, headers)).outcome).toBe("400 InvalidRequest");
   expect((await alice.head(KEY, headers)).status).toBe(400);
   const attributeHeaders = { ...headers, "x-amz-object-attributes": "ETag" };

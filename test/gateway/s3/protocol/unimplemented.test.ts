@@ -32,7 +32,6 @@ test("every operation without a stub is implemented", () => {
 });
 
 test.each<readonly [Operation, string, string | number]>([
-  ["GetBucketEncryption", "", "ServerSideEncryptionConfigurationNotFoundError"],
   ["GetObjectLockConfiguration", "", "ObjectLockConfigurationNotFoundError"],
   ["PutObjectLockConfiguration", "", "InvalidBucketState"],
   ["PutObjectRetention", "", "InvalidRequest"],
@@ -70,9 +69,7 @@ test.each<readonly [Operation, root: string, content: string]>([
 });
 
 test.each([
-  ["PUT", "x-amz-server-side-encryption", "AES256", "NotImplemented"],
-  ["PUT", "x-amz-copy-source-server-side-encryption-customer-key", "x", "NotImplemented"],
-  ["GET", "x-amz-server-side-encryption-customer-algorithm", "AES256", "InvalidRequest"],
+  ["PUT", "x-amz-server-side-encryption-context", "e30=", "NotImplemented"],
   ["PUT", "x-amz-object-lock-mode", "GOVERNANCE", "InvalidRequest"],
   ["PUT", "x-amz-bucket-object-lock-enabled", "true", "NotImplemented"],
   ["PUT", "x-amz-confirm-remove-self-bucket-access", "true", "NotImplemented"],

@@ -1,0 +1,170 @@
+/**
+ * The format of encrypted object data (invariant G15).
+ *
+ * Data is encrypted with AES-256-GCM in blocks, each followed by its tag:
+ *
+ *   ┌─────────────────┬────────┬─────┬──────────────────────┬────────┐
+ *   │ block 0, 64 KiB │ tag 16 │ ... │ last block, ≤ 64 KiB │ tag 16 │
+ *   └─────────────────┴────────┴─────┴──────────────────────┴────────┘
+ *
+ * Each segment (a single-part object, or one part) has its own key, derived from the object's data
+ * key, the part number and the stripe ID. Every upload attempt has a new stripe ID, so no key
+ * encrypts two plaintexts. The nonce is the block's index and a flag that marks the last block.
+ *
+ * A stripe holds STRIPE_BYTES of plaintext plus the tags, so all sizes in the index are plaintext
+ * sizes. Inline data is a single block, even if it is empty. An empty part has no blocks, and is
+ * authenticated only by the tags of its segment and of the manifest.
+ */
+import {
+  createCipheriv,
+  createDecipheriv,
+  createSecretKey,
+  type KeyObject,
+  timingSafeEqual,
+} from "node:crypto";
+import { concatBytes } from "../../cluster/base/bytes.ts";
+import type { Segment } from "../../cluster/client/class/bucket-index/index-rows.ts";
+import { ServiceError } from "../service-error.ts";
+import { deriveKey } from "../store/key-store.ts";
+import type { StripeFormat, StripeRange } from "../store/stripes.ts";
+
+export const BLOCK_BYTES = 64 << 10;
+export const TAG_SIZE = 16;
+const CIPHER = "aes-256-gcm";
+const NONCE_SIZE = 12;
+const INDEX_SIZE = 6;
+
+type SegmentId = Pick<Segment, "stripes" | "part">;
+const INLINE_SEGMENT: SegmentId = { stripes: "", part: 0 };
+
+/** The stored size of `size` bytes that start at a block boundary. */
+export function encryptedSize(size: number): number {
+  return size + Math.ceil(size / BLOCK_BYTES) * TAG_SIZE;
+}
+
+export function decryptionFailed(subject: string): ServiceError {
+  return new ServiceError("DECRYPTION_FAILED", `${subject} failed authentication.`);
+}
+
+/** The random key of one object version or multipart upload. */
+export class DataKey implements StripeFormat {
+  readonly #material: Uint8Array;
+
+  constructor(material: Uint8Array) {
+    this.#material = material;
+  }
+
+  /**
+   * Encrypts the bytes of a segment from `offset`, which is a block boundary. Unless they end the
+   * segment, they must fill whole blocks.
+   */
+  encrypt(
+    segment: SegmentId,
+    { offset, isEnd }: { readonly offset: number; readonly isEnd: boolean },
+    chunks: readonly Uint8Array[],
+  ): Uint8Array[] {
+    const key = this.#segmentKey(segment);
+    const blocks = splitIntoBlocks(chunks);
+    return blocks.flatMap((pieces, index) => {
+      const nonce = nonceOf(offset / BLOCK_BYTES + index, isEnd && index === blocks.length - 1);
+      const cipher = createCipheriv(CIPHER, key, nonce, { authTagLength: TAG_SIZE });
+      const encrypted = pieces.map((piece) => cipher.update(piece));
+      cipher.final();
+      return [...encrypted, cipher.getAuthTag()];
+    });
+  }
+
+  encryptInline(plaintext: Uint8Array): Uint8Array {
+    return concatBytes(...this.encrypt(INLINE_SEGMENT, { offset: 0, isEnd: true }, [plaintext]));
+  }
+
+  decryptInline(stored: Uint8Array): Uint8Array {
+    const plaintext = decryptBlock(this.#segmentKey(INLINE_SEGMENT), nonceOf(0, true), stored);
+    if (plaintext === undefined) throw decryptionFailed("The inline data");
+    return plaintext;
+  }
+
+  /** Widens a range to whole blocks. */
+  toStoredRange({ segment, segmentOffset, offset, length }: StripeRange) {
+    const skipped = offset % BLOCK_BYTES;
+    const wholeBlocks = Math.ceil((skipped + length) / BLOCK_BYTES) * BLOCK_BYTES;
+    const remaining = segment.size - (segmentOffset - skipped);
+    return {
+      offset: encryptedSize(offset - skipped),
+      length: encryptedSize(Math.min(wholeBlocks, remaining)),
+    };
+  }
+
+  /** Yields the bytes of each block only after its tag has been verified. */
+  *decode({ segment, segmentOffset, length, object }: StripeRange, stored: Uint8Array) {
+    const key = this.#segmentKey(segment);
+    const end = segmentOffset + length;
+    let index = Math.floor(segmentOffset / BLOCK_BYTES);
+    for (let at = 0; at < stored.byteLength; at += BLOCK_BYTES + TAG_SIZE, index++) {
+      const start = index * BLOCK_BYTES;
+      const nonce = nonceOf(index, start + BLOCK_BYTES >= segment.size);
+      const block = decryptBlock(key, nonce, stored.subarray(at, at + BLOCK_BYTES + TAG_SIZE));
+      if (block === undefined) throw decryptionFailed(`Block ${index} in stripe ${object}`);
+      yield block.subarray(Math.max(0, segmentOffset - start), end - start);
+    }
+  }
+
+  /** Authenticates the order and sizes of an object's segments, or the size of one uploaded part. */
+  sign(subject: "manifest" | "part", segments: readonly Segment[]): Uint8Array {
+    const fields = segments.map(({ stripes, part, size }) => [stripes, part, size]);
+    return deriveKey(this.#material, subject, fields).subarray(0, TAG_SIZE);
+  }
+
+  verify(subject: "manifest" | "part", segments: readonly Segment[], tag?: Uint8Array): void {
+    if (tag?.byteLength === TAG_SIZE && timingSafeEqual(tag, this.sign(subject, segments))) return;
+    throw decryptionFailed(`The ${subject}`);
+  }
+
+  /** Creating a cipher from a KeyObject is faster than from bytes. */
+  #segmentKey({ stripes, part }: SegmentId): KeyObject {
+    return createSecretKey(deriveKey(this.#material, "segment", [stripes, part]));
+  }
+}
+
+function nonceOf(index: number, isLast: boolean): Uint8Array {
+  const nonce = Buffer.alloc(NONCE_SIZE);
+  nonce[0] = Number(isLast);
+  nonce.writeUIntBE(index, NONCE_SIZE - INDEX_SIZE, INDEX_SIZE);
+  return nonce;
+}
+
+/** Groups chunks by block without copying them. Empty input is one empty block. */
+function splitIntoBlocks(chunks: readonly Uint8Array[]): Uint8Array[][] {
+  let block: Uint8Array[] = [];
+  const blocks = [block];
+  let space = BLOCK_BYTES;
+  for (const chunk of chunks) {
+    for (let at = 0; at < chunk.byteLength; ) {
+      if (space === 0) {
+        block = [];
+        blocks.push(block);
+        space = BLOCK_BYTES;
+      }
+      const piece = chunk.subarray(at, at + space);
+      block.push(piece);
+      at += piece.byteLength;
+      space -= piece.byteLength;
+    }
+  }
+  return blocks;
+}
+
+/** Returns undefined unless the block is authentic. */
+function decryptBlock(key: KeyObject, nonce: Uint8Array, stored: Uint8Array) {
+  const size = stored.byteLength - TAG_SIZE;
+  if (size < 0) return undefined;
+  const decipher = createDecipheriv(CIPHER, key, nonce, { authTagLength: TAG_SIZE });
+  decipher.setAuthTag(stored.subarray(size));
+  const plaintext = decipher.update(stored.subarray(0, size));
+  try {
+    decipher.final();
+    return plaintext;
+  } catch {
+    return undefined;
+  }
+}

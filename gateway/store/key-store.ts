@@ -1,0 +1,263 @@
+/**
+ * The master keys of server-side encryption (invariant G14).
+ *
+ * Each key is one omap entry of the object `keystore` in the index pool, so the keys do not depend
+ * on the monitors. An entry changes by compare-and-swap. Rotation appends a version, and neither
+ * versions nor keys are ever removed. Key material is wrapped under a secret that is derived from
+ * the cluster key, and that OSDs do not have.
+ */
+import { createHmac } from "node:crypto";
+import type { Keyring } from "../../cluster/auth/keyring.ts";
+import { deriveKeyStoreSecret, unwrapKey, wrapKey } from "../../cluster/auth/secrets.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
+import { decodeUtf8, EMPTY_BYTES, successorOf, toHex, utf8 } from "../../cluster/base/bytes.ts";
+import type { Clock } from "../../cluster/base/clock.ts";
+import {
+  bool,
+  bytes,
+  decode,
+  encode,
+  list,
+  record,
+  str,
+  type TypeOf,
+  u53,
+} from "../../cluster/wire/codec.ts";
+import { versioned } from "../../cluster/wire/versioned.ts";
+import { ServiceError } from "../service-error.ts";
+import { failureToError, type IndexPool, operateIfExists, rowsOf } from "./operation.ts";
+
+export const KEY_STORE_OBJECT = "keystore";
+/** The master key of SSE-S3. It is created on first use. */
+export const DEFAULT_KEY = "default";
+export const KEY_SIZE = 32;
+export const MAX_KEY_VERSIONS = 1_000;
+/** How long a gateway may keep using a key that was disabled, or a version that was superseded. */
+export const KEY_CACHE_TTL_MS = 1_000;
+const MAX_CACHED_KEYS = 1_000;
+const VERSION_ID_SIZE = 8;
+const PAGE_SIZE = 100;
+const KEY_NAME = /^(?:\w{1,128}:)?[A-Za-z0-9][\w.-]{0,63}$/;
+
+export const masterKeyRecord = versioned(
+  1,
+  record({
+    isEnabled: bool,
+    /** Oldest first. IDs are random, so a key that is lost and created again never reuses one. */
+    versions: list(record({ id: str, createdMs: u53, wrapped: bytes }), { max: MAX_KEY_VERSIONS }),
+  }),
+);
+type KeyRecord = TypeOf<typeof masterKeyRecord>;
+
+/** What an operator sees of a key. */
+export interface KeySummary {
+  /** `NAME`, or `TENANT:NAME` for a key of that tenant's buckets. */
+  readonly name: string;
+  readonly isEnabled: boolean;
+  readonly versionCount: number;
+  readonly createdMs: number;
+  /** When the newest version was created. */
+  readonly rotatedMs: number;
+}
+
+/** One version of a master key, unwrapped. */
+export interface MasterKey {
+  readonly name: string;
+  readonly version: string;
+  readonly material: Uint8Array;
+}
+
+export type KeyStoreErrorCode = "INVALID" | "NOT_FOUND" | "EXISTS";
+
+/** A rejected change of the key store. */
+export class KeyStoreError extends Error {
+  override readonly name = "KeyStoreError";
+  readonly code: KeyStoreErrorCode;
+
+  constructor(code: KeyStoreErrorCode, message: string) {
+    super(message);
+    this.code = code;
+  }
+}
+
+export interface KeyStoreOptions extends IndexPool {
+  readonly clock: Clock;
+  readonly keyring: Pick<Keyring, "secret">;
+  readonly randomBytes: (size: number) => Uint8Array;
+}
+
+/** Derives a 256-bit key or tag from a uniformly random key. Each use needs its own `label`. */
+export function deriveKey(parent: Uint8Array, label: string, context: unknown): Uint8Array {
+  return createHmac("sha256", parent)
+    .update(JSON.stringify([label, context]))
+    .digest();
+}
+
+export class KeyStore {
+  readonly #options: KeyStoreOptions;
+  readonly #secret: Uint8Array;
+  readonly #cache = new Map<
+    string,
+    { readonly key: Promise<KeyRecord | undefined>; readonly expiresAtMs: number }
+  >();
+
+  constructor(options: KeyStoreOptions) {
+    this.#options = options;
+    this.#secret = deriveKeyStoreSecret(options.keyring.secret("userRecords"));
+  }
+
+  /** Returns the version for new data. Throws MASTER_KEY_NOT_FOUND or MASTER_KEY_DISABLED. */
+  async getNewest(name: string): Promise<MasterKey> {
+    let key = KEY_NAME.test(name) ? await this.#readCached(name) : undefined;
+    if (name === DEFAULT_KEY) key ??= await this.#update(name, (old) => old ?? this.#newKey(name));
+    if (key === undefined) {
+      const message = "The KMS key does not exist. An operator can create it with kelp kms create.";
+      throw new ServiceError("MASTER_KEY_NOT_FOUND", message);
+    }
+    return this.#unwrap(name, key, key.versions.at(-1)?.id);
+  }
+
+  /** Returns the version that wraps existing data. Throws MASTER_KEY_DISABLED. */
+  async getVersion(name: string, version: string): Promise<MasterKey> {
+    const cached = await this.#readCached(name);
+    if (cached?.versions.some(({ id }) => id === version)) {
+      return this.#unwrap(name, cached, version);
+    }
+    // Another gateway may already use a version that is newer than the cached entry.
+    this.#cache.delete(name);
+    return this.#unwrap(name, await this.#readCached(name), version);
+  }
+
+  /** Mixes the store's secret into an SSE-C key, so that a weak key cannot be guessed from a disk. */
+  strengthen(customerKey: Uint8Array): Uint8Array {
+    return deriveKey(this.#secret, "customer key", toHex(customerKey));
+  }
+
+  /** Returns all keys in name order. */
+  async list(): Promise<KeySummary[]> {
+    const { client, pool } = this.#options;
+    const keys: KeySummary[] = [];
+    for (let from = EMPTY_BYTES; ; ) {
+      const step = { type: "getRange", from, limit: PAGE_SIZE } as const;
+      const results = await operateIfExists(client, { pool, object: KEY_STORE_OBJECT }, [step]);
+      const rows = rowsOf(results?.[0]);
+      const last = rows.at(-1);
+      if (last === undefined) return keys;
+      for (const { key, value } of rows) {
+        keys.push(summarize(decodeUtf8(key), decode(masterKeyRecord, value)));
+      }
+      from = successorOf(last.key);
+    }
+  }
+
+  async create(name: string): Promise<KeySummary> {
+    const key = await this.#update(name, (old) => {
+      if (old !== undefined) throw new KeyStoreError("EXISTS", `key ${name} already exists`);
+      return this.#newKey(name);
+    });
+    return summarize(name, key);
+  }
+
+  /** Adds a version for new data. Existing data keeps the version that it was written with. */
+  rotate(name: string): Promise<KeySummary> {
+    return this.#change(name, (key) => {
+      if (key.versions.length >= MAX_KEY_VERSIONS) {
+        const message = `key ${name} has reached the limit of ${MAX_KEY_VERSIONS} versions`;
+        throw new KeyStoreError("INVALID", message);
+      }
+      return { ...key, versions: [...key.versions, this.#newVersion(name)] };
+    });
+  }
+
+  /** A disabled key can neither encrypt nor decrypt. */
+  async setEnabled(name: string, isEnabled: boolean): Promise<KeySummary> {
+    if (name === DEFAULT_KEY && !isEnabled) {
+      const message = `cannot disable key ${name}: SSE-S3 uses it for all tenants`;
+      throw new KeyStoreError("INVALID", message);
+    }
+    return await this.#change(name, (key) => ({ ...key, isEnabled }));
+  }
+
+  async #change(name: string, edit: (key: KeyRecord) => KeyRecord): Promise<KeySummary> {
+    const key = await this.#update(name, (old) => {
+      if (old === undefined) throw new KeyStoreError("NOT_FOUND", `key ${name} does not exist`);
+      return edit(old);
+    });
+    return summarize(name, key);
+  }
+
+  /** Returns once the result of `edit` is durable. `edit` runs again after a concurrent change. */
+  async #update(name: string, edit: (old: KeyRecord | undefined) => KeyRecord): Promise<KeyRecord> {
+    if (!KEY_NAME.test(name)) {
+      const rule = "use up to 64 letters, digits and _.-, optionally after TENANT:";
+      throw new KeyStoreError("INVALID", `invalid key name ${JSON.stringify(name)}; ${rule}`);
+    }
+    const { client, pool } = this.#options;
+    const address = { pool, object: KEY_STORE_OBJECT };
+    const key = utf8(name);
+    for (;;) {
+      const stored = await this.#readRow(name);
+      const updated = edit(stored && decode(masterKeyRecord, stored));
+      const result = await client.operate(address, [
+        { type: "create", isExclusive: false },
+        { type: "compareRow", key, value: stored },
+        { type: "setRows", rows: [{ key, value: encode(masterKeyRecord, updated) }] },
+      ]);
+      this.#cache.delete(name);
+      if (result.type === "done") return updated;
+      if (result.failure.code !== "MISMATCH") throw failureToError(result.failure, address);
+    }
+  }
+
+  async #readRow(name: string): Promise<Uint8Array | undefined> {
+    const { client, pool } = this.#options;
+    const step = { type: "getRows", keys: [utf8(name)] } as const;
+    const results = await operateIfExists(client, { pool, object: KEY_STORE_OBJECT }, [step]);
+    return rowsOf(results?.[0])[0]?.value;
+  }
+
+  /** Missing keys and failures are not cached. */
+  #readCached(name: string): Promise<KeyRecord | undefined> {
+    const nowMs = this.#options.clock.nowMs();
+    const cached = this.#cache.get(name);
+    if (cached !== undefined && nowMs < cached.expiresAtMs) return cached.key;
+    if (this.#cache.size >= MAX_CACHED_KEYS) this.#cache.clear();
+    const key = this.#readRow(name).then((row) => row && decode(masterKeyRecord, row));
+    this.#cache.set(name, { key, expiresAtMs: nowMs + KEY_CACHE_TTL_MS });
+    const forget = () => this.#cache.delete(name);
+    key.then((found) => found ?? forget(), forget);
+    return key;
+  }
+
+  #newKey(name: string): KeyRecord {
+    return { isEnabled: true, versions: [this.#newVersion(name)] };
+  }
+
+  #newVersion(name: string): KeyRecord["versions"][number] {
+    const { clock, randomBytes } = this.#options;
+    const id = toHex(randomBytes(VERSION_ID_SIZE));
+    const wrapped = wrapKey(this.#wrappingKey(name, id), randomBytes(KEY_SIZE));
+    return { id, createdMs: Math.floor(clock.wallMs()), wrapped };
+  }
+
+  #unwrap(name: string, key: KeyRecord | undefined, version: string | undefined): MasterKey {
+    if (key?.isEnabled === false) {
+      throw new ServiceError("MASTER_KEY_DISABLED", `The KMS key ${name} is disabled.`);
+    }
+    const found = key?.versions.find(({ id }) => id === version);
+    const material = found && unwrapKey(this.#wrappingKey(name, found.id), found.wrapped);
+    if (found !== undefined && material !== undefined) return { name, version: found.id, material };
+    const problem = found === undefined ? "is missing" : "is corrupt or from another cluster";
+    throw new ServiceError("DECRYPTION_FAILED", `Version ${version} of key ${name} ${problem}.`);
+  }
+
+  #wrappingKey(name: string, version: string): Uint8Array {
+    return deriveKey(this.#secret, "master key", [name, version]);
+  }
+}
+
+function summarize(name: string, { isEnabled, versions }: KeyRecord): KeySummary {
+  const { createdMs } = assertDefined(versions[0], `the first version of key ${name}`);
+  const rotatedMs = versions.at(-1)?.createdMs ?? createdMs;
+  return { name, isEnabled, versionCount: versions.length, createdMs, rotatedMs };
+}

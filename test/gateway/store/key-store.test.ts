@@ -1,0 +1,105 @@
+import { randomBytes } from "node:crypto";
+import { expect, test } from "vitest";
+import { utf8 } from "../../../cluster/base/bytes.ts";
+import { decode, encode } from "../../../cluster/wire/codec.ts";
+import {
+  DEFAULT_KEY,
+  KEY_CACHE_TTL_MS,
+  KEY_STORE_OBJECT,
+  KeyStore,
+  MAX_KEY_VERSIONS,
+  masterKeyRecord,
+} from "../../../gateway/store/key-store.ts";
+import { operateOrThrow, rowsOf } from "../../../gateway/store/operation.ts";
+import { FakeClient, FakeClock, FakeCluster, INDEX_POOL } from "./fake-cluster.ts";
+
+const ADDRESS = { pool: INDEX_POOL, object: KEY_STORE_OBJECT };
+
+function start() {
+  const clock = new FakeClock();
+  const cluster = new FakeCluster(clock);
+  const open = (secret = "secret", client = new FakeClient(cluster)) => {
+    const keyring = { secret: () => Buffer.alloc(32, secret) };
+    return new KeyStore({ client, clock, pool: INDEX_POOL, keyring, randomBytes });
+  };
+  const client = new FakeClient(cluster);
+  const readRow = async (name: string) => {
+    const step = { type: "getRows", keys: [utf8(name)] } as const;
+    const { results } = await operateOrThrow(client, ADDRESS, [step]);
+    return Buffer.from(rowsOf(results[0])[0]?.value ?? []);
+  };
+  const writeRow = (name: string, value: Uint8Array) =>
+    operateOrThrow(client, ADDRESS, [{ type: "setRows", rows: [{ key: utf8(name), value }] }]);
+  return { clock, client, open, readRow, writeRow };
+}
+
+const withCode = (code: string) => ({ code });
+
+test("gateways that create the default key concurrently agree on it", async () => {
+  const { open } = start();
+  const keys = await Promise.all([1, 2, 3].map(() => open().getNewest(DEFAULT_KEY)));
+  const stored = await open().getNewest(DEFAULT_KEY);
+  expect(keys).toEqual([stored, stored, stored]);
+});
+
+test("does not use a key whose write was not acknowledged", async () => {
+  const { open, client } = start();
+  client.dropResponseTo((steps) => steps.some(({ type }) => type === "setRows"));
+  await expect(open("secret", client).getNewest(DEFAULT_KEY)).rejects.toMatchObject(
+    withCode("TIMEOUT"),
+  );
+});
+
+test("concurrent changes lose no version", async () => {
+  const { open } = start();
+  const created = await Promise.allSettled([open().create("a"), open().create("a")]);
+  expect(created).toMatchObject([{ status: "fulfilled" }, { reason: withCode("EXISTS") }]);
+  const first = await open().getNewest("a");
+  await Promise.all([open().rotate("a"), open().setEnabled("a", true), open().rotate("a")]);
+  expect(await open().list()).toMatchObject([{ name: "a", versionCount: 3 }]);
+  expect(await open().getVersion("a", first.version)).toEqual(first);
+  expect((await open().getNewest("a")).material).not.toEqual(first.material);
+});
+
+test("finds a version that is newer than its cache, and notices a disabled key", async () => {
+  const { open, clock } = start();
+  const [gateway, admin] = [open(), open()];
+  await admin.create("a");
+  await gateway.getNewest("a");
+  await admin.rotate("a");
+  const rotated = await admin.getNewest("a");
+  expect(await gateway.getVersion("a", rotated.version)).toEqual(rotated);
+  await admin.setEnabled("a", false);
+  clock.advance(KEY_CACHE_TTL_MS);
+  const disabled = withCode("MASTER_KEY_DISABLED");
+  await expect(gateway.getNewest("a")).rejects.toMatchObject(disabled);
+  await expect(gateway.getVersion("a", rotated.version)).rejects.toMatchObject(disabled);
+});
+
+test("a stored key is useless without the secret, or under another name", async () => {
+  const { open, readRow, writeRow } = start();
+  await open().create("a");
+  const { material } = await open().getNewest("a");
+  expect((await readRow("a")).includes(Buffer.from(material))).toBe(false);
+  await writeRow("acme:a", await readRow("a"));
+  const failed = withCode("DECRYPTION_FAILED");
+  await expect(open("other").getNewest("a")).rejects.toMatchObject(failed);
+  await expect(open().getNewest("acme:a")).rejects.toMatchObject(failed);
+});
+
+test("rejects invalid changes", async () => {
+  const { open, readRow, writeRow } = start();
+  const store = open();
+  const invalid = withCode("INVALID");
+  for (const name of ["", "a b", ":a", "a:b:c", "-a", "a".repeat(65)]) {
+    await expect(store.create(name)).rejects.toMatchObject(invalid);
+  }
+  await expect(store.rotate("a")).rejects.toMatchObject(withCode("NOT_FOUND"));
+  await expect(store.setEnabled(DEFAULT_KEY, false)).rejects.toMatchObject(invalid);
+  expect(await store.list()).toEqual([]);
+  await store.create("a");
+  const key = decode(masterKeyRecord, await readRow("a"));
+  const versions = Array(MAX_KEY_VERSIONS).fill(key.versions[0]);
+  await writeRow("a", encode(masterKeyRecord, { ...key, versions }));
+  await expect(store.rotate("a")).rejects.toMatchObject(invalid);
+});
