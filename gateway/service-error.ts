@@ -30,6 +30,7 @@ const SERVICE_ERRORS = {
   CONFLICT: "client",
   QUOTA_EXCEEDED: "client",
   OBJECT_LOCKED: "client",
+  LOCK_NEEDS_VERSIONING: "client",
   UNKNOWN_STORAGE_CLASS: "client",
   /** The request needs a cluster feature that is not enabled yet. */
   FEATURE_DISABLED: "client",

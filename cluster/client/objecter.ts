@@ -185,7 +185,7 @@ export class Objecter {
       return;
     }
     operation.queue = undefined;
-    this.fail(operation, new ClusterError("REMOTE_FAILED", `pool ${pool} was deleted`));
+    this.fail(operation, new ClusterError("POOL_MISSING", `pool ${pool} was deleted`));
   }
 
   #buildMessage({ sequence, queue, request }: Operation): Operate {

@@ -1,6 +1,11 @@
 /** The gateway's settings in the central configuration. */
 import { type Config, defineConfig } from "../../cluster/config/config.ts";
-import { boolean, type SettingType, setting } from "../../cluster/config/config-value.ts";
+import {
+  boolean,
+  identifier,
+  type SettingType,
+  setting,
+} from "../../cluster/config/config-value.ts";
 
 const MAX_STORAGE_CLASSES = 32;
 const CLASS_DEFINITION = /^([A-Z][A-Z0-9_]{0,31})=([\w.-]{1,128})$/;
@@ -32,6 +37,11 @@ export const gatewayConfig = defineConfig({
   }),
   storageClasses: setting(classPools, {
     about: "The data pool of each storage class. Change it with kelp gateway class.",
+    runtime: true,
+  }),
+  websiteDomain: identifier({
+    about: "A request to BUCKET.DOMAIN is served as a static website, and not by the S3 API.",
+    default: "s3-website.localhost",
     runtime: true,
   }),
 });

@@ -37,7 +37,7 @@ import { signOrigin } from "../http/dashboard-access.ts";
 import { S3Server } from "../http/server.ts";
 import { clockCheck } from "../jobs/clock-check.ts";
 import { type Job, JobRunner } from "../jobs/job-runner.ts";
-import { runLifecycle } from "../jobs/lifecycle-run.ts";
+import { runExpiry, runLifecycle } from "../jobs/lifecycle-run.ts";
 import { SurveyResponder, type SurveyResponderOptions } from "../jobs/read-survey.ts";
 import { Authenticator } from "../s3/auth/authenticator.ts";
 import { DocumentBudgets } from "../s3/body/upload-body.ts";
@@ -61,6 +61,7 @@ import { findClassPool, watchConfig } from "./watch-config.ts";
 export const GATEWAY_SESSION_TIMEOUT_MS = 10_000;
 const HEALTH_TIMEOUT_MS = 10_000;
 const GC_INTERVAL_MS = 60_000;
+const EXPIRY_INTERVAL_MS = 60_000;
 const LIFECYCLE_INTERVAL_MS = 3_600_000;
 /** Minimum number of lifecycle runs per day. It matters only when tests shorten the day. */
 const MIN_LIFECYCLE_RUNS_PER_DAY = 10;
@@ -153,6 +154,7 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
     authenticator: new Authenticator({ findKey: (id) => users.byAccessKey(id), publicUrls }),
     region: options.region,
     domains: options.domains,
+    websiteDomain: () => config.values.websiteDomain.toLowerCase(),
     publicUrls,
     dayMs: options.dayMs,
     dashboard: watchDashboards(options, zookeeper),
@@ -268,6 +270,15 @@ function createJobs(
       failureCode: "LIFECYCLE_FAILED",
       run: (signal, alerts) =>
         runLifecycle({ gateway, client, pool, alerts, hasClockSkew }, signal),
+    },
+    {
+      name: "expiry",
+      intervalMs: EXPIRY_INTERVAL_MS,
+      failureCode: "LIFECYCLE_FAILED",
+      async run(signal, alerts) {
+        if (!gateway.objects.hasExtensions) return;
+        await runExpiry({ gateway, client, pool, alerts, hasClockSkew }, signal);
+      },
     },
   ];
 }

@@ -17,10 +17,12 @@ import { findTarget } from "../s3/handlers/find-object.ts";
 import type { Gateway } from "../s3/handlers/gateway.ts";
 import { HANDLERS } from "../s3/handlers/operations.ts";
 import { getCorsRules } from "../s3/handlers/stored-settings.ts";
+import { serveWebsite } from "../s3/handlers/website.ts";
 import { corsHeaders, preflightHeaders } from "../s3/protocol/cors.ts";
 import type { HttpRequest } from "../s3/protocol/request.ts";
 import { type Route, routeRequest } from "../s3/protocol/route.ts";
 import { stubResponse } from "../s3/protocol/unimplemented.ts";
+import { routeWebsite } from "../s3/protocol/website.ts";
 import { S3Error, toS3Error } from "../s3/s3-error.ts";
 import { fieldsXml, writeXml, type XmlNode } from "../s3/xml/xml-writer.ts";
 import type { Bucket } from "../store/buckets.ts";
@@ -29,6 +31,14 @@ import { dashboardCorsHeaders, dashboardPointer } from "./dashboard-access.ts";
 
 /** How long a 503 response may wait for the lookup of its bucket's CORS rules. */
 const CORS_AFTER_503_MS = 1_000;
+
+const ANONYMOUS = {
+  accessKey: undefined,
+  scheme: "anonymous",
+  via: "header",
+  signedAtMs: undefined,
+  body: { type: "unsigned" },
+} as const;
 
 export interface IncomingRequest {
   readonly request: HttpRequest;
@@ -50,10 +60,11 @@ export async function respond(gateway: Gateway, incoming: IncomingRequest): Prom
   let route: Route | undefined;
   let response: S3Response;
   try {
-    route = routeRequest(request, gateway.domains);
+    const website = routeWebsite(request, gateway.websiteDomain());
+    route = website ?? routeRequest(request, gateway.domains);
     if (trace !== undefined) trace.route = route;
     if (incoming.isQueuedAfter503) throw new S3Error("SlowDown");
-    response = await dispatch(gateway, incoming, route);
+    response = await (website === undefined ? dispatch : dispatchWebsite)(gateway, incoming, route);
     if (isStreamed(response.body)) {
       const body = await prefetchBody(response.body, createAbortReporter(gateway, incoming, route));
       response = { ...response, body };
@@ -126,6 +137,29 @@ async function dispatch(
   const stub = stubResponse(operation, route.query);
   if (stub === undefined) throw new S3Error("NotImplemented");
   return "document" in stub ? xmlResponse(stub.document) : stub;
+}
+
+/** Ignores credentials and all S3 request headers. */
+async function dispatchWebsite(
+  gateway: Gateway,
+  { request: original, body, trace }: IncomingRequest,
+  route: Route,
+): Promise<S3Response> {
+  if (route.operation === "Preflight") return await preflight(gateway, original, route);
+  const kept = Object.entries(original.headers).filter(([name]) => !name.startsWith("x-amz-"));
+  const request = { ...original, headers: Object.fromEntries(kept) };
+  const nowMs = gateway.clock.wallMs();
+  const options = {
+    gateway,
+    request,
+    route,
+    identity: ANONYMOUS,
+    user: undefined,
+    body,
+    nowMs,
+    trace,
+  };
+  return await serveWebsite(new ApiCall(options));
 }
 
 /** Unimplemented operations are authorized too, so that their responses disclose nothing. */

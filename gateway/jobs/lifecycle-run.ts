@@ -1,5 +1,6 @@
 /**
- * Applies the lifecycle rules of every bucket.
+ * Applies the lifecycle rules of every bucket, and deletes versions whose own expiry time (Swift's
+ * X-Delete-At) has passed.
  *
  * Clients change objects and rules during a run. Each deletion therefore carries its preconditions,
  * including the generation of the rules, and the index shard verifies them (invariant G6).
@@ -26,11 +27,11 @@ import {
 } from "../s3/protocol/lifecycle.ts";
 import { storedTags } from "../s3/protocol/tagging.ts";
 import { isServiceError, retryOnConflict } from "../service-error.ts";
-import type { PageQuery, ShardPage } from "../store/bucket-index.ts";
-import { type BucketName, type BucketScanOptions, listAllBuckets } from "../store/bucket-record.ts";
+import type { PageQuery, Shard, ShardPage } from "../store/bucket-index.ts";
+import { type BucketScanOptions, listAllBuckets } from "../store/bucket-record.ts";
 import type { Bucket, Buckets } from "../store/buckets.ts";
 import type { JobAlerts } from "../store/job-alerts.ts";
-import { isIndexError } from "../store/operation.ts";
+import { callIndex, isIndexError, type OsdClient } from "../store/operation.ts";
 
 const PAGE_SIZE = 1_000;
 /**
@@ -41,6 +42,7 @@ const RULE_CHECKS_PER_TURN = 2_000;
 const SKEW_CHECK_INTERVAL_MS = 10_000;
 
 export interface LifecycleOptions extends BucketScanOptions {
+  readonly client: BucketScanOptions["client"] & OsdClient;
   readonly gateway: { readonly buckets: Buckets; readonly clock: Clock; readonly dayMs: number };
   readonly alerts: JobAlerts;
   /**
@@ -66,7 +68,13 @@ interface Neighbors {
 }
 
 export async function runLifecycle(options: LifecycleOptions, signal: AbortSignal): Promise<void> {
-  await new LifecycleRun(options, signal).run();
+  const run = new LifecycleRun(options, signal);
+  await run.forEachBucket((bucket) => run.applyRules(bucket));
+}
+
+export async function runExpiry(options: LifecycleOptions, signal: AbortSignal): Promise<void> {
+  const run = new LifecycleRun(options, signal);
+  await run.forEachBucket((bucket) => run.removeExpired(bucket));
 }
 
 class LifecycleRun {
@@ -81,10 +89,11 @@ class LifecycleRun {
     this.#signal = signal;
   }
 
-  async run(): Promise<void> {
+  async forEachBucket(work: (bucket: Bucket) => Promise<void>): Promise<void> {
+    const { buckets } = this.#options.gateway;
     for await (const name of listAllBuckets(this.#options)) {
       if (this.#isStopped) return;
-      await this.#isolate(`bucket ${name.name}`, () => this.#processBucket(name));
+      await this.#isolate(`bucket ${name.name}`, async () => work(await buckets.get(name)));
     }
   }
 
@@ -98,18 +107,44 @@ class LifecycleRun {
     );
   }
 
-  async #processBucket(name: BucketName): Promise<void> {
-    const bucket = await this.#options.gateway.buckets.get(name);
+  async #forEachShard(bucket: Bucket, work: (shard: Shard) => Promise<void>): Promise<void> {
+    for await (const shard of bucket.index.shards()) {
+      if (this.#isStopped) return;
+      await this.#isolate(`bucket ${bucket.name}, shard ${shard.object}`, () => work(shard));
+    }
+  }
+
+  async applyRules(bucket: Bucket): Promise<void> {
     const rules = getLifecycleRules(bucket);
     if (rules.length === 0) return;
     const abortsUploads = rules.some(({ abortDays }) => abortDays !== undefined);
-    for await (const { object, header } of bucket.index.shards()) {
-      if (this.#isStopped) return;
-      await this.#isolate(`bucket ${name.name}, shard ${object}`, async () => {
-        await this.#expireVersions(bucket, header);
-        if (abortsUploads) await this.#expireUploads(bucket, header);
-      });
-    }
+    await this.#forEachShard(bucket, async ({ header }) => {
+      await this.#expireVersions(bucket, header);
+      if (abortsUploads) await this.#expireUploads(bucket, header);
+    });
+  }
+
+  async removeExpired(bucket: Bucket): Promise<void> {
+    const { client, pool, gateway } = this.#options;
+    await this.#forEachShard(bucket, async ({ object, header }) => {
+      // The source of an unfinished split still owns these keys.
+      if (header.state === "filling") return;
+      let from: Uint8Array | undefined;
+      do {
+        const query = { bucket: bucket.id, from, limit: PAGE_SIZE };
+        const page = await callIndex(client, { pool, object }, indexClass.dueExpirations, query);
+        for (const { key, sequence } of page.due) {
+          if (this.#isStopped || !(await this.#evaluateExpiry(() => true))) return;
+          await this.#withCurrentRules(bucket, (current) =>
+            gateway.buckets.mutate(current, indexClass.removeExpired, key, {
+              sequence,
+              owner: current.owner,
+            }),
+          );
+        }
+        from = page.cursor;
+      } while (from !== undefined);
+    });
   }
 
   async #expireVersions(bucket: Bucket, shard: ShardHeader): Promise<void> {

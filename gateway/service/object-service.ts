@@ -127,9 +127,13 @@ export class ObjectService {
     this.#options = options;
   }
 
+  get hasExtensions(): boolean {
+    return this.#options.hasExtensions();
+  }
+
   /** Throws FEATURE_DISABLED while the cluster may have daemons that cannot handle `subject`. */
   requireExtensions(subject: string): void {
-    if (this.#options.hasExtensions()) return;
+    if (this.hasExtensions) return;
     const message = `${subject} needs the cluster feature gateway-extensions. Finish upgrading the cluster.`;
     throw new ServiceError("FEATURE_DISABLED", message);
   }
@@ -352,13 +356,13 @@ export class ObjectService {
 
   #toIndexEntry({ storageClass }: WriteTarget, version: NewVersion, current: Bucket) {
     const { size, etag, metadata, tags, condition, extras } = version;
-    const { clock, hasExtensions } = this.#options;
+    const { clock } = this.#options;
     const { owner, acl } = version.resolveAcl(current);
     const { algorithm, type } = metadata.checksum ?? {};
     const checksum = algorithm === undefined ? "" : `${algorithm} ${type}`;
     const lock = withDefaultRetention(extras?.lock, current, clock.wallMs());
     // This gateway's map may be older than that of the gateway that set the default retention.
-    const isExtended = hasExtensions() || lock !== undefined || extras !== undefined;
+    const isExtended = this.hasExtensions || lock !== undefined || extras !== undefined;
     return {
       summary: { size, etag, owner, storageClass, checksum },
       details: { metadata: encode(objectMetadata, metadata), acl, tags },

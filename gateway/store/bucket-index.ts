@@ -175,7 +175,7 @@ export class BucketIndex {
   }
 }
 
-interface Shard {
+export interface Shard {
   readonly object: string;
   readonly header: ShardHeader;
 }

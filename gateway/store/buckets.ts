@@ -165,7 +165,8 @@ export class Buckets {
     const { client, clock, pool, newId } = this.#options;
     const id = newId();
     const createdMs = Math.floor(clock.wallMs());
-    const record = { id, owner, createdMs, versioning: "off", generation: 0 } as const;
+    const versioning: IndexVersioning = settings.has("objectLock") ? "enabled" : "off";
+    const record = { id, owner, createdMs, versioning, generation: 0 };
     await this.#owned.markPending(owner, name, record);
     // Count the buckets after adding the entry, so that concurrent creations see each other.
     let count = 1;
@@ -177,7 +178,7 @@ export class Buckets {
         `User ${owner} may own at most ${bucketsMax} buckets.`,
       );
     }
-    const header = { ...NEW_SHARD, bucket: id };
+    const header = { ...NEW_SHARD, bucket: id, versioning };
     await callIndex(client, { pool, object: firstShardName(id) }, indexClass.create, { header });
     const rows = [...settings].map(([setting, value]) => ({ key: utf8(setting), value }));
     const attributes = new Map([[RECORD_ATTRIBUTE, encode(bucketRecord, record)]]);
@@ -207,6 +208,7 @@ export class Buckets {
       const message = `The ${setting} configuration takes ${value.byteLength} bytes to store; the limit is ${MAX_OMAP_VALUE_SIZE}.`;
       throw new ServiceError("SETTING_TOO_LARGE", message);
     }
+    if (setting === "objectLock" && bucket.versioning !== "enabled") throw lockNeedsVersioning();
     const key = utf8(setting);
     const step: ObjectStep =
       value === undefined
@@ -222,6 +224,7 @@ export class Buckets {
 
   /** Once this returns, every shard applies the new versioning state (invariant G1). */
   async setVersioning(bucket: Bucket, versioning: IndexVersioning): Promise<void> {
+    if (bucket.settings.has("objectLock") && versioning !== "enabled") throw lockNeedsVersioning();
     const next = { ...nextGeneration(bucket, versioning === bucket.versioning), versioning };
     await this.#updateRecord(bucket, next);
     await this.#callAllShards(next, indexClass.configure);
@@ -382,7 +385,6 @@ export class Buckets {
 
 const NEW_SHARD = {
   generation: 0,
-  versioning: "off",
   state: "open",
   token: "",
   from: EMPTY_BYTES,
@@ -401,6 +403,11 @@ function conflict(subject: string, cause?: Error): ServiceError {
   return new ServiceError("CONFLICT", `${subject} was modified concurrently. Try again.`, {
     cause,
   });
+}
+
+function lockNeedsVersioning(): ServiceError {
+  const message = "Versioning must be enabled on a bucket with object lock.";
+  return new ServiceError("LOCK_NEEDS_VERSIONING", message);
 }
 
 function bucketNotFound({ name }: BucketName): ServiceError {

@@ -7,6 +7,7 @@
  * deferred deletes thus record the pool, and redefining a storage class affects only new objects.
  */
 
+import { isClusterError } from "../../cluster/base/error.ts";
 import { type PoolId, poolId } from "../../cluster/base/ids.ts";
 import {
   type Segment,
@@ -69,8 +70,16 @@ export async function removeStripes(
   { client, pool }: StripePool,
   { id, count }: Stripes,
 ): Promise<void> {
-  for (let index = 0; index < count; index++) {
-    await removeObject(client, { pool: poolOfStripes(id) ?? pool, object: stripeName(id, index) });
+  try {
+    for (let index = 0; index < count; index++) {
+      await removeObject(client, {
+        pool: poolOfStripes(id) ?? pool,
+        object: stripeName(id, index),
+      });
+    }
+  } catch (error) {
+    // The stripes were deleted together with the pool of their storage class.
+    if (!isClusterError(error, "POOL_MISSING")) throw error;
   }
 }
 

@@ -32,6 +32,12 @@ const WRITE_HEADERS = {
   "x-amz-website-redirect-location": "/other",
   "x-amz-grant-read": `uri="${ALL_USERS}"`,
 };
+const RETENTION = { Mode: "GOVERNANCE", RetainUntilDate: "2100-01-01T00:00:00Z" };
+const LOCK_HEADERS = {
+  "x-amz-object-lock-mode": RETENTION.Mode,
+  "x-amz-object-lock-retain-until-date": RETENTION.RetainUntilDate,
+  "x-amz-object-lock-legal-hold": "OFF",
+};
 const READ_HEADERS = {
   range: "bytes=0-4",
   "if-none-match": '"a"',
@@ -49,6 +55,7 @@ const COPY_HEADERS = {
 const DELETE_HEADERS = {
   "if-match": "*",
   "x-amz-if-match-size": "20",
+  "x-amz-bypass-governance-retention": "true",
   "x-amz-if-match-last-modified-time": DATE,
 };
 const LISTING = { prefix: "d", delimiter: "/", "max-keys": "2", "encoding-type": "url" };
@@ -73,6 +80,8 @@ export const S3_DICTIONARY: Dictionary = {
     ...READ_HEADERS,
     ...COPY_HEADERS,
     ...DELETE_HEADERS,
+    ...LOCK_HEADERS,
+    "x-amz-bucket-object-lock-enabled": "true",
     host: `bucket.${HOST}`,
     origin: ORIGIN,
     referer: ORIGIN,
@@ -130,6 +139,22 @@ const LIFECYCLE = xml({
       },
       { Filter: { Prefix: "u" }, AbortIncompleteMultipartUpload: { DaysAfterInitiation: 9 } },
     ].map((rule) => ({ Status: "Enabled", ...rule })),
+  },
+});
+
+const WEBSITE = xml({
+  WebsiteConfiguration: {
+    IndexDocument: { Suffix: "b" },
+    ErrorDocument: { Key: "a" },
+    RoutingRules: {
+      RoutingRule: [
+        { Condition: { KeyPrefixEquals: "old/" }, Redirect: { ReplaceKeyPrefixWith: "dir/" } },
+        {
+          Condition: { KeyPrefixEquals: "d", HttpErrorCodeReturnedEquals: 404 },
+          Redirect: { Protocol: "https", HostName: "web.test", HttpRedirectCode: 302 },
+        },
+      ],
+    },
   },
 });
 
@@ -244,12 +269,19 @@ export function validRequest(
   const line = `${method} ${path}?${subresource}${level === "object" ? query({ versionId }) : ""}`;
   const upload = `${method} /${bucket}/a?uploadId=${uploadId}`;
   const copy = () => ({ "x-amz-copy-source": `${bucket}/a`, ...some(COPY_HEADERS) });
+  const page = () =>
+    createDraft(`${method} /${randomPick(prng, ["", "a", "dir", "dir/", "old/b", "dim"])}`, "", {
+      host: `${bucket}.s3-website.localhost`,
+      ...some(READ_HEADERS),
+    });
   const read = () =>
-    createDraft(
-      line + query({ partNumber: "1", "response-content-type": "a/b" }),
-      "",
-      some({ ...READ_HEADERS, origin: ORIGIN }),
-    );
+    randomChance(prng, 0.2)
+      ? page()
+      : createDraft(
+          line + query({ partNumber: "1", "response-content-type": "a/b" }),
+          "",
+          some({ ...READ_HEADERS, origin: ORIGIN }),
+        );
   const document = (content: object) => createDraft(line, xml(content));
 
   const builders: Partial<Record<Operation, () => Draft>> = {
@@ -266,6 +298,13 @@ export function validRequest(
     PutBucketCors: () => createDraft(line, CORS),
     PutBucketLifecycleConfiguration: () => createDraft(line, LIFECYCLE),
     PutBucketPolicy: () => createDraft(line, policy(prng, bucket)),
+    PutBucketWebsite: () => createDraft(line, WEBSITE),
+    PutObjectLockConfiguration: () => {
+      const Rule = { DefaultRetention: { Mode: RETENTION.Mode, Days: 1 } };
+      return document({ ObjectLockConfiguration: { ObjectLockEnabled: "Enabled", Rule } });
+    },
+    PutObjectRetention: () => document({ Retention: RETENTION }),
+    PutObjectLegalHold: () => document({ LegalHold: { Status: randomPick(prng, ["ON", "OFF"]) } }),
     PutBucketTagging: () => createDraft(line, TAGGING),
     PutBucketVersioning: () =>
       document({ VersioningConfiguration: { Status: randomPick(prng, ["Enabled", "Suspended"]) } }),

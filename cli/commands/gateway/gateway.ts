@@ -37,6 +37,7 @@ import {
 import { openKeyring } from "../../connect/keyring.ts";
 import { addOsdOptions, type OsdFlags, withOsds } from "../../connect/osd-access.ts";
 import { type GcFlags, runGc } from "./gc.ts";
+import { registerStorageClass } from "./storage-class.ts";
 
 const RESTART_DELAY_MS = 1_000;
 
@@ -123,8 +124,8 @@ interface Flags extends CoordinatorFlags, DaemonFlags, CertificateFlags {
 export function registerGateway(program: Command): void {
   const gateway = program
     .command("gateway")
-    .summary("run an S3 gateway or collect its garbage")
-    .description("Run an S3 gateway, or collect deleted S3 data.");
+    .summary("run and configure S3 and Swift gateways")
+    .description("Run a gateway, define storage classes, or collect deleted data.");
   const runCommand = addClusterOptions(gateway.command("run"));
   addDaemonOptions(runCommand, GATEWAY_SESSION_TIMEOUT_MS)
     .summary("run an S3 gateway")
@@ -174,6 +175,7 @@ export function registerGateway(program: Command): void {
   addOsdOptions(subcommand(gateway, "gc", "collect deleted and overwritten S3 data"))
     .option("--now", "skip the 10-minute grace period for data that is not being read")
     .action((flags: OsdFlags & GcFlags) => withOsds(flags, (access) => runGc(access, flags)));
+  registerStorageClass(gateway);
 }
 
 function addPublicUrl(text: string, urls: readonly PublicUrl[]): readonly PublicUrl[] {

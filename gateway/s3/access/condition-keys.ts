@@ -3,9 +3,12 @@
  * not apply, and possibly several for a multivalued key.
  */
 
+import type { ObjectLock } from "../../../cluster/client/class/bucket-index/index-rows.ts";
 import type { User } from "../../users/user.ts";
 import { readCopySource } from "../protocol/names.ts";
+import { lockHeaders } from "../protocol/object-lock.ts";
 import { type Query, readQuery } from "../protocol/request.ts";
+import { DAY_MS, parseTime } from "../protocol/timestamp.ts";
 import type { PolicyBudget } from "./wildcard.ts";
 
 export type Requester = Pick<User, "id" | "name" | "tenant">;
@@ -27,6 +30,8 @@ export interface RequestContext {
   readonly signature: SignatureInfo;
   /** Tags from the request body or form. If undefined, x-amz-tagging is used. */
   readonly tags?: ReadonlyMap<string, string>;
+  /** The lock from the request body or the upload. If undefined, the lock headers are used. */
+  readonly lock?: ObjectLock | undefined;
 }
 
 export interface ConditionContext {
@@ -64,9 +69,13 @@ const KEYS: Readonly<Record<string, KeyValues>> = {
   "s3:if-match": header("if-match"),
   "s3:if-none-match": header("if-none-match"),
   "s3:max-keys": parameter("max-keys"),
-  "s3:object-lock-legal-hold": header("x-amz-object-lock-legal-hold"),
-  "s3:object-lock-mode": header("x-amz-object-lock-mode"),
-  "s3:object-lock-retain-until-date": header("x-amz-object-lock-retain-until-date"),
+  "s3:object-lock-legal-hold": lockHeader("legal-hold"),
+  "s3:object-lock-mode": lockHeader("mode"),
+  "s3:object-lock-remaining-retention-days": (context) =>
+    lockHeader("retain-until-date")(context)
+      .flatMap((date) => toValueList(parseTime(date)))
+      .map((untilMs) => String(Math.ceil((untilMs - context.request.nowMs) / DAY_MS))),
+  "s3:object-lock-retain-until-date": lockHeader("retain-until-date"),
   "s3:prefix": parameter("prefix"),
   "s3:requestobjecttagkeys": (context) => [...requestTags(context).keys()],
   "s3:signatureage": ({ request: { signature, nowMs } }) =>
@@ -143,6 +152,11 @@ function toValueList<T>(value: T | undefined): readonly T[] {
 
 function header(name: string): KeyValues {
   return ({ request }) => toValueList(request.headers[name]);
+}
+
+function lockHeader(suffix: string): KeyValues {
+  return ({ request: { lock, headers } }) =>
+    toValueList((lock === undefined ? headers : lockHeaders(lock))[`x-amz-object-lock-${suffix}`]);
 }
 
 function parameter(name: string): KeyValues {

@@ -2,6 +2,7 @@
 
 import { equalBytes } from "../../../cluster/base/bytes.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
+import { hasObjectLock, lockConfiguration } from "../../service/object-lock.ts";
 import { isServiceError } from "../../service-error.ts";
 import type { BucketSetting } from "../../store/bucket-record.ts";
 import { DEFAULT_MAX_BUCKETS } from "../../users/user.ts";
@@ -58,14 +59,20 @@ export async function createBucket(call: ApiCall): Promise<S3Response> {
   const settings = new Map<BucketSetting, Uint8Array>([["acl", encode(storedAcl, acl)]]);
   if (tags.length > 0) settings.set("tags", encode(storedTags, tags));
   if (ownership !== undefined) settings.set("ownership", encode(storedOwnership, ownership));
+  const isLockEnabled = headers["x-amz-bucket-object-lock-enabled"]?.toLowerCase() === "true";
+  if (isLockEnabled) {
+    gateway.objects.requireExtensions("Object lock");
+    settings.set("objectLock", encode(lockConfiguration, {}));
+  }
   const { bucketsMax } = requester;
   try {
     await gateway.buckets.create({ tenant, name, owner, settings, bucketsMax });
   } catch (error) {
     if (!isServiceError(error, "BUCKET_ALREADY_OWNED")) throw error;
     // As in us-east-1, re-creating your own bucket succeeds, provided that the ACL is the same.
-    const existing = getAccessSettings(await gateway.buckets.get({ tenant, name }));
-    if (!equalBytes(encode(storedAcl, existing.acl), encode(storedAcl, acl)))
+    const existing = await gateway.buckets.get({ tenant, name });
+    if (isLockEnabled && !hasObjectLock(existing)) throw error;
+    if (!equalBytes(encode(storedAcl, getAccessSettings(existing).acl), encode(storedAcl, acl)))
       throw bucketExists(error);
   }
   return { status: 200, headers: { location: `/${name}` } };

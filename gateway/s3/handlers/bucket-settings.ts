@@ -3,6 +3,7 @@
 import { isUtf8 } from "node:buffer";
 import { decodeUtf8 } from "../../../cluster/base/bytes.ts";
 import { type Codec, encode } from "../../../cluster/wire/codec.ts";
+import { lockConfiguration } from "../../service/object-lock.ts";
 import type { BucketSetting } from "../../store/bucket-record.ts";
 import { type Bucket, readSetting } from "../../store/buckets.ts";
 import { aclXml } from "../access/acl.ts";
@@ -20,8 +21,10 @@ import { checkPolicyNotBlocked, resolveAclUpdate } from "../access/requested-acl
 import { corsXml, MAX_CORS_BYTES, readCors } from "../protocol/cors.ts";
 import { storedLifecycle } from "../protocol/lifecycle.ts";
 import { lifecycleXml, readLifecycle } from "../protocol/lifecycle-xml.ts";
+import { lockConfigurationXml, readLockConfiguration } from "../protocol/object-lock.ts";
 import { MAX_BUCKET_TAGS, readTagging, storedTags, taggingXml } from "../protocol/tagging.ts";
 import { rejectUnsupportedHeaders } from "../protocol/unimplemented.ts";
+import { MAX_WEBSITE_BYTES, readWebsite, storedWebsite, websiteXml } from "../protocol/website.ts";
 import { S3Error, type S3ErrorCode } from "../s3-error.ts";
 import type { XmlElement } from "../xml/xml-reader.ts";
 import type { XmlNode } from "../xml/xml-writer.ts";
@@ -39,13 +42,23 @@ interface Setting<T> {
   readonly codec: Codec<T>;
   /** Maximum size of the document, if lower than the general limit for XML. */
   readonly maxBytes?: number;
+  /** Set if the setting needs the cluster feature `gateway-extensions`. Used in the error. */
+  readonly extension?: string;
   read(body: XmlElement, bucket: Bucket): T;
   write(value: T): XmlNode;
   /** The error returned if the bucket has no such configuration. */
   readonly notFoundCode: S3ErrorCode;
 }
 
-function settingHandlers<T>({ name, codec, maxBytes, read, write, notFoundCode }: Setting<T>) {
+function settingHandlers<T>({
+  name,
+  codec,
+  maxBytes,
+  extension,
+  read,
+  write,
+  notFoundCode,
+}: Setting<T>) {
   return {
     async get(call: ApiCall): Promise<S3Response> {
       const value = readSetting(await call.authorizeBucket(), name, codec);
@@ -54,6 +67,7 @@ function settingHandlers<T>({ name, codec, maxBytes, read, write, notFoundCode }
     },
     async put(call: ApiCall): Promise<S3Response> {
       await call.authorizeBucket();
+      if (extension !== undefined) call.gateway.objects.requireExtensions(extension);
       const body = await call.readXml(maxBytes);
       await commitSetting(call, name, (bucket) => encode(codec, read(body, bucket)));
       return OK;
@@ -121,6 +135,29 @@ export const publicAccessBlock = settingHandlers({
   read: readPublicAccessBlock,
   write: publicAccessBlockXml,
   notFoundCode: "NoSuchPublicAccessBlockConfiguration",
+});
+
+export const bucketObjectLock = settingHandlers({
+  name: "objectLock",
+  extension: "Object lock",
+  codec: lockConfiguration,
+  read: readLockConfiguration,
+  write: lockConfigurationXml,
+  notFoundCode: "ObjectLockConfigurationNotFoundError",
+});
+
+export const bucketWebsite = settingHandlers({
+  name: "website",
+  extension: "Website hosting",
+  codec: storedWebsite,
+  maxBytes: MAX_WEBSITE_BYTES,
+  read(body, { tenant }) {
+    if (tenant === tenant.toLowerCase()) return readWebsite(body);
+    const message = `Tenant ${tenant} has capital letters, so no host name can address its websites.`;
+    throw new S3Error("InvalidRequest", message);
+  },
+  write: websiteXml,
+  notFoundCode: "NoSuchWebsiteConfiguration",
 });
 
 /** The policy is stored verbatim, because clients compare what they get with what they put. */

@@ -16,6 +16,7 @@ import {
   authorizeMissing,
   checkExpectedOwner,
   checkNotDenied,
+  isAllowed,
 } from "../access/authorize.ts";
 import type { RequestContext } from "../access/condition-keys.ts";
 import type { Identity } from "../auth/authenticator.ts";
@@ -52,8 +53,12 @@ export interface ApiCallOptions {
   readonly trace?: RequestTrace | undefined;
 }
 
-type AccessDetails = Pick<AccessRequest, "key" | "objectAcl" | "objectTags" | "uploaderId"> & {
+export type AccessDetails = Pick<
+  AccessRequest,
+  "key" | "objectAcl" | "objectTags" | "uploaderId"
+> & {
   readonly tags?: RequestContext["tags"];
+  readonly lock?: RequestContext["lock"];
 };
 
 export class ApiCall implements CommitGuard {
@@ -163,6 +168,10 @@ export class ApiCall implements CommitGuard {
     authorize(this.#accessRequest(bucket, action, details));
   }
 
+  isAllowed(bucket: Bucket, action: S3Action, details: AccessDetails = {}): boolean {
+    return isAllowed(this.#accessRequest(bucket, action, details));
+  }
+
   checkNotDenied(bucket: Bucket, action: S3Action, details: AccessDetails = {}): void {
     checkNotDenied(this.#accessRequest(bucket, action, details));
   }
@@ -177,11 +186,11 @@ export class ApiCall implements CommitGuard {
     const { host = "localhost" } = this.headers;
     const { pathPrefix = "" } = this.#publicUrl() ?? {};
     const inPath = this.options.route.hostBucket === undefined ? `/${bucket}` : "";
-    return `http${this.#isSecure() ? "s" : ""}://${host}${pathPrefix}${inPath}/${encodeUri(key)}`;
+    return `http${this.isSecure ? "s" : ""}://${host}${pathPrefix}${inPath}/${encodeUri(key)}`;
   }
 
   /** Whether the client uses HTTPS, to this gateway or to a proxy in front of it. */
-  #isSecure(): boolean {
+  get isSecure(): boolean {
     return this.#publicUrl()?.isSecure ?? this.options.request.isEncrypted === true;
   }
 
@@ -218,10 +227,10 @@ export class ApiCall implements CommitGuard {
 
   #accessRequest(bucket: Bucket, action: S3Action, details: AccessDetails): AccessRequest {
     const { request, user, identity: signature, nowMs } = this.options;
-    const isSecure = this.#isSecure();
+    const { isSecure } = this;
     const { headers, remoteAddress } = request;
-    const { tags } = details;
-    const context = { headers, query: this.query, remoteAddress, isSecure, nowMs, signature };
+    const { tags, lock } = details;
+    const context = { headers, query: this.query, remoteAddress, isSecure, nowMs, signature, lock };
     return {
       key: details.key ?? this.options.route.key,
       objectAcl: details.objectAcl,

@@ -9,6 +9,7 @@ import {
 import { checkKey, formatVersionId, parseVersionId, tryParseVersionId } from "../protocol/names.ts";
 import { S3Error, toS3Error } from "../s3-error.ts";
 import { type ApiCall, NO_CONTENT, type S3Response, xmlResponse } from "./call.ts";
+import { bypassesGovernance } from "./object-lock.ts";
 
 /** Number of keys that one DeleteObjects request deletes concurrently. */
 const DELETE_CONCURRENCY = 32;
@@ -21,6 +22,7 @@ export async function deleteObject(call: ApiCall): Promise<S3Response> {
     selector: parseVersionId(versionId),
     condition,
     owner: call.options.user?.id ?? current.owner,
+    bypassesGovernance: bypassesGovernance(call, current, key),
   }));
   if (version === undefined || bucket.versioning === "off") return NO_CONTENT;
   const marker = version.isDeleteMarker ? { "x-amz-delete-marker": "true" } : {};
@@ -50,7 +52,12 @@ async function deleteOne(call: ApiCall, object: ObjectToDelete): Promise<Deletio
       const selector = tryParseVersionId(versionId);
       if (selector === undefined) throw new S3Error("NoSuchVersion");
       const owner = call.options.user?.id ?? bucket.owner;
-      return { selector, condition: toIndexCondition(condition), owner };
+      return {
+        selector,
+        condition: toIndexCondition(condition),
+        owner,
+        bypassesGovernance: bypassesGovernance(call, bucket, key),
+      };
     });
     const deleteMarker = version?.isDeleteMarker ? formatVersionId(version) : undefined;
     return { key, versionId, outcome: deleteMarker === undefined ? {} : { deleteMarker } };

@@ -9,7 +9,7 @@ import type { S3Action } from "../access/actions.ts";
 import { formatVersionId, parseVersionId, type VersionIdFields } from "../protocol/names.ts";
 import { storedTags, type Tags, tagMap } from "../protocol/tagging.ts";
 import { S3Error } from "../s3-error.ts";
-import type { ApiCall, Headers } from "./call.ts";
+import type { AccessDetails, ApiCall, Headers } from "./call.ts";
 import { storedAcl } from "./stored-settings.ts";
 
 export interface ObjectRef {
@@ -36,6 +36,7 @@ export async function findObject(
   call: ApiCall,
   ref: ObjectRef,
   action: S3Action,
+  { lock }: Pick<AccessDetails, "lock"> = {},
 ): Promise<FoundObject> {
   const { bucket, key, versionId } = ref;
   const found = await call.gateway.objects.lookUp(bucket, key, parseVersionId(versionId));
@@ -60,7 +61,7 @@ export async function findObject(
     tags: decode(storedTags, details.tags),
   };
   const objectTags = () => tagMap(object.tags);
-  call.authorize(bucket, action, { key, objectAcl: object.acl, objectTags });
+  call.authorize(bucket, action, { key, objectAcl: object.acl, objectTags, lock });
   return object;
 }
 

@@ -47,6 +47,8 @@ export interface Gateway {
   readonly region: string;
   /** Domains for virtual-hosted-style requests (`bucket.domain`). */
   readonly domains: readonly string[];
+  /** Returns the domain of static websites (`bucket.domain`), in lowercase. */
+  readonly websiteDomain: () => string;
   /** URLs at which clients reach the gateway through a reverse proxy, which also terminates TLS. */
   readonly publicUrls: readonly PublicUrl[];
   /** Length of a lifecycle day. Tests shorten it. */

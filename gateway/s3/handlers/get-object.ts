@@ -20,16 +20,20 @@ import { rejectUnsupportedHeaders } from "../protocol/unimplemented.ts";
 import { S3Error } from "../s3-error.ts";
 import { type ApiCall, type Headers, type S3Response, xmlResponse } from "./call.ts";
 import { type FoundObject, findTarget, versionHeader } from "./find-object.ts";
+import { visibleLockHeaders } from "./object-lock.ts";
 import { expirationHeaders } from "./stored-settings.ts";
 
-export async function getObject(call: ApiCall): Promise<S3Response> {
-  const { selection, body } = await call.gateway.objects.read(() => prepareRead(call));
+/** Called when the object has been found and authorized. May throw to end the request. */
+type InspectObject = (object: FoundObject) => void;
+
+export async function getObject(call: ApiCall, inspect?: InspectObject): Promise<S3Response> {
+  const { selection, body } = await call.gateway.objects.read(() => prepareRead(call, inspect));
   const { status, headers } = selection.response;
   return { status, headers, body };
 }
 
-export async function headObject(call: ApiCall): Promise<S3Response> {
-  return (await prepareRead(call)).response;
+export async function headObject(call: ApiCall, inspect?: InspectObject): Promise<S3Response> {
+  return (await prepareRead(call, inspect)).response;
 }
 
 /** Rejects encryption headers only after the lookup, so that 403 and 404 take precedence. */
@@ -44,10 +48,11 @@ interface PreparedRead extends ReadableContent {
   readonly range: ByteRange;
 }
 
-async function prepareRead(call: ApiCall): Promise<PreparedRead> {
+async function prepareRead(call: ApiCall, inspect?: InspectObject): Promise<PreparedRead> {
   const { headers } = call;
   const { range: rangeHeader } = headers;
   const object = await findReadable(call);
+  inspect?.(object);
   const { summary, modifiedAtMs } = object.version;
   const validators = { etag: summary.etag, modifiedAtMs, nowMs: call.options.nowMs };
   checkReadConditions(headers, validators);
@@ -63,6 +68,7 @@ async function prepareRead(call: ApiCall): Promise<PreparedRead> {
     isAnonymous: call.options.user === undefined,
   });
   addObjectHeaders(responseHeaders, object);
+  Object.assign(responseHeaders, visibleLockHeaders(call, object));
   if (isFullObject && wantsChecksum(headers))
     Object.assign(responseHeaders, checksumHeaders(checksum));
   if (part !== undefined) Object.assign(responseHeaders, part.headers);

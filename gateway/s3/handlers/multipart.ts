@@ -59,6 +59,7 @@ import { type ApiCall, NO_CONTENT, type S3Response, xmlResponse } from "./call.t
 import { findCopySource, sourceVersionHeader, startChecksum } from "./copy-object.ts";
 import { newVersionHeader } from "./find-object.ts";
 import { lookUpOwner } from "./list-objects.ts";
+import { authorizeLock } from "./object-lock.ts";
 import { MAX_UPLOAD_BYTES, openBody, readObjectSettings } from "./put-object.ts";
 import { getAccessSettings, storedAcl } from "./stored-settings.ts";
 
@@ -284,6 +285,7 @@ export async function completeMultipartUpload(call: ApiCall): Promise<S3Response
     resolveAcl(current) {
       // Public ACLs may have been blocked since the upload was initiated.
       checkNotBlocked(acl, getAccessSettings(current));
+      if (metadata.lock !== undefined) authorizeLock(call, current, metadata.lock);
       return { owner: acl.owner, acl: record.details.acl };
     },
   });

@@ -13,9 +13,11 @@ import {
 import {
   bucketCors,
   bucketLifecycle,
+  bucketObjectLock,
   bucketOwnership,
   bucketPolicy,
   bucketTagging,
+  bucketWebsite,
   getBucketAcl,
   getBucketPolicyStatus,
   publicAccessBlock,
@@ -35,6 +37,12 @@ import {
   uploadPart,
   uploadPartCopy,
 } from "./multipart.ts";
+import {
+  getObjectLegalHold,
+  getObjectRetention,
+  putObjectLegalHold,
+  putObjectRetention,
+} from "./object-lock.ts";
 import {
   deleteObjectTagging,
   getObjectAcl,
@@ -76,6 +84,11 @@ export const HANDLERS: Partial<Record<Operation, (call: ApiCall) => Promise<S3Re
   GetPublicAccessBlock: publicAccessBlock.get,
   PutPublicAccessBlock: publicAccessBlock.put,
   DeletePublicAccessBlock: publicAccessBlock.remove,
+  GetObjectLockConfiguration: bucketObjectLock.get,
+  PutObjectLockConfiguration: bucketObjectLock.put,
+  GetBucketWebsite: bucketWebsite.get,
+  PutBucketWebsite: bucketWebsite.put,
+  DeleteBucketWebsite: bucketWebsite.remove,
 
   ListObjects: listObjects,
   ListObjectsV2: listObjects,
@@ -94,6 +107,10 @@ export const HANDLERS: Partial<Record<Operation, (call: ApiCall) => Promise<S3Re
   GetObjectTagging: getObjectTagging,
   PutObjectTagging: putObjectTagging,
   DeleteObjectTagging: deleteObjectTagging,
+  GetObjectRetention: getObjectRetention,
+  PutObjectRetention: putObjectRetention,
+  GetObjectLegalHold: getObjectLegalHold,
+  PutObjectLegalHold: putObjectLegalHold,
 
   CreateMultipartUpload: createMultipartUpload,
   UploadPart: uploadPart,

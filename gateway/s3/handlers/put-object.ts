@@ -20,7 +20,7 @@ import { readTaggingHeader, storedTags, type Tags, tagMap } from "../protocol/ta
 import { rejectUnsupportedHeaders } from "../protocol/unimplemented.ts";
 import type { ApiCall, S3Response } from "./call.ts";
 import { newVersionHeader } from "./find-object.ts";
-
+import { readRequestedLock } from "./object-lock.ts";
 import { expirationHeaders, getAccessSettings, storedAcl } from "./stored-settings.ts";
 
 /** Maximum size of a single PUT, copy or part. */
@@ -103,7 +103,7 @@ export function readObjectSettings(
     acl,
     tags,
     storageClass,
-    lock: undefined,
+    lock: readRequestedLock(call, bucket),
   };
 }
 

@@ -12,14 +12,14 @@ export type ObjectHeaders = Readonly<Record<string, string>>;
 export const METADATA_PREFIX = "x-amz-meta-";
 export const MAX_METADATA_BYTES = 2048;
 const DEFAULT_CONTENT_TYPE = "binary/octet-stream";
-const REDIRECT = "x-amz-website-redirect-location";
+export const REDIRECT_HEADER = "x-amz-website-redirect-location";
 
 const STORED_HEADERS: readonly string[] = [
   "cache-control",
   "content-disposition",
   "content-language",
   "expires",
-  REDIRECT,
+  REDIRECT_HEADER,
 ];
 
 /** Selects and validates the request headers (or form fields) to store with a new object. */
@@ -46,7 +46,7 @@ export function selectStoredHeaders(headers: HttpRequest["headers"]): ObjectHead
     const message = "The name or value contains characters that are not allowed in an HTTP header.";
     throw new S3Error("InvalidArgument", message, { details: { ArgumentName: name } });
   }
-  checkRedirect(stored[REDIRECT]);
+  checkRedirect(stored[REDIRECT_HEADER]);
   return stored;
 }
 

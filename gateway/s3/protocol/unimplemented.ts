@@ -14,10 +14,6 @@ import type { Operation } from "./route.ts";
 
 type FixedError = readonly [code: S3ErrorCode, message?: string];
 
-const NO_OBJECT_LOCK: FixedError = [
-  "InvalidRequest",
-  "Bucket is missing Object Lock Configuration",
-];
 const NOT_IMPLEMENTED: FixedError = ["NotImplemented", "This operation is not implemented."];
 
 const ERRORS: Partial<Record<Operation, FixedError>> = {
@@ -30,10 +26,6 @@ const ERRORS: Partial<Record<Operation, FixedError>> = {
   GetBucketMetadataConfiguration: NOT_IMPLEMENTED,
   GetBucketMetadataTableConfiguration: NOT_IMPLEMENTED,
   GetBucketReplication: ["ReplicationConfigurationNotFoundError"],
-  GetBucketWebsite: ["NoSuchWebsiteConfiguration"],
-  GetObjectLegalHold: NO_OBJECT_LOCK,
-  GetObjectLockConfiguration: ["ObjectLockConfigurationNotFoundError"],
-  GetObjectRetention: NO_OBJECT_LOCK,
   GetObjectTorrent: ["NoSuchKey", "The specified key does not have a torrent."],
   PostBucketLogging: NOT_IMPLEMENTED,
   PutBucketAbac: NOT_IMPLEMENTED,
@@ -47,13 +39,6 @@ const ERRORS: Partial<Record<Operation, FixedError>> = {
   PutBucketNotificationConfiguration: NOT_IMPLEMENTED,
   PutBucketReplication: NOT_IMPLEMENTED,
   PutBucketRequestPayment: NOT_IMPLEMENTED,
-  PutBucketWebsite: NOT_IMPLEMENTED,
-  PutObjectLegalHold: NO_OBJECT_LOCK,
-  PutObjectLockConfiguration: [
-    "InvalidBucketState",
-    "Object Lock configuration cannot be enabled on existing buckets",
-  ],
-  PutObjectRetention: NO_OBJECT_LOCK,
   RenameObject: NOT_IMPLEMENTED,
   RestoreObject: [
     "InvalidObjectState",
@@ -87,11 +72,7 @@ const DELETIONS_BY_ID: readonly Operation[] = [
 ];
 
 /** As on AWS, deleting these configurations succeeds even though they do not exist. */
-const DELETIONS: readonly Operation[] = [
-  "DeleteBucketEncryption",
-  "DeleteBucketReplication",
-  "DeleteBucketWebsite",
-];
+const DELETIONS: readonly Operation[] = ["DeleteBucketEncryption", "DeleteBucketReplication"];
 
 export type StubResponse =
   | { readonly status: 200; readonly document: XmlNode }
@@ -118,9 +99,7 @@ function emptyList(root: string): XmlNode {
 }
 
 const ENCRYPTION = /^x-amz-(?:copy-source-)?server-side-encryption/;
-const OBJECT_LOCK = /^x-amz-object-lock-/;
 const OTHER_UNSUPPORTED_HEADERS: readonly string[] = [
-  "x-amz-bucket-object-lock-enabled",
   "x-amz-confirm-remove-self-bucket-access",
   "x-amz-write-offset-bytes",
 ];
@@ -129,9 +108,6 @@ export function rejectUnsupportedHeaders({ method, headers }: HttpRequest): void
   for (const name of Object.keys(headers)) {
     // This runs on every request, so skip the regular expressions for most headers.
     if (!name.startsWith("x-amz-") || headers[name]?.toLowerCase() === "false") continue;
-    if (OBJECT_LOCK.test(name)) {
-      throw new S3Error("InvalidRequest", "Bucket is missing Object Lock Configuration");
-    }
     if (ENCRYPTION.test(name)) throw encryptionError(method, name);
     if (OTHER_UNSUPPORTED_HEADERS.includes(name)) throw notImplemented(name);
   }

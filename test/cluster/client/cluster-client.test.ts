@@ -240,7 +240,7 @@ describe("operations that cannot complete", () => {
       poolSettings.delete(POOL);
       return { ...map, pools, poolSettings };
     });
-    const deleted = { code: "REMOTE_FAILED", message: "pool 1 was deleted" };
+    const deleted = { code: "POOL_MISSING", message: "pool 1 was deleted" };
     await expect(fixture.until(append("a", "x"))).rejects.toMatchObject(deleted);
     await expect(fixture.until(client.list(POOL))).rejects.toMatchObject({ code: "REMOTE_FAILED" });
   });

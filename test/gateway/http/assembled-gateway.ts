@@ -25,6 +25,7 @@ import { UserIndex } from "../../../gateway/users/user-directory.ts";
 import { type RawResponse, S3Caller, type Send } from "../s3/handlers/s3-caller.ts";
 
 const HOST = "s3.test";
+export const WEBSITE_DOMAIN = "website.test";
 export const REQUEST_IDS = { ids: { requestId: "request", hostId: "host" } };
 export const DAY_MS = 86_400_000;
 
@@ -79,6 +80,7 @@ export function assembleGateway<Client extends OsdClient>({
     authenticator: new Authenticator({ findKey: (accessKey) => users.byAccessKey(accessKey) }),
     region: "us-east-1",
     domains: [HOST],
+    websiteDomain: () => WEBSITE_DOMAIN,
     publicUrls: [],
     dayMs: DAY_MS,
     observe: () => {},

@@ -33,12 +33,7 @@ test("every operation without a stub is implemented", () => {
 
 test.each<readonly [Operation, string, string | number]>([
   ["GetBucketEncryption", "", "ServerSideEncryptionConfigurationNotFoundError"],
-  ["GetObjectLockConfiguration", "", "ObjectLockConfigurationNotFoundError"],
-  ["PutObjectLockConfiguration", "", "InvalidBucketState"],
-  ["PutObjectRetention", "", "InvalidRequest"],
   ["GetObjectTorrent", "", "NoSuchKey"],
-  ["PutBucketWebsite", "", "NotImplemented"],
-  ["DeleteBucketWebsite", "", 204],
   ["GetBucketLogging", "", 200],
   ["GetBucketMetricsConfiguration", "", 200],
   ["GetBucketMetricsConfiguration", "id=a", "NoSuchConfiguration"],
@@ -73,8 +68,6 @@ test.each([
   ["PUT", "x-amz-server-side-encryption", "AES256", "NotImplemented"],
   ["PUT", "x-amz-copy-source-server-side-encryption-customer-key", "x", "NotImplemented"],
   ["GET", "x-amz-server-side-encryption-customer-algorithm", "AES256", "InvalidRequest"],
-  ["PUT", "x-amz-object-lock-mode", "GOVERNANCE", "InvalidRequest"],
-  ["PUT", "x-amz-bucket-object-lock-enabled", "true", "NotImplemented"],
   ["PUT", "x-amz-confirm-remove-self-bucket-access", "true", "NotImplemented"],
   ["PUT", "x-amz-write-offset-bytes", "0", "NotImplemented"],
 ])("%s with %s: %s fails with %s", (method, name, value, code) => {
@@ -84,7 +77,6 @@ test.each([
 
 test("accepts other headers", () => {
   const headers = {
-    "x-amz-bucket-object-lock-enabled": "false",
     // The AWS CLI and boto3 capitalized booleans until 2025.
     "x-amz-server-side-encryption-bucket-key-enabled": "False",
     "x-amz-meta-server-side-encryption": "AES256",

@@ -1,0 +1,109 @@
+/** S3 Object Lock. The handlers check permissions; the index enforces locks (invariant G12). */
+import {
+  indexClass,
+  type LockChange,
+} from "../../../cluster/client/class/bucket-index/index-class.ts";
+import type { ObjectLock } from "../../../cluster/client/class/bucket-index/index-rows.ts";
+import { hasObjectLock } from "../../service/object-lock.ts";
+import type { Bucket } from "../../store/buckets.ts";
+import {
+  legalHoldXml,
+  lockHeaders,
+  readLegalHold,
+  readLockHeaders,
+  readRetention,
+  retentionXml,
+} from "../protocol/object-lock.ts";
+import { S3Error } from "../s3-error.ts";
+import { type ApiCall, type Headers, type S3Response, xmlResponse } from "./call.ts";
+import { type FoundObject, findObject, findTarget, versionHeader } from "./find-object.ts";
+
+export async function getObjectRetention(call: ApiCall): Promise<S3Response> {
+  const { retention } = await findLock(call);
+  if (retention === undefined) throw new S3Error("NoSuchObjectLockConfiguration");
+  return xmlResponse(retentionXml(retention));
+}
+
+export async function getObjectLegalHold(call: ApiCall): Promise<S3Response> {
+  const { hasLegalHold } = await findLock(call);
+  if (hasLegalHold === undefined) throw new S3Error("NoSuchObjectLockConfiguration");
+  return xmlResponse(legalHoldXml(hasLegalHold));
+}
+
+async function findLock(call: ApiCall): Promise<ObjectLock> {
+  const { bucket, version } = await findTarget(call);
+  requireObjectLock(bucket);
+  return version.extras?.lock ?? {};
+}
+
+export async function putObjectRetention(call: ApiCall): Promise<S3Response> {
+  await call.bucket();
+  const retention = readRetention(await call.readDocument(), call.options.nowMs);
+  return await changeLock(call, { retention }, (bucket) => ({
+    type: "retention",
+    retention,
+    bypassesGovernance: bypassesGovernance(call, bucket, call.key) === true,
+  }));
+}
+
+export async function putObjectLegalHold(call: ApiCall): Promise<S3Response> {
+  await call.bucket();
+  const hasLegalHold = readLegalHold(await call.readDocument());
+  return await changeLock(call, { hasLegalHold }, () => ({ type: "legalHold", hasLegalHold }));
+}
+
+/** Authorizes only after the body is read, because policy conditions can test the new lock. */
+function changeLock(
+  call: ApiCall,
+  lock: ObjectLock,
+  getChange: (bucket: Bucket) => LockChange,
+): Promise<S3Response> {
+  const { key, versionId, action, gateway } = call;
+  return gateway.objects.commit(call, async (bucket) => {
+    const { version, details } = await findObject(call, { bucket, key, versionId }, action, {
+      lock,
+    });
+    requireObjectLock(bucket);
+    const input = { sequence: version.sequence, expected: details, change: getChange(bucket) };
+    await gateway.buckets.mutate(bucket, indexClass.setLock, key, input);
+    return { status: 200, headers: versionHeader(bucket, version) };
+  });
+}
+
+/** Returns the lock that the headers request for a new version, and checks that it is allowed. */
+export function readRequestedLock(call: ApiCall, bucket: Bucket): ObjectLock | undefined {
+  const lock = readLockHeaders(call.headers, call.options.nowMs);
+  if (lock !== undefined) authorizeLock(call, bucket, lock);
+  return lock;
+}
+
+export function authorizeLock(call: ApiCall, bucket: Bucket, lock: ObjectLock): void {
+  requireObjectLock(bucket);
+  if (lock.retention !== undefined) call.authorize(bucket, "s3:PutObjectRetention", { lock });
+  if (lock.hasLegalHold !== undefined) call.authorize(bucket, "s3:PutObjectLegalHold", { lock });
+}
+
+/** Without the permission the header has no effect, because clients send it with every delete. */
+export function bypassesGovernance(call: ApiCall, bucket: Bucket, key: string): true | undefined {
+  const isRequested = call.headers["x-amz-bypass-governance-retention"]?.toLowerCase() === "true";
+  if (!isRequested || !hasObjectLock(bucket)) return undefined;
+  return call.isAllowed(bucket, "s3:BypassGovernanceRetention", { key }) || undefined;
+}
+
+/** The response headers of a read. They show only what the requester may see. */
+export function visibleLockHeaders(
+  call: ApiCall,
+  { bucket, version }: FoundObject,
+): Headers | undefined {
+  const lock = version.extras?.lock;
+  if (lock === undefined) return undefined;
+  return lockHeaders({
+    retention: call.isAllowed(bucket, "s3:GetObjectRetention") ? lock.retention : undefined,
+    hasLegalHold: call.isAllowed(bucket, "s3:GetObjectLegalHold") ? lock.hasLegalHold : undefined,
+  });
+}
+
+function requireObjectLock(bucket: Bucket): void {
+  if (hasObjectLock(bucket)) return;
+  throw new S3Error("InvalidRequest", "Bucket is missing Object Lock Configuration");
+}
