@@ -49,6 +49,8 @@ export class S3Cluster {
     expect((await readFile(this.big)).equals(new Uint8Array(bytes))).toBe(true);
   }
 
+  readonly kelp = (...args: readonly string[]): Promise<string> => this.#cluster.kelp(...args);
+
   get endpoint(): string {
     return `http://localhost:${this.#access.port}`;
   }

@@ -1,0 +1,68 @@
+/** Runs the AWS CLI commands of the how-to guides against real processes. */
+import { readFileSync } from "node:fs";
+import { afterAll, beforeAll, expect, test, vi } from "vitest";
+import { interopTool } from "../../support/interop.ts";
+import { S3Cluster } from "./s3-cluster.ts";
+
+vi.setConfig({ testTimeout: 180_000, hookTimeout: 180_000 });
+
+let cluster: S3Cluster;
+
+/** Runs `before`, then the guide's code blocks that use the AWS CLI, then `after`. */
+function followGuide(name: string, { before = "", after = "" }): Promise<string> {
+  const blocks = [
+    ...readFileSync(`docs/how-to/${name}.md`, "utf8").matchAll(/^```sh\n([^`]*)^```$/gm),
+  ]
+    .map(([, code = ""]) => code)
+    .filter((code) => code.startsWith("aws "));
+  const script = blocks.join("").replaceAll(":9000", `:${new URL(cluster.endpoint).port}`);
+  return cluster.shell("aws CLI", `${before}\n${script}${after}`);
+}
+
+interopTool({ command: "aws", debianPackage: "awscli" })("the guides", () => {
+  beforeAll(async () => {
+    cluster = await S3Cluster.start();
+  });
+  afterAll(() => cluster?.close());
+
+  test("object lock", async () => {
+    const output = await followGuide("object-lock", {
+      before: "cp tree/greeting.txt README.md",
+      after: `version=$(aws s3api head-object --bucket backups --key readme --query VersionId --output text)
+        aws s3api delete-object --bucket backups --key readme --version-id "$version" \\
+          --bypass-governance-retention 2>&1 || true`,
+    });
+    expect(output).toMatch(/"Mode": "GOVERNANCE".*AccessDenied.*legal hold/s);
+  });
+
+  test("websites", async () => {
+    expect(await followGuide("websites", {})).toContain("<h1>Hello</h1>");
+  });
+
+  test("a storage class stores stripes in its pool, whose deletion does not block collection", async () => {
+    const { kelp } = cluster;
+    await kelp("pool", "create", "archive", "8", "--size", "1", "--yes-i-really-mean-it");
+    await expect(kelp("gateway", "class", "set", "archive", "archive")).rejects.toThrow("capitals");
+    await expect(kelp("gateway", "class", "set", "ARCHIVE", "gateway.index")).rejects.toThrow(
+      "bucket index",
+    );
+    await kelp("gateway", "class", "set", "ARCHIVE", "archive");
+    expect(JSON.parse(await kelp("gateway", "class", "ls", "--json"))).toEqual([
+      { name: "ARCHIVE", pool: "archive" },
+    ]);
+    await cluster.shell(
+      "aws CLI",
+      `aws s3 mb s3://photos
+      aws s3api put-object --bucket photos --key big --body big --storage-class ARCHIVE
+      aws s3 cp s3://photos/big - | cmp - big
+      aws s3 rm s3://photos/big`,
+    );
+    expect(JSON.parse(await kelp("object", "ls", "archive", "--json"))).toHaveLength(5);
+    await kelp("gateway", "class", "rm", "ARCHIVE");
+    await kelp("config", "set", "controller", "pool-delete-allowed", "true");
+    await kelp("pool", "delete", "archive", "archive", "--yes-i-really-mean-it");
+    expect(JSON.parse(await kelp("gateway", "gc", "--now", "--json"))).toMatchObject({
+      pendingBytes: 0,
+    });
+  });
+});
