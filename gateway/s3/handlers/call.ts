@@ -17,6 +17,7 @@ import {
   authorizeMissing,
   checkExpectedOwner,
   checkNotDenied,
+  isAllowed,
 } from "../access/authorize.ts";
 import type { RequestContext } from "../access/condition-keys.ts";
 import type { Identity } from "../auth/authenticator.ts";
@@ -53,10 +54,14 @@ export interface ApiCallOptions {
   readonly trace?: RequestTrace | undefined;
 }
 
-type AccessDetails = Pick<AccessRequest, "key" | "objectAcl" | "objectTags" | "uploaderId"> & {
+export type AccessDetails = Pick<
+  AccessRequest,
+  "key" | "objectAcl" | "objectTags" | "uploaderId"
+> & {
   readonly tags?: RequestContext["tags"];
   /** Headers that a policy sees instead of the request's. */
   readonly impliedHeaders?: Headers | undefined;
+  readonly lock?: RequestContext["lock"];
 };
 
 export class ApiCall implements CommitGuard {
@@ -166,6 +171,10 @@ export class ApiCall implements CommitGuard {
     authorize(this.#accessRequest(bucket, action, details));
   }
 
+  isAllowed(bucket: Bucket, action: S3Action, details: AccessDetails = {}): boolean {
+    return isAllowed(this.#accessRequest(bucket, action, details));
+  }
+
   checkNotDenied(bucket: Bucket, action: S3Action, details: AccessDetails = {}): void {
     checkNotDenied(this.#accessRequest(bucket, action, details));
   }
@@ -180,17 +189,17 @@ export class ApiCall implements CommitGuard {
     const { host = "localhost" } = this.headers;
     const { pathPrefix = "" } = this.#publicUrl() ?? {};
     const inPath = this.options.route.hostBucket === undefined ? `/${bucket}` : "";
-    return `http${this.#isSecure() ? "s" : ""}://${host}${pathPrefix}${inPath}/${encodeUri(key)}`;
+    return `http${this.isSecure ? "s" : ""}://${host}${pathPrefix}${inPath}/${encodeUri(key)}`;
   }
 
   /** Whether the request has crossed no network in the clear, and may thus carry an SSE-C key. */
   get isConfidential(): boolean {
     const isDirect = this.#publicUrl() === undefined;
-    return this.#isSecure() || (isDirect && isLoopbackHost(this.options.request.remoteAddress));
+    return this.isSecure || (isDirect && isLoopbackHost(this.options.request.remoteAddress));
   }
 
   /** Whether the client uses HTTPS, to this gateway or to a proxy in front of it. */
-  #isSecure(): boolean {
+  get isSecure(): boolean {
     return this.#publicUrl()?.isSecure ?? this.options.request.isEncrypted === true;
   }
 
@@ -227,11 +236,11 @@ export class ApiCall implements CommitGuard {
 
   #accessRequest(bucket: Bucket, action: S3Action, details: AccessDetails): AccessRequest {
     const { request, user, identity: signature, nowMs } = this.options;
-    const isSecure = this.#isSecure();
+    const { isSecure } = this;
     const { remoteAddress } = request;
-    const { tags, impliedHeaders } = details;
+    const { tags, lock, impliedHeaders } = details;
     const headers = impliedHeaders ? { ...request.headers, ...impliedHeaders } : request.headers;
-    const context = { headers, query: this.query, remoteAddress, isSecure, nowMs, signature };
+    const context = { headers, query: this.query, remoteAddress, isSecure, nowMs, signature, lock };
     return {
       key: details.key ?? this.options.route.key,
       objectAcl: details.objectAcl,

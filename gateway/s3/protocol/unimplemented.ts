@@ -13,10 +13,6 @@ import type { Operation } from "./route.ts";
 
 type FixedError = readonly [code: S3ErrorCode, message?: string];
 
-const NO_OBJECT_LOCK: FixedError = [
-  "InvalidRequest",
-  "Bucket is missing Object Lock Configuration",
-];
 const NOT_IMPLEMENTED: FixedError = ["NotImplemented", "This operation is not implemented."];
 
 const ERRORS: Partial<Record<Operation, FixedError>> = {
@@ -28,10 +24,6 @@ const ERRORS: Partial<Record<Operation, FixedError>> = {
   GetBucketMetadataConfiguration: NOT_IMPLEMENTED,
   GetBucketMetadataTableConfiguration: NOT_IMPLEMENTED,
   GetBucketReplication: ["ReplicationConfigurationNotFoundError"],
-  GetBucketWebsite: ["NoSuchWebsiteConfiguration"],
-  GetObjectLegalHold: NO_OBJECT_LOCK,
-  GetObjectLockConfiguration: ["ObjectLockConfigurationNotFoundError"],
-  GetObjectRetention: NO_OBJECT_LOCK,
   GetObjectTorrent: ["NoSuchKey", "The specified key does not have a torrent."],
   PostBucketLogging: NOT_IMPLEMENTED,
   PutBucketAbac: NOT_IMPLEMENTED,
@@ -44,13 +36,6 @@ const ERRORS: Partial<Record<Operation, FixedError>> = {
   PutBucketNotificationConfiguration: NOT_IMPLEMENTED,
   PutBucketReplication: NOT_IMPLEMENTED,
   PutBucketRequestPayment: NOT_IMPLEMENTED,
-  PutBucketWebsite: NOT_IMPLEMENTED,
-  PutObjectLegalHold: NO_OBJECT_LOCK,
-  PutObjectLockConfiguration: [
-    "InvalidBucketState",
-    "Object Lock configuration cannot be enabled on existing buckets",
-  ],
-  PutObjectRetention: NO_OBJECT_LOCK,
   RenameObject: NOT_IMPLEMENTED,
   RestoreObject: [
     "InvalidObjectState",
@@ -84,7 +69,7 @@ const DELETIONS_BY_ID: readonly Operation[] = [
 ];
 
 /** As on AWS, deleting these configurations succeeds even though they do not exist. */
-const DELETIONS: readonly Operation[] = ["DeleteBucketReplication", "DeleteBucketWebsite"];
+const DELETIONS: readonly Operation[] = ["DeleteBucketReplication"];
 
 export type StubResponse =
   | { readonly status: 200; readonly document: XmlNode }
@@ -110,22 +95,15 @@ function emptyList(root: string): XmlNode {
   return [root, [["IsTruncated", "false"]]];
 }
 
-const OBJECT_LOCK = /^x-amz-object-lock-/;
-const OTHER_UNSUPPORTED_HEADERS: readonly string[] = [
-  "x-amz-bucket-object-lock-enabled",
+const UNSUPPORTED_HEADERS: readonly string[] = [
   "x-amz-confirm-remove-self-bucket-access",
   "x-amz-server-side-encryption-context",
   "x-amz-write-offset-bytes",
 ];
 
 export function rejectUnsupportedHeaders({ headers }: HttpRequest): void {
-  for (const name of Object.keys(headers)) {
-    // This runs on every request, so skip the regular expressions for most headers.
-    if (!name.startsWith("x-amz-") || headers[name]?.toLowerCase() === "false") continue;
-    if (OBJECT_LOCK.test(name)) {
-      throw new S3Error("InvalidRequest", "Bucket is missing Object Lock Configuration");
-    }
-    if (OTHER_UNSUPPORTED_HEADERS.includes(name)) throw notImplemented(name);
+  for (const name of UNSUPPORTED_HEADERS) {
+    if ((headers[name] ?? "false").toLowerCase() !== "false") throw notImplemented(name);
   }
 }
 
