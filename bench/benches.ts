@@ -2,6 +2,7 @@ import { bucketsBench } from "./cluster/buckets.ts";
 import { budgetBench } from "./cluster/budget.ts";
 import { clusterBench } from "./cluster/cluster.ts";
 import { controllerBench } from "./cluster/controller.ts";
+import { encryptionBench } from "./cluster/encryption.ts";
 import { expansionBench } from "./cluster/expansion.ts";
 import { growthBench } from "./cluster/growth.ts";
 import { healingBench } from "./cluster/healing.ts";
@@ -43,6 +44,7 @@ export const BENCHES: readonly Bench[] = [
   recoveryBench,
   s3Bench,
   tlsBench,
+  encryptionBench,
   budgetBench,
   growthBench,
   bucketsBench,

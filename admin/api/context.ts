@@ -21,6 +21,7 @@ import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { Buckets } from "../../gateway/store/buckets.ts";
+import { KeyStore } from "../../gateway/store/key-store.ts";
 import { withRequestTimeout } from "../../gateway/store/operation.ts";
 import { type GatewayPools, readRecordedPools } from "../../gateway/store/pools.ts";
 import { Quotas } from "../../gateway/store/quotas.ts";
@@ -59,6 +60,7 @@ interface Storage {
   readonly pools: GatewayPools;
   readonly buckets: Buckets;
   readonly quotas: Quotas;
+  readonly keys: KeyStore;
 }
 
 export class AdminContext {
@@ -161,7 +163,8 @@ export class AdminContext {
     });
     const indexPool = { client: withRequestTimeout(client), pool: pools.index };
     const buckets = new Buckets({ ...indexPool, clock, newId });
-    return { client, pools, buckets, quotas: new Quotas(buckets, clock) };
+    const keys = new KeyStore({ ...indexPool, clock, keyring, randomBytes });
+    return { client, pools, buckets, keys, quotas: new Quotas(buckets, clock) };
   }
 
   #watch(kind: DaemonKind): RegistrationWatch {

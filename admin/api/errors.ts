@@ -2,6 +2,7 @@
 import { isClusterError } from "../../cluster/base/error.ts";
 import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
 import { toS3Error } from "../../gateway/s3/s3-error.ts";
+import { KeyStoreError } from "../../gateway/store/key-store.ts";
 import { toServiceError } from "../../gateway/store/operation.ts";
 import { UserError, type UserErrorCode } from "../../gateway/users/user.ts";
 import type { Failure } from "../view/schemas.ts";
@@ -30,6 +31,8 @@ const USER_STATUS: Readonly<Record<UserErrorCode, number>> = {
   UNREADABLE: 500,
 };
 
+const KEY_STATUS = { INVALID: 400, NOT_FOUND: 404, EXISTS: 409 } as const;
+
 export function toErrorResponse(
   error: Error & { readonly statusCode?: number | undefined },
 ): Failure & { readonly status: number } {
@@ -37,6 +40,9 @@ export function toErrorResponse(
   if (error instanceof ApiError) return { status, code: error.code, message };
   if (error instanceof UserError) {
     return { status: USER_STATUS[error.code], code: error.code, message };
+  }
+  if (error instanceof KeyStoreError) {
+    return { status: KEY_STATUS[error.code], code: error.code, message };
   }
   if (isClusterError(error, "CONFIG_INVALID")) return { status: 400, code: "INVALID", message };
   if (isClusterError(error)) return { status: 503, code: error.code, message: error.explain() };

@@ -21,6 +21,7 @@ import { limitConnections, serializePipelinedRequests } from "./connections.ts";
 import type { AdminContext } from "./context.ts";
 import { addCoordinatorRoutes } from "./coordinator-routes.ts";
 import { ApiError, invalidRequest, toErrorResponse } from "./errors.ts";
+import { addKmsRoutes } from "./kms-routes.ts";
 import { addLiveFeed } from "./live-feed.ts";
 import { addPrometheusRoutes } from "./prometheus-routes.ts";
 import { type AdminApp, type RouteContext, validate } from "./routing.ts";
@@ -63,6 +64,7 @@ export async function createAdminApp(context: AdminContext): Promise<AdminApp> {
   addSessionRoutes(routes);
   addUserRoutes(routes);
   addBucketRoutes(routes);
+  addKmsRoutes(routes);
   addClusterRoutes(routes);
   addCoordinatorRoutes(routes);
   addPrometheusRoutes(routes);

@@ -112,6 +112,23 @@ export const userChange = Type.Object(editableFields, noExtraProperties);
 
 export const usageView = Type.Object({ objects: count, bytes: count });
 
+export const newMasterKey = Type.Object(
+  { name: Type.String({ description: "NAME, or TENANT:NAME for the buckets of a tenant." }) },
+  noExtraProperties,
+);
+export const masterKeyChange = Type.Object({ isEnabled: Type.Boolean() }, noExtraProperties);
+export const masterKeyView = share(
+  "MasterKey",
+  Type.Object({
+    ...newMasterKey.properties,
+    ...masterKeyChange.properties,
+    versionCount: count,
+    createdMs: timeMs,
+    rotatedMs: timeMs,
+  }),
+);
+export type MasterKeyView = View<typeof masterKeyView>;
+
 const bucketName = { tenant: Type.String(), name: Type.String() };
 export const bucketPageView = Type.Object({
   buckets: Type.Array(Type.Object(bucketName)),

@@ -31,6 +31,7 @@ export function addOsdOptions(command: Command): Command {
 
 export interface OsdAccess {
   readonly zookeeper: ClusterSession["client"];
+  readonly keyring: ClusterSession["keyring"];
   readonly client: ClusterClient;
   /** The map at the start of the command. */
   readonly map: OsdMap;
@@ -42,12 +43,12 @@ export async function withOsds<T>(
   body: (access: OsdAccess) => Promise<T>,
 ): Promise<T> {
   return await withCluster(flags, async (session) => {
-    const { client: zookeeper } = session;
+    const { client: zookeeper, keyring } = session;
     const map = await readLatestMap(zookeeper);
     const timeoutMs = flags.timeout ?? TIMEOUT_MS;
     try {
       return await withClusterClient(session, (client) =>
-        body({ zookeeper, client, map, timeoutMs }),
+        body({ zookeeper, keyring, client, map, timeoutMs }),
       );
     } catch (error) {
       if (!isClusterError(error, "TIMEOUT")) throw error;

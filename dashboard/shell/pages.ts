@@ -5,6 +5,7 @@ import {
   Gauge,
   History,
   type IconNode,
+  KeyRound,
   Network,
   Server,
   Shuffle,
@@ -53,6 +54,12 @@ export const PAGES: readonly PageEntry[] = [
     title: "Users",
     icon: Users,
     load: async () => (await import("../pages/users/users.tsx")).UsersPage,
+  },
+  {
+    id: "encryption",
+    title: "Encryption",
+    icon: KeyRound,
+    load: async () => (await import("../pages/encryption/encryption.tsx")).EncryptionPage,
   },
   {
     id: "pools",

@@ -95,6 +95,30 @@ components:
         createdMs:
           type: integer
           description: Milliseconds since 1970-01-01 UTC.
+    MasterKey:
+      type: object
+      required:
+        - name
+        - isEnabled
+        - versionCount
+        - createdMs
+        - rotatedMs
+      properties:
+        name:
+          type: string
+          description: NAME, or TENANT:NAME for the buckets of a tenant.
+        isEnabled:
+          type: boolean
+        versionCount:
+          type: integer
+          minimum: 0
+          maximum: 9007199254740991
+        createdMs:
+          type: integer
+          description: Milliseconds since 1970-01-01 UTC.
+        rotatedMs:
+          type: integer
+          description: Milliseconds since 1970-01-01 UTC.
     Session:
       type: object
       required:
@@ -1043,6 +1067,114 @@ paths:
                   document:
                     type: string
                 description: The gateway's response, which may be an S3 error.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/kms/keys:
+    get:
+      summary: List master keys
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: array
+                items:
+                  $ref: "#/components/schemas/MasterKey"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    post:
+      summary: Create a master key
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required:
+                - name
+              properties:
+                name:
+                  type: string
+                  description: NAME, or TENANT:NAME for the buckets of a tenant.
+              additionalProperties: false
+      x-audience: admin
+      responses:
+        "201":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/MasterKey"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/kms/keys/{key}:
+    patch:
+      summary: Enable or disable a master key
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required:
+                - isEnabled
+              properties:
+                isEnabled:
+                  type: boolean
+              additionalProperties: false
+      parameters:
+        - schema:
+            type: string
+          in: path
+          name: key
+          required: true
+          description: NAME, or TENANT:NAME for the buckets of a tenant.
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/MasterKey"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/kms/keys/{key}/versions:
+    post:
+      summary: Rotate a master key
+      parameters:
+        - schema:
+            type: string
+          in: path
+          name: key
+          required: true
+          description: NAME, or TENANT:NAME for the buckets of a tenant.
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/MasterKey"
         default:
           description: Default Response
           content:

@@ -146,7 +146,6 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
       stripes,
       readers,
       keys: new KeyStore({ ...indexPool, clock: realClock, keyring, randomBytes }),
-      randomBytes,
       uploads: new UploadBudget(),
       findClassPool: (storageClass) =>
         findClassPool({ config, map: client.map, pools }, storageClass),

@@ -16,7 +16,7 @@ import { bool, optional, record, str, type TypeOf } from "../../cluster/wire/cod
 import { versioned } from "../../cluster/wire/versioned.ts";
 import { ServiceError } from "../service-error.ts";
 import { type Bucket, readSetting } from "../store/buckets.ts";
-import { DEFAULT_KEY, deriveKey, KEY_SIZE, type KeyStore } from "../store/key-store.ts";
+import { DEFAULT_KEY, deriveKey, type KeyStore } from "../store/key-store.ts";
 import { DataKey, decryptionFailed, TAG_SIZE } from "./data-key.ts";
 import type { Envelope } from "./object-metadata.ts";
 
@@ -67,14 +67,9 @@ export interface ObjectCipher {
   readonly envelope: Envelope;
 }
 
-export interface EncryptionOptions {
-  readonly keys: KeyStore;
-  readonly randomBytes: (size: number) => Uint8Array;
-}
-
 /** Generates and wraps the data key of a new version or multipart upload. */
 export async function createCipher(
-  { keys, randomBytes }: EncryptionOptions,
+  keys: KeyStore,
   { bucket, key }: { readonly bucket: Bucket; readonly key: string },
   request: EncryptionRequest,
 ): Promise<ObjectCipher> {
@@ -82,7 +77,7 @@ export async function createCipher(
     request.mode === "SSE-C"
       ? { name: "", version: "", material: keys.strengthen(request.customerKey) }
       : await keys.getNewest(masterKeyName(bucket, request));
-  const material = randomBytes(KEY_SIZE);
+  const material = keys.generateDataKey();
   const binding = bindingOf(bucket, key);
   const wrappedKey = wrapKey(wrappingKey(master.material, binding), material);
   const { mode } = request;

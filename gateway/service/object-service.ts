@@ -27,6 +27,7 @@ import {
 import { decode, encode } from "../../cluster/wire/codec.ts";
 import { retryOnConflict, ServiceError } from "../service-error.ts";
 import type { Bucket, Buckets } from "../store/buckets.ts";
+import type { KeyStore } from "../store/key-store.ts";
 import { isIndexError, toServiceError } from "../store/operation.ts";
 import type { ReadTracker } from "../store/read-tracker.ts";
 import type { ByteRange } from "../store/stripes.ts";
@@ -35,7 +36,6 @@ import {
   checkBinding,
   checkSize,
   createCipher,
-  type EncryptionOptions,
   type EncryptionRequest,
   hasDefaultEncryption,
   masterKeyName,
@@ -66,7 +66,8 @@ import {
 } from "./object-metadata.ts";
 import { type FindClassPool, resolveStorageClass } from "./storage-classes.ts";
 
-export interface ObjectServiceOptions extends DataOptions, EncryptionOptions {
+export interface ObjectServiceOptions extends DataOptions {
+  readonly keys: KeyStore;
   readonly buckets: Buckets;
   readonly readers: ReadTracker;
   readonly findClassPool: FindClassPool;
@@ -433,7 +434,7 @@ export class ObjectService {
   #createCipher(bucket: Bucket, { key, encryption }: WriteTarget) {
     if (encryption !== undefined) this.requireExtensions("Encryption");
     const request = withDefaultEncryption(encryption, bucket);
-    return request && createCipher(this.#options, { bucket, key }, request);
+    return request && createCipher(this.#options.keys, { bucket, key }, request);
   }
 
   #openUpload(bucket: Bucket, target: UploadTarget): Promise<DataKey | undefined> {

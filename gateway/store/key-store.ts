@@ -128,6 +128,10 @@ export class KeyStore {
     return this.#unwrap(name, await this.#readCached(name), version);
   }
 
+  generateDataKey(): Uint8Array {
+    return this.#options.randomBytes(KEY_SIZE);
+  }
+
   /** Mixes the store's secret into an SSE-C key, so that a weak key cannot be guessed from a disk. */
   strengthen(customerKey: Uint8Array): Uint8Array {
     return deriveKey(this.#secret, "customer key", toHex(customerKey));

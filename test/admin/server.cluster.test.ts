@@ -61,6 +61,15 @@ test("every operation rejects callers outside its audience", async () => {
   }
 });
 
+test("rejects invalid changes of master keys, and records valid ones", async () => {
+  const create = (name: string) => request("POST", "/v1/kms/keys", { name });
+  expect(json(await create("a"))).toMatchObject({ name: "a", isEnabled: true, versionCount: 1 });
+  expect(outcomeOf(await create("a"))).toBe("409 EXISTS");
+  expect(outcomeOf(await create("a b"))).toBe("400 INVALID");
+  expect(outcomeOf(await request("POST", "/v1/kms/keys/b/versions"))).toBe("404 NOT_FOUND");
+  expect((await request("GET", "/v1/log")).text).toContain("created master key a");
+});
+
 test("the Prometheus token lists the daemons, and allows nothing else", async () => {
   const token = (await cluster.kelp("auth", "prometheus-token")).trim();
   const get = (path: string, bearer: string) =>

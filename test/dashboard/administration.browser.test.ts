@@ -231,6 +231,23 @@ describeInBrowser("the administration pages", () => {
     expect(await effective("osd.1")).toMatchObject({ value: "2", source: "osd" });
   });
 
+  test("creates, rotates and disables a master key", async () => {
+    const page = await open("#/encryption");
+    await page.getByText("No master keys").waitFor();
+    await button(page, "Create key").click();
+    await dialogOf(page).getByLabel("Key name").fill("acme:invoices");
+    await submit(page, "Create");
+    await chooseAction(page, "acme:invoices", "Rotate");
+    await page.getByRole("cell", { name: "2", exact: true }).waitFor();
+    await chooseAction(page, "acme:invoices", "Disable");
+    await submit(page, "Disable");
+    await row(page, "Disabled").waitFor();
+    await expectPresentable(page, "encryption");
+    expect(await json("kms", "ls")).toMatchObject([{ isEnabled: false, versionCount: 2 }]);
+    await chooseAction(page, "acme:invoices", "Enable");
+    await row(page, "Enabled").waitFor();
+  });
+
   test("shows a map change as it happens, and undoes it", async () => {
     const page = await open("#/history");
     await page.getByRole("table").waitFor();

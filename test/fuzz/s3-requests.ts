@@ -4,6 +4,7 @@ import { type Prng, randomChance, randomPick } from "../../cluster/base/prng.ts"
 import { STRIPE_BYTES } from "../../cluster/client/class/bucket-index/index-rows.ts";
 import { OPERATIONS, type Operation } from "../../gateway/s3/protocol/route.ts";
 import { keyOf, type Signing, scopeOf, timestampOf } from "../gateway/s3/auth/signer.ts";
+import { customerKeyHeaders, SSE } from "../gateway/s3/handlers/customer-key.ts";
 import { createDraft, type Dictionary, type Draft, HOST } from "./http-request.ts";
 import { mutateJson, mutatePairs, type Pairs } from "./mutate.ts";
 
@@ -58,6 +59,9 @@ const DELETE_HEADERS = {
   "x-amz-bypass-governance-retention": "true",
   "x-amz-if-match-last-modified-time": DATE,
 };
+const CUSTOMER_KEY = customerKeyHeaders("fuzz");
+const SOURCE_KEY = customerKeyHeaders("fuzz", "x-amz-copy-source-server-side-encryption");
+const NAMED_KEY = { [SSE]: "aws:kms", [`${SSE}-aws-kms-key-id`]: "default" };
 const LISTING = { prefix: "d", delimiter: "/", "max-keys": "2", "encoding-type": "url" };
 
 export const S3_DICTIONARY: Dictionary = {
@@ -100,7 +104,10 @@ export const S3_DICTIONARY: Dictionary = {
     "x-amz-expected-bucket-owner": "a",
     "x-amz-mp-object-size": "20",
     "x-amz-object-ownership": "ObjectWriter",
-    "x-amz-server-side-encryption": "AES256",
+    ...CUSTOMER_KEY,
+    ...SOURCE_KEY,
+    ...NAMED_KEY,
+    [SSE]: "AES256",
   }),
 };
 
@@ -268,7 +275,13 @@ export function validRequest(
   const path = { service: "/", bucket: `/${bucket}` }[level] ?? anyObject();
   const line = `${method} ${path}?${subresource}${level === "object" ? query({ versionId }) : ""}`;
   const upload = `${method} /${bucket}/a?uploadId=${uploadId}`;
-  const copy = () => ({ "x-amz-copy-source": `${bucket}/a`, ...some(COPY_HEADERS) });
+  const rarely = (fields: Fields) => (randomChance(prng, 0.1) ? fields : {});
+  const encryption = () => rarely(randomPick(prng, [{ [SSE]: "AES256" }, NAMED_KEY, CUSTOMER_KEY]));
+  const copy = () => ({
+    "x-amz-copy-source": `${bucket}/a`,
+    ...some(COPY_HEADERS),
+    ...rarely(SOURCE_KEY),
+  });
   const page = () =>
     createDraft(`${method} /${randomPick(prng, ["", "a", "dir", "dir/", "old/b", "dim"])}`, "", {
       host: `${bucket}.s3-website.localhost`,
@@ -277,11 +290,10 @@ export function validRequest(
   const read = () =>
     randomChance(prng, 0.2)
       ? page()
-      : createDraft(
-          line + query({ partNumber: "1", "response-content-type": "a/b" }),
-          "",
-          some({ ...READ_HEADERS, origin: ORIGIN }),
-        );
+      : createDraft(line + query({ partNumber: "1", "response-content-type": "a/b" }), "", {
+          ...some({ ...READ_HEADERS, origin: ORIGIN }),
+          ...rarely(CUSTOMER_KEY),
+        });
   const document = (content: object) => createDraft(line, xml(content));
 
   const builders: Partial<Record<Operation, () => Draft>> = {
@@ -296,6 +308,14 @@ export function validRequest(
     HeadBucket: () => createDraft(`HEAD /${randomPick(prng, ["", ":", "tenant:"])}${bucket}`),
     PutBucketAcl: () => createDraft(line, acl(owner)),
     PutBucketCors: () => createDraft(line, CORS),
+    PutBucketEncryption: () => {
+      const ApplyServerSideEncryptionByDefault = randomPick<Fields>(prng, [
+        { SSEAlgorithm: "AES256" },
+        { SSEAlgorithm: "aws:kms", KMSMasterKeyID: "default" },
+      ]);
+      const Rule = { ApplyServerSideEncryptionByDefault, BucketKeyEnabled: true };
+      return document({ ServerSideEncryptionConfiguration: { Rule } });
+    },
     PutBucketLifecycleConfiguration: () => createDraft(line, LIFECYCLE),
     PutBucketPolicy: () => createDraft(line, policy(prng, bucket)),
     PutBucketWebsite: () => createDraft(line, WEBSITE),
@@ -335,12 +355,15 @@ export function validRequest(
         ...some({ "x-amz-max-parts": "1", "x-amz-part-number-marker": "1" }),
       }),
     PutObject: () =>
-      createDraft(line, objectData(prng), some({ ...WRITE_HEADERS, "if-none-match": '"a"' })),
+      createDraft(line, objectData(prng), {
+        ...some({ ...WRITE_HEADERS, "if-none-match": '"a"' }),
+        ...encryption(),
+      }),
     PostObject: () =>
       createDraft(line, form(prng, bucket, signing), {
         "content-type": "multipart/form-data; boundary=boundary",
       }),
-    CopyObject: () => createDraft(line, "", { ...copy(), ...some(WRITE_HEADERS) }),
+    CopyObject: () => createDraft(line, "", { ...copy(), ...some(WRITE_HEADERS), ...encryption() }),
     DeleteObject: () => createDraft(line, "", some(DELETE_HEADERS)),
     DeleteObjects: () => {
       const conditions = some({
@@ -354,12 +377,11 @@ export function validRequest(
     PutObjectAcl: () => createDraft(line, acl(owner)),
     PutObjectTagging: () => createDraft(line, TAGGING),
     CreateMultipartUpload: () =>
-      createDraft(
-        `POST /${bucket}/a?uploads`,
-        "",
-        some({ ...WRITE_HEADERS, "x-amz-checksum-algorithm": "CRC32" }),
-      ),
-    UploadPart: () => createDraft(`${upload}&partNumber=1`, objectData(prng)),
+      createDraft(`POST /${bucket}/a?uploads`, "", {
+        ...some({ ...WRITE_HEADERS, "x-amz-checksum-algorithm": "CRC32" }),
+        ...encryption(),
+      }),
+    UploadPart: () => createDraft(`${upload}&partNumber=1`, objectData(prng), rarely(CUSTOMER_KEY)),
     UploadPartCopy: () => createDraft(`${upload}&partNumber=2`, "", copy()),
     ListParts: () => createDraft(upload + query({ "max-parts": "1", "part-number-marker": "1" })),
     CompleteMultipartUpload: () =>

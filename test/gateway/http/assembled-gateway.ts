@@ -68,7 +68,6 @@ export function assembleGateway<Client extends OsdClient>({
     findClassPool: (storageClass: string) => classPools?.get(storageClass),
     hasExtensions,
     keys: new KeyStore({ client, clock, pool: pools.index, keyring: KEYRING, randomBytes }),
-    randomBytes,
     uploads: new UploadBudget(),
     readers: new ReadTracker({ client, clock, pool: pools.index, name, log }),
     users,

@@ -74,7 +74,7 @@ const USERS = [
   },
 ] as const;
 
-/** Starts a gateway with a short lifecycle day, and creates the suite's users. */
+/** Starts a gateway with a short lifecycle day, and creates what suite.conf.in refers to. */
 async function startSuiteCluster() {
   const cluster = await TestCluster.start({ osds: 3 });
   const { port } = await cluster.addGateway("--region", "default", "--lifecycle-day", "10s");
@@ -82,6 +82,13 @@ async function startSuiteCluster() {
     const flags = Object.entries(user).flatMap(([flag, value]) => [`--${flag}`, value]);
     await cluster.createUser(name, ...flags);
   }
+  await cluster.until("the gateway's features are enabled", ({ features }) =>
+    features.has("gateway-extensions"),
+  );
+  for (const key of ["testkey-1", "testkey-2"]) await cluster.kelp("kms", "create", key);
+  await cluster.createPool({ name: "cold", pgNum: 8 });
+  for (const name of ["LUKEWARM", "FROZEN"])
+    await cluster.kelp("gateway", "class", "set", name, "cold");
   return { port: `${port}`, close: () => cluster.close() };
 }
 

@@ -1,0 +1,124 @@
+/** The master keys of server-side encryption. */
+import { Ban, KeyRound, Play, Plus, RefreshCw } from "lucide";
+import type { MasterKeyView } from "../../../admin/view/schemas.ts";
+import { formatQuantity } from "../../../cluster/base/format.ts";
+import { path, request } from "../../client/api.ts";
+import { useQuery } from "../../client/use-query.ts";
+import { Button, Field, Menu, useInput } from "../../ui/controls.tsx";
+import { Badge, Card, type Column, Empty, Loaded, Page, Table, Time } from "../../ui/layout.tsx";
+import { FormDialog, openDialog, showError, showToast } from "../../ui/overlays.tsx";
+
+/** The key of SSE-S3, which cannot be disabled. */
+const DEFAULT_KEY = "default";
+
+export function EncryptionPage() {
+  const query = useQuery("keys", () => request<MasterKeyView[]>("GET", "/kms/keys"));
+  const create = () =>
+    openDialog((close) => <CreateKeyDialog onClose={close} onChange={query.reload} />);
+  return (
+    <Page
+      title="Encryption"
+      description="Master keys protect the objects that use server-side encryption."
+      actions={
+        <Button kind="primary" icon={Plus} onClick={create}>
+          Create key
+        </Button>
+      }
+    >
+      <Loaded query={query}>{(keys) => <KeyList keys={keys} onChange={query.reload} />}</Loaded>
+    </Page>
+  );
+}
+
+function KeyList({ keys, onChange }: { keys: readonly MasterKeyView[]; onChange: () => void }) {
+  if (keys.length === 0) {
+    const description = "SSE-S3 creates its key on first use. For SSE-KMS, create a named key.";
+    return (
+      <Card>
+        <Empty icon={KeyRound} title="No master keys" description={description} />
+      </Card>
+    );
+  }
+  const columns: Column<MasterKeyView>[] = [
+    { title: "Key", cell: ({ name }) => name },
+    {
+      title: "State",
+      cell: ({ isEnabled }) => (
+        <Badge tone={isEnabled ? "good" : "bad"}>{isEnabled ? "Enabled" : "Disabled"}</Badge>
+      ),
+    },
+    {
+      title: "Used for",
+      kind: "secondary",
+      cell: ({ name }) => (name === DEFAULT_KEY ? "SSE-S3" : "SSE-KMS"),
+    },
+    { title: "Versions", kind: "number", cell: ({ versionCount }) => versionCount },
+    { title: "Newest version", kind: "secondary", cell: (key) => <Time ms={key.rotatedMs} /> },
+    { title: "Actions", kind: "actions", cell: (key) => <KeyMenu {...key} onChange={onChange} /> },
+  ];
+  return (
+    <Card title={formatQuantity(keys.length, "master key")}>
+      <Table label="Master keys" columns={columns} rows={keys} keyOf={({ name }) => name} />
+    </Card>
+  );
+}
+
+function KeyMenu({ name, isEnabled, onChange }: MasterKeyView & { onChange: () => void }) {
+  const keyPath = path`/kms/keys/${name}`;
+  const report = async (change: Promise<unknown>, text: string): Promise<void> => {
+    await change;
+    onChange();
+    showToast(text);
+  };
+  const rotate = () =>
+    report(request("POST", `${keyPath}/versions`), `New objects use a new version of ${name}.`);
+  const enable = () => report(request("PATCH", keyPath, { isEnabled: true }), `Enabled ${name}.`);
+  const disable = () =>
+    report(request("PATCH", keyPath, { isEnabled: false }), `Disabled ${name}.`);
+  const confirmDisable = () =>
+    openDialog((close) => (
+      <FormDialog
+        title={`Disable ${name}?`}
+        submitLabel="Disable"
+        isDangerous
+        onSubmit={disable}
+        onClose={close}
+      >
+        <p>Objects that use this key cannot be read or written until you enable it again.</p>
+      </FormDialog>
+    ));
+  const items = [
+    { label: "Rotate", icon: RefreshCw, onSelect: () => void rotate().catch(showError) },
+    !isEnabled && { label: "Enable", icon: Play, onSelect: () => void enable().catch(showError) },
+    isEnabled &&
+      name !== DEFAULT_KEY && {
+        label: "Disable",
+        icon: Ban,
+        isDangerous: true,
+        onSelect: confirmDisable,
+      },
+  ];
+  return <Menu label={`Actions for ${name}`} items={items} />;
+}
+
+function CreateKeyDialog({ onClose, onChange }: { onClose: () => void; onChange: () => void }) {
+  const input = useInput();
+  const name = input.value.trim();
+  const submit = () => request("POST", "/kms/keys", { name }).then(onChange);
+  return (
+    <FormDialog
+      title="Create key"
+      submitLabel="Create"
+      canSubmit={name !== ""}
+      onSubmit={submit}
+      onClose={onClose}
+    >
+      <Field
+        label="Key name"
+        hint="Clients send it as the KMS key ID. For the buckets of a tenant, enter TENANT:NAME."
+      >
+        <input {...input} />
+      </Field>
+    </FormDialog>
+  );
+}
