@@ -36,6 +36,7 @@ const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandLoader>>>
   "Data and users:": {
     s3: async () => (await import("./commands/s3/s3.ts")).registerS3,
     user: async () => (await import("./commands/gateway/user.ts")).registerUser,
+    webhook: async () => (await import("./commands/gateway/webhook.ts")).registerWebhook,
     pool: async () => (await import("./commands/pool/pool.ts")).registerPool,
     object: async () => (await import("./commands/object/object.ts")).registerObject,
   },

@@ -36,6 +36,8 @@ const SERVICE_ERRORS = {
   CLUSTER_FULL: "server",
   /** The index shard of a key stayed busy for too long. */
   INDEX_BUSY: "server",
+  /** The write would add to the undelivered notifications of a webhook that has too many. */
+  BACKLOG_FULL: "server",
   STRIPE_TRUNCATED: "server",
   USER_CACHE_STALE: "server",
 } as const;

@@ -26,6 +26,7 @@ import { addPrometheusRoutes } from "./prometheus-routes.ts";
 import { type AdminApp, type RouteContext, validate } from "./routing.ts";
 import { addSessionRoutes, cookieOptions, listUrls } from "./session-routes.ts";
 import { addUserRoutes } from "./user-routes.ts";
+import { addWebhookRoutes } from "./webhook-routes.ts";
 
 const MAX_BODY_BYTES = 64 << 10;
 const REQUEST_TIMEOUT_MS = 20_000;
@@ -63,6 +64,7 @@ export async function createAdminApp(context: AdminContext): Promise<AdminApp> {
   addSessionRoutes(routes);
   addUserRoutes(routes);
   addBucketRoutes(routes);
+  addWebhookRoutes(routes);
   addClusterRoutes(routes);
   addCoordinatorRoutes(routes);
   addPrometheusRoutes(routes);

@@ -51,6 +51,21 @@ const failure = share(
 );
 export type Failure = View<typeof failure>;
 
+export const webhookView = Type.Object({
+  name: text,
+  arn: text,
+  origin: Type.String({ description: "The URL without its path and query, which may be secret." }),
+  owners: Type.Array(text, { description: "Bucket owners that may use it: ID, TENANT$* or *." }),
+  hasToken: Type.Boolean(),
+  isSigned: Type.Boolean(),
+  hasCa: Type.Boolean(),
+  pendingEvents: count,
+  oldestEventMs: Type.Optional(timeMs),
+  lastError: optionalText,
+  isFull: Type.Boolean({ description: "Whether writes that would add an event are refused." }),
+});
+export type WebhookView = View<typeof webhookView>;
+
 const quota = Type.Object(
   { bytesMax: Type.Optional(count), objectsMax: Type.Optional(count) },
   {

@@ -11,6 +11,7 @@ export const JOB_HEALTH_CODES = [
   "SNAPSHOT_STALE",
   "CERTIFICATE_EXPIRING",
   "TOO_FEW_HOSTS",
+  "NOTIFICATIONS_DELAYED",
 ] as const;
 export type JobHealthCode = (typeof JOB_HEALTH_CODES)[number];
 

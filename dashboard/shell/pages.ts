@@ -10,6 +10,7 @@ import {
   Shuffle,
   SlidersHorizontal,
   Users,
+  Webhook,
 } from "lucide";
 import type { ComponentType } from "preact";
 
@@ -53,6 +54,12 @@ export const PAGES: readonly PageEntry[] = [
     title: "Users",
     icon: Users,
     load: async () => (await import("../pages/users/users.tsx")).UsersPage,
+  },
+  {
+    id: "webhooks",
+    title: "Webhooks",
+    icon: Webhook,
+    load: async () => (await import("../pages/webhooks/webhooks.tsx")).WebhooksPage,
   },
   {
     id: "pools",

@@ -1049,6 +1049,85 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/Failure"
+  /v1/webhooks:
+    get:
+      summary: List webhooks
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: array
+                items:
+                  type: object
+                  required:
+                    - name
+                    - arn
+                    - origin
+                    - owners
+                    - hasToken
+                    - isSigned
+                    - hasCa
+                    - pendingEvents
+                    - isFull
+                  properties:
+                    name:
+                      type: string
+                    arn:
+                      type: string
+                    origin:
+                      type: string
+                      description: The URL without its path and query, which may be secret.
+                    owners:
+                      type: array
+                      items:
+                        type: string
+                      description: "Bucket owners that may use it: ID, TENANT$* or *."
+                    hasToken:
+                      type: boolean
+                    isSigned:
+                      type: boolean
+                    hasCa:
+                      type: boolean
+                    pendingEvents:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                    oldestEventMs:
+                      type: integer
+                      description: Milliseconds since 1970-01-01 UTC.
+                    lastError:
+                      type: string
+                    isFull:
+                      type: boolean
+                      description: Whether writes that would add an event are refused.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/webhooks/{name}:
+    delete:
+      summary: Remove a webhook and discard its undelivered events
+      parameters:
+        - schema:
+            type: string
+          in: path
+          name: name
+          required: true
+      x-audience: admin
+      responses:
+        "204":
+          description: Done.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
   /v1/status:
     get:
       summary: Get health, capacity and activity

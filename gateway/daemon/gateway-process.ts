@@ -56,6 +56,7 @@ import { UserDirectory } from "../users/user-directory.ts";
 import { UserSeal } from "../users/user-seal.ts";
 import { addCertificateMetric, addGatewayMetrics } from "./gateway-metrics.ts";
 import { type AccessLogOptions, openAccessLog } from "./open-access-log.ts";
+import { openNotifier } from "./open-notifier.ts";
 import { findClassPool, watchConfig } from "./watch-config.ts";
 
 export const GATEWAY_SESSION_TIMEOUT_MS = 10_000;
@@ -125,16 +126,11 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   const config = await watchConfig(options, { client: zookeeper, daemon: endpoint.name });
   const requestClient = withRequestTimeout(client);
   const indexPool = { client: requestClient, pool: pools.index };
-  const buckets = new Buckets({ ...indexPool, clock: realClock, newId });
   const metrics = new Metrics();
-  const shared = {
-    buckets,
-    quotas: new Quotas(buckets, realClock),
-    users,
-    clock: realClock,
-    log,
-    newId,
-  };
+  const { webhooks, notifier, createSweepJob } = openNotifier(options, indexPool, metrics);
+  const buckets = new Buckets({ ...indexPool, clock: realClock, newId, delivery: notifier });
+  const quotas = new Quotas(buckets, realClock);
+  const shared = { buckets, quotas, users, clock: realClock, log, newId };
   const stripes = { client: requestClient, pool: pools.data };
   const readers = new ReadTracker({ client, clock: realClock, pool: pools.index, name, log });
   const gateway: Gateway = {
@@ -148,6 +144,7 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
         findClassPool({ config, map: client.map, pools }, storageClass),
       hasExtensions: () => client.map?.features.has("gateway-extensions") === true,
     }),
+    webhooks,
     documents: new DocumentBudgets(),
     xmlQueue: new XmlParseQueue(),
     authenticator: new Authenticator({ findKey: (id) => users.byAccessKey(id), publicUrls }),
@@ -161,6 +158,7 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   const health = () => withController({ endpoint, zookeeper }, requestHealth);
   const jobs = [
     ...createJobs(gateway, { client, pool: pools.index, stripes }, health),
+    createSweepJob(client, buckets),
     clockCheck(zookeeper, realClock, host),
   ];
   const jobRunner = new JobRunner({ zookeeper, clock: realClock, log, name, fail, jobs });

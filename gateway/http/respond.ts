@@ -118,6 +118,7 @@ async function dispatch(
     user,
     body,
     nowMs,
+    requestId: incoming.ids.requestId,
     trace,
   });
   const handler = HANDLERS[operation];

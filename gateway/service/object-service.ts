@@ -26,6 +26,7 @@ import {
 import { decode, encode, type TypeOf } from "../../cluster/wire/codec.ts";
 import { retryOnConflict, ServiceError } from "../service-error.ts";
 import type { Bucket, Buckets } from "../store/buckets.ts";
+import type { EventSource } from "../store/notification-rules.ts";
 import { isIndexError, toServiceError } from "../store/operation.ts";
 import type { ReadTracker } from "../store/read-tracker.ts";
 import { type ByteRange, readStripes } from "../store/stripes.ts";
@@ -51,7 +52,7 @@ export interface ObjectServiceOptions extends DataOptions {
 }
 
 /** Authorizes a request again at commit time, which can be long after it was first authorized. */
-export interface CommitGuard {
+export interface CommitGuard extends EventSource {
   /**
    * The bucket that the request first resolved. The request never commits to a bucket that was
    * re-created with the same name.
@@ -225,7 +226,7 @@ export class ObjectService {
       await write.reserve(newVersion.size);
       const { version, modifiedAtMs, splitNeed } = await this.commit(guard, (current) => {
         const input = { data, ...this.#toIndexEntry(target, newVersion, current) };
-        return options.buckets.mutate(current, indexClass.put, key, input);
+        return options.buckets.mutate(current, indexClass.put, key, input, guard);
       });
       this.#splitIfNeeded(write.bucket, key, splitNeed);
       return { newVersion, version, modifiedAtMs };
@@ -274,7 +275,7 @@ export class ObjectService {
       await write.reserve(0);
       return await this.commit(guard, (current) => {
         const input = { ...manifest, ...this.#toIndexEntry(target, newVersion, current) };
-        return options.buckets.mutate(current, indexClass.completeUpload, key, input);
+        return options.buckets.mutate(current, indexClass.completeUpload, key, input, guard);
       });
     });
     this.#splitIfNeeded(bucket, key, splitNeed);
@@ -292,7 +293,7 @@ export class ObjectService {
   ) {
     return this.commit(guard, async (bucket) => {
       const { version } = await this.#options.buckets
-        .mutate(bucket, indexClass.remove, key, await prepare(bucket))
+        .mutate(bucket, indexClass.remove, key, await prepare(bucket), guard)
         .catch((error: unknown) => {
           throw toServiceError(error, key);
         });

@@ -18,6 +18,7 @@ import { positionOfKey } from "../../cluster/client/class/bucket-index/index-key
 import {
   type IndexVersioning,
   NO_COUNTS,
+  type WebhookRef,
 } from "../../cluster/client/class/bucket-index/index-rows.ts";
 import type { ClassMethod } from "../../cluster/client/class/class-method.ts";
 import type { ObjectAddress } from "../../cluster/client/cluster-client.ts";
@@ -41,6 +42,7 @@ import {
   RECORD_ATTRIBUTE,
   writeTombstone,
 } from "./bucket-record.ts";
+import { type EventSource, selectEvent, storedNotification } from "./notification-rules.ts";
 import {
   attributesOf,
   callIndex,
@@ -65,6 +67,22 @@ export interface BucketsOptions extends IndexPool {
   readonly clock: Clock;
   /** Returns an ID that is unique across all gateways. */
   readonly newId: () => string;
+  /** Without it, mutations still record their events, and a gateway's sweep delivers them. */
+  readonly delivery?: EventDelivery;
+}
+
+/** A key of a bucket that may have been deleted since. */
+export interface IndexedKey {
+  readonly bucketId: string;
+  readonly index: BucketIndex;
+  readonly key: string;
+}
+
+export interface EventDelivery {
+  /** Throws BACKLOG_FULL if the webhook must not get another event. */
+  checkBacklog(webhook: WebhookRef): void;
+  /** Starts to deliver the recorded events of a key. */
+  deliver(webhook: WebhookRef, target: IndexedKey): void;
 }
 
 export interface Bucket extends BucketName, BucketRecord {
@@ -90,6 +108,10 @@ export function cachePerBucket<T>(compute: (bucket: Bucket) => T): (bucket: Buck
     return value;
   };
 }
+
+export const getNotificationRules = cachePerBucket(
+  (bucket) => readSetting(bucket, "notification", storedNotification) ?? [],
+);
 
 export interface NewBucket extends BucketName {
   readonly owner: string;
@@ -142,18 +164,35 @@ export class Buckets {
     return current;
   }
 
-  /** Mutates a key. Throws CONFLICT if the settings in `bucket` are out of date. */
+  /**
+   * Mutates a key, and records the notification that the bucket's rules require (invariant G17).
+   * Throws CONFLICT if the settings in `bucket` are out of date.
+   */
   async mutate<Input extends KeyMutation, Output>(
     bucket: Bucket,
     method: ClassMethod<Input, Output>,
     key: string,
     rest: Omit<Input, keyof KeyMutation>,
+    source?: EventSource,
   ): Promise<Output> {
     const { id, generation, versioning, index } = bucket;
     const gatewayTimeMs = Math.floor(this.#options.clock.wallMs());
     const input = { bucket: id, key, generation, versioning, gatewayTimeMs, ...rest };
+    const { delivery } = this.#options;
+    const event = bucket.settings.has("notification")
+      ? selectEvent(
+          bucket,
+          getNotificationRules(bucket),
+          { method: method.method, ...input },
+          source?.describeRequest?.(),
+        )
+      : undefined;
+    if (event !== undefined) delivery?.checkBacklog(event.webhook);
+    const withEvent = event === undefined ? input : { event, ...input };
     try {
-      return await index.callAt(method, positionOfKey(key), input as unknown as Input);
+      const output = await index.callAt(method, positionOfKey(key), withEvent as unknown as Input);
+      if (event !== undefined) delivery?.deliver(event.webhook, { bucketId: id, index, key });
+      return output;
     } catch (error) {
       if (!isIndexError(error, "CONFLICT")) throw error;
       this.#invalidate(bucket);
@@ -324,10 +363,11 @@ export class Buckets {
     const settings = new Map(
       rowsOf(rows).map(({ key, value }) => [decodeUtf8(key) as BucketSetting, value]),
     );
-    return { tenant, name, ...record, settings, index: this.#getIndex(record.id) };
+    return { tenant, name, ...record, settings, index: this.getIndex(record.id) };
   }
 
-  #getIndex(id: string): BucketIndex {
+  /** Returns the index of the bucket with this ID, even if the bucket has been deleted. */
+  getIndex(id: string): BucketIndex {
     const cached = this.#indexes.get(id);
     if (cached !== undefined) return cached;
     if (this.#indexes.size >= MAX_CACHED_BUCKETS) this.#indexes.clear();

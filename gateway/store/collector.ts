@@ -121,7 +121,10 @@ export async function measureUsage(options: CollectorOptions): Promise<IndexUsag
 }
 
 /** Lists the shards, and the tombstones of deleted buckets. */
-async function* listIndexObjects({ client, pool }: CollectorOptions) {
+export async function* listIndexObjects({
+  client,
+  pool,
+}: Pick<CollectorOptions, "client" | "pool">) {
   let cursor: ListCursor | undefined;
   do {
     const page = await client.list(pool, { limit: PAGE_SIZE, ...(cursor && { cursor }) });
@@ -268,7 +271,7 @@ async function exists(client: OsdClient, address: ObjectAddress): Promise<boolea
   return (await operateIfExists(client, address, [{ type: "assertExists" }])) !== undefined;
 }
 
-/** Removes a shard of a deleted bucket once it has no uploads, intents or deferred deletes left. */
+/** Removes a shard of a deleted bucket once it has no uploads, intents, deferred deletes or events. */
 async function removeShard({ client, pool }: CollectorOptions, { object, bucket }: ShardRef) {
   const address = { pool, object };
   for (let isDone = false; !isDone; ) {

@@ -21,7 +21,7 @@ import { versioned } from "../../cluster/wire/versioned.ts";
 export const MAX_KEYS_PER_USER = 16;
 export const DEFAULT_MAX_BUCKETS = 1000;
 
-const secret: Codec<Secret> = {
+export const secret: Codec<Secret> = {
   encode: (out, value) => out.str(value.reveal()),
   decode: (input) => new Secret(input.str()),
   minSize: str.minSize ?? 0,

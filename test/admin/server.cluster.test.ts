@@ -6,6 +6,7 @@ import { text as readText } from "node:stream/consumers";
 import { beforeAll, expect, onTestFinished, test } from "vitest";
 import { MAX_CONNECTIONS } from "../../admin/api/connections.ts";
 import type { ClientResponse } from "../gateway/s3/handlers/s3-caller.ts";
+import { startReceiver } from "../gateway/webhooks/receiver.ts";
 import { useLocalCluster } from "../support/cluster/local-cluster.ts";
 import { createUser, signingClient } from "./api-client.ts";
 
@@ -80,6 +81,25 @@ test("the Prometheus token lists the daemons, and allows nothing else", async ()
   const groups = (await response.json()) as { labels: { daemon_kind: string } }[];
   const kinds = new Set(groups.map(({ labels }) => labels.daemon_kind));
   expect([...kinds]).toEqual(["monitor", "osd", "gateway"]);
+});
+
+test("lists and removes a webhook, which only the CLI can add", async () => {
+  const paths: (string | undefined)[] = [];
+  const url = await startReceiver((_, response, { url: path }) => {
+    paths.push(path);
+    response.end();
+  });
+  const add = ["webhook", "add", "hook", `${url}/hidden`, "--allow", "bob"];
+  expect(await cluster.kelp(...add)).toBe("arn:aws:sns:::hook\n");
+  await expect(cluster.kelp(...add)).rejects.toThrow("already exists");
+  await cluster.kelp("webhook", "test", "hook");
+  expect(paths).toEqual(["/hidden"]);
+  const listed = await request("GET", "/v1/webhooks");
+  expect(json(listed)).toMatchObject([{ name: "hook", origin: url, owners: ["bob"] }]);
+  expect(listed.text).not.toContain("hidden");
+  expect(JSON.parse(await cluster.kelp("webhook", "ls", "--json"))).toEqual(json(listed));
+  expect((await request("DELETE", "/v1/webhooks/hook")).status).toBe(204);
+  expect(outcomeOf(await request("DELETE", "/v1/webhooks/hook"))).toBe("404 NOT_FOUND");
 });
 
 test("returns 404 for unknown routes, users and buckets", async () => {

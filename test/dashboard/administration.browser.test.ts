@@ -38,6 +38,17 @@ describeInBrowser("the administration pages", () => {
   const findPool = async (name: string) =>
     (await json("pool", "ls", "--detail")).find((pool: { name: string }) => pool.name === name);
 
+  test("lists and removes a webhook", async () => {
+    await cluster.kelp("webhook", "add", "thumbnails", "https://example.com/a", "--allow", "*");
+    const page = await open("#/webhooks");
+    await row(page, "arn:aws:sns:::thumbnails").waitFor();
+    await expectPresentable(page, "webhooks");
+    await button(page, "Remove thumbnails").click();
+    await submit(page, "Remove webhook");
+    await page.getByText("No webhooks").waitFor();
+    expect(await json("webhook", "ls")).toEqual([]);
+  });
+
   test("manages a user, its quota and its keys", async () => {
     const page = await open("#/users", { expectedErrors: /status of (?:400|409).*\/v1\/users\)/ });
     const dialog = dialogOf(page);

@@ -52,6 +52,7 @@ function adminRequests(name: string): Record<string, Draft> {
     AdminDeleteUser: createDraft(`DELETE ${user}`),
     AdminListUsers: createDraft("GET /v1/users"),
     AdminListBuckets: createDraft("GET /v1/buckets?after=0."),
+    AdminListWebhooks: createDraft("GET /v1/webhooks"),
     AdminGetHealth: createDraft("GET /v1/health"),
     AdminGetMetrics: createDraft("GET /v1/metrics"),
     AdminGetOpenApi: createDraft("GET /v1/openapi.json"),
@@ -106,6 +107,7 @@ function optionalRequests(name: string): Record<string, Draft> {
     AdminSignIn: json("POST /v1/session", { token: "none", accessKey: "a", secretKey: "b" }),
     AdminListTargets: createDraft("GET /v1/prometheus/targets", "", { authorization: "Bearer a" }),
     AdminAddOsd: json("POST /v1/osds", { host: "h9" }),
+    AdminRemoveWebhook: createDraft(`DELETE /v1/webhooks/missing-${name}`),
     AdminStartOsd: createDraft("POST /v1/osds/0/start"),
     AdminLocate: createDraft(`GET /v1/buckets/${name}/location?key=a&versionId=null`),
   };

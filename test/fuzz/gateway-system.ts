@@ -1,7 +1,9 @@
 /** The system under test: a gateway process in front of an in-memory cluster in this process. */
+import { execFile } from "node:child_process";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { promisify } from "node:util";
 import { LocalDaemons } from "../../cli/testing/local-daemons.ts";
 import { createMemoryStorage } from "../../cli/testing/storage.ts";
 import { createKeyFile } from "../../cluster/auth/key-file.ts";
@@ -13,6 +15,7 @@ import { HOST } from "./http-request.ts";
 import type { System } from "./runner.ts";
 import { s3Target } from "./s3-target.ts";
 import { startWatched } from "./watched-process.ts";
+import { startWebhookReceiver } from "./webhook-receiver.ts";
 
 export async function startGatewaySystem(onFailure: (reason: string) => void): Promise<System> {
   const directory = await mkdtemp(join(tmpdir(), "kelp-fuzz-"));
@@ -31,15 +34,21 @@ export async function startGatewaySystem(onFailure: (reason: string) => void): P
     if (line.includes(S3_ERRORS.InternalError[1])) onFailure("the gateway logged an InternalError");
     if (line.includes("admin API process ended")) onFailure("the admin API process ended");
   };
-  const gateway = await startWatched(args, { onFailure, onLog }).finally(() =>
-    rm(directory, { recursive: true }),
-  );
+  const receiver = await startWebhookReceiver();
+  const addWebhook = [
+    ...[KELP_SCRIPT, "webhook", "add", "fuzz", receiver.url, "--allow", "*"],
+    ...["--coordinator", zookeeper, "--key-file", keyFile],
+  ];
+  const gateway = await startWatched(args, { onFailure, onLog })
+    .then((started) => promisify(execFile)(process.execPath, addWebhook).then(() => started))
+    .finally(() => rm(directory, { recursive: true }));
   const [s3 = "", admin = ""] = gateway.firstLine.match(/127\.0\.0\.1:\d+/g) ?? [];
   const credentials = { accessKey: user.accessKey, secretKey: user.secretKey.reveal() };
   return {
     targets: [await adminTarget(admin, credentials), s3Target(s3, credentials)],
     async stop() {
       await gateway.stop();
+      receiver.close();
       await cluster.stop().catch((error) => onFailure(`a cluster daemon failed: ${error.stack}`));
     },
   };

@@ -119,6 +119,20 @@ const CORS = xml({
     },
   },
 });
+const NOTIFICATION = xml({
+  NotificationConfiguration: {
+    TopicConfiguration: {
+      Id: "a",
+      Topic: "arn:aws:sns:::fuzz",
+      Event: ["s3:ObjectCreated:*", "s3:ObjectRemoved:*", "s3:ObjectTagging:Put"],
+    },
+    QueueConfiguration: {
+      Queue: "arn:aws:sqs:us-east-1:1:fuzz",
+      Event: "s3:ObjectAcl:Put",
+      Filter: { S3Key: { FilterRule: { Name: "prefix", Value: "%61" } } },
+    },
+  },
+});
 const LIFECYCLE = xml({
   LifecycleConfiguration: {
     Rule: [
@@ -265,6 +279,7 @@ export function validRequest(
     PutBucketAcl: () => createDraft(line, acl(owner)),
     PutBucketCors: () => createDraft(line, CORS),
     PutBucketLifecycleConfiguration: () => createDraft(line, LIFECYCLE),
+    PutBucketNotificationConfiguration: () => createDraft(line, NOTIFICATION),
     PutBucketPolicy: () => createDraft(line, policy(prng, bucket)),
     PutBucketTagging: () => createDraft(line, TAGGING),
     PutBucketVersioning: () =>

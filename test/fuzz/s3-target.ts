@@ -28,6 +28,7 @@ const WORKFLOWS: readonly (readonly Operation[])[] = [
   ["CreateMultipartUpload", "UploadPart", "UploadPartCopy", "ListParts", "CompleteMultipartUpload"],
   ["CreateMultipartUpload", "ListMultipartUploads", "AbortMultipartUpload"],
   ["PostObject", "PostObject", "ListObjectsV2"],
+  ["PutBucketNotificationConfiguration", "PutObject", "DeleteObject"],
   ["PutBucketCors", "Preflight"],
   ["PutBucketPolicy", "DeleteObjects"],
   ["PutBucketLifecycleConfiguration", "PutObject"],

@@ -10,6 +10,7 @@ import { INPUT_MUTANTS } from "./catalog/input.ts";
 import { JOIN_MUTANTS } from "./catalog/join.ts";
 import { JOURNAL_MUTANTS } from "./catalog/journal.ts";
 import { MEMBERSHIP_MUTANTS } from "./catalog/membership.ts";
+import { NOTIFICATION_MUTANTS } from "./catalog/notifications.ts";
 import { OPERATOR_MUTANTS } from "./catalog/operator.ts";
 import { PAXOS_MUTANTS } from "./catalog/paxos.ts";
 import { PEERING_MUTANTS } from "./catalog/peering.ts";
@@ -35,6 +36,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...JOURNAL_MUTANTS,
   ...PAXOS_MUTANTS,
   ...MEMBERSHIP_MUTANTS,
+  ...NOTIFICATION_MUTANTS,
   ...OPERATOR_MUTANTS,
   ...PEERING_MUTANTS,
   ...SPLITTING_MUTANTS,

@@ -3,6 +3,7 @@ import { Registry } from "prom-client";
 import { gauge, type Metric } from "../../cluster/runtime/metrics.ts";
 import { CERTIFICATE_EXPIRY, GATEWAY_METRICS } from "../../gateway/daemon/gateway-metrics.ts";
 import { DROPPED_LINES } from "../../gateway/daemon/open-access-log.ts";
+import { NOTIFICATIONS } from "../../gateway/daemon/open-notifier.ts";
 import { CLUSTER_GAUGES, IS_ACTIVE } from "../../monitor/controller/daemon/cluster-metrics.ts";
 import { SERVER_METRICS } from "../../monitor/daemon/server-metrics.ts";
 import { OSD_METRICS } from "../../osd/daemon/osd-activity.ts";
@@ -33,7 +34,7 @@ ${renderTable(Object.values(OSD_METRICS))}
 
 ## Gateways
 
-${renderTable([...Object.values(GATEWAY_METRICS), CERTIFICATE_EXPIRY, DROPPED_LINES])}
+${renderTable([...Object.values(GATEWAY_METRICS), NOTIFICATIONS, CERTIFICATE_EXPIRY, DROPPED_LINES])}
 `;
 }
 

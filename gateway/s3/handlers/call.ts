@@ -7,6 +7,7 @@ import type { Readable } from "node:stream";
 import { assert } from "../../../cluster/base/assert.ts";
 import type { CommitGuard } from "../../service/object-service.ts";
 import type { Bucket } from "../../store/buckets.ts";
+import type { RequestDetails } from "../../store/notification-rules.ts";
 import type { User } from "../../users/user.ts";
 import type { KeyHolder } from "../../users/user-directory.ts";
 import { type AuthorizedOperation, actionOf, type S3Action } from "../access/actions.ts";
@@ -31,6 +32,12 @@ import { getAccessSettings } from "./stored-settings.ts";
 /** Default size limit of a document that is parsed within one event-loop turn. */
 const MAX_SMALL_DOCUMENT_BYTES = 256 << 10;
 
+const EVENT_SUBTYPES: Partial<Record<Route["operation"], RequestDetails["subtype"]>> = {
+  PostObject: "Post",
+  CopyObject: "Copy",
+  DeleteObjectTagging: "Delete",
+};
+
 /** Details for the access log, filled in as the request is processed. */
 export interface RequestTrace {
   route: Route | undefined;
@@ -49,6 +56,7 @@ export interface ApiCallOptions {
   readonly user: User | undefined;
   readonly body: Readable;
   readonly nowMs: number;
+  readonly requestId?: string;
   readonly trace?: RequestTrace | undefined;
 }
 
@@ -170,6 +178,16 @@ export class ApiCall implements CommitGuard {
   /** Call before reporting that a key or version does not exist. */
   authorizeMissing(bucket: Bucket, action: S3Action, key: string): void {
     authorizeMissing(this.#accessRequest(bucket, action, { key }));
+  }
+
+  describeRequest(): RequestDetails {
+    const { user, request, route, requestId } = this.options;
+    return {
+      principal: user?.id ?? "Anonymous",
+      sourceAddress: request.remoteAddress,
+      requestId,
+      subtype: EVENT_SUBTYPES[route.operation],
+    };
   }
 
   /** Returns the URL of an object, using the scheme and addressing style of this request. */

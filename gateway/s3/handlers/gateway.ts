@@ -7,6 +7,7 @@ import type { Buckets } from "../../store/buckets.ts";
 import type { Quotas } from "../../store/quotas.ts";
 import type { User } from "../../users/user.ts";
 import type { KeyHolder } from "../../users/user-directory.ts";
+import type { WebhookStore } from "../../webhooks/webhook-store.ts";
 import type { Accounts } from "../access/acl.ts";
 import type { Authenticator } from "../auth/authenticator.ts";
 import type { DocumentBudgets } from "../body/upload-body.ts";
@@ -38,6 +39,7 @@ export interface Gateway {
   readonly documents: DocumentBudgets;
   readonly xmlQueue: XmlParseQueue;
   readonly quotas: Quotas;
+  readonly webhooks: WebhookStore;
   readonly users: Users;
   readonly authenticator: Authenticator;
   readonly clock: Clock;

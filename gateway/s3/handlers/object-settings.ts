@@ -76,7 +76,7 @@ async function updateVersion(
     const object = await findObject(call, { bucket, key, versionId }, action);
     const { version, details } = object;
     const input = { sequence: version.sequence, expected: details, ...getChanges(object) };
-    await gateway.buckets.mutate(bucket, indexClass.amend, key, input);
+    await gateway.buckets.mutate(bucket, indexClass.amend, key, input, call);
     return versionHeader(bucket, version);
   });
 }

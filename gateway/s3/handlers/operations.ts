@@ -35,6 +35,7 @@ import {
   uploadPart,
   uploadPartCopy,
 } from "./multipart.ts";
+import { getBucketNotification, putBucketNotification } from "./notification.ts";
 import {
   deleteObjectTagging,
   getObjectAcl,
@@ -63,6 +64,8 @@ export const HANDLERS: Partial<Record<Operation, (call: ApiCall) => Promise<S3Re
   GetBucketLifecycleConfiguration: bucketLifecycle.get,
   PutBucketLifecycleConfiguration: bucketLifecycle.put,
   DeleteBucketLifecycle: bucketLifecycle.remove,
+  GetBucketNotificationConfiguration: getBucketNotification,
+  PutBucketNotificationConfiguration: putBucketNotification,
   GetBucketOwnershipControls: bucketOwnership.get,
   PutBucketOwnershipControls: bucketOwnership.put,
   DeleteBucketOwnershipControls: bucketOwnership.remove,

@@ -44,7 +44,6 @@ const ERRORS: Partial<Record<Operation, FixedError>> = {
   PutBucketInventoryConfiguration: NOT_IMPLEMENTED,
   PutBucketLogging: NOT_IMPLEMENTED,
   PutBucketMetricsConfiguration: NOT_IMPLEMENTED,
-  PutBucketNotificationConfiguration: NOT_IMPLEMENTED,
   PutBucketReplication: NOT_IMPLEMENTED,
   PutBucketRequestPayment: NOT_IMPLEMENTED,
   PutBucketWebsite: NOT_IMPLEMENTED,
@@ -67,7 +66,6 @@ const DOCUMENTS: Partial<Record<Operation, XmlNode>> = {
   GetBucketAbac: ["AbacStatus", [["Status", "Disabled"]]],
   GetBucketAccelerateConfiguration: ["AccelerateConfiguration", []],
   GetBucketLogging: ["BucketLoggingStatus", []],
-  GetBucketNotificationConfiguration: ["NotificationConfiguration", []],
   GetBucketRequestPayment: ["RequestPaymentConfiguration", [["Payer", "BucketOwner"]]],
 };
 

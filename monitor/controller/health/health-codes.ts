@@ -246,6 +246,12 @@ export const HEALTH_CODES = {
       "Lifecycle rules could not be applied to some buckets, so their objects expire late.",
     command: "kelp health --detail",
   },
+  NOTIFICATIONS_DELAYED: {
+    severity: WARN,
+    explanation:
+      "Bucket notifications are not reaching a webhook in time. They are kept and retried, but writes are refused once a webhook has 100,000.",
+    command: "kelp webhook ls",
+  },
   TOO_FEW_HOSTS: {
     severity: WARN,
     explanation:

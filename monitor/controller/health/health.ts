@@ -83,6 +83,7 @@ const JOB_SUMMARIES: Readonly<Record<JobHealthCode, string>> = {
   GC_FAILED: "the last garbage collection pass had errors",
   GATEWAY_CLOCK_SKEW: "clock skew detected on gateways",
   LIFECYCLE_FAILED: "the last lifecycle pass had errors",
+  NOTIFICATIONS_DELAYED: "bucket notifications are delayed",
   SNAPSHOT_STALE: "the snapshot for disaster recovery is overdue",
   CERTIFICATE_EXPIRING: "certificates were not renewed in time",
   TOO_FEW_HOSTS: "too few hosts for three replicas and three monitors",

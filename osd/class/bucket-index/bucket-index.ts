@@ -9,6 +9,7 @@ import { utf8 } from "../../../cluster/base/bytes.ts";
 import { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { implement, type MethodsOf } from "../object-class.ts";
+import { eventMethods } from "./events.ts";
 import { expirationMethods } from "./expiration.ts";
 import { gcMethods } from "./gc.ts";
 import { listingMethods } from "./listings.ts";
@@ -74,6 +75,7 @@ export const bucketIndexMethods = implement(indexClass, {
   ...expirationMethods,
   ...listingMethods,
   ...uploadMethods,
+  ...eventMethods,
   ...gcMethods,
   ...splittingMethods,
 });

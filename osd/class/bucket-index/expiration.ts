@@ -16,9 +16,9 @@ import {
 } from "../../../cluster/client/class/bucket-index/index-rows.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
 import type { MethodContext, MethodsOf } from "../object-class.ts";
-import { readPage } from "./gc.ts";
+import { recordEvent } from "./events.ts";
 import { deleteMarkerSummary, expiryRow, KeyVersions } from "./key-versions.ts";
-import { failWith, openForMutation, openShard } from "./shard.ts";
+import { failWith, openForMutation, openShard, readPage } from "./shard.ts";
 import { uploadMethods } from "./uploads.ts";
 
 export const expirationMethods = {
@@ -31,9 +31,11 @@ export const expirationMethods = {
       if (!hasSameTags) failWith(context, "PRECONDITION");
     }
     if (role.type === "current" && rows.shard.header.versioning !== "off") {
-      await versions.add(deleteMarkerSummary(owner), undefined, request);
+      const marker = await versions.add(deleteMarkerSummary(owner), undefined, request);
+      recordEvent(rows, request, marker);
     } else {
       await versions.remove(version, request);
+      recordEvent(rows, request, version);
     }
     rows.shard.save();
     return {};
@@ -54,6 +56,7 @@ export const expirationMethods = {
     const uncoversOlder = version.sequence === versions.current?.sequence && versions.hasNoncurrent;
     await versions.remove(version, request);
     if (uncoversOlder) await versions.add(deleteMarkerSummary(owner), undefined, request);
+    recordEvent(rows, request, version);
     rows.shard.save();
     return {};
   },

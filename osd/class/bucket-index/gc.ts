@@ -8,20 +8,16 @@
 import { decodeUtf8 } from "../../../cluster/base/bytes.ts";
 import type { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
 import {
-  afterRow,
   keyOfRow,
   positionOfKey,
   positionOfRow,
-  type RowKind,
-  rangeOfKind,
   suffixOfRow,
 } from "../../../cluster/client/class/bucket-index/index-keys.ts";
-import { MAX_PAGE_ITEMS } from "../../../cluster/client/class/bucket-index/index-rows.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
 import type { MethodsOf } from "../object-class.ts";
 import { deferDelete, deferredRow } from "./key-versions.ts";
 import { intentRow } from "./objects.ts";
-import { failWith, KeyRows, openShard, type Shard } from "./shard.ts";
+import { KeyRows, openShard, readPage, type Shard } from "./shard.ts";
 
 /** Delay before an abandoned intent's stripes are deleted again, to catch late writes. */
 const SECOND_PASS_DELAY_MS = 3_600_000;
@@ -94,25 +90,4 @@ export const gcMethods = {
 /** Drops the rows that a split has moved to another shard since they were listed. */
 function filterOwned(shard: Shard, listed: readonly Uint8Array[]): readonly Uint8Array[] {
   return listed.filter((row) => shard.owns(positionOfRow(row)));
-}
-
-/** Reads a page of the rows of one kind that the shard owns. */
-export async function readPage(
-  { context, header }: Shard,
-  kind: RowKind,
-  { from, limit }: { readonly from?: Uint8Array | undefined; readonly limit: number },
-) {
-  // This shard is the target of an unfinished split. The source shard still owns these entries, and
-  // only the source knows which intents have committed.
-  if (header.state === "filling") failWith(context, "BUSY");
-  // Rows past the shard's end are left over from a split and belong to the next shard.
-  const all = rangeOfKind(kind, { from: header.from, until: header.to });
-  const range = {
-    from: from ?? all.from,
-    until: all.until,
-    limit: Math.min(limit, MAX_PAGE_ITEMS),
-  };
-  const { rows, isComplete } = await context.getRange(range);
-  const last = rows.at(-1);
-  return { rows, cursor: isComplete || last === undefined ? undefined : afterRow(last.key) };
 }

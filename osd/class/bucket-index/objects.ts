@@ -14,6 +14,7 @@ import {
 } from "../../../cluster/client/class/bucket-index/index-rows.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
 import type { MethodContext, MethodsOf } from "../object-class.ts";
+import { recordEvent } from "./events.ts";
 import { deleteMarkerSummary, KeyVersions } from "./key-versions.ts";
 import { changeLock, checkDeletable } from "./object-lock.ts";
 import { failWith, type KeyRows, openForKey, openForMutation, type Shard } from "./shard.ts";
@@ -91,6 +92,7 @@ export const objectMethods = {
     checkWrite(context, condition, versions.current);
     if (data.type === "striped") await consumeIntents(rows, data.segments);
     const version = await versions.add(summary, { details, data }, request);
+    recordEvent(rows, request, version);
     rows.shard.save();
     return toWriteResult(rows.shard, version);
   },
@@ -107,6 +109,7 @@ export const objectMethods = {
     let version = target;
     if (addsMarker) version = await versions.add(deleteMarkerSummary(owner), undefined, request);
     else if (target !== undefined) await versions.remove(target, request);
+    if (version !== undefined) recordEvent(rows, request, version);
     rows.shard.save();
     return { version: version && toVersionRef(version) };
   },
@@ -116,6 +119,7 @@ export const objectMethods = {
     const { details } = stored;
     const amended = { ...details, acl: acl ?? details.acl, tags: tags ?? details.tags };
     versions.amend(version, { stored: { ...stored, details: amended } });
+    recordEvent(rows, request, version);
     rows.shard.save();
     return { version: toVersionRef(version) };
   },

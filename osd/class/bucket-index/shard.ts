@@ -13,15 +13,18 @@ import {
   type SplitNeed,
 } from "../../../cluster/client/class/bucket-index/index-class.ts";
 import {
+  afterRow,
   type IndexPosition,
   positionOfKey,
   positionOfRow,
   type RowKind,
+  rangeOfKind,
   rowKey,
   SPLIT_LOG_PREFIX,
   sequenceSuffix,
 } from "../../../cluster/client/class/bucket-index/index-keys.ts";
 import {
+  MAX_PAGE_ITEMS,
   type ShardCounts,
   type ShardHeader,
   shardHeader,
@@ -239,4 +242,25 @@ export class KeyRows {
     const row = await this.get(kind, ...rest);
     return row === undefined ? undefined : decode(codec, row);
   }
+}
+
+/** Reads a page of the rows of one kind that the shard owns. */
+export async function readPage(
+  { context, header }: Shard,
+  kind: RowKind,
+  { from, limit }: { readonly from?: Uint8Array | undefined; readonly limit: number },
+) {
+  // This shard is the target of an unfinished split. The source shard still owns these entries, and
+  // only the source knows which intents have committed.
+  if (header.state === "filling") failWith(context, "BUSY");
+  // Rows past the shard's end are left over from a split and belong to the next shard.
+  const all = rangeOfKind(kind, { from: header.from, until: header.to });
+  const range = {
+    from: from ?? all.from,
+    until: all.until,
+    limit: Math.min(limit, MAX_PAGE_ITEMS),
+  };
+  const { rows, isComplete } = await context.getRange(range);
+  const last = rows.at(-1);
+  return { rows, cursor: isComplete || last === undefined ? undefined : afterRow(last.key) };
 }

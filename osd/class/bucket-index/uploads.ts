@@ -23,6 +23,7 @@ import {
 import { decode, encode } from "../../../cluster/wire/codec.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
 import type { MethodsOf } from "../object-class.ts";
+import { recordEvent } from "./events.ts";
 import { deferSegments, KeyVersions } from "./key-versions.ts";
 import { uploadRow } from "./listings.ts";
 import { checkWrite, consumeIntent, toWriteResult } from "./objects.ts";
@@ -114,6 +115,7 @@ export const uploadMethods = {
     const size = segments.reduce((sum, segment) => sum + segment.size, 0);
     const data = { type: "striped", segments } as const;
     const version = await versions.add({ ...summary, size }, { details, data }, request);
+    recordEvent(rows, request, version);
     rows.shard.save();
     return toWriteResult(rows.shard, version);
   },

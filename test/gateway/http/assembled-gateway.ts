@@ -6,6 +6,7 @@ import type { PoolId } from "../../../cluster/base/ids.ts";
 import type { Log } from "../../../cluster/base/log.ts";
 import { Secret } from "../../../cluster/config/config-value.ts";
 import { respond } from "../../../gateway/http/respond.ts";
+import { Notifier, type NotifierOptions } from "../../../gateway/jobs/notifier.ts";
 import { Authenticator } from "../../../gateway/s3/auth/authenticator.ts";
 import { DocumentBudgets } from "../../../gateway/s3/body/upload-body.ts";
 import type { S3Response } from "../../../gateway/s3/handlers/call.ts";
@@ -22,6 +23,7 @@ import { Quotas } from "../../../gateway/store/quotas.ts";
 import { ReadTracker } from "../../../gateway/store/read-tracker.ts";
 import { newUser } from "../../../gateway/users/user.ts";
 import { UserIndex } from "../../../gateway/users/user-directory.ts";
+import { WebhookStore } from "../../../gateway/webhooks/webhook-store.ts";
 import { type RawResponse, S3Caller, type Send } from "../s3/handlers/s3-caller.ts";
 
 const HOST = "s3.test";
@@ -36,13 +38,16 @@ export interface AssemblyOptions<Client extends OsdClient> {
   /** The gateway's name. It must be unique, and all gateways' names must have the same length. */
   readonly name: string;
   readonly users: UserIndex;
+  /** Receives the bucket notifications. By default, every delivery fails. */
+  readonly post?: NotifierOptions["sender"]["post"];
   /** The storage classes that the operator has defined. */
   readonly classPools?: ReadonlyMap<string, PoolId>;
   readonly hasExtensions?: () => boolean;
 }
 
 /** A gateway that also exposes the components behind its object service. */
-export type AssembledGateway<Client> = Gateway & ObjectServiceOptions & { readonly client: Client };
+export type AssembledGateway<Client> = Gateway &
+  ObjectServiceOptions & { readonly client: Client; readonly notifier: Notifier };
 
 export function assembleGateway<Client extends OsdClient>({
   client,
@@ -51,12 +56,23 @@ export function assembleGateway<Client extends OsdClient>({
   pools,
   name,
   users,
+  post = () => Promise.reject(new Error("no receiver")),
   classPools,
   hasExtensions = () => true,
 }: AssemblyOptions<Client>): AssembledGateway<Client> {
   let count = 0;
   const newId = () => `${name}.${(count++).toString(36).padStart(8, "0")}`;
-  const buckets = new Buckets({ client, clock, pool: pools.index, newId });
+  const webhooks = new WebhookStore({ client, pool: pools.index }, new Uint8Array(32));
+  const sender = { post, close: () => {} };
+  const notifier = new Notifier({
+    webhooks,
+    sender,
+    region: "us-east-1",
+    clock,
+    log,
+    observe: () => {},
+  });
+  const buckets = new Buckets({ client, clock, pool: pools.index, newId, delivery: notifier });
   const parts = {
     buckets,
     quotas: new Quotas(buckets, clock),
@@ -74,6 +90,8 @@ export function assembleGateway<Client extends OsdClient>({
     ...parts,
     client,
     objects: new ObjectService(parts),
+    webhooks,
+    notifier,
     documents: new DocumentBudgets(),
     xmlQueue: new XmlParseQueue(),
     authenticator: new Authenticator({ findKey: (accessKey) => users.byAccessKey(accessKey) }),

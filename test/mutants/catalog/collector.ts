@@ -54,7 +54,7 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
   {
     name: "collector/filling-shard-collected",
     invariant: "The collector skips a shard that a split is still filling.",
-    file: "osd/class/bucket-index/gc.ts",
+    file: "osd/class/bucket-index/shard.ts",
     find: 'if (header.state === "filling") failWith(context, "BUSY");',
     replace: "",
     killedBy: {

@@ -31,6 +31,7 @@ import {
   indexedVersionV1,
   MAX_PAGE_ITEMS,
   MAX_PARTS,
+  newEvent,
   newPart,
   objectData,
   position,
@@ -39,6 +40,7 @@ import {
   shardHeader,
   startedUpload,
   storedDetails,
+  storedEvent,
   stripes,
   uploadedPart,
   uploadFields,
@@ -46,6 +48,7 @@ import {
   versionDetails,
   versionExtras,
   versionSummary,
+  webhookRef,
 } from "./index-rows.ts";
 
 const splitFields = { bucket: id, token: id } as const;
@@ -249,8 +252,10 @@ const newVersionFields = {
   summary: versionSummary,
   details: versionDetails,
 } as const;
+/** The notification to record if the mutation changes anything (invariant G17). */
+const eventFields = { event: optional(newEvent) } as const;
 /** Fields that version 2 of a mutation's input adds for a new version. */
-const extrasFields = { extras: optional(versionExtras) } as const;
+const extrasFields = { extras: optional(versionExtras), ...eventFields } as const;
 
 /** Fields of a mutation of an existing version. */
 const amendFields = {
@@ -265,6 +270,27 @@ const lockChange = union({
   legalHold: { id: 1, body: record({ hasLegalHold: bool }) },
 });
 export type LockChange = TypeOf<typeof lockChange>;
+
+/** The methods for delivering bucket notifications. `webhook` is a webhook's ID. */
+const eventMethods = {
+  /** Lists the undelivered events of all keys. `from` is the last `cursor`. */
+  listEvents: query(
+    { bucket: id, from: optional(bytes), limit: u32 },
+    {
+      events: list(record({ key: str, webhook: webhookRef, timeMs: u53 }), { max: MAX_PAGE_ITEMS }),
+      cursor: optional(bytes),
+    },
+  ),
+  /** Returns the oldest undelivered events of a key, in order. */
+  readEvents: query(
+    { ...keyFields, webhook: id, limit: u32 },
+    { events: list(storedEvent, { max: MAX_PAGE_ITEMS }), isComplete: bool },
+  ),
+  removeEvents: cleanup(
+    { ...keyFields, webhook: id, sequences: list(u53, { max: MAX_PAGE_ITEMS }) },
+    {},
+  ),
+} as const;
 
 export const indexClass = declareClass("bucket-index", {
   /** Creates a shard. */
@@ -307,13 +333,13 @@ export const indexClass = declareClass("bucket-index", {
         /** Owner of the new delete marker. */
         owner: str,
       },
-      { bypassesGovernance: optional(bool) },
+      { bypassesGovernance: optional(bool), ...eventFields },
     ),
     { version: optional(versionRef) },
   ),
   /** Replaces the ACL, the tags, or both. */
   amend: mutation(
-    { ...amendFields, acl: optional(bytes), tags: optional(bytes) },
+    extendedRecord({ ...amendFields, acl: optional(bytes), tags: optional(bytes) }, eventFields),
     { version: versionRef },
   ),
   /** Replaces the metadata of a version that is not locked, and all extras other than the lock. */
@@ -370,15 +396,18 @@ export const indexClass = declareClass("bucket-index", {
 
   /** Lifecycle expiration. In a versioned bucket, a current version gets a delete marker. */
   expireVersion: cleanup(
-    {
-      ...mutationFields,
-      sequence: u53,
-      role: versionRole,
-      /** The tags that the rules were evaluated with, if any rule filters by tag. */
-      tags: optional(bytes),
-      /** Owner of the new delete marker. */
-      owner: str,
-    },
+    extendedRecord(
+      {
+        ...mutationFields,
+        sequence: u53,
+        role: versionRole,
+        /** The tags that the rules were evaluated with, if any rule filters by tag. */
+        tags: optional(bytes),
+        /** Owner of the new delete marker. */
+        owner: str,
+      },
+      eventFields,
+    ),
     {},
   ),
   /** Lists the versions whose `expiresAtMs` has passed. `from` is the last `cursor`. */
@@ -390,9 +419,10 @@ export const indexClass = declareClass("bucket-index", {
     },
   ),
   /** Deletes a version whose `expiresAtMs` has passed. A delete marker hides any older ones. */
-  removeExpired: cleanup({ ...mutationFields, sequence: u53, owner: str }, {}),
+  removeExpired: cleanup({ ...mutationFields, sequence: u53, owner: str, ...eventFields }, {}),
   /** Like `abortUpload`, but fails if the clocks of the gateway and the OSD differ. */
   expireUpload: cleanup({ ...mutationFields, upload: id }, {}),
 
+  ...eventMethods,
   ...maintenanceMethods,
 });

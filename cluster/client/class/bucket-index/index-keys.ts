@@ -7,6 +7,7 @@
  *   d key, sequence          details of a version: headers, ACL, tags, inline data or manifest
  *   m key, upload ID         multipart upload
  *   p key, upload ID, part   part of a multipart upload
+ *   n key, webhook, sequence notification event that awaits delivery
  *   t key, sequence          time at which a version expires
  *   i key, stripe ID         intent: stripes that are being written
  *   x key, sequence          deferred delete: unreferenced stripes
@@ -26,7 +27,7 @@ import {
 } from "../../../base/bytes.ts";
 
 /** In sort order. */
-export const ROW_KINDS = ["d", "e", "i", "m", "p", "t", "v", "x"] as const;
+export const ROW_KINDS = ["d", "e", "i", "m", "n", "p", "t", "v", "x"] as const;
 export type RowKind = (typeof ROW_KINDS)[number];
 
 /** Prefix of a split's change log. Sorts after all row kinds. */

@@ -207,7 +207,7 @@ export const shardHeader = record({
   to: optional(bytes),
   /** ID of the shard that starts at `to`. */
   next: optional(str),
-  /** The last sequence number assigned to a version or a deferred delete. */
+  /** The last sequence number assigned to a version, an event or a deferred delete. */
   sequence: u53,
   counts: shardCounts,
   split: optional(shardSplit),
@@ -219,3 +219,35 @@ export const MAX_ID_SIZE = 64;
 
 export const id = boundedString(MAX_ID_SIZE);
 export const position = bytes;
+
+export const webhookRef = record({ id, name: id });
+export type WebhookRef = TypeOf<typeof webhookRef>;
+
+/** The gateway-supplied fields of a bucket notification. Unknown request details are empty. */
+export const newEvent = record({
+  webhook: webhookRef,
+  /** The ID of the rule that matched. */
+  rule: str,
+  /** An S3 event type, such as "ObjectCreated:Put". */
+  type: str,
+  /** The event names its bucket, because it can outlive the bucket record. */
+  tenant: str,
+  bucketName: str,
+  owner: str,
+  principal: str,
+  sourceAddress: str,
+  requestId: str,
+});
+export type NewEvent = TypeOf<typeof newEvent>;
+
+export const storedEvent = record({
+  event: newEvent,
+  /** Increases with each event of a key. */
+  sequence: u53,
+  timeMs: u53,
+  size: u53,
+  etag: str,
+  /** Undefined if versioning is off. */
+  version: optional(record({ sequence: u53, isNull: bool })),
+});
+export type StoredEvent = TypeOf<typeof storedEvent>;

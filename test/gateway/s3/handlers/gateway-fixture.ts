@@ -9,6 +9,7 @@ import { indexClass } from "../../../../cluster/client/class/bucket-index/index-
 import { positionOfKey } from "../../../../cluster/client/class/bucket-index/index-keys.ts";
 import { respond } from "../../../../gateway/http/respond.ts";
 import { runLifecycle } from "../../../../gateway/jobs/lifecycle-run.ts";
+import type { NotifierOptions } from "../../../../gateway/jobs/notifier.ts";
 import type { S3Response } from "../../../../gateway/s3/handlers/call.ts";
 import type { Gateway } from "../../../../gateway/s3/handlers/gateway.ts";
 import { collectGarbage } from "../../../../gateway/store/collector.ts";
@@ -53,6 +54,8 @@ export class GatewayFixture<Time extends Clock = FakeClock> {
   readonly classPools = new Map<string, PoolId>();
   /** Whether the cluster has enabled the feature `gateway-extensions`. */
   hasExtensions = true;
+  /** Receives the bucket notifications of all gateways. */
+  post: NotifierOptions["sender"]["post"] = () => Promise.reject(new Error("no receiver"));
   readonly #users = createUserIndex(USERS);
   #gatewayCount = 0;
 
@@ -71,6 +74,7 @@ export class GatewayFixture<Time extends Clock = FakeClock> {
       pools: { index: INDEX_POOL, data: DATA_POOL },
       name: `gateway${this.#gatewayCount++}`,
       users: this.#users,
+      post: (webhook, message) => this.post(webhook, message),
       classPools: this.classPools,
       hasExtensions: () => this.hasExtensions,
     });

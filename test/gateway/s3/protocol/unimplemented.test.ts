@@ -61,7 +61,6 @@ test.each<readonly [Operation, root: string, content: string]>([
   ["GetBucketInventoryConfiguration", "ListInventoryConfigurationsResult", EMPTY_LIST],
   ["GetBucketLogging", "BucketLoggingStatus", ""],
   ["GetBucketMetricsConfiguration", "ListMetricsConfigurationsResult", EMPTY_LIST],
-  ["GetBucketNotificationConfiguration", "NotificationConfiguration", ""],
   ["GetBucketRequestPayment", "RequestPaymentConfiguration", "<Payer>BucketOwner</Payer>"],
 ])("%s returns the document %s (%s)", (operation, root, content) => {
   const response = stubResponse(operation, readQuery(""));

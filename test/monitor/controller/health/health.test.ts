@@ -105,6 +105,9 @@ const INPUT_BY_CODE: Readonly<Record<HealthCode, GivenHealth>> = {
   OBJECT_MISPLACED: { pgStat: () => ({ objects: 2, misplaced: 1 }) },
   GC_FAILED: { jobAlerts: [{ code: "GC_FAILED", count: 1, details: ["timeout"] }] },
   GATEWAY_CLOCK_SKEW: { jobAlerts: [{ code: "GATEWAY_CLOCK_SKEW", count: 1, details: ["h1"] }] },
+  NOTIFICATIONS_DELAYED: {
+    jobAlerts: [{ code: "NOTIFICATIONS_DELAYED", count: 1, details: ["webhook a"] }],
+  },
   LIFECYCLE_FAILED: { jobAlerts: [{ code: "LIFECYCLE_FAILED", count: 1, details: ["timeout"] }] },
   SNAPSHOT_STALE: { jobAlerts: [{ code: "SNAPSHOT_STALE", count: 1, details: ["timeout"] }] },
   CERTIFICATE_EXPIRING: { jobAlerts: [{ code: "CERTIFICATE_EXPIRING", count: 1, details: ["a"] }] },

@@ -1,0 +1,40 @@
+/**
+ * Admin API routes for webhooks. No route sets a URL: that would let an S3 admin make the gateways
+ * send requests to any address in their network. Only `kelp webhook add` can.
+ */
+import { Type } from "typebox";
+import { withRequestTimeout } from "../../gateway/store/operation.ts";
+import { isWebhookName, summarizeWebhook } from "../../gateway/webhooks/webhook.ts";
+import { WebhookStore } from "../../gateway/webhooks/webhook-store.ts";
+import { webhookView } from "../view/schemas.ts";
+import { ApiError } from "./errors.ts";
+import { NO_CONTENT, type RouteContext } from "./routing.ts";
+
+export function addWebhookRoutes({ app, context, audit }: RouteContext): void {
+  const openStore = async () => {
+    const { client, pools } = await context.openStorage();
+    const indexPool = { client: withRequestTimeout(client), pool: pools.index };
+    return new WebhookStore(indexPool, context.options.keyring.secret("userRecords"));
+  };
+  app.get(
+    "/v1/webhooks",
+    { schema: { summary: "List webhooks", response: { 200: Type.Array(webhookView) } } },
+    async () => {
+      const states = (await (await openStore()).list()) ?? [];
+      return states.map(({ webhook, backlog }) => summarizeWebhook(webhook, backlog));
+    },
+  );
+  const summary = "Remove a webhook and discard its undelivered events";
+  app.delete(
+    "/v1/webhooks/:name",
+    { schema: { summary, params: Type.Object({ name: Type.String() }), response: NO_CONTENT } },
+    async (request, reply) => {
+      const { name } = request.params;
+      if (!isWebhookName(name) || !(await (await openStore()).remove(name))) {
+        throw new ApiError(404, "NOT_FOUND", `webhook ${name} not found`);
+      }
+      await audit(request, `removed webhook ${name}`);
+      return reply.status(204).send(null);
+    },
+  );
+}

@@ -1,0 +1,91 @@
+/**
+ * Scans the index shards for undelivered bucket notifications, including those of deleted buckets.
+ *
+ * The sweep resumes the deliveries that a crashed gateway left behind (invariant G17). It also
+ * counts each webhook's events, which is how the gateways learn that a backlog is full.
+ */
+import { formatDuration, formatQuantity } from "../../cluster/base/format.ts";
+import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
+import { MAX_PAGE_ITEMS } from "../../cluster/client/class/bucket-index/index-rows.ts";
+import type { Buckets } from "../store/buckets.ts";
+import { type CollectorOptions, listIndexObjects } from "../store/collector.ts";
+import type { JobAlerts } from "../store/job-alerts.ts";
+import { callIndex, isIndexError } from "../store/operation.ts";
+import { type Backlog, isBacklogFull } from "../webhooks/webhook.ts";
+import type { WebhookStore } from "../webhooks/webhook-store.ts";
+import type { Notifier } from "./notifier.ts";
+
+export const SWEEP_INTERVAL_MS = 15_000;
+/** Younger events are left to the gateway that recorded them, to avoid duplicates. */
+export const OVERDUE_MS = 5_000;
+/** Age of a webhook's oldest event at which the health check is raised. */
+export const DELAYED_MS = 60_000;
+
+export interface SweepOptions extends Pick<CollectorOptions, "client" | "pool" | "clock"> {
+  readonly buckets: Buckets;
+  readonly webhooks: WebhookStore;
+  readonly notifier: Notifier;
+  readonly alerts: JobAlerts;
+}
+
+export async function sweepNotifications(
+  options: SweepOptions,
+  signal: AbortSignal,
+): Promise<void> {
+  const { webhooks, notifier, alerts, clock } = options;
+  const defined = await webhooks.list();
+  if (defined === undefined) return;
+  const counted = new Map<string, Backlog>();
+  for await (const { isShard, ...shard } of listIndexObjects(options)) {
+    if (signal.aborted) return;
+    if (!isShard) continue;
+    await alerts.isolate("NOTIFICATIONS_DELAYED", shard.object, () =>
+      sweepShard(options, shard, counted).catch((error: unknown) => {
+        // The shard has been discarded, or a split is still filling it.
+        if (!isIndexError(error, "GONE", "BUSY")) throw error;
+      }),
+    );
+  }
+  const backlogs = new Map<string, Backlog>();
+  for (const { webhook } of defined) {
+    const found = counted.get(webhook.id);
+    if (found === undefined) continue;
+    const backlog = { ...found, lastError: notifier.lastErrorOf(webhook.id) };
+    backlogs.set(webhook.id, backlog);
+    const ageMs = clock.wallMs() - backlog.oldestMs;
+    if (ageMs < DELAYED_MS && !isBacklogFull(backlog)) continue;
+    alerts.raise("NOTIFICATIONS_DELAYED", describeBacklog(webhook.name, backlog, ageMs));
+  }
+  await webhooks.setBacklogs(backlogs);
+}
+
+/** Queues the shard's overdue events, and adds all of its events to `counted`, by webhook ID. */
+async function sweepShard(
+  { client, pool, clock, buckets, notifier }: SweepOptions,
+  { object, bucket }: { readonly object: string; readonly bucket: string },
+  counted: Map<string, Backlog>,
+): Promise<void> {
+  const address = { pool, object };
+  let from: Uint8Array | undefined;
+  do {
+    const query = { bucket, from, limit: MAX_PAGE_ITEMS };
+    const { events, cursor } = await callIndex(client, address, indexClass.listEvents, query);
+    for (const { key, webhook, timeMs } of events) {
+      const { count = 0, oldestMs = timeMs } = counted.get(webhook.id) ?? {};
+      counted.set(webhook.id, { count: count + 1, oldestMs: Math.min(oldestMs, timeMs) });
+      // An event from the future was stamped by a wrong clock, and must not wait for that time.
+      if (Math.abs(clock.wallMs() - timeMs) < OVERDUE_MS) continue;
+      notifier.redeliver(webhook, { bucketId: bucket, index: buckets.getIndex(bucket), key });
+    }
+    from = cursor;
+  } while (from !== undefined);
+}
+
+function describeBacklog(name: string, backlog: Backlog, ageMs: number): string {
+  const events = formatQuantity(backlog.count, "undelivered event");
+  return [
+    `webhook ${name} has ${events}, the oldest from ${formatDuration(Math.max(0, ageMs))} ago`,
+    ...(isBacklogFull(backlog) ? ["writes that would notify it are refused"] : []),
+    ...(backlog.lastError === undefined ? [] : [`last error: ${backlog.lastError}`]),
+  ].join("; ");
+}
