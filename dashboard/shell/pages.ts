@@ -11,6 +11,7 @@ import {
   Shuffle,
   SlidersHorizontal,
   Users,
+  Webhook,
 } from "lucide";
 import type { ComponentType } from "preact";
 
@@ -60,6 +61,12 @@ export const PAGES: readonly PageEntry[] = [
     title: "Encryption",
     icon: KeyRound,
     load: async () => (await import("../pages/encryption/encryption.tsx")).EncryptionPage,
+  },
+  {
+    id: "webhooks",
+    title: "Webhooks",
+    icon: Webhook,
+    load: async () => (await import("../pages/webhooks/webhooks.tsx")).WebhooksPage,
   },
   {
     id: "pools",

@@ -129,6 +129,7 @@ async function dispatch(
     user,
     body,
     nowMs,
+    requestId: incoming.ids.requestId,
     trace,
   });
   const handler = HANDLERS[operation];

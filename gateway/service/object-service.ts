@@ -28,6 +28,7 @@ import { decode, encode } from "../../cluster/wire/codec.ts";
 import { retryOnConflict, ServiceError } from "../service-error.ts";
 import type { Bucket, Buckets } from "../store/buckets.ts";
 import type { KeyStore } from "../store/key-store.ts";
+import type { EventSource } from "../store/notification-rules.ts";
 import { isIndexError, toServiceError } from "../store/operation.ts";
 import type { ReadTracker } from "../store/read-tracker.ts";
 import type { ByteRange } from "../store/stripes.ts";
@@ -76,7 +77,7 @@ export interface ObjectServiceOptions extends DataOptions {
 }
 
 /** Authorizes a request again at commit time, which can be long after it was first authorized. */
-export interface CommitGuard {
+export interface CommitGuard extends EventSource {
   /**
    * The bucket that the request first resolved. The request never commits to a bucket that was
    * re-created with the same name.
@@ -293,10 +294,8 @@ export class ObjectService {
         const late = sealed.envelope ? undefined : this.#createCipher(current, target);
         if (late !== undefined) sealed = sealLate(await late, data);
         const entry = this.#toIndexEntry(target, newVersion, current, sealed.envelope);
-        return options.buckets.mutate(current, indexClass.put, key, {
-          data: sealed.data,
-          ...entry,
-        });
+        const input = { data: sealed.data, ...entry };
+        return options.buckets.mutate(current, indexClass.put, key, input, guard);
       });
       this.#splitIfNeeded(write.bucket, key, splitNeed);
       return { newVersion, version, modifiedAtMs, envelope: sealed.envelope };
@@ -363,7 +362,7 @@ export class ObjectService {
           parts,
           ...this.#toIndexEntry(target, newVersion, current, envelope),
         };
-        return options.buckets.mutate(current, indexClass.completeUpload, key, input);
+        return options.buckets.mutate(current, indexClass.completeUpload, key, input, guard);
       });
     });
     this.#splitIfNeeded(bucket, key, splitNeed);
@@ -381,7 +380,7 @@ export class ObjectService {
   ) {
     return this.commit(guard, async (bucket) => {
       const { version } = await this.#options.buckets
-        .mutate(bucket, indexClass.remove, key, await prepare(bucket))
+        .mutate(bucket, indexClass.remove, key, await prepare(bucket), guard)
         .catch((error: unknown) => {
           throw toServiceError(error, key);
         });

@@ -135,6 +135,20 @@ const CORS = xml({
     },
   },
 });
+const NOTIFICATION = xml({
+  NotificationConfiguration: {
+    TopicConfiguration: {
+      Id: "a",
+      Topic: "arn:aws:sns:::fuzz",
+      Event: ["s3:ObjectCreated:*", "s3:ObjectRemoved:*", "s3:ObjectTagging:Put"],
+    },
+    QueueConfiguration: {
+      Queue: "arn:aws:sqs:us-east-1:1:fuzz",
+      Event: "s3:ObjectAcl:Put",
+      Filter: { S3Key: { FilterRule: { Name: "prefix", Value: "%61" } } },
+    },
+  },
+});
 const LIFECYCLE = xml({
   LifecycleConfiguration: {
     Rule: [
@@ -317,6 +331,7 @@ export function validRequest(
       return document({ ServerSideEncryptionConfiguration: { Rule } });
     },
     PutBucketLifecycleConfiguration: () => createDraft(line, LIFECYCLE),
+    PutBucketNotificationConfiguration: () => createDraft(line, NOTIFICATION),
     PutBucketPolicy: () => createDraft(line, policy(prng, bucket)),
     PutBucketWebsite: () => createDraft(line, WEBSITE),
     PutObjectLockConfiguration: () => {

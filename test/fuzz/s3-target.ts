@@ -29,6 +29,7 @@ const WORKFLOWS: readonly (readonly Operation[])[] = [
   ["CreateMultipartUpload", "ListMultipartUploads", "AbortMultipartUpload"],
   ["PostObject", "PostObject", "ListObjectsV2"],
   ["PutBucketEncryption", "GetBucketEncryption", "PutObject", "GetObject"],
+  ["PutBucketNotificationConfiguration", "PutObject", "DeleteObject"],
   ["PutBucketCors", "Preflight"],
   ["PutBucketPolicy", "DeleteObjects"],
   ["PutBucketLifecycleConfiguration", "PutObject"],

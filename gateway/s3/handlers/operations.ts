@@ -38,6 +38,7 @@ import {
   uploadPart,
   uploadPartCopy,
 } from "./multipart.ts";
+import { getBucketNotification, putBucketNotification } from "./notification.ts";
 import {
   getObjectLegalHold,
   getObjectRetention,
@@ -75,6 +76,8 @@ export const HANDLERS: Partial<Record<Operation, (call: ApiCall) => Promise<S3Re
   GetBucketLifecycleConfiguration: bucketLifecycle.get,
   PutBucketLifecycleConfiguration: bucketLifecycle.put,
   DeleteBucketLifecycle: bucketLifecycle.remove,
+  GetBucketNotificationConfiguration: getBucketNotification,
+  PutBucketNotificationConfiguration: putBucketNotification,
   GetBucketOwnershipControls: bucketOwnership.get,
   PutBucketOwnershipControls: bucketOwnership.put,
   DeleteBucketOwnershipControls: bucketOwnership.remove,
