@@ -73,7 +73,8 @@ export function toServiceError(error: unknown, key: string): unknown {
   if (!(error instanceof IndexError)) return error;
   const code = SERVICE_CODES[error.code];
   if (code === undefined) return error;
-  return new ServiceError(code, error.message, {
+  // The OSD puts the class's error code before the message.
+  return new ServiceError(code, error.message.replace(`${error.code}: `, ""), {
     cause: error,
     ...(code === "KEY_NOT_FOUND" && { key }),
   });
