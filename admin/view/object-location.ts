@@ -69,6 +69,10 @@ export async function locateObject(
     length: size,
   })) {
     if (pieces.length > limit) break;
+    if (!map.pools.has(pool)) {
+      const message = `The object's data was in pool ${pool}, which has been deleted.`;
+      throw new ServiceError("KEY_NOT_FOUND", message, { key: object.key });
+    }
     pieces.push({ role: "stripe", offset, length, ...placeObject(map, pool, stripe) });
     offset += length;
   }

@@ -27,6 +27,15 @@ const HINTS = new Map([
   ["ECONNREFUSED", "Check that the gateway is running. For a local cluster, run kelp up."],
 ]);
 
+export const LOCK_HINT =
+  "--bypass-governance overrides governance mode, and kelp s3 hold --off releases a legal hold. " +
+  "Compliance mode cannot be overridden.";
+
+/** S3 has no error code for a locked version, but Kelp and Amazon both name the cause. */
+export function isLockError(code: string, message: string): boolean {
+  return code === "AccessDenied" && message.includes("object lock");
+}
+
 interface Failure {
   /** The object, bucket or server that the message names. */
   readonly subject: string;
@@ -42,10 +51,13 @@ export class S3ClientError extends CommandError {
   readonly code: string;
   readonly status: number | undefined;
   readonly isTransient: boolean;
+  readonly isLocked: boolean;
 
   constructor({ subject, message, code, status, cause }: Failure) {
     const detail = message.includes(code) ? message : `${message.replace(/\.$/, "")} (${code})`;
-    const hint = HINTS.has(code) ? `\n  ${HINTS.get(code)}` : "";
+    const isLocked = isLockError(code, message);
+    const advice = isLocked ? LOCK_HINT : HINTS.get(code);
+    const hint = advice === undefined ? "" : `\n  ${advice}`;
     const isUnavailable = status === undefined || TRANSIENT_STATUSES.includes(status);
     super(
       isUnavailable ? EXIT_CODE.noResponse : EXIT_CODE.rejected,
@@ -54,6 +66,7 @@ export class S3ClientError extends CommandError {
     );
     this.code = code;
     this.status = status;
+    this.isLocked = isLocked;
     this.isTransient = isUnavailable || TRANSIENT_CODES.includes(code);
   }
 }

@@ -1,35 +1,63 @@
 /** Deletes many objects with DeleteObjects, and empties buckets. */
 import { hash } from "node:crypto";
+import { formatQuantity } from "../../cluster/base/format.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { childrenNamed } from "../../gateway/s3/xml/xml-reader.ts";
 import { encodeXml, escapeXml, fieldsXml, type XmlNode } from "../../gateway/s3/xml/xml-writer.ts";
-import { CommandError, EXIT_CODE } from "../args/errors.ts";
+import { CommandError, EXIT_CODE, errorWithHint } from "../args/errors.ts";
 import { sanitize } from "../output/table.ts";
-import { ignoreStatus } from "./client-error.ts";
+import { ignoreStatus, isLockError, LOCK_HINT, S3ClientError } from "./client-error.ts";
 import { forEachConcurrently } from "./concurrency.ts";
 import { listUploads, listVersions, type ObjectVersion } from "./listing.ts";
-import { type S3Client, textOf } from "./s3-client.ts";
+import { type Headers, type S3Client, textOf } from "./s3-client.ts";
 import { formatS3Url } from "./s3-url.ts";
 
 /** Keeps a request below the XML size limit even if every character of its keys is escaped. */
 const MAX_BATCH_KEYS = 500;
 const CONCURRENCY = 2;
 
-/** Stops at the first object that cannot be deleted. Reports progress through `onDeleted`. */
+export const BYPASS_HEADERS = { "x-amz-bypass-governance-retention": "true" };
+
+export interface DeleteOptions {
+  /** Sent with every deletion. */
+  readonly headers: Headers;
+  onDeleted(count: number): void;
+}
+
+interface Refusal extends ObjectVersion {
+  readonly code: string;
+  readonly message: string;
+}
+
+/** Skips locked versions and reports them at the end. Any other failure stops the deletion. */
 export async function deleteObjects(
   client: S3Client,
   bucket: string,
   pages: AsyncIterable<readonly ObjectVersion[]>,
-  onDeleted: (count: number) => void,
+  { headers, onDeleted }: DeleteOptions,
 ): Promise<void> {
+  let lockedCount = 0;
+  let firstLocked: ObjectVersion | undefined;
   await forEachConcurrently(toBatches(pages), new Semaphore(CONCURRENCY), async (batch) => {
-    for (const { key, versionId } of batch.filter((object) => !fitsInXml(object))) {
-      await client.send({ method: "DELETE", bucket, key, query: versionId ? { versionId } : {} });
-      onDeleted(1);
+    const refusals = await deleteBatch(client, { bucket, headers }, batch.filter(fitsInXml));
+    for (const object of batch.filter((each) => !fitsInXml(each))) {
+      refusals.push(...(await deleteOne(client, { bucket, headers }, object)));
     }
-    const objects = batch.filter(fitsInXml);
-    if (objects.length > 0) await deleteBatch(client, bucket, objects, onDeleted);
+    onDeleted(batch.length - refusals.length);
+    const failure = refusals.find(({ code, message }) => !isLockError(code, message));
+    if (failure !== undefined) {
+      const { key, code, message } = failure;
+      const problem = `cannot delete ${formatS3Url({ bucket, key })}: ${message} (${code})`;
+      throw new CommandError(EXIT_CODE.failure, sanitize(problem));
+    }
+    lockedCount += refusals.length;
+    firstLocked ??= refusals[0];
   });
+  if (firstLocked === undefined) return;
+  const { key, versionId } = firstLocked;
+  const example = sanitize(`${formatS3Url({ bucket, key })} (version ${versionId})`);
+  const problem = `object lock protects ${formatQuantity(lockedCount, "version")}, including ${example}`;
+  throw errorWithHint(EXIT_CODE.failure, problem, LOCK_HINT);
 }
 
 /** The XML writer replaces control characters with U+FFFD, which would name a different key. */
@@ -52,40 +80,60 @@ async function* toBatches<T>(pages: AsyncIterable<readonly T[]>): AsyncGenerator
   yield* split(previous);
 }
 
+interface BucketRequest {
+  readonly bucket: string;
+  readonly headers: Headers;
+}
+
+async function deleteOne(
+  client: S3Client,
+  request: BucketRequest,
+  object: ObjectVersion,
+): Promise<Refusal[]> {
+  const { key, versionId } = object;
+  try {
+    await client.send({ method: "DELETE", ...request, key, query: versionId ? { versionId } : {} });
+    return [];
+  } catch (error) {
+    if (!(error instanceof S3ClientError && error.isLocked)) throw error;
+    return [{ ...object, code: error.code, message: error.message }];
+  }
+}
+
 async function deleteBatch(
   client: S3Client,
-  bucket: string,
+  { bucket, headers: common }: BucketRequest,
   objects: readonly ObjectVersion[],
-  onDeleted: (count: number) => void,
-): Promise<void> {
+): Promise<Refusal[]> {
+  if (objects.length === 0) return [];
   const nodes = objects.map(
     ({ key, versionId }): XmlNode => ["Object", fieldsXml({ Key: key, VersionId: versionId })],
   );
   const body = encodeXml(["Delete", [...nodes, ["Quiet", "true"]]]);
-  const headers = { "content-md5": hash("md5", body, "base64") };
-  const errors = await client.sendForXml(
+  const headers = { ...common, "content-md5": hash("md5", body, "base64") };
+  return await client.sendForXml(
     { method: "POST", bucket, query: { delete: "" }, headers, body: [body] },
     "DeleteResult",
     (root) =>
-      childrenNamed(root, "Error").map((error) => {
-        const url = formatS3Url({ bucket, key: textOf(error, "Key") });
-        return sanitize(`${url}: ${textOf(error, "Message")} (${textOf(error, "Code")})`);
-      }),
+      childrenNamed(root, "Error").map((error) => ({
+        key: textOf(error, "Key"),
+        versionId: textOf(error, "VersionId"),
+        code: textOf(error, "Code"),
+        message: textOf(error, "Message"),
+      })),
   );
-  onDeleted(objects.length - errors.length);
-  if (errors.length > 0) throw new CommandError(EXIT_CODE.failure, `cannot delete ${errors[0]}`);
 }
 
 /** Aborts all multipart uploads, and deletes all versions and delete markers. */
 export async function emptyBucket(
   client: S3Client,
   bucket: string,
-  onDeleted: (count: number) => void,
+  options: DeleteOptions,
 ): Promise<void> {
   for await (const uploads of listUploads(client, bucket)) {
     await forEachConcurrently(uploads, new Semaphore(CONCURRENCY), ({ key, uploadId }) =>
       ignoreStatus(client.send({ method: "DELETE", bucket, key, query: { uploadId } }), 404),
     );
   }
-  await deleteObjects(client, bucket, listVersions(client, bucket), onDeleted);
+  await deleteObjects(client, bucket, listVersions(client, bucket), options);
 }

@@ -5,6 +5,7 @@ import { checksumHeaderName, startHash } from "../../gateway/s3/body/checksums.t
 import { childrenNamed, optionalChild } from "../../gateway/s3/xml/xml-reader.ts";
 import { CHECKSUM_ALGORITHMS } from "../../gateway/service/object-metadata.ts";
 import { CommandError, EXIT_CODE } from "../args/errors.ts";
+import { S3ClientError } from "./client-error.ts";
 import { type Headers, type S3Client, type S3Request, textOf } from "./s3-client.ts";
 import { formatS3Url, type S3Url } from "./s3-url.ts";
 
@@ -12,6 +13,25 @@ interface Verifier {
   update(chunk: Uint8Array): unknown;
   /** Called once, after the last chunk. */
   matches(): boolean;
+}
+
+/**
+ * A HEAD response has no error document. After status 400, which an SSE-C object causes, the reason
+ * therefore comes from a GET.
+ */
+export async function headObject(
+  client: S3Client,
+  object: S3Url,
+  query: Record<string, string> = {},
+): Promise<Headers> {
+  try {
+    return (await client.send({ method: "HEAD", ...object, query })).headers as Headers;
+  } catch (error) {
+    if (error instanceof S3ClientError && error.status === 400) {
+      await client.send({ method: "GET", ...object, query, headers: { range: "bytes=0-0" } });
+    }
+    throw error;
+  }
 }
 
 /**

@@ -28,9 +28,14 @@ export function parseObjectUrl(text: string): S3Url {
   throw new InvalidArgumentError("Expected an object, such as s3://photos/cat.jpg.");
 }
 
+/** The scheme is optional. */
+export function parseBucketOrObjectUrl(text: string): S3Url {
+  return parseS3Url(isS3Url(text) ? text : SCHEME + text);
+}
+
 /** Accepts `photos` or `s3://photos`. */
 export function parseBucketUrl(text: string): S3Url {
-  const url = parseS3Url(isS3Url(text) ? text : SCHEME + text);
+  const url = parseBucketOrObjectUrl(text);
   if (url.key === "") return url;
   throw new InvalidArgumentError("Expected a bucket without a key, such as s3://photos.");
 }

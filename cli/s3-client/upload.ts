@@ -28,6 +28,8 @@ export interface TransferContext {
   /** Bounds the parts in flight, across all objects. */
   readonly slots: Semaphore;
   readonly partBytes: number;
+  /** Selects the storage class and encryption of every new object. */
+  readonly targetHeaders: Headers;
   onProgress(bytes: number): void;
   warn(message: string): void;
 }
@@ -56,7 +58,8 @@ export async function uploadObject(
   const bodies = splitIntoParts(source.chunks, partBytes);
   let next = await bodies.next();
   if (next.done || sizeOf(next.value) < partBytes) {
-    await forEachConcurrently([next.value ?? []], slots, (body) => put(body, {}, headers));
+    const all = { ...headers, ...context.targetHeaders };
+    await forEachConcurrently([next.value ?? []], slots, (body) => put(body, {}, all));
     return;
   }
   const whole = startHash("CRC32");
@@ -84,7 +87,7 @@ export async function copyObject(
   const { client, slots, onProgress } = context;
   const copySource = { "x-amz-copy-source": encodeUri(`${source.bucket}/${source.key}`) };
   if (source.size <= COPY_PART_BYTES) {
-    await forEachConcurrently([copySource], slots, (headers) =>
+    await forEachConcurrently([{ ...copySource, ...context.targetHeaders }], slots, (headers) =>
       client.send({ method: "PUT", ...target, headers }),
     );
     onProgress(source.size);
@@ -148,7 +151,7 @@ interface MultipartUpload {
 
 /** Aborts the upload if it fails or is interrupted. */
 async function runMultipartUpload(
-  { client, slots, warn }: TransferContext,
+  { client, slots, targetHeaders, warn }: TransferContext,
   target: S3Url,
   { headers, parts, checksum }: MultipartUpload,
 ): Promise<void> {
@@ -158,7 +161,12 @@ async function runMultipartUpload(
       method: "POST",
       ...target,
       query: { uploads: "" },
-      headers: { ...headers, ...FULL_OBJECT, "x-amz-checksum-algorithm": "CRC32" },
+      headers: {
+        ...headers,
+        ...targetHeaders,
+        ...FULL_OBJECT,
+        "x-amz-checksum-algorithm": "CRC32",
+      },
       // An upload can only be aborted once its ID is known.
       isNeededForCleanup: true,
     },

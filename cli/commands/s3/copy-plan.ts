@@ -8,7 +8,7 @@ import { CommandError, EXIT_CODE, errorWithHint } from "../../args/errors.ts";
 import { sanitize } from "../../output/table.ts";
 import { ignoreStatus } from "../../s3-client/client-error.ts";
 import { guessContentType } from "../../s3-client/content-type.ts";
-import { downloadObject } from "../../s3-client/download.ts";
+import { downloadObject, headObject } from "../../s3-client/download.ts";
 import { listObjects } from "../../s3-client/listing.ts";
 import {
   createDirectories,
@@ -101,12 +101,12 @@ async function* planUploads(
 }
 
 async function planObject(client: S3Client, url: S3Url, target: Place): Promise<CopyStep> {
-  const head = await ignoreStatus(client.send({ method: "HEAD", ...url }), 404);
+  const head = await ignoreStatus(headObject(client, url), 404);
   if (head === undefined) {
     const problem = `${formatS3Url(url)} does not exist`;
     throw errorWithHint(EXIT_CODE.rejected, problem, "To copy a directory, use -r.");
   }
-  const source = { ...url, size: Number(head.headers["content-length"]) };
+  const source = { ...url, size: Number(head["content-length"]) };
   const name = url.key.slice(url.key.lastIndexOf("/") + 1);
   if (typeof target !== "string") return copy(source, resolveKey(target, name));
   const existing = await stat(target).catch(() => undefined);

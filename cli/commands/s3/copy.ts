@@ -9,7 +9,7 @@ import { sanitize } from "../../output/table.ts";
 import { S3ClientError } from "../../s3-client/client-error.ts";
 import { forEachConcurrently } from "../../s3-client/concurrency.ts";
 import { downloadObject } from "../../s3-client/download.ts";
-import type { S3Client } from "../../s3-client/s3-client.ts";
+import type { Headers, S3Client } from "../../s3-client/s3-client.ts";
 import {
   asDirectory,
   isS3Url,
@@ -37,6 +37,7 @@ const SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 const FATAL_CODES = [
   ...["NoSuchBucket", "InvalidBucketName", "InvalidAccessKeyId", "SignatureDoesNotMatch"],
   ...["RequestTimeTooSkewed", "QuotaExceeded", "ENOSPC"],
+  ...["InvalidStorageClass", "KMS.NotFoundException"],
 ];
 
 const HELP = `
@@ -51,6 +52,9 @@ Examples:
 interface CopyFlags extends S3Flags {
   readonly recursive?: true;
   readonly contentType?: string;
+  readonly storageClass?: string;
+  readonly sse?: true;
+  readonly sseKmsKey?: string;
   readonly concurrency: number;
   readonly partSize: number;
   readonly quiet?: true;
@@ -62,6 +66,9 @@ export function registerCopy(s3: Command): void {
     .argument("<paths...>", "one or more sources, then the target", parsePlaces)
     .option("-r, --recursive", "copy the contents of a directory or bucket")
     .option("--content-type <type>", "type of uploads (default: by extension)", parseContentType)
+    .option("--storage-class <name>", "storage class of the new objects", parseName)
+    .option("--sse", "encrypt the new objects with SSE-S3")
+    .option("--sse-kms-key <name>", "encrypt them with this KMS key instead", parseName)
     .option(
       "--concurrency <n>",
       "transfers in flight",
@@ -111,6 +118,22 @@ function parseContentType(text: string): string {
   throw new InvalidArgumentError("Expected a media type such as text/plain.");
 }
 
+function parseName(text: string): string {
+  if (/^[!-~]+$/.test(text)) return text;
+  throw new InvalidArgumentError("Expected a name in ASCII, without spaces.");
+}
+
+function toTargetHeaders({ storageClass, sse, sseKmsKey }: CopyFlags): Headers {
+  return {
+    ...(storageClass && { "x-amz-storage-class": storageClass }),
+    ...(sse && { "x-amz-server-side-encryption": "AES256" }),
+    ...(sseKmsKey && {
+      "x-amz-server-side-encryption": "aws:kms",
+      "x-amz-server-side-encryption-aws-kms-key-id": sseKmsKey,
+    }),
+  };
+}
+
 function toCopyRequest(places: readonly Place[], flags: CopyFlags): CopyRequest {
   const { recursive, contentType, json } = flags;
   const [sources, target = ""] = [places.slice(0, -1), places.at(-1)];
@@ -122,6 +145,9 @@ function toCopyRequest(places: readonly Place[], flags: CopyFlags): CopyRequest 
   if (recursive && sources.length > 1) reject("-r takes exactly one source");
   if (recursive && places.includes(STANDARD_STREAM)) reject("-r cannot be used with -");
   if (json && target === STANDARD_STREAM) reject("--json cannot be used with the target -");
+  if (typeof target === "string" && Object.keys(toTargetHeaders(flags)).length > 0) {
+    reject("--storage-class, --sse and --sse-kms-key need a target that starts with s3://");
+  }
   for (const source of sources) {
     const name = formatPlace(source);
     if (typeof source === "string") {
@@ -170,6 +196,7 @@ async function copyAll(client: S3Client, request: CopyRequest, flags: CopyFlags)
     client,
     slots: new Semaphore(flags.concurrency),
     partBytes: flags.partSize,
+    targetHeaders: toTargetHeaders(flags),
     onProgress: (bytes: number) => {
       progress.bytes += bytes;
     },

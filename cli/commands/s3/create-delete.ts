@@ -1,12 +1,12 @@
 /** `kelp s3 mb`, `rb` and `rm`. */
-import type { Command } from "commander";
+import { type Command, Option } from "commander";
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import { DEFAULT_REGION } from "../../../gateway/s3/auth/presign.ts";
 import { encodeXml } from "../../../gateway/s3/xml/xml-writer.ts";
-import { CommandError, EXIT_CODE, errorWithHint } from "../../args/errors.ts";
+import { CommandError, EXIT_CODE, errorWithHint, usageError } from "../../args/errors.ts";
 import { print } from "../../output/output.ts";
 import { ignoreStatus } from "../../s3-client/client-error.ts";
-import { deleteObjects, emptyBucket } from "../../s3-client/deletion.ts";
+import { BYPASS_HEADERS, deleteObjects, emptyBucket } from "../../s3-client/deletion.ts";
 import { listObjects } from "../../s3-client/listing.ts";
 import type { S3Client } from "../../s3-client/s3-client.ts";
 import {
@@ -16,23 +16,43 @@ import {
   parseS3Url,
   type S3Url,
 } from "../../s3-client/s3-url.ts";
-import { JSON_OPTION, type S3Flags, s3Subcommand, withS3 } from "./connect.ts";
+import { bucketLock } from "../../s3-client/settings.ts";
+import {
+  BYPASS_OPTION,
+  JSON_OPTION,
+  type S3Flags,
+  s3Subcommand,
+  type VersionFlags,
+  versionQuery,
+  withS3,
+} from "./connect.ts";
+
+interface CreateFlags extends S3Flags {
+  readonly objectLock?: true;
+}
+
+interface DeleteFlags extends S3Flags, VersionFlags {
+  readonly bypassGovernance?: true;
+}
 
 export function registerCreateAndDelete(s3: Command): void {
   s3Subcommand(s3, "mb", "create a bucket")
     .argument("<bucket>", "s3://BUCKET", parseBucketUrl)
+    .option("--object-lock", "enable object lock and versioning permanently")
     .option(...JSON_OPTION)
-    .action((url: S3Url, flags: S3Flags) =>
+    .action((url: S3Url, flags: CreateFlags) =>
       withS3(flags, (client) => createBucket(client, url, flags)),
     );
   s3Subcommand(s3, "rb", "delete a bucket")
     .argument("<bucket>", "s3://BUCKET", parseBucketUrl)
     .option("--force", "first delete all objects, versions and incomplete uploads")
+    .option(...BYPASS_OPTION)
     .option(...JSON_OPTION)
-    .action((url: S3Url, flags: S3Flags & { readonly force?: true }) =>
+    .action((url: S3Url, flags: DeleteFlags & { readonly force?: true }) =>
       withS3(flags, async (client) => {
         const deleted = await countDeletions(async (onDeleted) => {
-          if (flags.force) await emptyBucket(client, url.bucket, onDeleted);
+          const headers = flags.bypassGovernance ? BYPASS_HEADERS : {};
+          if (flags.force) await emptyBucket(client, url.bucket, { headers, onDeleted });
           await client.send({ method: "DELETE", ...url });
         });
         const contents = deleted === 0 ? "" : ` and ${formatQuantity(deleted, "object version")}`;
@@ -44,47 +64,73 @@ export function registerCreateAndDelete(s3: Command): void {
   s3Subcommand(s3, "rm", "delete an object or a directory")
     .argument("<url>", "s3://BUCKET/KEY", parseS3Url)
     .option("-r, --recursive", "delete all objects in a directory or bucket")
+    .addOption(
+      new Option("--version-id <id>", "delete this version permanently").conflicts("recursive"),
+    )
+    .option(...BYPASS_OPTION)
     .option(...JSON_OPTION)
     .addHelpText("after", "\nIn a versioned bucket, this adds delete markers and keeps the data.")
-    .action((url: S3Url, flags: S3Flags & { readonly recursive?: true }) =>
-      withS3(flags, (client) => (flags.recursive ? removeAll : removeOne)(client, url, flags)),
-    );
+    .action((url: S3Url, flags: DeleteFlags & { readonly recursive?: true }) => {
+      if (flags.bypassGovernance && flags.versionId === undefined) {
+        throw usageError("--bypass-governance needs --version-id");
+      }
+      return withS3(flags, (client) =>
+        (flags.recursive ? removeAll : removeOne)(client, url, flags),
+      );
+    });
 }
 
-async function createBucket(client: S3Client, url: S3Url, flags: S3Flags): Promise<void> {
+async function createBucket(client: S3Client, url: S3Url, flags: CreateFlags): Promise<void> {
   // CreateBucket also succeeds for a bucket that the user already owns.
   const exists = await ignoreStatus(client.send({ method: "HEAD", ...url }), 400, 403, 404);
   if (!exists) {
     const { region } = client;
     const location = encodeXml(["CreateBucketConfiguration", [["LocationConstraint", region]]]);
-    await client.send({ method: "PUT", ...url, body: region === DEFAULT_REGION ? [] : [location] });
+    const body = region === DEFAULT_REGION ? [] : [location];
+    const headers = flags.objectLock ? { "x-amz-bucket-object-lock-enabled": "true" } : {};
+    await client.send({ method: "PUT", ...url, headers, body });
+  } else if (flags.objectLock && (await bucketLock.get(client, url)) === undefined) {
+    const problem = `${formatS3Url(url)} already exists, without object lock`;
+    throw errorWithHint(EXIT_CODE.rejected, problem, "Enable it with kelp s3 lock.");
   }
   await print(flags, { bucket: url.bucket, created: !exists }, () => [
     exists ? `${formatS3Url(url)} already exists\n` : `created ${formatS3Url(url)}\n`,
   ]);
 }
 
-async function removeOne(client: S3Client, url: S3Url, flags: S3Flags): Promise<void> {
+async function removeOne(client: S3Client, url: S3Url, flags: DeleteFlags): Promise<void> {
   const name = formatS3Url(url);
   if (url.key === "") {
     const hint = "Use -r to delete all its objects, or kelp s3 rb to delete the bucket.";
     throw errorWithHint(EXIT_CODE.usage, `${name} is a bucket`, hint);
   }
-  // DeleteObject succeeds for a missing key, so check first. Ignore 403: deleting may be allowed.
-  const head = ignoreStatus(client.send({ method: "HEAD", ...url }), 403).then(() => true);
-  if (!(await ignoreStatus(head, 404))) {
+  const request = { ...url, query: versionQuery(flags) };
+  const subject = flags.versionId === undefined ? name : `version ${flags.versionId} of ${name}`;
+  // DeleteObject succeeds for a missing key, so check first. It may still be possible to delete an
+  // SSE-C object (400), an unreadable object (403) or a delete marker (405).
+  const head = ignoreStatus(client.send({ method: "HEAD", ...request }), 400, 403, 405);
+  if (
+    !(await ignoreStatus(
+      head.then(() => true),
+      404,
+    ))
+  ) {
     const hint = "To delete a directory, use -r.";
-    throw errorWithHint(EXIT_CODE.rejected, `${name} does not exist`, hint);
+    throw errorWithHint(EXIT_CODE.rejected, `${subject} does not exist`, hint);
   }
-  await client.send({ method: "DELETE", ...url });
-  await print(flags, { deleted: 1 }, () => [`deleted ${name}\n`]);
+  const headers = flags.bypassGovernance ? BYPASS_HEADERS : {};
+  const response = await client.send({ method: "DELETE", ...request, headers });
+  const isKept = flags.versionId === undefined && "x-amz-delete-marker" in response.headers;
+  await print(flags, { deleted: 1 }, () => [
+    `deleted ${subject}${isKept ? "; its versions are kept" : ""}\n`,
+  ]);
 }
 
 async function removeAll(client: S3Client, url: S3Url, flags: S3Flags): Promise<void> {
   const directory = asDirectory(url);
   const name = formatS3Url(directory);
   const deleted = await countDeletions((onDeleted) =>
-    deleteObjects(client, url.bucket, listObjects(client, directory), onDeleted),
+    deleteObjects(client, url.bucket, listObjects(client, directory), { headers: {}, onDeleted }),
   );
   if (deleted === 0 && url.key !== "") {
     throw new CommandError(EXIT_CODE.rejected, `no keys start with ${name}`);

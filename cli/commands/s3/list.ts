@@ -10,6 +10,7 @@ import {
   writeOutAsync,
 } from "../../output/output.ts";
 import { type Cell, type Column, formatTable, RIGHT } from "../../output/table.ts";
+import { S3ClientError } from "../../s3-client/client-error.ts";
 import {
   type ListedEntry,
   listBuckets,
@@ -18,7 +19,7 @@ import {
 } from "../../s3-client/listing.ts";
 import type { S3Client } from "../../s3-client/s3-client.ts";
 import { asDirectory, formatS3Url, parseS3Url, type S3Url } from "../../s3-client/s3-url.ts";
-import { JSON_OPTION, type S3Flags, s3Subcommand, withS3 } from "./connect.ts";
+import { JSON_OPTION, type S3Flags, s3Subcommand, warn, withS3 } from "./connect.ts";
 
 const TIME_WIDTH = "2026-01-01 00:00:00".length;
 const SIZE_COLUMN = { title: "SIZE", minWidth: "1000 KiB".length, ...RIGHT };
@@ -101,10 +102,23 @@ async function printPages<T>(
 async function printUsage(client: S3Client, url: S3Url | undefined, flags: S3Flags): Promise<void> {
   const usage = url === undefined ? [] : [await measure(client, url)];
   for await (const buckets of url === undefined ? listBuckets(client) : []) {
-    for (const { name } of buckets) usage.push(await measure(client, { bucket: name, key: "" }));
+    for (const { name } of buckets) {
+      const bucket = { bucket: name, key: "" };
+      // Swift allows any name, including one that S3 would read as TENANT:BUCKET.
+      const row = name.includes(":")
+        ? undefined
+        : await measure(client, bucket).catch(ignoreInvalidName);
+      if (row === undefined) warn(`skipped ${formatS3Url(bucket)}: not a valid S3 bucket name`);
+      else usage.push(row);
+    }
   }
   const rows = usage.map((row) => [formatBytes(row.bytes), formatCount(row.objects), row.url]);
   await print(flags, usage, () => formatTable(USAGE_COLUMNS, rows));
+}
+
+function ignoreInvalidName(error: unknown): undefined {
+  if (error instanceof S3ClientError && error.code === "InvalidBucketName") return undefined;
+  throw error;
 }
 
 /** Counts the object at `url`, if there is one, and everything in the directory of that name. */

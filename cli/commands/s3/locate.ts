@@ -19,7 +19,9 @@ import {
 } from "../../connect/osd-access.ts";
 import { print } from "../../output/output.ts";
 import { formatTable, RIGHT } from "../../output/table.ts";
+import { wrapHanging } from "../../output/text.ts";
 import { formatS3Url, parseObjectUrl, type S3Url } from "../../s3-client/s3-url.ts";
+import { VERSION_OPTION } from "./connect.ts";
 
 const DEFAULT_LIMIT = 16;
 
@@ -40,7 +42,7 @@ interface Flags extends OsdFlags {
 export function registerLocate(s3: Command): void {
   addOsdOptions(subcommand(s3, "locate", "show the PGs and OSDs that store an object"))
     .argument("<url>", "s3://BUCKET/KEY, or s3://TENANT:BUCKET/KEY", parseObjectUrl)
-    .option("--version-id <id>", "object version (default: the current one)")
+    .option(...VERSION_OPTION)
     .option("--limit <n>", "maximum number of stripes to show", parseCount, DEFAULT_LIMIT)
     .addHelpText(
       "after",
@@ -80,10 +82,12 @@ async function findLocation(
 
 function formatLocation(url: S3Url, location: ObjectLocation): string[] {
   const { size, versionId, stripeCount, pieces } = location;
+  const pools = new Set(pieces.filter(({ role }) => role === "stripe").map(({ pool }) => pool));
+  const where = pools.size === 0 ? "" : ` in pool ${[...pools].join(" and ")}`;
   const layout =
     stripeCount === 0
       ? "inline in the bucket index"
-      : `in ${formatQuantity(stripeCount, "stripe")}`;
+      : `in ${formatQuantity(stripeCount, "stripe")}${where}`;
   const version = versionId === undefined ? "" : ` (version ${versionId})`;
   const rows = pieces.map(({ role, offset, length, pg, up, acting, object }) => [
     role,
@@ -94,7 +98,7 @@ function formatLocation(url: S3Url, location: ObjectLocation): string[] {
   ]);
   const omitted = stripeCount - (pieces.length - 1);
   return [
-    `${formatS3Url(url)}${version}: ${formatBytes(size)} ${layout}\n\n`,
+    `${wrapHanging(`${formatS3Url(url)}${version}: ${formatBytes(size)} ${layout}`, 80)}\n\n`,
     ...formatTable(COLUMNS, rows),
     omitted > 0 ? `... and ${omitted} more; use --limit ${stripeCount} to show all\n` : "",
   ];

@@ -1,9 +1,12 @@
 /** `kelp s3`: works with buckets and objects through an S3 gateway, like `aws s3`. */
 import type { Command } from "commander";
+import { registerBucketSettings } from "./bucket-settings.ts";
 import { registerCopy } from "./copy.ts";
 import { registerCreateAndDelete } from "./create-delete.ts";
+import { registerInfo } from "./info.ts";
 import { registerListings } from "./list.ts";
 import { registerLocate } from "./locate.ts";
+import { registerLocks } from "./lock.ts";
 import { registerSharing } from "./share.ts";
 
 const EXAMPLES = `
@@ -24,8 +27,11 @@ export function registerS3(program: Command): void {
     )
     .addHelpText("after", EXAMPLES);
   registerListings(s3);
+  registerInfo(s3);
   registerCopy(s3);
   registerCreateAndDelete(s3);
   registerSharing(s3);
+  registerLocks(s3);
+  registerBucketSettings(s3);
   registerLocate(s3);
 }

@@ -138,11 +138,11 @@ function checkDistinct(rules: readonly RequestedRule[]): void {
   }
 }
 
-export function notificationXml(rules: readonly NotificationRule[]): XmlNode {
+export function notificationXml(rules: readonly Omit<NotificationRule, "webhook">[]): XmlNode {
   return ["NotificationConfiguration", rules.map(ruleXml)];
 }
 
-function ruleXml({ id, arn, events, prefix, suffix }: NotificationRule): XmlNode {
+function ruleXml({ id, arn, events, prefix, suffix }: Omit<NotificationRule, "webhook">): XmlNode {
   const destination = arn.startsWith("arn:aws:sns:") ? "Topic" : "Queue";
   const filters = Object.entries({ Prefix: prefix, Suffix: suffix }).flatMap(
     ([Name, value]): XmlNode[] =>

@@ -73,6 +73,16 @@ export function routeWebsite(
   return { operation, bucket, tenant, key, hostBucket, query: new Map() };
 }
 
+/** The inverse of `routeWebsite`. The website has the scheme and port of the S3 endpoint. */
+export function formatWebsiteUrl(
+  endpoint: string,
+  { tenant, name }: { readonly tenant: string; readonly name: string },
+  domain: string,
+): string {
+  const { protocol, port } = new URL(endpoint);
+  return `${protocol}//${tenant && `${tenant}_`}${name}.${domain}${port && `:${port}`}/`;
+}
+
 /** Finds the first rule for a key, before the lookup or, with `errorStatus`, after it failed. */
 export function findRule(
   { rules }: Website,

@@ -54,9 +54,10 @@ interopTool({ command: "aws", debianPackage: "awscli" })("the guides", () => {
       "aws CLI",
       `aws s3 mb s3://photos
       aws s3api put-object --bucket photos --key big --body big --storage-class ARCHIVE
-      aws s3 cp s3://photos/big - | cmp - big
-      aws s3 rm s3://photos/big`,
+      aws s3 cp s3://photos/big - | cmp - big`,
     );
+    expect(await kelp("s3", "locate", "s3://photos/big")).toContain("stripes in pool archive");
+    await kelp("s3", "rm", "s3://photos/big");
     expect(JSON.parse(await kelp("object", "ls", "archive", "--json"))).toHaveLength(5);
     await kelp("gateway", "class", "rm", "ARCHIVE");
     await kelp("config", "set", "controller", "pool-delete-allowed", "true");

@@ -1,6 +1,6 @@
 /** `kelp s3` against a real gateway on an in-memory cluster. */
 import { execFileSync } from "node:child_process";
-import { randomBytes } from "node:crypto";
+import { hash, randomBytes } from "node:crypto";
 import * as fs from "node:fs";
 import { dirname, join } from "node:path";
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
@@ -331,6 +331,17 @@ describe("listing and deleting", () => {
     expect(await json("du")).toEqual([{ url: "s3://bucket", objects: 1, bytes: 9 }]);
   });
 
+  test("du skips the buckets whose names only Swift allows", async () => {
+    const { buckets } = gateway.gateway;
+    const { tenant, owner, settings } = await buckets.get({ tenant: "", name: "bucket" });
+    for (const name of ["My Files", ":bucket"]) {
+      await buckets.create({ tenant, name, owner, settings, bucketsMax: 9 });
+    }
+    const { out, err } = await s3("du", "--json");
+    expect(JSON.parse(out)).toMatchObject([{ url: "s3://bucket" }]);
+    expect(err).toMatch(/skipped s3:..:bucket.*\n.*skipped s3:..My Files/);
+  });
+
   test("rm -r fails if the server refuses some keys", async () => {
     await putKeys("a", "b");
     const Resource = "arn:aws:s3:::bucket/b";
@@ -382,6 +393,166 @@ describe("sharing", () => {
   });
 });
 
+describe("object lock", () => {
+  const CONFIRM = "--yes-i-really-mean-it";
+  const GOVERNANCE = ["--mode", "governance"];
+
+  test("lock asks before it enables object lock, and sets and removes the default", async () => {
+    const args = ["lock", "bucket", ...GOVERNANCE, "--days", "30"];
+    expect((await s3(...args)).err).toContain("can never be turned off");
+    expect((await s3("mb", "--object-lock", "bucket")).err).toContain("without object lock");
+    gateway.hasExtensions = false;
+    expect((await s3(...args, CONFIRM)).exitCode).toBe(3);
+    gateway.hasExtensions = true;
+    expect(await json("info", "bucket")).toEqual({
+      bucket: "bucket",
+      versioning: "off",
+      notifications: [],
+    });
+    await succeed(...args, CONFIRM);
+    await succeed("lock", "bucket");
+    expect(await succeed("info", "bucket")).toContain("30 days in governance mode by default");
+    await putKeys("before");
+    await succeed("lock", "bucket", "--off");
+    await putKeys("after");
+    expect((await json("info", "bucket/before")).retention.mode).toBe("GOVERNANCE");
+    expect((await json("info", "bucket/after")).retention).toBeUndefined();
+  });
+
+  test("lock and hold protect the version that they name", async () => {
+    await succeed("mb", "--object-lock", "locked");
+    const url = "s3://locked/key";
+    const id = (await alice.put("/locked/key", "old")).headers["x-amz-version-id"] ?? "";
+    await alice.put("/locked/key", "new");
+    const onOld = (command: string, ...more: string[]) => [
+      command,
+      url,
+      "--version-id",
+      id,
+      ...more,
+    ];
+    await succeed(...onOld("lock", ...GOVERNANCE, "--until", "2140-01-01"));
+    await succeed(...onOld("hold"));
+    expect(await succeed(...onOld("info"))).toMatch(
+      /Retention +governance mode until 2140-01-01 00:00:00 UTC\nLegal hold +on\n/,
+    );
+    expect(await succeed("info", url)).toMatch(/Retention +none\nLegal hold +off\n/);
+    expect(await succeed("rm", url)).toContain("its versions are kept");
+    expect((await s3(...onOld("rm", "--bypass-governance"))).err).toContain("it has a legal hold");
+    await succeed(...onOld("hold", "--off"));
+    expect((await s3(...onOld("lock", "--off"))).err).toMatch(
+      /key: the version is protected.*--bypass-governance overrides/s,
+    );
+    await succeed(...onOld("lock", ...GOVERNANCE, "--days", "1", "--bypass-governance"));
+    await succeed(...onOld("lock", "--off", "--bypass-governance"));
+    await succeed(...onOld("rm"));
+    expect((await s3(...onOld("rm"))).err).toContain("does not exist");
+  });
+
+  test("rb --force deletes what it can, and counts the locked versions", async () => {
+    await succeed("lock", "bucket", CONFIRM);
+    await putKeys("\x01", "a", "b", "c");
+    for (const key of ["\x01", "b"])
+      await succeed("lock", `bucket/${key}`, ...GOVERNANCE, "--days", "1");
+    const { err, exitCode } = await s3("rb", "--force", "bucket");
+    expect(err).toMatch(/^kelp: object lock protects 2 versions, .*after deleting 2 objects/s);
+    expect([exitCode, await listKeys()]).toEqual([1, ["\x01", "b"]]);
+    expect(await json("rb", "--force", "--bypass-governance", "bucket")).toMatchObject({
+      deleted: 2,
+    });
+  });
+});
+
+describe("encryption and storage classes", () => {
+  test.each([
+    { options: ["--sse"], size: 9, encryption: { mode: "SSE-S3" } },
+    {
+      options: ["--sse-kms-key", "k"],
+      size: 9 * MIB,
+      encryption: { mode: "SSE-KMS", kmsKey: "k" },
+    },
+  ])("cp $options applies to uploads and copies", async ({ options, size, encryption }) => {
+    await gateway.gateway.keys.create("k");
+    const data = LARGE.subarray(0, size);
+    const args = [...options, "--storage-class", "STANDARD_IA"];
+    await succeed("cp", write("in", data), "s3://bucket/a", ...args);
+    await succeed("cp", "s3://bucket/a", "s3://bucket/b", ...args);
+    for (const url of ["s3://bucket/a", "s3://bucket/b"]) {
+      expect(await json("info", url)).toMatchObject({ storageClass: "STANDARD_IA", encryption });
+      await succeed("cp", url, local("out"));
+      expect(fs.readFileSync(local("out")).equals(data)).toBe(true);
+    }
+  });
+
+  test("encrypt sets the default, and the ETag verifies an encrypted multipart object", async () => {
+    expect((await s3("encrypt", "bucket", "--kms-key", "none")).err).toContain("does not exist");
+    await succeed("encrypt", "bucket");
+    expect(await succeed("info", "bucket")).toMatch(/Encryption +SSE-S3\n/);
+    const upload = await startOnePartUpload(alice, "/bucket/key");
+    await alice.post(upload.path, upload.completion);
+    await succeed("encrypt", "bucket", "--off");
+    expect((await json("info", "bucket")).encryption).toBeUndefined();
+    expect((await json("info", "bucket/key")).encryption).toEqual({ mode: "SSE-S3" });
+    await succeed("cp", "s3://bucket/key", local("out"));
+    proxy.inject(/GET \/bucket\/key$/, async ({ forward }) => {
+      const response = await forward();
+      response.bytes.fill(0);
+      return response;
+    });
+    expect((await s3("cp", "s3://bucket/key", local("out"))).err).toContain("does not match");
+  });
+
+  test("cp explains that an SSE-C object needs its key, and rm deletes it", async () => {
+    const key = randomBytes(32);
+    const { outcome } = await gateway.client().put("/bucket/key", "data", {
+      "x-amz-server-side-encryption-customer-algorithm": "AES256",
+      "x-amz-server-side-encryption-customer-key": key.toString("base64"),
+      "x-amz-server-side-encryption-customer-key-md5": hash("md5", key, "base64"),
+    });
+    expect(outcome).toBe("200");
+    expect((await s3("cp", "s3://bucket/key", local("out"))).err).toContain("customer key");
+    await succeed("rm", "s3://bucket/key");
+    expect(await listKeys()).toEqual([]);
+  });
+});
+
+test("website changes only the documents that it is given, and keeps routing rules", async () => {
+  expect(await succeed("website", "bucket")).toMatch(
+    /http:\/\/bucket\.s3-website\.localhost:\d+\//,
+  );
+  const rules =
+    "<RoutingRules><RoutingRule><Redirect><HostName>a.test</HostName></Redirect></RoutingRule></RoutingRules>";
+  const configure = (content: string) =>
+    alice.put("/bucket?website", `<WebsiteConfiguration>${content}</WebsiteConfiguration>`);
+  await configure(`<IndexDocument><Suffix>home.html</Suffix></IndexDocument>${rules}`);
+  await succeed("website", "bucket", "--error", "404.html");
+  expect((await alice.get("/bucket?website")).text).toContain(rules);
+  expect(await succeed("info", "bucket")).toMatch(/home.html\n.*404.html\n +1 routing rule\n/);
+  await configure("<RedirectAllRequestsTo><HostName>b.test</HostName></RedirectAllRequestsTo>");
+  expect((await s3("website", "bucket")).err).toContain("redirects all requests to b.test");
+  await succeed("website", "bucket", "--off");
+  expect((await alice.get("/bucket?website")).status).toBe(404);
+});
+
+test("notify adds, replaces and removes the selected rules", async () => {
+  for (const name of ["one", "two"]) {
+    await gateway.gateway.webhooks.add({ name, url: "http://127.0.0.1:1/", owners: ["*"] });
+  }
+  await succeed("notify", "bucket", "one", "--prefix", "a+b c/");
+  await succeed("notify", "bucket", "one", "--prefix", "d/");
+  await succeed("notify", "bucket", "two", "--events", "s3:ObjectAcl:Put", "--suffix", ".jpg");
+  await succeed("notify", "bucket", "one", "--prefix", "a+b c/", "--events", "ObjectCreated:*");
+  await succeed("notify", "bucket", "--off", "--prefix", "d/");
+  expect((await json("info", "bucket")).notifications).toEqual([
+    { webhook: "two", events: ["ObjectAcl:Put"], prefix: "", suffix: ".jpg" },
+    { webhook: "one", events: ["ObjectCreated:*"], prefix: "a+b c/", suffix: "" },
+  ]);
+  await succeed("notify", "bucket", "one", "--off");
+  expect(await succeed("info", "bucket")).toMatch(
+    /Notifications +\*.jpg -> two\n +ObjectAcl:Put\n$/,
+  );
+});
+
 test.each([
   ["ls photos", 2, "Expected s3://BUCKET"],
   ["ls s3://bucket/none", 1, "no keys start with"],
@@ -401,6 +572,18 @@ test.each([
   ["share s3://bucket/none", 3, "Not Found"],
   ["share s3://bucket/key --expires 8d", 2, "Expected a duration"],
   ["public nope", 3, "NoSuchBucket"],
+  ["info nope", 3, "NoSuchBucket"],
+  ["info bucket --version-id 1", 2, "needs an object"],
+  ["cp s3://bucket/a b --sse", 2, "need a target that starts with s3://"],
+  ["lock bucket --days 1", 2, "specify --mode"],
+  ["lock bucket/key", 2, "specify --mode"],
+  ["lock bucket --mode governance --until 2140-01-01", 2, "only to objects"],
+  ["lock bucket/key --mode governance --until 2140-13-01", 2, "Expected a date"],
+  ["lock bucket/key --mode compliance --days 1", 3, "--yes-i-really-mean-it"],
+  ["notify bucket", 2, "specify a webhook"],
+  ["notify bucket none", 3, "Webhook none does not exist"],
+  ["notify bucket none --events created", 2, "ObjectCreated:Put"],
+  ["notify bucket --off", 3, "no matching notification rule"],
 ])("%s exits with %i", async (command, exitCode, message) => {
   const outcome = await s3(...command.split(" "));
   expect(outcome).toEqual({ out: "", err: expect.stringContaining(message), exitCode });

@@ -1,0 +1,166 @@
+/** `kelp s3 lock` and `kelp s3 hold`: object lock on buckets and object versions. */
+import { type Command, InvalidArgumentError, Option } from "commander";
+import { formatQuantity, formatTime } from "../../../cluster/base/format.ts";
+import type { Retention } from "../../../cluster/client/class/bucket-index/index-rows.ts";
+import { legalHoldXml, retentionXml } from "../../../gateway/s3/protocol/object-lock.ts";
+import { parseTime } from "../../../gateway/s3/protocol/timestamp.ts";
+import type { LockConfiguration } from "../../../gateway/service/object-lock.ts";
+import { EXIT_CODE, errorWithHint, usageError } from "../../args/errors.ts";
+import { integerParser } from "../../args/parsers.ts";
+import { addConfirmOption, CONFIRM_FLAG, type ConfirmFlags } from "../../args/subcommand.ts";
+import { print } from "../../output/output.ts";
+import { S3ClientError } from "../../s3-client/client-error.ts";
+import { BYPASS_HEADERS } from "../../s3-client/deletion.ts";
+import type { S3Client } from "../../s3-client/s3-client.ts";
+import {
+  formatS3Url,
+  parseBucketOrObjectUrl,
+  parseObjectUrl,
+  type S3Url,
+} from "../../s3-client/s3-url.ts";
+import { bucketLock, bucketVersioning, putXml } from "../../s3-client/settings.ts";
+import {
+  BYPASS_OPTION,
+  JSON_OPTION,
+  rejectVersionOfBucket,
+  type S3Flags,
+  s3Subcommand,
+  VERSION_OPTION,
+  type VersionFlags,
+  versionQuery,
+  withS3,
+} from "./connect.ts";
+
+const DAY_MS = 86_400_000;
+const MAX_DAYS = 36_500;
+const MODES = { governance: "GOVERNANCE", compliance: "COMPLIANCE" } as const;
+
+const HELP = `
+For a bucket, this enables object lock and versioning permanently, and sets the
+default retention of new versions. For an object, it sets the retention of one
+version. No user can shorten or remove a retention in compliance mode.
+
+Examples:
+  kelp s3 lock s3://backups --mode governance --days 30
+  kelp s3 lock s3://backups/db.tar --mode governance --until 2040-01-01
+  kelp s3 lock s3://backups/db.tar --off --bypass-governance`;
+
+interface LockFlags extends S3Flags, VersionFlags, ConfirmFlags {
+  readonly mode?: keyof typeof MODES;
+  readonly days?: number;
+  /** In milliseconds since the epoch. */
+  readonly until?: number;
+  readonly off?: true;
+  readonly bypassGovernance?: true;
+}
+
+export function registerLocks(s3: Command): void {
+  const lock = s3Subcommand(s3, "lock", "protect versions from deletion for a period")
+    .argument("<url>", "s3://BUCKET or s3://BUCKET/KEY", parseBucketOrObjectUrl)
+    .addOption(new Option("--mode <mode>", "retention mode").choices(Object.keys(MODES)))
+    .option("--days <n>", "retention period", integerParser(MAX_DAYS))
+    .addOption(
+      new Option("--until <date>", "end of an object's retention, in UTC")
+        .argParser(parseDate)
+        .conflicts("days"),
+    )
+    .addOption(new Option("--off", "remove the retention").conflicts(["mode", "days", "until"]))
+    .option(...VERSION_OPTION)
+    .option(...BYPASS_OPTION);
+  addConfirmOption(lock)
+    .option(...JSON_OPTION)
+    .addHelpText("after", HELP)
+    .action((url: S3Url, flags: LockFlags) => {
+      checkLockFlags(url, flags);
+      return withS3(flags, (client) =>
+        (url.key === "" ? lockBucket : lockObject)(client, url, flags),
+      );
+    });
+  s3Subcommand(s3, "hold", "protect a version from deletion until further notice")
+    .argument("<url>", "s3://BUCKET/KEY", parseObjectUrl)
+    .option("--off", "release the legal hold")
+    .option(...VERSION_OPTION)
+    .option(...JSON_OPTION)
+    .action((url: S3Url, flags: S3Flags & VersionFlags & { readonly off?: true }) =>
+      withS3(flags, async (client) => {
+        const query = { "legal-hold": "", ...versionQuery(flags) };
+        await putXml(client, { ...url, query }, legalHoldXml(!flags.off));
+        await print(flags, { ...url, hasLegalHold: !flags.off }, () => [
+          `${formatS3Url(url)}: legal hold ${flags.off ? "off" : "on"}\n`,
+        ]);
+      }),
+    );
+}
+
+function parseDate(text: string): number {
+  const wallMs = parseTime(/^\d{4}-\d\d-\d\d$/.test(text) ? `${text}T00:00:00Z` : text);
+  if (wallMs !== undefined) return wallMs;
+  throw new InvalidArgumentError("Expected a date such as 2040-01-01 or 2040-01-01T12:00:00Z.");
+}
+
+function checkLockFlags(url: S3Url, flags: LockFlags): void {
+  const { mode, days, until, off, bypassGovernance } = flags;
+  const isBucket = url.key === "";
+  rejectVersionOfBucket(url, flags);
+  if (isBucket && (until !== undefined || bypassGovernance)) {
+    throw usageError("--until and --bypass-governance apply only to objects");
+  }
+  const hasPeriod = (days ?? until) !== undefined;
+  if (hasPeriod !== (mode !== undefined) || !(hasPeriod || off || isBucket)) {
+    throw usageError(`specify --mode with ${isBucket ? "--days" : "--days or --until"}, or --off`);
+  }
+  if (mode === "compliance") {
+    requireConfirmation(flags, "no user can shorten or remove a retention in compliance mode");
+  }
+}
+
+function requireConfirmation({ yesIReallyMeanIt }: ConfirmFlags, problem: string): void {
+  if (yesIReallyMeanIt) return;
+  throw errorWithHint(EXIT_CODE.rejected, problem, `Add ${CONFIRM_FLAG} to proceed.`);
+}
+
+async function lockBucket(client: S3Client, url: S3Url, flags: LockFlags): Promise<void> {
+  const { mode, days, off } = flags;
+  const name = formatS3Url(url);
+  const current = await bucketLock.get(client, url);
+  if (current === undefined) {
+    if (off) throw usageError(`${name} does not have object lock`);
+    requireConfirmation(flags, `object lock and versioning on ${name} can never be turned off`);
+  }
+  const kept = off ? {} : (current ?? {});
+  const objectLock: LockConfiguration =
+    mode && days ? { defaultRetention: { mode: MODES[mode], unit: "Days", count: days } } : kept;
+  // Versioning is enabled only after the server has accepted everything else about the request.
+  await bucketLock.put(client, url, objectLock).catch(async (error: unknown) => {
+    if (!(error instanceof S3ClientError && error.code === "InvalidBucketState")) throw error;
+    await bucketVersioning.put(client, url, "Enabled");
+    await bucketLock.put(client, url, objectLock);
+  });
+  await print(flags, { bucket: url.bucket, objectLock }, () => [
+    `${name}: object lock enabled, ${formatDefaultRetention(objectLock)}\n`,
+  ]);
+}
+
+async function lockObject(client: S3Client, url: S3Url, flags: LockFlags): Promise<void> {
+  const { mode, days = 0, until = Date.now() + days * DAY_MS } = flags;
+  const retention = mode && { mode: MODES[mode], untilMs: until };
+  const query = { retention: "", ...versionQuery(flags) };
+  const headers = flags.bypassGovernance ? BYPASS_HEADERS : {};
+  const document = retention ? retentionXml(retention) : (["Retention", []] as const);
+  await putXml(client, { ...url, query, headers }, document);
+  const json = retention && { mode: retention.mode, until: new Date(until).toJSON() };
+  await print(flags, { ...url, retention: json }, () => [
+    `${formatS3Url(url)}: ${retention ? formatRetention(retention) : "no retention"}\n`,
+  ]);
+}
+
+export function formatDefaultRetention({ defaultRetention }: LockConfiguration): string {
+  if (defaultRetention === undefined) return "no default retention";
+  const { mode, unit, count } = defaultRetention;
+  const period = formatQuantity(count, unit === "Days" ? "day" : "year");
+  return `${period} in ${mode.toLowerCase()} mode by default`;
+}
+
+export function formatRetention({ mode, untilMs }: Retention): string {
+  return `${mode.toLowerCase()} mode until ${formatTime(untilMs)} UTC`;
+}
