@@ -25,6 +25,7 @@ import { CLUSTER_TIMEOUT_MS } from "../../gateway/store/operation.ts";
 import { locateObject } from "../view/object-location.ts";
 import {
   bucketChangeBody,
+  bucketOptionsView,
   bucketPageView,
   bucketView,
   objectLocationView,
@@ -32,6 +33,7 @@ import {
   s3ResponseView,
 } from "../view/schemas.ts";
 import { accessDenied } from "./access.ts";
+import { listBucketOptions } from "./bucket-options.ts";
 import { ApiError, invalidRequest } from "./errors.ts";
 import type { RouteContext } from "./routing.ts";
 import { listUrls } from "./session-routes.ts";
@@ -110,6 +112,22 @@ export function addBucketRoutes(routes: RouteContext): void {
       return await locateObject(source, request.query, MAX_LOCATED_STRIPES);
     },
   );
+  app.get(
+    "/v1/buckets/:bucket/options",
+    {
+      config: USER_ROUTE,
+      schema: {
+        summary: "List the storage classes, KMS keys and webhooks that a bucket can use",
+        params,
+        querystring: Type.Object({ tenant }),
+        response: { 200: bucketOptionsView },
+      },
+    },
+    async (request) => {
+      const { bucket } = await openOwnBucket(routes, request);
+      return await listBucketOptions(context, bucket);
+    },
+  );
   addPresignRoute(routes);
   addBucketChangeRoute(routes);
 }
@@ -167,13 +185,19 @@ function addBucketChangeRoute(routes: RouteContext): void {
       },
     },
     async (request) => {
-      const { user, method, bucket, setting, document } = request.body;
+      const { user, method, bucket, setting, document, hasObjectLock } = request.body;
+      if (hasObjectLock && (method !== "PUT" || setting !== undefined)) {
+        throw invalidRequest("hasObjectLock applies only to the creation of a bucket.");
+      }
       const address = readBucketAddress(bucket);
       // Use the gateway that the browser reads from, whose cache then has the new setting.
       const gateway = context.gateways.daemons.get(listUrls(context.gateways)[0]?.name ?? "");
       if (gateway === undefined) throw noGateway();
       const target = { endpoint: httpUrlOf(gateway), method, bucket };
-      const query = setting === undefined ? {} : { [setting]: "" };
+      const query = {
+        ...(setting && { [setting]: "" }),
+        ...(hasObjectLock && { "x-amz-bucket-object-lock-enabled": "true" }),
+      };
       const url = presignUrl(
         { ...target, query, nowMs: Date.now(), expiresSeconds: PRESIGNED_SECONDS },
         selectCredentials(routes, request, user),
@@ -184,7 +208,8 @@ function addBucketChangeRoute(routes: RouteContext): void {
         const actor = context.users.byId(user ?? access.callerOf(request).user.id);
         const tenant = address.tenant ?? actor?.tenant;
         const name = tenant ? `${tenant}:${address.bucket}` : address.bucket;
-        const what = `${setting === undefined ? "" : `the ${setting} of `}bucket ${name}`;
+        const lock = hasObjectLock ? " with object lock" : "";
+        const what = `${setting === undefined ? "" : `the ${setting} of `}bucket ${name}${lock}`;
         const owner = user === undefined ? "" : ` as user ${user}`;
         await audit(request, `${verbs[method === "PUT" ? 0 : 1]} ${what}${owner}`);
       }

@@ -28,6 +28,7 @@ import { Quotas } from "../../gateway/store/quotas.ts";
 import { UserDirectory } from "../../gateway/users/user-directory.ts";
 import { UserSeal } from "../../gateway/users/user-seal.ts";
 import { UserStore } from "../../gateway/users/user-store.ts";
+import { WebhookStore } from "../../gateway/webhooks/webhook-store.ts";
 import { ApiError } from "./errors.ts";
 import { SignIns } from "./sign-ins.ts";
 
@@ -61,6 +62,7 @@ interface Storage {
   readonly buckets: Buckets;
   readonly quotas: Quotas;
   readonly keys: KeyStore;
+  readonly webhooks: WebhookStore;
 }
 
 export class AdminContext {
@@ -164,7 +166,8 @@ export class AdminContext {
     const indexPool = { client: withRequestTimeout(client), pool: pools.index };
     const buckets = new Buckets({ ...indexPool, clock, newId });
     const keys = new KeyStore({ ...indexPool, clock, keyring, randomBytes });
-    return { client, pools, buckets, keys, quotas: new Quotas(buckets, clock) };
+    const webhooks = new WebhookStore(indexPool, keyring.secret("userRecords"));
+    return { client, pools, buckets, keys, webhooks, quotas: new Quotas(buckets, clock) };
   }
 
   #watch(kind: DaemonKind): RegistrationWatch {

@@ -3,19 +3,13 @@
  * send requests to any address in their network. Only `kelp webhook add` can.
  */
 import { Type } from "typebox";
-import { withRequestTimeout } from "../../gateway/store/operation.ts";
 import { isWebhookName, summarizeWebhook } from "../../gateway/webhooks/webhook.ts";
-import { WebhookStore } from "../../gateway/webhooks/webhook-store.ts";
 import { webhookView } from "../view/schemas.ts";
 import { ApiError } from "./errors.ts";
 import { NO_CONTENT, type RouteContext } from "./routing.ts";
 
 export function addWebhookRoutes({ app, context, audit }: RouteContext): void {
-  const openStore = async () => {
-    const { client, pools } = await context.openStorage();
-    const indexPool = { client: withRequestTimeout(client), pool: pools.index };
-    return new WebhookStore(indexPool, context.options.keyring.secret("userRecords"));
-  };
+  const openStore = async () => (await context.openStorage()).webhooks;
   app.get(
     "/v1/webhooks",
     { schema: { summary: "List webhooks", response: { 200: Type.Array(webhookView) } } },

@@ -159,6 +159,14 @@ export const bucketView = Type.Object({
 
 export type BucketView = View<typeof bucketView>;
 
+export const bucketOptionsView = Type.Object({
+  storageClasses: Type.Array(text, { description: "STANDARD and the operator's classes." }),
+  kmsKeys: Type.Array(text, { description: "The enabled keys of the bucket's tenant." }),
+  webhooks: Type.Array(text, { description: "The webhooks that the bucket's owner may use." }),
+  websiteUrl: Type.Optional(Type.String({ description: "Omitted if no gateway is running." })),
+});
+export type BucketOptions = View<typeof bucketOptionsView>;
+
 export const objectLocationView = Type.Object({
   size: count,
   versionId: optionalText,
@@ -211,11 +219,25 @@ export const bucketChangeBody = Type.Object(
     method: Type.Enum(["PUT", "DELETE"]),
     bucket: bucketAddress,
     setting: Type.Optional(
-      Type.Enum(["policy", "lifecycle", "versioning"], {
-        description: "The S3 subresource. Without it, the bucket is created or deleted.",
-      }),
+      Type.Enum(
+        [
+          "policy",
+          "lifecycle",
+          "versioning",
+          "object-lock",
+          "encryption",
+          "notification",
+          "website",
+        ],
+        {
+          description: "The S3 subresource. Without it, the bucket is created or deleted.",
+        },
+      ),
     ),
     document: Type.Optional(Type.String({ description: "The body of the S3 request." })),
+    hasObjectLock: Type.Optional(
+      Type.Boolean({ description: "Whether a new bucket gets object lock." }),
+    ),
   },
   noExtraProperties,
 );

@@ -49,6 +49,7 @@ test("every operation rejects callers outside its audience", async () => {
     "DELETE /v1/session",
     "GET /v1/buckets/0",
     "GET /v1/buckets/0/location",
+    "GET /v1/buckets/0/options",
     "POST /v1/s3/presigned-urls",
     "POST /v1/s3/bucket-changes",
     "GET /v1/events",

@@ -141,6 +141,7 @@ test("presigned URLs allow only the dashboard's origin, and only the user's own 
   expect((await presign({ method: "GET", bucket: "secrets", user: "root" })).status).toBe(403);
   expect((await presign({ method: "PUT", bucket: "unlogged" })).status).toBe(400);
   expect((await bob.send("GET", "/v1/buckets/secrets")).status).toBe(403);
+  expect((await bob.send("GET", "/v1/buckets/secrets/options")).status).toBe(403);
   const stream = bob.open("GET", "/v1/events");
   stream.request.end();
   const response = await stream.response;

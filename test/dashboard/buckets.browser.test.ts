@@ -266,6 +266,153 @@ describeInBrowser("the Buckets page", () => {
     await expect(s3.headBucket({ Bucket })).rejects.toMatchObject({ name: "NotFound" });
   });
 
+  test("locks versions, and explains which ones it could not delete", async () => {
+    const [Bucket, Key] = ["vault", "db.tar"];
+    const page = await open("#/buckets", { expectedErrors: NOT_FOUND });
+    await button(page, "Create bucket").click();
+    await page.getByLabel("Name").fill(Bucket);
+    await page.getByLabel("Enable object lock").check();
+    await submit(page, "Create");
+    await s3.putObject({ Bucket, Key: "unlocked", Body: "data" });
+    await link(page, "Settings").click();
+    await button(page, "Edit retention").click();
+    await page.getByLabel("Default retention of").selectOption("GOVERNANCE");
+    await page.getByLabel("Period").fill("2");
+    await page.getByLabel("Unit").selectOption("Years");
+    await submit(page, "Save retention");
+    await page.getByText("2 years in governance mode").waitFor();
+    expect(await button(page, "Suspend versioning").count()).toBe(0);
+
+    const { VersionId } = await s3.putObject({ Bucket, Key, Body: "backup" });
+    await link(page, "Objects").click();
+    await link(page, Key).click();
+    await page.getByText("Governance mode until").waitFor();
+    await page.getByText("backup", { exact: true }).waitFor();
+    // The page must keep acting on the version that it shows.
+    await s3.putObject({ Bucket, Key, Body: "newer" });
+    await button(page, "Edit retention").click();
+    const earlier = new Date(Date.now() + 2 * 86_400_000).toISOString().slice(0, 16);
+    await page.getByLabel("Retain until").fill(earlier);
+    await page.getByLabel("Bypass the current governance retention").check();
+    await submit(page, "Save retention");
+    const { Retention } = await s3.getObjectRetention({ Bucket, Key, VersionId });
+    expect(Number(Retention?.RetainUntilDate)).toBe(Date.parse(earlier));
+    await page.getByText("newer", { exact: true }).waitFor();
+    await button(page, "Place legal hold").click();
+    await button(page, "Release legal hold").waitFor();
+    await expectPresentable(page, "buckets-locked-object");
+
+    await link(page, "Buckets").click();
+    await button(page, "Actions for vault").click();
+    await button(page, "Delete bucket").click();
+    await page.getByLabel("Delete all its objects").check();
+    await page.getByLabel("Type the bucket's name").fill(Bucket);
+    await button(page.getByRole("dialog"), "Delete bucket").click();
+    await page.getByText("2 versions could not be deleted").waitFor();
+    expect(await listKeys(Bucket)).toEqual([Key]);
+    await page.getByLabel("Bypass governance retention").check();
+    await button(page.getByRole("dialog"), "Delete bucket").click();
+    await page.getByText(/1 version could not be deleted.*legal hold/).waitFor();
+    await expectPresentable(page, "buckets-locked-delete");
+  });
+
+  test("sets a bucket's lock, encryption, website and notifications", async () => {
+    const Bucket = "site";
+    await Promise.all([
+      cluster.kelp("kms", "create", "mine"),
+      cluster.kelp("kms", "create", "other:theirs"),
+      cluster.kelp("webhook", "add", "mine", "http://127.0.0.1:1/", "--allow", "default"),
+      cluster.kelp("webhook", "add", "theirs", "http://127.0.0.1:1/", "--allow", "other$*"),
+      s3.createBucket({ Bucket }),
+    ]);
+    const RoutingRules = [
+      { Condition: { KeyPrefixEquals: "a&b" }, Redirect: { HostName: "a.test" } },
+    ];
+    const WebsiteConfiguration = { IndexDocument: { Suffix: "index.html" }, RoutingRules };
+    await s3.putBucketWebsite({ Bucket, WebsiteConfiguration });
+    const page = await open("#/buckets/site?view=settings", { expectedErrors: NOT_FOUND });
+    const dialog = page.getByRole("dialog");
+    const listChoices = async (name: RegExp) => {
+      const select = dialog.getByRole("combobox", { name });
+      await select.waitFor();
+      return await select.locator("option").allTextContents();
+    };
+    await button(page, "Enable object lock").click();
+    expect(await button(dialog, "Enable object lock").isDisabled()).toBe(true);
+    await page.getByLabel("Type the bucket's name").fill(Bucket);
+    await submit(page, "Enable object lock");
+    await button(page, "Edit retention").waitFor();
+
+    await button(page, "Enable encryption").click();
+    await dialog.getByRole("combobox").selectOption("SSE-KMS");
+    expect(await listChoices(/^KMS key/)).toEqual(["Select a key", "mine"]);
+    await page.getByLabel("KMS key").selectOption("mine");
+    await submit(page, "Save encryption");
+    const home = { Bucket, Key: "home.html", Body: "Hello", ContentType: "text/html" };
+    expect((await s3.putObject({ ...home, ACL: "public-read" })).SSEKMSKeyId).toBe("mine");
+
+    await button(page, "Edit website").click();
+    await page.getByLabel("Index document").fill(home.Key);
+    await submit(page, "Save website");
+    expect((await s3.getBucketWebsite({ Bucket })).RoutingRules).toEqual(RoutingRules);
+
+    await button(page, "Add notification").click();
+    expect(await listChoices(/^Webhook/)).toEqual(["mine"]);
+    await page.getByLabel("Object deleted").uncheck();
+    await page.getByLabel("Key prefix").fill("a+b c/");
+    await submit(page, "Save rule");
+    await page.getByRole("cell", { name: "a+b c/*" }).waitFor();
+    const readRules = async () =>
+      (await s3.getBucketNotificationConfiguration({ Bucket })).TopicConfigurations;
+    expect(await readRules()).toMatchObject([{ Events: ["s3:ObjectCreated:*"] }]);
+    await expectPresentable(page, "buckets-features");
+    await button(page, "Delete the rule for mine").click();
+    await submit(page, "Delete rule");
+    expect(await readRules()).toBeUndefined();
+
+    await page.goto(await page.getByRole("link", { name: /s3-website/ }).innerText());
+    expect(await page.content()).toContain("Hello");
+  });
+
+  test("rewrites and restores objects with their storage settings, and shows SSE-C ones", async () => {
+    const [Bucket, Key] = ["storage", "data"];
+    await s3.createBucket({ Bucket });
+    await s3.putBucketVersioning({ Bucket, VersioningConfiguration: { Status: "Enabled" } });
+    await s3.putObject({ Bucket, Key, Body: "first", StorageClass: "STANDARD_IA" });
+    const page = await open("#/buckets/storage?key=data", { expectedErrors: /status of 40[04]/ });
+    await button(page, "Change storage").click();
+    await page.getByRole("combobox", { name: /^Encryption/ }).selectOption("SSE-S3");
+    await submit(page, "Rewrite object");
+    const stored = { StorageClass: "STANDARD_IA", ServerSideEncryption: "AES256" };
+    const head = await s3.headObject({ Bucket, Key });
+    expect(head).toMatchObject(stored);
+
+    const customer = { SSECustomerAlgorithm: "AES256", SSECustomerKey: "k".repeat(31).concat("!") };
+    await s3.putObject({ Bucket, Key, Body: "second", ...customer });
+    await page.reload();
+    await page.getByText("encrypted with a customer key").waitFor();
+    await page.getByText("SSE-C", { exact: true }).waitFor();
+    expect(await button(page, "Share").count()).toBe(0);
+    await button(page, `Actions for version ${head.VersionId}`).click();
+    await button(page, "Restore").click();
+    await page.getByText("first", { exact: true }).waitFor();
+    expect(await s3.headObject({ Bucket, Key })).toMatchObject(stored);
+  });
+
+  test("lists a Swift container whose name S3 cannot address", async () => {
+    await s3.createBucket({ Bucket: "container" });
+    const page = await open("#/users", { expectedErrors: NOT_FOUND });
+    await page.route(/max-buckets/, async (route) => {
+      const response = await route.fetch();
+      const body = (await response.text()).replace(">container<", ">My Files?<");
+      await route.fulfill({ response, body });
+    });
+    await page.evaluate('location.hash = "#/buckets"');
+    const row = page.getByRole("row", { name: "My Files? Swift only" });
+    await row.waitFor();
+    expect(await row.locator("a, button").count()).toBe(0);
+  });
+
   test("shows other users' buckets only to an admin", async () => {
     await s3.createBucket({ Bucket: "admin-only" });
     await s3.putObject({ Bucket: "admin-only", Key: "secret.txt", Body: "secret" });

@@ -70,6 +70,7 @@ function adminRequests(name: string): Record<string, Draft> {
     }),
     AdminChangeBucket: json("POST /v1/s3/bucket-changes", { method: "PUT", bucket: name }),
     AdminGetBucket: createDraft(`GET /v1/buckets/${name}?tenant=`),
+    AdminGetBucketOptions: createDraft(`GET /v1/buckets/${name}/options?tenant=`),
     AdminGetStatus: createDraft("GET /v1/status"),
     AdminListOsds: createDraft("GET /v1/osds"),
     AdminListPools: createDraft("GET /v1/pools"),

@@ -1,12 +1,13 @@
 /** The buckets of one user. */
 import { Archive, Plus, Settings, Sparkles, Trash } from "lucide";
+import { useState } from "preact/hooks";
 import type { BucketView, UserView } from "../../../admin/view/schemas.ts";
 import { formatBytes, formatCount } from "../../../cluster/base/format.ts";
-import { Button, Field, Icon, Menu, useInput } from "../../ui/controls.tsx";
+import { Button, Checkbox, Field, Icon, Menu, useInput } from "../../ui/controls.tsx";
 import { Badge, Card, type Column, Empty, Loaded, Page, Table, Time } from "../../ui/layout.tsx";
 import { FormDialog, openDialog, useSubmit } from "../../ui/overlays.tsx";
 import { confirmDeleteBucket } from "./delete-dialogs.tsx";
-import { linkToBucket, linkToBucketList } from "./names.tsx";
+import { KeyName, linkToBucket, linkToBucketList } from "./names.tsx";
 import { Pager, readBucket, useListing, usePaging } from "./queries.tsx";
 import { actingUser, type Bucket, changeBucket, hasCode, type Owner, sendForXml } from "./s3.ts";
 import { loadSampleData } from "./sample-data.ts";
@@ -15,6 +16,11 @@ import { textOf } from "./xml.ts";
 const PAGE_SIZE = 20;
 const NAME_RULE =
   "3 to 63 lowercase letters, digits, hyphens and dots, starting and ending with a letter or digit";
+
+/** Swift allows other names, which S3 requests cannot address. The gateway has further rules. */
+function isS3Name(name: string): boolean {
+  return /^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$/.test(name) && !/\.[.-]|-\./.test(name);
+}
 
 interface ListedBucket extends Bucket {
   readonly createdMs: number;
@@ -103,12 +109,19 @@ function BucketTable({ buckets }: { buckets: readonly ListedBucket[] }) {
   const columns: Column<ListedBucket>[] = [
     {
       title: "Name",
-      cell: (bucket) => (
-        <a class="buckets-entry" href={linkToBucket(bucket)}>
-          <Icon of={Archive} />
-          {bucket.name}
-        </a>
-      ),
+      cell: (bucket) =>
+        isS3Name(bucket.name) ? (
+          <a class="buckets-entry" href={linkToBucket(bucket)}>
+            <Icon of={Archive} />
+            {bucket.name}
+          </a>
+        ) : (
+          <span class="buckets-entry" title="This is not a valid S3 name. Use a Swift client.">
+            <Icon of={Archive} />
+            <KeyName text={bucket.name} />
+            <Badge>Swift only</Badge>
+          </span>
+        ),
     },
     { title: "Objects", kind: "number", cell: fromView(({ usage }) => formatCount(usage.objects)) },
     { title: "Size", kind: "number", cell: fromView(({ usage }) => formatBytes(usage.bytes)) },
@@ -123,24 +136,25 @@ function BucketTable({ buckets }: { buckets: readonly ListedBucket[] }) {
     {
       title: "Actions",
       kind: "actions",
-      cell: (bucket) => (
-        <Menu
-          label={`Actions for ${bucket.name}`}
-          items={[
-            {
-              label: "Settings",
-              icon: Settings,
-              onSelect: () => location.assign(linkToBucket(bucket, { view: "settings" })),
-            },
-            {
-              label: "Delete bucket",
-              icon: Trash,
-              isDangerous: true,
-              onSelect: () => confirmDeleteBucket(bucket),
-            },
-          ]}
-        />
-      ),
+      cell: (bucket) =>
+        isS3Name(bucket.name) && (
+          <Menu
+            label={`Actions for ${bucket.name}`}
+            items={[
+              {
+                label: "Settings",
+                icon: Settings,
+                onSelect: () => location.assign(linkToBucket(bucket, { view: "settings" })),
+              },
+              {
+                label: "Delete bucket",
+                icon: Trash,
+                isDangerous: true,
+                onSelect: () => confirmDeleteBucket(bucket),
+              },
+            ]}
+          />
+        ),
     },
   ];
   return <Table label="Buckets" columns={columns} rows={buckets} keyOf={({ name }) => name} />;
@@ -148,11 +162,12 @@ function BucketTable({ buckets }: { buckets: readonly ListedBucket[] }) {
 
 function CreateDialog({ owner, onClose }: { owner: Owner; onClose: () => void }) {
   const name = useInput();
+  const [hasObjectLock, setObjectLock] = useState(false);
   const create = async (): Promise<void> => {
     const bucket = { owner, name: name.value.trim() };
     const invalid = new Error(`"${bucket.name}" is not a valid bucket name. Use ${NAME_RULE}.`);
-    if (!/^[a-z0-9][a-z0-9.-]{2,62}$/.test(bucket.name)) throw invalid;
-    await changeBucket(bucket, { method: "PUT" }).catch((error: unknown) => {
+    if (!isS3Name(bucket.name)) throw invalid;
+    await changeBucket(bucket, { method: "PUT", hasObjectLock }).catch((error: unknown) => {
       throw hasCode(error, "InvalidBucketName") ? invalid : error;
     });
     location.assign(linkToBucket(bucket));
@@ -162,6 +177,12 @@ function CreateDialog({ owner, onClose }: { owner: Owner; onClose: () => void })
       <Field label="Name" hint={`${NAME_RULE}.`}>
         <input required autocapitalize="none" spellcheck={false} {...name} />
       </Field>
+      <Checkbox
+        label="Enable object lock"
+        hint="Lets you protect versions from deletion. It also enables versioning, and neither can be turned off."
+        checked={hasObjectLock}
+        onChange={setObjectLock}
+      />
     </FormDialog>
   );
 }

@@ -7,7 +7,7 @@ import { FormDialog, openDialog, showToast } from "../../ui/overlays.tsx";
 import { KeyName, linkToBucketList } from "./names.tsx";
 import { type DeleteTarget, deleteAll } from "./objects.ts";
 import { refreshListings } from "./queries.tsx";
-import { type Bucket, changeBucket } from "./s3.ts";
+import { type Bucket, changeBucket, hasCode } from "./s3.ts";
 
 const MAX_LISTED_TARGETS = 5;
 
@@ -15,13 +15,32 @@ const MAX_LISTED_TARGETS = 5;
 function useDeletion(bucket: Bucket) {
   const [controller] = useState(() => new AbortController());
   const [count, setCount] = useState(0);
+  const [hasMetLock, setMetLock] = useState(false);
+  const [bypassesGovernance, setBypassesGovernance] = useState(false);
   useEffect(() => () => controller.abort(), [controller]);
   const run = (targets: readonly DeleteTarget[], withVersions: boolean) => {
     const onDeleted = (more: number) => setCount((old) => old + more);
-    const options = { withVersions, signal: controller.signal, onDeleted };
-    return deleteAll(bucket, targets, options).finally(refreshListings);
+    const options = { withVersions, bypassesGovernance, signal: controller.signal, onDeleted };
+    return deleteAll(bucket, targets, options)
+      .catch((error: unknown) => {
+        if (hasCode(error, "ObjectLocked")) setMetLock(true);
+        throw error;
+      })
+      .finally(refreshListings);
   };
-  const progress = count > 0 && <Notice tone="moving">{formatCount(count)} deleted so far.</Notice>;
+  const progress = (
+    <>
+      {hasMetLock && (
+        <Checkbox
+          label="Bypass governance retention"
+          hint="This does not override compliance mode or a legal hold."
+          checked={bypassesGovernance}
+          onChange={setBypassesGovernance}
+        />
+      )}
+      {count > 0 && <Notice tone="moving">{formatCount(count)} deleted so far.</Notice>}
+    </>
+  );
   return { run, progress, signal: controller.signal };
 }
 

@@ -10,8 +10,8 @@ import { Badge, Card, type Column, Loaded, Table } from "../../ui/layout.tsx";
 import { FormDialog, openDialog } from "../../ui/overlays.tsx";
 import { KeyName, printable } from "./names.tsx";
 import { refreshListings, useListing } from "./queries.tsx";
-import { type Bucket, readSetting, writeSetting } from "./s3.ts";
-import { element, parseXml, serialize, textOf } from "./xml.ts";
+import { type Bucket, readXmlSetting, writeSetting } from "./s3.ts";
+import { element, serialize, textOf } from "./xml.ts";
 
 /** The actions that the form supports. `field` is the element that holds the number of days. */
 const ACTIONS = [
@@ -42,8 +42,7 @@ function isEditable(rule: Element): boolean {
 }
 
 async function readRules(bucket: Bucket): Promise<Element[]> {
-  const document = await readSetting(bucket, "lifecycle");
-  return document === undefined ? [] : [...parseXml(document).children];
+  return [...((await readXmlSetting(bucket, "lifecycle"))?.children ?? [])];
 }
 
 /** Removes the rule `oldId`, if given, and adds `newRule`, if given. */

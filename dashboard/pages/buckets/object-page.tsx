@@ -1,5 +1,5 @@
-/** One object: its preview, details, versions and placement. */
-import { Download, Link, RotateCcw, Trash } from "lucide";
+/** One object: its preview, details, lock, versions and placement. */
+import { Download, Link, Pencil, RotateCcw, Trash } from "lucide";
 import { formatBytes, formatQuantity } from "../../../cluster/base/format.ts";
 import { Button, Menu } from "../../ui/controls.tsx";
 import {
@@ -15,13 +15,15 @@ import {
 } from "../../ui/layout.tsx";
 import { showError, showToast } from "../../ui/overlays.tsx";
 import { confirmDelete } from "./delete-dialogs.tsx";
+import { changeStorage, describeEncryption } from "./encryption.tsx";
 import { Breadcrumbs, baseName, folderOf, KeyName, linkToBucket, printable } from "./names.tsx";
 import { download, share } from "./object-actions.tsx";
+import { readBucketLock, VersionLockCard } from "./object-lock.tsx";
 import { ObjectPlacement } from "./object-placement.tsx";
 import {
   type Cursor,
+  describeObject,
   type Entry,
-  headObject,
   listVersions,
   type ObjectHead,
   type ObjectId,
@@ -46,12 +48,16 @@ export function ObjectPage({
   const { key, versionId } = object;
   const prefix = folderOf(key);
   const query = useListing(versionId ?? "", () =>
-    headObject(bucket, object).catch((error: unknown) => {
+    describeObject(bucket, object).catch((error: unknown) => {
       if (hasCode(error, "NoSuchKey")) return null;
       throw error;
     }),
   );
   const head = query.data;
+  // Only a versioned bucket can have object lock.
+  const lock = useListing(`${isVersioned}`, async () =>
+    isVersioned ? await readBucketLock(bucket) : null,
+  );
   const leave = () => location.replace(linkToBucket(bucket, versionId ? { key } : { prefix }));
   const remove = () => confirmDelete(bucket, [{ kind: "object", ...object }], isVersioned, leave);
   const actions = head && (
@@ -59,12 +65,16 @@ export function ObjectPage({
       <Button icon={Trash} onClick={remove}>
         Delete
       </Button>
-      <Button icon={Link} onClick={() => share(bucket, object)}>
-        Share
-      </Button>
-      <Button kind="primary" icon={Download} onClick={() => download(bucket, object)}>
-        Download
-      </Button>
+      {head.encryption.mode !== "SSE-C" && (
+        <>
+          <Button icon={Link} onClick={() => share(bucket, object)}>
+            Share
+          </Button>
+          <Button kind="primary" icon={Download} onClick={() => download(bucket, object)}>
+            Download
+          </Button>
+        </>
+      )}
     </>
   );
   return (
@@ -87,11 +97,14 @@ export function ObjectPage({
             )
           }
         </Loaded>
+        {head && lock.data?.isEnabled && (
+          <VersionLockCard bucket={bucket} version={{ key, versionId: head.foundVersionId }} />
+        )}
         {isVersioned && <Versions bucket={bucket} object={object} />}
         {/* The placement explains why an object is unreadable, so it is shown after an error too. */}
         {(head || query.error !== undefined) && (
           <ObjectPlacement
-            key={`${versionId} ${head?.etag} ${head?.modifiedMs}`}
+            key={`${versionId} ${head?.etag} ${head?.modifiedMs} ${head?.storageClass}`}
             bucket={bucket}
             object={object}
           />
@@ -102,21 +115,28 @@ export function ObjectPage({
 }
 
 function Overview({ bucket, head }: { bucket: Bucket; head: ObjectHead }) {
-  const { key, size, type, modifiedMs, etag } = head;
+  const { key, versionId, size, type, modifiedMs, etag, storageClass, encryption } = head;
   const rows = {
     Key: <KeyName text={key} />,
     Size:
       size < 1_024 ? formatBytes(size) : `${formatBytes(size)} (${formatQuantity(size, "byte")})`,
-    Type: printable(type),
+    Type: printable(type) || "Unknown",
     Modified: <Time ms={modifiedMs} />,
     ETag: <code>{etag}</code>,
+    "Storage class": storageClass,
+    Encryption: describeEncryption(encryption),
   };
+  const actions = versionId === undefined && encryption.mode !== "SSE-C" && (
+    <Button icon={Pencil} onClick={() => changeStorage(bucket, head)}>
+      Change storage
+    </Button>
+  );
   return (
     <div class="buckets-overview">
       <Card title="Preview">
         <Preview bucket={bucket} object={head} />
       </Card>
-      <Card title="Details">
+      <Card title="Details" actions={actions}>
         <Facts rows={Object.entries(rows)} />
       </Card>
     </div>

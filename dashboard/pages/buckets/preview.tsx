@@ -9,7 +9,7 @@ import { useQuery } from "../../client/use-query.ts";
 import { Empty, Loaded } from "../../ui/layout.tsx";
 import { printable } from "./names.tsx";
 import { type ObjectHead, readRequest } from "./objects.ts";
-import { type Bucket, presign, send } from "./s3.ts";
+import { type Bucket, CUSTOMER_KEY_MESSAGE, presign, send } from "./s3.ts";
 
 const MAX_TEXT_BYTES = 64 << 10;
 const MAX_IMAGE_BYTES = 32 << 20;
@@ -43,8 +43,9 @@ interface PreviewProps {
 }
 
 export function Preview(props: PreviewProps) {
-  const { key, type, size } = props.object;
+  const { key, type, size, encryption } = props.object;
   const media = mediaOf(key, type);
+  if (encryption.mode === "SSE-C") return <NoPreview reason={CUSTOMER_KEY_MESSAGE} />;
   if (size === 0) return <NoPreview reason="This object is empty." />;
   if (media?.kind === "image" && size > MAX_IMAGE_BYTES) {
     return <NoPreview reason={`This image is larger than ${formatBytes(MAX_IMAGE_BYTES)}.`} />;

@@ -1,11 +1,12 @@
 /** Queries that reload after a change made in this tab, and paging through listings. */
 import { ChevronLeft, ChevronRight } from "lucide";
 import { useEffect, useRef, useState } from "preact/hooks";
-import type { BucketView } from "../../../admin/view/schemas.ts";
+import type { BucketOptions, BucketView } from "../../../admin/view/schemas.ts";
 import { path, request } from "../../client/api.ts";
 import { Store } from "../../client/store.ts";
 import { type Query, useQuery } from "../../client/use-query.ts";
 import { Button } from "../../ui/controls.tsx";
+import { showToast, useSubmit } from "../../ui/overlays.tsx";
 import type { Bucket } from "./s3.ts";
 
 const changeCount = new Store(0);
@@ -29,6 +30,20 @@ export function useListing<T>(key: string, load: () => Promise<T>): Query<T> {
     });
   };
   return useQuery(key, countedLoad, version);
+}
+
+/** Like useSubmit, but also shows `message` and reloads the listings after a success. */
+export function useSave(message: string, save: () => Promise<void>) {
+  return useSubmit(async () => {
+    await save();
+    showToast(message);
+    refreshListings();
+  });
+}
+
+export function useBucketOptions({ name, owner }: Bucket): Query<BucketOptions> {
+  const url = path`/buckets/${name}/options?tenant=${owner.tenant}`;
+  return useListing(url, () => request<BucketOptions>("GET", url));
 }
 
 export function readBucket({ name, owner }: Bucket): Promise<BucketView> {

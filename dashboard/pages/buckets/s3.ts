@@ -28,8 +28,23 @@ const MESSAGES: Readonly<Record<string, string>> = {
   SlowDown: "The cluster is overloaded, or the OSDs that hold this data are down. Try again.",
 };
 
+export const CUSTOMER_KEY_MESSAGE =
+  "This object is encrypted with a customer key (SSE-C). Read it with an S3 client that has the key.";
+
+const NO_SETTING_CODES = [
+  "NoSuchBucketPolicy",
+  "NoSuchLifecycleConfiguration",
+  "NoSuchWebsiteConfiguration",
+  "ObjectLockConfigurationNotFoundError",
+  "ServerSideEncryptionConfigurationNotFoundError",
+];
+
+/** A query parameter: presigned requests carry their x-amz headers in the query. */
+export const BYPASS_GOVERNANCE = { "x-amz-bypass-governance-retention": "true" };
+
 /** Error codes for HEAD responses, which have no body. A delete marker returns 405. */
 const CODES_BY_STATUS: Readonly<Record<number, string>> = {
+  400: "BadRequest",
   403: "AccessDenied",
   404: "NoSuchKey",
   405: "NoSuchKey",
@@ -148,8 +163,18 @@ function responseError(status: number, document: string): RequestError {
   // Chromium reports an XML syntax error with inline styles, which violate the security policy.
   const root = parseXml(document.startsWith("<?xml") ? document : "<Error/>");
   const code = textOf(root, "Code") || (CODES_BY_STATUS[status] ?? "Unknown");
-  const message = MESSAGES[code] ?? textOf(root, "Message");
+  const original = textOf(root, "Message");
+  if (isLockError(code, original)) return new RequestError({ code, message: original });
+  if (code === "InvalidRequest" && original.includes("customer key")) {
+    return new RequestError({ code: "CustomerKey", message: CUSTOMER_KEY_MESSAGE });
+  }
+  const message = MESSAGES[code] ?? original;
   return new RequestError({ code, message: message || `The gateway returned status ${status}.` });
+}
+
+/** S3 has no error code for a locked version. */
+export function isLockError(code: string, message: string): boolean {
+  return code === "AccessDenied" && message.includes("object lock");
 }
 
 export function hasCode(error: unknown, ...codes: readonly string[]): boolean {
@@ -200,9 +225,14 @@ export async function readSetting(bucket: Bucket, setting: Setting): Promise<str
   try {
     return (await send(bucket, { method: "GET", query: { [setting]: "" } })).responseText;
   } catch (error) {
-    if (hasCode(error, "NoSuchBucketPolicy", "NoSuchLifecycleConfiguration")) return undefined;
+    if (hasCode(error, ...NO_SETTING_CODES)) return undefined;
     throw error;
   }
+}
+
+export async function readXmlSetting(bucket: Bucket, setting: Setting) {
+  const document = await readSetting(bucket, setting);
+  return document === undefined ? undefined : parseXml(document);
 }
 
 /** An undefined document removes the setting. */

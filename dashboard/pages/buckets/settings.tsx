@@ -1,4 +1,4 @@
-/** The settings of a bucket: versioning, public access, policy and lifecycle. */
+/** The settings of a bucket: versioning, public access and policy, and the cards of the others. */
 import { Trash } from "lucide";
 import { useState } from "preact/hooks";
 import {
@@ -10,12 +10,15 @@ import { session } from "../../client/api.ts";
 import type { Query } from "../../client/use-query.ts";
 import { Button, Copyable, Field } from "../../ui/controls.tsx";
 import { Badge, Card, Loaded } from "../../ui/layout.tsx";
-import { showToast, useSubmit } from "../../ui/overlays.tsx";
 import { confirmDeleteBucket } from "./delete-dialogs.tsx";
+import { EncryptionCard } from "./encryption.tsx";
 import { LifecycleCard } from "./lifecycle.tsx";
-import { refreshListings, useListing } from "./queries.tsx";
+import { NotificationsCard } from "./notifications.tsx";
+import { BucketLockCard, readBucketLock, writeVersioning } from "./object-lock.tsx";
+import { useListing, useSave } from "./queries.tsx";
 import { type Bucket, readSetting, writeSetting } from "./s3.ts";
-import { element, parseXml, textOf } from "./xml.ts";
+import { WebsiteCard } from "./website.tsx";
+import { parseXml, textOf } from "./xml.ts";
 
 const ACCESS_LEVELS: readonly { level: PublicAccess; label: string; hint: string }[] = [
   { level: "private", label: "Private", hint: "Requests need a key or a share link." },
@@ -44,11 +47,16 @@ export function BucketSettings({
   versioning: Query<string>;
 }) {
   const policy = useListing("policy", async () => ({ text: await readSetting(bucket, "policy") }));
+  const lock = useListing("lock", () => readBucketLock(bucket));
   return (
     <>
       <Loaded query={versioning}>
-        {(status) => <VersioningCard bucket={bucket} status={status} />}
+        {(status) => (
+          <VersioningCard bucket={bucket} status={status} isFixed={lock.data?.isEnabled} />
+        )}
       </Loaded>
+      <Loaded query={lock}>{(found) => <BucketLockCard bucket={bucket} lock={found} />}</Loaded>
+      <EncryptionCard bucket={bucket} />
       <Loaded query={policy}>
         {({ text }) => (
           <div class="columns">
@@ -57,7 +65,9 @@ export function BucketSettings({
           </div>
         )}
       </Loaded>
+      <WebsiteCard bucket={bucket} />
       <LifecycleCard bucket={bucket} />
+      <NotificationsCard bucket={bucket} />
       <Card
         title="Delete this bucket"
         description="Removes the bucket and its settings."
@@ -71,34 +81,28 @@ export function BucketSettings({
   );
 }
 
-function useSave(message: string, save: () => Promise<void>) {
-  return useSubmit(async () => {
-    await save();
-    showToast(message);
-    refreshListings();
-  });
-}
-
-function VersioningCard({ bucket, status }: { bucket: Bucket; status: string }) {
+function VersioningCard(props: { bucket: Bucket; status: string; isFixed: boolean | undefined }) {
+  const { bucket, status, isFixed } = props;
   const isEnabled = status === "Enabled";
   const next = isEnabled ? "Suspended" : "Enabled";
   const { onSubmit, isBusy, errorNotice } = useSave(`Versioning is ${next.toLowerCase()}.`, () =>
-    writeSetting(
-      bucket,
-      "versioning",
-      element("VersioningConfiguration", [element("Status", next)]),
-    ),
+    writeVersioning(bucket, next),
   );
+  const limit = isFixed
+    ? "It cannot be suspended, because the bucket has object lock."
+    : "Once enabled, it can be suspended but not turned off.";
   return (
     <Card
       title="Versioning"
-      description="Keeps overwritten and deleted objects. Once enabled, it can be suspended but not turned off."
+      description={`Keeps overwritten and deleted objects. ${limit}`}
       actions={
         <>
           <Badge tone={isEnabled ? "good" : "neutral"}>{status.toLowerCase()}</Badge>
-          <Button isBusy={isBusy} onClick={onSubmit}>
-            {isEnabled ? "Suspend" : "Enable"} versioning
-          </Button>
+          {!isFixed && (
+            <Button isBusy={isBusy} onClick={onSubmit}>
+              {isEnabled ? "Suspend" : "Enable"} versioning
+            </Button>
+          )}
         </>
       }
     >
