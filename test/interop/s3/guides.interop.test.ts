@@ -60,7 +60,7 @@ interopTool({ command: "aws", debianPackage: "awscli" })("the guides", () => {
     expect(JSON.parse(await kelp("object", "ls", "archive", "--json"))).toHaveLength(5);
     await kelp("gateway", "class", "rm", "ARCHIVE");
     await kelp("config", "set", "controller", "pool-delete-allowed", "true");
-    await kelp("pool", "delete", "archive", "archive", "--yes-i-really-mean-it");
+    await kelp("pool", "delete", "archive", "archive", "--yes-i-really-mean-it", "--force");
     expect(JSON.parse(await kelp("gateway", "gc", "--now", "--json"))).toMatchObject({
       pendingBytes: 0,
     });
