@@ -28,7 +28,6 @@ import { ApiError } from "./errors.ts";
 export type Audience = "admin" | "user" | "signedOut" | "public" | "prometheus";
 
 export interface Caller extends KeyHolder {
-  readonly accessKey: string;
   /** The session token. Undefined for a signed request. */
   readonly session?: string;
   /** How the caller appears in the cluster log and the map history. */
@@ -128,7 +127,7 @@ export class Access {
   /** Returns the holder of an access key, unless the key is revoked or its user suspended. */
   identify({ ip }: FastifyRequest, accessKey: string): Caller | undefined {
     const holder = this.#context.users.byAccessKey(accessKey);
-    return holder && { ...holder, accessKey, author: `${holder.user.name}@${ip}` };
+    return holder && { ...holder, author: `${holder.user.name}@${ip}` };
   }
 
   #checkPrometheusToken({ headers }: FastifyRequest): void {

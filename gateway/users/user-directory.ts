@@ -8,11 +8,10 @@
  */
 
 import type { Log } from "../../cluster/base/log.ts";
-import type { Secret } from "../../cluster/config/config-value.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import { Reconciler } from "../../cluster/zookeeper/recipe/reconciler.ts";
 import { ServiceError } from "../service-error.ts";
-import { emailKey, type User } from "./user.ts";
+import { emailKey, type User, type UserKey } from "./user.ts";
 import {
   changedSince,
   decodeJournal,
@@ -21,9 +20,9 @@ import {
   type UserSource,
 } from "./user-journal.ts";
 
-export interface KeyHolder {
+/** An access key and its user. `policy` is the key's policy, and `user.policy` also applies. */
+export interface KeyHolder extends UserKey {
   readonly user: User;
-  readonly secretKey: Secret;
 }
 
 export const DEFAULT_MAX_STALE_MS = 5 * 60_000;
@@ -188,8 +187,6 @@ export class UserIndex {
     this.#byId.set(user.id, user);
     if (user.email !== "") this.#byEmail.set(emailKey(user.email), user);
     if (user.isSuspended) return;
-    for (const { accessKey, secretKey } of user.keys) {
-      this.#byAccessKey.set(accessKey, { user, secretKey });
-    }
+    for (const key of user.keys) this.#byAccessKey.set(key.accessKey, { user, ...key });
   }
 }

@@ -16,7 +16,7 @@ import {
   type TypeOf,
   u53,
 } from "../../cluster/wire/codec.ts";
-import { versioned } from "../../cluster/wire/versioned.ts";
+import { extended, versioned } from "../../cluster/wire/versioned.ts";
 
 export const MAX_KEYS_PER_USER = 16;
 export const DEFAULT_MAX_BUCKETS = 1000;
@@ -27,28 +27,35 @@ const secret: Codec<Secret> = {
   minSize: str.minSize ?? 0,
 };
 
-const userKey = record({ accessKey: str, secretKey: secret, createdMs: u53 });
+const keyFields = { accessKey: str, secretKey: secret, createdMs: u53 };
+/** The JSON text of an identity policy. See s3/access/identity-policy.ts. */
+const policy = optional(str);
+const userKey = record({ ...keyFields, policy });
 export type UserKey = TypeOf<typeof userKey>;
 
-export const userRecord = versioned(
-  1,
-  record({
-    name: str,
-    id: str,
-    displayName: str,
-    /** `email` and `tenant` are empty if not set. */
-    email: str,
-    tenant: str,
-    /** May use the admin API. */
-    isAdmin: bool,
-    /** All keys of a suspended user are rejected. */
-    isSuspended: bool,
-    keys: list(userKey, { max: MAX_KEYS_PER_USER }),
-    bucketsMax: u53,
-    /** Limits on the total of all the user's buckets. */
-    quota: record({ bytesMax: optional(u53), objectsMax: optional(u53) }),
-    createdMs: u53,
-  }),
+const userFields = {
+  name: str,
+  id: str,
+  displayName: str,
+  /** `email` and `tenant` are empty if not set. */
+  email: str,
+  tenant: str,
+  /** May use the admin API. */
+  isAdmin: bool,
+  /** All keys of a suspended user are rejected. */
+  isSuspended: bool,
+  keys: list(record(keyFields), { max: MAX_KEYS_PER_USER }),
+  bucketsMax: u53,
+  /** Limits on the total of all the user's buckets. */
+  quota: record({ bytesMax: optional(u53), objectsMax: optional(u53) }),
+  createdMs: u53,
+};
+
+/** A record with any policy is written as version 2, which needs the feature gateway-extensions. */
+export const userRecord = extended(
+  versioned(1, record(userFields)),
+  record({ ...userFields, keys: list(userKey, { max: MAX_KEYS_PER_USER }), policy }),
+  (user) => [user, ...user.keys].some((holder) => holder.policy !== undefined),
 );
 export type User = TypeOf<typeof userRecord>;
 

@@ -119,6 +119,9 @@ export const ACTIONS = {
 
 export type S3Action = keyof typeof ACTIONS;
 
+/** An identity policy can also name the one action that involves no bucket. */
+export type IdentityAction = S3Action | "s3:ListAllMyBuckets";
+
 /**
  * The action of each operation, followed by the action to use if the request has a version ID.
  * Copies also need GetObject on their source, and DeleteObjects needs DeleteObject on each key.

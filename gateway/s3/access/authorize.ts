@@ -1,18 +1,26 @@
 /**
- * Authorization. As on AWS, the first of these that applies decides: an explicit Deny in the bucket
- * policy, an Allow in the policy, ownership, an ACL grant. Otherwise the request is denied. A
- * requester who may not list a bucket cannot find out which keys exist.
+ * Authorization. A request must first pass the identity policies of its credentials. Then, as on
+ * AWS, the first of these that applies decides: an explicit Deny in the bucket policy, an Allow in
+ * the policy, ownership, an ACL grant. Otherwise the request is denied. A requester who may not
+ * list a bucket cannot find out which keys exist.
  */
 import { S3Error } from "../s3-error.ts";
 import { type Acl, isGranted, isPublicAcl, privateAcl } from "./acl.ts";
 import { ACTIONS, type ActionRule, type S3Action } from "./actions.ts";
 import type { Ownership, PublicAccessBlock } from "./bucket-controls.ts";
-import type { ConditionContext, Requester } from "./condition-keys.ts";
+import type { Requester } from "./condition-keys.ts";
+import {
+  accessDenied,
+  type IdentityRequest,
+  isAllowedByIdentity,
+  resourceOf,
+} from "./identity-policy.ts";
 import { type BucketPolicy, evaluatePolicy } from "./policy.ts";
 
 export interface BucketAccessSettings {
   /** The bucket name, without the tenant. */
   readonly name: string;
+  readonly tenant: string;
   /** The ACL also records the bucket's owner. */
   readonly acl: Acl;
   readonly policy?: BucketPolicy | undefined;
@@ -20,8 +28,8 @@ export interface BucketAccessSettings {
   readonly ownership?: Ownership | undefined;
 }
 
-/** Not used for ListBuckets and CreateBucket, which any authenticated user may call. */
-export interface AccessRequest extends ConditionContext {
+/** Not used for ListBuckets and CreateBucket, which need only `authorizeIdentity`. */
+export interface AccessRequest extends IdentityRequest {
   readonly action: S3Action;
   readonly bucket: BucketAccessSettings;
   /** Set for operations on an object or a multipart upload. */
@@ -33,6 +41,7 @@ export interface AccessRequest extends ConditionContext {
 }
 
 export type Verdict =
+  /** A Deny in the bucket policy, or an identity policy that does not allow the request. */
   | "denied by policy"
   | "allowed by policy"
   | "allowed as owner"
@@ -44,8 +53,8 @@ export function authorize(access: AccessRequest): void {
 }
 
 /**
- * Throws only on an explicit Deny. Use it for an action that an authorized action implies, such as
- * PutObjectTagging for a PutObject with tags.
+ * Needs no grant from the bucket, but the identity policies must still allow the action. Use it for
+ * an action that an authorized action implies, such as PutObjectTagging for a PutObject with tags.
  */
 export function checkNotDenied(access: AccessRequest): void {
   if (decide(access) === "denied by policy") throw accessDenied(access);
@@ -62,6 +71,7 @@ export function isAllowed(access: AccessRequest): boolean {
 export function decide(access: AccessRequest): Verdict {
   const { action, bucket, requester } = access;
   const { policy, publicAccessBlock } = bucket;
+  if (!isAllowedByIdentity(access)) return "denied by policy";
   const isOwner = isResourceOwner(access);
   // Check this before evaluating the policy, which throws if it exceeds its budget.
   if (isOwner && POLICY_ACTIONS.includes(action)) return "allowed as owner";
@@ -75,7 +85,7 @@ export function decide(access: AccessRequest): Verdict {
   return isAllowedByAcl(access) ? "allowed by ACL" : "denied by default";
 }
 
-/** Actions that a policy cannot deny to the owner, who needs them to recover from a lockout. */
+/** Actions that a bucket policy cannot deny to the owner, who needs them to undo a lockout. */
 const POLICY_ACTIONS: readonly S3Action[] = [
   "s3:GetBucketPolicy",
   "s3:PutBucketPolicy",
@@ -123,14 +133,6 @@ function isInAccount(requester: Requester | undefined, owner: string): boolean {
   if (requester === undefined) return false;
   const { id, tenant } = requester;
   return id === owner || (tenant !== "" && owner.startsWith(`${tenant}$`));
-}
-
-function resourceOf({ bucket, key }: AccessRequest): string {
-  return key === undefined ? bucket.name : `${bucket.name}/${key}`;
-}
-
-function accessDenied(access: AccessRequest): S3Error {
-  return new S3Error("AccessDenied", `Access Denied: ${access.action} on ${resourceOf(access)}`);
 }
 
 /**

@@ -1,5 +1,5 @@
 /**
- * The condition keys of bucket policies. Each key yields its values for a request: none if it does
+ * The condition keys of policies. Each key yields its values for a request: none if it does
  * not apply, and possibly several for a multivalued key.
  */
 

@@ -228,7 +228,7 @@ function checkSizes(key: string, actual: readonly string[]): void {
   if (actual.every(({ length }) => length <= MAX_VALUE_LENGTH)) return;
   throw new S3Error(
     "AccessDenied",
-    `The value of ${key} is too long to evaluate against the bucket policy.`,
+    `The value of ${key} is too long to evaluate against a policy.`,
   );
 }
 

@@ -1,8 +1,8 @@
 /**
- * Parses and evaluates bucket policies. The text is stored verbatim for GetBucketPolicy and parsed
- * when the bucket is loaded. PutBucketPolicy rejects any element that would have no effect.
+ * Parses and evaluates bucket policies and identity policies. Both are stored as text and parsed
+ * when they are loaded. The parser rejects any element that would have no effect.
  */
-import { ACTIONS, type S3Action } from "./actions.ts";
+import { ACTIONS, type IdentityAction, type S3Action } from "./actions.ts";
 import { type Condition, parseConditions } from "./condition.ts";
 import type { ConditionContext, Requester } from "./condition-keys.ts";
 import {
@@ -27,14 +27,23 @@ interface Negatable<T> {
 interface Statement {
   readonly effect: Effect;
   readonly principals: Negatable<Principals>;
-  readonly actions: Negatable<ReadonlySet<S3Action>>;
-  /** Patterns for the `bucket[/key]` part of an ARN. */
-  readonly resources: Negatable<readonly PolicyText[]>;
+  readonly actions: Negatable<ReadonlySet<IdentityAction>>;
+  readonly resources: Negatable<readonly Resource[]>;
   readonly conditions: readonly Condition[];
 }
 
-export interface BucketPolicy {
+interface Resource {
+  /** The account field of the ARN: a tenant, "*" for any, or "" for the requester's tenant. */
+  readonly tenant: string;
+  /** The pattern for the `bucket[/key]` part of the ARN. */
+  readonly path: PolicyText;
+}
+
+export interface Policy {
   readonly statements: readonly Statement[];
+}
+
+export interface BucketPolicy extends Policy {
   /** Whether the policy grants public access, which PublicAccessBlock can forbid. */
   readonly isPublic: boolean;
 }
@@ -48,6 +57,16 @@ export interface PolicyBucket {
 const VERSIONS = ["2008-10-17", "2012-10-17"];
 
 export function parseBucketPolicy(text: string, bucket: PolicyBucket): BucketPolicy {
+  const statements = parseStatements(text, bucket);
+  return { statements, isPublic: statements.some(isPublicStatement) };
+}
+
+/** An identity policy has no Principal, and its resources may be in any bucket. */
+export function parseIdentityPolicy(text: string): Policy {
+  return { statements: parseStatements(text, undefined) };
+}
+
+function parseStatements(text: string, bucket: PolicyBucket | undefined): readonly Statement[] {
   const policy = readPolicyJson(text);
   checkNames(policy, "The policy", "Version", "Id", "Statement");
   const { Version: version = VERSIONS[0], Statement: rawStatements } = policy;
@@ -60,11 +79,12 @@ export function parseBucketPolicy(text: string, bucket: PolicyBucket): BucketPol
     parseStatement(asObject(statement, "Statement"), context),
   );
   if (statements.length === 0) throw malformedPolicy("Missing required field Statement");
-  return { statements, isPublic: statements.some(isPublicStatement) };
+  return statements;
 }
 
 interface ParseContext {
-  readonly bucket: PolicyBucket;
+  /** Undefined for an identity policy. */
+  readonly bucket: PolicyBucket | undefined;
   readonly hasVariables: boolean;
 }
 
@@ -83,8 +103,13 @@ function parseStatement(statement: JsonObject, context: ParseContext): Statement
     Sid: sid = "",
     Effect: effect,
     Condition: conditions,
+    Principal: principal,
     NotPrincipal: notPrincipal,
   } = statement;
+  const isIdentity = context.bucket === undefined;
+  if (isIdentity && (principal !== undefined || notPrincipal !== undefined)) {
+    throw malformedPolicy("Only a bucket policy can have a Principal. Remove it.");
+  }
   if (typeof sid !== "string") throw malformedPolicy("Sid must be a string.");
   if (effect !== "Allow" && effect !== "Deny") {
     throw malformedPolicy("Effect must be Allow or Deny.");
@@ -94,8 +119,12 @@ function parseStatement(statement: JsonObject, context: ParseContext): Statement
   }
   return {
     effect,
-    principals: parseNegatable(statement, "Principal", parsePrincipals),
-    actions: parseNegatable(statement, "Action", parseActions),
+    principals: isIdentity
+      ? { isNegated: false, value: ALL_PRINCIPALS }
+      : parseNegatable(statement, "Principal", parsePrincipals),
+    actions: parseNegatable(statement, "Action", (value, field) =>
+      parseActions(value, field, isIdentity ? IDENTITY_ACTIONS : BUCKET_ACTIONS),
+    ),
     resources: parseNegatable(statement, "Resource", (value, field) =>
       asStrings(value, field).map((text) => parseResource(text, context)),
     ),
@@ -117,38 +146,49 @@ function parseNegatable<T>(
   throw malformedPolicy(`Missing required field ${name}`);
 }
 
-const ALL_ACTIONS: ReadonlySet<S3Action> = new Set(Object.keys(ACTIONS) as S3Action[]);
-const LOWERCASE_ACTIONS = [...ALL_ACTIONS].map((action) => ({
-  action,
-  name: action.toLowerCase(),
-}));
+function indexActions(actions: readonly IdentityAction[]) {
+  const lowercase = actions.map((action) => ({ action, name: action.toLowerCase() }));
+  return { all: new Set(actions), lowercase };
+}
+
+const BUCKET_ACTIONS = indexActions(Object.keys(ACTIONS) as S3Action[]);
+const IDENTITY_ACTIONS = indexActions([...BUCKET_ACTIONS.all, "s3:ListAllMyBuckets"]);
 
 /** Expands wildcards at parse time, so that evaluation is a set lookup. */
-function parseActions(value: unknown, field: string): ReadonlySet<S3Action> {
-  const found = new Set<S3Action>();
+function parseActions(
+  value: unknown,
+  field: string,
+  { all, lowercase }: ReturnType<typeof indexActions>,
+): ReadonlySet<IdentityAction> {
+  const found = new Set<IdentityAction>();
   for (const text of new Set(asStrings(value, field))) {
     const pattern = encodeWildcards(text.toLowerCase());
-    const matching = LOWERCASE_ACTIONS.filter(({ name }) => matchesWildcards(pattern, name));
+    const matching = lowercase.filter(({ name }) => matchesWildcards(pattern, name));
     if (matching.length === 0)
       throw malformedPolicy(`${field} "${text}" is not a valid S3 action.`);
     for (const { action } of matching) found.add(action);
   }
-  return found.size === ALL_ACTIONS.size ? ALL_ACTIONS : found;
+  return found.size === all.size ? all : found;
 }
 
 const RESOURCE_ARN = /^arn:(?:aws[\w-]*|\*):s3:[^:]*:([^:]*):(.+)$/s;
 
-function parseResource(text: string, { bucket, hasVariables }: ParseContext): PolicyText {
+function parseResource(text: string, { bucket, hasVariables }: ParseContext): Resource {
   const rules = { hasWildcards: true, hasVariables };
-  if (text === "*") return parsePolicyText(text, rules);
+  if (text === "*") return { tenant: "*", path: parsePolicyText(text, rules) };
   const [, account = "", path = ""] = RESOURCE_ARN.exec(text) ?? [];
   if (path === "")
     throw malformedPolicy(`Policy has invalid resource: "${text}" is not a bucket or object ARN.`);
+  if (bucket === undefined) {
+    if (/^(?:\w*|\*)$/.test(account))
+      return { tenant: account, path: parsePolicyText(path, rules) };
+    throw malformedPolicy(`Policy has invalid resource: "${account}" is not a tenant or "*".`);
+  }
   const isInBucket =
     ["", "*", bucket.tenant].includes(account) && canMatchBucket(path, bucket.name);
   if (!isInBucket)
     throw malformedPolicy(`Policy has invalid resource: "${text}" does not refer to this bucket.`);
-  return parsePolicyText(path, rules);
+  return { tenant: "*", path: parsePolicyText(path, rules) };
 }
 
 /** Whether `path` can match the bucket, judging by the text before any wildcard or variable. */
@@ -169,13 +209,15 @@ function isPublicStatement({ effect, principals, conditions }: Statement): boole
 }
 
 export interface PolicyRequest extends ConditionContext {
-  readonly action: S3Action;
-  /** `bucket` or `bucket/key`. */
+  readonly action: IdentityAction;
+  /** `bucket`, `bucket/key`, or "" for the account. */
   readonly resource: string;
+  /** The tenant of the resource. Defaults to the requester's. */
+  readonly tenant?: string | undefined;
 }
 
 /** Returns undefined if no statement applies. An explicit Deny overrides any Allow. */
-export function evaluatePolicy(policy: BucketPolicy, request: PolicyRequest): Effect | undefined {
+export function evaluatePolicy(policy: Policy, request: PolicyRequest): Effect | undefined {
   const budgeted = { budget: new PolicyBudget(), ...request };
   let effect: Effect | undefined;
   for (const statement of policy.statements) {
@@ -188,13 +230,20 @@ export function evaluatePolicy(policy: BucketPolicy, request: PolicyRequest): Ef
 
 function statementApplies(statement: Statement, request: PolicyRequest): boolean {
   const { principals, actions, resources, conditions } = statement;
-  const { requester, action, resource } = request;
+  const { requester, action } = request;
   return (
     actions.value.has(action) !== actions.isNegated &&
     matchesPrincipal(principals.value, requester) !== principals.isNegated &&
-    resources.value.some((text) => matchesText(text, resource, request)) !== resources.isNegated &&
+    resources.value.some((resource) => matchesResource(resource, request)) !==
+      resources.isNegated &&
     conditions.every((condition) => condition.holds(request))
   );
+}
+
+function matchesResource({ tenant, path }: Resource, request: PolicyRequest): boolean {
+  const ownTenant = request.requester?.tenant;
+  const isInTenant = tenant === "*" || (tenant || ownTenant) === (request.tenant ?? ownTenant);
+  return isInTenant && matchesText(path, request.resource, request);
 }
 
 /**

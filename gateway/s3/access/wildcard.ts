@@ -24,7 +24,7 @@ export class PolicyBudget {
     if (this.#steps <= MAX_STEPS) return;
     throw new S3Error(
       "AccessDenied",
-      "The bucket policy is too expensive to evaluate for this request. Simplify its wildcards and conditions, or shorten the key and headers.",
+      "A policy is too expensive to evaluate for this request. Simplify its wildcards and conditions, or shorten the key and headers.",
     );
   }
 }

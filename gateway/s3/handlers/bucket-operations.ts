@@ -5,6 +5,7 @@ import { encode } from "../../../cluster/wire/codec.ts";
 import { isServiceError } from "../../service-error.ts";
 import type { BucketSetting } from "../../store/bucket-record.ts";
 import { DEFAULT_MAX_BUCKETS } from "../../users/user.ts";
+import type { S3Action } from "../access/actions.ts";
 import { readOwnershipHeader } from "../access/bucket-controls.ts";
 import { newBucketAcl } from "../access/requested-acl.ts";
 import {
@@ -25,6 +26,7 @@ import { type ApiCall, NO_CONTENT, OK, type S3Response, xmlResponse } from "./ca
 import { getAccessSettings, storedAcl, storedOwnership } from "./stored-settings.ts";
 
 export async function listBuckets(call: ApiCall): Promise<S3Response> {
+  call.authorizeIdentity("s3:ListAllMyBuckets");
   const { user } = call.options;
   const query = readBucketsQuery(call.query);
   const { gateway } = call;
@@ -49,6 +51,7 @@ export async function createBucket(call: ApiCall): Promise<S3Response> {
   const { bucket: name = "", tenant = requester.tenant } = call.options.route;
   checkBucketName(name);
   if (tenant !== requester.tenant) throw new S3Error("AccessDenied");
+  call.authorizeIdentity("s3:CreateBucket", { tenant, name });
   const { location, tags } = readBucketConfiguration(await call.readDocument());
   call.checkAccessKey();
   checkLocation(location, [gateway.region, "default", ""]);
@@ -58,6 +61,17 @@ export async function createBucket(call: ApiCall): Promise<S3Response> {
   const settings = new Map<BucketSetting, Uint8Array>([["acl", encode(storedAcl, acl)]]);
   if (tags.length > 0) settings.set("tags", encode(storedTags, tags));
   if (ownership !== undefined) settings.set("ownership", encode(storedOwnership, ownership));
+  // A new bucket's settings need the same actions as changing them later.
+  const authorize = (action: S3Action) => call.authorizeIdentity(action, { tenant, name });
+  if (acl.grants.some(({ grantee }) => grantee.type !== "user" || grantee.id !== owner)) {
+    authorize("s3:PutBucketAcl");
+  }
+  if (tags.length > 0) authorize("s3:PutBucketTagging");
+  if (ownership !== undefined) authorize("s3:PutBucketOwnershipControls");
+  if (headers["x-amz-bucket-object-lock-enabled"]?.toLowerCase() === "true") {
+    authorize("s3:PutBucketObjectLockConfiguration");
+    authorize("s3:PutBucketVersioning");
+  }
   const { bucketsMax } = requester;
   try {
     await gateway.buckets.create({ tenant, name, owner, settings, bucketsMax });
@@ -92,6 +106,7 @@ export async function headBucket(call: ApiCall): Promise<S3Response> {
 /** RGW extension: returns the total usage and quota of the requester. */
 export async function getUsage(call: ApiCall): Promise<S3Response> {
   const { id, bucketsMax, quota } = call.requester;
+  call.authorizeIdentity("s3:ListAllMyBuckets");
   const { bytesMax, objectsMax } = quota;
   const usage = await call.gateway.quotas.totalUsage(id);
   return xmlResponse(usageXml({ ...usage, bucketsMax, bytesMax, objectsMax }));

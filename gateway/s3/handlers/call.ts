@@ -9,7 +9,12 @@ import type { CommitGuard } from "../../service/object-service.ts";
 import type { Bucket } from "../../store/buckets.ts";
 import type { User } from "../../users/user.ts";
 import type { KeyHolder } from "../../users/user-directory.ts";
-import { type AuthorizedOperation, actionOf, type S3Action } from "../access/actions.ts";
+import {
+  type AuthorizedOperation,
+  actionOf,
+  type IdentityAction,
+  type S3Action,
+} from "../access/actions.ts";
 import {
   type AccessRequest,
   authorize,
@@ -18,6 +23,11 @@ import {
   checkNotDenied,
 } from "../access/authorize.ts";
 import type { RequestContext } from "../access/condition-keys.ts";
+import {
+  authorizeIdentity,
+  type IdentityRequest,
+  identityPoliciesOf,
+} from "../access/identity-policy.ts";
 import type { Identity } from "../auth/authenticator.ts";
 import { readDocument } from "../body/upload-body.ts";
 import { encodeUri, findPublicUrl, type HttpRequest, type PublicUrl } from "../protocol/request.ts";
@@ -58,8 +68,14 @@ type AccessDetails = Pick<AccessRequest, "key" | "objectAcl" | "objectTags" | "u
 
 export class ApiCall implements CommitGuard {
   readonly options: ApiCallOptions;
-  /** The user and secret key that the signature was verified with. */
-  readonly #signer: KeyHolder | undefined;
+  /** The credentials that signed the request, with their policies as of the last check. */
+  #signer: KeyHolder | undefined;
+  /**
+   * The checks that passed before the first commit attempt, to be repeated if an identity policy
+   * changes. Later checks are part of an attempt, so each attempt makes them again.
+   */
+  readonly #earlyChecks: IdentityRequest[] = [];
+  #isCommitting = false;
   /**
    * The bucket as first resolved by `bucket()`. The request fails if that bucket is deleted, even
    * if another is created with the same name.
@@ -141,13 +157,25 @@ export class ApiCall implements CommitGuard {
     }
   }
 
-  /** Throws if the access key was revoked, or its user suspended, since the request arrived. */
+  /**
+   * Throws if, since the request arrived, the access key was revoked, its user was suspended, or
+   * its policies stopped allowing the request.
+   */
   checkAccessKey(): void {
+    this.#isCommitting = true;
     const [original, current] = [this.#signer, this.#lookUpSigner()];
     const isSame =
       current?.user.id === original?.user.id &&
       current?.secretKey.reveal() === original?.secretKey.reveal();
     if (!isSame) throw new S3Error("InvalidAccessKeyId");
+    if (current === undefined || current === original) return;
+    const identityPolicies = identityPoliciesOf(current);
+    for (const access of this.#earlyChecks) authorizeIdentity({ ...access, identityPolicies });
+    this.#signer = current;
+  }
+
+  get identityPolicies(): IdentityRequest["identityPolicies"] {
+    return this.#signer === undefined ? [] : identityPoliciesOf(this.#signer);
   }
 
   #lookUpSigner(): KeyHolder | undefined {
@@ -160,11 +188,24 @@ export class ApiCall implements CommitGuard {
   }
 
   authorize(bucket: Bucket, action: S3Action, details: AccessDetails = {}): void {
-    authorize(this.#accessRequest(bucket, action, details));
+    this.#check(authorize, this.#accessRequest(bucket, action, details));
+  }
+
+  /** Authorizes an action on the requester's account, or on a bucket that does not exist yet. */
+  authorizeIdentity(action: IdentityAction, bucket?: IdentityRequest["bucket"]): void {
+    const { identityPolicies, options } = this;
+    const request = this.#requestContext();
+    const access = { action, bucket, identityPolicies, requester: options.user, request };
+    this.#check(authorizeIdentity, access);
   }
 
   checkNotDenied(bucket: Bucket, action: S3Action, details: AccessDetails = {}): void {
-    checkNotDenied(this.#accessRequest(bucket, action, details));
+    this.#check(checkNotDenied, this.#accessRequest(bucket, action, details));
+  }
+
+  #check<Access extends IdentityRequest>(check: (access: Access) => void, access: Access): void {
+    check(access);
+    if (!this.#isCommitting) this.#earlyChecks.push(access);
   }
 
   /** Call before reporting that a key or version does not exist. */
@@ -216,12 +257,16 @@ export class ApiCall implements CommitGuard {
     return this.#lastYield;
   }
 
-  #accessRequest(bucket: Bucket, action: S3Action, details: AccessDetails): AccessRequest {
-    const { request, user, identity: signature, nowMs } = this.options;
+  #requestContext(): RequestContext {
+    const { request, identity: signature, nowMs } = this.options;
     const isSecure = this.#isSecure();
     const { headers, remoteAddress } = request;
+    return { headers, query: this.query, remoteAddress, isSecure, nowMs, signature };
+  }
+
+  #accessRequest(bucket: Bucket, action: S3Action, details: AccessDetails): AccessRequest {
     const { tags } = details;
-    const context = { headers, query: this.query, remoteAddress, isSecure, nowMs, signature };
+    const context = this.#requestContext();
     return {
       key: details.key ?? this.options.route.key,
       objectAcl: details.objectAcl,
@@ -229,7 +274,8 @@ export class ApiCall implements CommitGuard {
       uploaderId: details.uploaderId,
       action,
       bucket: getAccessSettings(bucket),
-      requester: user,
+      requester: this.options.user,
+      identityPolicies: this.identityPolicies,
       request: tags === undefined ? context : { ...context, tags },
     };
   }

@@ -45,7 +45,7 @@ async function deleteOne(call: ApiCall, object: ObjectToDelete): Promise<Deletio
     const action = versionId === undefined ? "s3:DeleteObject" : "s3:DeleteObjectVersion";
     const { version } = await call.gateway.objects.delete(call, key, async (bucket) => {
       // Evaluating a policy can take milliseconds, so each key gets its own event-loop turn.
-      if (bucket.settings.has("policy")) await call.nextTurn();
+      if (bucket.settings.has("policy") || call.identityPolicies.length > 0) await call.nextTurn();
       call.authorize(bucket, action, { key });
       const selector = tryParseVersionId(versionId);
       if (selector === undefined) throw new S3Error("NoSuchVersion");

@@ -37,6 +37,7 @@ export const getAccessSettings = cachePerBucket((bucket): BucketAccessSettings =
   const policy = settings.get("policy");
   return {
     name,
+    tenant,
     acl,
     policy: policy && parseBucketPolicy(decodeUtf8(policy), { name, tenant }),
     publicAccessBlock: readSetting(bucket, "publicAccessBlock", storedPublicAccessBlock),

@@ -30,7 +30,7 @@ function policyOf(statement: object) {
   return parseBucketPolicy(policyJson({ Resource, ...statement }), { name: "photos", tenant: "" });
 }
 
-const PRIVATE: BucketAccessSettings = { name: "photos", acl: canned("private") };
+const PRIVATE: BucketAccessSettings = { name: "photos", tenant: "", acl: canned("private") };
 const NOTHING_BLOCKED = {
   blockPublicAcls: false,
   ignorePublicAcls: false,
@@ -41,6 +41,7 @@ const NOTHING_BLOCKED = {
 function accessRequest(action: S3Action, overrides: Partial<AccessRequest> = {}): AccessRequest {
   return {
     requester: BOB,
+    identityPolicies: [],
     request: requestContext(),
     action,
     bucket: PRIVATE,

@@ -12,7 +12,7 @@ import {
 } from "../../../../gateway/s3/access/requested-acl.ts";
 import { ALICE, accounts, BOB, codeOf, policyJson } from "./fixture.ts";
 
-const BUCKET: BucketAccessSettings = { name: "photos", acl: privateAcl(ALICE.id) };
+const BUCKET: BucketAccessSettings = { name: "photos", tenant: "", acl: privateAcl(ALICE.id) };
 const FULL_CONTROL = "bucket-owner-full-control";
 
 function aclRequest(canned: string | undefined) {
