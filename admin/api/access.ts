@@ -40,6 +40,9 @@ declare module "fastify" {
   }
 }
 
+export const POLICY_REFUSAL =
+  "The dashboard and the admin API do not accept a key or a user that has a policy.";
+
 const LOOPBACK_HOSTS = ["localhost", "127.0.0.1", "::1"];
 
 export class Access {
@@ -124,9 +127,13 @@ export class Access {
     return this.originOf(request).startsWith("https:");
   }
 
-  /** Returns the holder of an access key, unless the key is revoked or its user suspended. */
+  /**
+   * Returns the holder of an access key, unless the key is revoked, its user is suspended, or either
+   * has a policy. The admin API does not evaluate policies, so it would bypass them (invariant G16).
+   */
   identify({ ip }: FastifyRequest, accessKey: string): Caller | undefined {
     const holder = this.#context.users.byAccessKey(accessKey);
+    if (holder?.policy !== undefined || holder?.user.policy !== undefined) return undefined;
     return holder && { ...holder, author: `${holder.user.name}@${ip}` };
   }
 
@@ -153,8 +160,12 @@ export class Access {
   }
 
   #findSigner(request: FastifyRequest, { accessKey = "", scheme, body }: Identity) {
-    if (scheme === "v4" && body.type === "sha256") return this.identify(request, accessKey);
-    throw accessDenied("The request must use Signature Version 4 with a signed payload.");
+    if (scheme !== "v4" || body.type !== "sha256") {
+      throw accessDenied("The request must use Signature Version 4 with a signed payload.");
+    }
+    const caller = this.identify(request, accessKey);
+    if (caller === undefined) throw accessDenied(POLICY_REFUSAL);
+    return caller;
   }
 
   async #findSession(request: FastifyRequest): Promise<Caller | undefined> {

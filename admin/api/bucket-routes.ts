@@ -22,6 +22,7 @@ import { presignUrl } from "../../gateway/s3/auth/presign.ts";
 import { checkKey, readBucketAddress } from "../../gateway/s3/protocol/names.ts";
 import { listBucketPage } from "../../gateway/store/bucket-record.ts";
 import { CLUSTER_TIMEOUT_MS } from "../../gateway/store/operation.ts";
+import { findUnscopedKey } from "../../gateway/users/user.ts";
 import { locateObject } from "../view/object-location.ts";
 import {
   bucketChangeBody,
@@ -237,7 +238,10 @@ async function forward(
   }
 }
 
-/** An admin may act as another user, since an admin could also add a key to that user. */
+/**
+ * An admin may act as another user, since an admin could also add a key to that user. The gateway
+ * still applies the user's policy.
+ */
 function selectCredentials(
   { context, access }: RouteContext,
   request: FastifyRequest,
@@ -246,9 +250,10 @@ function selectCredentials(
   const caller = access.callerOf(request);
   const isOther = userId !== undefined && userId !== caller.user.id;
   if (isOther && !caller.user.isAdmin) throw accessDenied("Only an admin can act as another user.");
-  const key = isOther ? context.users.byId(userId)?.keys[0] : caller;
+  const key = isOther ? findUnscopedKey(context.users.byId(userId)) : caller;
   if (key === undefined) {
-    throw new ApiError(404, "NOT_FOUND", `User ${userId} does not exist or has no access key.`);
+    const message = `User ${userId} does not exist or has no access key without a policy.`;
+    throw new ApiError(404, "NOT_FOUND", message);
   }
   return { accessKey: key.accessKey, secretKey: key.secretKey.reveal() };
 }

@@ -4,7 +4,7 @@ import { hostname } from "node:os";
 import type { FastifyReply, FastifyRequest } from "fastify";
 import { httpUrlOf, type RegistrationWatch } from "../../cluster/coordination/registration.ts";
 import { type SessionView, type SignInRequest, sessionView, signInBody } from "../view/schemas.ts";
-import type { Caller } from "./access.ts";
+import { type Caller, POLICY_REFUSAL } from "./access.ts";
 import { ApiError } from "./errors.ts";
 import { NO_CONTENT, type RouteContext } from "./routing.ts";
 import { LIFETIME_MS } from "./sign-ins.ts";
@@ -83,9 +83,11 @@ async function checkCredentials(
     throw new ApiError(403, "InvalidToken", message);
   }
   const caller = access.identify(request, accessKey);
+  const holder = context.users.byAccessKey(accessKey);
   const digest = (text = "") => hash("sha256", text, "buffer");
-  const isMatch = timingSafeEqual(digest(secretKey), digest(caller?.secretKey.reveal()));
+  const isMatch = timingSafeEqual(digest(secretKey), digest(holder?.secretKey.reveal()));
   if (caller !== undefined && isMatch) return caller;
+  if (holder !== undefined && isMatch) throw new ApiError(403, "AccessDenied", POLICY_REFUSAL);
   const message = "The access key or the secret key is wrong, or the user is suspended.";
   throw new ApiError(403, "InvalidCredentials", message);
 }

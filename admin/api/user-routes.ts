@@ -1,24 +1,33 @@
-/** Admin API routes for users, their keys and their quotas. */
+/** Admin API routes for users, their keys, their policies and their quotas. */
 import { randomBytes } from "node:crypto";
+import type { FastifyRequest } from "fastify";
 import { Type } from "typebox";
+import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
+import { compactIdentityPolicy } from "../../gateway/s3/access/identity-policy.ts";
 import {
   createKeyPair,
+  MAX_KEY_POLICY_BYTES,
+  MAX_USER_POLICY_BYTES,
   newUser,
   type User,
   UserError,
   type UserKey,
   withoutKey,
+  withPolicy,
 } from "../../gateway/users/user.ts";
 import {
   createdUserView,
   keyView,
   newKey,
   newUserBody,
+  policyBody,
   type UserView,
   usageView,
   userChange,
   userView,
 } from "../view/schemas.ts";
+import type { AdminContext } from "./context.ts";
+import { ApiError } from "./errors.ts";
 import { NO_CONTENT, type RouteContext } from "./routing.ts";
 
 const params = Type.Object({ user: Type.String({ description: "User name or ID." }) });
@@ -48,7 +57,8 @@ export function addUserRoutes(routes: RouteContext): void {
     async (request, reply) => {
       const { body } = request;
       const key = createKey(body);
-      const created = newUser({ ...body, createdMs: key.createdMs, keys: [key] });
+      const policy = await checkPolicy(context, body.policy, MAX_USER_POLICY_BYTES);
+      const created = newUser({ ...body, policy, createdMs: key.createdMs, keys: [key] });
       const user = await store.create(created, { reuseId: body.reuseId === true });
       await audit(request, `created ${user.isAdmin ? "admin " : ""}user ${user.name}`);
       reply.status(201);
@@ -81,6 +91,7 @@ export function addUserRoutes(routes: RouteContext): void {
     },
   );
   addKeyAndUsageRoutes(routes);
+  addPolicyRoutes(routes);
 }
 
 function addKeyAndUsageRoutes({ app, context, audit }: RouteContext): void {
@@ -110,7 +121,8 @@ function addKeyAndUsageRoutes({ app, context, audit }: RouteContext): void {
       },
     },
     async (request, reply) => {
-      const key = createKey(request.body);
+      const policy = await checkPolicy(context, request.body.policy, MAX_KEY_POLICY_BYTES);
+      const key = { ...createKey(request.body), policy };
       const add = (current: User) => ({ ...current, keys: [...current.keys, key] });
       const { name } = await store.update(request.params.user, add);
       await audit(request, `added access key ${key.accessKey} to user ${name}`);
@@ -123,20 +135,70 @@ function addKeyAndUsageRoutes({ app, context, audit }: RouteContext): void {
     { schema: { summary: "Revoke an access key", params: keyParams, response: NO_CONTENT } },
     async (request, reply) => {
       const { user, accessKey } = request.params;
-      const { name } = await store.update(user, (current) => {
-        const updated = withoutKey(current, accessKey);
-        if (updated !== undefined) return updated;
-        throw new UserError("NOT_FOUND", `user ${current.name} has no access key ${accessKey}`);
-      });
+      const { name } = await store.update(
+        user,
+        (current) => withoutKey(current, accessKey) ?? throwNoSuchKey(current, accessKey),
+      );
       await audit(request, `revoked access key ${accessKey} of user ${name}`);
       return reply.status(204).send(null);
     },
   );
 }
 
+function addPolicyRoutes({ app, context, audit }: RouteContext): void {
+  const change = async (
+    request: FastifyRequest & { params: { user: string; accessKey?: string } },
+    text: string | undefined,
+  ): Promise<UserView> => {
+    const { accessKey } = request.params;
+    const maxBytes = accessKey === undefined ? MAX_USER_POLICY_BYTES : MAX_KEY_POLICY_BYTES;
+    const policy = await checkPolicy(context, text, maxBytes);
+    const user = await context.userStore.update(
+      request.params.user,
+      (current) => withPolicy(current, accessKey, policy) ?? throwNoSuchKey(current, accessKey),
+    );
+    const owner = `${accessKey === undefined ? "" : `access key ${accessKey} of `}user ${user.name}`;
+    await audit(request, `${policy === undefined ? "removed" : "set"} the policy of ${owner}`);
+    return toUserView(user);
+  };
+  for (const [path, owner, pathParams] of [
+    ["/v1/users/:user/policy", "a user", params],
+    ["/v1/users/:user/keys/:accessKey/policy", "an access key", keyParams],
+  ] as const) {
+    const schema = { params: pathParams, response: { 200: userView } };
+    app.put(
+      path,
+      { schema: { summary: `Set the policy of ${owner}`, body: policyBody, ...schema } },
+      (request) => change(request, request.body.policy),
+    );
+    app.delete(
+      path,
+      { schema: { summary: `Remove the policy of ${owner}`, ...schema } },
+      (request) => change(request, undefined),
+    );
+  }
+}
+
+/** Returns the text to store. An older gateway cannot read a user record that has a policy. */
+async function checkPolicy(
+  { zookeeper }: AdminContext,
+  text: string | undefined,
+  maxBytes: number,
+): Promise<string | undefined> {
+  if (text === undefined) return undefined;
+  const policy = compactIdentityPolicy(text, maxBytes);
+  if ((await readLatestMap(zookeeper)).features.has("gateway-extensions")) return policy;
+  const message = "Policies need the cluster feature gateway-extensions. Run kelp versions.";
+  throw new ApiError(409, "FEATURE_DISABLED", message);
+}
+
+function throwNoSuchKey({ name }: User, accessKey: string | undefined): never {
+  throw new UserError("NOT_FOUND", `user ${name} has no access key ${accessKey}`);
+}
+
 /** Omits the secret keys. */
 function toUserView({ keys, ...user }: User): UserView {
-  return { ...user, keys: keys.map(({ accessKey, createdMs }) => ({ accessKey, createdMs })) };
+  return { ...user, keys: keys.map(({ secretKey: _, ...key }) => key) };
 }
 
 function createKey({ accessKey, secretKey }: { accessKey?: string; secretKey?: string }): UserKey {

@@ -59,6 +59,11 @@ const quota = Type.Object(
   },
 );
 
+const policy = Type.String({
+  description: "An identity policy, as JSON text. It can only restrict access.",
+});
+export const policyBody = Type.Object({ policy }, noExtraProperties);
+
 /** Omits secret keys, which are returned only when they are created. */
 const user = Type.Object({
   name: Type.String(),
@@ -68,9 +73,12 @@ const user = Type.Object({
   tenant: Type.String(),
   isAdmin: Type.Boolean(),
   isSuspended: Type.Boolean(),
-  keys: Type.Array(Type.Object({ accessKey: Type.String(), createdMs: timeMs })),
+  keys: Type.Array(
+    Type.Object({ accessKey: Type.String(), createdMs: timeMs, policy: Type.Optional(policy) }),
+  ),
   bucketsMax: count,
   quota,
+  policy: Type.Optional(policy),
   createdMs: timeMs,
 });
 
@@ -85,7 +93,10 @@ const optionalKeyPair = {
   accessKey: Type.Optional(Type.String({ description: "Generated if omitted." })),
   secretKey: Type.Optional(Type.String({ description: "Generated if omitted." })),
 };
-export const newKey = Type.Object(optionalKeyPair, noExtraProperties);
+export const newKey = Type.Object(
+  { ...optionalKeyPair, policy: Type.Optional(policy) },
+  noExtraProperties,
+);
 
 const editableFields = {
   displayName: Type.Optional(Type.String()),
@@ -105,6 +116,7 @@ export const newUserBody = Type.Object(
     tenant: Type.Optional(Type.String()),
     ...editableFields,
     ...optionalKeyPair,
+    policy: Type.Optional(policy),
   },
   noExtraProperties,
 );

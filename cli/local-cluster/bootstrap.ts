@@ -6,6 +6,7 @@ import { initCluster } from "../../cluster/coordination/cluster-node.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import {
   createKeyPair,
+  findUnscopedKey,
   newUser,
   type User,
   UserError,
@@ -88,10 +89,11 @@ export async function findDefaultUser(users: UserStore): Promise<User | undefine
 }
 
 async function ensureKey(users: UserStore, found: User | undefined): Promise<UserKey> {
-  const [existingKey] = found?.keys ?? [];
+  const existingKey = findUnscopedKey(found);
   if (existingKey !== undefined) return existingKey;
   const key = createKeyPair({ createdMs: Date.now(), randomBytes });
-  if (found !== undefined) await users.update(USER, (user) => ({ ...user, keys: [key] }));
+  if (found !== undefined)
+    await users.update(USER, (user) => ({ ...user, keys: [...user.keys, key] }));
   else
     await users.create(
       newUser({ name: USER, isAdmin: true, keys: [key], createdMs: key.createdMs }),

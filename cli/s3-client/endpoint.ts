@@ -2,6 +2,7 @@
 import { randomBytes } from "node:crypto";
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { DEFAULT_REGION } from "../../gateway/s3/auth/presign.ts";
+import { findUnscopedKey } from "../../gateway/users/user.ts";
 import { UserSeal } from "../../gateway/users/user-seal.ts";
 import { UserStore } from "../../gateway/users/user-store.ts";
 import { CommandError, EXIT_CODE, errorWithHint } from "../args/errors.ts";
@@ -119,12 +120,12 @@ function findLocalGateway(dir: string | undefined): URL {
 function readDefaultKey(dir: string | undefined): Promise<Credentials> {
   return withCluster({ dir: findDirectory(dir) }, async ({ client, keyring }) => {
     const users = new UserStore({ client, seal: new UserSeal(keyring), randomBytes });
-    const [found] = (await findDefaultUser(users))?.keys ?? [];
+    const found = findUnscopedKey(await findDefaultUser(users));
     if (found) {
       const { accessKey, secretKey } = found;
       return { accessKey, secretKey: secretKey.reveal(), sessionToken: undefined };
     }
-    const problem = "the default user has no access key";
+    const problem = "the default user has no access key without a policy";
     throw errorWithHint(EXIT_CODE.failure, problem, "Use --access-key and --secret-key.");
   });
 }

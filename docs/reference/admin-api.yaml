@@ -74,6 +74,9 @@ components:
               createdMs:
                 type: integer
                 description: Milliseconds since 1970-01-01 UTC.
+              policy:
+                type: string
+                description: An identity policy, as JSON text. It can only restrict access.
         bucketsMax:
           type: integer
           minimum: 0
@@ -92,6 +95,9 @@ components:
           additionalProperties: false
           description: Limits on the total of all the user's buckets. An omitted limit
             means unlimited.
+        policy:
+          type: string
+          description: An identity policy, as JSON text. It can only restrict access.
         createdMs:
           type: integer
           description: Milliseconds since 1970-01-01 UTC.
@@ -439,6 +445,9 @@ paths:
                 secretKey:
                   type: string
                   description: Generated if omitted.
+                policy:
+                  type: string
+                  description: An identity policy, as JSON text. It can only restrict access.
               additionalProperties: false
       x-audience: admin
       responses:
@@ -491,6 +500,9 @@ paths:
                         createdMs:
                           type: integer
                           description: Milliseconds since 1970-01-01 UTC.
+                        policy:
+                          type: string
+                          description: An identity policy, as JSON text. It can only restrict access.
                   bucketsMax:
                     type: integer
                     minimum: 0
@@ -509,6 +521,9 @@ paths:
                     additionalProperties: false
                     description: Limits on the total of all the user's buckets. An omitted limit
                       means unlimited.
+                  policy:
+                    type: string
+                    description: An identity policy, as JSON text. It can only restrict access.
                   createdMs:
                     type: integer
                     description: Milliseconds since 1970-01-01 UTC.
@@ -674,6 +689,9 @@ paths:
                 secretKey:
                   type: string
                   description: Generated if omitted.
+                policy:
+                  type: string
+                  description: An identity policy, as JSON text. It can only restrict access.
               additionalProperties: false
       parameters:
         - schema:
@@ -723,6 +741,136 @@ paths:
       responses:
         "204":
           description: Done.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/users/{user}/policy:
+    put:
+      summary: Set the policy of a user
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required:
+                - policy
+              properties:
+                policy:
+                  type: string
+                  description: An identity policy, as JSON text. It can only restrict access.
+              additionalProperties: false
+      parameters:
+        - schema:
+            type: string
+          in: path
+          name: user
+          required: true
+          description: User name or ID.
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/User"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    delete:
+      summary: Remove the policy of a user
+      parameters:
+        - schema:
+            type: string
+          in: path
+          name: user
+          required: true
+          description: User name or ID.
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/User"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/users/{user}/keys/{accessKey}/policy:
+    put:
+      summary: Set the policy of an access key
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required:
+                - policy
+              properties:
+                policy:
+                  type: string
+                  description: An identity policy, as JSON text. It can only restrict access.
+              additionalProperties: false
+      parameters:
+        - schema:
+            type: string
+          in: path
+          name: user
+          required: true
+          description: User name or ID.
+        - schema:
+            type: string
+          in: path
+          name: accessKey
+          required: true
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/User"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    delete:
+      summary: Remove the policy of an access key
+      parameters:
+        - schema:
+            type: string
+          in: path
+          name: user
+          required: true
+          description: User name or ID.
+        - schema:
+            type: string
+          in: path
+          name: accessKey
+          required: true
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/User"
         default:
           description: Default Response
           content:

@@ -40,6 +40,7 @@ import { type Job, JobRunner } from "../jobs/job-runner.ts";
 import { runLifecycle } from "../jobs/lifecycle-run.ts";
 import { SurveyResponder, type SurveyResponderOptions } from "../jobs/read-survey.ts";
 import { Authenticator } from "../s3/auth/authenticator.ts";
+import { Signers } from "../s3/auth/signers.ts";
 import { DocumentBudgets } from "../s3/body/upload-body.ts";
 import type { Gateway } from "../s3/handlers/gateway.ts";
 import { formatPublicUrl, type PublicUrl } from "../s3/protocol/request.ts";
@@ -137,6 +138,7 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   };
   const stripes = { client: requestClient, pool: pools.data };
   const readers = new ReadTracker({ client, clock: realClock, pool: pools.index, name, log });
+  const signers = new Signers({ ...shared, secret: keyring.secret("userRecords"), randomBytes });
   const gateway: Gateway = {
     ...shared,
     objects: new ObjectService({
@@ -150,7 +152,8 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
     }),
     documents: new DocumentBudgets(),
     xmlQueue: new XmlParseQueue(),
-    authenticator: new Authenticator({ findKey: (id) => users.byAccessKey(id), publicUrls }),
+    authenticator: new Authenticator({ findKey: signers.find.bind(signers), publicUrls }),
+    signers,
     region: options.region,
     domains: options.domains,
     publicUrls,

@@ -57,6 +57,7 @@ export class AccessLog {
 export class AccessEntry implements RequestTrace {
   route: RequestTrace["route"];
   user: RequestTrace["user"];
+  signer: RequestTrace["signer"];
   errorCode: RequestTrace["errorCode"];
   response: S3Response | undefined;
   /** Body bytes that were passed to the socket. */
@@ -124,6 +125,8 @@ export class AccessEntry implements RequestTrace {
       remoteAddress: toField(this.#remoteAddress),
       forwardedFor: toField(headers?.["x-forwarded-for"]?.toString()),
       user: toField(this.user?.name),
+      accessKey: toField(this.signer?.holder.accessKey),
+      session: toField(this.signer?.session?.name ?? this.signer?.session?.accessKey),
       method: toField(this.#request?.method),
       operation: toField(route?.operation),
       bucket: toField(route?.bucket),

@@ -6,6 +6,7 @@
 import type { Readable } from "node:stream";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { hasAction } from "../s3/access/actions.ts";
+import { SESSION_TOKEN } from "../s3/auth/signers.ts";
 import {
   ApiCall,
   type Headers,
@@ -17,6 +18,7 @@ import { findTarget } from "../s3/handlers/find-object.ts";
 import type { Gateway } from "../s3/handlers/gateway.ts";
 import { HANDLERS } from "../s3/handlers/operations.ts";
 import { getCorsRules } from "../s3/handlers/stored-settings.ts";
+import { readStsRequest, runSts, stsErrorXml } from "../s3/handlers/sts.ts";
 import { corsHeaders, preflightHeaders } from "../s3/protocol/cors.ts";
 import type { HttpRequest } from "../s3/protocol/request.ts";
 import { type Route, routeRequest } from "../s3/protocol/route.ts";
@@ -49,18 +51,30 @@ export async function respond(gateway: Gateway, incoming: IncomingRequest): Prom
   const startMs = gateway.clock.nowMs();
   let route: Route | undefined;
   let response: S3Response;
+  let toErrorXml = errorXml;
   try {
     route = routeRequest(request, gateway.domains);
     if (trace !== undefined) trace.route = route;
+    if (route.operation === "STS") toErrorXml = stsErrorXml;
     if (incoming.isQueuedAfter503) throw new S3Error("SlowDown");
-    response = await dispatch(gateway, incoming, route);
+    if (route.operation === "STS") {
+      const sts = await readStsRequest(gateway, incoming);
+      route = { ...route, operation: sts.action };
+      if (trace !== undefined) trace.route = route;
+      response = runSts(gateway, sts, incoming);
+    } else response = await dispatch(gateway, incoming, route);
     if (isStreamed(response.body)) {
       const body = await prefetchBody(response.body, createAbortReporter(gateway, incoming, route));
       response = { ...response, body };
     }
   } catch (error) {
     // Any step can fail with an index error, for example if the cached bucket has been deleted.
-    response = errorResponse(gateway, incoming, toServiceError(error, route?.key ?? ""));
+    response = errorResponse(
+      gateway,
+      incoming,
+      toServiceError(error, route?.key ?? ""),
+      toErrorXml,
+    );
   }
   const { operation = "none" } = route ?? {};
   gateway.observe({
@@ -108,7 +122,9 @@ async function dispatch(
     const page = dashboardPointer(gateway, request);
     if (page !== undefined) return page;
   }
-  const user = accessKey === undefined ? undefined : gateway.users.byAccessKey(accessKey)?.user;
+  const token = headers[SESSION_TOKEN];
+  const user =
+    accessKey === undefined ? undefined : gateway.signers.find(accessKey, token)?.holder.user;
   if (trace !== undefined) trace.user = user;
   const call = new ApiCall({
     gateway,
@@ -159,13 +175,16 @@ async function lookUpCorsHeaders(
 }
 
 async function findBucket(
-  { buckets, users }: Gateway,
+  { buckets, users, signers }: Gateway,
   request: HttpRequest,
   { bucket: name, tenant, query }: Route,
 ): Promise<Bucket | undefined> {
   if (name === undefined) return undefined;
-  const user =
-    tenant === undefined ? users.byAccessKey(unverifiedAccessKey(request, query)) : undefined;
+  const token =
+    request.headers[SESSION_TOKEN] ?? query.get("X-Amz-Security-Token") ?? query.get(SESSION_TOKEN);
+  const parentKey = token === undefined ? undefined : signers.openToken(token)?.parentKey;
+  const accessKey = parentKey ?? unverifiedAccessKey(request, query);
+  const user = tenant === undefined ? users.byAccessKey(accessKey) : undefined;
   return await buckets.get({ name, tenant: tenant ?? user?.user.tenant ?? "" });
 }
 
@@ -187,6 +206,7 @@ function errorResponse(
   { log }: Gateway,
   { request, ids, trace }: IncomingRequest,
   cause: unknown,
+  toXml = errorXml,
 ): S3Response {
   const expected = toS3Error(cause);
   const s3Error = expected ?? unexpectedError(cause);
@@ -199,7 +219,7 @@ function errorResponse(
     });
   }
   if (request.method === "HEAD" || status === 304) return { status, headers };
-  const body = writeXml(errorXml(s3Error, ids));
+  const body = writeXml(toXml(s3Error, ids));
   return { status, headers: { "content-type": "application/xml", ...headers }, body };
 }
 

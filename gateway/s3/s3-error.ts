@@ -26,6 +26,7 @@ export const S3_ERRORS = {
   BucketNotEmpty: [409, "The bucket that you tried to delete is not empty."],
   EntityTooLarge: [400, "Your proposed upload exceeds the maximum allowed size."],
   EntityTooSmall: [400, "Your proposed upload is smaller than the minimum allowed size."],
+  ExpiredToken: [400, "The session token has expired."],
   IllegalVersioningConfigurationException: [
     400,
     "The versioning configuration specified in the request is not valid.",
@@ -36,6 +37,7 @@ export const S3_ERRORS = {
   ],
   InternalError: [500, "We encountered an internal error. Please try again."],
   InvalidAccessKeyId: [403, "The AWS Access Key Id you provided does not exist in our records."],
+  InvalidAction: [400, "The action is not valid."],
   InvalidArgument: [400, "Invalid Argument"],
   InvalidBucketName: [400, "The specified bucket is not valid."],
   InvalidBucketAclWithObjectOwnership: [
@@ -60,6 +62,7 @@ export const S3_ERRORS = {
   InvalidRequest: [400, "The request is not valid."],
   InvalidStorageClass: [400, "The storage class that you specified is not valid."],
   InvalidTag: [400, "The tag provided was not a valid tag."],
+  InvalidToken: [400, "The session token is malformed or belongs to another access key."],
   InvalidURI: [400, "The specified URI could not be parsed."],
   KeyTooLongError: [400, "Your key is too long."],
   MalformedACLError: [
@@ -71,6 +74,7 @@ export const S3_ERRORS = {
     "The body of your POST request is not well-formed multipart/form-data.",
   ],
   MalformedPolicy: [400, "The policy is not valid."],
+  MalformedPolicyDocument: [400, "The session policy is not valid."],
   MalformedTrailerError: [400, "The request contained trailing data that was not well-formed."],
   MalformedXML: [
     400,
@@ -140,6 +144,7 @@ export const S3_ERRORS = {
     400,
     "The email address that you provided does not match any account on record.",
   ],
+  ValidationError: [400, "A parameter is not valid."],
   XAmzContentSHA256Mismatch: [
     400,
     "The provided 'x-amz-content-sha256' header does not match what was computed.",

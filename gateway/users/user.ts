@@ -19,6 +19,9 @@ import {
 import { extended, versioned } from "../../cluster/wire/versioned.ts";
 
 export const MAX_KEYS_PER_USER = 16;
+export const MAX_USER_POLICY_BYTES = 6_144;
+/** Also limits session policies. */
+export const MAX_KEY_POLICY_BYTES = 2_048;
 export const DEFAULT_MAX_BUCKETS = 1000;
 
 const secret: Codec<Secret> = {
@@ -100,6 +103,7 @@ export function newUser(fields: NewUser): User {
     bucketsMax: fields.bucketsMax ?? DEFAULT_MAX_BUCKETS,
     quota: fields.quota ?? {},
     createdMs: fields.createdMs,
+    ...(fields.policy !== undefined && { policy: fields.policy }),
   };
 }
 
@@ -107,6 +111,26 @@ export function newUser(fields: NewUser): User {
 export function withoutKey(user: User, accessKey: string): User | undefined {
   const keys = user.keys.filter((key) => key.accessKey !== accessKey);
   return keys.length < user.keys.length ? { ...user, keys } : undefined;
+}
+
+/**
+ * Sets or removes the policy of the user, or of one key if `accessKey` is given. Returns undefined
+ * if the user has no such key.
+ */
+export function withPolicy(
+  user: User,
+  accessKey: string | undefined,
+  policy: string | undefined,
+): User | undefined {
+  if (accessKey === undefined) return { ...user, policy };
+  if (!user.keys.some((key) => key.accessKey === accessKey)) return undefined;
+  const keys = user.keys.map((key) => (key.accessKey === accessKey ? { ...key, policy } : key));
+  return { ...user, keys };
+}
+
+/** Returns the oldest key that has all of the user's rights, for tools that act as the user. */
+export function findUnscopedKey(user: User | undefined): UserKey | undefined {
+  return user?.keys.find((key) => key.policy === undefined);
 }
 
 function tenantOf(id: string): string {
@@ -157,6 +181,9 @@ export function validateUser(user: User): string | undefined {
   }
   if (keys.length > MAX_KEYS_PER_USER)
     return `a user can have at most ${MAX_KEYS_PER_USER} keys; remove one first`;
+  if (user.isAdmin && user.policy !== undefined) {
+    return "an admin cannot have a user policy; remove the admin flag, or put the policy on a key";
+  }
   const duplicate = accessKeys.find((key, index) => accessKeys.indexOf(key) !== index);
   if (duplicate !== undefined) return `the user already has access key ${duplicate}`;
   return (

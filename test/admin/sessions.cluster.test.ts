@@ -3,6 +3,7 @@ import { once } from "node:events";
 import { text } from "node:stream/consumers";
 import { beforeAll, describe, expect, test, vi } from "vitest";
 import { formatBasic } from "../../gateway/s3/protocol/timestamp.ts";
+import { identityPolicyJson } from "../gateway/s3/access/fixture.ts";
 import { useLocalCluster } from "../support/cluster/local-cluster.ts";
 import { CookieClient, createUser, keyPairOf, signingClient } from "./api-client.ts";
 
@@ -147,6 +148,36 @@ test("presigned URLs allow only the dashboard's origin, and only the user's own 
   expect(`${await once(response, "data")}`).toMatch(/^event: heartbeat\ndata: \{\}/);
   response.destroy();
 });
+
+test("a policy ends an admin key's access, and applies when an admin acts as its user", async () => {
+  const policy = identityPolicyJson({ Action: "s3:GetObject" });
+  await admin.send("POST", "/v1/users", { name: "erin", isAdmin: true, ...keyPairOf("erin") });
+  const erin = await signIn("erin");
+  const statusOf = async () => (await erin.send("GET", "/v1/users")).status;
+  expect(await statusOf()).toBe(200);
+  expect((await admin.send("PUT", "/v1/users/erin/policy", { policy })).status).toBe(400);
+  const changed = await admin.send("PUT", "/v1/users/erin/keys/erin/policy", { policy });
+  expect(changed.json.keys).toMatchObject([{ policy }]);
+  await expect.poll(statusOf, POLL).toBe(403);
+  expect((await erin.signIn(keyPairOf("erin"))).json.message).toContain("has a policy");
+  const signer = signingClient(cluster.info.dashboard, "erin");
+  expect((await signer.get("/v1/users")).text).toContain("has a policy");
+
+  const presign = () =>
+    admin.send("POST", "/v1/s3/presigned-urls", { method: "GET", user: "erin" });
+  expect((await presign()).status).toBe(404);
+  await admin.send("POST", "/v1/users/erin/keys", keyPairOf("erin2"));
+  await expect.poll(async () => (await presign()).status, POLL).toBe(200);
+  const { url } = (await presign()).json;
+  await expect.poll(async () => (await fetch(url)).status, POLL).toBe(200);
+  await admin.send("PATCH", "/v1/users/erin", { isAdmin: false });
+  await admin.send("PUT", "/v1/users/erin/policy", { policy });
+  await expect.poll(async () => (await fetch(url)).status, POLL).toBe(403);
+  const second = signingClient(cluster.info.dashboard, "erin2");
+  await expect
+    .poll(async () => (await second.get("/v1/buckets/a")).text, POLL)
+    .toContain("has a policy");
+}, 60_000);
 
 test("a session is valid on every monitor, and survives a restart", async () => {
   const { origin } = admin;

@@ -100,11 +100,30 @@ describeInBrowser("the administration pages", () => {
     expect(await link(page, "Browse buckets").getAttribute("href")).toBe("#/buckets?user=alice");
     await button(page, "Add key").click();
     await submit(page, "Done");
+    const policy = '{"Statement":{"Effect":"Allow","Action":"s3:GetObject","Resource":"*"}}';
+    const savePolicy = async (opener: string, text: string) => {
+      await button(page, opener).click();
+      await dialog.getByLabel("Policy document").fill(text);
+      await submit(page, "Save");
+    };
+    await savePolicy(`Policy of ${accessKeyId}`, policy);
+    await row(page, accessKeyId).getByText("Scoped").waitFor();
+    await expectAccess(false);
+    await savePolicy("Edit user policy", policy.replace("GetObject", "List*"));
+    await page.getByText('"Action": "s3:List*"').waitFor();
     await expectPresentable(page, "user");
+    await savePolicy(`Policy of ${accessKeyId}`, "");
+    await expectAccess(true);
+    await button(page, "Add scoped key").click();
+    await dialog.getByLabel("Policy document").fill(policy);
+    await expectPresentable(page, "user-scoped-key");
+    await button(dialog, "Add").click();
+    await button(dialog, "Copy secret key").waitFor();
+    await submit(page, "Done");
     await button(page, `Revoke ${accessKeyId}`).click();
     await submit(page, "Revoke");
     await expectAccess(false);
-    expect((await json("user", "info", "alice")).keys).toHaveLength(1);
+    expect((await json("user", "info", "alice")).keys).toMatchObject([{}, { policy }]);
 
     await chooseAction(page, "alice", "Delete");
     await submit(page, "Delete");

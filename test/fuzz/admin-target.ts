@@ -36,6 +36,7 @@ function adminRequests(name: string): Record<string, Draft> {
     bucketsMax: 5,
     quota: { bytesMax: 1_000, objectsMax: 10 },
   };
+  const policy = '{"Statement":{"Effect":"Allow","Action":"s3:Get*","Resource":"*"}}';
   return {
     AdminCreateUser: json("POST /v1/users", {
       name,
@@ -48,6 +49,10 @@ function adminRequests(name: string): Record<string, Draft> {
     AdminUpdateUser: json(`PATCH ${user}`, { isSuspended: true, ...settings }),
     AdminGetUsage: createDraft(`GET ${user}/usage`),
     AdminCreateKey: json(`POST ${user}/keys`, { accessKey: name, secretKey: "fuzz-secret" }),
+    AdminSetKeyPolicy: json(`PUT ${user}/keys/${name}/policy`, { policy }),
+    AdminRemoveKeyPolicy: createDraft(`DELETE ${user}/keys/${name}/policy`),
+    AdminSetUserPolicy: json(`PUT ${user}/policy`, { policy }),
+    AdminRemoveUserPolicy: createDraft(`DELETE ${user}/policy`),
     AdminDeleteKey: createDraft(`DELETE ${user}/keys/${name}`),
     AdminDeleteUser: createDraft(`DELETE ${user}`),
     AdminListUsers: createDraft("GET /v1/users"),

@@ -12,6 +12,7 @@ import { adminTarget } from "./admin-target.ts";
 import { HOST } from "./http-request.ts";
 import type { System } from "./runner.ts";
 import { s3Target } from "./s3-target.ts";
+import { stsTarget } from "./sts-target.ts";
 import { startWatched } from "./watched-process.ts";
 
 export async function startGatewaySystem(onFailure: (reason: string) => void): Promise<System> {
@@ -37,7 +38,11 @@ export async function startGatewaySystem(onFailure: (reason: string) => void): P
   const [s3 = "", admin = ""] = gateway.firstLine.match(/127\.0\.0\.1:\d+/g) ?? [];
   const credentials = { accessKey: user.accessKey, secretKey: user.secretKey.reveal() };
   return {
-    targets: [await adminTarget(admin, credentials), s3Target(s3, credentials)],
+    targets: [
+      await adminTarget(admin, credentials),
+      s3Target(s3, credentials),
+      stsTarget(s3, credentials),
+    ],
     async stop() {
       await gateway.stop();
       await cluster.stop().catch((error) => onFailure(`a cluster daemon failed: ${error.stack}`));

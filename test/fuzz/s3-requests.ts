@@ -141,7 +141,7 @@ function acl(owner: string): string {
   return xml({ AccessControlPolicy: { Owner: { ID: owner }, AccessControlList: { Grant } } });
 }
 
-const CONDITIONS = [
+export const CONDITIONS = [
   { StringLike: { "aws:Referer": "http://*/$\u007baws:username, 'none'}?" } },
   { IpAddress: { "aws:SourceIp": ["10.0.0.0/8", "2001:db8::/32"] } },
   { DateLessThan: { "aws:CurrentTime": "2020-01-01T00:00:00Z" } },

@@ -5,6 +5,7 @@ import { BUCKET_INDEX_MUTANTS } from "./catalog/bucket-index.ts";
 import { CHECKSUMMED_STORE_MUTANTS } from "./catalog/checksummed-store.ts";
 import { COLLECTOR_MUTANTS } from "./catalog/collector.ts";
 import { CONTROLLER_MUTANTS } from "./catalog/controller.ts";
+import { CREDENTIAL_MUTANTS } from "./catalog/credentials.ts";
 import { FEATURE_MUTANTS } from "./catalog/features.ts";
 import { INPUT_MUTANTS } from "./catalog/input.ts";
 import { JOIN_MUTANTS } from "./catalog/join.ts";
@@ -30,6 +31,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...BUCKET_INDEX_MUTANTS,
   ...COLLECTOR_MUTANTS,
   ...CONTROLLER_MUTANTS,
+  ...CREDENTIAL_MUTANTS,
   ...FEATURE_MUTANTS,
   ...INPUT_MUTANTS,
   ...JOURNAL_MUTANTS,

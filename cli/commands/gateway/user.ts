@@ -1,15 +1,21 @@
-/** `kelp user`: manages S3 users, their access keys and their quotas. */
+/** `kelp user`: manages S3 users, their access keys, their policies and their quotas. */
 import { randomBytes } from "node:crypto";
 import { readFileSync } from "node:fs";
 import type { Command } from "commander";
 import { formatCount, formatQuota, formatTime } from "../../../cluster/base/format.ts";
+import { readLatestMap } from "../../../cluster/coordination/map-reader.ts";
+import { compactIdentityPolicy } from "../../../gateway/s3/access/identity-policy.ts";
+import { S3Error } from "../../../gateway/s3/s3-error.ts";
 import {
   createKeyPair,
+  MAX_KEY_POLICY_BYTES,
+  MAX_USER_POLICY_BYTES,
   newUser,
   type User,
   UserError,
   type UserKey,
   withoutKey,
+  withPolicy,
 } from "../../../gateway/users/user.ts";
 import { readUserNames } from "../../../gateway/users/user-journal.ts";
 import { UserSeal } from "../../../gateway/users/user-seal.ts";
@@ -24,7 +30,7 @@ import {
   subcommand,
 } from "../../args/subcommand.ts";
 import { withCluster } from "../../connect/coordinator.ts";
-import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
+import { addQueryOptions, type MapFlags, requireFeature } from "../../connect/latest-map.ts";
 import { print, terminalOptions } from "../../output/output.ts";
 import {
   type Cell,
@@ -57,10 +63,13 @@ export function toUserReport(user: User, { withSecrets = false }: ReportOptions 
 
 export function formatUser(user: User, options: ReportOptions = {}): string[] {
   const { keys } = toUserReport(user, options);
-  const keyFields = keys.flatMap(({ accessKey, secretKey, createdMs }): [string, Cell][] => [
-    ["access key", `${accessKey}, created ${formatTime(createdMs)}`],
-    ...(secretKey === undefined ? [] : [["secret key", secretKey] satisfies [string, Cell]]),
-  ]);
+  const keyFields = keys.flatMap(
+    ({ accessKey, secretKey, createdMs, policy }): [string, Cell][] => [
+      ["access key", `${accessKey}, created ${formatTime(createdMs)}`],
+      ...formatPolicyField("key policy", policy),
+      ...(secretKey === undefined ? [] : [["secret key", secretKey] satisfies [string, Cell]]),
+    ],
+  );
   return formatFields(
     [
       ["user", user.name],
@@ -72,10 +81,15 @@ export function formatUser(user: User, options: ReportOptions = {}): string[] {
       ["quota", formatUserQuota(user)],
       ["buckets", `at most ${formatCount(user.bucketsMax)}`],
       ["created", formatTime(user.createdMs)],
+      ...formatPolicyField("user policy", user.policy),
       ...keyFields,
     ],
     options,
   );
+}
+
+function formatPolicyField(title: string, policy: string | undefined): [string, Cell][] {
+  return policy === undefined ? [] : [[title, "set; see kelp user policy get"]];
 }
 
 export function formatKey({ accessKey, secretKey }: UserKey, options: TableOptions = {}): string[] {
@@ -107,8 +121,9 @@ export function formatUsers(users: readonly User[], options: TableOptions = {}):
   return formatTable(COLUMNS, rows, options);
 }
 
-function stateCell({ isSuspended, isAdmin }: User): Cell {
+function stateCell({ isSuspended, isAdmin, policy }: User): Cell {
   if (isSuspended) return { text: "suspended", style: "warning" };
+  if (policy !== undefined) return "restricted";
   return isAdmin ? "admin" : "active";
 }
 
@@ -122,14 +137,17 @@ function orDash(text: string): string {
 
 /**
  * Runs `body` with the user store and converts UserError to CommandError. `name` is the user that
- * must exist, if any; it is used for suggestions.
+ * must exist, if any; it is used for suggestions. `flags.policy` is set if `body` stores a policy.
  */
 async function withUsers(
-  flags: MapFlags,
+  flags: MapFlags & { readonly policy?: string },
   name: string | undefined,
   body: (users: UserStore) => Promise<void>,
 ): Promise<void> {
   await withCluster(flags, async ({ client, keyring }) => {
+    // An older gateway cannot read a user record that has a policy.
+    if (flags.policy !== undefined)
+      requireFeature(await readLatestMap(client), "gateway-extensions");
     try {
       await body(new UserStore({ client, seal: new UserSeal(keyring), randomBytes }));
     } catch (error) {
@@ -152,14 +170,30 @@ export function readSecret(text: string): string {
   return text === "-" ? readFileSync(0, "utf8").trim() : text;
 }
 
+/** Returns the text to store. `file` may be "-" for standard input. */
+function readPolicy(file: string | undefined, maxBytes: number): string | undefined {
+  if (file === undefined) return undefined;
+  try {
+    return compactIdentityPolicy(readFileSync(file === "-" ? 0 : file, "utf8"), maxBytes);
+  } catch (cause) {
+    throw policyError(file, cause as Error);
+  }
+}
+
+function policyError(file: string, cause: Error): CommandError {
+  const problem = cause instanceof S3Error ? "invalid policy in" : "cannot read";
+  return new CommandError(EXIT_CODE.usage, `${problem} ${file}: ${cause.message}`, { cause });
+}
+
 export function registerUser(program: Command): void {
   const user = program
     .command("user")
     .summary("manage S3 users, keys and quotas")
-    .description("Manage S3 users, their access keys and their quotas.");
+    .description("Manage S3 users and their access keys, policies and quotas.");
   registerCreate(user);
   registerViews(user);
   registerKeys(user);
+  registerPolicies(user);
   registerChanges(user);
 }
 
@@ -170,6 +204,8 @@ function addUserCommand(user: Command, name: string, summary: string): Command {
 interface KeyFlags extends MapFlags {
   readonly accessKey?: string;
   readonly secretKey?: string;
+  /** The path of a policy file. */
+  readonly policy?: string;
 }
 
 function addKeyOptions(command: Command): Command {
@@ -209,10 +245,12 @@ function registerCreate(user: Command): void {
     .option("--email <address>", "email address, usable in ACL grants")
     .option("--tenant <name>", "tenant; each tenant has its own bucket namespace")
     .option("--admin", "allow access to the admin API")
+    .option("--policy <file>", "restrict the user with this JSON policy")
     .action(async (name: string, flags: CreateFlags) => {
       const { id, displayName, email, tenant, admin: isAdmin } = flags;
       const key = createKey(flags);
-      const attributes = { name, id, displayName, email, tenant, isAdmin };
+      const policy = readPolicy(flags.policy, MAX_USER_POLICY_BYTES);
+      const attributes = { name, id, displayName, email, tenant, isAdmin, policy };
       const created = newUser({ ...attributes, createdMs: key.createdMs, keys: [key] });
       await withUsers(flags, undefined, async (users) => {
         await printKey(flags, await users.create(created, flags), key);
@@ -264,29 +302,81 @@ function registerKeys(user: Command): void {
     .command("key")
     .summary("add or remove access keys")
     .description("Add or remove a user's access keys.");
-  addKeyOptions(
-    addUserCommand(key, "add", "add an access key and print it with its secret key"),
-  ).action((name: string, flags: KeyFlags) =>
-    withUsers(flags, name, async (users) => {
-      const added = createKey(flags);
-      const updated = await users.update(name, (current) => ({
-        ...current,
-        keys: [...current.keys, added],
-      }));
-      await printKey(flags, updated, added);
-    }),
-  );
+  addKeyOptions(addUserCommand(key, "add", "add an access key and print it with its secret key"))
+    .option("--policy <file>", "restrict the key with this JSON policy")
+    .action((name: string, flags: KeyFlags) =>
+      withUsers(flags, name, async (users) => {
+        const added = {
+          ...createKey(flags),
+          policy: readPolicy(flags.policy, MAX_KEY_POLICY_BYTES),
+        };
+        const updated = await users.update(name, (current) => ({
+          ...current,
+          keys: [...current.keys, added],
+        }));
+        await printKey(flags, updated, added);
+      }),
+    );
   addUserCommand(key, "rm", "revoke an access key")
     .argument("<access-key>", "access key ID, as shown by kelp user info")
     .action((name: string, accessKey: string, flags: MapFlags) =>
-      updateUser(flags, name, (current) => {
-        const updated = withoutKey(current, accessKey);
-        if (updated !== undefined) return updated;
-        const keys = current.keys.map((each) => each.accessKey).join(", ") || "none";
-        const message = `${current.name} has no access key ${accessKey}; keys: ${keys}`;
-        throw new CommandError(EXIT_CODE.rejected, message);
-      }),
+      updateUser(
+        flags,
+        name,
+        (current) => withoutKey(current, accessKey) ?? throwNoSuchKey(current, accessKey),
+      ),
     );
+}
+
+function throwNoSuchKey(user: User, accessKey: string | undefined): never {
+  const keys = user.keys.map((each) => each.accessKey).join(", ") || "none";
+  const message = `${user.name} has no access key ${accessKey}; keys: ${keys}`;
+  throw new CommandError(EXIT_CODE.rejected, message);
+}
+
+interface PolicyFlags extends MapFlags {
+  readonly accessKey?: string;
+}
+
+function registerPolicies(user: Command): void {
+  const group = user
+    .command("policy")
+    .summary("restrict a user or an access key")
+    .description("Restrict a user or one of its access keys. A policy never grants access.");
+  const addCommand = (name: string, summary: string) =>
+    addUserCommand(group, name, summary).option(
+      "--access-key <key>",
+      "use the policy of this key instead of the user's",
+    );
+  const replace = (accessKey: string | undefined, policy?: string) => (current: User) =>
+    withPolicy(current, accessKey, policy) ?? throwNoSuchKey(current, accessKey);
+  addCommand("set", "set the policy of a user or an access key")
+    .argument("<file>", "JSON policy; - reads it from standard input")
+    .action((name: string, file: string, { accessKey, ...flags }: PolicyFlags) => {
+      const maxBytes = accessKey === undefined ? MAX_USER_POLICY_BYTES : MAX_KEY_POLICY_BYTES;
+      const edit = replace(accessKey, readPolicy(file, maxBytes));
+      return updateUser({ ...flags, policy: file }, name, edit);
+    });
+  addCommand("get", "print the policy of a user or an access key").action(printPolicy);
+  addCommand("rm", "remove the policy of a user or an access key").action(
+    (name: string, flags: PolicyFlags) => updateUser(flags, name, replace(flags.accessKey)),
+  );
+}
+
+function printPolicy(name: string, { accessKey, ...flags }: PolicyFlags): Promise<void> {
+  return withUsers(flags, name, async (users) => {
+    const user = await users.get(name);
+    const { policy } =
+      accessKey === undefined
+        ? user
+        : (user.keys.find((key) => key.accessKey === accessKey) ?? throwNoSuchKey(user, accessKey));
+    if (policy === undefined) {
+      const owner = accessKey === undefined ? `user ${user.name}` : `access key ${accessKey}`;
+      throw new CommandError(EXIT_CODE.rejected, `${owner} has no policy`);
+    }
+    const document: object = JSON.parse(policy);
+    await print(flags, document, () => [`${JSON.stringify(document, undefined, 2)}\n`]);
+  });
 }
 
 interface ModifyFlags extends MapFlags {
@@ -346,7 +436,7 @@ function registerChanges(user: Command): void {
 
 /** Applies `edit` and prints the updated user. */
 async function updateUser(
-  flags: MapFlags,
+  flags: MapFlags & { readonly policy?: string },
   name: string,
   edit: (user: User) => User,
 ): Promise<void> {

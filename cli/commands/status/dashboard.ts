@@ -3,7 +3,7 @@ import { randomBytes } from "node:crypto";
 import type { Command } from "commander";
 import { formatSignInLink, SignIns } from "../../../admin/api/sign-ins.ts";
 import { httpUrlOf, readRegistrations } from "../../../cluster/coordination/registration.ts";
-import type { User } from "../../../gateway/users/user.ts";
+import { findUnscopedKey, type User } from "../../../gateway/users/user.ts";
 import { UserSeal } from "../../../gateway/users/user-seal.ts";
 import { UserStore } from "../../../gateway/users/user-store.ts";
 import { EXIT_CODE, errorWithHint } from "../../args/errors.ts";
@@ -45,13 +45,16 @@ function printLink(flags: Flags): Promise<void> {
 
 function selectUser(users: readonly User[], name: string | undefined) {
   for (const user of users.toSorted((left, right) => left.createdMs - right.createdMs)) {
-    const [credentials] = user.keys;
+    const credentials = user.policy === undefined ? findUnscopedKey(user) : undefined;
     const isMatch = name === undefined ? user.isAdmin : user.name === name;
     if (isMatch && credentials !== undefined && !user.isSuspended) return { user, credentials };
   }
   const [problem, hint] =
     name === undefined
       ? ["no admin user can sign in", "Create one with kelp user create NAME --admin."]
-      : [`user ${name} does not exist, is suspended or has no key`, "See kelp user ls --detail."];
+      : [
+          `user ${name} does not exist, is suspended or has no key that can sign in`,
+          "A key or user with a policy cannot sign in. See kelp user info.",
+        ];
   throw errorWithHint(EXIT_CODE.rejected, problem, hint);
 }

@@ -156,6 +156,73 @@ export function QuotaDialog(props: UserDialogProps) {
   );
 }
 
+const EXAMPLE_POLICY = {
+  Version: "2012-10-17",
+  Statement: { Effect: "Allow", Action: "s3:GetObject", Resource: "arn:aws:s3:::photos/*" },
+};
+
+export const indentPolicy = (policy: string) => JSON.stringify(JSON.parse(policy), undefined, 2);
+
+function usePolicyField(saved: string | undefined, hint: string) {
+  const input = useInput(saved && indentPolicy(saved));
+  const placeholder = JSON.stringify(EXAMPLE_POLICY, undefined, 2);
+  const field = (
+    <Field label="Policy document" hint={hint}>
+      <textarea rows={12} spellcheck={false} placeholder={placeholder} {...input} />
+    </Field>
+  );
+  return { field, policy: input.value.trim() };
+}
+
+/** Edits the policy of `accessKey`, or the user's own policy if there is none. */
+export function PolicyDialog(props: UserDialogProps & { accessKey?: string }) {
+  const { user, accessKey, onChange, onClose } = props;
+  const key = user.keys.find((each) => each.accessKey === accessKey);
+  const hint = "Save an empty document to remove the policy.";
+  const { field, policy } = usePolicyField((key ?? user).policy, hint);
+  const url = `${userPath(user)}${accessKey === undefined ? "" : path`/keys/${accessKey}`}/policy`;
+  const submit = () =>
+    (policy === "" ? request("DELETE", url) : request("PUT", url, { policy })).then(onChange);
+  return (
+    <FormDialog
+      title={`Policy of ${accessKey ?? user.name}`}
+      submitLabel="Save"
+      isWide
+      onSubmit={submit}
+      onClose={onClose}
+    >
+      <p>
+        With a policy, the {key ? "key" : "user"} can do only what the policy allows, and cannot
+        sign in to the dashboard.
+      </p>
+      {field}
+      {key && policy !== "" && isSelf(user) && (
+        <Notice tone="warning">If your session uses this key, you will be signed out.</Notice>
+      )}
+    </FormDialog>
+  );
+}
+
+export function ScopedKeyDialog({ user, onChange, onClose }: UserDialogProps) {
+  const { field, policy } = usePolicyField(undefined, "The key can do only what this allows.");
+  const submit = async (): Promise<void> => {
+    showNewKey(user, await request<KeyView>("POST", `${userPath(user)}/keys`, { policy }));
+    onChange();
+  };
+  return (
+    <FormDialog
+      title={`Add a scoped key to ${user.name}`}
+      submitLabel="Add"
+      isWide
+      canSubmit={policy !== ""}
+      onSubmit={submit}
+      onClose={onClose}
+    >
+      {field}
+    </FormDialog>
+  );
+}
+
 export function SuspendDialog(props: UserDialogProps) {
   const { user, onClose } = props;
   return (

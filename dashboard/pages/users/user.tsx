@@ -1,4 +1,4 @@
-/** One user: profile, usage against the quota, and access keys. */
+/** One user: profile, usage against the quota, access keys and policies. */
 import { Ban, FolderOpen, Gauge, KeyRound, Pencil, Play, Plus, Trash2 } from "lucide";
 import type { ComponentType } from "preact";
 import type { KeyView, UsageView, UserView } from "../../../admin/view/schemas.ts";
@@ -24,9 +24,12 @@ import {
   changeUser,
   DeleteUserDialog,
   EditUserDialog,
+  indentPolicy,
   isSelf,
+  PolicyDialog,
   QuotaDialog,
   RevokeKeyDialog,
+  ScopedKeyDialog,
   SuspendDialog,
   showNewKey,
   type UserDialogProps,
@@ -60,6 +63,7 @@ export function UserPage({ name }: { name: string }) {
               <UsageCard user={loaded} onChange={onChange} />
             </div>
             <KeysCard user={loaded} onChange={onChange} />
+            {!loaded.isAdmin && <PolicyCard user={loaded} onChange={onChange} />}
           </>
         )}
       </Loaded>
@@ -72,6 +76,7 @@ export function UserBadges({ user }: { user: UserView }) {
     <div class="row">
       {user.isAdmin ? <Badge tone="moving">Admin</Badge> : <Badge>User</Badge>}
       {user.isSuspended && <Badge tone="warning">Suspended</Badge>}
+      {user.policy !== undefined && <Badge>Restricted</Badge>}
       {isSelf(user) && <Badge tone="good">You</Badge>}
     </div>
   );
@@ -145,6 +150,23 @@ function UsageCard(props: UserProps) {
   );
 }
 
+function PolicyCard(props: UserProps) {
+  const { policy } = props.user;
+  return (
+    <Card
+      title="User policy"
+      description="Restricts all of the user's keys and temporary credentials."
+      actions={<Button onClick={opener(PolicyDialog, props)}>Edit user policy</Button>}
+    >
+      {policy === undefined ? (
+        <p class="muted">None. The user has full access to its own buckets.</p>
+      ) : (
+        <pre class="users-policy">{indentPolicy(policy)}</pre>
+      )}
+    </Card>
+  );
+}
+
 function KeysCard(props: UserProps) {
   const { user, onChange } = props;
   const { onSubmit, isBusy, errorNotice } = useSubmit(async () => {
@@ -153,16 +175,31 @@ function KeysCard(props: UserProps) {
   });
   const revoke = (accessKey: string) =>
     openDialog((close) => <RevokeKeyDialog {...props} accessKey={accessKey} onClose={close} />);
+  const editPolicy = (accessKey: string) =>
+    openDialog((close) => <PolicyDialog {...props} accessKey={accessKey} onClose={close} />);
   const columns: Column<UserView["keys"][number]>[] = [
-    { title: "Access key", cell: ({ accessKey }) => <code class="users-key">{accessKey}</code> },
+    {
+      title: "Access key",
+      cell: ({ accessKey, policy }) => (
+        <div class="row">
+          <code class="users-key">{accessKey}</code>
+          {policy !== undefined && <Badge>Scoped</Badge>}
+        </div>
+      ),
+    },
     { title: "Created", kind: "secondary", cell: ({ createdMs }) => <Time ms={createdMs} /> },
     {
       title: "Actions",
       kind: "actions",
       cell: ({ accessKey }) => (
-        <Button label={`Revoke ${accessKey}`} onClick={() => revoke(accessKey)}>
-          Revoke
-        </Button>
+        <div class="row end">
+          <Button label={`Policy of ${accessKey}`} onClick={() => editPolicy(accessKey)}>
+            Policy
+          </Button>
+          <Button label={`Revoke ${accessKey}`} onClick={() => revoke(accessKey)}>
+            Revoke
+          </Button>
+        </div>
       ),
     },
   ];
@@ -171,9 +208,12 @@ function KeysCard(props: UserProps) {
       title="Access keys"
       description="To rotate a key, add a new one, update your clients, and revoke the old one."
       actions={
-        <Button icon={Plus} isBusy={isBusy} onClick={onSubmit}>
-          Add key
-        </Button>
+        <>
+          <Button onClick={opener(ScopedKeyDialog, props)}>Add scoped key</Button>
+          <Button icon={Plus} isBusy={isBusy} onClick={onSubmit}>
+            Add key
+          </Button>
+        </>
       }
     >
       {errorNotice}

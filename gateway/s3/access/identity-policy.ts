@@ -4,18 +4,36 @@
  * They only restrict (invariant G16). A request needs the permission that it would need without
  * them, and also an Allow and no Deny in each identity policy that its credentials have.
  */
+import { utf8Size } from "../../../cluster/base/bytes.ts";
 import type { KeyHolder } from "../../users/user-directory.ts";
+import type { Session } from "../auth/session-token.ts";
 import { S3Error } from "../s3-error.ts";
 import type { IdentityAction } from "./actions.ts";
 import type { ConditionContext } from "./condition-keys.ts";
 import { evaluatePolicy, type Policy, parseIdentityPolicy } from "./policy.ts";
+import { compactJson, malformedPolicy, readPolicyJson } from "./policy-json.ts";
 import { PolicyBudget } from "./wildcard.ts";
+
+/** Validates a new policy and returns the text to store. Throws MalformedPolicy. */
+export function compactIdentityPolicy(text: string, maxBytes: number): string {
+  if (/\p{Cs}/u.test(text)) throw malformedPolicy("The policy is not valid Unicode.");
+  readPolicyJson(text);
+  const compact = compactJson(text);
+  const size = utf8Size(compact);
+  if (size > maxBytes) {
+    throw malformedPolicy(
+      `The policy has ${size} bytes without whitespace; the limit is ${maxBytes}.`,
+    );
+  }
+  parseIdentityPolicy(compact);
+  return compact;
+}
 
 /** Has no Allow, so it denies every request. */
 const EMPTY_POLICY: Policy = { statements: [] };
 
 /** A stored policy that this version cannot parse denies everything. */
-export function loadIdentityPolicy(text: string): Policy {
+function loadIdentityPolicy(text: string): Policy {
   try {
     return parseIdentityPolicy(text);
   } catch (error) {
@@ -24,20 +42,18 @@ export function loadIdentityPolicy(text: string): Policy {
   }
 }
 
-/** The user directory replaces a KeyHolder whenever its user changes. */
-const parsedPolicies = new WeakMap<KeyHolder, readonly Policy[]>();
+/** Returns the policies of an access key's user, of the key, and of a session that it requested. */
+export function identityPoliciesOf(holder: KeyHolder, session?: Session): readonly Policy[] {
+  return [...policyOf(holder.user), ...policyOf(holder), ...policyOf(session)];
+}
 
-/**
- * Returns the policies of an access key and its user. The result is the same array until the user
- * changes.
- */
-export function identityPoliciesOf(holder: KeyHolder): readonly Policy[] {
-  let policies = parsedPolicies.get(holder);
-  if (policies === undefined) {
-    const texts = [holder.user.policy, holder.policy].filter((text) => text !== undefined);
-    policies = texts.map(loadIdentityPolicy);
-    parsedPolicies.set(holder, policies);
-  }
+/** Users, keys and sessions are immutable, so each is parsed once. */
+const parsedPolicies = new WeakMap<object, readonly Policy[]>();
+
+function policyOf(owner: Pick<KeyHolder, "policy"> | undefined): readonly Policy[] {
+  if (owner?.policy === undefined) return [];
+  const policies = parsedPolicies.get(owner) ?? [loadIdentityPolicy(owner.policy)];
+  parsedPolicies.set(owner, policies);
   return policies;
 }
 

@@ -43,6 +43,13 @@ function checkNoDuplicateKeys(text: string): void {
   }
 }
 
+/** Removes the whitespace between tokens. `text` must be valid JSON. */
+export function compactJson(text: string): string {
+  return text.replace(TOKENS, (token, content?: string, colon?: string) =>
+    content === undefined ? token.replace(/\s/g, "") : `"${content}"${colon ? ":" : ""}`,
+  );
+}
+
 export function asObject(value: unknown, field: string): JsonObject {
   if (typeof value === "object" && value !== null && !Array.isArray(value)) {
     return value as JsonObject;

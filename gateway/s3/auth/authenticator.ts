@@ -25,6 +25,7 @@ import {
   type QueryParameter,
   verifyV4,
 } from "./signature-v4.ts";
+import { SESSION_TOKEN } from "./signers.ts";
 import { EMPTY_SHA256, SigningKeys } from "./signing-keys.ts";
 
 export interface Identity {
@@ -44,7 +45,10 @@ export interface Identity {
 
 export interface AuthenticatorOptions {
   /** Returns undefined if the key does not exist or its user is suspended. */
-  findKey(accessKey: string): { readonly secretKey: Secret } | undefined;
+  findKey(
+    accessKey: string,
+    sessionToken: string | undefined,
+  ): { readonly secretKey: Secret } | undefined;
   readonly publicUrls?: readonly PublicUrl[];
 }
 
@@ -104,11 +108,32 @@ export class Authenticator {
 
   /** Authenticates a POST upload, whose signature is in its form fields. */
   authenticateForm(form: PostForm): FormIdentity {
-    return authenticateForm(form, (accessKey) => this.#getSecret(accessKey), this.#keys);
+    const token = form.fields.get(SESSION_TOKEN);
+    return authenticateForm(form, (accessKey) => this.#getSecret(accessKey, token), this.#keys);
   }
 
-  #getSecret(accessKey: string): string {
-    const key = this.#findKey(accessKey);
+  /** Returns the access key of an STS request, whose signature must cover the body. */
+  authenticateSts(request: HttpRequest, bodySha256: string, nowMs: number): string {
+    const { headers } = request;
+    const { authorization: header = "" } = headers;
+    if (!header.startsWith(`${ALGORITHM} `)) {
+      throw new S3Error("AccessDenied", `STS needs an Authorization header with ${ALGORITHM}.`);
+    }
+    const authorization = parseHeaderV4(headers, header.slice(ALGORITHM.length + 1), nowMs, "sts");
+    const { accessKey, signedHeaders } = authorization;
+    const covered = { "x-amz-content-sha256": bodySha256, "x-amz-date": headers["x-amz-date"] };
+    checkSignedHeaders(headers, signedHeaders, covered);
+    const received = { request, parameters: parseQuery(request.rawQuery), payload: bodySha256 };
+    verifyV4(received, authorization, {
+      secretKey: this.#getSecret(accessKey, headers[SESSION_TOKEN]),
+      keys: this.#keys,
+      publicUrls: this.#publicUrls,
+    });
+    return accessKey;
+  }
+
+  #getSecret(accessKey: string, sessionToken: string | undefined): string {
+    const key = this.#findKey(accessKey, sessionToken);
     if (key !== undefined) return key.secretKey.reveal();
     throw new S3Error("InvalidAccessKeyId", undefined, { details: { AWSAccessKeyId: accessKey } });
   }
@@ -122,7 +147,7 @@ export class Authenticator {
       "x-amz-date": via === "query" ? timestamp : headers["x-amz-date"],
     });
     const key = verifyV4({ request, parameters, payload }, authorization, {
-      secretKey: this.#getSecret(accessKey),
+      secretKey: this.#getSecret(accessKey, headers[SESSION_TOKEN]),
       keys: this.#keys,
       // With another host name, the same path could refer to a different bucket.
       publicUrls: context.hostBucket === undefined ? this.#publicUrls : [],
@@ -138,7 +163,7 @@ export class Authenticator {
     const { hostBucket } = context;
     const { accessKey, signedAtMs } = authorization;
     const resource = { method, rawPath, headers, parameters, hostBucket };
-    verifyV2(resource, authorization, this.#getSecret(accessKey));
+    verifyV2(resource, authorization, this.#getSecret(accessKey, headers[SESSION_TOKEN]));
     const body = parsePayloadMode(inferPayloadHash(headers), headers, undefined);
     return { accessKey, scheme: "v2", via, signedAtMs, body, headers };
   }

@@ -51,16 +51,21 @@ export interface AuthorizationV4 extends Credential {
 export type Headers = Readonly<Record<string, string | undefined>>;
 
 /** Checks everything but the signature. `text` is the header after the algorithm name. */
-export function parseHeaderV4(headers: Headers, text: string, nowMs: number): AuthorizationV4 {
+export function parseHeaderV4(
+  headers: Headers,
+  text: string,
+  nowMs: number,
+  service = "s3",
+): AuthorizationV4 {
   // Clients put the signature last. The text before it rarely changes, so its parse is cached.
   const split = text.lastIndexOf(",");
   const [name, value] = parseHeaderPart(text.slice(split + 1));
-  const isSignatureLast = name === "Signature";
-  const parts = isSignatureLast
+  const isCached = name === "Signature" && service === "s3";
+  const parts = isCached
     ? parseRepeatedParts(text.slice(0, split + 1))
-    : parseHeaderParts(text);
+    : parseHeaderParts(text, service);
   const { accessKey, scope, signedHeaders } = parts;
-  const signature = isSignatureLast ? value : parts.signature;
+  const signature = isCached ? value : parts.signature;
   if (signature === "") throw malformedHeader("missing Signature.");
   const signedAtMs = requestTime(headers, nowMs);
   const { "x-amz-date": amazonDate = "" } = headers;
@@ -69,14 +74,14 @@ export function parseHeaderV4(headers: Headers, text: string, nowMs: number): Au
   return { accessKey, scope, signedHeaders, signature, timestamp };
 }
 
-function parseHeaderParts(text: string): Omit<AuthorizationV4, "timestamp"> {
+function parseHeaderParts(text: string, service = "s3"): Omit<AuthorizationV4, "timestamp"> {
   const parts = new Map(text.split(",").map(parseHeaderPart));
   const required = (name: string): string => {
     const part = parts.get(name);
     if (part === undefined || part === "") throw malformedHeader(`missing ${name}.`);
     return part;
   };
-  const { accessKey, scope } = parseCredential(required("Credential"), malformedHeader);
+  const { accessKey, scope } = parseCredential(required("Credential"), malformedHeader, service);
   const signedHeaders = required("SignedHeaders").toLowerCase().split(";");
   return { accessKey, scope, signedHeaders, signature: parts.get("Signature") ?? "" };
 }
@@ -144,17 +149,23 @@ export function ecdsaNotImplemented(): S3Error {
   return new S3Error("NotImplemented", `ECDSA signatures are not implemented; use ${ALGORITHM}.`);
 }
 
-export function parseCredential(text: string, invalid: (reason: string) => S3Error): Credential {
+export function parseCredential(
+  text: string,
+  invalid: (reason: string) => S3Error,
+  expected = "s3",
+): Credential {
   // Parse from the end, because the access key may contain slashes.
   const parts = text.split("/");
   const [date = "", , service, terminal] = parts.slice(-4);
   const accessKey = parts.slice(0, -4).join("/");
   if (accessKey === "" || !/^\d{8}$/.test(date) || terminal !== "aws4_request") {
     throw invalid(
-      'the Credential is mal-formed; expecting "<access key>/YYYYMMDD/REGION/s3/aws4_request".',
+      `the Credential is mal-formed; expecting "<access key>/YYYYMMDD/REGION/${expected}/aws4_request".`,
     );
   }
-  if (service !== "s3") throw invalid('incorrect service in the Credential; expecting "s3".');
+  if (service !== expected) {
+    throw invalid(`incorrect service in the Credential; expecting "${expected}".`);
+  }
   return { accessKey, scope: parts.slice(-4).join("/") };
 }
 

@@ -8,7 +8,6 @@ import { assert } from "../../../cluster/base/assert.ts";
 import type { CommitGuard } from "../../service/object-service.ts";
 import type { Bucket } from "../../store/buckets.ts";
 import type { User } from "../../users/user.ts";
-import type { KeyHolder } from "../../users/user-directory.ts";
 import {
   type AuthorizedOperation,
   actionOf,
@@ -29,6 +28,7 @@ import {
   identityPoliciesOf,
 } from "../access/identity-policy.ts";
 import type { Identity } from "../auth/authenticator.ts";
+import { SESSION_TOKEN, type Signer } from "../auth/signers.ts";
 import { readDocument } from "../body/upload-body.ts";
 import { encodeUri, findPublicUrl, type HttpRequest, type PublicUrl } from "../protocol/request.ts";
 import type { Route } from "../protocol/route.ts";
@@ -46,6 +46,7 @@ export interface RequestTrace {
   route: Route | undefined;
   /** Set only after the signature has been verified. */
   user: User | undefined;
+  signer?: Signer | undefined;
   errorCode: string | undefined;
 }
 
@@ -69,7 +70,7 @@ type AccessDetails = Pick<AccessRequest, "key" | "objectAcl" | "objectTags" | "u
 export class ApiCall implements CommitGuard {
   readonly options: ApiCallOptions;
   /** The credentials that signed the request, with their policies as of the last check. */
-  #signer: KeyHolder | undefined;
+  #signer: Signer | undefined;
   /**
    * The checks that passed before the first commit attempt, to be repeated if an identity policy
    * changes. Later checks are part of an attempt, so each attempt makes them again.
@@ -88,6 +89,7 @@ export class ApiCall implements CommitGuard {
   constructor(options: ApiCallOptions) {
     this.options = options;
     this.#signer = this.#lookUpSigner();
+    if (options.trace !== undefined) options.trace.signer = this.#signer;
   }
 
   get gateway(): Gateway {
@@ -158,29 +160,31 @@ export class ApiCall implements CommitGuard {
   }
 
   /**
-   * Throws if, since the request arrived, the access key was revoked, its user was suspended, or
-   * its policies stopped allowing the request.
+   * Throws if, since the request arrived, the access key was revoked, its user was suspended, its
+   * session expired, or its policies stopped allowing the request.
    */
   checkAccessKey(): void {
     this.#isCommitting = true;
     const [original, current] = [this.#signer, this.#lookUpSigner()];
     const isSame =
-      current?.user.id === original?.user.id &&
+      current?.holder.user.id === original?.holder.user.id &&
       current?.secretKey.reveal() === original?.secretKey.reveal();
     if (!isSame) throw new S3Error("InvalidAccessKeyId");
-    if (current === undefined || current === original) return;
-    const identityPolicies = identityPoliciesOf(current);
+    if (current === undefined || current.holder === original?.holder) return;
+    const identityPolicies = identityPoliciesOf(current.holder, current.session);
     for (const access of this.#earlyChecks) authorizeIdentity({ ...access, identityPolicies });
     this.#signer = current;
   }
 
   get identityPolicies(): IdentityRequest["identityPolicies"] {
-    return this.#signer === undefined ? [] : identityPoliciesOf(this.#signer);
+    const signer = this.#signer;
+    return signer === undefined ? [] : identityPoliciesOf(signer.holder, signer.session);
   }
 
-  #lookUpSigner(): KeyHolder | undefined {
+  #lookUpSigner(): Signer | undefined {
     const { accessKey } = this.options.identity;
-    return accessKey === undefined ? undefined : this.gateway.users.byAccessKey(accessKey);
+    if (accessKey === undefined) return undefined;
+    return this.gateway.signers.find(accessKey, this.headers[SESSION_TOKEN]);
   }
 
   get action(): S3Action {

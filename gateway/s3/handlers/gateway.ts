@@ -9,6 +9,7 @@ import type { User } from "../../users/user.ts";
 import type { KeyHolder } from "../../users/user-directory.ts";
 import type { Accounts } from "../access/acl.ts";
 import type { Authenticator } from "../auth/authenticator.ts";
+import type { Signers } from "../auth/signers.ts";
 import type { DocumentBudgets } from "../body/upload-body.ts";
 import type { PublicUrl } from "../protocol/request.ts";
 import type { XmlParseQueue } from "../xml/xml-reader.ts";
@@ -40,6 +41,7 @@ export interface Gateway {
   readonly quotas: Quotas;
   readonly users: Users;
   readonly authenticator: Authenticator;
+  readonly signers: Signers;
   readonly clock: Clock;
   readonly log: Log;
   /** Returns an ID that is unique across all gateways. */

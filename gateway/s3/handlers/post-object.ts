@@ -1,6 +1,7 @@
 /** PostObject: browser-based upload. The signature and object metadata are form fields. */
 
 import { checkFileSize, type FormIdentity } from "../auth/post-policy.ts";
+import { SESSION_TOKEN } from "../auth/signers.ts";
 import { checksumHeaders, readDeclaredDigests } from "../body/checksums.ts";
 import { readForm } from "../body/form.ts";
 import { UploadBody } from "../body/upload-body.ts";
@@ -87,7 +88,9 @@ function callFromForm(
   { accessKey, scheme, via, signedAtMs }: FormIdentity,
   { fields, key }: { readonly fields: ReadonlyMap<string, string>; readonly key: string },
 ): ApiCall {
-  const user = accessKey === undefined ? undefined : gateway.users.byAccessKey(accessKey)?.user;
+  const token = fields.get(SESSION_TOKEN);
+  const user =
+    accessKey === undefined ? undefined : gateway.signers.find(accessKey, token)?.holder.user;
   // Policy conditions test these headers, so form fields must not override them.
   const { host, referer, "user-agent": userAgent } = options.request.headers;
   const clientHeaders = { host, referer, "user-agent": userAgent };

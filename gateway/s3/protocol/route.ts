@@ -128,6 +128,8 @@ const OBJECT = {
 
 type Entries<Table> = { [Name in keyof Table]: Table[Name][keyof Table[Name]] }[keyof Table];
 
+export type StsAction = "AssumeRole" | "GetSessionToken" | "GetCallerIdentity";
+
 export type Operation =
   | Entries<typeof SERVICE>
   | Entries<typeof BUCKET>
@@ -136,6 +138,9 @@ export type Operation =
   | "ListObjectsV2"
   | "CopyObject"
   | "UploadPartCopy"
+  // A request to the Security Token Service is "STS" until its body has named the action.
+  | "STS"
+  | StsAction
   // A CORS preflight request (OPTIONS).
   | "Preflight";
 
@@ -204,6 +209,13 @@ function findHostBucket(hostHeader: string, domains: readonly string[]): string 
 
 function selectOperation({ method, headers }: HttpRequest, level: Level, query: Query): Operation {
   if (method === "OPTIONS") return "Preflight";
+  const isPostToRoot = method === "POST" && level === "service";
+  if (
+    isPostToRoot &&
+    /^application\/x-www-form-urlencoded\b/i.test(headers["content-type"] ?? "")
+  ) {
+    return "STS";
+  }
   const table = OPERATIONS[level];
   const subresource = findSubresource(query);
   const operation = table[subresource]?.[method];

@@ -3,6 +3,7 @@ import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
 import { MAX_FIELD_LENGTH } from "../../../gateway/http/access-log.ts";
 import { httpRequest, presignV2, presignV4, signV4 } from "../s3/auth/signer.ts";
 import { ENABLE_VERSIONING } from "../s3/handlers/gateway-fixture.ts";
+import { ClientResponse } from "../s3/handlers/s3-caller.ts";
 import { HttpFixture, headerText } from "./http-fixture.ts";
 
 const LARGE_SIZE = 16 << 20;
@@ -46,6 +47,8 @@ test("logs every field of an upload and a download, and nothing while it is off"
       remoteAddress: "127.0.0.1",
       forwardedFor: "192.0.2.1",
       user: "alice",
+      accessKey: "alice",
+      session: null,
       method: "PUT",
       operation: "PutObject",
       bucket: "bucket",
@@ -125,6 +128,25 @@ test("contains no signature or token", async () => {
   for (const request of requests) await fixture.send(request, new Uint8Array());
   expect((await entries(4))[0]).toMatchObject({ user: "alice", status: 200 });
   expect(fixture.accessLines.join()).not.toMatch(/hidden|Signature=/);
+});
+
+test("logs the parent key and the name of a session, but not its token or secret key", async () => {
+  const body = Buffer.from("Action=AssumeRole&Version=2011-06-15&RoleSessionName=job");
+  const headers = {
+    "content-type": "application/x-www-form-urlencoded",
+    "content-length": `${body.length}`,
+  };
+  const assume = signV4(requestFor("POST", "/", headers), { ...alice(), service: "sts" }, body);
+  const issued = new ClientResponse(await fixture.send(assume, body));
+  const [secretKey, token] = [issued.one("SecretAccessKey"), issued.one("SessionToken")];
+  const signing = { accessKey: issued.one("AccessKeyId"), secretKey, nowMs: Date.now() };
+  const head = requestFor("HEAD", "/bucket", { "x-amz-security-token": token });
+  await fixture.send(signV4(head, signing), new Uint8Array());
+  expect(await entries(2)).toMatchObject([
+    { operation: "AssumeRole", user: "alice", accessKey: "alice", session: null, status: 200 },
+    { operation: "HeadBucket", user: "alice", accessKey: "alice", session: "job", status: 200 },
+  ]);
+  for (const secret of [secretKey, token]) expect(fixture.accessLines.join()).not.toContain(secret);
 });
 
 test("escapes control characters and truncates long values", async () => {

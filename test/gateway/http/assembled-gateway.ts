@@ -1,5 +1,6 @@
 /** Assembles a gateway over any cluster client, and S3 clients that call it without a socket. */
 
+import { randomBytes } from "node:crypto";
 import { Readable } from "node:stream";
 import type { Clock } from "../../../cluster/base/clock.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
@@ -7,6 +8,7 @@ import type { Log } from "../../../cluster/base/log.ts";
 import { Secret } from "../../../cluster/config/config-value.ts";
 import { respond } from "../../../gateway/http/respond.ts";
 import { Authenticator } from "../../../gateway/s3/auth/authenticator.ts";
+import { Signers } from "../../../gateway/s3/auth/signers.ts";
 import { DocumentBudgets } from "../../../gateway/s3/body/upload-body.ts";
 import type { S3Response } from "../../../gateway/s3/handlers/call.ts";
 import type { Gateway } from "../../../gateway/s3/handlers/gateway.ts";
@@ -70,13 +72,15 @@ export function assembleGateway<Client extends OsdClient>({
     log,
     newId,
   };
+  const signers = new Signers({ users, clock, secret: new Uint8Array(32), randomBytes });
   return {
     ...parts,
     client,
     objects: new ObjectService(parts),
     documents: new DocumentBudgets(),
     xmlQueue: new XmlParseQueue(),
-    authenticator: new Authenticator({ findKey: (accessKey) => users.byAccessKey(accessKey) }),
+    authenticator: new Authenticator({ findKey: signers.find.bind(signers) }),
+    signers,
     region: "us-east-1",
     domains: [HOST],
     publicUrls: [],

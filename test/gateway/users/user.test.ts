@@ -34,6 +34,17 @@ test("round-trips a user through the codec, including its secrets", () => {
   expect(read.keys[0]?.secretKey.reveal()).toBe("secretsecret");
 });
 
+test("a record keeps the old encoding unless the user or a key has a policy", () => {
+  const users = [
+    makeUser({ keys: [key("AK")] }),
+    makeUser({ policy: "{}" }),
+    makeUser({ keys: [{ ...key("AK"), policy: "{}" }] }),
+  ];
+  const records = users.map((user) => encode(userRecord, user));
+  expect(records.map(([version]) => version)).toEqual([1, 2, 2]);
+  expect(records.map((bytes) => decode(userRecord, bytes))).toEqual(users);
+});
+
 test.each([
   // name, id, tenant -> id, tenant
   ["alice", undefined, undefined, "alice", ""],

@@ -32,3 +32,16 @@ s3.delete_bucket(Bucket="boto3")
 # No subresources such as multipart uploads: Debian 12's botocore signs them incorrectly with version 2.
 version_2 = path_style.merge(Config(signature_version="s3"))
 send_and_fetch(session.client("s3", endpoint_url=s3.meta.endpoint_url, config=version_2), "boto3-v2")
+
+sts = session.client("sts", endpoint_url=s3.meta.endpoint_url)
+assert sts.get_caller_identity()["Arn"] == "arn:aws:iam:::user/alice"
+issued = sts.get_session_token()["Credentials"]
+temporary = boto3.Session(issued["AccessKeyId"], issued["SecretAccessKey"], issued["SessionToken"], "us-east-1")
+for version in ["s3", "s3v4"]:
+    config = path_style.merge(Config(signature_version=version))
+    send_and_fetch(temporary.client("s3", endpoint_url=s3.meta.endpoint_url, config=config), f"boto3-sts-{version}")
+try:
+    sts.assume_role(RoleArn="arn:aws:iam:::role/other", RoleSessionName="test")
+    raise AssertionError("assumed another user's role")
+except sts.exceptions.ClientError as error:
+    assert error.response["Error"]["Code"] == "AccessDenied", error

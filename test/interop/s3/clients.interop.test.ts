@@ -67,6 +67,33 @@ function awsCli(): void {
     expect(listing).toMatch(/ 21 tree\/with space\/naïve \+ 100%\.txt\n/);
   });
 
+  test("assumes a role as in docs/how-to/scoped-credentials.md", async () => {
+    const guide = await readFile(
+      new URL("../../../docs/how-to/scoped-credentials.md", import.meta.url),
+      "utf8",
+    );
+    const blocks = guide.split("```");
+    const find = (start: string) =>
+      assertDefined(
+        blocks.find((block) => block.startsWith(start)),
+        start,
+      )
+        .replace(/^\w+/, "")
+        .trim();
+    const assume = find("sh\naws sts").replace("http://localhost:9000", cluster.endpoint);
+    await createBucket("backups");
+    const out = await cluster.shell(
+      "aws CLI",
+      `echo '${find("json")}' > backups.json
+      ${assume} --output text --query 'Credentials.[AccessKeyId,SecretAccessKey,SessionToken]' > keys
+      read AWS_ACCESS_KEY_ID AWS_SECRET_ACCESS_KEY AWS_SESSION_TOKEN < keys
+      export AWS_ACCESS_KEY_ID AWS_SECRET_ACCESS_KEY AWS_SESSION_TOKEN
+      aws s3 cp --quiet tree/greeting.txt s3://backups/web/a
+      aws s3 cp tree/greeting.txt s3://backups/db/a 2>&1 || true`,
+    );
+    expect(out).toContain("Access Denied: s3:PutObject on backups/db/a");
+  });
+
   test("does a multipart upload and presigns a URL", async () => {
     await createBucket("aws-large");
     const out = await cluster.shell(

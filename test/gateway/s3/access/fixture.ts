@@ -47,6 +47,11 @@ export function policyJson(...statements: readonly object[]): string {
   return JSON.stringify({ Version: "2012-10-17", Statement });
 }
 
+/** Returns the policy of a user, key or session, with the same defaults. */
+export function identityPolicyJson(...statements: readonly object[]): string {
+  return policyJson(...statements.map((statement) => ({ Principal: undefined, ...statement })));
+}
+
 /** Formats a policy variable. */
 export function variable(name: string): string {
   return `$\{${name}}`;

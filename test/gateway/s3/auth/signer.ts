@@ -19,6 +19,7 @@ export const EXAMPLE_CREDENTIALS: Credentials = {
 export interface Signing extends Credentials {
   readonly nowMs: number;
   readonly region?: string;
+  readonly service?: string;
 }
 
 type Headers = Readonly<Record<string, string>>;
@@ -178,14 +179,14 @@ function signatureV2(
   return createHmac("sha1", secretKey).update(lines.join("\n")).digest("base64");
 }
 
-export function keyOf({ secretKey, nowMs, region = "us-east-1" }: Signing): Buffer {
+export function keyOf({ secretKey, nowMs, region = "us-east-1", service = "s3" }: Signing): Buffer {
   const day = timestampOf(nowMs).slice(0, 8);
   const dateKey = hmac(Buffer.from(`AWS4${secretKey}`), day);
-  return hmac(hmac(hmac(dateKey, region), "s3"), "aws4_request");
+  return hmac(hmac(hmac(dateKey, region), service), "aws4_request");
 }
 
-export function scopeOf({ nowMs, region = "us-east-1" }: Signing): string {
-  return `${timestampOf(nowMs).slice(0, 8)}/${region}/s3/aws4_request`;
+export function scopeOf({ nowMs, region = "us-east-1", service = "s3" }: Signing): string {
+  return `${timestampOf(nowMs).slice(0, 8)}/${region}/${service}/aws4_request`;
 }
 
 export function timestampOf(ms: number): string {

@@ -1,0 +1,90 @@
+/**
+ * Resolves the credentials that sign a request: a long-term access key, or a temporary one with its
+ * session token. A session is resolved against the current state of its parent key every time, so
+ * it follows that key's policies and ends with it (invariant G16).
+ */
+import { hash } from "node:crypto";
+import type { Clock } from "../../../cluster/base/clock.ts";
+import type { Secret } from "../../../cluster/config/config-value.ts";
+import type { RandomBytes } from "../../users/user.ts";
+import type { KeyHolder } from "../../users/user-directory.ts";
+import { S3Error } from "../s3-error.ts";
+import { openSession, type Session, type SessionClaims, sealSession } from "./session-token.ts";
+
+/** The header, form field or (in any case) query parameter that carries a session token. */
+export const SESSION_TOKEN = "x-amz-security-token";
+
+const MAX_CACHED_SESSIONS = 512;
+
+export interface Signer {
+  /** The long-term key: the one that signs, or the parent of the session. */
+  readonly holder: KeyHolder;
+  readonly session?: Session;
+  readonly secretKey: Secret;
+}
+
+export interface SignersOptions {
+  readonly users: { byAccessKey(accessKey: string): KeyHolder | undefined };
+  /** Shared by all gateways. It is used only as input to HKDF. */
+  readonly secret: Uint8Array;
+  readonly clock: Clock;
+  readonly randomBytes: RandomBytes;
+}
+
+export class Signers {
+  readonly #options: SignersOptions;
+  /** Authentic tokens, oldest first. */
+  readonly #sessions = new Map<string, Session>();
+
+  constructor(options: SignersOptions) {
+    this.#options = options;
+  }
+
+  /**
+   * Returns undefined if the key or its parent does not exist, or its user is suspended. Throws
+   * InvalidToken or ExpiredToken. Some clients send an empty token with a long-term key.
+   */
+  find(accessKey: string, token = ""): Signer | undefined {
+    const { users, clock } = this.#options;
+    if (token === "") {
+      const holder = users.byAccessKey(accessKey);
+      return holder && { holder, secretKey: holder.secretKey };
+    }
+    const session = this.openToken(token);
+    if (session?.accessKey !== accessKey) throw new S3Error("InvalidToken");
+    if (clock.wallMs() >= session.expiresAtMs) throw new S3Error("ExpiredToken");
+    const holder = users.byAccessKey(session.parentKey);
+    if (holder === undefined || digestKey(holder) !== session.parentDigest) return undefined;
+    return { holder, session, secretKey: session.secretKey };
+  }
+
+  /** Returns undefined for a forged token. The session may have expired or lost its parent. */
+  openToken(token: string): Session | undefined {
+    const cached = this.#sessions.get(token);
+    if (cached !== undefined) return cached;
+    const session = openSession(this.#options.secret, token);
+    if (session === undefined) return undefined;
+    const [oldest = ""] = this.#sessions.keys();
+    if (this.#sessions.size >= MAX_CACHED_SESSIONS) this.#sessions.delete(oldest);
+    this.#sessions.set(token, session);
+    return session;
+  }
+
+  /** Throws for temporary credentials, which could otherwise outlive or drop their own limits. */
+  createSession(
+    { holder, session }: Signer,
+    claims: Omit<SessionClaims, "parentKey" | "parentDigest">,
+  ): Session {
+    if (session !== undefined) {
+      const message = "Temporary credentials cannot request a session. Use a long-term access key.";
+      throw new S3Error("AccessDenied", message);
+    }
+    const { secret, randomBytes } = this.#options;
+    const parent = { parentKey: holder.accessKey, parentDigest: digestKey(holder) };
+    return sealSession(secret, { ...claims, ...parent }, randomBytes);
+  }
+}
+
+function digestKey({ user, createdMs, secretKey }: KeyHolder): string {
+  return hash("sha256", `${user.id} ${createdMs} ${secretKey.reveal()}`, "base64url");
+}
