@@ -49,7 +49,7 @@ function stsRequest(prng: Prng, Action: string, isMutated: boolean): Draft {
 
 export function stsTarget(address: string, credentials: Credentials): Target {
   return {
-    weight: 2,
+    weight: 1,
     requiredOperations: [...new Set(OPERATIONS)],
     *session(sessionPrng, number) {
       const connection = new HttpConnection(address);

@@ -192,7 +192,7 @@ function KeysCard(props: UserProps) {
       title: "Actions",
       kind: "actions",
       cell: ({ accessKey }) => (
-        <div class="row end">
+        <div class="row end users-key-actions">
           <Button label={`Policy of ${accessKey}`} onClick={() => editPolicy(accessKey)}>
             Policy
           </Button>

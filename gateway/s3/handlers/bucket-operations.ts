@@ -2,6 +2,7 @@
 
 import { equalBytes } from "../../../cluster/base/bytes.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
+import { hasObjectLock, lockConfiguration } from "../../service/object-lock.ts";
 import { isServiceError } from "../../service-error.ts";
 import type { BucketSetting } from "../../store/bucket-record.ts";
 import { DEFAULT_MAX_BUCKETS } from "../../users/user.ts";
@@ -68,9 +69,12 @@ export async function createBucket(call: ApiCall): Promise<S3Response> {
   }
   if (tags.length > 0) authorize("s3:PutBucketTagging");
   if (ownership !== undefined) authorize("s3:PutBucketOwnershipControls");
-  if (headers["x-amz-bucket-object-lock-enabled"]?.toLowerCase() === "true") {
+  const isLockEnabled = headers["x-amz-bucket-object-lock-enabled"]?.toLowerCase() === "true";
+  if (isLockEnabled) {
     authorize("s3:PutBucketObjectLockConfiguration");
     authorize("s3:PutBucketVersioning");
+    gateway.objects.requireExtensions("Object lock");
+    settings.set("objectLock", encode(lockConfiguration, {}));
   }
   const { bucketsMax } = requester;
   try {
@@ -78,8 +82,9 @@ export async function createBucket(call: ApiCall): Promise<S3Response> {
   } catch (error) {
     if (!isServiceError(error, "BUCKET_ALREADY_OWNED")) throw error;
     // As in us-east-1, re-creating your own bucket succeeds, provided that the ACL is the same.
-    const existing = getAccessSettings(await gateway.buckets.get({ tenant, name }));
-    if (!equalBytes(encode(storedAcl, existing.acl), encode(storedAcl, acl)))
+    const existing = await gateway.buckets.get({ tenant, name });
+    if (isLockEnabled && !hasObjectLock(existing)) throw error;
+    if (!equalBytes(encode(storedAcl, getAccessSettings(existing).acl), encode(storedAcl, acl)))
       throw bucketExists(error);
   }
   return { status: 200, headers: { location: `/${name}` } };

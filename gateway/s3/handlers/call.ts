@@ -20,6 +20,7 @@ import {
   authorizeMissing,
   checkExpectedOwner,
   checkNotDenied,
+  isAllowed,
 } from "../access/authorize.ts";
 import type { RequestContext } from "../access/condition-keys.ts";
 import {
@@ -63,8 +64,12 @@ export interface ApiCallOptions {
   readonly trace?: RequestTrace | undefined;
 }
 
-type AccessDetails = Pick<AccessRequest, "key" | "objectAcl" | "objectTags" | "uploaderId"> & {
+export type AccessDetails = Pick<
+  AccessRequest,
+  "key" | "objectAcl" | "objectTags" | "uploaderId"
+> & {
   readonly tags?: RequestContext["tags"];
+  readonly lock?: RequestContext["lock"];
 };
 
 export class ApiCall implements CommitGuard {
@@ -203,6 +208,10 @@ export class ApiCall implements CommitGuard {
     this.#check(authorizeIdentity, access);
   }
 
+  isAllowed(bucket: Bucket, action: S3Action, details: AccessDetails = {}): boolean {
+    return isAllowed(this.#accessRequest(bucket, action, details));
+  }
+
   checkNotDenied(bucket: Bucket, action: S3Action, details: AccessDetails = {}): void {
     this.#check(checkNotDenied, this.#accessRequest(bucket, action, details));
   }
@@ -222,11 +231,11 @@ export class ApiCall implements CommitGuard {
     const { host = "localhost" } = this.headers;
     const { pathPrefix = "" } = this.#publicUrl() ?? {};
     const inPath = this.options.route.hostBucket === undefined ? `/${bucket}` : "";
-    return `http${this.#isSecure() ? "s" : ""}://${host}${pathPrefix}${inPath}/${encodeUri(key)}`;
+    return `http${this.isSecure ? "s" : ""}://${host}${pathPrefix}${inPath}/${encodeUri(key)}`;
   }
 
   /** Whether the client uses HTTPS, to this gateway or to a proxy in front of it. */
-  #isSecure(): boolean {
+  get isSecure(): boolean {
     return this.#publicUrl()?.isSecure ?? this.options.request.isEncrypted === true;
   }
 
@@ -261,16 +270,16 @@ export class ApiCall implements CommitGuard {
     return this.#lastYield;
   }
 
-  #requestContext(): RequestContext {
+  #requestContext(lock?: RequestContext["lock"]): RequestContext {
     const { request, identity: signature, nowMs } = this.options;
-    const isSecure = this.#isSecure();
+    const { isSecure } = this;
     const { headers, remoteAddress } = request;
-    return { headers, query: this.query, remoteAddress, isSecure, nowMs, signature };
+    return { headers, query: this.query, remoteAddress, isSecure, nowMs, signature, lock };
   }
 
   #accessRequest(bucket: Bucket, action: S3Action, details: AccessDetails): AccessRequest {
-    const { tags } = details;
-    const context = this.#requestContext();
+    const { tags, lock } = details;
+    const context = this.#requestContext(lock);
     return {
       key: details.key ?? this.options.route.key,
       objectAcl: details.objectAcl,
