@@ -139,7 +139,6 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   };
   const stripes = { client: requestClient, pool: pools.data };
   const readers = new ReadTracker({ client, clock: realClock, pool: pools.index, name, log });
-  const signers = new Signers({ ...shared, secret: keyring.secret("userRecords"), randomBytes });
   const gateway: Gateway = {
     ...shared,
     objects: new ObjectService({
@@ -153,8 +152,7 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
     }),
     documents: new DocumentBudgets(),
     xmlQueue: new XmlParseQueue(),
-    authenticator: new Authenticator({ findKey: signers.find.bind(signers), publicUrls }),
-    signers,
+    ...createAuthentication(options, users),
     region: options.region,
     domains: options.domains,
     websiteDomain: () => config.values.websiteDomain.toLowerCase(),
@@ -179,6 +177,13 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   const httpAddress = await startMetricsServer(options, metrics, users);
   register(options, zookeeper, { name, address, httpAddress });
   return { name, address, metrics, httpAddress };
+}
+
+function createAuthentication({ keyring, publicUrls }: RunGatewayOptions, users: UserDirectory) {
+  const secret = keyring.secret("userRecords");
+  const signers = new Signers({ users, secret, clock: realClock, randomBytes });
+  const authenticator = new Authenticator({ findKey: signers.find.bind(signers), publicUrls });
+  return { signers, authenticator };
 }
 
 function register(

@@ -40,8 +40,8 @@ export async function startGatewaySystem(onFailure: (reason: string) => void): P
   return {
     targets: [
       await adminTarget(admin, credentials),
-      s3Target(s3, credentials),
       stsTarget(s3, credentials),
+      s3Target(s3, credentials),
     ],
     async stop() {
       await gateway.stop();

@@ -33,7 +33,7 @@ export function compactIdentityPolicy(text: string, maxBytes: number): string {
 const EMPTY_POLICY: Policy = { statements: [] };
 
 /** A stored policy that this version cannot parse denies everything. */
-function loadIdentityPolicy(text: string): Policy {
+export function loadIdentityPolicy(text: string): Policy {
   try {
     return parseIdentityPolicy(text);
   } catch (error) {
