@@ -16,9 +16,12 @@ import {
   type TypeOf,
   u53,
 } from "../../cluster/wire/codec.ts";
-import { versioned } from "../../cluster/wire/versioned.ts";
+import { extended, versioned } from "../../cluster/wire/versioned.ts";
 
 export const MAX_KEYS_PER_USER = 16;
+export const MAX_USER_POLICY_BYTES = 6_144;
+/** Also limits session policies. */
+export const MAX_KEY_POLICY_BYTES = 2_048;
 export const DEFAULT_MAX_BUCKETS = 1000;
 
 const secret: Codec<Secret> = {
@@ -27,28 +30,35 @@ const secret: Codec<Secret> = {
   minSize: str.minSize ?? 0,
 };
 
-const userKey = record({ accessKey: str, secretKey: secret, createdMs: u53 });
+const keyFields = { accessKey: str, secretKey: secret, createdMs: u53 };
+/** The JSON text of an identity policy. See s3/access/identity-policy.ts. */
+const policy = optional(str);
+const userKey = record({ ...keyFields, policy });
 export type UserKey = TypeOf<typeof userKey>;
 
-export const userRecord = versioned(
-  1,
-  record({
-    name: str,
-    id: str,
-    displayName: str,
-    /** `email` and `tenant` are empty if not set. */
-    email: str,
-    tenant: str,
-    /** May use the admin API. */
-    isAdmin: bool,
-    /** All keys of a suspended user are rejected. */
-    isSuspended: bool,
-    keys: list(userKey, { max: MAX_KEYS_PER_USER }),
-    bucketsMax: u53,
-    /** Limits on the total of all the user's buckets. */
-    quota: record({ bytesMax: optional(u53), objectsMax: optional(u53) }),
-    createdMs: u53,
-  }),
+const userFields = {
+  name: str,
+  id: str,
+  displayName: str,
+  /** `email` and `tenant` are empty if not set. */
+  email: str,
+  tenant: str,
+  /** May use the admin API. */
+  isAdmin: bool,
+  /** All keys of a suspended user are rejected. */
+  isSuspended: bool,
+  keys: list(record(keyFields), { max: MAX_KEYS_PER_USER }),
+  bucketsMax: u53,
+  /** Limits on the total of all the user's buckets. */
+  quota: record({ bytesMax: optional(u53), objectsMax: optional(u53) }),
+  createdMs: u53,
+};
+
+/** A record with any policy is written as version 2, which needs the feature gateway-extensions. */
+export const userRecord = extended(
+  versioned(1, record(userFields)),
+  record({ ...userFields, keys: list(userKey, { max: MAX_KEYS_PER_USER }), policy }),
+  (user) => [user, ...user.keys].some((holder) => holder.policy !== undefined),
 );
 export type User = TypeOf<typeof userRecord>;
 
@@ -93,6 +103,7 @@ export function newUser(fields: NewUser): User {
     bucketsMax: fields.bucketsMax ?? DEFAULT_MAX_BUCKETS,
     quota: fields.quota ?? {},
     createdMs: fields.createdMs,
+    ...(fields.policy !== undefined && { policy: fields.policy }),
   };
 }
 
@@ -100,6 +111,26 @@ export function newUser(fields: NewUser): User {
 export function withoutKey(user: User, accessKey: string): User | undefined {
   const keys = user.keys.filter((key) => key.accessKey !== accessKey);
   return keys.length < user.keys.length ? { ...user, keys } : undefined;
+}
+
+/**
+ * Sets or removes the policy of the user, or of one key if `accessKey` is given. Returns undefined
+ * if the user has no such key.
+ */
+export function withPolicy(
+  user: User,
+  accessKey: string | undefined,
+  policy: string | undefined,
+): User | undefined {
+  if (accessKey === undefined) return { ...user, policy };
+  if (!user.keys.some((key) => key.accessKey === accessKey)) return undefined;
+  const keys = user.keys.map((key) => (key.accessKey === accessKey ? { ...key, policy } : key));
+  return { ...user, keys };
+}
+
+/** Returns the oldest key that has all of the user's rights, for tools that act as the user. */
+export function findUnscopedKey(user: User | undefined): UserKey | undefined {
+  return user?.keys.find((key) => key.policy === undefined);
 }
 
 function tenantOf(id: string): string {
@@ -150,6 +181,9 @@ export function validateUser(user: User): string | undefined {
   }
   if (keys.length > MAX_KEYS_PER_USER)
     return `a user can have at most ${MAX_KEYS_PER_USER} keys; remove one first`;
+  if (user.isAdmin && user.policy !== undefined) {
+    return "an admin cannot have a user policy; remove the admin flag, or put the policy on a key";
+  }
   const duplicate = accessKeys.find((key, index) => accessKeys.indexOf(key) !== index);
   if (duplicate !== undefined) return `the user already has access key ${duplicate}`;
   return (
