@@ -40,6 +40,7 @@ import { type Job, JobRunner } from "../jobs/job-runner.ts";
 import { runExpiry, runLifecycle } from "../jobs/lifecycle-run.ts";
 import { SurveyResponder, type SurveyResponderOptions } from "../jobs/read-survey.ts";
 import { Authenticator } from "../s3/auth/authenticator.ts";
+import { Signers } from "../s3/auth/signers.ts";
 import { DocumentBudgets } from "../s3/body/upload-body.ts";
 import type { Gateway } from "../s3/handlers/gateway.ts";
 import { formatPublicUrl, type PublicUrl } from "../s3/protocol/request.ts";
@@ -150,7 +151,7 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
     webhooks,
     documents: new DocumentBudgets(),
     xmlQueue: new XmlParseQueue(),
-    authenticator: new Authenticator({ findKey: (id) => users.byAccessKey(id), publicUrls }),
+    ...createAuthentication(options, users),
     region: options.region,
     domains: options.domains,
     websiteDomain: () => config.values.websiteDomain.toLowerCase(),
@@ -176,6 +177,13 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   const httpAddress = await startMetricsServer(options, metrics, users);
   register(options, zookeeper, { name, address, httpAddress });
   return { name, address, metrics, httpAddress };
+}
+
+function createAuthentication({ keyring, publicUrls }: RunGatewayOptions, users: UserDirectory) {
+  const secret = keyring.secret("userRecords");
+  const signers = new Signers({ users, secret, clock: realClock, randomBytes });
+  const authenticator = new Authenticator({ findKey: signers.find.bind(signers), publicUrls });
+  return { signers, authenticator };
 }
 
 function register(

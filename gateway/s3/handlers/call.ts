@@ -10,8 +10,12 @@ import type { CommitGuard } from "../../service/object-service.ts";
 import type { Bucket } from "../../store/buckets.ts";
 import type { RequestDetails } from "../../store/notification-rules.ts";
 import type { User } from "../../users/user.ts";
-import type { KeyHolder } from "../../users/user-directory.ts";
-import { type AuthorizedOperation, actionOf, type S3Action } from "../access/actions.ts";
+import {
+  type AuthorizedOperation,
+  actionOf,
+  type IdentityAction,
+  type S3Action,
+} from "../access/actions.ts";
 import {
   type AccessRequest,
   authorize,
@@ -21,7 +25,13 @@ import {
   isAllowed,
 } from "../access/authorize.ts";
 import type { RequestContext } from "../access/condition-keys.ts";
+import {
+  authorizeIdentity,
+  type IdentityRequest,
+  identityPoliciesOf,
+} from "../access/identity-policy.ts";
 import type { Identity } from "../auth/authenticator.ts";
+import { SESSION_TOKEN, type Signer } from "../auth/signers.ts";
 import { readDocument } from "../body/upload-body.ts";
 import { encodeUri, findPublicUrl, type HttpRequest, type PublicUrl } from "../protocol/request.ts";
 import type { Route } from "../protocol/route.ts";
@@ -45,6 +55,7 @@ export interface RequestTrace {
   route: Route | undefined;
   /** Set only after the signature has been verified. */
   user: User | undefined;
+  signer?: Signer | undefined;
   errorCode: string | undefined;
 }
 
@@ -74,8 +85,14 @@ export type AccessDetails = Pick<
 
 export class ApiCall implements CommitGuard {
   readonly options: ApiCallOptions;
-  /** The user and secret key that the signature was verified with. */
-  readonly #signer: KeyHolder | undefined;
+  /** The credentials that signed the request, with their policies as of the last check. */
+  #signer: Signer | undefined;
+  /**
+   * The checks that passed before the first commit attempt, to be repeated if an identity policy
+   * changes. Later checks are part of an attempt, so each attempt makes them again.
+   */
+  readonly #earlyChecks: IdentityRequest[] = [];
+  #isCommitting = false;
   /**
    * The bucket as first resolved by `bucket()`. The request fails if that bucket is deleted, even
    * if another is created with the same name.
@@ -88,6 +105,7 @@ export class ApiCall implements CommitGuard {
   constructor(options: ApiCallOptions) {
     this.options = options;
     this.#signer = this.#lookUpSigner();
+    if (options.trace !== undefined) options.trace.signer = this.#signer;
   }
 
   get gateway(): Gateway {
@@ -157,18 +175,32 @@ export class ApiCall implements CommitGuard {
     }
   }
 
-  /** Throws if the access key was revoked, or its user suspended, since the request arrived. */
+  /**
+   * Throws if, since the request arrived, the access key was revoked, its user was suspended, its
+   * session expired, or its policies stopped allowing the request.
+   */
   checkAccessKey(): void {
+    this.#isCommitting = true;
     const [original, current] = [this.#signer, this.#lookUpSigner()];
     const isSame =
-      current?.user.id === original?.user.id &&
+      current?.holder.user.id === original?.holder.user.id &&
       current?.secretKey.reveal() === original?.secretKey.reveal();
     if (!isSame) throw new S3Error("InvalidAccessKeyId");
+    if (current === undefined || current.holder === original?.holder) return;
+    const identityPolicies = identityPoliciesOf(current.holder, current.session);
+    for (const access of this.#earlyChecks) authorizeIdentity({ ...access, identityPolicies });
+    this.#signer = current;
   }
 
-  #lookUpSigner(): KeyHolder | undefined {
+  get identityPolicies(): IdentityRequest["identityPolicies"] {
+    const signer = this.#signer;
+    return signer === undefined ? [] : identityPoliciesOf(signer.holder, signer.session);
+  }
+
+  #lookUpSigner(): Signer | undefined {
     const { accessKey } = this.options.identity;
-    return accessKey === undefined ? undefined : this.gateway.users.byAccessKey(accessKey);
+    if (accessKey === undefined) return undefined;
+    return this.gateway.signers.find(accessKey, this.headers[SESSION_TOKEN]);
   }
 
   get action(): S3Action {
@@ -176,7 +208,15 @@ export class ApiCall implements CommitGuard {
   }
 
   authorize(bucket: Bucket, action: S3Action, details: AccessDetails = {}): void {
-    authorize(this.#accessRequest(bucket, action, details));
+    this.#check(authorize, this.#accessRequest(bucket, action, details));
+  }
+
+  /** Authorizes an action on the requester's account, or on a bucket that does not exist yet. */
+  authorizeIdentity(action: IdentityAction, bucket?: IdentityRequest["bucket"]): void {
+    const { identityPolicies, options } = this;
+    const request = this.#requestContext();
+    const access = { action, bucket, identityPolicies, requester: options.user, request };
+    this.#check(authorizeIdentity, access);
   }
 
   isAllowed(bucket: Bucket, action: S3Action, details: AccessDetails = {}): boolean {
@@ -184,7 +224,12 @@ export class ApiCall implements CommitGuard {
   }
 
   checkNotDenied(bucket: Bucket, action: S3Action, details: AccessDetails = {}): void {
-    checkNotDenied(this.#accessRequest(bucket, action, details));
+    this.#check(checkNotDenied, this.#accessRequest(bucket, action, details));
+  }
+
+  #check<Access extends IdentityRequest>(check: (access: Access) => void, access: Access): void {
+    check(access);
+    if (!this.#isCommitting) this.#earlyChecks.push(access);
   }
 
   /** Call before reporting that a key or version does not exist. */
@@ -252,13 +297,17 @@ export class ApiCall implements CommitGuard {
     return this.#lastYield;
   }
 
-  #accessRequest(bucket: Bucket, action: S3Action, details: AccessDetails): AccessRequest {
-    const { request, user, identity: signature, nowMs } = this.options;
+  #requestContext({ lock, impliedHeaders }: AccessDetails = {}): RequestContext {
+    const { request, identity: signature, nowMs } = this.options;
     const { isSecure } = this;
     const { remoteAddress } = request;
-    const { tags, lock, impliedHeaders } = details;
     const headers = impliedHeaders ? { ...request.headers, ...impliedHeaders } : request.headers;
-    const context = { headers, query: this.query, remoteAddress, isSecure, nowMs, signature, lock };
+    return { headers, query: this.query, remoteAddress, isSecure, nowMs, signature, lock };
+  }
+
+  #accessRequest(bucket: Bucket, action: S3Action, details: AccessDetails): AccessRequest {
+    const { tags } = details;
+    const context = this.#requestContext(details);
     return {
       key: details.key ?? this.options.route.key,
       objectAcl: details.objectAcl,
@@ -266,7 +315,8 @@ export class ApiCall implements CommitGuard {
       uploaderId: details.uploaderId,
       action,
       bucket: getAccessSettings(bucket),
-      requester: user,
+      requester: this.options.user,
+      identityPolicies: this.identityPolicies,
       request: tags === undefined ? context : { ...context, tags },
     };
   }

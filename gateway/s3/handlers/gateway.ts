@@ -10,6 +10,7 @@ import type { KeyHolder } from "../../users/user-directory.ts";
 import type { WebhookStore } from "../../webhooks/webhook-store.ts";
 import type { Accounts } from "../access/acl.ts";
 import type { Authenticator } from "../auth/authenticator.ts";
+import type { Signers } from "../auth/signers.ts";
 import type { DocumentBudgets } from "../body/upload-body.ts";
 import type { PublicUrl } from "../protocol/request.ts";
 import type { XmlParseQueue } from "../xml/xml-reader.ts";
@@ -42,6 +43,7 @@ export interface Gateway {
   readonly webhooks: WebhookStore;
   readonly users: Users;
   readonly authenticator: Authenticator;
+  readonly signers: Signers;
   readonly clock: Clock;
   readonly log: Log;
   /** Returns an ID that is unique across all gateways. */

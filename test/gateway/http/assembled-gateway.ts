@@ -9,6 +9,7 @@ import { Secret } from "../../../cluster/config/config-value.ts";
 import { respond } from "../../../gateway/http/respond.ts";
 import { Notifier, type NotifierOptions } from "../../../gateway/jobs/notifier.ts";
 import { Authenticator } from "../../../gateway/s3/auth/authenticator.ts";
+import { Signers } from "../../../gateway/s3/auth/signers.ts";
 import { DocumentBudgets } from "../../../gateway/s3/body/upload-body.ts";
 import type { S3Response } from "../../../gateway/s3/handlers/call.ts";
 import type { Gateway } from "../../../gateway/s3/handlers/gateway.ts";
@@ -91,6 +92,7 @@ export function assembleGateway<Client extends OsdClient>({
     log,
     newId,
   };
+  const signers = new Signers({ users, clock, secret: new Uint8Array(32), randomBytes });
   return {
     ...parts,
     client,
@@ -99,7 +101,8 @@ export function assembleGateway<Client extends OsdClient>({
     notifier,
     documents: new DocumentBudgets(),
     xmlQueue: new XmlParseQueue(),
-    authenticator: new Authenticator({ findKey: (accessKey) => users.byAccessKey(accessKey) }),
+    authenticator: new Authenticator({ findKey: signers.find.bind(signers) }),
+    signers,
     region: "us-east-1",
     domains: [HOST],
     websiteDomain: () => WEBSITE_DOMAIN,
