@@ -2,6 +2,7 @@
  * Admin API routes for webhooks. No route sets a URL: that would let an S3 admin make the gateways
  * send requests to any address in their network. Only `kelp webhook add` can.
  */
+import { randomBytes } from "node:crypto";
 import { Type } from "typebox";
 import { withRequestTimeout } from "../../gateway/store/operation.ts";
 import { isWebhookName, summarizeWebhook } from "../../gateway/webhooks/webhook.ts";
@@ -14,7 +15,7 @@ export function addWebhookRoutes({ app, context, audit }: RouteContext): void {
   const openStore = async () => {
     const { client, pools } = await context.openStorage();
     const indexPool = { client: withRequestTimeout(client), pool: pools.index };
-    return new WebhookStore(indexPool, context.options.keyring.secret("userRecords"));
+    return new WebhookStore(indexPool, context.options.keyring.secret("userRecords"), randomBytes);
   };
   app.get(
     "/v1/webhooks",

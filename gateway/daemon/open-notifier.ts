@@ -1,4 +1,5 @@
 /** Sets up the delivery of bucket notifications in a gateway process. */
+import { randomBytes } from "node:crypto";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import type { ClusterClient } from "../../cluster/client/cluster-client.ts";
@@ -34,7 +35,7 @@ export function openNotifier(
   metrics: Metrics,
 ) {
   const secret = keyring.secret("userRecords");
-  const webhooks = new WebhookStore(indexPool, secret);
+  const webhooks = new WebhookStore(indexPool, secret, randomBytes);
   const { attempts } = metrics.add({ attempts: NOTIFICATIONS });
   const notifier = new Notifier({
     webhooks,
@@ -48,7 +49,7 @@ export function openNotifier(
   /** `client` has no timeout: the job waits for an unavailable PG, as garbage collection does. */
   const createSweepJob = (client: ClusterClient, buckets: Buckets): Job => {
     const pool = { client, pool: indexPool.pool };
-    const store = new WebhookStore(pool, secret);
+    const store = new WebhookStore(pool, secret, randomBytes);
     const options = { ...pool, clock: realClock, buckets, notifier, webhooks: store };
     return {
       name: "notifications",

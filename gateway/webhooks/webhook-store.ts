@@ -6,7 +6,7 @@
  *
  * The encryption hides a webhook's secrets from the OSDs, and prevents them from changing its URL.
  */
-import { createCipheriv, createDecipheriv, hkdfSync, randomBytes } from "node:crypto";
+import { createCipheriv, createDecipheriv, hkdfSync } from "node:crypto";
 import {
   concatBytes,
   decodeUtf8,
@@ -29,6 +29,7 @@ import {
   operateIfExists,
   rowsOf,
 } from "../store/operation.ts";
+import type { RandomBytes } from "../users/user.ts";
 import {
   type Backlog,
   backlogRecord,
@@ -57,9 +58,11 @@ export class WebhookStore {
   readonly #client: IndexPool["client"];
   readonly #address: ObjectAddress;
   readonly #key: Uint8Array;
+  readonly #randomBytes: RandomBytes;
 
   /** `userRecordsKey` is the keyring's secret `userRecords`, which all gateway credentials have. */
-  constructor({ client, pool }: IndexPool, userRecordsKey: Uint8Array) {
+  constructor({ client, pool }: IndexPool, userRecordsKey: Uint8Array, randomBytes: RandomBytes) {
+    this.#randomBytes = randomBytes;
     this.#client = client;
     this.#address = { pool, object: "webhooks" };
     this.#key = new Uint8Array(hkdfSync("sha256", userRecordsKey, "", KEY_LABEL, 32));
@@ -89,7 +92,7 @@ export class WebhookStore {
       const message = `a cluster can have at most ${MAX_WEBHOOKS} webhooks; remove one first`;
       throw new ClusterError("CONFIG_INVALID", message);
     }
-    const webhook = { ...settings, id: toHex(randomBytes(8)) };
+    const webhook = { ...settings, id: toHex(this.#randomBytes(8)) };
     return (await this.#swap(webhook.name, undefined, webhook)) ? webhook : undefined;
   }
 
@@ -154,7 +157,7 @@ export class WebhookStore {
   }
 
   #seal(key: Uint8Array, webhook: Webhook): Uint8Array {
-    const nonce = randomBytes(NONCE_SIZE);
+    const nonce = this.#randomBytes(NONCE_SIZE);
     const cipher = createCipheriv(CIPHER, this.#key, nonce).setAAD(key);
     const body = concatBytes(cipher.update(encode(webhookRecord, webhook)), cipher.final());
     return concatBytes(nonce, body, cipher.getAuthTag());

@@ -1,5 +1,5 @@
 /** `kelp webhook`: manages the destinations of bucket notifications. */
-import { randomUUID } from "node:crypto";
+import { randomBytes, randomUUID } from "node:crypto";
 import type { Command } from "commander";
 import { formatCount, formatDuration } from "../../../cluster/base/format.ts";
 import { Secret } from "../../../cluster/config/config-value.ts";
@@ -165,8 +165,9 @@ function withWebhooks(flags: MapFlags, body: (store: WebhookStore) => Promise<vo
       const message = "this cluster has no gateway pools; start a gateway with kelp gateway run";
       throw new CommandError(EXIT_CODE.rejected, message);
     }
-    await withClusterClient(session, (client) =>
-      body(new WebhookStore({ client: withRequestTimeout(client), pool: pools.index }, secret)),
-    );
+    await withClusterClient(session, (client) => {
+      const indexPool = { client: withRequestTimeout(client), pool: pools.index };
+      return body(new WebhookStore(indexPool, secret, randomBytes));
+    });
   });
 }

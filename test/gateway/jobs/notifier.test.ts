@@ -2,6 +2,7 @@
 import { expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { Latch } from "../../../cluster/base/waiters.ts";
+import { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
 import {
   DELAYED_MS,
   OVERDUE_MS,
@@ -19,7 +20,7 @@ import {
   filterXml,
   parseEvent,
   ruleXml,
-} from "../webhooks/receiver.ts";
+} from "../webhooks/events.ts";
 
 const ALL = "ObjectCreated:* ObjectRemoved:* ObjectTagging:* ObjectAcl:Put LifecycleExpiration:*";
 const HOOK = { name: "hook", url: "http://hook", owners: ["*"] };
@@ -118,6 +119,17 @@ test("every kind of mutation has its event type", async () => {
   await alice.put("/bucket?lifecycle", EXPIRE_AFTER_A_DAY);
   fixture.clock.advance(3 * DAY_MS);
   await expectEvent(fixture.runLifecycle(), "LifecycleExpiration:Delete b");
+
+  const { gateway, clock } = fixture;
+  await expectEvent(alice.put("/bucket/d"), "ObjectCreated:Put d");
+  const bucket = await gateway.buckets.get(BUCKET);
+  const found = assertDefined(await gateway.objects.lookUp(bucket, "d", { type: "current" }), "d");
+  const target = { ...found, key: "d", content: assertDefined(found.content, "the content") };
+  const expiry = { headers: new Map(), expiresAtMs: clock.wallMs() };
+  await gateway.objects.replaceHeaders(bucket, target, expiry);
+  const input = { sequence: found.version.sequence, owner: "alice" };
+  const removal = gateway.buckets.mutate(bucket, indexClass.removeExpired, "d", input);
+  await expectEvent(removal, "LifecycleExpiration:Delete d");
 
   await alice.put("/bucket?versioning", ENABLE_VERSIONING);
   await alice.put("/bucket?acl", "", { "x-amz-acl": "public-read-write" });

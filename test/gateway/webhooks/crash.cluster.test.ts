@@ -9,7 +9,8 @@ import { waitFor } from "../../support/cluster/wait.ts";
 import { sendHttp } from "../http/http-fixture.ts";
 import { ENABLE_VERSIONING } from "../s3/handlers/gateway-fixture.ts";
 import { S3Caller } from "../s3/handlers/s3-caller.ts";
-import { configurationXml, parseEvent, ruleXml, startReceiver } from "./receiver.ts";
+import { configurationXml, parseEvent, ruleXml } from "./events.ts";
+import { startReceiver } from "./receiver.ts";
 
 const WRITES_PER_PHASE = 30;
 const KEYS = [..."abcdefghijklmnopqrstuvwxyz"];

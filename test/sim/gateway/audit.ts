@@ -16,9 +16,11 @@ import {
   type RunningGateway,
   retryUntil,
   startGateway,
+  sweepOnce,
   tryAction,
   VERSIONED_BUCKET,
 } from "./gateway-node.ts";
+import { WEBHOOK } from "./notifications.ts";
 import { S3Workload, type WorkloadContext } from "./workload.ts";
 
 const RETRY_MS = 250;
@@ -144,6 +146,11 @@ class Audit {
     const lost = history.lostVersions(bucket, names);
     if (bucket === VERSIONED_BUCKET && lost.length > 0)
       reportViolation(`${bucket} has lost ${lost}`);
+    if (bucket === VERSIONED_BUCKET) {
+      await this.#deliverAll();
+      this.#options.webhook.check(names);
+      for (const _ of names) history.count("notified versions");
+    }
     // Delete markers have no ETag.
     const objects = versions.filter(({ etag }) => etag !== "");
     const { index } = await this.#running.gateway.buckets.get({ tenant: "", name: bucket });
@@ -215,6 +222,17 @@ class Audit {
     const uploads = await this.#send("GET", `/${bucket}?uploads`);
     const keys = uploads.all("Key");
     return uploads.all("UploadId").map((id, index) => [keys[index] ?? "", id]);
+  }
+
+  /** Sweeps until the webhook has no backlog. */
+  async #deliverAll(): Promise<void> {
+    const { webhooks } = this.#running.gateway;
+    for (;;) {
+      await withRetry(this.#env, () => sweepOnce(this.#running));
+      const state = await withRetry(this.#env, () => webhooks.get(WEBHOOK.name));
+      if (state?.backlog === undefined) return;
+      await sleep(this.#env, RETRY_MS);
+    }
   }
 
   async #collectAll(): Promise<void> {

@@ -7,9 +7,11 @@ import { toHex } from "../../../cluster/base/bytes.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import type { Log } from "../../../cluster/base/log.ts";
 import { randomBytes, randomPick } from "../../../cluster/base/prng.ts";
+import { sweepNotifications } from "../../../gateway/jobs/notification-sweep.ts";
 import { S3Error } from "../../../gateway/s3/s3-error.ts";
 import { RequestError } from "../../../gateway/service-error.ts";
 import { collectGarbage } from "../../../gateway/store/collector.ts";
+import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import { IndexError } from "../../../gateway/store/operation.ts";
 import {
   type AssembledGateway,
@@ -19,11 +21,14 @@ import {
 } from "../../gateway/http/assembled-gateway.ts";
 import { ENABLE_VERSIONING } from "../../gateway/s3/handlers/gateway-fixture.ts";
 import type { ClientResponse, S3Caller } from "../../gateway/s3/handlers/s3-caller.ts";
+import { withRetry } from "../controller/daemons.ts";
 import { type SimEnv, sleep, sleepRandom } from "../engine/process.ts";
 import type { Backend, ObjectPools } from "./backend.ts";
+import { NOTIFICATION_RULES, WEBHOOK } from "./notifications.ts";
 import { S3Workload, type WorkloadContext } from "./workload.ts";
 
 const RETRY_MS = 200;
+const SWEEP_MS_MEAN = 3_000;
 /**
  * Age at which an intent (the record of an uncommitted upload) expires. It is short enough to hit
  * running uploads, whose commits must then be rejected.
@@ -57,6 +62,11 @@ export async function runGateway(env: SimEnv<never>, options: GatewayOptions): P
   const running = await startGateway(env, options);
   const { caller, gateway, name } = running;
   for (const bucket of buckets) await createBucket(env, caller, bucket);
+  if (buckets.includes(VERSIONED_BUCKET)) {
+    await withRetry(env, () => gateway.webhooks.add(WEBHOOK));
+    const path = `/${VERSIONED_BUCKET}?notification`;
+    await retryUntil(env, () => caller.put(path, NOTIFICATION_RULES), "200");
+  }
   options.onReady();
   const clients = Array.from({ length: clientCount }, (_, index) =>
     new S3Workload(env, { ...options, caller, name: `${name}.${index}` }).run(),
@@ -70,6 +80,7 @@ export async function runGateway(env: SimEnv<never>, options: GatewayOptions): P
   await Promise.all([
     ...clients,
     repeat(collectMsMean, () => collectOnce(running)),
+    repeat(SWEEP_MS_MEAN, () => sweepOnce(running)),
     repeat(splitMsMean, async () => {
       const bucket = await gateway.buckets.get({ tenant: "", name: randomPick(env.prng, buckets) });
       await bucket.index.split(randomPick(env.prng, keys));
@@ -80,7 +91,11 @@ export async function runGateway(env: SimEnv<never>, options: GatewayOptions): P
 
 export async function startGateway(
   env: SimEnv<never>,
-  { backend, reportViolation }: Pick<GatewayOptions, "backend" | "reportViolation">,
+  {
+    backend,
+    webhook,
+    reportViolation,
+  }: Pick<GatewayOptions, "backend" | "webhook" | "reportViolation">,
 ): Promise<RunningGateway> {
   const { client, pools } = await backend.open(env);
   const name = toHex(randomBytes(env.prng, 4));
@@ -92,6 +107,7 @@ export async function startGateway(
     pools,
     name,
     users: createUserIndex({ [USER]: "" }),
+    post: (_, message) => webhook.post(env, message),
   });
   return { gateway, pools, caller: callerTo(gateway, USER), name };
 }
@@ -102,6 +118,11 @@ export async function collectOnce({ gateway, pools }: RunningGateway): Promise<v
     { client, stripes, clock, pool: pools.index, intentExpiryMs: INTENT_EXPIRY_MS },
     new AbortController().signal,
   );
+}
+
+export async function sweepOnce({ gateway, pools }: RunningGateway): Promise<void> {
+  const options = { ...gateway, pool: pools.index, alerts: new JobAlerts() };
+  await sweepNotifications(options, new AbortController().signal);
 }
 
 /**

@@ -5,7 +5,8 @@
  * - the history of each key is linearizable, including listings and conditional writes
  *   (key-history.ts);
  * - at the end, every version is readable, usage counters are exact, and no stripe has leaked
- *   (audit.ts).
+ *   (audit.ts);
+ * - each version of the versioned bucket is notified to a webhook (notifications.ts).
  */
 import { peerName } from "../../../cluster/base/ids.ts";
 import {
@@ -23,6 +24,7 @@ import { runAudit } from "./audit.ts";
 import { type Backend, FullCluster, MemoryCluster } from "./backend.ts";
 import { runGateway, VERSIONED_BUCKET } from "./gateway-node.ts";
 import { KeyHistory } from "./key-history.ts";
+import { SimulatedWebhook } from "./notifications.ts";
 import { TRANSIENT_BUCKET, type WorkloadContext } from "./workload.ts";
 
 const FAULT_SETTINGS = {
@@ -94,6 +96,7 @@ class GatewayWorkload implements Workload {
       ),
       keys: Array.from({ length: keyCount }, (_, index) => `key${String.fromCharCode(97 + index)}`),
       history: new KeyHistory(reportViolation),
+      webhook: new SimulatedWebhook(reportViolation),
       reportViolation,
     };
     this.#gateways = this.#startGateways();

@@ -5,6 +5,7 @@ import { type Prng, randomChance, randomPick } from "../../../cluster/base/prng.
 import type { ClientResponse, S3Caller } from "../../gateway/s3/handlers/s3-caller.ts";
 import { type SimEnv, sleepRandom } from "../engine/process.ts";
 import type { KeyCondition, KeyHistory, KeyOutcome } from "./key-history.ts";
+import type { SimulatedWebhook } from "./notifications.ts";
 
 /** Body sizes, in repetitions of the write ID. The largest exceeds the inline data limit. */
 const REPEATS = [1, 1, 1, 5_000];
@@ -20,6 +21,7 @@ export interface WorkloadContext {
   readonly buckets: readonly string[];
   readonly keys: readonly string[];
   readonly history: KeyHistory;
+  readonly webhook: SimulatedWebhook;
   readonly reportViolation: (reason: string) => void;
 }
 

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { configurationXml, filterXml, ruleXml } from "../../webhooks/receiver.ts";
+import { configurationXml, filterXml, ruleXml } from "../../webhooks/events.ts";
 import { startBucket } from "./gateway-fixture.ts";
 
 const PATH = "/bucket?notification";
