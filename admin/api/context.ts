@@ -166,7 +166,7 @@ export class AdminContext {
     const indexPool = { client: withRequestTimeout(client), pool: pools.index };
     const buckets = new Buckets({ ...indexPool, clock, newId });
     const keys = new KeyStore({ ...indexPool, clock, keyring, randomBytes });
-    const webhooks = new WebhookStore(indexPool, keyring.secret("userRecords"));
+    const webhooks = new WebhookStore(indexPool, keyring.secret("userRecords"), randomBytes);
     return { client, pools, buckets, keys, webhooks, quotas: new Quotas(buckets, clock) };
   }
 
