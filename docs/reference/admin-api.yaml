@@ -1105,6 +1105,57 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/Failure"
+  /v1/buckets/{bucket}/options:
+    get:
+      summary: List the storage classes, KMS keys and webhooks that a bucket can use
+      parameters:
+        - schema:
+            type: string
+          in: query
+          name: tenant
+          required: false
+        - schema:
+            type: string
+          in: path
+          name: bucket
+          required: true
+      x-audience: user
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - storageClasses
+                  - kmsKeys
+                  - webhooks
+                properties:
+                  storageClasses:
+                    type: array
+                    items:
+                      type: string
+                    description: STANDARD and the operator's classes.
+                  kmsKeys:
+                    type: array
+                    items:
+                      type: string
+                    description: The enabled keys of the bucket's tenant.
+                  webhooks:
+                    type: array
+                    items:
+                      type: string
+                    description: The webhooks that the bucket's owner may use.
+                  websiteUrl:
+                    type: string
+                    description: Omitted if no gateway is running.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
   /v1/s3/presigned-urls:
     post:
       summary: Presign an S3 request
@@ -1191,10 +1242,17 @@ paths:
                     - policy
                     - lifecycle
                     - versioning
+                    - object-lock
+                    - encryption
+                    - notification
+                    - website
                   description: The S3 subresource. Without it, the bucket is created or deleted.
                 document:
                   type: string
                   description: The body of the S3 request.
+                hasObjectLock:
+                  type: boolean
+                  description: Whether a new bucket gets object lock.
               additionalProperties: false
       x-audience: user
       responses:
@@ -1323,6 +1381,85 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/MasterKey"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/webhooks:
+    get:
+      summary: List webhooks
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: array
+                items:
+                  type: object
+                  required:
+                    - name
+                    - arn
+                    - origin
+                    - owners
+                    - hasToken
+                    - isSigned
+                    - hasCa
+                    - pendingEvents
+                    - isFull
+                  properties:
+                    name:
+                      type: string
+                    arn:
+                      type: string
+                    origin:
+                      type: string
+                      description: The URL without its path and query, which may be secret.
+                    owners:
+                      type: array
+                      items:
+                        type: string
+                      description: "Bucket owners that may use it: ID, TENANT$* or *."
+                    hasToken:
+                      type: boolean
+                    isSigned:
+                      type: boolean
+                    hasCa:
+                      type: boolean
+                    pendingEvents:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                    oldestEventMs:
+                      type: integer
+                      description: Milliseconds since 1970-01-01 UTC.
+                    lastError:
+                      type: string
+                    isFull:
+                      type: boolean
+                      description: Whether writes that would add an event are refused.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/webhooks/{name}:
+    delete:
+      summary: Remove a webhook and discard its undelivered events
+      parameters:
+        - schema:
+            type: string
+          in: path
+          name: name
+          required: true
+      x-audience: admin
+      responses:
+        "204":
+          description: Done.
         default:
           description: Default Response
           content:
