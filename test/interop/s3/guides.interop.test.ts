@@ -57,7 +57,7 @@ interopTool({ command: "aws", debianPackage: "awscli" })("the guides", () => {
       aws s3 cp s3://photos/big - | cmp - big`,
     );
     expect(await kelp("s3", "locate", "s3://photos/big")).toContain("stripes in pool archive");
-    await kelp("s3", "rm", "s3://photos/big");
+    await cluster.shell("aws CLI", "aws s3 rm s3://photos/big");
     expect(JSON.parse(await kelp("object", "ls", "archive", "--json"))).toHaveLength(5);
     await kelp("gateway", "class", "rm", "ARCHIVE");
     await kelp("config", "set", "controller", "pool-delete-allowed", "true");
