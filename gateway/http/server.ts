@@ -34,6 +34,11 @@ const IDLE_CHECK_MS = 100;
 const MAX_DRAINED_BYTES = 1 << 20;
 /** Maximum pipelined requests queued per connection. */
 const MAX_PIPELINED_REQUESTS = 100;
+/**
+ * A streamed response waits for its client after this many bytes. Decryption yields a stripe in 64
+ * blocks, which are cheaper to send with one system call than one at a time.
+ */
+const SEND_BATCH_BYTES = 4 << 20;
 
 export interface Timeouts {
   /** Time limit for receiving the request headers, and separately for a TLS handshake. */
@@ -281,11 +286,16 @@ async function sendStream(
   body: AsyncIterable<Uint8Array>,
   entry: AccessEntry | undefined,
 ): Promise<void> {
+  let batchBytes = 0;
   try {
     for await (const chunk of body) {
       if (!out.headersSent) out.writeHead(status, headers);
       if (entry !== undefined && !out.destroyed) entry.bytesOut += chunk.byteLength;
-      if (!out.write(chunk)) await untilWritable(out);
+      batchBytes += chunk.byteLength;
+      if (!out.write(chunk) && batchBytes >= SEND_BATCH_BYTES) {
+        batchBytes = 0;
+        await untilWritable(out);
+      }
       if (out.destroyed) return;
     }
     if (!out.headersSent) out.writeHead(status, headers);
