@@ -1,4 +1,5 @@
 /** Command lines, zoo.cfg files and memory targets for the daemons of a local cluster. */
+import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { MIN_OSD_MEMORY } from "../../osd/config/osd-memory.ts";
 import {
@@ -92,9 +93,15 @@ function gatewayDaemon(id: number, layout: Layout, directory: string): Daemon {
   const extra = layout.tls ? ["--tls"] : ["--admin", addressOf(layout, `${name} admin`)];
   const listen = ["--listen", addressOf(layout, name), ...extra];
   const args = ["gateway", "run", ...listen, ...connectionArgs(name, layout, directory)];
-  args.push(...metricsArgs(name, layout));
+  args.push(...metricsArgs(name, layout), ...keystoneArgs(directory));
   args.push("--access-log-file", join(directory, "log", `${name}.access.log`));
   return { name, layer: LAYER.gateway, args };
+}
+
+/** The gateways of a data directory use Keystone if the operator has put this file there. */
+export function keystoneArgs(directory: string): string[] {
+  const path = join(directory, "keystone.json");
+  return existsSync(path) ? ["--keystone-config", path] : [];
 }
 
 /** Any free port will do, because daemons advertise it for Prometheus service discovery. */

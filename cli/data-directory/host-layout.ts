@@ -21,7 +21,7 @@ import {
 import { formatAddress } from "../../cluster/net/tcp.ts";
 import { CommandError, EXIT_CODE, usageError } from "../args/errors.ts";
 import { writeOutputFile } from "../args/output-file.ts";
-import { type Daemon, LAYER } from "./daemons.ts";
+import { type Daemon, keystoneArgs, LAYER } from "./daemons.ts";
 import { credentialPath, keyPath, type OsdEntry } from "./layout.ts";
 
 const DEFAULT_HOST_DIRECTORY = "/var/lib/kelp";
@@ -183,6 +183,7 @@ export function listHostDaemons(layout: HostLayout, directory: string): Daemon[]
     const { gateway } = hostCredentials(name);
     const args = ["gateway", "run", "--listen", formatAddress(address, s3Port), "--tls"];
     args.push("--access-log-file", join(directory, "log", "gateway.access.log"));
+    args.push(...keystoneArgs(directory));
     daemons.push({ name: gateway, layer: LAYER.gateway, args: [...args, ...commonArgs(gateway)] });
   }
   return daemons;

@@ -11,6 +11,8 @@ export interface ConnectionInfo {
     readonly accessKey: string;
     readonly secretKey: string;
   };
+  /** TempAuth credentials, which are the S3 keys. */
+  readonly swift: { readonly authUrl: string; readonly user: string; readonly key: string };
   /** The monitors' ZooKeeper connect string. */
   readonly zookeeper: string;
   /** URL of the admin API. */
@@ -33,7 +35,7 @@ export interface BannerOptions {
 
 /** The banner must fit an 80x24 terminal. */
 export function formatBanner(info: ConnectionInfo, options: BannerOptions): string[] {
-  const { dashboard, s3, zookeeper, caFile } = info;
+  const { dashboard, s3, swift, zookeeper, caFile } = info;
   const { paint, tookMs, prefix, osd, isDetached } = options;
   const { endpoint, accessKey, secretKey } = s3;
   const seconds = (tookMs / 1_000).toFixed(1);
@@ -43,6 +45,7 @@ export function formatBanner(info: ConnectionInfo, options: BannerOptions): stri
   return [
     `${paint("good", "Ready")} after ${seconds} s. ${end}`,
     `  S3          ${paint("strong", endpoint)}`,
+    `  Swift auth  ${swift.authUrl}`,
     `  access key  ${accessKey}`,
     `  secret key  ${secretKey}`,
     `  ZooKeeper   ${zookeeper}`,

@@ -14,6 +14,7 @@ import { GATEWAY_POOL_NAMES } from "../../cluster/map/pool-info.ts";
 import type { ClusterStatus } from "../../cluster/message/query.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { AUTH_PATH } from "../../gateway/swift/route.ts";
 import { LAYER, listDaemons, SESSION_MS } from "../data-directory/daemons.ts";
 import {
   caPath,
@@ -104,6 +105,7 @@ export class LocalCluster {
     return {
       dashboard: formatSignInLink(urlOf(layout, "mon.1 dashboard"), token),
       s3: { endpoint, accessKey, secretKey: secretKey.reveal() },
+      swift: { authUrl: endpoint + AUTH_PATH, user: accessKey, key: secretKey.reveal() },
       zookeeper: connectStringOf(layout),
       admin: urlOf(layout, layout.tls ? "mon.1 dashboard" : "gateway.1 admin"),
       dir: directory,

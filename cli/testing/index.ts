@@ -3,6 +3,7 @@
  * listens only on loopback, and leaves no open handles after `stop()`.
  */
 import { ClusterError } from "../../cluster/base/error.ts";
+import { AUTH_PATH } from "../../gateway/swift/route.ts";
 import { LocalDaemons } from "./local-daemons.ts";
 import { createMemoryStorage, openDirectoryStorage } from "./storage.ts";
 
@@ -28,6 +29,8 @@ export interface Cluster {
   readonly region: string;
   readonly accessKey: string;
   readonly secretKey: string;
+  /** Swift TempAuth endpoint. The access key and secret key are the user and key. */
+  readonly swiftAuthUrl: string;
   /** ZooKeeper connect string of the monitors. */
   readonly zookeeper: string;
   /** Kills an OSD, simulating a crash. Its data is kept. */
@@ -60,6 +63,7 @@ export async function startCluster(options: ClusterOptions = {}): Promise<Cluste
       region,
       accessKey: user.accessKey,
       secretKey: user.secretKey.reveal(),
+      swiftAuthUrl: `http://${address}${AUTH_PATH}`,
       zookeeper,
       killOsd: (osd) => daemons.killOsd(osd),
       startOsd: (osd) => daemons.startOsd(osd),

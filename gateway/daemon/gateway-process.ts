@@ -48,10 +48,12 @@ import { UploadBudget } from "../service/object-data.ts";
 import { ObjectService } from "../service/object-service.ts";
 import { Buckets } from "../store/buckets.ts";
 import { type CollectorOptions, collectGarbage } from "../store/collector.ts";
-import { withRequestTimeout } from "../store/operation.ts";
+import { type IndexPool, withRequestTimeout } from "../store/operation.ts";
 import { openPools } from "../store/pools.ts";
 import { Quotas } from "../store/quotas.ts";
 import { ReadTracker } from "../store/read-tracker.ts";
+import { createSwiftServices, type SwiftGateway, type SwiftOptions } from "../swift/gateway.ts";
+import type { KeystoneConfig } from "../swift/keystone-config.ts";
 import { UserDirectory } from "../users/user-directory.ts";
 import { UserSeal } from "../users/user-seal.ts";
 import { addCertificateMetric, addGatewayMetrics } from "./gateway-metrics.ts";
@@ -80,6 +82,8 @@ export interface RunGatewayOptions extends AccessLogOptions {
   readonly domains: readonly string[];
   /** URLs at which clients reach the gateway through a reverse proxy. */
   readonly publicUrls: readonly PublicUrl[];
+  /** Undefined if the Swift API accepts only TempAuth tokens. */
+  readonly keystone?: KeystoneConfig | undefined;
   readonly region: string;
   readonly dayMs: number;
   readonly host: string;
@@ -137,8 +141,9 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   };
   const stripes = { client: requestClient, pool: pools.data };
   const readers = new ReadTracker({ client, clock: realClock, pool: pools.index, name, log });
-  const gateway: Gateway = {
+  const gateway: SwiftGateway = {
     ...shared,
+    swift: createSwiftServices(shared, swiftOptions(options, indexPool)),
     objects: new ObjectService({
       ...shared,
       stripes,
@@ -174,6 +179,11 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   const httpAddress = await startMetricsServer(options, metrics, users);
   register(options, zookeeper, { name, address, httpAddress });
   return { name, address, metrics, httpAddress };
+}
+
+function swiftOptions({ keyring, keystone }: RunGatewayOptions, index: IndexPool): SwiftOptions {
+  const secret = keyring.secret("userRecords");
+  return { index, secret, keystone: keystone && { config: keystone, fetch } };
 }
 
 function register(

@@ -3,16 +3,8 @@
  * headers. It does not depend on a socket or an HTTP framework.
  */
 
-import type { Readable } from "node:stream";
-import { isClusterError } from "../../cluster/base/error.ts";
 import { hasAction } from "../s3/access/actions.ts";
-import {
-  ApiCall,
-  type Headers,
-  type RequestTrace,
-  type S3Response,
-  xmlResponse,
-} from "../s3/handlers/call.ts";
+import { ApiCall, type Headers, type S3Response, xmlResponse } from "../s3/handlers/call.ts";
 import { findTarget } from "../s3/handlers/find-object.ts";
 import type { Gateway } from "../s3/handlers/gateway.ts";
 import { HANDLERS } from "../s3/handlers/operations.ts";
@@ -21,30 +13,29 @@ import { corsHeaders, preflightHeaders } from "../s3/protocol/cors.ts";
 import type { HttpRequest } from "../s3/protocol/request.ts";
 import { type Route, routeRequest } from "../s3/protocol/route.ts";
 import { stubResponse } from "../s3/protocol/unimplemented.ts";
-import { S3Error, toS3Error } from "../s3/s3-error.ts";
+import { S3Error, toS3Error, unexpectedError } from "../s3/s3-error.ts";
 import { fieldsXml, writeXml, type XmlNode } from "../s3/xml/xml-writer.ts";
 import type { Bucket } from "../store/buckets.ts";
 import { toServiceError } from "../store/operation.ts";
+import type { SwiftGateway } from "../swift/gateway.ts";
+import { classifyRequest } from "../swift/route.ts";
 import { dashboardCorsHeaders, dashboardPointer } from "./dashboard-access.ts";
+import type { IncomingRequest, RequestIds } from "./incoming-request.ts";
+import { respondToSwift } from "./respond-swift.ts";
+import { isStreamed, prefetchBody } from "./streamed-body.ts";
 
 /** How long a 503 response may wait for the lookup of its bucket's CORS rules. */
 const CORS_AFTER_503_MS = 1_000;
 
-export interface IncomingRequest {
-  readonly request: HttpRequest;
-  readonly body: Readable;
-  readonly ids: RequestIds;
-  /**
-   * True if the request was pipelined after a request that got a 503 response. It then gets a 503
-   * immediately, instead of waiting for its own timeout.
-   */
-  readonly isQueuedAfter503?: boolean;
-  /** Undefined while the access log is off. */
-  readonly trace?: RequestTrace | undefined;
+/** Handles one request. Never rejects: errors become error responses. */
+export function respond(gateway: SwiftGateway, incoming: IncomingRequest): Promise<S3Response> {
+  const target = classifyRequest(incoming.request, gateway.domains);
+  return target === undefined
+    ? respondToS3(gateway, incoming)
+    : respondToSwift(gateway, incoming, target);
 }
 
-/** Handles one request. Never rejects: errors become error responses. */
-export async function respond(gateway: Gateway, incoming: IncomingRequest): Promise<S3Response> {
+async function respondToS3(gateway: Gateway, incoming: IncomingRequest): Promise<S3Response> {
   const { request, trace } = incoming;
   const startMs = gateway.clock.nowMs();
   let route: Route | undefined;
@@ -203,48 +194,7 @@ function errorResponse(
   return { status, headers: { "content-type": "application/xml", ...headers }, body };
 }
 
-function unexpectedError(cause: unknown): S3Error {
-  const isBusy =
-    isClusterError(cause) && ["TIMEOUT", "OVERLOADED", "INTERRUPTED"].includes(cause.code);
-  return new S3Error(isBusy ? "SlowDown" : "InternalError", undefined, { cause });
-}
-
-export interface RequestIds {
-  /** Also sent as the headers x-amz-request-id and x-amz-id-2. */
-  readonly requestId: string;
-  readonly hostId: string;
-}
-
 export function errorXml(error: S3Error, { requestId, hostId }: RequestIds): XmlNode {
   const fields = { Code: error.code, Message: error.message, ...error.details };
   return ["Error", fieldsXml({ ...fields, RequestId: requestId, HostId: hostId })];
-}
-
-export function isStreamed(body: S3Response["body"]): body is AsyncIterable<Uint8Array> {
-  return typeof body === "object" && !(body instanceof Uint8Array);
-}
-
-/**
- * Reads the first chunk before any header is sent, so that a failure can still become an S3 error.
- * Later failures are passed to `onError` and rethrown. The caller must exhaust or close the result.
- */
-async function prefetchBody(
-  body: AsyncIterable<Uint8Array>,
-  onError: (error: unknown) => void,
-): Promise<AsyncIterable<Uint8Array>> {
-  const source = body[Symbol.asyncIterator]();
-  const prefetched = [await source.next()];
-  // A generator would not close the source if it were itself closed before its first chunk.
-  const iterator: AsyncIterator<Uint8Array> = {
-    async next() {
-      try {
-        return prefetched.pop() ?? (await source.next());
-      } catch (error) {
-        onError(error);
-        throw error;
-      }
-    },
-    return: async () => (await source.return?.()) ?? { done: true, value: undefined },
-  };
-  return { [Symbol.asyncIterator]: () => iterator };
 }

@@ -15,13 +15,15 @@ import type { CertificateSource } from "../../cluster/auth/https-certificate.ts"
 import { toHex } from "../../cluster/base/bytes.ts";
 import { formatAddress, parseAddress } from "../../cluster/net/tcp.ts";
 import type { S3Response } from "../s3/handlers/call.ts";
-import type { Gateway } from "../s3/handlers/gateway.ts";
 import { S3Error } from "../s3/s3-error.ts";
 import { writeXml } from "../s3/xml/xml-writer.ts";
+import type { SwiftGateway } from "../swift/gateway.ts";
 import type { AccessEntry, AccessLog } from "./access-log.ts";
 import { isEncrypted, requireHttps } from "./https.ts";
+import type { RequestIds } from "./incoming-request.ts";
 import { listenAt, toHttpRequest } from "./listen.ts";
-import { errorXml, isStreamed, type RequestIds, respond } from "./respond.ts";
+import { errorXml, respond } from "./respond.ts";
+import { isStreamed } from "./streamed-body.ts";
 
 const KEEP_ALIVE_MS = 75_000;
 /**
@@ -53,7 +55,7 @@ const TIMEOUTS: Timeouts = { headersMs: 20_000, sendMs: 300_000, lingerMs: 5_000
 const HEADER_TIMEOUT_POLLS = 4;
 
 export interface S3ServerOptions {
-  readonly gateway: Gateway;
+  readonly gateway: SwiftGateway;
   /** `host:port`. Port 0 picks a free port. */
   readonly listen: string;
   /** Serves HTTPS instead of HTTP. */

@@ -2,6 +2,7 @@
  * S3 error codes with their HTTP statuses and default messages, and the translation of
  * protocol-neutral service errors into them. Handlers throw; http/respond.ts writes the response.
  */
+import { isClusterError } from "../../cluster/base/error.ts";
 import { RequestError, ServiceError, type ServiceErrorCode } from "../service-error.ts";
 
 export const S3_ERRORS = {
@@ -222,4 +223,11 @@ export function toS3Error(error: unknown): S3Error | undefined {
     ...(key !== undefined && { Key: key }),
   };
   return new S3Error(code, keepsMessage ? message : undefined, { cause: error, details });
+}
+
+/** Returns the error to report for a cause that `toS3Error` does not know. */
+export function unexpectedError(cause: unknown): S3Error {
+  const isBusy =
+    isClusterError(cause) && ["TIMEOUT", "OVERLOADED", "INTERRUPTED"].includes(cause.code);
+  return new S3Error(isBusy ? "SlowDown" : "InternalError", undefined, { cause });
 }

@@ -32,12 +32,16 @@ interface Account {
   baseline?: { readonly expiresAtMs: number; readonly usage: Promise<Usage> } | undefined;
 }
 
+interface UsageSource extends Pick<Buckets, "get" | "usage"> {
+  listOwnedBy(owner: string): AsyncIterable<BucketName>;
+}
+
 export class Quotas {
-  readonly #buckets: Pick<Buckets, "listOwnedBy" | "get" | "usage">;
+  readonly #buckets: UsageSource;
   readonly #clock: Clock;
   readonly #accounts = new Map<string, Account>();
 
-  constructor(buckets: Pick<Buckets, "listOwnedBy" | "get" | "usage">, clock: Clock) {
+  constructor(buckets: UsageSource, clock: Clock) {
     this.#buckets = buckets;
     this.#clock = clock;
   }

@@ -15,6 +15,7 @@ import { parseAddress } from "../../../cluster/net/tcp.ts";
 import { tuneGarbageCollector } from "../../../cluster/runtime/gc-tuning.ts";
 import { GATEWAY_SESSION_TIMEOUT_MS, runGateway } from "../../../gateway/daemon/gateway-process.ts";
 import { type PublicUrl, parsePublicUrl } from "../../../gateway/s3/protocol/request.ts";
+import { readKeystoneConfig } from "../../../gateway/swift/keystone-config.ts";
 import {
   addCertificateOptions,
   type CertificateFlags,
@@ -115,6 +116,7 @@ interface Flags extends CoordinatorFlags, DaemonFlags, CertificateFlags {
   readonly accessLogFile?: string;
   readonly domain: readonly string[];
   readonly publicUrl: readonly PublicUrl[];
+  readonly keystoneConfig?: string;
   readonly region: string;
   readonly workers: number;
   readonly lifecycleDay: number;
@@ -156,6 +158,12 @@ export function registerGateway(program: Command): void {
       new Option("--public-url <urls...>", "external URLs of the gateway when it is behind a proxy")
         .argParser(addPublicUrl)
         .default([], "none"),
+    )
+    .addOption(
+      new Option(
+        "--keystone-config <path>",
+        "JSON file that enables Keystone tokens for Swift",
+      ).env("KELP_KEYSTONE_CONFIG"),
     )
     .option("--region <name>", "S3 region name", "us-east-1")
     .option("--workers <count>", "number of worker processes sharing the port", parseCount, 1)
@@ -211,6 +219,8 @@ async function run(flags: Flags, version: string): Promise<void> {
     const message = "--admin needs the cluster key; use the admin API of a monitor or controller";
     throw new CommandError(EXIT_CODE.usage, message);
   }
+  const { keystoneConfig } = flags;
+  const keystone = keystoneConfig ? await readKeystoneConfig(keystoneConfig) : undefined;
   const daemon = { name: "gateway", label: "the gateway", level: logLevel };
   await runInForeground(daemon, async (foreground) => {
     if (workers > 1 && !cluster.isWorker) {
@@ -230,6 +240,7 @@ async function run(flags: Flags, version: string): Promise<void> {
       accessLogFile: flags.accessLogFile,
       domains: domain.map((each) => each.toLowerCase()),
       publicUrls: publicUrl,
+      keystone,
       region,
       dayMs: lifecycleDay,
       host,

@@ -103,6 +103,8 @@ export function showNewKey({ name }: UserView, { accessKey, secretKey }: KeyView
         <Copyable text={secretKey} label="Copy secret key" />
         {s3Url && <span>S3 endpoint</span>}
         {s3Url && <Copyable text={s3Url} label="Copy endpoint" />}
+        {s3Url && <span>Swift auth URL</span>}
+        {s3Url && <Copyable text={`${s3Url}/auth/v1.0`} label="Copy Swift auth URL" />}
       </div>
       <footer class="row end">
         <Button kind="primary" onClick={close}>

@@ -43,9 +43,9 @@ const MAX_SMALL_DOCUMENT_BYTES = 256 << 10;
 
 /** Details for the access log, filled in as the request is processed. */
 export interface RequestTrace {
-  route: Route | undefined;
+  route: (Omit<Route, "operation"> & { readonly operation: string }) | undefined;
   /** Set only after the signature has been verified. */
-  user: User | undefined;
+  user: Pick<User, "name"> | undefined;
   errorCode: string | undefined;
 }
 

@@ -84,7 +84,7 @@ function positionAfter(cursor: Cursor | undefined): IndexPosition | undefined {
   return cursor.isCommonPrefix ? positionAfterPrefix(cursor.key) : positionAfterKey(cursor.key);
 }
 
-async function positionAfterVersionCursor(
+export async function positionAfterVersionCursor(
   bucket: Bucket,
   cursor: VersionCursor | undefined,
 ): Promise<IndexPosition | undefined> {

@@ -75,7 +75,7 @@ export function matchesIfRange(headers: Headers, { etag, modifiedAtMs }: Validat
   return time === undefined ? header === quoteEtag(etag) : time === truncateToSeconds(modifiedAtMs);
 }
 
-function evaluateConditions(
+export function evaluateConditions(
   headers: Headers,
   prefix: string,
   current: ValidatorsAtTime,

@@ -85,7 +85,7 @@ export function isValidHeaderValue(value: string): boolean {
   return !INVALID_HEADER_CHARACTER.test(value);
 }
 
-function isValidHeader(name: string, value: string): boolean {
+export function isValidHeader(name: string, value: string): boolean {
   return HEADER_NAME.test(name) && isValidHeaderValue(value);
 }
 

@@ -191,7 +191,7 @@ function splitAddress({ rawPath, headers }: HttpRequest, domains: readonly strin
   return { bucket: path.slice(0, slash), path: path.slice(slash + 1), isInHost: false };
 }
 
-function findHostBucket(hostHeader: string, domains: readonly string[]): string | undefined {
+export function findHostBucket(hostHeader: string, domains: readonly string[]): string | undefined {
   const host = hostHeader.toLowerCase().replace(/:\d*$/, "");
   // Domains can be nested; the longest match wins.
   let longest = "";

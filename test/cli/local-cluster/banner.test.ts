@@ -9,6 +9,7 @@ const READY = {
     accessKey: "A".repeat(20),
     secretKey: "s".repeat(40),
   },
+  swift: { authUrl: "http://127.0.0.1:65000/auth/v1.0", user: "A".repeat(20), key: "s".repeat(40) },
   dashboard: `http://127.0.0.1:65002/#/sign-in/${"t".repeat(32)}`,
   zookeeper: "127.0.0.1:62181,127.0.0.1:62182,127.0.0.1:62183",
   admin: "http://127.0.0.1:65001",
@@ -30,6 +31,7 @@ test("the banner fits an 80x24 terminal", () => {
   for (const part of [
     READY.s3.endpoint,
     READY.s3.secretKey,
+    READY.swift.authUrl,
     READY.zookeeper,
     READY.dashboard,
     "kelp watch",

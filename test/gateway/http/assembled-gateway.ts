@@ -20,6 +20,11 @@ import { Buckets } from "../../../gateway/store/buckets.ts";
 import type { OsdClient } from "../../../gateway/store/operation.ts";
 import { Quotas } from "../../../gateway/store/quotas.ts";
 import { ReadTracker } from "../../../gateway/store/read-tracker.ts";
+import {
+  createSwiftServices,
+  type SwiftGateway,
+  type SwiftOptions,
+} from "../../../gateway/swift/gateway.ts";
 import { newUser } from "../../../gateway/users/user.ts";
 import { UserIndex } from "../../../gateway/users/user-directory.ts";
 import { type RawResponse, S3Caller, type Send } from "../s3/handlers/s3-caller.ts";
@@ -39,10 +44,12 @@ export interface AssemblyOptions<Client extends OsdClient> {
   /** The storage classes that the operator has defined. */
   readonly classPools?: ReadonlyMap<string, PoolId>;
   readonly hasExtensions?: () => boolean;
+  readonly keystone?: SwiftOptions["keystone"];
 }
 
 /** A gateway that also exposes the components behind its object service. */
-export type AssembledGateway<Client> = Gateway & ObjectServiceOptions & { readonly client: Client };
+export type AssembledGateway<Client> = SwiftGateway &
+  ObjectServiceOptions & { readonly client: Client };
 
 export function assembleGateway<Client extends OsdClient>({
   client,
@@ -53,6 +60,7 @@ export function assembleGateway<Client extends OsdClient>({
   users,
   classPools,
   hasExtensions = () => true,
+  keystone,
 }: AssemblyOptions<Client>): AssembledGateway<Client> {
   let count = 0;
   const newId = () => `${name}.${(count++).toString(36).padStart(8, "0")}`;
@@ -74,6 +82,11 @@ export function assembleGateway<Client extends OsdClient>({
     ...parts,
     client,
     objects: new ObjectService(parts),
+    swift: createSwiftServices(parts, {
+      index: { client, pool: pools.index },
+      secret: new Uint8Array(32),
+      keystone,
+    }),
     documents: new DocumentBudgets(),
     xmlQueue: new XmlParseQueue(),
     authenticator: new Authenticator({ findKey: (accessKey) => users.byAccessKey(accessKey) }),
@@ -96,7 +109,7 @@ export function createUserIndex(tenants: Readonly<Record<string, string>>): User
 }
 
 /** Returns a client for the named user. With an empty name, requests are unsigned. */
-export function callerTo(gateway: Gateway, name: string): S3Caller {
+export function callerTo(gateway: SwiftGateway, name: string): S3Caller {
   return createCaller(gateway, name, async (request, bytes) => {
     const body = Readable.from(bytes.byteLength === 0 ? [] : [bytes], { objectMode: false });
     return await bufferResponse(await respond(gateway, { ...REQUEST_IDS, request, body }));
@@ -108,7 +121,7 @@ export function callerTo(gateway: Gateway, name: string): S3Caller {
  * body, and sends the body once `wait` resolves.
  */
 export function slowCallerTo(
-  gateway: Gateway,
+  gateway: SwiftGateway,
   name: string,
   wait: () => Promise<unknown>,
 ): S3Caller {
@@ -131,7 +144,7 @@ export function createCaller(
   return new S3Caller({ host: HOST, credentials, wallMs: () => clock.wallMs(), send });
 }
 
-async function bufferResponse({
+export async function bufferResponse({
   status,
   headers = {},
   body = "",

@@ -22,9 +22,9 @@ import { indexClass } from "../../../cluster/client/class/bucket-index/index-cla
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
 import { runLifecycle } from "../../../gateway/jobs/lifecycle-run.ts";
-import type { Gateway } from "../../../gateway/s3/handlers/gateway.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import { recoverSplit } from "../../../gateway/store/splitter.ts";
+import type { SwiftGateway } from "../../../gateway/swift/gateway.ts";
 import type { User } from "../../../gateway/users/user.ts";
 import {
   assembleGateway,
@@ -197,7 +197,7 @@ class AccessWorkload implements Workload {
     this.#activeGateways.delete(env.name);
   }
 
-  async #send(env: SimEnv<never>, gateway: Gateway, request: AccessRequest): Promise<void> {
+  async #send(env: SimEnv<never>, gateway: SwiftGateway, request: AccessRequest): Promise<void> {
     const { bucket, user, mutation } = request;
     const origin = { request, startedAtMs: this.#nowMs, commits: 0 };
     const caller = slowCallerTo(gateway, user, async () => {
@@ -216,7 +216,7 @@ class AccessWorkload implements Workload {
     }
   }
 
-  async #runLifecycle(gateway: Gateway, client: ObjectPools["client"]): Promise<void> {
+  async #runLifecycle(gateway: SwiftGateway, client: ObjectPools["client"]): Promise<void> {
     const alerts = new JobAlerts();
     // The worst case: the controller has not noticed the skew yet.
     const options = { gateway, client, alerts, pool: POOLS.index, hasClockSkew: async () => false };

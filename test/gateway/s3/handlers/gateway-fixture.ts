@@ -10,10 +10,10 @@ import { positionOfKey } from "../../../../cluster/client/class/bucket-index/ind
 import { respond } from "../../../../gateway/http/respond.ts";
 import { runLifecycle } from "../../../../gateway/jobs/lifecycle-run.ts";
 import type { S3Response } from "../../../../gateway/s3/handlers/call.ts";
-import type { Gateway } from "../../../../gateway/s3/handlers/gateway.ts";
 import { collectGarbage } from "../../../../gateway/store/collector.ts";
 import { JobAlerts } from "../../../../gateway/store/job-alerts.ts";
 import { callIndex } from "../../../../gateway/store/operation.ts";
+import type { SwiftGateway, SwiftOptions } from "../../../../gateway/swift/gateway.ts";
 import type { User } from "../../../../gateway/users/user.ts";
 import {
   type AssembledGateway,
@@ -63,7 +63,7 @@ export class GatewayFixture<Time extends Clock = FakeClock> {
   }
 
   /** Starts another gateway, with its own caches. */
-  startGateway(clock: Clock = this.clock): TestGateway {
+  startGateway(clock: Clock = this.clock, keystone?: SwiftOptions["keystone"]): TestGateway {
     return assembleGateway({
       client: new FakeClient(this.cluster),
       clock,
@@ -73,11 +73,12 @@ export class GatewayFixture<Time extends Clock = FakeClock> {
       users: this.#users,
       classPools: this.classPools,
       hasExtensions: () => this.hasExtensions,
+      keystone,
     });
   }
 
   /** Returns a client for the named user. With an empty name, requests are unsigned. */
-  caller(name: keyof typeof USERS | "" = "alice", gateway: Gateway = this.gateway): S3Caller {
+  caller(name: keyof typeof USERS | "" = "alice", gateway: SwiftGateway = this.gateway): S3Caller {
     return callerTo(gateway, name);
   }
 

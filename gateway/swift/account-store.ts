@@ -1,0 +1,73 @@
+/** Stores an account's metadata, as an attribute of the object that lists its owner's buckets. */
+import type { Clock } from "../../cluster/base/clock.ts";
+import { decode, encode } from "../../cluster/wire/codec.ts";
+import { retryOnConflict, ServiceError } from "../service-error.ts";
+import { ownerObjectName } from "../store/bucket-record.ts";
+import {
+  attributesOf,
+  failureToError,
+  type IndexPool,
+  operateIfExists,
+} from "../store/operation.ts";
+import { NO_SETTINGS, type Settings, storedSettings } from "./settings.ts";
+
+const ATTRIBUTE = "swift";
+/** How long another gateway may use an old TempURL key or account quota. */
+const CACHE_TTL_MS = 1_000;
+const MAX_CACHED_ACCOUNTS = 10_000;
+
+export class AccountStore {
+  readonly #index: IndexPool;
+  readonly #clock: Clock;
+  readonly #cache = new Map<
+    string,
+    { readonly settings: Promise<Settings>; readonly expiresAtMs: number }
+  >();
+
+  constructor(index: IndexPool, clock: Clock) {
+    this.#index = index;
+    this.#clock = clock;
+  }
+
+  /** The result may be up to CACHE_TTL_MS old. */
+  get(owner: string): Promise<Settings> {
+    const nowMs = this.#clock.nowMs();
+    const cached = this.#cache.get(owner);
+    if (cached !== undefined && nowMs < cached.expiresAtMs) return cached.settings;
+    if (this.#cache.size >= MAX_CACHED_ACCOUNTS) this.#cache.clear();
+    const settings = this.#read(owner).then(decodeSettings);
+    this.#cache.set(owner, { settings, expiresAtMs: nowMs + CACHE_TTL_MS });
+    settings.catch(() => this.#cache.delete(owner));
+    return settings;
+  }
+
+  /** Compare-and-swap: `change` runs again if another request has changed the settings. */
+  update(owner: string, change: (current: Settings) => Settings): Promise<void> {
+    const { client, pool } = this.#index;
+    const address = { pool, object: ownerObjectName(owner) };
+    return retryOnConflict(async () => {
+      const value = await this.#read(owner);
+      const changed = encode(storedSettings, change(decodeSettings(value)));
+      const result = await client.operate(address, [
+        { type: "create", isExclusive: false },
+        { type: "compareAttribute", name: ATTRIBUTE, value },
+        { type: "setAttributes", attributes: new Map([[ATTRIBUTE, changed]]) },
+      ]);
+      this.#cache.delete(owner);
+      if (result.type === "done") return;
+      if (result.failure.code !== "MISMATCH") throw failureToError(result.failure, address);
+      throw new ServiceError("CONFLICT", "The account was modified concurrently. Try again.");
+    });
+  }
+
+  async #read(owner: string): Promise<Uint8Array | undefined> {
+    const { client, pool } = this.#index;
+    const address = { pool, object: ownerObjectName(owner) };
+    const results = await operateIfExists(client, address, [{ type: "getAttributes" }]);
+    return attributesOf(results?.[0]).get(ATTRIBUTE);
+  }
+}
+
+function decodeSettings(stored: Uint8Array | undefined): Settings {
+  return stored === undefined ? NO_SETTINGS : decode(storedSettings, stored);
+}

@@ -1,0 +1,115 @@
+/**
+ * Swift's legacy versioning, which copies an object to an archive container before it is replaced.
+ * With X-Versions-Location, DELETE restores the newest copy. With X-History-Location, DELETE
+ * archives the object too.
+ *
+ * As in Swift, the steps are not atomic. Each needs the requester's own permission (invariant G13).
+ */
+import { utf8Size } from "../../cluster/base/bytes.ts";
+import { checkKey } from "../s3/protocol/names.ts";
+import { decodeUri } from "../s3/protocol/request.ts";
+import type { Bucket } from "../store/buckets.ts";
+import type { SwiftCall } from "./call.ts";
+import { formatTimestamp, listEntries } from "./listing.ts";
+import { DELETE_MARKER_TYPE } from "./object-headers.ts";
+import {
+  authorizeDelete,
+  authorizeWrite,
+  type FoundObject,
+  findObject,
+  type NewObject,
+  type ObjectRef,
+  readStored,
+  removeObject,
+  storeObject,
+  type Upload,
+  withUpload,
+} from "./objects.ts";
+import { getContainerSettings, HISTORY_LOCATION, VERSIONS_LOCATION } from "./settings.ts";
+import { ignoreMissing, SwiftError } from "./swift-error.ts";
+
+/** Stores an object, and archives the one that it replaces. */
+export function putWithArchive(call: SwiftCall, object: NewObject, upload: Upload) {
+  const location = getLocation(object.bucket);
+  if (location === undefined || object.isExclusive) return storeObject(call, object, upload);
+  return storeObject(call, object, upload, async () => {
+    // A write that has lost its permission must not leave a copy behind.
+    authorizeWrite(call, object);
+    await archiveCurrent(call, object, await findArchive(call, object.bucket, location));
+  });
+}
+
+/** Deletes an object. Returns the deleted version or delete marker, unless a copy was restored. */
+export async function deleteWithArchive(call: SwiftCall, ref: ObjectRef) {
+  const { bucket, key, versionId } = ref;
+  const location = getLocation(bucket);
+  if (location === undefined || versionId !== undefined) return await removeObject(call, ref);
+  authorizeDelete(call, ref);
+  const archive = await findArchive(call, bucket, location);
+  if (getContainerSettings(bucket).has(HISTORY_LOCATION)) {
+    const current = await archiveCurrent(call, ref, archive);
+    if (current !== undefined) await archiveMarker(call, current, archive);
+    return await removeObject(call, ref);
+  }
+  const query = { prefix: archivePrefix(key), limit: 1, isReverse: true };
+  const [newest] = await listEntries(call, archive, query);
+  if (newest === undefined) return await removeObject(call, ref);
+  const previous = await findObject(call, { bucket: archive, key: newest.name });
+  authorizeDelete(call, previous);
+  const isMarker = previous.content.metadata.headers.get("content-type") === DELETE_MARKER_TYPE;
+  if (isMarker) await removeObject(call, ref).catch(ignoreMissing);
+  else await copyVerbatim(call, previous, ref);
+  await removeObject(call, previous);
+  return undefined;
+}
+
+function getLocation(bucket: Bucket): string | undefined {
+  const settings = getContainerSettings(bucket);
+  return settings.get(VERSIONS_LOCATION) ?? settings.get(HISTORY_LOCATION);
+}
+
+async function findArchive(call: SwiftCall, { owner }: Bucket, location: string): Promise<Bucket> {
+  const archive = await call.container(decodeUri(location), owner).catch(ignoreMissing);
+  if (archive !== undefined) return archive;
+  throw new SwiftError(412, `The archive container ${location} does not exist.`);
+}
+
+async function archiveCurrent(call: SwiftCall, { bucket, key }: ObjectRef, archive: Bucket) {
+  const current = await findObject(call, { bucket, key }).catch(ignoreMissing);
+  if (current === undefined) return undefined;
+  const { modifiedAtMs, sequence } = current.version;
+  const name = archiveName(key, modifiedAtMs, sequence);
+  await copyVerbatim(call, current, { bucket: archive, key: name });
+  return current;
+}
+
+async function archiveMarker(call: SwiftCall, { key, version }: FoundObject, archive: Bucket) {
+  const name = archiveName(key, Math.max(Math.floor(call.nowMs), version.modifiedAtMs + 1), 0);
+  const headers = new Map([["content-type", DELETE_MARKER_TYPE]]);
+  const marker = { bucket: archive, key: name, headers };
+  await withUpload([], 0, (upload) => storeObject(call, marker, upload));
+}
+
+function archivePrefix(key: string): string {
+  const prefix = `${utf8Size(key).toString(16).padStart(3, "0")}${key}/`;
+  checkKey(prefix);
+  return prefix;
+}
+
+/** The last two decimals tell apart versions that were written in the same millisecond. */
+function archiveName(key: string, timeMs: number, sequence: number): string {
+  const suffix = String(sequence % 100).padStart(2, "0");
+  const name = `${archivePrefix(key)}${formatTimestamp(timeMs).slice(0, -2)}${suffix}`;
+  checkKey(name);
+  return name;
+}
+
+/** Copies an object with its headers and expiry time. For a large object, copies the manifest. */
+function copyVerbatim(call: SwiftCall, source: FoundObject, { bucket, key }: ObjectRef) {
+  const { summary, extras } = source.version;
+  const { expiresAtMs, largeObject } = extras ?? {};
+  const copy = { bucket, key, headers: source.content.metadata.headers, expiresAtMs, largeObject };
+  return withUpload(readStored(call, source), summary.size, (upload) =>
+    storeObject(call, copy, upload),
+  );
+}

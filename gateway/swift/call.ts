@@ -1,0 +1,219 @@
+/**
+ * The context of one Swift request. Every permission check names the equivalent S3 action and goes
+ * through the S3 evaluator, so that Swift is no way around a bucket's S3 controls (invariant G13).
+ */
+import type { Readable } from "node:stream";
+import { type Acl, type Grant, privateAcl } from "../s3/access/acl.ts";
+import type { IdentityAction, S3Action } from "../s3/access/actions.ts";
+import { type AccessRequest, authorizeMissing, decide, isAllowed } from "../s3/access/authorize.ts";
+import type { RequestContext } from "../s3/access/condition-keys.ts";
+import { accessDenied, authorizeIdentity } from "../s3/access/identity-policy.ts";
+import { readDocument } from "../s3/body/upload-body.ts";
+import { getAccessSettings } from "../s3/handlers/stored-settings.ts";
+import { findPublicUrl, type HttpRequest, type Query } from "../s3/protocol/request.ts";
+import type { CommitGuard } from "../service/object-service.ts";
+import type { Bucket } from "../store/buckets.ts";
+import { type AclRequest, findGrants } from "./container-acl.ts";
+import type { SwiftGateway } from "./gateway.ts";
+import { tenantOfOwner } from "./names.ts";
+import type { Principal } from "./principal.ts";
+import type { SwiftRoute } from "./route.ts";
+import { ignoreMissing, SwiftError, unauthorized } from "./swift-error.ts";
+
+export const UNSIGNED = { type: "unsigned" } as const;
+const NO_QUERY: Query = new Map();
+const NO_SIGNATURE = { scheme: "anonymous", via: "header", signedAtMs: undefined } as const;
+/** Number of objects that one request looks up or deletes concurrently. */
+const CONCURRENCY = 16;
+
+/** The actions that a container ACL can grant. */
+const ACL_ACCESS: Partial<Record<S3Action, AclRequest["access"]>> = {
+  "s3:ListBucket": "list",
+  "s3:ListBucketVersions": "list",
+  "s3:GetObject": "read",
+  "s3:GetObjectVersion": "read",
+  "s3:PutObject": "write",
+  "s3:DeleteObject": "write",
+};
+
+export interface SwiftRequest {
+  readonly gateway: SwiftGateway;
+  readonly request: HttpRequest;
+  readonly route: SwiftRoute;
+  readonly body: Readable;
+  readonly nowMs: number;
+}
+
+export interface AccessDetails extends Pick<AccessRequest, "key" | "objectAcl" | "objectTags"> {
+  /** The parameters of the equivalent S3 request, for policy conditions. */
+  readonly query?: Query | undefined;
+  /** Whether the write fails if the object exists. */
+  readonly isExclusive?: boolean | undefined;
+}
+
+export class SwiftCall {
+  readonly gateway: SwiftGateway;
+  readonly request: HttpRequest;
+  readonly route: SwiftRoute;
+  readonly body: Readable;
+  readonly nowMs: number;
+  readonly principal: Principal;
+
+  constructor({ gateway, request, route, body, nowMs }: SwiftRequest, principal: Principal) {
+    this.gateway = gateway;
+    this.request = request;
+    this.route = route;
+    this.body = body;
+    this.nowMs = nowMs;
+    this.principal = principal;
+  }
+
+  get headers(): HttpRequest["headers"] {
+    return this.request.headers;
+  }
+
+  /** Looks up a container without authorizing anything. Only its owner learns that it is missing. */
+  async container(name = this.route.container, owner = this.route.owner): Promise<Bucket> {
+    const bucket = await findContainer(this.gateway, owner, name);
+    if (bucket !== undefined) return bucket;
+    this.#requireOwner(owner);
+    throw new SwiftError(404, "The container does not exist.");
+  }
+
+  authorize(bucket: Bucket, action: S3Action, details: AccessDetails = {}): void {
+    const access = this.#accessRequest(bucket, action, details);
+    if (!isAllowed(access)) throw this.#denial(accessDenied(access).message);
+  }
+
+  /** Call before reporting that an object does not exist. */
+  authorizeMissing(bucket: Bucket, action: S3Action, key: string): void {
+    // In Swift, permission to read a container's objects includes learning which are missing.
+    const details = { key, objectAcl: privateAcl(bucket.owner) };
+    if (decide(this.#accessRequest(bucket, action, details)) === "allowed by ACL") return;
+    const { bucket: settings } = this.#accessRequest(bucket, "s3:ListBucket", {});
+    try {
+      authorizeMissing({ ...this.#accessRequest(bucket, action, { key }), bucket: settings });
+    } catch (error) {
+      throw this.#denial((error as Error).message);
+    }
+  }
+
+  /** Authorizes an action on the request's account, or on a container that may not exist yet. */
+  authorizeInAccount(action: IdentityAction, name?: string): void {
+    const { owner } = this.route;
+    this.#requireOwner(owner);
+    const bucket = name === undefined ? undefined : { name, tenant: tenantOfOwner(owner) };
+    const request = this.#context({});
+    authorizeIdentity({ ...this.principal.resolve(owner), action, bucket, request });
+  }
+
+  /** Whether the requester has a token of the account's owner that no policy restricts. */
+  hasFullControl(owner = this.route.owner): boolean {
+    const { requester, identityPolicies } = this.principal.resolve(owner);
+    return this.principal.type === "token" && requester?.id === owner && !identityPolicies.length;
+  }
+
+  /** Guards the settings that have no S3 action and could extend the requester's own access. */
+  requireFullControl(subject: string): void {
+    if (this.hasFullControl()) return;
+    throw this.#denial(`Only the account's owner, without a user or key policy, may ${subject}.`);
+  }
+
+  /** Runs `check` now, and again with the current settings and credentials at each commit. */
+  guard(bucket: Bucket, check: (current: Bucket) => void): CommitGuard {
+    check(bucket);
+    return { boundBucket: bucket, reauthorize: check };
+  }
+
+  /** Reads a small body into memory. */
+  readDocument(maxBytes: number): Promise<Uint8Array> {
+    const { clock, documents } = this.gateway;
+    const budget = this.principal.type === "anonymous" ? documents.anonymous : documents.signed;
+    return readDocument(this.body, { headers: {}, payload: UNSIGNED, maxBytes, budget, clock });
+  }
+
+  /** Yields to the event loop. Loops over objects need it, because policies take time to evaluate. */
+  nextTurn(): Promise<void> {
+    return new Promise((resolve) => this.gateway.clock.soon(resolve));
+  }
+
+  /** Maps `items` in concurrent batches, starting each in its own event-loop turn. */
+  async mapBatched<Item, Result>(
+    items: readonly Item[],
+    work: (item: Item, index: number) => Promise<Result>,
+  ): Promise<Result[]> {
+    const results: Promise<Result>[] = [];
+    for (const [index, item] of items.entries()) {
+      await this.nextTurn();
+      const result = work(item, index);
+      // Avoids an unhandled rejection until the batch is awaited.
+      result.catch(() => {});
+      results.push(result);
+      if (results.length % CONCURRENCY === 0) await Promise.all(results.slice(-CONCURRENCY));
+    }
+    return await Promise.all(results);
+  }
+
+  #requireOwner(owner: string): void {
+    if (this.principal.resolve(owner).requester?.id !== owner) throw this.#denial("Access Denied");
+  }
+
+  #denial(message: string): SwiftError {
+    return this.principal.type === "anonymous" ? unauthorized() : new SwiftError(403, message);
+  }
+
+  #accessRequest(bucket: Bucket, action: S3Action, details: AccessDetails): AccessRequest {
+    const { principal } = this;
+    const { requester, identityPolicies } = principal.resolve(bucket.owner, bucket);
+    const { key, objectTags } = details;
+    const { referer } = this.headers;
+    const access = ACL_ACCESS[action];
+    const grants =
+      access && findGrants(bucket, { principal, requesterId: requester?.id, referer, access });
+    let settings = getAccessSettings(bucket);
+    let { objectAcl } = details;
+    if (grants !== undefined && grants.length > 0) {
+      if (access !== "read") settings = { ...settings, acl: addGrants(settings.acl, grants) };
+      // A container's owner cannot share the objects that other S3 users own.
+      else if (objectAcl?.owner === bucket.owner) objectAcl = addGrants(objectAcl, grants);
+    }
+    return {
+      action,
+      bucket: settings,
+      key,
+      objectAcl,
+      objectTags,
+      requester,
+      identityPolicies,
+      request: this.#context(details),
+    };
+  }
+
+  /** Omits headers that have no effect in Swift: they must not satisfy a policy's conditions. */
+  #context({ query = NO_QUERY, isExclusive }: AccessDetails): RequestContext {
+    const { referer, "user-agent": userAgent, host = "" } = this.headers;
+    const { remoteAddress, isEncrypted = false } = this.request;
+    return {
+      headers: { referer, "user-agent": userAgent, "if-none-match": isExclusive ? "*" : undefined },
+      query,
+      remoteAddress,
+      isSecure: findPublicUrl(this.gateway.publicUrls, host)?.isSecure ?? isEncrypted,
+      nowMs: this.nowMs,
+      signature: NO_SIGNATURE,
+    };
+  }
+}
+
+/** A bucket of another user in the same tenant is not one of the account's containers. */
+export async function findContainer(
+  { buckets }: SwiftGateway,
+  owner: string,
+  name: string,
+): Promise<Bucket | undefined> {
+  const bucket = await buckets.get({ tenant: tenantOfOwner(owner), name }).catch(ignoreMissing);
+  return bucket?.owner === owner ? bucket : undefined;
+}
+
+function addGrants({ owner, grants }: Acl, added: readonly Grant[]): Acl {
+  return { owner, grants: [...grants, ...added] };
+}

@@ -1,0 +1,91 @@
+/**
+ * Container ACLs (X-Container-Read and X-Container-Write).
+ *
+ * An ACL does not decide a request by itself. The entries that match a request become S3 grants
+ * for that request, so that policies, the public access block and BucketOwnerEnforced override
+ * them as they override any grant (invariant G13).
+ */
+import type { Grant, Grantee } from "../s3/access/acl.ts";
+import { type Bucket, cachePerBucket } from "../store/buckets.ts";
+import type { Principal } from "./principal.ts";
+import { getContainerSettings, READ_ACL, WRITE_ACL } from "./settings.ts";
+import { SwiftError } from "./swift-error.ts";
+
+const MAX_ACL_BYTES = 8_192;
+const REFERRER = ".r:";
+const LISTINGS = ".rlistings";
+const ANY_KEYSTONE_USER = "*:*";
+
+function splitEntries(acl = ""): string[] {
+  return acl
+    .split(",")
+    .map((entry) => entry.trim())
+    .filter((entry) => entry !== "");
+}
+
+/** Validates an ACL and returns it in the form that is stored. */
+export function normalizeAcl(header: string, acl: string): string {
+  if (acl.length > MAX_ACL_BYTES) {
+    throw new SwiftError(400, `${header} is longer than ${MAX_ACL_BYTES} bytes.`);
+  }
+  const entries = splitEntries(acl).map((entry) => {
+    if (!entry.startsWith(".") || entry === LISTINGS) return entry;
+    const [, negation = "", pattern = ""] =
+      /^\.(?:r|ref|referer|referrer):(-?)([^-].*)$/.exec(entry.replaceAll(" ", "")) ?? [];
+    const host = pattern === "*" ? pattern : pattern.replace(/^\*/, "").toLowerCase();
+    if (header === READ_ACL && host !== "" && host !== ".") return `${REFERRER}${negation}${host}`;
+    throw new SwiftError(400, `Invalid entry ${JSON.stringify(entry)} in ${header}.`);
+  });
+  return entries.join(",");
+}
+
+/** Any client can send any Referer, so every referrer entry makes a container public. */
+export function isPublicContainerAcl(acl: string): boolean {
+  return splitEntries(acl).some((entry) => entry === ANY_KEYSTONE_USER || /^\.r:[^-]/.test(entry));
+}
+
+const getEntries = cachePerBucket((bucket) => {
+  const settings = getContainerSettings(bucket);
+  return {
+    read: splitEntries(settings.get(READ_ACL)),
+    write: splitEntries(settings.get(WRITE_ACL)),
+  };
+});
+
+export interface AclRequest {
+  readonly principal: Principal;
+  readonly requesterId: string | undefined;
+  readonly referer: string | undefined;
+  readonly access: "list" | "read" | "write";
+}
+
+/** Returns the S3 grants that the container's ACL amounts to for one request. */
+export function findGrants(bucket: Bucket, request: AclRequest): Grant[] {
+  const { principal, requesterId, referer, access } = request;
+  const entries = getEntries(bucket)[access === "write" ? "write" : "read"];
+  if (entries.length === 0) return [];
+  const grantees: Grantee[] = [];
+  const names = entries.filter((entry) => principal.isNamedBy?.(entry, bucket.owner));
+  if (requesterId !== undefined && names.some((entry) => entry !== ANY_KEYSTONE_USER)) {
+    grantees.push({ type: "user", id: requesterId });
+  }
+  const allowsReferrers = access === "read" || (access === "list" && entries.includes(LISTINGS));
+  if (names.includes(ANY_KEYSTONE_USER) || (allowsReferrers && matchesReferrer(entries, referer))) {
+    grantees.push({ type: "group", group: "AllUsers" });
+  }
+  return grantees.map((grantee) => ({
+    grantee,
+    permission: access === "write" ? "WRITE" : "READ",
+  }));
+}
+
+/** The last entry that matches decides. */
+function matchesReferrer(entries: readonly string[], referer = ""): boolean {
+  const host = URL.canParse(referer) ? new URL(referer).hostname : "";
+  const match = entries.findLast((entry) => {
+    if (!entry.startsWith(REFERRER)) return false;
+    const pattern = entry.slice(REFERRER.length).replace(/^-/, "");
+    return pattern === "*" || pattern === host || (pattern[0] === "." && host.endsWith(pattern));
+  });
+  return match !== undefined && !match.startsWith(`${REFERRER}-`);
+}

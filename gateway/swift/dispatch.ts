@@ -1,0 +1,81 @@
+/** Authenticates a request to an account, and passes it to the handler of its operation. */
+import type { RequestTrace, S3Response } from "../s3/handlers/call.ts";
+import { headAccount, listContainers, postAccount } from "./account.ts";
+import { SwiftCall, type SwiftRequest } from "./call.ts";
+import {
+  deleteContainer,
+  headContainer,
+  listObjects,
+  postContainer,
+  putContainer,
+} from "./container.ts";
+import { preflight } from "./cors.ts";
+import { bulkDelete, deleteObject } from "./delete-object.ts";
+import { extractArchive } from "./extract-archive.ts";
+import { postForm } from "./form-post.ts";
+import { getObject, headObject } from "./get-object.ts";
+import { ANONYMOUS, type Principal } from "./principal.ts";
+import { copyObject, postObject, putObject } from "./put-object.ts";
+import { readBoolean } from "./settings.ts";
+import { unauthorized, unsupported } from "./swift-error.ts";
+import { TOKEN_PREFIX } from "./temp-auth.ts";
+import { verifyTempUrl } from "./temp-url.ts";
+
+const HANDLERS = {
+  ListContainers: listContainers,
+  HeadAccount: headAccount,
+  PostAccount: postAccount,
+  ListObjects: listObjects,
+  HeadContainer: headContainer,
+  PutContainer: putContainer,
+  PostContainer: postContainer,
+  DeleteContainer: deleteContainer,
+  GetObject: getObject,
+  HeadObject: headObject,
+  PutObject: putObject,
+  CopyObject: copyObject,
+  PostObject: postObject,
+  DeleteObject: deleteObject,
+  BulkDelete: bulkDelete,
+  ExtractArchive: extractArchive,
+};
+
+/** Headers of a write that ask for something that Kelp does not do. */
+const UNSUPPORTED_HEADER =
+  /^(?:x-(?:symlink-|container-sync-|container-meta-web-|account-access-control|if-delete-at|amz-)|if-match|if-unmodified-since)/;
+
+export async function dispatch(incoming: SwiftRequest, trace?: RequestTrace): Promise<S3Response> {
+  const { operation } = incoming.route;
+  if (operation === "Preflight") return await preflight(incoming);
+  rejectUnsupported(incoming);
+  if (operation === "FormPost") return await postForm(incoming);
+  const principal = await authenticate(incoming);
+  if (trace !== undefined && principal.name !== undefined) trace.user = { name: principal.name };
+  return await HANDLERS[operation](new SwiftCall(incoming, principal));
+}
+
+function authenticate(incoming: SwiftRequest): Principal | Promise<Principal> {
+  const { gateway, request, route, nowMs } = incoming;
+  if (route.query.has("temp_url_sig")) return verifyTempUrl(incoming);
+  const token = request.headers["x-auth-token"] || request.headers["x-storage-token"];
+  if (!token) return ANONYMOUS;
+  const { tempAuth, keystone } = gateway.swift;
+  if (token.startsWith(TOKEN_PREFIX)) return tempAuth.verifyToken(token, nowMs);
+  if (keystone !== undefined) return keystone.verifyToken(token);
+  throw unauthorized("The token is not a TempAuth token, and Keystone is not configured.");
+}
+
+function rejectUnsupported({ request: { method, headers }, route }: SwiftRequest): void {
+  const { query, operation } = route;
+  if (query.has("part-number")) throw unsupported("part-number");
+  if (method === "GET" || method === "HEAD") return;
+  for (const name in headers) {
+    if (UNSUPPORTED_HEADER.test(name) && headers[name]) throw unsupported(`The header ${name}`);
+  }
+  if (readBoolean(query.get("heartbeat"))) throw unsupported("heartbeat");
+  if (readBoolean(headers["x-detect-content-type"])) throw unsupported("X-Detect-Content-Type");
+  if (operation === "PutObject" && headers["x-static-large-object"] !== undefined) {
+    if (query.get("multipart-manifest") === "put") return;
+    throw unsupported("X-Static-Large-Object without multipart-manifest=put");
+  }
+}

@@ -1,0 +1,38 @@
+/** The state that the Swift API adds to a gateway. */
+import type { Gateway } from "../s3/handlers/gateway.ts";
+import type { IndexPool } from "../store/operation.ts";
+import { AccountStore } from "./account-store.ts";
+import { Keystone, type KeystoneOptions } from "./keystone.ts";
+import { SwiftQuotas } from "./quotas.ts";
+import { TempAuth } from "./temp-auth.ts";
+
+export interface SwiftServices {
+  readonly accounts: AccountStore;
+  readonly quotas: SwiftQuotas;
+  readonly tempAuth: TempAuth;
+  readonly keystone: Keystone | undefined;
+}
+
+/** A gateway that serves Swift as well as S3. */
+export interface SwiftGateway extends Gateway {
+  readonly swift: SwiftServices;
+}
+
+export interface SwiftOptions {
+  readonly index: IndexPool;
+  /** The secret from which the key of TempAuth tokens is derived. */
+  readonly secret: Uint8Array;
+  readonly keystone?: Pick<KeystoneOptions, "config" | "fetch"> | undefined;
+}
+
+export function createSwiftServices(
+  { buckets, users, clock }: Pick<Gateway, "buckets" | "users" | "clock">,
+  { index, secret, keystone }: SwiftOptions,
+): SwiftServices {
+  return {
+    accounts: new AccountStore(index, clock),
+    quotas: new SwiftQuotas(buckets, clock),
+    tempAuth: new TempAuth(secret, users),
+    keystone: keystone && new Keystone({ ...keystone, users, clock }),
+  };
+}

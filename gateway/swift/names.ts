@@ -1,0 +1,82 @@
+/**
+ * Account, container and object names.
+ *
+ * An account is the set of buckets of one owner. Its name alone determines the owner, so that
+ * Keystone projects and Kelp users cannot be confused, whatever a gateway's configuration is:
+ *
+ *   AUTH_<32 hex digits>    a Keystone project, whose owner ID is <project>$<project>
+ *   AUTH_$<32 hex digits>   a Kelp user whose ID looks like a project ID
+ *   AUTH_<user ID>          any other Kelp user
+ */
+import { utf8Size } from "../../cluster/base/bytes.ts";
+import { checkKey } from "../s3/protocol/names.ts";
+import { decodeUri } from "../s3/protocol/request.ts";
+import { SwiftError } from "./swift-error.ts";
+
+const ACCOUNT_PREFIX = "AUTH_";
+export const MAX_CONTAINER_NAME_BYTES = 256;
+
+export function isProjectId(text: string): boolean {
+  return /^[0-9a-f]{32}$/.test(text);
+}
+
+export function ownerOfProject(project: string): string {
+  return `${project}$${project}`;
+}
+
+export function tenantOfOwner(owner: string): string {
+  return owner.slice(0, Math.max(0, owner.indexOf("$")));
+}
+
+export function isProjectOwner(owner: string): boolean {
+  const tenant = tenantOfOwner(owner);
+  return isProjectId(tenant) && owner === ownerOfProject(tenant);
+}
+
+export function accountOfOwner(owner: string): string {
+  if (isProjectOwner(owner)) return ACCOUNT_PREFIX + tenantOfOwner(owner);
+  return ACCOUNT_PREFIX + (isProjectId(owner) ? `$${owner}` : owner);
+}
+
+export function ownerOfAccount(account: string): string {
+  const id = account.startsWith(ACCOUNT_PREFIX) ? account.slice(ACCOUNT_PREFIX.length) : "";
+  if (isProjectId(id)) return ownerOfProject(id);
+  if (id.startsWith("$") && isProjectId(id.slice(1))) return id.slice(1);
+  if (/^\w[\w.@+=,$-]{0,127}$/.test(id)) return id;
+  throw new SwiftError(404, "The account name must be AUTH_ followed by a user or project ID.");
+}
+
+/** Swift allows many names that S3 does not. Such a container is reachable only through Swift. */
+export function checkContainerName(name: string): void {
+  const size = utf8Size(name);
+  if (size > MAX_CONTAINER_NAME_BYTES) {
+    const message = `Container name length of ${size} longer than ${MAX_CONTAINER_NAME_BYTES}`;
+    throw new SwiftError(400, message);
+  }
+  if (name === "" || name === "." || name === ".." || /[/\p{Cc}\p{Cs}]/u.test(name)) {
+    throw new SwiftError(400, `Invalid container name ${JSON.stringify(name)}.`);
+  }
+}
+
+/** An object, a prefix or, if `key` is empty, a container. */
+export interface ObjectPath {
+  readonly container: string;
+  readonly key: string;
+}
+
+/** Parses `[/]container[/key]`. */
+export function parsePath(path: string): ObjectPath {
+  const start = path.startsWith("/") ? 1 : 0;
+  const slash = path.indexOf("/", start);
+  const container = slash < 0 ? path.slice(start) : path.slice(start, slash);
+  const key = slash < 0 ? "" : path.slice(slash + 1);
+  checkContainerName(container);
+  if (key !== "") checkKey(key);
+  return { container, key };
+}
+
+/** Parses a header whose value is the URL-encoded path of an object. */
+export function readObjectHeader(name: string, value = ""): ObjectPath {
+  if (/^\/?[^/]+\/./s.test(decodeUri(value))) return parsePath(decodeUri(value));
+  throw new SwiftError(412, `${name} must be of the form <container>/<object>.`);
+}

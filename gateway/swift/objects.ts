@@ -1,0 +1,202 @@
+/** Authorized reads and writes of single objects, from which the handlers are composed. */
+import { createHash } from "node:crypto";
+import type {
+  IndexedVersion,
+  VersionExtras,
+} from "../../cluster/client/class/bucket-index/index-rows.ts";
+import { decode, encode } from "../../cluster/wire/codec.ts";
+import { privateAcl } from "../s3/access/acl.ts";
+import { ChunkQueue } from "../s3/body/upload-body.ts";
+import { MAX_UPLOAD_BYTES } from "../s3/handlers/put-object.ts";
+import { storedAcl } from "../s3/handlers/stored-settings.ts";
+import { parseVersionId } from "../s3/protocol/names.ts";
+import { storedTags, tagMap } from "../s3/protocol/tagging.ts";
+import type { ByteSource } from "../service/object-data.ts";
+import { hasObjectLock } from "../service/object-lock.ts";
+import type { CommitGuard, NewVersion, VersionContent } from "../service/object-service.ts";
+import { STANDARD } from "../service/storage-classes.ts";
+import { type Bucket, cachePerBucket } from "../store/buckets.ts";
+import type { ByteRange } from "../store/stripes.ts";
+import type { SwiftCall } from "./call.ts";
+import type { StoredHeaders } from "./object-headers.ts";
+import { SwiftError } from "./swift-error.ts";
+
+const NO_TAGS = encode(storedTags, []);
+
+export interface ObjectRef {
+  readonly bucket: Bucket;
+  readonly key: string;
+  readonly versionId?: string | undefined;
+}
+
+export interface FoundObject extends ObjectRef {
+  readonly version: IndexedVersion;
+  readonly content: VersionContent;
+}
+
+export function objectNotFound(): SwiftError {
+  return new SwiftError(404, "The object does not exist.");
+}
+
+function versionQuery(versionId: string | undefined) {
+  return versionId === undefined ? undefined : new Map([["versionId", versionId]]);
+}
+
+/** Looks up a version and checks that the requester may read it. */
+export async function findObject(call: SwiftCall, ref: ObjectRef): Promise<FoundObject> {
+  const { bucket, key, versionId } = ref;
+  const action = versionId === undefined ? "s3:GetObject" : "s3:GetObjectVersion";
+  const found = await call.gateway.objects.lookUp(bucket, key, parseVersionId(versionId));
+  if (found?.content === undefined) {
+    call.authorizeMissing(bucket, action, key);
+    throw objectNotFound();
+  }
+  const { version, content } = found;
+  call.authorize(bucket, action, {
+    key,
+    objectAcl: decode(storedAcl, content.details.acl),
+    objectTags: () => tagMap(decode(storedTags, content.details.tags)),
+    query: versionQuery(versionId),
+  });
+  return { bucket, key, versionId, version, content };
+}
+
+/**
+ * Reads the stored bytes of a version. It is looked up again, because data is protected from
+ * garbage collection only if the read began before the lookup (invariant G7).
+ */
+export async function* readStored(
+  { gateway: { objects } }: SwiftCall,
+  { bucket, key, version }: FoundObject,
+  range: ByteRange = { offset: 0, length: version.summary.size },
+): AsyncGenerator<Uint8Array> {
+  const { body } = await objects.read(async () => {
+    const found = await objects.lookUp(bucket, key, {
+      type: "sequence",
+      sequence: version.sequence,
+    });
+    if (found?.content !== undefined) return { range, ...found.content };
+    throw new SwiftError(409, "The object was replaced while it was being read. Try again.");
+  });
+  if (body instanceof Uint8Array) yield body;
+  else yield* body;
+}
+
+export interface NewObject extends Pick<VersionExtras, "expiresAtMs" | "largeObject"> {
+  readonly bucket: Bucket;
+  readonly key: string;
+  readonly headers: StoredHeaders;
+  /** For If-None-Match: *. */
+  readonly isExclusive?: boolean;
+}
+
+/** Authorizes a write, and returns the guard that authorizes it again when it commits. */
+export function authorizeWrite(call: SwiftCall, object: Omit<NewObject, "headers">): CommitGuard {
+  const { bucket, key, isExclusive, expiresAtMs } = object;
+  return call.guard(bucket, (current) => {
+    call.authorize(current, "s3:PutObject", { key, isExclusive });
+    if (expiresAtMs === undefined) return;
+    call.authorize(current, "s3:DeleteObject", { key });
+    if (hasObjectLock(current)) {
+      throw new SwiftError(409, "Objects cannot expire in a container that has object lock.");
+    }
+  });
+}
+
+/** A body that computes its MD5 as it is read. */
+export interface Upload {
+  readonly source: ByteSource & { finish(): Promise<{ size: number; md5: string }> };
+  readonly size: number | undefined;
+  /** The ETag that the client expects, in lowercase. */
+  readonly etag?: string | undefined;
+}
+
+/** As in Swift, every object belongs to the account, whichever user wrote it. */
+const resolveAcl = cachePerBucket(({ owner }) => ({
+  owner,
+  acl: encode(storedAcl, privateAcl(owner)),
+}));
+
+/** Authorizes and stores an object. `beforeCommit` runs once the body has been verified. */
+export async function storeObject(
+  call: SwiftCall,
+  object: NewObject,
+  upload: Upload,
+  beforeCommit?: () => Promise<void>,
+) {
+  const { objects, swift } = call.gateway;
+  const { bucket, key, headers, isExclusive, expiresAtMs, largeObject } = object;
+  const guard = authorizeWrite(call, object);
+  const account = await swift.accounts.get(bucket.owner);
+  return await swift.quotas.withReservation(bucket, account, async (reserve) => {
+    if (reserve !== undefined) await reserve(upload.size ?? 0);
+    const describe = async (): Promise<NewVersion> => {
+      const { size, md5: etag } = await upload.source.finish();
+      if ((upload.etag ?? etag) !== etag) {
+        throw new SwiftError(422, `The ETag header does not match the body's MD5, ${etag}.`);
+      }
+      if (reserve !== undefined) await reserve(size);
+      if (call.principal.revalidate !== undefined) await call.principal.revalidate();
+      if (beforeCommit !== undefined) await beforeCommit();
+      return {
+        size,
+        etag,
+        metadata: { headers },
+        tags: NO_TAGS,
+        extras: { expiresAtMs, largeObject },
+        condition: isExclusive ? { ifNoneMatch: {} } : undefined,
+        resolveAcl,
+      };
+    };
+    return await objects.put(guard, { key, storageClass: STANDARD }, upload, describe);
+  });
+}
+export type StoredObject = Awaited<ReturnType<typeof storeObject>>;
+
+/** Passes `size` bytes from `chunks` to `store`, and closes `chunks` even if that fails. */
+export async function withUpload<T>(
+  chunks: AsyncIterable<Uint8Array> | readonly Uint8Array[],
+  size: number,
+  store: (upload: Upload) => Promise<T>,
+): Promise<T> {
+  if (size > MAX_UPLOAD_BYTES) {
+    throw new SwiftError(413, `The object has ${size} bytes; the limit is ${MAX_UPLOAD_BYTES}.`);
+  }
+  const iterator =
+    Symbol.asyncIterator in chunks ? chunks[Symbol.asyncIterator]() : chunks.values();
+  const [queue, hash] = [new ChunkQueue(), createHash("md5")];
+  const source: Upload["source"] = {
+    async next(wanted) {
+      while (queue.size < wanted) {
+        const { done, value } = await iterator.next();
+        if (done) break;
+        hash.update(value);
+        queue.add(value);
+      }
+      return queue.size === 0 ? [] : queue.take(wanted);
+    },
+    finish: async () => ({ size, md5: hash.digest("hex") }),
+  };
+  try {
+    return await store({ source, size });
+  } finally {
+    await iterator.return?.();
+  }
+}
+
+export function authorizeDelete(call: SwiftCall, ref: ObjectRef): CommitGuard {
+  const { bucket, key, versionId } = ref;
+  const action = versionId === undefined ? "s3:DeleteObject" : "s3:DeleteObjectVersion";
+  const details = { key, query: versionQuery(versionId) };
+  return call.guard(bucket, (current) => call.authorize(current, action, details));
+}
+
+/** Authorizes a deletion, and returns the deleted version or the new delete marker. */
+export async function removeObject(call: SwiftCall, ref: ObjectRef) {
+  const guard = authorizeDelete(call, ref);
+  const selector = parseVersionId(ref.versionId);
+  const deletion = { selector, condition: undefined, owner: ref.bucket.owner };
+  const { version } = await call.gateway.objects.delete(guard, ref.key, () => deletion);
+  if (version === undefined) throw objectNotFound();
+  return version;
+}

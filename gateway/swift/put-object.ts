@@ -1,0 +1,217 @@
+/** PUT, COPY and POST of an object. */
+import { utf8 } from "../../cluster/base/bytes.ts";
+import { privateAcl } from "../s3/access/acl.ts";
+import { UploadBody, uploadLength } from "../s3/body/upload-body.ts";
+import type { Headers, S3Response } from "../s3/handlers/call.ts";
+import { MAX_UPLOAD_BYTES } from "../s3/handlers/put-object.ts";
+import { quoteEtag, readRange, unquoteEtag } from "../s3/protocol/conditions.ts";
+import { formatVersionId } from "../s3/protocol/names.ts";
+import { decodeUri, encodeUri } from "../s3/protocol/request.ts";
+import { formatHttpDate } from "../s3/protocol/timestamp.ts";
+import { putWithArchive } from "./archive.ts";
+import { type SwiftCall, UNSIGNED } from "./call.ts";
+import { toByteRange, wantsManifest } from "./get-object.ts";
+import { describeSegments, openContent, storedContent } from "./large-objects.ts";
+import { authorizeListing, MAX_LISTING_LIMIT } from "./listing.ts";
+import { receiveManifest } from "./manifest.ts";
+import { accountOfOwner, type ObjectPath, ownerOfAccount, readObjectHeader } from "./names.ts";
+import {
+  DYNAMIC_MANIFEST,
+  readDynamicManifest,
+  readExpiry,
+  readStoredHeaders,
+  STATIC_MANIFEST,
+  type StoredHeaders,
+  toResponseHeaders,
+  withoutReplaced,
+} from "./object-headers.ts";
+import {
+  authorizeWrite,
+  type FoundObject,
+  findObject,
+  type NewObject,
+  type ObjectRef,
+  objectNotFound,
+  type StoredObject,
+  withUpload,
+} from "./objects.ts";
+import { readBoolean } from "./settings.ts";
+import { SwiftError, unsupported } from "./swift-error.ts";
+
+export async function putObject(call: SwiftCall): Promise<S3Response> {
+  const { key, query } = call.route;
+  const bucket = await call.container();
+  const versionId = query.get("version-id");
+  if (versionId !== undefined) {
+    // Makes an old version current again.
+    checkNoBody(call);
+    const source = await findObject(call, { bucket, key, versionId });
+    return created(await copy(call, source, { bucket, key }, true));
+  }
+  const object = readNewObject(call, { bucket, key });
+  if (query.get("multipart-manifest") === "put") return await putManifest(call, object);
+  if (object.headers.has(DYNAMIC_MANIFEST)) await authorizeSegments(call, object);
+  const size = uploadLength(call.headers, UNSIGNED);
+  const source = new UploadBody(call.body, {
+    payload: UNSIGNED,
+    length: size,
+    declared: {},
+    maxBytes: MAX_UPLOAD_BYTES,
+    clock: call.gateway.clock,
+  });
+  return created(await putWithArchive(call, object, { source, size, etag: readEtag(call) }));
+}
+
+function readNewObject(
+  { headers, nowMs }: SwiftCall,
+  { bucket, key }: ObjectRef,
+  inherited?: StoredHeaders,
+): NewObject {
+  const { "if-none-match": noneMatch } = headers;
+  if (noneMatch !== undefined && noneMatch !== "*") throw unsupported("If-None-Match other than *");
+  return {
+    bucket,
+    key,
+    headers: readStoredHeaders(headers, inherited),
+    expiresAtMs: readExpiry(headers, nowMs),
+    isExclusive: noneMatch === "*",
+  };
+}
+
+function readEtag({ headers: { etag } }: SwiftCall): string | undefined {
+  return etag ? unquoteEtag(etag).toLowerCase() : undefined;
+}
+
+function created({ newVersion, version, modifiedAtMs }: StoredObject, more?: Headers): S3Response {
+  const { largeObject } = newVersion.extras ?? {};
+  const headers: Record<string, string> = {
+    etag: largeObject === undefined ? newVersion.etag : quoteEtag(largeObject.etag),
+    "last-modified": formatHttpDate(modifiedAtMs),
+  };
+  if (!version.isNull) headers["x-object-version-id"] = formatVersionId(version);
+  return { status: 201, headers: more === undefined ? headers : { ...more, ...headers } };
+}
+
+/**
+ * The writer of a dynamic manifest must be able to read its segments. Otherwise it could read them
+ * through a temporary URL for the manifest, which acts as the account's owner.
+ */
+async function authorizeSegments(
+  call: SwiftCall,
+  { bucket: { owner }, headers }: Pick<NewObject, "bucket" | "headers">,
+): Promise<void> {
+  const manifest = readDynamicManifest(headers);
+  if (manifest === undefined || call.hasFullControl(owner)) return;
+  const { container, key: prefix } = manifest;
+  const parent = await call.container(container, owner);
+  authorizeListing(call, parent, { prefix, limit: MAX_LISTING_LIMIT });
+  call.authorize(parent, "s3:GetObject", { key: prefix, objectAcl: privateAcl(owner) });
+}
+
+async function putManifest(call: SwiftCall, object: NewObject): Promise<S3Response> {
+  if (object.headers.has(DYNAMIC_MANIFEST)) throw bothManifests();
+  authorizeWrite(call, object);
+  const segments = await receiveManifest(call);
+  const largeObject = describeSegments(segments);
+  if (!Number.isSafeInteger(largeObject.size))
+    throw new SwiftError(413, "The object is too large.");
+  if ((readEtag(call) ?? largeObject.etag) !== largeObject.etag) {
+    throw new SwiftError(422, `The ETag header does not match the segments, ${largeObject.etag}.`);
+  }
+  const headers = new Map([...object.headers, [STATIC_MANIFEST, "True"]]);
+  const json = utf8(JSON.stringify(segments));
+  return await withUpload([json], json.byteLength, async (upload) =>
+    created(await putWithArchive(call, { ...object, headers, largeObject }, upload)),
+  );
+}
+
+function bothManifests(): SwiftError {
+  return new SwiftError(400, "A static large object cannot have X-Object-Manifest.");
+}
+
+/** Handles COPY with Destination, and PUT with X-Copy-From. */
+export async function copyObject(call: SwiftCall): Promise<S3Response> {
+  const { route, request, headers } = call;
+  checkNoBody(call);
+  if (route.query.get("multipart-manifest") === "put") throw unsupported("A copy as a manifest");
+  const isPut = request.method === "PUT";
+  const header = isPut ? "x-copy-from" : "destination";
+  const account = headers[`${header}-account`];
+  const other: ObjectPath & { readonly owner: string } = {
+    ...readObjectHeader(header, headers[header]),
+    owner: account === undefined ? route.owner : ownerOfAccount(decodeUri(account)),
+  };
+  const [from, to] = isPut ? [other, route] : [route, other];
+  const source = await findObject(call, {
+    bucket: await call.container(from.container, from.owner),
+    key: from.key,
+    versionId: route.query.get("version-id"),
+  });
+  const target = { bucket: await call.container(to.container, to.owner), key: to.key };
+  const stored = await copy(call, source, target, wantsManifest(call));
+  const metadata = Object.entries(toResponseHeaders(stored.newVersion.metadata.headers));
+  return created(stored, {
+    ...Object.fromEntries(metadata.filter(([name]) => name.startsWith("x-object-meta-"))),
+    "x-copied-from": encodeUri(`${from.container}/${from.key}`),
+    "x-copied-from-account": encodeUri(accountOfOwner(from.owner)),
+    "x-copied-from-last-modified": formatHttpDate(source.version.modifiedAtMs),
+  });
+}
+
+function checkNoBody({ headers }: SwiftCall): void {
+  if (Number(headers["content-length"] ?? 0) === 0) return;
+  throw new SwiftError(400, "Copy requests require a zero byte body.");
+}
+
+/** The copy of a large object is a plain object, unless `copiesManifest` is set. */
+async function copy(
+  call: SwiftCall,
+  source: FoundObject,
+  target: ObjectRef,
+  copiesManifest: boolean,
+): Promise<StoredObject> {
+  const { range: rangeHeader, "x-fresh-metadata": fresh } = call.headers;
+  const { headers } = source.content.metadata;
+  const inherited = readBoolean(fresh) ? withoutReplaced(headers) : new Map(headers);
+  const largeObject = copiesManifest ? source.version.extras?.largeObject : undefined;
+  const dynamicManifest = copiesManifest ? headers.get(DYNAMIC_MANIFEST) : undefined;
+  if (dynamicManifest === undefined) inherited.delete(DYNAMIC_MANIFEST);
+  else inherited.set(DYNAMIC_MANIFEST, dynamicManifest);
+  if (largeObject === undefined) inherited.delete(STATIC_MANIFEST);
+  else if (rangeHeader !== undefined) throw unsupported("Copying a range of a manifest");
+  const object = { ...readNewObject(call, target, inherited), largeObject };
+  if (largeObject !== undefined && object.headers.has(DYNAMIC_MANIFEST)) throw bothManifests();
+  await authorizeSegments(call, object);
+  const content = copiesManifest ? storedContent(call, source) : await openContent(call, source);
+  const requested = readRange(rangeHeader, content.size);
+  if (rangeHeader !== undefined && requested === undefined) {
+    throw new SwiftError(400, "The Range of a copy must be a single byte range.");
+  }
+  const range = toByteRange(requested ?? { first: 0, last: content.size - 1 });
+  return await withUpload(content.read(range), range.length, (upload) =>
+    putWithArchive(call, object, { ...upload, etag: readEtag(call) }),
+  );
+}
+
+/** Replaces the metadata and the expiry time of the current version, without copying its data. */
+export async function postObject(call: SwiftCall): Promise<S3Response> {
+  const { objects } = call.gateway;
+  const { key, query } = call.route;
+  if (query.has("version-id")) throw unsupported("Changing the metadata of a specific version");
+  const bucket = await call.container();
+  const { headers: requested, expiresAtMs } = readNewObject(call, { bucket, key });
+  const guard = authorizeWrite(call, { bucket, key, expiresAtMs });
+  await authorizeSegments(call, { bucket, headers: requested });
+  await objects.commit(guard, async (current) => {
+    // Expiry removes the version for good, which versioning would otherwise prevent.
+    if (expiresAtMs !== undefined && current.versioning !== "off") {
+      call.authorize(current, "s3:DeleteObjectVersion", { key });
+    }
+    const { version, content } = (await objects.lookUp(current, key, { type: "current" })) ?? {};
+    if (version === undefined || content === undefined) throw objectNotFound();
+    const headers = readStoredHeaders(call.headers, withoutReplaced(content.metadata.headers));
+    if (version.extras?.largeObject && headers.has(DYNAMIC_MANIFEST)) throw bothManifests();
+    await objects.replaceHeaders(current, { key, version, content }, { headers, expiresAtMs });
+  });
+  return { status: 202 };
+}

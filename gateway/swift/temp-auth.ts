@@ -1,0 +1,88 @@
+/**
+ * TempAuth: exchanges an access key and its secret for a token.
+ *
+ *   AUTH_tk<access key in base64url>.<expiry in Unix seconds>.<HMAC in base64url>
+ *
+ * Tokens are not stored, so every gateway accepts them. The HMAC also covers the user ID and the
+ * secret key, so a token stops working when its key is removed or replaced.
+ */
+import { createHmac, hkdfSync, timingSafeEqual } from "node:crypto";
+import { identityPoliciesOf } from "../s3/access/identity-policy.ts";
+import type { Users } from "../s3/handlers/gateway.ts";
+import type { KeyHolder } from "../users/user-directory.ts";
+import { accountOfOwner, isProjectOwner } from "./names.ts";
+import type { Principal } from "./principal.ts";
+import { unauthorized } from "./swift-error.ts";
+
+export const TOKEN_PREFIX = "AUTH_tk";
+export const TOKEN_LIFETIME_SECONDS = 86_400;
+const KEY_LABEL = "kelp swift tokens 1";
+const KEY_SIZE = 32;
+
+export class TempAuth {
+  readonly #key: Uint8Array;
+  readonly #users: Users;
+
+  /** `secret` is the key of the user records, which all gateways have. */
+  constructor(secret: Uint8Array, users: Users) {
+    this.#key = new Uint8Array(hkdfSync("sha256", secret, "", KEY_LABEL, KEY_SIZE));
+    this.#users = users;
+  }
+
+  /** `login` is an access key, or `user:accessKey` for clients that insist on two parts. */
+  issueToken(login: string, secret: string, nowMs: number): { token: string; account: string } {
+    const colon = login.indexOf(":");
+    const holder = this.#users.byAccessKey(login.slice(colon + 1));
+    const names = [holder?.user.name, holder?.user.id];
+    if (holder !== undefined && (colon < 0 || names.includes(login.slice(0, colon)))) {
+      const expires = String(Math.floor(nowMs / 1_000) + TOKEN_LIFETIME_SECONDS);
+      const mac = this.#sign(holder, expires);
+      // Comparing HMACs takes the same time for a secret of any length.
+      if (isSameText(mac, this.#sign(holder, expires, secret))) {
+        const accessKey = Buffer.from(holder.accessKey).toString("base64url");
+        const token = `${TOKEN_PREFIX}${accessKey}.${expires}.${mac}`;
+        return { token, account: accountOfOwner(holder.user.id) };
+      }
+    }
+    throw unauthorized("X-Auth-User must be an access key, and X-Auth-Key its secret key.");
+  }
+
+  verifyToken(token: string, nowMs: number): Principal {
+    const [encodedKey = "", expires = "", mac = "", extra] = token
+      .slice(TOKEN_PREFIX.length)
+      .split(".", 4);
+    const accessKey = Buffer.from(encodedKey, "base64url").toString();
+    const holder = this.#users.byAccessKey(accessKey);
+    const isCurrent = extra === undefined && nowMs < Number(expires) * 1_000;
+    if (holder === undefined || !isCurrent || !isSameText(mac, this.#sign(holder, expires))) {
+      throw unauthorized("The token is invalid or has expired.");
+    }
+    const { id, name } = holder.user;
+    return {
+      type: "token",
+      name,
+      resolve: () => {
+        const current = this.#users.byAccessKey(accessKey);
+        if (current?.user.id !== id || current.secretKey.reveal() !== holder.secretKey.reveal()) {
+          throw unauthorized("The token's access key has been revoked.");
+        }
+        return { requester: current.user, identityPolicies: identityPoliciesOf(current) };
+      },
+      // In a project's account, a bare name is a Keystone role.
+      isNamedBy: (entry, owner) =>
+        entry.startsWith("AUTH_")
+          ? entry === accountOfOwner(id)
+          : entry === id && !isProjectOwner(owner),
+    };
+  }
+
+  #sign(holder: KeyHolder, expires: string, secret = holder.secretKey.reveal()): string {
+    const text = `${holder.user.id}\n${holder.accessKey}\n${expires}\n${secret}`;
+    return createHmac("sha256", this.#key).update(text).digest("base64url");
+  }
+}
+
+function isSameText(left: string, right: string): boolean {
+  const [leftBytes, rightBytes] = [Buffer.from(left), Buffer.from(right)];
+  return leftBytes.length === rightBytes.length && timingSafeEqual(leftBytes, rightBytes);
+}

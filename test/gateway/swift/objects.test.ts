@@ -1,0 +1,262 @@
+import { randomBytes } from "node:crypto";
+import { gzipSync } from "node:zlib";
+import { describe, expect, test } from "vitest";
+import { startOnePartUpload } from "../s3/handlers/s3-caller.ts";
+import { linesOf, md5, startContainer, statusOf, TAR_END, tarEntry } from "./swift-caller.ts";
+
+const JSON_REPORT = { accept: "application/json" };
+
+test("S3 and Swift share an object's data, ETag and metadata", async () => {
+  const { alice, s3 } = await startContainer();
+  const data = randomBytes(100_000);
+  const put = await alice.put("/box/a", data, { "x-object-meta-color": "red", etag: md5(data) });
+  expect([put.status, put.etag]).toEqual([201, md5(data)]);
+  const { bytes, headers } = await s3.get("/box/a");
+  expect(md5(bytes)).toBe(md5(data));
+  expect(headers).toMatchObject({ etag: `"${md5(data)}"`, "x-amz-meta-color": "red" });
+  await s3.put("/box/b", "b", { "x-amz-meta-shape": "round" });
+  const expected = { etag: md5("b"), "x-object-meta-shape": "round" };
+  expect((await alice.get("/box/b")).headers).toMatchObject(expected);
+  expect(md5((await alice.get("/box/a")).bytes)).toBe(md5(data));
+});
+
+test("a wrong ETag or a failed condition stores nothing", async () => {
+  const { alice } = await startContainer("a");
+  expect(await statusOf(alice.put("/box/a", "new", { etag: md5("other") }))).toBe(422);
+  expect(await statusOf(alice.put("/box/a", "new", { "if-none-match": "*" }))).toBe(412);
+  expect((await alice.get("/box/a")).text).toBe("a");
+  expect(await statusOf(alice.delete("/box/a"))).toBe(204);
+  expect(await statusOf(alice.delete("/box/a"))).toBe(404);
+});
+
+test("POST replaces the metadata and keeps the content type", async () => {
+  const { alice } = await startContainer();
+  await alice.put("/box/a", "a", { "content-type": "text/x", "x-object-meta-old": "1" });
+  expect(await statusOf(alice.post("/box/a", "", { "x-object-meta-new": "2" }))).toBe(202);
+  const { headers, text } = await alice.get("/box/a");
+  expect(headers).toMatchObject({ "content-type": "text/x", "x-object-meta-new": "2" });
+  expect([text, headers["x-object-meta-old"]]).toEqual(["a", undefined]);
+  expect(await statusOf(alice.post("/box/missing"))).toBe(404);
+});
+
+test("serves conditions, ranges and multiple ranges", async () => {
+  const { alice } = await startContainer("0123456789");
+  const get = (headers: Record<string, string>) => alice.get("/box/0123456789", headers);
+  const etag = md5("0123456789");
+  expect(await get({ "if-none-match": etag })).toMatchObject({ status: 304, headers: { etag } });
+  expect(await statusOf(get({ "if-match": "other" }))).toBe(412);
+  expect((await get({ range: "bytes=-3", "if-range": etag })).text).toBe("789");
+  expect(await statusOf(get({ range: "bytes=-3", "if-range": "other" }))).toBe(200);
+  expect(await statusOf(get({ range: "bytes=10-" }))).toBe(416);
+  expect(await statusOf(get({ range: "bytes=0-,0-,0-" }))).toBe(416);
+  const { text, headers } = await get({ range: "bytes=0-1,20-,8-" });
+  const boundary = headers["content-type"]?.split("=")[1];
+  const part = (range: string, data: string) =>
+    `--${boundary}\r\nContent-Type: application/octet-stream\r\nContent-Range: bytes ${range}/10\r\n\r\n${data}\r\n`;
+  expect(text).toBe(`${part("0-1", "01")}${part("8-9", "89")}--${boundary}--`);
+  expect(headers["content-length"]).toBe(String(text.length));
+});
+
+test("copies with COPY and X-Copy-From", async () => {
+  const { alice } = await startContainer();
+  const data = randomBytes(100_000);
+  await alice.put("/box/a", data, { "x-object-meta-a": "1" });
+  await alice.send("COPY", "/box/a", "", { destination: "box/b", "x-object-meta-b": "2" });
+  const copied = await alice.get("/box/b");
+  expect(copied.headers).toMatchObject({ "x-object-meta-a": "1", "x-object-meta-b": "2" });
+  expect(md5(copied.bytes)).toBe(md5(data));
+  const fresh = { "x-copy-from": "/box/a", "x-fresh-metadata": "true", range: "bytes=5-9" };
+  expect((await alice.put("/box/c", "", fresh)).etag).toBe(md5(data.subarray(5, 10)));
+  expect((await alice.head("/box/c")).headers).not.toHaveProperty("x-object-meta-a");
+  expect(await statusOf(alice.put("/box/d", "", { "x-copy-from": "box" }))).toBe(412);
+});
+
+test("an expired object is neither read nor listed", async () => {
+  const { alice, fixture, s3 } = await startContainer("b", "c");
+  expect(await statusOf(alice.put("/box/a", "a", { "x-delete-at": "1" }))).toBe(400);
+  await alice.put("/box/a", "a", { "x-delete-after": "10" });
+  await alice.post("/box/b", "", { "x-delete-after": "10" });
+  await alice.post("/box/b");
+  expect((await alice.head("/box/a")).headers).toHaveProperty("x-delete-at");
+  fixture.clock.advance(10_000);
+  expect([await statusOf(alice.get("/box/a")), await statusOf(s3.get("/box/a"))]).toEqual([
+    404, 404,
+  ]);
+  expect(await linesOf(alice.get("/box?limit=1"))).toEqual(["b"]);
+});
+
+describe("large objects", () => {
+  const manifest = (...segments: object[]) => JSON.stringify(segments);
+
+  test("a static manifest concatenates objects, ranges, data and other manifests", async () => {
+    const { alice, s3 } = await startContainer("abc", "defg");
+    const inner = manifest(
+      { path: "/box/abc", etag: md5("abc"), size_bytes: 3 },
+      { path: "box/defg" },
+    );
+    const etag = md5(md5("abc") + md5("defg"));
+    expect((await alice.put("/box/inner?multipart-manifest=put", inner)).etag).toBe(`"${etag}"`);
+    const outer = manifest(
+      { path: "/box/inner", range: "1-4" },
+      { data: "Kw==" },
+      { path: "/box/abc" },
+    );
+    await alice.put("/box/outer?multipart-manifest=put", outer);
+    expect((await alice.get("/box/outer")).text).toBe("bcde+abc");
+    expect((await alice.get("/box/outer", { range: "bytes=3-5" })).text).toBe("e+a");
+    const [listed] = JSON.parse((await alice.get("/box?format=json&prefix=inner")).text);
+    expect(listed).toMatchObject({ bytes: 7, slo_etag: `"${etag}"` });
+    const stored = await alice.get("/box/inner?multipart-manifest=get");
+    expect(JSON.parse(stored.text)).toMatchObject([{ name: "/box/abc", bytes: 3 }, { bytes: 4 }]);
+    expect((await s3.get("/box/inner")).text).toBe(stored.text);
+    await alice.put("/box/flat", "", { "x-copy-from": "box/outer" });
+    const deleted = await alice.delete("/box/outer?multipart-manifest=delete", JSON_REPORT);
+    expect(JSON.parse(deleted.text)).toMatchObject({ "Number Deleted": 4, Errors: [] });
+    expect(await linesOf(alice.get("/box"))).toEqual(["flat"]);
+    expect((await alice.get("/box/flat")).etag).toBe(md5("bcde+abc"));
+  });
+
+  test.each([
+    "{",
+    "[]",
+    "[null]",
+    '[{"path":"/box/a","unknown":1}]',
+    '[{"path":"/box/missing"}]',
+    '[{"path":"/box/a","etag":"wrong"}]',
+    '[{"path":"/box/a","size_bytes":2}]',
+    '[{"path":"/box/a","range":"1-"}]',
+    '[{"path":"/box/a"},{"data":"*"}]',
+    '[{"path":"/box/\\ud800"}]',
+  ])("rejects the manifest %s", async (text) => {
+    const { alice } = await startContainer("a");
+    expect(await statusOf(alice.put("/box/large?multipart-manifest=put", text))).toBe(400);
+    expect(await statusOf(alice.head("/box/large"))).toBe(404);
+  });
+
+  test("a changed segment is an error, never other bytes", async () => {
+    const { alice } = await startContainer("a", "b");
+    await alice.put(
+      "/box/large?multipart-manifest=put",
+      manifest({ path: "/box/a" }, { path: "/box/b" }),
+    );
+    await alice.put("/box/b", "x");
+    await expect(alice.get("/box/large")).rejects.toThrow("/box/b is missing or has changed");
+    expect(await statusOf(alice.get("/box/large", { range: "bytes=1-" }))).toBe(409);
+  });
+
+  test("a dynamic manifest lists its segments on each read", async () => {
+    const { alice } = await startContainer("s/1", "s/2", "t");
+    await alice.put("/box/large", "", { "x-object-manifest": "box/s/" });
+    expect((await alice.head("/box/large")).etag).toBe(`"${md5(md5("s/1") + md5("s/2"))}"`);
+    await alice.put("/box/s/3", "!");
+    expect((await alice.get("/box/large")).text).toBe("s/1s/2!");
+    expect((await alice.get("/box/large?multipart-manifest=get")).text).toBe("");
+    expect(await statusOf(alice.put("/box/bad", "", { "x-object-manifest": "box" }))).toBe(400);
+  });
+
+  test("an S3 multipart object appears as a large object without segments", async () => {
+    const { alice, s3 } = await startContainer();
+    const { path, completion } = await startOnePartUpload(s3, "/box/parts");
+    await s3.post(path, completion);
+    const { text, headers } = await alice.get("/box/parts");
+    expect([text, headers["x-static-large-object"]]).toEqual(["part", "True"]);
+    expect((await alice.get("/box/parts?multipart-manifest=get")).text).toBe("[]");
+  });
+});
+
+describe("versioning", () => {
+  test("X-Versions-Enabled is the bucket's versioning", async () => {
+    const { alice, s3 } = await startContainer();
+    await alice.post("/box", "", { "x-versions-enabled": "true" });
+    expect((await s3.get("/box?versioning")).one("Status")).toBe("Enabled");
+    const id = (await alice.put("/box/a", "1")).headers["x-object-version-id"];
+    await alice.put("/box/a", "2");
+    await alice.delete("/box/a");
+    const list = async (query: string) =>
+      JSON.parse((await alice.get(`/box?versions&format=json${query}`)).text);
+    const versions = await list("");
+    expect(versions).toMatchObject([{ is_latest: true }, { hash: md5("2") }, { version_id: id }]);
+    expect(await list(`&marker=a&version_marker=${versions[1].version_id}`)).toEqual([versions[2]]);
+    expect((await s3.get(`/box/a?versionId=${id}`)).text).toBe("1");
+    await alice.put(`/box/a?version-id=${id}`);
+    await alice.delete(`/box/a?version-id=${id}`);
+    expect(await statusOf(alice.get(`/box/a?version-id=${id}`))).toBe(404);
+    expect((await alice.get("/box/a")).text).toBe("1");
+    expect(await statusOf(alice.post("/box", "", { "x-versions-location": "old" }))).toBe(400);
+  });
+
+  test("with X-Versions-Location, DELETE restores the previous version", async () => {
+    const { alice } = await startContainer("a");
+    await alice.post("/box", "", { "x-versions-location": "old" });
+    expect(await statusOf(alice.put("/box/a", "2"))).toBe(412);
+    await alice.put("/old");
+    for (const text of ["2", "3"]) await alice.put("/box/a", text);
+    for (const text of ["3", "2", "a"]) {
+      expect((await alice.get("/box/a")).text).toBe(text);
+      await alice.delete("/box/a");
+    }
+    expect((await alice.head("")).headers["x-account-object-count"]).toBe("0");
+  });
+
+  test("with X-History-Location, DELETE archives the object and a marker", async () => {
+    const { alice } = await startContainer("a");
+    await alice.put("/old");
+    await alice.post("/box", "", { "x-history-location": "old" });
+    await alice.delete("/box/a");
+    expect(await statusOf(alice.get("/box/a"))).toBe(404);
+    expect(JSON.parse((await alice.get("/old?format=json")).text)).toMatchObject([
+      { name: expect.stringMatching(/^001a\/\d{10}\.\d{5}$/), hash: md5("a") },
+      { content_type: "application/x-deleted;swift_versions_deleted=1" },
+    ]);
+  });
+});
+
+test("bulk delete reports each outcome", async () => {
+  const { alice } = await startContainer("a", "b%20c");
+  await alice.put("/full");
+  await alice.put("/full/a", "a");
+  const { text } = await alice.post(
+    "/?bulk-delete",
+    "box\n/box/a\r\nbox/b%20c\nbox/z\nfull",
+    JSON_REPORT,
+  );
+  expect(JSON.parse(text)).toMatchObject({
+    "Number Deleted": 3,
+    "Number Not Found": 1,
+    "Response Status": "400 Bad Request",
+    Errors: [["full", "409 Conflict"]],
+  });
+  expect(await statusOf(alice.post("/?bulk-delete", "full/a\n".repeat(10_001)))).toBe(413);
+  expect(await linesOf(alice.get("/full"))).toEqual(["a"]);
+});
+
+describe("archive extraction", () => {
+  const large = "x".repeat(300_000);
+  const archive = Buffer.concat([
+    tarEntry("dir/", "", "5"),
+    tarEntry("./dir/a", large),
+    tarEntry("pax", "17 path=dir/long\n", "x"),
+    tarEntry("short", "b"),
+    TAR_END,
+  ]);
+
+  test.each(["tar", "tar.gz"])("stores the files of a %s archive", async (format) => {
+    const { alice } = await startContainer();
+    const body = format === "tar" ? archive : gzipSync(archive);
+    const { text } = await alice.put(`/?extract-archive=${format}`, body, JSON_REPORT);
+    expect(JSON.parse(text)).toMatchObject({ "Number Files Created": 2, Errors: [] });
+    expect((await alice.get("/dir/a")).etag).toBe(md5(large));
+    expect((await alice.get("/dir/long")).text).toBe("b");
+  });
+
+  test.each([
+    ["truncated", archive.subarray(0, 200_000)],
+    ["corrupt", Buffer.from(archive).fill(1, 0, 1)],
+    ["malformed pax", Buffer.concat([tarEntry("pax", "0 path=a\n", "x"), archive])],
+  ])("stores nothing from a %s archive", async (_name, body) => {
+    const { alice } = await startContainer();
+    const { text } = await alice.put("/box?extract-archive=tar", body);
+    expect(text).toContain("Response Status: 400 Bad Request");
+    expect(await linesOf(alice.get("/box"))).toEqual([]);
+  });
+});
