@@ -4,15 +4,19 @@
  */
 
 import { hasAction } from "../s3/access/actions.ts";
+import { SESSION_TOKEN } from "../s3/auth/signers.ts";
 import { ApiCall, type Headers, type S3Response, xmlResponse } from "../s3/handlers/call.ts";
 import { findTarget } from "../s3/handlers/find-object.ts";
 import type { Gateway } from "../s3/handlers/gateway.ts";
 import { HANDLERS } from "../s3/handlers/operations.ts";
 import { getCorsRules } from "../s3/handlers/stored-settings.ts";
+import { readStsRequest, runSts, stsErrorXml } from "../s3/handlers/sts.ts";
+import { serveWebsite } from "../s3/handlers/website.ts";
 import { corsHeaders, preflightHeaders } from "../s3/protocol/cors.ts";
 import type { HttpRequest } from "../s3/protocol/request.ts";
 import { type Route, routeRequest } from "../s3/protocol/route.ts";
 import { stubResponse } from "../s3/protocol/unimplemented.ts";
+import { routeWebsite } from "../s3/protocol/website.ts";
 import { S3Error, toS3Error, unexpectedError } from "../s3/s3-error.ts";
 import { fieldsXml, writeXml, type XmlNode } from "../s3/xml/xml-writer.ts";
 import type { Bucket } from "../store/buckets.ts";
@@ -27,9 +31,17 @@ import { isStreamed, prefetchBody } from "./streamed-body.ts";
 /** How long a 503 response may wait for the lookup of its bucket's CORS rules. */
 const CORS_AFTER_503_MS = 1_000;
 
+const ANONYMOUS = {
+  accessKey: undefined,
+  scheme: "anonymous",
+  via: "header",
+  signedAtMs: undefined,
+  body: { type: "unsigned" },
+} as const;
+
 /** Handles one request. Never rejects: errors become error responses. */
 export function respond(gateway: SwiftGateway, incoming: IncomingRequest): Promise<S3Response> {
-  const target = classifyRequest(incoming.request, gateway.domains);
+  const target = classifyRequest(incoming.request, gateway);
   return target === undefined
     ? respondToS3(gateway, incoming)
     : respondToSwift(gateway, incoming, target);
@@ -40,18 +52,37 @@ async function respondToS3(gateway: Gateway, incoming: IncomingRequest): Promise
   const startMs = gateway.clock.nowMs();
   let route: Route | undefined;
   let response: S3Response;
+  let toErrorXml = errorXml;
   try {
-    route = routeRequest(request, gateway.domains);
+    const website = routeWebsite(request, gateway.websiteDomain());
+    route = website ?? routeRequest(request, gateway.domains);
     if (trace !== undefined) trace.route = route;
+    if (route.operation === "STS") toErrorXml = stsErrorXml;
     if (incoming.isQueuedAfter503) throw new S3Error("SlowDown");
-    response = await dispatch(gateway, incoming, route);
+    if (route.operation === "STS") {
+      const sts = await readStsRequest(gateway, incoming);
+      route = { ...route, operation: sts.action };
+      if (trace !== undefined) trace.route = route;
+      response = runSts(gateway, sts, incoming);
+    } else {
+      response = await (website === undefined ? dispatch : dispatchWebsite)(
+        gateway,
+        incoming,
+        route,
+      );
+    }
     if (isStreamed(response.body)) {
       const body = await prefetchBody(response.body, createAbortReporter(gateway, incoming, route));
       response = { ...response, body };
     }
   } catch (error) {
     // Any step can fail with an index error, for example if the cached bucket has been deleted.
-    response = errorResponse(gateway, incoming, toServiceError(error, route?.key ?? ""));
+    response = errorResponse(
+      gateway,
+      incoming,
+      toServiceError(error, route?.key ?? ""),
+      toErrorXml,
+    );
   }
   const { operation = "none" } = route ?? {};
   gateway.observe({
@@ -99,7 +130,9 @@ async function dispatch(
     const page = dashboardPointer(gateway, request);
     if (page !== undefined) return page;
   }
-  const user = accessKey === undefined ? undefined : gateway.users.byAccessKey(accessKey)?.user;
+  const token = headers[SESSION_TOKEN];
+  const user =
+    accessKey === undefined ? undefined : gateway.signers.find(accessKey, token)?.holder.user;
   if (trace !== undefined) trace.user = user;
   const call = new ApiCall({
     gateway,
@@ -117,6 +150,29 @@ async function dispatch(
   const stub = stubResponse(operation, route.query);
   if (stub === undefined) throw new S3Error("NotImplemented");
   return "document" in stub ? xmlResponse(stub.document) : stub;
+}
+
+/** Ignores credentials and all S3 request headers. */
+async function dispatchWebsite(
+  gateway: Gateway,
+  { request: original, body, trace }: IncomingRequest,
+  route: Route,
+): Promise<S3Response> {
+  if (route.operation === "Preflight") return await preflight(gateway, original, route);
+  const kept = Object.entries(original.headers).filter(([name]) => !name.startsWith("x-amz-"));
+  const request = { ...original, headers: Object.fromEntries(kept) };
+  const nowMs = gateway.clock.wallMs();
+  const options = {
+    gateway,
+    request,
+    route,
+    identity: ANONYMOUS,
+    user: undefined,
+    body,
+    nowMs,
+    trace,
+  };
+  return await serveWebsite(new ApiCall(options));
 }
 
 /** Unimplemented operations are authorized too, so that their responses disclose nothing. */
@@ -150,13 +206,16 @@ async function lookUpCorsHeaders(
 }
 
 async function findBucket(
-  { buckets, users }: Gateway,
+  { buckets, users, signers }: Gateway,
   request: HttpRequest,
   { bucket: name, tenant, query }: Route,
 ): Promise<Bucket | undefined> {
   if (name === undefined) return undefined;
-  const user =
-    tenant === undefined ? users.byAccessKey(unverifiedAccessKey(request, query)) : undefined;
+  const token =
+    request.headers[SESSION_TOKEN] ?? query.get("X-Amz-Security-Token") ?? query.get(SESSION_TOKEN);
+  const parentKey = token === undefined ? undefined : signers.openToken(token)?.parentKey;
+  const accessKey = parentKey ?? unverifiedAccessKey(request, query);
+  const user = tenant === undefined ? users.byAccessKey(accessKey) : undefined;
   return await buckets.get({ name, tenant: tenant ?? user?.user.tenant ?? "" });
 }
 
@@ -178,6 +237,7 @@ function errorResponse(
   { log }: Gateway,
   { request, ids, trace }: IncomingRequest,
   cause: unknown,
+  toXml = errorXml,
 ): S3Response {
   const expected = toS3Error(cause);
   const s3Error = expected ?? unexpectedError(cause);
@@ -190,7 +250,7 @@ function errorResponse(
     });
   }
   if (request.method === "HEAD" || status === 304) return { status, headers };
-  const body = writeXml(errorXml(s3Error, ids));
+  const body = writeXml(toXml(s3Error, ids));
   return { status, headers: { "content-type": "application/xml", ...headers }, body };
 }
 

@@ -27,6 +27,7 @@ export const S3_ERRORS = {
   BucketNotEmpty: [409, "The bucket that you tried to delete is not empty."],
   EntityTooLarge: [400, "Your proposed upload exceeds the maximum allowed size."],
   EntityTooSmall: [400, "Your proposed upload is smaller than the minimum allowed size."],
+  ExpiredToken: [400, "The session token has expired."],
   IllegalVersioningConfigurationException: [
     400,
     "The versioning configuration specified in the request is not valid.",
@@ -37,6 +38,7 @@ export const S3_ERRORS = {
   ],
   InternalError: [500, "We encountered an internal error. Please try again."],
   InvalidAccessKeyId: [403, "The AWS Access Key Id you provided does not exist in our records."],
+  InvalidAction: [400, "The action is not valid."],
   InvalidArgument: [400, "Invalid Argument"],
   InvalidBucketName: [400, "The specified bucket is not valid."],
   InvalidBucketAclWithObjectOwnership: [
@@ -59,8 +61,10 @@ export const S3_ERRORS = {
   InvalidRange: [416, "The requested range is not satisfiable."],
   InvalidRedirectLocation: [400, "The website redirect location is not valid."],
   InvalidRequest: [400, "The request is not valid."],
+  InvalidRetentionPeriod: [400, "The retention period is not valid."],
   InvalidStorageClass: [400, "The storage class that you specified is not valid."],
   InvalidTag: [400, "The tag provided was not a valid tag."],
+  InvalidToken: [400, "The session token is malformed or belongs to another access key."],
   InvalidURI: [400, "The specified URI could not be parsed."],
   KeyTooLongError: [400, "Your key is too long."],
   MalformedACLError: [
@@ -72,6 +76,7 @@ export const S3_ERRORS = {
     "The body of your POST request is not well-formed multipart/form-data.",
   ],
   MalformedPolicy: [400, "The policy is not valid."],
+  MalformedPolicyDocument: [400, "The session policy is not valid."],
   MalformedTrailerError: [400, "The request contained trailing data that was not well-formed."],
   MalformedXML: [
     400,
@@ -92,6 +97,7 @@ export const S3_ERRORS = {
   NoSuchConfiguration: [404, "The specified configuration does not exist."],
   NoSuchKey: [404, "The specified key does not exist."],
   NoSuchLifecycleConfiguration: [404, "The lifecycle configuration does not exist."],
+  NoSuchObjectLockConfiguration: [404, "The version has no such object lock setting."],
   NoSuchPublicAccessBlockConfiguration: [
     404,
     "The public access block configuration was not found.",
@@ -114,6 +120,7 @@ export const S3_ERRORS = {
     "A conflicting conditional operation is currently in progress against this resource. Please try again.",
   ],
   OwnershipControlsNotFoundError: [404, "The bucket ownership controls were not found."],
+  PermanentRedirect: [301, "The page has moved."],
   PreconditionFailed: [412, "At least one of the preconditions that you specified did not hold."],
   QuotaExceeded: [403, "The storage quota of the bucket owner has been exceeded."],
   ReplicationConfigurationNotFoundError: [404, "The replication configuration was not found."],
@@ -141,6 +148,7 @@ export const S3_ERRORS = {
     400,
     "The email address that you provided does not match any account on record.",
   ],
+  ValidationError: [400, "A parameter is not valid."],
   XAmzContentSHA256Mismatch: [
     400,
     "The provided 'x-amz-content-sha256' header does not match what was computed.",
@@ -204,6 +212,7 @@ const SERVICE_ERRORS: Record<ServiceErrorCode, { code: S3ErrorCode; keepsMessage
   CONFLICT: { code: "OperationAborted", keepsMessage: true },
   QUOTA_EXCEEDED: { code: "QuotaExceeded" },
   OBJECT_LOCKED: { code: "AccessDenied", keepsMessage: true },
+  LOCK_NEEDS_VERSIONING: { code: "InvalidBucketState", keepsMessage: true },
   UNKNOWN_STORAGE_CLASS: { code: "InvalidStorageClass", keepsMessage: true },
   FEATURE_DISABLED: { code: "NotImplemented", keepsMessage: true },
   CLUSTER_FULL: { code: "ServiceUnavailable", keepsMessage: true },

@@ -50,7 +50,11 @@ export async function dispatch(incoming: SwiftRequest, trace?: RequestTrace): Pr
   rejectUnsupported(incoming);
   if (operation === "FormPost") return await postForm(incoming);
   const principal = await authenticate(incoming);
-  if (trace !== undefined && principal.name !== undefined) trace.user = { name: principal.name };
+  const { name, holder } = principal;
+  if (trace !== undefined && name !== undefined) {
+    trace.user = { name };
+    trace.signer = holder && { holder, session: undefined };
+  }
   return await HANDLERS[operation](new SwiftCall(incoming, principal));
 }
 

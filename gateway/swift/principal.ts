@@ -1,8 +1,8 @@
 /** The verified credentials of a Swift request, and the S3 identity that they act as. */
-import { type IdentityRequest, loadIdentityPolicy } from "../s3/access/identity-policy.ts";
+import { type IdentityRequest, policyOf } from "../s3/access/identity-policy.ts";
 import type { Users } from "../s3/handlers/gateway.ts";
 import type { Bucket } from "../store/buckets.ts";
-import type { User } from "../users/user.ts";
+import type { KeyHolder } from "../users/user-directory.ts";
 import { isProjectOwner, tenantOfOwner } from "./names.ts";
 import { SwiftError, unauthorized } from "./swift-error.ts";
 
@@ -12,6 +12,7 @@ export interface Principal {
   readonly type: "anonymous" | "token" | "signature";
   /** For the access log. */
   readonly name?: string;
+  readonly holder?: KeyHolder;
   readonly isResellerAdmin?: boolean;
   /**
    * Returns the identity for a request to the account of `owner`. It is called for every
@@ -29,9 +30,6 @@ export const ANONYMOUS: Principal = {
   resolve: () => ({ requester: undefined, identityPolicies: [] }),
 };
 
-/** The user directory replaces a User whenever it changes. */
-const userActors = new WeakMap<User, Actor>();
-
 /**
  * Returns the identity of an account's owner. A Keystone project needs no user record, but the
  * suspension and the policy of one that exists apply.
@@ -46,10 +44,5 @@ export function resolveOwner(users: Users, owner: string): Actor {
     return { requester, identityPolicies: [] };
   }
   if (user.isSuspended) throw new SwiftError(403, "The account is suspended.");
-  const actor = userActors.get(user) ?? {
-    requester: user,
-    identityPolicies: user.policy === undefined ? [] : [loadIdentityPolicy(user.policy)],
-  };
-  userActors.set(user, actor);
-  return actor;
+  return { requester: user, identityPolicies: policyOf(user) };
 }

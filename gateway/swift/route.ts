@@ -1,4 +1,5 @@
 /** Tells Swift requests from S3 requests, and maps them to an operation without any lookup. */
+import type { Gateway } from "../s3/handlers/gateway.ts";
 import { decodeUri, type HttpRequest, type Query, readQuery } from "../s3/protocol/request.ts";
 import { findHostBucket } from "../s3/protocol/route.ts";
 import { type ObjectPath, ownerOfAccount, parsePath } from "./names.ts";
@@ -61,12 +62,14 @@ export interface SwiftRoute extends ObjectPath {
  */
 export function classifyRequest(
   { method, rawPath, rawQuery, headers }: HttpRequest,
-  domains: readonly string[],
+  { domains, websiteDomain }: Pick<Gateway, "domains" | "websiteDomain">,
 ): ServiceOperation | "storage" | undefined {
   const isStorage = rawPath.startsWith(STORAGE_PATH);
   if (!isStorage && !Object.hasOwn(SERVICES, rawPath)) return undefined;
   const { host = "", authorization } = headers;
   if (domains.length > 0 && findHostBucket(host, domains) !== undefined) return undefined;
+  const website = websiteDomain();
+  if (host.length > website.length && findHostBucket(host, [website]) !== undefined) return undefined;
   if (isStorage) return "storage";
   if (authorization !== undefined || rawQuery !== "") return undefined;
   if (method !== "GET" && method !== "HEAD") return undefined;

@@ -61,6 +61,7 @@ export class TempAuth {
     return {
       type: "token",
       name,
+      holder,
       resolve: () => {
         const current = this.#users.byAccessKey(accessKey);
         if (current?.user.id !== id || current.secretKey.reveal() !== holder.secretKey.reveal()) {

@@ -5,11 +5,13 @@ import { BUCKET_INDEX_MUTANTS } from "./catalog/bucket-index.ts";
 import { CHECKSUMMED_STORE_MUTANTS } from "./catalog/checksummed-store.ts";
 import { COLLECTOR_MUTANTS } from "./catalog/collector.ts";
 import { CONTROLLER_MUTANTS } from "./catalog/controller.ts";
+import { CREDENTIAL_MUTANTS } from "./catalog/credentials.ts";
 import { FEATURE_MUTANTS } from "./catalog/features.ts";
 import { INPUT_MUTANTS } from "./catalog/input.ts";
 import { JOIN_MUTANTS } from "./catalog/join.ts";
 import { JOURNAL_MUTANTS } from "./catalog/journal.ts";
 import { MEMBERSHIP_MUTANTS } from "./catalog/membership.ts";
+import { OBJECT_LOCK_MUTANTS } from "./catalog/object-lock.ts";
 import { OPERATOR_MUTANTS } from "./catalog/operator.ts";
 import { PAXOS_MUTANTS } from "./catalog/paxos.ts";
 import { PEERING_MUTANTS } from "./catalog/peering.ts";
@@ -29,7 +31,9 @@ export const MUTANTS: readonly Mutant[] = [
   ...JOIN_MUTANTS,
   ...BUCKET_INDEX_MUTANTS,
   ...COLLECTOR_MUTANTS,
+  ...OBJECT_LOCK_MUTANTS,
   ...CONTROLLER_MUTANTS,
+  ...CREDENTIAL_MUTANTS,
   ...FEATURE_MUTANTS,
   ...INPUT_MUTANTS,
   ...JOURNAL_MUTANTS,

@@ -153,6 +153,8 @@ test("buckets named info and auth stay usable through S3", async () => {
   expect((await root.get("/info?list-type=2")).one("Name")).toBe("info");
   expect((await root.get("/auth/v1.0")).text).toBe("object");
   expect((await root.get("/info", { host: "auth.s3.test" })).outcome).toBe("404 NoSuchKey");
+  const website = await root.get("/info", { host: `auth.${fixture.gateway.websiteDomain()}` });
+  expect(website.status).toBe(404);
   expect(JSON.parse((await root.get("/info")).text)).toHaveProperty("slo");
   expect((await root.get("/healthcheck")).text).toBe("OK");
 });
