@@ -53,7 +53,7 @@ export async function dispatch(incoming: SwiftRequest, trace?: RequestTrace): Pr
   const { name, holder } = principal;
   if (trace !== undefined && name !== undefined) {
     trace.user = { name };
-    trace.signer = holder && { holder, session: undefined };
+    trace.signer = holder && { holder };
   }
   return await HANDLERS[operation](new SwiftCall(incoming, principal));
 }

@@ -69,7 +69,8 @@ export function classifyRequest(
   const { host = "", authorization } = headers;
   if (domains.length > 0 && findHostBucket(host, domains) !== undefined) return undefined;
   const website = websiteDomain();
-  if (host.length > website.length && findHostBucket(host, [website]) !== undefined) return undefined;
+  if (host.length > website.length && findHostBucket(host, [website]) !== undefined)
+    return undefined;
   if (isStorage) return "storage";
   if (authorization !== undefined || rawQuery !== "") return undefined;
   if (method !== "GET" && method !== "HEAD") return undefined;

@@ -13,6 +13,8 @@ import { HOST } from "./http-request.ts";
 import type { System } from "./runner.ts";
 import { s3Target } from "./s3-target.ts";
 import { stsTarget } from "./sts-target.ts";
+import { keystoneTarget } from "./keystone-target.ts";
+import { swiftTarget } from "./swift-target.ts";
 import { startWatched } from "./watched-process.ts";
 
 export async function startGatewaySystem(onFailure: (reason: string) => void): Promise<System> {
@@ -40,7 +42,7 @@ export async function startGatewaySystem(onFailure: (reason: string) => void): P
   return {
     targets: [
       await adminTarget(admin, credentials),
-      s3Target(s3, credentials),
+      s3Target(s3, credentials), swiftTarget(s3, credentials), keystoneTarget,
       stsTarget(s3, credentials),
     ],
     async stop() {

@@ -21,6 +21,7 @@ import { RECOVERY_MUTANTS } from "./catalog/recovery.ts";
 import { REPLICATION_MUTANTS } from "./catalog/replication.ts";
 import { SEGMENT_MUTANTS } from "./catalog/segments.ts";
 import { SPLITTING_MUTANTS } from "./catalog/splitting.ts";
+import { SWIFT_MUTANTS } from "./catalog/swift.ts";
 import { ZOOKEEPER_MUTANTS } from "./catalog/zookeeper.ts";
 import type { Mutant } from "./mutant.ts";
 
@@ -48,5 +49,6 @@ export const MUTANTS: readonly Mutant[] = [
   ...REPLICATION_MUTANTS,
   ...CHECKSUMMED_STORE_MUTANTS,
   ...SEGMENT_MUTANTS,
+  ...SWIFT_MUTANTS,
   ...ZOOKEEPER_MUTANTS,
 ];
