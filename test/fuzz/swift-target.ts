@@ -67,7 +67,7 @@ interface SessionState {
 
 export function swiftTarget(address: string, credentials: Credentials): Target {
   return {
-    weight: 8,
+    weight: 4,
     requiredOperations: REQUIRED.map((name) => `Swift${name}`),
     *session(prng, number) {
       const connection = new HttpConnection(address);
@@ -176,7 +176,9 @@ function workflows(prng: Prng, state: SessionState): Draft[][] {
       ...large,
     ],
     [put, createDraft(`GET ${box}/dir/a?temp_url_sig=${signature}&temp_url_expires=${EXPIRES}`)],
-    [createDraft(`POST ${box}/`, formBody(form, { f: "1", g: "2" }), FORM_TYPE)],
+    ["f", "g"].map((name) =>
+      createDraft(`POST ${box}/`, formBody(form, { f: "1", [name]: "2" }), FORM_TYPE),
+    ),
     [createDraft(`POST ${account}?bulk-delete`, `${container}/copy\n/${container}/dir/t`)],
     [{ ...createDraft(`PUT ${box}?extract-archive=tar`), body: tar }],
     [{ ...createDraft(`PUT ${box}?extract-archive=tar.gz`), body: gzipSync(tar) }],

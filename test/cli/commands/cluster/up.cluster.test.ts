@@ -80,7 +80,7 @@ const OBJECT = { Bucket: "photos", Key: "one" };
 test("starts a cluster, serves S3, restarts a crashed OSD and leaves no processes behind", async () => {
   const up = spawnKelp(["up", "--json", "--port", "0", "--dir", directory]);
   try {
-    const { s3, admin, dir, zookeeper }: ConnectionInfo = JSON.parse(await up.waitForLine(/^\{/));
+    const { s3, swift, admin, dir, zookeeper }: ConnectionInfo = JSON.parse(await up.waitForLine(/^\{/));
     expect(dir).toBe(directory);
     for (const monitor of zookeeper.split(",")) {
       const options = { ...DEFAULT_MACHINE, timeoutMs: 10_000 };
@@ -89,6 +89,12 @@ test("starts a cluster, serves S3, restarts a crashed OSD and leaves no processe
     const client = clientOf(s3, s3.endpoint);
     await client.send(new CreateBucketCommand({ Bucket: OBJECT.Bucket }));
     await client.send(new PutObjectCommand({ ...OBJECT, Body: "a picture" }));
+    const login = { "x-auth-user": swift.user, "x-auth-key": swift.key };
+    const { headers } = await fetch(swift.authUrl, { headers: login });
+    const download = await fetch(`${headers.get("x-storage-url")}/photos/one`, {
+      headers: { "x-auth-token": headers.get("x-auth-token") ?? "" },
+    });
+    expect(await download.text()).toBe("a picture");
     const operator = clientOf(s3, admin);
     const health = await textOf(operator, { Bucket: "v1", Key: "health" });
     expect(JSON.parse(health)).toMatchObject({ status: expect.stringMatching(/^HEALTH_/) });
