@@ -21,12 +21,14 @@ import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { Buckets } from "../../gateway/store/buckets.ts";
+import { KeyStore } from "../../gateway/store/key-store.ts";
 import { withRequestTimeout } from "../../gateway/store/operation.ts";
 import { type GatewayPools, readRecordedPools } from "../../gateway/store/pools.ts";
 import { Quotas } from "../../gateway/store/quotas.ts";
 import { UserDirectory } from "../../gateway/users/user-directory.ts";
 import { UserSeal } from "../../gateway/users/user-seal.ts";
 import { UserStore } from "../../gateway/users/user-store.ts";
+import { WebhookStore } from "../../gateway/webhooks/webhook-store.ts";
 import { ApiError } from "./errors.ts";
 import { SignIns } from "./sign-ins.ts";
 
@@ -59,6 +61,8 @@ interface Storage {
   readonly pools: GatewayPools;
   readonly buckets: Buckets;
   readonly quotas: Quotas;
+  readonly keys: KeyStore;
+  readonly webhooks: WebhookStore;
 }
 
 export class AdminContext {
@@ -161,7 +165,9 @@ export class AdminContext {
     });
     const indexPool = { client: withRequestTimeout(client), pool: pools.index };
     const buckets = new Buckets({ ...indexPool, clock, newId });
-    return { client, pools, buckets, quotas: new Quotas(buckets, clock) };
+    const keys = new KeyStore({ ...indexPool, clock, keyring, randomBytes });
+    const webhooks = new WebhookStore(indexPool, keyring.secret("userRecords"), randomBytes);
+    return { client, pools, buckets, keys, webhooks, quotas: new Quotas(buckets, clock) };
   }
 
   #watch(kind: DaemonKind): RegistrationWatch {

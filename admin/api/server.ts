@@ -21,11 +21,13 @@ import { limitConnections, serializePipelinedRequests } from "./connections.ts";
 import type { AdminContext } from "./context.ts";
 import { addCoordinatorRoutes } from "./coordinator-routes.ts";
 import { ApiError, invalidRequest, toErrorResponse } from "./errors.ts";
+import { addKmsRoutes } from "./kms-routes.ts";
 import { addLiveFeed } from "./live-feed.ts";
 import { addPrometheusRoutes } from "./prometheus-routes.ts";
 import { type AdminApp, type RouteContext, validate } from "./routing.ts";
 import { addSessionRoutes, cookieOptions, listUrls } from "./session-routes.ts";
 import { addUserRoutes } from "./user-routes.ts";
+import { addWebhookRoutes } from "./webhook-routes.ts";
 
 const MAX_BODY_BYTES = 64 << 10;
 const REQUEST_TIMEOUT_MS = 20_000;
@@ -63,6 +65,8 @@ export async function createAdminApp(context: AdminContext): Promise<AdminApp> {
   addSessionRoutes(routes);
   addUserRoutes(routes);
   addBucketRoutes(routes);
+  addKmsRoutes(routes);
+  addWebhookRoutes(routes);
   addClusterRoutes(routes);
   addCoordinatorRoutes(routes);
   addPrometheusRoutes(routes);

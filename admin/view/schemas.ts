@@ -51,6 +51,21 @@ const failure = share(
 );
 export type Failure = View<typeof failure>;
 
+export const webhookView = Type.Object({
+  name: text,
+  arn: text,
+  origin: Type.String({ description: "The URL without its path and query, which may be secret." }),
+  owners: Type.Array(text, { description: "Bucket owners that may use it: ID, TENANT$* or *." }),
+  hasToken: Type.Boolean(),
+  isSigned: Type.Boolean(),
+  hasCa: Type.Boolean(),
+  pendingEvents: count,
+  oldestEventMs: Type.Optional(timeMs),
+  lastError: optionalText,
+  isFull: Type.Boolean({ description: "Whether writes that would add an event are refused." }),
+});
+export type WebhookView = View<typeof webhookView>;
+
 const quota = Type.Object(
   { bytesMax: Type.Optional(count), objectsMax: Type.Optional(count) },
   {
@@ -124,6 +139,23 @@ export const userChange = Type.Object(editableFields, noExtraProperties);
 
 export const usageView = Type.Object({ objects: count, bytes: count });
 
+export const newMasterKey = Type.Object(
+  { name: Type.String({ description: "NAME, or TENANT:NAME for the buckets of a tenant." }) },
+  noExtraProperties,
+);
+export const masterKeyChange = Type.Object({ isEnabled: Type.Boolean() }, noExtraProperties);
+export const masterKeyView = share(
+  "MasterKey",
+  Type.Object({
+    ...newMasterKey.properties,
+    ...masterKeyChange.properties,
+    versionCount: count,
+    createdMs: timeMs,
+    rotatedMs: timeMs,
+  }),
+);
+export type MasterKeyView = View<typeof masterKeyView>;
+
 const bucketName = { tenant: Type.String(), name: Type.String() };
 export const bucketPageView = Type.Object({
   buckets: Type.Array(Type.Object(bucketName)),
@@ -138,6 +170,14 @@ export const bucketView = Type.Object({
 });
 
 export type BucketView = View<typeof bucketView>;
+
+export const bucketOptionsView = Type.Object({
+  storageClasses: Type.Array(text, { description: "STANDARD and the operator's classes." }),
+  kmsKeys: Type.Array(text, { description: "The enabled keys of the bucket's tenant." }),
+  webhooks: Type.Array(text, { description: "The webhooks that the bucket's owner may use." }),
+  websiteUrl: Type.Optional(Type.String({ description: "Omitted if no gateway is running." })),
+});
+export type BucketOptions = View<typeof bucketOptionsView>;
 
 export const objectLocationView = Type.Object({
   size: count,
@@ -191,11 +231,25 @@ export const bucketChangeBody = Type.Object(
     method: Type.Enum(["PUT", "DELETE"]),
     bucket: bucketAddress,
     setting: Type.Optional(
-      Type.Enum(["policy", "lifecycle", "versioning"], {
-        description: "The S3 subresource. Without it, the bucket is created or deleted.",
-      }),
+      Type.Enum(
+        [
+          "policy",
+          "lifecycle",
+          "versioning",
+          "object-lock",
+          "encryption",
+          "notification",
+          "website",
+        ],
+        {
+          description: "The S3 subresource. Without it, the bucket is created or deleted.",
+        },
+      ),
     ),
     document: Type.Optional(Type.String({ description: "The body of the S3 request." })),
+    hasObjectLock: Type.Optional(
+      Type.Boolean({ description: "Whether a new bucket gets object lock." }),
+    ),
   },
   noExtraProperties,
 );

@@ -5,11 +5,13 @@ import {
   Gauge,
   History,
   type IconNode,
+  KeyRound,
   Network,
   Server,
   Shuffle,
   SlidersHorizontal,
   Users,
+  Webhook,
 } from "lucide";
 import type { ComponentType } from "preact";
 
@@ -53,6 +55,18 @@ export const PAGES: readonly PageEntry[] = [
     title: "Users",
     icon: Users,
     load: async () => (await import("../pages/users/users.tsx")).UsersPage,
+  },
+  {
+    id: "encryption",
+    title: "Encryption",
+    icon: KeyRound,
+    load: async () => (await import("../pages/encryption/encryption.tsx")).EncryptionPage,
+  },
+  {
+    id: "webhooks",
+    title: "Webhooks",
+    icon: Webhook,
+    load: async () => (await import("../pages/webhooks/webhooks.tsx")).WebhooksPage,
   },
   {
     id: "pools",

@@ -49,6 +49,7 @@ import { UploadBudget } from "../service/object-data.ts";
 import { ObjectService } from "../service/object-service.ts";
 import { Buckets } from "../store/buckets.ts";
 import { type CollectorOptions, collectGarbage } from "../store/collector.ts";
+import { KeyStore } from "../store/key-store.ts";
 import { type IndexPool, withRequestTimeout } from "../store/operation.ts";
 import { openPools } from "../store/pools.ts";
 import { Quotas } from "../store/quotas.ts";
@@ -59,6 +60,7 @@ import { UserDirectory } from "../users/user-directory.ts";
 import { UserSeal } from "../users/user-seal.ts";
 import { addCertificateMetric, addGatewayMetrics } from "./gateway-metrics.ts";
 import { type AccessLogOptions, openAccessLog } from "./open-access-log.ts";
+import { openNotifier } from "./open-notifier.ts";
 import { findClassPool, watchConfig } from "./watch-config.ts";
 
 export const GATEWAY_SESSION_TIMEOUT_MS = 10_000;
@@ -131,16 +133,11 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   const config = await watchConfig(options, { client: zookeeper, daemon: endpoint.name });
   const requestClient = withRequestTimeout(client);
   const indexPool = { client: requestClient, pool: pools.index };
-  const buckets = new Buckets({ ...indexPool, clock: realClock, newId });
   const metrics = new Metrics();
-  const shared = {
-    buckets,
-    quotas: new Quotas(buckets, realClock),
-    users,
-    clock: realClock,
-    log,
-    newId,
-  };
+  const { webhooks, notifier, createSweepJob } = openNotifier(options, indexPool, metrics);
+  const buckets = new Buckets({ ...indexPool, clock: realClock, newId, delivery: notifier });
+  const quotas = new Quotas(buckets, realClock);
+  const shared = { buckets, quotas, users, clock: realClock, log, newId };
   const stripes = { client: requestClient, pool: pools.data };
   const readers = new ReadTracker({ client, clock: realClock, pool: pools.index, name, log });
   const gateway: SwiftGateway = {
@@ -150,11 +147,13 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
       ...shared,
       stripes,
       readers,
+      keys: new KeyStore({ ...indexPool, clock: realClock, keyring, randomBytes }),
       uploads: new UploadBudget(),
       findClassPool: (storageClass) =>
         findClassPool({ config, map: client.map, pools }, storageClass),
       hasExtensions: () => client.map?.features.has("gateway-extensions") === true,
     }),
+    webhooks,
     documents: new DocumentBudgets(),
     xmlQueue: new XmlParseQueue(),
     ...createAuthentication(options, users),
@@ -169,6 +168,7 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   const health = () => withController({ endpoint, zookeeper }, requestHealth);
   const jobs = [
     ...createJobs(gateway, { client, pool: pools.index, stripes }, health),
+    createSweepJob(client, buckets),
     clockCheck(zookeeper, realClock, host),
   ];
   const jobRunner = new JobRunner({ zookeeper, clock: realClock, log, name, fail, jobs });

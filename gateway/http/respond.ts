@@ -142,6 +142,7 @@ async function dispatch(
     user,
     body,
     nowMs,
+    requestId: incoming.ids.requestId,
     trace,
   });
   const handler = HANDLERS[operation];

@@ -24,7 +24,7 @@ export const MAX_USER_POLICY_BYTES = 6_144;
 export const MAX_KEY_POLICY_BYTES = 2_048;
 export const DEFAULT_MAX_BUCKETS = 1000;
 
-const secret: Codec<Secret> = {
+export const secret: Codec<Secret> = {
   encode: (out, value) => out.str(value.reveal()),
   decode: (input) => new Secret(input.str()),
   minSize: str.minSize ?? 0,

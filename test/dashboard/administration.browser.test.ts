@@ -38,6 +38,17 @@ describeInBrowser("the administration pages", () => {
   const findPool = async (name: string) =>
     (await json("pool", "ls", "--detail")).find((pool: { name: string }) => pool.name === name);
 
+  test("lists and removes a webhook", async () => {
+    await cluster.kelp("webhook", "add", "thumbnails", "https://example.com/a", "--allow", "*");
+    const page = await open("#/webhooks");
+    await row(page, "arn:aws:sns:::thumbnails").waitFor();
+    await expectPresentable(page, "webhooks");
+    await button(page, "Remove thumbnails").click();
+    await submit(page, "Remove webhook");
+    await page.getByText("No webhooks").waitFor();
+    expect(await json("webhook", "ls")).toEqual([]);
+  });
+
   test("manages a user, its quota and its keys", async () => {
     const page = await open("#/users", { expectedErrors: /status of (?:400|409).*\/v1\/users\)/ });
     const dialog = dialogOf(page);
@@ -248,6 +259,23 @@ describeInBrowser("the administration pages", () => {
     await reset.click();
     await reset.waitFor({ state: "hidden" });
     expect(await effective("osd.1")).toMatchObject({ value: "2", source: "osd" });
+  });
+
+  test("creates, rotates and disables a master key", async () => {
+    const page = await open("#/encryption");
+    await page.getByText("No master keys").waitFor();
+    await button(page, "Create key").click();
+    await dialogOf(page).getByLabel("Key name").fill("acme:invoices");
+    await submit(page, "Create");
+    await chooseAction(page, "acme:invoices", "Rotate");
+    await page.getByRole("cell", { name: "2", exact: true }).waitFor();
+    await chooseAction(page, "acme:invoices", "Disable");
+    await submit(page, "Disable");
+    await row(page, "Disabled").waitFor();
+    await expectPresentable(page, "encryption");
+    expect(await json("kms", "ls")).toMatchObject([{ isEnabled: false, versionCount: 2 }]);
+    await chooseAction(page, "acme:invoices", "Enable");
+    await row(page, "Enabled").waitFor();
   });
 
   test("shows a map change as it happens, and undoes it", async () => {

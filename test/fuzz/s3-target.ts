@@ -28,6 +28,8 @@ const WORKFLOWS: readonly (readonly Operation[])[] = [
   ["CreateMultipartUpload", "UploadPart", "UploadPartCopy", "ListParts", "CompleteMultipartUpload"],
   ["CreateMultipartUpload", "ListMultipartUploads", "AbortMultipartUpload"],
   ["PostObject", "PostObject", "ListObjectsV2"],
+  ["PutBucketEncryption", "GetBucketEncryption", "PutObject", "GetObject"],
+  ["PutBucketNotificationConfiguration", "PutObject", "DeleteObject"],
   ["PutBucketCors", "Preflight"],
   ["PutBucketPolicy", "DeleteObjects"],
   ["PutBucketLifecycleConfiguration", "PutObject"],

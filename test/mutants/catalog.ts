@@ -6,11 +6,13 @@ import { CHECKSUMMED_STORE_MUTANTS } from "./catalog/checksummed-store.ts";
 import { COLLECTOR_MUTANTS } from "./catalog/collector.ts";
 import { CONTROLLER_MUTANTS } from "./catalog/controller.ts";
 import { CREDENTIAL_MUTANTS } from "./catalog/credentials.ts";
+import { ENCRYPTION_MUTANTS } from "./catalog/encryption.ts";
 import { FEATURE_MUTANTS } from "./catalog/features.ts";
 import { INPUT_MUTANTS } from "./catalog/input.ts";
 import { JOIN_MUTANTS } from "./catalog/join.ts";
 import { JOURNAL_MUTANTS } from "./catalog/journal.ts";
 import { MEMBERSHIP_MUTANTS } from "./catalog/membership.ts";
+import { NOTIFICATION_MUTANTS } from "./catalog/notifications.ts";
 import { OBJECT_LOCK_MUTANTS } from "./catalog/object-lock.ts";
 import { OPERATOR_MUTANTS } from "./catalog/operator.ts";
 import { PAXOS_MUTANTS } from "./catalog/paxos.ts";
@@ -35,11 +37,13 @@ export const MUTANTS: readonly Mutant[] = [
   ...OBJECT_LOCK_MUTANTS,
   ...CONTROLLER_MUTANTS,
   ...CREDENTIAL_MUTANTS,
+  ...ENCRYPTION_MUTANTS,
   ...FEATURE_MUTANTS,
   ...INPUT_MUTANTS,
   ...JOURNAL_MUTANTS,
   ...PAXOS_MUTANTS,
   ...MEMBERSHIP_MUTANTS,
+  ...NOTIFICATION_MUTANTS,
   ...OPERATOR_MUTANTS,
   ...PEERING_MUTANTS,
   ...SPLITTING_MUTANTS,

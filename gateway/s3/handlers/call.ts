@@ -5,8 +5,10 @@
 
 import type { Readable } from "node:stream";
 import { assert } from "../../../cluster/base/assert.ts";
+import { isLoopbackHost } from "../../../cluster/net/tcp.ts";
 import type { CommitGuard } from "../../service/object-service.ts";
 import type { Bucket } from "../../store/buckets.ts";
+import type { RequestDetails } from "../../store/notification-rules.ts";
 import type { User } from "../../users/user.ts";
 import {
   type AuthorizedOperation,
@@ -42,6 +44,12 @@ import { getAccessSettings } from "./stored-settings.ts";
 /** Default size limit of a document that is parsed within one event-loop turn. */
 const MAX_SMALL_DOCUMENT_BYTES = 256 << 10;
 
+const EVENT_SUBTYPES: Partial<Record<Route["operation"], RequestDetails["subtype"]>> = {
+  PostObject: "Post",
+  CopyObject: "Copy",
+  DeleteObjectTagging: "Delete",
+};
+
 /** Details for the access log, filled in as the request is processed. */
 export interface RequestTrace {
   route: (Omit<Route, "operation"> & { readonly operation: string }) | undefined;
@@ -61,6 +69,7 @@ export interface ApiCallOptions {
   readonly user: User | undefined;
   readonly body: Readable;
   readonly nowMs: number;
+  readonly requestId?: string;
   readonly trace?: RequestTrace | undefined;
 }
 
@@ -69,6 +78,8 @@ export type AccessDetails = Pick<
   "key" | "objectAcl" | "objectTags" | "uploaderId"
 > & {
   readonly tags?: RequestContext["tags"];
+  /** Headers that a policy sees instead of the request's. */
+  readonly impliedHeaders?: Headers | undefined;
   readonly lock?: RequestContext["lock"];
 };
 
@@ -226,12 +237,28 @@ export class ApiCall implements CommitGuard {
     authorizeMissing(this.#accessRequest(bucket, action, { key }));
   }
 
+  describeRequest(): RequestDetails {
+    const { user, request, route, requestId } = this.options;
+    return {
+      principal: user?.id ?? "Anonymous",
+      sourceAddress: request.remoteAddress,
+      requestId,
+      subtype: EVENT_SUBTYPES[route.operation],
+    };
+  }
+
   /** Returns the URL of an object, using the scheme and addressing style of this request. */
   objectUrl({ bucket, key }: { readonly bucket: string; readonly key: string }): string {
     const { host = "localhost" } = this.headers;
     const { pathPrefix = "" } = this.#publicUrl() ?? {};
     const inPath = this.options.route.hostBucket === undefined ? `/${bucket}` : "";
     return `http${this.isSecure ? "s" : ""}://${host}${pathPrefix}${inPath}/${encodeUri(key)}`;
+  }
+
+  /** Whether the request has crossed no network in the clear, and may thus carry an SSE-C key. */
+  get isConfidential(): boolean {
+    const isDirect = this.#publicUrl() === undefined;
+    return this.isSecure || (isDirect && isLoopbackHost(this.options.request.remoteAddress));
   }
 
   /** Whether the client uses HTTPS, to this gateway or to a proxy in front of it. */
@@ -270,16 +297,17 @@ export class ApiCall implements CommitGuard {
     return this.#lastYield;
   }
 
-  #requestContext(lock?: RequestContext["lock"]): RequestContext {
+  #requestContext({ lock, impliedHeaders }: AccessDetails = {}): RequestContext {
     const { request, identity: signature, nowMs } = this.options;
     const { isSecure } = this;
-    const { headers, remoteAddress } = request;
+    const { remoteAddress } = request;
+    const headers = impliedHeaders ? { ...request.headers, ...impliedHeaders } : request.headers;
     return { headers, query: this.query, remoteAddress, isSecure, nowMs, signature, lock };
   }
 
   #accessRequest(bucket: Bucket, action: S3Action, details: AccessDetails): AccessRequest {
-    const { tags, lock } = details;
-    const context = this.#requestContext(lock);
+    const { tags } = details;
+    const context = this.#requestContext(details);
     return {
       key: details.key ?? this.options.route.key,
       objectAcl: details.objectAcl,

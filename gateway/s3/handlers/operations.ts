@@ -12,6 +12,7 @@ import {
 } from "./bucket-operations.ts";
 import {
   bucketCors,
+  bucketEncryption,
   bucketLifecycle,
   bucketObjectLock,
   bucketOwnership,
@@ -37,6 +38,7 @@ import {
   uploadPart,
   uploadPartCopy,
 } from "./multipart.ts";
+import { getBucketNotification, putBucketNotification } from "./notification.ts";
 import {
   getObjectLegalHold,
   getObjectRetention,
@@ -68,9 +70,14 @@ export const HANDLERS: Partial<Record<Operation, (call: ApiCall) => Promise<S3Re
   GetBucketCors: bucketCors.get,
   PutBucketCors: bucketCors.put,
   DeleteBucketCors: bucketCors.remove,
+  GetBucketEncryption: bucketEncryption.get,
+  PutBucketEncryption: bucketEncryption.put,
+  DeleteBucketEncryption: bucketEncryption.remove,
   GetBucketLifecycleConfiguration: bucketLifecycle.get,
   PutBucketLifecycleConfiguration: bucketLifecycle.put,
   DeleteBucketLifecycle: bucketLifecycle.remove,
+  GetBucketNotificationConfiguration: getBucketNotification,
+  PutBucketNotificationConfiguration: putBucketNotification,
   GetBucketOwnershipControls: bucketOwnership.get,
   PutBucketOwnershipControls: bucketOwnership.put,
   DeleteBucketOwnershipControls: bucketOwnership.remove,

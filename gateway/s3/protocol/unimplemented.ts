@@ -3,8 +3,7 @@
  *
  * Tools such as Terraform read every bucket configuration, so reads return what AWS returns for a
  * feature that is not configured. Writes and request headers that would enable such a feature are
- * rejected: ignoring them could store in plaintext what the client wants encrypted, or overwrite an
- * object that it wants to append to.
+ * rejected: ignoring them could, for example, overwrite an object that the client wants to append to.
  */
 
 import { S3Error, type S3ErrorCode } from "../s3-error.ts";
@@ -22,7 +21,6 @@ const ERRORS: Partial<Record<Operation, FixedError>> = {
   CreateBucketMetadataTableConfiguration: NOT_IMPLEMENTED,
   DeleteBucketMetadataConfiguration: NOT_IMPLEMENTED,
   DeleteBucketMetadataTableConfiguration: NOT_IMPLEMENTED,
-  GetBucketEncryption: ["ServerSideEncryptionConfigurationNotFoundError"],
   GetBucketMetadataConfiguration: NOT_IMPLEMENTED,
   GetBucketMetadataTableConfiguration: NOT_IMPLEMENTED,
   GetBucketReplication: ["ReplicationConfigurationNotFoundError"],
@@ -31,12 +29,10 @@ const ERRORS: Partial<Record<Operation, FixedError>> = {
   PutBucketAbac: NOT_IMPLEMENTED,
   PutBucketAccelerateConfiguration: NOT_IMPLEMENTED,
   PutBucketAnalyticsConfiguration: NOT_IMPLEMENTED,
-  PutBucketEncryption: NOT_IMPLEMENTED,
   PutBucketIntelligentTieringConfiguration: NOT_IMPLEMENTED,
   PutBucketInventoryConfiguration: NOT_IMPLEMENTED,
   PutBucketLogging: NOT_IMPLEMENTED,
   PutBucketMetricsConfiguration: NOT_IMPLEMENTED,
-  PutBucketNotificationConfiguration: NOT_IMPLEMENTED,
   PutBucketReplication: NOT_IMPLEMENTED,
   PutBucketRequestPayment: NOT_IMPLEMENTED,
   RenameObject: NOT_IMPLEMENTED,
@@ -52,7 +48,6 @@ const DOCUMENTS: Partial<Record<Operation, XmlNode>> = {
   GetBucketAbac: ["AbacStatus", [["Status", "Disabled"]]],
   GetBucketAccelerateConfiguration: ["AccelerateConfiguration", []],
   GetBucketLogging: ["BucketLoggingStatus", []],
-  GetBucketNotificationConfiguration: ["NotificationConfiguration", []],
   GetBucketRequestPayment: ["RequestPaymentConfiguration", [["Payer", "BucketOwner"]]],
 };
 
@@ -72,7 +67,7 @@ const DELETIONS_BY_ID: readonly Operation[] = [
 ];
 
 /** As on AWS, deleting these configurations succeeds even though they do not exist. */
-const DELETIONS: readonly Operation[] = ["DeleteBucketEncryption", "DeleteBucketReplication"];
+const DELETIONS: readonly Operation[] = ["DeleteBucketReplication"];
 
 export type StubResponse =
   | { readonly status: 200; readonly document: XmlNode }
@@ -98,25 +93,16 @@ function emptyList(root: string): XmlNode {
   return [root, [["IsTruncated", "false"]]];
 }
 
-const ENCRYPTION = /^x-amz-(?:copy-source-)?server-side-encryption/;
-const OTHER_UNSUPPORTED_HEADERS: readonly string[] = [
+const UNSUPPORTED_HEADERS: readonly string[] = [
   "x-amz-confirm-remove-self-bucket-access",
+  "x-amz-server-side-encryption-context",
   "x-amz-write-offset-bytes",
 ];
 
-export function rejectUnsupportedHeaders({ method, headers }: HttpRequest): void {
-  for (const name of Object.keys(headers)) {
-    // This runs on every request, so skip the regular expressions for most headers.
-    if (!name.startsWith("x-amz-") || headers[name]?.toLowerCase() === "false") continue;
-    if (ENCRYPTION.test(name)) throw encryptionError(method, name);
-    if (OTHER_UNSUPPORTED_HEADERS.includes(name)) throw notImplemented(name);
+export function rejectUnsupportedHeaders({ headers }: HttpRequest): void {
+  for (const name of UNSUPPORTED_HEADERS) {
+    if ((headers[name] ?? "false").toLowerCase() !== "false") throw notImplemented(name);
   }
-}
-
-function encryptionError(method: string, name: string): S3Error {
-  if (method !== "GET" && method !== "HEAD") return notImplemented(name);
-  const message = "The encryption parameters are not applicable to this object.";
-  return new S3Error("InvalidRequest", message, { details: { Header: name } });
 }
 
 function notImplemented(name: string): S3Error {

@@ -5,8 +5,10 @@ import { Readable } from "node:stream";
 import type { Clock } from "../../../cluster/base/clock.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
 import type { Log } from "../../../cluster/base/log.ts";
+import { createPrng, randomBytes } from "../../../cluster/base/prng.ts";
 import { Secret } from "../../../cluster/config/config-value.ts";
 import { respond } from "../../../gateway/http/respond.ts";
+import { Notifier, type NotifierOptions } from "../../../gateway/jobs/notifier.ts";
 import { Authenticator } from "../../../gateway/s3/auth/authenticator.ts";
 import { Signers } from "../../../gateway/s3/auth/signers.ts";
 import { DocumentBudgets } from "../../../gateway/s3/body/upload-body.ts";
@@ -19,6 +21,7 @@ import {
   type ObjectServiceOptions,
 } from "../../../gateway/service/object-service.ts";
 import { Buckets } from "../../../gateway/store/buckets.ts";
+import { KeyStore } from "../../../gateway/store/key-store.ts";
 import type { OsdClient } from "../../../gateway/store/operation.ts";
 import { Quotas } from "../../../gateway/store/quotas.ts";
 import { ReadTracker } from "../../../gateway/store/read-tracker.ts";
@@ -29,8 +32,10 @@ import {
 } from "../../../gateway/swift/gateway.ts";
 import { newUser } from "../../../gateway/users/user.ts";
 import { UserIndex } from "../../../gateway/users/user-directory.ts";
+import { WebhookStore } from "../../../gateway/webhooks/webhook-store.ts";
 import { type RawResponse, S3Caller, type Send } from "../s3/handlers/s3-caller.ts";
 
+const KEYRING = { secret: () => Buffer.alloc(32, "secret") };
 const HOST = "s3.test";
 export const WEBSITE_DOMAIN = "website.test";
 export const REQUEST_IDS = { ids: { requestId: "request", hostId: "host" } };
@@ -44,6 +49,8 @@ export interface AssemblyOptions<Client extends OsdClient> {
   /** The gateway's name. It must be unique, and all gateways' names must have the same length. */
   readonly name: string;
   readonly users: UserIndex;
+  /** Receives the bucket notifications. By default, every delivery fails. */
+  readonly post?: NotifierOptions["sender"]["post"];
   /** The storage classes that the operator has defined. */
   readonly classPools?: ReadonlyMap<string, PoolId>;
   readonly hasExtensions?: () => boolean;
@@ -52,7 +59,7 @@ export interface AssemblyOptions<Client extends OsdClient> {
 
 /** A gateway that also exposes the components behind its object service. */
 export type AssembledGateway<Client> = SwiftGateway &
-  ObjectServiceOptions & { readonly client: Client };
+  ObjectServiceOptions & { readonly client: Client; readonly notifier: Notifier };
 
 export function assembleGateway<Client extends OsdClient>({
   client,
@@ -61,19 +68,34 @@ export function assembleGateway<Client extends OsdClient>({
   pools,
   name,
   users,
+  post = () => Promise.reject(new Error("no receiver")),
   classPools,
   hasExtensions = () => true,
   keystone,
 }: AssemblyOptions<Client>): AssembledGateway<Client> {
   let count = 0;
   const newId = () => `${name}.${(count++).toString(36).padStart(8, "0")}`;
-  const buckets = new Buckets({ client, clock, pool: pools.index, newId });
+  const prng = createPrng(1);
+  const webhooks = new WebhookStore({ client, pool: pools.index }, new Uint8Array(32), (size) =>
+    randomBytes(prng, size),
+  );
+  const sender = { post, close: () => {} };
+  const notifier = new Notifier({
+    webhooks,
+    sender,
+    region: "us-east-1",
+    clock,
+    log,
+    observe: () => {},
+  });
+  const buckets = new Buckets({ client, clock, pool: pools.index, newId, delivery: notifier });
   const parts = {
     buckets,
     quotas: new Quotas(buckets, clock),
     stripes: { client, pool: pools.data },
     findClassPool: (storageClass: string) => classPools?.get(storageClass),
     hasExtensions,
+    keys: new KeyStore({ client, clock, pool: pools.index, keyring: KEYRING, randomBytes }),
     uploads: new UploadBudget(),
     readers: new ReadTracker({ client, clock, pool: pools.index, name, log }),
     users,
@@ -88,9 +110,11 @@ export function assembleGateway<Client extends OsdClient>({
     objects: new ObjectService(parts),
     swift: createSwiftServices(parts, {
       index: { client, pool: pools.index },
-      secret: new Uint8Array(32),
+      secret: KEYRING.secret(),
       keystone,
     }),
+    webhooks,
+    notifier,
     documents: new DocumentBudgets(),
     xmlQueue: new XmlParseQueue(),
     authenticator: new Authenticator({ findKey: signers.find.bind(signers) }),

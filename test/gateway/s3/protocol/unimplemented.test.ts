@@ -32,7 +32,6 @@ test("every operation without a stub is implemented", () => {
 });
 
 test.each<readonly [Operation, string, string | number]>([
-  ["GetBucketEncryption", "", "ServerSideEncryptionConfigurationNotFoundError"],
   ["GetObjectTorrent", "", "NoSuchKey"],
   ["GetBucketLogging", "", 200],
   ["GetBucketMetricsConfiguration", "", 200],
@@ -56,7 +55,6 @@ test.each<readonly [Operation, root: string, content: string]>([
   ["GetBucketInventoryConfiguration", "ListInventoryConfigurationsResult", EMPTY_LIST],
   ["GetBucketLogging", "BucketLoggingStatus", ""],
   ["GetBucketMetricsConfiguration", "ListMetricsConfigurationsResult", EMPTY_LIST],
-  ["GetBucketNotificationConfiguration", "NotificationConfiguration", ""],
   ["GetBucketRequestPayment", "RequestPaymentConfiguration", "<Payer>BucketOwner</Payer>"],
 ])("%s returns the document %s (%s)", (operation, root, content) => {
   const response = stubResponse(operation, readQuery(""));
@@ -65,9 +63,7 @@ test.each<readonly [Operation, root: string, content: string]>([
 });
 
 test.each([
-  ["PUT", "x-amz-server-side-encryption", "AES256", "NotImplemented"],
-  ["PUT", "x-amz-copy-source-server-side-encryption-customer-key", "x", "NotImplemented"],
-  ["GET", "x-amz-server-side-encryption-customer-algorithm", "AES256", "InvalidRequest"],
+  ["PUT", "x-amz-server-side-encryption-context", "e30=", "NotImplemented"],
   ["PUT", "x-amz-confirm-remove-self-bucket-access", "true", "NotImplemented"],
   ["PUT", "x-amz-write-offset-bytes", "0", "NotImplemented"],
 ])("%s with %s: %s fails with %s", (method, name, value, code) => {
