@@ -28,7 +28,7 @@ export async function respondToSwift(
     if (trace !== undefined) trace.route = toTracedRoute(operation, route);
     if (incoming.isQueuedAfter503) throw new SwiftError(503, "Please reduce your request rate.");
     gateway.objects.requireExtensions("The Swift API");
-    routed = route && { gateway, request, route, body, nowMs };
+    routed = route && { gateway, request, route, body, nowMs, requestId: ids.requestId };
     response =
       routed === undefined
         ? SERVICE_HANDLERS[target as ServiceOperation](gateway, request)

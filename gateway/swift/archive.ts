@@ -8,6 +8,8 @@
 import { utf8Size } from "../../cluster/base/bytes.ts";
 import { checkKey } from "../s3/protocol/names.ts";
 import { decodeUri } from "../s3/protocol/request.ts";
+import type { EncryptionRequest } from "../service/encryption.ts";
+import type { Envelope } from "../service/object-metadata.ts";
 import type { Bucket } from "../store/buckets.ts";
 import type { SwiftCall } from "./call.ts";
 import { formatTimestamp, listEntries } from "./listing.ts";
@@ -104,12 +106,20 @@ function archiveName(key: string, timeMs: number, sequence: number): string {
   return name;
 }
 
-/** Copies an object with its headers and expiry time. For a large object, copies the manifest. */
+/** Copies an object or manifest with its headers, expiry time and encryption. */
 function copyVerbatim(call: SwiftCall, source: FoundObject, { bucket, key }: ObjectRef) {
   const { summary, extras } = source.version;
   const { expiresAtMs, largeObject } = extras ?? {};
-  const copy = { bucket, key, headers: source.content.metadata.headers, expiresAtMs, largeObject };
+  const { headers, envelope } = source.content.metadata;
+  const encryption = envelope && toEncryptionRequest(envelope);
+  const copy = { bucket, key, headers, expiresAtMs, largeObject, encryption };
   return withUpload(readStored(call, source), summary.size, (upload) =>
     storeObject(call, copy, upload),
   );
+}
+
+/** The stored name of a master key starts with its tenant, which a request omits. */
+function toEncryptionRequest({ mode, keyName }: Envelope): EncryptionRequest {
+  const keyId = keyName.slice(keyName.indexOf(":") + 1);
+  return mode === "SSE-KMS" ? { mode, keyId } : { mode: "SSE-S3" };
 }

@@ -13,6 +13,7 @@ import { getAccessSettings } from "../s3/handlers/stored-settings.ts";
 import { findPublicUrl, type HttpRequest, type Query } from "../s3/protocol/request.ts";
 import type { CommitGuard } from "../service/object-service.ts";
 import type { Bucket } from "../store/buckets.ts";
+import type { RequestDetails } from "../store/notification-rules.ts";
 import { type AclRequest, findGrants } from "./container-acl.ts";
 import type { SwiftGateway } from "./gateway.ts";
 import { tenantOfOwner } from "./names.ts";
@@ -36,12 +37,18 @@ const ACL_ACCESS: Partial<Record<S3Action, AclRequest["access"]>> = {
   "s3:DeleteObject": "write",
 };
 
+const EVENT_SUBTYPES: Partial<Record<SwiftRoute["operation"], RequestDetails["subtype"]>> = {
+  CopyObject: "Copy",
+  FormPost: "Post",
+};
+
 export interface SwiftRequest {
   readonly gateway: SwiftGateway;
   readonly request: HttpRequest;
   readonly route: SwiftRoute;
   readonly body: Readable;
   readonly nowMs: number;
+  readonly requestId: string;
 }
 
 export interface AccessDetails extends Pick<AccessRequest, "key" | "objectAcl" | "objectTags"> {
@@ -57,14 +64,19 @@ export class SwiftCall {
   readonly route: SwiftRoute;
   readonly body: Readable;
   readonly nowMs: number;
+  readonly requestId: string;
   readonly principal: Principal;
 
-  constructor({ gateway, request, route, body, nowMs }: SwiftRequest, principal: Principal) {
+  constructor(
+    { gateway, request, route, body, nowMs, requestId }: SwiftRequest,
+    principal: Principal,
+  ) {
     this.gateway = gateway;
     this.request = request;
     this.route = route;
     this.body = body;
     this.nowMs = nowMs;
+    this.requestId = requestId;
     this.principal = principal;
   }
 
@@ -122,7 +134,13 @@ export class SwiftCall {
   /** Runs `check` now, and again with the current settings and credentials at each commit. */
   guard(bucket: Bucket, check: (current: Bucket) => void): CommitGuard {
     check(bucket);
-    return { boundBucket: bucket, reauthorize: check };
+    const describeRequest = (): RequestDetails => ({
+      principal: this.principal.resolve(bucket.owner, bucket).requester?.id ?? "Anonymous",
+      sourceAddress: this.request.remoteAddress,
+      requestId: this.requestId,
+      subtype: EVENT_SUBTYPES[this.route.operation],
+    });
+    return { boundBucket: bucket, reauthorize: check, describeRequest };
   }
 
   /** Reads a small body into memory. */

@@ -13,7 +13,12 @@ import { parseVersionId } from "../s3/protocol/names.ts";
 import { storedTags, tagMap } from "../s3/protocol/tagging.ts";
 import type { ByteSource } from "../service/object-data.ts";
 import { hasObjectLock } from "../service/object-lock.ts";
-import type { CommitGuard, NewVersion, VersionContent } from "../service/object-service.ts";
+import type {
+  CommitGuard,
+  NewVersion,
+  VersionContent,
+  WriteTarget,
+} from "../service/object-service.ts";
 import { STANDARD } from "../service/storage-classes.ts";
 import { type Bucket, cachePerBucket } from "../store/buckets.ts";
 import type { ByteRange } from "../store/stripes.ts";
@@ -58,7 +63,14 @@ export async function findObject(call: SwiftCall, ref: ObjectRef): Promise<Found
     objectTags: () => tagMap(decode(storedTags, content.details.tags)),
     query: versionQuery(versionId),
   });
+  rejectCustomerKeyObject(content);
   return { bucket, key, versionId, version, content };
+}
+
+/** Swift cannot carry a customer key, and S3 needs that key even for the object's metadata. */
+export function rejectCustomerKeyObject({ metadata }: VersionContent): void {
+  if (metadata.envelope?.mode !== "SSE-C") return;
+  throw new SwiftError(400, "The object is encrypted with a customer key (SSE-C). Use S3 instead.");
 }
 
 /**
@@ -88,6 +100,7 @@ export interface NewObject extends Pick<VersionExtras, "expiresAtMs" | "largeObj
   readonly headers: StoredHeaders;
   /** For If-None-Match: *. */
   readonly isExclusive?: boolean;
+  readonly encryption?: WriteTarget["encryption"];
 }
 
 /** Authorizes a write, and returns the guard that authorizes it again when it commits. */
@@ -125,7 +138,7 @@ export async function storeObject(
   beforeCommit?: () => Promise<void>,
 ) {
   const { objects, swift } = call.gateway;
-  const { bucket, key, headers, isExclusive, expiresAtMs, largeObject } = object;
+  const { bucket, key, headers, isExclusive, expiresAtMs, largeObject, encryption } = object;
   const guard = authorizeWrite(call, object);
   const account = await swift.accounts.get(bucket.owner);
   return await swift.quotas.withReservation(bucket, account, async (reserve) => {
@@ -148,7 +161,7 @@ export async function storeObject(
         resolveAcl,
       };
     };
-    return await objects.put(guard, { key, storageClass: STANDARD }, upload, describe);
+    return await objects.put(guard, { key, storageClass: STANDARD, encryption }, upload, describe);
   });
 }
 export type StoredObject = Awaited<ReturnType<typeof storeObject>>;

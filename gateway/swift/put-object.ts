@@ -32,6 +32,7 @@ import {
   type NewObject,
   type ObjectRef,
   objectNotFound,
+  rejectCustomerKeyObject,
   type StoredObject,
   withUpload,
 } from "./objects.ts";
@@ -209,6 +210,7 @@ export async function postObject(call: SwiftCall): Promise<S3Response> {
     }
     const { version, content } = (await objects.lookUp(current, key, { type: "current" })) ?? {};
     if (version === undefined || content === undefined) throw objectNotFound();
+    rejectCustomerKeyObject(content);
     const headers = readStoredHeaders(call.headers, withoutReplaced(content.metadata.headers));
     if (version.extras?.largeObject && headers.has(DYNAMIC_MANIFEST)) throw bothManifests();
     await objects.replaceHeaders(current, { key, version, content }, { headers, expiresAtMs });

@@ -1,4 +1,4 @@
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { accountOfOwner, ownerOfAccount } from "../../../gateway/swift/names.ts";
 import { startShardedBucket } from "../s3/handlers/gateway-fixture.ts";
 import { linesOf, logIn, md5, startContainer, statusOf, swiftCaller } from "./swift-caller.ts";
@@ -79,6 +79,16 @@ test("lists with every parameter, across index shards", async () => {
     expect((await linesOf(alice.get(`/bucket?${query}`))).join(" "), query).toBe(names);
   }
   expect(await statusOf(alice.get("/bucket?limit=10001"))).toBe(412);
+});
+
+test("refuses a reverse listing that would scan too many entries", async () => {
+  const { alice, fixture } = await startContainer();
+  const { index } = await fixture.gateway.buckets.get({ tenant: "", name: "box" });
+  const items = Array.from({ length: 1_000 }, () => ({ type: "commonPrefix", prefix: "a/" }));
+  const endless = vi.spyOn(index, "callAt").mockResolvedValue({ items, end: Buffer.from("b") });
+  const { status, text } = await alice.get("/box?reverse=on&delimiter=/&limit=1");
+  expect([status, text]).toEqual([400, expect.stringContaining("Narrow it")]);
+  expect(endless).toHaveBeenCalledTimes(51);
 });
 
 test("lists as text, JSON or XML", async () => {

@@ -80,7 +80,9 @@ const OBJECT = { Bucket: "photos", Key: "one" };
 test("starts a cluster, serves S3, restarts a crashed OSD and leaves no processes behind", async () => {
   const up = spawnKelp(["up", "--json", "--port", "0", "--dir", directory]);
   try {
-    const { s3, swift, admin, dir, zookeeper }: ConnectionInfo = JSON.parse(await up.waitForLine(/^\{/));
+    const { s3, swift, admin, dir, zookeeper }: ConnectionInfo = JSON.parse(
+      await up.waitForLine(/^\{/),
+    );
     expect(dir).toBe(directory);
     for (const monitor of zookeeper.split(",")) {
       const options = { ...DEFAULT_MACHINE, timeoutMs: 10_000 };
