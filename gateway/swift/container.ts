@@ -1,4 +1,6 @@
 /** Creates, configures, lists and deletes containers. A container is a bucket. */
+import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
+import { MAX_PAGE_ITEMS } from "../../cluster/client/class/bucket-index/index-rows.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import { privateAcl } from "../s3/access/acl.ts";
 import { type Headers, NO_CONTENT, type S3Response } from "../s3/handlers/call.ts";
@@ -11,6 +13,7 @@ import { hasObjectLock } from "../service/object-lock.ts";
 import { isServiceError } from "../service-error.ts";
 import type { BucketSetting } from "../store/bucket-record.ts";
 import type { Bucket } from "../store/buckets.ts";
+import { isIndexError } from "../store/operation.ts";
 import { DEFAULT_MAX_BUCKETS } from "../users/user.ts";
 import { STORAGE_POLICY } from "./account.ts";
 import { findContainer, type SwiftCall } from "./call.ts";
@@ -242,5 +245,29 @@ export async function deleteContainer(call: SwiftCall): Promise<S3Response> {
 export async function removeContainer(call: SwiftCall, bucket: Bucket): Promise<void> {
   const { objects, buckets } = call.gateway;
   const guard = call.guard(bucket, (current) => call.authorize(current, "s3:DeleteBucket"));
-  await objects.commit(guard, (current) => buckets.remove(current));
+  await objects.commit(guard, async (current) => {
+    await removeExpiredObjects(call, current);
+    await buckets.remove(current);
+  });
+}
+
+/**
+ * Listings omit expired objects, so a client cannot delete them before it deletes their container.
+ * This empties the shards that hold nothing else, up to one page each.
+ */
+async function removeExpiredObjects(call: SwiftCall, bucket: Bucket): Promise<void> {
+  const { id, index, owner } = bucket;
+  for await (const { header } of index.shards()) {
+    if (header.counts.keys === 0) continue;
+    const query = { bucket: id, from: undefined, limit: MAX_PAGE_ITEMS };
+    const { due } = await index.callAt(indexClass.dueExpirations, header.from, query);
+    if (due.length < header.counts.keys) return;
+    await call.mapBatched(due, ({ key, sequence }) =>
+      call.gateway.buckets
+        .mutate(bucket, indexClass.removeExpired, key, { sequence, owner })
+        .catch((error: unknown) => {
+          if (!isIndexError(error, "PRECONDITION", "NO_VERSION", "CLOCK_SKEW")) throw error;
+        }),
+    );
+  }
 }

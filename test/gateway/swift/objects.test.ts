@@ -85,6 +85,17 @@ test("an expired object is neither read nor listed", async () => {
   expect(await linesOf(alice.get("/box?limit=1"))).toEqual(["b"]);
 });
 
+test("expired objects do not prevent the deletion of their container", async () => {
+  const { alice, fixture } = await startContainer();
+  await alice.put("/box/a", "a", { "x-delete-after": "10" });
+  await alice.put("/box/b", "b", { "x-delete-after": "20" });
+  fixture.clock.advance(10_000);
+  expect(await statusOf(alice.delete("/box"))).toBe(409);
+  expect(await linesOf(alice.get("/box"))).toEqual(["b"]);
+  fixture.clock.advance(10_000);
+  expect(await statusOf(alice.delete("/box"))).toBe(204);
+});
+
 describe("large objects", () => {
   const manifest = (...segments: object[]) => JSON.stringify(segments);
 
