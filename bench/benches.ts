@@ -10,6 +10,7 @@ import { peersBench } from "./cluster/peers.ts";
 import { reclaimBench } from "./cluster/reclaim.ts";
 import { recoveryBench } from "./cluster/recovery.ts";
 import { s3Bench } from "./cluster/s3.ts";
+import { swiftBench } from "./cluster/swift.ts";
 import { tlsBench } from "./cluster/tls.ts";
 import { crushBench } from "./micro/crush.ts";
 import { healthBench } from "./micro/health.ts";
@@ -42,6 +43,7 @@ export const BENCHES: readonly Bench[] = [
   clusterBench,
   recoveryBench,
   s3Bench,
+  swiftBench,
   tlsBench,
   budgetBench,
   growthBench,

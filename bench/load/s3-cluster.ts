@@ -1,12 +1,12 @@
 /** Starts a gateway process and a user on top of a test cluster. */
 
-import type { S3Endpoint } from "../../cli/s3-bench/connection.ts";
+import type { LoadEndpoint } from "../../cli/s3-bench/connection.ts";
 import type { BlobStoreKind } from "../../osd/blob/blob-store.ts";
 import { TestCluster } from "../../test/support/cluster/test-cluster.ts";
 import { processesWith } from "./processes.ts";
 
 export interface S3Server {
-  readonly endpoint: S3Endpoint;
+  readonly endpoint: LoadEndpoint;
   /** Process ids of all its daemons. */
   readonly pids: readonly number[];
   close(): Promise<void>;

@@ -153,7 +153,7 @@ class RunningSide {
   }
 
   async warmUp(workload: Workload, warmUpMs: number): Promise<void> {
-    const [first, later] = WARM_UP_FACTORS[this.side.kind];
+    const [first, later] = this.side.warmUpFactors ?? WARM_UP_FACTORS[this.side.kind];
     await this.#load.run(workload, warmUpMs * (this.#isWarm ? later : first));
     this.#isWarm = true;
   }

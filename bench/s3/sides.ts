@@ -11,6 +11,8 @@ export interface Side {
   readonly kind: "kelp" | "peer" | "reference" | "floor";
   /** The processes and durability settings. */
   readonly setUp: string;
+  /** Replaces the warm-up factors of its kind, for the first and for later workloads. */
+  readonly warmUpFactors?: readonly [first: number, later: number];
   /** Absent for sides that are part of this repository. */
   readonly program?: {
     /** Returns undefined if the program is not installed. */

@@ -23,6 +23,19 @@ export interface S3Endpoint {
   readonly sessionToken?: string | undefined;
 }
 
+export interface LoadEndpoint extends S3Endpoint {
+  /** Sends PUT and GET requests in another protocol than S3, such as Swift. */
+  readonly protocol?: RequestFormat & {
+    /** The status of a successful PUT. */
+    readonly createdStatus: number;
+  };
+}
+
+interface RequestFormat {
+  /** Returns the request line and the headers. `length` is that of the body. */
+  buildHead(method: string, target: string, length: number): string;
+}
+
 /** A request that got no response, or a wrong one. */
 export class S3RequestError extends Error {
   override readonly name = "S3RequestError";
@@ -66,13 +79,13 @@ interface PendingRequest {
 /** Connects on the first request, and again after the server has closed the connection. */
 export class S3Connection {
   readonly #endpoint: S3Endpoint;
-  readonly #signer: RequestSigner;
+  readonly #format: RequestFormat;
   #socket: Socket | undefined;
   #pending: PendingRequest | undefined;
 
-  constructor(endpoint: S3Endpoint) {
+  constructor(endpoint: LoadEndpoint) {
     this.#endpoint = endpoint;
-    this.#signer = new RequestSigner(endpoint);
+    this.#format = endpoint.protocol ?? new RequestSigner(endpoint);
   }
 
   /** Resolves when the connection is established. */
@@ -97,7 +110,7 @@ export class S3Connection {
   /** `target` is a path and query in canonical SigV4 form: parameters sorted and encoded. */
   send(method: string, target: string, body?: Uint8Array): Promise<S3Response> {
     const socket = this.#socket?.writable ? this.#socket : this.#connect();
-    const head = this.#signer.buildHead(method, target, body?.byteLength ?? 0);
+    const head = this.#format.buildHead(method, target, body?.byteLength ?? 0);
     if (body === undefined) {
       socket.write(head, "latin1");
     } else {
@@ -161,7 +174,7 @@ interface SigningContext {
   readonly headers: string;
 }
 
-class RequestSigner {
+class RequestSigner implements RequestFormat {
   readonly #endpoint: S3Endpoint;
   #context: SigningContext | undefined;
 

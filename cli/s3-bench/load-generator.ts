@@ -11,8 +11,8 @@ import { formatBytes } from "../../cluster/base/format.ts";
 import { DEFAULT_REGION } from "../../gateway/s3/auth/presign.ts";
 import {
   expectStatus,
+  type LoadEndpoint,
   S3Connection,
-  type S3Endpoint,
   S3RequestError,
   xmlValue,
 } from "./connection.ts";
@@ -77,14 +77,16 @@ export class LoadGenerator {
   readonly bucket = `kelp-bench-${randomBytes(8).toString("hex")}`;
   /** Requests completed so far, including those for setup and cleanup. */
   requestCount = 0;
-  readonly #endpoint: S3Endpoint;
+  readonly #endpoint: LoadEndpoint;
   readonly #options: LoadOptions;
+  readonly #createdStatus: number;
   readonly #ranges = new Map<number, ObjectRange>();
   #putCount = 0;
 
-  constructor(endpoint: S3Endpoint, options: LoadOptions = {}) {
+  constructor(endpoint: LoadEndpoint, options: LoadOptions = {}) {
     this.#endpoint = endpoint;
     this.#options = options;
+    this.#createdStatus = endpoint.protocol?.createdStatus ?? 200;
   }
 
   async createBucket(): Promise<void> {
@@ -92,7 +94,7 @@ export class LoadGenerator {
     const location = `<LocationConstraint>${region}</LocationConstraint>`;
     const xml = `<CreateBucketConfiguration>${location}</CreateBucketConfiguration>`;
     const body = region === DEFAULT_REGION ? undefined : Buffer.from(xml);
-    expectStatus(await this.#sendToBucket("PUT", "", body), 200, "CreateBucket");
+    expectStatus(await this.#sendToBucket("PUT", "", body), this.#createdStatus, "CreateBucket");
   }
 
   /** Deletes the generator's objects and its bucket, even if the signal has been aborted. */
@@ -241,7 +243,7 @@ export class LoadGenerator {
         body.writeUInt32LE(stamp, at);
       }
       const path = `/${this.bucket}/${this.#keyOf(range, range.next++)}`;
-      expectStatus(await connection.send("PUT", path, body), 200, "PutObject");
+      expectStatus(await connection.send("PUT", path, body), this.#createdStatus, "PutObject");
       return body.length;
     };
   }
