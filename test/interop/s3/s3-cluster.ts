@@ -17,21 +17,21 @@ const MAX_OUTPUT_BYTES = 2 ** 24;
 
 export class S3Cluster {
   readonly #cluster: TestCluster;
-  readonly #access: S3Access;
+  readonly access: S3Access;
 
   private constructor(cluster: TestCluster, access: S3Access) {
     this.#cluster = cluster;
-    this.#access = access;
+    this.access = access;
   }
 
-  /** Resolves when the gateway is serving and a user exists. */
-  static async start(): Promise<S3Cluster> {
+  /** Resolves when the gateway is serving and the user alice exists. */
+  static async start(...gatewayFlags: readonly string[]): Promise<S3Cluster> {
     const cluster = await TestCluster.start({ osds: 1 });
     try {
       await makeSamples(samplesDirectory(cluster));
       await cluster.createGatewayPools({ size: 1 });
       const keys = await cluster.createUser("alice");
-      const { port } = await cluster.addGateway("--log-level", "warn");
+      const { port } = await cluster.addGateway("--log-level", "warn", ...gatewayFlags);
       return new S3Cluster(cluster, { port: `${port}`, ...keys });
     } catch (error) {
       await cluster.close();
@@ -52,12 +52,12 @@ export class S3Cluster {
   readonly kelp = (...args: readonly string[]): Promise<string> => this.#cluster.kelp(...args);
 
   get endpoint(): string {
-    return `http://localhost:${this.#access.port}`;
+    return `http://localhost:${this.access.port}`;
   }
 
   /** Returns the client's setup snippet from docs/how-to/s3-clients.md. */
   setup(client: string): string {
-    return documentedSetup(client, this.#access);
+    return documentedSetup(client, this.access);
   }
 
   /** Creates a home directory that contains the file `big` and the directory `tree`. */

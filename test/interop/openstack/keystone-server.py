@@ -1,0 +1,41 @@
+"""Creates Keystone's database and admin user, and serves its API on loopback.
+
+Usage: keystone-server.py CONFIG_FILE PORT ADMIN_PASSWORD
+
+keystone-manage would do the same, but it imports Keystone again for each step, which takes seconds.
+"""
+import sys
+from wsgiref.simple_server import WSGIRequestHandler, make_server
+
+from keystone.cmd import bootstrap
+from keystone.common.sql import upgrades
+from keystone.server import backends
+from keystone.server.flask import core
+
+config_file, port, password = sys.argv[1:]
+# Keystone parses the command line itself.
+del sys.argv[1:]
+
+application = core.initialize_application(
+    "public", upgrades.offline_sync_database_to_version, [config_file]
+)
+
+# The application has loaded the back ends, and a second attempt would fail.
+backends.load_backends = lambda: None
+admin = bootstrap.Bootstrapper()
+admin.admin_username = admin.admin_role_name = admin.project_name = "admin"
+admin.admin_password = password
+admin.service_name = "keystone"
+admin.region_id = "RegionOne"
+admin.public_url = admin.internal_url = admin.admin_url = f"http://127.0.0.1:{port}/v3"
+admin.bootstrap()
+
+
+class QuietHandler(WSGIRequestHandler):
+    def log_message(self, *_):
+        pass
+
+
+server = make_server("127.0.0.1", int(port), application, handler_class=QuietHandler)
+print("listening", flush=True)
+server.serve_forever()
