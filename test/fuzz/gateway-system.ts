@@ -10,9 +10,11 @@ import { S3_ERRORS } from "../../gateway/s3/s3-error.ts";
 import { KELP_SCRIPT } from "../support/kelp-script.ts";
 import { adminTarget } from "./admin-target.ts";
 import { HOST } from "./http-request.ts";
+import { keystoneTarget } from "./keystone-target.ts";
 import type { System } from "./runner.ts";
 import { s3Target } from "./s3-target.ts";
 import { stsTarget } from "./sts-target.ts";
+import { swiftTarget } from "./swift-target.ts";
 import { startWatched } from "./watched-process.ts";
 
 export async function startGatewaySystem(onFailure: (reason: string) => void): Promise<System> {
@@ -40,8 +42,10 @@ export async function startGatewaySystem(onFailure: (reason: string) => void): P
   return {
     targets: [
       await adminTarget(admin, credentials),
-      s3Target(s3, credentials),
+      swiftTarget(s3, credentials),
+      keystoneTarget,
       stsTarget(s3, credentials),
+      s3Target(s3, credentials),
     ],
     async stop() {
       await gateway.stop();
