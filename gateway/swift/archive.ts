@@ -53,16 +53,30 @@ export async function deleteWithArchive(call: SwiftCall, ref: ObjectRef) {
     if (current !== undefined) await archiveMarker(call, current, archive);
     return await removeObject(call, ref);
   }
-  const query = { prefix: archivePrefix(key), limit: 1, isReverse: true };
-  const [newest] = await listEntries(call, archive, query);
+  const query = { prefix: archivePrefix(key), limit: 2, isReverse: true };
+  const [newest, older] = await listEntries(call, archive, query);
   if (newest === undefined) return await removeObject(call, ref);
   const previous = await findObject(call, { bucket: archive, key: newest.name });
+  if (!isMarker(previous)) return await restore(call, previous, ref);
+  // History mode left a marker. If the object is still missing, this undoes that deletion.
   authorizeDelete(call, previous);
-  const isMarker = previous.content.metadata.headers.get("content-type") === DELETE_MARKER_TYPE;
-  if (isMarker) await removeObject(call, ref).catch(ignoreMissing);
-  else await copyVerbatim(call, previous, ref);
+  const deleted = await removeObject(call, ref).catch(ignoreMissing);
+  if (deleted !== undefined) return deleted;
+  const hidden = older && (await findObject(call, { bucket: archive, key: older.name }));
+  if (hidden !== undefined && !isMarker(hidden)) await restore(call, hidden, ref);
   await removeObject(call, previous);
   return undefined;
+}
+
+function isMarker({ content }: FoundObject): boolean {
+  return content.metadata.headers.get("content-type") === DELETE_MARKER_TYPE;
+}
+
+/** Moves an archived copy back to its container. */
+async function restore(call: SwiftCall, copy: FoundObject, target: ObjectRef): Promise<undefined> {
+  authorizeDelete(call, copy);
+  await copyVerbatim(call, copy, target);
+  await removeObject(call, copy);
 }
 
 function getLocation(bucket: Bucket): string | undefined {

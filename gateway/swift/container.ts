@@ -71,12 +71,17 @@ function toRow({ name, version, isCurrent }: IndexEntry, hasAllVersions: boolean
     name,
     hash: summary.etag,
     bytes: largeObject?.size ?? summary.size,
-    content_type: isDeleteMarker ? DELETE_MARKER_TYPE : contentType,
+    content_type: isDeleteMarker ? DELETE_MARKER_TYPE : decodeHeaderValue(contentType),
     last_modified: formatListingTime(modifiedAtMs),
     slo_etag: largeObject && quoteEtag(largeObject.etag),
     version_id: hasAllVersions ? formatVersionId(version) : undefined,
     is_latest: hasAllVersions ? isCurrent : undefined,
   };
+}
+
+/** A header value has one character per byte, and Swift clients send UTF-8. */
+function decodeHeaderValue(value: string): string {
+  return Buffer.from(value, "latin1").toString();
 }
 
 async function containerHeaders(call: SwiftCall, bucket: Bucket): Promise<Headers> {

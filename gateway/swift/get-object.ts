@@ -2,7 +2,7 @@
 import { createHash, randomUUID } from "node:crypto";
 import { buffer } from "node:stream/consumers";
 import { utf8 } from "../../cluster/base/bytes.ts";
-import type { S3Response } from "../s3/handlers/call.ts";
+import type { Headers, S3Response } from "../s3/handlers/call.ts";
 import {
   contentRange,
   evaluateConditions,
@@ -99,16 +99,20 @@ async function selectContent(call: SwiftCall, object: FoundObject): Promise<Cont
 function prepareRead(call: SwiftCall, object: FoundObject, content: Content): PreparedRead {
   const { size, etag } = content;
   const headers = objectHeaders(call, object, etag);
-  const validators = { etag, modifiedAtMs: object.version.modifiedAtMs, nowMs: call.nowMs };
+  // Unlike S3, Swift honors an If-Modified-Since in the future.
+  const validators = { etag, modifiedAtMs: object.version.modifiedAtMs, nowMs: Infinity };
   const failure = evaluateConditions(call.headers, "", validators);
-  if (failure === "changed") throw new SwiftError(412, "The object does not meet the condition.");
+  if (failure === "changed") {
+    const options = { headers: errorHeaders(headers) };
+    throw new SwiftError(412, "The object does not meet the condition.", options);
+  }
   if (failure === "unchanged") throw new SwiftError(304, "Not Modified", { headers });
   const { range: rangeHeader, "if-range": ifRange } = call.headers;
   const isRanged =
     rangeHeader !== undefined &&
     call.request.method === "GET" &&
     (ifRange === etag || matchesIfRange(call.headers, validators));
-  const ranges = isRanged ? readRanges(rangeHeader, size) : [];
+  const ranges = isRanged ? readRanges(rangeHeader, size, headers) : [];
   if (ranges.length > 1) return prepareMultipart(headers, content, ranges);
   const [range] = ranges;
   const bytes = toByteRange(range ?? { first: 0, last: size - 1 });
@@ -123,7 +127,10 @@ function objectHeaders(call: SwiftCall, object: FoundObject, etag: string): Reco
   const headers = toResponseHeaders(content.metadata.headers);
   const [isStatic, isManifest] = [appearsStatic(object), wantsManifest(call)];
   if (isStatic) headers[STATIC_MANIFEST] = "True";
-  if (isStatic && isManifest) headers["content-type"] = "application/json; charset=utf-8";
+  // A raw manifest keeps the object's type, so that a client can upload it again unchanged.
+  if (isStatic && isManifest && call.route.query.get("format") !== "raw") {
+    headers["content-type"] = "application/json; charset=utf-8";
+  }
   if (extras?.expiresAtMs !== undefined) {
     headers["x-delete-at"] = String(Math.floor(extras.expiresAtMs / 1_000));
   }
@@ -138,11 +145,19 @@ function objectHeaders(call: SwiftCall, object: FoundObject, etag: string): Reco
   return headers;
 }
 
+/** Selects the object's headers that a 412 or 416 response also has. */
+function errorHeaders({ etag = "" }: Headers): Headers {
+  return { etag, "accept-ranges": "bytes" };
+}
+
 /** Returns the satisfiable ranges, or none if the header is malformed and must be ignored. */
-function readRanges(header: string, size: number): HttpRange[] {
+function readRanges(text: string, size: number, headers: Headers): HttpRange[] {
+  const header = text.replaceAll(" ", "").toLowerCase();
   const specs = header.startsWith("bytes=") ? header.slice("bytes=".length).split(",") : [];
   const unsatisfiable = (message: string) =>
-    new SwiftError(416, message, { headers: { "content-range": `bytes */${size}` } });
+    new SwiftError(416, message, {
+      headers: { ...errorHeaders(headers), "content-range": `bytes */${size}` },
+    });
   if (specs.length > MAX_RANGES) throw unsatisfiable(`Request at most ${MAX_RANGES} ranges.`);
   const ranges: HttpRange[] = [];
   for (const spec of specs) {

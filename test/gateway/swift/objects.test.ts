@@ -44,10 +44,12 @@ test("serves conditions, ranges and multiple ranges", async () => {
   const get = (headers: Record<string, string>) => alice.get("/box/0123456789", headers);
   const etag = md5("0123456789");
   expect(await get({ "if-none-match": etag })).toMatchObject({ status: 304, headers: { etag } });
-  expect(await statusOf(get({ "if-match": "other" }))).toBe(412);
+  expect(await get({ "if-match": "other" })).toMatchObject({ status: 412, headers: { etag } });
+  expect(await statusOf(get({ "if-modified-since": "Fri, 01 Jan 2100 00:00:00 GMT" }))).toBe(304);
+  expect((await get({ range: "BYTES = 1 - 2" })).text).toBe("12");
   expect((await get({ range: "bytes=-3", "if-range": etag })).text).toBe("789");
   expect(await statusOf(get({ range: "bytes=-3", "if-range": "other" }))).toBe(200);
-  expect(await statusOf(get({ range: "bytes=10-" }))).toBe(416);
+  expect(await get({ range: "bytes=10-" })).toMatchObject({ status: 416, headers: { etag } });
   expect(await statusOf(get({ range: "bytes=0-,0-,0-" }))).toBe(416);
   const { text, headers } = await get({ range: "bytes=0-1,20-,8-" });
   const boundary = headers["content-type"]?.split("=")[1];
@@ -69,6 +71,13 @@ test("copies with COPY and X-Copy-From", async () => {
   expect((await alice.put("/box/c", "", fresh)).etag).toBe(md5(data.subarray(5, 10)));
   expect((await alice.head("/box/c")).headers).not.toHaveProperty("x-object-meta-a");
   expect(await statusOf(alice.put("/box/d", "", { "x-copy-from": "box" }))).toBe(412);
+});
+
+test("lists a content type as UTF-8", async () => {
+  const { alice } = await startContainer();
+  await alice.put("/box/a", "a", { "content-type": Buffer.from("text/é").toString("latin1") });
+  const listing = JSON.parse((await alice.get("/box?format=json")).text);
+  expect(listing).toMatchObject([{ content_type: "text/é" }]);
 });
 
 test("an expired object is neither read nor listed", async () => {
@@ -98,6 +107,16 @@ test("expired objects do not prevent the deletion of their container", async () 
 
 describe("large objects", () => {
   const manifest = (...segments: object[]) => JSON.stringify(segments);
+
+  test("only the raw form of a manifest has the object's content type", async () => {
+    const { alice } = await startContainer("a");
+    const body = manifest({ path: "box/a" });
+    await alice.put("/box/m?multipart-manifest=put", body, { "content-type": "image/png" });
+    const typeOf = async (query: string) =>
+      (await alice.get(`/box/m?multipart-manifest=get${query}`)).headers["content-type"];
+    expect(await typeOf("")).toBe("application/json; charset=utf-8");
+    expect(await typeOf("&format=raw")).toBe("image/png");
+  });
 
   test("a static manifest concatenates objects, ranges, data and other manifests", async () => {
     const { alice, s3 } = await startContainer("abc", "defg");
@@ -219,6 +238,20 @@ describe("versioning", () => {
       { name: expect.stringMatching(/^001a\/\d{10}\.\d{5}$/), hash: md5("a") },
       { content_type: "application/x-deleted;swift_versions_deleted=1" },
     ]);
+  });
+
+  test("after a change to X-Versions-Location, DELETE steps back through a marker", async () => {
+    const { alice } = await startContainer("a");
+    await alice.put("/old");
+    await alice.post("/box", "", { "x-history-location": "old" });
+    await alice.delete("/box/a");
+    await alice.post("/box", "", { "x-versions-location": "old" });
+    await alice.put("/box/a", "new");
+    await alice.delete("/box/a");
+    expect(await statusOf(alice.get("/box/a"))).toBe(404);
+    await alice.delete("/box/a");
+    expect((await alice.get("/box/a")).text).toBe("a");
+    expect(await statusOf(alice.get("/old"))).toBe(204);
   });
 });
 
