@@ -5,7 +5,7 @@ import { Readable } from "node:stream";
 import type { Clock } from "../../../cluster/base/clock.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
 import type { Log } from "../../../cluster/base/log.ts";
-import { createPrng, randomBytes } from "../../../cluster/base/prng.ts";
+import { createPrng, randomBytes as seededBytes } from "../../../cluster/base/prng.ts";
 import { Secret } from "../../../cluster/config/config-value.ts";
 import { respond } from "../../../gateway/http/respond.ts";
 import { Notifier, type NotifierOptions } from "../../../gateway/jobs/notifier.ts";
@@ -77,7 +77,7 @@ export function assembleGateway<Client extends OsdClient>({
   const newId = () => `${name}.${(count++).toString(36).padStart(8, "0")}`;
   const prng = createPrng(1);
   const webhooks = new WebhookStore({ client, pool: pools.index }, new Uint8Array(32), (size) =>
-    randomBytes(prng, size),
+    seededBytes(prng, size),
   );
   const sender = { post, close: () => {} };
   const notifier = new Notifier({
