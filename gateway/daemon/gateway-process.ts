@@ -50,10 +50,12 @@ import { ObjectService } from "../service/object-service.ts";
 import { Buckets } from "../store/buckets.ts";
 import { type CollectorOptions, collectGarbage } from "../store/collector.ts";
 import { KeyStore } from "../store/key-store.ts";
-import { withRequestTimeout } from "../store/operation.ts";
+import { type IndexPool, withRequestTimeout } from "../store/operation.ts";
 import { openPools } from "../store/pools.ts";
 import { Quotas } from "../store/quotas.ts";
 import { ReadTracker } from "../store/read-tracker.ts";
+import { createSwiftServices, type SwiftGateway, type SwiftOptions } from "../swift/gateway.ts";
+import type { KeystoneConfig } from "../swift/keystone-config.ts";
 import { UserDirectory } from "../users/user-directory.ts";
 import { UserSeal } from "../users/user-seal.ts";
 import { addCertificateMetric, addGatewayMetrics } from "./gateway-metrics.ts";
@@ -84,6 +86,8 @@ export interface RunGatewayOptions extends AccessLogOptions {
   readonly domains: readonly string[];
   /** URLs at which clients reach the gateway through a reverse proxy. */
   readonly publicUrls: readonly PublicUrl[];
+  /** Undefined if the Swift API accepts only TempAuth tokens. */
+  readonly keystone?: KeystoneConfig | undefined;
   readonly region: string;
   readonly dayMs: number;
   readonly host: string;
@@ -136,8 +140,9 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   const shared = { buckets, quotas, users, clock: realClock, log, newId };
   const stripes = { client: requestClient, pool: pools.data };
   const readers = new ReadTracker({ client, clock: realClock, pool: pools.index, name, log });
-  const gateway: Gateway = {
+  const gateway: SwiftGateway = {
     ...shared,
+    swift: createSwiftServices(shared, swiftOptions(options, indexPool)),
     objects: new ObjectService({
       ...shared,
       stripes,
@@ -184,6 +189,11 @@ function createAuthentication({ keyring, publicUrls }: RunGatewayOptions, users:
   const signers = new Signers({ users, secret, clock: realClock, randomBytes });
   const authenticator = new Authenticator({ findKey: signers.find.bind(signers), publicUrls });
   return { signers, authenticator };
+}
+
+function swiftOptions({ keyring, keystone }: RunGatewayOptions, index: IndexPool): SwiftOptions {
+  const secret = keyring.secret("userRecords");
+  return { index, secret, keystone: keystone && { config: keystone, fetch } };
 }
 
 function register(

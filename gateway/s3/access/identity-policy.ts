@@ -33,7 +33,7 @@ export function compactIdentityPolicy(text: string, maxBytes: number): string {
 const EMPTY_POLICY: Policy = { statements: [] };
 
 /** A stored policy that this version cannot parse denies everything. */
-export function loadIdentityPolicy(text: string): Policy {
+function loadIdentityPolicy(text: string): Policy {
   try {
     return parseIdentityPolicy(text);
   } catch (error) {
@@ -50,7 +50,7 @@ export function identityPoliciesOf(holder: KeyHolder, session?: Session): readon
 /** Users, keys and sessions are immutable, so each is parsed once. */
 const parsedPolicies = new WeakMap<object, readonly Policy[]>();
 
-function policyOf(owner: Pick<KeyHolder, "policy"> | undefined): readonly Policy[] {
+export function policyOf(owner: Pick<KeyHolder, "policy"> | undefined): readonly Policy[] {
   if (owner?.policy === undefined) return [];
   const policies = parsedPolicies.get(owner) ?? [loadIdentityPolicy(owner.policy)];
   parsedPolicies.set(owner, policies);

@@ -52,10 +52,10 @@ const EVENT_SUBTYPES: Partial<Record<Route["operation"], RequestDetails["subtype
 
 /** Details for the access log, filled in as the request is processed. */
 export interface RequestTrace {
-  route: Route | undefined;
+  route: (Omit<Route, "operation"> & { readonly operation: string }) | undefined;
   /** Set only after the signature has been verified. */
-  user: User | undefined;
-  signer?: Signer | undefined;
+  user: Pick<User, "name"> | undefined;
+  signer?: Pick<Signer, "holder" | "session"> | undefined;
   errorCode: string | undefined;
 }
 

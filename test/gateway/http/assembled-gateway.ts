@@ -25,6 +25,11 @@ import { KeyStore } from "../../../gateway/store/key-store.ts";
 import type { OsdClient } from "../../../gateway/store/operation.ts";
 import { Quotas } from "../../../gateway/store/quotas.ts";
 import { ReadTracker } from "../../../gateway/store/read-tracker.ts";
+import {
+  createSwiftServices,
+  type SwiftGateway,
+  type SwiftOptions,
+} from "../../../gateway/swift/gateway.ts";
 import { newUser } from "../../../gateway/users/user.ts";
 import { UserIndex } from "../../../gateway/users/user-directory.ts";
 import { WebhookStore } from "../../../gateway/webhooks/webhook-store.ts";
@@ -49,10 +54,11 @@ export interface AssemblyOptions<Client extends OsdClient> {
   /** The storage classes that the operator has defined. */
   readonly classPools?: ReadonlyMap<string, PoolId>;
   readonly hasExtensions?: () => boolean;
+  readonly keystone?: SwiftOptions["keystone"];
 }
 
 /** A gateway that also exposes the components behind its object service. */
-export type AssembledGateway<Client> = Gateway &
+export type AssembledGateway<Client> = SwiftGateway &
   ObjectServiceOptions & { readonly client: Client; readonly notifier: Notifier };
 
 export function assembleGateway<Client extends OsdClient>({
@@ -65,6 +71,7 @@ export function assembleGateway<Client extends OsdClient>({
   post = () => Promise.reject(new Error("no receiver")),
   classPools,
   hasExtensions = () => true,
+  keystone,
 }: AssemblyOptions<Client>): AssembledGateway<Client> {
   let count = 0;
   const newId = () => `${name}.${(count++).toString(36).padStart(8, "0")}`;
@@ -101,6 +108,11 @@ export function assembleGateway<Client extends OsdClient>({
     ...parts,
     client,
     objects: new ObjectService(parts),
+    swift: createSwiftServices(parts, {
+      index: { client, pool: pools.index },
+      secret: KEYRING.secret(),
+      keystone,
+    }),
     webhooks,
     notifier,
     documents: new DocumentBudgets(),
@@ -127,7 +139,7 @@ export function createUserIndex(tenants: Readonly<Record<string, string>>): User
 }
 
 /** Returns a client for the named user. With an empty name, requests are unsigned. */
-export function callerTo(gateway: Gateway, name: string): S3Caller {
+export function callerTo(gateway: SwiftGateway, name: string): S3Caller {
   return createCaller(gateway, name, async (request, bytes) => {
     const body = Readable.from(bytes.byteLength === 0 ? [] : [bytes], { objectMode: false });
     return await bufferResponse(await respond(gateway, { ...REQUEST_IDS, request, body }));
@@ -139,7 +151,7 @@ export function callerTo(gateway: Gateway, name: string): S3Caller {
  * body, and sends the body once `wait` resolves.
  */
 export function slowCallerTo(
-  gateway: Gateway,
+  gateway: SwiftGateway,
   name: string,
   wait: () => Promise<unknown>,
 ): S3Caller {
@@ -162,7 +174,7 @@ export function createCaller(
   return new S3Caller({ host: HOST, credentials, wallMs: () => clock.wallMs(), send });
 }
 
-async function bufferResponse({
+export async function bufferResponse({
   status,
   headers = {},
   body = "",
