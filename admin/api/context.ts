@@ -3,6 +3,7 @@ import { randomBytes } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import type { CertificateSource } from "../../cluster/auth/https-certificate.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
+import { deriveGatewaySecret } from "../../cluster/auth/secrets.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
 import { peerName } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
@@ -166,7 +167,11 @@ export class AdminContext {
     const indexPool = { client: withRequestTimeout(client), pool: pools.index };
     const buckets = new Buckets({ ...indexPool, clock, newId });
     const keys = new KeyStore({ ...indexPool, clock, keyring, randomBytes });
-    const webhooks = new WebhookStore(indexPool, keyring.secret("userRecords"), randomBytes);
+    const webhooks = new WebhookStore(
+      indexPool,
+      deriveGatewaySecret(keyring, "webhooks"),
+      randomBytes,
+    );
     return { client, pools, buckets, keys, webhooks, quotas: new Quotas(buckets, clock) };
   }
 

@@ -63,9 +63,19 @@ export function deriveSharedKey(
   return derive(clusterKey, `kelp shared credential 1 ${createdMs} ${name}`);
 }
 
+const GATEWAY_SECRET_LABELS = {
+  keyStore: "kelp key store 1",
+  sessionTokens: "kelp session tokens 1",
+  swiftTokens: "kelp swift tokens 1",
+  webhooks: "kelp webhook records 1",
+} as const;
+
 /** Derived from the secret `userRecords`, so that gateway credentials of every release have it. */
-export function deriveKeyStoreSecret(userRecords: Uint8Array): Uint8Array {
-  return derive(userRecords, "kelp key store 1");
+export function deriveGatewaySecret(
+  keyring: { secret(name: "userRecords"): Uint8Array },
+  name: keyof typeof GATEWAY_SECRET_LABELS,
+): Uint8Array {
+  return derive(keyring.secret("userRecords"), GATEWAY_SECRET_LABELS[name]);
 }
 
 export function wrapKey(wrappingKey: Uint8Array, key: Uint8Array): Uint8Array {

@@ -1,9 +1,12 @@
 /** Prometheus metrics of the gateway. */
+
 import { X509Certificate } from "node:crypto";
 import { expiryOf } from "../../cluster/auth/certificate.ts";
 import type { CertificateSource } from "../../cluster/auth/https-certificate.ts";
 import { counter, gauge, histogram, type Metrics } from "../../cluster/runtime/metrics.ts";
+import type { NotifierOptions } from "../jobs/notifier.ts";
 import type { Gateway } from "../s3/handlers/gateway.ts";
+import { MAX_WEBHOOKS } from "../webhooks/webhook.ts";
 
 export const GATEWAY_METRICS = {
   requests: counter<"operation" | "status">({
@@ -51,4 +54,16 @@ export function addGatewayMetrics(metrics: Metrics): Gateway["observe"] {
     requests.add(1, { operation, status: String(status) });
     seconds.observe(latencyMs / 1_000, { operation });
   };
+}
+
+export const NOTIFICATIONS = counter<"webhook" | "result">({
+  name: "s3_notifications_total",
+  help: "Attempts to deliver a bucket notification, by result: delivered, failed or discarded.",
+  labels: ["webhook", "result"],
+  maxSeries: 3 * MAX_WEBHOOKS,
+});
+
+export function addNotificationMetric(metrics: Metrics): NotifierOptions["observe"] {
+  const { attempts } = metrics.add({ attempts: NOTIFICATIONS });
+  return (webhook, result) => attempts.add(1, { webhook, result });
 }

@@ -5,11 +5,9 @@
 
 import { randomBytes, randomInt } from "node:crypto";
 import { type CertificateChoice, openCertificate } from "../../cluster/auth/https-certificate.ts";
-import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { assert } from "../../cluster/base/assert.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
 import { peerName } from "../../cluster/base/ids.ts";
-import type { Log } from "../../cluster/base/log.ts";
 import { ClusterClient } from "../../cluster/client/cluster-client.ts";
 import { waitForCluster } from "../../cluster/coordination/cluster-node.ts";
 import { ControllerClient } from "../../cluster/coordination/controller-client.ts";
@@ -39,29 +37,16 @@ import { clockCheck } from "../jobs/clock-check.ts";
 import { type Job, JobRunner } from "../jobs/job-runner.ts";
 import { runExpiry, runLifecycle } from "../jobs/lifecycle-run.ts";
 import { SurveyResponder, type SurveyResponderOptions } from "../jobs/read-survey.ts";
-import { Authenticator } from "../s3/auth/authenticator.ts";
-import { Signers } from "../s3/auth/signers.ts";
-import { DocumentBudgets } from "../s3/body/upload-body.ts";
 import type { Gateway } from "../s3/handlers/gateway.ts";
-import { formatPublicUrl, type PublicUrl } from "../s3/protocol/request.ts";
-import { XmlParseQueue } from "../s3/xml/xml-reader.ts";
-import { UploadBudget } from "../service/object-data.ts";
-import { ObjectService } from "../service/object-service.ts";
-import { Buckets } from "../store/buckets.ts";
+import { formatPublicUrl } from "../s3/protocol/request.ts";
 import { type CollectorOptions, collectGarbage } from "../store/collector.ts";
-import { KeyStore } from "../store/key-store.ts";
-import { type IndexPool, withRequestTimeout } from "../store/operation.ts";
 import { openPools } from "../store/pools.ts";
-import { Quotas } from "../store/quotas.ts";
-import { ReadTracker } from "../store/read-tracker.ts";
-import { createSwiftServices, type SwiftGateway, type SwiftOptions } from "../swift/gateway.ts";
-import type { KeystoneConfig } from "../swift/keystone-config.ts";
 import { UserDirectory } from "../users/user-directory.ts";
 import { UserSeal } from "../users/user-seal.ts";
-import { addCertificateMetric, addGatewayMetrics } from "./gateway-metrics.ts";
+import { type AssemblyOptions, assembleGateway } from "./assemble-gateway.ts";
+import { addCertificateMetric } from "./gateway-metrics.ts";
 import { type AccessLogOptions, openAccessLog } from "./open-access-log.ts";
-import { openNotifier } from "./open-notifier.ts";
-import { findClassPool, watchConfig } from "./watch-config.ts";
+import { watchConfig } from "./watch-config.ts";
 
 export const GATEWAY_SESSION_TIMEOUT_MS = 10_000;
 const HEALTH_TIMEOUT_MS = 10_000;
@@ -72,29 +57,18 @@ const LIFECYCLE_INTERVAL_MS = 3_600_000;
 const MIN_LIFECYCLE_RUNS_PER_DAY = 10;
 const MAX_NONCE = 2 ** 48 - 1;
 
-export interface RunGatewayOptions extends AccessLogOptions {
+export interface RunGatewayOptions extends AccessLogOptions, AssemblyOptions {
   /** The network for cluster connections. */
   readonly network?: StreamNetwork;
   readonly coordinator: string;
-  readonly keyring: Keyring;
   readonly listen: string;
   /** The certificate of the S3 port. Undefined means plain HTTP. */
   readonly https?: CertificateChoice | undefined;
   /** Listen address for metrics and readiness probes. Undefined disables them. */
   readonly http: string | undefined;
-  /** Domains for virtual-hosted-style requests (`bucket.domain`). */
-  readonly domains: readonly string[];
-  /** URLs at which clients reach the gateway through a reverse proxy. */
-  readonly publicUrls: readonly PublicUrl[];
-  /** Undefined if the Swift API accepts only TempAuth tokens. */
-  readonly keystone?: KeystoneConfig | undefined;
-  readonly region: string;
-  readonly dayMs: number;
   readonly host: string;
   readonly sessionTimeoutMs: number;
   readonly version: string;
-  readonly log: Log;
-  readonly shutdown: Shutdown;
   /** Terminates the process. */
   readonly fail: (error: unknown) => void;
 }
@@ -108,7 +82,7 @@ export interface RunningGateway {
 
 /** Resolves when the gateway is accepting requests. */
 export async function runGateway(options: RunGatewayOptions): Promise<RunningGateway> {
-  const { keyring, log, shutdown, fail, host, publicUrls, https } = options;
+  const { keyring, log, shutdown, fail, host, https } = options;
   const certificate = https && (await openCertificate(https, keyring, log));
   const zookeeper = await joinCluster(options);
   // The name prefixes every ID that this process generates, so it must be unique.
@@ -131,44 +105,14 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   );
   const users = await openUsers(options, zookeeper);
   const config = await watchConfig(options, { client: zookeeper, daemon: endpoint.name });
-  const requestClient = withRequestTimeout(client);
-  const indexPool = { client: requestClient, pool: pools.index };
   const metrics = new Metrics();
-  const { webhooks, notifier, createSweepJob } = openNotifier(options, indexPool, metrics);
-  const buckets = new Buckets({ ...indexPool, clock: realClock, newId, delivery: notifier });
-  const quotas = new Quotas(buckets, realClock);
-  const shared = { buckets, quotas, users, clock: realClock, log, newId };
-  const stripes = { client: requestClient, pool: pools.data };
-  const readers = new ReadTracker({ client, clock: realClock, pool: pools.index, name, log });
-  const gateway: SwiftGateway = {
-    ...shared,
-    swift: createSwiftServices(shared, swiftOptions(options, indexPool)),
-    objects: new ObjectService({
-      ...shared,
-      stripes,
-      readers,
-      keys: new KeyStore({ ...indexPool, clock: realClock, keyring, randomBytes }),
-      uploads: new UploadBudget(),
-      findClassPool: (storageClass) =>
-        findClassPool({ config, map: client.map, pools }, storageClass),
-      hasExtensions: () => client.map?.features.has("gateway-extensions") === true,
-    }),
-    webhooks,
-    documents: new DocumentBudgets(),
-    xmlQueue: new XmlParseQueue(),
-    ...createAuthentication(options, users),
-    region: options.region,
-    domains: options.domains,
-    websiteDomain: () => config.values.websiteDomain.toLowerCase(),
-    publicUrls,
-    dayMs: options.dayMs,
-    dashboard: watchDashboards(options, zookeeper),
-    observe: addGatewayMetrics(metrics),
-  };
+  const dashboard = watchDashboards(options, zookeeper);
+  const parts = { name, client, pools, users, config, metrics, dashboard, newId };
+  const { gateway, stripes, readers, sweepJob } = assembleGateway(options, parts);
   const health = () => withController({ endpoint, zookeeper }, requestHealth);
   const jobs = [
     ...createJobs(gateway, { client, pool: pools.index, stripes }, health),
-    createSweepJob(client, buckets),
+    sweepJob,
     clockCheck(zookeeper, realClock, host),
   ];
   const jobRunner = new JobRunner({ zookeeper, clock: realClock, log, name, fail, jobs });
@@ -182,18 +126,6 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   const httpAddress = await startMetricsServer(options, metrics, users);
   register(options, zookeeper, { name, address, httpAddress });
   return { name, address, metrics, httpAddress };
-}
-
-function createAuthentication({ keyring, publicUrls }: RunGatewayOptions, users: UserDirectory) {
-  const secret = keyring.secret("userRecords");
-  const signers = new Signers({ users, secret, clock: realClock, randomBytes });
-  const authenticator = new Authenticator({ findKey: signers.find.bind(signers), publicUrls });
-  return { signers, authenticator };
-}
-
-function swiftOptions({ keyring, keystone }: RunGatewayOptions, index: IndexPool): SwiftOptions {
-  const secret = keyring.secret("userRecords");
-  return { index, secret, keystone: keystone && { config: keystone, fetch } };
 }
 
 function register(

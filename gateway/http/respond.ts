@@ -57,32 +57,27 @@ async function respondToS3(gateway: Gateway, incoming: IncomingRequest): Promise
     const website = routeWebsite(request, gateway.websiteDomain());
     route = website ?? routeRequest(request, gateway.domains);
     if (trace !== undefined) trace.route = route;
-    if (route.operation === "STS") toErrorXml = stsErrorXml;
+    const isSts = route.operation === "STS";
+    if (isSts) toErrorXml = stsErrorXml;
     if (incoming.isQueuedAfter503) throw new S3Error("SlowDown");
-    if (route.operation === "STS") {
+    if (isSts) {
       const sts = await readStsRequest(gateway, incoming);
       route = { ...route, operation: sts.action };
       if (trace !== undefined) trace.route = route;
       response = runSts(gateway, sts, incoming);
+    } else if (website !== undefined) {
+      response = await dispatchWebsite(gateway, incoming, route);
     } else {
-      response = await (website === undefined ? dispatch : dispatchWebsite)(
-        gateway,
-        incoming,
-        route,
-      );
+      response = await dispatch(gateway, incoming, route);
     }
     if (isStreamed(response.body)) {
       const body = await prefetchBody(response.body, createAbortReporter(gateway, incoming, route));
       response = { ...response, body };
     }
-  } catch (error) {
+  } catch (cause) {
     // Any step can fail with an index error, for example if the cached bucket has been deleted.
-    response = errorResponse(
-      gateway,
-      incoming,
-      toServiceError(error, route?.key ?? ""),
-      toErrorXml,
-    );
+    const error = toServiceError(cause, route?.key ?? "");
+    response = errorResponse(gateway, incoming, error, toErrorXml);
   }
   const { operation = "none" } = route ?? {};
   gateway.observe({

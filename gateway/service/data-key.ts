@@ -15,13 +15,8 @@
  * sizes. Inline data is a single block, even if it is empty. An empty part has no blocks, and is
  * authenticated only by the tags of its segment and of the manifest.
  */
-import {
-  createCipheriv,
-  createDecipheriv,
-  createSecretKey,
-  type KeyObject,
-  timingSafeEqual,
-} from "node:crypto";
+import { createCipheriv, createSecretKey, type KeyObject, timingSafeEqual } from "node:crypto";
+import { GCM, NONCE_SIZE, openGcm, TAG_SIZE } from "../../cluster/auth/gcm.ts";
 import { concatBytes } from "../../cluster/base/bytes.ts";
 import type { Segment } from "../../cluster/client/class/bucket-index/index-rows.ts";
 import { ServiceError } from "../service-error.ts";
@@ -29,9 +24,6 @@ import { deriveKey } from "../store/key-store.ts";
 import type { StripeFormat, StripeRange } from "../store/stripes.ts";
 
 export const BLOCK_BYTES = 64 << 10;
-export const TAG_SIZE = 16;
-const CIPHER = "aes-256-gcm";
-const NONCE_SIZE = 12;
 const INDEX_SIZE = 6;
 
 type SegmentId = Pick<Segment, "stripes" | "part">;
@@ -67,7 +59,7 @@ export class DataKey implements StripeFormat {
     const blocks = splitIntoBlocks(chunks);
     return blocks.flatMap((pieces, index) => {
       const nonce = nonceOf(offset / BLOCK_BYTES + index, isEnd && index === blocks.length - 1);
-      const cipher = createCipheriv(CIPHER, key, nonce, { authTagLength: TAG_SIZE });
+      const cipher = createCipheriv(GCM, key, nonce, { authTagLength: TAG_SIZE });
       const encrypted = pieces.map((piece) => cipher.update(piece));
       cipher.final();
       return [...encrypted, cipher.getAuthTag()];
@@ -79,7 +71,10 @@ export class DataKey implements StripeFormat {
   }
 
   decryptInline(stored: Uint8Array): Uint8Array {
-    const plaintext = decryptBlock(this.#segmentKey(INLINE_SEGMENT), nonceOf(0, true), stored);
+    const plaintext = openGcm(
+      { key: this.#segmentKey(INLINE_SEGMENT), nonce: nonceOf(0, true) },
+      stored,
+    );
     if (plaintext === undefined) throw decryptionFailed("The inline data");
     return plaintext;
   }
@@ -103,7 +98,7 @@ export class DataKey implements StripeFormat {
     for (let at = 0; at < stored.byteLength; at += BLOCK_BYTES + TAG_SIZE, index++) {
       const start = index * BLOCK_BYTES;
       const nonce = nonceOf(index, start + BLOCK_BYTES >= segment.size);
-      const block = decryptBlock(key, nonce, stored.subarray(at, at + BLOCK_BYTES + TAG_SIZE));
+      const block = openGcm({ key, nonce }, stored.subarray(at, at + BLOCK_BYTES + TAG_SIZE));
       if (block === undefined) throw decryptionFailed(`Block ${index} in stripe ${object}`);
       yield block.subarray(Math.max(0, segmentOffset - start), end - start);
     }
@@ -152,19 +147,4 @@ function splitIntoBlocks(chunks: readonly Uint8Array[]): Uint8Array[][] {
     }
   }
   return blocks;
-}
-
-/** Returns undefined unless the block is authentic. */
-function decryptBlock(key: KeyObject, nonce: Uint8Array, stored: Uint8Array) {
-  const size = stored.byteLength - TAG_SIZE;
-  if (size < 0) return undefined;
-  const decipher = createDecipheriv(CIPHER, key, nonce, { authTagLength: TAG_SIZE });
-  decipher.setAuthTag(stored.subarray(size));
-  const plaintext = decipher.update(stored.subarray(0, size));
-  try {
-    decipher.final();
-    return plaintext;
-  } catch {
-    return undefined;
-  }
 }

@@ -9,6 +9,7 @@
  * bucket ID and the object key, so an envelope is useless under another name (invariant G15).
  */
 import { createHash } from "node:crypto";
+import { TAG_SIZE } from "../../cluster/auth/gcm.ts";
 import { unwrapKey, wrapKey } from "../../cluster/auth/secrets.ts";
 import { equalBytes, toHex } from "../../cluster/base/bytes.ts";
 import type { ObjectData } from "../../cluster/client/class/bucket-index/index-rows.ts";
@@ -17,7 +18,7 @@ import { versioned } from "../../cluster/wire/versioned.ts";
 import { ServiceError } from "../service-error.ts";
 import { type Bucket, readSetting } from "../store/buckets.ts";
 import { DEFAULT_KEY, deriveKey, type KeyStore } from "../store/key-store.ts";
-import { DataKey, decryptionFailed, TAG_SIZE } from "./data-key.ts";
+import { DataKey, decryptionFailed } from "./data-key.ts";
 import type { Envelope } from "./object-metadata.ts";
 
 const BINDING_SIZE = 16;

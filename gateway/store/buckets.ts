@@ -10,6 +10,7 @@
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { decodeUtf8, EMPTY_BYTES, equalBytes, utf8, utf8Size } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
+import { PromiseCache } from "../../cluster/base/promise-cache.ts";
 import {
   indexClass,
   type KeyMutation,
@@ -129,10 +130,7 @@ export class Buckets {
   readonly #options: BucketsOptions;
   readonly #owned: OwnedBuckets;
   /** Keyed by the name of the bucket object. */
-  readonly #cache = new Map<
-    string,
-    { readonly bucket: Promise<Bucket>; readonly expiresAtMs: number }
-  >();
+  readonly #cache: PromiseCache<Bucket>;
   /**
    * Keyed by bucket ID. Stale shard ranges are corrected on use, so these entries do not expire
    * with the cached bucket record.
@@ -142,19 +140,15 @@ export class Buckets {
   constructor(options: BucketsOptions) {
     this.#options = options;
     this.#owned = new OwnedBuckets(options);
+    this.#cache = new PromiseCache(options.clock, {
+      ttlMs: CACHE_TTL_MS,
+      maxSize: MAX_CACHED_BUCKETS,
+    });
   }
 
   /** Throws BUCKET_NOT_FOUND. The result may be up to CACHE_TTL_MS old. */
   async get(name: BucketName): Promise<Bucket> {
-    const { clock } = this.#options;
-    const object = bucketObjectName(name);
-    const cached = this.#cache.get(object);
-    if (cached !== undefined && clock.nowMs() < cached.expiresAtMs) return await cached.bucket;
-    if (this.#cache.size >= MAX_CACHED_BUCKETS) this.#cache.clear();
-    const bucket = this.#load(name);
-    this.#cache.set(object, { bucket, expiresAtMs: clock.nowMs() + CACHE_TTL_MS });
-    bucket.catch(() => this.#invalidate(name));
-    return await bucket;
+    return await this.#cache.get(bucketObjectName(name), () => this.#load(name));
   }
 
   /** Like `get`, but also throws BUCKET_NOT_FOUND if the bucket was deleted and created again. */

@@ -8,10 +8,11 @@
  */
 import { createHmac } from "node:crypto";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
-import { deriveKeyStoreSecret, unwrapKey, wrapKey } from "../../cluster/auth/secrets.ts";
+import { deriveGatewaySecret, unwrapKey, wrapKey } from "../../cluster/auth/secrets.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { decodeUtf8, EMPTY_BYTES, successorOf, toHex, utf8 } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
+import { PromiseCache } from "../../cluster/base/promise-cache.ts";
 import {
   bool,
   bytes,
@@ -96,14 +97,15 @@ export function deriveKey(parent: Uint8Array, label: string, context: unknown): 
 export class KeyStore {
   readonly #options: KeyStoreOptions;
   readonly #secret: Uint8Array;
-  readonly #cache = new Map<
-    string,
-    { readonly key: Promise<KeyRecord | undefined>; readonly expiresAtMs: number }
-  >();
+  readonly #cache: PromiseCache<KeyRecord | undefined>;
 
   constructor(options: KeyStoreOptions) {
     this.#options = options;
-    this.#secret = deriveKeyStoreSecret(options.keyring.secret("userRecords"));
+    this.#secret = deriveGatewaySecret(options.keyring, "keyStore");
+    this.#cache = new PromiseCache(options.clock, {
+      ttlMs: KEY_CACHE_TTL_MS,
+      maxSize: MAX_CACHED_KEYS,
+    });
   }
 
   /** Returns the version for new data. Throws MASTER_KEY_NOT_FOUND or MASTER_KEY_DISABLED. */
@@ -222,15 +224,11 @@ export class KeyStore {
 
   /** Missing keys and failures are not cached. */
   #readCached(name: string): Promise<KeyRecord | undefined> {
-    const nowMs = this.#options.clock.nowMs();
-    const cached = this.#cache.get(name);
-    if (cached !== undefined && nowMs < cached.expiresAtMs) return cached.key;
-    if (this.#cache.size >= MAX_CACHED_KEYS) this.#cache.clear();
-    const key = this.#readRow(name).then((row) => row && decode(masterKeyRecord, row));
-    this.#cache.set(name, { key, expiresAtMs: nowMs + KEY_CACHE_TTL_MS });
-    const forget = () => this.#cache.delete(name);
-    key.then((found) => found ?? forget(), forget);
-    return key;
+    return this.#cache.get(name, async () => {
+      const row = await this.#readRow(name);
+      if (row === undefined) this.#cache.delete(name);
+      return row && decode(masterKeyRecord, row);
+    });
   }
 
   #newKey(name: string): KeyRecord {

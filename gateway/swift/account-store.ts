@@ -1,5 +1,7 @@
 /** Stores an account's metadata, as an attribute of the object that lists its owner's buckets. */
+
 import type { Clock } from "../../cluster/base/clock.ts";
+import { PromiseCache } from "../../cluster/base/promise-cache.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
 import { retryOnConflict, ServiceError } from "../service-error.ts";
 import { ownerObjectName } from "../store/bucket-record.ts";
@@ -18,27 +20,16 @@ const MAX_CACHED_ACCOUNTS = 10_000;
 
 export class AccountStore {
   readonly #index: IndexPool;
-  readonly #clock: Clock;
-  readonly #cache = new Map<
-    string,
-    { readonly settings: Promise<Settings>; readonly expiresAtMs: number }
-  >();
+  readonly #cache: PromiseCache<Settings>;
 
   constructor(index: IndexPool, clock: Clock) {
     this.#index = index;
-    this.#clock = clock;
+    this.#cache = new PromiseCache(clock, { ttlMs: CACHE_TTL_MS, maxSize: MAX_CACHED_ACCOUNTS });
   }
 
   /** The result may be up to CACHE_TTL_MS old. */
   get(owner: string): Promise<Settings> {
-    const nowMs = this.#clock.nowMs();
-    const cached = this.#cache.get(owner);
-    if (cached !== undefined && nowMs < cached.expiresAtMs) return cached.settings;
-    if (this.#cache.size >= MAX_CACHED_ACCOUNTS) this.#cache.clear();
-    const settings = this.#read(owner).then(decodeSettings);
-    this.#cache.set(owner, { settings, expiresAtMs: nowMs + CACHE_TTL_MS });
-    settings.catch(() => this.#cache.delete(owner));
-    return settings;
+    return this.#cache.get(owner, () => this.#read(owner).then(decodeSettings));
   }
 
   /** Compare-and-swap: `change` runs again if another request has changed the settings. */

@@ -20,7 +20,7 @@ export interface SwiftGateway extends Gateway {
 
 export interface SwiftOptions {
   readonly index: IndexPool;
-  /** The secret from which the key of TempAuth tokens is derived. */
+  /** The key that signs TempAuth tokens. */
   readonly secret: Uint8Array;
   readonly keystone?: Pick<KeystoneOptions, "config" | "fetch"> | undefined;
 }

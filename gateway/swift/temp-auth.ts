@@ -6,7 +6,7 @@
  * Tokens are not stored, so every gateway accepts them. The HMAC also covers the user ID and the
  * secret key, so a token stops working when its key is removed or replaced.
  */
-import { createHmac, hkdfSync, timingSafeEqual } from "node:crypto";
+import { createHmac, timingSafeEqual } from "node:crypto";
 import { identityPoliciesOf } from "../s3/access/identity-policy.ts";
 import type { Users } from "../s3/handlers/gateway.ts";
 import type { KeyHolder } from "../users/user-directory.ts";
@@ -16,16 +16,14 @@ import { unauthorized } from "./swift-error.ts";
 
 export const TOKEN_PREFIX = "AUTH_tk";
 export const TOKEN_LIFETIME_SECONDS = 86_400;
-const KEY_LABEL = "kelp swift tokens 1";
-const KEY_SIZE = 32;
 
 export class TempAuth {
   readonly #key: Uint8Array;
   readonly #users: Users;
 
-  /** `secret` is the key of the user records, which all gateways have. */
+  /** All gateways must have the same `secret`. */
   constructor(secret: Uint8Array, users: Users) {
-    this.#key = new Uint8Array(hkdfSync("sha256", secret, "", KEY_LABEL, KEY_SIZE));
+    this.#key = secret;
     this.#users = users;
   }
 

@@ -7,7 +7,8 @@
  *   │ version 1 │ nonce 12 │ AES-256-GCM of a User  │ tag 16 │   additional data: version, path
  *   └───────────┴──────────┴────────────────────────┴────────┘
  */
-import { createCipheriv, createDecipheriv, createHmac, type DecipherGCM } from "node:crypto";
+import { createHmac } from "node:crypto";
+import { NONCE_SIZE, openGcm, sealGcm, TAG_SIZE } from "../../cluster/auth/gcm.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { assert } from "../../cluster/base/assert.ts";
 import { concatBytes, utf8 } from "../../cluster/base/bytes.ts";
@@ -15,11 +16,7 @@ import { decode, encode } from "../../cluster/wire/codec.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { type Claim, type User, userRecord } from "./user.ts";
 
-export const NONCE_SIZE = 12;
-
-const CIPHER = "aes-256-gcm";
 const VERSION = 1;
-const TAG_SIZE = 16;
 const HEADER_SIZE = 1 + NONCE_SIZE;
 /** Length of a claim's znode name, in hex digits (128 bits). */
 const CLAIM_NAME_LENGTH = 32;
@@ -39,10 +36,12 @@ export class UserSeal {
     { path, nonce }: { readonly path: string; readonly nonce: Uint8Array },
   ): Uint8Array {
     assert(nonce.byteLength === NONCE_SIZE, `nonce must be ${NONCE_SIZE} bytes`);
-    const cipher = createCipheriv(CIPHER, this.#recordKey, nonce, { authTagLength: TAG_SIZE });
-    cipher.setAAD(additionalData(path));
-    const body = concatBytes(cipher.update(encode(userRecord, user)), cipher.final());
-    return concatBytes(Uint8Array.of(VERSION), nonce, body, cipher.getAuthTag());
+    const parameters = { key: this.#recordKey, nonce, additionalData: additionalData(path) };
+    return concatBytes(
+      Uint8Array.of(VERSION),
+      nonce,
+      sealGcm(parameters, encode(userRecord, user)),
+    );
   }
 
   /** Throws CodecError unless `data` was sealed for this path with this key. */
@@ -53,13 +52,10 @@ export class UserSeal {
     }
     if (version !== VERSION)
       throw new CodecError("UNKNOWN_VERSION", `unsupported user record version ${version}`, 0);
-    const end = data.byteLength - TAG_SIZE;
     const nonce = data.subarray(1, HEADER_SIZE);
-    const decipher = createDecipheriv(CIPHER, this.#recordKey, nonce, { authTagLength: TAG_SIZE });
-    decipher.setAAD(additionalData(path));
-    decipher.setAuthTag(data.subarray(end));
-    const body = decipher.update(data.subarray(HEADER_SIZE, end));
-    if (isAuthentic(decipher)) return decode(userRecord, body);
+    const parameters = { key: this.#recordKey, nonce, additionalData: additionalData(path) };
+    const body = openGcm(parameters, data.subarray(HEADER_SIZE));
+    if (body !== undefined) return decode(userRecord, body);
     throw new CodecError(
       "BAD_CHECKSUM",
       "user record is corrupt or was encrypted with another key",
@@ -74,16 +70,6 @@ export class UserSeal {
   claimName({ kind, text }: Claim): string {
     const digest = createHmac("sha256", this.#claimKey).update(`${kind}:${text}`).digest("hex");
     return digest.slice(0, CLAIM_NAME_LENGTH);
-  }
-}
-
-/** Verifies the tag. GCM buffers no plaintext, so the result of `final` is not needed. */
-function isAuthentic(decipher: DecipherGCM): boolean {
-  try {
-    decipher.final();
-    return true;
-  } catch {
-    return false;
   }
 }
 

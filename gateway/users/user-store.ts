@@ -6,6 +6,8 @@
  * therefore never lost. If the response is lost, the change's token in the journal shows whether it
  * committed.
  */
+
+import { NONCE_SIZE } from "../../cluster/auth/gcm.ts";
 import { assert, assertDefined } from "../../cluster/base/assert.ts";
 import { decodeUtf8, utf8 } from "../../cluster/base/bytes.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
@@ -41,7 +43,7 @@ import {
   userPath,
   withChange,
 } from "./user-journal.ts";
-import { NONCE_SIZE, type UserSeal } from "./user-seal.ts";
+import type { UserSeal } from "./user-seal.ts";
 
 const TOKEN_SIZE = 6;
 

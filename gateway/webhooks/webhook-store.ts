@@ -6,7 +6,7 @@
  *
  * The encryption hides a webhook's secrets from the OSDs, and prevents them from changing its URL.
  */
-import { createCipheriv, createDecipheriv, hkdfSync } from "node:crypto";
+import { NONCE_SIZE, openGcm, sealGcm } from "../../cluster/auth/gcm.ts";
 import {
   concatBytes,
   decodeUtf8,
@@ -40,10 +40,6 @@ import {
   webhookRecord,
 } from "./webhook.ts";
 
-const CIPHER = "aes-256-gcm";
-const KEY_LABEL = "kelp webhook records 1";
-const NONCE_SIZE = 12;
-const TAG_SIZE = 16;
 const BACKLOGS_KEY = utf8("backlogs");
 /** Concurrent additions can exceed MAX_WEBHOOKS slightly. */
 const backlogsRow = versioned(1, map(str, backlogRecord, { max: 2 * MAX_WEBHOOKS }));
@@ -60,12 +56,12 @@ export class WebhookStore {
   readonly #key: Uint8Array;
   readonly #randomBytes: RandomBytes;
 
-  /** `userRecordsKey` is the keyring's secret `userRecords`, which all gateway credentials have. */
-  constructor({ client, pool }: IndexPool, userRecordsKey: Uint8Array, randomBytes: RandomBytes) {
+  /** `key` encrypts the webhooks. */
+  constructor({ client, pool }: IndexPool, key: Uint8Array, randomBytes: RandomBytes) {
     this.#randomBytes = randomBytes;
     this.#client = client;
     this.#address = { pool, object: "webhooks" };
-    this.#key = new Uint8Array(hkdfSync("sha256", userRecordsKey, "", KEY_LABEL, 32));
+    this.#key = key;
   }
 
   async get(name: string): Promise<WebhookState | undefined> {
@@ -158,27 +154,21 @@ export class WebhookStore {
 
   #seal(key: Uint8Array, webhook: Webhook): Uint8Array {
     const nonce = this.#randomBytes(NONCE_SIZE);
-    const cipher = createCipheriv(CIPHER, this.#key, nonce).setAAD(key);
-    const body = concatBytes(cipher.update(encode(webhookRecord, webhook)), cipher.final());
-    return concatBytes(nonce, body, cipher.getAuthTag());
+    const parameters = { key: this.#key, nonce, additionalData: key };
+    return concatBytes(nonce, sealGcm(parameters, encode(webhookRecord, webhook)));
   }
 
   #unseal({ key, value }: OmapEntry): Webhook {
-    try {
-      const nonce = value.subarray(0, NONCE_SIZE);
-      const decipher = createDecipheriv(CIPHER, this.#key, nonce, { authTagLength: TAG_SIZE });
-      decipher.setAAD(key).setAuthTag(value.subarray(-TAG_SIZE));
-      const body = decipher.update(value.subarray(NONCE_SIZE, -TAG_SIZE));
-      return decode(webhookRecord, concatBytes(body, decipher.final()));
-    } catch (cause) {
-      throw unreadableError(decodeUtf8(key).slice(1), cause);
-    }
+    const parameters = {
+      key: this.#key,
+      nonce: value.subarray(0, NONCE_SIZE),
+      additionalData: key,
+    };
+    const plaintext = openGcm(parameters, value.subarray(NONCE_SIZE));
+    if (plaintext !== undefined) return decode(webhookRecord, plaintext);
+    const message = `cannot decrypt webhook ${decodeUtf8(key).slice(1)}; remove it and add it again`;
+    throw new ClusterError("CONFIG_INVALID", message);
   }
-}
-
-function unreadableError(name: string, cause: unknown): ClusterError {
-  const message = `cannot decrypt webhook ${name}; remove it and add it again`;
-  return new ClusterError("CONFIG_INVALID", message, { cause });
 }
 
 function checkWebhook(settings: WebhookSettings): void {

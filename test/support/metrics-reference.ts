@@ -1,9 +1,12 @@
 /** Generates the metrics reference from the daemons' declarations. */
 import { Registry } from "prom-client";
 import { gauge, type Metric } from "../../cluster/runtime/metrics.ts";
-import { CERTIFICATE_EXPIRY, GATEWAY_METRICS } from "../../gateway/daemon/gateway-metrics.ts";
+import {
+  CERTIFICATE_EXPIRY,
+  GATEWAY_METRICS,
+  NOTIFICATIONS,
+} from "../../gateway/daemon/gateway-metrics.ts";
 import { DROPPED_LINES } from "../../gateway/daemon/open-access-log.ts";
-import { NOTIFICATIONS } from "../../gateway/daemon/open-notifier.ts";
 import { CLUSTER_GAUGES, IS_ACTIVE } from "../../monitor/controller/daemon/cluster-metrics.ts";
 import { SERVER_METRICS } from "../../monitor/daemon/server-metrics.ts";
 import { OSD_METRICS } from "../../osd/daemon/osd-activity.ts";

@@ -1,6 +1,7 @@
 /** `kelp webhook`: manages the destinations of bucket notifications. */
 import { randomBytes, randomUUID } from "node:crypto";
 import type { Command } from "commander";
+import { deriveGatewaySecret } from "../../../cluster/auth/secrets.ts";
 import { formatCount, formatDuration } from "../../../cluster/base/format.ts";
 import { Secret } from "../../../cluster/config/config-value.ts";
 import { readLatestMap } from "../../../cluster/coordination/map-reader.ts";
@@ -159,7 +160,7 @@ async function unknownWebhook(store: WebhookStore, name: string): Promise<Comman
 function withWebhooks(flags: MapFlags, body: (store: WebhookStore) => Promise<void>) {
   return withCluster(flags, async (session) => {
     requireFeature(await readLatestMap(session.client), "gateway-extensions");
-    const secret = session.keyring.secret("userRecords");
+    const secret = deriveGatewaySecret(session.keyring, "webhooks");
     const pools = await readRecordedPools(session.client);
     if (pools === undefined) {
       const message = "this cluster has no gateway pools; start a gateway with kelp gateway run";

@@ -8,7 +8,8 @@
  * from the gateways' secret and the token's header. Each encryption key is used once, so the nonce
  * is constant and the number of tokens is unlimited.
  */
-import { createCipheriv, createDecipheriv, hkdfSync } from "node:crypto";
+import { hkdfSync } from "node:crypto";
+import { NONCE_SIZE, openGcm, sealGcm } from "../../../cluster/auth/gcm.ts";
 import { concatBytes, toHex } from "../../../cluster/base/bytes.ts";
 import { Secret } from "../../../cluster/config/config-value.ts";
 import {
@@ -25,12 +26,10 @@ import type { RandomBytes } from "../../users/user.ts";
 /** The longest claims that STS issues encode to about 3,200 characters. */
 export const MAX_TOKEN_LENGTH = 4_096;
 
-const CIPHER = "aes-256-gcm";
 const VERSION = 1;
 const SALT_SIZE = 24;
 const HEADER_SIZE = 1 + SALT_SIZE;
-const TAG_SIZE = 16;
-const NONCE = new Uint8Array(12);
+const NONCE = new Uint8Array(NONCE_SIZE);
 const KEY_SIZE = 32;
 const ACCESS_KEY_SIZE = 8;
 const SECRET_KEY_SIZE = 20;
@@ -60,9 +59,8 @@ export function sealSession(
 ): Session {
   const header = concatBytes(Uint8Array.of(VERSION), randomBytes(SALT_SIZE));
   const { key, ...keyPair } = deriveKeys(secret, header);
-  const cipher = createCipheriv(CIPHER, key, NONCE, { authTagLength: TAG_SIZE });
-  const body = [cipher.update(encode(sessionClaims, claims)), cipher.final()];
-  const token = Buffer.concat([header, ...body, cipher.getAuthTag()]).toString("base64url");
+  const sealed = sealGcm({ key, nonce: NONCE }, encode(sessionClaims, claims));
+  const token = Buffer.concat([header, sealed]).toString("base64url");
   return { ...claims, ...keyPair, token: new Secret(token) };
 }
 
@@ -72,17 +70,10 @@ export function openSession(secret: Uint8Array, token: string): Session | undefi
   const data = Buffer.from(token, "base64url");
   // The decoder skips invalid characters, so many strings decode to the same bytes.
   if (data.toString("base64url") !== token) return undefined;
-  if (data.byteLength < HEADER_SIZE + TAG_SIZE || data[0] !== VERSION) return undefined;
+  if (data[0] !== VERSION) return undefined;
   const { key, ...keyPair } = deriveKeys(secret, data.subarray(0, HEADER_SIZE));
-  const decipher = createDecipheriv(CIPHER, key, NONCE, { authTagLength: TAG_SIZE });
-  decipher.setAuthTag(data.subarray(-TAG_SIZE));
-  const body = decipher.update(data.subarray(HEADER_SIZE, -TAG_SIZE));
-  try {
-    decipher.final();
-  } catch {
-    return undefined;
-  }
-  const claims = tryDecode(sessionClaims, body);
+  const body = openGcm({ key, nonce: NONCE }, data.subarray(HEADER_SIZE));
+  const claims = body && tryDecode(sessionClaims, body);
   return claims && { ...claims, ...keyPair, token: new Secret(token) };
 }
 

@@ -1,6 +1,7 @@
 import { randomBytes } from "node:crypto";
 import fc from "fast-check";
 import { beforeEach, describe, expect, test } from "vitest";
+import { NONCE_SIZE } from "../../../cluster/auth/gcm.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { Secret } from "../../../cluster/config/config-value.ts";
 import { newUser, type User } from "../../../gateway/users/user.ts";
@@ -14,7 +15,7 @@ import {
   type UserJournal,
   withChange,
 } from "../../../gateway/users/user-journal.ts";
-import { NONCE_SIZE, UserSeal } from "../../../gateway/users/user-seal.ts";
+import { UserSeal } from "../../../gateway/users/user-seal.ts";
 import { UserStore } from "../../../gateway/users/user-store.ts";
 import { KEYRING, MapFixture } from "../../cluster/coordination/map-fixture.ts";
 

@@ -1,6 +1,7 @@
 import { randomBytes } from "node:crypto";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
+import { NONCE_SIZE } from "../../../cluster/auth/gcm.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { Secret } from "../../../cluster/config/config-value.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
@@ -17,7 +18,7 @@ import {
   userRecord,
   validateUser,
 } from "../../../gateway/users/user.ts";
-import { NONCE_SIZE, UserSeal } from "../../../gateway/users/user-seal.ts";
+import { UserSeal } from "../../../gateway/users/user-seal.ts";
 
 const makeUser = (fields: Partial<NewUser> = {}): User =>
   newUser({ name: "alice", createdMs: 5, ...fields });

@@ -24,7 +24,7 @@ export const ENCRYPTION_MUTANTS: readonly Mutant[] = [
   {
     name: "encryption/tag-not-verified",
     invariant: "G15: no unauthenticated byte is sent.",
-    file: "gateway/service/data-key.ts",
+    file: "cluster/auth/gcm.ts",
     find: "decipher.final();",
     replace: "",
     killedBy: { test: DATA_TESTS, title: "stops before a flipped bit" },

@@ -1,0 +1,130 @@
+/** Builds the services that handle requests, on top of a gateway's connections to the cluster. */
+import { randomBytes } from "node:crypto";
+import type { Keyring } from "../../cluster/auth/keyring.ts";
+import { deriveGatewaySecret } from "../../cluster/auth/secrets.ts";
+import type { Log } from "../../cluster/base/log.ts";
+import type { ClusterClient } from "../../cluster/client/cluster-client.ts";
+import type { Metrics } from "../../cluster/runtime/metrics.ts";
+import { realClock } from "../../cluster/runtime/real-clock.ts";
+import type { Shutdown } from "../../cluster/runtime/shutdown.ts";
+import type { Job } from "../jobs/job-runner.ts";
+import { SWEEP_INTERVAL_MS, sweepNotifications } from "../jobs/notification-sweep.ts";
+import { Notifier } from "../jobs/notifier.ts";
+import { Authenticator } from "../s3/auth/authenticator.ts";
+import { Signers } from "../s3/auth/signers.ts";
+import { DocumentBudgets } from "../s3/body/upload-body.ts";
+import type { Gateway } from "../s3/handlers/gateway.ts";
+import type { PublicUrl } from "../s3/protocol/request.ts";
+import { XmlParseQueue } from "../s3/xml/xml-reader.ts";
+import { UploadBudget } from "../service/object-data.ts";
+import { ObjectService } from "../service/object-service.ts";
+import { Buckets } from "../store/buckets.ts";
+import { KeyStore } from "../store/key-store.ts";
+import { withRequestTimeout } from "../store/operation.ts";
+import type { GatewayPools } from "../store/pools.ts";
+import { Quotas } from "../store/quotas.ts";
+import { ReadTracker } from "../store/read-tracker.ts";
+import { createSwiftServices, type SwiftGateway } from "../swift/gateway.ts";
+import type { KeystoneConfig } from "../swift/keystone-config.ts";
+import { WebhookClient } from "../webhooks/webhook-client.ts";
+import { WebhookStore } from "../webhooks/webhook-store.ts";
+import type { GatewayConfig } from "./gateway-config.ts";
+import { addGatewayMetrics, addNotificationMetric } from "./gateway-metrics.ts";
+import { findClassPool } from "./watch-config.ts";
+
+export interface AssemblyOptions {
+  readonly keyring: Keyring;
+  /** Domains for virtual-hosted-style requests (`bucket.domain`). */
+  readonly domains: readonly string[];
+  /** URLs at which clients reach the gateway through a reverse proxy. */
+  readonly publicUrls: readonly PublicUrl[];
+  /** Undefined if the Swift API accepts only TempAuth tokens. */
+  readonly keystone?: KeystoneConfig | undefined;
+  readonly region: string;
+  readonly dayMs: number;
+  readonly log: Log;
+  readonly shutdown: Shutdown;
+}
+
+interface GatewayParts extends Required<Pick<Gateway, "users" | "dashboard" | "newId">> {
+  readonly name: string;
+  readonly client: ClusterClient;
+  readonly pools: GatewayPools;
+  readonly config: GatewayConfig;
+  readonly metrics: Metrics;
+}
+
+export function assembleGateway(options: AssemblyOptions, parts: GatewayParts) {
+  const { keyring, domains, publicUrls, keystone, region, dayMs, log } = options;
+  const { name, client, pools, users, config, metrics, dashboard, newId } = parts;
+  const clock = realClock;
+  const index = { client: withRequestTimeout(client), pool: pools.index };
+  const stripes = { client: index.client, pool: pools.data };
+  const webhooks = new WebhookStore(index, deriveGatewaySecret(keyring, "webhooks"), randomBytes);
+  const notifier = startNotifier(options, webhooks, metrics);
+  const buckets = new Buckets({ ...index, clock, newId, delivery: notifier });
+  const shared = { buckets, quotas: new Quotas(buckets, clock), users, clock, log, newId };
+  const readers = new ReadTracker({ client, clock, pool: pools.index, name, log });
+  const objects = new ObjectService({
+    ...shared,
+    stripes,
+    readers,
+    keys: new KeyStore({ ...index, clock, keyring, randomBytes }),
+    uploads: new UploadBudget(),
+    findClassPool: (storageClass) =>
+      findClassPool({ config, map: client.map, pools }, storageClass),
+    hasExtensions: () => client.map?.features.has("gateway-extensions") === true,
+  });
+  const secret = deriveGatewaySecret(keyring, "sessionTokens");
+  const signers = new Signers({ users, secret, clock, randomBytes });
+  const gateway: SwiftGateway = {
+    ...shared,
+    objects,
+    webhooks,
+    signers,
+    authenticator: new Authenticator({ findKey: signers.find.bind(signers), publicUrls }),
+    swift: createSwiftServices(shared, {
+      index,
+      secret: deriveGatewaySecret(keyring, "swiftTokens"),
+      keystone: keystone && { config: keystone, fetch },
+    }),
+    documents: new DocumentBudgets(),
+    xmlQueue: new XmlParseQueue(),
+    region,
+    domains,
+    websiteDomain: () => config.values.websiteDomain.toLowerCase(),
+    publicUrls,
+    dayMs,
+    dashboard,
+    observe: addGatewayMetrics(metrics),
+  };
+  const sweepJob: Job = {
+    name: "notifications",
+    intervalMs: SWEEP_INTERVAL_MS,
+    failureCode: "NOTIFICATIONS_DELAYED",
+    async run(signal, alerts) {
+      // An older controller could not decode the health code.
+      if (!objects.hasExtensions) return;
+      // Like garbage collection, the sweep has no request timeout and waits for an unavailable PG.
+      const pool = { client, pool: pools.index };
+      const store = new WebhookStore(pool, deriveGatewaySecret(keyring, "webhooks"), randomBytes);
+      await sweepNotifications(
+        { ...pool, clock, buckets, notifier, webhooks: store, alerts },
+        signal,
+      );
+    },
+  };
+  return { gateway, stripes, readers, sweepJob };
+}
+
+function startNotifier(
+  { region, log, shutdown }: AssemblyOptions,
+  webhooks: WebhookStore,
+  metrics: Metrics,
+): Notifier {
+  const sender = new WebhookClient(realClock);
+  const observe = addNotificationMetric(metrics);
+  const notifier = new Notifier({ webhooks, sender, region, clock: realClock, log, observe });
+  shutdown.register({ name: "notifier", phase: "drain", close: () => notifier.stop() });
+  return notifier;
+}
