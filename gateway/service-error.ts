@@ -40,13 +40,13 @@ const SERVICE_ERRORS = {
   CUSTOMER_KEY_INVALID: "client",
   /** The multipart upload began before the bucket had default encryption. */
   UPLOAD_NOT_ENCRYPTED: "client",
-  /** The bucket got default encryption while the body was being stored. A retry succeeds. */
+  /** Default encryption was enabled while the body was being stored. A retry succeeds. */
   WRITE_NOT_ENCRYPTED: "server",
   DECRYPTION_FAILED: "server",
   CLUSTER_FULL: "server",
   /** The index shard of a key stayed busy for too long. */
   INDEX_BUSY: "server",
-  /** The write would add to the undelivered notifications of a webhook that has too many. */
+  /** The write would notify a webhook that has too many undelivered events. */
   BACKLOG_FULL: "server",
   STRIPE_TRUNCATED: "server",
   USER_CACHE_STALE: "server",

@@ -1,4 +1,4 @@
-/** The choices that a bucket's owner has in its settings. Users cannot list these over S3. */
+/** Lists the storage classes, KMS keys and webhooks that a bucket can use. S3 cannot list them. */
 import { listCentralConfig } from "../../cluster/coordination/central-config.ts";
 import { gatewayConfig } from "../../gateway/daemon/gateway-config.ts";
 import { formatWebsiteUrl } from "../../gateway/s3/protocol/website.ts";

@@ -10,7 +10,7 @@ export function addKmsRoutes({ app, context, audit }: RouteContext): void {
   const openForChange = async () => {
     const { client, keys } = await context.openStorage();
     if ((await client.ready()).features.has("gateway-extensions")) return keys;
-    const message = "The gateway-extensions feature is not enabled. Run kelp versions to see why.";
+    const message = "Master keys need the cluster feature gateway-extensions. Run kelp versions.";
     throw new ApiError(409, "FEATURE_DISABLED", message);
   };
   app.get(

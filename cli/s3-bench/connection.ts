@@ -24,7 +24,7 @@ export interface S3Endpoint {
 }
 
 export interface LoadEndpoint extends S3Endpoint {
-  /** Sends PUT and GET requests in another protocol than S3, such as Swift. */
+  /** Sends PUT and GET requests in a protocol other than S3, such as Swift. */
   readonly protocol?: RequestFormat & {
     /** The status of a successful PUT. */
     readonly createdStatus: number;

@@ -16,8 +16,8 @@ interface Verifier {
 }
 
 /**
- * A HEAD response has no error document. After status 400, which an SSE-C object causes, the reason
- * therefore comes from a GET.
+ * Returns an object's headers. A HEAD response has no error document, so after status 400 (as for
+ * an SSE-C object) this sends a GET to learn the reason.
  */
 export async function headObject(
   client: S3Client,

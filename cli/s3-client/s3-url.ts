@@ -28,7 +28,7 @@ export function parseObjectUrl(text: string): S3Url {
   throw new InvalidArgumentError("Expected an object, such as s3://photos/cat.jpg.");
 }
 
-/** The scheme is optional. */
+/** Accepts `photos` or `photos/cat.jpg`, with or without `s3://`. */
 export function parseBucketOrObjectUrl(text: string): S3Url {
   return parseS3Url(isS3Url(text) ? text : SCHEME + text);
 }

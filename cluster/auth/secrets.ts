@@ -63,7 +63,7 @@ export function deriveSharedKey(
   return derive(clusterKey, `kelp shared credential 1 ${createdMs} ${name}`);
 }
 
-/** Derived from the secret `userRecords`, so that gateway credentials of every release have it. */
+/** Derives the key store's secret from `userRecords`, which every gateway credential has. */
 export function deriveKeyStoreSecret(userRecords: Uint8Array): Uint8Array {
   return derive(userRecords, "kelp key store 1");
 }

@@ -14,7 +14,7 @@ export const CLUSTER_ERRORS = {
   MAP_ROLLED_BACK:
     "the coordinator lost recent changes, for example by a restore from backup; do not wipe or replace OSD disks",
   OVERLOADED: "too many requests are queued; retry later with lower concurrency",
-  POOL_MISSING: "a pool that is needed no longer exists",
+  POOL_MISSING: "a required pool no longer exists",
   PROGRAM_OUTDATED: "the data was written by a newer version of Kelp; upgrade this program",
   REMOTE_FAILED: "the request failed on the remote side",
   SNAPSHOT_INVALID: "the snapshot is damaged or belongs to another cluster; use another one",

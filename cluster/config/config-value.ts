@@ -171,7 +171,7 @@ export function identifier<const O extends SettingOptions<string>>(
   return setting(type, options);
 }
 
-/** A setting with its own syntax. */
+/** Declares a setting that has its own parser and formatter. */
 export function setting<T, O extends SettingOptions<Literal>>(
   type: SettingType<T>,
   options: O,

@@ -82,7 +82,7 @@ export function extended<T>(
   };
 }
 
-/** A record of `fields` at version 1, or at version 2 if it has any of the optional `added` ones. */
+/** Encodes `fields` as version 1, or as version 2 if any of the optional `added` fields is set. */
 export function extendedRecord<const F extends Fields, const Added extends Fields>(
   fields: F,
   added: Added,

@@ -32,7 +32,7 @@ export function watchConfig(
   });
 }
 
-/** Returns undefined if the class is not defined. Throws if its pool cannot hold stripes. */
+/** Returns a storage class's pool, or undefined if it has none. Throws if the pool is unusable. */
 export function findClassPool(
   { config, map, pools }: { config: GatewayConfig; map: OsdMap | undefined; pools: GatewayPools },
   storageClass: string,

@@ -37,8 +37,8 @@ const MAX_DRAINED_BYTES = 1 << 20;
 /** Maximum pipelined requests queued per connection. */
 const MAX_PIPELINED_REQUESTS = 100;
 /**
- * A streamed response waits for its client after this many bytes. Decryption yields a stripe in 64
- * blocks, which are cheaper to send with one system call than one at a time.
+ * A streamed response applies backpressure only after this many bytes. Decryption yields a stripe
+ * as 64 blocks, which are cheaper to send with one system call than one at a time.
  */
 const SEND_BATCH_BYTES = 4 << 20;
 

@@ -73,7 +73,7 @@ async function sweepShard(
     for (const { key, webhook, timeMs } of events) {
       const { count = 0, oldestMs = timeMs } = counted.get(webhook.id) ?? {};
       counted.set(webhook.id, { count: count + 1, oldestMs: Math.min(oldestMs, timeMs) });
-      // An event from the future was stamped by a wrong clock, and must not wait for that time.
+      // An event with a future timestamp comes from a wrong clock, and counts as overdue.
       if (Math.abs(clock.wallMs() - timeMs) < OVERDUE_MS) continue;
       notifier.redeliver(webhook, { bucketId: bucket, index: buckets.getIndex(bucket), key });
     }

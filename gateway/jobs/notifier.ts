@@ -1,9 +1,9 @@
 /**
  * Delivers bucket notifications from the index shards to webhooks.
  *
- * A gateway delivers the events of its own writes at once. The state in memory is only a list of
- * keys to look at: the events stay in the index until the webhook has accepted them (invariant G17),
- * and notification-sweep.ts finds those that no gateway is working on.
+ * A gateway delivers the events of its own writes at once. Only a queue of keys is kept in memory.
+ * The events stay in the index until the webhook has accepted them (invariant G17), and
+ * notification-sweep.ts queues those that are overdue.
  *
  * The events of one key are sent in order, each after the previous one was accepted. Two gateways
  * that work on the same key can send duplicates, but neither skips ahead.

@@ -33,7 +33,7 @@ export const encryptionRule = versioned(
   1,
   record({
     keyId: optional(str),
-    /** Only reported back: S3 Bucket Keys save calls to an external KMS, and Kelp makes none. */
+    /** Has no effect: S3 Bucket Keys save calls to an external KMS, and Kelp makes none. */
     hasBucketKey: bool,
   }),
 );
@@ -57,7 +57,7 @@ export function withDefaultEncryption(
   return rule && toRequest(rule);
 }
 
-/** The name of an envelope's master key as its tenant knows it. */
+/** Returns the KMS key ID of an envelope: the name of its master key without the tenant. */
 export function keyIdOf({ keyName }: Envelope): string {
   return keyName.slice(keyName.indexOf(":") + 1);
 }
@@ -151,7 +151,7 @@ export function checkBinding(envelope: Envelope, bucket: Bucket, key: string): v
   throw decryptionFailed("The name of the object");
 }
 
-/** Throws unless the size in the index is that of the data, which a read authenticates. */
+/** Throws unless the size in the index entry equals the data's size, which reads authenticate. */
 export function checkSize(data: ObjectData, size: number): void {
   const dataSize =
     data.type === "inline"

@@ -101,7 +101,7 @@ export interface VersionContent {
   readonly details: VersionDetails;
 }
 
-/** What is needed to read the bytes of a version. */
+/** The data, metadata and customer key that a read of a version needs. */
 export interface ReadableContent extends Pick<VersionContent, "data" | "metadata"> {
   /** Required if and only if the version is encrypted with SSE-C. */
   readonly customerKey?: Uint8Array | undefined;
@@ -149,8 +149,8 @@ export interface NewPart {
   readonly checksum: PartMetadata["checksum"];
 }
 
-/** An uploaded part, as the index stores it. */
-export interface ListedPart extends Segment {
+/** A part that a completion names, with the tag that authenticates it if it is encrypted. */
+export interface CompletedPart extends Segment {
   readonly tag: PartMetadata["tag"];
 }
 
@@ -241,7 +241,9 @@ export class ObjectService {
     };
     const selection = await select().catch(abort);
     readers.pin(read, selection.data);
-    const content = involvesKey(selection) ? await this.#unseal(selection).catch(abort) : selection;
+    const content = needsKeyCheck(selection)
+      ? await this.#unseal(selection).catch(abort)
+      : selection;
     const body = readRange(stripes, content, selection.range);
     return { selection, body: body instanceof Uint8Array ? body : readers.endAfter(read, body) };
   }
@@ -259,7 +261,7 @@ export class ObjectService {
     return readers.withRead(async (read) => {
       const source = await findSource();
       readers.pin(read, source.data);
-      const content = involvesKey(source) ? await this.#unseal(source) : source;
+      const content = needsKeyCheck(source) ? await this.#unseal(source) : source;
       return await write(source, (range, hashers) => ({
         source: new CopyReader(readRange(stripes, content, range), hashers),
         size: range.length,
@@ -290,7 +292,7 @@ export class ObjectService {
         ? sealData(cipher, data)
         : { data };
       const { version, modifiedAtMs, splitNeed } = await this.commit(guard, async (current) => {
-        // The bucket may have got default encryption since the write began (invariant G15).
+        // Default encryption may have been enabled since the write began (invariant G15).
         const late = sealed.envelope ? undefined : this.#createCipher(current, target);
         if (late !== undefined) sealed = sealLate(await late, data);
         const entry = this.#toIndexEntry(target, newVersion, current, sealed.envelope);
@@ -341,7 +343,7 @@ export class ObjectService {
   async completeUpload(
     guard: CommitGuard,
     target: UploadTarget,
-    listed: readonly ListedPart[],
+    listed: readonly CompletedPart[],
     newVersion: NewVersion,
   ) {
     const options = this.#options;
@@ -493,11 +495,11 @@ function withEnvelope(metadata: ObjectMetadata, envelope: Envelope | undefined):
   return metadata.envelope === envelope ? metadata : { ...metadata, envelope };
 }
 
-function involvesKey({ metadata, customerKey }: ReadableContent): boolean {
+function needsKeyCheck({ metadata, customerKey }: ReadableContent): boolean {
   return metadata.envelope !== undefined || customerKey !== undefined;
 }
 
-/** Encrypts data that was received as plaintext. That is too late for stripes. */
+/** Encrypts inline data at commit time. Throws for stripes, which are already stored. */
 function sealLate(cipher: ObjectCipher, data: ObjectData) {
   if (data.type === "inline") return sealData(cipher, data);
   const message = "Default encryption was enabled during the upload. Send the object again.";

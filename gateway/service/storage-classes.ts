@@ -21,5 +21,6 @@ export type FindClassPool = (storageClass: string) => PoolId | undefined;
 export function resolveStorageClass(name: string, findPool: FindClassPool): PoolId | undefined {
   const pool = findPool(name);
   if (pool !== undefined || BUILT_IN_CLASSES.includes(name)) return pool;
-  throw new ServiceError("UNKNOWN_STORAGE_CLASS", `Storage class "${name}" is not defined.`);
+  const message = `Storage class "${name}" is not defined. An operator can define it with kelp gateway class set.`;
+  throw new ServiceError("UNKNOWN_STORAGE_CLASS", message);
 }

@@ -67,11 +67,11 @@ export interface BucketsOptions extends IndexPool {
   readonly clock: Clock;
   /** Returns an ID that is unique across all gateways. */
   readonly newId: () => string;
-  /** Without it, mutations still record their events, and a gateway's sweep delivers them. */
+  /** Delivers events at once. If it is omitted, events are still recorded, for the next sweep. */
   readonly delivery?: EventDelivery;
 }
 
-/** A key of a bucket that may have been deleted since. */
+/** Locates a key's events. The bucket may have been deleted since they were recorded. */
 export interface IndexedKey {
   readonly bucketId: string;
   readonly index: BucketIndex;

@@ -49,7 +49,7 @@ export const masterKeyRecord = versioned(
 );
 type KeyRecord = TypeOf<typeof masterKeyRecord>;
 
-/** What an operator sees of a key. */
+/** A master key without its key material, as the CLI and the admin API show it. */
 export interface KeySummary {
   /** `NAME`, or `TENANT:NAME` for a key of that tenant's buckets. */
   readonly name: string;

@@ -49,7 +49,7 @@ export const storedNotification = versioned(
   list(notificationRule, { max: MAX_NOTIFICATION_RULES }),
 );
 
-/** What an event says about the request that caused it. */
+/** The fields of an event that describe the request that caused it. */
 export interface RequestDetails {
   /** The requester's user ID. */
   readonly principal?: string | undefined;
@@ -98,7 +98,7 @@ export function selectEvent(
   return { webhook: rule.webhook, rule: rule.id, type, tenant, bucketName, owner, ...request };
 }
 
-/** A shard accepts a mutation only under the same versioning state, so that state decides here. */
+/** Relies on the mutation's versioning state: a shard with another state rejects the mutation. */
 function eventTypeOf(
   { method, versioning, selector, role, tags }: Mutation,
   subtype: RequestDetails["subtype"],

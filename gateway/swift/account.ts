@@ -17,7 +17,7 @@ import { ACCOUNT_QUOTA } from "./quotas.ts";
 import { applyChanges, readChanges, visibleSettings } from "./settings.ts";
 import { ignoreMissing, SwiftError } from "./swift-error.ts";
 
-/** Swift writes every object in the default storage class, which it calls a storage policy. */
+/** Swift's term for a storage class is storage policy. Every Swift write uses the default class. */
 export const STORAGE_POLICY = STANDARD;
 
 interface ContainerUsage extends Usage {

@@ -1,6 +1,6 @@
 /**
  * The context of one Swift request. Every permission check names the equivalent S3 action and goes
- * through the S3 evaluator, so that Swift is no way around a bucket's S3 controls (invariant G13).
+ * through the S3 evaluator, so that Swift cannot bypass a bucket's S3 controls (invariant G13).
  */
 import type { Readable } from "node:stream";
 import { type Acl, type Grant, privateAcl } from "../s3/access/acl.ts";
@@ -125,7 +125,7 @@ export class SwiftCall {
     return this.principal.type === "token" && requester?.id === owner && !identityPolicies.length;
   }
 
-  /** Guards the settings that have no S3 action and could extend the requester's own access. */
+  /** Guards the settings that could extend the requester's own access, such as TempURL keys. */
   requireFullControl(subject: string): void {
     if (this.hasFullControl()) return;
     throw this.#denial(`Only the account's owner, without a user or key policy, may ${subject}.`);

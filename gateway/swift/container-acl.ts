@@ -59,7 +59,7 @@ export interface AclRequest {
   readonly access: "list" | "read" | "write";
 }
 
-/** Returns the S3 grants that the container's ACL amounts to for one request. */
+/** Converts the entries of the container's ACL that match a request into S3 grants. */
 export function findGrants(bucket: Bucket, request: AclRequest): Grant[] {
   const { principal, requesterId, referer, access } = request;
   const entries = getEntries(bucket)[access === "write" ? "write" : "read"];

@@ -158,7 +158,10 @@ function resolveSettings({ settings, isVersioned }: ContainerChanges, bucket?: B
   const hasArchive = next.has(VERSIONS_LOCATION) || next.has(HISTORY_LOCATION);
   const setsArchive = settings.has(VERSIONS_LOCATION);
   if (hasArchive && (isVersioned ?? (setsArchive && bucket?.versioning === "enabled"))) {
-    throw new SwiftError(400, "A container with X-Versions-Enabled cannot have an archive.");
+    throw new SwiftError(
+      400,
+      "A container with X-Versions-Enabled cannot have an archive container.",
+    );
   }
   if (bucket === undefined) return next;
   if (isVersioned === false && hasObjectLock(bucket)) {
@@ -258,7 +261,7 @@ export async function removeContainer(call: SwiftCall, bucket: Bucket): Promise<
 
 /**
  * Listings omit expired objects, so a client cannot delete them before it deletes their container.
- * This empties the shards that hold nothing else, up to one page each.
+ * This deletes up to one page of them from each shard that holds only expired objects.
  */
 async function removeExpiredObjects(call: SwiftCall, bucket: Bucket): Promise<void> {
   const { id, index, owner } = bucket;

@@ -40,7 +40,7 @@ const HANDLERS = {
   ExtractArchive: extractArchive,
 };
 
-/** Headers of a write that ask for something that Kelp does not do. */
+/** Matches the headers that request an unsupported feature. Only writes are rejected for them. */
 const UNSUPPORTED_HEADER =
   /^(?:x-(?:symlink-|container-sync-|container-meta-web-|account-access-control|if-delete-at|amz-)|if-match|if-unmodified-since)/;
 

@@ -47,12 +47,12 @@ export async function getObject(call: SwiftCall): Promise<S3Response> {
     const isPlain = !isLargeObject(object) && !call.route.query.has("multipart-manifest");
     const content = isPlain ? storedContent(call, object) : await selectContent(call, object);
     const prepared = prepareRead(call, object, content);
-    // A plain object is read with this lookup. Other bodies make their own.
+    // A plain object is read with this lookup. Manifests and multiple ranges look it up again.
     const composed = prepared.body ?? (isPlain ? undefined : content.read(prepared.range));
     return { prepared, composed, range: composed ? NO_BYTES : prepared.range, ...object.content };
   });
   const { prepared, composed } = selection;
-  // Ends the empty read.
+  // Drain the unused empty body, so that the read tracker releases the object.
   if (composed !== undefined && !(body instanceof Uint8Array)) await buffer(body);
   return { status: prepared.status, headers: prepared.headers, body: composed ?? body };
 }

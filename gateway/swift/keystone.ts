@@ -48,7 +48,7 @@ export class Keystone {
     this.#options = options;
   }
 
-  /** Throws a 401 error for an invalid token, and a 503 error if Keystone cannot tell. */
+  /** Throws a 401 error for an invalid token, and a 503 error if Keystone is unavailable. */
   async verifyToken(text: string): Promise<Principal> {
     const { clock } = this.#options;
     const token = this.#valid.get(text, clock.nowMs()) ?? (await this.#validateOnce(text));

@@ -53,7 +53,7 @@ export function isLargeObject({ version, content }: FoundObject): boolean {
   return isStatic || readDynamicManifest(content.metadata.headers) !== undefined;
 }
 
-/** For a large object, this is the manifest. */
+/** Returns the stored bytes of an object, which for a large object are its manifest. */
 export function storedContent(call: SwiftCall, object: FoundObject): Content {
   const { size, etag } = object.version.summary;
   return { size, etag, read: (range) => readStored(call, object, range) };

@@ -117,7 +117,10 @@ async function putManifest(call: SwiftCall, object: NewObject): Promise<S3Respon
   if (!Number.isSafeInteger(largeObject.size))
     throw new SwiftError(413, "The object is too large.");
   if ((readEtag(call) ?? largeObject.etag) !== largeObject.etag) {
-    throw new SwiftError(422, `The ETag header does not match the segments, ${largeObject.etag}.`);
+    throw new SwiftError(
+      422,
+      `The ETag header does not match the manifest's, ${largeObject.etag}.`,
+    );
   }
   const headers = new Map([...object.headers, [STATIC_MANIFEST, "True"]]);
   const json = utf8(JSON.stringify(segments));
@@ -134,7 +137,8 @@ function bothManifests(): SwiftError {
 export async function copyObject(call: SwiftCall): Promise<S3Response> {
   const { route, request, headers } = call;
   checkNoBody(call);
-  if (route.query.get("multipart-manifest") === "put") throw unsupported("A copy as a manifest");
+  if (route.query.get("multipart-manifest") === "put")
+    throw unsupported("A copy with multipart-manifest=put");
   const isPut = request.method === "PUT";
   const header = isPut ? "x-copy-from" : "destination";
   const account = headers[`${header}-account`];
@@ -204,7 +208,7 @@ export async function postObject(call: SwiftCall): Promise<S3Response> {
   const guard = authorizeWrite(call, { bucket, key, expiresAtMs });
   await authorizeSegments(call, { bucket, headers: requested });
   await objects.commit(guard, async (current) => {
-    // Expiry removes the version for good, which versioning would otherwise prevent.
+    // Expiry deletes the version permanently, which versioning would otherwise prevent.
     if (expiresAtMs !== undefined && current.versioning !== "off") {
       call.authorize(current, "s3:DeleteObjectVersion", { key });
     }

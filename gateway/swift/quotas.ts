@@ -13,7 +13,7 @@ export const ACCOUNT_QUOTA = "x-account-meta-quota-bytes";
 
 export class SwiftQuotas {
   readonly #accounts: Quotas;
-  /** Treats each container as an owner of one bucket. */
+  /** Accounts each container as if it were a user that owns one bucket. */
   readonly #containers: Quotas;
 
   constructor(buckets: Buckets, clock: Clock) {
@@ -36,15 +36,18 @@ export class SwiftQuotas {
   ): Promise<T> {
     const container = getContainerSettings(bucket);
     if (account.size === 0 && container.size === 0) return write();
-    const ofAccount = { id: bucket.owner, quota: readQuota("account", account) };
-    const ofContainer = { id: bucketObjectName(bucket), quota: readQuota("container", container) };
+    const accountLimits = { id: bucket.owner, quota: readQuota("account", account) };
+    const containerLimits = {
+      id: bucketObjectName(bucket),
+      quota: readQuota("container", container),
+    };
     const inContainer = (reserveInAccount: ReserveQuota) =>
       this.#containers.withReservation(
-        () => ofContainer,
+        () => containerLimits,
         1,
         (reserve) => write((bytes) => reserveInAccount(bytes).then(() => reserve(bytes))),
       );
-    return this.#accounts.withReservation(() => ofAccount, 1, inContainer);
+    return this.#accounts.withReservation(() => accountLimits, 1, inContainer);
   }
 }
 

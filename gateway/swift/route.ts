@@ -1,4 +1,4 @@
-/** Tells Swift requests from S3 requests, and maps them to an operation without any lookup. */
+/** Distinguishes Swift requests from S3 requests, and maps them to an operation without I/O. */
 import type { Gateway } from "../s3/handlers/gateway.ts";
 import { decodeUri, type HttpRequest, type Query, readQuery } from "../s3/protocol/request.ts";
 import { findHostBucket } from "../s3/protocol/route.ts";

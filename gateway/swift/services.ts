@@ -27,7 +27,7 @@ import {
 import { TOKEN_LIFETIME_SECONDS } from "./temp-auth.ts";
 import { DIGESTS, TEMP_URL_METHODS } from "./temp-url.ts";
 
-/** Allows no domain. */
+/** The body of /crossdomain.xml, which allows no domain. */
 const CROSS_DOMAIN_POLICY = `<?xml version="1.0"?>
 <!DOCTYPE cross-domain-policy SYSTEM "http://www.adobe.com/xml/dtds/cross-domain-policy.dtd" >
 <cross-domain-policy>
@@ -75,7 +75,7 @@ function authenticate(
   };
 }
 
-/** Clients take a section's presence to mean that the feature works. */
+/** Returns the body of /info. Clients assume that a feature works if its section is present. */
 function listCapabilities({ swift }: SwiftGateway): object {
   const digests = { allowed_digests: Object.keys(DIGESTS) };
   return {

@@ -66,7 +66,7 @@ export function applyChanges(scope: Scope, current: Settings, changes: Settings)
   return settings;
 }
 
-/** Header values have one character per byte. Clients match these messages. */
+/** Enforces the limits on metadata. Clients match these messages, so do not reword them. */
 export function checkMetadata(prefix: string, headers: Settings): void {
   let [count, bytes] = [0, 0];
   for (const [header, value] of headers) {

@@ -6,7 +6,7 @@ import { SwiftError } from "./swift-error.ts";
 const BLOCK_BYTES = 512;
 const CHUNK_BYTES = 256 << 10;
 const MAX_EXTENDED_HEADER_BYTES = 64 << 10;
-/** Counts headers of all types. */
+/** Maximum headers per archive, including those of directories and extended headers. */
 const MAX_HEADERS = 100_000;
 const CHECKSUM = { start: 148, end: 156 };
 

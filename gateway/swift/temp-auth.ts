@@ -29,7 +29,7 @@ export class TempAuth {
     this.#users = users;
   }
 
-  /** `login` is an access key, or `user:accessKey` for clients that insist on two parts. */
+  /** `login` is an access key, or `user:accessKey` for clients that require two parts. */
   issueToken(login: string, secret: string, nowMs: number): { token: string; account: string } {
     const colon = login.indexOf(":");
     const holder = this.#users.byAccessKey(login.slice(colon + 1));

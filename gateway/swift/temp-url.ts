@@ -12,7 +12,7 @@ import { unauthorized, unsupported } from "./swift-error.ts";
 /** The size of each digest in bytes. */
 export const DIGESTS = { sha1: 20, sha256: 32, sha512: 64 };
 export const TEMP_URL_METHODS = ["GET", "HEAD", "PUT", "POST", "DELETE"];
-/** A signature does not cover these, and they would reach other objects or versions. */
+/** Rejected in a temporary URL: they are unsigned, and would reach other objects or versions. */
 const UNSIGNED_HEADERS = ["x-copy-from", "x-object-manifest"];
 const UNSIGNED_PARAMETERS = ["version-id", "multipart-manifest", "bulk-delete", "extract-archive"];
 

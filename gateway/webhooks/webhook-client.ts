@@ -5,7 +5,7 @@ import https from "node:https";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { SECRET_PREFIX, type Webhook } from "./webhook.ts";
 
-/** Covers the whole exchange, including the DNS lookup and the response body. */
+/** Timeout of a whole request, including the DNS lookup and the response body. */
 export const WEBHOOK_TIMEOUT_MS = 10_000;
 /** The response body is discarded. It is read only so that the connection can be reused. */
 const MAX_RESPONSE_BYTES = 64 << 10;

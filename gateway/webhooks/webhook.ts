@@ -16,7 +16,7 @@ const MAX_CA_LENGTH = 64 << 10;
 export const webhookRecord = versioned(
   1,
   record({
-    /** Never reused, so a new webhook receives nothing that was meant for an old one of its name. */
+    /** Never reused, so a new webhook does not get the events of a removed one of the same name. */
     id: str,
     name: str,
     url: str,
@@ -74,7 +74,7 @@ export type WebhookSummary = ReturnType<typeof summarizeWebhook>;
 
 /** Describes the first invalid setting without revealing a secret, or returns undefined. */
 export function validateWebhook(settings: WebhookSettings): string | undefined {
-  return findUrlProblem(settings) ?? findProblem(settings);
+  return findUrlProblem(settings) ?? findSettingProblem(settings);
 }
 
 function findUrlProblem({ url, ca }: WebhookSettings): string | undefined {
@@ -90,7 +90,12 @@ function findUrlProblem({ url, ca }: WebhookSettings): string | undefined {
   return isCertificate(ca) ? undefined : "the CA must be at most 64 KiB of PEM certificates";
 }
 
-function findProblem({ name, owners, token, signingSecret }: WebhookSettings): string | undefined {
+function findSettingProblem({
+  name,
+  owners,
+  token,
+  signingSecret,
+}: WebhookSettings): string | undefined {
   if (!isWebhookName(name)) {
     return `invalid webhook name "${name}": use up to 64 letters, digits, hyphens and underscores`;
   }

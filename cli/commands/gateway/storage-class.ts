@@ -82,7 +82,7 @@ function setClass(name: string, pool: string, flags: ControllerFlags): Promise<v
       const message = `cannot define storage class "${name}": expected ${SETTING.expects}`;
       throw new CommandError(EXIT_CODE.usage, message);
     }
-    // The tag lets gateways use the pool, and guards it against renaming and deletion.
+    // The application tag lets gateways use the pool. Renaming or deleting it then needs --force.
     await controller.execute(
       { type: "poolSet", name: pool, application: GATEWAY_APPLICATION, confirm: false },
       flags,

@@ -1,4 +1,4 @@
-/** `kelp s3 encrypt`, `website` and `notify`. Each enables a feature of a bucket, until --off. */
+/** `kelp s3 encrypt`, `website` and `notify`. Each enables a bucket feature; --off disables it. */
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import { isLoopbackHost } from "../../../cluster/net/tcp.ts";

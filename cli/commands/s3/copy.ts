@@ -68,7 +68,7 @@ export function registerCopy(s3: Command): void {
     .option("--content-type <type>", "type of uploads (default: by extension)", parseContentType)
     .option("--storage-class <name>", "storage class of the new objects", parseName)
     .option("--sse", "encrypt the new objects with SSE-S3")
-    .option("--sse-kms-key <name>", "encrypt them with this KMS key instead", parseName)
+    .option("--sse-kms-key <name>", "encrypt the new objects with this KMS key", parseName)
     .option(
       "--concurrency <n>",
       "transfers in flight",

@@ -15,7 +15,7 @@ const MAX_LISTED_TARGETS = 5;
 function useDeletion(bucket: Bucket) {
   const [controller] = useState(() => new AbortController());
   const [count, setCount] = useState(0);
-  const [hasMetLock, setMetLock] = useState(false);
+  const [hasLockedVersions, setHasLockedVersions] = useState(false);
   const [bypassesGovernance, setBypassesGovernance] = useState(false);
   useEffect(() => () => controller.abort(), [controller]);
   const run = (targets: readonly DeleteTarget[], withVersions: boolean) => {
@@ -23,14 +23,14 @@ function useDeletion(bucket: Bucket) {
     const options = { withVersions, bypassesGovernance, signal: controller.signal, onDeleted };
     return deleteAll(bucket, targets, options)
       .catch((error: unknown) => {
-        if (hasCode(error, "ObjectLocked")) setMetLock(true);
+        if (hasCode(error, "ObjectLocked")) setHasLockedVersions(true);
         throw error;
       })
       .finally(refreshListings);
   };
   const progress = (
     <>
-      {hasMetLock && (
+      {hasLockedVersions && (
         <Checkbox
           label="Bypass governance retention"
           hint="This does not override compliance mode or a legal hold."

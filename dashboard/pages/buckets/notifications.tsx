@@ -59,7 +59,7 @@ export function NotificationsCard({ bucket }: { bucket: Bucket }) {
         onClose={close}
       >
         <p>
-          Webhook {webhookOf(rule)} receives no new events from this rule.
+          Webhook {webhookOf(rule)} will receive no new events from this rule.
           {orphans.length > 0 &&
             ` This also deletes ${formatQuantity(orphans.length, "rule")} whose webhook is unavailable.`}
         </p>

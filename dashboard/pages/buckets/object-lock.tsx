@@ -148,7 +148,7 @@ function BucketLockDialog({ bucket, lock, onClose }: BucketLockProps & { onClose
 
 interface VersionProps {
   readonly bucket: Bucket;
-  /** Has a version ID, so that a concurrent upload is not locked by mistake. */
+  /** Includes the version ID, so that a concurrent upload is not locked by mistake. */
   readonly version: ObjectId;
 }
 

@@ -39,7 +39,7 @@ const NO_SETTING_CODES = [
   "ServerSideEncryptionConfigurationNotFoundError",
 ];
 
-/** A query parameter: presigned requests carry their x-amz headers in the query. */
+/** Sent as a query parameter, because presigned requests carry x-amz headers in the query. */
 export const BYPASS_GOVERNANCE = { "x-amz-bypass-governance-retention": "true" };
 
 /** Error codes for HEAD responses, which have no body. A delete marker returns 405. */
@@ -172,7 +172,7 @@ function responseError(status: number, document: string): RequestError {
   return new RequestError({ code, message: message || `The gateway returned status ${status}.` });
 }
 
-/** S3 has no error code for a locked version. */
+/** S3 has no error code for a locked version, so this matches the gateway's message. */
 export function isLockError(code: string, message: string): boolean {
   return code === "AccessDenied" && message.includes("object lock");
 }

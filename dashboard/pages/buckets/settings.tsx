@@ -1,4 +1,4 @@
-/** The settings of a bucket: versioning, public access and policy, and the cards of the others. */
+/** A bucket's settings page, with the cards for versioning, public access and the policy. */
 import { Trash } from "lucide";
 import { useState } from "preact/hooks";
 import {
@@ -52,7 +52,7 @@ export function BucketSettings({
     <>
       <Loaded query={versioning}>
         {(status) => (
-          <VersioningCard bucket={bucket} status={status} isFixed={lock.data?.isEnabled} />
+          <VersioningCard bucket={bucket} status={status} hasObjectLock={lock.data?.isEnabled} />
         )}
       </Loaded>
       <Loaded query={lock}>{(found) => <BucketLockCard bucket={bucket} lock={found} />}</Loaded>
@@ -81,14 +81,18 @@ export function BucketSettings({
   );
 }
 
-function VersioningCard(props: { bucket: Bucket; status: string; isFixed: boolean | undefined }) {
-  const { bucket, status, isFixed } = props;
+function VersioningCard(props: {
+  bucket: Bucket;
+  status: string;
+  hasObjectLock: boolean | undefined;
+}) {
+  const { bucket, status, hasObjectLock } = props;
   const isEnabled = status === "Enabled";
   const next = isEnabled ? "Suspended" : "Enabled";
   const { onSubmit, isBusy, errorNotice } = useSave(`Versioning is ${next.toLowerCase()}.`, () =>
     writeVersioning(bucket, next),
   );
-  const limit = isFixed
+  const limit = hasObjectLock
     ? "It cannot be suspended, because the bucket has object lock."
     : "Once enabled, it can be suspended but not turned off.";
   return (
@@ -98,7 +102,7 @@ function VersioningCard(props: { bucket: Bucket; status: string; isFixed: boolea
       actions={
         <>
           <Badge tone={isEnabled ? "good" : "neutral"}>{status.toLowerCase()}</Badge>
-          {!isFixed && (
+          {!hasObjectLock && (
             <Button isBusy={isBusy} onClick={onSubmit}>
               {isEnabled ? "Suspend" : "Enable"} versioning
             </Button>

@@ -33,7 +33,7 @@ export interface SignersOptions {
 
 export class Signers {
   readonly #options: SignersOptions;
-  /** Authentic tokens, oldest first. */
+  /** Caches the sessions of valid tokens, oldest first. */
   readonly #sessions = new Map<string, Session>();
 
   constructor(options: SignersOptions) {
@@ -70,7 +70,7 @@ export class Signers {
     return session;
   }
 
-  /** Throws for temporary credentials, which could otherwise outlive or drop their own limits. */
+  /** Throws for temporary credentials, which could otherwise escape their expiry and policy. */
   createSession(
     { holder, session }: Signer,
     claims: Omit<SessionClaims, "parentKey" | "parentDigest">,

@@ -28,7 +28,7 @@ export interface FormLayout {
   isFile(name: string | undefined, filename: string | undefined): boolean;
 }
 
-/** Some client libraries give every field a file name, so PostObject goes by the field name. */
+/** Some client libraries give every field a file name, so PostObject checks the field name. */
 const POST_OBJECT: FormLayout = { maxFiles: 1, isFile: (name) => name?.toLowerCase() === "file" };
 
 /** Resolves when the first file starts. The caller reads the file as a stream. */
@@ -62,7 +62,8 @@ export async function readForm(
   parser.on("fieldsLimit", () => fail(new S3Error("MaxPostPreDataLengthExceededError")));
   parser.on("partsLimit", () => fail(new S3Error("MaxPostPreDataLengthExceededError")));
   parser.on("filesLimit", () => {
-    pending.reject(new S3Error("InvalidArgument", `The form has over ${layout.maxFiles} files.`));
+    const message = `The form has more than ${layout.maxFiles} files.`;
+    pending.reject(new S3Error("InvalidArgument", message));
   });
   parser.on("file", (_field, file: Readable, name: string | undefined, _encoding, type: string) => {
     startedFile = file;

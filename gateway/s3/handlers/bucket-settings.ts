@@ -44,7 +44,7 @@ interface Setting<T> {
   readonly codec: Codec<T>;
   /** Maximum size of the document, if lower than the general limit for XML. */
   readonly maxBytes?: number;
-  /** Set if the setting needs the cluster feature `gateway-extensions`. Used in the error. */
+  /** Set if the setting needs `gateway-extensions`. It names the setting in the error message. */
   readonly extension?: string;
   read(body: XmlElement, bucket: Bucket): T;
   write(value: T): XmlNode;

@@ -255,7 +255,7 @@ export class ApiCall implements CommitGuard {
     return `http${this.isSecure ? "s" : ""}://${host}${pathPrefix}${inPath}/${encodeUri(key)}`;
   }
 
-  /** Whether the request has crossed no network in the clear, and may thus carry an SSE-C key. */
+  /** Whether the request came over HTTPS or directly over loopback, and may carry an SSE-C key. */
   get isConfidential(): boolean {
     const isDirect = this.#publicUrl() === undefined;
     return this.isSecure || (isDirect && isLoopbackHost(this.options.request.remoteAddress));

@@ -83,14 +83,14 @@ export function authorizeLock(call: ApiCall, bucket: Bucket, lock: ObjectLock): 
   if (lock.hasLegalHold !== undefined) call.authorize(bucket, "s3:PutObjectLegalHold", { lock });
 }
 
-/** Without the permission the header has no effect, because clients send it with every delete. */
+/** Ignores the bypass header without the permission, because clients send it with every delete. */
 export function bypassesGovernance(call: ApiCall, bucket: Bucket, key: string): true | undefined {
   const isRequested = call.headers["x-amz-bypass-governance-retention"]?.toLowerCase() === "true";
   if (!isRequested || !hasObjectLock(bucket)) return undefined;
   return call.isAllowed(bucket, "s3:BypassGovernanceRetention", { key }) || undefined;
 }
 
-/** The response headers of a read. They show only what the requester may see. */
+/** Returns the lock headers of a read, limited to those that the requester may see. */
 export function visibleLockHeaders(
   call: ApiCall,
   { bucket, version }: FoundObject,

@@ -12,7 +12,7 @@ import { ApiCall, type S3Response } from "./call.ts";
 import type { FoundObject } from "./find-object.ts";
 import { getObject, headObject } from "./get-object.ts";
 
-/** The request headers that apply to a page, but not to the error document in its place. */
+/** Range and conditional headers. They apply to the requested page, not to the error document. */
 const SELECTING_HEADER = /^(?:range$|if-)/;
 
 const getWebsite = cachePerBucket((bucket) => readSetting(bucket, "website", storedWebsite));

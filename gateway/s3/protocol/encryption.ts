@@ -35,7 +35,7 @@ const CUSTOMER_HEADERS = {
 
 export interface EncryptedRequest {
   readonly headers: HttpRequest["headers"];
-  /** Whether the request has crossed no network in the clear. */
+  /** Whether the request came over HTTPS or directly over loopback. */
   readonly isConfidential: boolean;
 }
 
@@ -44,7 +44,7 @@ function invalid(name: string, message: string): S3Error {
   return new S3Error("InvalidArgument", message, { details: { ArgumentName: name } });
 }
 
-/** Reads the encryption of a new object. An empty header is an error: it can satisfy a policy. */
+/** Reads the encryption of a new object. Rejects an empty header, which could satisfy a policy. */
 export function readEncryption(request: EncryptedRequest): EncryptionRequest | undefined {
   const { [ALGORITHM]: algorithm, [KEY_ID]: keyId } = request.headers;
   const customerKey = readCustomerKey(request);

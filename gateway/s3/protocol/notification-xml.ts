@@ -24,7 +24,7 @@ export const MAX_NOTIFICATION_BYTES = 256 << 10;
 const MAX_ID_LENGTH = 255;
 const MAX_FILTER_LENGTH = 1_024;
 const UNSUPPORTED = ["CloudFunctionConfiguration", "EventBridgeConfiguration"];
-/** The region and the account may be anything, because some tools insist on them. */
+/** The region and the account may be anything, because some tools require them. */
 const ARN = /^arn:aws:(sns|sqs):[\w-]{0,64}:\w{0,64}:(\w[\w-]{0,63})$/;
 
 /** A rule whose webhook has not been looked up yet. */

@@ -3,7 +3,7 @@
  *
  * Tools such as Terraform read every bucket configuration, so reads return what AWS returns for a
  * feature that is not configured. Writes and request headers that would enable such a feature are
- * rejected: ignoring them could, for example, overwrite an object that the client wants to append to.
+ * rejected: ignoring an append offset, for example, would overwrite the object.
  */
 
 import { S3Error, type S3ErrorCode } from "../s3-error.ts";

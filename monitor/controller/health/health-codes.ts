@@ -249,7 +249,7 @@ export const HEALTH_CODES = {
   NOTIFICATIONS_DELAYED: {
     severity: WARN,
     explanation:
-      "Bucket notifications are not reaching a webhook in time. They are kept and retried, but writes are refused once a webhook has 100,000.",
+      "Bucket notifications are not reaching a webhook in time. They are kept and retried, but writes are refused once a webhook has 100,000 undelivered events.",
     command: "kelp webhook ls",
   },
   TOO_FEW_HOSTS: {

@@ -84,7 +84,7 @@ export const eventMethods = {
   },
 } satisfies Partial<MethodsOf<typeof indexClass>>;
 
-/** Unlike `openForKey`, accepts a closed shard: the events of a deleted bucket are still due. */
+/** Unlike `openForKey`, accepts a closed shard: a deleted bucket's events are still delivered. */
 function openForEvents(context: MethodContext, { bucket, key }: KeyTarget): KeyRows {
   const shard = openShard(context, bucket);
   const position = positionOfKey(key);

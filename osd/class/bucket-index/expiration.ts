@@ -1,6 +1,7 @@
 /**
- * Deletions by lifecycle rules and by expiry times. The gateway evaluates the rules; the shard verifies, in the deleting
- * transaction, that every input of that evaluation still holds (invariant G6).
+ * Deletions by lifecycle rules and by expiry times. The gateway evaluates the rules; the shard
+ * verifies, in the deleting transaction, that every input of that evaluation still holds
+ * (invariant G6).
  */
 import { equalBytes, readU53BE } from "../../../cluster/base/bytes.ts";
 import { MAX_CLOCK_SKEW_MS } from "../../../cluster/base/clock.ts";

@@ -177,7 +177,7 @@ export class KeyVersions {
     else this.#setNoncurrent(amended, encode(noncurrentRow, version).byteLength);
   }
 
-  /** Keeps one expiry row for each version that expires, so that they are found without a scan. */
+  /** Keeps one row for each version with an expiry time, so that the expiry job reads no others. */
   #updateExpiry(sequence: number, before?: IndexedVersion, after?: IndexedVersion): void {
     const [old, expiresAtMs] = [before?.extras?.expiresAtMs, after?.extras?.expiresAtMs];
     if (old === expiresAtMs) return;

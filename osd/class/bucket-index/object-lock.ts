@@ -30,7 +30,7 @@ export function checkDeletable(
   if (binding !== undefined) failRetained(context, binding);
 }
 
-/** Returns the changed lock. Retention that binds the requester can only be strengthened. */
+/** Returns the changed lock. Unless it is bypassed, an active retention can only be extended. */
 export function changeLock(
   context: MethodContext,
   lock: ObjectLock | undefined,
@@ -46,7 +46,10 @@ export function changeLock(
   return { ...lock, retention };
 }
 
-/** Retention ends only when both clocks have passed its date, in case one of them runs ahead. */
+/**
+ * Returns the retention, unless it has ended or is bypassed. It ends only when the clocks of both
+ * the OSD and the gateway have passed its date, in case one of them runs ahead.
+ */
 function findBindingRetention(
   context: MethodContext,
   lock: ObjectLock | undefined,

@@ -85,7 +85,7 @@ test("container ACLs grant reads, listings and writes separately", async () => {
   expect((await alice.get("/box/new")).text).toBe("x");
 });
 
-describe("G13: Swift is no way around", () => {
+describe("G13: Swift cannot bypass", () => {
   test("a Deny in the bucket policy", async () => {
     const { alice, anonymous, s3 } = await startContainer("a");
     await alice.post("/box", "", { ...PUBLIC, "x-container-meta-temp-url-key": "secret" });

@@ -349,7 +349,7 @@ export const indexClass = declareClass("bucket-index", {
   /** listed-items.ts describes the encoding of `items`. */
   list: query(pageFields, { items: bytes, ...pageEndFields }),
   listVersions: query(pageFields, { items: versionItems(indexedVersionV1), ...pageEndFields }),
-  /** Like `listVersions`, or like `list` unless `hasAllVersions` is set, but with the extras. */
+  /** Lists current versions, or all versions if `hasAllVersions` is set, with their extras. */
   listWithExtras: query(
     { ...pageFields, hasAllVersions: bool },
     { items: versionItems(indexedVersion), ...pageEndFields },
@@ -418,7 +418,7 @@ export const indexClass = declareClass("bucket-index", {
       cursor: optional(bytes),
     },
   ),
-  /** Deletes a version whose `expiresAtMs` has passed. A delete marker hides any older ones. */
+  /** Deletes an expired version. Adds a delete marker if an older version would become current. */
   removeExpired: cleanup({ ...mutationFields, sequence: u53, owner: str, ...eventFields }, {}),
   /** Like `abortUpload`, but fails if the clocks of the gateway and the OSD differ. */
   expireUpload: cleanup({ ...mutationFields, upload: id }, {}),

@@ -80,7 +80,7 @@ export const versionExtras = record({
 });
 export type VersionExtras = TypeOf<typeof versionExtras>;
 
-/** An expired version counts as missing until it is deleted. Object lock postpones the expiry. */
+/** Reads and write conditions treat an expired version as missing. Object lock delays expiry. */
 export function isExpired({ extras }: IndexedVersion, nowMs: number): boolean {
   return (extras?.expiresAtMs ?? Infinity) <= nowMs && !isLocked(extras?.lock, nowMs);
 }
