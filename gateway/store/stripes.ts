@@ -28,7 +28,7 @@ export function stripesIdInPool(id: string, pool: PoolId | undefined): string {
 }
 
 /** Returns undefined for stripes in the default data pool. */
-export function poolOfStripes(id: string): PoolId | undefined {
+function poolOfStripes(id: string): PoolId | undefined {
   const at = id.indexOf("@");
   return at < 0 ? undefined : poolId(Number(id.slice(at + 1)));
 }

@@ -8,8 +8,6 @@
 import { utf8Size } from "../../cluster/base/bytes.ts";
 import { checkKey } from "../s3/protocol/names.ts";
 import { decodeUri } from "../s3/protocol/request.ts";
-import type { EncryptionRequest } from "../service/encryption.ts";
-import type { Envelope } from "../service/object-metadata.ts";
 import type { Bucket } from "../store/buckets.ts";
 import type { SwiftCall } from "./call.ts";
 import { formatTimestamp, listEntries } from "./listing.ts";
@@ -17,6 +15,7 @@ import { DELETE_MARKER_TYPE } from "./object-headers.ts";
 import {
   authorizeDelete,
   authorizeWrite,
+  encryptionOfCopy,
   type FoundObject,
   findObject,
   type NewObject,
@@ -124,16 +123,10 @@ function archiveName(key: string, timeMs: number, sequence: number): string {
 function copyVerbatim(call: SwiftCall, source: FoundObject, { bucket, key }: ObjectRef) {
   const { summary, extras } = source.version;
   const { expiresAtMs, largeObject } = extras ?? {};
-  const { headers, envelope } = source.content.metadata;
-  const encryption = envelope && toEncryptionRequest(envelope);
+  const { headers } = source.content.metadata;
+  const encryption = encryptionOfCopy(source, bucket);
   const copy = { bucket, key, headers, expiresAtMs, largeObject, encryption };
   return withUpload(readStored(call, source), summary.size, (upload) =>
     storeObject(call, copy, upload),
   );
-}
-
-/** The stored name of a master key starts with its tenant, which a request omits. */
-function toEncryptionRequest({ mode, keyName }: Envelope): EncryptionRequest {
-  const keyId = keyName.slice(keyName.indexOf(":") + 1);
-  return mode === "SSE-KMS" ? { mode, keyId } : { mode: "SSE-S3" };
 }

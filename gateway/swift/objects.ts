@@ -11,6 +11,7 @@ import { MAX_UPLOAD_BYTES } from "../s3/handlers/put-object.ts";
 import { storedAcl } from "../s3/handlers/stored-settings.ts";
 import { parseVersionId } from "../s3/protocol/names.ts";
 import { storedTags, tagMap } from "../s3/protocol/tagging.ts";
+import { keyIdOf } from "../service/encryption.ts";
 import type { ByteSource } from "../service/object-data.ts";
 import { hasObjectLock } from "../service/object-lock.ts";
 import type {
@@ -101,6 +102,14 @@ export interface NewObject extends Pick<VersionExtras, "expiresAtMs" | "largeObj
   /** For If-None-Match: *. */
   readonly isExclusive?: boolean;
   readonly encryption?: WriteTarget["encryption"];
+}
+
+/** Swift cannot request encryption, so a copy keeps its source's. KMS keys stay in their tenant. */
+export function encryptionOfCopy(source: FoundObject, target: Bucket): NewObject["encryption"] {
+  const { envelope } = source.content.metadata;
+  if (envelope === undefined) return undefined;
+  const keepsKey = envelope.mode === "SSE-KMS" && source.bucket.tenant === target.tenant;
+  return keepsKey ? { mode: "SSE-KMS", keyId: keyIdOf(envelope) } : { mode: "SSE-S3" };
 }
 
 /** Authorizes a write, and returns the guard that authorizes it again when it commits. */

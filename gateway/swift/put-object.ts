@@ -27,6 +27,7 @@ import {
 } from "./object-headers.ts";
 import {
   authorizeWrite,
+  encryptionOfCopy,
   type FoundObject,
   findObject,
   type NewObject,
@@ -184,7 +185,8 @@ async function copy(
   else inherited.set(DYNAMIC_MANIFEST, dynamicManifest);
   if (largeObject === undefined) inherited.delete(STATIC_MANIFEST);
   else if (rangeHeader !== undefined) throw unsupported("Copying a range of a manifest");
-  const object = { ...readNewObject(call, target, inherited), largeObject };
+  const encryption = encryptionOfCopy(source, target.bucket);
+  const object = { ...readNewObject(call, target, inherited), largeObject, encryption };
   if (largeObject !== undefined && object.headers.has(DYNAMIC_MANIFEST)) throw bothManifests();
   await authorizeSegments(call, object);
   const content = copiesManifest ? storedContent(call, source) : await openContent(call, source);

@@ -47,7 +47,11 @@ async function copyToObject(
   const hasChanges =
     replacesHeaders || replacesTags || isEncrypted || headers["x-amz-storage-class"] !== undefined;
   if (isSelf && source.isCurrent && !hasChanges) throw illegalCopy();
-  const { summary } = source.version;
+  const { summary, extras } = source.version;
+  if (extras?.largeObject !== undefined) {
+    const message = "The source is the manifest of a Swift large object. Copy it with Swift.";
+    throw new S3Error("InvalidRequest", message);
+  }
   if (summary.size > MAX_UPLOAD_BYTES) {
     throw new S3Error(
       "InvalidRequest",

@@ -24,6 +24,25 @@ test("default encryption applies, and survives a POST and an archive copy", asyn
   expect([archived.headers[SSE], md5(archived.bytes)]).toEqual(["AES256", md5(data)]);
 });
 
+test("a copy keeps the encryption of its source", async () => {
+  const { alice, s3 } = await startContainer();
+  await alice.post("/box", "", { "x-versions-enabled": "true" });
+  const { versionId } = await s3.put("/box/a", "secret", { [SSE]: "AES256" });
+  await alice.put(`/box/a?version-id=${versionId}`);
+  await alice.put("/box/b", "", { "x-copy-from": "box/a" });
+  expect((await s3.get("/box?versions")).all("Key")).toEqual(["a", "a", "b"]);
+  for (const key of ["a", "b"]) expect((await s3.head(`/box/${key}`)).headers[SSE]).toBe("AES256");
+});
+
+test("an S3 copy cannot replace a large object with its manifest", async () => {
+  const { alice, s3 } = await startContainer();
+  await alice.put("/box/a", "data");
+  await alice.put("/box/large?multipart-manifest=put", '[{"path":"/box/a"}]');
+  const headers = { "x-amz-copy-source": "box/large", "x-amz-storage-class": "STANDARD_IA" };
+  expect((await s3.put("/box/large", "", headers)).outcome).toBe("400 InvalidRequest");
+  expect((await alice.get("/box/large")).text).toBe("data");
+});
+
 test("an SSE-C object can be neither read nor changed", async () => {
   const { alice, s3 } = await startContainer();
   await s3.put("/box/a", "a", customerKeyHeaders("key"));
