@@ -47,6 +47,8 @@ import {
 } from "./settings.ts";
 import { SwiftError, unsupported } from "./swift-error.ts";
 
+const EMPTY_MD5 = "d41d8cd98f00b204e9800998ecf8427e";
+
 export async function headContainer(call: SwiftCall): Promise<S3Response> {
   const bucket = await call.container();
   call.authorize(bucket, "s3:ListBucket");
@@ -55,7 +57,7 @@ export async function headContainer(call: SwiftCall): Promise<S3Response> {
 
 export async function listObjects(call: SwiftCall): Promise<S3Response> {
   const query = readListingQuery(call.route.query);
-  const type = negotiateType(call);
+  const type = negotiateType(call, query.hasAllVersions ? "application/json" : "text/plain");
   const bucket = await call.container();
   const entries = await listEntries(call, bucket, query);
   const rows = entries.map((entry) => toRow(entry, query.hasAllVersions));
@@ -69,7 +71,7 @@ function toRow({ name, version, isCurrent }: IndexEntry, hasAllVersions: boolean
   const { largeObject, contentType = DEFAULT_CONTENT_TYPE } = extras ?? {};
   return {
     name,
-    hash: summary.etag,
+    hash: isDeleteMarker ? EMPTY_MD5 : summary.etag,
     bytes: largeObject?.size ?? summary.size,
     content_type: isDeleteMarker ? DELETE_MARKER_TYPE : decodeHeaderValue(contentType),
     last_modified: formatListingTime(modifiedAtMs),

@@ -172,10 +172,14 @@ const MEDIA_TYPES = ["text/plain", "application/json", "application/xml", "text/
 export type MediaType = (typeof MEDIA_TYPES)[number];
 
 /** Chooses the response format from the `format` parameter or the Accept header. */
-export function negotiateType({ route, headers: { accept } }: SwiftCall): MediaType {
+export function negotiateType(
+  { route, headers: { accept } }: SwiftCall,
+  preferred: MediaType = "text/plain",
+): MediaType {
   const format = route.query.get("format")?.toLowerCase();
   if (format === "json" || format === "xml") return `application/${format}`;
-  if (format || !accept) return "text/plain";
+  if (format) return "text/plain";
+  if (!accept || accept === "*/*") return preferred;
   const ranges = accept.split(",").map((text) => {
     const [range = "", ...parameters] = text.split(";").map((part) => part.trim().toLowerCase());
     const quality = parameters.find((parameter) => parameter.startsWith("q="))?.slice(2) ?? "1";

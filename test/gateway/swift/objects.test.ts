@@ -203,9 +203,13 @@ describe("versioning", () => {
     await alice.put("/box/a", "2");
     await alice.delete("/box/a");
     const list = async (query: string) =>
-      JSON.parse((await alice.get(`/box?versions&format=json${query}`)).text);
+      JSON.parse((await alice.get(`/box?versions${query}`)).text);
     const versions = await list("");
-    expect(versions).toMatchObject([{ is_latest: true }, { hash: md5("2") }, { version_id: id }]);
+    expect(versions).toMatchObject([
+      { is_latest: true, hash: md5("") },
+      { hash: md5("2") },
+      { version_id: id },
+    ]);
     expect(await list(`&marker=a&version_marker=${versions[1].version_id}`)).toEqual([versions[2]]);
     expect((await s3.get(`/box/a?versionId=${id}`)).text).toBe("1");
     await alice.put(`/box/a?version-id=${id}`);
