@@ -4,9 +4,11 @@ Usage: keystone-server.py CONFIG_FILE PORT ADMIN_PASSWORD
 
 keystone-manage would do the same, but it imports Keystone again for each step, which takes seconds.
 """
+import sqlite3
 import sys
 from wsgiref.simple_server import WSGIRequestHandler, make_server
 
+from keystone import conf
 from keystone.cmd import bootstrap
 from keystone.common.sql import upgrades
 from keystone.server import backends
@@ -16,9 +18,16 @@ config_file, port, password = sys.argv[1:]
 # Keystone parses the command line itself.
 del sys.argv[1:]
 
-application = core.initialize_application(
-    "public", upgrades.offline_sync_database_to_version, [config_file]
-)
+
+def create_database():
+    # Keystone can leave a read cursor open, which would block every commit without a write-ahead log.
+    database = sqlite3.connect(conf.CONF.database.connection.removeprefix("sqlite:///"))
+    database.execute("PRAGMA journal_mode = WAL")
+    database.close()
+    upgrades.offline_sync_database_to_version()
+
+
+application = core.initialize_application("public", create_database, [config_file])
 
 # The application has loaded the back ends, and a second attempt would fail.
 backends.load_backends = lambda: None
