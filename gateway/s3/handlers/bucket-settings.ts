@@ -16,6 +16,7 @@ import {
   readOwnershipControls,
   readPublicAccessBlock,
 } from "../access/bucket-controls.ts";
+import { findExtensionKey } from "../access/condition-keys.ts";
 import { parseBucketPolicy } from "../access/policy.ts";
 import { MAX_POLICY_BYTES, malformedPolicy } from "../access/policy-json.ts";
 import { checkPolicyNotBlocked, resolveAclUpdate } from "../access/requested-acl.ts";
@@ -192,7 +193,10 @@ export const bucketPolicy = {
     rejectUnsupportedHeaders(call.options.request);
     const body = await call.readDocument(MAX_POLICY_BYTES);
     if (!isUtf8(body)) throw malformedPolicy("The policy is not valid UTF-8.");
-    const policy = parseBucketPolicy(decodeUtf8(body), bucket);
+    const text = decodeUtf8(body);
+    const policy = parseBucketPolicy(text, bucket);
+    const key = findExtensionKey(text);
+    if (key !== undefined) call.gateway.objects.requireExtensions(`The condition key ${key}`);
     await commitSetting(call, "policy", (current) => {
       checkPolicyNotBlocked(policy, getAccessSettings(current));
       return body;

@@ -216,6 +216,23 @@ describe("the bucket", () => {
       (await alice.put("/other", "", { "x-amz-bucket-object-lock-enabled": "true" })).status,
     ).toBe(501);
   });
+
+  test("cannot get a policy that older gateways would fail to parse", async () => {
+    const fixture = await startBucket();
+    const putPolicy = async (key: string) => {
+      const statement = { Effect: "Deny", Principal: "*", Action: "s3:PutObject", Resource: "*" };
+      const policy = JSON.stringify({
+        Statement: { ...statement, Condition: { Null: { KEY: true } } },
+      });
+      return (await fixture.caller().put("/bucket?policy", policy.replace("KEY", key))).status;
+    };
+    fixture.hasExtensions = false;
+    expect(await putPolicy("s3:object-lock-mode")).toBe(204);
+    expect(await putPolicy("s3:object-lock-remaining-retention-days")).toBe(501);
+    expect(await putPolicy("S3\\u003aobject-lock-remaining-retention-days")).toBe(501);
+    fixture.hasExtensions = true;
+    expect(await putPolicy("s3:object-lock-remaining-retention-days")).toBe(204);
+  });
 });
 
 test.each([
