@@ -12,6 +12,8 @@ import { deriveKeyStoreSecret, unwrapKey, wrapKey } from "../../cluster/auth/sec
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { decodeUtf8, EMPTY_BYTES, successorOf, toHex, utf8 } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
+import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
+import { call } from "../../cluster/client/class/class-method.ts";
 import {
   bool,
   bytes,
@@ -202,10 +204,14 @@ export class KeyStore {
     for (;;) {
       const stored = await this.#readRow(name);
       const updated = edit(stored && decode(masterKeyRecord, stored));
+      const row = { key, value: encode(masterKeyRecord, updated) };
       const result = await client.operate(address, [
         { type: "create", isExclusive: false },
         { type: "compareRow", key, value: stored },
-        { type: "setRows", rows: [{ key, value: encode(masterKeyRecord, updated) }] },
+        // Disabling or enabling a key needs no space, and must work on a full cluster.
+        row.value.byteLength === stored?.byteLength
+          ? call(indexClass.setRowEvenIfFull, row)
+          : { type: "setRows", rows: [row] },
       ]);
       this.#cache.delete(name);
       if (result.type === "done") return updated;

@@ -50,6 +50,8 @@ export class FakeClock implements Clock {
 export class FakeCluster {
   /** How far the OSD clocks are ahead of the gateway's. */
   skewMs = 0;
+  /** Rejects the omap writes that a full OSD would. */
+  isFull = false;
   readonly #clock: Pick<Clock, "wallMs">;
   readonly #objects = new Map<string, FakeObject>();
   readonly #running = new Map<string, Promise<unknown>>();
@@ -87,6 +89,10 @@ export class FakeCluster {
     if (planned.type === "corrupt") throw new Error("unexpected corrupt object");
     if (planned.type === "failed") return planned;
     if (planned.type === "change") {
+      const setsRows = planned.change.rows.some(({ value }) => value !== undefined);
+      if (this.isFull && setsRows && !planned.allowedWhenFull) {
+        return { type: "failed", failure: { code: "FULL", step: 0, detail: "osd.0 is full" } };
+      }
       const changed = applyChange(object, planned.change, planned.payload);
       if (changed === undefined) this.#objects.delete(name);
       else this.#objects.set(name, changed);

@@ -30,7 +30,7 @@ function start() {
   };
   const writeRow = (name: string, value: Uint8Array) =>
     operateOrThrow(client, ADDRESS, [{ type: "setRows", rows: [{ key: utf8(name), value }] }]);
-  return { clock, client, open, readRow, writeRow };
+  return { clock, cluster, client, open, readRow, writeRow };
 }
 
 const withCode = (code: string) => ({ code });
@@ -74,6 +74,18 @@ test("finds a version that is newer than its cache, and notices a disabled key",
   const disabled = withCode("MASTER_KEY_DISABLED");
   await expect(gateway.getNewest("a")).rejects.toMatchObject(disabled);
   await expect(gateway.getVersion("a", rotated.version)).rejects.toMatchObject(disabled);
+});
+
+test("a full cluster can disable and enable a key, but not rotate it", async () => {
+  const { open, cluster } = start();
+  const store = open();
+  await store.create("a");
+  cluster.isFull = true;
+  await store.setEnabled("a", false);
+  await expect(open().getNewest("a")).rejects.toMatchObject(withCode("MASTER_KEY_DISABLED"));
+  await store.setEnabled("a", true);
+  expect(await open().getNewest("a")).toMatchObject({ name: "a" });
+  await expect(store.rotate("a")).rejects.toMatchObject(withCode("CLUSTER_FULL"));
 });
 
 test("a stored key is useless without the secret, or under another name", async () => {

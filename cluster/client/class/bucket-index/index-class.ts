@@ -120,7 +120,7 @@ const maintenanceMethods = {
   /**
    * Sets an omap entry even if the OSD is full. Used for bookkeeping that is needed to free space:
    * the records that protect long-running reads from garbage collection, and the owner's entry for
-   * a bucket that is being deleted.
+   * a bucket that is being deleted. Also used to disable or enable a master key.
    */
   setRowEvenIfFull: cleanup({ key: bytes, value: bytes }, {}),
   /** Completes deferred deletes after their stripes have been removed. */
