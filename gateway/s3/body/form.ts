@@ -74,7 +74,11 @@ export async function readForm(
     pending.resolve({ fields, filename, contentType: type, file, next: () => waitFor(following) });
     pending = following;
   });
-  parser.on("error", (cause: unknown) => fail(malformed(cause)));
+  parser.on("error", (cause: unknown) => {
+    // The parser loses track of a file that starts in the chunk in which the previous one ends.
+    startedFile?.destroy(malformed(cause));
+    fail(malformed(cause));
+  });
   parser.on("finish", () => pending.resolve(undefined));
   // pipe() does not propagate a disconnect of the source.
   source.on("error", () => {});

@@ -129,6 +129,7 @@ describe("FormPOST", () => {
     ["an expired form", form({ x: "1" }, { expires: 0 }), 401, []],
     ["a large file", form({ x: "12345" }), 413, []],
     ["a truncated form", form({ x: "1234" }).slice(0, -18), 400, []],
+    ["a truncated second file", form({ x: "1", y: "1234" }).slice(0, -18), 400, ["up/x"]],
     ["too many files", form({ x: "", y: "", z: "" }), 400, ["up/x", "up/y"]],
   ])("rejects %s", async (_, body, status, stored) => {
     const { alice, anonymous } = await startWithKey();
