@@ -41,6 +41,8 @@ const MAX_PIPELINED_REQUESTS = 100;
  * blocks, which are cheaper to send with one system call than one at a time.
  */
 const SEND_BATCH_BYTES = 4 << 20;
+/** A queued chunk counts as at least this size. A Swift large object can have one-byte chunks. */
+const MIN_CHUNK_COST_BYTES = 1 << 10;
 
 export interface Timeouts {
   /** Time limit for receiving the request headers, and separately for a TLS handshake. */
@@ -281,7 +283,7 @@ function buildHeaders(
 }
 
 /** Stops reading `body` if the client disconnects. */
-async function sendStream(
+export async function sendStream(
   out: ServerResponse,
   status: number,
   headers: string[],
@@ -293,7 +295,7 @@ async function sendStream(
     for await (const chunk of body) {
       if (!out.headersSent) out.writeHead(status, headers);
       if (entry !== undefined && !out.destroyed) entry.bytesOut += chunk.byteLength;
-      batchBytes += chunk.byteLength;
+      batchBytes += Math.max(chunk.byteLength, MIN_CHUNK_COST_BYTES);
       if (!out.write(chunk) && batchBytes >= SEND_BATCH_BYTES) {
         batchBytes = 0;
         await untilWritable(out);

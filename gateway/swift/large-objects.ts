@@ -19,6 +19,8 @@ import { ignoreMissing, SwiftError } from "./swift-error.ts";
 export const MAX_DYNAMIC_SEGMENTS = 10_000;
 /** Maximum depth of static large objects that are segments of one another. */
 const MAX_NESTING = 10;
+/** Smaller chunks are copied, because a slice keeps its whole buffer alive until it is sent. */
+const MIN_SHARED_CHUNK_BYTES = 64 << 10;
 
 /** An element of a stored manifest, in the format that `multipart-manifest=get` returns. */
 export interface ObjectSegment {
@@ -142,7 +144,7 @@ async function* readSegments(
     start += used.length;
     if (from >= until) continue;
     if ("data" in segment) {
-      yield Buffer.from(segment.data, "base64").subarray(from, until);
+      yield new Uint8Array(Buffer.from(segment.data, "base64").subarray(from, until));
       continue;
     }
     const found = await findSegment(call, object.bucket.owner, segment.name).catch(ignoreMissing);
@@ -150,7 +152,9 @@ async function* readSegments(
     if (content?.etag !== segment.hash || content.size !== segment.bytes) {
       throw new SwiftError(409, `Segment ${segment.name} is missing or has changed.`);
     }
-    yield* content.read({ offset: used.offset + from, length: until - from });
+    for await (const chunk of content.read({ offset: used.offset + from, length: until - from })) {
+      yield chunk.byteLength < MIN_SHARED_CHUNK_BYTES ? new Uint8Array(chunk) : chunk;
+    }
   }
 }
 

@@ -1,9 +1,11 @@
-import { IncomingMessage } from "node:http";
+import { IncomingMessage, ServerResponse } from "node:http";
 import { connect, Socket } from "node:net";
+import { setImmediate } from "node:timers/promises";
 import fastify from "fastify";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { parseAddress } from "../../../cluster/net/tcp.ts";
 import { listenAt, toHttpRequest } from "../../../gateway/http/listen.ts";
+import { sendStream } from "../../../gateway/http/server.ts";
 import { chunkedBody, httpRequest, signV4 } from "../s3/auth/signer.ts";
 import { HttpFixture, headerText } from "./http-fixture.ts";
 
@@ -232,4 +234,16 @@ test("a failed accept does not end the process", async () => {
   await using app = fastify();
   await listenAt(app, "127.0.0.1:0");
   expect(() => app.server.emit("error", new Error("accept EMFILE"))).not.toThrow();
+});
+
+test("queues a limited number of tiny chunks for a client that does not read", async () => {
+  // A response without a socket buffers everything that is written.
+  const out = new ServerResponse(new IncomingMessage(new Socket()));
+  let count = 0;
+  async function* chunks(): AsyncGenerator<Uint8Array> {
+    while (++count < 10_000) yield new Uint8Array(32);
+  }
+  void sendStream(out, 200, [], chunks(), undefined);
+  await setImmediate();
+  expect(count).toBeLessThan(10_000);
 });

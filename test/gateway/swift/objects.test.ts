@@ -1,10 +1,37 @@
 import { randomBytes } from "node:crypto";
+import { Readable } from "node:stream";
 import { gzipSync } from "node:zlib";
 import { describe, expect, test } from "vitest";
+import { respond } from "../../../gateway/http/respond.ts";
+import type { SwiftGateway } from "../../../gateway/swift/gateway.ts";
+import { REQUEST_IDS } from "../http/assembled-gateway.ts";
+import { httpRequest } from "../s3/auth/signer.ts";
 import { startOnePartUpload } from "../s3/handlers/s3-caller.ts";
-import { linesOf, md5, startContainer, statusOf, TAR_END, tarEntry } from "./swift-caller.ts";
+import {
+  linesOf,
+  md5,
+  requestToken,
+  startContainer,
+  statusOf,
+  TAR_END,
+  tarEntry,
+} from "./swift-caller.ts";
 
 const JSON_REPORT = { accept: "application/json" };
+
+/** Sends a request as alice, and returns the response without reading its body. */
+async function send(
+  gateway: SwiftGateway,
+  body: Readable,
+  method: string,
+  path: string,
+  more = {},
+) {
+  const { "x-auth-token": token = "" } = (await requestToken(gateway, "alice")).headers;
+  const headers = { "x-auth-token": token, ...more };
+  const request = httpRequest(method, `http://s3.test/v1/AUTH_alice${path}`, headers);
+  return await respond(gateway, { ...REQUEST_IDS, request, body });
+}
 
 test("S3 and Swift share an object's data, ETag and metadata", async () => {
   const { alice, s3 } = await startContainer();
@@ -161,6 +188,20 @@ describe("large objects", () => {
     const { alice } = await startContainer("a");
     expect(await statusOf(alice.put("/box/large?multipart-manifest=put", text))).toBe(400);
     expect(await statusOf(alice.head("/box/large"))).toBe(404);
+  });
+
+  test("a small range does not keep its whole segment in memory", async () => {
+    const { alice, fixture } = await startContainer();
+    await alice.put("/box/a", Buffer.alloc(10_000));
+    const data = Buffer.alloc(10_000).toString("base64");
+    const segments = manifest({ path: "/box/a", range: "0-0" }, { data });
+    await alice.put("/box/large?multipart-manifest=put", segments);
+    const range = { range: "bytes=0-1" };
+    const { body } = await send(fixture.gateway, Readable.from([]), "GET", "/box/large", range);
+    const sizes: number[] = [];
+    for await (const chunk of body as AsyncIterable<Uint8Array>)
+      sizes.push(chunk.buffer.byteLength);
+    expect(sizes).toEqual([1, 1]);
   });
 
   test("a changed segment is an error, never other bytes", async () => {
