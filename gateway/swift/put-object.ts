@@ -189,9 +189,17 @@ async function copy(
     throw new SwiftError(400, "The Range of a copy must be a single byte range.");
   }
   const range = toByteRange(requested ?? { first: 0, last: content.size - 1 });
-  return await withUpload(content.read(range), range.length, (upload) =>
+  return await withUpload(whileConnected(call, content.read(range)), range.length, (upload) =>
     putWithArchive(call, object, { ...upload, etag: readEtag(call) }),
   );
+}
+
+/** Nested manifests can have billions of segments, so a copy must not outlive its connection. */
+async function* whileConnected({ body }: SwiftCall, chunks: AsyncIterable<Uint8Array>) {
+  for await (const chunk of chunks) {
+    if (body.readableAborted) throw new SwiftError(400, "The connection was closed.");
+    yield chunk;
+  }
 }
 
 /** Replaces the metadata and the expiry time of the current version, without copying its data. */

@@ -204,6 +204,14 @@ describe("large objects", () => {
     expect(sizes).toEqual([1, 1]);
   });
 
+  test("a copy stops when its client disconnects", async () => {
+    const { alice, fixture } = await startContainer("a");
+    await alice.put("/box/large?multipart-manifest=put", manifest({ path: "/box/a" }));
+    const aborted = Readable.from([]).destroy();
+    await send(fixture.gateway, aborted, "COPY", "/box/large", { destination: "box/flat" });
+    expect(await statusOf(alice.head("/box/flat"))).toBe(404);
+  });
+
   test("a changed segment is an error, never other bytes", async () => {
     const { alice } = await startContainer("a", "b");
     await alice.put(
