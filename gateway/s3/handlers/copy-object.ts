@@ -2,6 +2,7 @@
 import { hasDefaultEncryption } from "../../service/encryption.ts";
 import type { ChecksumAlgorithm } from "../../service/object-metadata.ts";
 import type { OpenRange, ReadableContent } from "../../service/object-service.ts";
+import { DYNAMIC_MANIFEST } from "../../swift/object-headers.ts";
 import { checkExpectedOwner } from "../access/authorize.ts";
 import { invalidValue, type ObjectChecksum, parseAlgorithm, startHash } from "../body/checksums.ts";
 import {
@@ -54,6 +55,9 @@ async function copyToObject(
       `The specified copy source is larger than the maximum allowable size for a copy source: ${MAX_UPLOAD_BYTES}`,
     );
   }
+  const inherited = new Map(source.metadata.headers);
+  // Only Swift checks that the writer of a manifest may read its segments (invariant G13).
+  if (!isSelf) inherited.delete(DYNAMIC_MANIFEST);
   const checksummer = startChecksum(checksumToCompute(call, source));
   // A copy is a single-part object, so clients expect its ETag to be the MD5 of its data.
   const md5 = summary.etag.includes("-") ? startHash("MD5") : undefined;
@@ -67,7 +71,7 @@ async function copyToObject(
       size: summary.size,
       etag: md5?.digest().toString("hex") ?? summary.etag,
       metadata: {
-        headers: replacesHeaders ? settings.headers : source.metadata.headers,
+        headers: replacesHeaders ? settings.headers : inherited,
         checksum: checksummer?.finish() ?? source.metadata.checksum,
       },
       condition: toIndexCondition(readWriteCondition(call.options.request)),

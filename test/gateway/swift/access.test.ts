@@ -169,6 +169,17 @@ describe("G13: Swift is no way around", () => {
     expect((await alice.post("/?bulk-delete", "vault/a")).text).toContain("403 Forbidden");
   });
 
+  test("the permission to read segments, by copying a manifest through S3", async () => {
+    const { fixture, alice, anonymous, s3 } = await startContainer("secret");
+    await alice.post("/", "", { "x-account-meta-temp-url-key": "secret" });
+    await alice.put("/box/pub/large", "", { "x-object-manifest": "box/secret" });
+    setKey(fixture, "alice", policy("Allow", "s3:*", "box/pub/*"));
+    expect(await statusOf(s3.put("/box/pub/a", "", { "x-amz-copy-source": "box/pub/large" }))).toBe(
+      200,
+    );
+    expect((await anonymous.get(tempUrl("GET", "/box/pub/a"))).text).toBe("");
+  });
+
   test("the permission to delete, by setting an expiry time", async () => {
     const { alice, bob, s3 } = await startContainer("a");
     const expiry = { "x-delete-after": "1" };
