@@ -126,8 +126,8 @@ export class SwiftCall {
   }
 
   /** Guards the settings that have no S3 action and could extend the requester's own access. */
-  requireFullControl(subject: string): void {
-    if (this.hasFullControl()) return;
+  requireFullControl(subject: string, owner = this.route.owner): void {
+    if (this.hasFullControl(owner)) return;
     throw this.#denial(`Only the account's owner, without a user or key policy, may ${subject}.`);
   }
 

@@ -1,9 +1,11 @@
 /** PUT, COPY and POST of an object. */
 import { utf8 } from "../../cluster/base/bytes.ts";
 import { privateAcl } from "../s3/access/acl.ts";
+import { hasExceptions } from "../s3/access/policy.ts";
 import { UploadBody, uploadLength } from "../s3/body/upload-body.ts";
 import type { Headers, S3Response } from "../s3/handlers/call.ts";
 import { MAX_UPLOAD_BYTES } from "../s3/handlers/put-object.ts";
+import { getAccessSettings } from "../s3/handlers/stored-settings.ts";
 import { quoteEtag, readRange, unquoteEtag } from "../s3/protocol/conditions.ts";
 import { formatVersionId } from "../s3/protocol/names.ts";
 import { decodeUri, encodeUri } from "../s3/protocol/request.ts";
@@ -106,13 +108,25 @@ async function authorizeSegments(
   const { container, key: prefix } = manifest;
   const parent = await call.container(container, owner);
   authorizeListing(call, parent, { prefix, limit: MAX_LISTING_LIMIT });
-  call.authorize(parent, "s3:GetObject", { key: prefix, objectAcl: privateAcl(owner) });
+  // A pattern that matches both keys ends in a wildcard, and so covers the whole prefix.
+  for (const key of [prefix, `${prefix}\uffff`]) {
+    call.authorize(parent, "s3:GetObject", { key, objectAcl: privateAcl(owner) });
+  }
+  const { identityPolicies } = call.principal.resolve(owner, parent);
+  const policies = [...identityPolicies, getAccessSettings(parent).policy];
+  if (policies.some((policy) => policy !== undefined && hasExceptions(policy, "s3:GetObject"))) {
+    call.requireFullControl("write a dynamic manifest whose segments a policy restricts", owner);
+  }
 }
 
 async function putManifest(call: SwiftCall, object: NewObject): Promise<S3Response> {
   if (object.headers.has(DYNAMIC_MANIFEST)) throw bothManifests();
   authorizeWrite(call, object);
   const segments = await receiveManifest(call);
+  if (segments.some((segment) => "name" in segment && segment.sub_slo)) {
+    // Only the direct segments have been authorized.
+    call.requireFullControl("nest static large objects");
+  }
   const largeObject = describeSegments(segments);
   if (!Number.isSafeInteger(largeObject.size))
     throw new SwiftError(413, "The object is too large.");
@@ -182,6 +196,9 @@ async function copy(
   else if (rangeHeader !== undefined) throw unsupported("Copying a range of a manifest");
   const object = { ...readNewObject(call, target, inherited), largeObject };
   if (largeObject !== undefined && object.headers.has(DYNAMIC_MANIFEST)) throw bothManifests();
+  if (largeObject !== undefined) {
+    call.requireFullControl("copy a static manifest", target.bucket.owner);
+  }
   await authorizeSegments(call, object);
   const content = copiesManifest ? storedContent(call, source) : await openContent(call, source);
   const requested = readRange(rangeHeader, content.size);

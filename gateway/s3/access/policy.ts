@@ -48,6 +48,15 @@ export interface BucketPolicy extends Policy {
   readonly isPublic: boolean;
 }
 
+/** Whether the policy can withhold `action` for some of the keys that one of its patterns allows. */
+export function hasExceptions({ statements }: Policy, action: IdentityAction): boolean {
+  return statements.some(
+    ({ effect, actions, resources, conditions }) =>
+      actions.value.has(action) !== actions.isNegated &&
+      (effect === "Deny" || resources.isNegated || conditions.length > 0),
+  );
+}
+
 export interface PolicyBucket {
   readonly name: string;
   /** Empty if the bucket has no tenant. */

@@ -180,6 +180,23 @@ describe("G13: Swift is no way around", () => {
     expect((await anonymous.get(tempUrl("GET", "/box/pub/a"))).text).toBe("");
   });
 
+  test("the permission to read segments, by writing a manifest for a temporary URL", async () => {
+    const { fixture, alice, s3 } = await startContainer("secret", "p/1");
+    await alice.put("/box/p/static?multipart-manifest=put", '[{"path":"/box/secret"}]');
+    const putDynamic = (prefix: string) =>
+      statusOf(alice.put("/box/p/a", "", { "x-object-manifest": `box/${prefix}` }));
+    const Resource = ["box", "box/s", "box/p/*"].map((path) => `arn:aws:s3:::${path}`);
+    setKey(fixture, "alice", policy("Allow", "s3:*", "", { Resource }));
+    expect([await putDynamic("p/"), await putDynamic("s")]).toEqual([201, 403]);
+    const attempts = [
+      alice.put("/box/p/a?multipart-manifest=put", '[{"path":"/box/p/static"}]'),
+      alice.put("/box/p/a?multipart-manifest=get", "", { "x-copy-from": "box/p/static" }),
+    ];
+    expect(await Promise.all(attempts.map(statusOf))).toEqual([403, 403]);
+    await s3.put("/box?policy", deny("s3:GetObject", "box/p/1"));
+    expect(await putDynamic("p/")).toBe(403);
+  });
+
   test("the permission to delete, by setting an expiry time", async () => {
     const { alice, bob, s3 } = await startContainer("a");
     const expiry = { "x-delete-after": "1" };
