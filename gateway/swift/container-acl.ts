@@ -5,7 +5,7 @@
  * for that request, so that policies, the public access block and BucketOwnerEnforced override
  * them as they override any grant (invariant G13).
  */
-import type { Grant, Grantee } from "../s3/access/acl.ts";
+import type { Acl, Grant, Grantee } from "../s3/access/acl.ts";
 import { type Bucket, cachePerBucket } from "../store/buckets.ts";
 import type { Principal } from "./principal.ts";
 import { getContainerSettings, READ_ACL, WRITE_ACL } from "./settings.ts";
@@ -51,6 +51,14 @@ const getEntries = cachePerBucket((bucket) => {
     write: splitEntries(settings.get(WRITE_ACL)),
   };
 });
+
+/** Returns the bucket's S3 ACL, with a public grant added if a container ACL is public. */
+export function withPublicContainerGrant(bucket: Bucket, acl: Acl): Acl {
+  const { read, write } = getEntries(bucket);
+  if (![...read, ...write].some(isPublicContainerAcl)) return acl;
+  const grant: Grant = { grantee: { type: "group", group: "AllUsers" }, permission: "READ" };
+  return { ...acl, grants: [...acl.grants, grant] };
+}
 
 export interface AclRequest {
   readonly principal: Principal;

@@ -7,6 +7,7 @@ import { encryptionRule, toRequest } from "../../service/encryption.ts";
 import { lockConfiguration } from "../../service/object-lock.ts";
 import type { BucketSetting } from "../../store/bucket-record.ts";
 import { type Bucket, readSetting } from "../../store/buckets.ts";
+import { withPublicContainerGrant } from "../../swift/container-acl.ts";
 import { aclXml } from "../access/acl.ts";
 import { effectiveAcl, isPublicBucket } from "../access/authorize.ts";
 import {
@@ -203,7 +204,9 @@ export const bucketPolicy = {
 };
 
 export async function getBucketPolicyStatus(call: ApiCall): Promise<S3Response> {
-  const isPublic = isPublicBucket(getAccessSettings(await call.authorizeBucket()));
+  const bucket = await call.authorizeBucket();
+  const access = getAccessSettings(bucket);
+  const isPublic = isPublicBucket({ ...access, acl: withPublicContainerGrant(bucket, access.acl) });
   return xmlResponse(["PolicyStatus", [["IsPublic", String(isPublic)]]]);
 }
 

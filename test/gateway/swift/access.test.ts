@@ -120,10 +120,12 @@ describe("G13: Swift is no way around", () => {
   test("the public access block and BucketOwnerEnforced", async () => {
     const { alice, bob, anonymous, s3 } = await startContainer("a");
     await alice.post("/box", "", { "x-container-read": ".r:*,bob" });
+    expect((await s3.get("/box?policyStatus")).one("IsPublic")).toBe("true");
     const flags =
       "<BlockPublicAcls>true</BlockPublicAcls><IgnorePublicAcls>true</IgnorePublicAcls>";
     const root = "PublicAccessBlockConfiguration";
     await s3.put("/box?publicAccessBlock", `<${root}>${flags}</${root}>`);
+    expect((await s3.get("/box?policyStatus")).one("IsPublic")).toBe("false");
     expect(await statusOf(anonymous.get("/box/a"))).toBe(401);
     expect(await statusOf(bob.get("/box/a"))).toBe(200);
     expect(await statusOf(alice.post("/box", "", { "x-container-read": ".r:a.test" }))).toBe(403);
