@@ -9,6 +9,7 @@ import type { Socket } from "node:net";
 import { TLSSocket } from "node:tls";
 import type { Clock } from "../../cluster/base/clock.ts";
 import type { RequestTrace, S3Response } from "../s3/handlers/call.ts";
+import { redactCredentials } from "../s3/protocol/request.ts";
 import type { S3Error } from "../s3/s3-error.ts";
 
 /** Longer strings are truncated. Every valid object key fits. */
@@ -129,8 +130,8 @@ export class AccessEntry implements RequestTrace {
       session: toField(this.signer?.session?.name ?? this.signer?.session?.accessKey),
       method: toField(this.#request?.method),
       operation: toField(route?.operation),
-      bucket: toField(route?.bucket),
-      key: toField(route?.key),
+      bucket: toField(route?.bucket && redactCredentials(route.bucket)),
+      key: toField(route?.key && redactCredentials(route.key)),
       versionId: toField(response?.headers?.["x-amz-version-id"] ?? route?.query.get("versionId")),
       status: response?.status ?? null,
       errorCode: toField(this.errorCode),

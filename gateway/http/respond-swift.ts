@@ -1,5 +1,6 @@
 /** The Swift request pipeline: the counterpart of respond.ts for requests that belong to Swift. */
 import type { Headers, S3Response } from "../s3/handlers/call.ts";
+import { formatRequest } from "../s3/protocol/request.ts";
 import type { SwiftRequest } from "../swift/call.ts";
 import { corsHeaders } from "../swift/cors.ts";
 import { dispatch } from "../swift/dispatch.ts";
@@ -35,7 +36,7 @@ export async function respondToSwift(
         : await dispatch(routed, trace);
     if (isStreamed(response.body)) {
       const onError = (error: unknown): void => {
-        const message = `${request.method} ${request.rawPath}: response aborted after a failed read`;
+        const message = `${formatRequest(request)}: response aborted after a failed read`;
         gateway.log.error(message, { error, ...ids });
         gateway.observe({ operation, isAborted: true });
       };
@@ -82,7 +83,7 @@ function errorResponse(
   { status, headers, message, cause }: SwiftError,
 ): S3Response {
   if (status >= 500 && status !== 501) {
-    log.error(`${request.method} ${request.rawPath}: ${message}`, { error: cause, ...ids });
+    log.error(`${formatRequest(request)}: ${message}`, { error: cause, ...ids });
   }
   if (request.method === "HEAD" || status === 304) return { status, headers };
   return {

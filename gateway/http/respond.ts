@@ -13,7 +13,7 @@ import { getCorsRules } from "../s3/handlers/stored-settings.ts";
 import { readStsRequest, runSts, stsErrorXml } from "../s3/handlers/sts.ts";
 import { serveWebsite } from "../s3/handlers/website.ts";
 import { corsHeaders, preflightHeaders } from "../s3/protocol/cors.ts";
-import type { HttpRequest } from "../s3/protocol/request.ts";
+import { formatRequest, type HttpRequest } from "../s3/protocol/request.ts";
 import { type Route, routeRequest } from "../s3/protocol/route.ts";
 import { stubResponse } from "../s3/protocol/unimplemented.ts";
 import { routeWebsite } from "../s3/protocol/website.ts";
@@ -107,7 +107,7 @@ function createAbortReporter(
   { operation }: Route,
 ) {
   return (error: unknown): void => {
-    const message = `${request.method} ${request.rawPath}: response aborted after a failed read`;
+    const message = `${formatRequest(request)}: response aborted after a failed read`;
     gateway.log.error(message, { error, ...ids });
     if (trace !== undefined) trace.errorCode = (toS3Error(error) ?? unexpectedError(error)).code;
     gateway.observe({ operation, isAborted: true });
@@ -245,7 +245,7 @@ function errorResponse(
   const { status, headers } = s3Error;
   if (trace !== undefined) trace.errorCode = s3Error.code;
   if (status >= 500 && s3Error.code !== "NotImplemented") {
-    log.error(`${request.method} ${request.rawPath}: ${s3Error.message}`, {
+    log.error(`${formatRequest(request)}: ${s3Error.message}`, {
       error: expected ?? cause,
       ...ids,
     });

@@ -15,6 +15,7 @@ import type { CertificateSource } from "../../cluster/auth/https-certificate.ts"
 import { toHex } from "../../cluster/base/bytes.ts";
 import { formatAddress, parseAddress } from "../../cluster/net/tcp.ts";
 import type { S3Response } from "../s3/handlers/call.ts";
+import { formatRequest } from "../s3/protocol/request.ts";
 import { S3Error } from "../s3/s3-error.ts";
 import { writeXml } from "../s3/xml/xml-writer.ts";
 import type { SwiftGateway } from "../swift/gateway.ts";
@@ -120,8 +121,8 @@ export class S3Server {
       const handled = this.#handle(raw, originalUrl, response, ids, entry).catch(
         (error: unknown) => {
           // Do not log the query: that of a presigned URL is a credential.
-          const { method, rawPath } = toHttpRequest(raw, originalUrl);
-          options.gateway.log.error(`${method} ${rawPath}: cannot send the response`, { error });
+          const request = formatRequest(toHttpRequest(raw, originalUrl));
+          options.gateway.log.error(`${request}: cannot send the response`, { error });
           response.destroy();
         },
       );

@@ -2,7 +2,7 @@
 import { STATUS_CODES } from "node:http";
 import { toWellFormed } from "../../cluster/base/bytes.ts";
 import type { S3Response } from "../s3/handlers/call.ts";
-import { encodeUri } from "../s3/protocol/request.ts";
+import { encodeUri, formatRequest } from "../s3/protocol/request.ts";
 import type { SwiftCall } from "./call.ts";
 import { fieldElements, type MediaType, negotiateType, XML_DECLARATION } from "./listing.ts";
 import { type SwiftError, toSwiftError } from "./swift-error.ts";
@@ -43,9 +43,9 @@ export class BulkReport {
     if (this.isStopped) return;
     const error = toSwiftError(cause);
     this.#stoppedBy = error;
-    const { method, rawPath } = this.#call.request;
+    const request = formatRequest(this.#call.request);
     if (error.isClientError) return;
-    this.#call.gateway.log.error(`${method} ${rawPath}: ${error.message}`, { error: error.cause });
+    this.#call.gateway.log.error(`${request}: ${error.message}`, { error: error.cause });
   }
 
   toResponse(root: string, successStatus: number, counts: Record<string, number>): S3Response {

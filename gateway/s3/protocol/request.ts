@@ -17,6 +17,19 @@ export interface HttpRequest {
   readonly isEncrypted?: boolean;
 }
 
+const CREDENTIAL_PARAMETER =
+  /((?:[?&;]|%3F|%26)(?:signature|x-amz-signature|x-amz-security-token|temp_url_sig)(?:=|%3D))[^&]*/gi;
+
+/** If a client encodes the "?" of a signed URL, the path and the key contain its credentials. */
+export function redactCredentials(text: string): string {
+  return text.replace(CREDENTIAL_PARAMETER, "$1REDACTED");
+}
+
+/** Identifies a request in the log, without its credentials (invariant G11). */
+export function formatRequest({ method, rawPath }: HttpRequest): string {
+  return `${method} ${redactCredentials(rawPath)}`;
+}
+
 /** Decoded parameters. As on AWS, the first value of a repeated parameter wins. */
 export type Query = ReadonlyMap<string, string>;
 

@@ -1,6 +1,7 @@
 import { once } from "node:events";
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
 import { MAX_FIELD_LENGTH } from "../../../gateway/http/access-log.ts";
+import { formatRequest } from "../../../gateway/s3/protocol/request.ts";
 import { httpRequest, presignV2, presignV4, signV4 } from "../s3/auth/signer.ts";
 import { ENABLE_VERSIONING } from "../s3/handlers/gateway-fixture.ts";
 import { ClientResponse } from "../s3/handlers/s3-caller.ts";
@@ -128,6 +129,20 @@ test("contains no signature or token", async () => {
   for (const request of requests) await fixture.send(request, new Uint8Array());
   expect((await entries(4))[0]).toMatchObject({ user: "alice", status: 200 });
   expect(fixture.accessLines.join()).not.toMatch(/hidden|Signature=/);
+});
+
+test.each([
+  "/bucket/a%3FX-Amz-Security-Token=hidden&X-Amz-Signature=hidden",
+  "/bucket/a%3FExpires%3D1%26Signature%3Dhidden",
+  "/v1/AUTH_alice/bucket/a%3Ftemp_url_sig=hidden&temp_url_expires=1",
+])("redacts the credentials in the path %s", async (path) => {
+  const request = requestFor("GET", path);
+  await fixture.send(request, new Uint8Array());
+  const logged = [JSON.stringify(await entries(1)), formatRequest(request)];
+  for (const text of logged) {
+    expect(text).toContain("REDACTED");
+    expect(text).not.toContain("hidden");
+  }
 });
 
 test("logs the parent key and the name of a session, but not its token or secret key", async () => {
