@@ -37,7 +37,11 @@ export async function* readTar(source: ByteSource): AsyncGenerator<TarFile> {
   for (let count = 0; count < MAX_HEADERS; count++) {
     const block = await readExactly(BLOCK_BYTES);
     if (block.every((byte) => byte === 0)) return;
-    const { name, size, type } = parseHeader(block);
+    const { name, size: headerSize, type } = parseHeader(block);
+    // The size field of a file of 8 GiB or more is zero, and a pax attribute has its size.
+    const paxSize = "xLK".includes(type) ? undefined : attributes.get("size");
+    if (paxSize !== undefined && !/^\d{1,15}$/.test(paxSize)) throw invalidTar("a size is invalid");
+    const size = Number(paxSize ?? headerSize);
     unreadBytes = size;
     if (type === "x" || type === "L") {
       if (size > MAX_EXTENDED_HEADER_BYTES) throw invalidTar("an extended header is too large");

@@ -345,6 +345,10 @@ describe("archive extraction", () => {
   test.each([
     ["truncated", archive.subarray(0, 200_000)],
     ["corrupt", Buffer.from(archive).fill(1, 0, 1)],
+    [
+      "pax-sized",
+      Buffer.concat([tarEntry("pax", "19 size=9000000000\n", "x"), tarEntry("a", ""), TAR_END]),
+    ],
     ["malformed pax", Buffer.concat([tarEntry("pax", "0 path=a\n", "x"), archive])],
   ])("stores nothing from a %s archive", async (_name, body) => {
     const { alice } = await startContainer();
