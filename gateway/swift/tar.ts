@@ -36,7 +36,11 @@ export async function* readTar(source: ByteSource): AsyncGenerator<TarFile> {
   let attributes = new Map<string, string>();
   for (let count = 0; count < MAX_HEADERS; count++) {
     const block = await readExactly(BLOCK_BYTES);
-    if (block.every((byte) => byte === 0)) return;
+    if (block.every((byte) => byte === 0)) {
+      // The checksum of a compressed archive is verified only at the end of the stream.
+      while ((await source.next(CHUNK_BYTES)).length > 0);
+      return;
+    }
     const { name, size: headerSize, type } = parseHeader(block);
     // The size field of a file of 8 GiB or more is zero, and a pax attribute has its size.
     const paxSize = "xLK".includes(type) ? undefined : attributes.get("size");

@@ -342,6 +342,14 @@ describe("archive extraction", () => {
     expect((await alice.get("/dir/long")).text).toBe("b");
   });
 
+  test("reports a wrong gzip checksum", async () => {
+    const { alice } = await startContainer();
+    const body = gzipSync(Buffer.concat([tarEntry("a", "a"), Buffer.alloc(1 << 18)]));
+    body.writeUInt32LE(0, body.length - 8);
+    const { text } = await alice.put("/box?extract-archive=tar.gz", body);
+    expect(text).toContain("Response Status: 400 Bad Request");
+  });
+
   test.each([
     ["truncated", archive.subarray(0, 200_000)],
     ["corrupt", Buffer.from(archive).fill(1, 0, 1)],
