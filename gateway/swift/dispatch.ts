@@ -42,7 +42,7 @@ const HANDLERS = {
 
 /** Headers of a write that ask for something that Kelp does not do. */
 const UNSUPPORTED_HEADER =
-  /^(?:x-(?:symlink-|container-sync-|container-meta-web-|account-access-control|if-delete-at|amz-)|if-match|if-unmodified-since)/;
+  /^(?:x-(?:symlink-|container-sync-|container-meta-web-|account-access-control|account-quota-|if-delete-at|amz-)|if-match|if-unmodified-since)/;
 
 export async function dispatch(incoming: SwiftRequest, trace?: RequestTrace): Promise<S3Response> {
   const { operation } = incoming.route;
@@ -78,6 +78,9 @@ function rejectUnsupported({ request: { method, headers }, route }: SwiftRequest
   }
   if (readBoolean(query.get("heartbeat"))) throw unsupported("heartbeat");
   if (readBoolean(headers["x-detect-content-type"])) throw unsupported("X-Detect-Content-Type");
+  if (operation === "ExtractArchive" && headers["if-none-match"] !== undefined) {
+    throw unsupported("If-None-Match with extract-archive");
+  }
   if (operation === "PutObject" && headers["x-static-large-object"] !== undefined) {
     if (query.get("multipart-manifest") === "put") return;
     throw unsupported("X-Static-Large-Object without multipart-manifest=put");

@@ -365,3 +365,11 @@ describe("archive extraction", () => {
     expect(await linesOf(alice.get("/box"))).toEqual([]);
   });
 });
+
+test("rejects a condition on an archive, and X-Account-Quota-Bytes", async () => {
+  const { alice } = await startContainer("a");
+  const archive = Buffer.concat([tarEntry("a", "new"), TAR_END]);
+  const exclusive = { "if-none-match": "*" };
+  expect(await statusOf(alice.put("/box?extract-archive=tar", archive, exclusive))).toBe(400);
+  expect(await statusOf(alice.post("/", "", { "x-account-quota-bytes": "1" }))).toBe(400);
+});
