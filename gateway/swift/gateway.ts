@@ -1,12 +1,14 @@
 /** The state that the Swift API adds to a gateway. */
-import type { Gateway } from "../s3/handlers/gateway.ts";
+
+import type { ContainerAcls, Gateway } from "../s3/handlers/gateway.ts";
 import type { IndexPool } from "../store/operation.ts";
 import { AccountStore } from "./account-store.ts";
+import { withPublicContainerGrant } from "./container-acl.ts";
 import { Keystone, type KeystoneOptions } from "./keystone.ts";
 import { SwiftQuotas } from "./quotas.ts";
 import { TempAuth } from "./temp-auth.ts";
 
-export interface SwiftServices {
+export interface SwiftServices extends ContainerAcls {
   readonly accounts: AccountStore;
   readonly quotas: SwiftQuotas;
   readonly tempAuth: TempAuth;
@@ -30,6 +32,7 @@ export function createSwiftServices(
   { index, secret, keystone }: SwiftOptions,
 ): SwiftServices {
   return {
+    withPublicContainerGrant,
     accounts: new AccountStore(index, clock),
     quotas: new SwiftQuotas(buckets, clock),
     tempAuth: new TempAuth(secret, users),

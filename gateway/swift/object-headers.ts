@@ -1,5 +1,5 @@
 /** An object's stored headers. User metadata is stored under its S3 name, so both APIs see it. */
-import { isValidHeader, METADATA_PREFIX } from "../s3/protocol/object-headers.ts";
+import { DYNAMIC_MANIFEST, isValidHeader, METADATA_PREFIX } from "../s3/protocol/object-headers.ts";
 import { decodeUri, type HttpRequest } from "../s3/protocol/request.ts";
 import { type ObjectPath, parsePath } from "./names.ts";
 import { checkMetadata } from "./settings.ts";
@@ -9,7 +9,6 @@ export type StoredHeaders = ReadonlyMap<string, string>;
 
 export const DEFAULT_CONTENT_TYPE = "application/octet-stream";
 export const DELETE_MARKER_TYPE = "application/x-deleted;swift_versions_deleted=1";
-export const DYNAMIC_MANIFEST = "x-object-manifest";
 /** Stored only so that S3 clients can recognize a manifest. The index entry is authoritative. */
 export const STATIC_MANIFEST = "x-static-large-object";
 

@@ -8,6 +8,7 @@ import { MAX_UPLOAD_BYTES } from "../s3/handlers/put-object.ts";
 import { getAccessSettings } from "../s3/handlers/stored-settings.ts";
 import { quoteEtag, readRange, unquoteEtag } from "../s3/protocol/conditions.ts";
 import { formatVersionId } from "../s3/protocol/names.ts";
+import { DYNAMIC_MANIFEST } from "../s3/protocol/object-headers.ts";
 import { decodeUri, encodeUri } from "../s3/protocol/request.ts";
 import { formatHttpDate } from "../s3/protocol/timestamp.ts";
 import { putWithArchive } from "./archive.ts";
@@ -18,7 +19,6 @@ import { authorizeListing, MAX_LISTING_LIMIT } from "./listing.ts";
 import { receiveManifest } from "./manifest.ts";
 import { accountOfOwner, type ObjectPath, ownerOfAccount, readObjectHeader } from "./names.ts";
 import {
-  DYNAMIC_MANIFEST,
   readDynamicManifest,
   readExpiry,
   readStoredHeaders,

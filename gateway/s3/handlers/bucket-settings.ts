@@ -7,7 +7,6 @@ import { encryptionRule, toRequest } from "../../service/encryption.ts";
 import { lockConfiguration } from "../../service/object-lock.ts";
 import type { BucketSetting } from "../../store/bucket-record.ts";
 import { type Bucket, readSetting } from "../../store/buckets.ts";
-import { withPublicContainerGrant } from "../../swift/container-acl.ts";
 import { aclXml } from "../access/acl.ts";
 import { effectiveAcl, isPublicBucket } from "../access/authorize.ts";
 import {
@@ -206,7 +205,8 @@ export const bucketPolicy = {
 export async function getBucketPolicyStatus(call: ApiCall): Promise<S3Response> {
   const bucket = await call.authorizeBucket();
   const access = getAccessSettings(bucket);
-  const isPublic = isPublicBucket({ ...access, acl: withPublicContainerGrant(bucket, access.acl) });
+  const acl = call.gateway.swift.withPublicContainerGrant(bucket, access.acl);
+  const isPublic = isPublicBucket({ ...access, acl });
   return xmlResponse(["PolicyStatus", [["IsPublic", String(isPublic)]]]);
 }
 

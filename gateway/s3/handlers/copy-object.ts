@@ -2,7 +2,6 @@
 import { hasDefaultEncryption } from "../../service/encryption.ts";
 import type { ChecksumAlgorithm } from "../../service/object-metadata.ts";
 import type { OpenRange, ReadableContent } from "../../service/object-service.ts";
-import { DYNAMIC_MANIFEST } from "../../swift/object-headers.ts";
 import { checkExpectedOwner } from "../access/authorize.ts";
 import { invalidValue, type ObjectChecksum, parseAlgorithm, startHash } from "../body/checksums.ts";
 import {
@@ -13,6 +12,7 @@ import {
 import { encryptionHeaders, readCustomerKey } from "../protocol/encryption.ts";
 import { copiedXml } from "../protocol/multipart.ts";
 import { formatVersionId, isReplacing, readCopySource } from "../protocol/names.ts";
+import { DYNAMIC_MANIFEST } from "../protocol/object-headers.ts";
 import { readTaggingHeader, type Tags, tagMap } from "../protocol/tagging.ts";
 import { rejectUnsupportedHeaders } from "../protocol/unimplemented.ts";
 import { S3Error } from "../s3-error.ts";

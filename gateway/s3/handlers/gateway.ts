@@ -3,12 +3,12 @@
 import type { Clock } from "../../../cluster/base/clock.ts";
 import type { Log } from "../../../cluster/base/log.ts";
 import type { ObjectService } from "../../service/object-service.ts";
-import type { Buckets } from "../../store/buckets.ts";
+import type { Bucket, Buckets } from "../../store/buckets.ts";
 import type { Quotas } from "../../store/quotas.ts";
 import type { User } from "../../users/user.ts";
 import type { KeyHolder } from "../../users/user-directory.ts";
 import type { WebhookStore } from "../../webhooks/webhook-store.ts";
-import type { Accounts } from "../access/acl.ts";
+import type { Accounts, Acl } from "../access/acl.ts";
 import type { Authenticator } from "../auth/authenticator.ts";
 import type { Signers } from "../auth/signers.ts";
 import type { DocumentBudgets } from "../body/upload-body.ts";
@@ -35,6 +35,7 @@ export interface AbortedResponse {
 }
 
 export interface Gateway {
+  readonly swift: ContainerAcls;
   readonly buckets: Buckets;
   readonly objects: ObjectService;
   readonly documents: DocumentBudgets;
@@ -63,4 +64,9 @@ export interface Gateway {
     listUrls(): readonly string[];
   };
   readonly observe: (event: CompletedRequest | AbortedResponse) => void;
+}
+
+/** The part of the Swift API that S3 handlers use. */
+export interface ContainerAcls {
+  withPublicContainerGrant(bucket: Bucket, acl: Acl): Acl;
 }

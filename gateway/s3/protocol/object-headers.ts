@@ -13,6 +13,8 @@ export const METADATA_PREFIX = "x-amz-meta-";
 export const MAX_METADATA_BYTES = 2048;
 const DEFAULT_CONTENT_TYPE = "binary/octet-stream";
 export const REDIRECT_HEADER = "x-amz-website-redirect-location";
+/** Marks a Swift dynamic large object. Only the Swift API sets it. */
+export const DYNAMIC_MANIFEST = "x-object-manifest";
 
 const STORED_HEADERS: readonly string[] = [
   "cache-control",
