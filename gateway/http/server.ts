@@ -304,6 +304,8 @@ export async function sendStream(
       if (out.destroyed) return;
     }
     if (!out.headersSent) out.writeHead(status, headers);
+    // Shutdown closes the connection of a response that has ended, even if it is not yet sent.
+    if (out.writableNeedDrain) await untilWritable(out);
     out.end();
   } catch (error) {
     // The first chunk is prefetched, so an error before it is sent is not a read error.

@@ -1,5 +1,6 @@
 import { IncomingMessage, ServerResponse } from "node:http";
 import { connect, Socket } from "node:net";
+import { Readable } from "node:stream";
 import { setImmediate } from "node:timers/promises";
 import fastify from "fastify";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -246,4 +247,11 @@ test("queues a limited number of tiny chunks for a client that does not read", a
   void sendStream(out, 200, [], chunks(), undefined);
   await setImmediate();
   expect(count).toBeLessThan(10_000);
+});
+
+test("does not end a response while its last batch is queued", async () => {
+  const out = new ServerResponse(new IncomingMessage(new Socket()));
+  void sendStream(out, 200, [], Readable.from([new Uint8Array(1 << 20)]), undefined);
+  await setImmediate();
+  expect([out.headersSent, out.writableEnded]).toEqual([true, false]);
 });
