@@ -15,6 +15,7 @@ import type { CertificateSource } from "../../cluster/auth/https-certificate.ts"
 import { toHex } from "../../cluster/base/bytes.ts";
 import { formatAddress, parseAddress } from "../../cluster/net/tcp.ts";
 import type { S3Response } from "../s3/handlers/call.ts";
+import { formatRequest } from "../s3/protocol/request.ts";
 import { S3Error } from "../s3/s3-error.ts";
 import { writeXml } from "../s3/xml/xml-writer.ts";
 import type { SwiftGateway } from "../swift/gateway.ts";
@@ -41,6 +42,8 @@ const MAX_PIPELINED_REQUESTS = 100;
  * as 64 blocks, which are cheaper to send with one system call than one at a time.
  */
 const SEND_BATCH_BYTES = 4 << 20;
+/** A queued chunk counts as at least this size. A Swift large object can have one-byte chunks. */
+const MIN_CHUNK_COST_BYTES = 1 << 10;
 
 export interface Timeouts {
   /** Time limit for receiving the request headers, and separately for a TLS handshake. */
@@ -118,8 +121,8 @@ export class S3Server {
       const handled = this.#handle(raw, originalUrl, response, ids, entry).catch(
         (error: unknown) => {
           // Do not log the query: that of a presigned URL is a credential.
-          const { method, rawPath } = toHttpRequest(raw, originalUrl);
-          options.gateway.log.error(`${method} ${rawPath}: cannot send the response`, { error });
+          const request = formatRequest(toHttpRequest(raw, originalUrl));
+          options.gateway.log.error(`${request}: cannot send the response`, { error });
           response.destroy();
         },
       );
@@ -281,7 +284,7 @@ function buildHeaders(
 }
 
 /** Stops reading `body` if the client disconnects. */
-async function sendStream(
+export async function sendStream(
   out: ServerResponse,
   status: number,
   headers: string[],
@@ -293,7 +296,7 @@ async function sendStream(
     for await (const chunk of body) {
       if (!out.headersSent) out.writeHead(status, headers);
       if (entry !== undefined && !out.destroyed) entry.bytesOut += chunk.byteLength;
-      batchBytes += chunk.byteLength;
+      batchBytes += Math.max(chunk.byteLength, MIN_CHUNK_COST_BYTES);
       if (!out.write(chunk) && batchBytes >= SEND_BATCH_BYTES) {
         batchBytes = 0;
         await untilWritable(out);
@@ -301,6 +304,8 @@ async function sendStream(
       if (out.destroyed) return;
     }
     if (!out.headersSent) out.writeHead(status, headers);
+    // Shutdown closes the connection of a response that has ended, even if it is not yet sent.
+    if (out.writableNeedDrain) await untilWritable(out);
     out.end();
   } catch (error) {
     // The first chunk is prefetched, so an error before it is sent is not a read error.

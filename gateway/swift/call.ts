@@ -125,9 +125,9 @@ export class SwiftCall {
     return this.principal.type === "token" && requester?.id === owner && !identityPolicies.length;
   }
 
-  /** Guards the settings that could extend the requester's own access, such as TempURL keys. */
-  requireFullControl(subject: string): void {
-    if (this.hasFullControl()) return;
+  /** Guards the changes that could extend the requester's own access, such as TempURL keys. */
+  requireFullControl(subject: string, owner = this.route.owner): void {
+    if (this.hasFullControl(owner)) return;
     throw this.#denial(`Only the account's owner, without a user or key policy, may ${subject}.`);
   }
 

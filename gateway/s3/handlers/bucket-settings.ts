@@ -207,7 +207,10 @@ export const bucketPolicy = {
 };
 
 export async function getBucketPolicyStatus(call: ApiCall): Promise<S3Response> {
-  const isPublic = isPublicBucket(getAccessSettings(await call.authorizeBucket()));
+  const bucket = await call.authorizeBucket();
+  const access = getAccessSettings(bucket);
+  const acl = call.gateway.swift.withPublicContainerGrant(bucket, access.acl);
+  const isPublic = isPublicBucket({ ...access, acl });
   return xmlResponse(["PolicyStatus", [["IsPublic", String(isPublic)]]]);
 }
 

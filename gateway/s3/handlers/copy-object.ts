@@ -12,6 +12,7 @@ import {
 import { encryptionHeaders, readCustomerKey } from "../protocol/encryption.ts";
 import { copiedXml } from "../protocol/multipart.ts";
 import { formatVersionId, isReplacing, readCopySource } from "../protocol/names.ts";
+import { DYNAMIC_MANIFEST } from "../protocol/object-headers.ts";
 import { readTaggingHeader, type Tags, tagMap } from "../protocol/tagging.ts";
 import { rejectUnsupportedHeaders } from "../protocol/unimplemented.ts";
 import { S3Error } from "../s3-error.ts";
@@ -58,6 +59,9 @@ async function copyToObject(
       `The specified copy source is larger than the maximum allowable size for a copy source: ${MAX_UPLOAD_BYTES}`,
     );
   }
+  const inherited = new Map(source.metadata.headers);
+  // Only Swift checks that the writer of a manifest may read its segments (invariant G13).
+  if (!isSelf) inherited.delete(DYNAMIC_MANIFEST);
   const checksummer = startChecksum(checksumToCompute(call, source));
   // A copy is a single-part object, so clients expect its ETag to be the MD5 of its data.
   const md5 = summary.etag.includes("-") ? startHash("MD5") : undefined;
@@ -71,7 +75,7 @@ async function copyToObject(
       size: summary.size,
       etag: md5?.digest().toString("hex") ?? summary.etag,
       metadata: {
-        headers: replacesHeaders ? settings.headers : source.metadata.headers,
+        headers: replacesHeaders ? settings.headers : inherited,
         checksum: checksummer?.finish() ?? source.metadata.checksum,
       },
       condition: toIndexCondition(readWriteCondition(call.options.request)),

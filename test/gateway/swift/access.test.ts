@@ -120,10 +120,12 @@ describe("G13: Swift cannot bypass", () => {
   test("the public access block and BucketOwnerEnforced", async () => {
     const { alice, bob, anonymous, s3 } = await startContainer("a");
     await alice.post("/box", "", { "x-container-read": ".r:*,bob" });
+    expect((await s3.get("/box?policyStatus")).one("IsPublic")).toBe("true");
     const flags =
       "<BlockPublicAcls>true</BlockPublicAcls><IgnorePublicAcls>true</IgnorePublicAcls>";
     const root = "PublicAccessBlockConfiguration";
     await s3.put("/box?publicAccessBlock", `<${root}>${flags}</${root}>`);
+    expect((await s3.get("/box?policyStatus")).one("IsPublic")).toBe("false");
     expect(await statusOf(anonymous.get("/box/a"))).toBe(401);
     expect(await statusOf(bob.get("/box/a"))).toBe(200);
     expect(await statusOf(alice.post("/box", "", { "x-container-read": ".r:a.test" }))).toBe(403);
@@ -167,6 +169,34 @@ describe("G13: Swift cannot bypass", () => {
     const manifest = await alice.put("/box/b?multipart-manifest=put", '[{"path":"/vault/a"}]');
     expect(manifest.text).toContain("403 Forbidden");
     expect((await alice.post("/?bulk-delete", "vault/a")).text).toContain("403 Forbidden");
+  });
+
+  test("the permission to read segments, by copying a manifest through S3", async () => {
+    const { fixture, alice, anonymous, s3 } = await startContainer("secret");
+    await alice.post("/", "", { "x-account-meta-temp-url-key": "secret" });
+    await alice.put("/box/pub/large", "", { "x-object-manifest": "box/secret" });
+    setKey(fixture, "alice", policy("Allow", "s3:*", "box/pub/*"));
+    expect(await statusOf(s3.put("/box/pub/a", "", { "x-amz-copy-source": "box/pub/large" }))).toBe(
+      200,
+    );
+    expect((await anonymous.get(tempUrl("GET", "/box/pub/a"))).text).toBe("");
+  });
+
+  test("the permission to read segments, by writing a manifest for a temporary URL", async () => {
+    const { fixture, alice, s3 } = await startContainer("secret", "p/1");
+    await alice.put("/box/p/static?multipart-manifest=put", '[{"path":"/box/secret"}]');
+    const putDynamic = (prefix: string) =>
+      statusOf(alice.put("/box/p/a", "", { "x-object-manifest": `box/${prefix}` }));
+    const Resource = ["box", "box/s", "box/p/*"].map((path) => `arn:aws:s3:::${path}`);
+    setKey(fixture, "alice", policy("Allow", "s3:*", "", { Resource }));
+    expect([await putDynamic("p/"), await putDynamic("s")]).toEqual([201, 403]);
+    const attempts = [
+      alice.put("/box/p/a?multipart-manifest=put", '[{"path":"/box/p/static"}]'),
+      alice.put("/box/p/a?multipart-manifest=get", "", { "x-copy-from": "box/p/static" }),
+    ];
+    expect(await Promise.all(attempts.map(statusOf))).toEqual([403, 403]);
+    await s3.put("/box?policy", deny("s3:GetObject", "box/p/1"));
+    expect(await putDynamic("p/")).toBe(403);
   });
 
   test("the permission to delete, by setting an expiry time", async () => {
