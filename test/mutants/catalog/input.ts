@@ -5,11 +5,11 @@ export const INPUT_MUTANTS: readonly Mutant[] = [
     name: "input/commits-truncated-form",
     invariant: "A form whose file is cut off stores nothing.",
     file: "gateway/s3/body/form.ts",
-    find: "file.destroy(malformed(cause))",
-    replace: "malformed(cause)",
+    find: "startedFile?.destroy(malformed(cause));",
+    replace: "",
     killedBy: {
-      test: "test/gateway/s3/handlers/post-object.test.ts",
-      title: "a truncated file fails",
+      test: "test/gateway/swift/temp-url.test.ts",
+      title: "FormPOST",
     },
   },
   {
