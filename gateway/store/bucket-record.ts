@@ -33,6 +33,7 @@ import {
   u53,
 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
+import { tenantOf } from "../users/user.ts";
 import {
   attributesOf,
   callIndex,
@@ -192,7 +193,7 @@ export class OwnedBuckets {
   async *list(owner: string): AsyncGenerator<BucketName & OwnedBucket> {
     const { client, pool } = this.#options;
     const address = { pool, object: ownerObjectName(owner) };
-    const tenant = owner.includes("$") ? owner.slice(0, owner.indexOf("$")) : "";
+    const tenant = tenantOf(owner);
     let from = EMPTY_BYTES;
     for (;;) {
       const step = { type: "getRange", from, limit: PAGE_SIZE } as const;

@@ -2,6 +2,7 @@
  * The context of one Swift request. Every permission check names the equivalent S3 action and goes
  * through the S3 evaluator, so that Swift cannot bypass a bucket's S3 controls (invariant G13).
  */
+
 import type { Readable } from "node:stream";
 import { type Acl, type Grant, privateAcl } from "../s3/access/acl.ts";
 import type { IdentityAction, S3Action } from "../s3/access/actions.ts";
@@ -14,9 +15,9 @@ import { findPublicUrl, type HttpRequest, type Query } from "../s3/protocol/requ
 import type { CommitGuard } from "../service/object-service.ts";
 import type { Bucket } from "../store/buckets.ts";
 import type { RequestDetails } from "../store/notification-rules.ts";
+import { tenantOf } from "../users/user.ts";
 import { type AclRequest, findGrants } from "./container-acl.ts";
 import type { SwiftGateway } from "./gateway.ts";
-import { tenantOfOwner } from "./names.ts";
 import type { Principal } from "./principal.ts";
 import type { SwiftRoute } from "./route.ts";
 import { ignoreMissing, SwiftError, unauthorized } from "./swift-error.ts";
@@ -114,7 +115,7 @@ export class SwiftCall {
   authorizeInAccount(action: IdentityAction, name?: string): void {
     const { owner } = this.route;
     this.#requireOwner(owner);
-    const bucket = name === undefined ? undefined : { name, tenant: tenantOfOwner(owner) };
+    const bucket = name === undefined ? undefined : { name, tenant: tenantOf(owner) };
     const request = this.#context({});
     authorizeIdentity({ ...this.principal.resolve(owner), action, bucket, request });
   }
@@ -228,7 +229,7 @@ export async function findContainer(
   owner: string,
   name: string,
 ): Promise<Bucket | undefined> {
-  const bucket = await buckets.get({ tenant: tenantOfOwner(owner), name }).catch(ignoreMissing);
+  const bucket = await buckets.get({ tenant: tenantOf(owner), name }).catch(ignoreMissing);
   return bucket?.owner === owner ? bucket : undefined;
 }
 

@@ -1,4 +1,5 @@
 /** Creates, configures, lists and deletes containers. A container is a bucket. */
+
 import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
 import { MAX_PAGE_ITEMS } from "../../cluster/client/class/bucket-index/index-rows.ts";
 import { encode } from "../../cluster/wire/codec.ts";
@@ -14,7 +15,7 @@ import { isServiceError } from "../service-error.ts";
 import type { BucketSetting } from "../store/bucket-record.ts";
 import type { Bucket } from "../store/buckets.ts";
 import { isIndexError } from "../store/operation.ts";
-import { DEFAULT_MAX_BUCKETS } from "../users/user.ts";
+import { DEFAULT_MAX_BUCKETS, tenantOf } from "../users/user.ts";
 import { STORAGE_POLICY } from "./account.ts";
 import { findContainer, type SwiftCall } from "./call.ts";
 import { isPublicContainerAcl, normalizeAcl } from "./container-acl.ts";
@@ -28,7 +29,7 @@ import {
   negotiateType,
   readListingQuery,
 } from "./listing.ts";
-import { checkContainerName, tenantOfOwner } from "./names.ts";
+import { checkContainerName } from "./names.ts";
 import { DEFAULT_CONTENT_TYPE, DELETE_MARKER_TYPE } from "./object-headers.ts";
 import {
   applyChanges,
@@ -206,7 +207,7 @@ export async function ensureContainer(
   const bucketsMax = gateway.users.byId(owner)?.bucketsMax ?? DEFAULT_MAX_BUCKETS;
   try {
     await gateway.buckets.create({
-      tenant: tenantOfOwner(owner),
+      tenant: tenantOf(owner),
       name,
       owner,
       settings,

@@ -8,9 +8,11 @@
  *   AUTH_$<32 hex digits>   a Kelp user whose ID looks like a project ID
  *   AUTH_<user ID>          any other Kelp user
  */
+
 import { utf8Size } from "../../cluster/base/bytes.ts";
 import { checkKey } from "../s3/protocol/names.ts";
 import { decodeUri } from "../s3/protocol/request.ts";
+import { tenantOf } from "../users/user.ts";
 import { SwiftError } from "./swift-error.ts";
 
 const ACCOUNT_PREFIX = "AUTH_";
@@ -24,17 +26,13 @@ export function ownerOfProject(project: string): string {
   return `${project}$${project}`;
 }
 
-export function tenantOfOwner(owner: string): string {
-  return owner.slice(0, Math.max(0, owner.indexOf("$")));
-}
-
 export function isProjectOwner(owner: string): boolean {
-  const tenant = tenantOfOwner(owner);
+  const tenant = tenantOf(owner);
   return isProjectId(tenant) && owner === ownerOfProject(tenant);
 }
 
 export function accountOfOwner(owner: string): string {
-  if (isProjectOwner(owner)) return ACCOUNT_PREFIX + tenantOfOwner(owner);
+  if (isProjectOwner(owner)) return ACCOUNT_PREFIX + tenantOf(owner);
   return ACCOUNT_PREFIX + (isProjectId(owner) ? `$${owner}` : owner);
 }
 

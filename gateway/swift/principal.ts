@@ -1,9 +1,11 @@
 /** The verified credentials of a Swift request, and the S3 identity that they act as. */
+
 import { type IdentityRequest, policyOf } from "../s3/access/identity-policy.ts";
 import type { Users } from "../s3/handlers/gateway.ts";
 import type { Bucket } from "../store/buckets.ts";
+import { tenantOf } from "../users/user.ts";
 import type { KeyHolder } from "../users/user-directory.ts";
-import { isProjectOwner, tenantOfOwner } from "./names.ts";
+import { isProjectOwner } from "./names.ts";
 import { SwiftError, unauthorized } from "./swift-error.ts";
 
 export type Actor = Pick<IdentityRequest, "requester" | "identityPolicies">;
@@ -40,7 +42,7 @@ export function resolveOwner(users: Users, owner: string): Actor {
   const user = users.byId(owner);
   if (user === undefined) {
     if (!isProjectOwner(owner)) throw unauthorized("The account does not exist.");
-    const requester = { id: owner, name: owner, tenant: tenantOfOwner(owner) };
+    const requester = { id: owner, name: owner, tenant: tenantOf(owner) };
     return { requester, identityPolicies: [] };
   }
   if (user.isSuspended) throw new SwiftError(403, "The account is suspended.");

@@ -133,7 +133,8 @@ export function findUnscopedKey(user: User | undefined): UserKey | undefined {
   return user?.keys.find((key) => key.policy === undefined);
 }
 
-function tenantOf(id: string): string {
+/** Returns the tenant of a user ID, or "" if it has none. */
+export function tenantOf(id: string): string {
   return id.includes("$") ? (id.split("$", 1)[0] ?? "") : "";
 }
 

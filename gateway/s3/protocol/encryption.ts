@@ -33,7 +33,7 @@ const CUSTOMER_HEADERS = {
   source: customerHeaders("x-amz-copy-source-server-side-encryption"),
 } as const;
 
-export interface EncryptedRequest {
+interface EncryptedRequest {
   readonly headers: HttpRequest["headers"];
   /** Whether the request came over HTTPS or directly over loopback. */
   readonly isConfidential: boolean;
