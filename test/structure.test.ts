@@ -17,7 +17,7 @@ const cluster = (names: string): string[] => names.split(" ").map((name) => `clu
 const COMMON = cluster("base wire config net auth runtime map message zookeeper coordination");
 
 const LIBRARIES = ["crush", ...COMMON, ...cluster("kv balancer client placement-bench")];
-const DAEMONS = ["monitor", "osd", "gateway"];
+const DAEMONS = ["monitor", "osd", "gateway", "block"];
 
 const LAYERS: Layers = {
   crush: [],
@@ -38,6 +38,7 @@ const LAYERS: Layers = {
   monitor: ["crush", ...COMMON, ...cluster("kv balancer")],
   osd: [...COMMON, ...cluster("kv client")],
   gateway: [...COMMON, ...cluster("client")],
+  block: [...COMMON, ...cluster("client")],
   admin: [...DAEMONS, ...LIBRARIES],
   dashboard: [
     "admin",

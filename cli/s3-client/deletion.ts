@@ -1,5 +1,6 @@
 /** Deletes many objects with DeleteObjects, and empties buckets. */
 import { hash } from "node:crypto";
+import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { formatQuantity } from "../../cluster/base/format.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { childrenNamed } from "../../gateway/s3/xml/xml-reader.ts";
@@ -7,7 +8,6 @@ import { encodeXml, escapeXml, fieldsXml, type XmlNode } from "../../gateway/s3/
 import { CommandError, EXIT_CODE, errorWithHint } from "../args/errors.ts";
 import { sanitize } from "../output/table.ts";
 import { ignoreStatus, isLockError, LOCK_HINT, S3ClientError } from "./client-error.ts";
-import { forEachConcurrently } from "./concurrency.ts";
 import { listUploads, listVersions, type ObjectVersion } from "./listing.ts";
 import { type Headers, type S3Client, textOf } from "./s3-client.ts";
 import { formatS3Url } from "./s3-url.ts";

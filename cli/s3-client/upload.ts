@@ -4,6 +4,8 @@
  * Every upload carries a CRC32 of the whole object. The server verifies it before the object
  * becomes visible, and stores it for downloads to check.
  */
+
+import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { formatBytes } from "../../cluster/base/format.ts";
 import type { Semaphore } from "../../cluster/base/waiters.ts";
 import { MAX_PARTS } from "../../cluster/client/class/bucket-index/index-rows.ts";
@@ -14,7 +16,6 @@ import { childrenNamed, requiredChild, requiredText } from "../../gateway/s3/xml
 import { encodeXml, fieldsXml, type XmlNode } from "../../gateway/s3/xml/xml-writer.ts";
 import { EXIT_CODE, errorWithHint } from "../args/errors.ts";
 import { ignoreStatus } from "./client-error.ts";
-import { forEachConcurrently } from "./concurrency.ts";
 import { type Headers, type S3Client, sizeOf, textOf } from "./s3-client.ts";
 import { formatS3Url, type S3Url } from "./s3-url.ts";
 

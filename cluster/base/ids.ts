@@ -45,6 +45,17 @@ export function peerName(text: string): PeerName {
   return name;
 }
 
+const FENCEABLE_PREFIX = "client.lock-";
+
+/** The name of a client that holds a lock, and that its successor may blocklist (invariant B2). */
+export function fenceableName(id: string): PeerName {
+  return peerName(FENCEABLE_PREFIX + id);
+}
+
+export function isFenceable(name: string): boolean {
+  return name.startsWith(FENCEABLE_PREFIX);
+}
+
 function isNonNegativeInteger(value: number): boolean {
   return Number.isSafeInteger(value) && value >= 0;
 }

@@ -6,7 +6,7 @@
 import { assertDefined } from "../base/assert.ts";
 import type { Clock, Timer } from "../base/clock.ts";
 import { ClusterError, isClusterError } from "../base/error.ts";
-import type { PoolId } from "../base/ids.ts";
+import type { Epoch, PeerName, PoolId } from "../base/ids.ts";
 import type { Log } from "../base/log.ts";
 import { Waiters } from "../base/waiters.ts";
 import { MapSubscription } from "../coordination/map-subscription.ts";
@@ -30,6 +30,8 @@ const OPERATION_TIMEOUT_MS = 120_000;
 const TRANSPORT_GRACE_MS = 1_000;
 /** Sequence numbers reserved per millisecond: more than one process can use. */
 const SEQUENCES_PER_MS = 1_000;
+/** How often a wait for a map epoch checks for its timeout and for a closed client. */
+const EPOCH_POLL_MS = 500;
 
 export interface ClusterClientOptions {
   /** The ZooKeeper session through which the cluster map is watched. */
@@ -44,6 +46,12 @@ export interface ClusterClientOptions {
   readonly attach: (handler: TransportHandler<ClientMessage>) => Transport<ClientMessage>;
   /** Called if watching the map fails. Operations then reach only PGs that have not moved. */
   readonly onFailure: (error: unknown) => void;
+  /**
+   * The transport's name, if it comes from `fenceableName`. The client then closes with FENCED as
+   * soon as it may have been blocklisted (invariant B2). Its concurrent operations on one object
+   * can execute in any order.
+   */
+  readonly fenceableName?: PeerName;
 }
 
 export interface ObjectAddress {
@@ -82,7 +90,7 @@ export class ClusterClient {
   /** Set when the client is closed. */
   #closeReason: ClusterError | undefined;
 
-  constructor({ client, clock, log, attach, onFailure }: ClusterClientOptions) {
+  constructor({ client, clock, log, attach, onFailure, fenceableName }: ClusterClientOptions) {
     this.#clock = clock;
     this.#firstMap = new Promise((resolve, reject) => {
       this.#firstMapResolvers = { resolve, reject };
@@ -107,7 +115,11 @@ export class ClusterClient {
     this.#subscription = new MapSubscription({
       client,
       log,
-      onMap: (map, record) => this.#onMap(map, record !== undefined),
+      onMap: (map, record) => {
+        if (fenceableName !== undefined)
+          this.#closeIfFenced(fenceableName, map, record !== undefined);
+        if (this.#closeReason === undefined) this.#onMap(map, record !== undefined);
+      },
       onFailure: (error) => {
         this.#firstMapResolvers?.reject(error);
         onFailure(error);
@@ -129,6 +141,17 @@ export class ClusterClient {
   /** Resolves when the next map arrives. */
   nextMap(): Promise<void> {
     return this.#mapChanged.wait();
+  }
+
+  /** Resolves once the client has a map of at least this epoch, which its operations then carry. */
+  async waitForEpoch(epoch: Epoch): Promise<void> {
+    const deadlineMs = this.#clock.nowMs() + OPERATION_TIMEOUT_MS;
+    while (this.map === undefined || this.map.epoch < epoch) {
+      if (this.#closeReason !== undefined) throw this.#closeReason;
+      if (this.#clock.nowMs() >= deadlineMs)
+        throw new ClusterError("TIMEOUT", `timed out waiting for map epoch ${epoch}`);
+      await this.#mapChanged.waitWithTimeout(this.#clock, EPOCH_POLL_MS);
+    }
   }
 
   /**
@@ -213,9 +236,21 @@ export class ClusterClient {
   }
 
   /** Fails all pending operations. Does not close the ZooKeeper session. */
-  async close(): Promise<void> {
+  close(): Promise<void> {
+    return this.#close(new ClusterError("INTERRUPTED", "the client was closed"));
+  }
+
+  /** Skipped epochs count as fencing, because one of them may have blocklisted this client. */
+  #closeIfFenced(name: PeerName, map: OsdMap, isConsecutive: boolean): void {
+    const hasSkipped = this.map !== undefined && !isConsecutive;
+    if (!hasSkipped && !map.blocklist.has(name)) return;
+    const problem = hasSkipped ? "missed map epochs" : "was blocklisted";
+    void this.#close(new ClusterError("FENCED", `${name} ${problem}`));
+  }
+
+  async #close(reason: ClusterError): Promise<void> {
     if (this.#closeReason !== undefined) return;
-    this.#closeReason = new ClusterError("INTERRUPTED", "the client was closed");
+    this.#closeReason = reason;
     this.#tick?.cancel();
     this.#objecter.failAll(this.#closeReason);
     this.#pgRequests.close(this.#closeReason);

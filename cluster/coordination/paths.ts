@@ -23,6 +23,7 @@
  *   /kelp/auth/<name>         issued credentials; /kelp/auth holds the revocation list
  *   /kelp/host/<name>         hosts added by `kelp bootstrap` and `kelp join`
  *   /kelp/token/<id>          hashes of join tokens
+ *   /kelp/volume-wakeup       the name of the last volume whose servers should reread the catalog
  *   /kelp/mutes               muted health checks
  *   /kelp/recoveries          the runs of `kelp cluster recover`, if there were any
  */
@@ -66,6 +67,7 @@ export const RECOVERIES_PATH = `${KELP}/recoveries`;
 export const CREDENTIALS_PATH = `${KELP}/auth`;
 export const HOSTS_PATH = `${KELP}/host`;
 export const TOKENS_PATH = `${KELP}/token`;
+export const VOLUME_WAKEUP_PATH = `${KELP}/volume-wakeup`;
 export const GC_PATH = `${KELP}/gc`;
 export const GC_REQUESTS_PATH = `${GC_PATH}/request`;
 export const GC_ROSTER_PATH = `${GC_PATH}/gateway`;

@@ -9,7 +9,12 @@ import { type Codec, str } from "../wire/codec.ts";
 import { CodecError } from "../wire/codec-error.ts";
 
 /** The features that this build supports. Names are stored on disk and must never change. */
-export const FEATURES = ["pg-split", "host-maintenance", "gateway-extensions"] as const;
+export const FEATURES = [
+  "pg-split",
+  "host-maintenance",
+  "gateway-extensions",
+  "block-volumes",
+] as const;
 export type Feature = (typeof FEATURES)[number];
 
 export const ALL_FEATURES: ReadonlySet<Feature> = new Set(FEATURES);

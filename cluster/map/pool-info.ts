@@ -20,6 +20,10 @@ export const poolIdCodec: Codec<PoolId> = checked(u53, poolId);
 /** The `application` setting of pools that S3 gateways use. */
 export const GATEWAY_APPLICATION = "s3";
 export const GATEWAY_POOL_NAMES = { index: "gateway.index", data: "gateway.data" } as const;
+/** The `application` setting of pools that hold volumes. */
+export const BLOCK_APPLICATION = "block";
+/** The pool that holds the volume catalog and, by default, the volumes' data. */
+export const BLOCK_POOL_NAME = "volumes";
 /** Object names with this prefix are reserved for snapshots of the znode tree (invariant S2). */
 export const SNAPSHOT_OBJECT_PREFIX = ".monitor-snapshot.";
 

@@ -385,6 +385,9 @@ export class Osd {
       get map() {
         return osd.#maps.map;
       },
+      get unblockedEpoch() {
+        return osd.#maps.unblockedEpoch;
+      },
       get sender() {
         return osd.#peers.sender;
       },

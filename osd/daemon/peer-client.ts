@@ -10,6 +10,7 @@ import type { Epoch, OsdId, PeerName } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
 import { OsdRoutes } from "../../cluster/client/routing.ts";
+import { EMPTY_MAP } from "../../cluster/map/incremental.ts";
 import { osdIdOfPeer } from "../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { Transport } from "../../cluster/net/transport.ts";
@@ -34,6 +35,7 @@ export class MapTracker {
   #map: OsdMap;
   readonly #clock: Clock;
   readonly #waiting = new Waiters();
+  #unblockedEpoch = EMPTY_MAP.epoch;
 
   constructor(map: OsdMap, clock: Clock) {
     this.#map = map;
@@ -44,8 +46,17 @@ export class MapTracker {
     return this.#map;
   }
 
+  /** The last epoch since this OSD started that removed an entry from the blocklist. */
+  get unblockedEpoch(): Epoch {
+    return this.#unblockedEpoch;
+  }
+
   /** Installs a new map. `apply` runs before any waiter is woken. */
   advance(map: OsdMap, apply: () => void): void {
+    const { blocklist } = this.#map;
+    const isUnblocking =
+      map.blocklist !== blocklist && [...blocklist.keys()].some((name) => !map.blocklist.has(name));
+    if (isUnblocking) this.#unblockedEpoch = map.epoch;
     this.#map = map;
     apply();
     this.#waiting.wakeAll();

@@ -11,7 +11,7 @@
 import { assert } from "../../cluster/base/assert.ts";
 import { successorOf } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
-import type { OsdId, PeerName } from "../../cluster/base/ids.ts";
+import { isFenceable, type OsdId, type PeerName } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { membersOf } from "../../cluster/map/pg-interval.ts";
 import { type ObjectVersion, VERSION_ZERO } from "../../cluster/message/object-version.ts";
@@ -310,6 +310,7 @@ class RunningOperation {
     );
     const { results, data, changedOmapKeys, payload } = plan;
     const { head } = object;
+    if (this.#mayHaveMissedBlocklist()) return this.#askToRetry();
     const failure = this.#checkWritable(plan, head?.size ?? 0);
     if (failure !== undefined) return { message: { type: "failed", ...failure } };
     const { client, operation, hash } = this.#request;
@@ -341,6 +342,15 @@ class RunningOperation {
   }
 
   /**
+   * Whether the client's blocklist entry may have come and gone since its map. Such a client must
+   * catch up before it writes, and finds the entry on the way (invariant B2).
+   */
+  #mayHaveMissedBlocklist(): boolean {
+    const { client, operation } = this.#request;
+    return operation.epoch < this.#context.host.unblockedEpoch && isFenceable(client);
+  }
+
+  /**
    * Rejects a write that needs space when an OSD is full or the pool is over quota. Also rechecks
    * the blocklist, which may have changed while the operation waited.
    */
@@ -350,7 +360,9 @@ class RunningOperation {
     const blocked = checkBlocklist(map, this.#request.client);
     if (blocked !== undefined) return blocked;
     const setsOmapValues = change.rows.some(({ value }) => value !== undefined);
-    const isGrowing = change.exists && (change.size > size || setsOmapValues);
+    // A write beside or over existing data may fill a hole, and takes a new extent in any case.
+    const addsExtent = change.keepBytes > 0 && change.writes.length > 0;
+    const isGrowing = change.exists && (change.size > size || setsOmapValues || addsExtent);
     if (!isGrowing || allowedWhenFull) return undefined;
     const { acting, up } = interval.mapping;
     // Backfill targets receive writes too.

@@ -1,5 +1,6 @@
 /** `kelp s3 cp` and `kelp s3 cat`. */
 import { type Command, InvalidArgumentError, Option } from "commander";
+import { forEachConcurrently } from "../../../cluster/base/concurrency.ts";
 import { formatBytes, formatDuration, formatQuantity } from "../../../cluster/base/format.ts";
 import { Semaphore } from "../../../cluster/base/waiters.ts";
 import { CommandError, EXIT_CODE, errorWithHint, isSystemError } from "../../args/errors.ts";
@@ -7,7 +8,6 @@ import { integerParser, parseSize } from "../../args/parsers.ts";
 import { printJson, writeOutAsync } from "../../output/output.ts";
 import { sanitize } from "../../output/table.ts";
 import { S3ClientError } from "../../s3-client/client-error.ts";
-import { forEachConcurrently } from "../../s3-client/concurrency.ts";
 import { downloadObject } from "../../s3-client/download.ts";
 import type { Headers, S3Client } from "../../s3-client/s3-client.ts";
 import {

@@ -301,6 +301,7 @@ export class PgOsd {
           plan(object, steps, payload, { ...planContext, client }),
         isMutation: (steps) => isMutation(steps, classes),
       },
+      unblockedEpoch: EMPTY_MAP.epoch,
       get map() {
         return maps.map;
       },

@@ -1,5 +1,11 @@
-/** Bounded concurrency for transfers. */
-import type { Semaphore } from "../../cluster/base/waiters.ts";
+/** Runs tasks concurrently, and leaves none of them running after a failure. */
+import type { Semaphore } from "./waiters.ts";
+
+/** Like `Promise.all`, but waits for every promise to settle before it throws the first error. */
+export async function waitForAll<const T extends readonly unknown[]>(promises: T) {
+  await Promise.allSettled(promises);
+  return await Promise.all(promises);
+}
 
 /**
  * Runs `task` for each item while holding a slot, and reads one item ahead. After a failure it

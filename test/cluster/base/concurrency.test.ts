@@ -1,6 +1,6 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { expect, test } from "vitest";
-import { forEachConcurrently } from "../../../cli/s3-client/concurrency.ts";
+import { forEachConcurrently } from "../../../cluster/base/concurrency.ts";
 import { Semaphore } from "../../../cluster/base/waiters.ts";
 
 test("loops that share a semaphore stay within it, and each reads one item ahead", async () => {

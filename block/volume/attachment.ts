@@ -1,0 +1,348 @@
+/**
+ * An open volume or snapshot, which all of a server's connections to it share.
+ *
+ * An attachment to a volume acquires the lock when it has a request, reads included, and hands it
+ * over when another process asks. If it loses the lock in any other way, it ends for good: it never
+ * repeats a request under a new client name, because a newer write may have followed (invariant B2).
+ */
+import { sleep } from "../../cluster/base/clock.ts";
+import { isClusterError } from "../../cluster/base/error.ts";
+import { Latch, Waiters } from "../../cluster/base/waiters.ts";
+import type { BlockEnvironment } from "./environment.ts";
+import { isVolumeError, VolumeError } from "./errors.ts";
+import { VolumeLock } from "./lock.ts";
+import { runMaintenance } from "./maintenance.ts";
+import { RecordPoller } from "./poller.ts";
+import { type ByteRange, type ReadPart, VolumeReader } from "./reader.ts";
+import {
+  checkComplete,
+  formatSpec,
+  listAttachments,
+  MAX_ATTACHMENTS,
+  requireSnapshot,
+  type VolumeRecord,
+  type VolumeSpec,
+} from "./record.ts";
+import type { ReadContext } from "./resolver.ts";
+import { VolumeWriter } from "./writer.ts";
+
+const RENEW_MS = 5_000;
+const EXPIRY_MS = 30_000;
+/** Minimum time between acquiring and releasing the lock, so that competing servers make progress. */
+const MIN_HOLD_MS = 20;
+
+export interface AttachOptions {
+  /**
+   * Checks the record, and may change it, in the transaction that attaches. By default, a volume
+   * that is being imported is refused.
+   */
+  readonly prepare?: (volume: VolumeRecord) => VolumeRecord;
+  /** Called with the current record every few seconds, and soon after its grants change. */
+  readonly onRecord?: (volume: VolumeRecord) => void;
+  /** Called if the attachment ends without `close`. Disconnect its clients, then call `close`. */
+  readonly onDetached?: (error: VolumeError) => void;
+}
+
+/** `signal` cancels a request that has not started, such as one that is waiting for the lock. */
+export interface RequestOptions {
+  readonly signal?: AbortSignal;
+}
+
+interface Tenure {
+  readonly lock: VolumeLock;
+  readonly writer: VolumeWriter;
+}
+
+export class Attachment {
+  readonly spec: VolumeSpec;
+  readonly #environment: BlockEnvironment;
+  readonly #context: ReadContext;
+  readonly #options: AttachOptions;
+  readonly #id: string;
+  /** Undefined unless a snapshot is attached. */
+  readonly #snapshotReader: VolumeReader | undefined;
+  readonly #poller: RecordPoller;
+  readonly #end = new AbortController();
+  readonly #changed = new Waiters();
+  #volume: VolumeRecord;
+  /** Set while the lock is held and not being handed over. */
+  #tenure: Tenure | undefined;
+  /** Set from the start of an acquisition to the end of the release. */
+  #holding: Promise<void> | undefined;
+  #runningCount = 0;
+  #idle: Latch | undefined;
+
+  static async open(
+    environment: BlockEnvironment,
+    context: ReadContext,
+    spec: VolumeSpec,
+    options: AttachOptions,
+  ): Promise<Attachment> {
+    const { clock, label } = environment;
+    const id = environment.newId();
+    const volume = await context.catalog.update({ name: spec.name }, (current) => {
+      if (options.prepare === undefined || current.isRemoving) checkComplete(current);
+      if (spec.snapshot !== undefined) requireSnapshot(current, spec.snapshot);
+      const prepared = options.prepare?.(current) ?? current;
+      const others = listAttachments(prepared, clock.wallMs());
+      if (others.length >= MAX_ATTACHMENTS)
+        throw new VolumeError(
+          "BUSY",
+          `volume ${spec.name} already has ${MAX_ATTACHMENTS} attachments`,
+        );
+      const entry = { id, label, snapshot: spec.snapshot, expiresAtMs: expiryOf(environment) };
+      return { ...prepared, attachments: [...others, entry] };
+    });
+    return new Attachment(environment, context, { spec, id, volume, options });
+  }
+
+  private constructor(
+    environment: BlockEnvironment,
+    context: ReadContext,
+    {
+      spec,
+      id,
+      volume,
+      options,
+    }: { spec: VolumeSpec; id: string; volume: VolumeRecord; options: AttachOptions },
+  ) {
+    this.spec = spec;
+    this.#environment = environment;
+    this.#context = context;
+    this.#options = options;
+    this.#id = id;
+    this.#volume = volume;
+    if (spec.snapshot !== undefined) {
+      const ref = {
+        name: volume.name,
+        id: volume.id,
+        layer: requireSnapshot(volume, spec.snapshot).layer,
+      };
+      this.#snapshotReader = new VolumeReader(context, ref, volume.objectSize);
+    }
+    this.#poller = new RecordPoller(environment, {
+      name: volume.name,
+      intervalMs: RENEW_MS,
+      poll: () => this.refresh(),
+      onFailure: (error) => this.#detach(error),
+    });
+  }
+
+  /** The record as last read. */
+  get volume(): VolumeRecord {
+    return this.#volume;
+  }
+
+  /** A volume can grow while it is attached, but not shrink. */
+  get size(): number {
+    const { snapshot } = this.spec;
+    return snapshot === undefined
+      ? this.#volume.size
+      : requireSnapshot(this.#volume, snapshot).size;
+  }
+
+  get isReadOnly(): boolean {
+    return this.spec.snapshot !== undefined;
+  }
+
+  /** Rereads the record, and extends this attachment's entry if that is due. */
+  async refresh(): Promise<void> {
+    const volume = await this.#context.catalog.update(this.#volume, (current) => {
+      const expiresAtMs = expiryOf(this.#environment);
+      const entry = current.attachments.find(({ id }) => id === this.#id);
+      if (entry === undefined || Math.abs(expiresAtMs - entry.expiresAtMs) < RENEW_MS)
+        return current;
+      const attachments = current.attachments.map((each) =>
+        each === entry ? { ...each, expiresAtMs } : each,
+      );
+      return { ...current, attachments };
+    });
+    this.#observe(volume);
+  }
+
+  read(range: ByteRange, options?: RequestOptions): Promise<ReadPart[]> {
+    return this.withReader(range, (reader) => reader.read(range), options);
+  }
+
+  /** Resolves once the data is durable on all replicas, so there is nothing to flush. */
+  write(offset: number, data: Uint8Array, options?: RequestOptions): Promise<unknown> {
+    return this.#change(
+      { offset, length: data.byteLength },
+      ({ writer }) => writer.write(offset, data),
+      options,
+    );
+  }
+
+  /** Afterwards the range reads as zeros. Objects that it covers entirely are deleted. */
+  writeZeroes(range: ByteRange, options?: RequestOptions): Promise<unknown> {
+    return this.#change(range, ({ writer }) => writer.clear(range, "zero"), options);
+  }
+
+  /** Deletes the objects that the range covers entirely, and leaves the rest of it unchanged. */
+  discard(range: ByteRange, options?: RequestOptions): Promise<unknown> {
+    return this.#change(range, ({ writer }) => writer.clear(range, "keep"), options);
+  }
+
+  /** Runs one request that reads within `range`. A handover of the lock waits for it. */
+  async withReader<T>(
+    range: ByteRange,
+    body: (reader: VolumeReader) => Promise<T>,
+    options?: RequestOptions,
+  ): Promise<T> {
+    this.#checkRange(range);
+    const reader = this.#snapshotReader;
+    if (reader === undefined)
+      return await this.#runLocked(({ writer }) => body(writer.reader), options);
+    return await this.#run(() => body(reader));
+  }
+
+  /** Changes the record while holding the lock. The change must not affect layers or sizes. */
+  async updateRecord(change: (volume: VolumeRecord) => VolumeRecord): Promise<void> {
+    this.#observe(await this.#change({ offset: 0, length: 0 }, ({ lock }) => lock.update(change)));
+  }
+
+  /** Waits for running requests, and releases the lock. Never throws. */
+  async close(): Promise<void> {
+    this.#stop(new VolumeError("DETACHED", `${formatSpec(this.spec)} was closed`));
+    await this.#holding;
+    const { catalog } = this.#context;
+    await catalog
+      .update(this.#volume, (volume) => {
+        const attachments = volume.attachments.filter(({ id }) => id !== this.#id);
+        return attachments.length === volume.attachments.length
+          ? volume
+          : { ...volume, attachments };
+      })
+      .catch((error: unknown) =>
+        this.#environment.log.debug("cannot remove an attachment; it will expire", { error }),
+      );
+  }
+
+  async #change<T>(
+    range: ByteRange,
+    body: (tenure: Tenure) => Promise<T>,
+    options?: RequestOptions,
+  ): Promise<T> {
+    if (this.isReadOnly)
+      throw new VolumeError(
+        "READ_ONLY",
+        `${formatSpec(this.spec)} is a snapshot and cannot be written`,
+      );
+    this.#checkRange(range);
+    return await this.#runLocked(body, options);
+  }
+
+  #checkRange({ offset, length }: ByteRange): void {
+    if (offset >= 0 && length >= 0 && offset + length <= this.size) return;
+    const problem = `${length} bytes at offset ${offset} are beyond the end of ${formatSpec(this.spec)}`;
+    throw new VolumeError("INVALID", problem);
+  }
+
+  async #runLocked<T>(body: (tenure: Tenure) => Promise<T>, options?: RequestOptions): Promise<T> {
+    for (;;) {
+      this.#end.signal.throwIfAborted();
+      options?.signal?.throwIfAborted();
+      const tenure = this.#tenure;
+      if (tenure?.lock.hasLease) return await this.#run(() => body(tenure));
+      this.#holding ??= this.#holdLock();
+      await this.#changed.wait();
+    }
+  }
+
+  async #run<T>(body: () => Promise<T>): Promise<T> {
+    this.#end.signal.throwIfAborted();
+    this.#runningCount += 1;
+    try {
+      return await body();
+    } catch (error) {
+      if (isClusterError(error) || isVolumeError(error, "NOT_FOUND")) throw this.#detach(error);
+      throw error;
+    } finally {
+      this.#runningCount -= 1;
+      if (this.#runningCount === 0) this.#idle?.release();
+    }
+  }
+
+  /** Acquires the lock, serves requests until it is requested or lost, and releases it. */
+  async #holdLock(): Promise<void> {
+    try {
+      const options = {
+        attachment: this.#id,
+        signal: this.#end.signal,
+        onLease: () => this.#changed.wakeAll(),
+      };
+      const { lock, volume } = await VolumeLock.acquire(this.#environment, this.#volume, options);
+      try {
+        this.#observe(volume);
+        const { cache } = this.#context;
+        await this.#serve({
+          lock,
+          writer: new VolumeWriter({ client: lock.client, catalog: lock.catalog, cache }, volume),
+        });
+        lock.throwIfEnded();
+      } finally {
+        await lock.release();
+      }
+    } catch (error) {
+      this.#detach(error);
+    }
+    this.#holding = undefined;
+    this.#changed.wakeAll();
+  }
+
+  async #serve(tenure: Tenure): Promise<void> {
+    const { clock, log } = this.#environment;
+    this.#end.signal.throwIfAborted();
+    this.#tenure = tenure;
+    this.#changed.wakeAll();
+    const shouldStop = () => this.#tenure !== tenure;
+    const maintenance = runMaintenance({
+      clock,
+      cache: this.#context.cache,
+      shouldStop,
+      ...tenure,
+    }).catch((error: unknown) =>
+      log.warn(`cannot finish the pending work of volume ${this.spec.name}`, { error }),
+    );
+    await Promise.all([sleep(clock, MIN_HOLD_MS), tenure.lock.requested.released]);
+    this.#tenure = undefined;
+    this.#idle = new Latch();
+    if (this.#runningCount > 0) await this.#idle.released;
+    await maintenance;
+  }
+
+  /** Adopts a newer record. A missing entry means that another process has ended the attachment. */
+  #observe(volume: VolumeRecord): void {
+    if (!volume.attachments.some(({ id }) => id === this.#id))
+      throw this.#detach(new Error("the attachment expired or was evicted"));
+    if (volume.revision < this.#volume.revision) return;
+    this.#volume = volume;
+    this.#options.onRecord?.(volume);
+  }
+
+  /** Ends the attachment, and returns the error for its requests. */
+  #detach(cause: unknown): unknown {
+    if (!this.#end.signal.aborted) {
+      const reason = cause instanceof Error ? cause.message : String(cause);
+      const error = new VolumeError(
+        "DETACHED",
+        `${formatSpec(this.spec)} was detached: ${reason}`,
+        { cause },
+      );
+      this.#stop(error);
+      this.#options.onDetached?.(error);
+    }
+    return this.#end.signal.reason;
+  }
+
+  #stop(error: VolumeError): void {
+    this.#end.abort(error);
+    this.#poller.stop();
+    this.#tenure?.lock.requested.release();
+    this.#changed.wakeAll();
+  }
+}
+
+function expiryOf({ clock }: BlockEnvironment): number {
+  return Math.floor(clock.wallMs()) + EXPIRY_MS;
+}

@@ -1,0 +1,27 @@
+export type VolumeErrorCode =
+  | "INVALID"
+  | "NOT_FOUND"
+  | "EXISTS"
+  /** The volume is attached, locked or incomplete, or the snapshot has clones. */
+  | "BUSY"
+  | "READ_ONLY"
+  | "FULL"
+  /** Stored data is missing or unreadable. */
+  | "IO"
+  /** The attachment has ended. The request may or may not have taken effect. */
+  | "DETACHED";
+
+/** An expected failure. The message is written for the user. */
+export class VolumeError extends Error {
+  override readonly name = "VolumeError";
+  readonly code: VolumeErrorCode;
+
+  constructor(code: VolumeErrorCode, message: string, options?: { cause?: unknown }) {
+    super(message, options);
+    this.code = code;
+  }
+}
+
+export function isVolumeError(error: unknown, code?: VolumeErrorCode): error is VolumeError {
+  return error instanceof VolumeError && (code === undefined || error.code === code);
+}

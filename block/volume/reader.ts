@@ -1,0 +1,132 @@
+/** Reads byte ranges of a volume or snapshot. */
+import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
+import { Latch } from "../../cluster/base/waiters.ts";
+import type { ObjectAddress } from "../../cluster/client/cluster-client.ts";
+import { checkResult, type ObjectClient } from "./environment.ts";
+import { VolumeError } from "./errors.ts";
+import { batchPages, PAGE_OBJECTS, pageOf } from "./object-map.ts";
+import { type ReadContext, Resolver, type ViewRef } from "./resolver.ts";
+
+export interface ByteRange {
+  readonly offset: number;
+  readonly length: number;
+}
+
+/** A range within one object. */
+export interface ObjectRange extends ByteRange {
+  readonly index: number;
+}
+
+/** Data, or the length of a run of zeros. */
+export type ReadPart = Uint8Array | number;
+
+export function* splitRange(range: ByteRange, objectSize: number): Generator<ObjectRange> {
+  let { offset } = range;
+  const end = offset + range.length;
+  for (let index = Math.floor(offset / objectSize); offset < end; index++) {
+    const next = Math.min(end, (index + 1) * objectSize);
+    yield { index, offset: offset % objectSize, length: next - offset };
+    offset = next;
+  }
+}
+
+/** Serializes changes to the versions of each object within this process. */
+export class ObjectLocks {
+  readonly #held = new Map<number, Promise<void>>();
+
+  /** Resolves when the current holder is done. Undefined if the object is not locked. */
+  untilReleased(index: number): Promise<void> | undefined {
+    return this.#held.get(index);
+  }
+
+  async run<T>(index: number, body: () => Promise<T>): Promise<T> {
+    while (this.#held.has(index)) await this.#held.get(index);
+    const { released, release } = new Latch();
+    this.#held.set(index, released);
+    try {
+      return await body();
+    } finally {
+      this.#held.delete(index);
+      release();
+    }
+  }
+}
+
+export class VolumeReader {
+  readonly resolver: Resolver;
+  readonly locks = new ObjectLocks();
+  readonly objectSize: number;
+  readonly #client: ObjectClient;
+
+  constructor(context: ReadContext, ref: ViewRef, objectSize: number) {
+    this.resolver = new Resolver(context, ref);
+    this.objectSize = objectSize;
+    this.#client = context.client;
+  }
+
+  async read(range: ByteRange): Promise<ReadPart[]> {
+    const ranges = [...splitRange(range, this.objectSize)];
+    const results = await Promise.all(ranges.map((each) => this.#readObject(each)));
+    const parts: ReadPart[] = [];
+    for (const [position, data] of results.entries()) {
+      const zeroCount = (ranges[position] as ObjectRange).length - data.byteLength;
+      if (data.byteLength > 0) parts.push(data);
+      if (zeroCount > 0) parts.push(zeroCount);
+    }
+    return parts;
+  }
+
+  /** Yields the parts of a range that are backed by an object, each with that object's address. */
+  async *listAllocated(
+    range: ByteRange,
+  ): AsyncGenerator<ObjectRange & { readonly address: ObjectAddress }> {
+    const { objectSize } = this;
+    const pageSize = PAGE_OBJECTS * objectSize;
+    const end = range.offset + range.length;
+    for (const numbers of batchPages(range.offset / objectSize, end / objectSize)) {
+      const pages = await Promise.all(numbers.map((number) => this.resolver.page(number)));
+      for (const [position, page] of pages.entries()) {
+        const start = (numbers[position] as number) * pageSize;
+        const offset = Math.max(range.offset, start);
+        const length = Math.min(end, start + pageSize) - offset;
+        for (const part of splitRange({ offset, length }, objectSize)) {
+          const address = page.addressOf(part.index);
+          if (address !== undefined) yield { address, ...part };
+        }
+      }
+    }
+  }
+
+  /**
+   * Reads from an object whose lock the caller holds. The result omits trailing zeros that are not
+   * stored. A missing object is an error only if the map still refers to it after a reload.
+   */
+  async readLocked(range: ObjectRange): Promise<Uint8Array> {
+    for (let missing: string | undefined; ; ) {
+      const address = (await this.resolver.page(pageOf(range.index))).addressOf(range.index);
+      if (address !== undefined && address.object === missing) throw missingObjectError(address);
+      const data = await this.#readAt(address, range);
+      if (data !== undefined) return data;
+      missing = address?.object;
+      this.resolver.invalidate(range.index);
+    }
+  }
+
+  async #readObject(range: ObjectRange): Promise<Uint8Array> {
+    const { index } = range;
+    const address = (await this.resolver.page(pageOf(index))).addressOf(index);
+    const data = await this.#readAt(address, range);
+    return data ?? (await this.locks.run(index, () => this.readLocked(range)));
+  }
+
+  /** Returns undefined if the object has been deleted. */
+  async #readAt(address: ObjectAddress | undefined, { offset, length }: ByteRange) {
+    if (address === undefined) return EMPTY_BYTES;
+    const result = await this.#client.operate(address, [{ type: "read", offset, length }]);
+    return checkResult(result, "NOT_FOUND")?.data;
+  }
+}
+
+export function missingObjectError({ pool, object }: ObjectAddress): VolumeError {
+  return new VolumeError("IO", `object ${object} is missing from pool ${pool}`);
+}

@@ -1,0 +1,182 @@
+/** A volume's entry in the catalog, and the limits on its fields. */
+import { formatBytes } from "../../cluster/base/format.ts";
+import { parsePeerName } from "../../cluster/base/ids.ts";
+import { epochCodec } from "../../cluster/map/osd-info.ts";
+import { poolIdCodec } from "../../cluster/map/pool-info.ts";
+import {
+  bool,
+  checked,
+  list,
+  map,
+  oneOf,
+  optional,
+  record,
+  str,
+  type TypeOf,
+  u32,
+  u53,
+} from "../../cluster/wire/codec.ts";
+import { versioned } from "../../cluster/wire/versioned.ts";
+import { VolumeError } from "./errors.ts";
+
+export const SECTOR_SIZE = 512;
+export const DEFAULT_OBJECT_SIZE = 1 << 20;
+const MIN_OBJECT_SIZE = 4 << 10;
+const MAX_OBJECT_SIZE = 4 << 20;
+export const MAX_VOLUME_SIZE = 2 ** 44;
+export const MAX_OBJECTS = 2 ** 24;
+export const MAX_SNAPSHOTS = 256;
+export const MAX_BRANCHES = 1_024;
+export const MAX_ATTACHMENTS = 128;
+export const MAX_GRANTS = 128;
+/** Maximum length of a chain of clones, including the original. */
+export const MAX_LINEAGE = 16;
+
+const NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$/;
+
+const snapshot = record({
+  name: str,
+  /** The layer that the snapshot froze. It identifies the snapshot, and is never reused. */
+  layer: u32,
+  size: u53,
+  createdMs: u53,
+  cloneCount: u32,
+});
+export type Snapshot = TypeOf<typeof snapshot>;
+
+/** The result of a rollback: `layer` lies directly on `base`, instead of on `layer - 1`. */
+const branch = record({ layer: u32, base: u32 });
+export type Branch = TypeOf<typeof branch>;
+
+const lockOwner = record({
+  client: checked(str, parsePeerName),
+  label: str,
+  /** The ID of the attachment that uses the lock, if any. */
+  attachment: optional(str),
+});
+export type LockOwner = TypeOf<typeof lockOwner>;
+
+const attachmentEntry = record({
+  id: str,
+  label: str,
+  /** Undefined if the volume itself is attached. */
+  snapshot: optional(str),
+  /** Wall-clock time. It decides only whether other commands treat the volume as attached. */
+  expiresAtMs: u53,
+});
+export type AttachmentEntry = TypeOf<typeof attachmentEntry>;
+
+export const volumeRecord = versioned(
+  1,
+  record({
+    name: str,
+    /** Prefixes the names of the volume's objects. A new volume never reuses one. */
+    id: str,
+    /** Incremented by every change, so that a delayed compare-and-swap cannot succeed. */
+    revision: u53,
+    createdMs: u53,
+    /** The pool of the data and the object map. */
+    pool: poolIdCodec,
+    objectSize: u32,
+    size: u53,
+    /** The number of objects at the volume's largest size so far. */
+    objectSpan: u32,
+    /** The writable layer. All lower layers are immutable. */
+    layer: u32,
+    /** In ascending order of `layer`. */
+    branches: list(branch, { max: MAX_BRANCHES }),
+    /** Oldest first. */
+    snapshots: list(snapshot, { max: MAX_SNAPSHOTS }),
+    /** The snapshot that this clone reads wherever it has no data of its own. */
+    parent: optional(record({ name: str, id: str, snapshot: str, layer: u32 })),
+
+    lock: optional(record({ holder: lockOwner, waiter: optional(lockOwner) })),
+    /** Incremented by every change to `lock`, and by the heartbeats of its holder. */
+    lockSequence: u53,
+    /** The map epoch that blocklisted the last evicted holder (invariant B2). */
+    fenceEpoch: epochCodec,
+    attachments: list(attachmentEntry, { max: MAX_ATTACHMENTS }),
+    /** Access by client name, for clients that authenticate. */
+    grants: map(str, oneOf("read", "write"), { max: MAX_GRANTS }),
+
+    /** The object index at which garbage collection continues. Undefined if there is no garbage. */
+    collectFrom: optional(u32),
+    /** The object index at which flattening continues. Undefined unless it was requested. */
+    flattenFrom: optional(u32),
+    /** Garbage collection deletes all data, and then this record. */
+    isRemoving: bool,
+    /** An unfinished import: a fingerprint of its input, and how much of it is stored. */
+    transfer: optional(record({ source: str, offset: u53 })),
+  }),
+);
+export type VolumeRecord = TypeOf<typeof volumeRecord>;
+export type VolumeRef = Pick<VolumeRecord, "name" | "id">;
+
+/** A volume, or one of its snapshots: `NAME` or `NAME@SNAPSHOT`. */
+export interface VolumeSpec {
+  readonly name: string;
+  readonly snapshot?: string | undefined;
+}
+
+export function parseSpec(text: string): VolumeSpec {
+  const at = text.indexOf("@");
+  if (at < 0) return { name: checkName("volume", text) };
+  const name = checkName("volume", text.slice(0, at));
+  return { name, snapshot: checkName("snapshot", text.slice(at + 1)) };
+}
+
+export function formatSpec({ name, snapshot }: VolumeSpec): string {
+  return snapshot === undefined ? name : `${name}@${snapshot}`;
+}
+
+export function checkName(kind: "volume" | "snapshot" | "client", name: string): string {
+  if (NAME.test(name)) return name;
+  const rule = 'use up to 128 letters, digits, ".", "_" and "-", and start with a letter or digit';
+  throw new VolumeError(
+    "INVALID",
+    `invalid ${kind} name ${JSON.stringify(name.slice(0, 140))}: ${rule}`,
+  );
+}
+
+export function checkSize(size: number, objectSize: number): void {
+  const isPowerOfTwo = Number.isInteger(Math.log2(objectSize));
+  if (!isPowerOfTwo || objectSize < MIN_OBJECT_SIZE || objectSize > MAX_OBJECT_SIZE) {
+    const range = `${formatBytes(MIN_OBJECT_SIZE)} to ${formatBytes(MAX_OBJECT_SIZE)}`;
+    throw new VolumeError(
+      "INVALID",
+      `invalid object size ${objectSize}: use a power of two from ${range}`,
+    );
+  }
+  const maxSize = Math.min(MAX_VOLUME_SIZE, MAX_OBJECTS * objectSize);
+  if (size > 0 && size <= maxSize && size % SECTOR_SIZE === 0) return;
+  const rule = `use a positive multiple of ${SECTOR_SIZE} bytes, up to ${formatBytes(maxSize)}`;
+  throw new VolumeError("INVALID", `invalid volume size ${size}: ${rule}`);
+}
+
+export function requireSnapshot(volume: VolumeRecord, name: string): Snapshot {
+  const found = volume.snapshots.find((each) => each.name === name);
+  if (found !== undefined) return found;
+  throw new VolumeError("NOT_FOUND", `snapshot ${volume.name}@${name} does not exist`);
+}
+
+export function listAttachments(volume: VolumeRecord, wallMs: number): AttachmentEntry[] {
+  return volume.attachments.filter(({ expiresAtMs }) => wallMs < expiresAtMs);
+}
+
+export function hasPendingWork({ collectFrom, flattenFrom }: VolumeRecord): boolean {
+  return collectFrom !== undefined || flattenFrom !== undefined;
+}
+
+/** Throws if the volume is being removed or imported. */
+export function checkComplete({ name, isRemoving, transfer }: VolumeRecord): void {
+  if (isRemoving)
+    throw new VolumeError(
+      "BUSY",
+      `volume ${name} is being removed; to finish, run kelp volume rm ${name}`,
+    );
+  if (transfer !== undefined)
+    throw new VolumeError(
+      "BUSY",
+      `volume ${name} has an unfinished import; if it was interrupted, run it again`,
+    );
+}

@@ -1,0 +1,175 @@
+/**
+ * Finds the data object that backs each part of a volume or snapshot.
+ *
+ * A page of the object map is resolved once, across all layers and ancestors, and then cached. A
+ * read therefore costs one OSD request, however many snapshots and clones lie beneath it.
+ */
+import type { ObjectAddress } from "../../cluster/client/cluster-client.ts";
+import type { Catalog } from "./catalog.ts";
+import type { ObjectClient } from "./environment.ts";
+import { VolumeError } from "./errors.ts";
+import { findVisible, type Version, type View, viewOf } from "./layers.ts";
+import { type MapPage, ObjectMap, PAGE_OBJECTS, pageOf } from "./object-map.ts";
+import { MAX_LINEAGE, MAX_OBJECTS, type VolumeRecord, type VolumeRef } from "./record.ts";
+
+/** A cached page takes about 5 KiB and, with the default object size, covers 1 GiB. */
+const MAX_CACHED_PAGES = 8_192;
+const MAX_PAGES = MAX_OBJECTS / PAGE_OBJECTS;
+const HOLE = 0;
+const OWN_DEPTH = 1;
+
+/** A snapshot, or the volume itself if `layer` is undefined. Only its lock holder may read that. */
+export interface ViewRef extends VolumeRef {
+  readonly layer: number | undefined;
+}
+
+/** The view's own volume, followed by the parent snapshot of each clone. */
+type Lineage = readonly { readonly map: ObjectMap; readonly view: View }[];
+
+export class ResolvedPage {
+  readonly #lineage: Lineage;
+  /** For each object, HOLE or one more than the position of its volume in the lineage. */
+  readonly #depths = new Uint8Array(PAGE_OBJECTS);
+  readonly #layers = new Uint32Array(PAGE_OBJECTS);
+
+  /** `pages` has the same page of each volume in the lineage. */
+  constructor(lineage: Lineage, pages: readonly MapPage[]) {
+    this.#lineage = lineage;
+    for (const [position, { view }] of [...lineage.entries()].reverse()) {
+      const { number, versions } = pages[position] as MapPage;
+      for (const [index, candidates] of versions) {
+        const visible = findVisible(view, candidates);
+        if (visible !== undefined) this.set(index, visible, position + OWN_DEPTH);
+      }
+      this.#depths.fill(HOLE, Math.max(0, view.objectCount - number * PAGE_OBJECTS));
+    }
+  }
+
+  hasData(index: number): boolean {
+    return this.#depths[index % PAGE_OBJECTS] !== HOLE;
+  }
+
+  /** Whether the object's data is in this layer of the view's own volume. */
+  isInLayer(index: number, layer: number): boolean {
+    const slot = index % PAGE_OBJECTS;
+    return this.#depths[slot] === OWN_DEPTH && this.#layers[slot] === layer;
+  }
+
+  /** Returns undefined for a hole. */
+  addressOf(index: number): ObjectAddress | undefined {
+    const slot = index % PAGE_OBJECTS;
+    const depth = this.#depths[slot] as number;
+    if (depth === HOLE) return undefined;
+    const layer = this.#layers[slot] as number;
+    return this.#lineage[depth - OWN_DEPTH]?.map.dataAddress({ index, layer });
+  }
+
+  set(index: number, { layer, hasData }: Version, depth = OWN_DEPTH): void {
+    this.#depths[index % PAGE_OBJECTS] = hasData ? depth : HOLE;
+    this.#layers[index % PAGE_OBJECTS] = layer;
+  }
+}
+
+/** The pages of all resolvers in a process. The oldest entry is evicted first. */
+export class PageCache {
+  readonly pages = new Map<number, Promise<ResolvedPage>>();
+  #resolverCount = 0;
+
+  /** Reserves a range of keys for one resolver, and returns the first. */
+  reserveKeys(): number {
+    return this.#resolverCount++ * MAX_PAGES;
+  }
+
+  add(key: number, page: Promise<ResolvedPage>): void {
+    for (const oldest of this.pages.keys()) {
+      if (this.pages.size < MAX_CACHED_PAGES) break;
+      this.pages.delete(oldest);
+    }
+    this.pages.set(key, page);
+    page.catch(() => this.pages.get(key) === page && this.pages.delete(key));
+  }
+}
+
+export interface ReadContext {
+  readonly client: ObjectClient;
+  readonly catalog: Catalog;
+  readonly cache: PageCache;
+}
+
+export class Resolver {
+  readonly #context: ReadContext;
+  readonly #ref: ViewRef;
+  readonly #firstKey: number;
+  #lineage: Lineage | undefined;
+
+  constructor(context: ReadContext, ref: ViewRef) {
+    this.#context = context;
+    this.#ref = ref;
+    this.#firstKey = context.cache.reserveKeys();
+  }
+
+  page(number: number): Promise<ResolvedPage> {
+    const { cache } = this.#context;
+    const cached = cache.pages.get(this.#firstKey + number);
+    if (cached !== undefined) return cached;
+    const page = this.#load(number);
+    cache.add(this.#firstKey + number, page);
+    return page;
+  }
+
+  /** Applies a committed version to the cache. A page that is loaded later has it already. */
+  async update(index: number, version: Version): Promise<void> {
+    const cached = this.#context.cache.pages.get(this.#firstKey + pageOf(index));
+    (await cached?.catch(() => undefined))?.set(index, version);
+  }
+
+  invalidate(index: number): void {
+    this.#context.cache.pages.delete(this.#firstKey + pageOf(index));
+  }
+
+  /**
+   * A snapshot may be deleted, or a clone flattened, while its page is being read. The lineage is
+   * therefore read again afterwards (invariant B3). Flattening can only make it shorter.
+   */
+  async #load(number: number): Promise<ResolvedPage> {
+    for (;;) {
+      const lineage = this.#lineage ?? (await this.#readLineage());
+      const pages = await Promise.all(lineage.map(({ map }) => map.readPage(number)));
+      const isProtectedByLock = this.#ref.layer === undefined && lineage.length === 1;
+      this.#lineage = isProtectedByLock ? lineage : await this.#readLineage();
+      if (this.#lineage.length === lineage.length) return new ResolvedPage(lineage, pages);
+    }
+  }
+
+  async #readLineage(): Promise<Lineage> {
+    const { client, catalog } = this.#context;
+    const lineage: Lineage[number][] = [];
+    let child: ViewRef | undefined;
+    for (let ref: ViewRef | undefined = this.#ref; ref !== undefined; ) {
+      const volume: VolumeRecord | undefined = await catalog.read(ref.name);
+      const view = volume && findView(volume, ref);
+      if (volume === undefined || view === undefined) {
+        if (child === undefined)
+          throw new VolumeError("NOT_FOUND", `the volume or snapshot of ${ref.name} was removed`);
+        // The child was flattened or removed since it was read, unless the catalog is damaged.
+        if ((await catalog.read(child.name))?.parent?.id !== ref.id)
+          return await this.#readLineage();
+        throw new VolumeError("IO", `the parent snapshot of volume ${child.name} is missing`);
+      }
+      if (lineage.length === MAX_LINEAGE)
+        throw new VolumeError("IO", `volume ${this.#ref.name} has too many ancestors`);
+      await client.waitForEpoch(volume.fenceEpoch);
+      lineage.push({ map: new ObjectMap(client, volume), view });
+      [child, ref] = [ref, volume.parent];
+    }
+    return lineage;
+  }
+}
+
+function findView(volume: VolumeRecord, { id, layer }: ViewRef): View | undefined {
+  if (volume.id !== id || volume.isRemoving) return undefined;
+  // Growing a volume has to see, and clear, what lies beyond its current size.
+  if (layer === undefined) return { ...viewOf(volume), objectCount: MAX_OBJECTS };
+  const snapshot = volume.snapshots.find((each) => each.layer === layer);
+  return snapshot && viewOf(volume, snapshot);
+}

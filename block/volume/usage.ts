@@ -1,0 +1,44 @@
+/** Space usage according to the object map. It counts whole objects, so it is an upper bound. */
+import type { ObjectClient } from "./environment.ts";
+import { findVisible, listViews, type Version } from "./layers.ts";
+import { ObjectMap } from "./object-map.ts";
+import type { VolumeRecord } from "./record.ts";
+
+/** Sizes are before replication, and exclude the data that a clone reads from its parent. */
+export interface Usage {
+  /** Everything that the volume and its snapshots store, including uncollected garbage. */
+  readonly totalBytes: number;
+  /** One entry per snapshot, followed by one for the volume itself. */
+  readonly views: readonly ViewUsage[];
+}
+
+export interface ViewUsage {
+  readonly snapshot: string | undefined;
+  readonly referencedBytes: number;
+  /** The part that no other view refers to, which removing a snapshot would free. */
+  readonly exclusiveBytes: number;
+}
+
+export async function measureUsage(client: ObjectClient, volume: VolumeRecord): Promise<Usage> {
+  const { objectSize, objectSpan, snapshots } = volume;
+  const tallies = listViews(volume).map((view, position) => ({
+    view,
+    usage: { snapshot: snapshots[position]?.name, referencedBytes: 0, exclusiveBytes: 0 },
+  }));
+  let totalBytes = 0;
+  for await (const page of new ObjectMap(client, volume).scan(0, objectSpan)) {
+    for (const [index, versions] of page.versions) {
+      totalBytes += versions.filter(({ hasData }) => hasData).length * objectSize;
+      const soleUsers = new Map<Version, (typeof tallies)[number]["usage"] | undefined>();
+      for (const { view, usage } of tallies) {
+        const visible = index < view.objectCount ? findVisible(view, versions) : undefined;
+        if (!visible?.hasData) continue;
+        usage.referencedBytes += objectSize;
+        soleUsers.set(visible, soleUsers.has(visible) ? undefined : usage);
+      }
+      for (const usage of soleUsers.values())
+        if (usage !== undefined) usage.exclusiveBytes += objectSize;
+    }
+  }
+  return { totalBytes, views: tallies.map(({ usage }) => usage) };
+}

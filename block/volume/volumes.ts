@@ -1,0 +1,395 @@
+/**
+ * The operations on volumes, the counterpart of librbd.
+ *
+ * An operation that changes a volume's layers or size takes its lock, which makes an attached
+ * server finish its requests first, and then commits one change to the catalog. It is therefore
+ * atomic, and a snapshot is crash-consistent. Operations that leave data to copy or delete return
+ * before that work is done; see `finishPendingWork`.
+ */
+import { sleep } from "../../cluster/base/clock.ts";
+import { formatQuantity } from "../../cluster/base/format.ts";
+import { epoch, type PoolId } from "../../cluster/base/ids.ts";
+import { Attachment, type AttachOptions } from "./attachment.ts";
+import { Catalog, type Transaction } from "./catalog.ts";
+import type { BlockEnvironment } from "./environment.ts";
+import { isVolumeError, VolumeError } from "./errors.ts";
+import { FIRST_LAYER } from "./layers.ts";
+import { VolumeLock } from "./lock.ts";
+import { countClones, type Progress, progressOf, runMaintenance } from "./maintenance.ts";
+import {
+  type AttachmentEntry,
+  checkComplete,
+  checkName,
+  checkSize,
+  DEFAULT_OBJECT_SIZE,
+  formatSpec,
+  listAttachments,
+  MAX_BRANCHES,
+  MAX_GRANTS,
+  MAX_LINEAGE,
+  MAX_SNAPSHOTS,
+  requireSnapshot,
+  type Snapshot,
+  type VolumeRecord,
+  type VolumeRef,
+  type VolumeSpec,
+} from "./record.ts";
+import { PageCache, type ReadContext } from "./resolver.ts";
+import { measureUsage, type Usage } from "./usage.ts";
+import { VolumeWriter } from "./writer.ts";
+
+const WATCH_POLL_MS = 200;
+/** Pending work is taken over from a lock holder that saves no progress for this long. */
+const STALL_MS = 5_000;
+const MAX_LISTED_CLONES = 3;
+
+export interface CreateOptions {
+  readonly size: number;
+  /** Defaults to the catalog's pool. */
+  readonly pool?: PoolId | undefined;
+  readonly objectSize?: number | undefined;
+  readonly transfer?: VolumeRecord["transfer"];
+}
+
+export interface WorkOptions {
+  readonly onProgress?: (progress: Progress) => void;
+  /** Stops the work after the current step, and releases the lock. */
+  readonly signal?: AbortSignal;
+}
+
+export class Volumes {
+  readonly catalog: Catalog;
+  readonly #environment: BlockEnvironment;
+  readonly #context: ReadContext;
+
+  constructor(environment: BlockEnvironment) {
+    this.catalog = new Catalog(environment);
+    this.#environment = environment;
+    this.#context = { client: environment.client, catalog: this.catalog, cache: new PageCache() };
+  }
+
+  attach(spec: VolumeSpec, options: AttachOptions = {}): Promise<Attachment> {
+    return Attachment.open(this.#environment, this.#context, spec, options);
+  }
+
+  create(name: string, options: CreateOptions): Promise<VolumeRecord> {
+    return this.catalog.transact(async (transaction) =>
+      transaction.put(await this.#newRecord(transaction, name, options)),
+    );
+  }
+
+  /** Creates a volume that shares the data of a snapshot until it is overwritten. */
+  async clone(
+    source: string,
+    snapshot: string,
+    name: string,
+    pool?: PoolId,
+  ): Promise<VolumeRecord> {
+    let ancestor = await this.catalog.read(source);
+    for (let length = 1; ancestor !== undefined; length++) {
+      if (length === MAX_LINEAGE)
+        throw new VolumeError(
+          "INVALID",
+          `a chain of clones is limited to ${MAX_LINEAGE} volumes; flatten ${source} first`,
+        );
+      ancestor = ancestor.parent && (await this.catalog.read(ancestor.parent.name));
+    }
+    return await this.catalog.transact(async (transaction) => {
+      const origin = await transaction.require({ name: source });
+      checkComplete(origin);
+      const { layer, size } = requireSnapshot(origin, snapshot);
+      const options = { size, objectSize: origin.objectSize, pool: pool ?? origin.pool };
+      const volume = await this.#newRecord(transaction, name, options);
+      transaction.put(countClones(origin, layer, 1));
+      return transaction.put({
+        ...volume,
+        parent: { name: source, id: origin.id, snapshot, layer },
+      });
+    });
+  }
+
+  snapshot(name: string, snapshot: string): Promise<VolumeRecord> {
+    return this.changeLocked(name, (volume) => {
+      checkComplete(volume);
+      return addSnapshot(volume, snapshot, this.#environment.clock.wallMs());
+    });
+  }
+
+  async removeSnapshot(name: string, snapshot: string): Promise<VolumeRecord> {
+    await this.#explainClones(name, snapshot);
+    return await this.changeLocked(name, (volume) => {
+      checkComplete(volume);
+      const removed = requireSnapshot(volume, snapshot);
+      checkNoClones(name, removed);
+      const attachments = this.#requireDetached(volume, (entry) => entry.snapshot === snapshot);
+      const snapshots = volume.snapshots.filter((each) => each !== removed);
+      return { ...volume, attachments, snapshots, collectFrom: 0 };
+    });
+  }
+
+  /** Returns the volume to a snapshot's data and size. All snapshots remain. */
+  rollback(name: string, snapshot: string): Promise<VolumeRecord> {
+    return this.changeLocked(name, (volume) => {
+      // A rollback is also how the user undoes an interrupted import.
+      checkComplete({ ...volume, transfer: undefined });
+      const { layer: base, size } = requireSnapshot(volume, snapshot);
+      const attachments = this.#requireDetached(volume, isVolumeItself);
+      if (volume.branches.length >= MAX_BRANCHES)
+        throw new VolumeError(
+          "INVALID",
+          `volume ${name} depends on ${MAX_BRANCHES} rollbacks; remove some of its snapshots`,
+        );
+      const layer = volume.layer + 1;
+      const branches = [...volume.branches, { layer, base }];
+      return { ...volume, attachments, size, layer, branches, collectFrom: 0, transfer: undefined };
+    });
+  }
+
+  /** `check` replaces the default check, which refuses a volume that is being imported. */
+  resize(name: string, size: number, check = checkComplete): Promise<VolumeRecord> {
+    const change = (volume: VolumeRecord): VolumeRecord => {
+      check(volume);
+      checkSize(size, volume.objectSize);
+      const objectSpan = Math.max(volume.objectSpan, Math.ceil(size / volume.objectSize));
+      if (size >= volume.size) return { ...volume, size, objectSpan };
+      return {
+        ...volume,
+        size,
+        attachments: this.#requireDetached(volume, isVolumeItself),
+        collectFrom: 0,
+      };
+    };
+    // After a shrink, a snapshot or the parent may still have data where the volume now grows.
+    return this.changeLocked(name, change, async (lock, volume) => {
+      const { objectSize, objectSpan, size: offset } = volume;
+      const end = Math.min(objectSpan, Math.ceil(size / objectSize)) * objectSize;
+      if (size <= offset || end <= offset) return;
+      await this.#openWriter(lock, { ...volume, size: end }).clear(
+        { offset, length: end - offset },
+        "zero",
+      );
+    });
+  }
+
+  /** Starts copying the parent's data, so that the clone and its snapshots no longer need it. */
+  flatten(name: string): Promise<VolumeRecord> {
+    return this.changeLocked(name, (volume) => {
+      checkComplete(volume);
+      if (volume.parent === undefined)
+        throw new VolumeError("INVALID", `volume ${name} is not a clone`);
+      return { ...volume, flattenFrom: volume.flattenFrom ?? 0 };
+    });
+  }
+
+  /** Starts removing a volume with its snapshots. The name is free once that work is finished. */
+  async remove(name: string): Promise<VolumeRecord> {
+    await this.#explainClones(name);
+    return await this.changeLocked(name, (volume) => {
+      if (volume.isRemoving) return volume;
+      for (const snapshot of volume.snapshots) checkNoClones(name, snapshot);
+      const attachments = this.#requireDetached(volume, () => true);
+      return { ...volume, attachments, isRemoving: true, collectFrom: 0, flattenFrom: undefined };
+    });
+  }
+
+  /** Grants a client access to a volume and its snapshots, or revokes it if `access` is undefined. */
+  async setGrant(
+    name: string,
+    client: string,
+    access: "read" | "write" | undefined,
+  ): Promise<VolumeRecord> {
+    checkName("client", client);
+    const changed = await this.catalog.update({ name }, (volume) => {
+      const grants = new Map(volume.grants);
+      if (access === undefined) grants.delete(client);
+      else grants.set(client, access);
+      if (grants.size <= MAX_GRANTS) return { ...volume, grants };
+      throw new VolumeError(
+        "INVALID",
+        `volume ${name} already has ${MAX_GRANTS} grants; revoke one first`,
+      );
+    });
+    this.#environment.wakeups.send(name);
+    return changed;
+  }
+
+  measure(volume: VolumeRecord): Promise<Usage> {
+    return measureUsage(this.#environment.client, volume);
+  }
+
+  /**
+   * Resolves when the volume has no pending work, or no longer exists. If a server holds the lock,
+   * that server does the work, so its client is not interrupted.
+   */
+  async finishPendingWork(ref: VolumeRef, options: WorkOptions = {}): Promise<void> {
+    const { onProgress, signal } = options;
+    let stall = { fraction: -1, durationMs: 0 };
+    for (;;) {
+      signal?.throwIfAborted();
+      const volume = await this.catalog.read(ref.name);
+      const progress = volume?.id === ref.id ? progressOf(volume) : undefined;
+      if (volume === undefined || progress === undefined) return;
+      onProgress?.(progress);
+      if (progress.fraction !== stall.fraction)
+        stall = { fraction: progress.fraction, durationMs: 0 };
+      if (volume.lock === undefined || stall.durationMs >= STALL_MS) {
+        await this.#work(ref, options);
+        stall.durationMs = 0;
+      } else {
+        await sleep(this.#environment.clock, WATCH_POLL_MS);
+        stall.durationMs += WATCH_POLL_MS;
+      }
+    }
+  }
+
+  /**
+   * Applies `change` to the record while holding the lock. `change` is tried on the current record
+   * first, so that an invalid request does not interrupt an attached server.
+   */
+  async changeLocked(
+    name: string,
+    change: (volume: VolumeRecord) => VolumeRecord,
+    before?: (lock: VolumeLock, volume: VolumeRecord) => Promise<void>,
+  ): Promise<VolumeRecord> {
+    const current = await this.catalog.require({ name });
+    if (change(current) === current) return current;
+    const { lock, volume } = await VolumeLock.acquire(this.#environment, current);
+    try {
+      change(volume);
+      await before?.(lock, volume);
+      return await lock.update(change);
+    } finally {
+      await lock.release();
+    }
+  }
+
+  async #work(ref: VolumeRef, { onProgress, signal }: WorkOptions): Promise<void> {
+    const acquired = await VolumeLock.acquire(this.#environment, ref, { signal }).catch(
+      (error: unknown) => {
+        if (!isVolumeError(error, "NOT_FOUND")) throw error;
+      },
+    );
+    if (acquired === undefined) return;
+    const { lock, volume } = acquired;
+    try {
+      await runMaintenance({
+        clock: this.#environment.clock,
+        cache: this.#context.cache,
+        lock,
+        writer: this.#openWriter(lock, volume),
+        shouldStop: () => lock.requested.isReleased || signal?.aborted === true,
+        onProgress,
+      });
+    } finally {
+      await lock.release();
+    }
+  }
+
+  #openWriter({ client, catalog }: VolumeLock, volume: VolumeRecord): VolumeWriter {
+    return new VolumeWriter({ client, catalog, cache: this.#context.cache }, volume);
+  }
+
+  async #newRecord(
+    transaction: Transaction,
+    name: string,
+    options: CreateOptions,
+  ): Promise<VolumeRecord> {
+    const {
+      size,
+      objectSize = DEFAULT_OBJECT_SIZE,
+      pool = this.catalog.requirePool(),
+      transfer,
+    } = options;
+    checkName("volume", name);
+    checkSize(size, objectSize);
+    const existing = await transaction.read(name);
+    if (existing?.isRemoving) checkComplete(existing);
+    if (existing !== undefined) throw new VolumeError("EXISTS", `volume ${name} already exists`);
+    const { clock, newId } = this.#environment;
+    return {
+      name,
+      id: newId(),
+      revision: 0,
+      createdMs: Math.floor(clock.wallMs()),
+      pool,
+      objectSize,
+      size,
+      objectSpan: Math.ceil(size / objectSize),
+      layer: FIRST_LAYER,
+      branches: [],
+      snapshots: [],
+      lockSequence: 0,
+      fenceEpoch: epoch(0),
+      attachments: [],
+      grants: new Map(),
+      isRemoving: false,
+      transfer,
+    };
+  }
+
+  /** Throws if a matching attachment is live. Returns the live ones, which ends all that expired. */
+  #requireDetached(
+    volume: VolumeRecord,
+    matches: (entry: AttachmentEntry) => boolean,
+  ): AttachmentEntry[] {
+    const wallMs = this.#environment.clock.wallMs();
+    const live = listAttachments(volume, wallMs);
+    const entry = live.find(matches);
+    if (entry === undefined) return live;
+    const spec = formatSpec({ name: volume.name, snapshot: entry.snapshot });
+    const seconds = Math.ceil((entry.expiresAtMs - wallMs) / 1_000);
+    throw new VolumeError(
+      "BUSY",
+      `${spec} is attached by ${entry.label}; disconnect its clients, or wait ${seconds} s if that process has crashed`,
+    );
+  }
+
+  /** Throws an error that names the clones of one or all snapshots, if there are any. */
+  async #explainClones(name: string, snapshotName?: string): Promise<void> {
+    const { id, snapshots } = await this.catalog.require({ name });
+    const snapshot = snapshots.find(
+      (each) => each.cloneCount > 0 && each.name === (snapshotName ?? each.name),
+    );
+    if (snapshot === undefined) return;
+    const clones: string[] = [];
+    for await (const { name: clone, parent } of this.catalog.list()) {
+      if (parent?.id === id && parent.layer === snapshot.layer) clones.push(clone);
+      if (clones.length === Math.min(snapshot.cloneCount, MAX_LISTED_CLONES)) break;
+    }
+    checkNoClones(name, snapshot, clones);
+  }
+}
+
+/** Freezes the top layer. The caller must hold the lock, and must not have a writer open. */
+export function addSnapshot(volume: VolumeRecord, name: string, wallMs: number): VolumeRecord {
+  const { layer, size, snapshots } = volume;
+  checkName("snapshot", name);
+  if (snapshots.some((each) => each.name === name))
+    throw new VolumeError("EXISTS", `snapshot ${volume.name}@${name} already exists`);
+  if (snapshots.length >= MAX_SNAPSHOTS)
+    throw new VolumeError(
+      "INVALID",
+      `volume ${volume.name} already has ${MAX_SNAPSHOTS} snapshots; remove one first`,
+    );
+  const snapshot = { name, layer, size, createdMs: Math.floor(wallMs), cloneCount: 0 };
+  return { ...volume, layer: layer + 1, snapshots: [...snapshots, snapshot] };
+}
+
+function isVolumeItself({ snapshot }: AttachmentEntry): boolean {
+  return snapshot === undefined;
+}
+
+function checkNoClones(
+  volume: string,
+  { name, cloneCount }: Snapshot,
+  known: readonly string[] = [],
+): void {
+  if (cloneCount === 0) return;
+  const names =
+    known.length === 0 ? "" : ` (${known.join(", ")}${cloneCount > known.length ? ", ..." : ""})`;
+  const advice = `flatten or remove ${cloneCount === 1 ? "it" : "them"} first`;
+  throw new VolumeError(
+    "BUSY",
+    `snapshot ${volume}@${name} has ${formatQuantity(cloneCount, "clone")}${names}; ${advice}`,
+  );
+}

@@ -1,0 +1,174 @@
+/**
+ * Changes the data of a volume whose lock this process holds.
+ *
+ * An object that is already in the top layer is written in place, with one OSD request. Any other
+ * write copies the whole object up (invariant B1):
+ *
+ *   record an intent -> write the new object -> commit its version -> delete unused versions
+ */
+import { EMPTY_BYTES, equalBytes } from "../../cluster/base/bytes.ts";
+import { forEachConcurrently, waitForAll } from "../../cluster/base/concurrency.ts";
+import { Semaphore } from "../../cluster/base/waiters.ts";
+import type { ObjectStep } from "../../cluster/message/osd-op.ts";
+import { checkResult, type ObjectClient } from "./environment.ts";
+import { isVolumeError } from "./errors.ts";
+import { findGarbage, listViews, type Version, type View } from "./layers.ts";
+import { CONCURRENCY, type ObjectId, ObjectMap, pageOf } from "./object-map.ts";
+import { type ByteRange, missingObjectError, splitRange, VolumeReader } from "./reader.ts";
+import type { VolumeRecord } from "./record.ts";
+import type { ReadContext } from "./resolver.ts";
+
+/** Runs of zeros are left as holes if they cover a whole block of this size. */
+const ZERO_BLOCK = new Uint8Array(64 << 10);
+
+/** A `write` or `zero` step with its payload. */
+interface Edit {
+  readonly step: ObjectStep & ByteRange;
+  readonly data: Uint8Array;
+}
+
+/** Returns the ranges of `data` that are not entirely zero, to a granularity of 64 KiB. */
+export function findNonZero(data: Uint8Array): ByteRange[] {
+  const ranges: { offset: number; length: number }[] = [];
+  for (let offset = 0; offset < data.byteLength; offset += ZERO_BLOCK.byteLength) {
+    const block = data.subarray(offset, offset + ZERO_BLOCK.byteLength);
+    if (equalBytes(block, ZERO_BLOCK.subarray(0, block.byteLength))) continue;
+    const last = ranges.at(-1);
+    if (last !== undefined && last.offset + last.length === offset) last.length += block.byteLength;
+    else ranges.push({ offset, length: block.byteLength });
+  }
+  return ranges;
+}
+
+export class VolumeWriter {
+  /** The record when the lock was acquired. Layers and sizes change only between lock holders. */
+  readonly volume: VolumeRecord;
+  readonly views: readonly View[];
+  readonly reader: VolumeReader;
+  readonly map: ObjectMap;
+  readonly #client: ObjectClient;
+
+  constructor(context: ReadContext, volume: VolumeRecord) {
+    const { name, id, objectSize } = volume;
+    this.volume = volume;
+    this.views = listViews(volume);
+    this.reader = new VolumeReader(context, { name, id, layer: undefined }, objectSize);
+    this.map = new ObjectMap(context.client, volume);
+    this.#client = context.client;
+  }
+
+  /** Resolves once the data and its object map entries are durable. */
+  write(start: number, bytes: Uint8Array): Promise<unknown> {
+    const { objectSize } = this.volume;
+    const ranges = splitRange({ offset: start, length: bytes.byteLength }, objectSize);
+    const writes = Array.from(ranges, ({ index, offset, length }) => {
+      const from = index * objectSize + offset - start;
+      const data = bytes.subarray(from, from + length);
+      return this.#edit(index, { step: { type: "write", offset, length }, data });
+    });
+    return writes.length === 1 ? (writes[0] as Promise<void>) : waitForAll(writes);
+  }
+
+  /** Deletes the objects that the range covers entirely. `edges` applies to the rest of it. */
+  clear(range: ByteRange, edges: "zero" | "keep"): Promise<void> {
+    const { objectSize, size } = this.volume;
+    const allocated = this.reader.listAllocated(range);
+    return forEachConcurrently(
+      allocated,
+      new Semaphore(CONCURRENCY),
+      async ({ index, offset, length }) => {
+        const isWhole =
+          offset === 0 && (length === objectSize || index * objectSize + length === size);
+        if (isWhole) await this.reader.locks.run(index, () => this.#delete(index));
+        else if (edges === "zero")
+          await this.#edit(index, { step: { type: "zero", offset, length }, data: EMPTY_BYTES });
+      },
+    );
+  }
+
+  /**
+   * Creates a version from `base` and an optional edit. The caller must hold the object's lock, and
+   * the layer must not have data for the object yet.
+   */
+  async createVersion(object: ObjectId, base: Promise<Uint8Array>, edit?: Edit): Promise<void> {
+    let versions: readonly Version[];
+    try {
+      const [existing, old] = await waitForAll([this.map.addIntent(object), base]);
+      versions = existing;
+      const edits = findNonZero(old).map(({ offset, length }): Edit => {
+        return {
+          step: { type: "write", offset, length },
+          data: old.subarray(offset, offset + length),
+        };
+      });
+      if (edit !== undefined) edits.push(edit);
+      // A crashed writer may have left data under this name.
+      const steps = [{ type: "writeFull", length: 0 } as const, ...edits.map(({ step }) => step)];
+      const data = edits.map((each) => each.data);
+      checkResult(await this.#client.operate(this.map.dataAddress(object), steps, { data }));
+    } catch (error) {
+      if (isVolumeError(error)) await this.deleteOrphan(object);
+      throw error;
+    }
+    await this.#commit({ hasData: true, ...object }, versions);
+  }
+
+  /** Deletes a data object if it has an intent. The caller must hold the object's lock. */
+  async deleteOrphan(object: ObjectId): Promise<void> {
+    if (await this.map.hasIntent(object)) await this.map.deleteData([object]);
+  }
+
+  async #edit(index: number, edit: Edit): Promise<void> {
+    const { resolver, locks } = this.reader;
+    for (;;) {
+      const page = await resolver.page(pageOf(index));
+      const released = locks.untilReleased(index);
+      if (released !== undefined) await released;
+      else if (page.isInLayer(index, this.volume.layer) && (await this.#editInPlace(index, edit)))
+        return;
+      else return await locks.run(index, () => this.#editLocked(index, edit));
+    }
+  }
+
+  /** Returns false if the object does not exist, because a concurrent request has deleted it. */
+  async #editInPlace(index: number, { step, data }: Edit): Promise<boolean> {
+    const address = this.map.dataAddress({ index, layer: this.volume.layer });
+    const result = await this.#client.operate(address, [{ type: "assertExists" }, step], { data });
+    return checkResult(result, "NOT_FOUND") !== undefined;
+  }
+
+  async #editLocked(index: number, edit: Edit): Promise<void> {
+    const { layer, objectSize } = this.volume;
+    if ((await this.reader.resolver.page(pageOf(index))).isInLayer(index, layer)) {
+      if (await this.#editInPlace(index, edit)) return;
+      throw missingObjectError(this.map.dataAddress({ index, layer }));
+    }
+    const base =
+      edit.step.length === objectSize
+        ? Promise.resolve(EMPTY_BYTES)
+        : this.reader.readLocked({ index, offset: 0, length: objectSize });
+    await this.createVersion({ index, layer }, base, edit);
+  }
+
+  async #delete(index: number): Promise<void> {
+    const whiteout = { index, layer: this.volume.layer, hasData: false };
+    await this.#commit(whiteout, await this.map.readVersions(index));
+  }
+
+  /** Adds a version to the existing ones, and deletes those that no view sees afterwards. */
+  async #commit(added: ObjectId & Version, existing: readonly Version[]): Promise<void> {
+    const { index, layer, hasData } = added;
+    const others = existing.filter((version) => version.layer !== layer);
+    const versions = [...others, added].sort((left, right) => left.layer - right.layer);
+    const garbage = findGarbage(this.views, index, versions).filter((each) => each !== added);
+    const removed = existing.filter((each) => each.layer === layer || garbage.includes(each));
+    const hidesNothing =
+      !hasData && garbage.length === others.length && this.volume.parent === undefined;
+    const unused = await this.map.commit(pageOf(index), {
+      added: hidesNothing ? undefined : added,
+      removed: removed.map((version) => ({ ...version, index })),
+    });
+    if (layer === this.volume.layer) await this.reader.resolver.update(index, added);
+    await this.map.deleteData(unused);
+  }
+}

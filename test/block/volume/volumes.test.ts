@@ -1,0 +1,60 @@
+import { expect, onTestFinished, test } from "vitest";
+import { parseSpec } from "../../../block/volume/record.ts";
+import type { Volumes } from "../../../block/volume/volumes.ts";
+import { joinParts, MemoryCluster } from "./memory-cluster.ts";
+
+const OBJECT = 4096;
+
+async function setUp() {
+  const cluster = new MemoryCluster();
+  const volumes = cluster.connect();
+  await volumes.create("a", { size: 4 * OBJECT, objectSize: OBJECT });
+  return { cluster, volumes };
+}
+
+async function attach(volumes: Volumes, spec: string) {
+  const attachment = await volumes.attach(parseSpec(spec));
+  onTestFinished(() => attachment.close());
+  return attachment;
+}
+
+async function readAll(volumes: Volumes, spec: string): Promise<string> {
+  const attachment = await attach(volumes, spec);
+  const data = joinParts(await attachment.read({ offset: 0, length: attachment.size }));
+  await attachment.close();
+  return data.toString().replaceAll("\0", "");
+}
+
+test("a snapshot of an attached volume survives writes, and its clone outlives it", async () => {
+  const { cluster, volumes } = await setUp();
+  const disk = await attach(cluster.connect("server"), "a");
+  await disk.write(OBJECT - 2, Buffer.from("hello"));
+  await volumes.snapshot("a", "one");
+  await disk.write(OBJECT - 2, Buffer.from("j"));
+  await volumes.clone("a", "one", "b");
+  expect(await readAll(volumes, "a")).toBe("jello");
+  expect(await readAll(volumes, "a@one")).toBe("hello");
+
+  await expect(volumes.removeSnapshot("a", "one")).rejects.toThrow("has 1 clone (b)");
+  await volumes.finishPendingWork(await volumes.flatten("b"));
+  await expect(volumes.remove("a")).rejects.toThrow("a is attached by server");
+  await disk.close();
+  await volumes.finishPendingWork(await volumes.remove("a"));
+  expect(await readAll(volumes, "b")).toBe("hello");
+  await volumes.finishPendingWork(await volumes.remove("b"));
+  expect(cluster.listObjects()).toEqual([]);
+  expect(cluster.blocklist.size).toBe(0);
+});
+
+test("a volume that grows after a shrink reads as zeros there", async () => {
+  const { volumes } = await setUp();
+  const disk = await attach(volumes, "a");
+  await disk.write(0, Buffer.alloc(4 * OBJECT, "x"));
+  await disk.close();
+  await volumes.snapshot("a", "one");
+  await volumes.finishPendingWork(await volumes.resize("a", OBJECT + 512));
+  await volumes.resize("a", 8 * OBJECT);
+  expect((await readAll(volumes, "a")).length).toBe(OBJECT + 512);
+  await volumes.finishPendingWork(await volumes.rollback("a", "one"));
+  expect((await readAll(volumes, "a")).length).toBe(4 * OBJECT);
+});
