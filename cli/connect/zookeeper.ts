@@ -9,6 +9,7 @@ import { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { parseConnectString } from "../../cluster/zookeeper/client/connect-string.ts";
 import type { StatusListener } from "../../cluster/zookeeper/client/status-feed.ts";
 import { CommandError, EXIT_CODE, toUsageError } from "../args/errors.ts";
+import { parseDuration } from "../args/parsers.ts";
 import { DIRECTORY_HELP, findLocalCluster } from "../data-directory/data-directory.ts";
 import {
   describeQuorumLoss,
@@ -66,7 +67,7 @@ function sharesServer(left: string, right: string): boolean {
 }
 
 /** How long to wait for a session, which is long enough for a leader election. */
-const CONNECT_TIMEOUT_MS = 5000;
+const DEFAULT_CONNECT_TIMEOUT = "5s";
 const PROBE_TIMEOUT_MS = 1000;
 const FAILURE_POLL_MS = 100;
 const CLOSED_ADVICE =
@@ -133,7 +134,9 @@ export interface WaitOptions {
  */
 export async function waitForSession(client: ZooKeeperClient, options: WaitOptions): Promise<void> {
   const connected = client.connected().then(() => true);
-  const deadlineMs = performance.now() + (options.waitMs ?? CONNECT_TIMEOUT_MS);
+  const { KELP_CONNECT_TIMEOUT: timeout } = process.env;
+  const deadlineMs =
+    performance.now() + (options.waitMs ?? parseDuration(timeout || DEFAULT_CONNECT_TIMEOUT));
   let hasProbed = false;
   while (!(await Promise.race([connected, delay(FAILURE_POLL_MS, false, { ref: false })]))) {
     const isLate = performance.now() >= deadlineMs;

@@ -53,6 +53,16 @@ test("reports the cause and a remedy if no server is reachable", async () => {
   expect(err).toContain("--server host:port,host:port");
 });
 
+test("KELP_CONNECT_TIMEOUT sets how long a command waits for a server", async () => {
+  const { address } = coordinator;
+  await coordinator.stop();
+  onTestFinished(() => void vi.unstubAllEnvs());
+  vi.stubEnv("KELP_CONNECT_TIMEOUT", "7s");
+  const startMs = performance.now();
+  expect((await listRoot("--server", address)).exitCode).toBe(1);
+  expect(performance.now() - startMs).toBeGreaterThanOrEqual(7_000);
+});
+
 test("rejects an invalid server address", async () => {
   const { err, exitCode } = await listRoot("--server", "a:b:c");
   expect(exitCode).toBe(2);
