@@ -13,6 +13,7 @@ import { recoveryBench } from "./cluster/recovery.ts";
 import { s3Bench } from "./cluster/s3.ts";
 import { swiftBench } from "./cluster/swift.ts";
 import { tlsBench } from "./cluster/tls.ts";
+import { volumesBench } from "./cluster/volumes.ts";
 import { crushBench } from "./micro/crush.ts";
 import { healthBench } from "./micro/health.ts";
 import { kvBench } from "./micro/kv.ts";
@@ -45,6 +46,7 @@ export const BENCHES: readonly Bench[] = [
   recoveryBench,
   s3Bench,
   swiftBench,
+  volumesBench,
   tlsBench,
   encryptionBench,
   budgetBench,

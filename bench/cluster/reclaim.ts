@@ -5,11 +5,8 @@
  * BENCH_PARTS=now,overwrite,idle selects the cases. `idle` waits for the 10-minute grace period.
  */
 import { randomBytes } from "node:crypto";
-import { readdirSync } from "node:fs";
-import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { expectStatus, S3Connection } from "../../cli/s3-bench/connection.ts";
-import { directoryBytes } from "../../test/support/directory-bytes.ts";
 import { type LocalKelp, withLocalKelp } from "../load/local-kelp.ts";
 import { type Bench, type Measurement, type Progress, selectCases } from "../support/bench.ts";
 
@@ -75,7 +72,7 @@ async function deleteAll(run: Run, runsGc: boolean): Promise<Measurement[]> {
   const { kelp, s3, sizes } = run;
   const paths = Array.from({ length: sizes.objects }, (_, index) => `/bench/${index}`);
   await putAll(run, paths, sizes.objectBytes);
-  const peakBytes = osdBytes(kelp);
+  const peakBytes = kelp.osdBytes();
   for (const path of paths) expectStatus(await s3.send("DELETE", path), 204);
   const atMost = runsGc ? GC_NOW_SECONDS : IDLE_SECONDS;
   const targetBytes = (peakBytes * MAX_PERCENT_OF_PEAK) / 100;
@@ -140,18 +137,13 @@ async function waitForReclaim(
   let seconds: number;
   do {
     await delay(POLL_MS);
-    bytes = osdBytes(kelp);
+    bytes = kelp.osdBytes();
     seconds = (performance.now() - startMs) / 1_000;
     progress(`${Math.round(bytes / MIB)} MiB on disk after ${Math.round(seconds)} s`);
   } while (bytes >= targetBytes && seconds <= maxSeconds);
-  for (let before = Number.POSITIVE_INFINITY; bytes < before; bytes = osdBytes(kelp)) {
+  for (let before = Number.POSITIVE_INFINITY; bytes < before; bytes = kelp.osdBytes()) {
     before = bytes;
     await delay(STABLE_MS);
   }
   return { seconds, bytes };
-}
-
-function osdBytes({ directory }: LocalKelp): number {
-  const osds = readdirSync(directory).filter((name) => /^osd\.\d+$/.test(name));
-  return osds.reduce((sum, name) => sum + directoryBytes(join(directory, name)), 0);
 }

@@ -1,17 +1,17 @@
 /**
- * Runs Ceph from Debian's packages on loopback: RGW, a monitor, a manager and three OSDs with three
- * replicas. Settings are the defaults, except that cephx and request logging are off and
- * `tcp_nodelay` is on, to match Kelp.
+ * Runs Ceph from Debian's packages on loopback: a monitor, a manager and three OSDs with three
+ * replicas, behind RGW or qemu-nbd. Settings are the defaults, except that cephx, request logging
+ * and the RBD cache are off and `tcp_nodelay` is on, to match Kelp.
  */
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
+import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { promisify } from "node:util";
-import { S3Connection, type S3Endpoint } from "../../cli/s3-bench/connection.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { freePorts } from "../../test/support/free-ports.ts";
 import type { S3Server } from "./s3-cluster.ts";
@@ -25,37 +25,40 @@ const POLL_MS = 50;
 
 interface Ports {
   readonly monitor: number;
+  /** For RGW or qemu-nbd. */
   readonly gateway: number;
 }
 
-export class CephCluster implements S3Server {
+export interface NbdServer extends Omit<S3Server, "endpoint"> {
+  readonly uri: string;
+}
+
+export class CephCluster {
   readonly #directory: string;
   readonly #daemons: ChildProcess[] = [];
-  #endpoint: S3Endpoint | undefined;
+  readonly #ports: Ports;
 
   readonly #killAll = (): void => {
     for (const daemon of this.#daemons) daemon.kill("SIGKILL");
   };
 
-  private constructor(directory: string) {
+  private constructor(directory: string, ports: Ports) {
+    this.#ports = ports;
     this.#directory = directory;
     process.once("exit", this.#killAll);
   }
 
-  /** Resolves when RGW is serving. */
-  static async start(): Promise<CephCluster> {
-    const cluster = new CephCluster(await mkdtemp(join(tmpdir(), "kelp-ceph-")));
+  /** Starts a cluster and the server that `addServer` chooses. Closing it closes the cluster. */
+  static async start<T>(addServer: (cluster: CephCluster) => Promise<T>) {
+    const [monitor = 0, gateway = 0] = await freePorts(2);
+    const cluster = new CephCluster(await mkdtemp(join(tmpdir(), "kelp-ceph-")), { monitor, gateway });
     try {
       await cluster.#start();
-      return cluster;
+      return { ...(await addServer(cluster)), pids: cluster.pids, close: () => cluster.close() };
     } catch (error) {
       await cluster.close();
       throw error;
     }
-  }
-
-  get endpoint(): S3Endpoint {
-    return assertDefined(this.#endpoint, "the RGW endpoint");
   }
 
   get pids(): readonly number[] {
@@ -69,26 +72,39 @@ export class CephCluster implements S3Server {
   }
 
   async #start(): Promise<void> {
-    const [monitor = 0, gateway = 0] = await freePorts(2);
     const fsid = randomUUID();
-    const config = renderCephConf(this.#directory, fsid, { monitor, gateway });
+    const config = renderCephConf(this.#directory, fsid, this.#ports);
     await writeFile(join(this.#directory, "ceph.conf"), config);
 
     const map = join(this.#directory, "monmap");
-    const address = `v2:127.0.0.1:${monitor}`;
+    const address = `v2:127.0.0.1:${this.#ports.monitor}`;
     await this.#run("monmaptool", "--create", "--fsid", fsid, "--addv", "a", address, map);
     await this.#startDaemon("ceph-mon", "a", "--monmap", map);
     await this.#startDaemon("ceph-mgr", "a");
     await Promise.all(OSDS.map((id) => this.#addOsd(id)));
+  }
 
+  /** Resolves when RGW is serving. */
+  async addGateway(): Promise<Pick<S3Server, "endpoint">> {
     // radosgw-admin writes objects, so this also waits for the OSDs.
     const create = ["user", "create", "--uid", "bench", "--display-name", "bench"];
     const { keys } = JSON.parse(await this.#run("radosgw-admin", ...create));
     const { access_key: accessKey, secret_key: secretKey } = keys[0];
-    const daemon = this.#spawn("radosgw", "-n", "client.rgw");
-    const endpoint = { host: "127.0.0.1", port: gateway, accessKey, secretKey };
-    await waitUntilServing(endpoint, daemon);
-    this.#endpoint = endpoint;
+    const daemon = this.#spawn("radosgw", "-f", "-n", "client.rgw");
+    const endpoint = { host: "127.0.0.1", port: this.#ports.gateway, accessKey, secretKey };
+    await waitUntilListening(endpoint.port, daemon);
+    return { endpoint };
+  }
+
+  /** Creates an RBD image, and resolves when qemu-nbd is serving it. */
+  async addImage(sizeMiB: number): Promise<Pick<NbdServer, "uri">> {
+    const port = this.#ports.gateway;
+    await this.#run("ceph", "osd", "pool", "create", "rbd");
+    await this.#run("rbd", "create", "--size", `${sizeMiB}M`, "rbd/bench");
+    const options = ["--format=raw", "--cache=none", "--persistent", "--shared=0"];
+    const daemon = this.#spawn("qemu-nbd", ...options, "--bind=127.0.0.1", `--port=${port}`, "rbd:rbd/bench");
+    await waitUntilListening(port, daemon);
+    return { uri: `nbd://127.0.0.1:${port}` };
   }
 
   async #addOsd(id: string): Promise<void> {
@@ -101,15 +117,15 @@ export class CephCluster implements S3Server {
   async #startDaemon(program: string, id: string, ...mkfsArgs: readonly string[]): Promise<void> {
     await mkdir(join(this.#directory, `${program.replace("ceph-", "")}.${id}`));
     if (mkfsArgs.length > 0) await this.#run(program, "--mkfs", "-i", id, ...mkfsArgs);
-    this.#spawn(program, "-i", id);
+    this.#spawn(program, "-f", "-i", id);
   }
 
   /**
-   * Runs the daemon in the foreground, like Kelp's. Linux schedules by session first (autogroup),
+   * Daemons must stay in the foreground, like Kelp's. Linux schedules by session first (autogroup),
    * so a daemon in its own session would get more CPU.
    */
   #spawn(program: string, ...args: readonly string[]): ChildProcess {
-    const daemon = spawn(program, ["-f", ...args], { env: this.#environment, stdio: "ignore" });
+    const daemon = spawn(program, args, { env: this.#environment, stdio: "ignore" });
     this.#daemons.push(daemon);
     return daemon;
   }
@@ -148,20 +164,23 @@ function renderCephConf(directory: string, fsid: string, ports: Ports): string {
     "osd pool default pg autoscale mode": "off",
     "rgw frontends": `beast endpoint=127.0.0.1:${ports.gateway} tcp_nodelay=1`,
     "debug rgw": 0,
+    "rbd cache": false,
   };
   const lines = Object.entries(settings).map(([name, value]) => `${name} = ${value}`);
   return ["[global]", ...lines, ""].join("\n");
 }
 
-async function waitUntilServing(endpoint: S3Endpoint, daemon: ChildProcess): Promise<void> {
+async function waitUntilListening(port: number, daemon: ChildProcess): Promise<void> {
   const endMs = performance.now() + COMMAND_TIMEOUT_MS;
   for (;;) {
     try {
-      (await S3Connection.open(endpoint)).close();
+      const socket = connect(port, "127.0.0.1");
+      await once(socket, "connect");
+      socket.destroy();
       return;
     } catch (cause) {
       if (isRunning(daemon) && performance.now() < endMs) await delay(POLL_MS);
-      else throw new Error("radosgw did not start serving", { cause });
+      else throw new Error(`${daemon.spawnfile} did not start serving`, { cause });
     }
   }
 }

@@ -1,12 +1,14 @@
 /** Runs `kelp` commands against the `kelp up` cluster in a directory. */
 
 import { execFile } from "node:child_process";
+import { readdirSync } from "node:fs";
 import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import type { ConnectionInfo } from "../../cli/local-cluster/banner.ts";
 import type { S3Endpoint } from "../../cli/s3-bench/connection.ts";
+import { directoryBytes } from "../../test/support/directory-bytes.ts";
 import { KELP_SCRIPT } from "../../test/support/kelp-script.ts";
 import { processesWith } from "./processes.ts";
 import type { S3Server } from "./s3-cluster.ts";
@@ -65,6 +67,12 @@ export class LocalKelp {
 
   async pgs(): Promise<readonly (PgReplicas & { readonly state: string })[]> {
     return JSON.parse(await this.run("pg", "ls", "--json"));
+  }
+
+  /** The size of the OSDs' files, excluding their journals. */
+  osdBytes(): number {
+    const osds = readdirSync(this.directory).filter((name) => /^osd\.\d+$/.test(name));
+    return osds.reduce((sum, name) => sum + directoryBytes(join(this.directory, name)), 0);
   }
 
   pidOf(daemon: string): number {

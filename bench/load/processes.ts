@@ -1,7 +1,9 @@
 /** CPU and memory use of processes, from /proc. Figures are NaN for a process that has exited. */
 import { readdirSync, readFileSync } from "node:fs";
+import { setTimeout as delay } from "node:timers/promises";
 
 const SAMPLE_MS = 100;
+const IDLE_CORES = 0.25;
 const TICKS_PER_SECOND = 100;
 /** Field indexes in /proc/PID/stat, counted after the command name, which may contain spaces. */
 const USER_TICKS = 11;
@@ -11,6 +13,19 @@ export function cpuSeconds(pid: number): number {
   const stat = readProc(`/proc/${pid}/stat`);
   const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
   return (Number(fields[USER_TICKS]) + Number(fields[SYSTEM_TICKS])) / TICKS_PER_SECOND;
+}
+
+export function totalCpuSeconds(pids: readonly number[]): number {
+  return pids.reduce((sum, pid) => sum + cpuSeconds(pid), 0);
+}
+
+/** Waits for background work, such as compaction, that would slow down the next measurement. */
+export async function waitUntilIdle(pids: readonly number[], maxWaitMs: number): Promise<void> {
+  for (let waitedMs = 0; waitedMs < maxWaitMs; waitedMs += SAMPLE_MS) {
+    const before = totalCpuSeconds(pids);
+    await delay(SAMPLE_MS);
+    if (totalCpuSeconds(pids) - before < (IDLE_CORES * SAMPLE_MS) / 1_000) return;
+  }
 }
 
 export const residentMiB = (pid: number) => readMiB(pid, "status", /^VmRSS:\s+(\d+)/m);

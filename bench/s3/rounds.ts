@@ -1,9 +1,8 @@
 /** Runs workloads against several S3 servers, which take turns in short rounds. */
-import { setTimeout as delay } from "node:timers/promises";
 import { S3RequestError } from "../../cli/s3-bench/connection.ts";
 import { LoadGenerator, type Workload, workloadName } from "../../cli/s3-bench/load-generator.ts";
 import { waitFor } from "../../test/support/cluster/wait.ts";
-import { cpuSeconds } from "../load/processes.ts";
+import { totalCpuSeconds, waitUntilIdle } from "../load/processes.ts";
 import type { S3Server } from "../load/s3-cluster.ts";
 import type { Progress, Scale } from "../support/bench.ts";
 import type { Side } from "./sides.ts";
@@ -36,8 +35,6 @@ const WARM_UP_FACTORS = {
 
 /** After a round of writes, a server gets this long to finish its background work. */
 const MAX_SETTLE_MS = 1_000;
-const SETTLE_POLL_MS = 100;
-const IDLE_CORES = 0.25;
 
 export interface Round {
   readonly perSecond: number;
@@ -168,16 +165,12 @@ class RunningSide {
   /** Waits for background work that would slow down the next side, and returns its CPU seconds. */
   async #settle(): Promise<number> {
     const start = this.#cpuSeconds();
-    for (let waitedMs = 0; waitedMs < MAX_SETTLE_MS; waitedMs += SETTLE_POLL_MS) {
-      const before = this.#cpuSeconds();
-      await delay(SETTLE_POLL_MS);
-      if (this.#cpuSeconds() - before < (IDLE_CORES * SETTLE_POLL_MS) / 1_000) break;
-    }
+    await waitUntilIdle(this.server.pids, MAX_SETTLE_MS);
     return this.#cpuSeconds() - start;
   }
 
   #cpuSeconds(): number {
-    return this.server.pids.reduce((sum, pid) => sum + cpuSeconds(pid), 0);
+    return totalCpuSeconds(this.server.pids);
   }
 }
 

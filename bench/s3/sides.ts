@@ -48,7 +48,7 @@ export const SIDES = {
         CEPH_PACKAGES.every(debianVersion) ? debianVersion("radosgw") : undefined,
       hint: `apt-get install ${CEPH_PACKAGES.join(" ")}`,
     },
-    start: () => CephCluster.start(),
+    start: () => CephCluster.start((cluster) => cluster.addGateway()),
   },
   minio: {
     title: "MinIO",

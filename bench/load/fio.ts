@@ -1,0 +1,31 @@
+/** Runs fio against an NBD export. */
+import { execFile } from "node:child_process";
+import { promisify } from "node:util";
+
+export interface FioJob {
+  readonly mode: "read" | "write" | "randread" | "randwrite" | "trim";
+  readonly blockSize: number;
+  /** The job covers `size` bytes from `offset`. */
+  readonly offset?: number;
+  readonly size: number;
+  /** Without a duration, the job covers its range once. */
+  readonly seconds?: number;
+}
+
+const QUEUE_DEPTH = 16;
+
+/** Returns requests per second. */
+export async function runFio(uri: string, job: FioJob): Promise<number> {
+  const { mode, blockSize, offset = 0, size, seconds } = job;
+  const args = [
+    ...["--name=bench", "--ioengine=nbd", `--uri=${uri}`, "--output-format=json"],
+    ...[`--rw=${mode}`, `--bs=${blockSize}`, `--offset=${offset}`, `--size=${size}`],
+    // Each round must visit other blocks, or it would read what the last one left in the caches.
+    ...[`--iodepth=${QUEUE_DEPTH}`, "--randrepeat=0"],
+    ...(seconds === undefined ? [] : ["--time_based", `--runtime=${seconds * 1_000}ms`]),
+  ];
+  const { stdout } = await promisify(execFile)("fio", args);
+  // The NBD engine prints a line before the report.
+  const [{ read, write, trim }] = JSON.parse(stdout.slice(stdout.indexOf("{"))).jobs;
+  return read.iops + write.iops + trim.iops;
+}
