@@ -24,6 +24,7 @@ const SECRETS = {
   readerPassword: { label: "kelp tree reader 1", roles: ROLES },
   osdPassword: { label: "kelp tree osd 1", roles: ["osd"] },
   gatewayPassword: { label: "kelp tree gateway 1", roles: ["gateway"] },
+  nbdPassword: { label: "kelp tree nbd 1", roles: ["nbd"] },
 } as const satisfies Record<string, { label: string; roles: readonly Role[] }>;
 
 export type SecretName = keyof typeof SECRETS;

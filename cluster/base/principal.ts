@@ -2,7 +2,7 @@
 import type { PeerName } from "./ids.ts";
 
 /** Roles are encoded by position, so only append. */
-export const ROLES = ["monitor", "admin", "osd", "gateway", "client"] as const;
+export const ROLES = ["monitor", "admin", "osd", "gateway", "client", "nbd"] as const;
 export type Role = (typeof ROLES)[number];
 
 export interface Principal {
@@ -26,6 +26,7 @@ const NAME_PREFIXES = {
   osd: ["osd.", "client."],
   gateway: ["gateway.", "client."],
   client: ["client."],
+  nbd: ["client."],
 } as const;
 
 export function mayUseName(principal: Principal, name: PeerName): boolean {

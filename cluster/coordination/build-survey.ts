@@ -1,9 +1,9 @@
 /**
  * Finds out which builds the daemons run. OSDs are not surveyed, because the map has their builds.
  *
- * Gateways, agents and dashboards advertise in their registrations, and monitors in the response to
- * `srvr`. A controller's election znode has no version field, so each candidate also holds a znode
- * under /kelp/build.
+ * Gateways, NBD servers, agents and dashboards advertise in their registrations, and monitors in
+ * the response to `srvr`. A controller's election znode has no version field, so each candidate
+ * also holds a znode under /kelp/build.
  */
 
 import { decodeUtf8Lossy, utf8 } from "../base/bytes.ts";
@@ -24,6 +24,7 @@ import { BUILDS_PATH, PATHS } from "./paths.ts";
 import { DAEMON_PATHS, registeredDaemon } from "./registration.ts";
 
 const SRVR_TIMEOUT_MS = 1_500;
+const REGISTERED_KINDS = ["gateway", "nbd", "agent", "dashboard"] as const;
 
 /** Advertises the build of the election candidate `id`, which must use the same session. */
 export function registerControllerBuild(
@@ -45,7 +46,7 @@ export async function surveyBuilds(
   const groups = await Promise.all([
     surveyMonitors(session, machine),
     surveyControllers(client),
-    ...(["gateway", "agent", "dashboard"] as const).map((kind) => surveyRegistered(client, kind)),
+    ...REGISTERED_KINDS.map((kind) => surveyRegistered(client, kind)),
   ]);
   return groups.flat().map(({ kind, name, version }) => ({
     kind,
@@ -101,7 +102,7 @@ async function surveyControllers(client: ZooKeeperClient): Promise<DaemonBuild[]
 
 async function surveyRegistered(
   client: ZooKeeperClient,
-  kind: "gateway" | "agent" | "dashboard",
+  kind: (typeof REGISTERED_KINDS)[number],
 ): Promise<DaemonBuild[]> {
   return (await readChildren(client, DAEMON_PATHS[kind])).map(({ name, data }) => ({
     kind,

@@ -41,7 +41,7 @@ import { childPath } from "../zookeeper/protocol/path.ts";
 import { ensurePath } from "../zookeeper/recipe/ensure-path.ts";
 import { ignoreError, withRetries } from "../zookeeper/recipe/retry.ts";
 import { digestOf } from "./identity.ts";
-import { CREDENTIALS_PATH, PATHS, ROLE_DIRECTORIES } from "./paths.ts";
+import { CREDENTIALS_PATH, NBD_ROLE_PATHS, PATHS, ROLE_DIRECTORIES } from "./paths.ts";
 import { readChildNodes } from "./read-many.ts";
 
 const DAY_MS = 86_400_000;
@@ -59,6 +59,9 @@ const REVOCATION_MARGIN_MS = 30 * DAY_MS;
 const ACL_BATCH_SIZE = 64;
 /** The roles whose credentials can obtain the cluster key. */
 const ESCROW_ROLES: readonly Role[] = ["admin", "monitor"];
+/** The roles whose daemons can share one credential. */
+export const SHARED_ROLES = ["osd", "gateway", "nbd"] as const;
+export type SharedRole = (typeof SHARED_ROLES)[number];
 
 export const credentialRecord = versioned(
   1,
@@ -158,7 +161,7 @@ export class CredentialStore {
    */
   async getOrCreate(
     name: string,
-    role: "osd" | "gateway",
+    role: SharedRole,
   ): Promise<(PreparedCredential & { readonly isNew: boolean }) | undefined> {
     for (;;) {
       const existing = (await readCredential(this.#client, name))?.record;
@@ -237,6 +240,7 @@ export class CredentialStore {
    * and changes nothing, if the name was created, rotated or revoked since `prepare`.
    */
   async commit({ name, record, previous }: PreparedCredential, graceMs = 0): Promise<boolean> {
+    if (record.role === "nbd") await this.#prepareNbdPaths();
     await this.#prepareTree();
     const { keyId } = record;
     const untilMs = this.#wallMs() + graceMs;
@@ -361,6 +365,17 @@ export class CredentialStore {
         for (const child of found.flatMap((children) => children ?? [])) pending.push(child);
       }
       await ensurePath(client, CREDENTIALS_PATH);
+    });
+  }
+
+  /** Also restores the ACLs, which an older build resets when it issues the first credential. */
+  async #prepareNbdPaths(): Promise<void> {
+    const client = this.#client;
+    await withRetries(client, async () => {
+      for (const path of NBD_ROLE_PATHS) {
+        await ensurePath(client, path);
+        await fixAcl(client, path);
+      }
     });
   }
 

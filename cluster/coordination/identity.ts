@@ -2,8 +2,8 @@
  * Kelp's accounts in the coordinator, and the ACLs of its znodes (invariants C3 and S2).
  *
  * The accounts are users of ZooKeeper's digest scheme, so the same ACLs work on Apache ZooKeeper.
- * The cluster key signs in as the owner. A credential signs in as the reader and, for an OSD or a
- * gateway, as the account of its role.
+ * The cluster key signs in as the owner. A credential signs in as the reader and, for an OSD, a
+ * gateway or an NBD server, as the account of its role.
  */
 import { randomInt } from "node:crypto";
 import type { Keyring } from "../auth/keyring.ts";
@@ -24,18 +24,21 @@ import {
   GC_PATH,
   JANITOR_PATH,
   JOB_REPORTS_PATH,
+  NBD_METRICS_PATH,
+  NBD_PATH,
   OSD_METRICS_PATH,
   PATHS,
   RECOVERIES_PATH,
+  VOLUME_WAKEUP_PATH,
 } from "./paths.ts";
 
 const THROTTLE_LOG_INTERVAL_MS = 10_000;
 const MAX_SEED = 2 ** 32;
 
-export type Account = "owner" | "reader" | "osd" | "gateway";
-const ACCOUNTS: readonly Account[] = ["owner", "reader", "osd", "gateway"];
+export type Account = "owner" | "reader" | "osd" | "gateway" | "nbd";
+const ACCOUNTS: readonly Account[] = ["owner", "reader", "osd", "gateway", "nbd"];
 
-const { READ } = PERMS;
+const { READ, WRITE } = PERMS;
 const MODIFY = PERMS.ALL & ~PERMS.ADMIN;
 
 /** Permissions on each child of /kelp and its descendants. The owner has all permissions. */
@@ -56,6 +59,9 @@ const GRANTS = new Map<string, Partial<Record<Account, number>>>([
   [GC_PATH, { gateway: MODIFY }],
   [OSD_METRICS_PATH, { osd: MODIFY }],
   [GATEWAY_METRICS_PATH, { gateway: MODIFY }],
+  [NBD_PATH, { nbd: MODIFY }],
+  [NBD_METRICS_PATH, { nbd: MODIFY }],
+  [VOLUME_WAKEUP_PATH, { nbd: READ | WRITE }],
 ]);
 
 /** Returns `user:password`, as a client sends it. */

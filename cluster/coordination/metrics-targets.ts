@@ -3,8 +3,8 @@
  *
  * The znode of an OSD or a monitor is persistent, so that a dead daemon remains a target and
  * Prometheus reports it as down. Readers ignore it once the daemon has been removed from the map or
- * the ensemble. The cluster has no list of expected gateways or standalone controllers, so their
- * znodes are ephemeral.
+ * the ensemble. The cluster has no list of expected gateways, NBD servers or standalone controllers,
+ * so their znodes are ephemeral.
  */
 import { hostname } from "node:os";
 import { equalBytes } from "../base/bytes.ts";
@@ -20,9 +20,14 @@ import { childPath } from "../zookeeper/protocol/path.ts";
 import { ensurePath } from "../zookeeper/recipe/ensure-path.ts";
 import { Reconciler } from "../zookeeper/recipe/reconciler.ts";
 import { ignoreError, withRetries } from "../zookeeper/recipe/retry.ts";
-import { GATEWAY_METRICS_PATH, MONITOR_METRICS_PATH, OSD_METRICS_PATH } from "./paths.ts";
+import {
+  GATEWAY_METRICS_PATH,
+  MONITOR_METRICS_PATH,
+  NBD_METRICS_PATH,
+  OSD_METRICS_PATH,
+} from "./paths.ts";
 
-/** Maximum gateways, and separately controllers, that are listed. */
+/** Maximum targets that are listed for each of gateways, NBD servers and controllers. */
 export const MAX_UNMANAGED_TARGETS = 1_000;
 const MAX_TARGET_BYTES = 1_024;
 const READ_BATCH_SIZE = 64;
@@ -34,6 +39,7 @@ const KINDS = {
   controller: { directory: MONITOR_METRICS_PATH, prefix: "controller.", mode: "EPHEMERAL" },
   osd: { directory: OSD_METRICS_PATH, prefix: "osd.", mode: "PERSISTENT" },
   gateway: { directory: GATEWAY_METRICS_PATH, prefix: "gateway.", mode: "EPHEMERAL" },
+  nbd: { directory: NBD_METRICS_PATH, prefix: "nbd.", mode: "EPHEMERAL" },
 } as const;
 export type TargetKind = keyof typeof KINDS;
 
@@ -69,7 +75,7 @@ export function advertiseMetrics(client: ZooKeeperClient, options: AdvertiseOpti
   const address = httpAddress && reachableAddress(httpAddress, options.serviceAddress);
   const data = address === undefined ? undefined : encode(targetNode, { address, host });
   const reconcile = async (): Promise<void> => {
-    // OSD and gateway credentials cannot create children of /kelp, so they wait for a controller.
+    // Other roles cannot create children of /kelp, so they wait for a controller.
     if (directory === MONITOR_METRICS_PATH) {
       for (const each of Object.values(KINDS)) await ensurePath(client, each.directory);
     } else if (data !== undefined) {

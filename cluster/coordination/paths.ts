@@ -8,6 +8,7 @@
  *   /kelp/map/undo/<e>        undo record of epoch e
  *   /kelp/map/chunk/<name>    chunks of large incrementals and undo records
  *   /kelp/osd/<id>, /kelp/gateway/<name>, /kelp/monitor/<name>, /kelp/agent/<host>    live daemons
+ *   /kelp/nbd/<name>          live NBD servers
  *   /kelp/dashboard/<name>    the monitors and controllers that serve the dashboard
  *   /kelp/metrics-<role>/<name>    the addresses at which daemons serve metrics
  *   /kelp/sign-in/<name>      dashboard sessions and unused sign-in links
@@ -61,6 +62,7 @@ export const JANITOR_PATH = `${KELP}/janitor`;
 export const JOB_REPORTS_PATH = `${KELP}/job`;
 /** Created on first use. */
 export const DASHBOARDS_PATH = `${KELP}/dashboard`;
+export const NBD_PATH = `${KELP}/nbd`;
 export const BUILDS_PATH = `${KELP}/build`;
 export const SIGN_INS_PATH = `${KELP}/sign-in`;
 export const RECOVERIES_PATH = `${KELP}/recoveries`;
@@ -76,6 +78,7 @@ export const GC_ROSTER_PATH = `${GC_PATH}/gateway`;
 export const MONITOR_METRICS_PATH = `${KELP}/metrics-monitor`;
 export const OSD_METRICS_PATH = `${KELP}/metrics-osd`;
 export const GATEWAY_METRICS_PATH = `${KELP}/metrics-gateway`;
+export const NBD_METRICS_PATH = `${KELP}/metrics-nbd`;
 
 /** The IDs of the pools that hold S3 data. Created by the first gateway that starts. */
 export const GATEWAY_POOLS_PATH = `${KELP}/gateway-pools`;
@@ -85,6 +88,8 @@ export const GATEWAY_POOLS_PATH = `${KELP}/gateway-pools`;
  * so they are also created when the first credential is issued.
  */
 export const ROLE_DIRECTORIES = [JANITOR_PATH, JOB_REPORTS_PATH, GC_PATH, GATEWAY_POOLS_PATH];
+/** Znodes that an NBD server uses. They are created at the latest when its credential is issued. */
+export const NBD_ROLE_PATHS = [NBD_PATH, NBD_METRICS_PATH, VOLUME_WAKEUP_PATH];
 
 /** The znodes that `initCluster` creates, parents first. */
 export const DIRECTORIES: readonly string[] = [

@@ -14,7 +14,7 @@ import { encode, optional, record, str, type TypeOf, tryDecode, u53 } from "../w
 import { versioned } from "../wire/versioned.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { MemberList, type Members, Registration } from "../zookeeper/recipe/service-registry.ts";
-import { DASHBOARDS_PATH, PATHS } from "./paths.ts";
+import { DASHBOARDS_PATH, NBD_PATH, PATHS } from "./paths.ts";
 
 export const DAEMON_PATHS = {
   osd: PATHS.osd,
@@ -22,6 +22,7 @@ export const DAEMON_PATHS = {
   monitor: PATHS.monitor,
   agent: PATHS.agent,
   dashboard: DASHBOARDS_PATH,
+  nbd: NBD_PATH,
 } as const;
 export type DaemonKind = keyof typeof DAEMON_PATHS;
 
@@ -40,7 +41,7 @@ export const registeredDaemon = versioned(
   2,
   record({
     ...FIRST_FIELDS,
-    /** The daemon's URL for HTTP clients. Undefined means plain HTTP at `address`. */
+    /** The daemon's URL for its clients. Undefined means plain HTTP at `address`. */
     publicUrl: optional(str),
   }),
   { previous: versioned(1, record(FIRST_FIELDS)), migrate: (old) => old },

@@ -1,6 +1,7 @@
 /** Per-pool entries of the OSD map: state (`PoolInfo`) and operator settings (`PoolSettings`). */
 import { RULE_TYPE } from "../../crush/map/types.ts";
 import { type PoolId, poolId } from "../base/ids.ts";
+import type { Role } from "../base/principal.ts";
 import {
   bool,
   type Codec,
@@ -22,6 +23,11 @@ export const GATEWAY_APPLICATION = "s3";
 export const GATEWAY_POOL_NAMES = { index: "gateway.index", data: "gateway.data" } as const;
 /** The `application` setting of pools that hold volumes. */
 export const BLOCK_APPLICATION = "block";
+/** The roles that may use only the pools of one application (invariant S2). */
+export const APPLICATION_BY_ROLE: Partial<Record<Role, string>> = {
+  gateway: GATEWAY_APPLICATION,
+  nbd: BLOCK_APPLICATION,
+};
 /** The pool that holds the volume catalog and, by default, the volumes' data. */
 export const BLOCK_POOL_NAME = "volumes";
 /** Object names with this prefix are reserved for snapshots of the znode tree (invariant S2). */

@@ -1,4 +1,5 @@
 /** The registry of all messages to and from the controller. */
+import { isFenceable } from "../base/ids.ts";
 import { type Principal, pinnedOsd } from "../base/principal.ts";
 import { GATEWAY_APPLICATION, GATEWAY_POOL_NAMES } from "../map/pool-info.ts";
 import { bool, bytes, optional, record, str, u53, type VariantOf } from "../wire/codec.ts";
@@ -46,6 +47,8 @@ export const controllerRegistry = createRegistry(MESSAGES, (principal, message) 
       return permitsOsd(principal, message);
     case "gateway":
       return message.type === "queryHealth" || isGatewayPoolSetup(message);
+    case "nbd":
+      return isFencing(message);
     default:
       return false;
   }
@@ -81,6 +84,13 @@ function isGatewayPoolSetup(message: ControllerMessage): boolean {
     application === GATEWAY_APPLICATION &&
     Object.values(settings).every((value) => value === undefined)
   );
+}
+
+/** Whether the message blocklists the holder of a volume lock for the default duration. */
+function isFencing(message: ControllerMessage): boolean {
+  if (message.type !== "command" || message.force === true) return false;
+  if (message.command.type !== "blocklistAdd") return false;
+  return isFenceable(message.command.address) && message.command.durationMs === undefined;
 }
 
 export type ControllerMessageOf<Type extends ControllerMessage["type"]> = Extract<

@@ -286,6 +286,7 @@ async function buildServerOptions(
         [digestOf(keyring, "reader"), ROLES],
         [digestOf(keyring, "osd"), ["osd"]],
         [digestOf(keyring, "gateway"), ["gateway"]],
+        [digestOf(keyring, "nbd"), ["nbd"]],
       ]),
     requiredAuth: cfg.requiredSchemes && { schemes: cfg.requiredSchemes, clusterDigest },
   };

@@ -10,7 +10,7 @@ import { describePrincipal, type Principal } from "../../cluster/base/principal.
 import { formatPgId } from "../../cluster/map/pg-id.ts";
 import { pgEntry } from "../../cluster/map/pg-table.ts";
 import { objectHashOf, pgOfHash } from "../../cluster/map/pool.ts";
-import { GATEWAY_APPLICATION } from "../../cluster/map/pool-info.ts";
+import { APPLICATION_BY_ROLE } from "../../cluster/map/pool-info.ts";
 import { MAX_LIST_PAGE_SIZE, type Operate } from "../../cluster/message/osd-op.ts";
 import type {
   InboundMessage,
@@ -217,12 +217,14 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
 
   /** Throws FORBIDDEN unless the peer may use the pool (invariant S2). */
   #checkPoolAccess(principal: Principal | undefined, pool: PoolId): void {
-    if (principal?.role !== "client" && principal?.role !== "gateway") return;
+    if (principal === undefined) return;
+    const application = APPLICATION_BY_ROLE[principal.role];
+    if (principal.role !== "client" && application === undefined) return;
     const settings = this.#options.maps.map.poolSettings.get(pool);
     const isAllowed =
       principal.role === "client"
         ? principal.pools.includes(pool)
-        : settings?.application === GATEWAY_APPLICATION;
+        : settings?.application === application;
     if (isAllowed) return;
     const problem = `${describePrincipal(principal)} has no access to pool ${settings?.name ?? pool}`;
     throw new ClusterError("FORBIDDEN", problem);

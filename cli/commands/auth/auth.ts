@@ -20,6 +20,8 @@ import {
   MAX_POOLS,
   type PreparedCredential,
   readCredential,
+  SHARED_ROLES,
+  type SharedRole,
 } from "../../../cluster/coordination/credential-store.ts";
 import { readLatestMap } from "../../../cluster/coordination/map-reader.ts";
 import { syncDirectory } from "../../../cluster/kv/durable-directory.ts";
@@ -31,7 +33,7 @@ import { subcommand } from "../../args/subcommand.ts";
 import { userName } from "../../connect/controller.ts";
 import { type ClusterSession, resolveKeyFile, withCluster } from "../../connect/coordinator.ts";
 import { openKeyring } from "../../connect/keyring.ts";
-import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
+import { addQueryOptions, type MapFlags, requireFeature } from "../../connect/latest-map.ts";
 import { type OutputFlags, print } from "../../output/output.ts";
 import { formatFields, formatTable } from "../../output/table.ts";
 
@@ -46,6 +48,7 @@ Roles:
   osd      replicate data and report to the controller; a credential named
            osd.N works only for that OSD
   gateway  read S3 users, and use the pools of the S3 gateway
+  nbd      use the pools that hold volumes, and fence other NBD servers
   client   read and write objects in the pools given with --pool
   admin    run every command, including disaster recovery
   monitor  run a standalone controller; monitors themselves use the cluster key`;
@@ -82,7 +85,7 @@ export function registerAuth(program: Command): void {
     )
     .requiredOption("--out <file>", "credential file to create")
     .option("--pool <name>", "pool that a client may use (repeatable)", collect)
-    .option("--host <name>", "host name or IP address to serve HTTPS on (repeatable)", collectHost)
+    .option("--host <name>", "host name or IP address to serve TLS on (repeatable)", collectHost)
     .option("--lifetime <duration>", "validity of each certificate (default: 365d)", parseLifetime)
     .addHelpText("after", ROLES_HELP)
     .action(create);
@@ -128,7 +131,7 @@ function registerIdempotentCommands(auth: Command): void {
         "cluster key or an admin credential.",
     )
     .argument("<name>", "name of the credential, e.g. gateways", parseName)
-    .addOption(roleOption.choices(["osd", "gateway"]).makeOptionMandatory())
+    .addOption(roleOption.choices(SHARED_ROLES).makeOptionMandatory())
     .requiredOption("--out <file>", "credential file to create or replace")
     .action(getOrCreate);
 }
@@ -142,11 +145,13 @@ async function createKey(file: string, flags: OutputFlags): Promise<void> {
 
 async function getOrCreate(
   name: string,
-  flags: MapFlags & { readonly role: "osd" | "gateway"; readonly out: string },
+  flags: MapFlags & { readonly role: SharedRole; readonly out: string },
 ): Promise<void> {
   const { role, out } = flags;
   await withCluster(flags, async (session) => {
     await requireReplaceable(name, out, session);
+    const map = await readLatestMap(session.client);
+    requireRoleFeature(map, role);
     const shared = await new CredentialStore(session).getOrCreate(name, role);
     if (shared === undefined) {
       const problem = `credential "${name}" exists and is not a shared ${role} credential`;
@@ -154,7 +159,7 @@ async function getOrCreate(
     }
     await writeOutputFile(out, [utf8(shared.text)]);
     if (shared.isNew) await audit(session, `created ${describePrincipal({ role, name })}`);
-    await printIssued(flags, toEntry(name, shared.record, await readLatestMap(session.client)), [
+    await printIssued(flags, toEntry(name, shared.record, map), [
       "Keep the file secret, with mode 600, and pass it with --key-file.\n",
     ]);
   });
@@ -194,6 +199,7 @@ async function create(name: string, flags: CreateFlags): Promise<void> {
   await withCluster(flags, async (session) => {
     const store = new CredentialStore(session);
     const map = await readLatestMap(session.client);
+    requireRoleFeature(map, role);
     const pools = [...new Set(poolNames)].map((poolName) => findPool(map, poolName));
     if ((await readCredential(session.client, name)) !== undefined) {
       throw rejection(`credential "${name}" already exists`, "Replace it with kelp auth rotate.");
@@ -298,6 +304,11 @@ async function audit(session: ClusterSession, text: string): Promise<void> {
   await withControllerClient(session, (controller) =>
     controller.request({ type: "audit", author, text }, { timeoutMs: AUDIT_TIMEOUT_MS }),
   ).catch(() => process.stderr.write("kelp: cannot record the change in the cluster log\n"));
+}
+
+/** An older build cannot decode the record of a credential with a newer role (invariant C12). */
+function requireRoleFeature(map: OsdMap, role: Role): void {
+  if (role === "nbd") requireFeature(map, "block-volumes");
 }
 
 async function requireRoomForAdmin(store: CredentialStore): Promise<void> {
