@@ -13,6 +13,7 @@ import { epochNode } from "../../cluster/coordination/map-nodes.ts";
 import { MapPublisher } from "../../cluster/coordination/map-publisher.ts";
 import { readEpochNode, readNewestMap } from "../../cluster/coordination/map-reader.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
+import { RECOVERY_AUTHOR } from "../../cluster/coordination/recoveries.ts";
 import { diffMaps, nextEpoch, toIncremental } from "../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { encode } from "../../cluster/wire/codec.ts";
@@ -35,7 +36,6 @@ import type { OsdExtract } from "./osd-extract.ts";
  */
 export const EPOCH_MARGIN = 100;
 const POOL_ID_MARGIN = 1_000;
-const AUTHOR = "kelp cluster recover";
 
 /** Replaces the controller's leadership check. The recovery is the tree's only writer. */
 const CHECK = { type: "check", path: PATHS.cluster, version: ANY_VERSION } as const;
@@ -112,8 +112,8 @@ export async function continueMap({ client, acl }: TreeAccess): Promise<Epoch> {
     const record = {
       epoch: map.epoch,
       wallMs: Math.floor(client.clock.wallMs()),
-      controller: AUTHOR,
-      causes: [{ author: AUTHOR, what }],
+      controller: RECOVERY_AUTHOR,
+      causes: [{ author: RECOVERY_AUTHOR, what }],
       requests: [],
       rows: toIncremental(diff?.changes ?? []),
       digest: map.digest,

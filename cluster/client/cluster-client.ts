@@ -10,6 +10,7 @@ import type { Epoch, PeerName, PoolId } from "../base/ids.ts";
 import type { Log } from "../base/log.ts";
 import { Waiters } from "../base/waiters.ts";
 import { MapSubscription } from "../coordination/map-subscription.ts";
+import { RECOVERY_AUTHOR } from "../coordination/recoveries.ts";
 import type { OsdMap } from "../map/osd-map.ts";
 import type { PgId } from "../map/pg-id.ts";
 import type { ClientMessage, ObjectStep, PgCommand } from "../message/osd-op.ts";
@@ -116,8 +117,9 @@ export class ClusterClient {
       client,
       log,
       onMap: (map, record) => {
-        if (fenceableName !== undefined)
-          this.#closeIfFenced(fenceableName, map, record !== undefined);
+        // A recovery replaces the last epochs of the lost monitors with its own.
+        const isComplete = record !== undefined && record.controller !== RECOVERY_AUTHOR;
+        if (fenceableName !== undefined) this.#closeIfFenced(fenceableName, map, isComplete);
         if (this.#closeReason === undefined) this.#onMap(map, record !== undefined);
       },
       onFailure: (error) => {

@@ -6,6 +6,9 @@ import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { ignoreError, withRetries } from "../zookeeper/recipe/retry.ts";
 import { RECOVERIES_PATH } from "./paths.ts";
 
+/** The `controller` of the map epochs that a recovery publishes. */
+export const RECOVERY_AUTHOR = "kelp cluster recover";
+
 /** More than the zxid range allows, since each recovery uses up part of it. */
 const MAX_RECOVERIES = 256;
 

@@ -1,10 +1,17 @@
 import { beforeEach, describe, expect, test } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
-import { osdId, peerName, poolId } from "../../../cluster/base/ids.ts";
+import {
+  fenceableName,
+  osdId,
+  type PeerName,
+  peerName,
+  poolId,
+} from "../../../cluster/base/ids.ts";
 import { createPrng } from "../../../cluster/base/prng.ts";
 import { ClusterClient } from "../../../cluster/client/cluster-client.ts";
 import type { OperationResult } from "../../../cluster/client/pg-queue.ts";
 import { locate } from "../../../cluster/client/routing.ts";
+import { RECOVERY_AUTHOR } from "../../../cluster/coordination/recoveries.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import {
   type ClientMessage,
@@ -60,10 +67,11 @@ class ClientFixture {
     return this.#controller.map;
   }
 
-  client(): ClusterClient {
+  client(fencing: { readonly fenceableName?: PeerName } = {}): ClusterClient {
     this.#clientCount += 1;
-    const name = peerName(`client.${this.#clientCount}`);
+    const name = fencing.fenceableName ?? peerName(`client.${this.#clientCount}`);
     return new ClusterClient({
+      ...fencing,
       client: this.zookeeper.connect(),
       clock: this.zookeeper.clock,
       log: this.zookeeper.log,
@@ -77,8 +85,9 @@ class ClientFixture {
   }
 
   /** Publishes a map. OSDs get it immediately, and clients through their watch. */
-  async publish(edit: (map: OsdMap) => OsdMap): Promise<void> {
-    const publication = publicationOf(this.map, edit(this.map), "a test");
+  async publish(edit: (map: OsdMap) => OsdMap, controller = "c"): Promise<void> {
+    const edited = publicationOf(this.map, edit(this.map), "a test");
+    const publication = { ...edited, record: { ...edited.record, controller } };
     await this.zookeeper.until(this.#controller.publisher.publish(publication));
     this.#controller.map = publication.map;
     if (this.#osds === undefined) {
@@ -131,6 +140,21 @@ async function textOf(object: string): Promise<string> {
 function primaryOf(object: string): number {
   return Number(locate(fixture.map, POOL, object)?.acting.primary);
 }
+
+test("a disaster recovery fences the holder of a lock, and no other client", async () => {
+  const holder = fixture.client({ fenceableName: fenceableName("a") });
+  await fixture.until(holder.ready());
+  await fixture.publish((map) => withOsdUp(map, 0, false));
+  await fixture.zookeeper.advanceClock(1_000);
+  await fixture.until(append("object", "a", holder));
+  await fixture.publish((map) => withOsdUp(map, 0, true), RECOVERY_AUTHOR);
+  await fixture.zookeeper.advanceClock(1_000);
+  await expect(fixture.until(append("late", "b", holder))).rejects.toMatchObject({
+    code: "FENCED",
+  });
+  await fixture.until(append("late", "c"));
+  expect(await textOf("late")).toBe("c");
+});
 
 describe("operations", () => {
   test("write and read an object", async () => {

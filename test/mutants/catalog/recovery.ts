@@ -45,4 +45,12 @@ export const RECOVERY_MUTANTS: readonly Mutant[] = [
     replace: "await publish(withOsds(map, alive.slice(1)),",
     killedBy: { test: MAP_TEST, title: "epoch by epoch" },
   },
+  {
+    name: "disaster/lock-holder-survives",
+    invariant: "A recovery fences lock holders, because their blocklist entries may be lost.",
+    file: "cluster/client/cluster-client.ts",
+    find: " && record.controller !== RECOVERY_AUTHOR",
+    replace: "",
+    killedBy: { test: "test/cluster/client/cluster-client.test.ts", title: "disaster recovery" },
+  },
 ];
