@@ -9,7 +9,11 @@ import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
 import { isOsd } from "../../../cluster/map/placement.ts";
-import { GATEWAY_APPLICATION } from "../../../cluster/map/pool-info.ts";
+import {
+  BLOCK_APPLICATION,
+  BLOCK_POOL_NAME,
+  GATEWAY_APPLICATION,
+} from "../../../cluster/map/pool-info.ts";
 
 /** PGs checked per pool. Placement is pseudo-random, so the first seeds are a fair sample. */
 const MAX_SAMPLED_PGS = 256;
@@ -17,7 +21,11 @@ const MAX_SAMPLED_PGS = 256;
 /** Returns one description per affected pool. */
 export function findPoolHazards(before: OsdMap, after: OsdMap): string[] {
   return [...before.poolSettings.keys()].flatMap(
-    (pool) => checkGatewayPool(before, after, pool) ?? checkPlacement(before, after, pool) ?? [],
+    (pool) =>
+      checkGatewayPool(before, after, pool) ??
+      checkBlockPool(before, after, pool) ??
+      checkPlacement(before, after, pool) ??
+      [],
   );
 }
 
@@ -30,6 +38,18 @@ function checkGatewayPool(before: OsdMap, after: OsdMap, pool: PoolId): string |
       ? "deleting it destroys every bucket stored in it"
       : "gateways that use it would keep using it under the new name";
   return `pool "${old.name}" holds S3 data: ${effect}`;
+}
+
+/** Volumes refer to a data pool by ID, so only the pool with the catalog has to keep its name. */
+function checkBlockPool(before: OsdMap, after: OsdMap, pool: PoolId): string | undefined {
+  const old = before.poolSettings.get(pool);
+  if (old?.application !== BLOCK_APPLICATION) return undefined;
+  const settings = after.poolSettings.get(pool);
+  const hazard = (effect: string): string => `pool "${old.name}" holds volumes: ${effect}`;
+  if (settings === undefined) return hazard("deleting it destroys them");
+  if (settings.application !== old.application) return hazard("NBD servers would lose access");
+  const isCatalogRenamed = old.name === BLOCK_POOL_NAME && settings.name !== old.name;
+  return isCatalogRenamed ? hazard("their catalog is found by the pool's name") : undefined;
 }
 
 /**

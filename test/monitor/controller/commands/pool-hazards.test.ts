@@ -82,3 +82,21 @@ test.each<Command>([
   expect(runRejected(map, command, { settings }).message).toMatch(/holds S3 data.*--force/);
   expect(runCommand(map, command, { settings, force: true }).map).not.toBe(map);
 });
+
+test.each<Command>([
+  { type: "poolRename", from: "volumes", to: "other" },
+  { type: "poolSet", name: "volumes", application: "", confirm: true },
+  { type: "poolDelete", name: "volumes", nameAgain: "volumes", confirm: true },
+])("refuses $type of the pool with the volumes unless forced", (command) => {
+  const tagged = forceAll(MAP, {
+    type: "poolSet",
+    name: "rbd",
+    application: "block",
+    confirm: true,
+  });
+  // A pool that holds only data can be renamed.
+  const { map } = runCommand(tagged, { type: "poolRename", from: "rbd", to: "volumes" });
+  const settings = { ...makeContext().settings, poolDeleteAllowed: true };
+  expect(runRejected(map, command, { settings }).message).toMatch(/holds volumes.*--force/);
+  expect(runCommand(map, command, { settings, force: true }).map).not.toBe(map);
+});
