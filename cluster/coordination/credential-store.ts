@@ -158,14 +158,17 @@ export class CredentialStore {
    * Returns the file of a shared credential, and creates the credential if necessary. Its private
    * key is derived from the cluster key, so any number of replicas can obtain it without a place to
    * store it. Returns undefined if the name belongs to another role or to an ordinary credential.
+   * If `hosts` is given, it replaces the credential's host names.
    */
   async getOrCreate(
     name: string,
     role: SharedRole,
+    hosts?: readonly string[],
   ): Promise<(PreparedCredential & { readonly isNew: boolean }) | undefined> {
     for (;;) {
       const existing = (await readCredential(this.#client, name))?.record;
-      const spec = existing ?? { role, pools: [], hosts: [], lifetimeMs: DEFAULT_LIFETIME_MS };
+      const base = existing ?? { role, pools: [], hosts: [], lifetimeMs: DEFAULT_LIFETIME_MS };
+      const spec = { ...base, hosts: hosts ?? base.hosts };
       const sharedKeyMs = existing?.createdMs ?? this.#wallMs();
       const signed = await this.#sign(name, spec, { sharedKeyMs });
       if (existing === undefined) {
@@ -175,7 +178,7 @@ export class CredentialStore {
       if (existing.role !== role || existing.keyId !== signed.record.keyId) return undefined;
       // Record the new expiry. A conflict means that another replica has just done so.
       const principal = { ...existing, name, isSelfIssued: false };
-      await ignoreError("BADVERSION", this.renew(principal, true));
+      await ignoreError("BADVERSION", this.renew(principal, true, hosts));
       return { ...signed, isNew: false };
     }
   }
@@ -269,14 +272,19 @@ export class CredentialStore {
    * Signs the principal's key again. If the holder cannot save the certificate, the record keeps
    * the old expiry, so that the health check warns. Throws FORBIDDEN if the key is not current.
    */
-  async renew(principal: Principal, willSave: boolean): Promise<X509Certificate> {
+  async renew(
+    principal: Principal,
+    willSave: boolean,
+    hosts?: readonly string[],
+  ): Promise<X509Certificate> {
     const { name, keyId, isSelfIssued } = principal;
     const stored = isSelfIssued ? undefined : await readCredential(this.#client, name);
     if (stored?.record.keyId !== keyId) {
       const problem = `${describePrincipal(principal)} was revoked or replaced`;
       throw new ClusterError("FORBIDDEN", `cannot renew the certificate: ${problem}`);
     }
-    const { record, version } = stored;
+    const { version } = stored;
+    const record = { ...stored.record, hosts: hosts ?? stored.record.hosts };
     const key = Buffer.from(record.publicKey);
     const publicKey = createPublicKey({ key, type: "spki", format: "der" });
     const request = { ...record, name, publicKey, isSelfIssued, issuedAtMs: this.#wallMs() };

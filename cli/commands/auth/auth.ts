@@ -43,6 +43,7 @@ const DEFAULT_GRACE_MS = 3_600_000;
 const AUDIT_TIMEOUT_MS = 2_000;
 const MAX_HOST_LENGTH = 253;
 
+const HOST_HELP = "host name or IP address to serve TLS on (repeatable)";
 const ROLES_HELP = `
 Roles:
   osd      replicate data and report to the controller; a credential named
@@ -85,7 +86,7 @@ export function registerAuth(program: Command): void {
     )
     .requiredOption("--out <file>", "credential file to create")
     .option("--pool <name>", "pool that a client may use (repeatable)", collect)
-    .option("--host <name>", "host name or IP address to serve TLS on (repeatable)", collectHost)
+    .option("--host <name>", HOST_HELP, collectHost)
     .option("--lifetime <duration>", "validity of each certificate (default: 365d)", parseLifetime)
     .addHelpText("after", ROLES_HELP)
     .action(create);
@@ -133,6 +134,7 @@ function registerIdempotentCommands(auth: Command): void {
     .argument("<name>", "name of the credential, e.g. gateways", parseName)
     .addOption(roleOption.choices(SHARED_ROLES).makeOptionMandatory())
     .requiredOption("--out <file>", "credential file to create or replace")
+    .option("--host <name>", HOST_HELP, collectHost)
     .action(getOrCreate);
 }
 
@@ -145,14 +147,17 @@ async function createKey(file: string, flags: OutputFlags): Promise<void> {
 
 async function getOrCreate(
   name: string,
-  flags: MapFlags & { readonly role: SharedRole; readonly out: string },
+  flags: Omit<CreateFlags, "pool" | "lifetime"> & { readonly role: SharedRole },
 ): Promise<void> {
-  const { role, out } = flags;
+  const { role, out, host: hosts } = flags;
+  if (hosts !== undefined && hosts.length > MAX_HOSTS) {
+    throw usageError(`a credential can have at most ${MAX_HOSTS} hosts`);
+  }
   await withCluster(flags, async (session) => {
     await requireReplaceable(name, out, session);
     const map = await readLatestMap(session.client);
     requireRoleFeature(map, role);
-    const shared = await new CredentialStore(session).getOrCreate(name, role);
+    const shared = await new CredentialStore(session).getOrCreate(name, role, hosts);
     if (shared === undefined) {
       const problem = `credential "${name}" exists and is not a shared ${role} credential`;
       throw rejection(problem, "Choose another name, or revoke it.");

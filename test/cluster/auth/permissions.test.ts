@@ -17,7 +17,7 @@ import { osdRegistry } from "../../../osd/message/peer-messages.ts";
 type Table = Readonly<Record<string, string>>;
 
 const CONTROLLER: Table = {
-  "monitor admin osd gateway client": "renewCertificate",
+  "monitor admin osd gateway client nbd": "renewCertificate",
   "monitor admin osd": "probe connectBack queryPgs",
   "monitor admin gateway": "queryHealth",
   "monitor osd": "osdCreate boot failure alive upThru pgTemp pgsCreated stats stopping",
@@ -29,7 +29,7 @@ const CONTROLLER: Table = {
 };
 const OBJECT_RESPONSES = "operationResult failed retarget pgDescription pgCommandDone objectList";
 const OSD: Table = {
-  "monitor admin gateway client": "operate listObjects",
+  "monitor admin gateway client nbd": "operate listObjects",
   "monitor admin": `describePg pgCommand ${OBJECT_RESPONSES}`,
   "monitor osd": `
     queryInfo info queryLog log activate activated queryMissing missing history notify notifyAck
@@ -108,6 +108,11 @@ describe("commands", () => {
     [{ type: "poolSet", ...pool, application: "" }, "monitor admin"],
     [{ type: "poolSet", ...pool, size: 1 }, "monitor admin"],
     [{ type: "poolDelete", ...pool, nameAgain: pool.name }, "monitor admin"],
+    [{ type: "poolCreate", ...pool, name: "volumes", application: "block" }, "monitor admin"],
+    [{ type: "blocklistAdd", address: "client.lock-1" }, "monitor admin nbd"],
+    [{ type: "blocklistAdd", address: "client.lock-1", durationMs: 1 }, "monitor admin"],
+    [{ type: "blocklistAdd", address: "gateway.a" }, "monitor admin"],
+    [{ type: "blocklistRemove", address: "client.lock-1" }, "monitor admin"],
   ])("%j is allowed for: %s", (command, roles) => {
     expect(permittedRoles(controllerRegistry, toMessage(command))).toBe(roles);
     expect(permittedRoles(controllerRegistry, toMessage(command, true))).toBe("monitor admin");
@@ -131,6 +136,7 @@ test.each<[Role, string, string]>([
   ["osd", "osd.3", "osd.3 client.a"],
   ["gateway", "any", "gateway.a client.a"],
   ["client", "osd.3", "client.a"],
+  ["nbd", "any", "client.a"],
 ])("the %s credential %s may use the peer names %s", (role, name, expected) => {
   const names = ["mon.1", "controller.a", "osd.3", "osd.4", "gateway.a", "client.a"];
   const allowed = names.filter((each) => mayUseName(principalOf(role, name), peerName(each)));
@@ -143,6 +149,7 @@ test.each<[Role, string]>([
   ["osd", "readerPassword osdPassword"],
   ["gateway", "userRecords userClaims dashboardOrigin readerPassword gatewayPassword"],
   ["client", "readerPassword"],
+  ["nbd", "readerPassword nbdPassword"],
 ])("the file of the %s role holds only these secrets: %s", (role, expected) => {
   expect([...deriveRoleSecrets(new Uint8Array(32), role).keys()].join(" ")).toBe(expected);
 });

@@ -27,7 +27,7 @@ import { SecureCluster } from "./secure-cluster.ts";
 
 let cluster: SecureCluster;
 let osd: RunningOsd;
-let pools: Record<"own" | "other" | "s3", PoolId>;
+let pools: Record<"own" | "other" | "s3" | "block", PoolId>;
 const sessions = {} as Record<Role, ControllerAccess>;
 
 beforeAll(async () => {
@@ -38,6 +38,7 @@ beforeAll(async () => {
     own: await cluster.createPool("own", 1),
     other: await cluster.createPool("other", 1),
     s3: await cluster.createPool("gateway.index", 1, "s3"),
+    block: await cluster.createPool("volumes", 1, "block"),
   };
   for (const role of ROLES) {
     await cluster.issue(role, role, { pools: role === "client" ? [pools.own] : [] });
@@ -62,14 +63,15 @@ async function rolesThatCan(
   return allowed.join(" ");
 }
 
-const EVERYONE = "monitor admin osd gateway client";
+const EVERYONE = "monitor admin osd gateway client nbd";
 const OWNERS = "monitor admin";
 
 describe("znodes", () => {
   const OSDS = "monitor admin osd";
   const GATEWAYS = "monitor admin gateway";
-  /** The readers and the writers of each child of /kelp. */
-  const ACCESS: Record<string, readonly [string, string]> = {
+  const NBD_SERVERS = "monitor admin nbd";
+  /** For each child of /kelp: its readers, its writers and, if fewer, who can add children. */
+  const ACCESS: Record<string, readonly [string, string, string?]> = {
     agent: [OWNERS, OWNERS],
     auth: [EVERYONE, OWNERS],
     build: [OWNERS, OWNERS],
@@ -87,14 +89,17 @@ describe("znodes", () => {
     map: [EVERYONE, OWNERS],
     "metrics-gateway": [GATEWAYS, GATEWAYS],
     "metrics-monitor": [OWNERS, OWNERS],
+    "metrics-nbd": [NBD_SERVERS, NBD_SERVERS],
     "metrics-osd": [OSDS, OSDS],
     monitor: [OWNERS, OWNERS],
     mutes: [OWNERS, OWNERS],
+    nbd: [NBD_SERVERS, NBD_SERVERS],
     osd: [OSDS, OSDS],
     recoveries: [EVERYONE, OWNERS],
     "sign-in": [OWNERS, OWNERS],
     token: [OWNERS, OWNERS],
     user: [GATEWAYS, OWNERS],
+    "volume-wakeup": [NBD_SERVERS, NBD_SERVERS, OWNERS],
   };
 
   test("the table covers every child of /kelp", () => {
@@ -109,7 +114,8 @@ describe("znodes", () => {
     return new Transaction((ops) => client.multi(ops)).create(path).delete(path).commit();
   }
 
-  test.each(Object.entries(ACCESS))("access to /kelp/%s", async (name, [readers, writers]) => {
+  test.each(Object.entries(ACCESS))("access to /kelp/%s", async (name, access) => {
+    const [readers, writers, creators = writers] = access;
     const path = `/kelp/${name}`;
     const owner = cluster.owner.client;
     await ensurePath(owner, path);
@@ -119,8 +125,17 @@ describe("znodes", () => {
     expect(await who((client) => client.getData(path))).toBe(readers);
     expect(await who((client) => client.getChildren(path))).toBe(readers);
     expect(await who((client) => client.setData(path, data))).toBe(writers);
-    expect(await who((client) => createAndDelete(client, path))).toBe(writers);
+    expect(await who((client) => createAndDelete(client, path))).toBe(creators);
     expect(await who((client) => client.setAcl(path, owner.aclFor(path)))).toBe(OWNERS);
+  });
+
+  test("issuing an nbd credential creates its znodes and restores their ACLs", async () => {
+    const owner = cluster.owner.client;
+    await owner.delete(paths.VOLUME_WAKEUP_PATH);
+    await owner.setAcl(paths.NBD_PATH, owner.aclFor(paths.PATHS.agent));
+    await cluster.issue("second", "nbd");
+    await sessions.nbd.client.setData(paths.VOLUME_WAKEUP_PATH, Uint8Array.of(1));
+    await createAndDelete(sessions.nbd.client, paths.NBD_PATH);
   });
 
   test("only owners can add to /kelp", async () => {
@@ -128,17 +143,20 @@ describe("znodes", () => {
     expect(await writers).toBe(OWNERS);
   });
 
-  test("a role's password is useless without a certificate of that role", async () => {
-    const password = loginOf(sessions.gateway.keyring, "gateway");
-    const machine = { network: tcpNetwork, clock: realClock };
-    const anonymous = new ZooKeeperClient({ ...machine, servers: cluster.coordinator, seed: 1 });
-    await expectRejection(anonymous.addAuth("digest", password), "AUTHFAILED");
-    await anonymous.close();
-    const { client } = await cluster.connect("osd");
-    await expectRejection(client.addAuth("digest", password), "AUTHFAILED");
-    // The failed login ends the session, which the session's upkeep reports.
-    await waitFor("the session has ended", () => cluster.failures.splice(0).length > 0);
-  });
+  test.each(["gateway", "nbd"] as const)(
+    "a role's password is useless without a certificate of that role: %s",
+    async (role) => {
+      const password = loginOf(sessions[role].keyring, role);
+      const machine = { network: tcpNetwork, clock: realClock };
+      const anonymous = new ZooKeeperClient({ ...machine, servers: cluster.coordinator, seed: 1 });
+      await expectRejection(anonymous.addAuth("digest", password), "AUTHFAILED");
+      await anonymous.close();
+      const { client } = await cluster.connect("osd");
+      await expectRejection(client.addAuth("digest", password), "AUTHFAILED");
+      // The failed login ends the session, which the session's upkeep reports.
+      await waitFor("the session has ended", () => cluster.failures.splice(0).length > 0);
+    },
+  );
 
   test("the controller survives unreadable and oversized znodes of a role", async () => {
     const acl = [{ perms: PERMS.ALL, id: { scheme: "digest", id: "nobody:hash" } }];
@@ -173,6 +191,7 @@ describe("requests", () => {
     ["own", "monitor admin client"],
     ["other", OWNERS],
     ["s3", "monitor admin gateway"],
+    ["block", "monitor admin nbd"],
   ] as const)("the pool %s is open to: %s", async (name, roles) => {
     const pg = { pool: pools[name], seed: 0 };
     expect(await stat(pg.pool, "object")).toBe(roles);
@@ -193,6 +212,16 @@ describe("requests", () => {
     const message = { type: "command", requestId: "1", author: "test", command } as const;
     const roles = rolesThatCan("FORBIDDEN", (session) => cluster.request(message, session));
     expect(await roles).toBe(OWNERS);
+  });
+
+  test.each([
+    ["client.lock-1", "monitor admin nbd"],
+    ["client.other", OWNERS],
+  ])("%s can be blocklisted by: %s", async (address, expected) => {
+    const command = { type: "blocklistAdd", address } as const;
+    const message = { type: "command", requestId: address, author: "test", command } as const;
+    const roles = rolesThatCan("FORBIDDEN", (session) => cluster.request(message, session));
+    expect(await roles).toBe(expected);
   });
 
   test("only owners can download a snapshot", async () => {
@@ -254,7 +283,7 @@ test("an OSD cannot delete a pool by sharing a forged map incremental", async ()
     ...{ wasWronglyDown: false, failedChecks: [] },
   });
   await waitFor("a forged response has been handled", () => {
-    expect(osd.daemon.map.pools.size).toBe(3);
+    expect(osd.daemon.map.pools.size).toBe(4);
     return forgedCount >= 2;
   });
 });

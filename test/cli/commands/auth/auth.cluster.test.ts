@@ -223,6 +223,17 @@ describe("a shared credential", () => {
     expect((await run("cluster info", "second")).err).toContain("was revoked");
   });
 
+  test("keeps its host names until --host replaces them", async () => {
+    const fetchHosts = async (options: string) => {
+      await succeed(`auth get-or-create servers --role nbd --out @servers ${options}`);
+      const { credential } = await cluster.open("servers");
+      return credential?.certificate.subjectAltName?.match(/DNS:\w+/g);
+    };
+    expect(await fetchHosts("--host one")).toEqual(["DNS:one"]);
+    expect(await fetchHosts("--host two")).toEqual(["DNS:two"]);
+    expect(await fetchHosts("--json")).toEqual(["DNS:two"]);
+  });
+
   test("cannot take over another credential or file", async () => {
     await succeed("auth create ordinary --role gateway --out @ordinary");
     await fetchKeyId("replicas", "replicas");
