@@ -45,6 +45,7 @@ const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandLoader>>>
     host: async () => (await import("./commands/host/host.ts")).registerHost,
     osd: async () => (await import("./commands/osd/osd.ts")).registerOsd,
     gateway: async () => (await import("./commands/gateway/gateway.ts")).registerGateway,
+    nbd: async () => (await import("./commands/nbd/nbd.ts")).registerNbd,
     monitor: async () => (await import("./commands/monitor/monitor.ts")).registerMonitor,
     controller: async () => (await import("./commands/cluster/controller.ts")).registerController,
   },

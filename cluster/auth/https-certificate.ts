@@ -24,14 +24,7 @@ export async function openCertificate(
   log: Log,
 ): Promise<CertificateSource> {
   if (choice !== "cluster") return await CertificateFiles.open(choice, log);
-  const { credential } = keyring;
-  if (credential && !/\b(?:DNS|IP Address):/.test(credential.certificate.subjectAltName ?? "")) {
-    throw new ClusterError(
-      "CONFIG_INVALID",
-      `${describePrincipal(credential.principal)} has no host names, so it cannot serve HTTPS; ` +
-        "issue one with kelp auth create --host NAME, or use --tls-cert and --tls-key",
-    );
-  }
+  requireHostNames(keyring, "HTTPS", ", or use --tls-cert and --tls-key");
   let latest: { readonly own: OwnCertificate; readonly pem: ServerCertificate } | undefined;
   const current = async (): Promise<ServerCertificate> => {
     const own = await keyring.certificate();
@@ -45,6 +38,17 @@ export async function openCertificate(
   };
   await current();
   return { current };
+}
+
+/** Throws CONFIG_INVALID if third-party clients could not verify the keyring's certificate. */
+export function requireHostNames({ credential }: Keyring, service: string, alternative = ""): void {
+  if (!credential || /\b(?:DNS|IP Address):/.test(credential.certificate.subjectAltName ?? ""))
+    return;
+  throw new ClusterError(
+    "CONFIG_INVALID",
+    `${describePrincipal(credential.principal)} has no host names, so it cannot serve ${service}; ` +
+      `issue one with kelp auth create --host NAME${alternative}`,
+  );
 }
 
 /** Returns the hosts that a certificate can name, without wildcard addresses and brackets. */

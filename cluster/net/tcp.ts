@@ -5,7 +5,15 @@
  * before that, so the owner's connection limits and timeouts also cover TLS handshakes.
  */
 import { lookup as lookUpName } from "node:dns";
-import { BlockList, connect, createServer, isIP, type Server, Socket } from "node:net";
+import {
+  BlockList,
+  connect,
+  createServer,
+  isIP,
+  type OnReadOpts,
+  type Server,
+  Socket,
+} from "node:net";
 import type { TLSSocket } from "node:tls";
 import { ClusterError, isClusterError } from "../base/error.ts";
 import { uninitializedBytes } from "../wire/writer.ts";
@@ -39,24 +47,11 @@ const lookup = shareLookups(lookUpName);
 
 export const tcpNetwork: StreamNetwork = {
   listen(address, accept, policy) {
-    return new Promise<Listener>((resolve, reject) => {
-      const { host, port } = parseAddress(address);
-      const server = createServer({ noDelay: true, pauseOnConnect: true }, (socket) => {
-        const reader = new SocketReader();
-        accept(TcpStream.accepted(attachReader(socket, reader), reader, policy));
-      });
-      server.once("error", (cause: NodeJS.ErrnoException) => {
-        const hint = cause.code === "EADDRINUSE" ? "address already in use" : cause.message;
-        reject(
-          new ClusterError("CANNOT_LISTEN", `cannot listen on ${address}: ${hint}`, { cause }),
-        );
-      });
-      server.listen({ host, port }, () => {
-        // Later errors are failed accepts. Ignore them; the peer will reconnect.
-        server.on("error", () => {});
-        resolve(toListener(server));
-      });
+    const server = createServer({ noDelay: true, pauseOnConnect: true }, (socket) => {
+      const reader = new SocketReader();
+      accept(TcpStream.accepted(attachReader(socket, reader), reader, policy));
     });
+    return listenOn(server, address);
   },
 
   async connect(address, signal, policy) {
@@ -80,6 +75,22 @@ export const tcpNetwork: StreamNetwork = {
     throw connectError(address, `rejected the server: ${refusal}`);
   },
 };
+
+/** Rejects with CANNOT_LISTEN. */
+export function listenOn(server: Server, address: string): Promise<Listener> {
+  return new Promise((resolve, reject) => {
+    const { host, port } = parseAddress(address);
+    server.once("error", (cause: NodeJS.ErrnoException) => {
+      const hint = cause.code === "EADDRINUSE" ? "address already in use" : cause.message;
+      reject(new ClusterError("CANNOT_LISTEN", `cannot listen on ${address}: ${hint}`, { cause }));
+    });
+    server.listen({ host, port }, () => {
+      // Later errors are failed accepts. Ignore them; the peer will reconnect.
+      server.on("error", () => {});
+      resolve(toListener(server));
+    });
+  });
+}
 
 function waitUntilOpen(
   socket: Socket,
@@ -185,7 +196,7 @@ function copyOf(bytes: Uint8Array): Uint8Array {
  * Returns a paused socket that replaces an accepted one. `createServer` has no `onread` option, so
  * this moves the connection's handle to a new socket, as Node's child_process module does.
  */
-function attachReader(accepted: Socket, reader: SocketReader): Socket {
+export function attachReader(accepted: Socket, reader: OnReadOpts): Socket {
   const internals = accepted as Socket & { _handle: unknown };
   const options = { handle: internals._handle, onread: reader, allowHalfOpen: false };
   internals._handle = null;

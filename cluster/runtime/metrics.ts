@@ -51,6 +51,11 @@ export interface Histogram<Label extends string> {
   observe(value: number, ...labels: LabelArguments<Label>): void;
 }
 
+export interface BoundHistogram<Label extends string> {
+  /** Creates a series, and returns the function that observes a value in it. */
+  bind(labels: Readonly<Record<Label, string>>): (value: number) => void;
+}
+
 export interface Gauge<Label extends string> {
   /**
    * Sets the callback that supplies the values on each scrape. Only series that it sets are
@@ -96,6 +101,51 @@ export function histogram<Label extends string = never>(
       return {
         observe(value, ...labels) {
           metric.observe(series.limit(labels[0]), value);
+        },
+      };
+    },
+  };
+}
+
+/** A histogram for hot paths. Its series are fixed, so an observation looks up no labels. */
+export function boundHistogram<Label extends string>(
+  declaration: HistogramDeclaration<Label>,
+): Metric<BoundHistogram<Label>> {
+  return {
+    create(registry) {
+      const buckets = [...declaration.buckets];
+      const allSeries: { labels: LabelValues; counts: Float64Array; sum: number }[] = [];
+      const metric = new PromHistogram({ ...configure(declaration, registry), buckets });
+      const name = NAME_PREFIX + declaration.name;
+      const listValues = () =>
+        allSeries.flatMap(({ labels, counts, sum }) => {
+          let total = 0;
+          const cumulative = Array.from(counts, (count, index) => {
+            total += count;
+            const le = buckets[index] ?? "+Inf";
+            return { metricName: `${name}_bucket`, labels: { le, ...labels }, value: total };
+          });
+          return [
+            ...cumulative,
+            { metricName: `${name}_sum`, labels, value: sum },
+            { metricName: `${name}_count`, labels, value: total },
+          ];
+        });
+      // The registry reads a histogram through this method. prom-client cannot add counts in bulk.
+      const { help } = declaration;
+      Object.assign(metric, {
+        getForPromString: async () => ({ name, help, type: "histogram", values: listValues() }),
+      });
+      return {
+        bind(labels) {
+          const series = { labels, counts: new Float64Array(buckets.length + 1), sum: 0 };
+          allSeries.push(series);
+          return (value) => {
+            let index = 0;
+            while (index < buckets.length && value > (buckets[index] as number)) index++;
+            series.counts[index] = (series.counts[index] as number) + 1;
+            series.sum += value;
+          };
         },
       };
     },

@@ -3,29 +3,25 @@
  * any number of them can start and stop at any time.
  */
 
-import { randomBytes, randomInt } from "node:crypto";
+import { randomBytes } from "node:crypto";
 import { type CertificateChoice, openCertificate } from "../../cluster/auth/https-certificate.ts";
 import { assert } from "../../cluster/base/assert.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
 import { peerName } from "../../cluster/base/ids.ts";
 import { ClusterClient } from "../../cluster/client/cluster-client.ts";
-import { waitForCluster } from "../../cluster/coordination/cluster-node.ts";
 import { ControllerClient } from "../../cluster/coordination/controller-client.ts";
-import { startKeyringUpkeep } from "../../cluster/coordination/credential-upkeep.ts";
-import { openCoordinator } from "../../cluster/coordination/identity.ts";
-import { advertiseMetrics } from "../../cluster/coordination/metrics-targets.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
+import { httpUrlOf, RegistrationWatch } from "../../cluster/coordination/registration.ts";
 import {
-  httpUrlOf,
-  RegistrationWatch,
-  registerDaemon,
-} from "../../cluster/coordination/registration.ts";
+  announceService,
+  joinCluster,
+  type ServiceOptions,
+  serveMetrics,
+} from "../../cluster/coordination/service-daemon.ts";
 import { controllerRegistry } from "../../cluster/message/controller.ts";
 import { clientRegistry } from "../../cluster/message/osd-op.ts";
 import type { HealthReport } from "../../cluster/message/query.ts";
-import type { StreamNetwork } from "../../cluster/net/stream.ts";
 import { createDeferredMessenger } from "../../cluster/runtime/deferred-messenger.ts";
-import { HttpPort } from "../../cluster/runtime/http-port.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { Metrics } from "../../cluster/runtime/metrics.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
@@ -55,22 +51,11 @@ const EXPIRY_INTERVAL_MS = 60_000;
 const LIFECYCLE_INTERVAL_MS = 3_600_000;
 /** Minimum number of lifecycle runs per day. It matters only when tests shorten the day. */
 const MIN_LIFECYCLE_RUNS_PER_DAY = 10;
-const MAX_NONCE = 2 ** 48 - 1;
 
-export interface RunGatewayOptions extends AccessLogOptions, AssemblyOptions {
-  /** The network for cluster connections. */
-  readonly network?: StreamNetwork;
-  readonly coordinator: string;
+export interface RunGatewayOptions extends AccessLogOptions, AssemblyOptions, ServiceOptions {
   readonly listen: string;
   /** The certificate of the S3 port. Undefined means plain HTTP. */
   readonly https?: CertificateChoice | undefined;
-  /** Listen address for metrics and readiness probes. Undefined disables them. */
-  readonly http: string | undefined;
-  readonly host: string;
-  readonly sessionTimeoutMs: number;
-  readonly version: string;
-  /** Terminates the process. */
-  readonly fail: (error: unknown) => void;
 }
 
 export interface RunningGateway {
@@ -84,7 +69,7 @@ export interface RunningGateway {
 export async function runGateway(options: RunGatewayOptions): Promise<RunningGateway> {
   const { keyring, log, shutdown, fail, host, https } = options;
   const certificate = https && (await openCertificate(https, keyring, log));
-  const zookeeper = await joinCluster(options);
+  const zookeeper = await joinCluster("gateway", options);
   // The name prefixes every ID that this process generates, so it must be unique.
   const name = toHex(randomBytes(8));
   const machine = { clock: realClock, network: options.network ?? DEFAULT_MACHINE.network };
@@ -123,31 +108,12 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   const server = new S3Server({ gateway, listen: options.listen, certificate, accessLog });
   const address = await server.listen();
   shutdown.register({ name: "S3 port", phase: "stop accepting", close: () => server.close() });
-  const httpAddress = await startMetricsServer(options, metrics, users);
-  register(options, zookeeper, { name, address, httpAddress });
-  return { name, address, metrics, httpAddress };
-}
-
-function register(
-  { host, version, publicUrls: [url], https, log, shutdown, fail }: RunGatewayOptions,
-  zookeeper: ZooKeeperClient,
-  { name, address, httpAddress }: Omit<RunningGateway, "metrics">,
-): void {
+  const whyNotReady = () => (users.isUsable ? undefined : "user cache is stale");
+  const httpAddress = await serveMetrics(options, { metrics, whyNotReady });
+  const [url] = options.publicUrls;
   const publicUrl = url === undefined ? https && `https://${address}` : formatPublicUrl(url);
-  const registration = registerDaemon({
-    client: zookeeper,
-    kind: "gateway",
-    name,
-    daemon: { address, nonce: randomInt(1, MAX_NONCE), host, version, uuid: name, publicUrl },
-    onFailure: fail,
-  });
-  shutdown.register({
-    name: "registration",
-    phase: "stop accepting",
-    close: () => registration.stop(),
-  });
-  const target = { name: `gateway.${name}`, host, httpAddress, serviceAddress: address };
-  advertiseMetrics(zookeeper, { ...target, kind: "gateway", log, shutdown });
+  announceService("gateway", options, zookeeper, { name, address, publicUrl, httpAddress });
+  return { name, address, metrics, httpAddress };
 }
 
 function watchDashboards(
@@ -161,25 +127,6 @@ function watchDashboards(
     signOrigin: (origin) => signOrigin(keyring, origin),
     listUrls: () => [...watch.daemons.values()].map((daemon) => httpUrlOf(daemon)).toSorted(),
   };
-}
-
-async function joinCluster(options: RunGatewayOptions): Promise<ZooKeeperClient> {
-  const { coordinator, keyring, sessionTimeoutMs, log, shutdown } = options;
-  keyring.requireRole("gateway");
-  const zookeeper = openCoordinator({
-    coordinator,
-    keyring,
-    clock: realClock,
-    network: options.network ?? DEFAULT_MACHINE.network,
-    sessionTimeoutMs,
-    log,
-    onStatus: ({ status, reason }) => log.info(`session: ${status}`, { reason }),
-  });
-  zookeeper.followEnsemble();
-  shutdown.register({ name: "session", phase: "close stores", close: () => zookeeper.close() });
-  await waitForCluster(zookeeper, { log, shutdown, clock: realClock });
-  await startKeyringUpkeep(zookeeper, options);
-  return zookeeper;
 }
 
 async function openUsers(
@@ -231,19 +178,6 @@ function createJobs(
       },
     },
   ];
-}
-
-async function startMetricsServer(
-  { http, shutdown }: RunGatewayOptions,
-  metrics: Metrics,
-  users: UserDirectory,
-): Promise<string | undefined> {
-  if (http === undefined) return undefined;
-  const whyNotReady = () => (users.isUsable ? undefined : "user cache is stale");
-  const port = new HttpPort({ metrics, whyNotReady });
-  const address = await port.listen(http);
-  shutdown.register({ name: "http port", phase: "stop accepting", close: () => port.close() });
-  return address;
 }
 
 async function requestHealth(controller: ControllerClient): Promise<HealthReport> {

@@ -1,0 +1,91 @@
+/** Prometheus metrics of the NBD server. Requests are counted in plain numbers until a scrape. */
+import { boundHistogram, counter, gauge, type Metrics } from "../../cluster/runtime/metrics.ts";
+import { COMMAND } from "../nbd/protocol.ts";
+import type { NbdServer } from "../nbd/server.ts";
+import type { RequestObserver } from "../nbd/transmission.ts";
+
+const COMMAND_NAMES = new Map<number, string>([
+  [COMMAND.read, "read"],
+  [COMMAND.write, "write"],
+  [COMMAND.flush, "flush"],
+  [COMMAND.trim, "trim"],
+  [COMMAND.writeZeroes, "write_zeroes"],
+  [COMMAND.blockStatus, "block_status"],
+]);
+
+export const NBD_REQUEST_METRICS = {
+  requests: counter<"command">({
+    name: "nbd_requests_total",
+    help: "NBD requests answered, including those that failed.",
+    labels: ["command"],
+  }),
+  bytes: counter<"command">({
+    name: "nbd_bytes_total",
+    help: "Total length of the NBD requests that succeeded.",
+    labels: ["command"],
+  }),
+  errors: counter<"command" | "error">({
+    name: "nbd_errors_total",
+    help: "NBD requests that failed, by error: EINVAL, EIO, ENOSPC, ENOTSUP or EPERM.",
+    labels: ["command", "error"],
+  }),
+  seconds: boundHistogram<"command">({
+    name: "nbd_request_seconds",
+    help: "Time from receiving the header of a request until its reply is ready.",
+    labels: ["command"],
+    buckets: [0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10, 60],
+  }),
+};
+
+export const NBD_SERVER_METRICS = {
+  connections: gauge({ name: "nbd_connections", help: "Open NBD connections." }),
+  attachments: gauge({ name: "nbd_attachments", help: "Volumes and snapshots that are open." }),
+  memory: gauge({
+    name: "nbd_in_flight_bytes",
+    help: "Memory reserved for requests in flight and for unsent replies.",
+  }),
+  detaches: counter({
+    name: "nbd_detaches_total",
+    help: "Times that the server lost a volume, for example by fencing, and closed its connections.",
+  }),
+};
+
+/** Registers the metrics and returns the function that records each request. */
+export function addRequestMetrics(metrics: Metrics): RequestObserver {
+  const { requests, bytes, errors, seconds } = metrics.add(NBD_REQUEST_METRICS);
+  const createTally = (command: string) => ({
+    labels: { command },
+    requestCount: 0,
+    byteCount: 0,
+    observe: seconds.bind({ command }),
+  });
+  const tallies = new Map([...COMMAND_NAMES].map(([type, name]) => [type, createTally(name)]));
+  const unknown = createTally("unknown");
+  metrics.beforeScrape(() => {
+    for (const tally of [...tallies.values(), unknown]) {
+      requests.add(tally.requestCount, tally.labels);
+      bytes.add(tally.byteCount, tally.labels);
+      tally.requestCount = 0;
+      tally.byteCount = 0;
+    }
+  });
+  return ({ command, length }, latencyMs, error) => {
+    const tally = tallies.get(command) ?? unknown;
+    tally.requestCount += 1;
+    tally.observe(latencyMs / 1_000);
+    if (error === undefined) tally.byteCount += length;
+    else errors.add(1, { error, ...tally.labels });
+  };
+}
+
+export function addServerMetrics(metrics: Metrics, server: NbdServer): void {
+  const { connections, attachments, memory, detaches } = metrics.add(NBD_SERVER_METRICS);
+  connections.read((set) => set(server.connectionCount));
+  attachments.read((set) => set(server.exports.attachmentCount));
+  memory.read((set) => set(server.budget.usedBytes));
+  let reportedCount = 0;
+  metrics.beforeScrape(() => {
+    detaches.add(server.exports.detachCount - reportedCount);
+    reportedCount = server.exports.detachCount;
+  });
+}

@@ -1,0 +1,73 @@
+/** Assembles and starts an NBD server process. It keeps no local state. */
+import { randomBytes } from "node:crypto";
+import { requireHostNames, toCertificateHosts } from "../../cluster/auth/https-certificate.ts";
+import { ClusterTlsPolicy } from "../../cluster/auth/tls-policy.ts";
+import { toHex } from "../../cluster/base/bytes.ts";
+import {
+  announceService,
+  joinCluster,
+  type ServiceOptions,
+  serveMetrics,
+} from "../../cluster/coordination/service-daemon.ts";
+import { formatAddress, parseAddress } from "../../cluster/net/tcp.ts";
+import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
+import { Metrics } from "../../cluster/runtime/metrics.ts";
+import { realClock as clock } from "../../cluster/runtime/real-clock.ts";
+import { BlockConnection, processIo } from "../connect/connect.ts";
+import { checkListenAddress, NbdServer } from "../nbd/server.ts";
+import { addRequestMetrics, addServerMetrics } from "./nbd-metrics.ts";
+import { PendingWorkSweep } from "./sweep.ts";
+
+export const NBD_SESSION_TIMEOUT_MS = 10_000;
+
+export interface RunNbdOptions extends ServiceOptions {
+  readonly listen: string;
+  /** Requires STARTTLS with a client certificate. */
+  readonly tls: boolean;
+  /** The host in the registered URL. Defaults to the listen address, or else to `host`. */
+  readonly publicHost?: string | undefined;
+}
+
+export interface RunningNbdServer {
+  readonly name: string;
+  readonly address: string;
+  /** `nbd://host:port`, or `nbds://host:port` with TLS. */
+  readonly url: string;
+  readonly metrics: Metrics;
+  readonly httpAddress: string | undefined;
+}
+
+/** Resolves when the server is accepting connections. */
+export async function runNbdServer(options: RunNbdOptions): Promise<RunningNbdServer> {
+  const { keyring, log, shutdown, fail, host } = options;
+  checkListenAddress(options.listen, options.tls);
+  if (options.tls) requireHostNames(keyring, "NBD over TLS");
+  const tls = options.tls ? new ClusterTlsPolicy(keyring) : undefined;
+  await tls?.identity();
+  const zookeeper = await joinCluster("nbd", options);
+  const machine = { clock, network: options.network ?? DEFAULT_MACHINE.network };
+  const io = processIo({ machine, keyring, log, fail });
+  const connection = new BlockConnection({ zookeeper, io, log, fail, label: `nbd on ${host}` });
+  shutdown.register({ name: "cluster client", phase: "drain", close: () => connection.close() });
+  // Without a map, every volume would appear to be missing.
+  await connection.client.ready();
+  const { volumes } = connection;
+  const sweep = new PendingWorkSweep({ volumes, clock, log });
+  shutdown.register({ name: "pending work", phase: "stop accepting", close: () => sweep.stop() });
+  const metrics = new Metrics();
+  const server = new NbdServer({ volumes, clock, log, tls, observe: addRequestMetrics(metrics) });
+  addServerMetrics(metrics, server);
+  const address = await server.listen(options.listen);
+  shutdown.register({ name: "NBD port", phase: "stop accepting", close: () => server.close() });
+  const httpAddress = await serveMetrics(options, { metrics, whyNotReady: () => undefined });
+  const name = toHex(randomBytes(8));
+  const url = formatUrl(options, address);
+  announceService("nbd", options, zookeeper, { name, address, publicUrl: url, httpAddress });
+  return { name, address, url, metrics, httpAddress };
+}
+
+function formatUrl({ tls, publicHost, host }: RunNbdOptions, address: string): string {
+  const bound = parseAddress(address);
+  const [name = host] = toCertificateHosts([publicHost, bound.host]);
+  return `${tls ? "nbds" : "nbd"}://${formatAddress(name, bound.port)}`;
+}

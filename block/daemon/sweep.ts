@@ -1,0 +1,76 @@
+/**
+ * Resumes flattening and garbage collection that a crashed or cancelled command has left undone.
+ *
+ * The holder of a volume's lock does that work, and its heartbeats change the record. The sweep
+ * therefore takes over only if the lock has not changed since the previous sweep.
+ */
+import type { Clock, Timer } from "../../cluster/base/clock.ts";
+import type { Log } from "../../cluster/base/log.ts";
+import { hasPendingWork, type VolumeRef } from "../volume/record.ts";
+import type { Volumes } from "../volume/volumes.ts";
+
+export const SWEEP_INTERVAL_MS = 60_000;
+
+export interface SweepOptions {
+  readonly volumes: Volumes;
+  readonly clock: Clock;
+  readonly log: Log;
+}
+
+export class PendingWorkSweep {
+  readonly #options: SweepOptions;
+  readonly #end = new AbortController();
+  /** The `lockSequence` of each volume that had pending work in the previous sweep, by ID. */
+  #previous: ReadonlyMap<string, number> = new Map();
+  #timer: Timer;
+  #working: Promise<void> | undefined;
+
+  constructor(options: SweepOptions) {
+    this.#options = options;
+    this.#timer = this.#schedule();
+  }
+
+  /** Waits for the current step of any work, and for the release of its lock. */
+  async stop(): Promise<void> {
+    this.#end.abort();
+    this.#timer.cancel();
+    await this.#working;
+  }
+
+  #schedule(): Timer {
+    const run = async (): Promise<void> => {
+      await this.#sweep().catch((error: unknown) => this.#report("list volumes", error));
+      if (!this.#end.signal.aborted) this.#timer = this.#schedule();
+    };
+    return this.#options.clock.after(SWEEP_INTERVAL_MS, () => void run(), SWEEP_INTERVAL_MS / 4);
+  }
+
+  async #sweep(): Promise<void> {
+    const { catalog } = this.#options.volumes;
+    const current = new Map<string, number>();
+    for await (const volume of catalog.list()) {
+      if (!hasPendingWork(volume)) continue;
+      const { name, id, lockSequence } = volume;
+      current.set(id, lockSequence);
+      if (this.#previous.get(id) !== lockSequence) continue;
+      // The listing is stale if the work on an earlier volume took long.
+      if ((await catalog.read(name))?.lockSequence !== lockSequence) continue;
+      this.#end.signal.throwIfAborted();
+      this.#working = this.#finish({ name, id });
+      await this.#working;
+    }
+    this.#previous = current;
+  }
+
+  async #finish(volume: VolumeRef): Promise<void> {
+    const { volumes, log } = this.#options;
+    log.info(`resuming the pending work of volume ${volume.name}`);
+    await volumes
+      .finishPendingWork(volume, { signal: this.#end.signal })
+      .catch((error: unknown) => this.#report(`finish the work of volume ${volume.name}`, error));
+  }
+
+  #report(action: string, error: unknown): void {
+    if (!this.#end.signal.aborted) this.#options.log.warn(`cannot ${action}`, { error });
+  }
+}

@@ -1,0 +1,235 @@
+/**
+ * Decides which volumes a client may use (invariant B6), and shares one attachment among all
+ * connections to an export.
+ *
+ * A client is the name in a verified certificate. It is undefined on a server without TLS, which
+ * listens only on loopback and exports every volume.
+ */
+import type { Log } from "../../cluster/base/log.ts";
+import { Semaphore } from "../../cluster/base/waiters.ts";
+import type { Attachment } from "../volume/attachment.ts";
+import { isVolumeError, VolumeError } from "../volume/errors.ts";
+import {
+  checkComplete,
+  formatSpec,
+  parseSpec,
+  requireSnapshot,
+  type VolumeRecord,
+  type VolumeSpec,
+} from "../volume/record.ts";
+import type { Volumes } from "../volume/volumes.ts";
+import type { Group } from "./budget.ts";
+import type { Channel } from "./channel.ts";
+
+export const MAX_OPEN_EXPORTS = 128;
+export const MAX_GROUP_CONNECTIONS = 128;
+/** The largest read or write, which the protocol lets clients assume. */
+export const MAX_PAYLOAD_SIZE = 32 << 20;
+/** Lowers the maximum payload of volumes whose objects are smaller than 32 KiB. */
+const MAX_PAYLOAD_OBJECTS = 1_024;
+const LIST_PAGE_SIZE = 500;
+
+export interface ExportInfo {
+  readonly name: string;
+  readonly size: number;
+  readonly isReadOnly: boolean;
+  readonly maxPayloadSize: number;
+}
+
+export interface OpenExport extends ExportInfo {
+  readonly attachment: Attachment;
+  readonly group: Group;
+}
+
+type Client = string | undefined;
+
+interface Member {
+  readonly client: Client;
+  readonly channel: Pick<Channel, "signal" | "close">;
+  readonly group: Group;
+  /** Undefined until the client has been admitted. */
+  info?: ExportInfo;
+}
+
+interface SharedAttachment {
+  readonly key: string;
+  readonly opened: Promise<Attachment>;
+  readonly members: Set<Member>;
+}
+
+export class Exports {
+  /** Attachments that ended while they had connections. */
+  detachCount = 0;
+  readonly #volumes: Volumes;
+  readonly #log: Log;
+  readonly #shared = new Map<string, SharedAttachment>();
+  readonly #closing = new Set<Promise<void>>();
+  /** A page of the catalog is large, so only one is read at a time. */
+  readonly #listing = new Semaphore(1);
+
+  constructor(volumes: Volumes, log: Log) {
+    this.#volumes = volumes;
+    this.#log = log;
+  }
+
+  get attachmentCount(): number {
+    return this.#shared.size + this.#closing.size;
+  }
+
+  /** Yields the names of the client's volumes and snapshots, in pages. */
+  async *list(client: Client, signal: AbortSignal): AsyncGenerator<readonly string[]> {
+    for (let after: string | undefined = ""; after !== undefined; ) {
+      await this.#listing.acquire();
+      const page: { names: string[]; last?: string } = await this.#listPage(client, after, signal);
+      after = page.last;
+      yield page.names;
+    }
+  }
+
+  /** Throws NOT_FOUND alike for an invalid name, a missing export and one without a grant. */
+  async describe(name: string, client: Client): Promise<ExportInfo> {
+    const { volume, spec } = await this.#find(name, client);
+    return describeExport(volume, spec, client);
+  }
+
+  /**
+   * Attaches the export until the channel closes. Closes the channel if the attachment ends, or if
+   * the client loses the access that it was given.
+   */
+  async open(name: string, client: Client, channel: Member["channel"]): Promise<OpenExport> {
+    const { volume, spec } = await this.#find(name, client);
+    channel.signal.throwIfAborted();
+    const shared = this.#shared.get(keyOf(volume, spec)) ?? this.#attach(volume, spec);
+    const siblings = [...shared.members].filter((each) => each.client === client);
+    if (siblings.length >= MAX_GROUP_CONNECTIONS)
+      throw new VolumeError("BUSY", `${name} already has ${MAX_GROUP_CONNECTIONS} connections`);
+    const member: Member = { client, channel, group: siblings[0]?.group ?? { usedBytes: 0 } };
+    const leave = (): void => this.#leave(shared, member);
+    shared.members.add(member);
+    channel.signal.addEventListener("abort", leave);
+    try {
+      const attachment = await shared.opened;
+      if (attachment.volume.revision < volume.revision) await attachment.refresh();
+      channel.signal.throwIfAborted();
+      member.info = describeExport(attachment.volume, spec, client);
+      return { ...member.info, attachment, group: member.group };
+    } catch (error) {
+      channel.signal.removeEventListener("abort", leave);
+      leave();
+      throw error;
+    }
+  }
+
+  /** Resolves once the attachments of all closed connections have released their locks. */
+  async settle(): Promise<void> {
+    await Promise.all(this.#closing);
+  }
+
+  async #listPage(client: Client, after: string, signal: AbortSignal) {
+    try {
+      const names: string[] = [];
+      signal.throwIfAborted();
+      for await (const volume of this.#volumes.catalog.list(after)) {
+        const { name, snapshots, isRemoving, transfer } = volume;
+        if (accessOf(volume, client) === undefined || isRemoving || transfer) continue;
+        names.push(name, ...snapshots.map((each) => formatSpec({ name, snapshot: each.name })));
+        if (names.length >= LIST_PAGE_SIZE) return { names, last: name };
+      }
+      return { names };
+    } finally {
+      this.#listing.release();
+    }
+  }
+
+  async #find(name: string, client: Client): Promise<{ volume: VolumeRecord; spec: VolumeSpec }> {
+    const spec = parseExportName(name);
+    const volume = await this.#volumes.catalog.read(spec.name);
+    if (volume === undefined) throw unknownExport(spec);
+    describeExport(volume, spec, client);
+    return { volume, spec };
+  }
+
+  #attach(volume: VolumeRecord, spec: VolumeSpec): SharedAttachment {
+    if (this.attachmentCount >= MAX_OPEN_EXPORTS)
+      throw new VolumeError(
+        "BUSY",
+        `this server already has ${MAX_OPEN_EXPORTS} open exports; use another server`,
+      );
+    const key = keyOf(volume, spec);
+    const members = new Set<Member>();
+    const opened = this.#volumes.attach(spec, {
+      prepare: (current) => {
+        if (keyOf(current, spec) !== key) throw unknownExport(spec);
+        checkComplete(current);
+        return current;
+      },
+      onRecord: (current) => closeRevoked(members, current),
+      // Clients resend unanswered requests after reconnecting, but would fail them on an error.
+      onDetached: (error) => {
+        this.detachCount += 1;
+        this.#log.warn(`${error.message}; closing its connections`);
+        for (const { channel } of members) channel.close(error.message);
+      },
+    });
+    const shared = { key, opened, members };
+    this.#shared.set(key, shared);
+    return shared;
+  }
+
+  #leave({ key, opened, members }: SharedAttachment, member: Member): void {
+    if (!members.delete(member) || members.size > 0) return;
+    this.#shared.delete(key);
+    const closing = opened
+      .then(
+        (attachment) => attachment.close(),
+        () => {}, // `open` has reported the failure.
+      )
+      .finally(() => this.#closing.delete(closing));
+    this.#closing.add(closing);
+  }
+}
+
+function accessOf(volume: VolumeRecord, client: Client): "read" | "write" | undefined {
+  return client === undefined ? "write" : volume.grants.get(client);
+}
+
+function describeExport(volume: VolumeRecord, spec: VolumeSpec, client: Client): ExportInfo {
+  const access = accessOf(volume, client);
+  if (access === undefined) throw unknownExport(spec);
+  checkComplete(volume);
+  const { snapshot } = spec;
+  return {
+    name: formatSpec(spec),
+    size: snapshot === undefined ? volume.size : requireSnapshot(volume, snapshot).size,
+    isReadOnly: access === "read" || snapshot !== undefined,
+    maxPayloadSize: Math.min(MAX_PAYLOAD_SIZE, MAX_PAYLOAD_OBJECTS * volume.objectSize),
+  };
+}
+
+function closeRevoked(members: ReadonlySet<Member>, volume: VolumeRecord): void {
+  for (const { client, channel, info } of members) {
+    if (info === undefined) continue;
+    const access = accessOf(volume, client);
+    if (access === undefined || (access === "read" && !info.isReadOnly))
+      channel.close(`the grant on volume ${volume.name} was revoked`);
+  }
+}
+
+/** Differs from the key of an earlier volume or snapshot that had the same name. */
+function keyOf(volume: VolumeRecord, { snapshot }: VolumeSpec): string {
+  if (snapshot === undefined) return volume.id;
+  return `${volume.id}@${requireSnapshot(volume, snapshot).layer}`;
+}
+
+function parseExportName(name: string): VolumeSpec {
+  try {
+    return parseSpec(name);
+  } catch (error) {
+    if (!isVolumeError(error)) throw error;
+    throw new VolumeError("NOT_FOUND", "the export name must be VOLUME or VOLUME@SNAPSHOT");
+  }
+}
+
+function unknownExport({ name }: VolumeSpec): VolumeError {
+  return new VolumeError("NOT_FOUND", `volume ${name} does not exist, or you have no grant on it`);
+}

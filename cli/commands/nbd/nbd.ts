@@ -1,0 +1,77 @@
+/** `kelp nbd`: runs an NBD server, and issues the certificates of its clients. */
+import { hostname } from "node:os";
+import { type Command, Option } from "commander";
+import { NBD_SESSION_TIMEOUT_MS, runNbdServer } from "../../../block/daemon/nbd-process.ts";
+import { DEFAULT_NBD_PORT } from "../../../block/nbd/protocol.ts";
+import { toCertificateHosts } from "../../../cluster/auth/https-certificate.ts";
+import { parseAddress } from "../../../cluster/net/tcp.ts";
+import { tuneGarbageCollector } from "../../../cluster/runtime/gc-tuning.ts";
+import {
+  addClusterOptions,
+  type CoordinatorFlags,
+  resolveCluster,
+} from "../../connect/coordinator.ts";
+import { addDaemonOptions, type DaemonFlags, runInForeground } from "../../connect/foreground.ts";
+import { openKeyring } from "../../connect/keyring.ts";
+
+interface RunFlags extends CoordinatorFlags, DaemonFlags {
+  readonly listen: string;
+  readonly http?: string;
+  readonly tls?: true;
+  readonly publicHost: readonly string[];
+}
+
+export function registerNbd(program: Command): void {
+  const nbd = program
+    .command("nbd")
+    .summary("serve volumes over NBD")
+    .description("Run an NBD server, or issue a TLS certificate to one of its clients.");
+  addDaemonOptions(addClusterOptions(nbd.command("run")), NBD_SESSION_TIMEOUT_MS)
+    .summary("run an NBD server")
+    .description(
+      "Run an NBD server in the foreground. It exports each volume as NAME and each snapshot " +
+        "as NAME@SNAPSHOT. A cluster can have any number of NBD servers. Prints one line when " +
+        "ready and logs to standard error.",
+    )
+    .option(
+      "--listen <address>",
+      "address to listen on; port 0 picks a free port",
+      `127.0.0.1:${DEFAULT_NBD_PORT}`,
+    )
+    .option("--http <address>", "serve /metrics, /healthz and /readyz on this address")
+    .option("--tls", "require client certificates and grants; needed beyond loopback")
+    .addOption(
+      new Option(
+        "--public-host <names...>",
+        "host names or addresses by which clients reach the server",
+      ).default([], "none"),
+    )
+    .action((flags: RunFlags) => run(flags, program.version() ?? ""));
+}
+
+async function run(flags: RunFlags, version: string): Promise<void> {
+  const { listen, http, publicHost } = flags;
+  const host = hostname().split(".")[0] ?? "";
+  const { coordinator, keyFile } = resolveCluster(flags);
+  const hosts = toCertificateHosts([host, parseAddress(listen).host, ...publicHost]);
+  const keyring = await openKeyring(keyFile, hosts);
+  const daemon = { name: "nbd", label: "the NBD server", level: flags.logLevel };
+  await runInForeground(daemon, async (foreground) => {
+    tuneGarbageCollector();
+    const { name, url, metrics, httpAddress } = await runNbdServer({
+      ...foreground,
+      coordinator,
+      keyring,
+      listen,
+      tls: flags.tls === true,
+      publicHost: publicHost[0],
+      http,
+      host,
+      sessionTimeoutMs: flags.sessionTimeout,
+      version,
+    });
+    if (http !== undefined) metrics.addProcessMetrics();
+    const metricsUrl = httpAddress === undefined ? "" : `, metrics at http://${httpAddress}`;
+    process.stdout.write(`nbd.${name}: listening on ${url}${metricsUrl}\n`);
+  });
+}

@@ -1,0 +1,100 @@
+/** The startup steps of the stateless daemons that serve clients: gateways and NBD servers. */
+import { randomInt } from "node:crypto";
+import type { Keyring } from "../auth/keyring.ts";
+import type { Log } from "../base/log.ts";
+import type { StreamNetwork } from "../net/stream.ts";
+import { HttpPort, type HttpPortOptions } from "../runtime/http-port.ts";
+import { DEFAULT_MACHINE } from "../runtime/machine.ts";
+import { realClock } from "../runtime/real-clock.ts";
+import type { Shutdown } from "../runtime/shutdown.ts";
+import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
+import { waitForCluster } from "./cluster-node.ts";
+import { startKeyringUpkeep } from "./credential-upkeep.ts";
+import { openCoordinator } from "./identity.ts";
+import { advertiseMetrics } from "./metrics-targets.ts";
+import { registerDaemon } from "./registration.ts";
+
+const MAX_NONCE = 2 ** 48 - 1;
+
+type ServiceKind = "gateway" | "nbd";
+
+export interface ServiceOptions {
+  readonly coordinator: string;
+  readonly keyring: Keyring;
+  /** The network for cluster connections. */
+  readonly network?: StreamNetwork;
+  /** Listen address for metrics and readiness probes. Undefined disables them. */
+  readonly http: string | undefined;
+  readonly host: string;
+  readonly sessionTimeoutMs: number;
+  readonly version: string;
+  readonly log: Log;
+  readonly shutdown: Shutdown;
+  /** Terminates the process. */
+  readonly fail: (error: unknown) => void;
+}
+
+export interface ServiceAddresses {
+  readonly name: string;
+  readonly address: string;
+  readonly publicUrl: string | undefined;
+  readonly httpAddress: string | undefined;
+}
+
+/** Resolves once the cluster exists and the keyring has the revocation list. */
+export async function joinCluster(
+  kind: ServiceKind,
+  options: ServiceOptions,
+): Promise<ZooKeeperClient> {
+  const { coordinator, keyring, sessionTimeoutMs, log, shutdown } = options;
+  keyring.requireRole(kind);
+  const zookeeper = openCoordinator({
+    coordinator,
+    keyring,
+    clock: realClock,
+    network: options.network ?? DEFAULT_MACHINE.network,
+    sessionTimeoutMs,
+    log,
+    onStatus: ({ status, reason }) => log.info(`session: ${status}`, { reason }),
+  });
+  zookeeper.followEnsemble();
+  shutdown.register({ name: "session", phase: "close stores", close: () => zookeeper.close() });
+  await waitForCluster(zookeeper, { log, shutdown, clock: realClock });
+  await startKeyringUpkeep(zookeeper, options);
+  return zookeeper;
+}
+
+/** Resolves with the bound address, or undefined if the daemon has no HTTP port. */
+export async function serveMetrics(
+  { http, shutdown }: ServiceOptions,
+  options: HttpPortOptions,
+): Promise<string | undefined> {
+  if (http === undefined) return undefined;
+  const port = new HttpPort(options);
+  const address = await port.listen(http);
+  shutdown.register({ name: "http port", phase: "stop accepting", close: () => port.close() });
+  return address;
+}
+
+/** Registers the daemon and its metrics address until it shuts down. */
+export function announceService(
+  kind: ServiceKind,
+  { host, version, log, shutdown, fail }: ServiceOptions,
+  zookeeper: ZooKeeperClient,
+  { name, address, publicUrl, httpAddress }: ServiceAddresses,
+): void {
+  const registration = registerDaemon({
+    client: zookeeper,
+    kind,
+    name,
+    daemon: { address, nonce: randomInt(1, MAX_NONCE), host, version, uuid: name, publicUrl },
+    onFailure: fail,
+  });
+  shutdown.register({
+    name: "registration",
+    phase: "stop accepting",
+    close: () => registration.stop(),
+  });
+  const target = { name: `${kind}.${name}`, host, httpAddress, serviceAddress: address };
+  advertiseMetrics(zookeeper, { ...target, kind, log, shutdown });
+}
