@@ -7,12 +7,15 @@ import {
   connectStringOf,
   credentialPath,
   gatewayIds,
+  hasNbdServer,
   hostAddressOf,
   keyPath,
   type Layout,
   monitorIds,
+  NBD_SERVER,
   type OsdEntry,
   osdDirectory,
+  usesNbdTls,
 } from "./layout.ts";
 
 const MIB = 1 << 20;
@@ -20,11 +23,14 @@ const MIB = 1 << 20;
 const MONITOR_BYTES = 64 * MIB;
 const GATEWAY_BYTES = 160 * MIB;
 const AGENT_BYTES = 64 * MIB;
+/** An idle NBD server. It is not part of the minimum, which existing clusters must still meet. */
+const NBD_BYTES = 64 * MIB;
 
 export interface DaemonCounts {
   readonly monitors: number;
   readonly gateways: number;
   readonly osds: readonly unknown[];
+  readonly nbd?: boolean | undefined;
 }
 
 /** Returns the smallest workable memory budget for the cluster. */
@@ -37,7 +43,8 @@ export function minimumMemory(counts: DaemonCounts): number {
  * MIN_OSD_MEMORY.
  */
 export function osdMemory(budgetBytes: number, counts: DaemonCounts): number {
-  const share = Math.floor((budgetBytes - nonOsdMemory(counts)) / Math.max(1, counts.osds.length));
+  const reserved = nonOsdMemory(counts) + (hasNbdServer(counts) ? NBD_BYTES : 0);
+  const share = Math.floor((budgetBytes - reserved) / Math.max(1, counts.osds.length));
   return Math.max(MIN_OSD_MEMORY, share);
 }
 
@@ -67,6 +74,7 @@ export function listDaemons(layout: Layout, directory: string): Daemon[] {
       .filter(({ isKilled }) => !isKilled)
       .map((osd) => osdDaemon(osd, layout, directory)),
     ...gatewayIds(layout).map((id) => gatewayDaemon(id, layout, directory)),
+    ...(hasNbdServer(layout) ? [nbdDaemon(layout, directory)] : []),
   ];
 }
 
@@ -95,6 +103,16 @@ function gatewayDaemon(id: number, layout: Layout, directory: string): Daemon {
   const args = ["gateway", "run", ...listen, ...connectionArgs(name, layout, directory)];
   args.push(...metricsArgs(name, layout), ...keystoneArgs(directory));
   args.push("--access-log-file", join(directory, "log", `${name}.access.log`));
+  return { name, layer: LAYER.gateway, args };
+}
+
+export function nbdDaemon(layout: Layout, directory: string): Daemon {
+  const name = NBD_SERVER;
+  const args = ["nbd", "run", "--listen", addressOf(layout, name), ...metricsArgs(name, layout)];
+  if (usesNbdTls(layout)) args.push("--tls");
+  // The server has no credential until the cluster has enabled the feature block-volumes.
+  const tls = layout.tls && existsSync(credentialPath(directory, name));
+  args.push(...connectionArgs(name, { ...layout, tls }, directory));
   return { name, layer: LAYER.gateway, args };
 }
 

@@ -18,6 +18,9 @@ import { type BlobStoreKind, DEFAULT_BLOB_STORE } from "../../osd/blob/blob-stor
 
 export const HOST = "127.0.0.1";
 export const S3_PORT = 9000;
+/** The name of the NBD server, and of its listener. */
+export const NBD_SERVER = "nbd.1";
+const NBD_PORT = 10_809;
 const FORMAT = 1;
 
 export interface OsdEntry {
@@ -53,6 +56,8 @@ export interface Layout {
   readonly blobStore?: BlobStoreKind | undefined;
   /** True if every port requires TLS. */
   readonly tls?: boolean | undefined;
+  /** False if the NBD server is turned off. */
+  readonly nbd?: boolean | undefined;
   /** Keyed by listener name, e.g. "mon.1 peers". 0 means any free port. */
   readonly ports: Readonly<Record<string, number>>;
   /** Host addresses keyed by daemon name, for daemons that are not on loopback. */
@@ -71,18 +76,19 @@ export interface LayoutOptions {
   readonly memory?: number | undefined;
   readonly blobStore?: BlobStoreKind | undefined;
   readonly tls?: boolean | undefined;
+  readonly nbd?: boolean | undefined;
 }
 
 export function newLayout(id: string, options: LayoutOptions): Layout {
   const { monitors = 3, gateways = 1, osds = 4, port = S3_PORT, memory, blobStore } = options;
-  const { hosts = Math.min(osds, 4), tls } = options;
+  const { hosts = Math.min(osds, 4), tls, nbd } = options;
   const entries = Array.from({ length: osds }, (_, osd) => ({
     id: osd,
     host: `h${osd % hosts}`,
     isKilled: false,
   }));
   const counts = { monitors, gateways, osds: entries } as const;
-  const layout = { format: FORMAT, id, ...counts, memory, blobStore, tls, ports: {} } as const;
+  const layout = { format: FORMAT, id, ...counts, memory, blobStore, tls, nbd, ports: {} } as const;
   return withPorts(layout, port);
 }
 
@@ -109,12 +115,13 @@ export function findLayoutConflict(layout: Layout, options: LayoutOptions): stri
 }
 
 /**
- * Applies options to an existing layout: more OSDs, or a new gateway count, port, memory budget or
- * TLS setting.
+ * Applies options to an existing layout: more OSDs, or a new gateway count, port, memory budget,
+ * TLS or NBD setting.
  */
 export function updateLayout(layout: Layout, options: LayoutOptions): Layout {
   const { osds = 0, gateways = layout.gateways, port, memory = layout.memory } = options;
-  let grown: Layout = { ...layout, gateways, memory, tls: options.tls ?? layout.tls };
+  const { tls = layout.tls, nbd = layout.nbd } = options;
+  let grown: Layout = { ...layout, gateways, memory, tls, nbd };
   while (grown.osds.length < osds) grown = withOsd(grown, emptiestHost(grown.osds));
   return withPorts(grown, port);
 }
@@ -147,6 +154,19 @@ export function monitorIds({ monitors }: Layout): readonly number[] {
 
 export function gatewayIds({ gateways }: Layout): readonly number[] {
   return Array.from({ length: gateways }, (_, index) => index + 1);
+}
+
+export function hasNbdServer({ nbd }: Pick<Layout, "nbd">): boolean {
+  return nbd !== false;
+}
+
+/** Without TLS, NBD has no authentication, so a server beyond loopback always uses it. */
+export function usesNbdTls(layout: Layout): boolean {
+  return layout.tls === true || hostAddressOf(layout, NBD_SERVER) !== HOST;
+}
+
+export function nbdUrlOf(layout: Layout): string {
+  return `${usesNbdTls(layout) ? "nbds" : "nbd"}://${addressOf(layout, NBD_SERVER)}`;
 }
 
 export function addressOf(layout: Layout, listener: string): string {
@@ -204,6 +224,7 @@ function withPorts(layout: Layout, s3?: number): Layout {
     gateways[`gateway.${id} admin`] = defaultPort(first + 1);
   }
   const ports: Record<string, number> = { ...gateways, agent: defaultPort(6788) };
+  if (hasNbdServer(layout)) ports[NBD_SERVER] = defaultPort(NBD_PORT);
   for (const id of monitorIds(layout)) {
     ports[`mon.${id}`] = defaultPort(2180 + id);
     ports[`mon.${id} peers`] = defaultPort(2887 + id);

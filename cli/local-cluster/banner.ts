@@ -13,6 +13,8 @@ export interface ConnectionInfo {
   };
   /** TempAuth credentials, which are the S3 keys. */
   readonly swift: { readonly authUrl: string; readonly user: string; readonly key: string };
+  /** URL of the NBD server, unless it is turned off. Append `/VOLUME` to select a volume. */
+  readonly nbd?: string;
   /** The monitors' ZooKeeper connect string. */
   readonly zookeeper: string;
   /** URL of the admin API. */
@@ -35,7 +37,7 @@ export interface BannerOptions {
 
 /** The banner must fit an 80x24 terminal. */
 export function formatBanner(info: ConnectionInfo, options: BannerOptions): string[] {
-  const { dashboard, s3, swift, zookeeper, caFile } = info;
+  const { dashboard, s3, swift, nbd, zookeeper, caFile } = info;
   const { paint, tookMs, prefix, osd, isDetached } = options;
   const { endpoint, accessKey, secretKey } = s3;
   const seconds = (tookMs / 1_000).toFixed(1);
@@ -48,6 +50,7 @@ export function formatBanner(info: ConnectionInfo, options: BannerOptions): stri
     `  Swift auth  ${swift.authUrl}`,
     `  access key  ${accessKey}`,
     `  secret key  ${secretKey}`,
+    ...(nbd === undefined ? [] : [`  NBD         ${nbd}`]),
     `  ZooKeeper   ${zookeeper}`,
     ...(caFile === undefined ? [] : [`  CA          ${caFile}`]),
     "",

@@ -2,6 +2,7 @@
  * Starts a local cluster and waits until it is ready. All daemons are launched in parallel and
  * retry until their dependencies are up, because module loading dominates their startup time. With
  * TLS, the OSDs and gateways start later, because their credentials are recorded in the monitors.
+ * The NBD server starts last, while the PGs are peering, so that it does not delay the others.
  */
 
 import { setTimeout as delay } from "node:timers/promises";
@@ -15,12 +16,20 @@ import type { ClusterStatus } from "../../cluster/message/query.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { AUTH_PATH } from "../../gateway/swift/route.ts";
-import { LAYER, listDaemons, SESSION_MS } from "../data-directory/daemons.ts";
+import {
+  type Daemon,
+  LAYER,
+  listDaemons,
+  nbdDaemon,
+  SESSION_MS,
+} from "../data-directory/daemons.ts";
 import {
   caPath,
   connectStringOf,
+  hasNbdServer,
   hostCount,
   type Layout,
+  nbdUrlOf,
   urlOf,
 } from "../data-directory/layout.ts";
 import type { Agent } from "./agent.ts";
@@ -81,21 +90,30 @@ export class LocalCluster {
   }
 
   /**
-   * Resolves when the gateway is listening and all PGs are active+clean, or the wait for them times
+   * Resolves when every daemon is listening and all PGs are active+clean, or the wait for them times
    * out.
    */
   async start(): Promise<ConnectionInfo> {
     const { directory, layout, keyring, supervisor, agent } = this.#options;
-    const daemons = listDaemons(layout, directory);
+    const daemons = listDaemons({ ...layout, nbd: false }, directory);
     const deferred = daemons.filter(({ layer }) => layout.tls && layer !== LAYER.monitor);
     for (const daemon of daemons) if (!deferred.includes(daemon)) supervisor.run(daemon);
     await this.#zookeeper.connected();
     const options = { id: layout.id, keyring, hostCount: hostCount(layout), settings: SNAPSHOTS };
     const { accessKey, secretKey } = await bootstrapCluster(this.#zookeeper, options);
-    await new LocalCredentials({ client: this.#zookeeper, keyring }, directory).reconcile(layout);
+    const credentials = new LocalCredentials({ client: this.#zookeeper, keyring }, directory);
+    await credentials.reconcile(layout);
     for (const daemon of deferred) supervisor.run(daemon);
     agent.register(this.#zookeeper);
-    await Promise.all(daemons.map(({ name }) => supervisor.waitUntilReady(name)));
+    const waitUntilReady = ({ name }: Daemon) => supervisor.waitUntilReady(name);
+    await Promise.all(daemons.filter(({ layer }) => layer < LAYER.gateway).map(waitUntilReady));
+    if (hasNbdServer(layout)) {
+      await credentials.ensureNbd(layout);
+      const nbd = nbdDaemon(layout, directory);
+      supervisor.run(nbd);
+      daemons.push(nbd);
+    }
+    await Promise.all(daemons.map(waitUntilReady));
     await this.#waitForClean();
     const endpoint = urlOf(layout, "gateway.1");
     const token = await new SignIns(this.#zookeeper, keyring).create("link", {
@@ -106,6 +124,7 @@ export class LocalCluster {
       dashboard: formatSignInLink(urlOf(layout, "mon.1 dashboard"), token),
       s3: { endpoint, accessKey, secretKey: secretKey.reveal() },
       swift: { authUrl: endpoint + AUTH_PATH, user: accessKey, key: secretKey.reveal() },
+      ...(hasNbdServer(layout) && { nbd: nbdUrlOf(layout) }),
       zookeeper: connectStringOf(layout),
       admin: urlOf(layout, layout.tls ? "mon.1 dashboard" : "gateway.1 admin"),
       dir: directory,

@@ -1,8 +1,9 @@
-/** The credential files of the OSDs and gateways that `kelp up --tls` runs. */
+/** The credential files of the OSDs, gateways and NBD server that `kelp up --tls` runs. */
 import { existsSync } from "node:fs";
 import { mkdir, readdir, rm } from "node:fs/promises";
 import { renewalTimeOf } from "../../cluster/auth/certificate.ts";
 import { Keyring } from "../../cluster/auth/keyring.ts";
+import { assert } from "../../cluster/base/assert.ts";
 import { utf8 } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import type { ControllerAccess } from "../../cluster/coordination/client-messenger.ts";
@@ -10,7 +11,9 @@ import {
   CredentialStore,
   DEFAULT_LIFETIME_MS,
   readCredential,
+  SHARED_ROLES,
 } from "../../cluster/coordination/credential-store.ts";
+import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import { CommandError, EXIT_CODE } from "../args/errors.ts";
 import { writeOutputFile } from "../args/output-file.ts";
 import { withDirectoryErrors } from "../data-directory/data-directory.ts";
@@ -18,12 +21,14 @@ import {
   caPath,
   credentialPath,
   gatewayIds,
+  hasNbdServer,
   hostAddressOf,
   type Layout,
+  NBD_SERVER,
   tlsDirectory,
 } from "../data-directory/layout.ts";
 
-const CREDENTIAL_FILE = /^((?:osd|gateway)\.\d+)\.pem$/;
+const CREDENTIAL_FILE = /^((?:osd|gateway|nbd)\.\d+)\.pem$/;
 
 export class LocalCredentials {
   readonly #session: ControllerAccess;
@@ -36,15 +41,16 @@ export class LocalCredentials {
     this.#directory = directory;
   }
 
-  /** Issues the credentials that the layout needs, and revokes those that it no longer needs. */
+  /** Issues the credentials of the OSDs and gateways, and revokes those that are not needed. */
   async reconcile(layout: Layout): Promise<void> {
     const path = tlsDirectory(this.#directory);
     const gateways = gatewayIds(layout).map((id) => `gateway.${id}`);
     const needed = layout.tls ? [...layout.osds.map(({ id }) => `osd.${id}`), ...gateways] : [];
+    const kept = layout.tls && hasNbdServer(layout) ? [...needed, NBD_SERVER] : needed;
     const files = existsSync(path) ? await withDirectoryErrors(path, () => readdir(path)) : [];
     for (const file of files) {
       const name = CREDENTIAL_FILE.exec(file)?.[1];
-      if (name !== undefined && !needed.includes(name)) await this.revoke(name);
+      if (name !== undefined && !kept.includes(name)) await this.revoke(name);
     }
     if (!layout.tls) return;
     await withDirectoryErrors(path, () => mkdir(path, { recursive: true, mode: 0o700 }));
@@ -53,12 +59,20 @@ export class LocalCredentials {
     for (const name of needed) await this.ensure(name, layout);
   }
 
+  /** Does nothing while a rollback to a build without the nbd role is still possible. */
+  async ensureNbd(layout: Layout): Promise<void> {
+    if (!layout.tls) return;
+    const { features } = await readLatestMap(this.#session.client);
+    if (features.has("block-volumes")) await this.ensure(NBD_SERVER, layout);
+  }
+
   /** Issues a credential for a daemon, such as "osd.3", unless its file holds a current one. */
   async ensure(name: string, layout: Layout): Promise<void> {
     const path = credentialPath(this.#directory, name);
     const previous = await readCredential(this.#session.client, name);
     if (previous !== undefined && (await readCurrentKeyId(path)) === previous.record.keyId) return;
-    const role = name.startsWith("osd.") ? "osd" : "gateway";
+    const role = SHARED_ROLES.find((each) => name.startsWith(`${each}.`));
+    assert(role !== undefined, `${name} must be a daemon that uses a credential`);
     const hosts = role === "osd" ? [] : [hostAddressOf(layout, name), "localhost"];
     const spec = { role, pools: [], hosts, lifetimeMs: DEFAULT_LIFETIME_MS } as const;
     const prepared = await this.#store.prepare(name, spec, previous);

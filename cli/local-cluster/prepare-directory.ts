@@ -81,7 +81,9 @@ export async function prepareDirectory(
   if (!existsSync(keyPath(directory))) await createKeyFile(keyPath(directory));
   const { ports, reassignments } = await assignPorts(layout.ports);
   // Report only client-facing ports.
-  const reported = reassignments.filter(({ listener }) => /^(?:mon|gateway)\.\d+$/.test(listener));
+  const reported = reassignments.filter(({ listener }) =>
+    /^(?:mon|gateway|nbd)\.\d+$/.test(listener),
+  );
   if (reported.length > 0) {
     const busyPorts = reported.map(({ from }) => from).join(", "); // In use, or privileged.
     notify(

@@ -22,6 +22,7 @@ import {
   resolveDirectory,
 } from "../../data-directory/data-directory.ts";
 import {
+  hasNbdServer,
   hostCount,
   keyPath,
   type Layout,
@@ -57,10 +58,10 @@ export function registerUp(program: Command): void {
     .command("up")
     .summary("start a complete cluster on this machine")
     .description(
-      "Start a complete cluster on this machine: monitors, OSDs on simulated hosts and an " +
-        "S3 gateway, each as a separate process. Prints the endpoint, credentials and " +
-        "example commands. Daemons that crash are restarted. Ctrl-C stops the cluster; its " +
-        "data is kept for the next start.",
+      "Start a complete cluster on this machine: monitors, OSDs on simulated hosts, an S3 " +
+        "gateway and an NBD server, each as a separate process. Prints the endpoints, " +
+        "credentials and example commands. Daemons that crash are restarted. Ctrl-C stops " +
+        "the cluster; its data is kept for the next start.",
     )
     .option(
       "--dir <path>",
@@ -73,8 +74,10 @@ export function registerUp(program: Command): void {
     .option("--gateways <n>", "number of S3 gateways (default: 1)", parsePositive)
     .option("--memory <size>", "memory target for all daemons together, e.g. 2GiB", parseSize)
     .addOption(blobStoreOption())
-    .option("--tls", "require TLS on every port, with a credential for each OSD and gateway")
+    .option("--tls", "require TLS on every port, and run the daemons with credentials")
     .option("--no-tls", "turn TLS off again for an existing cluster")
+    .option("--nbd", "run an NBD server for block volumes (default for a new cluster)")
+    .option("--no-nbd", "turn the NBD server off")
     .option("--fresh", "delete the existing cluster and create a new one")
     .option("--detach", "run in the background; stop with kelp down")
     .option("--json", "print the connection details as JSON when ready")
@@ -196,6 +199,7 @@ function describeLayout(layout: Layout): string {
     formatQuantity(monitors, "monitor"),
     `${formatQuantity(osds.length, "OSD")} on ${formatQuantity(hostCount(layout), "host")}${kind}`,
     formatQuantity(gateways, "gateway"),
+    ...(hasNbdServer(layout) ? ["1 NBD server"] : []),
     ...(layout.tls ? ["with TLS"] : []),
   ].join(", ");
 }

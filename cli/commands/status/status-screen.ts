@@ -164,6 +164,8 @@ export interface Snapshot {
   readonly osds: readonly OsdDfRow[];
   /** Oldest first. */
   readonly events: readonly ClusterEvent[];
+  /** The URLs of the running NBD servers. */
+  readonly nbdServers?: readonly string[];
 }
 
 export interface ScreenOptions {
@@ -185,7 +187,7 @@ const RECOVERY_STATES = ["recovery_wait", "recovering", "backfill_wait", "backfi
 const MIN_EVENTS = 3;
 
 export function formatStatus(
-  { status, osds, events }: Snapshot,
+  { status, osds, events, nbdServers = [] }: Snapshot,
   { paint = plain, columns = 80, rows = 40, topRight = "" }: ScreenOptions = {},
 ): string[] {
   const { health } = status;
@@ -201,6 +203,7 @@ export function formatStatus(
     ...formatSections([
       ["monitors", [formatMonitors(status)]],
       ["osds", [formatOsds(status, paint)]],
+      ["nbd", formatNbdServers(nbdServers, columns - NAME_WIDTH)],
       ["data", [formatData(status, paint)]],
       ["client", [formatClientIo(status)]],
       ["pgs", formatPgBar(countPgKinds(status.pgStates), barWidth(columns), paint)],
@@ -248,6 +251,13 @@ function formatOsds({ osds, usedBytes, totalBytes }: ClusterStatus, paint: Paint
   const text = `${count}: ${upText}${since(upChangedAgoMs)}, ${inCount} in${since(inChangedAgoMs)}`;
   if (totalBytes === 0) return text;
   return `${text}; ${formatPercent(usedBytes / totalBytes)} of ${formatBytes(totalBytes)} used`;
+}
+
+function formatNbdServers(urls: readonly string[], width: number): string[] {
+  if (urls.length === 0) return [];
+  return [
+    truncate(sanitize(`${formatQuantity(urls.length, "server")}: ${urls.join(", ")}`), width),
+  ];
 }
 
 function formatData(status: ClusterStatus, paint: Paint): string {

@@ -7,6 +7,7 @@ import {
   type NumberedEvent,
   readClusterLog,
 } from "../../../cluster/coordination/cluster-log.ts";
+import { readRegistrations } from "../../../cluster/coordination/registration.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { HealthReport } from "../../../cluster/message/query.ts";
 import { HEALTH_CODES } from "../../../monitor/controller/health/health-codes.ts";
@@ -106,8 +107,10 @@ export function registerStatus(program: Command): void {
 async function status(controller: ControllerSession, flags: ControllerFlags): Promise<void> {
   try {
     const { status: clusterStatus } = await controller.request({ type: "queryStatus" }, "status");
+    const servers = await readRegistrations(controller.session.client, "nbd");
+    const nbdServers = [...servers.values()].map((each) => each.publicUrl ?? each.address).sort();
     if (flags.json === true) {
-      await printJson(clusterStatus);
+      await printJson({ ...clusterStatus, nbdServers });
       return;
     }
     const { df } = await controller.request({ type: "queryOsdDf" }, "osdDf");
@@ -116,7 +119,7 @@ async function status(controller: ControllerSession, flags: ControllerFlags): Pr
     // Leave one line for the shell prompt.
     const size = { columns, ...(rows > 0 && { rows: rows - 1 }) };
     const topRight = `cluster ${clusterStatus.clusterId}, epoch ${clusterStatus.epoch}`;
-    const snapshot = { status: clusterStatus, osds: df.rows, events };
+    const snapshot = { status: clusterStatus, osds: df.rows, events, nbdServers };
     const { paint } = terminalOptions();
     await writeOut(process.stdout, formatStatus(snapshot, { ...size, paint, topRight }));
   } catch (error) {

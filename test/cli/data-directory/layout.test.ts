@@ -3,12 +3,14 @@ import {
   formatZooCfg,
   listDaemons,
   minimumMemory,
+  nbdDaemon,
   osdMemory,
 } from "../../../cli/data-directory/daemons.ts";
 import {
   connectStringOf,
   findLayoutConflict,
   formatLayout,
+  nbdUrlOf,
   newLayout,
   parseLayout,
   updateLayout,
@@ -56,6 +58,15 @@ describe("an existing cluster", () => {
   test("keeps its layout", () => {
     expect(updateLayout(layout, {})).toEqual(layout);
     expect(parseLayout(formatLayout(layout))).toEqual(layout);
+  });
+
+  test("gains an NBD server, which stays off after --no-nbd and keeps its port", () => {
+    const { ports } = newLayout("x", { nbd: false });
+    expect(updateLayout({ ...layout, ports }, {}).ports["nbd.1"]).toBe(10_809);
+    const off = updateLayout({ ...layout, ports: { ...ports, "nbd.1": 8 } }, { nbd: false });
+    expect(listDaemons(updateLayout(off, {}), "/d").at(-1)?.name).toBe("gateway.1");
+    const on = updateLayout(off, { nbd: true, port: 0 });
+    expect(listDaemons(on, "/d").at(-1)?.args).toContain("127.0.0.1:8");
   });
 
   test("accepts more OSDs, more gateways and a new port", () => {
@@ -107,14 +118,24 @@ describe("the daemons of a layout", () => {
 
   test("lists all daemons except killed OSDs", () => {
     const names = listDaemons(withStopped(layout, 2, true), "/d").map(({ name }) => name);
-    expect(names).toEqual(["mon.1", "mon.2", "mon.3", "osd.0", "osd.1", "osd.3", "gateway.1"]);
+    expect(names.join(" ")).toBe("mon.1 mon.2 mon.3 osd.0 osd.1 osd.3 gateway.1 nbd.1");
+  });
+
+  test.each([
+    [{}, "nbd://127.0.0.1:10809"],
+    [{ tls: true }, "nbds://127.0.0.1:10809"],
+    [{ addresses: { "nbd.1": "10.0.0.1" } }, "nbds://10.0.0.1:10809"],
+  ])("with %j, the NBD server is at %s", (change, url) => {
+    const changed = { ...layout, ...change };
+    expect(nbdUrlOf(changed)).toBe(url);
+    expect(nbdDaemon(changed, "/d").args.includes("--tls")).toBe(url.startsWith("nbds:"));
   });
 
   test("every daemon uses a four-second session timeout", () => {
     const timeouts = listDaemons(layout, "/d").map(({ args }) => {
       return args[args.indexOf("--session-timeout") + 1];
     });
-    expect(timeouts).toEqual(Array(8).fill("4000ms"));
+    expect(timeouts).toEqual(Array(9).fill("4000ms"));
   });
 
   test("command lines pass the key by path and use only loopback addresses", () => {
@@ -153,7 +174,9 @@ describe("the daemons of a layout", () => {
 
   test("OSDs share the remaining memory budget, subject to a minimum", () => {
     expect(osdMemory(minimumMemory(layout), layout)).toBe(MIN_OSD_MEMORY);
-    expect(osdMemory(minimumMemory(layout) + 4 * GIB, layout)).toBe(MIN_OSD_MEMORY + GIB);
+    const budget = minimumMemory(layout) + 4 * GIB;
+    expect(osdMemory(budget, { ...layout, nbd: false })).toBe(MIN_OSD_MEMORY + GIB);
+    expect(osdMemory(budget, layout)).toBe(MIN_OSD_MEMORY + GIB - (16 << 20));
     expect(osdMemory(0, layout)).toBe(MIN_OSD_MEMORY);
   });
 

@@ -7,7 +7,7 @@ import type { IncomingMessage } from "node:http";
 import { Agent, request } from "node:https";
 import { connect } from "node:net";
 import { join } from "node:path";
-import { text } from "node:stream/consumers";
+import { buffer, text } from "node:stream/consumers";
 import { connect as connectTls } from "node:tls";
 import { promisify } from "node:util";
 import { S3 } from "@aws-sdk/client-s3";
@@ -82,12 +82,24 @@ test("serves the AWS SDK and kelp s3 over HTTPS", async () => {
 
 test("refuses plaintext on every port", async () => {
   const ports = Object.entries(readLayout(directory)?.ports ?? {});
-  const listening = ports.filter(([name]) => !/ (?:admin|peers)$/.test(name));
+  const listening = ports.filter(([name]) => !/^nbd| (?:admin|peers)$/.test(name));
   expect(listening).toHaveLength(5);
   for (const [name, port] of listening) {
     const connection = new RawConnection(connect(port, "127.0.0.1")).write("ruok");
     expect(await connection.closed(), name).toMatch(/his port requires (?:TLS|HTTPS)/);
   }
+});
+
+test("the NBD server has its own credential, and requires TLS", async () => {
+  expect(await listCredentials()).toContain("nbd.1");
+  const { protocol, hostname, port } = new URL(info.nbd ?? "");
+  expect(protocol).toBe("nbds:");
+  // The fixed newstyle flag, followed by NBD_OPT_LIST and NBD_OPT_ABORT.
+  const option = (id: number) => `${Buffer.from("IHAVEOPT").toString("hex")}0000000${id}00000000`;
+  const socket = connect(Number(port), hostname);
+  socket.write(Buffer.from(`00000001${option(3)}${option(2)}`, "hex"));
+  const NBD_REP_ERR_TLS_REQD = 0x8000_0005;
+  expect((await buffer(socket)).readUInt32BE(30)).toBe(NBD_REP_ERR_TLS_REQD);
 });
 
 test("the admin API sets Secure cookies and reaches the gateway over HTTPS", async () => {

@@ -1,5 +1,7 @@
 import { execFile } from "node:child_process";
+import { once } from "node:events";
 import { readFile, writeFile } from "node:fs/promises";
+import { connect } from "node:net";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import {
@@ -75,12 +77,20 @@ async function textOf(
   return (await Body?.transformToString()) ?? "";
 }
 
+/** Returns the magic string with which an NBD server greets its clients. */
+async function readGreeting(url = ""): Promise<string> {
+  const { hostname, port } = new URL(url);
+  const socket = connect(Number(port), hostname);
+  const [greeting] = await once(socket, "data").finally(() => socket.destroy());
+  return greeting.toString("latin1", 0, 8);
+}
+
 const OBJECT = { Bucket: "photos", Key: "one" };
 
-test("starts a cluster, serves S3, restarts a crashed OSD and leaves no processes behind", async () => {
+test("starts a cluster, restarts crashed daemons and leaves no processes behind", async () => {
   const up = spawnKelp(["up", "--json", "--port", "0", "--dir", directory]);
   try {
-    const { s3, swift, admin, dir, zookeeper }: ConnectionInfo = JSON.parse(
+    const { s3, swift, nbd, admin, dir, zookeeper }: ConnectionInfo = JSON.parse(
       await up.waitForLine(/^\{/),
     );
     expect(dir).toBe(directory);
@@ -101,12 +111,17 @@ test("starts a cluster, serves S3, restarts a crashed OSD and leaves no processe
     const health = await textOf(operator, { Bucket: "v1", Key: "health" });
     expect(JSON.parse(health)).toMatchObject({ status: expect.stringMatching(/^HEALTH_/) });
     operator.destroy();
+    expect(await readGreeting(nbd)).toBe("NBDMAGIC");
+    const nbdPid = await pidIn("nbd.1.log");
+    process.kill(nbdPid, "SIGKILL");
     const killedPid = await pidIn("osd.1.log");
     process.kill(killedPid, "SIGKILL");
     await expect.poll(() => pidIn("osd.1.log"), { timeout: 10_000 }).not.toBe(killedPid);
     expect(await textOf(client, OBJECT)).toBe("a picture");
     client.destroy();
-    expect(await processes()).toHaveLength(9);
+    await expect.poll(() => pidIn("nbd.1.log"), { timeout: 10_000 }).not.toBe(nbdPid);
+    await expect.poll(() => readGreeting(nbd), { timeout: 10_000 }).toBe("NBDMAGIC");
+    expect(await processes()).toHaveLength(10);
     const killCommand = spawnKelp(["osd", "kill", "2", "--dir", directory]);
     await killCommand.waitForLine(/osd\.2 killed/);
     expect((await processes()).filter((line) => line.includes("osd.2"))).toEqual([]);
@@ -125,13 +140,15 @@ test("data survives kelp down and kelp up", async () => {
   const up = async (...args: string[]): Promise<ConnectionInfo> =>
     JSON.parse(await kelp("up", "--detach", "--json", ...args));
   try {
-    const { s3 } = await up("--port", "0", "--monitors", "1", "--osds", "1");
+    const { s3, nbd } = await up("--port", "0", "--monitors", "1", "--osds", "1");
     const client = clientOf(s3, s3.endpoint);
     await client.send(new CreateBucketCommand({ Bucket: OBJECT.Bucket }));
     await client.send(new PutObjectCommand({ ...OBJECT, Body: "a picture" }));
     await kelp("down");
     expect(await processes()).toEqual([]);
-    expect((await up()).s3).toEqual(s3);
+    expect(await up()).toMatchObject({ s3, nbd });
+    expect(await kelp("status")).toContain(`1 server: ${nbd}\n`);
+    expect(await kelp("versions")).toMatch(/^nbd /m);
     expect(await textOf(client, OBJECT)).toBe("a picture");
     client.destroy();
   } finally {
@@ -140,10 +157,10 @@ test("data survives kelp down and kelp up", async () => {
 }, 60_000);
 
 test("shuts down gracefully on repeated SIGHUP", async () => {
-  const small = ["--port", "0", "--monitors", "1", "--osds", "1"];
+  const small = ["--port", "0", "--monitors", "1", "--osds", "1", "--no-nbd"];
   const up = spawnKelp(["up", "--json", ...small, "--dir", directory]);
   try {
-    await up.waitForLine(/^\{/);
+    expect(JSON.parse(await up.waitForLine(/^\{/))).not.toHaveProperty("nbd");
   } finally {
     const again = setInterval(() => void up.kill("SIGHUP"), 10);
     await up.kill("SIGHUP");
