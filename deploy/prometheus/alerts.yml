@@ -88,7 +88,7 @@ groups:
       # its discovery URLs is down.
       - alert: KelpDaemonUnreachable
         expr: |
-          max by (job, daemon, host) (up{daemon_kind=~"monitor|controller|osd|gateway"}) == 0
+          max by (job, daemon, host) (up{daemon_kind=~"monitor|controller|osd|gateway|nbd"}) == 0
           unless on (job, daemon) label_replace(kelp_cluster_osd_up == 0, "daemon", "$1", "osd", "(.+)")
         for: 5m
         labels:

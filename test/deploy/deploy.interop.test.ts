@@ -183,6 +183,7 @@ function describeChart(directory: string): void {
      osd.tolerations[0].operator=Exists gateway.antiAffinity=required gateway.extraSecret=tls`,
     'mode=monitors monitor.replicas=5 monitor.extraSecret=jaas monitor.config={"maxCnxns":"9"}',
     "mode=external zookeeper.connect=zk:2281/kelp zookeeper.caSecret=ca dashboardUrl=http://kelp",
+    "nbd.enabled=true nbd.hosts[0]=nbd.example.com nbd.service.type=LoadBalancer",
   ])("the API server accepts the values %#", async (values) => {
     await api.apply(await helm("template", "dry-run", values), "--dry-run=server");
   });
@@ -192,6 +193,7 @@ function describeChart(directory: string): void {
     ["osd.replica=4", "'replica' not allowed"],
     ["mode=external zookeeper.connect=zk:2181", "exactly one of"],
     ["zookeeper.connect=zk:2181", "needs mode: external"],
+    ["mode=monitors nbd.enabled=true", "nbd.enabled needs OSDs"],
     ["failureDomain=zone zoneLabel=", "needs zoneLabel"],
   ])("the chart rejects %s", async (values, message) => {
     await expect(helm("template", "dry-run", values)).rejects.toThrow(message);

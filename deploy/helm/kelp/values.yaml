@@ -75,6 +75,19 @@ gateway:
   nodeSelector: {}
   tolerations: []
 
+# NBD servers for block volumes. They always require TLS and a client certificate.
+nbd:
+  enabled: false
+  replicas: 2
+  service: { type: ClusterIP, port: 10809 }
+  # Names and addresses for the servers' certificate, in addition to those of the Service.
+  hosts: []
+  extraArgs: []
+  antiAffinity: preferred
+  resources: { requests: { cpu: 250m, memory: 320Mi } }
+  nodeSelector: {}
+  tolerations: []
+
 # Only for mode: external.
 controller:
   replicas: 2

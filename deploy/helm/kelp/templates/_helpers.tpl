@@ -204,7 +204,18 @@ the reason why the daemon's own container does not need the cluster key.
     {{- end }}
   {{- include "kelp.container" (append . "key") | nindent 2 }}
 - name: credential
-  args: [auth, get-or-create, {{ $role }}s, --role={{ $role }}, --out=/etc/kelp/credential/credential.pem]
+  args:
+    - auth
+    - get-or-create
+    - {{ eq $role "nbd" | ternary "nbd-servers" (print $role "s") }}
+    - --role={{ $role }}
+    - --out=/etc/kelp/credential/credential.pem
+    {{- if eq $role "nbd" }}
+    {{- $service := printf "%s-nbd.%s" (include "kelp.name" $) $.Release.Namespace }}
+    {{- range concat (list $service (printf "%s.svc.%s" $service $.Values.clusterDomain)) $.Values.nbd.hosts }}
+    - {{ print "--host=" . | quote }}
+    {{- end }}
+    {{- end }}
   {{- include "kelp.container" (append . "key") | nindent 2 }}
     - { name: credential, mountPath: /etc/kelp/credential }
 {{- end }}
