@@ -2,7 +2,7 @@
  * Starts a local cluster and waits until it is ready. All daemons are launched in parallel and
  * retry until their dependencies are up, because module loading dominates their startup time. With
  * TLS, the OSDs and gateways start later, because their credentials are recorded in the monitors.
- * The NBD server starts last, while the PGs are peering, so that it does not delay the others.
+ * The NBD server starts last, so that it loads while the others wait for the new cluster.
  */
 
 import { setTimeout as delay } from "node:timers/promises";
@@ -106,9 +106,12 @@ export class LocalCluster {
     for (const daemon of deferred) supervisor.run(daemon);
     agent.register(this.#zookeeper);
     const waitUntilReady = ({ name }: Daemon) => supervisor.waitUntilReady(name);
-    await Promise.all(daemons.filter(({ layer }) => layer < LAYER.gateway).map(waitUntilReady));
     if (hasNbdServer(layout)) {
-      await credentials.ensureNbd(layout);
+      if (layout.tls) {
+        // The credential depends on the map's features, and the map exists once OSDs have joined.
+        await Promise.all(daemons.filter(({ layer }) => layer === LAYER.osd).map(waitUntilReady));
+        await credentials.ensureNbd(layout);
+      }
       const nbd = nbdDaemon(layout, directory);
       supervisor.run(nbd);
       daemons.push(nbd);

@@ -61,7 +61,6 @@ export class LocalCredentials {
 
   /** Does nothing while a rollback to a build without the nbd role is still possible. */
   async ensureNbd(layout: Layout): Promise<void> {
-    if (!layout.tls) return;
     const { features } = await readLatestMap(this.#session.client);
     if (features.has("block-volumes")) await this.ensure(NBD_SERVER, layout);
   }
