@@ -224,9 +224,10 @@ function keyOf(volume: VolumeRecord, { snapshot }: VolumeSpec): string {
 function parseExportName(name: string): VolumeSpec {
   try {
     return parseSpec(name);
-  } catch (error) {
-    if (!isVolumeError(error)) throw error;
-    throw new VolumeError("NOT_FOUND", "the export name must be VOLUME or VOLUME@SNAPSHOT");
+  } catch (cause) {
+    if (!isVolumeError(cause)) throw cause;
+    const message = "the export name must be VOLUME or VOLUME@SNAPSHOT";
+    throw new VolumeError("NOT_FOUND", message, { cause });
   }
 }
 
