@@ -35,6 +35,7 @@ const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandLoader>>>
   },
   "Data and users:": {
     s3: async () => (await import("./commands/s3/s3.ts")).registerS3,
+    volume: async () => (await import("./commands/volume/volume.ts")).registerVolume,
     user: async () => (await import("./commands/gateway/user.ts")).registerUser,
     kms: async () => (await import("./commands/gateway/kms.ts")).registerKms,
     webhook: async () => (await import("./commands/gateway/webhook.ts")).registerWebhook,

@@ -22,6 +22,8 @@ const RENEW_MS = 2_000;
 const LEASE_MS = 6_000;
 /** How long a waiter must see no heartbeat before it evicts the holder. Exceeds LEASE_MS. */
 const EVICT_MS = 8_000;
+/** A waiter logs that the holder is silent after this long. Exceeds RENEW_MS. */
+const NOTICE_MS = 2_500;
 const MIN_POLL_MS = 5;
 const MAX_POLL_MS = 200;
 /** Exceeds the time after which a holder that is stuck on an operation abandons the lock. */
@@ -171,6 +173,10 @@ export class VolumeLock {
       wokenHolder = holder.client;
       if (volume.lockSequence !== silence.sequence)
         silence = { sequence: volume.lockSequence, durationMs: 0 };
+      if (silence.durationMs < NOTICE_MS && silence.durationMs + delayMs >= NOTICE_MS)
+        this.#environment.log.info(
+          `waiting for the lock of volume ${volume.name}: its holder, ${holder.label}, does not respond`,
+        );
       if (silence.durationMs >= EVICT_MS) await this.#evict(holder, silence.sequence);
       else await sleep(clock, delayMs);
       silence.durationMs += delayMs;

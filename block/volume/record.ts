@@ -105,8 +105,11 @@ export const volumeRecord = versioned(
     flattenFrom: optional(u32),
     /** Garbage collection deletes all data, and then this record. */
     isRemoving: bool,
-    /** An unfinished import: a fingerprint of its input, and how much of it is stored. */
-    transfer: optional(record({ source: str, offset: u53 })),
+    /**
+     * An unfinished import: a fingerprint of its input, and how much of it is stored. `owner` is the
+     * revision at which the importing process claimed the volume, unless that process created it.
+     */
+    transfer: optional(record({ source: str, offset: u53, owner: optional(u53) })),
   }),
 );
 export type VolumeRecord = TypeOf<typeof volumeRecord>;

@@ -1,5 +1,6 @@
 /** Exit codes, and the messages that failed commands print. Only bugs get a stack trace. */
 import { CommanderError, InvalidArgumentError } from "commander";
+import { isVolumeError, type VolumeErrorCode } from "../../block/volume/errors.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { EXIT_BUG, EXIT_FAILED } from "../../cluster/runtime/shutdown.ts";
 import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
@@ -69,6 +70,13 @@ export interface Failure {
   readonly exitCode: ExitCode;
 }
 
+const VOLUME_EXIT_CODES: Partial<Record<VolumeErrorCode, ExitCode>> = {
+  INVALID: EXIT_CODE.usage,
+  NOT_FOUND: EXIT_CODE.rejected,
+  EXISTS: EXIT_CODE.rejected,
+  BUSY: EXIT_CODE.rejected,
+};
+
 /** Line width when stderr is not a terminal. */
 const DEFAULT_COLUMNS = 80;
 
@@ -96,6 +104,10 @@ export function describeFailure(error: unknown, columns = DEFAULT_COLUMNS): Fail
       text: format([...prefixedLines(error.explain()), ...formatCauses(error)]),
       exitCode: isClusterError(error, "INTERRUPTED") ? EXIT_CODE.interrupted : EXIT_CODE.failure,
     };
+  }
+  if (isVolumeError(error)) {
+    const exitCode = VOLUME_EXIT_CODES[error.code] ?? EXIT_CODE.failure;
+    return { text: format(prefixedLines(error.message)), exitCode };
   }
   if (isZooKeeperError(error)) {
     return { text: format(prefixedLines(error.message)), exitCode: EXIT_CODE.failure };

@@ -199,7 +199,7 @@ export async function executeOrPreview(
 }
 
 /** Returns user@host. */
-function author(): string {
+export function author(): string {
   return `${userName()}@${hostname()}`.slice(0, MAX_COMMAND_NAME_LENGTH);
 }
 

@@ -1,0 +1,55 @@
+/** The arguments and options that several `kelp volume` commands share. */
+import { type Command, InvalidArgumentError } from "commander";
+import {
+  checkName,
+  checkSize,
+  parseSpec,
+  SECTOR_SIZE,
+  type VolumeSpec,
+} from "../../../block/volume/record.ts";
+import { usageError } from "../../args/errors.ts";
+import { subcommand } from "../../args/subcommand.ts";
+import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
+
+export interface LayoutFlags extends MapFlags {
+  readonly pool?: string;
+  readonly objectSize?: number;
+}
+
+export function volumeCommand(parent: Command, name: string, summary: string): Command {
+  return addQueryOptions(subcommand(parent, name, summary));
+}
+
+export function addLayoutOptions(command: Command): Command {
+  return command
+    .option("--pool <name>", "existing pool for the data (default: volumes)")
+    .option("--object-size <size>", "a power of two from 4K to 4M (default: 1M)", (text) => {
+      const objectSize = parseVolumeSize(text);
+      checkSize(SECTOR_SIZE, objectSize);
+      return objectSize;
+    });
+}
+
+/** Accepts bytes, or a binary unit as qemu-img and rbd write it: `1G` and `1GiB` are equal. */
+export function parseVolumeSize(text: string): number {
+  const [, digits, unit = ""] =
+    /^(\d{1,16}(?:\.\d{1,9})?)(?:([KMGT])(?:iB)?|B)?$/i.exec(text) ?? [];
+  const size = Number(digits) * 1024 ** (unit === "" ? 0 : "KMGT".indexOf(unit.toUpperCase()) + 1);
+  if (Number.isSafeInteger(size)) return size;
+  throw new InvalidArgumentError("Expected a whole number of bytes, such as 512M, 1.5G or 2TiB.");
+}
+
+export function parseVolumeName(text: string): string {
+  if (!text.includes("@")) return checkName("volume", text);
+  throw usageError(`expected the name of a volume, but ${text} names a snapshot`);
+}
+
+export interface SnapshotSpec extends VolumeSpec {
+  readonly snapshot: string;
+}
+
+export function parseSnapshotSpec(text: string): SnapshotSpec {
+  const { name, snapshot } = parseSpec(text);
+  if (snapshot !== undefined) return { name, snapshot };
+  throw usageError(`expected a snapshot, as in ${name}@monday`);
+}

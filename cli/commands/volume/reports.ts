@@ -1,0 +1,155 @@
+/** `kelp volume ls`, `info` and `du`. */
+import { type Command, Option } from "commander";
+import {
+  describeVolume,
+  summarizeVolume,
+  type VolumeDetails,
+  type VolumeSummary,
+} from "../../../admin/view/volumes.ts";
+import { formatSpec, type VolumeRecord } from "../../../block/volume/record.ts";
+import type { Usage } from "../../../block/volume/usage.ts";
+import { formatBytes, formatCount, formatTime } from "../../../cluster/base/format.ts";
+import type { MapFlags } from "../../connect/latest-map.ts";
+import { print } from "../../output/output.ts";
+import { formatFields, formatTable, RIGHT, type TableOptions } from "../../output/table.ts";
+import { parseVolumeName, volumeCommand } from "./arguments.ts";
+import { type VolumeSession, withVolumes } from "./session.ts";
+
+const TASKS = { flatten: "flattening", collect: "freeing space" };
+
+const DU_HELP = `
+USED is the data that a volume or snapshot refers to, and EXCLUSIVE is the part
+that nothing else refers to. Both count whole objects, before replication, and
+exclude the data that a clone reads from its parent.`;
+
+interface VolumeUsage extends Usage {
+  readonly name: string;
+  readonly size: number;
+}
+
+export function registerReports(volume: Command): void {
+  volumeCommand(volume, "ls", "list volumes")
+    .addOption(new Option("--names", "print only names, including snapshots").conflicts("json"))
+    .action(list);
+  volumeCommand(volume, "info", "show a volume's snapshots, clones, users and pending work")
+    .argument("<volume>", "volume name", parseVolumeName)
+    .action(async (name: string, flags: MapFlags) => {
+      const details = await withVolumes(flags, async ({ volumes: { catalog }, viewContext }) =>
+        describeVolume(catalog, await catalog.require({ name }), await viewContext()),
+      );
+      await print(flags, details, formatDetails);
+    });
+  volumeCommand(volume, "du", "show the space that volumes and snapshots use")
+    .argument("[volume]", "volume name (default: all)", parseVolumeName)
+    .addHelpText("after", DU_HELP)
+    .action(async (name: string | undefined, flags: MapFlags) => {
+      await print(
+        flags,
+        await withVolumes(flags, (session) => measure(session, name)),
+        formatUsage,
+      );
+    });
+}
+
+async function list(flags: MapFlags & { readonly names?: true }): Promise<void> {
+  const summaries: VolumeSummary[] = [];
+  const names: string[] = [];
+  await withVolumes(flags, async ({ volumes, viewContext }) => {
+    const context = await viewContext();
+    for await (const volume of volumes.catalog.list()) {
+      const { name, snapshots } = volume;
+      if (flags.names)
+        names.push(`${name}\n`, ...snapshots.map((each) => `${name}@${each.name}\n`));
+      else summaries.push(summarizeVolume(volume, context));
+    }
+  });
+  await print(flags, summaries, flags.names ? () => names : formatSummaries);
+}
+
+async function measure({ volumes, progress }: VolumeSession, name: string | undefined) {
+  const records: VolumeRecord[] = [];
+  if (name !== undefined) records.push(await volumes.catalog.require({ name }));
+  else for await (const volume of volumes.catalog.list()) records.push(volume);
+  const usages: VolumeUsage[] = [];
+  for (const volume of records) {
+    progress.showFraction("Measuring", usages.length / records.length, volume.name);
+    usages.push({ name: volume.name, size: volume.size, ...(await volumes.measure(volume)) });
+  }
+  return usages;
+}
+
+function formatSummaries(summaries: readonly VolumeSummary[], options: TableOptions): string[] {
+  if (summaries.length === 0) return ["No volumes. To add one, run kelp volume create.\n"];
+  const columns = [
+    { title: "NAME" },
+    { title: "SIZE", ...RIGHT },
+    { title: "POOL" },
+    { title: "SNAPSHOTS", ...RIGHT },
+    { title: "STATE" },
+    { title: "PARENT" },
+  ];
+  const rows = summaries.map(({ name, size, pool, snapshotCount, state, parent = "" }) => {
+    return [name, formatBytes(size), pool, `${snapshotCount}`, state, parent];
+  });
+  return formatTable(columns, rows, options);
+}
+
+function formatDetails(volume: VolumeDetails, options: TableOptions): string[] {
+  const { size, attachments, grants, pendingWork: work, snapshots } = volume;
+  const field = (name: string, values: readonly (string | undefined)[]) =>
+    (values.length > 0 ? values : [undefined]).map(
+      (value, at) => [at === 0 ? name : "", value ?? "none"] as const,
+    );
+  const users = attachments.map(({ label, snapshot }) =>
+    snapshot === undefined ? label : `${label}, snapshot ${snapshot}`,
+  );
+  const access = grants.map((grant) => `${grant.client} (${grant.access})`);
+  const fields = formatFields(
+    [
+      ["Name", volume.name],
+      ["ID", volume.id],
+      ["State", volume.state],
+      ["Size", `${formatBytes(size)} (${formatCount(size)} bytes)`],
+      ["Pool", volume.pool],
+      ["Object size", formatBytes(volume.objectSize)],
+      ["Created", `${formatTime(volume.createdMs)} UTC`],
+      ...field("Parent", [volume.parent]),
+      ...field("Attached by", users),
+      ...field("Lock holder", [volume.lockHolder?.label]),
+      ...field("Grants", access),
+      ...field("Pending work", [
+        work && `${TASKS[work.task]}, ${Math.floor(100 * work.fraction)} % done`,
+      ]),
+    ],
+    options,
+  );
+  if (snapshots.length === 0) return fields;
+  const columns = [
+    { title: "SNAPSHOT" },
+    { title: "SIZE", ...RIGHT },
+    { title: "CREATED (UTC)" },
+    { title: "CLONES" },
+  ];
+  const rows = snapshots.map((each) => {
+    return [each.name, formatBytes(each.size), formatTime(each.createdMs), each.clones.join(", ")];
+  });
+  return [...fields, "\n", ...formatTable(columns, rows, options)];
+}
+
+function formatUsage(usages: readonly VolumeUsage[], options: TableOptions): string[] {
+  const columns = [
+    { title: "NAME" },
+    ...["SIZE", "USED", "EXCLUSIVE"].map((title) => ({ title, ...RIGHT })),
+  ];
+  const rows = usages.flatMap(({ name, size, views }) =>
+    views.map(({ snapshot, referencedBytes, exclusiveBytes }) => [
+      formatSpec({ name, snapshot }),
+      snapshot === undefined ? formatBytes(size) : "",
+      formatBytes(referencedBytes),
+      formatBytes(exclusiveBytes),
+    ]),
+  );
+  const sum = (key: "size" | "totalBytes") =>
+    formatBytes(usages.reduce((total, usage) => total + usage[key], 0));
+  return formatTable(columns, [...rows, ["TOTAL", sum("size"), sum("totalBytes")]], options);
+}

@@ -1,0 +1,177 @@
+/** `kelp volume import`, `export`, `import-diff` and `export-diff`. */
+import type { Command } from "commander";
+import { summarizeVolume } from "../../../admin/view/volumes.ts";
+import { type ExportSource, withExport } from "../../../block/transfer/export.ts";
+import { importDiff } from "../../../block/transfer/import-diff.ts";
+import { importImage } from "../../../block/transfer/import-image.ts";
+import type { Input, TransferOptions } from "../../../block/transfer/transfer.ts";
+import { isVolumeError } from "../../../block/volume/errors.ts";
+import {
+  checkName,
+  formatSpec,
+  parseSpec,
+  type VolumeRecord,
+  type VolumeSpec,
+} from "../../../block/volume/record.ts";
+import { isClusterError } from "../../../cluster/base/error.ts";
+import { formatBytes } from "../../../cluster/base/format.ts";
+import { realClock } from "../../../cluster/runtime/real-clock.ts";
+import { CommandError, EXIT_CODE, errorWithHint, usageError } from "../../args/errors.ts";
+import { writeOutputFile } from "../../args/output-file.ts";
+import type { MapFlags } from "../../connect/latest-map.ts";
+import { print, writeOutAsync } from "../../output/output.ts";
+import { addLayoutOptions, type LayoutFlags, parseVolumeName, volumeCommand } from "./arguments.ts";
+import { checkOutputPath, fillHoles, STANDARD_STREAM, withInput, writeImageFile } from "./files.ts";
+import { finishWork, type VolumeSession, withInterruptibleVolumes } from "./session.ts";
+
+interface ExportFlags extends MapFlags {
+  readonly force?: true;
+  readonly from?: string;
+}
+
+export function registerTransfers(volume: Command): void {
+  addLayoutOptions(volumeCommand(volume, "import", "create a volume from a raw disk image"))
+    .argument("<file>", "file or block device; - for standard input")
+    .argument("<name>", "name of the new volume", parseVolumeName)
+    .option("--raw", "import the bytes even if they look like qcow2, VMDK or VHDX")
+    .action(runImport);
+  volumeCommand(volume, "import-diff", "apply a diff to a volume, and take its end snapshot")
+    .argument("<file>", 'file in the format "rbd diff v1"; - for standard input')
+    .argument("<volume>", "volume name", parseVolumeName)
+    .action(runImportDiff);
+  exportCommand(volume, "export", "write a volume or snapshot to a raw disk image").action(
+    runExport,
+  );
+  exportCommand(volume, "export-diff", "write the changes since a snapshot to a diff")
+    .option("--from <snapshot>", "start snapshot (default: include all data)", (text) =>
+      checkName("snapshot", text),
+    )
+    .action(runExportDiff);
+}
+
+function exportCommand(volume: Command, name: string, summary: string): Command {
+  return volumeCommand(volume, name, summary)
+    .argument("<volume>", "NAME@SNAPSHOT, or the NAME of an unattached volume", parseSpec)
+    .argument("<file>", "output file; - for standard output")
+    .option("--force", "replace an existing file");
+}
+
+async function runImport(path: string, name: string, flags: LayoutFlags & { readonly raw?: true }) {
+  const summary = await importFrom(path, name, flags, (session, input, options) =>
+    importImage(session.volumes, name, input, {
+      ...options,
+      objectSize: flags.objectSize,
+      isRaw: flags.raw,
+      preparePool: () => session.preparePool(flags.pool),
+    }),
+  );
+  await print(flags, summary, () => [`Imported volume ${name} (${formatBytes(summary.size)}).\n`]);
+}
+
+async function runImportDiff(path: string, name: string, flags: MapFlags): Promise<void> {
+  let snapshot: string | undefined;
+  const summary = await importFrom(path, name, flags, async ({ volumes }, input, options) => {
+    const { volume, header } = await importDiff(volumes, name, input, options);
+    snapshot = header.to;
+    return volume;
+  });
+  const also = snapshot === undefined ? "" : `, and created snapshot ${snapshot}`;
+  await print(flags, { ...summary, snapshot }, () => [
+    `Applied the diff to volume ${name}${also}.\n`,
+  ]);
+}
+
+/** Runs an import. If it fails after it has started, the error says how to go on. */
+function importFrom(
+  path: string,
+  name: string,
+  flags: MapFlags,
+  run: (session: VolumeSession, input: Input, options: TransferOptions) => Promise<VolumeRecord>,
+) {
+  return withInterruptibleVolumes(flags, async (session, signal) => {
+    const show = session.progress.trackBytes("Importing");
+    let hasStarted = false;
+    let canResume = false;
+    const onProgress: typeof show = (done, total) => {
+      hasStarted = true;
+      show(done, total);
+    };
+    const volume = await withInput(path, signal, async (input) => {
+      canResume = (await input.fingerprint()) !== undefined;
+      return await run(session, input, { clock: realClock, signal, onProgress });
+    }).catch((error: unknown) => {
+      // After BUSY, the volume belongs to another process.
+      if (!hasStarted || isVolumeError(error, "BUSY")) throw error;
+      const advice = canResume
+        ? "To resume, run the same command again."
+        : "Remove it or roll it back, then start again.";
+      throw withHint(error, `Volume ${name} is incomplete. ${advice}`);
+    });
+    const hint = "The import is complete. Space is freed when the volume is next used.";
+    if (volume.collectFrom !== undefined) await finishWork(session, volume, signal, hint);
+    const current = await session.volumes.catalog.require(volume);
+    return summarizeVolume(current, await session.viewContext());
+  });
+}
+
+function runExport(spec: VolumeSpec, path: string, flags: ExportFlags): Promise<void> {
+  return exportTo(spec, path, flags, async (source, _, signal) => {
+    if (path === STANDARD_STREAM)
+      return await writeStandardOutput(fillHoles(source, signal), signal);
+    await writeImageFile(path, source, flags.force).catch((error: unknown) => {
+      if (source.contentId === undefined || !signal.aborted) throw error;
+      throw withHint(error, "To resume, run the same command again.");
+    });
+  });
+}
+
+function runExportDiff(spec: VolumeSpec, path: string, flags: ExportFlags): Promise<void> {
+  const { from, force } = flags;
+  if (from !== undefined && from === spec.snapshot)
+    throw usageError(`--from ${from} is also the end of the diff; name an earlier snapshot`);
+  return exportTo(spec, path, flags, async (source, { volumes }, signal) => {
+    const write = (start?: ExportSource) =>
+      path === STANDARD_STREAM
+        ? writeStandardOutput(source.readDiff(start), signal)
+        : writeOutputFile(path, source.readDiff(start), () => checkOutputPath(path, force));
+    if (from === undefined) return await write();
+    const start = { name: spec.name, snapshot: from };
+    await withExport(volumes, start, { clock: realClock, signal }, write);
+  });
+}
+
+async function exportTo(
+  spec: VolumeSpec,
+  path: string,
+  flags: ExportFlags,
+  write: (source: ExportSource, session: VolumeSession, signal: AbortSignal) => Promise<void>,
+): Promise<void> {
+  if (path !== STANDARD_STREAM) await checkOutputPath(path, flags.force);
+  else if (flags.json) throw usageError("--json cannot be used when writing to standard output");
+  else if (process.stdout.isTTY) throw usageError("standard output is a terminal; redirect it");
+  const size = await withInterruptibleVolumes(flags, (session, signal) => {
+    const onProgress = session.progress.trackBytes("Exporting");
+    const options = { clock: realClock, signal, onProgress };
+    return withExport(session.volumes, spec, options, async (source) => {
+      await write(source, session, signal);
+      return source.size;
+    });
+  });
+  if (path === STANDARD_STREAM) return;
+  await print(flags, { ...spec, from: flags.from, size, file: path }, () => [
+    `Exported ${formatSpec(spec)} to ${path}.\n`,
+  ]);
+}
+
+async function writeStandardOutput(chunks: AsyncIterable<Uint8Array>, signal: AbortSignal) {
+  await writeOutAsync(process.stdout, chunks);
+  // Ctrl-C also ends the reader of a pipeline, which would otherwise look like success.
+  signal.throwIfAborted();
+}
+
+/** Adds advice to an expected failure. Its exit code no longer promises that nothing changed. */
+function withHint(error: unknown, hint: string): unknown {
+  if (error instanceof CommandError) return errorWithHint(error.exitCode, error.message, hint);
+  if (!isVolumeError(error) && !isClusterError(error)) return error;
+  return errorWithHint(EXIT_CODE.failure, error.message, hint, error);
+}

@@ -1,0 +1,239 @@
+/** `kelp volume`: creates, changes and removes volumes and their snapshots. */
+import type { Command } from "commander";
+import { summarizeVolume } from "../../../admin/view/volumes.ts";
+import {
+  checkComplete,
+  checkSize,
+  DEFAULT_OBJECT_SIZE,
+  formatSpec,
+  parseSpec,
+  requireSnapshot,
+  type VolumeRecord,
+  type VolumeSpec,
+} from "../../../block/volume/record.ts";
+import { formatBytes, formatQuantity } from "../../../cluster/base/format.ts";
+import { EXIT_CODE, errorWithHint } from "../../args/errors.ts";
+import { addConfirmOption, CONFIRM_FLAG, type ConfirmFlags } from "../../args/subcommand.ts";
+import type { MapFlags } from "../../connect/latest-map.ts";
+import { print } from "../../output/output.ts";
+import {
+  addLayoutOptions,
+  type LayoutFlags,
+  parseSnapshotSpec,
+  parseVolumeName,
+  parseVolumeSize,
+  type SnapshotSpec,
+  volumeCommand,
+} from "./arguments.ts";
+import { registerReports } from "./reports.ts";
+import {
+  finishWork,
+  type VolumeSession,
+  withInterruptibleVolumes,
+  withVolumes,
+} from "./session.ts";
+import { registerTransfers } from "./transfers.ts";
+
+const SIZE_HELP = "size, e.g. 512M or 10G; units are binary";
+const RESUME_HINT = "To continue, run the same command again.";
+
+type DestructiveFlags = MapFlags & ConfirmFlags;
+
+export function registerVolume(program: Command): void {
+  const volume = program
+    .command("volume")
+    .summary("manage block volumes, snapshots and clones")
+    .description("Manage thin-provisioned block volumes, their snapshots and their clones.");
+  registerVolumes(volume);
+  registerSnapshots(volume);
+  registerGrants(volume);
+  registerReports(volume);
+  registerTransfers(volume);
+}
+
+function registerVolumes(volume: Command): void {
+  addLayoutOptions(volumeCommand(volume, "create", "create an empty volume"))
+    .argument("<name>", "volume name: letters, digits, -, _ and .", parseVolumeName)
+    .requiredOption("--size <size>", SIZE_HELP, parseVolumeSize)
+    .action(create);
+  addConfirmOption(volumeCommand(volume, "resize", "grow or shrink a volume"))
+    .argument("<volume>", "volume name", parseVolumeName)
+    .requiredOption("--size <size>", `new ${SIZE_HELP}`, parseVolumeSize)
+    .action(resize);
+  addConfirmOption(volumeCommand(volume, "rm", "remove a snapshot, or a volume with its snapshots"))
+    .argument("<volume>", "NAME or NAME@SNAPSHOT", parseSpec)
+    .action(({ name, snapshot }: VolumeSpec, flags: DestructiveFlags) =>
+      snapshot === undefined ? remove(name, flags) : removeSnapshot({ name, snapshot }, flags),
+    );
+}
+
+function registerSnapshots(volume: Command): void {
+  volumeCommand(volume, "snapshot", "take a snapshot, even of an attached volume")
+    .argument("<volume>", "NAME@SNAPSHOT", parseSnapshotSpec)
+    .action(takeSnapshot);
+  addConfirmOption(volumeCommand(volume, "rollback", "return a volume to one of its snapshots"))
+    .argument("<volume>", "NAME@SNAPSHOT", parseSnapshotSpec)
+    .action(rollback);
+  volumeCommand(volume, "clone", "create a volume that shares a snapshot's data")
+    .argument("<volume>", "NAME@SNAPSHOT", parseSnapshotSpec)
+    .argument("<name>", "name of the new volume", parseVolumeName)
+    .option("--pool <name>", "existing pool for the data (default: the parent's)")
+    .action(clone);
+  volumeCommand(volume, "flatten", "copy a clone's shared data, to detach it from its parent")
+    .argument("<volume>", "name of a clone", parseVolumeName)
+    .action(flatten);
+}
+
+function registerGrants(volume: Command): void {
+  const client = "name in the client's certificate";
+  volumeCommand(volume, "grant", "let an NBD client use a volume and its snapshots")
+    .argument("<volume>", "volume name", parseVolumeName)
+    .argument("<client>", client)
+    .option("--read-only", "allow reads only")
+    .action((name: string, client: string, flags: MapFlags & { readonly readOnly?: true }) =>
+      setGrant(name, client, flags.readOnly ? "read" : "write", flags),
+    );
+  volumeCommand(volume, "revoke", "withdraw an NBD client's access to a volume")
+    .argument("<volume>", "volume name", parseVolumeName)
+    .argument("<client>", client)
+    .action((name: string, client: string, flags: MapFlags) =>
+      setGrant(name, client, undefined, flags),
+    );
+}
+
+async function create(name: string, flags: LayoutFlags & { readonly size: number }): Promise<void> {
+  const { size, objectSize = DEFAULT_OBJECT_SIZE } = flags;
+  checkSize(size, objectSize);
+  const summary = await withVolumes(flags, async (session) => {
+    const pool = await session.preparePool(flags.pool);
+    return summarize(session, await session.volumes.create(name, { size, objectSize, pool }));
+  });
+  await print(flags, summary, () => [`Created volume ${name} (${formatBytes(size)}).\n`]);
+}
+
+async function resize(name: string, flags: DestructiveFlags & { readonly size: number }) {
+  const { size } = flags;
+  const summary = await withInterruptibleVolumes(flags, async (session, signal) => {
+    const volume = await session.volumes.resize(name, size, (current) => {
+      checkComplete(current);
+      if (size >= current.size) return;
+      const lost = formatBytes(current.size - size);
+      requireConfirmation(flags, `shrinking volume ${name} discards its last ${lost}`);
+    });
+    if (volume.collectFrom !== undefined) await finishWork(session, volume, signal, RESUME_HINT);
+    return summarize(session, await session.volumes.catalog.require(volume));
+  });
+  await print(flags, summary, () => [`Resized volume ${name} to ${formatBytes(size)}.\n`]);
+}
+
+async function remove(name: string, flags: DestructiveFlags): Promise<void> {
+  await withInterruptibleVolumes(flags, async (session, signal) => {
+    const { isRemoving, snapshots } = await session.volumes.catalog.require({ name });
+    const also = snapshots.length > 0 ? ` and ${formatQuantity(snapshots.length, "snapshot")}` : "";
+    if (!isRemoving) requireConfirmation(flags, `removing volume ${name} deletes its data${also}`);
+    await finishWork(session, await session.volumes.remove(name), signal, RESUME_HINT);
+  });
+  await print(flags, { name, removed: true }, () => [`Removed volume ${name}.\n`]);
+}
+
+async function removeSnapshot(spec: SnapshotSpec, flags: DestructiveFlags): Promise<void> {
+  const { name, snapshot } = spec;
+  const removed = await withInterruptibleVolumes(flags, async (session, signal) => {
+    const volume = await session.volumes.catalog.require({ name });
+    checkComplete(volume);
+    // After an interruption the snapshot is gone, but its space is not free yet.
+    const isResuming =
+      volume.collectFrom !== undefined && !volume.snapshots.some((each) => each.name === snapshot);
+    if (!isResuming) {
+      requireSnapshot(volume, snapshot);
+      requireConfirmation(flags, `removing snapshot ${formatSpec(spec)} cannot be undone`);
+      await session.volumes.removeSnapshot(name, snapshot);
+    }
+    await finishWork(session, volume, signal, RESUME_HINT);
+    return !isResuming;
+  });
+  await print(flags, { name, snapshot, removed }, () => [
+    removed
+      ? `Removed snapshot ${formatSpec(spec)}.\n`
+      : `Snapshot ${formatSpec(spec)} no longer exists. Finished freeing space.\n`,
+  ]);
+}
+
+async function takeSnapshot(spec: SnapshotSpec, flags: MapFlags): Promise<void> {
+  const { name, snapshot } = spec;
+  const volume = await withInterruptibleVolumes(flags, ({ volumes }) =>
+    volumes.snapshot(name, snapshot),
+  );
+  const { size, createdMs } = requireSnapshot(volume, snapshot);
+  await print(flags, { name, snapshot, size, createdMs }, () => [
+    `Created snapshot ${formatSpec(spec)}.\n`,
+  ]);
+}
+
+async function rollback({ name, snapshot }: SnapshotSpec, flags: DestructiveFlags): Promise<void> {
+  const summary = await withInterruptibleVolumes(flags, async (session, signal) => {
+    const { volumes } = session;
+    requireSnapshot(await volumes.catalog.require({ name }), snapshot);
+    requireConfirmation(flags, `rolling back volume ${name} discards its current data`);
+    const volume = await volumes.rollback(name, snapshot);
+    const hint = "The rollback is complete. Space is freed when the volume is next used.";
+    await finishWork(session, volume, signal, hint);
+    return summarize(session, await volumes.catalog.require(volume));
+  });
+  await print(flags, summary, () => [`Rolled volume ${name} back to snapshot ${snapshot}.\n`]);
+}
+
+async function clone(source: SnapshotSpec, name: string, flags: LayoutFlags): Promise<void> {
+  const summary = await withVolumes(flags, async (session) => {
+    const { volumes } = session;
+    let pool: VolumeRecord["pool"] | undefined;
+    if (flags.pool !== undefined) {
+      requireSnapshot(await volumes.catalog.require({ name: source.name }), source.snapshot);
+      pool = await session.preparePool(flags.pool);
+    }
+    return summarize(session, await volumes.clone(source.name, source.snapshot, name, pool));
+  });
+  await print(flags, summary, () => [`Created volume ${name} from ${formatSpec(source)}.\n`]);
+}
+
+async function flatten(name: string, flags: MapFlags): Promise<void> {
+  const summary = await withInterruptibleVolumes(flags, async (session, signal) => {
+    const volume = await session.volumes.flatten(name);
+    await finishWork(session, volume, signal, RESUME_HINT);
+    return summarize(session, await session.volumes.catalog.require(volume));
+  });
+  await print(flags, summary, () => [`Flattened volume ${name}.\n`]);
+}
+
+async function setGrant(
+  name: string,
+  client: string,
+  access: "read" | "write" | undefined,
+  flags: MapFlags,
+): Promise<void> {
+  await withVolumes(flags, async ({ volumes }) => {
+    // A misspelled name must not look like a successful revocation.
+    if (access === undefined && !(await volumes.catalog.require({ name })).grants.has(client)) {
+      const problem = `client ${client} has no grant for volume ${name}`;
+      throw errorWithHint(
+        EXIT_CODE.rejected,
+        problem,
+        `Run kelp volume info ${name} to list them.`,
+      );
+    }
+    await volumes.setGrant(name, client, access);
+  });
+  const verb = { read: "can read", write: "can read and write", none: "can no longer use" };
+  await print(flags, { name, client, access: access ?? "none" }, (grant) => [
+    `Client ${client} ${verb[grant.access as keyof typeof verb]} volume ${name}.\n`,
+  ]);
+}
+
+async function summarize(session: VolumeSession, volume: VolumeRecord) {
+  return summarizeVolume(volume, await session.viewContext());
+}
+
+function requireConfirmation({ yesIReallyMeanIt }: ConfirmFlags, consequence: string): void {
+  if (yesIReallyMeanIt) return;
+  throw errorWithHint(EXIT_CODE.rejected, consequence, `Add ${CONFIRM_FLAG} to proceed.`);
+}
