@@ -94,6 +94,8 @@ export class Channel {
     this.#socket.pause();
     this.write([acknowledgement], () => {
       if (this.#socket.destroyed) return;
+      // The TLS socket inherits this, and must close if the client ends its input in the handshake.
+      this.#socket.allowHalfOpen = false;
       acceptTls(this.#socket, identity, (secure) => {
         this.#socket = secure;
         this.#watch(secure.on("data", (chunk) => this.#consume(chunk)));

@@ -8,6 +8,7 @@ import { startFileTargets } from "./file-targets.ts";
 import { startGatewaySystem } from "./gateway-system.ts";
 import { startJoinTarget } from "./join-target.ts";
 import { startMonitorSystem } from "./monitor-system.ts";
+import { startNbdTarget } from "./nbd-target.ts";
 import { type Failure, FuzzRun, SESSION_REQUESTS, type System } from "./runner.ts";
 
 const PROGRESS_MS = 10_000;
@@ -20,7 +21,7 @@ const {
   session,
   out,
 } = new Command("npm run fuzz --")
-  .description("Fuzzes a gateway, a monitor, the join port and the readers of backup files.")
+  .description("Fuzzes a gateway, a monitor, an NBD server, the join port and file readers.")
   .option("--seed <n>", "random if not given", parseCount)
   .option("--requests <n>", "stop after this many requests", parseCount)
   .option(
@@ -66,6 +67,7 @@ async function startSystems(onFailure: (reason: string) => void): Promise<System
     for (const start of [
       startFileTargets,
       startJoinTarget,
+      startNbdTarget,
       startMonitorSystem,
       startGatewaySystem,
     ]) {

@@ -1,5 +1,6 @@
 /** Generates the metrics reference from the daemons' declarations. */
 import { Registry } from "prom-client";
+import { NBD_REQUEST_METRICS, NBD_SERVER_METRICS } from "../../block/daemon/nbd-metrics.ts";
 import { gauge, type Metric } from "../../cluster/runtime/metrics.ts";
 import {
   CERTIFICATE_EXPIRY,
@@ -38,6 +39,10 @@ ${renderTable(Object.values(OSD_METRICS))}
 ## Gateways
 
 ${renderTable([...Object.values(GATEWAY_METRICS), NOTIFICATIONS, CERTIFICATE_EXPIRY, DROPPED_LINES])}
+
+## NBD servers
+
+${renderTable([...Object.values(NBD_REQUEST_METRICS), ...Object.values(NBD_SERVER_METRICS)])}
 `;
 }
 

@@ -299,7 +299,7 @@ async function save(
 }
 
 /** Adds a cluster log event. The change is already committed, so a failure is only a warning. */
-async function audit(session: ClusterSession, text: string): Promise<void> {
+export async function audit(session: ClusterSession, text: string): Promise<void> {
   const author = session.keyring.credential?.principal.name ?? userName();
   await withControllerClient(session, (controller) =>
     controller.request({ type: "audit", author, text }, { timeoutMs: AUDIT_TIMEOUT_MS }),
@@ -351,16 +351,16 @@ function notFound(name: string, hint: string): Error {
   return rejection(`credential "${name}" does not exist`, hint);
 }
 
-function rejection(problem: string, hint: string): Error {
+export function rejection(problem: string, hint: string): Error {
   return errorWithHint(EXIT_CODE.rejected, `${problem}; nothing was changed`, hint);
 }
 
-function parseName(text: string): string {
+export function parseName(text: string): string {
   if (/^[a-z0-9][a-z0-9._-]{0,47}$/.test(text)) return text;
   throw new InvalidArgumentError('Expected up to 48 lower-case letters, digits, ".", "_" or "-".');
 }
 
-function parseLifetime(text: string): number {
+export function parseLifetime(text: string): number {
   const lifetimeMs = parseDuration(text);
   if (lifetimeMs >= MIN_LIFETIME_MS && lifetimeMs <= MAX_LIFETIME_MS) return lifetimeMs;
   throw new InvalidArgumentError("Expected a duration from 10s to 3650d.");

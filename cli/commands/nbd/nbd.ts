@@ -13,6 +13,7 @@ import {
 } from "../../connect/coordinator.ts";
 import { addDaemonOptions, type DaemonFlags, runInForeground } from "../../connect/foreground.ts";
 import { openKeyring } from "../../connect/keyring.ts";
+import { registerCredential } from "./credential.ts";
 
 interface RunFlags extends CoordinatorFlags, DaemonFlags {
   readonly listen: string;
@@ -47,6 +48,7 @@ export function registerNbd(program: Command): void {
       ).default([], "none"),
     )
     .action((flags: RunFlags) => run(flags, program.version() ?? ""));
+  registerCredential(nbd);
 }
 
 async function run(flags: RunFlags, version: string): Promise<void> {

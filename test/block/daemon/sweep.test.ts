@@ -1,0 +1,31 @@
+import { expect, test, vi } from "vitest";
+import { PendingWorkSweep, SWEEP_INTERVAL_MS } from "../../../block/daemon/sweep.ts";
+import { SILENT_LOG } from "../../../cluster/base/log.ts";
+import { FakeClock } from "../../gateway/store/fake-cluster.ts";
+import { until } from "../nbd/server-fixture.ts";
+import { MemoryCluster } from "../volume/memory-cluster.ts";
+
+test("finishes abandoned work, but not while a lock holder shows signs of life", async () => {
+  const volumes = new MemoryCluster().connect();
+  const { catalog } = volumes;
+  for (const name of ["abandoned", "active", "idle"]) await volumes.create(name, { size: 512 });
+  await volumes.remove("abandoned");
+  await volumes.remove("active");
+  const clock = new FakeClock();
+  const scheduled = vi.spyOn(clock, "after");
+  const sweep = new PendingWorkSweep({ volumes, clock, log: SILENT_LOG });
+  const sweepOnce = async (): Promise<string[]> => {
+    await catalog.update({ name: "active" }, (volume) => {
+      return { ...volume, lockSequence: volume.lockSequence + 1 };
+    });
+    scheduled.mockClear();
+    clock.advance(SWEEP_INTERVAL_MS);
+    await until(() => expect(scheduled).toHaveBeenCalled());
+    const names: string[] = [];
+    for await (const { name } of catalog.list()) names.push(name);
+    return names;
+  };
+  expect(await sweepOnce()).toEqual(["abandoned", "active", "idle"]);
+  expect(await sweepOnce()).toEqual(["active", "idle"]);
+  await sweep.stop();
+});
