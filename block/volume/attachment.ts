@@ -64,6 +64,7 @@ export class Attachment {
   readonly #poller: RecordPoller;
   readonly #end = new AbortController();
   readonly #changed = new Waiters();
+  readonly #wakeRequests = (): void => this.#changed.wakeAll();
   #volume: VolumeRecord;
   /** Set while the lock is held and not being handed over. */
   #tenure: Tenure | undefined;
@@ -245,7 +246,10 @@ export class Attachment {
       const tenure = this.#tenure;
       if (tenure?.lock.hasLease) return await this.#run(() => body(tenure));
       this.#holding ??= this.#holdLock();
+      // Many requests share one signal. They also share the listener, which is added only once.
+      options?.signal?.addEventListener("abort", this.#wakeRequests);
       await this.#changed.wait();
+      options?.signal?.removeEventListener("abort", this.#wakeRequests);
     }
   }
 
@@ -269,7 +273,7 @@ export class Attachment {
       const options = {
         attachment: this.#id,
         signal: this.#end.signal,
-        onLease: () => this.#changed.wakeAll(),
+        onLease: this.#wakeRequests,
       };
       const { lock, volume } = await VolumeLock.acquire(this.#environment, this.#volume, options);
       try {

@@ -50,6 +50,8 @@ export class VolumeLock {
   readonly #onLease: LockOptions["onLease"];
   #leaseUntilMs = Number.NEGATIVE_INFINITY;
   #poller: RecordPoller | undefined;
+  /** Set if an unfound object may have interrupted the creation or deletion of a data object. */
+  #mayHaveLeftIntents = false;
   /** Set once the lock is lost or released. */
   #endReason: unknown;
 
@@ -78,7 +80,9 @@ export class VolumeLock {
     this.client = {
       operate: (address, steps, options) =>
         this.#session.operate(address, steps, options).then((result) => {
-          if (result.type === "done" || result.failure.code !== "BLOCKED") return result;
+          if (result.type === "done") return result;
+          this.#mayHaveLeftIntents ||= result.failure.code === "UNFOUND";
+          if (result.failure.code !== "BLOCKED") return result;
           return this.#abandon(new ClusterError("FENCED", result.failure.detail));
         }, this.#abandon),
       waitForEpoch: (epoch) => this.#session.waitForEpoch(epoch).catch(this.#abandon),
@@ -121,7 +125,8 @@ export class VolumeLock {
     this.#leaseUntilMs = Number.NEGATIVE_INFINITY;
     const withoutOwner: RecordChange = (volume) => {
       const { holder, waiter } = volume.lock ?? {};
-      if (this.#isOwner(holder)) return withLock(volume, waiter);
+      const collectFrom = this.#mayHaveLeftIntents ? 0 : volume.collectFrom;
+      if (this.#isOwner(holder)) return { ...withLock(volume, waiter), collectFrom };
       return this.#isOwner(waiter) ? withLock(volume, holder) : volume;
     };
     await this.catalog.update(this.#ref, withoutOwner).catch((error: unknown) => {

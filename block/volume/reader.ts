@@ -1,11 +1,15 @@
 /** Reads byte ranges of a volume or snapshot. */
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
-import { Latch } from "../../cluster/base/waiters.ts";
+import { forEachConcurrently, waitForAll } from "../../cluster/base/concurrency.ts";
+import { Latch, Semaphore } from "../../cluster/base/waiters.ts";
 import type { ObjectAddress } from "../../cluster/client/cluster-client.ts";
 import { checkResult, type ObjectClient } from "./environment.ts";
 import { VolumeError } from "./errors.ts";
 import { batchPages, PAGE_OBJECTS, pageOf } from "./object-map.ts";
 import { type ReadContext, Resolver, type ViewRef } from "./resolver.ts";
+
+/** Objects in flight per request. With small objects, one request could overload the client. */
+const MAX_OBJECTS_IN_FLIGHT = 32;
 
 export interface ByteRange {
   readonly offset: number;
@@ -28,6 +32,21 @@ export function* splitRange(range: ByteRange, objectSize: number): Generator<Obj
     yield { index, offset: offset % objectSize, length: next - offset };
     offset = next;
   }
+}
+
+/** Runs `task` for the parts of one request. Even if it fails, no task is left running. */
+export async function mapRanges<T>(
+  ranges: readonly ObjectRange[],
+  task: (range: ObjectRange) => Promise<T>,
+): Promise<T[]> {
+  if (ranges.length === 1) return [await task(ranges[0] as ObjectRange)];
+  if (ranges.length <= MAX_OBJECTS_IN_FLIGHT) return await waitForAll(ranges.map(task));
+  const results = new Array<T>(ranges.length);
+  const slots = new Semaphore(MAX_OBJECTS_IN_FLIGHT);
+  await forEachConcurrently(ranges.entries(), slots, async ([position, range]) => {
+    results[position] = await task(range);
+  });
+  return results;
 }
 
 /** Serializes changes to the versions of each object within this process. */
@@ -66,7 +85,7 @@ export class VolumeReader {
 
   async read(range: ByteRange): Promise<ReadPart[]> {
     const ranges = [...splitRange(range, this.objectSize)];
-    const results = await Promise.all(ranges.map((each) => this.#readObject(each)));
+    const results = await mapRanges(ranges, (each) => this.#readObject(each));
     const parts: ReadPart[] = [];
     for (const [position, data] of results.entries()) {
       const zeroCount = (ranges[position] as ObjectRange).length - data.byteLength;

@@ -14,7 +14,13 @@ import { checkResult, type ObjectClient } from "./environment.ts";
 import { isVolumeError } from "./errors.ts";
 import { findGarbage, listViews, type Version, type View } from "./layers.ts";
 import { CONCURRENCY, type ObjectId, ObjectMap, pageOf } from "./object-map.ts";
-import { type ByteRange, missingObjectError, splitRange, VolumeReader } from "./reader.ts";
+import {
+  type ByteRange,
+  mapRanges,
+  missingObjectError,
+  splitRange,
+  VolumeReader,
+} from "./reader.ts";
 import type { VolumeRecord } from "./record.ts";
 import type { ReadContext } from "./resolver.ts";
 
@@ -47,6 +53,8 @@ export class VolumeWriter {
   readonly reader: VolumeReader;
   readonly map: ObjectMap;
   readonly #client: ObjectClient;
+  /** Limits memory: a copy-up holds a whole object, however small the write is. */
+  readonly #copySlots = new Semaphore(CONCURRENCY);
 
   constructor(context: ReadContext, volume: VolumeRecord) {
     const { name, id, objectSize } = volume;
@@ -61,12 +69,11 @@ export class VolumeWriter {
   write(start: number, bytes: Uint8Array): Promise<unknown> {
     const { objectSize } = this.volume;
     const ranges = splitRange({ offset: start, length: bytes.byteLength }, objectSize);
-    const writes = Array.from(ranges, ({ index, offset, length }) => {
+    return mapRanges([...ranges], ({ index, offset, length }) => {
       const from = index * objectSize + offset - start;
       const data = bytes.subarray(from, from + length);
       return this.#edit(index, { step: { type: "write", offset, length }, data });
     });
-    return writes.length === 1 ? (writes[0] as Promise<void>) : waitForAll(writes);
   }
 
   /** Deletes the objects that the range covers entirely. `edges` applies to the rest of it. */
@@ -139,15 +146,20 @@ export class VolumeWriter {
 
   async #editLocked(index: number, edit: Edit): Promise<void> {
     const { layer, objectSize } = this.volume;
-    if ((await this.reader.resolver.page(pageOf(index))).isInLayer(index, layer)) {
+    const page = await this.reader.resolver.page(pageOf(index));
+    if (page.isInLayer(index, layer)) {
       if (await this.#editInPlace(index, edit)) return;
       throw missingObjectError(this.map.dataAddress({ index, layer }));
     }
-    const base =
-      edit.step.length === objectSize
-        ? Promise.resolve(EMPTY_BYTES)
-        : this.reader.readLocked({ index, offset: 0, length: objectSize });
-    await this.createVersion({ index, layer }, base, edit);
+    if (edit.step.length === objectSize || !page.hasData(index))
+      return await this.createVersion({ index, layer }, Promise.resolve(EMPTY_BYTES), edit);
+    await this.#copySlots.acquire();
+    try {
+      const base = this.reader.readLocked({ index, offset: 0, length: objectSize });
+      await this.createVersion({ index, layer }, base, edit);
+    } finally {
+      this.#copySlots.release();
+    }
   }
 
   async #delete(index: number): Promise<void> {

@@ -46,7 +46,7 @@ export class MapTracker {
     return this.#map;
   }
 
-  /** The last epoch since this OSD started that removed an entry from the blocklist. */
+  /** The last epoch since this OSD started that may have removed an entry from the blocklist. */
   get unblockedEpoch(): Epoch {
     return this.#unblockedEpoch;
   }
@@ -56,7 +56,7 @@ export class MapTracker {
     const { blocklist } = this.#map;
     const isUnblocking =
       map.blocklist !== blocklist && [...blocklist.keys()].some((name) => !map.blocklist.has(name));
-    if (isUnblocking) this.#unblockedEpoch = map.epoch;
+    if (isUnblocking || map.epoch > this.#map.epoch + 1) this.#unblockedEpoch = map.epoch;
     this.#map = map;
     apply();
     this.#waiting.wakeAll();

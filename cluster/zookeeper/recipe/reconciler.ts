@@ -19,11 +19,17 @@ export interface ReconcilerOptions {
   readonly onFailure: (error: unknown) => void;
 }
 
+/** A watch retains its listener until it fires, so the listener must not refer to the reconciler. */
+class Trigger {
+  latch = new Latch();
+  readonly fire = (): void => this.latch.release();
+}
+
 export class Reconciler {
   /** Resolves when the loop has stopped. */
   readonly ended: Promise<void>;
   readonly #options: ReconcilerOptions;
-  #triggerLatch = new Latch();
+  readonly #trigger = new Trigger();
   #isStopped = false;
 
   constructor(options: ReconcilerOptions) {
@@ -36,9 +42,7 @@ export class Reconciler {
   }
 
   /** Schedules another pass. */
-  readonly trigger = (): void => {
-    this.#triggerLatch.release();
-  };
+  readonly trigger = this.#trigger.fire;
 
   stop(): void {
     this.#isStopped = true;
@@ -55,8 +59,8 @@ export class Reconciler {
       await Promise.resolve(); // Let the caller's constructor finish first.
       while (!this.#isStopped) {
         // Any trigger from here on causes another pass.
-        this.#triggerLatch = new Latch();
-        const { released } = this.#triggerLatch;
+        this.#trigger.latch = new Latch();
+        const { released } = this.#trigger.latch;
         await this.#runPass(reconcile);
         if (!this.#isStopped) await released;
       }

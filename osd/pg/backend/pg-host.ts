@@ -33,7 +33,7 @@ export interface PgHost {
   readonly planner: OperationPlanner;
   /** The newest map that this OSD has. */
   readonly map: OsdMap;
-  /** The last epoch since this OSD started that removed an entry from the blocklist. */
+  /** The last epoch since this OSD started that may have removed an entry from the blocklist. */
   readonly unblockedEpoch: Epoch;
   /** Identifies this incarnation and its map epoch in outgoing messages. */
   readonly sender: Sender;

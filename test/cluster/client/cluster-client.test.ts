@@ -1,10 +1,18 @@
 import { beforeEach, describe, expect, test } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
-import { osdId, peerName, poolId } from "../../../cluster/base/ids.ts";
+import {
+  epoch,
+  fenceableName,
+  osdId,
+  type PeerName,
+  peerName,
+  poolId,
+} from "../../../cluster/base/ids.ts";
 import { createPrng } from "../../../cluster/base/prng.ts";
 import { ClusterClient } from "../../../cluster/client/cluster-client.ts";
 import type { OperationResult } from "../../../cluster/client/pg-queue.ts";
 import { locate } from "../../../cluster/client/routing.ts";
+import { trimMap } from "../../../cluster/coordination/map-trimmer.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import {
   type ClientMessage,
@@ -18,6 +26,7 @@ import { buildOsdMap } from "../map/osd-map-fixture.ts";
 import { FakeCluster, handlerOf, POOL, withOsdUp } from "./fake-osds.ts";
 
 const OSD_COUNT = 3;
+const CHECKPOINT_EPOCHS = 5;
 const FIRST_MAP = buildOsdMap(
   { racks: 1, hosts: OSD_COUNT, osds: 1 },
   { pools: [{ pgNum: 8 }, { pgNum: 8 }] },
@@ -46,7 +55,10 @@ class ClientFixture {
 
   static async start({ withMap = true } = {}): Promise<ClientFixture> {
     const zookeeper = await MapFixture.start();
-    const fixture = new ClientFixture(zookeeper, await zookeeper.controller());
+    const fixture = new ClientFixture(
+      zookeeper,
+      await zookeeper.controller({ checkpointEpochs: CHECKPOINT_EPOCHS }),
+    );
     if (withMap) await fixture.publishFirst();
     return fixture;
   }
@@ -60,11 +72,12 @@ class ClientFixture {
     return this.#controller.map;
   }
 
-  client(): ClusterClient {
+  client(fenceable?: PeerName, session = this.zookeeper.connect()): ClusterClient {
     this.#clientCount += 1;
-    const name = peerName(`client.${this.#clientCount}`);
+    const name = fenceable ?? peerName(`client.${this.#clientCount}`);
     return new ClusterClient({
-      client: this.zookeeper.connect(),
+      ...(fenceable && { fenceableName: fenceable }),
+      client: session,
       clock: this.zookeeper.clock,
       log: this.zookeeper.log,
       attach: (handler) => this.network.attach(name, handler, this.zookeeper.clock),
@@ -87,6 +100,12 @@ class ClientFixture {
     }
     this.#osds.add(publication.map);
     for (const osd of this.#osds.osds.values()) osd.advanceTo(publication.map.epoch);
+  }
+
+  /** Publishes enough epochs for a checkpoint, and trims the history before it. */
+  async skipEpochs(): Promise<void> {
+    await this.zookeeper.publish(this.#controller, 2 * CHECKPOINT_EPOCHS);
+    await this.until(trimMap(this.#controller.term, this.map.epoch));
   }
 
   startOsd(id: number): void {
@@ -277,4 +296,35 @@ test("a missing map znode fails the client and ready()", async () => {
   const waiting = early.client();
   await expect(early.until(waiting.ready())).rejects.toThrow();
   expect(early.failures).toHaveLength(1);
+});
+
+describe("a fenceable client (B2)", () => {
+  const name = fenceableName("1");
+  const FENCED = { code: "FENCED" };
+
+  test("stays closed after its blocklist entry is removed, and others stay open", async () => {
+    const [fenced, other] = [fixture.client(name), fixture.client(fenceableName("2"))];
+    await fixture.until(Promise.all([fenced.ready(), other.ready()]));
+    await fixture.publish((map) => ({ ...map, blocklist: new Map([[name, 1]]) }));
+    await fixture.publish((map) => ({ ...map, blocklist: new Map() }));
+    await fixture.until(other.waitForEpoch(fixture.map.epoch));
+    await expect(fixture.until(append("a", "x", fenced))).rejects.toMatchObject(FENCED);
+    expect(await fixture.until(append("a", "y", other))).toMatchObject({ type: "done" });
+  });
+
+  test("closes if it misses epochs", async () => {
+    const session = fixture.zookeeper.connect();
+    const fenced = fixture.client(name, session);
+    await fixture.until(fenced.ready());
+    fixture.zookeeper.networkOf(session).close();
+    await fixture.skipEpochs();
+    fixture.zookeeper.networkOf(session).open();
+    const waiting = fenced.waitForEpoch(fixture.map.epoch);
+    await expect(fixture.until(waiting)).rejects.toMatchObject(FENCED);
+  });
+
+  test("times out waiting for an epoch that is never published", async () => {
+    const waiting = client.waitForEpoch(epoch(fixture.map.epoch + 1));
+    await expect(fixture.until(waiting, 130_000)).rejects.toMatchObject({ code: "TIMEOUT" });
+  });
 });

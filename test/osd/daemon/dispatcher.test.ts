@@ -1,7 +1,7 @@
 import { describe, expect, test, vi } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { EMPTY_BYTES, utf8 } from "../../../cluster/base/bytes.ts";
-import { epoch, type OsdId, peerName } from "../../../cluster/base/ids.ts";
+import { epoch, fenceableName, type OsdId, peerName } from "../../../cluster/base/ids.ts";
 import { call } from "../../../cluster/client/class/class-method.ts";
 import { lockClass } from "../../../cluster/client/class/lock.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
@@ -95,6 +95,25 @@ describe("an operation", () => {
       type: "failed",
       code: "BLOCKED",
     });
+  });
+
+  test("of a lock holder is refused if a blocklist entry was removed since its epoch", async () => {
+    const cluster = await PgCluster.start({ osds: 3 });
+    const holder = fenceableName("1");
+    const oldEpoch = cluster.map.epoch;
+    cluster.publish((map) => ({ ...map, blocklist: new Map([[holder, 1]]) }));
+    cluster.publish((map) => ({ ...map, blocklist: new Map() }));
+    await cluster.advance(10);
+    const append = async (from: typeof CLIENT, clientEpoch: number) => {
+      const message = { ...createRequest(cluster.pg, clientEpoch).message, steps: APPEND };
+      const request = { message, payload: utf8("x") };
+      const response = cluster.request(from, cluster.acting[0] as OsdId, request, 1_000);
+      return (await cluster.waitFor(response))?.message.type;
+    };
+    expect(await append(holder, oldEpoch)).toBe("retarget");
+    expect(await append(CLIENT, oldEpoch)).toBe("operationResult");
+    expect(await append(fenceableName("2"), cluster.map.epoch)).toBe("operationResult");
+    expect(await cluster.get("a")).toBe("xx");
   });
 
   test("that waits for an inactive PG ends when its request is aborted", async () => {

@@ -239,3 +239,15 @@ describe("the boot check", () => {
     expect(new Set(checked.flat()).size).toBe(10 * MAX_CHECKED_PEERS);
   });
 });
+
+test("tracks the last epoch that may have removed a blocklist entry (B2)", () => {
+  const maps = new MapTracker(EMPTY_MAP, virtualClock(new Scheduler()));
+  const advance = (number: number, ...names: string[]): Epoch => {
+    const blocklist = new Map(names.map((name) => [name, 1]));
+    maps.advance({ ...EMPTY_MAP, epoch: epoch(number), blocklist }, () => {});
+    return maps.unblockedEpoch;
+  };
+  expect([advance(1, "a"), advance(2, "a", "b")]).toEqual([0, 0]);
+  expect([advance(3, "b", "c"), advance(4, "b", "c")]).toEqual([3, 3]);
+  expect(advance(7, "b", "c")).toBe(7);
+});

@@ -4,6 +4,7 @@ import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import { peerName } from "../../../cluster/base/ids.ts";
 import { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
 import { call } from "../../../cluster/client/class/class-method.ts";
+import { ALLOW_WHEN_FULL } from "../../../cluster/client/class/space.ts";
 import { VERSION_ZERO } from "../../../cluster/message/object-version.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import { removalChange } from "../../../osd/pg/backend/pg-writer.ts";
@@ -117,6 +118,27 @@ test("a full OSD accepts only writes that free space", async () => {
   const refused = await cluster.execute("a", APPEND, { data: "x" });
   expect(refused).toMatchObject({ type: "failed", code: "FULL" });
   expect((await cluster.execute("a", [{ type: "remove" }])).type).toBe("operationResult");
+});
+
+test("a full OSD refuses a partial overwrite, unless the operation allows it", async () => {
+  const cluster = await PgCluster.start({ osds: 3 });
+  await cluster.put("a", "three");
+  cluster.setFullness((cluster.acting as ThreeOsds)[1], "full");
+  await cluster.advance(10);
+  const execute = (data: string, ...steps: ObjectStep[]) => cluster.execute("a", steps, { data });
+  const overwrite = { type: "write", offset: 1, length: 1 } as const;
+  const setRow = {
+    type: "setRows",
+    rows: [{ key: Uint8Array.of(1), value: EMPTY_BYTES }],
+  } as const;
+  expect(await execute("x", overwrite)).toMatchObject({ code: "FULL" });
+  expect(await execute("", setRow)).toMatchObject({ code: "FULL" });
+  const accepted = { type: "operationResult" };
+  expect(await execute("", setRow, ALLOW_WHEN_FULL)).toMatchObject(accepted);
+  expect(await execute("", { type: "zero", offset: 3, length: 2 })).toMatchObject(accepted);
+  expect(await execute("one", { type: "writeFull", length: 3 })).toMatchObject(accepted);
+  expect(await execute("w", overwrite, ALLOW_WHEN_FULL)).toMatchObject(accepted);
+  expect(await cluster.get("a")).toBe("owe");
 });
 
 test("a full OSD accepts bucket index removals although they write omap entries", async () => {

@@ -301,7 +301,9 @@ export class PgOsd {
           plan(object, steps, payload, { ...planContext, client }),
         isMutation: (steps) => isMutation(steps, classes),
       },
-      unblockedEpoch: EMPTY_MAP.epoch,
+      get unblockedEpoch() {
+        return maps.unblockedEpoch;
+      },
       get map() {
         return maps.map;
       },
