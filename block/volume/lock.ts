@@ -22,6 +22,8 @@ const RENEW_MS = 2_000;
 const LEASE_MS = 6_000;
 /** How long a waiter must see no heartbeat before it evicts the holder. Exceeds LEASE_MS. */
 const EVICT_MS = 8_000;
+/** A waiter logs that the holder is silent after this long. Exceeds RENEW_MS. */
+const NOTICE_MS = 2_500;
 const MIN_POLL_MS = 5;
 const MAX_POLL_MS = 200;
 /** Exceeds the time after which a holder that is stuck on an operation abandons the lock. */
@@ -50,6 +52,8 @@ export class VolumeLock {
   readonly #onLease: LockOptions["onLease"];
   #leaseUntilMs = Number.NEGATIVE_INFINITY;
   #poller: RecordPoller | undefined;
+  /** Set if an unfound object may have interrupted the creation or deletion of a data object. */
+  #mayHaveLeftIntents = false;
   /** Set once the lock is lost or released. */
   #endReason: unknown;
 
@@ -78,7 +82,9 @@ export class VolumeLock {
     this.client = {
       operate: (address, steps, options) =>
         this.#session.operate(address, steps, options).then((result) => {
-          if (result.type === "done" || result.failure.code !== "BLOCKED") return result;
+          if (result.type === "done") return result;
+          this.#mayHaveLeftIntents ||= result.failure.code === "UNFOUND";
+          if (result.failure.code !== "BLOCKED") return result;
           return this.#abandon(new ClusterError("FENCED", result.failure.detail));
         }, this.#abandon),
       waitForEpoch: (epoch) => this.#session.waitForEpoch(epoch).catch(this.#abandon),
@@ -121,7 +127,8 @@ export class VolumeLock {
     this.#leaseUntilMs = Number.NEGATIVE_INFINITY;
     const withoutOwner: RecordChange = (volume) => {
       const { holder, waiter } = volume.lock ?? {};
-      if (this.#isOwner(holder)) return withLock(volume, waiter);
+      const collectFrom = this.#mayHaveLeftIntents ? 0 : volume.collectFrom;
+      if (this.#isOwner(holder)) return { ...withLock(volume, waiter), collectFrom };
       return this.#isOwner(waiter) ? withLock(volume, holder) : volume;
     };
     await this.catalog.update(this.#ref, withoutOwner).catch((error: unknown) => {
@@ -171,6 +178,10 @@ export class VolumeLock {
       wokenHolder = holder.client;
       if (volume.lockSequence !== silence.sequence)
         silence = { sequence: volume.lockSequence, durationMs: 0 };
+      if (silence.durationMs < NOTICE_MS && silence.durationMs + delayMs >= NOTICE_MS)
+        this.#environment.log.info(
+          `waiting for the lock of volume ${volume.name}: its holder, ${holder.label}, does not respond`,
+        );
       if (silence.durationMs >= EVICT_MS) await this.#evict(holder, silence.sequence);
       else await sleep(clock, delayMs);
       silence.durationMs += delayMs;
