@@ -11,7 +11,14 @@ import { CephCluster } from "../load/ceph-cluster.ts";
 import { type FioJob, runFio } from "../load/fio.ts";
 import { type LocalKelp, withLocalKelp } from "../load/local-kelp.ts";
 import { processesWith, residentMiB, sampleDuring, waitUntilIdle } from "../load/processes.ts";
-import { type Bench, elapsedMs, type Measurement, type Progress, selectCases, summarize } from "../support/bench.ts";
+import {
+  type Bench,
+  elapsedMs,
+  type Measurement,
+  type Progress,
+  selectCases,
+  summarize,
+} from "../support/bench.ts";
 import { debianVersion } from "../support/debian.ts";
 
 const MIB = 1 << 20;
@@ -24,8 +31,24 @@ const POLL_MS = 500;
 
 const { BENCH_PARTS = "rbd,snapshots" } = process.env;
 const SIZES = {
-  full: { mib: 1_024, rounds: 3, seconds: 5, snapshots: 20, maxWaitMs: 120_000, usesCeph: true },
-  tiny: { mib: 8, rounds: 1, seconds: 0.2, snapshots: 1, maxWaitMs: 0, usesCeph: false },
+  full: {
+    mib: 1_024,
+    rounds: 3,
+    seconds: 4,
+    warmUpSeconds: 12,
+    snapshots: 20,
+    maxWaitMs: 120_000,
+    usesCeph: true,
+  },
+  tiny: {
+    mib: 8,
+    rounds: 1,
+    seconds: 0.2,
+    warmUpSeconds: 0.1,
+    snapshots: 1,
+    maxWaitMs: 0,
+    usesCeph: false,
+  },
 };
 type Sizes = typeof SIZES.full;
 
@@ -38,8 +61,18 @@ interface Workload extends Pick<FioJob, "mode" | "blockSize"> {
 const WORKLOADS: readonly Workload[] = [
   { title: "1 MiB read", mode: "read", blockSize: MIB, targets: { leveldb: 1, files: 1 } },
   { title: "1 MiB write", mode: "write", blockSize: MIB, targets: { files: 1 } },
-  { title: "4 KiB random read", mode: "randread", blockSize: 4_096, targets: { leveldb: 1.2, files: 1.2 } },
-  { title: "4 KiB random write", mode: "randwrite", blockSize: 4_096, targets: { leveldb: 1.2, files: 1.2 } },
+  {
+    title: "4 KiB random read",
+    mode: "randread",
+    blockSize: 4_096,
+    targets: { leveldb: 1.2, files: 1.2 },
+  },
+  {
+    title: "4 KiB random write",
+    mode: "randwrite",
+    blockSize: 4_096,
+    targets: { leveldb: 1.2, files: 1.2 },
+  },
 ];
 
 interface Server {
@@ -56,7 +89,10 @@ export const volumesBench: Bench = {
   skippedParts: () => (hasCeph() ? [] : [`Ceph RBD: apt-get install ${CEPH_PACKAGES.join(" ")}`]),
   async run(scale, progress) {
     const measurements: Measurement[] = [];
-    for (const measure of selectCases({ rbd: compareWithRbd, snapshots: measureSnapshots }, BENCH_PARTS))
+    for (const measure of selectCases(
+      { rbd: compareWithRbd, snapshots: measureSnapshots },
+      BENCH_PARTS,
+    ))
       measurements.push(...(await measure(SIZES[scale], progress)));
     return measurements;
   },
@@ -64,14 +100,23 @@ export const volumesBench: Bench = {
 
 async function compareWithRbd(sizes: Sizes, progress: Progress): Promise<Measurement[]> {
   progress("starting the clusters");
-  const ceph = sizes.usesCeph && hasCeph() ? await CephCluster.start((cluster) => cluster.addImage(sizes.mib)) : undefined;
-  const compare = async (stores: readonly string[], kelps: Map<string, Server>): Promise<Measurement[]> => {
+  const ceph =
+    sizes.usesCeph && hasCeph()
+      ? await CephCluster.start((cluster) => cluster.addImage(sizes.mib))
+      : undefined;
+  const compare = async (
+    stores: readonly string[],
+    kelps: Map<string, Server>,
+  ): Promise<Measurement[]> => {
     const [store, ...remaining] = stores;
     if (store === undefined) return await runWorkloads(kelps, ceph, sizes, progress);
     return await withLocalKelp(async (kelp) => {
       const url = await startKelp(kelp, store);
       await kelp.run("volume", "create", "bench", `--size=${sizes.mib}M`);
-      return await compare(remaining, kelps.set(store, { uri: `${url}/bench`, pids: processesWith(kelp.directory) }));
+      return await compare(
+        remaining,
+        kelps.set(store, { uri: `${url}/bench`, pids: processesWith(kelp.directory) }),
+      );
     });
   };
   try {
@@ -81,35 +126,75 @@ async function compareWithRbd(sizes: Sizes, progress: Progress): Promise<Measure
   }
 }
 
-async function runWorkloads(kelps: ReadonlyMap<string, Server>, ceph: Server | undefined, sizes: Sizes, progress: Progress): Promise<Measurement[]> {
+async function runWorkloads(
+  kelps: ReadonlyMap<string, Server>,
+  ceph: Server | undefined,
+  sizes: Sizes,
+  progress: Progress,
+): Promise<Measurement[]> {
   const servers = [...kelps.values(), ...(ceph === undefined ? [] : [ceph])];
   const size = sizes.mib * MIB;
   const measurements: Measurement[] = [];
-  const measure = async ({ title, targets }: Omit<Workload, "mode" | "blockSize">, job: FioJob, rounds: number) => {
-    const rates = await alternate(servers, job, { ...sizes, rounds }, (step) => progress(`${title}, ${step}`));
+  const measure = async (
+    { title, targets }: Omit<Workload, "mode" | "blockSize">,
+    job: FioJob,
+    rounds: number,
+  ) => {
+    const rates = await alternate(servers, job, { ...sizes, rounds }, (step) =>
+      progress(`${title}, ${step}`),
+    );
     const cephRates = ceph && rates.at(-1);
     for (const [position, store] of [...kelps.keys()].entries()) {
       const own = assertDefined(rates[position], store);
       measurements.push({ what: `${title}, Kelp ${store}`, ...summarize(own), unit: "/s" });
       if (cephRates === undefined) continue;
       const atLeast = targets[store];
-      measurements.push({ ...ratioOf(`${title}, Kelp ${store} vs RBD`, own, cephRates), ...(atLeast && { atLeast }) });
+      measurements.push({
+        ...ratioOf(`${title}, Kelp ${store} vs RBD`, own, cephRates),
+        ...(atLeast && { atLeast }),
+      });
     }
-    if (cephRates !== undefined) measurements.push({ what: `${title}, RBD`, ...summarize(cephRates), unit: "/s" });
+    if (cephRates !== undefined)
+      measurements.push({ what: `${title}, RBD`, ...summarize(cephRates), unit: "/s" });
   };
-  const nbdPids = processesWith("nbd\0run").filter((pid) => servers.some(({ pids }) => pids.includes(pid)));
+  const nbdPids = processesWith("nbd\0run").filter((pid) =>
+    servers.some(({ pids }) => pids.includes(pid)),
+  );
   const memory = await sampleDuring(
     () => Math.max(...nbdPids.map(residentMiB)),
     async () => {
-      await measure({ title: "1 MiB first write", targets: { files: 1 } }, { mode: "write", blockSize: MIB, size }, 1);
-      for (const workload of WORKLOADS) await measure(workload, { ...workload, size, seconds: sizes.seconds }, sizes.rounds);
+      progress("filling the volumes");
+      const fill = { mode: "write", blockSize: MIB, size } as const;
+      for (const { uri, pids } of servers) {
+        await runFio(uri, fill);
+        // V8 optimizes code only after thousands of calls, which large requests would take minutes for.
+        await runFio(uri, { ...fill, blockSize: 64 << 10, seconds: sizes.warmUpSeconds });
+        await runFio(uri, { ...fill, mode: "trim" });
+        await waitUntilIdle(pids, sizes.maxWaitMs);
+      }
+      await measure({ title: "1 MiB first write", targets: { files: 1 } }, fill, 1);
+      for (const workload of WORKLOADS)
+        await measure(workload, { ...workload, size, seconds: sizes.seconds }, sizes.rounds);
     },
   );
-  return [...measurements, { what: "NBD server, peak memory", value: Math.max(...memory), unit: "MiB", atMost: MAX_SERVER_MIB }];
+  return [
+    ...measurements,
+    {
+      what: "NBD server, peak memory",
+      value: Math.max(...memory),
+      unit: "MiB",
+      atMost: MAX_SERVER_MIB,
+    },
+  ];
 }
 
 /** Returns each server's rate in each round. A timed job starts with a round that does not count. */
-async function alternate(servers: readonly Server[], job: FioJob, { rounds, maxWaitMs }: Sizes, progress: Progress): Promise<number[][]> {
+async function alternate(
+  servers: readonly Server[],
+  job: FioJob,
+  { rounds, maxWaitMs }: Sizes,
+  progress: Progress,
+): Promise<number[][]> {
   const rates = servers.map((): number[] => []);
   for (let round = job.seconds === undefined ? 1 : 0; round <= rounds; round++) {
     progress(round === 0 ? "warming up" : `round ${round} of ${rounds}`);
@@ -140,7 +225,12 @@ function measureSnapshots(sizes: Sizes, progress: Progress): Promise<Measurement
         snapshotMs.push(await elapsedMs(() => volume(`snapshot layered@${count}`)));
         cloneMs.push(await elapsedMs(() => volume(`clone layered@${count} clone${count}`)));
       }
-      await runFio(`${url}/layered`, { mode: "write", blockSize: MIB, offset: count * slice, size: slice });
+      await runFio(`${url}/layered`, {
+        mode: "write",
+        blockSize: MIB,
+        offset: count * slice,
+        size: slice,
+      });
     }
     const pids = processesWith(kelp.directory);
     const servers = ["layered", "plain"].map((name) => ({ uri: `${url}/${name}`, pids }));
@@ -150,15 +240,39 @@ function measureSnapshots(sizes: Sizes, progress: Progress): Promise<Measurement
     progress("trimming and removing");
     const peakBytes = kelp.osdBytes();
     await runFio(`${url}/plain`, { mode: "trim", blockSize: slice, size });
-    for (let count = 1; count <= sizes.snapshots; count++) await volume(`rm clone${count} --yes`);
-    await volume("rm layered --yes");
+    for (let count = 1; count <= sizes.snapshots; count++)
+      await volume(`rm clone${count} --yes-i-really-mean-it`);
+    await volume("rm layered --yes-i-really-mean-it");
     const percentOfPeak = () => (100 * kelp.osdBytes()) / peakBytes;
-    for (let waitedMs = 0; waitedMs < sizes.maxWaitMs && percentOfPeak() > MAX_PERCENT_OF_PEAK; waitedMs += POLL_MS) await delay(POLL_MS);
+    for (
+      let waitedMs = 0;
+      waitedMs < sizes.maxWaitMs && percentOfPeak() > MAX_PERCENT_OF_PEAK;
+      waitedMs += POLL_MS
+    )
+      await delay(POLL_MS);
     return [
-      { what: "kelp volume snapshot, 1 TiB", ...summarize(snapshotMs), unit: "ms", atMost: MAX_SNAPSHOT_MS },
-      { what: "kelp volume clone, 1 TiB", ...summarize(cloneMs), unit: "ms", atMost: MAX_SNAPSHOT_MS },
-      { ...ratioOf("4 KiB random read through snapshots vs none", layered, plain), atLeast: MIN_SNAPSHOT_READ_RATIO },
-      { what: "disk usage after trim and rm / peak", value: percentOfPeak(), unit: "%", atMost: MAX_PERCENT_OF_PEAK },
+      {
+        what: "kelp volume snapshot, 1 TiB",
+        ...summarize(snapshotMs),
+        unit: "ms",
+        atMost: MAX_SNAPSHOT_MS,
+      },
+      {
+        what: "kelp volume clone, 1 TiB",
+        ...summarize(cloneMs),
+        unit: "ms",
+        atMost: MAX_SNAPSHOT_MS,
+      },
+      {
+        ...ratioOf("4 KiB random read through snapshots vs none", layered, plain),
+        atLeast: MIN_SNAPSHOT_READ_RATIO,
+      },
+      {
+        what: "disk usage after trim and rm / peak",
+        value: percentOfPeak(),
+        unit: "%",
+        atMost: MAX_PERCENT_OF_PEAK,
+      },
     ];
   });
 }
@@ -166,10 +280,16 @@ function measureSnapshots(sizes: Sizes, progress: Progress): Promise<Measurement
 /** Starts the same daemons as for Ceph, and returns the NBD URL. */
 async function startKelp(kelp: LocalKelp, blobStore: string): Promise<string> {
   const layout = ["--monitors=1", "--osds=3", "--hosts=3", `--blob-store=${blobStore}`];
-  const { nbd }: ConnectionInfo = JSON.parse(await kelp.run("up", "--detach", "--json", "--port=0", ...layout));
+  const { nbd }: ConnectionInfo = JSON.parse(
+    await kelp.run("up", "--detach", "--json", "--port=0", ...layout),
+  );
   return assertDefined(nbd, "the NBD URL");
 }
 
 function ratioOf(what: string, rates: readonly number[], others: readonly number[]): Measurement {
-  return { what, ...summarize(rates.map((rate, round) => rate / (others[round] ?? Number.NaN))), unit: "x" };
+  return {
+    what,
+    ...summarize(rates.map((rate, round) => rate / (others[round] ?? Number.NaN))),
+    unit: "x",
+  };
 }

@@ -51,7 +51,10 @@ export class CephCluster {
   /** Starts a cluster and the server that `addServer` chooses. Closing it closes the cluster. */
   static async start<T>(addServer: (cluster: CephCluster) => Promise<T>) {
     const [monitor = 0, gateway = 0] = await freePorts(2);
-    const cluster = new CephCluster(await mkdtemp(join(tmpdir(), "kelp-ceph-")), { monitor, gateway });
+    const cluster = new CephCluster(await mkdtemp(join(tmpdir(), "kelp-ceph-")), {
+      monitor,
+      gateway,
+    });
     try {
       await cluster.#start();
       return { ...(await addServer(cluster)), pids: cluster.pids, close: () => cluster.close() };
@@ -102,7 +105,13 @@ export class CephCluster {
     await this.#run("ceph", "osd", "pool", "create", "rbd");
     await this.#run("rbd", "create", "--size", `${sizeMiB}M`, "rbd/bench");
     const options = ["--format=raw", "--cache=none", "--persistent", "--shared=0"];
-    const daemon = this.#spawn("qemu-nbd", ...options, "--bind=127.0.0.1", `--port=${port}`, "rbd:rbd/bench");
+    const daemon = this.#spawn(
+      "qemu-nbd",
+      ...options,
+      "--bind=127.0.0.1",
+      `--port=${port}`,
+      "rbd:rbd/bench",
+    );
     await waitUntilListening(port, daemon);
     return { uri: `nbd://127.0.0.1:${port}` };
   }

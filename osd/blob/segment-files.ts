@@ -12,9 +12,19 @@ import { isDiskFull } from "../../cluster/kv/level-store.ts";
 
 /** Maximum number of segments that are kept open for reading. */
 export const MAX_OPEN_SEGMENTS = 128;
+/** Direct I/O needs offsets, lengths and memory that are aligned to this size. */
+export const BLOCK_BYTES = 4 << 10;
+/** Smaller appends go through the page cache, where reads then find them. */
+export const MIN_DIRECT_BYTES = 512 << 10;
+/** 8 MiB, in WebAssembly pages. */
+const DIRECT_BUFFER_PAGES = 128;
 const NAME_DIGITS = 10;
 const NAME_PATTERN = /^\d+\.seg$/;
-const CREATE_FLAGS = constants.O_WRONLY | constants.O_CREAT | constants.O_EXCL | constants.O_DSYNC;
+const APPEND_FLAGS = constants.O_WRONLY | constants.O_APPEND | constants.O_DSYNC;
+const CREATE_FLAGS = APPEND_FLAGS | constants.O_CREAT | constants.O_EXCL;
+
+/** WebAssembly memory is the only page-aligned buffer that JavaScript can allocate. */
+declare const WebAssembly: { Memory: new (pages: { initial: number }) => { buffer: ArrayBuffer } };
 
 export interface SegmentWriter {
   /**
@@ -42,6 +52,8 @@ export class SegmentDirectory implements SegmentFiles {
   readonly #directory: string;
   /** Read handles, least recently used first. */
   readonly #handles = new Map<number, Promise<FileHandle>>();
+  /** Shared by all writers, because the log appends to one segment at a time. */
+  #directBuffer: Uint8Array | undefined;
 
   private constructor(directory: string) {
     this.#directory = directory;
@@ -73,9 +85,27 @@ export class SegmentDirectory implements SegmentFiles {
       await handle.close();
       throw fileError(error, "create", path);
     }
+    const direct = await openDirect(path);
+    let size = 0;
+    const append = async (parts: readonly Uint8Array[]): Promise<void> => {
+      const start = size;
+      for (const part of parts) size += part.byteLength;
+      const isAligned = start % BLOCK_BYTES === 0 && size % BLOCK_BYTES === 0;
+      if (direct === undefined || !isAligned || size - start < MIN_DIRECT_BYTES)
+        return await writeFully(handle, parts);
+      this.#directBuffer ??= new Uint8Array(
+        new WebAssembly.Memory({ initial: DIRECT_BUFFER_PAGES }).buffer,
+      );
+      for (const bytes of copyInto(this.#directBuffer, parts)) {
+        const written = await writeDirect(direct, bytes);
+        if (written < bytes.byteLength) await writeFully(handle, [bytes.subarray(written)]);
+      }
+    };
     return {
-      append: (parts) => writeFully(handle, parts).catch(rethrow("write to", path)),
-      close: () => handle.close().catch(rethrow("close", path)),
+      append: (parts) => append(parts).catch(rethrow("write to", path)),
+      async close() {
+        await Promise.all([handle.close(), direct?.close()]).catch(rethrow("close", path));
+      },
     };
   }
 
@@ -129,6 +159,41 @@ export class SegmentDirectory implements SegmentFiles {
   #pathOf(segment: number): string {
     return join(this.#directory, `${String(segment).padStart(NAME_DIGITS, "0")}.seg`);
   }
+}
+
+/**
+ * Large appends bypass the page cache, whose allocations would take a quarter of their CPU time.
+ * Returns undefined if the platform or the file system has no direct I/O.
+ */
+async function openDirect(path: string): Promise<FileHandle | undefined> {
+  if (constants.O_DIRECT === undefined) return undefined;
+  return await open(path, APPEND_FLAGS | constants.O_DIRECT).catch(() => undefined);
+}
+
+/** Returns the number of bytes written, which is 0 if the file system needs a larger alignment. */
+async function writeDirect(handle: FileHandle, bytes: Uint8Array): Promise<number> {
+  try {
+    return (await handle.write(bytes)).bytesWritten;
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === "EINVAL") return 0;
+    throw error;
+  }
+}
+
+/** Copies the parts into `buffer`. Yields its contents whenever it is full, and at the end. */
+function* copyInto(buffer: Uint8Array, parts: readonly Uint8Array[]): Generator<Uint8Array> {
+  let filled = 0;
+  for (let part of parts) {
+    while (filled + part.byteLength > buffer.byteLength) {
+      buffer.set(part.subarray(0, buffer.byteLength - filled), filled);
+      part = part.subarray(buffer.byteLength - filled);
+      filled = 0;
+      yield buffer;
+    }
+    buffer.set(part, filled);
+    filled += part.byteLength;
+  }
+  yield buffer.subarray(0, filled);
 }
 
 async function writeFully(handle: FileHandle, parts: readonly Uint8Array[]): Promise<void> {

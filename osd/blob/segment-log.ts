@@ -1,18 +1,24 @@
 /**
  * An append-only log of blobs, split into segment files. Concurrent appends form a group, which is
- * written with one vectored, synced write and without copying the blobs:
+ * written with one vectored, synced write:
  *
- *   | u32 header size | header | u64 xxh64(position, header) | blob | blob | ... |
+ *   | u32 header size | header | u64 xxh64(position, header) | blob | blob | ... | padding |
  *
  * The header lists the group's blobs, so the index can be updated later and in bulk. Startup reads
  * the headers that follow the index's checkpoint. Appends go to a new segment after each restart,
- * so only the last group of a segment can be torn.
+ * so only the last group of a segment can be torn. Padding counts as payload. It lets a large group
+ * end at a block boundary, so that it can be written with direct I/O.
  */
 import { appendChecksum, verifyChecksum } from "../../cluster/kv/row-checksum.ts";
 import { decode, encode, list, record, u32, u53 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import type { NumberedBlob } from "./blob-store.ts";
-import type { SegmentFiles, SegmentWriter } from "./segment-files.ts";
+import {
+  BLOCK_BYTES,
+  MIN_DIRECT_BYTES,
+  type SegmentFiles,
+  type SegmentWriter,
+} from "./segment-files.ts";
 import { type BlobLocation, type LogPosition, logPosition } from "./segment-index.ts";
 
 /** A segment is sealed once it has this size. The cleaner rewrites one segment at a time. */
@@ -20,6 +26,7 @@ const SEGMENT_BYTES = 32 << 20;
 /** A group of this size accepts no further appends. Bounds the latency of one sync. */
 const MAX_GROUP_BYTES = 8 << 20;
 const SIZE_BYTES = 4;
+const PADDING = new Uint8Array(BLOCK_BYTES);
 /** Upper bound for decoding; far more than one group holds. */
 const MAX_GROUP_BLOBS = 1 << 24;
 
@@ -139,7 +146,13 @@ export class SegmentLog {
     if (this.#end.offset >= SEGMENT_BYTES) await this.#sealActive();
     const { segment, offset } = this.#end;
     this.#writer ??= await this.#files.create(segment);
-    const header = appendChecksum(encode(logPosition, this.#end), encode(groupHeader, group));
+    const encodeHeader = () =>
+      appendChecksum(encode(logPosition, this.#end), encode(groupHeader, group));
+    if (group.payloadBytes >= MIN_DIRECT_BYTES) {
+      const end = offset + SIZE_BYTES + encodeHeader().byteLength + group.payloadBytes;
+      addPart(group, PADDING.subarray(0, Math.ceil(end / BLOCK_BYTES) * BLOCK_BYTES - end));
+    }
+    const header = encodeHeader();
     const size = Buffer.allocUnsafe(SIZE_BYTES);
     size.writeUInt32BE(header.byteLength);
     await this.#writer.append([size, header, ...group.parts]);

@@ -1,3 +1,4 @@
+import { randomBytes } from "node:crypto";
 import { expect, onTestFinished, test } from "vitest";
 import { MAX_OPEN_SEGMENTS, SegmentDirectory } from "../../../osd/blob/segment-files.ts";
 import { canMountTmpfs, SmallDisk } from "../../monitor/process/small-disk.ts";
@@ -21,6 +22,19 @@ test("reads concurrently from more segments than it keeps open", async () => {
   const twice = [...segments, ...segments];
   const found = await Promise.all(twice.map((segment) => files.read(segment, 1, 1)));
   expect(found.map(([byte]) => byte)).toEqual(twice);
+});
+
+test("keeps the order of appends that use and that bypass the page cache", async () => {
+  const files = await openDirectory(temporaryDirectory());
+  const writer = await files.create(1);
+  // The first and the last two are aligned and large. The last exceeds the direct I/O buffer.
+  const sizes = [[1 << 20], [100], [(1 << 20) - 100], [7, (1 << 20) - 7], [5, 17 << 20, 4_091]];
+  const appends = sizes.map((lengths) => lengths.map((length) => randomBytes(length)));
+  for (const parts of appends) await writer.append(parts);
+  await writer.close();
+  const expected = Buffer.concat(appends.flat());
+  expect(await files.list()).toEqual(new Map([[1, expected.length]]));
+  expect(expected.equals(await files.read(1, 0, expected.length))).toBe(true);
 });
 
 test("reports a truncated or removed segment", async () => {
