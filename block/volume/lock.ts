@@ -172,8 +172,11 @@ export class VolumeLock {
           "BUSY",
           `${holder.label} does not release the lock of volume ${volume.name}`,
         );
-      if (holder.client !== wokenHolder) wakeups.send(volume.name);
-      wokenHolder = holder.client;
+      if (holder.client !== wokenHolder) {
+        wokenHolder = holder.client;
+        wakeups.send(volume.name);
+        delayMs = MIN_POLL_MS;
+      }
       if (volume.lockSequence !== silence.sequence)
         silence = { sequence: volume.lockSequence, durationMs: 0 };
       if (silence.durationMs >= EVICT_MS) await this.#evict(holder, silence.sequence);

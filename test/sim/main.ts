@@ -25,6 +25,7 @@ import { gateway, gatewayInMemory } from "./gateway/gateway.ts";
 import { monitors } from "./monitor/monitors.ts";
 import { ensemble } from "./paxos/ensemble.ts";
 import { transport } from "./transport/transport.ts";
+import { volumes, volumesInMemory } from "./volumes/volumes.ts";
 
 const COUNTER = replicatedCounter();
 const SCENARIOS: readonly Scenario[] = [
@@ -42,6 +43,8 @@ const SCENARIOS: readonly Scenario[] = [
   gateway(),
   gatewayInMemory(),
   gatewayAccess(),
+  volumes(),
+  volumesInMemory(),
 ];
 
 const EXIT_CODES: Readonly<Record<Outcome, number>> = {

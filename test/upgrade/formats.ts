@@ -1,5 +1,6 @@
 /** The encodings that one build writes and another decodes, and a generator of samples for them. */
 import { createHash } from "node:crypto";
+import { volumeRecord } from "../../block/volume/record.ts";
 import { joinRequest, joinResponse } from "../../cli/host/join-protocol.ts";
 import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
 import { lockClass } from "../../cluster/client/class/lock.ts";
@@ -66,6 +67,7 @@ const RECORDS: Record<string, Codec<unknown>> = {
   undoRecord,
   uploadMetadata,
   userRecord,
+  volumeRecord,
 };
 
 export interface Format {

@@ -1,0 +1,117 @@
+/** The cluster under simulated volume servers and operators. */
+import { BlockConnection, findBlockPool } from "../../../block/connect/connect.ts";
+import type { Volumes } from "../../../block/volume/volumes.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
+import { type PeerName, type PoolId, peerName } from "../../../cluster/base/ids.ts";
+import type { Log } from "../../../cluster/base/log.ts";
+import type { ClusterClient } from "../../../cluster/client/cluster-client.ts";
+import { BLOCK_APPLICATION, BLOCK_POOL_NAME } from "../../../cluster/map/pool-info.ts";
+import { controllerRegistry } from "../../../cluster/message/controller.ts";
+import { monitorName } from "../../../monitor/daemon/monitor.ts";
+import { waitForPool } from "../cluster/client.ts";
+import {
+  CONTROLLER,
+  type OsdNode,
+  type OsdNodeOptions,
+  SINGLE_MONITOR,
+  startSingleMonitorCluster,
+} from "../cluster/daemons.ts";
+import { createPools } from "../cluster/operator.ts";
+import { type OsdFault, OsdNemesis } from "../cluster/osd-nemesis.ts";
+import { connectZooKeeper, createMessenger, poolCreateCommand } from "../controller/daemons.ts";
+import type { SimEnv, SimNode } from "../engine/process.ts";
+import type { Simulation } from "../engine/simulation.ts";
+import type { SimStreamNetwork } from "../engine/stream-network.ts";
+
+const OSD_FAULTS: readonly OsdFault[] = ["osdPartition", "outage", "staggeredCrash", "isolation"];
+const PG_COUNT = 8;
+
+export interface Connection {
+  readonly volumes: Volumes;
+  readonly client: Pick<ClusterClient, "operate" | "list" | "waitForEpoch">;
+  readonly pool: PoolId;
+}
+
+export interface ConnectionOptions {
+  readonly log: Log;
+  readonly newId: () => string;
+}
+
+export interface Backend {
+  /** Connects one incarnation of a process to the cluster. */
+  open(env: SimEnv<never>, options: ConnectionOptions): Promise<Connection>;
+  /** Starts injecting the faults that are specific to this backend. */
+  startFaults(clients: readonly SimNode[]): void;
+  /** Ends the faults that the generic nemesis does not know of. */
+  heal(): void;
+}
+
+/** A monitor, a controller and OSDs, reached through the production `BlockConnection`. */
+export class FullCluster implements Backend {
+  readonly osds: ReadonlyMap<OsdNode, SimNode>;
+  readonly controller: SimNode;
+  readonly streams: SimStreamNetwork;
+  /** Runs before a process sends its request to blocklist a lock holder. */
+  beforeBlocklist: (() => Promise<void>) | undefined;
+  readonly #simulation: Simulation;
+
+  constructor(
+    simulation: Simulation,
+    streams: SimStreamNetwork,
+    options: Partial<Pick<OsdNodeOptions, "wrapHandler">> = {},
+  ) {
+    this.#simulation = simulation;
+    this.streams = streams;
+    const { osds, controller } = startSingleMonitorCluster(simulation, streams, options);
+    this.osds = osds;
+    this.controller = controller;
+    const pool = {
+      ...poolCreateCommand(BLOCK_POOL_NAME, PG_COUNT),
+      application: BLOCK_APPLICATION,
+    };
+    const boot = (env: SimEnv<never>) => createPools(env, SINGLE_MONITOR, [pool]);
+    simulation.process<never>({ name: peerName("client.setup"), streams, boot });
+  }
+
+  async open(env: SimEnv<never>, { log, newId }: ConnectionOptions): Promise<Connection> {
+    const { volumes, client } = new BlockConnection({
+      zookeeper: connectZooKeeper(env, SINGLE_MONITOR),
+      log,
+      label: env.name,
+      fail: env.exit,
+      io: {
+        clock: env.clock,
+        newId,
+        createTransport: (name, { registry, handler }) => {
+          const messenger = createMessenger(env, { registry, handler, name });
+          if ((registry as unknown) !== controllerRegistry) return messenger;
+          const request = messenger.request.bind(messenger);
+          messenger.request = async (...parameters) => {
+            await this.beforeBlocklist?.();
+            return await request(...parameters);
+          };
+          return messenger;
+        },
+      },
+    });
+    await waitForPool(env, client, BLOCK_POOL_NAME);
+    return { volumes, client, pool: assertDefined(findBlockPool(client.map), "the pool") };
+  }
+
+  startFaults(clients: readonly SimNode[]): void {
+    const simulation = this.#simulation;
+    const kinds = OSD_FAULTS.filter((kind) => simulation.choose(kind, 0, 1) === 1);
+    new OsdNemesis({
+      simulation,
+      streams: this.streams,
+      kinds: simulation.hasFault("full-disk") ? [...kinds, "full"] : kinds,
+      processes: this.osds,
+      clients: clients.map(({ name }): PeerName => name),
+      coordinators: [monitorName(1), CONTROLLER],
+    }).start();
+  }
+
+  heal(): void {
+    for (const osdNode of this.osds.keys()) osdNode.usedRatio = 0;
+  }
+}

@@ -1,0 +1,24 @@
+import { describe, expect, test } from "vitest";
+import { IS_LONG_RUN, RANDOM_SEED, runSeeds, seedsUpTo, sumCounter } from "../engine/seeds.ts";
+import { volumes, volumesInMemory } from "./volumes.ts";
+
+const SCALE = IS_LONG_RUN ? 20 : 1;
+const COMMANDS = ["snapshot removal", "rollback", "clone", "flatten", "resize", "volume removal"];
+
+describe("volume simulations", { timeout: 300_000 }, () => {
+  test("the volumes scenario passes its first seeds", async () => {
+    const summaries = await runSeeds(volumes, seedsUpTo(2 * SCALE));
+    expect(sumCounter(summaries, "write")).toBeGreaterThan(20 * SCALE);
+  });
+
+  test("the volumes-memory scenario passes its first seeds", async () => {
+    const summaries = await runSeeds(volumesInMemory, seedsUpTo(8 * SCALE));
+    expect(sumCounter(summaries, "write")).toBeGreaterThan(500 * SCALE);
+    for (const outcome of [...COMMANDS, "frozen read", "evictions", "DETACHED", "FULL"])
+      expect(sumCounter(summaries, outcome), outcome).toBeGreaterThan(SCALE);
+  });
+
+  test(`the volumes-memory scenario passes a random seed: ${RANDOM_SEED}`, async () => {
+    await runSeeds(volumesInMemory, [RANDOM_SEED]);
+  });
+});

@@ -1,0 +1,121 @@
+/** The random workloads of servers and operators. */
+import type { ByteRange } from "../../../block/volume/reader.ts";
+import { SECTOR_SIZE, type VolumeRecord } from "../../../block/volume/record.ts";
+import {
+  type Prng,
+  randomBetween,
+  randomChance,
+  randomInt,
+  randomPick,
+} from "../../../cluster/base/prng.ts";
+import { sleepRandom } from "../engine/process.ts";
+import { type Actor, type Disk, isExpected, MAX_SIZE, OBJECT_SIZE } from "./actor.ts";
+
+/** Some sizes end within an object, or at the end of a map page. */
+const SIZES = [
+  OBJECT_SIZE + 3 * SECTOR_SIZE,
+  1_024 * OBJECT_SIZE,
+  1_024 * OBJECT_SIZE + 2 * SECTOR_SIZE,
+  MAX_SIZE,
+  MAX_SIZE,
+];
+const MAX_SNAPSHOTS = 4;
+const MAX_QUEUE_DEPTH = 4;
+const MAX_REQUESTS_PER_WORKER = 12;
+const REQUEST_THINK_MS_MEAN = 20;
+
+export interface WorkloadOptions {
+  /** The names that volumes may have. They are reused after a removal. */
+  readonly names: readonly string[];
+  readonly thinkMsMean: number;
+  readonly isOver: () => boolean;
+}
+
+/** Repeats `action` until the faults end, and ignores the errors that they explain. */
+async function repeat(actor: Actor, options: WorkloadOptions, action: () => Promise<unknown>) {
+  while (!options.isOver()) {
+    await action().catch(ignoreExpected);
+    await sleepRandom(actor.env, options.thinkMsMean);
+  }
+}
+
+export function ignoreExpected(error: unknown): void {
+  if (!isExpected(error)) throw error;
+}
+
+/** Attaches a random volume or snapshot, runs concurrent requests on it, and detaches it. */
+export function runServer(actor: Actor, options: WorkloadOptions): Promise<void> {
+  const { prng } = actor.env;
+  const runWorker = async (disk: Disk): Promise<void> => {
+    const count = randomBetween(prng, 1, MAX_REQUESTS_PER_WORKER);
+    for (let done = 0; done < count && !options.isOver(); done++) {
+      await runRequest(prng, disk).catch(ignoreExpected);
+      // An occasional long wait lets the lock and the cached map outlive other commands.
+      const isIdle = randomChance(prng, 0.05);
+      await sleepRandom(actor.env, isIdle ? options.thinkMsMean : REQUEST_THINK_MS_MEAN);
+    }
+  };
+  return repeat(actor, options, async () => {
+    const volumes = await actor.listVolumes();
+    if (volumes.length === 0) return;
+    const volume = randomPick(prng, volumes);
+    const snapshot = randomChance(prng, 0.3) ? pickSnapshot(prng, volume) : undefined;
+    const disk = await actor.attach(volume.name, snapshot);
+    const depth = randomBetween(prng, 1, MAX_QUEUE_DEPTH);
+    await Promise.all(Array.from({ length: depth }, () => runWorker(disk)));
+    await disk.close();
+  });
+}
+
+function runRequest(prng: Prng, disk: Disk): Promise<unknown> {
+  const range = pickRange(prng, randomPick(prng, disk.listRanges()));
+  const draw = randomInt(prng, 100);
+  if (disk.attachment.isReadOnly || draw < 40) return disk.read(range);
+  if (draw < 84) return disk.write(range);
+  if (draw < 91) return disk.writeZeroes(range);
+  if (draw < 98) return disk.discard(range);
+  const tail = { offset: range.offset, length: disk.attachment.size - range.offset };
+  return draw < 99 ? disk.discard(tail) : disk.writeZeroes(tail);
+}
+
+function pickRange(prng: Prng, { offset, length }: ByteRange): ByteRange {
+  const unit = randomChance(prng, 0.4) ? OBJECT_SIZE : SECTOR_SIZE;
+  const unitCount = Math.ceil(length / unit);
+  const first = randomInt(prng, unitCount);
+  const end = Math.min(length, randomBetween(prng, first + 1, unitCount) * unit);
+  return { offset: offset + first * unit, length: end - first * unit };
+}
+
+/** Runs random commands. It leaves some of their pending work to the servers. */
+export function runOperator(actor: Actor, options: WorkloadOptions): Promise<void> {
+  return repeat(actor, options, async () => {
+    const changed = await runCommand(actor, options.names);
+    if (typeof changed === "string") return;
+    if (changed.isRemoving || randomChance(actor.env.prng, 0.6)) await actor.finish(changed);
+  });
+}
+
+async function runCommand(actor: Actor, names: readonly string[]): Promise<VolumeRecord | string> {
+  const { prng } = actor.env;
+  const volumes = await actor.listVolumes();
+  const freeName = names.find((name) => volumes.every((volume) => volume.name !== name));
+  const size = randomPick(prng, SIZES);
+  if (freeName !== undefined && (volumes.length === 0 || randomChance(prng, 0.03)))
+    return await actor.create(freeName, size);
+  const volume = randomPick(prng, volumes);
+  const { name } = volume;
+  const snapshot = pickSnapshot(prng, volume);
+  const draw = randomInt(prng, 100);
+  if (volume.isRemoving || draw < 7) return await actor.remove(name);
+  if (draw < 22) return await actor.resize(volume, size);
+  if (draw < 32 && volume.parent !== undefined) return await actor.flatten(name);
+  if (snapshot === undefined) return await actor.snapshot(name);
+  if (draw < 50 && freeName !== undefined) return await actor.clone(volume, snapshot, freeName);
+  if (draw >= 50 && draw < 65) return await actor.rollback(volume, snapshot);
+  const isRemoval = draw >= 85 || volume.snapshots.length >= MAX_SNAPSHOTS;
+  return await (isRemoval ? actor.removeSnapshot(name, snapshot) : actor.snapshot(name));
+}
+
+function pickSnapshot(prng: Prng, { snapshots }: VolumeRecord): string | undefined {
+  return snapshots.length === 0 ? undefined : randomPick(prng, snapshots).name;
+}
