@@ -139,9 +139,9 @@ export class Actor {
 
   rollback({ name, id }: VolumeRecord, snapshot: string): Promise<VolumeRecord> {
     const { model } = this.world;
+    const source = model.snapshot(id, snapshot);
     return this.track("rollback", `${name}@${snapshot}`, (change) => {
-      for (const sector of HOT_SECTORS)
-        model.volume(id).assign(sector, model.snapshot(id, snapshot), change);
+      for (const sector of HOT_SECTORS) model.volume(id).assign(sector, source, change);
       return this.volumes.rollback(name, snapshot);
     });
   }

@@ -161,8 +161,8 @@ export class MemoryBackend implements Backend {
             object: address.object,
             isMutation: !steps.every(({ type }) => READ_STEPS.has(type)),
             deliver: () =>
-              this.#simulation.scheduler.after(this.#drawLatencyMs(), async () => {
-                respond(await execute());
+              this.#simulation.scheduler.after(this.#drawLatencyMs(), () => {
+                void Promise.resolve(execute()).then(respond);
               }),
             refuse: (code) => respond(failWith(code)),
             timeOut: () => reject(new ClusterError("TIMEOUT", "the outcome is unknown")),

@@ -31,11 +31,12 @@ test.each([1, 2])("a failed write has one outcome for all reads: %d", (value) =>
 test("a snapshot that has a write must have all earlier ones, and cannot change", () => {
   const { model, write } = setUp();
   const command = model.begin();
-  const snapshot = model.snapshot("a", model.nameSnapshot(command));
+  const name = model.nameSnapshot(command);
   write(0, 1);
   write(1, 2);
   model.end(command);
   write(2, 3);
+  const snapshot = model.snapshot("a", name);
   expect(snapshot.observe(1, 2)).toBe(true);
   expect([snapshot.observe(0, 0), snapshot.observe(0, 1)]).toEqual([false, true]);
   expect([snapshot.observe(1, 0), snapshot.observe(2, 3)]).toEqual([false, false]);

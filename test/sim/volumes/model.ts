@@ -174,8 +174,11 @@ export class Model {
     return name;
   }
 
+  /** Returns the model of a snapshot that is known to exist. */
   snapshot(id: string, name: string): SnapshotModel {
     const command = this.#commands.get(name) as Interval;
+    // The snapshot has been taken, even if its command has not returned yet.
+    command.end = Math.min(command.end, this.tick());
     const snapshot = this.#snapshots.get(name) ?? new SnapshotModel(this.volume(id), command);
     this.#snapshots.set(name, snapshot);
     return snapshot;
