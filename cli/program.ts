@@ -35,6 +35,7 @@ const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandLoader>>>
   },
   "Data and users:": {
     s3: async () => (await import("./commands/s3/s3.ts")).registerS3,
+    volume: async () => (await import("./commands/volume/volume.ts")).registerVolume,
     user: async () => (await import("./commands/gateway/user.ts")).registerUser,
     kms: async () => (await import("./commands/gateway/kms.ts")).registerKms,
     webhook: async () => (await import("./commands/gateway/webhook.ts")).registerWebhook,
@@ -45,6 +46,7 @@ const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandLoader>>>
     host: async () => (await import("./commands/host/host.ts")).registerHost,
     osd: async () => (await import("./commands/osd/osd.ts")).registerOsd,
     gateway: async () => (await import("./commands/gateway/gateway.ts")).registerGateway,
+    nbd: async () => (await import("./commands/nbd/nbd.ts")).registerNbd,
     monitor: async () => (await import("./commands/monitor/monitor.ts")).registerMonitor,
     controller: async () => (await import("./commands/cluster/controller.ts")).registerController,
   },
