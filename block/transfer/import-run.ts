@@ -3,7 +3,7 @@
  *
  * `VolumeRecord.transfer` keeps the volume unusable until the import is complete. Only a process
  * with the same input may continue an import. It becomes the owner and ends the previous owner's
- * attachment, so that process can neither take the lock again nor complete the import (invariant B6).
+ * attachment, so that process can neither take the lock again nor complete the import (invariant B7).
  */
 import { waitForAll } from "../../cluster/base/concurrency.ts";
 import type { Attachment } from "../volume/attachment.ts";

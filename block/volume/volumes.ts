@@ -57,6 +57,9 @@ export interface WorkOptions {
   readonly signal?: AbortSignal;
 }
 
+/** Runs after all other checks of a destructive operation have passed, and may throw to refuse it. */
+type Confirm = (volume: VolumeRecord) => void;
+
 export class Volumes {
   readonly catalog: Catalog;
   readonly #environment: BlockEnvironment;
@@ -115,20 +118,21 @@ export class Volumes {
     });
   }
 
-  async removeSnapshot(name: string, snapshot: string): Promise<VolumeRecord> {
+  async removeSnapshot(name: string, snapshot: string, confirm?: Confirm): Promise<VolumeRecord> {
     await this.#explainClones(name, snapshot);
     return await this.changeLocked(name, (volume) => {
       checkComplete(volume);
       const removed = requireSnapshot(volume, snapshot);
       checkNoClones(name, removed);
       const attachments = this.#requireDetached(volume, (entry) => entry.snapshot === snapshot);
+      confirm?.(volume);
       const snapshots = volume.snapshots.filter((each) => each !== removed);
       return { ...volume, attachments, snapshots, collectFrom: 0 };
     });
   }
 
   /** Returns the volume to a snapshot's data and size. All snapshots remain. */
-  rollback(name: string, snapshot: string): Promise<VolumeRecord> {
+  rollback(name: string, snapshot: string, confirm?: Confirm): Promise<VolumeRecord> {
     return this.changeLocked(name, (volume) => {
       // A rollback is also how the user undoes an interrupted import.
       checkComplete({ ...volume, transfer: undefined });
@@ -139,6 +143,7 @@ export class Volumes {
           "INVALID",
           `volume ${name} depends on ${MAX_BRANCHES} rollbacks; remove some of its snapshots`,
         );
+      confirm?.(volume);
       const layer = volume.layer + 1;
       const branches = [...volume.branches, { layer, base }];
       return { ...volume, attachments, size, layer, branches, collectFrom: 0, transfer: undefined };
@@ -182,12 +187,13 @@ export class Volumes {
   }
 
   /** Starts removing a volume with its snapshots. The name is free once that work is finished. */
-  async remove(name: string): Promise<VolumeRecord> {
+  async remove(name: string, confirm?: Confirm): Promise<VolumeRecord> {
     await this.#explainClones(name);
     return await this.changeLocked(name, (volume) => {
       if (volume.isRemoving) return volume;
       for (const snapshot of volume.snapshots) checkNoClones(name, snapshot);
       const attachments = this.#requireDetached(volume, () => true);
+      confirm?.(volume);
       return { ...volume, attachments, isRemoving: true, collectFrom: 0, flattenFrom: undefined };
     });
   }

@@ -36,7 +36,7 @@ export class Progress {
     const tenth = Math.floor(fraction * TENTHS);
     if (tenth === this.#tenth) return;
     this.#tenth = tenth;
-    this.#output.write(`${this.#title} ${percent}  ${label}\n`);
+    this.#output.write(`${`${this.#title} ${percent}  ${label}`.trimEnd()}\n`);
   }
 
   /** Erases the progress line. */

@@ -1,6 +1,6 @@
 /**
- * Fuzzes the readers of snapshot, export and extract files, in this process. Each format has one
- * operation that damages the finished file, and one that mutates its contents and then encrypts or
+ * Fuzzes the readers of snapshot, export, extract and diff files, in this process. Each format has
+ * one operation that damages the finished file, and one that mutates its contents and then encrypts or
  * checksums them again. A reader must either accept a file or throw its documented error.
  */
 import { createHash } from "node:crypto";
@@ -11,6 +11,8 @@ import { buffer } from "node:stream/consumers";
 import { tryApply } from "../../admin/backup/map-history.ts";
 import { encodeExtract, openExtract } from "../../admin/backup/osd-extract.ts";
 import { selectSnapshot } from "../../admin/backup/select-snapshot.ts";
+import { importDiff } from "../../block/transfer/import-diff.ts";
+import { isVolumeError } from "../../block/volume/errors.ts";
 import { CommandError } from "../../cli/args/errors.ts";
 import { encodeExport, verifyExport } from "../../cli/commands/znode/export-file.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
@@ -27,6 +29,14 @@ import { CREATE_FLAGS } from "../../cluster/zookeeper/protocol/records.ts";
 import { restoreTree } from "../../monitor/backup/restore.ts";
 import { decodeSnapshot, encodeSnapshot } from "../../monitor/backup/snapshot-file.ts";
 import { TreeLoader, takeDirtyRecords } from "../../monitor/tree/snapshot.ts";
+import {
+  buildDiff,
+  dataAt,
+  fileOf,
+  OBJECT,
+  pipeOf,
+  TransferFixture,
+} from "../block/transfer/fixture.ts";
 import { startMap } from "../cluster/map/random-edits.ts";
 import { KEY } from "../monitor/backup/snapshot-fixture.ts";
 import { SnapshotStore, withSession } from "../monitor/tree/tree-fixture.ts";
@@ -47,7 +57,12 @@ const unchanged: Mutate = (bytes) => bytes;
 
 export async function startFileTargets(): Promise<System> {
   const directory = await mkdtemp(join(tmpdir(), "kelp-fuzz-"));
-  const formats = [snapshotFormat(), await exportFormat(), await extractFormat(directory)];
+  const formats = [
+    snapshotFormat(),
+    await exportFormat(),
+    await extractFormat(directory),
+    diffFormat(),
+  ];
   return { targets: formats.map(fileTarget), stop: () => rm(directory, { recursive: true }) };
 }
 
@@ -179,5 +194,30 @@ async function extractFormat(directory: string): Promise<FileFormat> {
       for (const incremental of incrementals) tryApply(EMPTY_MAP, incremental);
     },
     isRejection: (error) => isClusterError(error, "CONFIG_INVALID"),
+  };
+}
+
+/** A diff has no checksums, so its contents are mutated by changing one record's fields. */
+function diffFormat(): FileFormat {
+  const header = { from: "one", to: "two", size: 3 * OBJECT };
+  const extents = [dataAt(OBJECT - 2, Buffer.from("data")), { offset: 2 * OBJECT, length: 9 }];
+  return {
+    name: "Diff",
+    async build(_, mutate) {
+      const file = await buildDiff(header, extents);
+      const fields = file.subarray(-17, -1);
+      fields.set(mutate(Buffer.from(fields)).subarray(0, fields.length));
+      return file;
+    },
+    read(file, session) {
+      const fixture = new TransferFixture();
+      return fixture.run(async () => {
+        await fixture.create("a", OBJECT);
+        await fixture.volumes.snapshot("a", "one");
+        const open = session % 2 === 0 ? fileOf : pipeOf;
+        await importDiff(fixture.volumes, "a", open(file), fixture.options);
+      });
+    },
+    isRejection: (error) => isVolumeError(error) && !["IO", "DETACHED"].includes(error.code),
   };
 }

@@ -24,6 +24,7 @@ import { REPLICATION_MUTANTS } from "./catalog/replication.ts";
 import { SEGMENT_MUTANTS } from "./catalog/segments.ts";
 import { SPLITTING_MUTANTS } from "./catalog/splitting.ts";
 import { SWIFT_MUTANTS } from "./catalog/swift.ts";
+import { TRANSFER_MUTANTS } from "./catalog/transfer.ts";
 import { ZOOKEEPER_MUTANTS } from "./catalog/zookeeper.ts";
 import type { Mutant } from "./mutant.ts";
 
@@ -54,5 +55,6 @@ export const MUTANTS: readonly Mutant[] = [
   ...CHECKSUMMED_STORE_MUTANTS,
   ...SEGMENT_MUTANTS,
   ...SWIFT_MUTANTS,
+  ...TRANSFER_MUTANTS,
   ...ZOOKEEPER_MUTANTS,
 ];

@@ -36,7 +36,7 @@ export function parseVolumeSize(text: string): number {
     /^(\d{1,16}(?:\.\d{1,9})?)(?:([KMGT])(?:iB)?|B)?$/i.exec(text) ?? [];
   const size = Number(digits) * 1024 ** (unit === "" ? 0 : "KMGT".indexOf(unit.toUpperCase()) + 1);
   if (Number.isSafeInteger(size)) return size;
-  throw new InvalidArgumentError("Expected a whole number of bytes, such as 512M, 1.5G or 2TiB.");
+  throw new InvalidArgumentError("Expected a size such as 512M, 1.5G or 2TiB.");
 }
 
 export function parseVolumeName(text: string): string {

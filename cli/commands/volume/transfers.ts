@@ -97,8 +97,12 @@ function importFrom(
       show(done, total);
     };
     const volume = await withInput(path, signal, async (input) => {
-      canResume = (await input.fingerprint()) !== undefined;
-      return await run(session, input, { clock: realClock, signal, onProgress });
+      const fingerprint = await input.fingerprint();
+      return await run(session, input, { clock: realClock, signal, onProgress }).finally(
+        async () => {
+          canResume = fingerprint !== undefined && fingerprint === (await input.fingerprint());
+        },
+      );
     }).catch((error: unknown) => {
       // After BUSY, the volume belongs to another process.
       if (!hasStarted || isVolumeError(error, "BUSY")) throw error;

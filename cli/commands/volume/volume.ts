@@ -128,10 +128,11 @@ async function resize(name: string, flags: DestructiveFlags & { readonly size: n
 
 async function remove(name: string, flags: DestructiveFlags): Promise<void> {
   await withInterruptibleVolumes(flags, async (session, signal) => {
-    const { isRemoving, snapshots } = await session.volumes.catalog.require({ name });
-    const also = snapshots.length > 0 ? ` and ${formatQuantity(snapshots.length, "snapshot")}` : "";
-    if (!isRemoving) requireConfirmation(flags, `removing volume ${name} deletes its data${also}`);
-    await finishWork(session, await session.volumes.remove(name), signal, RESUME_HINT);
+    const volume = await session.volumes.remove(name, ({ snapshots: { length } }) => {
+      const also = length > 0 ? ` and ${formatQuantity(length, "snapshot")}` : "";
+      requireConfirmation(flags, `removing volume ${name} deletes its data${also}`);
+    });
+    await finishWork(session, volume, signal, RESUME_HINT);
   });
   await print(flags, { name, removed: true }, () => [`Removed volume ${name}.\n`]);
 }
@@ -144,11 +145,10 @@ async function removeSnapshot(spec: SnapshotSpec, flags: DestructiveFlags): Prom
     // After an interruption the snapshot is gone, but its space is not free yet.
     const isResuming =
       volume.collectFrom !== undefined && !volume.snapshots.some((each) => each.name === snapshot);
-    if (!isResuming) {
-      requireSnapshot(volume, snapshot);
-      requireConfirmation(flags, `removing snapshot ${formatSpec(spec)} cannot be undone`);
-      await session.volumes.removeSnapshot(name, snapshot);
-    }
+    if (!isResuming)
+      await session.volumes.removeSnapshot(name, snapshot, () =>
+        requireConfirmation(flags, `removing snapshot ${formatSpec(spec)} cannot be undone`),
+      );
     await finishWork(session, volume, signal, RESUME_HINT);
     return !isResuming;
   });
@@ -173,9 +173,9 @@ async function takeSnapshot(spec: SnapshotSpec, flags: MapFlags): Promise<void> 
 async function rollback({ name, snapshot }: SnapshotSpec, flags: DestructiveFlags): Promise<void> {
   const summary = await withInterruptibleVolumes(flags, async (session, signal) => {
     const { volumes } = session;
-    requireSnapshot(await volumes.catalog.require({ name }), snapshot);
-    requireConfirmation(flags, `rolling back volume ${name} discards its current data`);
-    const volume = await volumes.rollback(name, snapshot);
+    const volume = await volumes.rollback(name, snapshot, () =>
+      requireConfirmation(flags, `rolling back volume ${name} discards its current data`),
+    );
     const hint = "The rollback is complete. Space is freed when the volume is next used.";
     await finishWork(session, volume, signal, hint);
     return summarize(session, await volumes.catalog.require(volume));
@@ -223,9 +223,9 @@ async function setGrant(
     }
     await volumes.setGrant(name, client, access);
   });
-  const verb = { read: "can read", write: "can read and write", none: "can no longer use" };
-  await print(flags, { name, client, access: access ?? "none" }, (grant) => [
-    `Client ${client} ${verb[grant.access as keyof typeof verb]} volume ${name}.\n`,
+  const verbs = { read: "can read", write: "can read and write", none: "can no longer use" };
+  await print(flags, { name, client, access: access ?? "none" }, () => [
+    `Client ${client} ${verbs[access ?? "none"]} volume ${name}.\n`,
   ]);
 }
 

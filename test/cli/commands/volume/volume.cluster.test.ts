@@ -1,0 +1,117 @@
+/** `kelp volume` as shell commands, against a cluster from `kelp up`. The tests run in order. */
+import { execFile, spawn } from "node:child_process";
+import { once } from "node:events";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { text } from "node:stream/consumers";
+import { promisify } from "node:util";
+import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
+import { type Daemon, spawnKelp } from "../../../support/cluster/daemon.ts";
+import { KELP_SCRIPT } from "../../../support/kelp-script.ts";
+import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
+import { runInProcess } from "../../kelp-command.ts";
+
+const START_TIMEOUT_MS = 120_000;
+const CONFIRM = "--yes-i-really-mean-it";
+
+const directory = useTemporaryDirectory(beforeAll);
+const { PATH } = process.env;
+const env = { PATH, HOME: directory, KELP_DIR: join(directory, "cluster") };
+let up: Daemon | undefined;
+
+/** Runs a command in this process, which is much faster than starting one. */
+function kelp(line: string) {
+  return runInProcess([...line.split(" "), "--dir", env.KELP_DIR]);
+}
+
+async function json(line: string) {
+  const { out, err } = await kelp(`${line} --json`);
+  return JSON.parse(out || err);
+}
+
+beforeAll(async () => {
+  up = spawnKelp(["up", "--dir", env.KELP_DIR, "--port", "0", "--monitors", "1", "--osds", "2"]);
+  await up.waitForLine(/Ready/);
+}, START_TIMEOUT_MS);
+afterAll(() => up?.kill("SIGINT"), START_TIMEOUT_MS);
+
+test("a rejected command creates no pool", async () => {
+  await kelp("pool create other 1 --application s3");
+  for (const [options, exitCode, message] of [
+    ["--size 1000", 2, "multiple of 512"],
+    ["--size 17T", 2, "up to 16 TiB"],
+    ["--size 1G --object-size 3K", 2, "power of two"],
+    ["--size 1G --pool absent", 3, "pool absent does not exist"],
+    ["--size 1G --pool other", 2, "used by application s3"],
+  ] as const) {
+    const result = await kelp(`volume create a ${options}`);
+    expect(result).toMatchObject({ exitCode, err: expect.stringContaining(message) });
+  }
+  expect(await json("volume ls")).toEqual([]);
+  expect(await json("pool ls")).not.toContain("volumes");
+});
+
+test("the commands in docs/how-to/volumes.md work", async () => {
+  const guide = readFileSync("docs/how-to/volumes.md", "utf8");
+  const blocks = [...guide.matchAll(/^```sh\n([^`]*)```$/gm)].map(([, code]) => code);
+  const prelude = `kelp() { "${process.execPath}" "${KELP_SCRIPT}" "$@"; }\n`;
+  const args = ["-e", "-o", "pipefail", "-c", prelude + blocks.join("")];
+  const { stdout } = await promisify(execFile)("bash", args, { env, cwd: directory });
+  expect(stdout.split("\n").filter(({ length }) => length > 80)).toEqual([]);
+  expect(await json("volume ls")).toMatchObject([
+    { name: "backup", size: 64 << 20, snapshotCount: 2, state: "available" },
+    { name: "data", size: 512 << 20, pool: "volumes" },
+    { name: "restored", size: 32 << 20 },
+    { name: "temp", pool: "scratch" },
+    { name: "vm2", size: 32 << 20 },
+  ]);
+  expect(await json("pool application scratch")).toEqual({ application: "block" });
+  const image = readFileSync(join(directory, "disk.raw"));
+  for (const name of ["restored", "vm2", "backup@v1"]) {
+    const path = join(directory, "copy.raw");
+    expect((await kelp(`volume export ${name} ${path}`)).err).toContain("already exists");
+    await kelp(`volume export ${name} ${path} --force`);
+    expect(readFileSync(path).equals(image), name).toBe(true);
+  }
+  expect(await json("volume du vm2")).toMatchObject([{ totalBytes: 3 << 20 }]);
+}, 240_000);
+
+test("destructive commands give the reason for a refusal, or ask for confirmation", async () => {
+  await kelp("volume clone backup@v1 child");
+  await kelp("volume grant backup host1 --read-only");
+  const before = await json("volume info backup");
+  expect(before).toMatchObject({
+    snapshots: [{ name: "v1", clones: ["child"] }, { clones: [] }],
+    grants: [{ client: "host1", access: "read" }],
+  });
+  for (const [line, message] of [
+    ["rm backup", "backup@v1 has 1 clone (child)"],
+    ["rm backup@v1", "backup@v1 has 1 clone (child)"],
+    ["rm backup@v2", CONFIRM],
+    [`rm backup@v3 ${CONFIRM}`, "does not exist"],
+    ["rm child", CONFIRM],
+    ["rollback backup@v1", CONFIRM],
+    ["resize backup --size 1M", CONFIRM],
+    ["revoke backup host2", "has no grant"],
+  ] as const) {
+    const result = await kelp(`volume ${line}`);
+    expect(result).toMatchObject({ exitCode: 3, err: expect.stringContaining(message) });
+  }
+  expect(await json("volume info backup")).toEqual(before);
+  expect((await kelp("volume ls --names")).out).toMatch(/^backup\nbackup@v1\nbackup@v2\nchild\n/);
+});
+
+test("Ctrl-C stops an import that waits for input, and releases the volume", async () => {
+  const child = spawn(process.execPath, [KELP_SCRIPT, "volume", "import", "-", "piped"], { env });
+  onTestFinished(() => void child.kill("SIGKILL"));
+  const [exited, stderr] = [once(child, "exit"), text(child.stderr)];
+  child.stdin.on("error", () => {}).write(Buffer.alloc(2 << 20, 1));
+  const info = () => json("volume info piped").catch(() => undefined);
+  await expect.poll(info, { timeout: 60_000, interval: 300 }).toHaveProperty("lockHolder");
+  child.kill("SIGINT");
+  expect(await exited).toEqual([130, null]);
+  expect(await stderr).toContain("Volume piped is incomplete. Remove it");
+  expect(await info()).toMatchObject({ state: "importing", attachments: [] });
+  expect(await info()).not.toHaveProperty("lockHolder");
+  expect(await json(`volume rm piped ${CONFIRM}`)).toEqual({ name: "piped", removed: true });
+});
