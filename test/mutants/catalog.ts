@@ -26,6 +26,7 @@ import { SEGMENT_MUTANTS } from "./catalog/segments.ts";
 import { SPLITTING_MUTANTS } from "./catalog/splitting.ts";
 import { SWIFT_MUTANTS } from "./catalog/swift.ts";
 import { TRANSFER_MUTANTS } from "./catalog/transfer.ts";
+import { VOLUME_MUTANTS } from "./catalog/volumes.ts";
 import { ZOOKEEPER_MUTANTS } from "./catalog/zookeeper.ts";
 import type { Mutant } from "./mutant.ts";
 
@@ -58,5 +59,6 @@ export const MUTANTS: readonly Mutant[] = [
   ...SEGMENT_MUTANTS,
   ...SWIFT_MUTANTS,
   ...TRANSFER_MUTANTS,
+  ...VOLUME_MUTANTS,
   ...ZOOKEEPER_MUTANTS,
 ];
