@@ -98,11 +98,11 @@ function importFrom(
     };
     const volume = await withInput(path, signal, async (input) => {
       const fingerprint = await input.fingerprint();
-      return await run(session, input, { clock: realClock, signal, onProgress }).finally(
-        async () => {
-          canResume = fingerprint !== undefined && fingerprint === (await input.fingerprint());
-        },
-      );
+      try {
+        return await run(session, input, { clock: realClock, signal, onProgress });
+      } finally {
+        canResume = fingerprint !== undefined && fingerprint === (await input.fingerprint());
+      }
     }).catch((error: unknown) => {
       // After BUSY, the volume belongs to another process.
       if (!hasStarted || isVolumeError(error, "BUSY")) throw error;
