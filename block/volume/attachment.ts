@@ -23,8 +23,7 @@ import {
   type VolumeRecord,
   type VolumeSpec,
 } from "./record.ts";
-import type { ReadContext } from "./resolver.ts";
-import { VolumeWriter } from "./writer.ts";
+import { VolumeWriter, type WriteContext } from "./writer.ts";
 
 const RENEW_MS = 5_000;
 const EXPIRY_MS = 30_000;
@@ -56,7 +55,7 @@ interface Tenure {
 export class Attachment {
   readonly spec: VolumeSpec;
   readonly #environment: BlockEnvironment;
-  readonly #context: ReadContext;
+  readonly #context: WriteContext;
   readonly #options: AttachOptions;
   readonly #id: string;
   /** Undefined unless a snapshot is attached. */
@@ -75,7 +74,7 @@ export class Attachment {
 
   static async open(
     environment: BlockEnvironment,
-    context: ReadContext,
+    context: WriteContext,
     spec: VolumeSpec,
     options: AttachOptions,
   ): Promise<Attachment> {
@@ -99,7 +98,7 @@ export class Attachment {
 
   private constructor(
     environment: BlockEnvironment,
-    context: ReadContext,
+    context: WriteContext,
     {
       spec,
       id,
@@ -278,10 +277,10 @@ export class Attachment {
       const { lock, volume } = await VolumeLock.acquire(this.#environment, this.#volume, options);
       try {
         this.#observe(volume);
-        const { cache } = this.#context;
+        const context = { ...this.#context, client: lock.client, catalog: lock.catalog };
         await this.#serve({
           lock,
-          writer: new VolumeWriter({ client: lock.client, catalog: lock.catalog, cache }, volume),
+          writer: new VolumeWriter(context, volume),
         });
         lock.throwIfEnded();
       } finally {

@@ -9,6 +9,7 @@
 import { sleep } from "../../cluster/base/clock.ts";
 import { formatQuantity } from "../../cluster/base/format.ts";
 import { epoch, type PoolId } from "../../cluster/base/ids.ts";
+import { Semaphore } from "../../cluster/base/waiters.ts";
 import { Attachment, type AttachOptions } from "./attachment.ts";
 import { Catalog, type Transaction } from "./catalog.ts";
 import type { BlockEnvironment } from "./environment.ts";
@@ -34,14 +35,15 @@ import {
   type VolumeRef,
   type VolumeSpec,
 } from "./record.ts";
-import { PageCache, type ReadContext } from "./resolver.ts";
+import { PageCache } from "./resolver.ts";
 import { measureUsage, type Usage } from "./usage.ts";
-import { VolumeWriter } from "./writer.ts";
+import { VolumeWriter, type WriteContext } from "./writer.ts";
 
 const WATCH_POLL_MS = 200;
 /** Pending work is taken over from a lock holder that saves no progress for this long. */
 const STALL_MS = 5_000;
 const MAX_LISTED_CLONES = 3;
+const MAX_COPY_UPS = 16;
 
 export interface CreateOptions {
   readonly size: number;
@@ -60,12 +62,17 @@ export interface WorkOptions {
 export class Volumes {
   readonly catalog: Catalog;
   readonly #environment: BlockEnvironment;
-  readonly #context: ReadContext;
+  readonly #context: WriteContext;
 
   constructor(environment: BlockEnvironment) {
     this.catalog = new Catalog(environment);
     this.#environment = environment;
-    this.#context = { client: environment.client, catalog: this.catalog, cache: new PageCache() };
+    this.#context = {
+      client: environment.client,
+      catalog: this.catalog,
+      cache: new PageCache(),
+      copySlots: new Semaphore(MAX_COPY_UPS),
+    };
   }
 
   attach(spec: VolumeSpec, options: AttachOptions = {}): Promise<Attachment> {
@@ -286,7 +293,7 @@ export class Volumes {
   }
 
   #openWriter({ client, catalog }: VolumeLock, volume: VolumeRecord): VolumeWriter {
-    return new VolumeWriter({ client, catalog, cache: this.#context.cache }, volume);
+    return new VolumeWriter({ ...this.#context, client, catalog }, volume);
   }
 
   async #newRecord(

@@ -46,6 +46,11 @@ export function findNonZero(data: Uint8Array): ByteRange[] {
   return ranges;
 }
 
+export interface WriteContext extends ReadContext {
+  /** Limits a process's memory: a copy-up holds a whole object, however small the write is. */
+  readonly copySlots: Semaphore;
+}
+
 export class VolumeWriter {
   /** The record when the lock was acquired. Layers and sizes change only between lock holders. */
   readonly volume: VolumeRecord;
@@ -53,16 +58,16 @@ export class VolumeWriter {
   readonly reader: VolumeReader;
   readonly map: ObjectMap;
   readonly #client: ObjectClient;
-  /** Limits memory: a copy-up holds a whole object, however small the write is. */
-  readonly #copySlots = new Semaphore(CONCURRENCY);
+  readonly #copySlots: Semaphore;
 
-  constructor(context: ReadContext, volume: VolumeRecord) {
+  constructor(context: WriteContext, volume: VolumeRecord) {
     const { name, id, objectSize } = volume;
     this.volume = volume;
     this.views = listViews(volume);
     this.reader = new VolumeReader(context, { name, id, layer: undefined }, objectSize);
     this.map = new ObjectMap(context.client, volume);
     this.#client = context.client;
+    this.#copySlots = context.copySlots;
   }
 
   /** Resolves once the data and its object map entries are durable. */
