@@ -2,6 +2,7 @@
 import { formatBytes, formatCount, formatPercent } from "../../cluster/base/format.ts";
 import { Field, useInput } from "./controls.tsx";
 import { Meter, type Tone } from "./layout.tsx";
+import { formatExactSize, parseSize } from "./size.ts";
 
 /** An undefined limit means unlimited. */
 export interface Quota {
@@ -14,20 +15,6 @@ const WARNING_RATIO = 0.85;
 export function toneOfUsage(ratio: number): Tone {
   if (ratio >= 1) return "bad";
   return ratio >= WARNING_RATIO ? "warning" : "good";
-}
-
-/** Parses "1.5 GiB", "10g" or "4096". MB and GB are powers of 1,000. Returns NaN if invalid. */
-function parseSize(text: string): number {
-  const [, digits, prefix = "", suffix] =
-    /^(\d+(?:\.\d+)?) ?(?:([kmgtp])(ib|b)?|b)?$/.exec(text.toLowerCase()) ?? [];
-  const power = prefix === "" ? 0 : "kmgtp".indexOf(prefix) + 1;
-  return Math.round(Number(digits) * (suffix === "b" ? 1_000 : 1_024) ** power);
-}
-
-/** Does not round, so that saving a form leaves an untouched size unchanged. */
-function formatExactSize(bytes: number): string {
-  const text = formatBytes(bytes);
-  return parseSize(text) === bytes ? text : String(bytes);
 }
 
 function parseCount(text: string): number {

@@ -1,12 +1,12 @@
 /** Confirms the deletion of objects, versions and buckets, and shows its progress. */
 import { useEffect, useState } from "preact/hooks";
 import { formatCount, formatQuantity } from "../../../cluster/base/format.ts";
+import { refreshListings } from "../../client/use-listing.ts";
 import { Checkbox, Field, useInput } from "../../ui/controls.tsx";
 import { Notice } from "../../ui/layout.tsx";
 import { FormDialog, openDialog, showToast } from "../../ui/overlays.tsx";
 import { KeyName, linkToBucketList } from "./names.tsx";
 import { type DeleteTarget, deleteAll } from "./objects.ts";
-import { refreshListings } from "./queries.tsx";
 import { type Bucket, changeBucket, hasCode } from "./s3.ts";
 
 const MAX_LISTED_TARGETS = 5;

@@ -1,10 +1,12 @@
 /** A bucket's default encryption, and the storage class and encryption of one object. */
+
+import { refreshListings, useListing } from "../../client/use-listing.ts";
 import { Button, Field, useInput } from "../../ui/controls.tsx";
 import { Badge, Card, Facts, Loaded } from "../../ui/layout.tsx";
 import { FormDialog, openDialog } from "../../ui/overlays.tsx";
 import { printable } from "./names.tsx";
 import { copyOntoKey, type Encryption, type ObjectHead } from "./objects.ts";
-import { refreshListings, useBucketOptions, useListing } from "./queries.tsx";
+import { useBucketOptions } from "./queries.tsx";
 import { type Bucket, readXmlSetting, writeSetting } from "./s3.ts";
 import { element, textOf } from "./xml.ts";
 

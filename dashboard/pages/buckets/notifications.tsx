@@ -2,11 +2,12 @@
 import { Plus, Trash } from "lucide";
 import { useState } from "preact/hooks";
 import { formatQuantity } from "../../../cluster/base/format.ts";
+import { refreshListings, useListing } from "../../client/use-listing.ts";
 import { Button, Checkbox, Field, useInput } from "../../ui/controls.tsx";
 import { Badge, Card, type Column, Loaded, Notice, Table } from "../../ui/layout.tsx";
 import { FormDialog, openDialog } from "../../ui/overlays.tsx";
 import { KeyName } from "./names.tsx";
-import { refreshListings, useBucketOptions, useListing } from "./queries.tsx";
+import { useBucketOptions } from "./queries.tsx";
 import { type Bucket, readXmlSetting, writeSetting } from "./s3.ts";
 import { element, serialize, textOf } from "./xml.ts";
 

@@ -15,14 +15,15 @@ import {
 } from "lucide";
 import { useEffect, useState } from "preact/hooks";
 import { formatBytes } from "../../../cluster/base/format.ts";
+import { refreshListings, useListing } from "../../client/use-listing.ts";
 import { Button, Checkbox, Icon, Menu } from "../../ui/controls.tsx";
 import { Badge, Card, type Column, Empty, Loaded, Table, Time } from "../../ui/layout.tsx";
+import { Pager, usePaging } from "../../ui/pager.tsx";
 import { confirmDelete } from "./delete-dialogs.tsx";
 import { KeyName, linkToBucket, printable } from "./names.tsx";
 import { download, share } from "./object-actions.tsx";
 import { type Cursor, type Entry, type Listing, listPage } from "./objects.ts";
 import { mediaOf } from "./preview.tsx";
-import { Pager, refreshListings, useListing, usePaging } from "./queries.tsx";
 import type { Bucket } from "./s3.ts";
 
 const PAGE_SIZE = 100;

@@ -2,11 +2,12 @@
 import { Lock, Pencil } from "lucide";
 import { useState } from "preact/hooks";
 import { formatQuantity } from "../../../cluster/base/format.ts";
+import { refreshListings, useListing } from "../../client/use-listing.ts";
 import { Button, Checkbox, Field, useInput } from "../../ui/controls.tsx";
 import { Badge, Card, Facts, Loaded, Notice, Time } from "../../ui/layout.tsx";
 import { FormDialog, openDialog } from "../../ui/overlays.tsx";
 import { type ObjectId, readRequest } from "./objects.ts";
-import { refreshListings, useListing, useSave } from "./queries.tsx";
+import { useSave } from "./queries.tsx";
 import {
   type Bucket,
   BYPASS_GOVERNANCE,

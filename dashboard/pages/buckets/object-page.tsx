@@ -1,6 +1,7 @@
 /** One object: its preview, details, lock, versions and placement. */
 import { Download, Link, Pencil, RotateCcw, Trash } from "lucide";
 import { formatBytes, formatQuantity } from "../../../cluster/base/format.ts";
+import { refreshListings, useListing } from "../../client/use-listing.ts";
 import { Button, Menu } from "../../ui/controls.tsx";
 import {
   Badge,
@@ -14,6 +15,7 @@ import {
   Time,
 } from "../../ui/layout.tsx";
 import { showError, showToast } from "../../ui/overlays.tsx";
+import { Pager, usePaging } from "../../ui/pager.tsx";
 import { confirmDelete } from "./delete-dialogs.tsx";
 import { changeStorage, describeEncryption } from "./encryption.tsx";
 import { Breadcrumbs, baseName, folderOf, KeyName, linkToBucket, printable } from "./names.tsx";
@@ -30,7 +32,6 @@ import {
   restoreVersion,
 } from "./objects.ts";
 import { Preview } from "./preview.tsx";
-import { Pager, refreshListings, useListing, usePaging } from "./queries.tsx";
 import { type Bucket, hasCode } from "./s3.ts";
 
 const VERSIONS_PER_PAGE = 10;

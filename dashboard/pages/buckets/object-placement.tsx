@@ -9,8 +9,8 @@ import { useStore } from "../../client/store.ts";
 import { useQuery } from "../../client/use-query.ts";
 import { Icon } from "../../ui/controls.tsx";
 import { Badge, Card, type Column, Loaded, Table } from "../../ui/layout.tsx";
+import { Pager, usePaging } from "../../ui/pager.tsx";
 import type { ObjectId } from "./objects.ts";
-import { Pager, usePaging } from "./queries.tsx";
 import type { Bucket } from "./s3.ts";
 
 const PIECES_PER_PAGE = 10;

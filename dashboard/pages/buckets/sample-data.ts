@@ -2,7 +2,7 @@
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { formatCount } from "../../../cluster/base/format.ts";
 import { describeError, session } from "../../client/api.ts";
-import { refreshListings } from "./queries.tsx";
+import { refreshListings } from "../../client/use-listing.ts";
 import { type Bucket, changeBucket, hasCode } from "./s3.ts";
 import { paintKelpForest } from "./sample-images.ts";
 import type { UploadSource } from "./upload-file.ts";

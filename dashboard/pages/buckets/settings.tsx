@@ -7,6 +7,7 @@ import {
   withPublicAccess,
 } from "../../../admin/view/public-access.ts";
 import { session } from "../../client/api.ts";
+import { useListing } from "../../client/use-listing.ts";
 import type { Query } from "../../client/use-query.ts";
 import { Button, Copyable, Field } from "../../ui/controls.tsx";
 import { Badge, Card, Loaded } from "../../ui/layout.tsx";
@@ -15,7 +16,7 @@ import { EncryptionCard } from "./encryption.tsx";
 import { LifecycleCard } from "./lifecycle.tsx";
 import { NotificationsCard } from "./notifications.tsx";
 import { BucketLockCard, readBucketLock, writeVersioning } from "./object-lock.tsx";
-import { useListing, useSave } from "./queries.tsx";
+import { useSave } from "./queries.tsx";
 import { type Bucket, readSetting, writeSetting } from "./s3.ts";
 import { WebsiteCard } from "./website.tsx";
 import { parseXml, textOf } from "./xml.ts";

@@ -1,7 +1,7 @@
 /** The uploads of this tab. They belong to no page, so they continue while the user navigates. */
 import { formatCount } from "../../../cluster/base/format.ts";
 import { Store } from "../../client/store.ts";
-import { refreshListings } from "./queries.tsx";
+import { refreshListings } from "../../client/use-listing.ts";
 import type { Bucket } from "./s3.ts";
 import { MAX_CONCURRENT_PUTS, type UploadSource, uploadFile } from "./upload-file.ts";
 

@@ -1,10 +1,11 @@
 /** Edits a bucket's website. Routing rules are not editable here, and are written back unchanged. */
 import { formatQuantity } from "../../../cluster/base/format.ts";
+import { refreshListings, useListing } from "../../client/use-listing.ts";
 import { Button, Field, useInput } from "../../ui/controls.tsx";
 import { Badge, Card, Facts, Loaded } from "../../ui/layout.tsx";
 import { FormDialog, openDialog } from "../../ui/overlays.tsx";
 import { KeyName } from "./names.tsx";
-import { refreshListings, useBucketOptions, useListing } from "./queries.tsx";
+import { useBucketOptions } from "./queries.tsx";
 import { type Bucket, readXmlSetting, writeSetting } from "./s3.ts";
 import { element, serialize, textOf } from "./xml.ts";
 

@@ -1,0 +1,27 @@
+/** Queries that reload after a change made in this tab. */
+import { useEffect, useRef, useState } from "preact/hooks";
+import { Store } from "./store.ts";
+import { type Query, useQuery } from "./use-query.ts";
+
+const changeCount = new Store(0);
+
+/** Reloads the listings that are on the screen. */
+export function refreshListings(): void {
+  changeCount.set(changeCount.value + 1);
+}
+
+/** Like useQuery, but also reloads on refreshListings, after any load that is in flight. */
+export function useListing<T>(key: string, load: () => Promise<T>): Query<T> {
+  const [version, setVersion] = useState(changeCount.value);
+  const pendingCount = useRef(0);
+  const catchUp = useRef(() => pendingCount.current === 0 && setVersion(changeCount.value)).current;
+  useEffect(() => changeCount.subscribe(catchUp), [catchUp]);
+  const countedLoad = () => {
+    pendingCount.current += 1;
+    return load().finally(() => {
+      pendingCount.current -= 1;
+      catchUp();
+    });
+  };
+  return useQuery(key, countedLoad, version);
+}
