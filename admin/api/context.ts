@@ -32,6 +32,7 @@ import { UserStore } from "../../gateway/users/user-store.ts";
 import { WebhookStore } from "../../gateway/webhooks/webhook-store.ts";
 import { ApiError } from "./errors.ts";
 import { SignIns } from "./sign-ins.ts";
+import type { VolumeService } from "./volume-service.ts";
 
 /** Long enough for a controller failover. */
 const CONTROLLER_TIMEOUT_MS = 15_000;
@@ -78,6 +79,7 @@ export class AdminContext {
   readonly #controller: ControllerClient;
   readonly #firstReads: Promise<void>[] = [];
   #storage: Storage | undefined;
+  #volumes: VolumeService | undefined;
 
   constructor(options: ContextOptions) {
     const { coordinator, keyring, log, fail } = options;
@@ -148,6 +150,20 @@ export class AdminContext {
     }
     this.#storage ??= this.#createStorage(pools);
     return this.#storage;
+  }
+
+  /** Loads the volume library on first use, because most clusters have no volumes. */
+  async openVolumes(): Promise<VolumeService> {
+    const options = { ...this.options, zookeeper: this.zookeeper, controller: this.#controller };
+    const { VolumeService } = await import("./volume-service.ts");
+    this.#volumes ??= new VolumeService(options);
+    await this.#volumes.loaded;
+    return this.#volumes;
+  }
+
+  /** Resolves once this process holds no volume lock. */
+  async drain(): Promise<void> {
+    await this.#volumes?.drain();
   }
 
   #createStorage(pools: GatewayPools): Storage {

@@ -1,4 +1,5 @@
 /** Maps the errors of all layers to the admin API's error response. */
+import { isVolumeError, type VolumeErrorCode } from "../../block/volume/errors.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
 import { toS3Error } from "../../gateway/s3/s3-error.ts";
@@ -33,6 +34,17 @@ const USER_STATUS: Readonly<Record<UserErrorCode, number>> = {
 
 const KEY_STATUS = { INVALID: 400, NOT_FOUND: 404, EXISTS: 409 } as const;
 
+const VOLUME_STATUS: Readonly<Record<VolumeErrorCode, number>> = {
+  INVALID: 400,
+  NOT_FOUND: 404,
+  EXISTS: 409,
+  BUSY: 409,
+  READ_ONLY: 409,
+  FULL: 409,
+  IO: 503,
+  DETACHED: 503,
+};
+
 export function toErrorResponse(
   error: Error & { readonly statusCode?: number | undefined },
 ): Failure & { readonly status: number } {
@@ -44,6 +56,7 @@ export function toErrorResponse(
   if (error instanceof KeyStoreError) {
     return { status: KEY_STATUS[error.code], code: error.code, message };
   }
+  if (isVolumeError(error)) return { status: VOLUME_STATUS[error.code], code: error.code, message };
   if (isClusterError(error, "CONFIG_INVALID")) return { status: 400, code: "INVALID", message };
   if (isClusterError(error)) return { status: 503, code: error.code, message: error.explain() };
   if (isZooKeeperError(error)) return { status: 503, code: error.code, message };

@@ -27,6 +27,7 @@ import { addPrometheusRoutes } from "./prometheus-routes.ts";
 import { type AdminApp, type RouteContext, validate } from "./routing.ts";
 import { addSessionRoutes, cookieOptions, listUrls } from "./session-routes.ts";
 import { addUserRoutes } from "./user-routes.ts";
+import { addVolumeRoutes } from "./volume-routes.ts";
 import { addWebhookRoutes } from "./webhook-routes.ts";
 
 const MAX_BODY_BYTES = 64 << 10;
@@ -67,6 +68,7 @@ export async function createAdminApp(context: AdminContext): Promise<AdminApp> {
   addBucketRoutes(routes);
   addKmsRoutes(routes);
   addWebhookRoutes(routes);
+  addVolumeRoutes(routes);
   addClusterRoutes(routes);
   addCoordinatorRoutes(routes);
   addPrometheusRoutes(routes);

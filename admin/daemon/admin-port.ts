@@ -30,6 +30,8 @@ import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 const MAX_WAITING_CONNECTIONS = 256;
 /** The child is killed if it takes no connection for this long while one is waiting. */
 const CHILD_TIMEOUT_MS = 30_000;
+/** How long the child may take to release its volume locks when the daemon shuts down. */
+export const CHILD_DRAIN_MS = 3_000;
 const CHILD_MODULE = new URL("./main.js", import.meta.url);
 
 export interface AdminSettings {
@@ -106,7 +108,7 @@ export async function openAdminPort(options: AdminPortOptions): Promise<string> 
   });
   const close = async (): Promise<void> => {
     server.close();
-    child?.stop();
+    await child?.drain();
   };
   shutdown.register({ name: "admin port", phase: "stop accepting", close });
   const { address, port } = server.address() as AddressInfo;
@@ -183,8 +185,19 @@ class AdminChild {
     if (this.#isReady) this.#send({ type: "connection", id }, socket);
   }
 
-  /** The child keeps no state, so it needs no graceful shutdown. */
-  stop(): void {
+  /** Lets the child release its volume locks. Their next holders would have to blocklist it. */
+  async drain(): Promise<void> {
+    if (this.#isReady && !this.hasExited && this.#process.connected) {
+      this.hasExited = true;
+      this.#process.disconnect();
+      await once(this.#process, "exit", { signal: AbortSignal.timeout(CHILD_DRAIN_MS) }).catch(() =>
+        this.#log.warn("the admin API process did not exit in time; killing it"),
+      );
+    }
+    this.#kill();
+  }
+
+  #kill(): void {
     this.hasExited = true;
     this.#process.kill("SIGKILL");
     for (const socket of this.#sockets.values()) socket.destroy();
@@ -198,7 +211,7 @@ class AdminChild {
 
   #fail(reason: unknown): void {
     if (!this.hasExited) this.#log.error("the admin API process ended", { reason });
-    this.stop();
+    this.#kill();
   }
 
   /** A send fails only if the child has ended, which `#fail` handles. */

@@ -5,17 +5,18 @@ import { openCertificate } from "../../cluster/auth/https-certificate.ts";
 import { Keyring } from "../../cluster/auth/keyring.ts";
 import { createLog } from "../../cluster/runtime/pino-log.ts";
 import { EXIT_FAILED } from "../../cluster/runtime/shutdown.ts";
-import { openContext } from "../api/context.ts";
+import { type AdminContext, openContext } from "../api/context.ts";
 import { createAdminApp } from "../api/server.ts";
-import type { AdminSettings, FromChild, ToChild } from "./admin-port.ts";
+import { type AdminSettings, CHILD_DRAIN_MS, type FromChild, type ToChild } from "./admin-port.ts";
 
 const messages = new EventEmitter().setMaxListeners(0);
-const send = (message: FromChild) => process.send?.(message);
+const send = (message: FromChild) => process.connected && process.send?.(message);
+let context: AdminContext | undefined;
 
 async function serve(settings: AdminSettings): Promise<void> {
   const log = createLog({ name: `${settings.name}.admin`, level: settings.logLevel });
   const keyring = new Keyring(settings.clusterKey, settings.tls);
-  const context = await openContext({
+  context = await openContext({
     ...settings,
     keyring,
     certificate: settings.https && (await openCertificate(settings.https, keyring, log)),
@@ -42,8 +43,14 @@ async function serve(settings: AdminSettings): Promise<void> {
   send({ type: "ready" });
 }
 
+function drainAndExit(): void {
+  setTimeout(() => process.exit(), CHILD_DRAIN_MS);
+  void Promise.resolve(context?.drain()).finally(() => process.exit());
+}
+
 process.on("message", (message: ToChild, socket) => messages.emit(message.type, message, socket));
-process.on("disconnect", () => process.exit());
+process.on("disconnect", drainAndExit);
+process.on("SIGTERM", drainAndExit);
 // Ctrl-C reaches the whole process group. The daemon ends this process when it shuts down.
 process.on("SIGINT", () => {});
 if (!process.connected) process.exit();

@@ -33,14 +33,14 @@ function fromCodec<T>(codec: Codec<T>) {
 /** Schemas that appear once in the OpenAPI document, under their ID. */
 export const SHARED_SCHEMAS: object[] = [];
 
-function share<Schema extends TSchema>($id: string, schema: Schema) {
+export function share<Schema extends TSchema>($id: string, schema: Schema) {
   SHARED_SCHEMAS.push({ $id, ...schema });
   return Type.Unsafe<Static<Schema>>({ $ref: `${$id}#` });
 }
 
-const noExtraProperties = { additionalProperties: false } as const;
-const count = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
-const timeMs = Type.Integer({ description: "Milliseconds since 1970-01-01 UTC." });
+export const noExtraProperties = { additionalProperties: false } as const;
+export const count = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
+export const timeMs = Type.Integer({ description: "Milliseconds since 1970-01-01 UTC." });
 
 const text = Type.String();
 const optionalText = Type.Optional(text);

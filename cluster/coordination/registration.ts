@@ -49,12 +49,12 @@ export const registeredDaemon = versioned(
 export type RegisteredDaemon = TypeOf<typeof registeredDaemon>;
 
 /**
- * Returns the base URL of a gateway or dashboard. For a daemon that listens on all addresses,
- * `hostName` replaces the wildcard.
+ * Returns the base URL of a gateway, dashboard or NBD server. For a daemon that listens on all
+ * addresses, `hostName` replaces the wildcard.
  */
 export function httpUrlOf(daemon: RegisteredDaemon, hostName = daemon.host): string {
   const url = daemon.publicUrl ?? `http://${daemon.address}`;
-  return url.replace(/^(https?:\/\/)(?:0\.0\.0\.0|\[::\])(?=:)/, (_, scheme) => scheme + hostName);
+  return url.replace(/^([a-z]+:\/\/)(?:0\.0\.0\.0|\[::\])(?=:)/, (_, scheme) => scheme + hostName);
 }
 
 export interface DaemonRegistrationOptions {

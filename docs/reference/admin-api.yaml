@@ -304,6 +304,66 @@ components:
         - unreportedCount
         - mayRebalance
       additionalProperties: false
+    Volume:
+      type: object
+      required:
+        - name
+        - size
+        - pool
+        - createdMs
+        - snapshotCount
+        - state
+        - attachedBy
+        - isPaused
+      properties:
+        name:
+          type: string
+        size:
+          type: integer
+          minimum: 0
+          maximum: 9007199254740991
+        pool:
+          type: string
+        createdMs:
+          type: integer
+          description: Milliseconds since 1970-01-01 UTC.
+        parent:
+          type: string
+          description: For a clone, NAME@SNAPSHOT.
+        snapshotCount:
+          type: integer
+          minimum: 0
+          maximum: 9007199254740991
+        state:
+          enum:
+            - available
+            - attached
+            - importing
+            - removing
+        attachedBy:
+          type: array
+          items:
+            type: string
+          description: The processes that use it or its snapshots.
+        pendingWork:
+          type: object
+          required:
+            - task
+            - fraction
+          properties:
+            task:
+              enum:
+                - flatten
+                - collect
+            fraction:
+              type: number
+        isPaused:
+          type: boolean
+          description: Whether it has pending work, but no lock holder and no job in this
+            API process.
+        workError:
+          type: string
+          description: Why this API process paused the work.
 paths:
   /v1/openapi.json:
     get:
@@ -1460,6 +1520,552 @@ paths:
       responses:
         "204":
           description: Done.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/volumes:
+    get:
+      summary: List volumes
+      parameters:
+        - schema:
+            type: string
+            maxLength: 128
+          in: query
+          name: prefix
+          required: false
+        - schema:
+            type: string
+            maxLength: 128
+          in: query
+          name: after
+          required: false
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - volumes
+                properties:
+                  volumes:
+                    type: array
+                    items:
+                      $ref: "#/components/schemas/Volume"
+                  next:
+                    type: string
+                    description: Pass as `after` to get the next page.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    post:
+      summary: Create a volume
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required:
+                - name
+                - size
+              properties:
+                name:
+                  type: string
+                size:
+                  type: integer
+                  minimum: 0
+                  description: In bytes, a multiple of 512.
+              additionalProperties: false
+      x-audience: admin
+      responses:
+        "201":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Volume"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/volumes/{volume}:
+    get:
+      summary: Get a volume
+      parameters:
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: volume
+          required: true
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - name
+                  - size
+                  - pool
+                  - createdMs
+                  - snapshotCount
+                  - state
+                  - attachedBy
+                  - isPaused
+                  - id
+                  - objectSize
+                  - snapshots
+                  - attachments
+                  - grants
+                  - urls
+                properties:
+                  name:
+                    type: string
+                  size:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  pool:
+                    type: string
+                  createdMs:
+                    type: integer
+                    description: Milliseconds since 1970-01-01 UTC.
+                  parent:
+                    type: string
+                    description: For a clone, NAME@SNAPSHOT.
+                  snapshotCount:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  state:
+                    enum:
+                      - available
+                      - attached
+                      - importing
+                      - removing
+                  attachedBy:
+                    type: array
+                    items:
+                      type: string
+                    description: The processes that use it or its snapshots.
+                  pendingWork:
+                    type: object
+                    required:
+                      - task
+                      - fraction
+                    properties:
+                      task:
+                        enum:
+                          - flatten
+                          - collect
+                      fraction:
+                        type: number
+                  isPaused:
+                    type: boolean
+                    description: Whether it has pending work, but no lock holder and no job in this
+                      API process.
+                  workError:
+                    type: string
+                    description: Why this API process paused the work.
+                  id:
+                    type: string
+                  objectSize:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  snapshots:
+                    type: array
+                    items:
+                      type: object
+                      required:
+                        - name
+                        - size
+                        - createdMs
+                        - clones
+                      properties:
+                        name:
+                          type: string
+                        size:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        createdMs:
+                          type: integer
+                          description: Milliseconds since 1970-01-01 UTC.
+                        clones:
+                          type: array
+                          items:
+                            type: string
+                  attachments:
+                    type: array
+                    items:
+                      type: object
+                      required:
+                        - label
+                      properties:
+                        label:
+                          type: string
+                        snapshot:
+                          type: string
+                  lockHolder:
+                    type: object
+                    required:
+                      - label
+                      - client
+                    properties:
+                      label:
+                        type: string
+                      client:
+                        type: string
+                  grants:
+                    type: array
+                    items:
+                      type: object
+                      required:
+                        - client
+                        - access
+                      properties:
+                        client:
+                          type: string
+                        access:
+                          enum:
+                            - read
+                            - write
+                  urls:
+                    type: array
+                    items:
+                      type: string
+                    description: The volume's URL at each running NBD server.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    patch:
+      summary: Resize a volume
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required:
+                - size
+              properties:
+                size:
+                  type: integer
+                  minimum: 0
+                  description: In bytes, a multiple of 512.
+                allowShrink:
+                  type: boolean
+                  description: Allow a smaller size, which discards the data beyond it.
+              additionalProperties: false
+      parameters:
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: volume
+          required: true
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Volume"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    delete:
+      summary: Start removing a volume with its snapshots
+      parameters:
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: volume
+          required: true
+      x-audience: admin
+      responses:
+        "202":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Volume"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/volumes/{volume}/usage:
+    get:
+      summary: Measure the space that a volume and its snapshots use
+      parameters:
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: volume
+          required: true
+      x-audience: admin
+      responses:
+        "200":
+          description: In whole objects, before replication, and without the data of the
+            parent.
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - totalBytes
+                  - views
+                properties:
+                  totalBytes:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  views:
+                    type: array
+                    items:
+                      type: object
+                      required:
+                        - referencedBytes
+                        - exclusiveBytes
+                      properties:
+                        snapshot:
+                          type: string
+                        referencedBytes:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        exclusiveBytes:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                    description: One entry per snapshot, followed by one for the volume itself.
+                description: In whole objects, before replication, and without the data of the
+                  parent.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/volumes/{volume}/snapshots:
+    post:
+      summary: Take a snapshot
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required:
+                - name
+              properties:
+                name:
+                  type: string
+              additionalProperties: false
+      parameters:
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: volume
+          required: true
+      x-audience: admin
+      responses:
+        "201":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Volume"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/volumes/{volume}/snapshots/{snapshot}:
+    delete:
+      summary: Remove a snapshot
+      parameters:
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: volume
+          required: true
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: snapshot
+          required: true
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Volume"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/volumes/{volume}/snapshots/{snapshot}/rollback:
+    post:
+      summary: Return a volume to a snapshot's data and size
+      parameters:
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: volume
+          required: true
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: snapshot
+          required: true
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Volume"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/volumes/{volume}/snapshots/{snapshot}/clones:
+    post:
+      summary: Clone a snapshot
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required:
+                - name
+              properties:
+                name:
+                  type: string
+              additionalProperties: false
+      parameters:
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: volume
+          required: true
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: snapshot
+          required: true
+      x-audience: admin
+      responses:
+        "201":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Volume"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/volumes/{volume}/flatten:
+    post:
+      summary: Start copying the data that a clone shares with its parent
+      parameters:
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: volume
+          required: true
+      x-audience: admin
+      responses:
+        "202":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Volume"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/volumes/{volume}/resume:
+    post:
+      summary: Continue a volume's pending work
+      parameters:
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: volume
+          required: true
+      x-audience: admin
+      responses:
+        "202":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Volume"
         default:
           description: Default Response
           content:

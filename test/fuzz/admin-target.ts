@@ -1,4 +1,4 @@
-/** Fuzzes the admin API. Each session works on a user and a bucket of its own. */
+/** Fuzzes the admin API. Each session works on a user, a bucket and volumes of its own. */
 import { forkPrng, randomChance, randomPick } from "../../cluster/base/prng.ts";
 import type { Credentials } from "../gateway/s3/auth/signer.ts";
 import { HttpConnection } from "./http-connection.ts";
@@ -30,6 +30,8 @@ function json(line: string, body: object): Draft {
 
 function adminRequests(name: string): Record<string, Draft> {
   const user = `/v1/users/${name}`;
+  const volume = `/v1/volumes/${name}`;
+  const clone = `${volume}-clone`;
   const settings = {
     displayName: "Fuzz",
     email: `${name}@example.com`,
@@ -62,6 +64,19 @@ function adminRequests(name: string): Record<string, Draft> {
     AdminListMasterKeys: createDraft("GET /v1/kms/keys"),
     AdminListBuckets: createDraft("GET /v1/buckets?after=0."),
     AdminListWebhooks: createDraft("GET /v1/webhooks"),
+    AdminCreateVolume: json("POST /v1/volumes", { name, size: 1 << 20 }),
+    AdminResizeVolume: json(`PATCH ${volume}`, { size: 4_096, allowShrink: true }),
+    AdminCreateSnapshot: json(`POST ${volume}/snapshots`, { name: "a" }),
+    AdminRollBack: createDraft(`POST ${volume}/snapshots/a/rollback`),
+    AdminRemoveSnapshot: createDraft(`DELETE ${volume}/snapshots/a`),
+    AdminCreateTemplate: json(`POST ${volume}/snapshots`, { name: "b" }),
+    AdminClone: json(`POST ${volume}/snapshots/b/clones`, { name: `${name}-clone` }),
+    AdminFlatten: createDraft(`POST ${clone}/flatten`),
+    AdminResumeWork: createDraft(`POST ${clone}/resume`),
+    AdminRemoveVolume: createDraft(`DELETE ${clone}`),
+    AdminListVolumes: createDraft("GET /v1/volumes?prefix=fuzz&after=fuzz1"),
+    AdminGetVolume: createDraft(`GET ${volume}`),
+    AdminMeasureVolume: createDraft(`GET ${volume}/usage`),
     AdminGetHealth: createDraft("GET /v1/health"),
     AdminGetMetrics: createDraft("GET /v1/metrics"),
     AdminGetOpenApi: createDraft("GET /v1/openapi.json"),

@@ -1,0 +1,85 @@
+/**
+ * Finishes the pending work of volumes in the background.
+ *
+ * The queue is not durable and need not be: the work and its position are in the volume's record,
+ * so any process can continue it.
+ */
+import type { VolumeRef } from "../../block/volume/record.ts";
+import type { Volumes } from "../../block/volume/volumes.ts";
+import type { Log } from "../../cluster/base/log.ts";
+import { Semaphore } from "../../cluster/base/waiters.ts";
+import { toErrorResponse } from "./errors.ts";
+
+export const MAX_RUNNING_JOBS = 4;
+export const MAX_JOBS = 256;
+
+interface Job {
+  /** Set by each request. A running job may already have read the record for the last time. */
+  isRequested: boolean;
+  done?: Promise<void>;
+}
+
+export class VolumeWorkQueue {
+  readonly #volumes: Pick<Volumes, "finishPendingWork">;
+  readonly #log: Log;
+  readonly #slots = new Semaphore(MAX_RUNNING_JOBS);
+  readonly #stop = new AbortController();
+  /** Running and waiting jobs, by volume ID. */
+  readonly #jobs = new Map<string, Job>();
+  /** The messages of the last MAX_JOBS failures, by volume ID. */
+  readonly #failures = new Map<string, string>();
+
+  constructor(volumes: Pick<Volumes, "finishPendingWork">, log: Log) {
+    this.#volumes = volumes;
+    this.#log = log;
+  }
+
+  /** Returns false if the queue is full. */
+  add({ name, id }: VolumeRef): boolean {
+    const job = this.#jobs.get(id) ?? { isRequested: true };
+    if (job.done === undefined && this.#jobs.size >= MAX_JOBS) return false;
+    this.#jobs.set(id, job);
+    this.#failures.delete(id);
+    job.isRequested = true;
+    job.done ??= this.#run({ name, id }, job);
+    return true;
+  }
+
+  has({ id }: VolumeRef): boolean {
+    return this.#jobs.has(id);
+  }
+
+  /** Returns why the volume's last job failed. */
+  findFailure({ id }: VolumeRef): string | undefined {
+    return this.#failures.get(id);
+  }
+
+  /** Resolves when the running jobs have saved their positions and released their locks. */
+  async stop(): Promise<void> {
+    this.#stop.abort();
+    await Promise.all([...this.#jobs.values()].map(({ done }) => done));
+  }
+
+  async #run(ref: VolumeRef, job: Job): Promise<void> {
+    const { signal } = this.#stop;
+    await this.#slots.acquire();
+    try {
+      while (job.isRequested && !signal.aborted) {
+        job.isRequested = false;
+        await this.#volumes.finishPendingWork(ref, { signal });
+      }
+    } catch (error) {
+      if (!signal.aborted) this.#recordFailure(ref, error as Error);
+    } finally {
+      this.#jobs.delete(ref.id);
+      this.#slots.release();
+    }
+  }
+
+  #recordFailure({ name, id }: VolumeRef, error: Error): void {
+    this.#log.warn(`cannot finish the pending work of volume ${name}`, { error });
+    this.#failures.set(id, toErrorResponse(error).message);
+    const [oldest = id] = this.#failures.keys();
+    if (this.#failures.size > MAX_JOBS) this.#failures.delete(oldest);
+  }
+}

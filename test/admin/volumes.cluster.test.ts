@@ -1,0 +1,141 @@
+/** The admin API's volume routes. The tests attach volumes as an NBD server does. */
+import { beforeAll, expect, onTestFinished, test } from "vitest";
+import { BlockConnection, processIo } from "../../block/connect/connect.ts";
+import { openKeyring } from "../../cli/connect/keyring.ts";
+import { keyPath } from "../../cli/data-directory/layout.ts";
+import { SILENT_LOG } from "../../cluster/base/log.ts";
+import { openCoordinator } from "../../cluster/coordination/identity.ts";
+import { registerDaemon } from "../../cluster/coordination/registration.ts";
+import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
+import { useLocalCluster } from "../support/cluster/local-cluster.ts";
+import { createUser, signingClient } from "./api-client.ts";
+
+const MIB = 1 << 20;
+const POLL = { timeout: 60_000 };
+const TIMEOUT_MS = 120_000;
+
+const cluster = useLocalCluster("--monitors", "1", "--osds", "1");
+
+beforeAll(() => createUser(cluster, "root", "--admin"), TIMEOUT_MS);
+
+/** `line` is a method and a path below /v1. */
+async function request(line: string, body?: object) {
+  const [method = "", path] = line.split(" ");
+  const client = signingClient(cluster.info.dashboard, "root");
+  const { status, text } = await client.send(method, `/v1${path}`, JSON.stringify(body) ?? "");
+  return { status, ...JSON.parse(text) };
+}
+
+async function connect() {
+  const keyring = await openKeyring(keyPath(cluster.info.dir));
+  const coordinator = cluster.info.zookeeper;
+  const zookeeper = openCoordinator({ ...DEFAULT_MACHINE, coordinator, keyring });
+  const shared = { log: SILENT_LOG, fail: (error: unknown) => expect.unreachable(String(error)) };
+  const io = processIo({ ...shared, keyring });
+  const connection = new BlockConnection({ ...shared, zookeeper, io, label: "nbd on h1" });
+  onTestFinished(() => connection.close().then(() => zookeeper.close()));
+  await connection.client.ready();
+  return { zookeeper, volumes: connection.volumes, fail: shared.fail };
+}
+
+test("neither reads nor invalid requests create the pool", { timeout: TIMEOUT_MS }, async () => {
+  expect(await request("GET /volumes")).toEqual({ status: 200, volumes: [] });
+  for (const line of ["GET /volumes/a", "GET /volumes/a/usage", "DELETE /volumes/a"])
+    expect(await request(line), line).toMatchObject({ status: 404, code: "NOT_FOUND" });
+  for (const body of [
+    { name: "a@b", size: MIB },
+    { name: "a", size: 1_000 },
+    { name: "a", size: 2 ** 45 },
+    { name: "a", size: "1G" },
+  ])
+    expect(await request("POST /volumes", body)).toMatchObject({ status: 400, code: "INVALID" });
+  const { pools } = await request("GET /pools");
+  expect(pools).not.toContainEqual(expect.objectContaining({ name: "volumes" }));
+});
+
+test("follows a volume from its creation to its removal", { timeout: TIMEOUT_MS }, async () => {
+  const disk = { name: "disk", size: 8 * MIB };
+  expect(await request("POST /volumes", disk)).toMatchObject({ status: 201, ...disk });
+  expect(await request("POST /volumes", disk)).toMatchObject({ status: 409, code: "EXISTS" });
+  const { zookeeper, volumes, fail } = await connect();
+  const daemon = { address: "0.0.0.0:10809", nonce: 1, host: "h1", version: "", uuid: "h1" };
+  const registration = registerDaemon({
+    client: zookeeper,
+    kind: "nbd",
+    name: "h1",
+    daemon: { ...daemon, publicUrl: "nbds://0.0.0.0:10809" },
+    onFailure: fail,
+  });
+  await volumes.setGrant("disk", "vm1", "read");
+  const attachment = await volumes.attach({ name: "disk" });
+  await attachment.write(0, Buffer.alloc(2 * MIB, 1));
+  expect((await request("POST /volumes/disk/snapshots", { name: "base" })).status).toBe(201);
+  await attachment.write(0, Buffer.alloc(512, 2));
+  await expect
+    .poll(() => request("GET /volumes/disk"), POLL)
+    .toMatchObject({
+      snapshots: [{ name: "base", clones: [] }],
+      attachments: [{ label: "nbd on h1" }],
+      attachedBy: ["nbd on h1"],
+      lockHolder: { label: "nbd on h1" },
+      grants: [{ client: "vm1", access: "read" }],
+      urls: expect.arrayContaining(["nbds://h1:10809/disk"]),
+    });
+  expect(await request("GET /volumes/disk/usage")).toMatchObject({
+    totalBytes: 3 * MIB,
+    views: [{ snapshot: "base", exclusiveBytes: MIB }, { referencedBytes: 2 * MIB }],
+  });
+  const busy = (text: string) => ({ status: 409, message: expect.stringContaining(text) });
+  const rollback = "POST /volumes/disk/snapshots/base/rollback";
+  for (const line of ["DELETE /volumes/disk", rollback])
+    expect(await request(line), line).toMatchObject(busy("attached by nbd on h1"));
+  await attachment.close();
+  await registration.stop();
+
+  expect(await request("PATCH /volumes/disk", { size: MIB })).toMatchObject({ status: 400 });
+  const shrink = { size: MIB, allowShrink: true };
+  expect(await request("PATCH /volumes/disk", shrink)).toMatchObject({ status: 200, size: MIB });
+  expect(await request(rollback)).toMatchObject({ status: 200, size: disk.size });
+  const clone = await request("POST /volumes/disk/snapshots/base/clones", { name: "copy" });
+  expect(clone).toMatchObject({ status: 201, name: "copy", parent: "disk@base" });
+  expect(await request("DELETE /volumes/disk/snapshots/base")).toMatchObject(busy("clone (copy)"));
+  expect(await request("POST /volumes/copy/flatten")).toMatchObject({
+    status: 202,
+    pendingWork: { task: "flatten" },
+    isPaused: false,
+  });
+  await expect.poll(() => request("GET /volumes/copy"), POLL).not.toHaveProperty("parent");
+  expect(await request("GET /volumes/copy/usage")).toMatchObject({ totalBytes: 2 * MIB });
+  expect((await request("DELETE /volumes/disk/snapshots/base")).status).toBe(200);
+  expect(await request("DELETE /volumes/disk")).toMatchObject({ status: 202, state: "removing" });
+  await expect.poll(() => request("GET /volumes/disk"), POLL).toMatchObject({ status: 404 });
+
+  const log = JSON.stringify(await request("GET /log"));
+  for (const text of ["created volume disk", "rolled volume disk back", "flattening volume copy"])
+    expect(log).toContain(text);
+  expect(log.match(/removed volume disk/g)).toHaveLength(1);
+});
+
+test("lists the volumes with a prefix in pages", { timeout: TIMEOUT_MS }, async () => {
+  const { volumes } = await connect();
+  const names = ["vm", ...Array.from({ length: 55 }, (_, index) => `vm${index + 10}`)];
+  await Promise.all([...names, "web"].map((name) => volumes.create(name, { size: MIB })));
+  const first = await request("GET /volumes?prefix=vm");
+  const second = await request(`GET /volumes?prefix=vm&after=${first.next}`);
+  expect([first.volumes.length, second.next]).toEqual([50, undefined]);
+  expect([...first.volumes, ...second.volumes].map(({ name }) => name)).toEqual(names);
+});
+
+test("a monitor that stops releases its locks", { timeout: TIMEOUT_MS }, async () => {
+  // Removing the largest volume reads 16,384 pages of its object map, which takes seconds.
+  await request("POST /volumes", { name: "huge", size: 2 ** 44 });
+  const read = () => request("GET /volumes/huge");
+  const pid = await cluster.pidOf("mon.1");
+  await request("DELETE /volumes/huge");
+  await expect.poll(read, POLL).toHaveProperty("lockHolder");
+  process.kill(pid, "SIGTERM");
+  await expect.poll(() => cluster.pidOf("mon.1"), POLL).not.toBe(pid);
+  await expect.poll(read, POLL).toMatchObject({ state: "removing", isPaused: true });
+  expect((await request("POST /volumes/huge/resume")).status).toBe(202);
+  await expect.poll(read, POLL).toMatchObject({ status: 404 });
+});
