@@ -3,6 +3,7 @@ import {
   Database,
   FolderOpen,
   Gauge,
+  HardDrive,
   History,
   type IconNode,
   KeyRound,
@@ -43,6 +44,12 @@ export const PAGES: readonly PageEntry[] = [
     icon: FolderOpen,
     isForAllUsers: true,
     load: async () => (await import("../pages/buckets/buckets.tsx")).BucketsPage,
+  },
+  {
+    id: "volumes",
+    title: "Volumes",
+    icon: HardDrive,
+    load: async () => (await import("../pages/volumes/volumes.tsx")).VolumesPage,
   },
   {
     id: "placement",

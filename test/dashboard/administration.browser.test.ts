@@ -303,4 +303,62 @@ describeInBrowser("the administration pages", () => {
     await page.getByText("Not possible: this epoch created").waitFor();
     await expectPresentable(page, "epoch-pool");
   });
+
+  test("takes a volume through snapshot, clone, flatten and removal", async () => {
+    // A poll gets a 404 if the removal of a volume finishes while its page is open.
+    const expectedErrors = /status of 40[049].*\/v1\/volumes/;
+    const page = await open("#/volumes", { expectedErrors });
+    const dialog = dialogOf(page);
+    const heading = (name: string) => page.getByRole("heading", { name, level: 1, exact: true });
+    const remove = async (name: string) => {
+      await chooseAction(page, name, "Remove");
+      expect(await button(dialog, "Remove volume").isDisabled()).toBe(true);
+      await dialog.getByLabel(`Type ${name} to confirm`).fill(name);
+      await button(dialog, "Remove volume").click();
+    };
+    await page.getByText("No volumes yet").waitFor();
+    await button(page, "Create volume").click();
+    await dialog.getByLabel("Name").fill(HOSTILE);
+    await button(dialog, "Create").click();
+    await alertOf(page, "Invalid volume name").waitFor();
+    await dialog.getByLabel("Name").fill("debian");
+    await submit(page, "Create");
+    await heading("debian").waitFor();
+
+    await chooseAction(page, "debian", "Resize");
+    await dialog.getByLabel("Size").fill("2 GiB");
+    expect(await button(dialog, "Resize").isDisabled()).toBe(true);
+    await dialog.getByLabel("all data beyond 2.0 GiB is lost").check();
+    await submit(page, "Resize");
+    await button(page, "Take snapshot").click();
+    await dialog.getByLabel("Name").fill("base");
+    await submit(page, "Take snapshot");
+    await chooseAction(page, "debian@base", "Roll back");
+    await dialog.getByLabel("Type debian to confirm").fill("debian");
+    await submit(page, "Roll back");
+    await page.getByText("0.0% of 2.0 GiB").waitFor();
+    await expectPresentable(page, "volume");
+
+    await chooseAction(page, "debian@base", "Clone");
+    await dialog.getByLabel("Name").fill("web");
+    await submit(page, "Clone");
+    await heading("web").waitFor();
+    await link(page, "All volumes").click();
+    await remove("debian");
+    await alertOf(page, "Snapshot debian@base has 1 clone (web)").waitFor();
+    await expectPresentable(page, "volumes-refusal");
+    await submit(page, "Cancel");
+
+    await chooseAction(page, "web", "Flatten");
+    await submit(page, "Flatten");
+    await link(page, "debian@base").waitFor({ state: "hidden" });
+    await link(page, "debian").click();
+    await chooseAction(page, "debian@base", "Remove");
+    await submit(page, "Remove snapshot");
+    await button(page, "Actions for debian@base").waitFor({ state: "hidden" });
+    await remove("debian");
+    await link(page, "web").waitFor();
+    await link(page, "debian").waitFor({ state: "hidden" });
+    expect(await json("volume", "ls")).toMatchObject([{ name: "web", size: 2 * 2 ** 30 }]);
+  });
 });

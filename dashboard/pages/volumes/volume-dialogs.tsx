@@ -1,0 +1,237 @@
+/** The dialogs that create, change and remove volumes and snapshots. */
+import { useState } from "preact/hooks";
+import type { VolumeEntry } from "../../../admin/view/volume-schemas.ts";
+import { formatBytes, formatCount } from "../../../cluster/base/format.ts";
+import { path, request } from "../../client/api.ts";
+import { linkTo, route } from "../../client/route.ts";
+import { refreshListings } from "../../client/use-listing.ts";
+import { Checkbox, Field, useInput } from "../../ui/controls.tsx";
+import { Notice } from "../../ui/layout.tsx";
+import { FormDialog, showToast } from "../../ui/overlays.tsx";
+import { formatExactSize, parseSize } from "../../ui/size.ts";
+
+export interface VolumeDialogProps {
+  readonly volume: VolumeEntry;
+  readonly onClose: () => void;
+}
+
+export interface SnapshotDialogProps extends VolumeDialogProps {
+  readonly snapshot: string;
+}
+
+const SECTOR_SIZE = 512;
+
+export const volumePath = ({ name }: { name: string }) => path`/volumes/${name}`;
+const snapshotPath = (volume: VolumeEntry, snapshot: string) =>
+  volumePath(volume) + path`/snapshots/${snapshot}`;
+
+/** Sends a request, and then shows `message` and reloads the page's data. */
+export async function change(message: string, ...args: Parameters<typeof request>): Promise<void> {
+  await request(...args);
+  showToast(message);
+  refreshListings();
+}
+
+function useNameField() {
+  const input = useInput();
+  const field = (
+    <Field label="Name" hint="Up to 128 letters, digits, dots, hyphens and underscores.">
+      <input required autocapitalize="none" spellcheck={false} {...input} />
+    </Field>
+  );
+  return { field, name: input.value.trim() };
+}
+
+/** `size` is rounded up to whole sectors. It is undefined while the field is invalid. */
+function useSizeField(initial: string) {
+  const input = useInput(initial);
+  const bytes = Math.ceil(parseSize(input.value.trim()) / SECTOR_SIZE) * SECTOR_SIZE;
+  const isValid = Number.isSafeInteger(bytes) && bytes > 0;
+  const problem = <strong class="bad">Enter a size such as 10 GiB.</strong>;
+  const field = (
+    <Field label="Size" hint={isValid ? `${formatCount(bytes)} bytes` : problem}>
+      <input aria-invalid={!isValid} {...input} />
+    </Field>
+  );
+  return { field, size: isValid ? bytes : undefined };
+}
+
+function useConfirmation(name: string) {
+  const typed = useInput();
+  const field = (
+    <Field label={`Type ${name} to confirm`}>
+      <input autocapitalize="off" spellcheck={false} {...typed} />
+    </Field>
+  );
+  return { field, isConfirmed: typed.value === name };
+}
+
+export function CreateDialog({ onClose }: { onClose: () => void }) {
+  const { field: nameField, name } = useNameField();
+  const { field: sizeField, size } = useSizeField("10 GiB");
+  const create = async (): Promise<void> => {
+    await request("POST", "/volumes", { name, size });
+    location.assign(linkTo("volumes", name));
+  };
+  return (
+    <FormDialog
+      title="Create volume"
+      submitLabel="Create"
+      canSubmit={size !== undefined}
+      onSubmit={create}
+      onClose={onClose}
+    >
+      {nameField}
+      {sizeField}
+      <p class="muted">The volume uses space only where it has been written.</p>
+    </FormDialog>
+  );
+}
+
+export function ResizeDialog({ volume, onClose }: VolumeDialogProps) {
+  const { field, size } = useSizeField(formatExactSize(volume.size));
+  const [acceptedSize, setAcceptedSize] = useState<number>();
+  const isLossAccepted = acceptedSize === size;
+  const isShrinking = size !== undefined && size < volume.size;
+  const body = { size, allowShrink: isShrinking };
+  return (
+    <FormDialog
+      title={`Resize ${volume.name}`}
+      submitLabel="Resize"
+      isDangerous={isShrinking}
+      canSubmit={size !== undefined && size !== volume.size && (!isShrinking || isLossAccepted)}
+      onSubmit={() => change(`Resized ${volume.name}.`, "PATCH", volumePath(volume), body)}
+      onClose={onClose}
+    >
+      {field}
+      {isShrinking ? (
+        <Checkbox
+          label={`I accept that all data beyond ${formatBytes(size)} is lost`}
+          hint="Shrink the partitions and file systems on the volume first."
+          checked={isLossAccepted}
+          onChange={(isChecked) => setAcceptedSize(isChecked ? size : undefined)}
+        />
+      ) : (
+        <p class="muted">Clients see the new size when they next connect.</p>
+      )}
+    </FormDialog>
+  );
+}
+
+export function SnapshotDialog({ volume, onClose }: VolumeDialogProps) {
+  const { field, name } = useNameField();
+  const url = `${volumePath(volume)}/snapshots`;
+  return (
+    <FormDialog
+      title={`Take a snapshot of ${volume.name}`}
+      submitLabel="Take snapshot"
+      onSubmit={() => change(`Created snapshot ${volume.name}@${name}.`, "POST", url, { name })}
+      onClose={onClose}
+    >
+      {field}
+      <p class="muted">
+        A snapshot copies no data. If the volume is in use, the snapshot is crash-consistent.
+      </p>
+    </FormDialog>
+  );
+}
+
+export function CloneDialog({ volume, snapshot, onClose }: SnapshotDialogProps) {
+  const { field, name } = useNameField();
+  const clone = async (): Promise<void> => {
+    await request("POST", `${snapshotPath(volume, snapshot)}/clones`, { name });
+    location.assign(linkTo("volumes", name));
+  };
+  return (
+    <FormDialog
+      title={`Clone ${volume.name}@${snapshot}`}
+      submitLabel="Clone"
+      onSubmit={clone}
+      onClose={onClose}
+    >
+      {field}
+      <p class="muted">The new volume shares the snapshot's data, and stores only its changes.</p>
+    </FormDialog>
+  );
+}
+
+export function RollbackDialog({ volume, snapshot, onClose }: SnapshotDialogProps) {
+  const { name } = volume;
+  const { field, isConfirmed } = useConfirmation(name);
+  const url = `${snapshotPath(volume, snapshot)}/rollback`;
+  return (
+    <FormDialog
+      title={`Roll ${name} back to ${snapshot}?`}
+      submitLabel="Roll back"
+      isDangerous
+      canSubmit={isConfirmed}
+      onSubmit={() => change(`Rolled ${name} back to ${snapshot}.`, "POST", url)}
+      onClose={onClose}
+    >
+      <Notice tone="warning">
+        The volume returns to this snapshot's data and size. Changes that are in no snapshot will be
+        lost. All snapshots remain.
+      </Notice>
+      {field}
+    </FormDialog>
+  );
+}
+
+export function FlattenDialog({ volume, onClose }: VolumeDialogProps) {
+  const url = `${volumePath(volume)}/flatten`;
+  return (
+    <FormDialog
+      title={`Flatten ${volume.name}?`}
+      submitLabel="Flatten"
+      onSubmit={() => change(`Started flattening ${volume.name}.`, "POST", url)}
+      onClose={onClose}
+    >
+      <p class="volumes-name">
+        This copies the data that the volume shares with {volume.parent}, so that it no longer
+        depends on that snapshot. The volume stays usable meanwhile.
+      </p>
+    </FormDialog>
+  );
+}
+
+export function RemoveSnapshotDialog({ volume, snapshot, onClose }: SnapshotDialogProps) {
+  const spec = `${volume.name}@${snapshot}`;
+  return (
+    <FormDialog
+      title={`Remove snapshot ${spec}?`}
+      submitLabel="Remove snapshot"
+      isDangerous
+      onSubmit={() => change(`Removed snapshot ${spec}.`, "DELETE", snapshotPath(volume, snapshot))}
+      onClose={onClose}
+    >
+      <p>The data that only this snapshot refers to will be lost. This cannot be undone.</p>
+    </FormDialog>
+  );
+}
+
+export function RemoveDialog({ volume, onClose }: VolumeDialogProps) {
+  const { name, snapshotCount } = volume;
+  const { field, isConfirmed } = useConfirmation(name);
+  const remove = async (): Promise<void> => {
+    await request("DELETE", volumePath(volume));
+    showToast(`Started removing ${name}.`);
+    if (route.value.item === "") refreshListings();
+    else location.assign(linkTo("volumes"));
+  };
+  return (
+    <FormDialog
+      title={`Remove ${name}?`}
+      submitLabel="Remove volume"
+      isDangerous
+      canSubmit={isConfirmed}
+      onSubmit={remove}
+      onClose={onClose}
+    >
+      <Notice tone="warning">
+        All data in this volume
+        {snapshotCount > 0 && " and its snapshots"} will be lost. This cannot be undone.
+      </Notice>
+      {field}
+    </FormDialog>
+  );
+}

@@ -1,0 +1,245 @@
+/** One volume: its properties, usage, snapshots, attachments and grants. */
+import { Camera, CopyPlus, RefreshCw, Trash2, Undo2 } from "lucide";
+import type { ComponentType } from "preact";
+import type { VolumeDetail, VolumeUsage } from "../../../admin/view/volume-schemas.ts";
+import { formatBytes } from "../../../cluster/base/format.ts";
+import { RequestError, request } from "../../client/api.ts";
+import { linkTo } from "../../client/route.ts";
+import { useListing } from "../../client/use-listing.ts";
+import { type Query, useQuery } from "../../client/use-query.ts";
+import { Button, Copyable, Menu } from "../../ui/controls.tsx";
+import {
+  Badge,
+  Card,
+  type Column,
+  Facts,
+  Loaded,
+  Notice,
+  Page,
+  Table,
+  Time,
+} from "../../ui/layout.tsx";
+import { openDialog } from "../../ui/overlays.tsx";
+import { UsageMeter } from "../../ui/quota.tsx";
+import {
+  CloneDialog,
+  RemoveSnapshotDialog,
+  ResizeDialog,
+  RollbackDialog,
+  SnapshotDialog,
+  type SnapshotDialogProps,
+  volumePath,
+} from "./volume-dialogs.tsx";
+import { opener, resumeWork, VolumeLink, VolumeMenu, VolumeState } from "./volume-parts.tsx";
+
+interface VolumeProps {
+  readonly volume: VolumeDetail;
+}
+
+const MAX_SHOWN_CLONES = 3;
+const NONE = <span class="muted">None</span>;
+
+export function VolumeDetailPage({ name }: { name: string }) {
+  const query = useListing(name, () => request<VolumeDetail>("GET", volumePath({ name })));
+  const isGone = query.error instanceof RequestError && query.error.code === "NOT_FOUND";
+  const volume = isGone ? undefined : query.data;
+  return (
+    <Page
+      title={name}
+      description={<a href={linkTo("volumes")}>All volumes</a>}
+      actions={volume && <VolumeMenu volume={volume} />}
+    >
+      <Loaded query={{ ...query, data: volume }}>{(loaded) => <Cards volume={loaded} />}</Loaded>
+    </Page>
+  );
+}
+
+function Cards({ volume }: VolumeProps) {
+  const { id, size, snapshots, pendingWork, isPaused, workError } = volume;
+  // Measuring reads the whole object map, so it is repeated only after a change, not on each poll.
+  const version = JSON.stringify([size, snapshots.map(({ name }) => name), !pendingWork]);
+  const load = () => request<VolumeUsage>("GET", `${volumePath(volume)}/usage`);
+  const usage = useQuery(id, load, version);
+  return (
+    <>
+      {isPaused && (
+        <Notice tone="warning" action={<Button onClick={() => resumeWork(volume)}>Resume</Button>}>
+          The pending work of this volume is paused{workError ? `: ${workError}` : "."}
+        </Notice>
+      )}
+      <div class="columns">
+        <PropertiesCard volume={volume} />
+        <UsageCard volume={volume} usage={usage} />
+      </div>
+      <SnapshotsCard volume={volume} usage={usage.data} />
+      <div class="columns">
+        <ConnectionsCard volume={volume} />
+        <GrantsCard volume={volume} />
+      </div>
+    </>
+  );
+}
+
+function PropertiesCard({ volume }: VolumeProps) {
+  const { size, objectSize, pool, parent, createdMs } = volume;
+  return (
+    <Card
+      title="Properties"
+      actions={<Button onClick={opener(ResizeDialog, volume)}>Resize</Button>}
+    >
+      <Facts
+        rows={[
+          ["State", <VolumeState key="state" volume={volume} />],
+          ["Size", formatBytes(size)],
+          ["Parent", parent === undefined ? NONE : <VolumeLink key="parent" spec={parent} />],
+          ["Pool", pool],
+          ["Object size", formatBytes(objectSize)],
+          ["Created", <Time key="created" ms={createdMs} />],
+        ]}
+      />
+    </Card>
+  );
+}
+
+function UsageCard({ volume, usage }: VolumeProps & { usage: Query<VolumeUsage> }) {
+  const again = (
+    <Button kind="quiet" icon={RefreshCw} label="Measure again" onClick={usage.reload} />
+  );
+  return (
+    <Card title="Usage" actions={again}>
+      <Loaded query={usage}>
+        {({ totalBytes, views }) => (
+          <>
+            <UsageMeter
+              label="Written"
+              used={Math.min(views.at(-1)?.referencedBytes ?? 0, volume.size)}
+              limit={volume.size}
+              format={formatBytes}
+            />
+            <span>
+              Including snapshots: <strong>{formatBytes(totalBytes)}</strong>
+            </span>
+          </>
+        )}
+      </Loaded>
+      <p class="muted">
+        Counted in whole objects, before replication.
+        {volume.parent !== undefined && " Data that is shared with the parent is not included."}
+      </p>
+    </Card>
+  );
+}
+
+function SnapshotsCard({ volume, usage }: VolumeProps & { usage: VolumeUsage | undefined }) {
+  const open = (Dialog: ComponentType<SnapshotDialogProps>, snapshot: string) => () =>
+    openDialog((close) => <Dialog volume={volume} snapshot={snapshot} onClose={close} />);
+  const formatExclusive = (name: string) => {
+    const view = usage?.views.find(({ snapshot }) => snapshot === name);
+    return view === undefined ? <span class="muted">…</span> : formatBytes(view.exclusiveBytes);
+  };
+  const columns: Column<VolumeDetail["snapshots"][number]>[] = [
+    { title: "Name", cell: ({ name }) => <span class="volumes-name">{name}</span> },
+    { title: "Size", kind: "number secondary", cell: ({ size }) => formatBytes(size) },
+    { title: "Exclusive", kind: "number", cell: ({ name }) => formatExclusive(name) },
+    { title: "Clones", kind: "secondary", cell: ({ clones }) => <Clones names={clones} /> },
+    { title: "Created", kind: "secondary", cell: ({ createdMs }) => <Time ms={createdMs} /> },
+    {
+      title: "Actions",
+      kind: "actions",
+      cell: ({ name }) => (
+        <Menu
+          label={`Actions for ${volume.name}@${name}`}
+          items={[
+            { label: "Clone", icon: CopyPlus, onSelect: open(CloneDialog, name) },
+            { label: "Roll back", icon: Undo2, onSelect: open(RollbackDialog, name) },
+            {
+              label: "Remove",
+              icon: Trash2,
+              isDangerous: true,
+              onSelect: open(RemoveSnapshotDialog, name),
+            },
+          ]}
+        />
+      ),
+    },
+  ];
+  const rows = volume.snapshots.toReversed();
+  return (
+    <Card
+      title="Snapshots"
+      description={rows.length > 0 && "Removing a snapshot frees its exclusive data."}
+      actions={
+        <Button icon={Camera} onClick={opener(SnapshotDialog, volume)}>
+          Take snapshot
+        </Button>
+      }
+    >
+      {rows.length === 0 ? (
+        <p class="muted">None. Take a snapshot to clone the volume or to roll it back later.</p>
+      ) : (
+        <Table label="Snapshots" columns={columns} rows={rows} keyOf={({ name }) => name} />
+      )}
+    </Card>
+  );
+}
+
+function Clones({ names }: { names: readonly string[] }) {
+  const hiddenCount = names.length - MAX_SHOWN_CLONES;
+  return (
+    <span class="muted">
+      {names
+        .slice(0, MAX_SHOWN_CLONES)
+        .map((name, index) => [index > 0 && ", ", <VolumeLink key={name} spec={name} />])}
+      {hiddenCount > 0 && ` and ${hiddenCount} more`}
+    </span>
+  );
+}
+
+function ConnectionsCard({ volume: { urls, attachments, lockHolder } }: VolumeProps) {
+  const attachedBy = attachments.map(({ label, snapshot }, index) => (
+    <div key={index}>
+      {label} {snapshot !== undefined && <span class="muted">(snapshot {snapshot})</span>}
+    </div>
+  ));
+  return (
+    <Card title="Connections">
+      <div class="volumes-urls">
+        {urls.map((url) => (
+          <Copyable key={url} text={url} label={`Copy ${url}`} />
+        ))}
+        {urls.length === 0 && (
+          <p class="muted">
+            No NBD server is running. Start one with <code>kelp nbd run</code>.
+          </p>
+        )}
+      </div>
+      <Facts
+        rows={[
+          ["Attached by", attachments.length === 0 ? NONE : attachedBy],
+          ["Lock holder", lockHolder?.label ?? NONE],
+        ]}
+      />
+    </Card>
+  );
+}
+
+const GRANT_COLUMNS: readonly Column<VolumeDetail["grants"][number]>[] = [
+  { title: "Client", cell: ({ client }) => <span class="volumes-name">{client}</span> },
+  {
+    title: "Access",
+    cell: ({ access }) => <Badge>{access === "write" ? "Read and write" : "Read-only"}</Badge>,
+  },
+];
+
+function GrantsCard({ volume: { name, grants } }: VolumeProps) {
+  return (
+    <Card title="Grants" description="A client that connects with TLS needs a grant. To add one:">
+      <div>
+        <Copyable text={`kelp volume grant ${name} CLIENT`} />
+      </div>
+      {grants.length > 0 && (
+        <Table label="Grants" columns={GRANT_COLUMNS} rows={grants} keyOf={(row) => row.client} />
+      )}
+    </Card>
+  );
+}
