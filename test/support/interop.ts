@@ -23,6 +23,10 @@ export type InteropTool = {
       /** Must also be installed by .ci/run. */
       readonly condaPackage: string;
     }
+  | {
+      /** A Debian kernel package, which .ci/run must unpack. */
+      readonly guestKernelPackage: string;
+    }
 );
 
 export type Suite = (name: string, body: () => void) => void;
@@ -76,6 +80,13 @@ function installHints(tool: InteropTool): { readonly install: string; readonly c
     return {
       install: `install conda-forge's ${condaPackage} in the prefix named by KELP_KUBERNETES_TOOLS`,
       ciEntry: `${condaPackage} to the conda-forge packages in .ci/run`,
+    };
+  }
+  if ("guestKernelPackage" in tool) {
+    const { guestKernelPackage } = tool;
+    return {
+      install: `unpack the kernel of ${guestKernelPackage} in the directory named by KELP_GUEST_KERNEL`,
+      ciEntry: `the kernel of ${guestKernelPackage} to .ci/run`,
     };
   }
   const { debianPackage } = tool;

@@ -25,6 +25,7 @@ import {
   type SnapshotSpec,
   volumeCommand,
 } from "./arguments.ts";
+import { registerLibvirtXml } from "./libvirt-xml.ts";
 import { registerReports } from "./reports.ts";
 import {
   finishWork,
@@ -49,6 +50,7 @@ export function registerVolume(program: Command): void {
   registerGrants(volume);
   registerReports(volume);
   registerTransfers(volume);
+  registerLibvirtXml(volume);
 }
 
 function registerVolumes(volume: Command): void {

@@ -1,0 +1,76 @@
+/** Runs commands in a guest of guest-image.ts, through the pseudo-terminal of its serial port. */
+import { randomUUID } from "node:crypto";
+import { closeSync, constants, openSync } from "node:fs";
+import { ReadStream } from "node:tty";
+import { onTestFinished } from "vitest";
+import { Daemon } from "../../support/cluster/daemon.ts";
+import { waitFor } from "../../support/cluster/wait.ts";
+
+/** The guest is emulated, and other test files compete with it for the CPU. */
+export const GUEST_TIMEOUT_MS = 240_000;
+const PROBE_INTERVAL_MS = 500;
+const OUTPUT_TAIL_LENGTH = 4_000;
+
+export class Guest {
+  readonly #terminal: ReadStream;
+  #output = "";
+
+  /** Resolves when the guest has booted. The terminal is closed at the end of the current test. */
+  static async connect(terminalPath: string): Promise<Guest> {
+    const guest = new Guest(terminalPath);
+    // Input is lost until the guest has set up its serial port. The quotes tell output from echo.
+    const isReady = () => {
+      guest.#terminal.write("\necho console' 'ready\n");
+      return guest.#output.includes("console ready");
+    };
+    await guest.#until("the guest has booted", isReady, PROBE_INTERVAL_MS);
+    return guest;
+  }
+
+  private constructor(path: string) {
+    const descriptor = openSync(path, constants.O_RDWR | constants.O_NOCTTY);
+    // The stream opens the terminal again, and closes only its own descriptor.
+    this.#terminal = new ReadStream(descriptor);
+    this.#terminal.on("data", (chunk) => {
+      this.#output += chunk;
+    });
+    this.#terminal.on("error", (error) => {
+      this.#output += `\n${error}\n`;
+    });
+    onTestFinished(() => {
+      this.#terminal.destroy();
+      closeSync(descriptor);
+    });
+  }
+
+  /** Runs a shell command of one line, and returns its output. Rejects if it fails. */
+  async run(command: string): Promise<string> {
+    const mark = randomUUID();
+    this.#terminal.write(`echo -n ${mark}; (${command}) </dev/null; echo ${mark}$?${mark}\n`);
+    const [, output = "", status] = await this.#until(`the guest has run ${command}`, () => {
+      const parts = this.#output.split(mark);
+      return parts.length === 4 && parts;
+    });
+    if (status !== "0") throw new Error(`${command} exited with status ${status}: ${output}`);
+    return output.trim();
+  }
+
+  #until<T>(description: string, probe: () => T | false, intervalMs = 10): Promise<T> {
+    const details = () => this.#output.slice(-OUTPUT_TAIL_LENGTH);
+    return waitFor(description, probe, { timeoutMs: GUEST_TIMEOUT_MS, intervalMs, details });
+  }
+}
+
+/** Boots a guest without KVM or libvirt. `devices` are QEMU options that add at least its disk. */
+export async function bootGuest(...devices: string[]): Promise<{ guest: Guest; qemu: Daemon }> {
+  const qemu = new Daemon([
+    ...["qemu-system-x86_64", "-accel", "tcg", "-m", "256", "-nodefaults", "-no-reboot"],
+    ...["-display", "none", "-serial", "pty", ...devices],
+  ]);
+  onTestFinished(() => qemu.kill());
+  const terminal = await qemu.until(
+    "QEMU names its terminal",
+    () => /(\/dev\/pts\/\d+) /.exec(qemu.outputTail)?.[1],
+  );
+  return { guest: await Guest.connect(terminal), qemu };
+}
