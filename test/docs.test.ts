@@ -61,7 +61,7 @@ test("docs/invariants.md defines every invariant that the code cites", () => {
   );
   const defined = new Set([...headings].map(([, id]) => id));
   const cited = [...tree].flatMap(([path, text]) =>
-    path.endsWith(".ts") ? [...text.matchAll(/invariants?[\s*/]+([RMCOGAS]\d+)\b/g)] : [],
+    path.endsWith(".ts") ? [...text.matchAll(/invariants?[\s*/]+([RMCOGBAS]\d+)\b/g)] : [],
   );
   expect(cited).not.toEqual([]);
   expect(cited.map(([, id]) => id).filter((id) => !defined.has(id))).toEqual([]);

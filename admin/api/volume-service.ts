@@ -120,7 +120,7 @@ export class VolumeService {
     return await measurement;
   }
 
-  /** Runs `operation`, and queues the work that it leaves. If the queue is full, that is paused. */
+  /** Runs `operation`, and queues its pending work. If the queue is full, the work stays paused. */
   async change(operation: (volumes: Volumes) => Promise<VolumeRecord>): Promise<VolumeEntry> {
     if (this.#isDraining) throw new ApiError(503, "INTERRUPTED", "The daemon is shutting down.");
     if (this.#changes.size >= MAX_REQUESTS) throw tooMany(MAX_REQUESTS, "changes");

@@ -185,7 +185,7 @@ class AdminChild {
     if (this.#isReady) this.#send({ type: "connection", id }, socket);
   }
 
-  /** Lets the child release its volume locks. Their next holders would have to blocklist it. */
+  /** Lets the child release its volume locks, so that the next holders need not blocklist it. */
   async drain(): Promise<void> {
     if (this.#isReady && !this.hasExited && this.#process.connected) {
       this.hasExited = true;

@@ -1,8 +1,8 @@
 /**
  * Resumes flattening and garbage collection that a crashed or cancelled command has left undone.
  *
- * The holder of a volume's lock does that work, and its heartbeats change the record. The sweep
- * therefore takes over only if the lock has not changed since the previous sweep.
+ * Every new holder of a volume's lock continues that work, so the sweep skips a volume whose lock
+ * has changed since the previous sweep. It interrupts a holder only if its work has stalled.
  */
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
 import type { Log } from "../../cluster/base/log.ts";

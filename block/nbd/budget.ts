@@ -3,7 +3,7 @@
  *
  * Requests are admitted in order of arrival, within three limits: for the connection, for its group
  * (one client's connections to one export), and for the process. While a request waits for memory
- * that other connections hold, those that are held up by their client are closed.
+ * that other connections hold, the connections whose clients have stalled are closed.
  */
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
 
@@ -12,7 +12,7 @@ const MAX_GROUP_BYTES = 32 << 20;
 export const MAX_CONNECTION_BYTES = 20 << 20;
 /** An idle connection may start a request of this cost at once, whatever others hold. */
 const RESERVED_BYTES = 48 << 10;
-/** Time that a client has to send a payload or to take a batch of replies, if others are waiting. */
+/** Time that a client has to send a payload or to read a batch of replies, if others are waiting. */
 export const MAX_STALL_MS = 5_000;
 const STALL_CHECK_MS = 1_000;
 
@@ -25,7 +25,7 @@ export interface Account {
   readonly group: Group;
   /** Only the budget changes this. */
   usedBytes: number;
-  /** When the transfer began for which the connection is waiting. Infinity if there is none. */
+  /** When the oldest unfinished receive or send began. Infinity if there is none. */
   stalledSinceMs(): number;
   close(reason: string): void;
 }

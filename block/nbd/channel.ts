@@ -18,7 +18,7 @@ const KEEPALIVE_MS = 15_000;
 
 export class Channel {
   readonly remoteAddress: string;
-  /** Whether `signal` stays unaborted if the client closes the connection. */
+  /** If true, `signal` is not aborted when the client closes the connection. */
   outlivesClient = false;
   readonly #end = new AbortController();
   #socket: Socket;
@@ -64,7 +64,7 @@ export class Channel {
     if (this.#unread.byteLength === 0) this.#socket.resume();
   }
 
-  /** Forgets the expected piece. Call `expect` no more afterwards. */
+  /** Cancels the pending read. Do not call `expect` afterwards. */
   stopReading(): void {
     this.#onReceived = undefined;
     this.#target = undefined;

@@ -270,7 +270,7 @@ export class Negotiation {
 }
 
 /**
- * Returns undefined for failures that may pass, such as an unreachable catalog. These close the
+ * Returns undefined for transient failures, such as an unreachable catalog. These close the
  * connection, because a client that is told that its export is unknown may stop reconnecting.
  */
 function toOptionError(error: unknown): OptionError | undefined {

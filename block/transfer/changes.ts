@@ -19,7 +19,7 @@ export interface Change extends ByteRange {
   readonly hasData: boolean;
 }
 
-/** Yields the changes from the object at offset `from` on. No `start` stands for an empty volume. */
+/** Yields the changed objects that end after offset `from`. Without `start`, all data is new. */
 export async function* listChanges(
   start: PagedView | undefined,
   end: PagedView,
@@ -62,7 +62,7 @@ export async function* readAhead<T, R>(
   try {
     for await (const item of items) {
       const result = read(item);
-      result.catch(() => {}); // Rethrown when it is its turn.
+      result.catch(() => {}); // Rethrown when the result is awaited below.
       running.push(result);
       if (running.length === MAX_IN_FLIGHT) yield await (running.shift() as Promise<R>);
     }

@@ -155,7 +155,7 @@ export class ImportRun {
     }
   }
 
-  /** Grows generously, because each resize is a handover of the lock. */
+  /** Grows to four times the needed size, because each resize is a handover of the lock. */
   async #grow(attachment: Attachment, end: number): Promise<void> {
     const maxSize = Math.min(MAX_VOLUME_SIZE, MAX_OBJECTS * this.objectSize);
     const needed = Math.ceil(end / this.objectSize) * this.objectSize;

@@ -201,7 +201,7 @@ export class Attachment {
     this.#observe(await this.#change({ offset: 0, length: 0 }, ({ lock }) => lock.update(change)));
   }
 
-  /** Waits for running requests, and releases the lock. Never throws. */
+  /** Waits for the requests that run under the lock, and releases it. Never throws. */
   async close(): Promise<void> {
     this.#stop(new VolumeError("DETACHED", `${formatSpec(this.spec)} was closed`));
     await this.#holding;

@@ -25,7 +25,7 @@ type Target = Pick<VolumeRef, "name"> & Partial<VolumeRef>;
 export interface Transaction {
   read(name: string): Promise<VolumeRecord | undefined>;
   require(target: Target): Promise<VolumeRecord>;
-  /** The volume must have been read in this transaction, as for `delete`. Returns the new record. */
+  /** Returns the new record. Read a volume in this transaction before you put or delete it. */
   put(volume: VolumeRecord): VolumeRecord;
   delete(name: string): void;
 }

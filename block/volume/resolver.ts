@@ -18,7 +18,7 @@ const MAX_PAGES = MAX_OBJECTS / PAGE_OBJECTS;
 const HOLE = 0;
 const OWN_DEPTH = 1;
 
-/** A snapshot, or the volume itself if `layer` is undefined. Only its lock holder may read that. */
+/** A snapshot, or the volume itself if `layer` is undefined. Reading the volume needs its lock. */
 export interface ViewRef extends VolumeRef {
   readonly layer: number | undefined;
 }
@@ -150,7 +150,7 @@ export class Resolver {
       const view = volume && findView(volume, ref);
       if (volume === undefined || view === undefined) {
         if (child === undefined)
-          throw new VolumeError("NOT_FOUND", `the volume or snapshot of ${ref.name} was removed`);
+          throw new VolumeError("NOT_FOUND", `volume ${ref.name} or its snapshot was removed`);
         // The child was flattened or removed since it was read, unless the catalog is damaged.
         if ((await catalog.read(child.name))?.parent?.id !== ref.id)
           return await this.#readLineage();

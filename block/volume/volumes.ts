@@ -340,7 +340,7 @@ export class Volumes {
     };
   }
 
-  /** Throws if a matching attachment is live. Returns the live ones, which ends all that expired. */
+  /** Throws if a matching attachment is live. Returns the attachments without the expired ones. */
   #requireDetached(
     volume: VolumeRecord,
     matches: (entry: AttachmentEntry) => boolean,

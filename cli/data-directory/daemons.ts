@@ -23,7 +23,7 @@ const MIB = 1 << 20;
 const MONITOR_BYTES = 64 * MIB;
 const GATEWAY_BYTES = 160 * MIB;
 const AGENT_BYTES = 64 * MIB;
-/** An idle NBD server. It is not part of the minimum, which existing clusters must still meet. */
+/** Memory of an idle NBD server. `minimumMemory` omits it, so that existing budgets stay valid. */
 const NBD_BYTES = 64 * MIB;
 
 export interface DaemonCounts {

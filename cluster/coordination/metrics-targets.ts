@@ -75,7 +75,7 @@ export function advertiseMetrics(client: ZooKeeperClient, options: AdvertiseOpti
   const address = httpAddress && reachableAddress(httpAddress, options.serviceAddress);
   const data = address === undefined ? undefined : encode(targetNode, { address, host });
   const reconcile = async (): Promise<void> => {
-    // Other roles cannot create children of /kelp, so they wait for a controller.
+    // OSD, gateway and NBD credentials cannot create children of /kelp, so they wait for a controller.
     if (directory === MONITOR_METRICS_PATH) {
       for (const each of Object.values(KINDS)) await ensurePath(client, each.directory);
     } else if (data !== undefined) {

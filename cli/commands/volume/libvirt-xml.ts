@@ -82,7 +82,7 @@ export function chooseServer(
   );
 }
 
-/** The error policy pauses the VM, so that a lost server or a full pool is no I/O error in the guest. */
+/** The error policy pauses the VM, so the guest sees no I/O error from a lost server or full pool. */
 export function formatDisk(spec: VolumeSpec, server: NbdAddress, target: string): string {
   const { host, port, tls } = server;
   return `<disk type='network' device='disk'>

@@ -31,7 +31,7 @@ export function registerReports(volume: Command): void {
   volumeCommand(volume, "ls", "list volumes")
     .addOption(new Option("--names", "print only names, including snapshots").conflicts("json"))
     .action(list);
-  volumeCommand(volume, "info", "show a volume's snapshots, clones, users and pending work")
+  volumeCommand(volume, "info", "show a volume's snapshots, clones, attachments and grants")
     .argument("<volume>", "volume name", parseVolumeName)
     .action(async (name: string, flags: MapFlags) => {
       const details = await withVolumes(flags, async ({ volumes: { catalog }, viewContext }) =>
@@ -100,7 +100,7 @@ function formatDetails(volume: VolumeDetails, options: TableOptions): string[] {
     (values.length > 0 ? values : [undefined]).map(
       (value, at) => [at === 0 ? name : "", value ?? "none"] as const,
     );
-  const users = attachments.map(({ label, snapshot }) =>
+  const attachedBy = attachments.map(({ label, snapshot }) =>
     snapshot === undefined ? label : `${label}, snapshot ${snapshot}`,
   );
   const access = grants.map((grant) => `${grant.client} (${grant.access})`);
@@ -114,7 +114,7 @@ function formatDetails(volume: VolumeDetails, options: TableOptions): string[] {
       ["Object size", formatBytes(volume.objectSize)],
       ["Created", `${formatTime(volume.createdMs)} UTC`],
       ...field("Parent", [volume.parent]),
-      ...field("Attached by", users),
+      ...field("Attached by", attachedBy),
       ...field("Lock holder", [volume.lockHolder?.label]),
       ...field("Grants", access),
       ...field("Pending work", [

@@ -36,7 +36,7 @@ export function withVolumes<T>(
 ): Promise<T> {
   return withCluster(flags, async (cluster) => {
     const { client: zookeeper, keyring } = cluster;
-    // This explains a cluster that has no map yet, for which the client would wait forever.
+    // Fails if the cluster has no map yet. The cluster client would wait forever.
     const { epoch } = await readLatestMap(zookeeper);
     let fail: (error: unknown) => void = () => {};
     const failed = new Promise<never>((_, reject) => {

@@ -81,23 +81,23 @@ function registerSnapshots(volume: Command): void {
     .argument("<name>", "name of the new volume", parseVolumeName)
     .option("--pool <name>", "existing pool for the data (default: the parent's)")
     .action(clone);
-  volumeCommand(volume, "flatten", "copy a clone's shared data, to detach it from its parent")
+  volumeCommand(volume, "flatten", "copy a clone's shared data, so that it needs no parent")
     .argument("<volume>", "name of a clone", parseVolumeName)
     .action(flatten);
 }
 
 function registerGrants(volume: Command): void {
-  const client = "name in the client's certificate";
+  const clientHelp = "name in the client's certificate";
   volumeCommand(volume, "grant", "let an NBD client use a volume and its snapshots")
     .argument("<volume>", "volume name", parseVolumeName)
-    .argument("<client>", client)
+    .argument("<client>", clientHelp)
     .option("--read-only", "allow reads only")
     .action((name: string, client: string, flags: MapFlags & { readonly readOnly?: true }) =>
       setGrant(name, client, flags.readOnly ? "read" : "write", flags),
     );
   volumeCommand(volume, "revoke", "withdraw an NBD client's access to a volume")
     .argument("<volume>", "volume name", parseVolumeName)
-    .argument("<client>", client)
+    .argument("<client>", clientHelp)
     .action((name: string, client: string, flags: MapFlags) =>
       setGrant(name, client, undefined, flags),
     );
@@ -220,7 +220,7 @@ async function setGrant(
       throw errorWithHint(
         EXIT_CODE.rejected,
         problem,
-        `Run kelp volume info ${name} to list them.`,
+        `Run kelp volume info ${name} to list its grants.`,
       );
     }
     await volumes.setGrant(name, client, access);
