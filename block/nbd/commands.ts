@@ -57,7 +57,7 @@ function findAllowedFlags(session: Session, command: number): number | undefined
 }
 
 /** Whether the request or its reply carries `length` bytes of data. */
-export function hasPayload(command: number): boolean {
+function hasPayload(command: number): boolean {
   return command === COMMAND.read || command === COMMAND.write;
 }
 

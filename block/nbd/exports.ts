@@ -14,6 +14,7 @@ import {
   formatSpec,
   parseSpec,
   requireSnapshot,
+  sizeOf,
   type VolumeRecord,
   type VolumeSpec,
 } from "../volume/record.ts";
@@ -21,8 +22,8 @@ import type { Volumes } from "../volume/volumes.ts";
 import type { Group } from "./budget.ts";
 import type { Channel } from "./channel.ts";
 
-export const MAX_OPEN_EXPORTS = 128;
-export const MAX_GROUP_CONNECTIONS = 128;
+const MAX_OPEN_EXPORTS = 128;
+const MAX_GROUP_CONNECTIONS = 128;
 /** The largest read or write, which the protocol lets clients assume. */
 export const MAX_PAYLOAD_SIZE = 32 << 20;
 /** Lowers the maximum payload of volumes whose objects are smaller than 32 KiB. */
@@ -200,7 +201,7 @@ function describeExport(volume: VolumeRecord, spec: VolumeSpec, client: Client):
   const { snapshot } = spec;
   return {
     name: formatSpec(spec),
-    size: snapshot === undefined ? volume.size : requireSnapshot(volume, snapshot).size,
+    size: sizeOf(volume, snapshot),
     isReadOnly: access === "read" || snapshot !== undefined,
     maxPayloadSize: Math.min(MAX_PAYLOAD_SIZE, MAX_PAYLOAD_OBJECTS * volume.objectSize),
   };
@@ -227,6 +228,7 @@ function parseExportName(name: string): VolumeSpec {
   } catch (cause) {
     if (!isVolumeError(cause)) throw cause;
     const message = "the export name must be VOLUME or VOLUME@SNAPSHOT";
+    // biome-ignore lint/style/useErrorCause: the rule only looks for the cause in the second argument.
     throw new VolumeError("NOT_FOUND", message, { cause });
   }
 }

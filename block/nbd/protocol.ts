@@ -7,10 +7,10 @@ import type { ReadPart } from "../volume/reader.ts";
 export const DEFAULT_NBD_PORT = 10_809;
 
 export const OPTION_MAGIC = Buffer.from("IHAVEOPT");
-export const OPTION_REPLY_MAGIC = 0x3_e889_0455_65a9n;
-export const REQUEST_MAGIC = 0x2560_9513;
-export const SIMPLE_REPLY_MAGIC = 0x6744_6698;
-export const STRUCTURED_REPLY_MAGIC = 0x668e_33ef;
+const OPTION_REPLY_MAGIC = 0x3_e889_0455_65a9n;
+const REQUEST_MAGIC = 0x2560_9513;
+const SIMPLE_REPLY_MAGIC = 0x6744_6698;
+const STRUCTURED_REPLY_MAGIC = 0x668e_33ef;
 export const OPTION_HEADER_SIZE = 16;
 export const REQUEST_HEADER_SIZE = 28;
 const SIMPLE_HEADER_SIZE = 16;
@@ -73,7 +73,7 @@ export const ERRNO = { EPERM: 1, EIO: 5, EINVAL: 22, ENOSPC: 28, ENOTSUP: 95 } a
 export type ErrorName = keyof typeof ERRNO;
 
 export const CHUNK = { data: 1, hole: 2, blockStatus: 5, error: 2 ** 15 + 1 } as const;
-export const CHUNK_FLAG_DONE = 1;
+const CHUNK_FLAG_DONE = 1;
 
 export const ALLOCATION_CONTEXT = { id: 1, name: "base:allocation" } as const;
 /** NBD_STATE_HOLE and NBD_STATE_ZERO. */

@@ -8,12 +8,7 @@
 import { waitForAll } from "../../cluster/base/concurrency.ts";
 import type { Attachment } from "../volume/attachment.ts";
 import { isVolumeError, VolumeError } from "../volume/errors.ts";
-import {
-  checkComplete,
-  MAX_OBJECTS,
-  MAX_VOLUME_SIZE,
-  type VolumeRecord,
-} from "../volume/record.ts";
+import { checkNotRemoving, maxSizeFor, type VolumeRecord } from "../volume/record.ts";
 import { addSnapshot, type Volumes } from "../volume/volumes.ts";
 import { type Extent, type Input, MAX_IN_FLIGHT, type TransferOptions } from "./transfer.ts";
 
@@ -51,7 +46,7 @@ export class ImportRun {
     if ((await catalog.read(name))?.transfer === undefined) return undefined;
     const claimed = await catalog.update({ name }, (volume) => {
       const { transfer, revision, snapshots } = volume;
-      checkComplete({ ...volume, transfer: undefined });
+      checkNotRemoving(volume);
       if (transfer?.source !== source || source === UNKNOWN_SOURCE) {
         const advice = snapshots.length > 0 ? "roll it back to a snapshot" : "remove it";
         throw new VolumeError(
@@ -99,6 +94,7 @@ export class ImportRun {
     } catch (error) {
       if (isVolumeError(error, "DETACHED"))
         this.#checkOwner(await volumes.catalog.require({ name }));
+      // If the checkpoint fails too, the import resumes from an earlier one. Report the first error.
       else await this.#saveCheckpoint(attachment).catch(() => {});
       throw error;
     } finally {
@@ -157,7 +153,7 @@ export class ImportRun {
 
   /** Grows to four times the needed size, because each resize is a handover of the lock. */
   async #grow(attachment: Attachment, end: number): Promise<void> {
-    const maxSize = Math.min(MAX_VOLUME_SIZE, MAX_OBJECTS * this.objectSize);
+    const maxSize = maxSizeFor(this.objectSize);
     const needed = Math.ceil(end / this.objectSize) * this.objectSize;
     await this.resize(Math.max(needed, Math.min(4 * needed, maxSize)));
     await attachment.refresh();
@@ -172,7 +168,7 @@ export class ImportRun {
 
   readonly #checkOwner = (volume: VolumeRecord): VolumeRecord => {
     const { name, id, transfer } = volume;
-    checkComplete({ ...volume, transfer: undefined });
+    checkNotRemoving(volume);
     if (id === this.#volume.id && transfer && transfer.owner === this.#transfer.owner)
       return volume;
     throw new VolumeError(

@@ -16,10 +16,12 @@ import { RecordPoller } from "./poller.ts";
 import { type ByteRange, type ReadPart, VolumeReader } from "./reader.ts";
 import {
   checkComplete,
+  checkNotRemoving,
   formatSpec,
   listAttachments,
   MAX_ATTACHMENTS,
   requireSnapshot,
+  sizeOf,
   type VolumeRecord,
   type VolumeSpec,
 } from "./record.ts";
@@ -81,7 +83,8 @@ export class Attachment {
     const { clock, label } = environment;
     const id = environment.newId();
     const volume = await context.catalog.update({ name: spec.name }, (current) => {
-      if (options.prepare === undefined || current.isRemoving) checkComplete(current);
+      if (options.prepare === undefined) checkComplete(current);
+      else checkNotRemoving(current);
       if (spec.snapshot !== undefined) requireSnapshot(current, spec.snapshot);
       const prepared = options.prepare?.(current) ?? current;
       const others = listAttachments(prepared, clock.wallMs());
@@ -135,10 +138,7 @@ export class Attachment {
 
   /** A volume can grow while it is attached, but not shrink. */
   get size(): number {
-    const { snapshot } = this.spec;
-    return snapshot === undefined
-      ? this.#volume.size
-      : requireSnapshot(this.#volume, snapshot).size;
+    return sizeOf(this.#volume, this.spec.snapshot);
   }
 
   get isReadOnly(): boolean {

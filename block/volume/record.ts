@@ -141,6 +141,10 @@ export function checkName(kind: "volume" | "snapshot" | "client", name: string):
   );
 }
 
+export function maxSizeFor(objectSize: number): number {
+  return Math.min(MAX_VOLUME_SIZE, MAX_OBJECTS * objectSize);
+}
+
 export function checkSize(size: number, objectSize: number): void {
   const isPowerOfTwo = Number.isInteger(Math.log2(objectSize));
   if (!isPowerOfTwo || objectSize < MIN_OBJECT_SIZE || objectSize > MAX_OBJECT_SIZE) {
@@ -150,7 +154,7 @@ export function checkSize(size: number, objectSize: number): void {
       `invalid object size ${objectSize}: use a power of two from ${range}`,
     );
   }
-  const maxSize = Math.min(MAX_VOLUME_SIZE, MAX_OBJECTS * objectSize);
+  const maxSize = maxSizeFor(objectSize);
   if (size > 0 && size <= maxSize && size % SECTOR_SIZE === 0) return;
   const rule = `use a positive multiple of ${SECTOR_SIZE} bytes, up to ${formatBytes(maxSize)}`;
   throw new VolumeError("INVALID", `invalid volume size ${size}: ${rule}`);
@@ -162,6 +166,11 @@ export function requireSnapshot(volume: VolumeRecord, name: string): Snapshot {
   throw new VolumeError("NOT_FOUND", `snapshot ${volume.name}@${name} does not exist`);
 }
 
+/** Returns the size of the volume, or of the named snapshot. */
+export function sizeOf(volume: VolumeRecord, snapshot: string | undefined): number {
+  return (snapshot === undefined ? volume : requireSnapshot(volume, snapshot)).size;
+}
+
 export function listAttachments(volume: VolumeRecord, wallMs: number): AttachmentEntry[] {
   return volume.attachments.filter(({ expiresAtMs }) => wallMs < expiresAtMs);
 }
@@ -170,13 +179,18 @@ export function hasPendingWork({ collectFrom, flattenFrom }: VolumeRecord): bool
   return collectFrom !== undefined || flattenFrom !== undefined;
 }
 
-/** Throws if the volume is being removed or imported. */
-export function checkComplete({ name, isRemoving, transfer }: VolumeRecord): void {
+export function checkNotRemoving({ name, isRemoving }: VolumeRecord): void {
   if (isRemoving)
     throw new VolumeError(
       "BUSY",
       `volume ${name} is being removed; to finish, run kelp volume rm ${name}`,
     );
+}
+
+/** Throws if the volume is being removed or imported. */
+export function checkComplete(volume: VolumeRecord): void {
+  const { name, transfer } = volume;
+  checkNotRemoving(volume);
   if (transfer !== undefined)
     throw new VolumeError(
       "BUSY",

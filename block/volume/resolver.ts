@@ -120,6 +120,7 @@ export class Resolver {
   /** Applies a committed version to the cache. A page that is loaded later has it already. */
   async update(index: number, version: Version): Promise<void> {
     const cached = this.#context.cache.pages.get(this.#firstKey + pageOf(index));
+    // A page that failed to load leaves the cache, and its readers get the error.
     (await cached?.catch(() => undefined))?.set(index, version);
   }
 

@@ -21,6 +21,7 @@ import {
   type AttachmentEntry,
   checkComplete,
   checkName,
+  checkNotRemoving,
   checkSize,
   DEFAULT_OBJECT_SIZE,
   formatSpec,
@@ -142,7 +143,7 @@ export class Volumes {
   rollback(name: string, snapshot: string, confirm?: Confirm): Promise<VolumeRecord> {
     return this.changeLocked(name, (volume) => {
       // A rollback is also how the user undoes an interrupted import.
-      checkComplete({ ...volume, transfer: undefined });
+      checkNotRemoving(volume);
       const { layer: base, size } = requireSnapshot(volume, snapshot);
       const attachments = this.#requireDetached(volume, isVolumeItself);
       if (volume.branches.length >= MAX_BRANCHES)
@@ -316,7 +317,7 @@ export class Volumes {
     checkName("volume", name);
     checkSize(size, objectSize);
     const existing = await transaction.read(name);
-    if (existing?.isRemoving) checkComplete(existing);
+    if (existing !== undefined) checkNotRemoving(existing);
     if (existing !== undefined) throw new VolumeError("EXISTS", `volume ${name} already exists`);
     const { clock, newId } = this.#environment;
     return {

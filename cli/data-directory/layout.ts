@@ -11,6 +11,7 @@
  *   .kelp/log/osd.0.log  a daemon's log
  */
 import { join } from "node:path";
+import { DEFAULT_NBD_PORT } from "../../block/nbd/protocol.ts";
 import { formatQuantity } from "../../cluster/base/format.ts";
 import { emptiestHost } from "../../cluster/map/osd-hosts.ts";
 import type { PgId } from "../../cluster/map/pg-id.ts";
@@ -20,7 +21,6 @@ export const HOST = "127.0.0.1";
 export const S3_PORT = 9000;
 /** The name of the NBD server, and of its listener. */
 export const NBD_SERVER = "nbd.1";
-const NBD_PORT = 10_809;
 const FORMAT = 1;
 
 export interface OsdEntry {
@@ -224,7 +224,7 @@ function withPorts(layout: Layout, s3?: number): Layout {
     gateways[`gateway.${id} admin`] = defaultPort(first + 1);
   }
   const ports: Record<string, number> = { ...gateways, agent: defaultPort(6788) };
-  if (hasNbdServer(layout)) ports[NBD_SERVER] = defaultPort(NBD_PORT);
+  if (hasNbdServer(layout)) ports[NBD_SERVER] = defaultPort(DEFAULT_NBD_PORT);
   for (const id of monitorIds(layout)) {
     ports[`mon.${id}`] = defaultPort(2180 + id);
     ports[`mon.${id} peers`] = defaultPort(2887 + id);

@@ -105,7 +105,7 @@ async function setUp(stage: Stage<FullCluster>, interceptor: Interceptor) {
     holder.node.stop();
     return { late, outcome };
   };
-  /** Delays the map that blocklists the holder on its way to a client and to the primary. */
+  /** Delays delivery of the map with the holder's blocklist entry to a client and the primary. */
   const delayMap = (staleClient: PeerName): void => {
     backend.beforeBlocklist = async () => {
       // A request makes the primary renew its read lease.
