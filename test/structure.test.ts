@@ -109,6 +109,11 @@ describe("the repository", () => {
     expect(findBrokenLinks(tree)).toEqual([]);
   });
 
+  test("includes every product folder in the container image's build context", () => {
+    const patterns = new Set([...product.keys()].map((path) => `!${path.split("/")[0]}`));
+    expect(tree.get(".dockerignore")?.split("\n")).toEqual(expect.arrayContaining([...patterns]));
+  });
+
   test("does not pin a package registry", () => {
     expect(tree.get("package-lock.json")).not.toContain('"resolved"');
     expect(tree.get(".npmrc")).not.toMatch(/registry\s*=/);
