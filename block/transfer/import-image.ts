@@ -6,13 +6,21 @@ import { findNonZero } from "../volume/writer.ts";
 import { type ImportContext, ImportRun, type ImportStep, identifySource } from "./import-run.ts";
 import { type Input, roundUpToSector, type TransferOptions } from "./transfer.ts";
 
-/** Image formats that a guest could not use as a disk, by the bytes that they start with. */
-const SIGNATURES = {
-  "QFI\xfb": "qcow2",
-  KDMV: "VMDK",
-  "# Disk DescriptorFile": "VMDK",
-  vhdxfile: "VHDX",
-};
+const CONVERT = "convert it first with qemu-img convert -O raw";
+const DECOMPRESS = "decompress it first";
+
+/** Formats that a guest could not use as a disk. */
+const SIGNATURES = [
+  { magic: "QFI\xfb", format: "a qcow2 image", advice: CONVERT },
+  { magic: "KDMV", format: "a VMDK image", advice: CONVERT },
+  { magic: "# Disk DescriptorFile", format: "a VMDK image", advice: CONVERT },
+  { magic: "vhdxfile", format: "a VHDX image", advice: CONVERT },
+  { magic: "conectix", format: "a VHD image", advice: CONVERT },
+  { magic: "\x7f\x10\xda\xbe", offset: 64, format: "a VDI image", advice: CONVERT },
+  { magic: "\x1f\x8b\x08", format: "a gzip file", advice: DECOMPRESS },
+  { magic: "\xfd7zXZ\0", format: "an xz file", advice: DECOMPRESS },
+  { magic: "\x28\xb5\x2f\xfd", format: "a zstd file", advice: DECOMPRESS },
+];
 
 export interface ImageOptions extends TransferOptions, Pick<CreateOptions, "objectSize"> {
   /** Called once the input has been accepted. Returns the pool for a new volume. */
@@ -71,11 +79,10 @@ function checkRaw(head: Uint8Array): void {
   const text = Buffer.from(head).toString("latin1");
   if (text.startsWith("rbd diff v"))
     throw new VolumeError("INVALID", "the input is a diff; use kelp volume import-diff");
-  for (const [signature, format] of Object.entries(SIGNATURES))
-    if (text.startsWith(signature))
+  for (const { magic, offset, format, advice } of SIGNATURES)
+    if (text.startsWith(magic, offset))
       throw new VolumeError(
         "INVALID",
-        `the input is a ${format} image; convert it first with qemu-img convert -O raw, ` +
-          "or pass --raw to import its bytes as they are",
+        `the input is ${format}; ${advice}, or pass --raw to import its bytes as they are`,
       );
 }

@@ -1,3 +1,4 @@
+import { gzipSync } from "node:zlib";
 import { describe, expect, test } from "vitest";
 import { withExport } from "../../../block/transfer/export.ts";
 import { importImage } from "../../../block/transfer/import-image.ts";
@@ -30,6 +31,8 @@ describe("import", () => {
       await expect(run("")).rejects.toThrow("is empty");
       await expect(run("QFI\xfb\0\0\0\x03")).rejects.toThrow(/qcow2.*qemu-img convert/);
       await expect(run("KDMV")).rejects.toThrow("VMDK");
+      await expect(run(`${"<".repeat(64)}\x7f\x10\xda\xbe`)).rejects.toThrow("VDI");
+      await expect(run(gzipSync("disk").toString("latin1"))).rejects.toThrow("decompress it");
       await expect(run("rbd diff v1\ne")).rejects.toThrow("import-diff");
       expect(await volumes.catalog.read("a")).toBeUndefined();
       expect(await run("KDMV", true)).toMatchObject({ size: 512, transfer: undefined });
