@@ -45,7 +45,7 @@ export async function importDiff(
 
 /** Checks the volume and marks it, without releasing the lock in between. */
 function start(
-  { volumes, clock }: ImportContext,
+  { volumes, clock, signal }: ImportContext,
   name: string,
   { from, to }: DiffHeader,
   source: string,
@@ -63,7 +63,7 @@ function start(
     const transfer = { source, offset: 0, owner: volume.revision };
     return { ...requireUnattached(volume, clock, "disconnect its clients first"), transfer };
   };
-  return volumes.changeLocked(name, mark, async (lock, volume) => {
+  return volumes.changeLocked({ name, signal }, mark, async (lock, volume) => {
     if (await isUnchanged(lock, volume, from)) return;
     const problem =
       from === undefined

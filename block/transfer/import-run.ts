@@ -81,7 +81,8 @@ export class ImportRun {
 
   async resize(size: number): Promise<void> {
     if (size === this.#volume.size) return;
-    this.#volume = await this.#context.volumes.resize(this.#volume.name, size, this.#checkOwner);
+    const { volumes, signal } = this.#context;
+    this.#volume = await volumes.resize(this.#volume.name, size, this.#checkOwner, signal);
   }
 
   /** Stores the steps, and grows the volume if they go beyond its end. */
@@ -108,8 +109,7 @@ export class ImportRun {
     const { name } = this.#volume;
     if ((await identifySource(this.#context)) !== this.#transfer.source)
       throw new VolumeError("IO", `the input changed while it was imported into volume ${name}`);
-    signal?.throwIfAborted();
-    return await volumes.changeLocked(name, (current) => {
+    return await volumes.changeLocked({ name, signal }, (current) => {
       const volume = { ...this.#checkOwner(current), transfer: undefined };
       return snapshot === undefined ? volume : addSnapshot(volume, snapshot, clock.wallMs());
     });

@@ -9,7 +9,7 @@
  * later, so a holder that has one abandons the lock, and its successor has to blocklist it.
  */
 import { sleep } from "../../cluster/base/clock.ts";
-import { ClusterError } from "../../cluster/base/error.ts";
+import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { Latch } from "../../cluster/base/waiters.ts";
 import { Catalog } from "./catalog.ts";
 import type { BlockEnvironment, LockClient, ObjectClient } from "./environment.ts";
@@ -86,7 +86,7 @@ export class VolumeLock {
           this.#mayHaveLeftIntents ||= result.failure.code === "UNFOUND";
           if (result.failure.code !== "BLOCKED") return result;
           return this.#abandon(new ClusterError("FENCED", result.failure.detail));
-        }, this.#abandon),
+        }, this.#onOperationError),
       waitForEpoch: (epoch) => this.#session.waitForEpoch(epoch).catch(this.#abandon),
     };
     this.catalog = new Catalog({ client: this.client, findPool: environment.findPool });
@@ -233,6 +233,12 @@ export class VolumeLock {
   #isOwner(owner: LockOwner | undefined): boolean {
     return owner?.client === this.#owner.client;
   }
+
+  /** An operation on a deleted pool cannot take effect later, so it does not cost the lock. */
+  readonly #onOperationError = (error: unknown): never => {
+    if (isClusterError(error, "POOL_MISSING")) throw error;
+    return this.#abandon(error);
+  };
 
   readonly #abandon = (error: unknown): never => {
     this.#end(error);

@@ -8,6 +8,7 @@
  */
 import { EMPTY_BYTES, successorOf } from "../../cluster/base/bytes.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
+import { isClusterError } from "../../cluster/base/error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { ALLOW_WHEN_FULL } from "../../cluster/client/class/space.ts";
 import type { ObjectAddress } from "../../cluster/client/cluster-client.ts";
@@ -86,10 +87,17 @@ export class ObjectMap {
     }
   }
 
-  /** Yields the pages that cover the objects from index `from` to `until`, reading ahead. */
+  /**
+   * Yields the pages that cover the objects from index `from` to `until`, reading ahead. A deleted
+   * pool has no pages, so that its volumes can still be measured and removed.
+   */
   async *scan(from: number, until: number): AsyncGenerator<MapPage> {
-    for (const numbers of batchPages(from, until))
-      yield* await Promise.all(numbers.map((number) => this.readPage(number)));
+    try {
+      for (const numbers of batchPages(from, until))
+        yield* await Promise.all(numbers.map((number) => this.readPage(number)));
+    } catch (error) {
+      if (!isClusterError(error, "POOL_MISSING")) throw error;
+    }
   }
 
   async readVersions(index: number): Promise<Version[]> {

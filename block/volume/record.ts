@@ -157,7 +157,8 @@ export function checkSize(size: number, objectSize: number): void {
   const maxSize = maxSizeFor(objectSize);
   if (size > 0 && size <= maxSize && size % SECTOR_SIZE === 0) return;
   const rule = `use a positive multiple of ${SECTOR_SIZE} bytes, up to ${formatBytes(maxSize)}`;
-  throw new VolumeError("INVALID", `invalid volume size ${size}: ${rule}`);
+  const other = size > maxSize && size <= MAX_VOLUME_SIZE ? ", or a larger object size" : "";
+  throw new VolumeError("INVALID", `invalid volume size ${size}: ${rule}${other}`);
 }
 
 export function requireSnapshot(volume: VolumeRecord, name: string): Snapshot {

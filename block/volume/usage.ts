@@ -1,7 +1,7 @@
 /** Space usage according to the object map. It counts whole objects, so it is an upper bound. */
 import type { ObjectClient } from "./environment.ts";
 import { findVisible, listViews, type Version } from "./layers.ts";
-import { ObjectMap } from "./object-map.ts";
+import { ObjectMap, PAGE_OBJECTS } from "./object-map.ts";
 import type { VolumeRecord } from "./record.ts";
 
 /** Sizes are before replication, and exclude the data that a clone reads from its parent. */
@@ -19,7 +19,11 @@ export interface ViewUsage {
   readonly exclusiveBytes: number;
 }
 
-export async function measureUsage(client: ObjectClient, volume: VolumeRecord): Promise<Usage> {
+export async function measureUsage(
+  client: ObjectClient,
+  volume: VolumeRecord,
+  onProgress?: (fraction: number) => void,
+): Promise<Usage> {
   const { objectSize, objectSpan, snapshots } = volume;
   const tallies = listViews(volume).map((view, position) => ({
     view,
@@ -27,6 +31,7 @@ export async function measureUsage(client: ObjectClient, volume: VolumeRecord): 
   }));
   let totalBytes = 0;
   for await (const page of new ObjectMap(client, volume).scan(0, objectSpan)) {
+    onProgress?.((page.number * PAGE_OBJECTS) / objectSpan);
     for (const [index, versions] of page.versions) {
       totalBytes += versions.filter(({ hasData }) => hasData).length * objectSize;
       const soleUsers = new Map<Version, (typeof tallies)[number]["usage"] | undefined>();

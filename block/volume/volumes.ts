@@ -119,16 +119,21 @@ export class Volumes {
     });
   }
 
-  snapshot(name: string, snapshot: string): Promise<VolumeRecord> {
-    return this.changeLocked(name, (volume) => {
+  snapshot(name: string, snapshot: string, signal?: AbortSignal): Promise<VolumeRecord> {
+    return this.changeLocked({ name, signal }, (volume) => {
       checkComplete(volume);
       return addSnapshot(volume, snapshot, this.#environment.clock.wallMs());
     });
   }
 
-  async removeSnapshot(name: string, snapshot: string, confirm?: Confirm): Promise<VolumeRecord> {
+  async removeSnapshot(
+    name: string,
+    snapshot: string,
+    confirm?: Confirm,
+    signal?: AbortSignal,
+  ): Promise<VolumeRecord> {
     await this.#explainClones(name, snapshot);
-    return await this.changeLocked(name, (volume) => {
+    return await this.changeLocked({ name, signal }, (volume) => {
       checkComplete(volume);
       const removed = requireSnapshot(volume, snapshot);
       checkNoClones(name, removed);
@@ -140,8 +145,13 @@ export class Volumes {
   }
 
   /** Returns the volume to a snapshot's data and size. All snapshots remain. */
-  rollback(name: string, snapshot: string, confirm?: Confirm): Promise<VolumeRecord> {
-    return this.changeLocked(name, (volume) => {
+  rollback(
+    name: string,
+    snapshot: string,
+    confirm?: Confirm,
+    signal?: AbortSignal,
+  ): Promise<VolumeRecord> {
+    return this.changeLocked({ name, signal }, (volume) => {
       // A rollback is also how the user undoes an interrupted import.
       checkNotRemoving(volume);
       const { layer: base, size } = requireSnapshot(volume, snapshot);
@@ -159,10 +169,15 @@ export class Volumes {
   }
 
   /** `check` replaces the default check, which refuses a volume that is being imported. */
-  resize(name: string, size: number, check = checkComplete): Promise<VolumeRecord> {
+  resize(
+    name: string,
+    size: number,
+    check = checkComplete,
+    signal?: AbortSignal,
+  ): Promise<VolumeRecord> {
     const change = (volume: VolumeRecord): VolumeRecord => {
-      check(volume);
       checkSize(size, volume.objectSize);
+      check(volume);
       const objectSpan = Math.max(volume.objectSpan, Math.ceil(size / volume.objectSize));
       if (size >= volume.size) return { ...volume, size, objectSpan };
       return {
@@ -173,7 +188,7 @@ export class Volumes {
       };
     };
     // After a shrink, a snapshot or the parent may still have data where the volume now grows.
-    return this.changeLocked(name, change, async (lock, volume) => {
+    return this.changeLocked({ name, signal }, change, async (lock, volume) => {
       const { objectSize, objectSpan, size: offset } = volume;
       const end = Math.min(objectSpan, Math.ceil(size / objectSize)) * objectSize;
       if (size <= offset || end <= offset) return;
@@ -185,8 +200,8 @@ export class Volumes {
   }
 
   /** Starts copying the parent's data, so that the clone and its snapshots no longer need it. */
-  flatten(name: string): Promise<VolumeRecord> {
-    return this.changeLocked(name, (volume) => {
+  flatten(name: string, signal?: AbortSignal): Promise<VolumeRecord> {
+    return this.changeLocked({ name, signal }, (volume) => {
       checkComplete(volume);
       if (volume.parent === undefined)
         throw new VolumeError("INVALID", `volume ${name} is not a clone`);
@@ -195,9 +210,9 @@ export class Volumes {
   }
 
   /** Starts removing a volume with its snapshots. The name is free once that work is finished. */
-  async remove(name: string, confirm?: Confirm): Promise<VolumeRecord> {
+  async remove(name: string, confirm?: Confirm, signal?: AbortSignal): Promise<VolumeRecord> {
     await this.#explainClones(name);
-    return await this.changeLocked(name, (volume) => {
+    return await this.changeLocked({ name, signal }, (volume) => {
       if (volume.isRemoving) return volume;
       for (const snapshot of volume.snapshots) checkNoClones(name, snapshot);
       const attachments = this.#requireDetached(volume, () => true);
@@ -227,8 +242,8 @@ export class Volumes {
     return changed;
   }
 
-  measure(volume: VolumeRecord): Promise<Usage> {
-    return measureUsage(this.#environment.client, volume);
+  measure(volume: VolumeRecord, onProgress?: (fraction: number) => void): Promise<Usage> {
+    return measureUsage(this.#environment.client, volume, onProgress);
   }
 
   /**
@@ -258,20 +273,24 @@ export class Volumes {
 
   /**
    * Applies `change` to the record while holding the lock. `change` is tried on the current record
-   * first, so that an invalid request does not interrupt an attached server.
+   * first, so that an invalid request does not interrupt an attached server. `signal` cancels the
+   * change at any time before it is sent to the catalog.
    */
   async changeLocked(
-    name: string,
+    { name, signal }: { readonly name: string; readonly signal?: AbortSignal | undefined },
     change: (volume: VolumeRecord) => VolumeRecord,
     before?: (lock: VolumeLock, volume: VolumeRecord) => Promise<void>,
   ): Promise<VolumeRecord> {
     const current = await this.catalog.require({ name });
     if (change(current) === current) return current;
-    const { lock, volume } = await VolumeLock.acquire(this.#environment, current);
+    const { lock, volume } = await VolumeLock.acquire(this.#environment, current, { signal });
     try {
       change(volume);
       await before?.(lock, volume);
-      return await lock.update(change);
+      return await lock.update((latest) => {
+        signal?.throwIfAborted();
+        return change(latest);
+      });
     } finally {
       await lock.release();
     }

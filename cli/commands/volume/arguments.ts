@@ -1,7 +1,6 @@
 /** The arguments and options that several `kelp volume` commands share. */
 import { type Command, InvalidArgumentError } from "commander";
 import {
-  checkName,
   checkSize,
   parseSpec,
   SECTOR_SIZE,
@@ -36,11 +35,12 @@ export function parseVolumeSize(text: string): number {
     /^(\d{1,16}(?:\.\d{1,9})?)(?:([KMGT])(?:iB)?|B)?$/i.exec(text) ?? [];
   const size = Number(digits) * 1024 ** (unit === "" ? 0 : "KMGT".indexOf(unit.toUpperCase()) + 1);
   if (Number.isSafeInteger(size)) return size;
+  if (size % 1 > 0) throw new InvalidArgumentError("Expected a whole number of bytes.");
   throw new InvalidArgumentError("Expected a size such as 512M, 1.5G or 2TiB.");
 }
 
 export function parseVolumeName(text: string): string {
-  if (!text.includes("@")) return checkName("volume", text);
+  if (parseSpec(text).snapshot === undefined) return text;
   throw usageError(`expected the name of a volume, but ${text} names a snapshot`);
 }
 

@@ -1,8 +1,11 @@
 /** The files, devices and pipes that volumes are imported from and exported to. */
 import { randomBytes } from "node:crypto";
+import { writeFile } from "node:fs";
 import { type FileHandle, lstat, open, readdir, rename, rm, stat } from "node:fs/promises";
+import { Socket } from "node:net";
 import { basename, dirname } from "node:path";
 import type { Readable } from "node:stream";
+import { promisify } from "node:util";
 import type { ExportSource } from "../../../block/transfer/export.ts";
 import type { Input } from "../../../block/transfer/transfer.ts";
 import { MAX_VOLUME_SIZE, SECTOR_SIZE } from "../../../block/volume/record.ts";
@@ -91,11 +94,37 @@ async function measureDevice(file: FileHandle): Promise<number> {
 
 /** Throws unless the path is free, or is a regular file that may be replaced. */
 export async function checkOutputPath(path: string, force: boolean | undefined): Promise<void> {
+  if (path === "") throw usageError("the name of the output file is empty");
   const existing = await stat(path).catch(() => undefined);
   if (existing?.isFile() === false || path.startsWith("/dev/std"))
     throw usageError(`cannot write ${path}: it is not a regular file; use - and a redirection`);
   if (existing !== undefined && !force)
     throw usageError(`${path} already exists; add --force to replace it`);
+}
+
+/**
+ * Bypasses `process.stdout`, which ignores a short write to a file on a full disk, and cannot cancel
+ * a write to a stalled pipe. A reader that closes the pipe early is not an error.
+ */
+export async function writeStandardOutput(
+  chunks: AsyncIterable<Uint8Array>,
+  signal: AbortSignal,
+): Promise<void> {
+  const { fd } = process.stdout;
+  const pipe =
+    process.stdout instanceof Socket ? new Socket({ fd, readable: false, signal }) : undefined;
+  pipe?.on("error", () => {}); // The write's callback reports it.
+  const write = promisify((chunk: Uint8Array, done: (error?: Error | null) => void) =>
+    pipe === undefined ? writeFile(fd, chunk, done) : pipe.write(chunk, done),
+  );
+  try {
+    for await (const chunk of chunks) await write(chunk);
+  } catch (error) {
+    const isClosed = isSystemError(error) && error.code === "EPIPE";
+    if (!isClosed && !signal.aborted) explain("write", "standard output")(error);
+  }
+  // Ctrl-C also ends the reader of a pipeline, which would otherwise look like success.
+  signal.throwIfAborted();
 }
 
 /** Yields every byte of the image, for an output that cannot have holes. */

@@ -72,8 +72,10 @@ async function measure({ volumes, progress }: VolumeSession, name: string | unde
   else for await (const volume of volumes.catalog.list()) records.push(volume);
   const usages: VolumeUsage[] = [];
   for (const volume of records) {
-    progress.showFraction("Measuring", usages.length / records.length, volume.name);
-    usages.push({ name: volume.name, size: volume.size, ...(await volumes.measure(volume)) });
+    const usage = await volumes.measure(volume, (fraction) =>
+      progress.showFraction("Measuring", (usages.length + fraction) / records.length, volume.name),
+    );
+    usages.push({ name: volume.name, size: volume.size, ...usage });
   }
   return usages;
 }

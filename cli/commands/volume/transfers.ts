@@ -19,9 +19,16 @@ import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { CommandError, EXIT_CODE, errorWithHint, usageError } from "../../args/errors.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
 import type { MapFlags } from "../../connect/latest-map.ts";
-import { print, writeOutAsync } from "../../output/output.ts";
+import { print } from "../../output/output.ts";
 import { addLayoutOptions, type LayoutFlags, parseVolumeName, volumeCommand } from "./arguments.ts";
-import { checkOutputPath, fillHoles, STANDARD_STREAM, withInput, writeImageFile } from "./files.ts";
+import {
+  checkOutputPath,
+  fillHoles,
+  STANDARD_STREAM,
+  withInput,
+  writeImageFile,
+  writeStandardOutput,
+} from "./files.ts";
 import { finishWork, type VolumeSession, withInterruptibleVolumes } from "./session.ts";
 
 interface ExportFlags extends MapFlags {
@@ -33,7 +40,7 @@ export function registerTransfers(volume: Command): void {
   addLayoutOptions(volumeCommand(volume, "import", "create a volume from a raw disk image"))
     .argument("<file>", "file or block device; - for standard input")
     .argument("<name>", "name of the new volume", parseVolumeName)
-    .option("--raw", "import the bytes even if they look like qcow2, VMDK or VHDX")
+    .option("--raw", "import the bytes even if they look like another format")
     .action(runImport);
   volumeCommand(volume, "import-diff", "apply a diff to a volume, and take its end snapshot")
     .argument("<file>", 'file in the format "rbd diff v1"; - for standard input')
@@ -165,12 +172,6 @@ async function exportTo(
   await print(flags, { ...spec, from: flags.from, size, file: path }, () => [
     `Exported ${formatSpec(spec)} to ${path}.\n`,
   ]);
-}
-
-async function writeStandardOutput(chunks: AsyncIterable<Uint8Array>, signal: AbortSignal) {
-  await writeOutAsync(process.stdout, chunks);
-  // Ctrl-C also ends the reader of a pipeline, which would otherwise look like success.
-  signal.throwIfAborted();
 }
 
 /** Adds advice to an expected failure. Its exit code no longer promises that nothing changed. */

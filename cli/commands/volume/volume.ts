@@ -116,12 +116,13 @@ async function create(name: string, flags: LayoutFlags & { readonly size: number
 async function resize(name: string, flags: DestructiveFlags & { readonly size: number }) {
   const { size } = flags;
   const summary = await withInterruptibleVolumes(flags, async (session, signal) => {
-    const volume = await session.volumes.resize(name, size, (current) => {
+    const check = (current: VolumeRecord) => {
       checkComplete(current);
       if (size >= current.size) return;
       const lost = formatBytes(current.size - size);
       requireConfirmation(flags, `shrinking volume ${name} discards its last ${lost}`);
-    });
+    };
+    const volume = await session.volumes.resize(name, size, check, signal);
     if (volume.collectFrom !== undefined) await finishWork(session, volume, signal, RESUME_HINT);
     return summarize(session, await session.volumes.catalog.require(volume));
   });
@@ -130,10 +131,11 @@ async function resize(name: string, flags: DestructiveFlags & { readonly size: n
 
 async function remove(name: string, flags: DestructiveFlags): Promise<void> {
   await withInterruptibleVolumes(flags, async (session, signal) => {
-    const volume = await session.volumes.remove(name, ({ snapshots: { length } }) => {
+    const confirm = ({ snapshots: { length } }: VolumeRecord) => {
       const also = length > 0 ? ` and ${formatQuantity(length, "snapshot")}` : "";
       requireConfirmation(flags, `removing volume ${name} deletes its data${also}`);
-    });
+    };
+    const volume = await session.volumes.remove(name, confirm, signal);
     await finishWork(session, volume, signal, RESUME_HINT);
   });
   await print(flags, { name, removed: true }, () => [`Removed volume ${name}.\n`]);
@@ -141,30 +143,22 @@ async function remove(name: string, flags: DestructiveFlags): Promise<void> {
 
 async function removeSnapshot(spec: SnapshotSpec, flags: DestructiveFlags): Promise<void> {
   const { name, snapshot } = spec;
-  const removed = await withInterruptibleVolumes(flags, async (session, signal) => {
-    const volume = await session.volumes.catalog.require({ name });
-    checkComplete(volume);
-    // After an interruption the snapshot is gone, but its space is not free yet.
-    const isResuming =
-      volume.collectFrom !== undefined && !volume.snapshots.some((each) => each.name === snapshot);
-    if (!isResuming)
-      await session.volumes.removeSnapshot(name, snapshot, () =>
-        requireConfirmation(flags, `removing snapshot ${formatSpec(spec)} cannot be undone`),
-      );
-    await finishWork(session, volume, signal, RESUME_HINT);
-    return !isResuming;
+  await withInterruptibleVolumes(flags, async (session, signal) => {
+    const confirm = () =>
+      requireConfirmation(flags, `removing snapshot ${formatSpec(spec)} cannot be undone`);
+    const volume = await session.volumes.removeSnapshot(name, snapshot, confirm, signal);
+    const hint = "The snapshot is removed. Space is freed when the volume is next used.";
+    await finishWork(session, volume, signal, hint);
   });
-  await print(flags, { name, snapshot, removed }, () => [
-    removed
-      ? `Removed snapshot ${formatSpec(spec)}.\n`
-      : `Snapshot ${formatSpec(spec)} no longer exists. Finished freeing space.\n`,
+  await print(flags, { name, snapshot, removed: true }, () => [
+    `Removed snapshot ${formatSpec(spec)}.\n`,
   ]);
 }
 
 async function takeSnapshot(spec: SnapshotSpec, flags: MapFlags): Promise<void> {
   const { name, snapshot } = spec;
-  const volume = await withInterruptibleVolumes(flags, ({ volumes }) =>
-    volumes.snapshot(name, snapshot),
+  const volume = await withInterruptibleVolumes(flags, ({ volumes }, signal) =>
+    volumes.snapshot(name, snapshot, signal),
   );
   const { size, createdMs } = requireSnapshot(volume, snapshot);
   await print(flags, { name, snapshot, size, createdMs }, () => [
@@ -175,9 +169,9 @@ async function takeSnapshot(spec: SnapshotSpec, flags: MapFlags): Promise<void> 
 async function rollback({ name, snapshot }: SnapshotSpec, flags: DestructiveFlags): Promise<void> {
   const summary = await withInterruptibleVolumes(flags, async (session, signal) => {
     const { volumes } = session;
-    const volume = await volumes.rollback(name, snapshot, () =>
-      requireConfirmation(flags, `rolling back volume ${name} discards its current data`),
-    );
+    const confirm = () =>
+      requireConfirmation(flags, `rolling back volume ${name} discards its current data`);
+    const volume = await volumes.rollback(name, snapshot, confirm, signal);
     const hint = "The rollback is complete. Space is freed when the volume is next used.";
     await finishWork(session, volume, signal, hint);
     return summarize(session, await volumes.catalog.require(volume));
@@ -200,7 +194,7 @@ async function clone(source: SnapshotSpec, name: string, flags: LayoutFlags): Pr
 
 async function flatten(name: string, flags: MapFlags): Promise<void> {
   const summary = await withInterruptibleVolumes(flags, async (session, signal) => {
-    const volume = await session.volumes.flatten(name);
+    const volume = await session.volumes.flatten(name, signal);
     await finishWork(session, volume, signal, RESUME_HINT);
     return summarize(session, await session.volumes.catalog.require(volume));
   });

@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test } from "vitest";
-import { parseSpec } from "../../../block/volume/record.ts";
+import { parseSpec, type VolumeRecord } from "../../../block/volume/record.ts";
 import type { Volumes } from "../../../block/volume/volumes.ts";
 import { joinParts, MemoryCluster } from "./memory-cluster.ts";
 
@@ -57,4 +57,41 @@ test("a volume that grows after a shrink reads as zeros there", async () => {
   expect((await readAll(volumes, "a")).length).toBe(OBJECT + 512);
   await volumes.finishPendingWork(await volumes.rollback("a", "one"));
   expect((await readAll(volumes, "a")).length).toBe(4 * OBJECT);
+});
+
+test.each<[string, (volumes: Volumes, signal: AbortSignal) => Promise<unknown>]>([
+  ["remove", (volumes, signal) => volumes.remove("a", undefined, signal)],
+  ["removeSnapshot", (volumes, signal) => volumes.removeSnapshot("a", "one", undefined, signal)],
+  ["rollback", (volumes, signal) => volumes.rollback("a", "one", undefined, signal)],
+  ["resize", (volumes, signal) => volumes.resize("a", OBJECT, undefined, signal)],
+  ["snapshot", (volumes, signal) => volumes.snapshot("a", "two", signal)],
+])("%s changes nothing if it is cancelled while it waits for the lock", async (_, start) => {
+  const { volumes } = await setUp();
+  const { size, layer, snapshots } = await volumes.snapshot("a", "one");
+  const touch = (volume: VolumeRecord) => ({ ...volume });
+  const after = await volumes.changeLocked({ name: "a" }, touch, async (lock) => {
+    const controller = new AbortController();
+    const waiting = start(volumes, controller.signal);
+    await lock.requested.released;
+    controller.abort(new Error("cancelled"));
+    await expect(waiting).rejects.toThrow("cancelled");
+  });
+  expect(after).toMatchObject({ size, layer, snapshots, isRemoving: false });
+  expect(after.lock?.waiter).toBeUndefined();
+});
+
+test("a change that is cancelled after it has the lock is not committed", async () => {
+  const { volumes } = await setUp();
+  const controller = new AbortController();
+  const confirm = ({ lock }: VolumeRecord) => lock && controller.abort(new Error("cancelled"));
+  await expect(volumes.remove("a", confirm, controller.signal)).rejects.toThrow("cancelled");
+  expect(await volumes.catalog.read("a")).toMatchObject({ isRemoving: false });
+});
+
+test("measuring reports progress within a volume", async () => {
+  const { volumes } = await setUp();
+  const volume = await volumes.create("b", { size: 4 * 2 ** 30 });
+  const fractions: number[] = [];
+  await volumes.measure(volume, (fraction) => fractions.push(fraction));
+  expect(fractions).toEqual([0, 0.25, 0.5, 0.75]);
 });

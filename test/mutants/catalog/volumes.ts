@@ -47,7 +47,7 @@ export const VOLUME_MUTANTS: readonly Mutant[] = [
     name: "volumes/released-after-timeout",
     invariant: "B2: A holder abandons the lock if an operation has an unknown outcome.",
     file: "block/volume/lock.ts",
-    find: "}, this.#abandon),",
+    find: "}, this.#onOperationError),",
     replace: "}),",
     killedBy: inMemory("a write that timed out"),
   },

@@ -11,7 +11,7 @@ const CLOCK_JUMP_MS = 3 * 3_600_000;
 /** Takes each volume's lock, which evicts a dead holder, and finishes the pending work. */
 export async function recoverVolumes(actor: Actor): Promise<void> {
   const recover = async (volume: VolumeRecord): Promise<void> => {
-    await actor.volumes.changeLocked(volume.name, (current) => ({ ...current }));
+    await actor.volumes.changeLocked(volume, (current) => ({ ...current }));
     await actor.finish(volume);
   };
   await Promise.all((await actor.listVolumes()).map(recover));

@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
+import { withVolumes } from "../../../../cli/commands/volume/session.ts";
 import { type Daemon, spawnKelp } from "../../../support/cluster/daemon.ts";
 import { KELP_SCRIPT } from "../../../support/kelp-script.ts";
 import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
@@ -39,6 +40,8 @@ test("a rejected command creates no pool", async () => {
   await kelp("pool create other 1 --application s3");
   for (const [options, exitCode, message] of [
     ["--size 1000", 2, "multiple of 512"],
+    ["--size 1.1G", 2, "whole number"],
+    ["--size 1T --object-size 4K", 2, "a larger object size"],
     ["--size 17T", 2, "up to 16 TiB"],
     ["--size 1G --object-size 3K", 2, "power of two"],
     ["--size 1G --pool absent", 3, "pool absent does not exist"],
@@ -114,4 +117,41 @@ test("Ctrl-C stops an import that waits for input, and releases the volume", asy
   expect(await info()).toMatchObject({ state: "importing", attachments: [] });
   expect(await info()).not.toHaveProperty("lockHolder");
   expect(await json(`volume rm piped ${CONFIRM}`)).toEqual({ name: "piped", removed: true });
+});
+
+test("an export to standard output fails if its last write is cut short", async () => {
+  await kelp("volume create small --size 64K");
+  const script = 'ulimit -f 32; exec "$@" volume export small - > short.raw';
+  const args = ["-c", script, "bash", process.execPath, KELP_SCRIPT];
+  await expect(promisify(execFile)("bash", args, { env, cwd: directory })).rejects.toMatchObject({
+    code: 1,
+    stderr: expect.stringContaining("cannot write standard output: EFBIG"),
+  });
+  expect(await json("volume info small")).toMatchObject({ attachments: [] });
+});
+
+test("Ctrl-C stops an export to a stalled pipe", async () => {
+  const child = spawn(process.execPath, [KELP_SCRIPT, "volume", "export", "vm2", "-"], { env });
+  onTestFinished(() => void child.kill("SIGKILL"));
+  await once(child.stdout, "readable");
+  child.kill("SIGINT");
+  expect(await once(child, "exit")).toEqual([130, null]);
+  expect(await json("volume info vm2")).toMatchObject({ attachments: [] });
+});
+
+test("rm refuses an unknown snapshot while garbage collection is pending", async () => {
+  await withVolumes({ dir: env.KELP_DIR }, ({ volumes }) => volumes.resize("data", 1 << 20));
+  expect(await json("volume info data")).toHaveProperty("pendingWork");
+  expect(await kelp(`volume rm data@typo ${CONFIRM}`)).toMatchObject({ exitCode: 3 });
+});
+
+test("a volume whose pool was deleted is unreadable, but can be measured and removed", async () => {
+  await kelp("config set global pool-delete-allowed true");
+  await expect
+    .poll(() => kelp(`pool delete scratch scratch ${CONFIRM} --force`), { timeout: 30_000 })
+    .toMatchObject({ exitCode: 0 });
+  expect((await kelp(`volume export temp ${directory}/temp.raw`)).err).toContain("was deleted");
+  expect(await json("volume info temp")).not.toHaveProperty("lockHolder");
+  expect(await json("volume du temp")).toMatchObject([{ totalBytes: 0 }]);
+  expect(await json(`volume rm temp ${CONFIRM}`)).toEqual({ name: "temp", removed: true });
 });
