@@ -3,8 +3,8 @@
  * Entry point of `kelp`. Errors become a message and an exit code here. It sets process.exitCode
  * instead of calling exit(), so that buffered output is flushed.
  */
-import { readFileSync } from "node:fs";
-import { describeFailure } from "./args/errors.ts";
+import { fstatSync, readFileSync, writeFileSync } from "node:fs";
+import { CommandError, describeFailure, EXIT_CODE } from "./args/errors.ts";
 import { createProgram } from "./program.ts";
 
 /** Resolved relative to dist/cli/main.js, both in a checkout and in an installed package. */
@@ -21,8 +21,21 @@ function fail(error: unknown): void {
 
 // A reader that closes the pipe early, like `head`, is not an error.
 process.stdout.on("error", (error: NodeJS.ErrnoException) => {
-  if (error.code !== "EPIPE") throw error;
+  if (error.code === "EPIPE") return;
+  throw new CommandError(EXIT_CODE.failure, `cannot write standard output: ${error.message}`);
 });
+
+// Node ignores a short write to a redirected file, so a full disk could truncate it without an error.
+if (fstatSync(process.stdout.fd).isFile()) {
+  process.stdout._write = (chunk, _encoding, done) => {
+    try {
+      writeFileSync(process.stdout.fd, chunk);
+    } catch (error) {
+      return done(error as Error);
+    }
+    done();
+  };
+}
 
 // Ignore stderr errors: `kelp up` must still shut down cleanly after its terminal is closed.
 process.stderr.on("error", () => {});

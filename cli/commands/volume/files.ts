@@ -103,8 +103,8 @@ export async function checkOutputPath(path: string, force: boolean | undefined):
 }
 
 /**
- * Bypasses `process.stdout`, which ignores a short write to a file on a full disk, and cannot cancel
- * a write to a stalled pipe. A reader that closes the pipe early is not an error.
+ * Bypasses `process.stdout`, whose errors end the process before it releases the volume, and which
+ * cannot cancel a write to a stalled pipe. A reader that closes the pipe early is not an error.
  */
 export async function writeStandardOutput(
   chunks: AsyncIterable<Uint8Array>,
