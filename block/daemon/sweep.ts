@@ -2,11 +2,11 @@
  * Resumes flattening and garbage collection that a crashed or cancelled command has left undone.
  *
  * Every new holder of a volume's lock continues that work, so the sweep skips a volume whose lock
- * has changed since the previous sweep. It interrupts a holder only if its work has stalled.
+ * or saved progress has changed since the previous sweep. It interrupts only a stalled holder.
  */
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
 import type { Log } from "../../cluster/base/log.ts";
-import { hasPendingWork, type VolumeRef } from "../volume/record.ts";
+import { hasPendingWork, type VolumeRecord, type VolumeRef } from "../volume/record.ts";
 import type { Volumes } from "../volume/volumes.ts";
 
 export const SWEEP_INTERVAL_MS = 60_000;
@@ -20,8 +20,8 @@ export interface SweepOptions {
 export class PendingWorkSweep {
   readonly #options: SweepOptions;
   readonly #end = new AbortController();
-  /** The `lockSequence` of each volume that had pending work in the previous sweep, by ID. */
-  #previous: ReadonlyMap<string, number> = new Map();
+  /** The activity of each volume that had pending work in the previous sweep, by ID. */
+  #previous: ReadonlyMap<string, string> = new Map();
   #timer: Timer;
   #working: Promise<void> | undefined;
 
@@ -47,14 +47,16 @@ export class PendingWorkSweep {
 
   async #sweep(): Promise<void> {
     const { catalog } = this.#options.volumes;
-    const current = new Map<string, number>();
+    const current = new Map<string, string>();
     for await (const volume of catalog.list()) {
       if (!hasPendingWork(volume)) continue;
-      const { name, id, lockSequence } = volume;
-      current.set(id, lockSequence);
-      if (this.#previous.get(id) !== lockSequence) continue;
+      const { name, id } = volume;
+      const activity = activityOf(volume);
+      current.set(id, activity);
+      if (this.#previous.get(id) !== activity) continue;
       // The listing is stale if the work on an earlier volume took long.
-      if ((await catalog.read(name))?.lockSequence !== lockSequence) continue;
+      const latest = await catalog.read(name);
+      if (latest === undefined || activityOf(latest) !== activity) continue;
       this.#end.signal.throwIfAborted();
       this.#working = this.#finish({ name, id });
       await this.#working;
@@ -73,4 +75,9 @@ export class PendingWorkSweep {
   #report(action: string, error: unknown): void {
     if (!this.#end.signal.aborted) this.#options.log.warn(`cannot ${action}`, { error });
   }
+}
+
+/** A holder without a waiter sends no heartbeats, so only its saved progress shows that it works. */
+function activityOf({ lockSequence, collectFrom, flattenFrom }: VolumeRecord): string {
+  return `${lockSequence} ${collectFrom} ${flattenFrom}`;
 }

@@ -5,7 +5,9 @@ import { FakeClock } from "../../gateway/store/fake-cluster.ts";
 import { until } from "../nbd/server-fixture.ts";
 import { MemoryCluster } from "../volume/memory-cluster.ts";
 
-test("finishes abandoned work, but not while a lock holder shows signs of life", async () => {
+const SIGNS_OF_LIFE = ["lockSequence", "collectFrom", "flattenFrom"] as const;
+
+test.each(SIGNS_OF_LIFE)("finishes abandoned work, but not while %s advances", async (field) => {
   const volumes = new MemoryCluster().connect();
   const { catalog } = volumes;
   for (const name of ["abandoned", "active", "idle"]) await volumes.create(name, { size: 512 });
@@ -16,7 +18,7 @@ test("finishes abandoned work, but not while a lock holder shows signs of life",
   const sweep = new PendingWorkSweep({ volumes, clock, log: SILENT_LOG });
   const sweepOnce = async (): Promise<string[]> => {
     await catalog.update({ name: "active" }, (volume) => {
-      return { ...volume, lockSequence: volume.lockSequence + 1 };
+      return { ...volume, [field]: (volume[field] ?? 0) + 1 };
     });
     scheduled.mockClear();
     clock.advance(SWEEP_INTERVAL_MS);
