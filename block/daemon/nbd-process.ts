@@ -9,13 +9,13 @@ import {
   type ServiceOptions,
   serveMetrics,
 } from "../../cluster/coordination/service-daemon.ts";
-import { formatAddress, parseAddress } from "../../cluster/net/tcp.ts";
-import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
+import { formatAddress, parseAddress, tcpNetwork } from "../../cluster/net/tcp.ts";
 import { Metrics } from "../../cluster/runtime/metrics.ts";
 import { realClock as clock } from "../../cluster/runtime/real-clock.ts";
 import { BlockConnection, processIo } from "../connect/connect.ts";
 import { checkListenAddress, NbdServer } from "../nbd/server.ts";
 import { addRequestMetrics, addServerMetrics } from "./nbd-metrics.ts";
+import { limitConnections } from "./network.ts";
 import { PendingWorkSweep } from "./sweep.ts";
 
 export const NBD_SESSION_TIMEOUT_MS = 10_000;
@@ -45,7 +45,7 @@ export async function runNbdServer(options: RunNbdOptions): Promise<RunningNbdSe
   const tls = options.tls ? new ClusterTlsPolicy(keyring) : undefined;
   await tls?.identity();
   const zookeeper = await joinCluster("nbd", options);
-  const machine = { clock, network: options.network ?? DEFAULT_MACHINE.network };
+  const machine = { clock, network: limitConnections(options.network ?? tcpNetwork) };
   const io = processIo({ machine, keyring, log, fail });
   const connection = new BlockConnection({ zookeeper, io, log, fail, label: `nbd on ${host}` });
   shutdown.register({ name: "cluster client", phase: "drain", close: () => connection.close() });

@@ -2,6 +2,7 @@
 import type { TLSSocket } from "node:tls";
 import { describePrincipal, type Principal } from "../../cluster/base/principal.ts";
 import { describePeer, type TlsPolicy } from "../../cluster/net/tls.ts";
+import { limitTlsWrites } from "../../cluster/net/tls-writes.ts";
 import { isVolumeError } from "../volume/errors.ts";
 import type { Channel } from "./channel.ts";
 import type { ExportInfo, Exports, OpenExport } from "./exports.ts";
@@ -140,6 +141,7 @@ export class Negotiation {
     const socket = await this.#waitFor<TLSSocket>((done) =>
       this.#channel.startTls(acknowledgement, identity, done),
     );
+    limitTlsWrites(socket);
     const session = tls.admit(describePeer(socket));
     if (typeof session === "string") return await this.#refuseCertificate(session);
     const { principal } = session;

@@ -13,6 +13,8 @@ export interface ByteStream {
   readonly queuedBytes: number;
   /** Call once. Earlier events are delivered after it returns, never synchronously. */
   start(handler: StreamHandler): void;
+  /** Trades some throughput for less memory, if the stream uses TLS. Call it at most once. */
+  limitTlsWrites?(): void;
   /** Always accepts the chunks, which must not change afterwards. Callers watch `queuedBytes`. */
   write(chunks: readonly Uint8Array[]): void;
   /** Suspends `data` callbacks until `resume`, which applies backpressure to the sender. */

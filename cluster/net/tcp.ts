@@ -29,6 +29,7 @@ import {
   type TlsPolicy,
   type TlsSession,
 } from "./tls.ts";
+import { limitTlsWrites } from "./tls-writes.ts";
 
 /**
  * All sockets read into this buffer, and each read is copied out before the next. It is large
@@ -130,7 +131,7 @@ function describeError(error: Error & { reason?: string }): string {
   return error.reason ?? error.message;
 }
 
-function connectError(address: string, reason: string, cause?: unknown): ClusterError {
+export function connectError(address: string, reason: string, cause?: unknown): ClusterError {
   return new ClusterError("UNREACHABLE", `cannot connect to ${address}: ${reason}`, { cause });
 }
 
@@ -266,6 +267,10 @@ class TcpStream implements ByteStream {
       for (const chunk of chunks) socket.write(chunk);
       socket.uncork();
     }
+  }
+
+  limitTlsWrites(): void {
+    if (this.tls !== undefined) limitTlsWrites(this.#socket);
   }
 
   pause(): void {

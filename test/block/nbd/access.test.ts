@@ -1,9 +1,11 @@
 /** Invariant B6. */
-import { expect, test, vi } from "vitest";
+import { TLSSocket } from "node:tls";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { COMMAND, ERRNO, EXPORT_FLAG, OPTION, OPTION_REPLY } from "../../../block/nbd/protocol.ts";
 import type { Keyring } from "../../../cluster/auth/keyring.ts";
 import { ClusterTlsPolicy } from "../../../cluster/auth/tls-policy.ts";
 import type { Role } from "../../../cluster/base/principal.ts";
+import { MAX_TLS_WRITE_SIZE } from "../../../cluster/net/tls-writes.ts";
 import { credentialText, newClusterKeyring } from "../../cluster/auth/credential-fixture.ts";
 import { CLOSED, encodeExportQuery, encodeOption } from "./nbd-client.ts";
 import { startServer } from "./server-fixture.ts";
@@ -50,6 +52,18 @@ test("closes a connection that ends during the TLS handshake", async () => {
   await client.option(OPTION.startTls);
   client.socket.end();
   await expect(client.receive(1)).rejects.toThrow(CLOSED);
+});
+
+test("encrypts a large reply in slices", async () => {
+  const writev = vi.spyOn(TLSSocket.prototype as Required<TLSSocket>, "_writev");
+  onTestFinished(() => writev.mockRestore());
+  const client = await (await startSecureServer()).signIn("alice");
+  await client.open("disk", { isStructured: false });
+  await client.read(0, 4 * MAX_TLS_WRITE_SIZE);
+  const sizes = writev.mock.calls.map(([all]) =>
+    all.reduce((sum, { chunk }) => sum + chunk.length, 0),
+  );
+  expect(Math.max(...sizes)).toBe(MAX_TLS_WRITE_SIZE);
 });
 
 test("accepts only client certificates from the cluster's CA", async () => {
