@@ -104,6 +104,14 @@ export class Channel {
     });
   }
 
+  /** A paused socket reports no errors, and later still delivers the input that preceded a reset. */
+  closeIfReset(): void {
+    if (this.outlivesClient) return;
+    // Node caches `remoteAddress`. The system call fails once the kernel has dropped the connection.
+    const socket = this.#socket as Socket & { _handle?: { getpeername(out: object): number } };
+    if (socket._handle?.getpeername({}) !== 0) this.close("the connection was reset");
+  }
+
   close(reason: string): void {
     this.stopReading();
     this.#socket.destroy();

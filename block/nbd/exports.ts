@@ -19,6 +19,7 @@ import {
   type VolumeSpec,
 } from "../volume/record.ts";
 import type { Volumes } from "../volume/volumes.ts";
+import type { Writer } from "./barrier.ts";
 import type { Group } from "./budget.ts";
 import type { Channel } from "./channel.ts";
 
@@ -40,6 +41,8 @@ export interface ExportInfo {
 export interface OpenExport extends ExportInfo {
   readonly attachment: Attachment;
   readonly group: Group;
+  /** The attachment's writable connections, which add and remove themselves. */
+  readonly writers: Set<Writer>;
 }
 
 type Client = string | undefined;
@@ -56,6 +59,7 @@ interface SharedAttachment {
   readonly key: string;
   readonly opened: Promise<Attachment>;
   readonly members: Set<Member>;
+  readonly writers: Set<Writer>;
 }
 
 export class Exports {
@@ -113,7 +117,7 @@ export class Exports {
       if (attachment.volume.revision < volume.revision) await attachment.refresh();
       channel.signal.throwIfAborted();
       member.info = describeExport(attachment.volume, spec, client);
-      return { ...member.info, attachment, group: member.group };
+      return { ...member.info, attachment, group: member.group, writers: shared.writers };
     } catch (error) {
       channel.signal.removeEventListener("abort", leave);
       leave();
@@ -158,13 +162,17 @@ export class Exports {
       );
     const key = keyOf(volume, spec);
     const members = new Set<Member>();
+    const writers = new Set<Writer>();
     const opened = this.#volumes.attach(spec, {
       prepare: (current) => {
         if (keyOf(current, spec) !== key) throw unknownExport(spec);
         checkComplete(current);
         return current;
       },
-      onRecord: (current) => closeRevoked(members, current),
+      onRecord: (current) => {
+        closeRevoked(members, current);
+        for (const writer of writers) writer.closeIfAbandoned();
+      },
       // Clients resend unanswered requests after reconnecting, but would fail them on an error.
       onDetached: (error) => {
         this.detachCount += 1;
@@ -172,7 +180,7 @@ export class Exports {
         for (const { channel } of members) channel.close(error.message);
       },
     });
-    const shared = { key, opened, members };
+    const shared = { key, opened, members, writers };
     this.#shared.set(key, shared);
     return shared;
   }

@@ -8,7 +8,8 @@ import type { Log } from "../../cluster/base/log.ts";
 import { uninitializedBytes } from "../../cluster/wire/writer.ts";
 import type { RequestOptions } from "../volume/attachment.ts";
 import { isVolumeError } from "../volume/errors.ts";
-import type { Account, Group, MemoryBudget } from "./budget.ts";
+import { type Writer, type WriterState, waitForWriters } from "./barrier.ts";
+import { type Account, type Group, MAX_STALL_MS, type MemoryBudget } from "./budget.ts";
 import type { Channel } from "./channel.ts";
 import { checkRequest, estimateCost, executeRequest, OPERATION_COST } from "./commands.ts";
 import type { Session } from "./negotiation.ts";
@@ -38,13 +39,15 @@ export interface TransmissionOptions {
 /** A request from its header to its reply. */
 interface Task {
   readonly request: Request;
+  /** Counts the connection's requests from 1. */
+  readonly position: number;
   /** Set if the request is refused without being executed. */
   readonly refusal: ErrorName | undefined;
   readonly cost: number;
   readonly startedAtMs: number;
 }
 
-export class Transmission implements Account {
+export class Transmission implements Account, Writer {
   readonly group: Group;
   usedBytes = 0;
   readonly #channel: Channel;
@@ -52,6 +55,14 @@ export class Transmission implements Account {
   readonly #options: TransmissionOptions;
   readonly #requestOptions: RequestOptions;
   readonly #header = Buffer.alloc(REQUEST_HEADER_SIZE);
+  /** The IDs of the volume's attachments when the connection was opened. */
+  readonly #knownAttachments: readonly string[];
+  /** The positions of the requests that are executing, in ascending order. */
+  readonly #running = new Set<number>();
+  #requestCount = 0;
+  #batchCount = 0;
+  /** When the server stopped reading the socket, to wait for memory or for older connections. */
+  #pausedSinceMs = NEVER;
   /** The write whose payload is being received. */
   #receiving: { readonly cost: number; readonly sinceMs: number } | undefined;
   /** The write to the socket that has not completed. */
@@ -71,7 +82,34 @@ export class Transmission implements Account {
     this.#requestOptions = { signal: channel.signal };
     options.budget.open(this);
     channel.signal.addEventListener("abort", () => this.#onClosed());
-    this.#expectHeader();
+    this.#knownAttachments = session.attachment.volume.attachments.map(({ id }) => id);
+    if (session.isReadOnly) this.#expectHeader();
+    else void this.#joinWriters();
+  }
+
+  readState(): WriterState {
+    const awaitsHeader = this.#pausedSinceMs === NEVER && this.#receiving === undefined;
+    const [oldestRunning = NEVER] = this.#running;
+    return {
+      isInputIdle: awaitsHeader || this.#closeReason !== undefined,
+      receivingSinceMs: this.#receiving?.sinceMs ?? NEVER,
+      requestCount: this.#requestCount,
+      oldestRunning,
+      batchCount: this.#batchCount,
+      isSending: this.#sending !== undefined,
+    };
+  }
+
+  /** A paused connection cannot see a FIN, so its client may have moved to another server. */
+  closeIfAbandoned(): void {
+    if (this.#channel.signal.aborted) return;
+    this.#channel.closeIfReset();
+    if (this.#options.clock.nowMs() - this.#pausedSinceMs < MAX_STALL_MS) return;
+    const newer = this.#session.attachment.volume.attachments.find(
+      ({ id, snapshot }) => snapshot === undefined && !this.#knownAttachments.includes(id),
+    );
+    if (newer !== undefined)
+      this.close(`its requests are stalled, and ${newer.label} has attached the volume`);
   }
 
   stalledSinceMs(): number {
@@ -89,6 +127,24 @@ export class Transmission implements Account {
     const cost = this.#receiving?.cost ?? 0;
     this.#receiving = undefined;
     this.#release(cost);
+  }
+
+  async #joinWriters(): Promise<void> {
+    const { writers } = this.#session;
+    const { clock } = this.#options;
+    const older = [...writers];
+    writers.add(this);
+    if (older.length > 0) {
+      this.#pausedSinceMs = clock.nowMs();
+      await waitForWriters(older, clock, this.#channel.signal);
+      this.#resume();
+    }
+    if (this.#closeReason === undefined) this.#expectHeader();
+  }
+
+  #resume(): void {
+    if (!this.#session.isReadOnly) this.closeIfAbandoned();
+    this.#pausedSinceMs = NEVER;
   }
 
   #expectHeader(): void {
@@ -109,9 +165,22 @@ export class Transmission implements Account {
     const { budget, clock } = this.#options;
     const refusal = checkRequest(this.#session, request);
     const cost = refusal === undefined ? estimateCost(this.#session, request) : OPERATION_COST;
-    const task = { request, refusal, cost, startedAtMs: clock.nowMs() };
-    if (budget.tryAcquire(this, cost)) this.#receive(task);
-    else budget.wait(this, cost, () => this.#receive(task));
+    const task = {
+      request,
+      position: ++this.#requestCount,
+      refusal,
+      cost,
+      startedAtMs: clock.nowMs(),
+    };
+    if (budget.tryAcquire(this, cost)) {
+      this.#receive(task);
+      return;
+    }
+    this.#pausedSinceMs = task.startedAtMs;
+    budget.wait(this, cost, () => {
+      this.#resume();
+      this.#receive(task);
+    });
   };
 
   #receive(task: Task): void {
@@ -131,6 +200,7 @@ export class Transmission implements Account {
   }
 
   #start(task: Task, payload: Uint8Array): void {
+    this.#running.add(task.position);
     if (task.refusal !== undefined) this.#refuse(task, task.refusal);
     else
       executeRequest(this.#session, task.request, payload, this.#requestOptions).then(
@@ -159,7 +229,8 @@ export class Transmission implements Account {
     this.#reply(task, [encode(request, error)], error);
   }
 
-  #reply({ request, cost, startedAtMs }: Task, reply: Reply, error?: ErrorName): void {
+  #reply({ request, position, cost, startedAtMs }: Task, reply: Reply, error?: ErrorName): void {
+    this.#running.delete(position);
     if (this.#channel.signal.aborted) {
       this.#release(cost);
       return;
@@ -178,6 +249,7 @@ export class Transmission implements Account {
     this.#sending = { cost: this.#batchCost, sinceMs: this.#options.clock.nowMs() };
     this.#batch = [];
     this.#batchCost = 0;
+    this.#batchCount += 1;
     this.#channel.write(batch, this.#onSent);
   };
 
@@ -190,7 +262,9 @@ export class Transmission implements Account {
 
   #release(cost: number): void {
     this.#options.budget.release(this, cost);
-    if (this.#closeReason !== undefined && this.usedBytes === 0) this.close(this.#closeReason);
+    if (this.#closeReason === undefined || this.usedBytes > 0) return;
+    this.#session.writers.delete(this);
+    this.close(this.#closeReason);
   }
 
   /** Running requests keep their memory until they end. */
@@ -202,7 +276,7 @@ export class Transmission implements Account {
     this.#sending = undefined;
     this.#receiving = undefined;
     this.#options.budget.close(this);
-    this.#options.budget.release(this, cost);
+    this.#release(cost);
   }
 }
 

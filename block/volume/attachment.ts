@@ -38,7 +38,10 @@ export interface AttachOptions {
    * that is being imported is refused.
    */
   readonly prepare?: (volume: VolumeRecord) => VolumeRecord;
-  /** Called with the current record every few seconds, and soon after its grants change. */
+  /**
+   * Called with the current record every few seconds, soon after its grants change, and after
+   * acquiring the lock but before the waiting requests start.
+   */
   readonly onRecord?: (volume: VolumeRecord) => void;
   /** Called if the attachment ends without `close`. Disconnect its clients, then call `close`. */
   readonly onDetached?: (error: VolumeError) => void;

@@ -2,6 +2,7 @@ import type { Mutant } from "../mutant.ts";
 
 const ACCESS = "test/block/nbd/access.test.ts";
 const TRANSMISSION = "test/block/nbd/transmission.test.ts";
+const RECONNECT = "test/block/nbd/reconnect.test.ts";
 const EXPORTS = "block/nbd/exports.ts";
 const NEGOTIATION = "block/nbd/negotiation.ts";
 
@@ -85,5 +86,21 @@ export const NBD_MUTANTS: readonly Mutant[] = [
     find: "{ signal: channel.signal }",
     replace: "{}",
     killedBy: { test: TRANSMISSION, title: "when the client vanishes" },
+  },
+  {
+    name: "nbd/paused-write-overtaken",
+    invariant: "B1: a new connection waits for the unread writes of an abandoned one.",
+    file: "block/nbd/transmission.ts",
+    find: "this.#pausedSinceMs = task.startedAtMs;",
+    replace: "",
+    killedBy: { test: RECONNECT, title: "paused ahead of a FIN" },
+  },
+  {
+    name: "nbd/running-write-overtaken",
+    invariant: "B1: a new connection waits for the running writes of an abandoned one.",
+    file: "block/nbd/barrier.ts",
+    find: " && state.oldestRunning > this.#lastRequest",
+    replace: "",
+    killedBy: { test: RECONNECT, title: "write in flight" },
   },
 ];
