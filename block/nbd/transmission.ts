@@ -1,6 +1,6 @@
 /**
  * The transmission phase of a connection. Requests run concurrently, and the replies that become
- * ready in one turn of the event loop are sent in one write.
+ * ready in one turn of the event loop are sent as one batch.
  */
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
@@ -25,6 +25,8 @@ import {
 } from "./protocol.ts";
 
 const ERROR_LOG_INTERVAL_MS = 10_000;
+/** Each part of a batch has its own stall timeout, since a busy server is slow to encrypt all of it. */
+const SEND_PART_SIZE = 4 << 20;
 const NEVER = Number.POSITIVE_INFINITY;
 
 export type RequestObserver = (request: Request, latencyMs: number, error?: ErrorName) => void;
@@ -66,7 +68,7 @@ export class Transmission implements Account, Writer {
   /** The write whose payload is being received. */
   #receiving: { readonly cost: number; readonly sinceMs: number } | undefined;
   /** The write to the socket that has not completed. */
-  #sending: { readonly cost: number; readonly sinceMs: number } | undefined;
+  #sending: { readonly cost: number; sinceMs: number } | undefined;
   #batch: Uint8Array[] = [];
   #batchCost = 0;
   /** Set once no more requests are accepted. */
@@ -250,8 +252,22 @@ export class Transmission implements Account, Writer {
     this.#batch = [];
     this.#batchCost = 0;
     this.#batchCount += 1;
-    this.#channel.write(batch, this.#onSent);
+    this.#sendParts(batch);
   };
+
+  #sendParts(buffers: Uint8Array[]): void {
+    let size = 0;
+    let count = 0;
+    while (count < buffers.length && size < SEND_PART_SIZE)
+      size += (buffers[count++] as Uint8Array).byteLength;
+    if (count === buffers.length) this.#channel.write(buffers, this.#onSent);
+    else
+      this.#channel.write(buffers.splice(0, count), () => {
+        if (this.#sending === undefined) return;
+        this.#sending.sinceMs = this.#options.clock.nowMs();
+        this.#sendParts(buffers);
+      });
+  }
 
   readonly #onSent = (): void => {
     const cost = this.#sending?.cost ?? 0;

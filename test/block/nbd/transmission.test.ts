@@ -1,5 +1,5 @@
 import { randomBytes } from "node:crypto";
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { MAX_CONNECTION_BYTES, MAX_STALL_MS } from "../../../block/nbd/budget.ts";
 import { MAX_STATUS_OBJECTS } from "../../../block/nbd/commands.ts";
 import { MAX_PAYLOAD_SIZE } from "../../../block/nbd/exports.ts";
@@ -206,6 +206,21 @@ describe("memory", () => {
     objects.resume();
     const cookies = new Set<number>();
     while (cookies.size < requests.length + 3) cookies.add((await client.nextReply()).cookie);
+  });
+
+  test("keeps a client that reads a large reply steadily while another waits", async () => {
+    const { server, clock, open } = await startServer();
+    const [steady, other] = [await open("disk", false), await open()];
+    steady.send({ command: read, length: MAX_PAYLOAD_SIZE });
+    await steady.receive(16);
+    const waiting = vi.spyOn(server.budget, "wait");
+    const reading = other.read(0, 1 << 20);
+    await until(() => expect(waiting).toHaveBeenCalled());
+    for (let half = 0; half < 2; half++) {
+      clock.advance(MAX_STALL_MS - 1);
+      await steady.receive(MAX_PAYLOAD_SIZE / 2);
+    }
+    expect([(await reading).error, server.connectionCount]).toEqual([0, 2]);
   });
 
   test.each([
