@@ -1,6 +1,6 @@
 /**
  * The transmission phase of a connection. Requests run concurrently, and the replies that become
- * ready in one turn of the event loop are sent in one write.
+ * ready in one turn of the event loop are sent as one batch.
  */
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
@@ -8,7 +8,8 @@ import type { Log } from "../../cluster/base/log.ts";
 import { uninitializedBytes } from "../../cluster/wire/writer.ts";
 import type { RequestOptions } from "../volume/attachment.ts";
 import { isVolumeError } from "../volume/errors.ts";
-import type { Account, Group, MemoryBudget } from "./budget.ts";
+import { type Writer, type WriterState, waitForWriters } from "./barrier.ts";
+import { type Account, type Group, MAX_STALL_MS, type MemoryBudget } from "./budget.ts";
 import type { Channel } from "./channel.ts";
 import { checkRequest, estimateCost, executeRequest, OPERATION_COST } from "./commands.ts";
 import type { Session } from "./negotiation.ts";
@@ -24,6 +25,8 @@ import {
 } from "./protocol.ts";
 
 const ERROR_LOG_INTERVAL_MS = 10_000;
+/** Each part of a batch has its own stall timeout, since a busy server is slow to encrypt all of it. */
+const SEND_PART_SIZE = 4 << 20;
 const NEVER = Number.POSITIVE_INFINITY;
 
 export type RequestObserver = (request: Request, latencyMs: number, error?: ErrorName) => void;
@@ -38,13 +41,15 @@ export interface TransmissionOptions {
 /** A request from its header to its reply. */
 interface Task {
   readonly request: Request;
+  /** Counts the connection's requests from 1. */
+  readonly position: number;
   /** Set if the request is refused without being executed. */
   readonly refusal: ErrorName | undefined;
   readonly cost: number;
   readonly startedAtMs: number;
 }
 
-export class Transmission implements Account {
+export class Transmission implements Account, Writer {
   readonly group: Group;
   usedBytes = 0;
   readonly #channel: Channel;
@@ -52,10 +57,18 @@ export class Transmission implements Account {
   readonly #options: TransmissionOptions;
   readonly #requestOptions: RequestOptions;
   readonly #header = Buffer.alloc(REQUEST_HEADER_SIZE);
+  /** The IDs of the volume's attachments when the connection was opened. */
+  readonly #knownAttachments: readonly string[];
+  /** The positions of the requests that are executing, in ascending order. */
+  readonly #running = new Set<number>();
+  #requestCount = 0;
+  #batchCount = 0;
+  /** When the server stopped reading the socket, to wait for memory or for older connections. */
+  #pausedSinceMs = NEVER;
   /** The write whose payload is being received. */
   #receiving: { readonly cost: number; readonly sinceMs: number } | undefined;
   /** The write to the socket that has not completed. */
-  #sending: { readonly cost: number; readonly sinceMs: number } | undefined;
+  #sending: { readonly cost: number; sinceMs: number } | undefined;
   #batch: Uint8Array[] = [];
   #batchCost = 0;
   /** Set once no more requests are accepted. */
@@ -71,7 +84,34 @@ export class Transmission implements Account {
     this.#requestOptions = { signal: channel.signal };
     options.budget.open(this);
     channel.signal.addEventListener("abort", () => this.#onClosed());
-    this.#expectHeader();
+    this.#knownAttachments = session.attachment.volume.attachments.map(({ id }) => id);
+    if (session.isReadOnly) this.#expectHeader();
+    else void this.#joinWriters();
+  }
+
+  readState(): WriterState {
+    const awaitsHeader = this.#pausedSinceMs === NEVER && this.#receiving === undefined;
+    const [oldestRunning = NEVER] = this.#running;
+    return {
+      isInputIdle: awaitsHeader || this.#closeReason !== undefined,
+      receivingSinceMs: this.#receiving?.sinceMs ?? NEVER,
+      requestCount: this.#requestCount,
+      oldestRunning,
+      batchCount: this.#batchCount,
+      isSending: this.#sending !== undefined,
+    };
+  }
+
+  /** A paused connection cannot see a FIN, so its client may have moved to another server. */
+  closeIfAbandoned(): void {
+    if (this.#channel.signal.aborted) return;
+    this.#channel.closeIfReset();
+    if (this.#options.clock.nowMs() - this.#pausedSinceMs < MAX_STALL_MS) return;
+    const newer = this.#session.attachment.volume.attachments.find(
+      ({ id, snapshot }) => snapshot === undefined && !this.#knownAttachments.includes(id),
+    );
+    if (newer !== undefined)
+      this.close(`its requests are stalled, and ${newer.label} has attached the volume`);
   }
 
   stalledSinceMs(): number {
@@ -89,6 +129,24 @@ export class Transmission implements Account {
     const cost = this.#receiving?.cost ?? 0;
     this.#receiving = undefined;
     this.#release(cost);
+  }
+
+  async #joinWriters(): Promise<void> {
+    const { writers } = this.#session;
+    const { clock } = this.#options;
+    const older = [...writers];
+    writers.add(this);
+    if (older.length > 0) {
+      this.#pausedSinceMs = clock.nowMs();
+      await waitForWriters(older, clock, this.#channel.signal);
+      this.#resume();
+    }
+    if (this.#closeReason === undefined) this.#expectHeader();
+  }
+
+  #resume(): void {
+    if (!this.#session.isReadOnly) this.closeIfAbandoned();
+    this.#pausedSinceMs = NEVER;
   }
 
   #expectHeader(): void {
@@ -109,9 +167,22 @@ export class Transmission implements Account {
     const { budget, clock } = this.#options;
     const refusal = checkRequest(this.#session, request);
     const cost = refusal === undefined ? estimateCost(this.#session, request) : OPERATION_COST;
-    const task = { request, refusal, cost, startedAtMs: clock.nowMs() };
-    if (budget.tryAcquire(this, cost)) this.#receive(task);
-    else budget.wait(this, cost, () => this.#receive(task));
+    const task = {
+      request,
+      position: ++this.#requestCount,
+      refusal,
+      cost,
+      startedAtMs: clock.nowMs(),
+    };
+    if (budget.tryAcquire(this, cost)) {
+      this.#receive(task);
+      return;
+    }
+    this.#pausedSinceMs = task.startedAtMs;
+    budget.wait(this, cost, () => {
+      this.#resume();
+      this.#receive(task);
+    });
   };
 
   #receive(task: Task): void {
@@ -131,6 +202,7 @@ export class Transmission implements Account {
   }
 
   #start(task: Task, payload: Uint8Array): void {
+    this.#running.add(task.position);
     if (task.refusal !== undefined) this.#refuse(task, task.refusal);
     else
       executeRequest(this.#session, task.request, payload, this.#requestOptions).then(
@@ -159,7 +231,8 @@ export class Transmission implements Account {
     this.#reply(task, [encode(request, error)], error);
   }
 
-  #reply({ request, cost, startedAtMs }: Task, reply: Reply, error?: ErrorName): void {
+  #reply({ request, position, cost, startedAtMs }: Task, reply: Reply, error?: ErrorName): void {
+    this.#running.delete(position);
     if (this.#channel.signal.aborted) {
       this.#release(cost);
       return;
@@ -178,8 +251,23 @@ export class Transmission implements Account {
     this.#sending = { cost: this.#batchCost, sinceMs: this.#options.clock.nowMs() };
     this.#batch = [];
     this.#batchCost = 0;
-    this.#channel.write(batch, this.#onSent);
+    this.#batchCount += 1;
+    this.#sendParts(batch);
   };
+
+  #sendParts(buffers: Uint8Array[]): void {
+    let size = 0;
+    let count = 0;
+    while (count < buffers.length && size < SEND_PART_SIZE)
+      size += (buffers[count++] as Uint8Array).byteLength;
+    if (count === buffers.length) this.#channel.write(buffers, this.#onSent);
+    else
+      this.#channel.write(buffers.splice(0, count), () => {
+        if (this.#sending === undefined) return;
+        this.#sending.sinceMs = this.#options.clock.nowMs();
+        this.#sendParts(buffers);
+      });
+  }
 
   readonly #onSent = (): void => {
     const cost = this.#sending?.cost ?? 0;
@@ -190,7 +278,9 @@ export class Transmission implements Account {
 
   #release(cost: number): void {
     this.#options.budget.release(this, cost);
-    if (this.#closeReason !== undefined && this.usedBytes === 0) this.close(this.#closeReason);
+    if (this.#closeReason === undefined || this.usedBytes > 0) return;
+    this.#session.writers.delete(this);
+    this.close(this.#closeReason);
   }
 
   /** Running requests keep their memory until they end. */
@@ -202,7 +292,7 @@ export class Transmission implements Account {
     this.#sending = undefined;
     this.#receiving = undefined;
     this.#options.budget.close(this);
-    this.#options.budget.release(this, cost);
+    this.#release(cost);
   }
 }
 
