@@ -41,12 +41,15 @@ const counts = { killed: 0, survived: 0, invalid: 0 };
 async function drainQueue(sandbox: Sandbox, overlays: ReadonlyMap<Mutant, Overlay>): Promise<void> {
   for (let mutant = queue.shift(); mutant !== undefined; mutant = queue.shift()) {
     const overlay = assertDefined(overlays.get(mutant), mutant.name);
+    const startedAtMs = performance.now();
     const { status, detail } = await runKiller(sandbox, overlay, selectKiller(mutant));
     counts[status] += 1;
     const done = counts.killed + counts.survived + counts.invalid;
-    print(`[${done}/${mutants.length}] ${status} ${mutant.name}\n    ${detail}`);
+    const seconds = ((performance.now() - startedAtMs) / 1000).toFixed(1);
+    print(`[${done}/${mutants.length}] ${status} ${mutant.name} (${seconds} s)\n    ${detail}`);
     if (status === "survived") print(`    untested invariant: ${mutant.invariant}`);
   }
+  sandbox.remove();
 }
 
 const first = Sandbox.fromCheckout(".");

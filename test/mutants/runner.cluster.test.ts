@@ -14,7 +14,7 @@ describe("the mutant runner", () => {
     "package.json": '{ "type": "module" }',
     "tsconfig.json": JSON.stringify({
       compilerOptions: { rootDir: ".", outDir: "dist", lib: ["es2023"], types: [] },
-      files: ["quorum.ts"],
+      include: ["*.ts"],
     }),
     "quorum.ts": "export const quorum = (size: number): number => (size >> 1) + 1;",
     "test/quorum.test.ts": `
@@ -23,6 +23,9 @@ describe("the mutant runner", () => {
       test("exact (3)", () => expect(quorum(3)).toBe(2));
       test("weak", () => expect(quorum(3)).toBeLessThan(4));
       test("broken", () => expect(quorum(3)).toBe(7));
+      test("kills its worker", () => process.kill(process.pid, "SIGKILL"));
+      test("kills Vitest", () => [process.ppid, process.pid].map((pid) => process.kill(pid, 9)));
+      test("is isolated", () => expect(globalThis.seen ??= quorum(3)).toBe(2));
       test("hangs", () => new Promise((done) => quorum(3) === 2 && done()), 100);`,
   };
   const MINORITY: Mutant = {
@@ -54,6 +57,9 @@ describe("the mutant runner", () => {
 
   test.each([
     ["exact (3)", "killed", "test/quorum.test.ts: exact (3)"],
+    ["kills its worker", "invalid", "no test"],
+    ["kills Vitest", "invalid", "no test"],
+    ["is isolated", "killed", "is isolated"],
     ["weak", "survived", "1 tests passed"],
     ["broken", "invalid", "also fails without the mutant"],
     ["hangs", "invalid", "timed out"],

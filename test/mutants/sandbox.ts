@@ -1,14 +1,20 @@
 /** A temporary copy of the checkout. Mutants are applied here, never to the working tree. */
-import { execFile, execFileSync } from "node:child_process";
+import { type ChildProcess, execFile, execFileSync, fork } from "node:child_process";
 import * as fs from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
+import type { JsonTestResults } from "vitest/reporters";
+import { compiledPath } from "../support/kelp-script.ts";
 import { type Mutant, mutateSource } from "./mutant.ts";
+import type { TestRequest } from "./vitest-server.ts";
 
+const VITEST_SERVER = compiledPath("test/mutants/vitest-server.js");
 const COMMAND_TIMEOUT_MS = 15 * 60_000;
 const MAX_OUTPUT_BYTES = 256 * 2 ** 20;
 /** Removing a check often leaves a name unused, which is not an error in a mutant. */
 const COMPILER_FLAGS = ["--noUnusedLocals", "false", "--noUnusedParameters", "false"];
+/** A sandbox is compiled once, and only the JavaScript is used. */
+const OUTPUT_FLAGS = ["--declaration", "false", "--incremental", "false", "--sourceMap", "false"];
 
 /** File contents by path, relative to the root of the checkout. */
 export type Overlay = Readonly<Record<string, string>>;
@@ -20,6 +26,8 @@ export interface CommandResult {
 
 export class Sandbox {
   readonly #root = fs.mkdtempSync(join(tmpdir(), "kelp-mutants-"));
+  readonly #changedFiles = new Set<string>();
+  #vitest: ChildProcess | undefined;
 
   /** Copies the files of `checkout` that git does not ignore. */
   static fromCheckout(checkout: string): Sandbox {
@@ -45,45 +53,46 @@ export class Sandbox {
 
   /**
    * Returns the source and compiled file of each mutant, and leaves an unmutated build behind.
-   * Throws if a mutant does not apply or has a type error. Mutants in different files share one
-   * compiler run: with `isolatedModules`, a file's output depends on that file only.
+   * Throws if a mutant does not apply or has a type error.
+   *
+   * Each mutant is compiled as a copy next to its original, so one compiler run covers them all.
    */
   async compile(mutants: readonly Mutant[]): Promise<Map<Mutant, Overlay>> {
-    const overlays = new Map<Mutant, Overlay>();
-    while (overlays.size < mutants.length) {
-      const pending = mutants.filter((mutant) => !overlays.has(mutant));
-      const batch = [...new Map(pending.map((mutant) => [mutant.file, mutant])).values()];
-      const sources = batch.map((each) => [each.file, mutateSource(this.read(each.file), each)]);
-      await this.withOverlay(Object.fromEntries(sources), async () => {
-        await this.#build(batch);
-        for (const mutant of batch) {
-          const paths = [mutant.file, join("dist", mutant.file.replace(/\.ts$/, ".js"))];
-          overlays.set(mutant, Object.fromEntries(paths.map((path) => [path, this.read(path)])));
-        }
-      });
+    const copies = mutants.map((mutant, index) => ({
+      mutant,
+      path: mutant.file.replace(/\.ts$/, `.mutant-${index}.ts`),
+      source: mutateSource(this.read(mutant.file), mutant),
+    }));
+    this.#write(Object.fromEntries(copies.map(({ path, source }) => [path, source])));
+    const flags = [...COMPILER_FLAGS, ...OUTPUT_FLAGS];
+    const { succeeded, output } = await this.run("node_modules/.bin/tsc", flags);
+    for (const { path } of copies) fs.rmSync(join(this.#root, path));
+    if (!succeeded) {
+      const broken = copies.filter(({ path }) => output.includes(path));
+      const names = broken.map(({ mutant }) => mutant.name).join(", ");
+      throw new Error(`${names || "the checkout"} failed to compile:\n${output}`);
     }
-    await this.#build([]);
-    return overlays;
+    return new Map(
+      copies.map(({ mutant, path, source }) => {
+        const compiled = this.read(outputPath(path));
+        return [mutant, { [mutant.file]: source, [outputPath(mutant.file)]: compiled }];
+      }),
+    );
   }
 
   /** Replaces files for the duration of `action`. */
   async withOverlay<T>(overlay: Overlay, action: () => Promise<T>): Promise<T> {
     const originals = Object.keys(overlay).map((path) => [path, this.read(path)]);
-    this.write(overlay);
+    this.#write(overlay);
     try {
       return await action();
     } finally {
-      this.write(Object.fromEntries(originals));
+      this.#write(Object.fromEntries(originals));
     }
   }
 
   run(command: string, args: readonly string[]): Promise<CommandResult> {
-    const options = {
-      cwd: this.#root,
-      env: { ...process.env, KELP_PROPERTY_SEED: "1" },
-      timeout: COMMAND_TIMEOUT_MS,
-      maxBuffer: MAX_OUTPUT_BYTES,
-    };
+    const options = { cwd: this.#root, timeout: COMMAND_TIMEOUT_MS, maxBuffer: MAX_OUTPUT_BYTES };
     return new Promise((settle) => {
       execFile(command, args, options, (error, stdout, stderr) => {
         settle({ succeeded: error === null, output: stdout + stderr });
@@ -91,24 +100,52 @@ export class Sandbox {
     });
   }
 
+  /** Runs tests up to the first failure. Returns no results if Vitest crashes or hangs. */
+  runTests(path: string, namePattern: string): Promise<JsonTestResults["testResults"]> {
+    const vitest = this.#vitest?.connected ? this.#vitest : this.#startVitest();
+    const request: TestRequest = { path, namePattern, changedFiles: [...this.#changedFiles] };
+    this.#changedFiles.clear();
+    return new Promise((settle) => {
+      const timer = setTimeout(() => vitest.kill(), COMMAND_TIMEOUT_MS);
+      const finish = (report?: JsonTestResults) => {
+        clearTimeout(timer);
+        vitest.off("message", finish).off("disconnect", finish);
+        settle(report?.testResults ?? []);
+      };
+      vitest.on("message", finish).on("disconnect", finish).send(request);
+    });
+  }
+
+  #startVitest(): ChildProcess {
+    // The vitest command sets the first three variables, but createVitest does not.
+    const env = { TEST: "true", VITEST: "true", NODE_ENV: "test", KELP_PROPERTY_SEED: "1" };
+    const vitest = fork(VITEST_SERVER, {
+      cwd: this.#root,
+      env: { ...process.env, ...env },
+      execArgv: [],
+      stdio: "ignore",
+    });
+    this.#vitest = vitest;
+    return vitest.on("error", () => vitest.kill());
+  }
+
   read(path: string): string {
     return fs.readFileSync(join(this.#root, path), "utf8");
   }
 
-  write(files: Overlay): void {
+  #write(files: Overlay): void {
     for (const [path, text] of Object.entries(files)) {
       fs.writeFileSync(join(this.#root, path), text);
+      this.#changedFiles.add(path);
     }
   }
 
   remove(): void {
+    if (this.#vitest?.connected) this.#vitest.disconnect();
     fs.rmSync(this.#root, { recursive: true, force: true });
   }
+}
 
-  async #build(applied: readonly Mutant[]): Promise<void> {
-    const { succeeded, output } = await this.run("node_modules/.bin/tsc", COMPILER_FLAGS);
-    if (succeeded) return;
-    const names = applied.filter(({ file }) => output.includes(file)).map(({ name }) => name);
-    throw new Error(`${names.join(", ") || "the checkout"} failed to compile:\n${output}`);
-  }
+function outputPath(source: string): string {
+  return join("dist", source.replace(/\.ts$/, ".js"));
 }

@@ -2,13 +2,12 @@
  * Runs a mutant's killer. A mutant counts as killed only if a test or seed fails with the mutant
  * and passes without it. A timeout or a file that fails to load is not a kill.
  */
-import type { JsonAssertionResult, JsonTestResults } from "vitest/reporters";
+import type { JsonAssertionResult } from "vitest/reporters";
 import type { Mutant, SeedKiller, TestKiller } from "./mutant.ts";
 import type { Overlay, Sandbox } from "./sandbox.ts";
 
 /** A code change can reorder a seed's events, so the following seeds are tried as well. */
 const MAX_SEEDS = 40;
-const REPORT_FILE = "vitest-report.json";
 /** Vitest's JSON report shows a timeout under the name of an internal error. */
 const TIMEOUT = /STACK_TRACE_ERROR|(?:Test|Hook) timed out/;
 const SEED_FAILURE = /^[A-Z]+ in scenario \S+, seed (\d+): (.*)$/m;
@@ -52,19 +51,8 @@ async function runTests(
   sandbox: Sandbox,
   { test, title }: TestKiller,
 ): Promise<(JsonAssertionResult & { file: string })[]> {
-  // If vitest crashes, the previous run's report must not be mistaken for this one's.
-  sandbox.write({ [REPORT_FILE]: '{"testResults":[]}' });
-  await sandbox.run("node_modules/.bin/vitest", [
-    "run",
-    test,
-    `--testNamePattern=(?:${title.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&")})`,
-    "--bail=1",
-    "--maxWorkers=1",
-    "--reporter=json",
-    `--outputFile=${REPORT_FILE}`,
-  ]);
-  const report: JsonTestResults = JSON.parse(sandbox.read(REPORT_FILE));
-  return report.testResults.flatMap(({ name, assertionResults }) =>
+  const files = await sandbox.runTests(test, title.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&"));
+  return files.flatMap(({ name, assertionResults }) =>
     assertionResults
       .filter(({ status }) => status === "passed" || status === "failed")
       .map((result) => ({ file: name.slice(name.lastIndexOf("/test/") + 1), ...result })),
