@@ -1,4 +1,4 @@
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { randomBytes } from "../../cluster/base/prng.ts";
 import {
   FuzzRun,
@@ -61,4 +61,14 @@ test("replaying the reported session reproduces a failure", async () => {
 
 test("fails if a required operation never succeeds", async () => {
   expect((await fuzz(() => false)).failure?.reason).toBe("operations that never succeeded: Echo");
+});
+
+test("the time limit starts once the system is up", async () => {
+  let nowMs = 0;
+  const clock = vi.spyOn(performance, "now").mockImplementation(() => nowMs);
+  onTestFinished(() => clock.mockRestore());
+  const result = fuzz(() => true, { durationMs: 1_000, requests: 7 });
+  // The run is now waiting for the system to start.
+  nowMs = 2_000;
+  expect((await result).sent).toBe(7);
 });

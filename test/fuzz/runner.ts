@@ -65,7 +65,7 @@ export class FuzzRun {
   readonly statuses = new Map<string, number>();
   sent = 0;
   readonly #options: RunOptions;
-  readonly #deadlineMs: number;
+  #deadlineMs: number | undefined;
   /** The last two requests of each worker, because a stall is reported after its response. */
   readonly #recent: SentRequest[][] = Array.from({ length: CONCURRENT_SESSIONS }, () => []);
   #sessionCount = 0;
@@ -73,7 +73,6 @@ export class FuzzRun {
 
   constructor(options: RunOptions) {
     this.#options = options;
-    this.#deadlineMs = performance.now() + options.durationMs;
   }
 
   /** Stops at the first failure and returns it. */
@@ -81,6 +80,8 @@ export class FuzzRun {
     let required: readonly string[] = [];
     while (this.#canStartSession()) {
       const system = await this.#options.start((reason) => this.#fail(reason));
+      // A slow startup must not use up the time, or the run would pass without a request.
+      this.#deadlineMs ??= performance.now() + this.#options.durationMs;
       required = system.targets.flatMap((target) => target.requiredOperations);
       const targets = system.targets.flatMap((target) => Array<Target>(target.weight).fill(target));
       const end = this.#sessionCount + SESSIONS_PER_SYSTEM;
@@ -102,7 +103,7 @@ export class FuzzRun {
   }
 
   #isOver(): boolean {
-    return this.#failure !== undefined || performance.now() > this.#deadlineMs;
+    return this.#failure !== undefined || performance.now() > (this.#deadlineMs ?? Infinity);
   }
 
   #fail(reason: string, suspects = this.#recent.flat()): void {
