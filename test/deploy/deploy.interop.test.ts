@@ -1,6 +1,7 @@
 /** Runs everything under deploy/ that starts daemons. One file, so that the image is built once. */
 import { randomBytes } from "node:crypto";
-import { readFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import {
   CreateBucketCommand,
   GetObjectCommand,
@@ -32,6 +33,7 @@ client.stop()`;
 
 const withPodman = interopTool({ command: "podman", debianPackage: "podman" });
 const withCompose = interopTool({ command: "docker-compose", debianPackage: "docker-compose" });
+const withQemu = interopTool({ command: "qemu-io", debianPackage: "qemu-utils" });
 const withKubernetes = interopTool({
   command: toolPath("kube-apiserver"),
   condaPackage: "kubernetes-server",
@@ -77,6 +79,27 @@ async function storeObject(container: string, address: string) {
   };
 }
 
+/** Writes and reads a new volume with QEMU, which checks that the server is certified for `host`. */
+async function checkVolume(container: string, address: string, host: string, directory: string) {
+  await kelp(container, "volume create disk --size 4MiB");
+  await kelp(container, "nbd credential hypervisor --out /dev/shm/tls");
+  await kelp(container, "volume grant disk hypervisor");
+  for (const file of ["ca-cert.pem", "client-cert.pem", "client-key.pem"]) {
+    const pem = await containers.podman("exec", container, "cat", `/dev/shm/tls/${file}`);
+    writeFileSync(join(directory, file), pem);
+  }
+  const [ip, port] = address.split(":");
+  const output = await run([
+    "qemu-io",
+    `--object=tls-creds-x509,id=tls,endpoint=client,dir=${directory}`,
+    "--cmd=write -P 7 0 64k",
+    "--cmd=read -P 7 0 64k",
+    "--image-opts",
+    `driver=nbd,host=${ip},port=${port},export=disk,tls-creds=tls,tls-hostname=${host}`,
+  ]);
+  expect(output).toContain("read 65536/65536 bytes");
+}
+
 /** Returns the path from the root to each OSD, without the OSD's ID, which depends on timing. */
 async function listOsdLocations(container: string): Promise<string[]> {
   const { nodes }: OsdTree = JSON.parse(await kelp(container, "osd tree --json"));
@@ -106,7 +129,9 @@ describe.skipIf(skipReason !== undefined)(`containers (${skipReason ?? "as root"
     withCompose("with the Compose file", () =>
       test("serves S3 as non-root, also after down and up", TIMEOUT, testCompose),
     );
-    withKubernetes("with the Helm chart", () => describeChart(directory));
+    withKubernetes("with the Helm chart", () =>
+      withQemu("and QEMU", () => describeChart(directory)),
+    );
   });
 });
 
@@ -200,10 +225,10 @@ function describeChart(directory: string): void {
   });
 
   test("its pods form a cluster across zones, and their probes track it", TIMEOUT, async () => {
-    const values = "failureDomain=zone gateway.replicas=1";
+    const values = "failureDomain=zone gateway.replicas=1 nbd.enabled=true nbd.replicas=1";
     await helm("install", "full", values);
     const pods = openPods("full");
-    const names = await pods.load(7);
+    const names = await pods.load(8);
     await Promise.all(names.map((name) => pods.start(name, nodeOf(name))));
     await pods.waitUntilReady(...names);
     const [admin, mon1, mon2] = ["kelp-monitor-0", "kelp-monitor-1", "kelp-monitor-2"] as const;
@@ -218,11 +243,12 @@ function describeChart(directory: string): void {
     expect(await kelp(admin, "pool get gateway.data")).toContain("replicated_zone");
     await expect(kelp(osd0, "user ls")).rejects.toThrow(/osd credential "osds"/);
     expect(await containers.podman("exec", osd0, "ls", "/etc/kelp/key")).toBe("");
+    await checkVolume(admin, pods.endpointOf("kelp-nbd"), "kelp-nbd.full", directory);
 
     // An upgrade keeps the key.
     const { data: key } = pods.find("Secret", "kelp-key");
     await helm("upgrade", "full", values);
-    await pods.load(7);
+    await pods.load(8);
     expect(pods.find("Secret", "kelp-key").data).toEqual(key);
 
     // Without a quorum, a monitor is not ready, but no pod would be restarted.
