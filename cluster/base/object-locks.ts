@@ -1,8 +1,8 @@
 /**
- * Per-object reader-writer locks of a PG. Locks are granted in FIFO order, which preserves the
- * order of a client's operations on an object.
+ * Per-object reader-writer locks. Locks are granted in FIFO order, which preserves the order of
+ * a client's operations on an object.
  */
-import { assert, assertDefined } from "../../../cluster/base/assert.ts";
+import { assert, assertDefined } from "./assert.ts";
 
 interface Waiter {
   readonly isExclusive: boolean;
