@@ -5,11 +5,11 @@
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import type { Log } from "../../cluster/base/log.ts";
+import type { Account, Group, MemoryBudget } from "../../cluster/net/budget.ts";
+import type { Channel } from "../../cluster/net/channel.ts";
 import { uninitializedBytes } from "../../cluster/wire/writer.ts";
 import type { RequestOptions } from "../volume/attachment.ts";
 import { isVolumeError } from "../volume/errors.ts";
-import type { Account, Group, MemoryBudget } from "./budget.ts";
-import type { Channel } from "./channel.ts";
 import { checkRequest, estimateCost, executeRequest, OPERATION_COST } from "./commands.ts";
 import type { Session } from "./negotiation.ts";
 import {

@@ -6,9 +6,9 @@
  */
 import type { Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
-import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
-import { attachReader, formatAddress } from "../../cluster/net/tcp.ts";
-import { acceptTls, type TlsIdentity } from "../../cluster/net/tls.ts";
+import { EMPTY_BYTES } from "../base/bytes.ts";
+import { attachReader, formatAddress } from "./tcp.ts";
+import { acceptTls, type TlsIdentity } from "./tls.ts";
 
 /** All sockets read into this buffer. Each read is consumed or copied before the next. */
 const READ_BUFFER = new Uint8Array(64 << 10);

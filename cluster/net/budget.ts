@@ -5,7 +5,7 @@
  * (one client's connections to one export), and for the process. While a request waits for memory
  * that other connections hold, the connections whose clients have stalled are closed.
  */
-import type { Clock, Timer } from "../../cluster/base/clock.ts";
+import type { Clock, Timer } from "../base/clock.ts";
 
 export const MAX_PROCESS_BYTES = 64 << 20;
 const MAX_GROUP_BYTES = 32 << 20;

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { MAX_PROCESS_BYTES, MAX_STALL_MS, MemoryBudget } from "../../../block/nbd/budget.ts";
+import { MAX_PROCESS_BYTES, MAX_STALL_MS, MemoryBudget } from "../../../cluster/net/budget.ts";
 import { FakeClock } from "../../gateway/store/fake-cluster.ts";
 
 const MIB = 1 << 20;
