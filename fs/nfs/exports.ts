@@ -45,5 +45,6 @@ export interface Export {
 export interface ExportTable {
   findByName(name: string): Export | undefined | Promise<Export | undefined>;
   findById(id: string): Export | undefined | Promise<Export | undefined>;
-  list(): readonly Export[] | Promise<readonly Export[]>;
+  /** Returns the exports that are currently known. It is called for every new connection. */
+  list(): readonly Export[];
 }

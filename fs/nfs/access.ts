@@ -1,0 +1,69 @@
+/** Applies an export's options to a call (invariant F5), and identifies the call and its caller. */
+import { hash } from "node:crypto";
+import { BlockList, isIPv6 } from "node:net";
+import { memoize } from "../../cluster/base/memoize.ts";
+import { xxh64 } from "../../cluster/wire/checksum.ts";
+import { bytes, encode, list, record, str, u32, u64 } from "../../cluster/wire/codec.ts";
+import type { Caller } from "../core/types.ts";
+import type { Call } from "../rpc/service.ts";
+import type { ByteString } from "../store/schema.ts";
+import type { ExportOptions } from "./exports.ts";
+
+const NOBODY = 65_534;
+const ANONYMOUS = { machineName: new Uint8Array(), uid: NOBODY, gid: NOBODY, groups: [] };
+const CALL_ID_SIZE = 16;
+/** Arguments beyond this size are first reduced with xxHash, because SHA-256 would slow WRITE. */
+const MAX_DIGESTED_SIZE = 1_024;
+
+const matchers = new WeakMap<readonly string[], (host: string) => boolean>();
+
+export function allowsHost({ clients }: ExportOptions, host: string): boolean {
+  let matches = matchers.get(clients);
+  if (matches === undefined) {
+    matches = createMatcher(clients);
+    matchers.set(clients, matches);
+  }
+  return matches(host);
+}
+
+function createMatcher(clients: readonly string[]): (host: string) => boolean {
+  const familyOf = (address: string) => (isIPv6(address) ? "ipv6" : "ipv4");
+  const ranges = new BlockList();
+  for (const client of clients) {
+    const [address = "", prefix] = client.split("/");
+    if (prefix === undefined) ranges.addAddress(address, familyOf(address));
+    else ranges.addSubnet(address, Number(prefix), familyOf(address));
+  }
+  return memoize((host) => ranges.check(host, familyOf(host)));
+}
+
+const squash = (id: number): number => (id === 0 ? NOBODY : id);
+
+export function callerOf(call: Call, options: ExportOptions, callId?: ByteString): Caller {
+  const { uid, gid, groups } = call.credential ?? ANONYMOUS;
+  if (!options.squashesRoot) return { uid, gid, groups, callId };
+  return { uid: squash(uid), gid: squash(gid), groups: groups.map(squash), callId };
+}
+
+/** Omits the client's port and the credential's stamp, which can change in a retransmission. */
+const callIdentity = record({
+  host: str,
+  xid: u32,
+  procedure: u32,
+  credential: record({ machineName: bytes, uid: u32, gid: u32, groups: list(u32, { max: 16 }) }),
+  args: bytes,
+  argsChecksum: u64,
+});
+
+/** Returns the ID by which any server recognizes a retransmission of the call (invariant F3). */
+export function identifyCall({ peer, xid, procedure, credential, encodedArgs }: Call): ByteString {
+  const identity = encode(callIdentity, {
+    host: peer.host,
+    xid,
+    procedure: procedure.id,
+    credential: credential ?? ANONYMOUS,
+    args: encodedArgs.subarray(0, MAX_DIGESTED_SIZE),
+    argsChecksum: encodedArgs.length > MAX_DIGESTED_SIZE ? xxh64(encodedArgs) : 0n,
+  });
+  return hash("sha256", identity, "binary").slice(0, CALL_ID_SIZE);
+}
