@@ -13,6 +13,7 @@ import { recoveryBench } from "./cluster/recovery.ts";
 import { s3Bench } from "./cluster/s3.ts";
 import { swiftBench } from "./cluster/swift.ts";
 import { tlsBench } from "./cluster/tls.ts";
+import { filesBench } from "./cluster/files.ts";
 import { volumesBench } from "./cluster/volumes.ts";
 import { crushBench } from "./micro/crush.ts";
 import { healthBench } from "./micro/health.ts";
@@ -47,6 +48,7 @@ export const BENCHES: readonly Bench[] = [
   s3Bench,
   swiftBench,
   volumesBench,
+  filesBench,
   tlsBench,
   encryptionBench,
   budgetBench,
