@@ -14,6 +14,7 @@ export const FEATURES = [
   "host-maintenance",
   "gateway-extensions",
   "block-volumes",
+  "file-systems",
 ] as const;
 export type Feature = (typeof FEATURES)[number];
 
