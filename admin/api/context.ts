@@ -154,7 +154,7 @@ export class AdminContext {
 
   /** Loads the volume library on first use, because most clusters have no volumes. */
   async openVolumes(): Promise<VolumeService> {
-    const options = { ...this.options, zookeeper: this.zookeeper, controller: this.#controller };
+    const options = { ...this.options, zookeeper: this.zookeeper };
     const { VolumeService } = await import("./volume-service.ts");
     this.#volumes ??= new VolumeService(options);
     await this.#volumes.loaded;

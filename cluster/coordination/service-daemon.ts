@@ -1,5 +1,7 @@
 /** The startup steps of the stateless daemons that serve clients: gateways, NBD and NFS servers. */
 import { randomInt } from "node:crypto";
+import { toCertificateHosts } from "../auth/https-certificate.ts";
+import { formatAddress, parseAddress } from "../net/tcp.ts";
 import type { Keyring } from "../auth/keyring.ts";
 import type { Log } from "../base/log.ts";
 import type { StreamNetwork } from "../net/stream.ts";
@@ -74,6 +76,13 @@ export async function serveMetrics(
   const address = await port.listen(http);
   shutdown.register({ name: "http port", phase: "stop accepting", close: () => port.close() });
   return address;
+}
+
+/** The URL names `publicHost`, or else the bound host unless it is a wildcard, or else `host`. */
+export function formatServiceUrl(scheme: string, { publicHost, host }: { readonly publicHost?: string | undefined; readonly host: string }, address: string): string {
+  const bound = parseAddress(address);
+  const [name = host] = toCertificateHosts([publicHost, bound.host]);
+  return `${scheme}://${formatAddress(name, bound.port)}`;
 }
 
 /** Registers the daemon and its metrics address until it shuts down. */

@@ -1,6 +1,6 @@
 /** Applies an export's options to a call (invariant F5), and identifies the call and its caller. */
 import { hash } from "node:crypto";
-import { BlockList, isIPv6 } from "node:net";
+import { isInRange, parseIpRange } from "../../cluster/base/ip-range.ts";
 import { memoize } from "../../cluster/base/memoize.ts";
 import { xxh64 } from "../../cluster/wire/checksum.ts";
 import { bytes, encode, list, record, str, u32, u64 } from "../../cluster/wire/codec.ts";
@@ -27,14 +27,8 @@ export function allowsHost({ clients }: ExportOptions, host: string): boolean {
 }
 
 function createMatcher(clients: readonly string[]): (host: string) => boolean {
-  const familyOf = (address: string) => (isIPv6(address) ? "ipv6" : "ipv4");
-  const ranges = new BlockList();
-  for (const client of clients) {
-    const [address = "", prefix] = client.split("/");
-    if (prefix === undefined) ranges.addAddress(address, familyOf(address));
-    else ranges.addSubnet(address, Number(prefix), familyOf(address));
-  }
-  return memoize((host) => ranges.check(host, familyOf(host)));
+  const ranges = clients.flatMap((client) => parseIpRange(client) ?? []);
+  return memoize((host) => ranges.some((range) => isInRange(host, range)));
 }
 
 const squash = (id: number): number => (id === 0 ? NOBODY : id);

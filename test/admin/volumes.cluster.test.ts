@@ -1,6 +1,7 @@
 /** The admin API's volume routes. The tests attach volumes as an NBD server does. */
 import { beforeAll, expect, onTestFinished, test } from "vitest";
-import { BlockConnection, processIo } from "../../block/connect/connect.ts";
+import { processIo } from "../../cluster/client/service-connection.ts";
+import { BlockConnection } from "../../block/connect/connect.ts";
 import { openKeyring } from "../../cli/connect/keyring.ts";
 import { keyPath } from "../../cli/data-directory/layout.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";

@@ -1,5 +1,7 @@
 /** The encodings that one build writes and another decodes, and a generator of samples for them. */
 import { createHash } from "node:crypto";
+import { fileSystemRecord } from "../../fs/catalog/record.ts";
+import { nfsCandidate } from "../../fs/server/group-member.ts";
 import { volumeRecord } from "../../block/volume/record.ts";
 import { joinRequest, joinResponse } from "../../cli/host/join-protocol.ts";
 import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
@@ -50,12 +52,14 @@ const RECORDS: Record<string, Codec<unknown>> = {
   entryRow,
   epochNode,
   epochRecord,
+  fileSystemRecord,
   hostRecord,
   infoRow,
   jobReport,
   joinRequest,
   joinResponse,
   metaRecord,
+  nfsCandidate,
   objectMetadata,
   osdInfo,
   ownedBucket,

@@ -1,14 +1,13 @@
 /** Connects a command to the volume library, and handles progress and Ctrl-C for long commands. */
 import { hostname } from "node:os";
 import type { VolumeContext } from "../../../admin/view/volumes.ts";
-import { BlockConnection, processIo } from "../../../block/connect/connect.ts";
-import { ensureBlockPool } from "../../../block/connect/pools.ts";
+import { processIo } from "../../../cluster/client/service-connection.ts";
+import { BlockConnection } from "../../../block/connect/connect.ts";
 import type { VolumeRef } from "../../../block/volume/record.ts";
 import type { Volumes } from "../../../block/volume/volumes.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
 import { type Log, SILENT_LOG } from "../../../cluster/base/log.ts";
-import { withControllerClient } from "../../../cluster/coordination/client-messenger.ts";
 import { readLatestMap } from "../../../cluster/coordination/map-reader.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { CommandError, EXIT_CODE, errorWithHint } from "../../args/errors.ts";
@@ -26,7 +25,7 @@ export interface VolumeSession {
   readonly progress: DelayedProgress;
   /** Returns what the functions in admin/view/volumes.ts need. */
   viewContext(): Promise<VolumeContext>;
-  /** Prepares the pools for a new volume. See `ensureBlockPool`. */
+  /** Prepares the pools for a new volume. See `ensurePools`. */
   preparePool(name: string | undefined): Promise<PoolId>;
 }
 
@@ -54,10 +53,7 @@ export function withVolumes<T>(
       cluster,
       progress,
       viewContext: async () => ({ map: await client.ready(), wallMs: realClock.wallMs() }),
-      preparePool: (name) =>
-        withControllerClient(cluster, (controller) =>
-          ensureBlockPool({ client, controller, author: author(), newId: io.newId }, name),
-        ),
+      preparePool: (name) => connection.ensurePools(author(), name),
     };
     try {
       return await Promise.race([client.waitForEpoch(epoch).then(() => body(session)), failed]);

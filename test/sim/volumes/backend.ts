@@ -1,7 +1,6 @@
 /** The cluster under simulated volume servers and operators. */
-import { BlockConnection, findBlockPool } from "../../../block/connect/connect.ts";
+import { BlockConnection } from "../../../block/connect/connect.ts";
 import type { Volumes } from "../../../block/volume/volumes.ts";
-import { assertDefined } from "../../../cluster/base/assert.ts";
 import { type PeerName, type PoolId, peerName } from "../../../cluster/base/ids.ts";
 import type { Log } from "../../../cluster/base/log.ts";
 import type { ClusterClient } from "../../../cluster/client/cluster-client.ts";
@@ -95,7 +94,7 @@ export class FullCluster implements Backend {
       },
     });
     await waitForPool(env, client, BLOCK_POOL_NAME);
-    return { volumes, client, pool: assertDefined(findBlockPool(client.map), "the pool") };
+    return { volumes, client, pool: volumes.catalog.requirePool() };
   }
 
   startFaults(clients: readonly SimNode[]): void {
