@@ -1,6 +1,5 @@
 /** The admin API's connection to the volumes, and the bounds on what its requests can start. */
 import { hostname } from "node:os";
-import { processIo } from "../../cluster/client/service-connection.ts";
 import { BlockConnection } from "../../block/connect/connect.ts";
 import {
   checkComplete,
@@ -15,6 +14,7 @@ import type { Volumes } from "../../block/volume/volumes.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { Latch, Semaphore } from "../../cluster/base/waiters.ts";
+import { processIo } from "../../cluster/client/service-connection.ts";
 import { RegistrationWatch } from "../../cluster/coordination/registration.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import type {

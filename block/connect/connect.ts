@@ -1,5 +1,8 @@
 /** Connects the volume library to a cluster. */
-import { type ConnectionOptions, ServiceConnection } from "../../cluster/client/service-connection.ts";
+import {
+  type ConnectionOptions,
+  ServiceConnection,
+} from "../../cluster/client/service-connection.ts";
 import { BLOCK_SERVICE } from "../volume/environment.ts";
 import { Volumes } from "../volume/volumes.ts";
 import { ZnodeWakeups } from "./wakeups.ts";

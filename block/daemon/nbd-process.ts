@@ -3,6 +3,7 @@ import { randomBytes } from "node:crypto";
 import { requireHostNames } from "../../cluster/auth/https-certificate.ts";
 import { ClusterTlsPolicy } from "../../cluster/auth/tls-policy.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
+import { processIo } from "../../cluster/client/service-connection.ts";
 import {
   announceService,
   formatServiceUrl,
@@ -13,7 +14,6 @@ import {
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { Metrics } from "../../cluster/runtime/metrics.ts";
 import { realClock as clock } from "../../cluster/runtime/real-clock.ts";
-import { processIo } from "../../cluster/client/service-connection.ts";
 import { BlockConnection } from "../connect/connect.ts";
 import { checkListenAddress, NbdServer } from "../nbd/server.ts";
 import { addRequestMetrics, addServerMetrics } from "./nbd-metrics.ts";

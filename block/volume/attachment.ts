@@ -7,13 +7,13 @@
  */
 import { sleep } from "../../cluster/base/clock.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
+import { Poller } from "../../cluster/base/poller.ts";
 import { Latch, Waiters } from "../../cluster/base/waiters.ts";
 import type { ByteRange } from "../../cluster/client/striping.ts";
 import type { BlockEnvironment } from "./environment.ts";
 import { isVolumeError, VolumeError } from "./errors.ts";
 import { VolumeLock } from "./lock.ts";
 import { runMaintenance } from "./maintenance.ts";
-import { Poller } from "../../cluster/base/poller.ts";
 import { type ReadPart, VolumeReader } from "./reader.ts";
 import {
   checkComplete,

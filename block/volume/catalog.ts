@@ -1,5 +1,9 @@
 /** The catalog of volumes. One transaction can cover several, such as a clone and its parent. */
-import { type CatalogAccess, type CatalogTransaction, RecordCatalog } from "../../cluster/client/record-catalog.ts";
+import {
+  type CatalogAccess,
+  type CatalogTransaction,
+  RecordCatalog,
+} from "../../cluster/client/record-catalog.ts";
 import { BLOCK_SERVICE } from "./environment.ts";
 import { type VolumeRecord, volumeRecord } from "./record.ts";
 

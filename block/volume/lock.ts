@@ -10,12 +10,12 @@
  */
 import { sleep } from "../../cluster/base/clock.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
+import { Poller } from "../../cluster/base/poller.ts";
 import { Latch } from "../../cluster/base/waiters.ts";
 import { guardClient } from "../../cluster/client/fencing.ts";
 import { Catalog } from "./catalog.ts";
 import type { BlockEnvironment, LockClient, ObjectClient } from "./environment.ts";
 import { VolumeError } from "./errors.ts";
-import { Poller } from "../../cluster/base/poller.ts";
 import type { LockOwner, VolumeRecord, VolumeRef } from "./record.ts";
 
 const RENEW_MS = 2_000;

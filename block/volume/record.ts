@@ -1,6 +1,7 @@
 /** A volume's entry in the catalog, and the limits on its fields. */
 import { formatBytes } from "../../cluster/base/format.ts";
 import { parsePeerName } from "../../cluster/base/ids.ts";
+import { createChecks } from "../../cluster/client/service.ts";
 import { epochCodec } from "../../cluster/map/osd-info.ts";
 import { poolIdCodec } from "../../cluster/map/pool-info.ts";
 import {
@@ -17,7 +18,6 @@ import {
   u53,
 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
-import { createChecks } from "../../cluster/client/service.ts";
 import { BLOCK_SERVICE } from "./environment.ts";
 import { VolumeError } from "./errors.ts";
 

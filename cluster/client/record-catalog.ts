@@ -3,10 +3,10 @@
  * compare-and-swap transactions, each of which can cover several records.
  */
 import { successorOf, utf8 } from "../base/bytes.ts";
-import { ALLOW_WHEN_FULL } from "./class/space.ts";
+import type { PoolId } from "../base/ids.ts";
 import type { ObjectStep } from "../message/osd-op.ts";
 import { type Codec, decode, encode } from "../wire/codec.ts";
-import type { PoolId } from "../base/ids.ts";
+import { ALLOW_WHEN_FULL } from "./class/space.ts";
 import type { FencingEnvironment, ObjectClient } from "./fencing.ts";
 import { createChecks, type Rows, type Service } from "./service.ts";
 
@@ -125,7 +125,10 @@ export class RecordCatalog<Entry extends CatalogRecord> {
   requirePool(): PoolId {
     const pool = this.#findPool();
     if (pool !== undefined) return pool;
-    throw this.#service.createError("NOT_FOUND", `the pool for ${this.#service.noun}s does not exist`);
+    throw this.#service.createError(
+      "NOT_FOUND",
+      `the pool for ${this.#service.noun}s does not exist`,
+    );
   }
 
   #requireAddress() {
@@ -139,7 +142,9 @@ export class RecordCatalog<Entry extends CatalogRecord> {
   async #query(step: ObjectStep): Promise<Rows> {
     const pool = this.#findPool();
     if (pool === undefined) return { rows: [], isComplete: true };
-    return this.#checks.rowsOf(await this.#client.operate({ pool, object: CATALOG_OBJECT }, [step]));
+    return this.#checks.rowsOf(
+      await this.#client.operate({ pool, object: CATALOG_OBJECT }, [step]),
+    );
   }
 
   #checkTarget(record: Entry | undefined, { name, id }: Target): Entry {

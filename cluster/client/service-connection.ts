@@ -4,15 +4,8 @@ import type { Keyring } from "../auth/keyring.ts";
 import { toHex } from "../base/bytes.ts";
 import type { Clock } from "../base/clock.ts";
 import { ClusterError } from "../base/error.ts";
-import {
-  type Epoch,
-  fenceableName,
-  type PeerName,
-  type PoolId,
-  peerName,
-} from "../base/ids.ts";
+import { type Epoch, fenceableName, type PeerName, type PoolId, peerName } from "../base/ids.ts";
 import type { Log } from "../base/log.ts";
-import { ClusterClient } from "./cluster-client.ts";
 import { ControllerClient } from "../coordination/controller-client.ts";
 import { PATHS } from "../coordination/paths.ts";
 import { type ControllerMessage, controllerRegistry } from "../message/controller.ts";
@@ -22,6 +15,7 @@ import type { Transport } from "../net/transport.ts";
 import { createDeferredMessenger } from "../runtime/deferred-messenger.ts";
 import { DEFAULT_MACHINE, type Machine } from "../runtime/machine.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
+import { ClusterClient } from "./cluster-client.ts";
 import type { FencingEnvironment } from "./fencing.ts";
 import type { Service } from "./service.ts";
 import { ensurePools, findPool } from "./service-pools.ts";
@@ -100,7 +94,10 @@ export class ServiceConnection {
   }
 
   /** Sends one request to the controller, over a connection of its own. */
-  async request(message: ControllerMessage, options?: { readonly timeoutMs?: number }): Promise<ControllerMessage> {
+  async request(
+    message: ControllerMessage,
+    options?: { readonly timeoutMs?: number },
+  ): Promise<ControllerMessage> {
     const { zookeeper: client, io } = this.#options;
     const transport = io.createTransport<ControllerMessage>(peerName(`client.${io.newId()}`), {
       registry: controllerRegistry,

@@ -1,8 +1,8 @@
 /** Creates and tags the pools that volumes and file systems use. */
 import type { PoolId } from "../base/ids.ts";
-import type { ClusterClient } from "./cluster-client.ts";
 import type { ControllerClient } from "../coordination/controller-client.ts";
 import type { OsdMap } from "../map/osd-map.ts";
+import type { ClusterClient } from "./cluster-client.ts";
 import type { Service } from "./service.ts";
 
 const COMMAND_TIMEOUT_MS = 15_000;
@@ -16,7 +16,11 @@ export interface PoolAccess {
   readonly newId: () => string;
 }
 
-export function findPool(service: Service, map: OsdMap | undefined, name = service.poolName): PoolId | undefined {
+export function findPool(
+  service: Service,
+  map: OsdMap | undefined,
+  name = service.poolName,
+): PoolId | undefined {
   for (const [id, pool] of map?.poolSettings ?? [])
     if (pool.name === name && pool.application === service.application) return id;
   return undefined;
@@ -26,7 +30,11 @@ export function findPool(service: Service, map: OsdMap | undefined, name = servi
  * Creates the catalog's pool if necessary, and returns the ID of the data pool `name`. A separate
  * data pool must exist already, and is tagged if it has no application yet.
  */
-export async function ensurePools(service: Service, access: PoolAccess, name = service.poolName): Promise<PoolId> {
+export async function ensurePools(
+  service: Service,
+  access: PoolAccess,
+  name = service.poolName,
+): Promise<PoolId> {
   const map = await access.client.ready();
   if (!map.features.has(service.feature))
     throw service.createError(
@@ -49,7 +57,12 @@ async function preparePool(service: Service, access: PoolAccess, name: string): 
     if (checkPool(service, map, name)) type = "poolSet";
     // On creation, `confirm` allows a pool size of 1 if that is the configured default. Without it,
     // the controller refuses to replace a tag that this map does not show yet.
-    const command = { type, name, application: service.application, confirm: type === "poolCreate" };
+    const command = {
+      type,
+      name,
+      application: service.application,
+      confirm: type === "poolCreate",
+    };
     const request = { type: "command", requestId: newId(), author, command } as const;
     const response = await controller.request(request, { timeoutMs: COMMAND_TIMEOUT_MS });
     if (response.type === "commandDone") await client.waitForEpoch(response.epoch);
@@ -69,7 +82,8 @@ function checkPool(service: Service, { poolSettings }: OsdMap, name: string): bo
     throw service.createError("NOT_FOUND", `pool ${name} does not exist; create it first`);
   }
   if (pool.application === "" || pool.application === service.application) return true;
-  const advice = name === service.poolName ? `${service.noun}s need that name` : "choose another pool";
+  const advice =
+    name === service.poolName ? `${service.noun}s need that name` : "choose another pool";
   throw service.createError(
     "INVALID",
     `pool ${name} is used by application ${pool.application}; ${advice}`,

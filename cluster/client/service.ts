@@ -47,8 +47,12 @@ export function createChecks({ createError }: Service) {
 
   function checkName(kind: string, name: string): string {
     if (NAME.test(name)) return name;
-    const rule = 'use up to 128 letters, digits, ".", "_" and "-", and start with a letter or digit';
-    throw createError("INVALID", `invalid ${kind} name ${JSON.stringify(name.slice(0, 140))}: ${rule}`);
+    const rule =
+      'use up to 128 letters, digits, ".", "_" and "-", and start with a letter or digit';
+    throw createError(
+      "INVALID",
+      `invalid ${kind} name ${JSON.stringify(name.slice(0, 140))}: ${rule}`,
+    );
   }
 
   return { checkResult, rowsOf, checkName };

@@ -1,10 +1,10 @@
 /** The startup steps of the stateless daemons that serve clients: gateways, NBD and NFS servers. */
 import { randomInt } from "node:crypto";
 import { toCertificateHosts } from "../auth/https-certificate.ts";
-import { formatAddress, parseAddress } from "../net/tcp.ts";
 import type { Keyring } from "../auth/keyring.ts";
 import type { Log } from "../base/log.ts";
 import type { StreamNetwork } from "../net/stream.ts";
+import { formatAddress, parseAddress } from "../net/tcp.ts";
 import { HttpPort, type HttpPortOptions } from "../runtime/http-port.ts";
 import { DEFAULT_MACHINE } from "../runtime/machine.ts";
 import { realClock } from "../runtime/real-clock.ts";
@@ -79,7 +79,11 @@ export async function serveMetrics(
 }
 
 /** The URL names `publicHost`, or else the bound host unless it is a wildcard, or else `host`. */
-export function formatServiceUrl(scheme: string, { publicHost, host }: { readonly publicHost?: string | undefined; readonly host: string }, address: string): string {
+export function formatServiceUrl(
+  scheme: string,
+  { publicHost, host }: { readonly publicHost?: string | undefined; readonly host: string },
+  address: string,
+): string {
   const bound = parseAddress(address);
   const [name = host] = toCertificateHosts([publicHost, bound.host]);
   return `${scheme}://${formatAddress(name, bound.port)}`;

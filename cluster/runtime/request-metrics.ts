@@ -1,7 +1,9 @@
 /** Request metrics for a server's hot path. Requests are counted in plain numbers until a scrape. */
 import type { BoundHistogram, Counter, Metric, Metrics } from "./metrics.ts";
 
-export const REQUEST_SECONDS_BUCKETS = [0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10, 60];
+export const REQUEST_SECONDS_BUCKETS = [
+  0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10, 60,
+];
 
 export type RequestMetrics = {
   readonly requests: Metric<Counter<string>>;
@@ -15,7 +17,12 @@ export type RequestMetrics = {
  * Registers the metrics, and returns the function that records each request. `names` gives the
  * value of `label` for each type of request. Other types count as "unknown".
  */
-export function tallyRequests<Type>(metrics: Metrics, table: RequestMetrics, label: string, names: ReadonlyMap<Type, string>): (type: Type, byteCount: number, latencyMs: number, error: string | undefined) => void {
+export function tallyRequests<Type>(
+  metrics: Metrics,
+  table: RequestMetrics,
+  label: string,
+  names: ReadonlyMap<Type, string>,
+): (type: Type, byteCount: number, latencyMs: number, error: string | undefined) => void {
   const { requests, bytes, errors, seconds } = metrics.add(table);
   const createTally = (name: string) => {
     const labels = { [label]: name };

@@ -6,8 +6,25 @@ import { Semaphore } from "../../cluster/base/waiters.ts";
 import { type ListCursor, listedFraction } from "../../cluster/client/list-page.ts";
 import { readUsage } from "../store/journal.ts";
 import type { Counters } from "../store/schema.ts";
-import { checkName, checkResult, type FileSystemEnvironment, FileSystemError } from "./environment.ts";
-import { Catalog, checkNotRemoving, checkRoot, checkSettings, DEFAULT_ROOT, DEFAULT_SETTINGS, type FileSystemRecord, LEASE_WAIT_MS, MAX_FILE_SYSTEMS, type RootAttributes, type Settings } from "./record.ts";
+import {
+  checkName,
+  checkResult,
+  type FileSystemEnvironment,
+  FileSystemError,
+} from "./environment.ts";
+import {
+  Catalog,
+  checkNotRemoving,
+  checkRoot,
+  checkSettings,
+  DEFAULT_ROOT,
+  DEFAULT_SETTINGS,
+  type FileSystemRecord,
+  LEASE_WAIT_MS,
+  MAX_FILE_SYSTEMS,
+  type RootAttributes,
+  type Settings,
+} from "./record.ts";
 
 const SECRET_SIZE = 32;
 const RELEASE_POLL_MS = 100;
@@ -99,7 +116,10 @@ export class FileSystems {
   }
 
   /** Withdraws a file system for good. Call `finishRemoval` next. `confirm` may throw to refuse. */
-  async startRemoval(name: string, confirm?: (record: FileSystemRecord) => void): Promise<FileSystemRecord> {
+  async startRemoval(
+    name: string,
+    confirm?: (record: FileSystemRecord) => void,
+  ): Promise<FileSystemRecord> {
     return await this.catalog.update({ name: checkName("file system", name) }, (record) => {
       if (record.isRemoving) return record;
       confirm?.(record);
@@ -142,7 +162,11 @@ export class FileSystems {
   }
 
   /** Finds the objects by listing the pool, which works even if the metadata is corrupt. */
-  async *#deleteObjects(pool: PoolId, prefix: string, signal: AbortSignal | undefined): AsyncGenerator<RemovalProgress> {
+  async *#deleteObjects(
+    pool: PoolId,
+    prefix: string,
+    signal: AbortSignal | undefined,
+  ): AsyncGenerator<RemovalProgress> {
     const { client, isPoolDeleted } = this.#environment;
     const slots = new Semaphore(MAX_CONCURRENT_DELETES);
     for (let cursor: ListCursor | undefined; !isPoolDeleted(pool); ) {
@@ -162,7 +186,8 @@ export class FileSystems {
 
 function applyChanges<T extends object>(current: T, changes: Changes<T> = {}): T {
   const changed = { ...current };
-  for (const key of Object.keys(current) as (keyof T)[]) changed[key] = changes[key] ?? current[key];
+  for (const key of Object.keys(current) as (keyof T)[])
+    changed[key] = changes[key] ?? current[key];
   return changed;
 }
 
@@ -172,5 +197,8 @@ function checkVacancy(existing: FileSystemRecord | undefined, count: number): vo
     throw new FileSystemError("EXISTS", `file system ${existing.name} already exists`);
   }
   if (count >= MAX_FILE_SYSTEMS)
-    throw new FileSystemError("INVALID", `the cluster already has ${MAX_FILE_SYSTEMS} file systems; remove one first`);
+    throw new FileSystemError(
+      "INVALID",
+      `the cluster already has ${MAX_FILE_SYSTEMS} file systems; remove one first`,
+    );
 }

@@ -4,7 +4,19 @@ import { parseIpRange } from "../../cluster/base/ip-range.ts";
 import { type CatalogAccess, RecordCatalog } from "../../cluster/client/record-catalog.ts";
 import { epochCodec } from "../../cluster/map/osd-info.ts";
 import { poolIdCodec } from "../../cluster/map/pool-info.ts";
-import { bool, bytes, checked, list, optional, record, str, type TypeOf, u16, u32, u53 } from "../../cluster/wire/codec.ts";
+import {
+  bool,
+  bytes,
+  checked,
+  list,
+  optional,
+  record,
+  str,
+  type TypeOf,
+  u16,
+  u32,
+  u53,
+} from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import { checkName, FileSystemError, FS_SERVICE } from "./environment.ts";
 
@@ -102,7 +114,10 @@ export function checkSettings(value: Settings): Settings {
   checkInteger("size quota", maxBytes, Number.MAX_SAFE_INTEGER);
   checkInteger("file quota", maxFiles, Number.MAX_SAFE_INTEGER);
   if (clients.length > MAX_CLIENT_RANGES)
-    throw new FileSystemError("INVALID", `too many client addresses (${clients.length}): use up to ${MAX_CLIENT_RANGES} CIDR ranges`);
+    throw new FileSystemError(
+      "INVALID",
+      `too many client addresses (${clients.length}): use up to ${MAX_CLIENT_RANGES} CIDR ranges`,
+    );
   const invalid = clients.find(
     (each) => each.length > MAX_RANGE_LENGTH || each.includes("%") || !parseIpRange(each),
   );
@@ -122,10 +137,16 @@ export function checkRoot(root: RootAttributes): RootAttributes {
 
 export function checkNotRemoving({ name, isRemoving }: FileSystemRecord): void {
   if (isRemoving)
-    throw new FileSystemError("BUSY", `file system ${name} is being removed; to finish, run kelp fs rm ${name}`);
+    throw new FileSystemError(
+      "BUSY",
+      `file system ${name} is being removed; to finish, run kelp fs rm ${name}`,
+    );
 }
 
 function checkInteger(what: string, value: number, max: number, radix = 10): void {
   if (Number.isInteger(value) && value >= 0 && value <= max) return;
-  throw new FileSystemError("INVALID", `invalid ${what} ${value.toString(radix)}: use an integer from 0 to ${max.toString(radix)}`);
+  throw new FileSystemError(
+    "INVALID",
+    `invalid ${what} ${value.toString(radix)}: use an integer from 0 to ${max.toString(radix)}`,
+  );
 }

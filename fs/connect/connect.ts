@@ -2,7 +2,10 @@
 import { randomBytes } from "node:crypto";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { PromiseCache } from "../../cluster/base/promise-cache.ts";
-import { type ConnectionOptions, ServiceConnection } from "../../cluster/client/service-connection.ts";
+import {
+  type ConnectionOptions,
+  ServiceConnection,
+} from "../../cluster/client/service-connection.ts";
 import { readEpochNode } from "../../cluster/coordination/map-reader.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
@@ -15,7 +18,9 @@ import { FileSystems } from "../catalog/file-systems.ts";
 const POOL_DF_TTL_MS = 10_000;
 const POOL_DF_TIMEOUT_MS = 1_000;
 
-export interface FileSystemConnectionOptions extends ConnectionOptions, Partial<Pick<FileSystemEnvironment, "randomBytes">> {}
+export interface FileSystemConnectionOptions
+  extends ConnectionOptions,
+    Partial<Pick<FileSystemEnvironment, "randomBytes">> {}
 
 /** Wait for `client.ready()` before using `fileSystems`. */
 export class FileSystemConnection extends ServiceConnection {
@@ -44,7 +49,8 @@ export class FileSystemConnection extends ServiceConnection {
         return epoch;
       },
       ensurePools: (author, name) => this.ensurePools(author, name),
-      isPoolDeleted: (pool) => client.map !== undefined && pool <= client.map.poolIdMax && !client.map.pools.has(pool),
+      isPoolDeleted: (pool) =>
+        client.map !== undefined && pool <= client.map.poolIdMax && !client.map.pools.has(pool),
       isPoolFull: (pool) => {
         const { map } = client;
         if (this.#fullness?.pool !== pool || this.#fullness.map !== map)
@@ -84,7 +90,9 @@ export class FileSystemConnection extends ServiceConnection {
 
 function isPoolFull(map: OsdMap, pool: PoolId): boolean {
   const { isQuotaFull = false, pgNum = 0 } = map.pools.get(pool) ?? {};
-  const full = new Set<number>([...map.osds].flatMap(([osd, { fullness }]) => (fullness === "full" ? osd : [])));
+  const full = new Set<number>(
+    [...map.osds].flatMap(([osd, { fullness }]) => (fullness === "full" ? osd : [])),
+  );
   if (isQuotaFull || full.size === 0) return isQuotaFull;
   const placement = placementOf(map);
   for (let seed = 0; seed < pgNum; seed++) {

@@ -33,7 +33,8 @@ export const NFS_REQUEST_METRICS = {
   }),
 };
 
-const perFileSystem = (name: string, help: string) => gauge<"file_system">({ name, help, labels: ["file_system"] });
+const perFileSystem = (name: string, help: string) =>
+  gauge<"file_system">({ name, help, labels: ["file_system"] });
 
 export const NFS_SERVER_METRICS = {
   active: gauge<"group">({
@@ -50,7 +51,10 @@ export const NFS_SERVER_METRICS = {
     name: "nfs_file_system_failures_total",
     help: "Times that the server lost a file system, for example by fencing, or could not open one.",
   }),
-  up: perFileSystem("nfs_file_system_up", "1 if the active server has opened the file system, and 0 if not."),
+  up: perFileSystem(
+    "nfs_file_system_up",
+    "1 if the active server has opened the file system, and 0 if not.",
+  ),
   usedBytes: perFileSystem("nfs_file_system_used_bytes", "File data stored, before replication."),
   files: perFileSystem("nfs_file_system_files", "Inodes in use."),
 };
@@ -63,10 +67,14 @@ export interface ServerState {
 }
 
 /** Registers the metrics, and returns the functions that record events. */
-export function addNfsMetrics(metrics: Metrics, state: Readonly<ServerState>): { readonly observe: CallObserver; readonly onTenureFailure: () => void } {
+export function addNfsMetrics(
+  metrics: Metrics,
+  state: Readonly<ServerState>,
+): { readonly observe: CallObserver; readonly onTenureFailure: () => void } {
   const names = new Map(PROCEDURES.map((name) => [name, name]));
   const tally = tallyRequests(metrics, NFS_REQUEST_METRICS, "procedure", names);
-  const { active, connections, memory, failures, up, usedBytes, files } = metrics.add(NFS_SERVER_METRICS);
+  const { active, connections, memory, failures, up, usedBytes, files } =
+    metrics.add(NFS_SERVER_METRICS);
   const readEach = (metric: typeof up, read: (served: ServedExport) => number | undefined) =>
     metric.read((set) => {
       for (const served of state.serving?.exports.list() ?? []) {

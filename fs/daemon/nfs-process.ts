@@ -3,7 +3,13 @@ import { readFile, readlink } from "node:fs/promises";
 import { createServer } from "node:net";
 import { hostname, networkInterfaces } from "node:os";
 import { processIo } from "../../cluster/client/service-connection.ts";
-import { announceService, formatServiceUrl, joinCluster, type ServiceOptions, serveMetrics } from "../../cluster/coordination/service-daemon.ts";
+import {
+  announceService,
+  formatServiceUrl,
+  joinCluster,
+  type ServiceOptions,
+  serveMetrics,
+} from "../../cluster/coordination/service-daemon.ts";
 import { listenOn, parseAddress } from "../../cluster/net/tcp.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { Metrics } from "../../cluster/runtime/metrics.ts";
@@ -48,13 +54,22 @@ export async function runNfsServer(options: RunNfsOptions): Promise<RunningNfsSe
   const zookeeper = await joinCluster("nfs", options);
   const machine = { clock, network: options.network ?? DEFAULT_MACHINE.network };
   const io = processIo({ machine, keyring, log, fail });
-  const connection = new FileSystemConnection({ zookeeper, io, log, fail, label: `nfs on ${host}` });
+  const connection = new FileSystemConnection({
+    zookeeper,
+    io,
+    log,
+    fail,
+    label: `nfs on ${host}`,
+  });
   shutdown.register({ name: "cluster client", phase: "drain", close: () => connection.close() });
   await connection.client.ready();
   const state: ServerState = { group, isActive: false, serving: undefined };
   const metrics = new Metrics();
   const { observe, onTenureFailure } = addNfsMetrics(metrics, state);
-  const httpAddress = await serveMetrics(options, { metrics, whyNotReady: () => whyNotReady(state) });
+  const httpAddress = await serveMetrics(options, {
+    metrics,
+    whyNotReady: () => whyNotReady(state),
+  });
   const name = io.newId();
   const address = await choosePort(options.listen);
   const url = formatServiceUrl("nfs", options, address);
@@ -104,7 +119,11 @@ function whyNotReady({ group, isActive, serving }: ServerState): string | undefi
   return serving?.exports.isCurrent ? undefined : "cannot read the catalog of file systems";
 }
 
-async function openPort(server: NfsServer, address: string, usesRpcbind: boolean): Promise<OpenPort> {
+async function openPort(
+  server: NfsServer,
+  address: string,
+  usesRpcbind: boolean,
+): Promise<OpenPort> {
   const boundAddress = await server.listen(address);
   if (!usesRpcbind) return server;
   try {
@@ -130,7 +149,9 @@ async function identifyNetwork(): Promise<string> {
     const bootId = await readFile("/proc/sys/kernel/random/boot_id", "utf8");
     return `${bootId.trim()} ${await readlink("/proc/self/ns/net")}`;
   } catch {
-    const external = Object.values(networkInterfaces()).flat().find((each) => each?.internal === false);
+    const external = Object.values(networkInterfaces())
+      .flat()
+      .find((each) => each?.internal === false);
     return `${hostname()} ${external?.address}`;
   }
 }

@@ -71,7 +71,12 @@ export class GroupMember {
       },
       onFailure: fail,
     });
-    this.#candidates = new MemberList({ client, path, onChange: this.#poller.wake, onFailure: fail });
+    this.#candidates = new MemberList({
+      client,
+      path,
+      onChange: this.#poller.wake,
+      onFailure: fail,
+    });
     this.#election = new LeaderElection({
       client,
       path,
@@ -136,7 +141,8 @@ export class GroupMember {
     if (error !== undefined && this.#listenFailure === undefined)
       environment.log.warn(`elected, but ${error.message}`);
     this.#listenFailure = error && (this.#listenFailure ?? { error, sinceMs: nowMs });
-    if (this.#listenFailure === undefined || nowMs - this.#listenFailure.sinceMs < RESIGN_MS) return;
+    if (this.#listenFailure === undefined || nowMs - this.#listenFailure.sinceMs < RESIGN_MS)
+      return;
     const { ownPath } = this.#election;
     if (ownPath !== undefined && this.#listCandidates().some((each) => each.endpoint !== endpoint))
       this.#deleteCandidate(ownPath);
@@ -195,6 +201,10 @@ export class GroupMember {
   /** A live candidate rejoins at the end of the queue. The next poll repeats a failed attempt. */
   #deleteCandidate(path: string): void {
     const { zookeeper, environment } = this.#options;
-    zookeeper.delete(path).catch((error: unknown) => environment.log.debug("cannot delete an election znode", { path, error }));
+    zookeeper
+      .delete(path)
+      .catch((error: unknown) =>
+        environment.log.debug("cannot delete an election znode", { path, error }),
+      );
   }
 }

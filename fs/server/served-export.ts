@@ -71,7 +71,10 @@ export class ServedExport implements Export {
     const { dataPool, settings } = this.#record;
     const poolBytes = (await this.#context.environment.readFreeBytes(dataPool)) ?? UNLIMITED_BYTES;
     const { usedBytes, inodeCount } = (await this.fileSystem()).usage;
-    const totalBytes = Math.min(settings.maxBytes || Number.MAX_SAFE_INTEGER, usedBytes + poolBytes);
+    const totalBytes = Math.min(
+      settings.maxBytes || Number.MAX_SAFE_INTEGER,
+      usedBytes + poolBytes,
+    );
     const totalFiles = settings.maxFiles || inodeCount + UNLIMITED_FILES;
     return {
       totalBytes,

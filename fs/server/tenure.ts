@@ -10,7 +10,14 @@ import { ClusterError } from "../../cluster/base/error.ts";
 import { Latch, Waiters } from "../../cluster/base/waiters.ts";
 import { guardClient, type LockClient, type ObjectClient } from "../../cluster/client/fencing.ts";
 import type { FileSystemEnvironment } from "../catalog/environment.ts";
-import { Catalog, type FileSystemRecord, isExportedBy, LEASE_MS, LEASE_WAIT_MS, laterEpoch } from "../catalog/record.ts";
+import {
+  Catalog,
+  type FileSystemRecord,
+  isExportedBy,
+  LEASE_MS,
+  LEASE_WAIT_MS,
+  laterEpoch,
+} from "../catalog/record.ts";
 import { FileSystem } from "../core/file-system.ts";
 import type { PageCache } from "../store/page-cache.ts";
 
@@ -76,7 +83,9 @@ export class Tenure {
     this.#record = record;
     if (this.#phase === "claiming" || this.#phase === "releasing") return;
     if (!this.#isOwner(record)) {
-      this.abandon(new ClusterError("FENCED", `${record.owner?.label ?? "another server"} has taken over`));
+      this.abandon(
+        new ClusterError("FENCED", `${record.owner?.label ?? "another server"} has taken over`),
+      );
       return;
     }
     this.#leaseUntilMs = Math.max(this.#leaseUntilMs, sentAtMs + LEASE_MS);

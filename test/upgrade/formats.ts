@@ -1,7 +1,5 @@
 /** The encodings that one build writes and another decodes, and a generator of samples for them. */
 import { createHash } from "node:crypto";
-import { fileSystemRecord } from "../../fs/catalog/record.ts";
-import { nfsCandidate } from "../../fs/server/group-member.ts";
 import { volumeRecord } from "../../block/volume/record.ts";
 import { joinRequest, joinResponse } from "../../cli/host/join-protocol.ts";
 import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
@@ -21,6 +19,8 @@ import { type Codec, decode, encode } from "../../cluster/wire/codec.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { Reader } from "../../cluster/wire/reader.ts";
 import { FIRST_MESSAGE_ID, type Registry } from "../../cluster/wire/registry.ts";
+import { fileSystemRecord } from "../../fs/catalog/record.ts";
+import { nfsCandidate } from "../../fs/server/group-member.ts";
 import { objectMetadata, uploadMetadata } from "../../gateway/service/object-metadata.ts";
 import { bucketRecord, ownedBucket } from "../../gateway/store/bucket-record.ts";
 import { userRecord } from "../../gateway/users/user.ts";

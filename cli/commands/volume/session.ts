@@ -1,13 +1,13 @@
 /** Connects a command to the volume library, and handles progress and Ctrl-C for long commands. */
 import { hostname } from "node:os";
 import type { VolumeContext } from "../../../admin/view/volumes.ts";
-import { processIo } from "../../../cluster/client/service-connection.ts";
 import { BlockConnection } from "../../../block/connect/connect.ts";
 import type { VolumeRef } from "../../../block/volume/record.ts";
 import type { Volumes } from "../../../block/volume/volumes.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
 import { type Log, SILENT_LOG } from "../../../cluster/base/log.ts";
+import { processIo } from "../../../cluster/client/service-connection.ts";
 import { readLatestMap } from "../../../cluster/coordination/map-reader.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { CommandError, EXIT_CODE, errorWithHint } from "../../args/errors.ts";

@@ -240,4 +240,3 @@ function readValues(key: string, values: unknown): readonly string[] {
     `The value of ${key} must be a string, number or boolean, or a list of them.`,
   );
 }
-
