@@ -1,6 +1,6 @@
 /** The NFSv3 procedures. The file system checks names and permissions. */
 import { concatBytes } from "../../cluster/base/bytes.ts";
-import { permissionsOf } from "../core/permissions.ts";
+import { EXECUTE, permissionsOf, READ, WRITE } from "../core/permissions.ts";
 import { MAX_FILE_SIZE, MAX_LINKS, MAX_NAME_SIZE, type NewFile } from "../core/types.ts";
 import { createService, type Service } from "../rpc/service.ts";
 import { paddingOf } from "../rpc/xdr.ts";
@@ -90,14 +90,14 @@ const access: Implementation<"access"> = async (context, args) => {
   const permissions = permissionsOf(context.caller, inode);
   const has = (bits: number): boolean => (permissions & bits) === bits;
   const { isReadOnly } = context.exported.options;
-  let granted = has(0o4) ? ACCESS.read : 0;
+  let granted = has(READ) ? ACCESS.read : 0;
   if (inode.type === "directory") {
-    if (has(0o1)) granted |= ACCESS.lookup;
-    if (has(0o3) && !isReadOnly) granted |= ACCESS.modify | ACCESS.extend | ACCESS.delete;
+    if (has(EXECUTE)) granted |= ACCESS.lookup;
+    if (has(WRITE | EXECUTE) && !isReadOnly) granted |= ACCESS.modify | ACCESS.extend | ACCESS.delete;
   } else {
-    if (has(0o1)) granted |= ACCESS.execute;
+    if (has(EXECUTE)) granted |= ACCESS.execute;
     // Writes to devices, FIFOs and sockets never reach the server.
-    if (has(0o2) && !(isReadOnly && inode.type === "file"))
+    if (has(WRITE) && !(isReadOnly && inode.type === "file"))
       granted |= ACCESS.modify | ACCESS.extend;
   }
   return { status: "OK", attributes: attributesOf(context, inode), access: args.access & granted };

@@ -4,7 +4,7 @@ import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { type Codec, checked, record, type TypeOf } from "../../cluster/wire/codec.ts";
 import type { Reader } from "../../cluster/wire/reader.ts";
 import { Writer } from "../../cluster/wire/writer.ts";
-import { array, empty, opaque, paddingOf, string, uint, union } from "./xdr.ts";
+import { array, empty, opaque, paddingOf, uint, union } from "./xdr.ts";
 
 export const RPC_VERSION = 2;
 export const AUTH_NONE = 0;
