@@ -45,6 +45,8 @@ export interface RunningNfsServer {
   readonly metrics: Metrics;
   readonly httpAddress: string | undefined;
   isActive(): boolean;
+  /** Whether the server is active and can read the catalog. */
+  isReady(): boolean;
 }
 
 /** Resolves when the server is accepting connections, or has become a standby. */
@@ -110,7 +112,8 @@ export async function runNfsServer(options: RunNfsOptions): Promise<RunningNfsSe
     group: { name: group, isActive: state.isActive },
   });
   if (!state.isActive) log.info(`standing by for group ${group}`);
-  return { name, address, url, metrics, httpAddress, isActive: () => state.isActive };
+  const isReady = () => whyNotReady(state) === undefined;
+  return { name, address, url, metrics, httpAddress, isActive: () => state.isActive, isReady };
 }
 
 /** Only the active server is ready, so that a load balancer can follow it. */

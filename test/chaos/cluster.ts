@@ -112,7 +112,14 @@ export class ChaosCluster {
   /** Resolves when S3 is available and every PG is active and clean. */
   static async start(options: ChaosClusterOptions): Promise<ChaosCluster> {
     const { directory, print } = options;
-    const requestedLayout = { port: 0, osds: HOSTS, hosts: HOSTS, gateways: GATEWAYS, nbd: false };
+    const requestedLayout = {
+      port: 0,
+      osds: HOSTS,
+      hosts: HOSTS,
+      gateways: GATEWAYS,
+      nbd: false,
+      nfs: false,
+    };
     const baseLayout = await prepareDirectory(directory, requestedLayout, print);
     const net = checkNamespaceSupport() === undefined ? new NetHosts(HOSTS) : undefined;
     const layout = net === undefined ? baseLayout : assignAddresses(baseLayout, net);

@@ -13,7 +13,7 @@ import {
 } from "../../../block/volume/record.ts";
 import { formatBytes, formatQuantity } from "../../../cluster/base/format.ts";
 import { EXIT_CODE, errorWithHint } from "../../args/errors.ts";
-import { addConfirmOption, CONFIRM_FLAG, type ConfirmFlags } from "../../args/subcommand.ts";
+import { addConfirmOption, type ConfirmFlags, requireConfirmation } from "../../args/subcommand.ts";
 import type { MapFlags } from "../../connect/latest-map.ts";
 import { print } from "../../output/output.ts";
 import {
@@ -233,9 +233,4 @@ async function setGrant(
 
 async function summarize(session: VolumeSession, volume: VolumeRecord) {
   return summarizeVolume(volume, await session.viewContext());
-}
-
-function requireConfirmation({ yesIReallyMeanIt }: ConfirmFlags, consequence: string): void {
-  if (yesIReallyMeanIt) return;
-  throw errorWithHint(EXIT_CODE.rejected, consequence, `Add ${CONFIRM_FLAG} to proceed.`);
 }

@@ -1,8 +1,8 @@
 /** Progress on stderr that appears only once a command has run for a while. It uses no timers. */
-import { formatBytes } from "../../../cluster/base/format.ts";
-import { Progress } from "../../output/progress.ts";
-import { sanitize } from "../../output/table.ts";
-import { wrapHanging } from "../../output/text.ts";
+import { formatBytes } from "../../cluster/base/format.ts";
+import { Progress } from "./progress.ts";
+import { sanitize } from "./table.ts";
+import { wrapHanging } from "./text.ts";
 
 const DELAY_MS = 500;
 const REDRAW_MS = 100;
@@ -31,11 +31,16 @@ export class DelayedProgress {
         this.showFraction(title, done / total, label);
         return;
       }
-      const { isTTY } = process.stderr;
-      if (!this.#isDue(isTTY ? REDRAW_MS : LOG_INTERVAL_MS)) return;
-      this.#barFor(title).clear();
-      process.stderr.write(`${title} ${formatBytes(done)}, ${rate}${isTTY ? "" : "\n"}`);
+      this.showAmount(title, `${formatBytes(done)}, ${rate}`);
     };
+  }
+
+  /** Shows progress towards an unknown total. */
+  showAmount(title: string, amount: string): void {
+    const { isTTY } = process.stderr;
+    if (!this.#isDue(isTTY ? REDRAW_MS : LOG_INTERVAL_MS)) return;
+    this.#barFor(title).clear();
+    process.stderr.write(`${title} ${amount}${isTTY ? "" : "\n"}`);
   }
 
   printLine(text: string): void {
