@@ -93,7 +93,8 @@ const access: Implementation<"access"> = async (context, args) => {
   let granted = has(READ) ? ACCESS.read : 0;
   if (inode.type === "directory") {
     if (has(EXECUTE)) granted |= ACCESS.lookup;
-    if (has(WRITE | EXECUTE) && !isReadOnly) granted |= ACCESS.modify | ACCESS.extend | ACCESS.delete;
+    if (has(WRITE | EXECUTE) && !isReadOnly)
+      granted |= ACCESS.modify | ACCESS.extend | ACCESS.delete;
   } else {
     if (has(EXECUTE)) granted |= ACCESS.execute;
     // Writes to devices, FIFOs and sockets never reach the server.

@@ -54,10 +54,14 @@ export async function registerPrograms(
     return unregister;
   } catch (cause) {
     await unregister();
-    const { message, code } = cause as NodeJS.ErrnoException;
-    const reason = code === undefined ? message : `${message}; check that rpcbind is running`;
-    throw new ClusterError("CANNOT_LISTEN", `cannot register with rpcbind: ${reason}`, { cause });
+    throw registrationError(cause as Error);
   }
+}
+
+function registrationError(cause: NodeJS.ErrnoException): ClusterError {
+  const { message, code } = cause;
+  const reason = code === undefined ? message : `${message}; check that rpcbind is running`;
+  return new ClusterError("CANNOT_LISTEN", `cannot register with rpcbind: ${reason}`, { cause });
 }
 
 function mappingsOf({ id, version }: Program, boundAddress: string): Mapping[] {
