@@ -13,6 +13,7 @@ import { JOIN_MUTANTS } from "./catalog/join.ts";
 import { JOURNAL_MUTANTS } from "./catalog/journal.ts";
 import { MEMBERSHIP_MUTANTS } from "./catalog/membership.ts";
 import { NBD_MUTANTS } from "./catalog/nbd.ts";
+import { NFS_MUTANTS } from "./catalog/nfs.ts";
 import { NOTIFICATION_MUTANTS } from "./catalog/notifications.ts";
 import { OBJECT_LOCK_MUTANTS } from "./catalog/object-lock.ts";
 import { OPERATOR_MUTANTS } from "./catalog/operator.ts";
@@ -36,6 +37,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...AUTH_MUTANTS,
   ...JOIN_MUTANTS,
   ...NBD_MUTANTS,
+  ...NFS_MUTANTS,
   ...BUCKET_INDEX_MUTANTS,
   ...COLLECTOR_MUTANTS,
   ...OBJECT_LOCK_MUTANTS,
