@@ -29,7 +29,9 @@ test.each<[string, string, CreateOptions]>([
 test("concurrent creates succeed once for each name", async () => {
   const { fileSystems } = new ServerFixture();
   const results = await Promise.allSettled(["b", "a", "b"].map((name) => fileSystems.create(name)));
-  expect(results.filter(({ status }) => status === "rejected")).toMatchObject([{ reason: { code: "EXISTS" } }]);
+  expect(results.filter(({ status }) => status === "rejected")).toMatchObject([
+    { reason: { code: "EXISTS" } },
+  ]);
   expect(await fileSystems.list()).toMatchObject([{ name: "a" }, { name: "b" }]);
 });
 
@@ -38,7 +40,10 @@ test("set changes only the given settings, and measure reads the usage", async (
   await fileSystems.set("home", { maxFiles: 9, clients: undefined });
   await expectRejection(fileSystems.set("home", { maxFiles: 1, clients: ["host"] }), "INVALID");
   await expectRejection(fileSystems.set("other", {}), "NOT_FOUND");
-  expect((await fileSystems.require("home")).settings).toEqual({ ...DEFAULT_SETTINGS, maxFiles: 9 });
+  expect((await fileSystems.require("home")).settings).toEqual({
+    ...DEFAULT_SETTINGS,
+    maxFiles: 9,
+  });
   expect(await fileSystems.measure(record)).toMatchObject({ inodeCount: 2, usedBytes: 3 });
 });
 
@@ -54,7 +59,9 @@ describe("removal", () => {
     await expectRejection(fileSystems.create("third"), "FULL");
     const reports: RemovalProgress[] = [];
     await fileSystems.startRemoval("home");
-    await fixture.until(fileSystems.finishRemoval(record, { onProgress: (each) => reports.push(each) }));
+    await fixture.until(
+      fileSystems.finishRemoval(record, { onProgress: (each) => reports.push(each) }),
+    );
     expect(listObjects(fixture)).toEqual(kept);
     expect(reports.at(-1)).toEqual({ deletedCount: before.length - kept.length, fraction: 1 });
     expect(cluster.blocklist.size).toBe(0);
@@ -86,7 +93,9 @@ describe("removal", () => {
     const record = await fileSystems.startRemoval("home");
     const abort = new AbortController();
     const options = { signal: abort.signal, onProgress: () => abort.abort() };
-    await expect(fixture.until(fileSystems.finishRemoval(record, options))).rejects.toThrow("abort");
+    await expect(fixture.until(fileSystems.finishRemoval(record, options))).rejects.toThrow(
+      "abort",
+    );
     await expectRejection(fileSystems.create("home"), "BUSY", "kelp fs rm home");
     await fixture.advanceClock(RESUME_REMOVAL_MS + 2_000);
     expect(listObjects(fixture)).toEqual(["catalog"]);

@@ -80,7 +80,10 @@ test("a mount survives kill -9, and a paused server does not answer when it resu
   await expect(reading).rejects.toThrow("was closed");
   await waitFor("the registrations show the new roles", async () => {
     const servers = [...(await readRegistrations(cluster.owner.client, "nfs")).values()];
-    return servers.length === 2 && servers.every(({ address, group }) => group?.isActive === (address === other));
+    return (
+      servers.length === 2 &&
+      servers.every(({ address, group }) => group?.isActive === (address === other))
+    );
   });
 
   await third.daemon.kill("SIGTERM");
@@ -91,7 +94,9 @@ test("a mount survives kill -9, and a paused server does not answer when it resu
   const record = await fileSystems.startRemoval("home");
   await fileSystems.finishRemoval(record);
   await expectRejection(client.getAttributes(file), "STALE");
-  expect((await connection.client.list(record.dataPool)).objects).toMatchObject([{ name: "catalog" }]);
+  expect((await connection.client.list(record.dataPool)).objects).toMatchObject([
+    { name: "catalog" },
+  ]);
 }, 120_000);
 
 test("concurrent creates do not exceed the limit", async () => {
@@ -107,7 +112,9 @@ test("reports the free space of a pool, and that it is full", async () => {
   const pool = await connection.ensurePools("test");
   expect(await environment.readFreeBytes(pool)).toBeGreaterThan(0);
   expect(environment.isPoolFull(pool)).toBe(false);
-  await connection.client.operate({ pool, object: "filler" }, [{ type: "create", isExclusive: false }]);
+  await connection.client.operate({ pool, object: "filler" }, [
+    { type: "create", isExclusive: false },
+  ]);
   const command = { type: "poolSet", name: "filesystems", quotaObjects: 1, confirm: true } as const;
   await cluster.request({ type: "command", requestId: "quota", author: "test", command });
   await waitFor("the pool is full", () => environment.isPoolFull(pool));

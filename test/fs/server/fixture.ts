@@ -25,7 +25,9 @@ export class ServerFixture extends ClientFixture {
   readonly deletedPools = new Set<PoolId>();
   /** The server that listens on each endpoint. */
   readonly ports = new Map<string, string>();
-  readonly fileSystems = new FileSystems(this.#createEnvironment("operator", new FakeClient(this.cluster.objects)));
+  readonly fileSystems = new FileSystems(
+    this.#createEnvironment("operator", new FakeClient(this.cluster.objects)),
+  );
   readonly #failures: unknown[] = [];
 
   constructor() {
@@ -33,7 +35,10 @@ export class ServerFixture extends ClientFixture {
     onTestFinished(() => expect(this.#failures).toEqual([]));
   }
 
-  async addServer(name: string, { group = "default", endpoint = name, ...overrides }: ServerOptions = {}) {
+  async addServer(
+    name: string,
+    { group = "default", endpoint = name, ...overrides }: ServerOptions = {},
+  ) {
     const address = `${name}:2181`;
     await this.start(address);
     const zookeeper = this.client({ servers: address, renews: true });
@@ -71,7 +76,9 @@ export class ServerFixture extends ClientFixture {
   async writeFile(server: Server, name = "home"): Promise<number> {
     const fileSystem = await this.open(server, name);
     const location = { directory: ROOT_INO, name: "file" };
-    const { value } = await this.until(fileSystem.create(ROOT, location, { type: "file", attributes: {} }));
+    const { value } = await this.until(
+      fileSystem.create(ROOT, location, { type: "file", attributes: {} }),
+    );
     await this.until(fileSystem.write(ROOT, value, 0, Uint8Array.of(1, 2, 3)));
     return value;
   }
@@ -79,7 +86,9 @@ export class ServerFixture extends ClientFixture {
   #createEnvironment(label: string, objects: FakeClient): FileSystemEnvironment {
     const shared = this.cluster.createEnvironment(label, objects);
     const list: FakeClient["list"] = (pool, options) =>
-      this.deletedPools.has(pool) ? Promise.reject(new Error("no such pool")) : objects.list(pool, options);
+      this.deletedPools.has(pool)
+        ? Promise.reject(new Error("no such pool"))
+        : objects.list(pool, options);
     return {
       ...shared,
       client: { ...shared.client, list },

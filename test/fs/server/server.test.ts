@@ -21,15 +21,18 @@ async function measureTakeoverMs(fixture: ServerFixture, server: Server, ino: nu
 }
 
 describe("failover", () => {
-  test.each(["a", "b"])("a shutdown hands over to endpoint %s without fencing", async (endpoint) => {
-    const { fixture, cluster, first, ino } = await startServing();
-    const second = await fixture.addServer("b", { endpoint });
-    await fixture.advanceClock(5_000);
-    expect([...fixture.ports.values()]).toEqual(["a"]);
-    await fixture.until(first.member.stop());
-    expect(await measureTakeoverMs(fixture, second, ino)).toBeLessThan(500);
-    expect(cluster.blocklist.size).toBe(0);
-  });
+  test.each(["a", "b"])(
+    "a shutdown hands over to endpoint %s without fencing",
+    async (endpoint) => {
+      const { fixture, cluster, first, ino } = await startServing();
+      const second = await fixture.addServer("b", { endpoint });
+      await fixture.advanceClock(5_000);
+      expect([...fixture.ports.values()]).toEqual(["a"]);
+      await fixture.until(first.member.stop());
+      expect(await measureTakeoverMs(fixture, second, ino)).toBeLessThan(500);
+      expect(cluster.blocklist.size).toBe(0);
+    },
+  );
 
   test("a server that gets the leader's port does not wait for its session to expire", async () => {
     const { fixture, cluster, first, ino } = await startServing();
@@ -120,7 +123,9 @@ describe("failover", () => {
     const { object } = journalAddress(await fileSystems.create("broken"));
     const operate = first.objects.operate.bind(first.objects);
     first.objects.operate = async (address, ...rest) =>
-      address.object === object ? { type: "failed", failure: { code: "UNFOUND", step: 0, detail: "" } } : await operate(address, ...rest);
+      address.object === object
+        ? { type: "failed", failure: { code: "UNFOUND", step: 0, detail: "" } }
+        : await operate(address, ...rest);
     const healthy = await fixture.open(first);
     await expectRejection(fixture.open(first, "broken"), "TIMEOUT");
     await fixture.advanceClock(120_000);
@@ -154,14 +159,22 @@ describe("exports", () => {
     await fileSystems.set("home", { squashesRoot: true, maxBytes: 2, maxFiles: 5 });
     await fixture.advanceClock(1_001);
     expect(served?.options.squashesRoot).toBe(true);
-    expect(await served?.capacity()).toEqual({ totalBytes: 2, freeBytes: 0, totalFiles: 5, freeFiles: 3 });
+    expect(await served?.capacity()).toEqual({
+      totalBytes: 2,
+      freeBytes: 0,
+      totalFiles: 5,
+      freeFiles: 3,
+    });
     await expectRejection(fixture.until(fileSystem.write(ROOT, ino, 3, Uint8Array.of(4))), "DQUOT");
   });
 
   test("a file system moves to another group and back", async () => {
     const { fixture, fileSystems, first, ino } = await startServing();
     const second = await fixture.addServer("b", { group: "other" });
-    for (const [group, from, to] of [["other", first, second], ["default", second, first]] as const) {
+    for (const [group, from, to] of [
+      ["other", first, second],
+      ["default", second, first],
+    ] as const) {
       await fileSystems.set("home", { group });
       expect(await measureTakeoverMs(fixture, to, ino)).toBeLessThan(5_000);
       expect(await fixture.find(from)).toBeUndefined();
