@@ -141,7 +141,7 @@ describe("the daemons of a layout", () => {
     const timeouts = listDaemons(layout, "/d").map(({ args }) => {
       return args[args.indexOf("--session-timeout") + 1];
     });
-    expect(timeouts).toEqual(Array(9).fill("4000ms"));
+    expect(timeouts).toEqual(Array(10).fill("4000ms"));
   });
 
   test("command lines pass the key by path and use only loopback addresses", () => {

@@ -87,6 +87,7 @@ interopTool(PROMTOOL)("Prometheus", () => {
     daemons.push(spawnKelp(controller, { env: { KELP_TLS: "always" } }));
     writeFileSync(join(directory, "kelp-token"), await kelp.kelp("auth", "prometheus-token"));
     writeFileSync(join(directory, "kelp-ca.pem"), await kelp.kelp("auth", "ca"));
+    await kelp.kelp("fs", "create", "shared");
     copyFileSync("deploy/prometheus/alerts.yml", join(directory, "alerts.yml"));
     const config = read("deploy/prometheus/prometheus.yml")
       .replace("127.0.0.1:9080", new URL(dashboard).host)
