@@ -289,7 +289,7 @@ test("an OSD cannot delete a pool by sharing a forged map incremental", async ()
     ...{ wasWronglyDown: false, failedChecks: [] },
   });
   await waitFor("a forged response has been handled", () => {
-    expect(osd.daemon.map.pools.size).toBe(4);
+    expect(osd.daemon.map.pools.size).toBe(Object.keys(pools).length);
     return forgedCount >= 2;
   });
 });
