@@ -76,7 +76,7 @@ test("mount-command names the server's port, and quotes for the shell", async ()
 test("check reports lost data, and rm still removes the file system", async () => {
   const { id } = await json("fs info home");
   const listObjects = async () => (await kelp("object ls filesystems")).out;
-  await kelp(`object rm filesystems ${/^\w+\.data\.\d+/m.exec(await listObjects())?.[0]}`);
+  await kelp(`object rm filesystems ${/\w{16}\.data\.\d+/.exec(await listObjects())?.[0]}`);
   expect(await kelp("fs check home")).toMatchObject({
     exitCode: 1,
     out: expect.stringContaining("1 problem."),
