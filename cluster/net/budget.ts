@@ -2,7 +2,7 @@
  * Bounds the memory of requests, from before a payload is received until the reply has been sent.
  *
  * Requests are admitted in order of arrival, within three limits: for the connection, for its group
- * (one client's connections to one export), and for the process. While a request waits for memory
+ * (such as the connections of one client), and for the process. While a request waits for memory
  * that other connections hold, the connections whose clients have stalled are closed.
  */
 import type { Clock, Timer } from "../base/clock.ts";

@@ -11,6 +11,8 @@ const MAX_RETAINED_BYTES = 16 << 10;
 export class ReplyQueue {
   /** When the unfinished write to the socket began. Infinity if there is none. */
   sendingSinceMs = Number.POSITIVE_INFINITY;
+  /** The number of writes to the socket that have been started. */
+  batchCount = 0;
   readonly #channel: Channel;
   readonly #clock: Clock;
   readonly #release: (cost: number) => void;
@@ -50,6 +52,7 @@ export class ReplyQueue {
     this.sendingSinceMs = this.#clock.nowMs();
     this.#batch = [];
     this.#batchCost = 0;
+    this.batchCount += 1;
     this.#channel.write(batch, this.#onSent);
   };
 
