@@ -2,7 +2,7 @@
 import { hash } from "node:crypto";
 import { BlockList, isIPv6 } from "node:net";
 import { memoize } from "../../cluster/base/memoize.ts";
-import { xxh64 } from "../../cluster/wire/checksum.ts";
+import { freshXxh64, payloadChecksum } from "../../cluster/wire/checksum.ts";
 import { bytes, encode, list, record, str, u32, u64 } from "../../cluster/wire/codec.ts";
 import type { Caller } from "../core/types.ts";
 import type { Call } from "../rpc/service.ts";
@@ -56,14 +56,17 @@ const callIdentity = record({
 });
 
 /** Returns the ID by which any server recognizes a retransmission of the call (invariant F3). */
-export function identifyCall({ peer, xid, procedure, credential, encodedArgs }: Call): ByteString {
+export function identifyCall(call: Call): ByteString {
+  const { peer, xid, procedure, credential, encodedArgs } = call;
+  // The checksums of a WRITE's data are cached, and reused when the data is sent to an OSD.
+  const { data = [encodedArgs] } = call.args as { data?: readonly Uint8Array[] };
   const identity = encode(callIdentity, {
     host: peer.host,
     xid,
     procedure: procedure.id,
     credential: credential ?? ANONYMOUS,
     args: encodedArgs.subarray(0, MAX_DIGESTED_SIZE),
-    argsChecksum: encodedArgs.length > MAX_DIGESTED_SIZE ? xxh64(encodedArgs) : 0n,
+    argsChecksum: encodedArgs.length > MAX_DIGESTED_SIZE ? payloadChecksum(data, freshXxh64) : 0n,
   });
   return hash("sha256", identity, "binary").slice(0, CALL_ID_SIZE);
 }

@@ -174,7 +174,10 @@ test("unauthorized hosts can exhaust neither connections nor memory", async () =
 test("evicts unauthorized connections, and then the idlest of the host with the most", async () => {
   const { server, client, connect } = await start();
   const [busy, idle] = [await connect("127.0.0.2"), await connect("127.0.0.2")];
-  while (server.connectionCount < MAX_CONNECTIONS - 1) await connect("127.0.0.2");
+  while (server.connectionCount < MAX_CONNECTIONS - 1) {
+    const length = Math.min(64, MAX_CONNECTIONS - 1 - server.connectionCount);
+    await Promise.all(Array.from({ length }, () => connect("127.0.0.2")));
+  }
   const stranger = await connect(STRANGER);
   await ping(busy);
   for (const evicted of [stranger, idle]) {
@@ -184,4 +187,14 @@ test("evicts unauthorized connections, and then the idlest of the host with the 
   await expect(connect(STRANGER)).rejects.toThrow("closed");
   await Promise.all([ping(client), ping(busy)]);
   expect(server.connectionCount).toBe(MAX_CONNECTIONS);
+});
+
+test("refuses connections while abandoned calls overcommit the memory", async () => {
+  const { server, client, connect } = await start();
+  const abandoned = { group: { usedBytes: 0 }, usedBytes: 0, stalledSinceMs: () => 0, close() {} };
+  server.budget.tryAcquire(abandoned, 97 * MIB);
+  await expect(connect()).rejects.toThrow("closed");
+  await ping(client);
+  server.budget.release(abandoned, 97 * MIB);
+  await connect();
 });
