@@ -1,6 +1,6 @@
 /**
  * The transmission phase of a connection. Requests run concurrently, and the replies that become
- * ready in one turn of the event loop are sent in one write.
+ * ready in one turn of the event loop are sent as one batch.
  */
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
