@@ -1,16 +1,20 @@
 /**
  * The unsent replies of a channel. Replies that become ready in one turn of the event loop, or
- * during the previous write, are sent in one write.
+ * during the previous write, are sent as one batch.
  */
 import type { Clock } from "../base/clock.ts";
 import type { Channel } from "./channel.ts";
 
 /** Memory that a queued buffer may retain beyond twice its size. */
 const MAX_RETAINED_BYTES = 16 << 10;
+/** Each part of a batch has its own stall timeout, since a busy server is slow to encrypt all of it. */
+const SEND_PART_SIZE = 4 << 20;
 
 export class ReplyQueue {
   /** When the unfinished write to the socket began. Infinity if there is none. */
   sendingSinceMs = Number.POSITIVE_INFINITY;
+  /** The number of batches that have been started. */
+  batchCount = 0;
   readonly #channel: Channel;
   readonly #clock: Clock;
   readonly #release: (cost: number) => void;
@@ -50,8 +54,23 @@ export class ReplyQueue {
     this.sendingSinceMs = this.#clock.nowMs();
     this.#batch = [];
     this.#batchCost = 0;
-    this.#channel.write(batch, this.#onSent);
+    this.batchCount += 1;
+    this.#sendParts(batch);
   };
+
+  #sendParts(buffers: Uint8Array[]): void {
+    let size = 0;
+    let count = 0;
+    while (count < buffers.length && size < SEND_PART_SIZE)
+      size += (buffers[count++] as Uint8Array).byteLength;
+    if (count === buffers.length) this.#channel.write(buffers, this.#onSent);
+    else
+      this.#channel.write(buffers.splice(0, count), () => {
+        if (this.#sendingCost === 0) return;
+        this.sendingSinceMs = this.#clock.nowMs();
+        this.#sendParts(buffers);
+      });
+  }
 
   readonly #onSent = (): void => {
     const cost = this.#sendingCost;
