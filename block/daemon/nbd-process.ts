@@ -11,13 +11,13 @@ import {
   type ServiceOptions,
   serveMetrics,
 } from "../../cluster/coordination/service-daemon.ts";
+import { limitConnections } from "../../cluster/net/limited-network.ts";
 import { tcpNetwork } from "../../cluster/net/tcp.ts";
 import { Metrics } from "../../cluster/runtime/metrics.ts";
 import { realClock as clock } from "../../cluster/runtime/real-clock.ts";
 import { BlockConnection } from "../connect/connect.ts";
 import { checkListenAddress, NbdServer } from "../nbd/server.ts";
 import { addRequestMetrics, addServerMetrics } from "./nbd-metrics.ts";
-import { limitConnections } from "./network.ts";
 import { PendingWorkSweep } from "./sweep.ts";
 
 export const NBD_SESSION_TIMEOUT_MS = 10_000;

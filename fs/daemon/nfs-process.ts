@@ -10,8 +10,8 @@ import {
   type ServiceOptions,
   serveMetrics,
 } from "../../cluster/coordination/service-daemon.ts";
-import { listenOn, parseAddress } from "../../cluster/net/tcp.ts";
-import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
+import { limitConnections } from "../../cluster/net/limited-network.ts";
+import { listenOn, parseAddress, tcpNetwork } from "../../cluster/net/tcp.ts";
 import { Metrics } from "../../cluster/runtime/metrics.ts";
 import { realClock as clock } from "../../cluster/runtime/real-clock.ts";
 import { checkName } from "../catalog/environment.ts";
@@ -54,7 +54,7 @@ export async function runNfsServer(options: RunNfsOptions): Promise<RunningNfsSe
   const { keyring, log, shutdown, fail, host } = options;
   const group = checkName("group", options.group ?? DEFAULT_GROUP);
   const zookeeper = await joinCluster("nfs", options);
-  const machine = { clock, network: options.network ?? DEFAULT_MACHINE.network };
+  const machine = { clock, network: limitConnections(options.network ?? tcpNetwork) };
   const io = processIo({ machine, keyring, log, fail });
   const connection = new FileSystemConnection({
     zookeeper,

@@ -1,9 +1,9 @@
 /**
- * The network of an NBD server. Each locked volume has its own connections to the OSDs, so the
- * server has hundreds of them, and dials them all at once after a restart.
+ * The network of an NBD or NFS server. Each volume or file system has its own connections to the
+ * OSDs, so the server has hundreds of them, and dials them all at once after a restart.
  */
-import type { StreamNetwork } from "../../cluster/net/stream.ts";
-import { connectError } from "../../cluster/net/tcp.ts";
+import type { StreamNetwork } from "./stream.ts";
+import { connectError } from "./tcp.ts";
 
 /** With many more, TLS handshakes on a busy host delay each other until all of them time out. */
 export const MAX_DIALS_PER_ADDRESS = 4;

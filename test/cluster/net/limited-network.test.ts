@@ -1,6 +1,6 @@
 import { setImmediate } from "node:timers/promises";
 import { expect, test } from "vitest";
-import { limitConnections, MAX_DIALS_PER_ADDRESS } from "../../../block/daemon/network.ts";
+import { limitConnections, MAX_DIALS_PER_ADDRESS } from "../../../cluster/net/limited-network.ts";
 import { tcpNetwork } from "../../../cluster/net/tcp.ts";
 
 test("queues dials per address, starts the newest first, and drops cancelled ones", async () => {
