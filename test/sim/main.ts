@@ -25,6 +25,7 @@ import { gateway, gatewayInMemory } from "./gateway/gateway.ts";
 import { monitors } from "./monitor/monitors.ts";
 import { ensemble } from "./paxos/ensemble.ts";
 import { transport } from "./transport/transport.ts";
+import { fileSystems, fileSystemsInMemory } from "./fs/file-systems.ts";
 import { volumes, volumesInMemory } from "./volumes/volumes.ts";
 
 const COUNTER = replicatedCounter();
@@ -45,6 +46,8 @@ const SCENARIOS: readonly Scenario[] = [
   gatewayAccess(),
   volumes(),
   volumesInMemory(),
+  fileSystems(),
+  fileSystemsInMemory(),
 ];
 
 const EXIT_CODES: Readonly<Record<Outcome, number>> = {
