@@ -78,7 +78,7 @@ async function run(world: World): Promise<void> {
 async function runContended(world: World): Promise<Mount> {
   const { simulation } = world;
   const length = simulation.choose("clients", 2, 4);
-  const maxBytes = simulation.choose("quota", 0, 1) * 8 * OBJECT_SIZE;
+  const maxBytes = simulation.choose("quota", 0, 1) * 2 * OBJECT_SIZE;
   const mount = new Mount(world, await world.createFileSystem("contended", { maxBytes }));
   const workload = new ContendedWorkload(mount);
   await Promise.all([runChecks(mount), ...Array.from({ length }, () => workload.runClient(BURST_PERIOD_MS))]);

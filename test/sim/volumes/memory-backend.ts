@@ -36,8 +36,8 @@ export interface Request {
   readonly process: PeerName;
   readonly object: string;
   readonly isMutation: boolean;
-  /** Sends the request to its OSD. */
-  deliver(): void;
+  /** Sends the request to its OSD, and optionally delays the response. */
+  deliver(responseDelayMs?: number): void;
   /** Responds without executing the request. */
   refuse(code: OperationFailure): void;
   /** Fails the request in the client. It can still be delivered. */
@@ -160,17 +160,17 @@ export class MemoryBackend implements Backend {
           if (isClosed) return reject(closed);
           pending.add(reject);
           const sender = { name, epoch: clientEpoch };
-          const respond = (result: OperationResult) =>
-            clock.after(this.#drawLatencyMs(), () => pending.delete(reject) && resolve(result));
+          const respond = (result: OperationResult, delayMs = 0) =>
+            clock.after(delayMs + this.#drawLatencyMs(), () => pending.delete(reject) && resolve(result));
           const execute = () =>
             this.#refuse(sender, address, steps) ?? this.#store.operate(address, steps, options);
           this.route({
             process,
             object: address.object,
             isMutation: !steps.every(({ type }) => READ_STEPS.has(type)),
-            deliver: () =>
+            deliver: (delayMs) =>
               this.#simulation.scheduler.after(this.#drawLatencyMs(), () => {
-                void Promise.resolve(execute()).then(respond);
+                void Promise.resolve(execute()).then((result) => respond(result, delayMs));
               }),
             refuse: (code) => respond(failWith(code)),
             timeOut: () => reject(new ClusterError("TIMEOUT", "the outcome is unknown")),
