@@ -134,20 +134,7 @@ export class FileSystem {
   }
 
   create(caller: Caller, location: Location, newFile: NewFile): Promise<Outcome> {
-    const { size } = newFile.attributes;
-    const needsResize = ({ directory }: Outcome) => directory === undefined && size !== undefined;
-    return this.#once(caller, async () => {
-      const outcome = await this.#modify(caller, (context) => {
-        const created = create(context, location, newFile);
-        return needsResize(created) ? created : recordReply(context, created);
-      });
-      if (!needsResize(outcome)) return outcome;
-      const ino = outcome.value;
-      return await this.#data.resize(caller, ino, (context) => ({
-        value: ino,
-        file: setAttributes(context, requireInode(context.transaction, ino), { size }),
-      }));
-    });
+    return this.#once(caller, () => this.#create(caller, location, newFile));
   }
 
   link(caller: Caller, ino: number, location: Location): Promise<Outcome> {
@@ -178,6 +165,29 @@ export class FileSystem {
   abort(reason: unknown): void {
     void this.#allocator.stop();
     this.#store.stop(reason);
+  }
+
+  /** Resizing an existing file needs its lock, and therefore a second transaction. */
+  async #create(caller: Caller, location: Location, newFile: NewFile): Promise<Outcome> {
+    const { size } = newFile.attributes;
+    const needsResize = ({ directory }: Outcome) => directory === undefined && size !== undefined;
+    for (;;) {
+      const outcome = await this.#modify(caller, (context) => {
+        const created = create(context, location, newFile);
+        return needsResize(created) ? created : recordReply(context, created);
+      });
+      if (!needsResize(outcome)) return outcome;
+      const ino = outcome.value;
+      try {
+        return await this.#data.resize(caller, ino, (context) => ({
+          value: ino,
+          file: setAttributes(context, requireInode(context.transaction, ino), { size }),
+        }));
+      } catch (error) {
+        // Start over if the file was removed. The client would apply STALE to the directory.
+        if (!(error instanceof FileError && error.code === "STALE")) throw error;
+      }
+    }
   }
 
   #query<T>(body: (transaction: Transaction) => T): Promise<T> {
