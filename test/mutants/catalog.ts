@@ -8,6 +8,7 @@ import { CONTROLLER_MUTANTS } from "./catalog/controller.ts";
 import { CREDENTIAL_MUTANTS } from "./catalog/credentials.ts";
 import { ENCRYPTION_MUTANTS } from "./catalog/encryption.ts";
 import { FEATURE_MUTANTS } from "./catalog/features.ts";
+import { FILE_SYSTEM_MUTANTS } from "./catalog/file-systems.ts";
 import { INPUT_MUTANTS } from "./catalog/input.ts";
 import { JOIN_MUTANTS } from "./catalog/join.ts";
 import { JOURNAL_MUTANTS } from "./catalog/journal.ts";
@@ -62,5 +63,6 @@ export const MUTANTS: readonly Mutant[] = [
   ...SWIFT_MUTANTS,
   ...TRANSFER_MUTANTS,
   ...VOLUME_MUTANTS,
+  ...FILE_SYSTEM_MUTANTS,
   ...ZOOKEEPER_MUTANTS,
 ];

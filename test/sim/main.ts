@@ -20,12 +20,12 @@ import {
   type Scenario,
   type SimulationResult,
 } from "./engine/simulation.ts";
+import { fileSystems, fileSystemsInMemory } from "./fs/file-systems.ts";
 import { gatewayAccess } from "./gateway/access.ts";
 import { gateway, gatewayInMemory } from "./gateway/gateway.ts";
 import { monitors } from "./monitor/monitors.ts";
 import { ensemble } from "./paxos/ensemble.ts";
 import { transport } from "./transport/transport.ts";
-import { fileSystems, fileSystemsInMemory } from "./fs/file-systems.ts";
 import { volumes, volumesInMemory } from "./volumes/volumes.ts";
 
 const COUNTER = replicatedCounter();

@@ -11,9 +11,13 @@ const COLLECTION_TIMEOUT_MS = 20_000;
 const POLL_MS = 500;
 
 /** The consistency check must find no problem, whatever the servers are doing. */
-export async function expectConsistent({ world, record }: Mount, { client }: FileSystemEnvironment) {
+export async function expectConsistent(
+  { world, record }: Mount,
+  { client }: FileSystemEnvironment,
+) {
   const report = await checkFileSystem({ client, layout: record });
-  for (const { message } of report.problems) world.simulation.reportViolation(`${record.name}: ${message}`);
+  for (const { message } of report.problems)
+    world.simulation.reportViolation(`${record.name}: ${message}`);
   world.count("checks");
   return report;
 }
@@ -36,7 +40,8 @@ export async function audit(mount: Mount): Promise<void> {
       await world.sleep(POLL_MS);
     }
     const { inodeCount, usedBytes } = await expectConsistent(mount, environment);
-    if (inodeCount !== 1 || usedBytes !== 0) reportViolation(`${record.name} still has ${inodeCount} inodes and ${usedBytes} bytes`);
+    if (inodeCount !== 1 || usedBytes !== 0)
+      reportViolation(`${record.name} still has ${inodeCount} inodes and ${usedBytes} bytes`);
   });
 }
 
@@ -46,7 +51,9 @@ export async function readTree(mount: Mount, ino: number): Promise<void> {
     await callForEach((await mount.list(ino, 200)).values(), (child) => readTree(mount, child));
     return;
   }
-  const writes = mount.data.changes.filter((each) => each.ino === ino && Number.isFinite(each.until));
+  const writes = mount.data.changes.filter(
+    (each) => each.ino === ino && Number.isFinite(each.until),
+  );
   await callForEach(writes, ({ from, until }) => mount.read(ino, from, until - from));
 }
 
@@ -58,8 +65,15 @@ async function emptyDirectory(mount: Mount, directory: number): Promise<void> {
   });
 }
 
-async function findDataObject({ record: { id, dataPool } }: Mount, { client }: FileSystemEnvironment) {
-  for (let page = await client.list(dataPool); ; page = await client.list(dataPool, { cursor: page.cursor })) {
+async function findDataObject(
+  { record: { id, dataPool } }: Mount,
+  { client }: FileSystemEnvironment,
+) {
+  for (
+    let page = await client.list(dataPool);
+    ;
+    page = await client.list(dataPool, { cursor: page.cursor })
+  ) {
     const found = page.objects.find(({ name }) => name.startsWith(`${id}.data.`));
     if (found !== undefined || page.cursor === undefined) return found?.name;
   }

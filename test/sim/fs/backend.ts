@@ -39,10 +39,16 @@ export class FullFileCluster extends FullCluster implements FileBackend {
 
   async connect(env: SimEnv<never>, newId: () => string): Promise<Connection> {
     const options = this.prepareConnection(env, { log: env.log, newId });
-    const { client, environment } = new FileSystemConnection({ ...options, randomBytes: (size) => randomBytes(env.prng, size) });
+    const { client, environment } = new FileSystemConnection({
+      ...options,
+      randomBytes: (size) => randomBytes(env.prng, size),
+    });
     await waitForPool(env, client, FS_SERVICE.poolName);
     const listen = async () => ({ close: async () => {} });
-    return { environment, join: (context) => new GroupMember({ ...options, ...context, endpoint: env.name, listen }) };
+    return {
+      environment,
+      join: (context) => new GroupMember({ ...options, ...context, endpoint: env.name, listen }),
+    };
   }
 }
 
@@ -81,7 +87,8 @@ export class MemoryFileCluster extends MemoryBackend implements FileBackend {
     const { name, clock } = env;
     const heartbeat = (): void => {
       const { nowMs } = this.#simulation.scheduler;
-      const isVacant = this.leader === undefined || nowMs > this.leader.seenAtMs + SESSION_TIMEOUT_MS;
+      const isVacant =
+        this.leader === undefined || nowMs > this.leader.seenAtMs + SESSION_TIMEOUT_MS;
       if (isVacant || this.leader?.name === name) this.leader = { name, seenAtMs: nowMs };
       timer = clock.after(HEARTBEAT_MS, heartbeat);
     };

@@ -27,7 +27,9 @@ interface Read extends Access {
 export const ZEROS = 0;
 
 export function patternByte(pattern: number, offset: number): number {
-  return pattern === ZEROS ? 0 : 1 + ((Math.imul(pattern * 7_919 + offset, 0x9e3779b1) >>> 8) % 255);
+  return pattern === ZEROS
+    ? 0
+    : 1 + ((Math.imul(pattern * 7_919 + offset, 0x9e3779b1) >>> 8) % 255);
 }
 
 export class DataModel {
@@ -56,12 +58,16 @@ export class DataModel {
 }
 
 function mayAffect(change: Change, { ino, from, until, returnedAt }: Read): boolean {
-  return change.ino === ino && change.from < until && from < change.until && change.calledAt < returnedAt;
+  return (
+    change.ino === ino && change.from < until && from < change.until && change.calledAt < returnedAt
+  );
 }
 
 function listCurrentPatterns(changes: readonly Change[], offset: number, readAt: number): number[] {
   const covering = changes.filter(({ from, until }) => from <= offset && offset < until);
   const finished = covering.filter(({ isCertain, returnedAt }) => isCertain && returnedAt < readAt);
   const replacedBefore = Math.max(...finished.map(({ calledAt }) => calledAt));
-  return covering.filter(({ returnedAt }) => returnedAt >= replacedBefore).map(({ pattern }) => pattern);
+  return covering
+    .filter(({ returnedAt }) => returnedAt >= replacedBefore)
+    .map(({ pattern }) => pattern);
 }

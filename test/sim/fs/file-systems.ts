@@ -34,7 +34,11 @@ export function fileSystems(): Scenario {
     faultPhaseMs: { min: 25_000, max: 40_000 },
     intervalMs: { min: 10_000, max: 40_000 },
     driftPpm: [100, 1_000, 10_000],
-    build: (simulation) => startWorkload(new World(simulation, (streams) => new FullFileCluster(simulation, streams)), run),
+    build: (simulation) =>
+      startWorkload(
+        new World(simulation, (streams) => new FullFileCluster(simulation, streams)),
+        run,
+      ),
   };
 }
 
@@ -46,7 +50,8 @@ export function fileSystemsInMemory(): Scenario {
     faultPhaseMs: { min: 60_000, max: 120_000 },
     intervalMs: { min: 10_000, max: 60_000 },
     driftPpm: [100, 1_000, 10_000],
-    build: (simulation) => startWorkload(new World(simulation, () => new MemoryFileCluster(simulation)), run),
+    build: (simulation) =>
+      startWorkload(new World(simulation, () => new MemoryFileCluster(simulation)), run),
   };
 }
 
@@ -58,7 +63,10 @@ export function startWorkload(world: World, body: (world: World) => Promise<void
   return {
     finish: () => world.backend.heal(),
     isConverged: () => isDone,
-    check: () => world.simulation.recordSummary(Array.from(world.counts, ([what, count]) => `${count} ${what}`)),
+    check: () =>
+      world.simulation.recordSummary(
+        Array.from(world.counts, ([what, count]) => `${count} ${what}`),
+      ),
   };
 }
 
@@ -81,7 +89,10 @@ async function runContended(world: World): Promise<Mount> {
   const maxBytes = simulation.choose("quota", 0, 1) * 2 * OBJECT_SIZE;
   const mount = new Mount(world, await world.createFileSystem("contended", { maxBytes }));
   const workload = new ContendedWorkload(mount);
-  await Promise.all([runChecks(mount), ...Array.from({ length }, () => workload.runClient(BURST_PERIOD_MS))]);
+  await Promise.all([
+    runChecks(mount),
+    ...Array.from({ length }, () => workload.runClient(BURST_PERIOD_MS)),
+  ]);
   return mount;
 }
 

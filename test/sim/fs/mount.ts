@@ -8,7 +8,14 @@ import { OBJECT_SIZE } from "../../../fs/store/schema.ts";
 import { checkLinearizable, History } from "../checker/linearizability.ts";
 import { DataModel, patternByte, ZEROS } from "./data-model.ts";
 import { ROOT, Transport } from "./transport.ts";
-import { describeAttributes, describeEntries, type NodeSpec, type Operation, type Outcome, treeModel } from "./tree-model.ts";
+import {
+  describeAttributes,
+  describeEntries,
+  type NodeSpec,
+  type Operation,
+  type Outcome,
+  treeModel,
+} from "./tree-model.ts";
 import type { World } from "./world.ts";
 
 /** The only names that concurrent calls may contend for. */
@@ -36,23 +43,39 @@ export class Mount {
   }
 
   getAttributes(ino: number): Promise<Outcome> {
-    return this.#query({ type: "getAttributes", ino }, (fs) => fs.getAttributes(ino), describeAttributes);
+    return this.#query(
+      { type: "getAttributes", ino },
+      (fs) => fs.getAttributes(ino),
+      describeAttributes,
+    );
   }
 
   lookup(at: Location): Promise<Outcome> {
-    return this.#query({ type: "lookup", at }, (fs) => fs.lookup(ROOT, at), ({ inode }) => inode?.ino ?? 0);
+    return this.#query(
+      { type: "lookup", at },
+      (fs) => fs.lookup(ROOT, at),
+      ({ inode }) => inode?.ino ?? 0,
+    );
   }
 
   /** A listing of several pages is not atomic, but must show a current state of each name. */
-  async list(ino: number, limit: number, betweenPages?: () => Promise<unknown>): Promise<Map<string, number>> {
+  async list(
+    ino: number,
+    limit: number,
+    betweenPages?: () => Promise<unknown>,
+  ): Promise<Map<string, number>> {
     const end = this.#begin({ type: "list", ino });
-    const lookups = NAMES.map((name) => ({ name, endLookup: this.#begin({ type: "lookup", at: { directory: ino, name } }) }));
+    const lookups = NAMES.map((name) => ({
+      name,
+      endLookup: this.#begin({ type: "lookup", at: { directory: ino, name } }),
+    }));
     const { entries, error, pageCount } = await this.#readPages(ino, limit, betweenPages);
     entries.delete(".");
     entries.delete("..");
     const isAtomic = error !== undefined || pageCount === 1 || this.isOrdered;
     end(isAtomic ? (error ?? describeEntries(entries)) : undefined);
-    for (const { name, endLookup } of lookups) endLookup(isAtomic ? undefined : (entries.get(name) ?? 0));
+    for (const { name, endLookup } of lookups)
+      endLookup(isAtomic ? undefined : (entries.get(name) ?? 0));
     return entries;
   }
 
@@ -75,27 +98,41 @@ export class Mount {
     const attempts = new Map<FileSystem, (outcome: Outcome | undefined) => void>();
     let isRunning = true;
     const outcome = await this.#modify({ type: "write", ino, offset }, (fs, caller) => {
-      if (isRunning && !attempts.has(fs)) attempts.set(fs, this.#begin({ type: "partialWrite", ino, end }));
+      if (isRunning && !attempts.has(fs))
+        attempts.set(fs, this.#begin({ type: "partialWrite", ino, end }));
       return fs.write(caller, ino, offset, data);
     });
     isRunning = false;
     for (const endAttempt of attempts.values()) endAttempt(end < offset + length ? 0 : undefined);
-    const change = { ino, from: offset, pattern: calledAt, calledAt, returnedAt: this.world.tick() };
+    const change = {
+      ino,
+      from: offset,
+      pattern: calledAt,
+      calledAt,
+      returnedAt: this.world.tick(),
+    };
     const isRefused = attempts.size === 1 && (outcome === "NOSPC" || outcome === "DQUOT");
-    if (typeof outcome === "number") this.data.changes.push({ until: offset + outcome, isCertain: true, ...change });
-    if (outcome !== length && !isRefused) this.data.changes.push({ until: offset + length, isCertain: false, ...change });
+    if (typeof outcome === "number")
+      this.data.changes.push({ until: offset + outcome, isCertain: true, ...change });
+    if (outcome !== length && !isRefused)
+      this.data.changes.push({ until: offset + length, isCertain: false, ...change });
     return outcome;
   }
 
   async setAttributes(ino: number, changes: { size?: number; uid?: number }): Promise<Outcome> {
     const calledAt = this.world.tick();
-    const outcome = await this.#modify({ type: "setAttributes", ino, changes }, (fs, caller) => fs.setAttributes(caller, ino, changes));
-    if (outcome === 0 && changes.size !== undefined) this.#addTruncation(ino, changes.size, calledAt);
+    const outcome = await this.#modify({ type: "setAttributes", ino, changes }, (fs, caller) =>
+      fs.setAttributes(caller, ino, changes),
+    );
+    if (outcome === 0 && changes.size !== undefined)
+      this.#addTruncation(ino, changes.size, calledAt);
     return outcome;
   }
 
   create(at: Location, node: NodeSpec): Promise<Outcome> {
-    return this.#modify({ type: "create", at, node, isUnchecked: false }, (fs, caller) => fs.create(caller, at, { attributes: {}, ...node }));
+    return this.#modify({ type: "create", at, node, isUnchecked: false }, (fs, caller) =>
+      fs.create(caller, at, { attributes: {}, ...node }),
+    );
   }
 
   /** Like open(2) with O_CREAT and O_TRUNC, whose lookup and truncation are separate steps. */
@@ -103,8 +140,11 @@ export class Mount {
     const calledAt = this.world.tick();
     const endTruncation = this.#begin({ type: "truncateCreated" });
     const node = { type: "file" } as const;
-    const outcome = await this.#modify({ type: "create", at, node, isUnchecked: true }, (fs, caller) =>
-      fs.create(caller, at, { attributes: { size: 0 }, isUnchecked: true, ...node }));
+    const outcome = await this.#modify(
+      { type: "create", at, node, isUnchecked: true },
+      (fs, caller) =>
+        fs.create(caller, at, { attributes: { size: 0 }, isUnchecked: true, ...node }),
+    );
     endTruncation(typeof outcome === "number" ? outcome : undefined);
     if (typeof outcome === "number") this.#addTruncation(outcome, 0, calledAt);
     return outcome;
@@ -115,7 +155,9 @@ export class Mount {
   }
 
   remove(at: Location, isDirectory = false): Promise<Outcome> {
-    return this.#modify({ type: "remove", at, isDirectory }, (fs, caller) => isDirectory ? fs.removeDirectory(caller, at) : fs.remove(caller, at));
+    return this.#modify({ type: "remove", at, isDirectory }, (fs, caller) =>
+      isDirectory ? fs.removeDirectory(caller, at) : fs.remove(caller, at),
+    );
   }
 
   rename(from: Location, to: Location): Promise<Outcome> {
@@ -124,7 +166,11 @@ export class Mount {
 
   /** Compares all calls with the models. No call may be running. */
   checkHistory(): void {
-    const verdict = checkLinearizable(this.#history, { ...treeModel, initial: this.#initial }, MAX_CONFIGURATIONS);
+    const verdict = checkLinearizable(
+      this.#history,
+      { ...treeModel, initial: this.#initial },
+      MAX_CONFIGURATIONS,
+    );
     const violation = verdict.ok ? this.data.findViolation() : verdict.explanation;
     if (violation !== undefined) this.world.simulation.reportViolation(violation);
   }
@@ -136,7 +182,8 @@ export class Mount {
       const page = await this.transport.send((fs) => fs.list(ROOT, ino, options));
       if (page instanceof FileError) return { entries, pageCount, error: page.code };
       for (const entry of page.entries) {
-        if (entries.has(entry.name)) this.world.simulation.reportViolation(`directory ${ino} listed ${entry.name} twice`);
+        if (entries.has(entry.name))
+          this.world.simulation.reportViolation(`directory ${ino} listed ${entry.name} twice`);
         entries.set(entry.name, entry.inode?.ino ?? entry.ino);
         cookie = entry.cookie;
       }
@@ -147,10 +194,20 @@ export class Mount {
 
   #addTruncation(ino: number, size: number, calledAt: number): void {
     const range = { ino, from: size, until: Number.POSITIVE_INFINITY };
-    this.data.changes.push({ pattern: ZEROS, isCertain: true, calledAt, returnedAt: this.world.tick(), ...range });
+    this.data.changes.push({
+      pattern: ZEROS,
+      isCertain: true,
+      calledAt,
+      returnedAt: this.world.tick(),
+      ...range,
+    });
   }
 
-  async #query<T>(operation: Operation, call: (fs: FileSystem) => Promise<T>, summarize: (result: T) => Outcome): Promise<Outcome> {
+  async #query<T>(
+    operation: Operation,
+    call: (fs: FileSystem) => Promise<T>,
+    summarize: (result: T) => Outcome,
+  ): Promise<Outcome> {
     const end = this.#begin(operation);
     const reply = await this.transport.send(call);
     const outcome = reply instanceof FileError ? reply.code : summarize(reply);
@@ -175,7 +232,8 @@ export class Mount {
     const early = this.isOrdered ? undefined : invoke();
     this.#hasHistory ||= !this.isOrdered;
     return (outcome) => {
-      if (outcome === undefined || REFUSALS.includes(outcome)) return this.#history.discard(early ?? invoke());
+      if (outcome === undefined || REFUSALS.includes(outcome))
+        return this.#history.discard(early ?? invoke());
       const text = `${treeModel.describeOperation(operation)} returned ${outcome}`;
       trace.record(scheduler.nowMs, key, client, text);
       if (this.#hasHistory) return this.#history.complete(early ?? invoke(), outcome);

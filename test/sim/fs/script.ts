@@ -30,16 +30,26 @@ export interface Stage {
 }
 
 /** The script and the audit that follows it must finish within 60 s of virtual time. */
-export async function runScript(script: (stage: Stage) => Promise<void>, cacheBytes?: number): Promise<void> {
+export async function runScript(
+  script: (stage: Stage) => Promise<void>,
+  cacheBytes?: number,
+): Promise<void> {
   const build: Scenario["build"] = (simulation) => {
     const backend = new MemoryFileCluster(simulation);
     return startWorkload(new World(simulation, () => backend), async (world) => {
       const mount = new Mount(world, await world.createFileSystem("test"));
       const server = world.startServer(cacheBytes);
       await mount.create(at("a"), { type: "directory" });
-      for (const location of [at("b", DIRECTORY), at("c")]) await mount.write(Number(await mount.create(location, { type: "file" })), 0, 300);
+      for (const location of [at("b", DIRECTORY), at("c")])
+        await mount.write(Number(await mount.create(location, { type: "file" })), 0, 300);
       world.startServer(cacheBytes);
-      await script({ world, backend, mount, server, hold: (matches) => hold(backend, server, matches) });
+      await script({
+        world,
+        backend,
+        mount,
+        server,
+        hold: (matches) => hold(backend, server, matches),
+      });
       await audit(mount);
     });
   };
@@ -47,7 +57,11 @@ export async function runScript(script: (stage: Stage) => Promise<void>, cacheBy
   await runSeeds(() => ({ name: "script", description: "", build, ...faultless }), [1]);
 }
 
-function hold(backend: MemoryFileCluster, { node }: Server, matches: (request: Request) => boolean) {
+function hold(
+  backend: MemoryFileCluster,
+  { node }: Server,
+  matches: (request: Request) => boolean,
+) {
   const { route } = backend;
   const held: Request[] = [];
   backend.route = (request) => {

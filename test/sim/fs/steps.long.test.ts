@@ -29,13 +29,20 @@ async function interrupt(name: string, fault: "crash" | "pause", step: number): 
   let count = 0;
   let dataCount = 0;
   await runScript(async (stage) => {
-    const { world, mount, server: { node }, hold } = stage;
+    const {
+      world,
+      mount,
+      server: { node },
+      hold,
+    } = stage;
     mount.isOrdered = true;
     if (name.endsWith("large file")) await writeManyExtents(mount, FILE);
     const release = hold(({ isMutation, object }) => {
       if (!isMutation || (object.includes(".data.") && dataCount++ >= MAX_DATA_STEPS)) return false;
       if (count++ !== step) return false;
-      world.simulation.scheduler.after(0, () => (fault === "crash" ? node.crash("silence") : node.stop()));
+      world.simulation.scheduler.after(0, () =>
+        fault === "crash" ? node.crash("silence") : node.stop(),
+      );
       return fault === "pause";
     });
     const operation = OPERATIONS[name]?.(stage);

@@ -31,7 +31,10 @@ export class Transport {
   }
 
   /** Returns the first reply. `onReply` also sees the replies that are lost or come later. */
-  send<T>(call: (fs: FileSystem) => Promise<T>, onReply?: (reply: T | FileError) => void): Promise<T | FileError> {
+  send<T>(
+    call: (fs: FileSystem) => Promise<T>,
+    onReply?: (reply: T | FileError) => void,
+  ): Promise<T | FileError> {
     const { prng, scheduler } = this.#world.simulation;
     return new Promise((resolve) => {
       const receive = (reply: T | FileError): void => {
@@ -57,18 +60,24 @@ export class Transport {
   }
 
   /** Returns the value or error code of a modifying call. All its replies must agree (invariant F3). */
-  async modify(id: number, call: (fs: FileSystem, caller: Caller) => Promise<Outcome>): Promise<number | string> {
+  async modify(
+    id: number,
+    call: (fs: FileSystem, caller: Caller) => Promise<Outcome>,
+  ): Promise<number | string> {
     const { simulation } = this.#world;
-    const summarize = (reply: Outcome | FileError) => (reply instanceof FileError ? reply.code : reply.value);
+    const summarize = (reply: Outcome | FileError) =>
+      reply instanceof FileError ? reply.code : reply.value;
     let first: number | string | undefined;
     const compare = (reply: Outcome | FileError): void => {
       if (first !== undefined) this.#world.count("repeated replies");
       first ??= summarize(reply);
-      if (summarize(reply) !== first) simulation.reportViolation(`call ${id} returned ${first}, and then ${summarize(reply)}`);
+      if (summarize(reply) !== first)
+        simulation.reportViolation(`call ${id} returned ${first}, and then ${summarize(reply)}`);
     };
     const send = () => this.send((fs) => call(fs, { callId: `${id}`, ...ROOT }), compare);
     this.repeats.push(send);
-    if (this.#drawFault(DUPLICATE_CHANCE)) simulation.scheduleFault(randomPick(simulation.prng, DUPLICATE_DELAYS_MS), send);
+    if (this.#drawFault(DUPLICATE_CHANCE))
+      simulation.scheduleFault(randomPick(simulation.prng, DUPLICATE_DELAYS_MS), send);
     return summarize(await send());
   }
 

@@ -42,12 +42,20 @@ const ROOT = 1;
 const EMPTY = { uid: 0, size: 0, entries: new Map<string, number>() };
 const QUERIES: readonly Operation["type"][] = ["getAttributes", "lookup", "list", "read"];
 
-export function describeAttributes(node: { type: string; nlink: number; uid: number; size: number; target?: string | undefined }): string {
+export function describeAttributes(node: {
+  type: string;
+  nlink: number;
+  uid: number;
+  size: number;
+  target?: string | undefined;
+}): string {
   return `${node.type} nlink=${node.nlink} uid=${node.uid} size=${node.size} ${node.target ?? ""}`;
 }
 
 export function describeEntries(entries: ReadonlyMap<string, number>): string {
-  return `[${Array.from(entries, ([name, ino]) => `${name}=${ino}`).sort().join(" ")}]`;
+  return `[${Array.from(entries, ([name, ino]) => `${name}=${ino}`)
+    .sort()
+    .join(" ")}]`;
 }
 
 export const treeModel: Model<Tree, Operation, Outcome> = {
@@ -66,10 +74,17 @@ export const treeModel: Model<Tree, Operation, Outcome> = {
   },
   isReadOnly: ({ type }, outcome) => QUERIES.includes(type) || typeof outcome === "string",
   stateKey: (tree) =>
-    Array.from(tree, ([ino, { type, uid, size, verifier = "", entries }]) =>
-      `${ino}:${type},${uid},${size},${verifier}${entries.size > 0 ? describeEntries(entries) : ""}`).sort().join(" "),
+    Array.from(
+      tree,
+      ([ino, { type, uid, size, verifier = "", entries }]) =>
+        `${ino}:${type},${uid},${size},${verifier}${entries.size > 0 ? describeEntries(entries) : ""}`,
+    )
+      .sort()
+      .join(" "),
   describeOperation: (operation) =>
-    JSON.stringify(operation, (_, value) => (typeof value === "bigint" ? Number(value) : value)).replaceAll('"', ""),
+    JSON.stringify(operation, (_, value) =>
+      typeof value === "bigint" ? Number(value) : value,
+    ).replaceAll('"', ""),
   describeOutcome: String,
 };
 
@@ -92,7 +107,10 @@ class Draft {
       case "list":
         return describeEntries(this.#directory(operation.ino).entries);
       case "read":
-        return Math.max(0, Math.min(operation.length, this.#file(operation.ino).size - operation.offset));
+        return Math.max(
+          0,
+          Math.min(operation.length, this.#file(operation.ino).size - operation.offset),
+        );
       case "write": {
         const { ino, offset } = operation;
         this.#update(ino, { size: Math.max(this.#file(ino).size, offset + chosen) });
@@ -143,7 +161,8 @@ class Draft {
     this.#failIf(isDirectory !== (type === "directory"), isDirectory ? "NOTDIR" : "ISDIR");
     this.#failIf(entries.size > 0, "NOTEMPTY");
     this.#setEntry(at, 0);
-    if (this.#listParents(ino).length === 0) this.tree = new Map([...this.tree].filter(([each]) => each !== ino));
+    if (this.#listParents(ino).length === 0)
+      this.tree = new Map([...this.tree].filter(([each]) => each !== ino));
   }
 
   #rename(from: Location, to: Location): void {
@@ -160,7 +179,8 @@ class Draft {
 
   #describe(ino: number): string {
     const node = this.#node(ino);
-    if (node.type !== "directory") return describeAttributes({ nlink: this.#listParents(ino).length, ...node });
+    if (node.type !== "directory")
+      return describeAttributes({ nlink: this.#listParents(ino).length, ...node });
     const children = [...node.entries.values()].map((child) => this.#node(child));
     const nlink = 2 + children.filter(({ type }) => type === "directory").length;
     return describeAttributes({ ...node, nlink, size: children.length });
@@ -174,12 +194,15 @@ class Draft {
   /** Returns the directory of each entry that refers to the node. */
   #listParents(ino: number): number[] {
     const parents: number[] = [];
-    for (const [parent, { entries }] of this.tree) for (const child of entries.values()) if (child === ino) parents.push(parent);
+    for (const [parent, { entries }] of this.tree)
+      for (const child of entries.values()) if (child === ino) parents.push(parent);
     return parents;
   }
 
   #contains(ancestor: number, ino: number): boolean {
-    return ancestor === ino || this.#listParents(ino).some((parent) => this.#contains(ancestor, parent));
+    return (
+      ancestor === ino || this.#listParents(ino).some((parent) => this.#contains(ancestor, parent))
+    );
   }
 
   #setEntry({ directory, name }: Location, ino: number): void {

@@ -1,6 +1,13 @@
 /** The random workloads of clients. */
 import { forEachConcurrently } from "../../../cluster/base/concurrency.ts";
-import { type Prng, randomBetween, randomChance, randomExponential, randomInt, randomPick } from "../../../cluster/base/prng.ts";
+import {
+  type Prng,
+  randomBetween,
+  randomChance,
+  randomExponential,
+  randomInt,
+  randomPick,
+} from "../../../cluster/base/prng.ts";
 import { Semaphore } from "../../../cluster/base/waiters.ts";
 import type { Location } from "../../../fs/core/types.ts";
 import { OBJECT_SIZE, ROOT_INO } from "../../../fs/store/schema.ts";
@@ -36,8 +43,11 @@ export class ContendedWorkload {
     const { world } = this.#mount;
     const { isHealed, scheduler } = world.simulation;
     while (!isHealed()) {
-      await (this.#files.length > 0 && randomChance(this.#prng, 0.5) ? this.#useFile() : this.#useName());
-      if (randomChance(this.#prng, 1 / CALLS_PER_BURST)) await world.sleep(periodMs - (scheduler.nowMs % periodMs));
+      await (this.#files.length > 0 && randomChance(this.#prng, 0.5)
+        ? this.#useFile()
+        : this.#useName());
+      if (randomChance(this.#prng, 1 / CALLS_PER_BURST))
+        await world.sleep(periodMs - (scheduler.nowMs % periodMs));
     }
   }
 
@@ -49,11 +59,16 @@ export class ContendedWorkload {
     const offset = zone + randomInt(prng, ZONE_SIZE);
     const write = () => mount.write(ino, offset, randomBetween(prng, 1, ZONE_SIZE / 2));
     const call = randomPick(prng, [
-      write, write, write,
+      write,
+      write,
+      write,
       () => mount.read(ino, zone, 2 * ZONE_SIZE),
       () => mount.read(ino, offset, randomInt(prng, ZONE_SIZE)),
       () => mount.setAttributes(ino, { size: randomChance(prng, 0.2) ? zone : offset }),
-      () => randomChance(prng, 0.5) ? mount.link(ino, this.#pickLocation()) : mount.setAttributes(ino, { uid: mount.world.tick() }),
+      () =>
+        randomChance(prng, 0.5)
+          ? mount.link(ino, this.#pickLocation())
+          : mount.setAttributes(ino, { uid: mount.world.tick() }),
       () => mount.getAttributes(ino),
     ]);
     const isUnusable = ["STALE", "INVAL"].includes(`${await call()}`);
@@ -78,7 +93,8 @@ export class ContendedWorkload {
       async () => remember(this.#directories, await mount.create(at, { type: "directory" })),
       () => mount.remove(at),
       () => mount.remove(at, randomChance(prng, 0.7)),
-      rename, rename,
+      rename,
+      rename,
       () => mount.lookup(randomChance(prng, 0.3) ? { ...at, name: ".." } : at),
       () => mount.getAttributes(at.directory),
       () => mount.list(at.directory, randomBetween(prng, 1, 8), pause),
@@ -86,7 +102,10 @@ export class ContendedWorkload {
   }
 
   #pickLocation(): Location {
-    return { directory: randomPick(this.#prng, [ROOT_INO, ...this.#directories]), name: randomPick(this.#prng, NAMES) };
+    return {
+      directory: randomPick(this.#prng, [ROOT_INO, ...this.#directories]),
+      name: randomPick(this.#prng, NAMES),
+    };
   }
 }
 
@@ -94,12 +113,17 @@ function remember(handles: number[], ino: Outcome): void {
   if (typeof ino === "number" && handles.push(ino) > MAX_HANDLES) handles.shift();
 }
 
-export function callForEach<T>(items: Iterable<T>, call: (item: T) => Promise<unknown>): Promise<void> {
+export function callForEach<T>(
+  items: Iterable<T>,
+  call: (item: T) => Promise<unknown>,
+): Promise<void> {
   return forEachConcurrently(items, new Semaphore(MAX_CONCURRENT_CALLS), call);
 }
 
 export function writeManyExtents(mount: Mount, ino: number): Promise<void> {
-  return callForEach(Array(MANY_EXTENTS).keys(), (index) => mount.write(ino, index * OBJECT_SIZE, 8));
+  return callForEach(Array(MANY_EXTENTS).keys(), (index) =>
+    mount.write(ino, index * OBJECT_SIZE, 8),
+  );
 }
 
 /** One client that works on a large directory and on a file with many extents. */
@@ -120,7 +144,8 @@ async function useLargeFile(mount: Mount, prng: Prng): Promise<void> {
   await writeManyExtents(mount, ino);
   const steps = [
     () => mount.remove(at),
-    () => mount.setAttributes(ino, { size: randomInt(prng, 20) * OBJECT_SIZE + randomInt(prng, 8) }),
+    () =>
+      mount.setAttributes(ino, { size: randomInt(prng, 20) * OBJECT_SIZE + randomInt(prng, 8) }),
     () => mount.setAttributes(ino, { size: last + 8 }),
     () => mount.write(ino, last + 4, 8),
   ];
@@ -131,13 +156,15 @@ async function useLargeFile(mount: Mount, prng: Prng): Promise<void> {
 }
 
 async function useLargeDirectory(mount: Mount, prng: Prng): Promise<void> {
-  const list = () => mount.list(ROOT_INO, randomBetween(prng, 50, 400), () => mount.world.sleep(100));
+  const list = () =>
+    mount.list(ROOT_INO, randomBetween(prng, 50, 400), () => mount.world.sleep(100));
   const existing = await list();
   const fillRatio = existing.size < MANY_ENTRIES / 2 ? 0.95 : randomPick(prng, [0, 0.8]);
   await callForEach(Array(MANY_ENTRIES).keys(), async (index) => {
     const at = { directory: ROOT_INO, name: `${index}` };
     const isWanted = randomChance(prng, fillRatio);
-    if (isWanted !== existing.has(at.name)) await (isWanted ? mount.create(at, { type: "file" }) : mount.remove(at));
+    if (isWanted !== existing.has(at.name))
+      await (isWanted ? mount.create(at, { type: "file" }) : mount.remove(at));
   });
   await list();
   mount.world.count("large directories");

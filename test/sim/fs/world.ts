@@ -123,7 +123,10 @@ export class Server {
     const { backend, newId } = this.#world;
     this.#running?.stopped.release();
     this.#running = undefined;
-    const { environment, join } = await backend.connect({ ...env, log: this.#watchLog(env) }, newId);
+    const { environment, join } = await backend.connect(
+      { ...env, log: this.#watchLog(env) },
+      newId,
+    );
     for (;;) {
       const member = join({ environment, cache, name: newId(), group: DEFAULT_GROUP });
       this.#running = { env, member, stopping: new Latch(), stopped: new Latch() };

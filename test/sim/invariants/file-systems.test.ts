@@ -7,7 +7,10 @@ import { ROOT } from "../fs/transport.ts";
 import { MANY_EXTENTS, writeManyExtents } from "../fs/workload.ts";
 import type { Request } from "../volumes/memory-backend.ts";
 
-const writesTo = (kind: string) => ({ isMutation, object }: Request) => isMutation && object.includes(kind);
+const writesTo =
+  (kind: string) =>
+  ({ isMutation, object }: Request) =>
+    isMutation && object.includes(kind);
 
 /** Crashes the server, and restarts it once the standby has taken over. */
 async function failOver({ world, server: { node } }: Stage): Promise<void> {
@@ -17,7 +20,10 @@ async function failOver({ world, server: { node } }: Stage): Promise<void> {
 }
 
 describe("F1", () => {
-  test.each([["cached", undefined], ["reloaded", 0]])("no reply reveals a %s change before it is durable", (_, cacheBytes) =>
+  test.each([
+    ["cached", undefined],
+    ["reloaded", 0],
+  ])("no reply reveals a %s change before it is durable", (_, cacheBytes) =>
     runScript(async ({ world, mount, hold }) => {
       const release = hold(writesTo("journal"));
       const calls = [mount.remove(at("c"))];
@@ -28,7 +34,8 @@ describe("F1", () => {
       await world.runCommand((environment) => expectConsistent(mount, environment));
       release();
       expect(await Promise.all(calls)).toEqual([0, 0, "STALE"]);
-    }, cacheBytes));
+    }, cacheBytes),
+  );
 
   test("the journal keeps its records until the shards have them", () =>
     runScript(async (stage) => {
@@ -79,14 +86,28 @@ describe("F2", () => {
 });
 
 describe("F3", () => {
-  test.each([["the journal", 0], ["a checkpoint", SETTLE_MS]])("a successor repeats successes and failures from %s", (_, delayMs) =>
+  test("a call that commits just before a crash, and before its reply, executes once", () =>
+    runScript(async (stage) => {
+      const release = stage.hold(writesTo("journal"));
+      const renamed = stage.mount.rename(at("c"), at("d"));
+      await stage.world.sleep(100);
+      release();
+      await failOver(stage);
+      expect(await renamed).toBe(0);
+    }));
+
+  test.each([
+    ["the journal", 0],
+    ["a checkpoint", SETTLE_MS],
+  ])("a successor repeats successes and failures from %s", (_, delayMs) =>
     runScript(async (stage) => {
       const { world, mount } = stage;
       expect(await mount.remove(at("d"))).toBe("NOENT");
       await mount.rename(at("c"), at("d"));
       await world.sleep(delayMs);
       await failOver(stage);
-    }));
+    }),
+  );
 
   test("a listing continues on a successor, after its last entry was removed", () =>
     runScript(async (stage) => {
@@ -107,7 +128,8 @@ describe("F4", () => {
       const { world, mount, server, hold } = stage;
       hold(writesTo("journal"));
       // The client of these writes does not retransmit them.
-      for (const offset of [300, OBJECT_SIZE]) void server.findOpen("test")?.write(ROOT, FILE, offset, Uint8Array.of(1, 2, 3));
+      for (const offset of [300, OBJECT_SIZE])
+        void server.findOpen("test")?.write(ROOT, FILE, offset, Uint8Array.of(1, 2, 3));
       await world.sleep(100);
       await failOver(stage);
       await mount.setAttributes(FILE, { size: 1_000 });

@@ -30,7 +30,13 @@ const FULL_INTERVAL_MS_MEAN = 15_000;
 const FULL_MS_MEAN = 2_000;
 const LOST_WAKEUP_CHANCE = 0.1;
 const REQUEST_FAULTS = ["crash", "pause", "timeout", "unfound"] as const;
-const READ_STEPS: ReadonlySet<ObjectStep["type"]> = new Set(["read", "getRange", "getRows", "getAttributes", "stat"]);
+const READ_STEPS: ReadonlySet<ObjectStep["type"]> = new Set([
+  "read",
+  "getRange",
+  "getRows",
+  "getAttributes",
+  "stat",
+]);
 
 export interface Request {
   readonly process: PeerName;
@@ -77,7 +83,10 @@ export class MemoryBackend implements Backend {
     return { volumes: new Volumes(environment), client: environment.client, pool: DATA_POOL };
   }
 
-  openFencing(env: SimEnv<never>, { log, newId }: ConnectionOptions): FencingEnvironment & Pick<Connection, "client"> {
+  openFencing(
+    env: SimEnv<never>,
+    { log, newId }: ConnectionOptions,
+  ): FencingEnvironment & Pick<Connection, "client"> {
     const list = this.#store.list.bind(this.#store);
     const client = { ...this.#openClient(env, env.name), list };
     return {
@@ -161,7 +170,10 @@ export class MemoryBackend implements Backend {
           pending.add(reject);
           const sender = { name, epoch: clientEpoch };
           const respond = (result: OperationResult, delayMs = 0) =>
-            clock.after(delayMs + this.#drawLatencyMs(), () => pending.delete(reject) && resolve(result));
+            clock.after(
+              delayMs + this.#drawLatencyMs(),
+              () => pending.delete(reject) && resolve(result),
+            );
           const execute = () =>
             this.#refuse(sender, address, steps) ?? this.#store.operate(address, steps, options);
           this.route({
