@@ -35,7 +35,7 @@ export interface Mount {
 }
 
 export async function createFileSystem(cluster: ChaosCluster): Promise<Mount> {
-  await cluster.kelp("fs", "create", FILE_SYSTEM, "--clients", "127.0.0.1", "198.18.0.0/15");
+  await cluster.kelp("fs", "create", FILE_SYSTEM, "--clients", "127.0.0.1,198.18.0.0/15");
   const addresses = cluster.addressesOf("nfs");
   const tryMount = () =>
     Promise.any(addresses.map((each) => NfsClient.mount(each, `/${FILE_SYSTEM}`))).catch(
