@@ -134,7 +134,14 @@ export class ChaosCluster {
   /** Resolves when S3 is available and every PG is active and clean. */
   static async start(options: ChaosClusterOptions): Promise<ChaosCluster> {
     const { directory, print } = options;
-    const requestedLayout = { port: 0, osds: HOSTS, hosts: HOSTS, gateways: GATEWAYS, nbd: false };
+    const requestedLayout = {
+      port: 0,
+      osds: HOSTS,
+      hosts: HOSTS,
+      gateways: GATEWAYS,
+      nbd: false,
+      nfs: false,
+    };
     const baseLayout = await withServerPorts(
       await prepareDirectory(directory, requestedLayout, print),
     );
