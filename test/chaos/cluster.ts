@@ -186,7 +186,7 @@ export class ChaosCluster {
   /** Runs a CLI command. Rejects if it fails. */
   async kelp(...args: string[]): Promise<void> {
     const options = {
-      env: { ...process.env, KELP_DIR: this.directory },
+      env: { ...process.env, KELP_DIR: this.directory, KELP_CONNECT_TIMEOUT: `${COMMAND_TIMEOUT_MS}ms` },
       timeout: START_TIMEOUT_MS,
     };
     await promisify(execFile)(process.execPath, [KELP_SCRIPT, ...args], options);

@@ -99,7 +99,7 @@ async function stopExtracting(guest: Guest): Promise<number> {
 describeWithGuest("Linux's NFS client", () => {
   interopTool({ command: "nfs-cp", debianPackage: "libnfs-utils" })("with libnfs", () => {
     // With three OSDs, each one has a replica of every object.
-    const cluster = useLocalCluster("--osds", "3", "--monitors", "1", "--no-nbd");
+    const cluster = useLocalCluster("--osds", "3", "--hosts", "3", "--monitors", "1", "--no-nbd");
 
     test("shares files, and extracts an archive while the server and an OSD are killed", async () => {
       const [guest] = await Promise.all([bootClient(), cluster.kelp("fs", "create", "shared")]);
