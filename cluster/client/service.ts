@@ -1,4 +1,4 @@
-/** What the services with a catalog, volumes and file systems, have in common. */
+/** Definitions and error checks that volumes and file systems share. */
 import { ClusterError } from "../base/error.ts";
 import type { Feature } from "../map/features.ts";
 import type { OmapEntry, OperationFailure } from "../message/osd-op.ts";

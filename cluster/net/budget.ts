@@ -12,7 +12,7 @@ const MAX_GROUP_BYTES = 32 << 20;
 export const MAX_CONNECTION_BYTES = 20 << 20;
 /** An idle connection may start a request of this cost at once, whatever others hold. */
 const RESERVED_BYTES = 48 << 10;
-/** Time that a client has to send a payload or to read a batch of replies, if others are waiting. */
+/** Time that a client has to send a payload or to read 4 MiB of replies, if others are waiting. */
 export const MAX_STALL_MS = 5_000;
 const STALL_CHECK_MS = 1_000;
 

@@ -28,7 +28,7 @@ export function useListing<T>(key: string, load: () => Promise<T>): Query<T> {
   return useQuery(key, countedLoad, version);
 }
 
-/** Also picks up the changes that are made elsewhere. */
+/** Reloads all listings periodically, to show changes made outside this tab. */
 export function usePolledListings(): void {
   const pollCount = usePolling(POLL_INTERVAL_MS);
   useEffect(() => {

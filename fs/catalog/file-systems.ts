@@ -115,7 +115,7 @@ export class FileSystems {
     });
   }
 
-  /** Withdraws a file system for good. Call `finishRemoval` next. `confirm` may throw to refuse. */
+  /** Marks a file system for removal. Call `finishRemoval` next. `confirm` may throw to refuse. */
   async startRemoval(
     name: string,
     confirm?: (record: FileSystemRecord) => void,
@@ -150,7 +150,7 @@ export class FileSystems {
     });
   }
 
-  /** Returns the record once its owner has released it or lost its lease, unless it is gone. */
+  /** Waits for the owner's release or lease expiry. Returns undefined if the record is gone. */
   async #waitForRelease({ name, id }: FileSystemRecord, signal: AbortSignal | undefined) {
     for (let waitedMs = 0; ; waitedMs += RELEASE_POLL_MS) {
       signal?.throwIfAborted();

@@ -28,7 +28,7 @@ export class FileSystemConnection extends ServiceConnection {
   readonly fileSystems: FileSystems;
   readonly #poolDfQueries: PromiseCache<void>;
   #poolDf: readonly PoolDfRow[] = [];
-  /** Every change asks about the metadata pool, so the last result is cached. */
+  /** Every create and link checks the metadata pool, so the last result is cached. */
   #fullness: { map: OsdMap | undefined; pool: PoolId; isFull: boolean } | undefined;
 
   constructor(options: FileSystemConnectionOptions) {

@@ -24,7 +24,7 @@ import {
 /** Maximum extents that one transaction releases. The rest of a large file is trimmed later. */
 const MAX_RELEASED_EXTENTS = 256;
 
-/** What the transaction of a modifying call works with. */
+/** The transaction, caller, timestamp and limits of a modifying call. */
 export interface CallContext {
   readonly transaction: Transaction;
   readonly caller: Caller;
@@ -93,7 +93,7 @@ export function updateInode(
   return { before, after };
 }
 
-/** Accounts for a removed directory entry, and deletes the inode if that was its last. */
+/** Accounts for a removed directory entry, and deletes the inode if no link remains. */
 export function unlinkInode(context: CallContext, inode: Inode): void {
   const { transaction } = context;
   const { ino, type, nlink, usedBytes } = inode;

@@ -23,7 +23,7 @@ import {
 
 /** Maximum ancestors that a rename visits to rule out a cycle. A path of 4,096 bytes has no more. */
 const MAX_DEPTH = 2_048;
-/** The modes of new inodes whose creator names none. */
+/** The modes of new inodes if the call specifies no mode. */
 const DEFAULT_MODES: Partial<Record<Inode["type"], number>> = { directory: 0o700, symlink: 0o777 };
 const DEFAULT_FILE_MODE = 0o600;
 
@@ -48,7 +48,7 @@ export function create(context: CallContext, location: Location, newFile: NewFil
     parent: type === "directory" ? directory.ino : undefined,
     ...newFile,
   });
-  // Some clients always name an owner, which is wrong if the caller has been squashed.
+  // Some clients always specify an owner, which is wrong if the caller has been squashed.
   const requested =
     caller.uid === 0 ? attributes : { ...attributes, uid: undefined, gid: undefined };
   const resolved = resolveAttributes(caller, inode, requested, nowNs);

@@ -95,7 +95,7 @@ export class ObjectAllocator {
     this.#reserved.push(...objects);
   }
 
-  /** An unavailable object or shard is skipped and retried later, so that it delays no others. */
+  /** An unfound object or shard is skipped and retried later, so that it delays no others. */
   async #collect(): Promise<void> {
     this.#mayHaveGarbage = false;
     let error: unknown;

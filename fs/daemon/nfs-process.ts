@@ -32,7 +32,7 @@ export interface RunNfsOptions extends ServiceOptions {
   readonly publicHost?: string | undefined;
   /** Registers with the host's rpcbind while the server is active. */
   readonly rpcbind?: boolean | undefined;
-  /** Called when the server has become active and is listening, and when that ends. */
+  /** Called when the server has become active and is listening, and when it stops being active. */
   readonly onActiveChange?: ((isActive: boolean) => void) | undefined;
 }
 

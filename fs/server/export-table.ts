@@ -14,7 +14,7 @@ import { FileError } from "../store/errors.ts";
 import { type ExportContext, ServedExport } from "./served-export.ts";
 
 const RENEW_MS = 1_000;
-/** The server joins in a removal that has lasted this long, in case its command has crashed. */
+/** The server resumes a removal after this time, in case the process that started it has crashed. */
 export const RESUME_REMOVAL_MS = 60_000;
 
 export class CatalogExports implements ExportTable {
@@ -109,7 +109,7 @@ export class CatalogExports implements ExportTable {
     const { findPool, syncMap } = this.#context.environment;
     const hasLookups = this.#hasLookups;
     this.#hasLookups = false;
-    // The first file system comes with the pool, which this server's map may not show yet.
+    // Creating the first file system creates the pool, which this server's map may not show yet.
     if (hasLookups && findPool() === undefined) await syncMap();
     return await this.#fileSystems.list();
   }

@@ -148,7 +148,7 @@ export class GroupMember {
       this.#deleteCandidate(ownPath);
   }
 
-  /** Listens, unless the server does already. Returns the error if the port is unavailable. */
+  /** Starts listening if necessary. Returns the error if the port is unavailable. */
   async #beginTerm(): Promise<Error | undefined> {
     if (this.#term !== undefined) return undefined;
     const confirmLeadership = (signal: AbortSignal) => this.#confirmLeadership(signal);

@@ -8,11 +8,11 @@ import { FileError } from "../store/errors.ts";
 import { type ServerContext, Tenure } from "./tenure.ts";
 
 const MIN_RETRY_MS = 1_000;
-/** Each attempt adds a blocklist entry for an hour. At this rate, the blocklist cannot fill up. */
+/** Each attempt adds a blocklist entry for an hour. At this rate, failed opens cannot fill the list. */
 const MAX_RETRY_MS = 30_000;
 /** How long a call may wait for a tenure, during which it holds a part of the server's memory. */
 const MAX_WAIT_MS = 30_000;
-/** What `df` shows if there is no quota, and the free space is unknown. */
+/** The free space that `df` shows if there is no quota and the pool's free space is unknown. */
 const UNLIMITED_BYTES = 2 ** 50;
 const UNLIMITED_FILES = 2 ** 31;
 

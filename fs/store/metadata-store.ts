@@ -28,7 +28,7 @@ import { CacheMiss, Transaction } from "./transaction.ts";
 /** A checkpoint starts when this much has been journaled, or CHECKPOINT_DELAY_MS after a change. */
 const CHECKPOINT_BYTES = 2 << 20;
 const CHECKPOINT_DELAY_MS = 5_000;
-/** Changes wait for the running checkpoint beyond this size, which bounds memory and replay time. */
+/** Above this size, changes wait for a checkpoint. This bounds memory and replay time. */
 const MAX_UNFLUSHED_BYTES = 4 << 20;
 
 export interface StoreOptions {
@@ -44,7 +44,7 @@ export interface StoreOptions {
 }
 
 export class MetadataStore {
-  /** Stops the store if an operation has an unknown outcome, and sends nothing afterwards. */
+  /** Stops the store if any operation rejects, even a read, and sends nothing afterwards. */
   readonly client: ObjectClient;
   readonly #replies = new ReplyCache();
   readonly #options: StoreOptions;

@@ -134,7 +134,7 @@ describe("F3: retransmissions", () => {
     expect(await client.list(client.root)).toEqual(before);
   });
 
-  test("are told from other calls with the same XID", async () => {
+  test("are distinguished from other calls with the same XID", async () => {
     const { client, root, mount } = await startNfsServer();
     const args = { handle: root, name: "a", changes: {} };
     await client.call("mkdir", args, { xid: 1 });

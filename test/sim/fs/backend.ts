@@ -52,7 +52,7 @@ export class FullFileCluster extends FullCluster implements FileBackend {
   }
 }
 
-/** Its election never notifies a deposed leader, so that only tenures provide safety. */
+/** This backend's election never notifies a deposed leader, so that only tenures provide safety. */
 export class MemoryFileCluster extends MemoryBackend implements FileBackend {
   /** The process that leads, and the time of its last heartbeat. */
   leader: { readonly name: string; readonly seenAtMs: number } | undefined;

@@ -20,7 +20,7 @@ import { World } from "./world.ts";
 const SERVER_FAULT_MS_MEAN = 12_000;
 const RESTART_MS_MEAN = 1_000;
 const PAUSE_MS_MEAN = 8_000;
-/** From no cache at all to one that never evicts. */
+/** Metadata cache sizes, from no cache to one that never evicts. */
 const CACHE_SIZES = [0, 4 << 10, 64 << 10, 64 << 20];
 const BURST_PERIOD_MS = 1_000;
 const CHECK_PERIOD_MS = 4 * BURST_PERIOD_MS;

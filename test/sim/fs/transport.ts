@@ -1,4 +1,4 @@
-/** Sends calls as a hard NFS mount does: again and again, to any server, until one replies. */
+/** Retransmits each call to any server until one replies, as a hard NFS mount does. */
 import { isClusterError } from "../../../cluster/base/error.ts";
 import { randomChance, randomExponential, randomPick } from "../../../cluster/base/prng.ts";
 import type { FileSystemRecord } from "../../../fs/catalog/record.ts";
