@@ -1,8 +1,8 @@
 /**
  * One open file system: the operations that the NFS procedures call.
  *
- * Every change is durable before its call returns. A FileError means that the call has changed
- * nothing. After any other error the outcome is unknown, and the client must retransmit the call.
+ * Every change is durable before its call returns. A FileError is a final result. After any other
+ * error the outcome is unknown, and the client must retransmit the call.
  */
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
@@ -42,6 +42,7 @@ import type {
 
 /** Maximum inodes that all listings of a file system load at a time. */
 const MAX_CONCURRENT_LOADS = 32;
+const ERROR_LOG_INTERVAL_MS = 10_000;
 const NS_PER_MS = 1_000_000n;
 const SUPERUSER: Caller = { uid: 0, gid: 0, groups: [] };
 
@@ -56,6 +57,7 @@ export class FileSystem {
   #runningCount = 0;
   #isClosing = false;
   #lastTimeNs = 0n;
+  #nextErrorLogAtMs = Number.NEGATIVE_INFINITY;
 
   /** Replays the journal, or creates the root directory. The previous server must be fenced. */
   static async open(options: FileSystemOptions): Promise<FileSystem> {
@@ -253,10 +255,21 @@ export class FileSystem {
     this.#runningCount += 1;
     try {
       return await execute();
+    } catch (error) {
+      if (error instanceof FileError && error.code === "IO") this.#logIoError(error);
+      throw error;
     } finally {
       this.#runningCount -= 1;
       if (this.#isClosing) this.#drained.wakeAll();
     }
+  }
+
+  /** NFS gives the client only an error code, so the log has to name the damaged object. */
+  #logIoError({ message }: FileError): void {
+    const { clock, log, layout } = this.#options;
+    if (clock.nowMs() < this.#nextErrorLogAtMs) return;
+    this.#nextErrorLogAtMs = clock.nowMs() + ERROR_LOG_INTERVAL_MS;
+    log.error(`I/O error: ${message}`, { fileSystem: layout.id });
   }
 
   /** Clients detect changes by timestamp, so changes within one millisecond get distinct ones. */

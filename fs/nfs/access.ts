@@ -6,12 +6,13 @@ import { freshXxh64, payloadChecksum } from "../../cluster/wire/checksum.ts";
 import { bytes, encode, list, record, str, u32, u64 } from "../../cluster/wire/codec.ts";
 import type { Caller } from "../core/types.ts";
 import type { Call } from "../rpc/service.ts";
+import { CLIENT_ID_SIZE } from "../store/reply-cache.ts";
 import type { ByteString } from "../store/schema.ts";
 import type { ExportOptions } from "./exports.ts";
 
 const NOBODY = 65_534;
 const ANONYMOUS = { machineName: new Uint8Array(), uid: NOBODY, gid: NOBODY, groups: [] };
-const CALL_ID_SIZE = 16;
+const CALL_DIGEST_SIZE = 9;
 /** Arguments beyond this size are first reduced with xxHash, because SHA-256 would slow WRITE. */
 const MAX_DIGESTED_SIZE = 1_024;
 
@@ -49,18 +50,21 @@ const callIdentity = record({
   argsChecksum: u64,
 });
 
+const identifyClient = memoize((host) => hash("sha256", host, "binary").slice(0, CLIENT_ID_SIZE));
+
 /** Returns the ID by which any server recognizes a retransmission of the call (invariant F3). */
 export function identifyCall(call: Call): ByteString {
-  const { peer, xid, procedure, credential, encodedArgs } = call;
+  const { xid, procedure, credential, encodedArgs } = call;
+  const { host } = call.peer;
   // The checksums of a WRITE's data are cached, and reused when the data is sent to an OSD.
   const { data = [encodedArgs] } = call.args as { data?: readonly Uint8Array[] };
   const identity = encode(callIdentity, {
-    host: peer.host,
+    host,
     xid,
     procedure: procedure.id,
     credential: credential ?? ANONYMOUS,
     args: encodedArgs.subarray(0, MAX_DIGESTED_SIZE),
     argsChecksum: encodedArgs.length > MAX_DIGESTED_SIZE ? payloadChecksum(data, freshXxh64) : 0n,
   });
-  return hash("sha256", identity, "binary").slice(0, CALL_ID_SIZE);
+  return identifyClient(host) + hash("sha256", identity, "binary").slice(0, CALL_DIGEST_SIZE);
 }

@@ -15,7 +15,11 @@ export class NfsServer extends RpcServer {
   constructor({ exports, ...options }: NfsServerOptions) {
     super({
       services: [createNfsService(exports), createMountService(exports)],
-      isAuthorized: (host) => exports.list().some((each) => allowsHost(each.options, host)),
+      isAuthorized(host) {
+        const known = exports.list();
+        // After a failover, clients can reconnect before the exports are known.
+        return known.length === 0 || known.some(({ options }) => allowsHost(options, host));
+      },
       ...options,
     });
   }

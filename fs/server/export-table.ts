@@ -14,6 +14,9 @@ import { FileError } from "../store/errors.ts";
 import { type ExportContext, ServedExport } from "./served-export.ts";
 
 const RENEW_MS = 1_000;
+/** The file systems of a server share this many cached replies equally. */
+const MAX_REPLIES = 300_000;
+const MIN_REPLY_SHARES = 3;
 /** The server resumes a removal after this time, in case the process that started it has crashed. */
 export const RESUME_REMOVAL_MS = 60_000;
 
@@ -32,8 +35,9 @@ export class CatalogExports implements ExportTable {
   #currentUntilMs = Number.NEGATIVE_INFINITY;
   #hasLookups = false;
 
-  constructor(context: ExportContext) {
-    this.#context = context;
+  constructor(context: Omit<ExportContext, "maxReplies">) {
+    const maxReplies = () => MAX_REPLIES / Math.max(MIN_REPLY_SHARES, this.list().length);
+    this.#context = { ...context, maxReplies };
     this.#fileSystems = new FileSystems(context.environment);
   }
 

@@ -25,6 +25,8 @@ import type { ExportContext } from "./served-export.ts";
 const POLL_MS = 1_000;
 /** A leader that cannot listen for this long yields to a server with another address. */
 const RESIGN_MS = 2_000;
+/** A leader also yields after this many polls without a current catalog. An OSD fails over sooner. */
+const MAX_STALE_POLLS = 20;
 
 /** The data of an election znode. */
 export const nfsCandidate = versioned(1, record({ name: str, endpoint: str }));
@@ -34,7 +36,8 @@ export interface OpenPort {
   close(): Promise<void>;
 }
 
-export interface GroupMemberOptions extends Omit<ExportContext, "confirmLeadership"> {
+export interface GroupMemberOptions
+  extends Omit<ExportContext, "confirmLeadership" | "maxReplies"> {
   readonly zookeeper: ZooKeeperClient;
   /** Identifies the port. Two servers may have the same value only if they cannot both listen. */
   readonly endpoint: string;
@@ -55,6 +58,7 @@ export class GroupMember {
   #term: { readonly exports: CatalogExports; readonly port: OpenPort } | undefined;
   #listenFailure: { readonly error: Error; readonly sinceMs: number } | undefined;
   #reconciling: Promise<void> | undefined;
+  #stalePollCount = 0;
   #isActive = false;
 
   /** Joins the election immediately. */
@@ -141,8 +145,10 @@ export class GroupMember {
     if (error !== undefined && this.#listenFailure === undefined)
       environment.log.warn(`elected, but ${error.message}`);
     this.#listenFailure = error && (this.#listenFailure ?? { error, sinceMs: nowMs });
-    if (this.#listenFailure === undefined || nowMs - this.#listenFailure.sinceMs < RESIGN_MS)
-      return;
+    const cannotListen = nowMs - (this.#listenFailure?.sinceMs ?? nowMs) >= RESIGN_MS;
+    this.#stalePollCount = this.exports?.isCurrent ? 0 : this.#stalePollCount + 1;
+    if (!cannotListen && this.#stalePollCount < MAX_STALE_POLLS) return;
+    this.#stalePollCount = 0;
     const { ownPath } = this.#election;
     if (ownPath !== undefined && this.#listCandidates().some((each) => each.endpoint !== endpoint))
       this.#deleteCandidate(ownPath);

@@ -114,16 +114,21 @@ export class ServedExport implements Export {
     const { clock, log } = this.#context.environment;
     this.#retryAtMs = clock.nowMs() + this.#retryDelayMs;
     this.#retryDelayMs = Math.min(this.#retryDelayMs * 2, MAX_RETRY_MS);
+    let openedAtMs = Number.POSITIVE_INFINITY;
     return new Tenure(this.#context, this.#record, {
       onOpen: () => {
         log.info(`serving file system ${this.name}`);
         this.#hasServed = true;
-        this.#retryAtMs = clock.nowMs();
-        this.#retryDelayMs = MIN_RETRY_MS;
+        openedAtMs = clock.nowMs();
         this.#changed.wakeAll();
       },
       onEnd: (error) => {
         this.#tenure = undefined;
+        // Opening is not enough to end the backoff, because every checkpoint may fail afterwards.
+        if (error === undefined || clock.nowMs() - openedAtMs >= MAX_RETRY_MS) {
+          this.#retryAtMs = clock.nowMs();
+          this.#retryDelayMs = MIN_RETRY_MS;
+        }
         this.#changed.wakeAll();
         if (error === undefined) return log.info(`stopped serving file system ${this.name}`);
         log.warn(`cannot serve file system ${this.name}`, { error });

@@ -30,6 +30,8 @@ export interface ServerContext {
   readonly name: string;
   readonly group: string;
   readonly cache: PageCache;
+  /** The current size limit of one file system's reply cache. */
+  readonly maxReplies: () => number;
   /**
    * Resolves once the coordinator has confirmed that this server leads its group. This keeps two
    * servers from evicting each other in turn. Safety does not depend on it.
@@ -116,7 +118,7 @@ export class Tenure {
   };
 
   async #run(): Promise<void> {
-    const { cache, environment } = this.#context;
+    const { cache, maxReplies, environment } = this.#context;
     const { clock, log, isPoolFull } = environment;
     const predecessor = await this.#claim();
     if (predecessor !== undefined) await sleep(clock, LEASE_WAIT_MS);
@@ -130,6 +132,7 @@ export class Tenure {
       clock,
       log,
       cache,
+      maxReplies,
       root,
       quota: () => this.#record.settings,
       isFull: () => isPoolFull(metadataPool),

@@ -19,7 +19,7 @@ export const FILE_ERROR_CODES = [
 ] as const;
 export type FileErrorCode = (typeof FILE_ERROR_CODES)[number];
 
-/** An expected failure of a file operation. The operation has changed nothing. */
+/** An expected failure. Nothing has changed, unless a write fails with IO or STALE. */
 export class FileError extends Error {
   override readonly name = "FileError";
   readonly code: FileErrorCode;

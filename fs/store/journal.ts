@@ -22,7 +22,7 @@ import {
 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import { checkResult, type ObjectClient, readRange } from "./objects.ts";
-import { type Reply, replyCodec } from "./reply-cache.ts";
+import { type Reply, type ReplyGroup, replyCodec } from "./reply-cache.ts";
 import {
   type Counters,
   codecOf,
@@ -188,18 +188,22 @@ export class Journal {
   }
 
   /**
-   * Records a checkpoint with its replies, and drops the replies of checkpoints before `keepFrom`.
-   * Records stay for one more checkpoint, so that a consistency check can follow the journal.
+   * Records a checkpoint with its replies. Records stay for one more checkpoint, so that a
+   * consistency check can follow the journal.
    */
-  async checkpoint(sequence: number, replies: readonly Reply[], keepFrom: number): Promise<void> {
-    const value = encode(journalRecord, { changes: [], replies });
+  async checkpoint(sequence: number, replies: readonly Reply[]): Promise<void> {
+    const until = encodeKey(RECORD_PREFIX, this.#checkpoint + 1);
     await this.#write([
       { type: "setAttributes", attributes: new Map([["checkpoint", encode(u53, sequence)]]) },
-      { type: "setRows", rows: [{ key: encodeKey(REPLIES_PREFIX, sequence), value }] },
-      removeBefore(REPLIES_PREFIX, keepFrom),
-      removeBefore(RECORD_PREFIX, this.#checkpoint + 1),
+      storeReplies(sequence, replies),
+      { type: "removeRange", from: encodeKey(RECORD_PREFIX, 0), until },
     ]);
     this.#checkpoint = sequence;
+  }
+
+  /** Replaces the saved replies of an earlier checkpoint. */
+  rewriteReplies({ checkpoint, replies }: ReplyGroup): Promise<void> {
+    return this.#write([storeReplies(checkpoint, replies)]);
   }
 
   stop(): void {
@@ -237,6 +241,9 @@ export class Journal {
   }
 }
 
-function removeBefore(prefix: number, sequence: number): ObjectStep {
-  return { type: "removeRange", from: encodeKey(prefix, 0), until: encodeKey(prefix, sequence) };
+function storeReplies(checkpoint: number, replies: readonly Reply[]): ObjectStep {
+  const key = encodeKey(REPLIES_PREFIX, checkpoint);
+  if (replies.length === 0) return { type: "removeRows", keys: [key] };
+  const value = encode(journalRecord, { changes: [], replies });
+  return { type: "setRows", rows: [{ key, value }] };
 }

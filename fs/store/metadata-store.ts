@@ -37,6 +37,7 @@ export interface StoreOptions {
   readonly clock: Clock;
   readonly log: Log;
   readonly cache: PageCache;
+  readonly maxReplies: () => number;
   /** Returns undefined while no other server can have taken over. Rejects once one may have. */
   readonly waitForLease: () => Promise<void> | undefined;
   /** Called when the store stops after an error. Operations may still be in flight. */
@@ -124,6 +125,7 @@ export class MetadataStore {
           if (error instanceof FileError) await this.#confirm(transaction.readSequence);
           if (!(error instanceof CacheMiss)) throw error;
           pinned.push(await this.#loadAndPin(error));
+          this.#options.cache.evict();
           continue;
         }
         const isChange = transaction.changes.length + transaction.replies.length > 0;
@@ -250,7 +252,7 @@ export class MetadataStore {
   }
 
   async #checkpoint(): Promise<void> {
-    const { layout, clock } = this.#options;
+    const { layout, clock, maxReplies } = this.#options;
     this.#journal.closeBatch();
     const sequence = this.#journal.lastSequence;
     const bytes = this.#unflushedBytes;
@@ -259,7 +261,9 @@ export class MetadataStore {
     this.#dirty = new Map();
     await this.#journal.untilSettled(sequence);
     await writeShards(this.client, layout, this.#flushing);
-    await this.#journal.checkpoint(sequence, replies, this.#replies.expire(clock.nowMs()));
+    await this.#journal.checkpoint(sequence, replies);
+    for (const group of this.#replies.evict(clock.nowMs(), maxReplies()))
+      await this.#journal.rewriteReplies(group);
     this.#flushing = undefined;
     this.#checkpointCount += 1;
     this.#unflushedBytes -= bytes;

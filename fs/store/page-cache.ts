@@ -8,7 +8,8 @@ const MAX_CACHE_BYTES = 96 << 20;
 /** Eviction stops at this fraction of the limit, so that it runs rarely. */
 const LOW_WATER_RATIO = 0.95;
 const PAGE_OVERHEAD_BYTES = 400;
-const MAX_PAGE_ROWS = 512;
+/** Larger pages are split, which bounds the memory that a transaction pins for each row. */
+const MAX_PAGE_BYTES = 32 << 10;
 
 export interface PageContents {
   readonly from: number;
@@ -25,6 +26,7 @@ export interface Page extends PageContents {
   /** The number of waiting transactions that need the page. */
   pinCount: number;
   wasUsed: boolean;
+  bytes: number;
 }
 
 /** Bounds the pages of all file systems in a process, by second-chance eviction. */
@@ -80,12 +82,12 @@ export class PageIndex {
 
   /** The page must lie within a gap. */
   add(table: Table, { from, until, keys, rows, sequence }: PageContents): void {
-    const page = { table, from, until, keys, rows, sequence, pinCount: 0, wasUsed: true };
+    const page = { table, from, until, keys, rows, sequence, pinCount: 0, wasUsed: true, bytes: 0 };
     const pages = this.#tables.get(table);
     if (pages === undefined) this.#tables.set(table, [page]);
     else pages.splice(findPagePosition(pages, from), 0, page);
     this.#cache.pages.set(page, this);
-    this.#cache.usedBytes += PAGE_OVERHEAD_BYTES + measureRows(rows);
+    this.#resize(page, PAGE_OVERHEAD_BYTES + measureRows(rows));
   }
 
   remove(page: Page): void {
@@ -93,7 +95,7 @@ export class PageIndex {
     pages.splice(findPagePosition(pages, page.from), 1);
     if (pages.length === 0) this.#tables.delete(page.table);
     this.#cache.pages.delete(page);
-    this.#cache.usedBytes -= PAGE_OVERHEAD_BYTES + measureRows(page.rows);
+    this.#cache.usedBytes -= page.bytes;
   }
 
   clear(): void {
@@ -106,10 +108,14 @@ export class PageIndex {
     if (page === undefined) return;
     page.sequence = sequence;
     const previous = setRow(page, key, row);
-    if (previous !== undefined) this.#cache.usedBytes -= measureRow(previous);
-    if (row !== undefined) this.#cache.usedBytes += measureRow(row);
-    if (page.keys.length > MAX_PAGE_ROWS) this.#split(page);
-    else if (page.keys.length === 0) this.#mergeEmpty(page);
+    this.#resize(page, (row ? measureRow(row) : 0) - (previous ? measureRow(previous) : 0));
+    if (page.keys.length === 0) this.#mergeEmpty(page);
+  }
+
+  #resize(page: Page, addedBytes: number): void {
+    page.bytes += addedBytes;
+    this.#cache.usedBytes += addedBytes;
+    if (page.bytes > MAX_PAGE_BYTES && page.keys.length > 1) this.#split(page);
   }
 
   #split(page: Page): void {
@@ -117,9 +123,10 @@ export class PageIndex {
     const middle = page.keys.length >> 1;
     const keys = page.keys.splice(middle);
     const rows = page.rows.splice(middle);
-    page.until = keys[0] as number;
-    this.#cache.usedBytes -= measureRows(rows);
-    this.add(table, { from: page.until, until, keys, rows, sequence });
+    const from = keys[0] as number;
+    page.until = from;
+    this.#resize(page, -measureRows(rows));
+    this.add(table, { from, until, keys, rows, sequence });
   }
 
   #mergeEmpty(page: Page): void {

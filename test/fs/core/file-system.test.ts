@@ -118,7 +118,7 @@ describe("names", () => {
     await Promise.all(names.map((name) => make("file", at(name))));
     const listed: string[] = [];
     for (let cookie = 2, isEnd = false; !isEnd; ) {
-      await restart(listed.length % 2 === 0 ? "close" : "abort", { cache: new PageCache(0) });
+      await restart(listed.length % 2 === 0 ? "close" : "abort");
       const page = await fs.list(ROOT, ROOT_INO, { cookie, limit: 1_401, withInodes: false });
       await Promise.all(page.entries.map(({ name }) => fs.remove(ROOT, at(name))));
       listed.push(...page.entries.map(({ name }) => name));
@@ -245,3 +245,37 @@ test.each(["close", "abort"] as const)(
     await expectError(removeMissing(), "NOENT");
   },
 );
+
+test("a busy client evicts its own replies, not those of a quiet one", async () => {
+  const options = { maxReplies: () => 1_100 };
+  const create = (callId: string) => make("file", at(callId), {}, { callId, ...ROOT });
+  const ino = await create("quiet");
+  const chmod = (index: number) =>
+    fs.setAttributes({ callId: `busy${index}`, ...ROOT }, ino, { mode: 0 });
+  await create("busy");
+  await restart("close", options);
+  await Promise.all(Array.from({ length: 1_099 }, (_, index) => chmod(index)));
+  await restart("close", options);
+  expect(await create("quiet")).toBe(ino);
+  await expectError(create("busy"), "EXIST");
+});
+
+test("moving a directory does not pin the symbolic links next to its new ancestors", async () => {
+  let parent = ROOT_INO;
+  for (let depth = 0; depth < 8; depth++) {
+    parent = await make("directory", at("child", parent));
+    const link = { type: "symlink", target: "x".repeat(4_000), attributes: {} } as const;
+    await Promise.all(
+      Array.from({ length: 63 }, (_, index) => fs.create(ROOT, at(`${index}`, parent), link)),
+    );
+  }
+  await make("directory", at("moved"));
+  const cache = new PageCache(0);
+  let pinnedBytes = 0;
+  const waitForLease = (): undefined => {
+    pinnedBytes = cache.usedBytes;
+  };
+  await restart("close", { cache, waitForLease });
+  await fs.rename(ROOT, at("moved"), at("moved", parent));
+  expect(pinnedBytes).toBeLessThan(400_000);
+});

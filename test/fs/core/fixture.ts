@@ -28,6 +28,7 @@ export class MemoryStorage {
       clock: this.clock,
       log: SILENT_LOG,
       cache: new PageCache(),
+      maxReplies: () => 100_000,
       root: { uid: 0, gid: 0, mode: 0o777 },
       quota: () => ({ maxBytes: 0, maxFiles: 0 }),
       isFull: () => this.cluster.isFull,

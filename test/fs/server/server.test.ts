@@ -102,6 +102,25 @@ describe("failover", () => {
     expect(await measureTakeoverMs(fixture, third, ino)).toBeLessThan(4_000);
   });
 
+  test("a leader that cannot reach the OSDs yields to another address", async () => {
+    const { fixture, first, ino } = await startServing();
+    const second = await fixture.addServer("b");
+    void first.objects.pauseAfter(0);
+    expect(await measureTakeoverMs(fixture, second, ino)).toBeLessThan(35_000);
+  });
+
+  test("a file system whose checkpoints fail is reopened with backoff", async () => {
+    const { fixture, cluster, first } = await startServing();
+    const operate = first.objects.operate.bind(first.objects);
+    first.objects.operate = async (address, steps, options) =>
+      address.object.includes("shard") && steps[0]?.type === "setRows"
+        ? { type: "failed", failure: { code: "UNFOUND", step: 0, detail: "" } }
+        : await operate(address, steps, options);
+    await fixture.advanceClock(180_000);
+    expect(cluster.blocklist.size).toBeGreaterThan(3);
+    expect(cluster.blocklist.size).toBeLessThan(12);
+  });
+
   test("the only server fails to start if it cannot listen", async () => {
     const fixture = new ServerFixture();
     fixture.ports.set("a", "another program");

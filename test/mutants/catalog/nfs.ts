@@ -15,8 +15,8 @@ export const NFS_MUTANTS: readonly Mutant[] = [
     name: "nfs/call-id-without-host",
     invariant: "F3: another host's call is not taken for a retransmission.",
     file: "fs/nfs/access.ts",
-    find: "host: peer.host,",
-    replace: 'host: "",',
+    find: "const { host } = call.peer;",
+    replace: 'const host = "";',
     killedBy: { test: TEST, title: "with the same XID" },
   },
   {

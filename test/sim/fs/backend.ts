@@ -24,7 +24,7 @@ export type Member = Pick<GroupMember, "exports" | "stop">;
 export interface Connection {
   readonly environment: FileSystemEnvironment;
   /** Starts a server, which becomes active if it wins its group's election. */
-  join(context: Omit<ServerContext, "confirmLeadership">): Member;
+  join(context: Omit<ServerContext, "confirmLeadership" | "maxReplies">): Member;
 }
 
 export interface FileBackend extends Omit<Backend, "open"> {
@@ -83,7 +83,7 @@ export class MemoryFileCluster extends MemoryBackend implements FileBackend {
     });
   }
 
-  #join(env: SimEnv<never>, context: Omit<ServerContext, "confirmLeadership">): Member {
+  #join(env: SimEnv<never>, context: Omit<ServerContext, "confirmLeadership" | "maxReplies">): Member {
     const { name, clock } = env;
     const heartbeat = (): void => {
       const { nowMs } = this.#simulation.scheduler;
