@@ -11,7 +11,8 @@ import {
   type ServiceOptions,
   serveMetrics,
 } from "../../cluster/coordination/service-daemon.ts";
-import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
+import { limitConnections } from "../../cluster/net/limited-network.ts";
+import { tcpNetwork } from "../../cluster/net/tcp.ts";
 import { Metrics } from "../../cluster/runtime/metrics.ts";
 import { realClock as clock } from "../../cluster/runtime/real-clock.ts";
 import { BlockConnection } from "../connect/connect.ts";
@@ -46,7 +47,7 @@ export async function runNbdServer(options: RunNbdOptions): Promise<RunningNbdSe
   const tls = options.tls ? new ClusterTlsPolicy(keyring) : undefined;
   await tls?.identity();
   const zookeeper = await joinCluster("nbd", options);
-  const machine = { clock, network: options.network ?? DEFAULT_MACHINE.network };
+  const machine = { clock, network: limitConnections(options.network ?? tcpNetwork) };
   const io = processIo({ machine, keyring, log, fail });
   const connection = new BlockConnection({ zookeeper, io, log, fail, label: `nbd on ${host}` });
   shutdown.register({ name: "cluster client", phase: "drain", close: () => connection.close() });

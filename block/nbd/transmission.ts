@@ -1,15 +1,22 @@
 /**
  * The transmission phase of a connection. Requests run concurrently, and the replies that become
- * ready in one turn of the event loop are sent in one write.
+ * ready in one turn of the event loop are sent as one batch.
  */
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import type { Log } from "../../cluster/base/log.ts";
-import type { Account, Group, MemoryBudget } from "../../cluster/net/budget.ts";
+import {
+  type Account,
+  type Group,
+  MAX_STALL_MS,
+  type MemoryBudget,
+} from "../../cluster/net/budget.ts";
 import type { Channel } from "../../cluster/net/channel.ts";
+import { ReplyQueue } from "../../cluster/net/reply-queue.ts";
 import { uninitializedBytes } from "../../cluster/wire/writer.ts";
 import type { RequestOptions } from "../volume/attachment.ts";
 import { isVolumeError } from "../volume/errors.ts";
+import { type Writer, type WriterState, waitForWriters } from "./barrier.ts";
 import { checkRequest, estimateCost, executeRequest, OPERATION_COST } from "./commands.ts";
 import type { Session } from "./negotiation.ts";
 import {
@@ -38,26 +45,32 @@ export interface TransmissionOptions {
 /** A request from its header to its reply. */
 interface Task {
   readonly request: Request;
+  /** Counts the connection's requests from 1. */
+  readonly position: number;
   /** Set if the request is refused without being executed. */
   readonly refusal: ErrorName | undefined;
   readonly cost: number;
   readonly startedAtMs: number;
 }
 
-export class Transmission implements Account {
+export class Transmission implements Account, Writer {
   readonly group: Group;
   usedBytes = 0;
   readonly #channel: Channel;
   readonly #session: Session;
   readonly #options: TransmissionOptions;
   readonly #requestOptions: RequestOptions;
+  readonly #replies: ReplyQueue;
   readonly #header = Buffer.alloc(REQUEST_HEADER_SIZE);
+  /** The IDs of the volume's attachments when the connection was opened. */
+  readonly #knownAttachments: readonly string[];
+  /** The positions of the requests that are executing, in ascending order. */
+  readonly #running = new Set<number>();
+  #requestCount = 0;
+  /** When the server stopped reading the socket, to wait for memory or for older connections. */
+  #pausedSinceMs = NEVER;
   /** The write whose payload is being received. */
   #receiving: { readonly cost: number; readonly sinceMs: number } | undefined;
-  /** The write to the socket that has not completed. */
-  #sending: { readonly cost: number; readonly sinceMs: number } | undefined;
-  #batch: Uint8Array[] = [];
-  #batchCost = 0;
   /** Set once no more requests are accepted. */
   #closeReason: string | undefined;
   #nextErrorLogAtMs = Number.NEGATIVE_INFINITY;
@@ -69,13 +82,41 @@ export class Transmission implements Account {
     this.#session = session;
     this.#options = options;
     this.#requestOptions = { signal: channel.signal };
+    this.#replies = new ReplyQueue(channel, options.clock, (cost) => this.#release(cost));
     options.budget.open(this);
     channel.signal.addEventListener("abort", () => this.#onClosed());
-    this.#expectHeader();
+    this.#knownAttachments = session.attachment.volume.attachments.map(({ id }) => id);
+    if (session.isReadOnly) this.#expectHeader();
+    else void this.#joinWriters();
+  }
+
+  readState(): WriterState {
+    const awaitsHeader = this.#pausedSinceMs === NEVER && this.#receiving === undefined;
+    const [oldestRunning = NEVER] = this.#running;
+    return {
+      isInputIdle: awaitsHeader || this.#closeReason !== undefined,
+      receivingSinceMs: this.#receiving?.sinceMs ?? NEVER,
+      requestCount: this.#requestCount,
+      oldestRunning,
+      batchCount: this.#replies.batchCount,
+      isSending: this.#replies.sendingSinceMs !== NEVER,
+    };
+  }
+
+  /** A paused connection cannot see a FIN, so its client may have moved to another server. */
+  closeIfAbandoned(): void {
+    if (this.#channel.signal.aborted) return;
+    this.#channel.closeIfReset();
+    if (this.#options.clock.nowMs() - this.#pausedSinceMs < MAX_STALL_MS) return;
+    const newer = this.#session.attachment.volume.attachments.find(
+      ({ id, snapshot }) => snapshot === undefined && !this.#knownAttachments.includes(id),
+    );
+    if (newer !== undefined)
+      this.close(`its requests are stalled, and ${newer.label} has attached the volume`);
   }
 
   stalledSinceMs(): number {
-    return Math.min(this.#receiving?.sinceMs ?? NEVER, this.#sending?.sinceMs ?? NEVER);
+    return Math.min(this.#receiving?.sinceMs ?? NEVER, this.#replies.sendingSinceMs);
   }
 
   close(reason: string): void {
@@ -89,6 +130,24 @@ export class Transmission implements Account {
     const cost = this.#receiving?.cost ?? 0;
     this.#receiving = undefined;
     this.#release(cost);
+  }
+
+  async #joinWriters(): Promise<void> {
+    const { writers } = this.#session;
+    const { clock } = this.#options;
+    const older = [...writers];
+    writers.add(this);
+    if (older.length > 0) {
+      this.#pausedSinceMs = clock.nowMs();
+      await waitForWriters(older, clock, this.#channel.signal);
+      this.#resume();
+    }
+    if (this.#closeReason === undefined) this.#expectHeader();
+  }
+
+  #resume(): void {
+    if (!this.#session.isReadOnly) this.closeIfAbandoned();
+    this.#pausedSinceMs = NEVER;
   }
 
   #expectHeader(): void {
@@ -109,9 +168,22 @@ export class Transmission implements Account {
     const { budget, clock } = this.#options;
     const refusal = checkRequest(this.#session, request);
     const cost = refusal === undefined ? estimateCost(this.#session, request) : OPERATION_COST;
-    const task = { request, refusal, cost, startedAtMs: clock.nowMs() };
-    if (budget.tryAcquire(this, cost)) this.#receive(task);
-    else budget.wait(this, cost, () => this.#receive(task));
+    const task = {
+      request,
+      position: ++this.#requestCount,
+      refusal,
+      cost,
+      startedAtMs: clock.nowMs(),
+    };
+    if (budget.tryAcquire(this, cost)) {
+      this.#receive(task);
+      return;
+    }
+    this.#pausedSinceMs = task.startedAtMs;
+    budget.wait(this, cost, () => {
+      this.#resume();
+      this.#receive(task);
+    });
   };
 
   #receive(task: Task): void {
@@ -131,6 +203,7 @@ export class Transmission implements Account {
   }
 
   #start(task: Task, payload: Uint8Array): void {
+    this.#running.add(task.position);
     if (task.refusal !== undefined) this.#refuse(task, task.refusal);
     else
       executeRequest(this.#session, task.request, payload, this.#requestOptions).then(
@@ -159,54 +232,30 @@ export class Transmission implements Account {
     this.#reply(task, [encode(request, error)], error);
   }
 
-  #reply({ request, cost, startedAtMs }: Task, reply: Reply, error?: ErrorName): void {
+  #reply({ request, position, cost, startedAtMs }: Task, reply: Reply, error?: ErrorName): void {
+    this.#running.delete(position);
     if (this.#channel.signal.aborted) {
       this.#release(cost);
       return;
     }
     const { clock, observe } = this.#options;
     observe(request, clock.nowMs() - startedAtMs, error);
-    const isQueued = this.#sending !== undefined;
-    if (this.#batchCost === 0 && !isQueued) clock.soon(this.#flush);
-    this.#batchCost += cost;
-    for (const buffer of reply) this.#batch.push(isQueued ? detachSmall(buffer) : buffer);
+    this.#replies.push(reply, cost);
   }
-
-  readonly #flush = (): void => {
-    if (this.#batchCost === 0 || this.#sending !== undefined) return;
-    const batch = this.#batch;
-    this.#sending = { cost: this.#batchCost, sinceMs: this.#options.clock.nowMs() };
-    this.#batch = [];
-    this.#batchCost = 0;
-    this.#channel.write(batch, this.#onSent);
-  };
-
-  readonly #onSent = (): void => {
-    const cost = this.#sending?.cost ?? 0;
-    this.#sending = undefined;
-    this.#flush();
-    this.#release(cost);
-  };
 
   #release(cost: number): void {
     this.#options.budget.release(this, cost);
-    if (this.#closeReason !== undefined && this.usedBytes === 0) this.close(this.#closeReason);
+    if (this.#closeReason === undefined || this.usedBytes > 0) return;
+    this.#session.writers.delete(this);
+    this.close(this.#closeReason);
   }
 
   /** Running requests keep their memory until they end. */
   #onClosed(): void {
-    const cost = this.#batchCost + (this.#sending?.cost ?? 0) + (this.#receiving?.cost ?? 0);
+    const cost = this.#replies.discard() + (this.#receiving?.cost ?? 0);
     this.#closeReason ??= "the connection was closed";
-    this.#batch = [];
-    this.#batchCost = 0;
-    this.#sending = undefined;
     this.#receiving = undefined;
     this.#options.budget.close(this);
-    this.#options.budget.release(this, cost);
+    this.#release(cost);
   }
-}
-
-/** Copies data that would keep a much larger buffer, shared with other responses, in memory. */
-function detachSmall(data: Uint8Array): Uint8Array {
-  return data.buffer.byteLength > 2 * data.byteLength + OPERATION_COST ? Buffer.from(data) : data;
 }
