@@ -62,7 +62,10 @@ export function resolveAttributes(
   if (changes.mode !== undefined && inode.type !== "symlink") {
     const maySetGid = caller.uid === 0 || isMember(caller, gid);
     mode = changes.mode & (maySetGid ? MODE_MASK : MODE_MASK & ~SETGID);
-  } else if ((changes.uid ?? changes.gid) !== undefined && inode.type !== "directory") {
+  } else if (inode.type === "directory") {
+    // POSIX allows either result. NFS-Ganesha clears the bits, and Linux's file systems keep them.
+    if (caller.uid !== 0 && gid !== inode.gid) mode = dropPrivileges(mode);
+  } else if ((changes.uid ?? changes.gid) !== undefined) {
     mode = dropPrivileges(mode);
   }
   return {

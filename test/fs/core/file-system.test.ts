@@ -231,6 +231,13 @@ describe("permissions", () => {
     await fs.setAttributes(ROOT, ino, { mode: 0o6777 });
     expect((await fs.setAttributes(ROOT, ino, { uid: 1 })).file?.after.mode).toBe(0o777);
   });
+
+  test("a directory loses those bits only if a user other than root changes its group", async () => {
+    const ino = await make("directory", at("a"), { mode: 0o6755 });
+    expect((await fs.setAttributes(ROOT, ino, { uid: 1, gid: 10 })).file?.after.mode).toBe(0o6755);
+    expect((await fs.setAttributes(ALICE, ino, { gid: 10 })).file?.after.mode).toBe(0o6755);
+    expect((await fs.setAttributes(ALICE, ino, { gid: 20 })).file?.after.mode).toBe(0o755);
+  });
 });
 
 test.each(["close", "abort"] as const)(
