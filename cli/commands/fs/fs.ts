@@ -4,7 +4,7 @@ import { formatQuantity } from "../../../cluster/base/format.ts";
 import type { Changes } from "../../../fs/catalog/file-systems.ts";
 import type { Settings } from "../../../fs/catalog/record.ts";
 import { EXIT_CODE, errorWithHint, usageError } from "../../args/errors.ts";
-import { parseCount } from "../../args/parsers.ts";
+import { parseBinarySize, parseCount } from "../../args/parsers.ts";
 import {
   addConfirmOption,
   type ConfirmFlags,
@@ -15,7 +15,6 @@ import { author } from "../../connect/controller.ts";
 import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
 import { withInterrupt } from "../../connect/service.ts";
 import { print } from "../../output/output.ts";
-import { parseVolumeSize } from "../volume/arguments.ts";
 import { registerMountCommand } from "./mount-command.ts";
 import { formatDetails, registerReports } from "./reports.ts";
 import { withFileSystems } from "./session.ts";
@@ -69,7 +68,7 @@ function addSettingOptions(command: Command): Command {
     )
     .option("--read-only", "refuse all changes")
     .option("--root-squash", "treat user and group 0 as 65534")
-    .option("--quota <size>", "maximum file data, e.g. 10G; 0 means no limit", parseVolumeSize)
+    .option("--quota <size>", "maximum file data, e.g. 10G; 0 means no limit", parseBinarySize)
     .option("--max-files <n>", "maximum files and directories; 0 means no limit", parseCount)
     .option("--group <name>", "the group of NFS servers that exports it");
 }

@@ -66,8 +66,7 @@ describe("an existing cluster", () => {
     ["nfs", 2_049],
   ])("gains an %s server, which stays off once disabled and keeps its port", (kind, port) => {
     const name = `${kind}.1`;
-    const find = (changed: Layout) =>
-      listDaemons(changed, "/d").find((each) => each.name === name);
+    const find = (changed: Layout) => listDaemons(changed, "/d").find((each) => each.name === name);
     const { ports } = newLayout("x", { [kind]: false });
     expect(updateLayout({ ...layout, ports }, {}).ports[name]).toBe(port);
     const off = updateLayout({ ...layout, ports: { ...ports, [name]: 8 } }, { [kind]: false });
