@@ -4,11 +4,11 @@
  */
 
 import { execFile } from "node:child_process";
-import { promisify } from "node:util";
 import { randomUUID } from "node:crypto";
 import { rm, symlink } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
+import { promisify } from "node:util";
 import {
   type Daemon,
   listDaemons,
@@ -47,12 +47,12 @@ import type { Messenger } from "../../cluster/net/messenger.ts";
 import { tcpNetwork } from "../../cluster/net/tcp.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { NFS } from "../../fs/nfs/protocol.ts";
 import { controllerConfig } from "../../monitor/controller/daemon/controller-config.ts";
 import type { BlobStoreKind } from "../../osd/blob/blob-store.ts";
+import { RpcClient } from "../fs/rpc/rpc-client.ts";
 import { canMountTmpfs, SmallDisk } from "../monitor/process/small-disk.ts";
 import { checkNamespaceSupport, type NetHost, NetHosts } from "../support/cluster/net-hosts.ts";
-import { NFS } from "../../fs/nfs/protocol.ts";
-import { RpcClient } from "../fs/rpc/rpc-client.ts";
 import { waitFor } from "../support/cluster/wait.ts";
 import { freePorts } from "../support/free-ports.ts";
 import { KELP_SCRIPT } from "../support/kelp-script.ts";
@@ -186,7 +186,11 @@ export class ChaosCluster {
   /** Runs a CLI command. Rejects if it fails. */
   async kelp(...args: string[]): Promise<void> {
     const options = {
-      env: { ...process.env, KELP_DIR: this.directory, KELP_CONNECT_TIMEOUT: `${COMMAND_TIMEOUT_MS}ms` },
+      env: {
+        ...process.env,
+        KELP_DIR: this.directory,
+        KELP_CONNECT_TIMEOUT: `${COMMAND_TIMEOUT_MS}ms`,
+      },
       timeout: START_TIMEOUT_MS,
     };
     await promisify(execFile)(process.execPath, [KELP_SCRIPT, ...args], options);

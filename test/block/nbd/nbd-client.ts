@@ -124,7 +124,9 @@ export class NbdClient {
 
   /** Sends the requests in one write. Cookies count up from 0. */
   send(...requests: NbdRequest[]): void {
-    const encoded = requests.map((each) => encodeRequest(each, this.#sent.push(withoutData(each)) - 1));
+    const encoded = requests.map((each) =>
+      encodeRequest(each, this.#sent.push(withoutData(each)) - 1),
+    );
     this.socket.write(Buffer.concat(encoded));
   }
 

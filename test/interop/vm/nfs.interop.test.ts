@@ -62,7 +62,9 @@ async function exchangeFiles(guest: Guest, urlOf: (name: string) => string): Pro
 
   await guest.run("cat /mnt/from-libnfs /mnt/from-libnfs > /mnt/from-linux");
   await run("nfs-cp", [urlOf("from-linux"), join(directory, "received")]);
-  expect((await readFile(join(directory, "received"))).equals(Buffer.concat([data, data]))).toBe(true);
+  expect((await readFile(join(directory, "received"))).equals(Buffer.concat([data, data]))).toBe(
+    true,
+  );
   expect((await run("nfs-ls", [urlOf("")])).stdout).toContain(`${2 * data.length} from-linux`);
 }
 
@@ -85,7 +87,11 @@ async function waitForCalls(guest: Guest): Promise<number> {
     return latest;
   };
   const total = (await countCalls()) + CALLS_PER_PHASE;
-  await waitFor(`the client has made ${total} calls`, async () => (await countCalls()) >= total, WAIT);
+  await waitFor(
+    `the client has made ${total} calls`,
+    async () => (await countCalls()) >= total,
+    WAIT,
+  );
   return stallMs;
 }
 
@@ -107,7 +113,10 @@ describeWithGuest("Linux's NFS client", () => {
       const printed = await cluster.kelp("fs", "mount-command", "shared", "/mnt");
       const mount = printed.trim().replace("sudo ", "").replace(host, HOST);
       await guest.run(mount);
-      await exchangeFiles(guest, (name) => `nfs://${host}/shared/${name}?nfsport=${port}&mountport=${port}`);
+      await exchangeFiles(
+        guest,
+        (name) => `nfs://${host}/shared/${name}?nfsport=${port}&mountport=${port}`,
+      );
 
       await startExtracting(guest);
       await waitForCalls(guest);
@@ -120,7 +129,9 @@ describeWithGuest("Linux's NFS client", () => {
 
       // Unmounting empties the client's cache.
       await guest.run(`umount /mnt && ${mount}`);
-      const expected = await guest.run(`mkdir /tree && cd /tree && tar -xf /dev/vdb && ${DESCRIBE_TREE}`);
+      const expected = await guest.run(
+        `mkdir /tree && cd /tree && tar -xf /dev/vdb && ${DESCRIBE_TREE}`,
+      );
       expect(expected).toMatch(/^[0-9a-f]{32} {2}\.\/large$/m);
       for (let tree = 0; tree < treeCount; tree++)
         expect(await guest.run(`cd /mnt/tree${tree} && ${DESCRIBE_TREE}`)).toBe(expected);
