@@ -83,7 +83,10 @@ export class MemoryFileCluster extends MemoryBackend implements FileBackend {
     });
   }
 
-  #join(env: SimEnv<never>, context: Omit<ServerContext, "confirmLeadership" | "maxReplies">): Member {
+  #join(
+    env: SimEnv<never>,
+    context: Omit<ServerContext, "confirmLeadership" | "maxReplies">,
+  ): Member {
     const { name, clock } = env;
     const heartbeat = (): void => {
       const { nowMs } = this.#simulation.scheduler;

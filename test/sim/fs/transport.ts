@@ -77,7 +77,7 @@ export class Transport {
     const send = () => this.send((fs) => call(fs, { callId: `${id}`, ...ROOT }), compare);
     this.repeats.push(send);
     if (this.#drawFault(DUPLICATE_CHANCE))
-      simulation.scheduleFault(randomPick(simulation.prng, DUPLICATE_DELAYS_MS), send);
+      simulation.scheduleFault(randomPick(simulation.prng, DUPLICATE_DELAYS_MS), () => void send());
     return summarize(await send());
   }
 

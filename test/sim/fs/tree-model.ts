@@ -20,13 +20,16 @@ interface Node extends NodeSpec {
 type Tree = ReadonlyMap<number, Node>;
 
 export type Operation =
+  | Call
+  /** The first object of a longer write, which may be committed on its own. */
+  | { type: "partialWrite"; ino: number; end: number };
+
+type Call =
   | { type: "getAttributes"; ino: number }
   | { type: "lookup"; at: Location }
   | { type: "list"; ino: number }
   | { type: "read"; ino: number; offset: number; length: number }
   | { type: "write"; ino: number; offset: number }
-  /** The first object of a longer write, which may be committed on its own. */
-  | { type: "partialWrite"; ino: number; end: number }
   | { type: "setAttributes"; ino: number; changes: { size?: number; uid?: number } }
   | { type: "create"; at: Location; node: NodeSpec; isUnchecked: boolean }
   /** The second half of an unchecked create. Its outcome is the inode number. */
@@ -98,7 +101,7 @@ class Draft {
   }
 
   /** `chosen` is a result that the server may choose: an inode number or the length of a write. */
-  execute(operation: Exclude<Operation, { type: "partialWrite" }>, chosen: number): Outcome {
+  execute(operation: Call, chosen: number): Outcome {
     switch (operation.type) {
       case "getAttributes":
         return this.#describe(operation.ino);
