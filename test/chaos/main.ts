@@ -26,7 +26,8 @@ const USAGE_EXIT_CODE = 2;
 const CRASH_EXIT_CODE = 3;
 /** A cluster that is not healthy after this long is considered stuck. */
 const RECOVERY_TIMEOUT_MS = 240_000;
-const INJECT_TIMEOUT_MS = 300_000;
+/** On a busy machine, a rolling restart takes about 15 s for each of up to 14 daemons. */
+const INJECT_TIMEOUT_MS = 450_000;
 /** Fault-free time at the start, which gives the charts a baseline. */
 const WARM_UP_MS = 3_000;
 
