@@ -1,6 +1,7 @@
 /** The admin API's connection to the volumes, and the bounds on what its requests can start. */
 import { hostname } from "node:os";
-import { BlockConnection } from "../../block/connect/connect.ts";
+import { BlockConnection, processIo } from "../../block/connect/connect.ts";
+import { ensureBlockPool } from "../../block/connect/pools.ts";
 import {
   checkComplete,
   checkName,
@@ -14,7 +15,7 @@ import type { Volumes } from "../../block/volume/volumes.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { Latch, Semaphore } from "../../cluster/base/waiters.ts";
-import { processIo } from "../../cluster/client/service-connection.ts";
+import type { ControllerClient } from "../../cluster/coordination/controller-client.ts";
 import { RegistrationWatch } from "../../cluster/coordination/registration.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import type {
@@ -35,6 +36,7 @@ const MAX_RUNNING_MEASUREMENTS = 2;
 
 interface ServiceOptions {
   readonly zookeeper: ZooKeeperClient;
+  readonly controller: ControllerClient;
   readonly keyring: Keyring;
   readonly log: Log;
   readonly fail: (error: unknown) => void;
@@ -47,6 +49,7 @@ export class VolumeService {
   readonly loaded: Promise<unknown>;
   readonly #connection: BlockConnection;
   readonly #volumes: Volumes;
+  readonly #ensurePool: (author: string) => Promise<unknown>;
   readonly #work: VolumeWorkQueue;
   readonly #changes = new Set<Promise<unknown>>();
   /** Running and waiting measurements, by volume ID and revision. */
@@ -54,12 +57,13 @@ export class VolumeService {
   readonly #measurementSlots = new Semaphore(MAX_RUNNING_MEASUREMENTS);
   #isDraining = false;
 
-  constructor({ zookeeper, keyring, log, fail }: ServiceOptions) {
+  constructor({ zookeeper, controller, keyring, log, fail }: ServiceOptions) {
     const io = processIo({ keyring, log, fail });
     const label = `admin API on ${hostname()}`;
     this.#connection = new BlockConnection({ zookeeper, io, log, label, fail });
     const { client, volumes } = this.#connection;
     this.#volumes = volumes;
+    this.#ensurePool = (author) => ensureBlockPool({ client, controller, author, newId: io.newId });
     this.#work = new VolumeWorkQueue(volumes, log);
     const { release: onChange, released } = new Latch();
     this.servers = new RegistrationWatch({
@@ -133,7 +137,7 @@ export class VolumeService {
       // An invalid request must not create the pool.
       checkName("volume", name);
       checkSize(size, DEFAULT_OBJECT_SIZE);
-      await this.#connection.ensurePools(author);
+      await this.#ensurePool(author);
       return await volumes.create(name, { size });
     });
   }

@@ -7,14 +7,13 @@
  */
 import { sleep } from "../../cluster/base/clock.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
-import { Poller } from "../../cluster/base/poller.ts";
 import { Latch, Waiters } from "../../cluster/base/waiters.ts";
-import type { ByteRange } from "../../cluster/client/striping.ts";
 import type { BlockEnvironment } from "./environment.ts";
 import { isVolumeError, VolumeError } from "./errors.ts";
 import { VolumeLock } from "./lock.ts";
 import { runMaintenance } from "./maintenance.ts";
-import { type ReadPart, VolumeReader } from "./reader.ts";
+import { RecordPoller } from "./poller.ts";
+import { type ByteRange, type ReadPart, VolumeReader } from "./reader.ts";
 import {
   checkComplete,
   checkNotRemoving,
@@ -66,7 +65,7 @@ export class Attachment {
   readonly #id: string;
   /** Undefined unless a snapshot is attached. */
   readonly #snapshotReader: VolumeReader | undefined;
-  readonly #poller: Poller;
+  readonly #poller: RecordPoller;
   readonly #end = new AbortController();
   readonly #changed = new Waiters();
   readonly #wakeRequests = (): void => this.#changed.wakeAll();
@@ -127,8 +126,8 @@ export class Attachment {
       };
       this.#snapshotReader = new VolumeReader(context, ref, volume.objectSize);
     }
-    this.#poller = new Poller(environment.clock, {
-      listen: (wake) => environment.wakeups.listen(volume.name, wake),
+    this.#poller = new RecordPoller(environment, {
+      name: volume.name,
       intervalMs: RENEW_MS,
       poll: () => this.refresh(),
       onFailure: (error) => this.#detach(error),

@@ -9,13 +9,12 @@
  * later, so a holder that has one abandons the lock, and its successor has to blocklist it.
  */
 import { sleep } from "../../cluster/base/clock.ts";
-import { ClusterError } from "../../cluster/base/error.ts";
-import { Poller } from "../../cluster/base/poller.ts";
+import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { Latch } from "../../cluster/base/waiters.ts";
-import { guardClient } from "../../cluster/client/fencing.ts";
 import { Catalog } from "./catalog.ts";
 import type { BlockEnvironment, LockClient, ObjectClient } from "./environment.ts";
 import { VolumeError } from "./errors.ts";
+import { RecordPoller } from "./poller.ts";
 import type { LockOwner, VolumeRecord, VolumeRef } from "./record.ts";
 
 const RENEW_MS = 2_000;
@@ -52,7 +51,7 @@ export class VolumeLock {
   readonly #owner: LockOwner;
   readonly #onLease: LockOptions["onLease"];
   #leaseUntilMs = Number.NEGATIVE_INFINITY;
-  #poller: Poller | undefined;
+  #poller: RecordPoller | undefined;
   /** Set if an unfound object may have interrupted the creation or deletion of a data object. */
   #mayHaveLeftIntents = false;
   /** Set once the lock is lost or released. */
@@ -80,9 +79,16 @@ export class VolumeLock {
     this.#ref = { name, id };
     this.#session = session.client;
     this.#owner = { client: session.name, label: environment.label, attachment };
-    this.client = guardClient(this.#session, this.#abandon, ({ code }) => {
-      this.#mayHaveLeftIntents ||= code === "UNFOUND";
-    });
+    this.client = {
+      operate: (address, steps, options) =>
+        this.#session.operate(address, steps, options).then((result) => {
+          if (result.type === "done") return result;
+          this.#mayHaveLeftIntents ||= result.failure.code === "UNFOUND";
+          if (result.failure.code !== "BLOCKED") return result;
+          return this.#abandon(new ClusterError("FENCED", result.failure.detail));
+        }, this.#onOperationError),
+      waitForEpoch: (epoch) => this.#session.waitForEpoch(epoch).catch(this.#abandon),
+    };
     this.catalog = new Catalog({ client: this.client, findPool: environment.findPool });
   }
 
@@ -134,8 +140,8 @@ export class VolumeLock {
   async #acquire(signal: AbortSignal | undefined): Promise<VolumeRecord> {
     const volume = await this.#waitForLock(signal);
     await this.client.waitForEpoch(volume.fenceEpoch);
-    this.#poller = new Poller(this.#environment.clock, {
-      listen: (wake) => this.#environment.wakeups.listen(volume.name, wake),
+    this.#poller = new RecordPoller(this.#environment, {
+      name: volume.name,
       intervalMs: RENEW_MS,
       poll: () => this.#renewLease(),
       onFailure: (error) => this.#end(error),
@@ -227,6 +233,12 @@ export class VolumeLock {
   #isOwner(owner: LockOwner | undefined): boolean {
     return owner?.client === this.#owner.client;
   }
+
+  /** An operation on a deleted pool cannot take effect later, so it does not cost the lock. */
+  readonly #onOperationError = (error: unknown): never => {
+    if (isClusterError(error, "POOL_MISSING")) throw error;
+    return this.#abandon(error);
+  };
 
   readonly #abandon = (error: unknown): never => {
     this.#end(error);

@@ -1,9 +1,7 @@
 /** Queries that reload after a change made in this tab. */
 import { useEffect, useRef, useState } from "preact/hooks";
 import { Store } from "./store.ts";
-import { type Query, usePolling, useQuery } from "./use-query.ts";
-
-const POLL_INTERVAL_MS = 2_000;
+import { type Query, useQuery } from "./use-query.ts";
 
 const changeCount = new Store(0);
 
@@ -26,12 +24,4 @@ export function useListing<T>(key: string, load: () => Promise<T>): Query<T> {
     });
   };
   return useQuery(key, countedLoad, version);
-}
-
-/** Reloads all listings periodically, to show changes made outside this tab. */
-export function usePolledListings(): void {
-  const pollCount = usePolling(POLL_INTERVAL_MS);
-  useEffect(() => {
-    if (pollCount > 0) refreshListings();
-  }, [pollCount]);
 }

@@ -287,7 +287,6 @@ async function buildServerOptions(
         [digestOf(keyring, "osd"), ["osd"]],
         [digestOf(keyring, "gateway"), ["gateway"]],
         [digestOf(keyring, "nbd"), ["nbd"]],
-        [digestOf(keyring, "nfs"), ["nfs"]],
       ]),
     requiredAuth: cfg.requiredSchemes && { schemes: cfg.requiredSchemes, clusterDigest },
   };

@@ -45,9 +45,7 @@ export function useLocalCluster(...options: string[]): LocalCluster {
     async pidOf(daemon) {
       const log = join(directory, "log", `${daemon.replace(/\.admin$/, "")}.log`);
       const lines = (await readFile(log, "utf8")).split("\n");
-      // Only monitors have their ID in the name of their logger.
-      const name = daemon.startsWith("mon.") ? daemon : daemon.split(".")[0];
-      const last = lines.findLast((line) => line.includes(`"name":"${name}"`));
+      const last = lines.findLast((line) => line.includes(`"name":"${daemon}"`));
       return JSON.parse(assertDefined(last, `a log line of ${daemon}`)).pid;
     },
   };

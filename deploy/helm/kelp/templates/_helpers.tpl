@@ -77,27 +77,16 @@ spec:
         storage: {{ .size | quote }}
 {{- end }}
 
-{{- define "kelp.serviceAccountVolume" -}}
-- name: service-account
-  projected:
-    sources:
-      - serviceAccountToken: { path: token, expirationSeconds: 600 }
-      - configMap: { name: kube-root-ca.crt }
-{{- end }}
-
 {{- define "kelp.scrapeAnnotations" -}}
 prometheus.io/scrape: "true"
 prometheus.io/port: "9100"
 prometheus.io/path: /metrics
 {{- end }}
 
-{{/*
-The fields that all pods share. The component nfs-GROUP uses the values of nfs. Ends with `volumes`,
-to which the caller can append.
-*/}}
+{{/* The fields that all pods share. Ends with `volumes`, to which the caller can append. */}}
 {{- define "kelp.pod" -}}
 {{- $ := first . }}
-{{- $values := get $.Values (last . | splitList "-" | first) -}}
+{{- $values := get $.Values (last .) -}}
 automountServiceAccountToken: false
 # Service links would define KELP_ variables, which OSDs read as settings.
 enableServiceLinks: false
@@ -218,7 +207,7 @@ the reason why the daemon's own container does not need the cluster key.
   args:
     - auth
     - get-or-create
-    - {{ has $role (list "nbd" "nfs") | ternary (print $role "-servers") (print $role "s") }}
+    - {{ eq $role "nbd" | ternary "nbd-servers" (print $role "s") }}
     - --role={{ $role }}
     - --out=/etc/kelp/credential/credential.pem
     {{- if eq $role "nbd" }}

@@ -25,7 +25,11 @@ spec:
         - name: credential
           emptyDir: { medium: Memory, sizeLimit: 1Mi }
         {{- if .Values.zoneLabel }}
-        {{- include "kelp.serviceAccountVolume" . | nindent 8 }}
+        - name: service-account
+          projected:
+            sources:
+              - serviceAccountToken: { path: token, expirationSeconds: 600 }
+              - configMap: { name: kube-root-ca.crt }
         {{- end }}
       initContainers:
         {{- include "kelp.initContainers" $self | nindent 8 }}
